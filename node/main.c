@@ -48,9 +48,9 @@ static void private_files_begin(void) {
 }
 
 static bool is_ours(const char *name) {
-    static const char *const names[] = {"identity", "boot",    "peers",     "lock",
-                                        "level",    "history", "log",       "reserve",
-                                        "archived", "scrub",   "quarantine"};
+    static const char *const names[] = {"identity", "boot",    "peers",      "lock",
+                                        "level",    "history", "log",        "reserve",
+                                        "archived", "scrub",   "quarantine", "usage"};
     for (unsigned i = 0; i < sizeof names / sizeof names[0]; i++) {
         if (strcmp(name, names[i]) == 0) {
             return true;

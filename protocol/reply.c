@@ -12,6 +12,8 @@ enum { RESULT_HEADER_SIZE = 1 + 1 + 8 + 4 };
 
 static bool result_is_valid(const struct result_view *view);
 
+enum { KIND_IS_REPLAY = 0x80 }; /* a flag in the encoded kind */
+
 void result_free(struct result *result) {
     buffer_free(&result->data);
     *result = (struct result){0};
@@ -173,7 +175,7 @@ struct result_view result_view_of(const struct result *result) {
  *     u32+ data */
 void result_encode(struct buffer *out, const struct result *result) {
     buffer_reserve(out, RESULT_HEADER_SIZE + result->data.size);
-    buffer_put_u8(out, (uint8_t)result->kind);
+    buffer_put_u8(out, (uint8_t)(result->kind | (result->is_replay ? KIND_IS_REPLAY : 0)));
     buffer_put_u8(out, (uint8_t)result->code);
     buffer_put_u64(out, (uint64_t)result->integer);
     buffer_put_bytes(out, buffer_slice(&result->data));
@@ -294,6 +296,8 @@ enum error_code result_decode(struct slice bytes, struct result *result, struct 
         return error_set(error, ERROR_INVALID,
                          "the encoded result of %zu bytes has an inconsistent length", bytes.size);
     }
+    bool is_replay = (view.kind & KIND_IS_REPLAY) != 0;
+    view.kind &= ~(unsigned)KIND_IS_REPLAY;
     if (!result_is_valid(&view)) {
         return error_set(
             error, ERROR_INVALID,
@@ -303,6 +307,7 @@ enum error_code result_decode(struct slice bytes, struct result *result, struct 
     result->kind = view.kind;
     result->code = view.code;
     result->integer = view.integer;
+    result->is_replay = is_replay;
     buffer_append_slice(&result->data, view.data);
     return ERROR_NONE;
 }

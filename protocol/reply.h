@@ -45,6 +45,8 @@ struct result {
     enum error_code code;
     int64_t integer;
     struct buffer data; /* owned by the result */
+    bool
+        is_replay; /* ONCE has returned the result of an earlier attempt; from feature level 5 on */
 };
 
 /* A result that borrows its data. */

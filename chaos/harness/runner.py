@@ -184,6 +184,8 @@ class Run:
         else:
             self.network = net.Loopback()
         settings = {**SETTINGS, "shards": options.shards}
+        if options.counts_usage:  # The last report must not arrive after wait_quiet().
+            settings.update(usage_interval_ms=1000)
         if options.replicas:
             settings.update(replicas=options.replicas, repair_after=REPAIR_AFTER)
         if any("scrub" in KINDS[kind].needs for kind in options.kinds):

@@ -17,6 +17,7 @@ from harness.server import Server
 SLOTS = 16384
 # The prefixes of the hidden projects that hold a project's scripts, databases and pages.
 HIDDEN_PREFIX = re.compile(r"^(\x01|[\x04\x05].)", re.DOTALL)
+OF_USAGE = b"\x06"  # followed by the slot whose usage records the project holds
 
 
 @dataclass(frozen=True)
@@ -86,11 +87,17 @@ def disagreements(told: Mapping[str, list[Split]]) -> list[str]:
     ]
 
 
+def _slot_of(name: bytes) -> int:
+    if name.startswith(OF_USAGE):
+        return int.from_bytes(name[1:], "little")
+    return int(resp.slot_of(HIDDEN_PREFIX.sub("", name.decode())))
+
+
 def strangers(what: str, exported: str, shard: int, owners: Sequence[int]) -> list[str]:
     """Projects in a replica whose slot is another shard's: so none is in two. That none is lost
     the final reads of the workloads tell."""
     with contextlib.closing(sqlite3.connect(exported)) as database:
-        rows = database.execute("SELECT CAST(name AS TEXT) FROM projects").fetchall()
-    homes = {name: owners[resp.slot_of(HIDDEN_PREFIX.sub("", name))] for (name,) in rows}
+        rows = database.execute("SELECT CAST(name AS BLOB) FROM projects").fetchall()
+    homes = {name: owners[_slot_of(name)] for (name,) in rows}
     wrong = {name: home for name, home in homes.items() if home != shard}
     return [f"{what} has projects of other shards: {wrong}"] if wrong else []

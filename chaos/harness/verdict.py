@@ -63,7 +63,7 @@ def _recount(database):
     query = """SELECT p.name, p.keys, p.used_bytes, count(k.key), coalesce(sum(length(k.key) + k.size), 0)
                FROM projects p LEFT JOIN kv k ON k.project = p.id AND k.epoch = p.epoch GROUP BY p.id"""
     for name, kept_keys, kept_bytes, counted_keys, counted_bytes in database.execute(query):
-        if not name.startswith(pages.OF_PAGES):
+        if not name.startswith((pages.OF_PAGES, splits.OF_USAGE)):
             counted_bytes += pages.bytes_beyond_heads(database, name)
             keys += counted_keys
             used += counted_bytes

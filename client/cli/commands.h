@@ -123,6 +123,7 @@ int run_project_list(struct cli *cli, const struct arguments *arguments);
 int run_project_info(struct cli *cli, const struct arguments *arguments);
 int run_project_restore(struct cli *cli, const struct arguments *arguments);
 int run_project_delete(struct cli *cli, const struct arguments *arguments);
+int run_project_limits(struct cli *cli, const struct arguments *arguments);
 int run_project_quota(struct cli *cli, const struct arguments *arguments);
 int run_credential_create(struct cli *cli, const struct arguments *arguments);
 int run_credential_list(struct cli *cli, const struct arguments *arguments);

@@ -29,6 +29,7 @@ static bool session_admit_size(struct call *call) {
     } else {
         return true;
     }
+    session_limits_count_refusal(call->session);
     session_limits_reached(call->session->host, BOUND_REQUEST_SIZE, call->session->peer,
                            session_project(call->session), NULL);
     return false;
@@ -49,6 +50,7 @@ static void session_dispatch(struct session *session) {
     struct call call = {
         .session = session, .argc = session->pending.argc, .argv = session->pending.argv};
     session->has_pending = false;
+    session->is_metered = false;
     session->answered = false;
     session->active_ms = session->run_us / 1000;
     session->host->stats.commands++;

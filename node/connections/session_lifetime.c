@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
+#include "node/sessions/meters.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "node/sessions/reply_memory.h"
 
@@ -65,6 +66,7 @@ void session_free(struct session *session) {
     transaction_end(&session->transaction);
     output_free(&session->output);
     session_limits_leave(session);
+    meter_release(&session->meter);
     session_access_free(&session->access);
     mem_free(session->seen);
     mem_free(session);

@@ -57,6 +57,24 @@ unsigned requests_result(struct slice word) {
     return RESULT_IS_OTHER;
 }
 
+enum request_outcome requests_outcome(unsigned result) {
+    static const struct {
+        const char *name;
+        enum request_outcome outcome;
+    } outcomes[] = {
+        {"BUSY", REQUEST_REFUSED},     {"QUOTA", REQUEST_REFUSED},    {"TOOBIG", REQUEST_REFUSED},
+        {"NOPERM", REQUEST_REFUSED},   {"NOLEADER", REQUEST_FAILED},  {"UNCERTAIN", REQUEST_FAILED},
+        {"STALE", REQUEST_FAILED},     {"NOSPACE", REQUEST_FAILED},   {"NOAUTH", REQUEST_FAILED},
+        {"NOPROJECT", REQUEST_FAILED}, {"NOSESSION", REQUEST_FAILED}, {"FORGOTTEN", REQUEST_FAILED},
+        {"MOVED", REQUEST_FAILED}};
+    for (size_t i = 0; i < sizeof outcomes / sizeof outcomes[0]; i++) {
+        if (strcmp(outcomes[i].name, result_names[result]) == 0) {
+            return outcomes[i].outcome;
+        }
+    }
+    return REQUEST_SERVED;
+}
+
 unsigned requests_result_of(struct slice reply) {
     if (reply.size == 0 || reply.data[0] != '-') {
         return RESULT_IS_OK;

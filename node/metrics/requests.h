@@ -33,6 +33,9 @@ unsigned requests_result_of(struct slice reply);
  * UNCERTAIN, BUSY or NOSPACE. */
 enum { REQUESTS_UNSERVED = 4 };
 uint64_t requests_unserved(const struct requests *requests, unsigned which, const char **name);
+/* How a result counts toward a project's usage. An error of the command itself counts as served. */
+enum request_outcome { REQUEST_SERVED, REQUEST_REFUSED, REQUEST_FAILED };
+enum request_outcome requests_outcome(unsigned result);
 /* Returns NULL if the number is unused. */
 const char *requests_result_name(unsigned result);
 

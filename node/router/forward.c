@@ -93,6 +93,7 @@ enum peer_priority forward_reply_encode(const struct forward_reply *reply, uint1
                                         struct peer_message *message) {
     struct buffer encoded = {0};
     bool large = reply->kind == FORWARD_REPLY_RESULT && reply->result.kind == RESULT_BULK &&
+                 !reply->result.is_replay &&
                  reply->result.data.size > THRESHOLD(FORWARD_INLINE_MAX);
     struct slice body = {0};
     if (large) {

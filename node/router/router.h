@@ -131,6 +131,8 @@ bool router_replica_is_readable(const struct router *router, unsigned shard);
 bool router_has_scripts(const struct router *router, unsigned shard);
 /* Returns the feature level of the shard, or that of shard 0 if the shard is remote. */
 unsigned router_level(const struct router *router, unsigned shard);
+/* Returns the state of the local replica, or NULL if the shard is remote. */
+const struct machine_state *router_local_state(const struct router *router, unsigned shard);
 /* Returns the cluster time of the shard, or that of shard 0 if the shard is remote. */
 uint64_t router_time_ms(const struct router *router, unsigned shard);
 struct router_script {

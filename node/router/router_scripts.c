@@ -123,6 +123,11 @@ unsigned router_level(const struct router *router, unsigned shard) {
     return nearest_shard(router, shard)->state.level;
 }
 
+const struct machine_state *router_local_state(const struct router *router, unsigned shard) {
+    const struct route *route = &router->routes[shard];
+    return route->location.is_remote ? NULL : &route->shard->state;
+}
+
 uint64_t router_time_ms(const struct router *router, unsigned shard) {
     return shard_time_ms(nearest_shard(router, shard));
 }

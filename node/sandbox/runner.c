@@ -134,12 +134,13 @@ void runner_run(struct runner *runner, struct reader *batch, uint32_t position) 
     result_free(&result);
 }
 
-bool runner_end_batch(struct runner *runner) {
+bool runner_end_batch(struct runner *runner, uint32_t cpu_us) {
     struct buffer *frame = &runner->effects.frame;
     effects_end_batch(&runner->effects, &runner->set);
     for (uint32_t i = 0; i < runner->n_sources; i++) {
         buffer_put_u8(frame, runner->sources[i].has_compiled);
     }
+    buffer_put_u32(frame, cpu_us);
     script_frame_end(frame);
     node_link_write(buffer_slice(frame));
     effects_free(&runner->effects);

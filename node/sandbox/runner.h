@@ -21,4 +21,4 @@ void runner_seed(struct runner *runner, uint64_t seed);
 uint32_t runner_begin_batch(struct runner *runner, struct reader *batch);
 void runner_run(struct runner *runner, struct reader *batch, uint32_t position);
 /* Sends the results to the node. Returns true if it has freed much memory. */
-bool runner_end_batch(struct runner *runner);
+bool runner_end_batch(struct runner *runner, uint32_t cpu_us);

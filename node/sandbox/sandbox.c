@@ -15,6 +15,7 @@
 #include <sys/resource.h>
 #include <sys/syscall.h>
 #include <sys/time.h>
+#include <time.h>
 #include <unistd.h>
 
 #include "base/assert.h"
@@ -114,15 +115,27 @@ static struct runner runner;
 
 /* ---- limits ---- */
 
+/* Returns the CPU time since the previous call. The profiling timer makes the process's clock
+ * coarse, so this uses the thread's. */
+static uint32_t take_cpu_us(void) {
+    static uint64_t taken_us;
+    struct timespec now = {0};
+    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &now);
+    uint64_t before_us = taken_us;
+    taken_us = (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
+    return (uint32_t)(taken_us - before_us);
+}
+
 /* Exits directly from the signal handler, because a single library call can run for minutes. */
 static void end_script(int number) {
     (void)number;
     if (script_number >= 0) {
-        uint8_t frame[4 + 1 + 4 + 1];
-        bytes_put_u32(frame, 6);
+        uint8_t frame[4 + 1 + 4 + 1 + 4];
+        bytes_put_u32(frame, sizeof frame - 4);
         frame[4] = SCRIPT_KILLED;
         bytes_put_u32(frame + 5, (uint32_t)script_number);
         frame[9] = runner.set.n_guesses > 0 || !working_set_is_valid(&runner.set);
+        bytes_put_u32(frame + 10, take_cpu_us());
         node_link_write(slice_make(frame, sizeof frame));
         _exit(EXIT_SUCCESS);
     }
@@ -162,7 +175,7 @@ static void run_batch(struct reader batch) {
         runner_run(&runner, &batch, i);
     }
     script_number = -1;
-    if (runner_end_batch(&runner)) {
+    if (runner_end_batch(&runner, take_cpu_us())) {
         (void)malloc_trim(0);
     }
 }
@@ -193,6 +206,7 @@ int sandbox_main(void) {
     start_clock();
     confine(LIMIT_SCRIPT_PROCESS);
     node_link_write(slice_make(ready, sizeof ready));
+    (void)take_cpu_us(); /* No project pays for the start. */
     for (;;) {
         run_batch(reader_make(node_link_read(&batch)));
         if (batch.capacity > ANSWER_BYTES) {

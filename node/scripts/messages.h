@@ -28,6 +28,8 @@
  *           u8 for each source         the other runs must be repeated
  *   u8 'k', u32 index, u8 doubt        this run timed out or was killed, and the process exits;
  *                                      `doubt` means that it may have seen wrong rows
+ *
+ * The frames 'd' and 'k' end with the u32 CPU time of the batch in microseconds.
  */
 #pragma once
 

@@ -57,6 +57,16 @@ static void push_event(struct sandboxes *all, enum sandbox_event_kind kind, void
     list_push(&all->events, &event->link);
 }
 
+static void take_cpu_time(struct sandbox_event *event) {
+    struct buffer *frame = &event->frame;
+    event->cpu_us = 0;
+    if (frame->size > sizeof(uint32_t) &&
+        (frame->data[0] == SCRIPT_DONE || frame->data[0] == SCRIPT_KILLED)) {
+        frame->size -= sizeof(uint32_t);
+        event->cpu_us = bytes_get_u32(frame->data + frame->size);
+    }
+}
+
 bool sandboxes_take(struct sandboxes *all, struct sandbox_event *event) {
     struct list_node *first = list_first(&all->events);
     if (first == NULL) {
@@ -66,6 +76,7 @@ bool sandboxes_take(struct sandboxes *all, struct sandbox_event *event) {
     list_remove(&taken->link);
     *event = taken->event;
     mem_free(taken);
+    take_cpu_time(event);
     return true;
 }
 

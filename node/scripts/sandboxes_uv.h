@@ -19,6 +19,7 @@ struct sandbox_event {
     enum sandbox_event_kind kind;
     void *work;
     struct buffer frame; /* the caller of sandboxes_take() frees it */
+    uint32_t cpu_us;     /* taken from the end of a batch's last frame, or else 0 */
 };
 
 struct sandboxes *sandboxes_new(struct uv_loop_s *loop, unsigned n_processes);

@@ -602,6 +602,10 @@ static bool take_frame(struct lane *lane, struct slice frame) {
 static void take_event(struct scripts *scripts, struct sandbox_event *event) {
     struct lane *lane = event->work;
     bool ended = true;
+    if (event->cpu_us > 0) {
+        scripts->options.count_time(scripts->options.data, lane_project(lane), lane->read_index,
+                                    event->cpu_us);
+    }
     if (event->kind == SANDBOX_SAYS) {
         ended = take_frame(lane, buffer_slice(&event->frame));
     } else if (event->kind == SANDBOX_DIED) {

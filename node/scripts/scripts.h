@@ -31,6 +31,8 @@ struct scripts_options {
      * command's name, and the result is an error if the feature level is too low. */
     void (*admit)(void *data, enum command_kind operation, struct slice project, struct slice name,
                   uint64_t size_bytes, struct result *result);
+    /* Reports the CPU time of a batch that read the shard at `index`. */
+    void (*count_time)(void *data, struct slice project, uint64_t index, uint64_t cpu_us);
     uint64_t (*now_ms)(void *data);
     void *data;
 };

@@ -6,6 +6,7 @@
 #include "node/process/audit_log.h"
 #include "node/server/server_internal.h"
 #include "node/sessions/auth/keyring.h"
+#include "node/sessions/meters.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "os/clock.h"
 #include "protocol/health/node_info.h"
@@ -138,6 +139,7 @@ void server_on_tick(struct server *server) {
         participant_update(server->participant, now_ms);
         coordinator_update(server->coordinator, now_ms);
         scrubber_update(server->scrubber, now_ms);
+        meters_tick(server->sessions.meters, now_ms);
     }
     expire_credentials(server);
     census_tick(server->census, now_ms);

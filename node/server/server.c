@@ -9,9 +9,11 @@
 #include "node/connections/loop_phase_uv.h"
 #include "node/history/busy_keys.h"
 #include "node/history/slow_log.h"
+#include "node/lsm/row/digest.h"
 #include "node/process/audit_log.h"
 #include "node/server/server_internal.h"
 #include "node/sessions/blocking/waiters.h"
+#include "node/sessions/meters.h"
 #include "node/sessions/project_limits.h"
 #include "node/sessions/pubsub/publish.h"
 #include "node/sessions/sign_in.h"
@@ -93,12 +95,18 @@ static void admit_script_operation(void *data, enum command_kind operation, stru
     }
 }
 
+static void count_script_time(void *data, struct slice project, uint64_t index, uint64_t cpu_us) {
+    meters_add(((struct server *)data)->sessions.meters, project, index, USAGE_SCRIPT_CPU_US,
+               cpu_us);
+}
+
 static void make_scripts(struct server *server) {
     const struct config *config = server->local.config;
     server->sandboxes = sandboxes_new(server->local.loop, config->script_processes);
     const struct scripts_options options = {.router = server->router,
                                             .sandboxes = server->sandboxes,
                                             .admit = admit_script_operation,
+                                            .count_time = count_script_time,
                                             .shares_sandboxes = !config->script_isolation,
                                             .max_value = config->max_value,
                                             .default_quota = config->default_quota,
@@ -251,9 +259,12 @@ static enum error_code open_clients(struct server *server, struct error *error) 
                                           .ops = ROUTER_SLOTS,
                                           .op_bytes = config->max_memory_inflight,
                                           .names = config->max_memory_inflight};
-    server->sessions.projects =
-        project_limits_new(config->max_connections_per_project, config->requests_per_second, seed);
+    server->sessions.projects = project_limits_new(seed);
     project_limits_share(server->sessions.projects, &shares);
+    server->sessions.meters =
+        meters_open(&server->sessions, config->data_dir,
+                    digest_mix(shards_process_tag(server->shards)) + config->node_id,
+                    config->usage_interval_ms);
     struct listener_options options = {.host = config->listen.host,
                                        .port = config->listen.port,
                                        .max_connections = config->max_connections,
@@ -331,6 +342,7 @@ static void free_server(struct local_node *local) {
     scripts_free(server->scripts);
     sandboxes_close(server->sandboxes);
     waiters_free(server->sessions.waiters);
+    meters_close(server->sessions.meters);
     feed_free(server->feed);
     shards_free(server->shards);
     registry_free(server->registry);
@@ -516,6 +528,7 @@ void server_stop(struct server *server) {
     say_info("stopping", "leads=%u", shards_count_led(server->shards));
     notify_stopping(&server->notify);
     upgrade_save(server->upgrade);
+    meters_prepare_close(server->sessions.meters);
     recorder_save(server->recorder);
     server->local.is_stopping = true;
     server->stop_deadline_ms = clock_monotonic_ms() + STOP_TRANSFER_MS;

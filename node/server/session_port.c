@@ -109,6 +109,11 @@ static bool feed_is_remote(void *data, unsigned shard) {
     return relay_must_wait(((struct server *)data)->relay, shard);
 }
 
+static uint64_t limits_version(void *data, unsigned shard) {
+    const struct machine_state *state = router_local_state(((struct server *)data)->router, shard);
+    return state != NULL ? state->limits : LIMITS_VERSION_UNKNOWN;
+}
+
 static enum memory_level memory(void *data, uint64_t *used, uint64_t *max) {
     return memory_monitor_level(((struct server *)data)->memory_monitor, used, max);
 }
@@ -152,6 +157,7 @@ struct session_port server_session_port(struct server *server) {
                                  .feed = server->feed,
                                  .replica_is_readable = replica_is_readable,
                                  .feed_is_remote = feed_is_remote,
+                                 .limits_version = limits_version,
                                  .memory = memory,
                                  .on_slow = on_slow,
                                  .on_login_refused = on_login_refused,

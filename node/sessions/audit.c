@@ -98,9 +98,10 @@ static void describe(struct audit_record *record, const struct session *session)
     const struct verb *verb = session->pending_leaf;
     const struct form *form = form_of(session);
     unsigned first = form != NULL ? 3 : 2;
-    bool names_project = strcmp(verb->name, "project|use") == 0 ||
-                         strcmp(verb->name, "project|info") == 0 ||
-                         strcmp(verb->name, "project|token") == 0;
+    bool names_project =
+        strcmp(verb->name, "project|use") == 0 || strcmp(verb->name, "project|info") == 0 ||
+        strcmp(verb->name, "project|usage") == 0 || strcmp(verb->name, "project|limits") == 0 ||
+        strcmp(verb->name, "project|token") == 0;
     set_actor(record, session);
     set_action(record, form != NULL && form->action != NULL ? form->action : verb->name);
     if ((is_action(session) || names_project) && first < command->argc) {

@@ -12,6 +12,7 @@
 #include "node/router/op.h"
 #include "node/sessions/audit.h"
 #include "node/sessions/auth/redaction.h"
+#include "node/sessions/meters.h"
 #include "node/sessions/project_limits.h"
 #include "node/sessions/reply_memory.h"
 #include "node/sessions/write_window.h"
@@ -32,7 +33,10 @@ struct reply_slot {
     size_t op_bytes;
     struct write_window *window; /* set for a write that returns values */
     uint64_t project_key;        /* the project charged in host->projects, or 0 */
-    size_t counted;              /* this slot's part of session->queued */
+    struct meter *meter;         /* NULL if the request does not count toward usage */
+    uint32_t request_bytes;
+    enum usage_figure figure; /* reads or writes */
+    size_t counted;           /* this slot's part of session->queued */
     struct buffer local;
     struct result result;
     struct call_step *step;     /* processes the result; may be NULL */
@@ -55,6 +59,36 @@ static unsigned result_number(const struct result *result) {
         return requests_result_of(buffer_slice(&result->data));
     }
     return result->kind == RESULT_ERROR ? requests_result(slice_of(error_prefix(result->code))) : 0;
+}
+
+static void slot_attach_meter(struct reply_slot *slot, bool is_write) {
+    const struct session *session = slot->session;
+    if (session->is_metered) {
+        slot->meter = session->meter;
+        slot->meter->references++;
+        slot->request_bytes = (uint32_t)session->request_bytes;
+        slot->figure = is_write ? USAGE_WRITES : USAGE_READS;
+    }
+}
+
+/* The slot keeps its meter if the size of its reply remains to be counted. */
+static inline void count_usage(struct reply_slot *slot, unsigned result) {
+    struct meter *meter = slot->meter;
+    enum request_outcome outcome = result == 0 ? REQUEST_SERVED : requests_outcome(result);
+    if (outcome != REQUEST_FAILED) {
+        meter_note_index(meter, slot->op.seen_index);
+    }
+    if (outcome != REQUEST_SERVED) {
+        meter->counts[USAGE_REFUSED] += outcome == REQUEST_REFUSED;
+        meter_release(&slot->meter);
+        return;
+    }
+    meter->counts[slot->figure]++;
+    meter->counts[USAGE_BYTES_RECEIVED] += slot->request_bytes;
+    if (!slot->is_op) { /* The replies of later commands may be appended to this one. */
+        meter->counts[USAGE_BYTES_SENT] += slot->local.size;
+        meter_release(&slot->meter);
+    }
 }
 
 /* ---- replies ---- */
@@ -221,6 +255,7 @@ static void slot_free(struct reply_slot *slot) {
     if (slot->audit != NULL) { /* The client left before the command reached its write. */
         slot_audit(slot, &slot->result, "DISCONNECTED");
     }
+    meter_release(&slot->meter);
     step_free(slot->step);
     buffer_free(&slot->local);
     buffer_free(&slot->plan.parts);
@@ -244,7 +279,11 @@ static void session_flush_slots(struct session *session) {
         list_remove(&slot->link);
         ASSERT(session->queued >= slot->counted);
         session->queued -= slot->counted;
+        size_t unsent = session->unsent;
         slot_render(session, slot);
+        if (slot->meter != NULL) {
+            slot->meter->counts[USAGE_BYTES_SENT] += session->unsent - unsent;
+        }
         slot_free(slot);
     }
 }
@@ -398,7 +437,10 @@ static unsigned slot_result_number(const struct reply_slot *slot) {
                        : requests_result_of(buffer_slice(&slot->local));
 }
 
-static void count_op(const struct reply_slot *slot, unsigned result, uint64_t took_us) {
+static void count_op(struct reply_slot *slot, unsigned result, uint64_t took_us) {
+    if (slot->meter != NULL) {
+        count_usage(slot, result);
+    }
     if (slot->host->requests != NULL) {
         requests_count(slot->host->requests, slot->verb, result, took_us);
     }
@@ -440,7 +482,8 @@ static void audit_result(struct reply_slot *slot, const struct result *result) {
         if (step == NULL || !step->blocks || (slot->session == NULL && is_last)) {
             slot_audit(slot, result, has_failed ? error_prefix(result->code) : NULL);
         }
-    } else if (has_failed && host->audit != NULL &&
+    } else if (has_failed && host->audit != NULL && result->integer != REFUSAL_READ_ONLY &&
+               result->integer != REFUSAL_SUSPENDED &&
                (result->code == ERROR_NOAUTH || result->code == ERROR_NOPERM)) {
         audit_refused_token(host, slot->session, requests_name(slot->verb),
                             buffer_slice(&slot->op.command), result->code);
@@ -465,6 +508,9 @@ static void slot_finish(struct reply_slot *slot, struct result *result) {
     }
     uint64_t took_us = slot_took_us(slot, result);
     audit_result(slot, result);
+    if (result->is_replay) {
+        meter_release(&slot->meter);
+    }
     if (session == NULL) {
         if (slot->step != NULL && slot->step->on_late_result != NULL) {
             slot->step->on_late_result(slot->step, result);
@@ -695,6 +741,7 @@ void call_submit_as(struct call *call, struct submission *submission) {
     slot_count(slot);
     struct command complete = call_complete(session, submission->command);
     slot->op.is_write = command_is_write(complete.kind);
+    slot_attach_meter(slot, slot->op.is_write);
     call_encode(call, &slot->op, &complete, submission);
     slot->op.shard = slot_map_owner(session_slots(session), session->access.slot);
     slot->op.after_writes = !slot->op.is_write && session->writes > 0;
@@ -787,6 +834,10 @@ void call_submit_step(struct call *call, struct call_step *step) {
     session->answered = true;
     struct reply_slot *slot = slot_new(session, true);
     slot->step = step;
+    /* Whether a subscription needs an operation depends on the node, so it never counts. */
+    if (session->is_metered && (call->verb->flags & VERB_SUBSCRIBED) == 0) {
+        slot_attach_meter(slot, (call->verb->flags & VERB_WRITE) != 0);
+    }
     slot->audit = audit_begin(session, false);
     slot->verb = requests_number(session->pending_leaf);
     slot->started_us = session->pending_us;

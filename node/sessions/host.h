@@ -22,6 +22,7 @@ struct credentials;
 struct feed;
 struct history_question;
 struct keyring;
+struct meters;
 struct op;
 struct project_limits;
 struct requests;
@@ -145,7 +146,7 @@ struct session_limits {
     bool redirect;                    /* connections begin with CLUSTER REDIRECT ON */
     uint64_t slow_us;                 /* the threshold for on_slow, or 0 to disable it */
     uint64_t slowlog_us;              /* the threshold for SLOWLOG */
-    unsigned max_project_connections; /* for messages; session_host.projects enforces it */
+    unsigned max_project_connections; /* for projects without a limit of their own */
     unsigned requests_per_second;     /* likewise */
 };
 
@@ -167,6 +168,8 @@ struct session_login {
     struct slice user; /* empty if the name may be a secret */
     uint64_t wait_ms;  /* the retry delay of a throttled login, or 0 if the secret was wrong */
 };
+
+#define LIMITS_VERSION_UNKNOWN UINT64_MAX
 
 /* What a session needs from the node. */
 struct session_port {
@@ -211,6 +214,9 @@ struct session_port {
     /* Whether the shard's feed must first be fetched from another node (see op.needs_feed). May be
      * NULL. */
     bool (*feed_is_remote)(void *data, unsigned shard);
+    /* Returns machine_state.limits, which is 0 if no project has limits of its own, or
+     * LIMITS_VERSION_UNKNOWN without a local replica. Required only with session_host.meters. */
+    uint64_t (*limits_version)(void *data, unsigned shard);
     /* The clock of now_ms in microseconds. Required only with session_host.requests. */
     uint64_t (*now_us)(void *data);
     /* Slices are valid during the call. */
@@ -277,5 +283,6 @@ struct session_host {
     struct list_node idle_write_windows;
     struct bounds bounds;
     struct project_limits *projects; /* NULL if projects have no limits */
+    struct meters *meters;           /* NULL if usage is not counted; requires `projects` */
     struct session_stats stats;
 };

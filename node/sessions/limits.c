@@ -4,6 +4,7 @@
 
 #include "node/lsm/row/digest.h"
 #include "node/sessions/call.h"
+#include "node/sessions/meters.h"
 #include "node/sessions/project_limits.h"
 
 /* Between WATCH and MULTI, this many commands are admitted even under a lower rate limit. */
@@ -15,6 +16,53 @@ static bool uses_project(const struct verb *verb) {
     bool subscribes = (verb->flags & VERB_SUBSCRIBED) != 0 && (verb->flags & VERB_SETTLED) != 0 &&
                       (verb->flags & VERB_NO_AUTH) == 0;
     return !administers && ((verb->flags & (VERB_WRITE | VERB_READONLY)) != 0 || subscribes);
+}
+
+/* ---- usage ---- */
+
+static void switch_meter(struct session *session) {
+    meter_release(&session->meter);
+    session->meter = meters_get(session->host->meters, session_project(session));
+    if (session->meter != NULL) {
+        session->meter->references++;
+    }
+}
+
+/* Points session->meter at the current project. Returns false if it has no meter. */
+static inline bool attach_meter(struct session *session) {
+    if ((session->meter == NULL || session->meter->node.hash != session->project_key) &&
+        session->host->meters != NULL) {
+        switch_meter(session);
+    }
+    return session->meter != NULL;
+}
+
+void session_limits_count_refusal(struct session *session) {
+    session->is_metered = false;
+    if (permission_of(session->access.role, 0) == PERMISSION_GIVEN && attach_meter(session)) {
+        session->meter->counts[USAGE_REFUSED]++;
+    }
+}
+
+/* EXEC counts for its queued commands, and ONCE leaves the counting to the command that it wraps.
+ */
+static void meter_command(struct session *session, const struct verb *verb, size_t bytes) {
+    if (!attach_meter(session)) {
+        return;
+    }
+    session->meter->is_used = true;
+    if (session->transaction.is_open) {
+        session->transaction.request_bytes += bytes;
+    } else {
+        session->request_bytes = bytes;
+        session->is_metered = (verb->flags & VERB_UNMETERED) == 0;
+    }
+}
+
+static unsigned rate_limit(const struct session *session) {
+    const struct meter *meter = session->meter;
+    return meter != NULL && meter->rate >= 0 ? (unsigned)meter->rate
+                                             : session->host->limits.requests_per_second;
 }
 
 /* ---- projects ---- */
@@ -126,8 +174,7 @@ static int shown_size(struct slice name) {
 /* On a nearly full node, even an idle connection beyond the project's share keeps others out. It is
  * therefore closed, unless it already belongs to another project. */
 static void refuse_connection(struct session *session, struct slice project, unsigned connections,
-                              struct error *error) {
-    unsigned limit = session->host->limits.max_project_connections;
+                              unsigned limit, struct error *error) {
     bool is_own_limit = limit > 0 && connections >= limit;
     session->closing = session->closing || (!is_own_limit && session->project_key == 0);
     error_set(error, ERROR_GENERIC,
@@ -148,22 +195,35 @@ enum error_code session_limits_enter(struct session *session, struct slice proje
     if (key == session->project_key) {
         return ERROR_NONE;
     }
-    if (!project_limits_move(host->projects, session->project_key, key, now_us(session))) {
-        refuse_connection(session, project, project_limits_connections(host->projects, key), error);
+    struct meter *meter = host->meters != NULL ? meters_get(host->meters, project) : NULL;
+    unsigned limit = meter != NULL && meter->connections >= 0
+                         ? (unsigned)meter->connections
+                         : host->limits.max_project_connections;
+    if (!project_limits_move(host->projects, session->project_key, key, limit, now_us(session))) {
+        refuse_connection(session, project, project_limits_connections(host->projects, key), limit,
+                          error);
+        if (meter != NULL) {
+            meter->is_used = true;
+            meter->counts[USAGE_REFUSED]++;
+        }
         return error->code;
     }
     set_project(session, key);
     return ERROR_NONE;
 }
 
-/* Returns an upper bound for the encoded size of the call's operation. */
-static uint64_t max_operation_size(const struct call *call) {
-    enum { HEADER = 64, ARGUMENT = 8 };
-    uint64_t bytes = HEADER + session_project(call->session).size;
+static size_t arguments_size(const struct call *call) {
+    size_t bytes = 0;
     for (unsigned i = 0; i < call->argc; i++) {
-        bytes += ARGUMENT + call->argv[i].size;
+        bytes += call->argv[i].size;
     }
     return bytes;
+}
+
+/* Returns an upper bound for the encoded size of the call's operation. */
+static uint64_t max_operation_size(const struct call *call, size_t bytes) {
+    enum { HEADER = 64, ARGUMENT = 8 };
+    return HEADER + session_project(call->session).size + (uint64_t)ARGUMENT * call->argc + bytes;
 }
 
 /* WATCH or WATCHVER. */
@@ -178,7 +238,7 @@ static bool admit_rate(const struct call *call, const struct verb *verb, uint64_
     struct session *session = call->session;
     struct transaction *transaction = &session->transaction;
     struct project_limits *projects = session->host->projects;
-    unsigned rate = session->host->limits.requests_per_second;
+    unsigned rate = rate_limit(session);
     if (rate == 0 || call->once != NULL) { /* ONCE has paid for the command that it wraps. */
         return true;
     }
@@ -190,11 +250,11 @@ static bool admit_rate(const struct call *call, const struct verb *verb, uint64_
     }
     /* A connection can stay in WATCH forever, so its credit has to end. */
     if (*charged > 0 && (*charged < rate || *charged < WATCHING_COMMANDS_MIN)) {
-        project_limits_borrow(projects, session->project_key, now_us(session));
+        project_limits_borrow(projects, session->project_key, rate, now_us(session));
         ++*charged;
         return true;
     }
-    if (!project_limits_take(projects, session->project_key, now_us(session), wait_us)) {
+    if (!project_limits_take(projects, session->project_key, rate, now_us(session), wait_us)) {
         return false;
     }
     *charged = is_grouped || is_watch(verb) || transaction->n_watched > 0;
@@ -213,6 +273,7 @@ static bool admit_operation(struct call *call, uint64_t bytes) {
                "near its limit (max_memory_inflight); try again",
                shown_size(project), (const char *)project.data,
                project_limits_ops(host->projects, session->project_key));
+    session_limits_count_refusal(session);
     session_limits_reached(host, BOUND_INFLIGHT, session->peer, project, NULL);
     return false;
 }
@@ -221,6 +282,8 @@ static bool admit_operation(struct call *call, uint64_t bytes) {
  * transaction. */
 static bool admit_exec(struct call *call) {
     struct transaction *transaction = &call->session->transaction;
+    call->session->is_metered = attach_meter(call->session);
+    call->session->request_bytes = transaction->request_bytes;
     if (call->session->project_key == 0 || transaction->is_broken ||
         admit_operation(call, transaction_size(transaction))) {
         return true;
@@ -229,7 +292,17 @@ static bool admit_exec(struct call *call) {
     return false;
 }
 
-static bool admit_project(struct call *call, const struct verb *verb) {
+/* After a limit was lowered, connections lose their place as they send commands. */
+static void leave_if_surplus(struct session *session) {
+    const struct meter *meter = session->meter;
+    if (meter != NULL && meter->connections > 0 &&
+        project_limits_connections(session->host->projects, meter->node.hash) >
+            (unsigned)meter->connections) {
+        session_limits_leave(session);
+    }
+}
+
+static bool admit_project(struct call *call, const struct verb *verb, size_t bytes) {
     struct session *session = call->session;
     struct session_host *host = session->host;
     struct slice project = session_project(session);
@@ -238,11 +311,12 @@ static bool admit_project(struct call *call, const struct verb *verb) {
     if (host->projects == NULL || session->access.role == ROLE_ADMIN) {
         return true;
     }
+    leave_if_surplus(session);
     if (session->project_key == 0 && session_limits_enter(session, project, &error) != ERROR_NONE) {
         call_error(call, error_prefix(error.code), "%s", error.message);
         return false;
     }
-    if (!admit_operation(call, max_operation_size(call))) {
+    if (!admit_operation(call, max_operation_size(call, bytes))) {
         return false;
     }
     if (admit_rate(call, verb, &wait_us)) {
@@ -251,8 +325,9 @@ static bool admit_project(struct call *call, const struct verb *verb) {
     call_error(call, "BUSY",
                "project '%.*s' exceeded this node's limit of %u requests per second "
                "(requests_per_second); try again in %llu ms",
-               shown_size(project), (const char *)project.data, host->limits.requests_per_second,
+               shown_size(project), (const char *)project.data, rate_limit(session),
                (unsigned long long)((wait_us + 999) / 1000));
+    session_limits_count_refusal(session);
     session_limits_reached(host, BOUND_REQUEST_RATE, session->peer, project, NULL);
     return false;
 }
@@ -272,6 +347,7 @@ bool session_limits_may_subscribe(struct call *call) {
                                                       : "subscriptions",
                shown_size(project), (const char *)project.data,
                (unsigned long long)project_limits_names(host->projects, key));
+    session_limits_count_refusal(session);
     session_limits_reached(host, BOUND_INFLIGHT, session->peer, project, NULL);
     return false;
 }
@@ -309,6 +385,7 @@ static bool admit_memory(struct call *call, const struct verb *verb) {
         return true;
     }
     call_error(call, error_prefix(error.code), "%s", error.message);
+    session_limits_count_refusal(session);
     session_limits_reached(session->host, BOUND_MEMORY, session->peer, session_project(session),
                            error.message);
     return false;
@@ -334,7 +411,9 @@ bool session_limits_admit(struct call *call, const struct verb *verb) {
         bool is_exec = call->session->transaction.is_open && strcmp(verb->name, "exec") == 0;
         return !is_exec || admit_exec(call);
     }
-    bool is_admitted = admit_memory(call, verb) && admit_project(call, verb);
+    size_t bytes = arguments_size(call);
+    meter_command(call->session, verb, bytes);
+    bool is_admitted = admit_memory(call, verb) && admit_project(call, verb, bytes);
     if (is_watch(verb)) {
         note_watch(call, is_admitted);
     }

@@ -27,6 +27,8 @@ bool session_limits_admit(struct call *call, const struct verb *verb);
  * must stay in its current project. */
 enum error_code session_limits_enter(struct session *session, struct slice project,
                                      struct error *error);
+/* Counts a refused request, if the session may use its project. */
+void session_limits_count_refusal(struct session *session);
 /* Returns ERROR_BUSY while the node is close to max_memory. */
 enum error_code session_limits_memory(const struct session_host *host, bool is_write,
                                       struct error *error);

@@ -27,8 +27,6 @@ static_assert(sizeof(struct entry) == PROJECT_LIMITS_ENTRY, "as documented");
 /* The entries are stored inline with linear probing, and idle ones stay until the table is rebuilt.
  * Unlike with base/hash_table.h, a project that becomes active thus needs no allocation. */
 struct project_limits {
-    unsigned max_connections;
-    uint64_t interval_ns; /* between two tokens; 0 without a rate limit */
     uint64_t seed;
     struct project_shares all;   /* the node's limits; 0 means unlimited */
     struct project_shares taken; /* the usage of all projects together */
@@ -40,11 +38,8 @@ struct project_limits {
     size_t used;
 };
 
-struct project_limits *project_limits_new(unsigned max_connections, unsigned rate, uint64_t seed) {
-    ASSERT(rate <= LIMIT_PROJECT_RATE);
+struct project_limits *project_limits_new(uint64_t seed) {
     struct project_limits *limits = mem_zalloc(1, sizeof *limits);
-    limits->max_connections = max_connections;
-    limits->interval_ns = rate > 0 ? NS_PER_SECOND / rate : 0;
     limits->seed = seed;
     limits->capacity = CAPACITY_MIN;
     limits->entries = mem_zalloc(limits->capacity, sizeof *limits->entries);
@@ -124,12 +119,12 @@ static bool has_share(uint64_t all, uint64_t used, uint64_t own) {
     return all == 0 || fair_share_allows_briefly(all, used, own);
 }
 
-bool project_limits_move(struct project_limits *limits, uint64_t from, uint64_t key,
+bool project_limits_move(struct project_limits *limits, uint64_t from, uint64_t key, unsigned max,
                          uint64_t now_us) {
     ASSERT(key != 0 && key != from);
     struct entry *entry = find_or_add(limits, key, now_us * NS_PER_US);
     uint64_t others = limits->taken.connections - (from != 0);
-    if ((limits->max_connections > 0 && entry->connections >= limits->max_connections) ||
+    if ((max > 0 && entry->connections >= max) ||
         !has_share(limits->all.connections, others, entry->connections)) {
         return false;
     }
@@ -153,16 +148,16 @@ unsigned project_limits_connections(const struct project_limits *limits, uint64_
     return entry->key == key ? entry->connections : 0;
 }
 
-bool project_limits_take(struct project_limits *limits, uint64_t key, uint64_t now_us,
-                         uint64_t *wait_us) {
+bool project_limits_take(struct project_limits *limits, uint64_t key, unsigned rate,
+                         uint64_t now_us, uint64_t *wait_us) {
     ASSERT(key != 0);
-    if (limits->interval_ns == 0) {
+    if (rate == 0) {
         return true;
     }
     uint64_t now_ns = now_us * NS_PER_US;
     struct entry *entry = find_or_add(limits, key, now_ns);
     uint64_t full_at_ns = entry->full_at_ns > now_ns ? entry->full_at_ns : now_ns;
-    full_at_ns += limits->interval_ns;
+    full_at_ns += NS_PER_SECOND / rate;
     if (full_at_ns - now_ns > NS_PER_SECOND) {
         *wait_us = (full_at_ns - now_ns - NS_PER_SECOND + NS_PER_US - 1) / NS_PER_US;
         return false;
@@ -171,11 +166,12 @@ bool project_limits_take(struct project_limits *limits, uint64_t key, uint64_t n
     return true;
 }
 
-void project_limits_borrow(struct project_limits *limits, uint64_t key, uint64_t now_us) {
+void project_limits_borrow(struct project_limits *limits, uint64_t key, unsigned rate,
+                           uint64_t now_us) {
     uint64_t now_ns = now_us * NS_PER_US;
     struct entry *entry = find_or_add(limits, key, now_ns);
     entry->full_at_ns =
-        (entry->full_at_ns > now_ns ? entry->full_at_ns : now_ns) + limits->interval_ns;
+        (entry->full_at_ns > now_ns ? entry->full_at_ns : now_ns) + NS_PER_SECOND / rate;
 }
 
 /* A project holds at most three times what it leaves free. The fair share alone would let its last

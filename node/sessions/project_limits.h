@@ -31,9 +31,8 @@ struct project_shares {
 
 enum { PROJECT_LIMITS_ENTRY = 56 };
 
-/* 0 disables a limit. `rate` is in requests per second, at most LIMIT_PROJECT_RATE. `seed` should
- * be random. */
-struct project_limits *project_limits_new(unsigned max_connections, unsigned rate, uint64_t seed);
+/* `seed` should be random. */
+struct project_limits *project_limits_new(uint64_t seed);
 /* Sets the totals to share. Fair shares are not enforced before this call. */
 void project_limits_share(struct project_limits *limits, const struct project_shares *all);
 void project_limits_free(struct project_limits *limits);
@@ -47,19 +46,22 @@ void project_limits_free(struct project_limits *limits);
 uint64_t project_limits_key(const struct project_limits *limits, struct slice project);
 
 /* Moves a connection from the project `from` (0 for a new connection) to the project `key`. Returns
- * false, and changes nothing, if that project has reached its limit or fair share. */
-bool project_limits_move(struct project_limits *limits, uint64_t from, uint64_t key,
+ * false, and changes nothing, if that project has reached its fair share, or `max` unless that is
+ * 0. */
+bool project_limits_move(struct project_limits *limits, uint64_t from, uint64_t key, unsigned max,
                          uint64_t now_us);
 /* Removes a connection that project_limits_move() has added. */
 void project_limits_leave(struct project_limits *limits, uint64_t key);
 unsigned project_limits_connections(const struct project_limits *limits, uint64_t key);
 
 /* Takes a token for one request. If the bucket is empty, returns false and sets *wait_us to the
- * time until the next token. */
-bool project_limits_take(struct project_limits *limits, uint64_t key, uint64_t now_us,
-                         uint64_t *wait_us);
+ * time until the next token. `rate` is per second, at most LIMIT_PROJECT_RATE; 0 means unlimited.
+ */
+bool project_limits_take(struct project_limits *limits, uint64_t key, unsigned rate,
+                         uint64_t now_us, uint64_t *wait_us);
 /* Takes a request even if the bucket is empty, which makes later requests wait longer. */
-void project_limits_borrow(struct project_limits *limits, uint64_t key, uint64_t now_us);
+void project_limits_borrow(struct project_limits *limits, uint64_t key, unsigned rate,
+                           uint64_t now_us);
 
 /* Returns whether an operation of this size fits both the node's limit and the project's share. */
 bool project_limits_may_begin(const struct project_limits *limits, uint64_t key, uint64_t bytes);

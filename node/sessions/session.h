@@ -8,6 +8,7 @@
 #include "node/sessions/transaction.h"
 #include "protocol/resp.h"
 
+struct meter;
 struct subscriptions;
 struct verb;
 struct waiter;
@@ -45,6 +46,9 @@ struct session {
     int version;           /* RESP 2 or 3 */
     struct session_access access;
     uint64_t project_key; /* the project that is charged in host->projects, or 0 */
+    struct meter *meter;  /* of the project that was last used, or NULL */
+    bool is_metered;      /* The current command counts as a request. */
+    size_t request_bytes; /* the size of its arguments */
     char name[SESSION_CLIENT_NAME + 1];
     uint64_t since_ms;
     uint64_t reset_ms;  /* when the connection was opened or last reset */

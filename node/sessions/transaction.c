@@ -37,6 +37,7 @@ void transaction_end(struct transaction *transaction) {
     drop_queue(transaction);
     transaction_unwatch(transaction);
     transaction->is_open = false;
+    transaction->request_bytes = 0;
     transaction->is_broken = false;
 }
 

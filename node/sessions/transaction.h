@@ -45,6 +45,7 @@ struct transaction {
     bool watch_failed;      /* a WATCH failed, so EXEC will fail */
     struct buffer project;  /* the project of the watched keys */
     uint64_t refused_watch; /* a digest of the WATCH that a limit refused, until it is repeated */
+    size_t request_bytes;   /* the size of the queued commands' arguments */
     unsigned rate_charged;  /* commands since WATCH or MULTI that requests_per_second has counted */
 };
 

@@ -36,6 +36,8 @@ enum verb_flag {
     VERB_NO_KEYSPACE = 1 << 17,
     VERB_CONTAINER = 1 << 18, /* has subcommands */
 
+    VERB_UNMETERED = 1 << 23, /* does not count toward the project's usage */
+
     /* Hints for clients. */
     VERB_FAST = 1 << 19,
     VERB_CONNECTION = 1 << 20, /* uses the connection's state, so shared connections refuse it */

@@ -1,4 +1,4 @@
-/* get, set, type, has, delete, clear, incr, ttl, usage, list. */
+/* get, set, type, has, delete, clear, incr, ttl, list. */
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
@@ -307,7 +307,7 @@ int run_clear(struct cli *cli, const struct arguments *arguments) {
     return code;
 }
 
-/* --- incr, ttl, usage ------------------------------------------------------------------------- */
+/* --- incr, ttl -------------------------------------------------------------------------------- */
 
 int run_incr(struct cli *cli, const struct arguments *arguments) {
     const char *by = arguments->n_words > 1 ? arguments->words[1] : "1";
@@ -352,12 +352,6 @@ static int print_ttl(struct cli *cli, const struct buffer *key, const ikv_reply 
 
 int run_ttl(struct cli *cli, const struct arguments *arguments) {
     return query_key(cli, arguments, "PTTL", print_ttl);
-}
-
-int run_usage(struct cli *cli, const struct arguments *arguments) {
-    struct arguments none = *arguments;
-    none.n_words = 0;
-    return run_project_info(cli, &none);
 }
 
 struct listing {

@@ -59,7 +59,9 @@ function parseCommand(words, isInTransaction) {
   }
   // The name that was checked is the one that is sent, so the server cannot interpret it differently.
   const name = words[0].slice(0, NAME_MAX).toUpperCase();
-  const isUsage = name === 'PROJECT' && words.length === 2 && typeof words[1] === 'string' && /^info$/i.test(words[1]);
+  // Neither form can name another project.
+  const isUsage = name === 'PROJECT' && typeof words[1] === 'string' &&
+    (words.length === 2 ? /^info$/i.test(words[1]) : words[1] === 'USAGE' && words[2] === '');
   if (!ALLOWED.has(name) && !(isInTransaction ? name === 'WATCHVER' && words.length === 3 : isUsage)) {
     throw new KvError('PERMISSION', `this ${JSON.stringify(name)} command is not allowed in a sandbox`);
   }

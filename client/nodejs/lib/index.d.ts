@@ -233,6 +233,32 @@ export interface Queue<T = any> {
   retryDead(options?: CallOptions): Promise<number>;
 }
 
+/** Both UTC dates have the form YYYY-MM-DD, and are included. The cluster keeps 62 days. */
+export interface DateRange {
+  from?: string;
+  to?: string;
+}
+
+/** Requests appear in the counts within a minute. */
+export interface DailyUsage {
+  date: string;
+  reads: number;
+  writes: number;
+  bytesReceived: number;
+  bytesSent: number;
+  scriptCpuMicroseconds: number;
+  refused: number;
+  /** This is the largest size that was measured on that day. */
+  storedBytes: number;
+}
+
+/** Each node enforces the two numbers separately. 0 means unlimited, and null means the node's configured default. */
+export interface ProjectLimits {
+  requestsPerSecond: number | null;
+  maxConnections: number | null;
+  state: 'active' | 'readonly' | 'suspended';
+}
+
 export interface Usage {
   /** The count includes expired keys that have not been purged yet. */
   keys: number;
@@ -417,6 +443,8 @@ export interface Kv {
   /** Removes the expiry, and resolves to whether the key had one. */
   persist(key: string): Promise<boolean>;
   persist(key: string, options?: CallOptions): Promise<boolean>;
+  /** With a date, the result also has the usage of each day, oldest first. The in-memory kv reports no days. */
+  usage(options: CallOptions & DateRange & ({ from: string } | { to: string })): Promise<Usage & { days: DailyUsage[] }>;
   usage(options?: CallOptions): Promise<Usage>;
   /** With `values`, lists [key, value] pairs. */
   list<T = any>(prefix: string | undefined, options: OrderedListOptions & { values: true }): KeyList<[key: string, value: T]>;
@@ -457,7 +485,7 @@ export interface TokenInfo {
   expiresAt: number | null;
 }
 
-/** Administers projects, which needs the `platform` role; `service` can call only create(), list(), dueQueues() and usage(). */
+/** Administers projects, which needs the `platform` role; `service` can call only create(), list(), dueQueues(), usage(), dailyUsage() and limits(). */
 export interface Projects {
   /**
    * Creates the project unless it exists. An existing project keeps its quota. Resolves to false if the project existed,
@@ -474,6 +502,11 @@ export interface Projects {
    */
   dueQueues(options?: CallOptions): AsyncIterableIterator<{ project: string; queue: string | null }>;
   usage(name: string, options?: CallOptions): Promise<Usage>;
+  /** Includes the usage of deleted projects with this name. */
+  dailyUsage(name: string, options?: CallOptions & DateRange): Promise<DailyUsage[]>;
+  limits(name: string, options?: CallOptions): Promise<ProjectLimits>;
+  /** Changes only the given fields. */
+  setLimits(name: string, limits: Partial<ProjectLimits>, options?: CallOptions): Promise<void>;
   /** A quota below the current usage deletes nothing, but prevents the project from growing. */
   setQuota(name: string, bytes: number, options?: CallOptions): Promise<void>;
   /** Creates a token, which cannot be retrieved later. It expires after `ttl` milliseconds, or never by default. */

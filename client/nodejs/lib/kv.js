@@ -17,6 +17,7 @@ const { Queue } = require('./queue.js');
 const rich = require('./rich.js');
 const { now } = require('./runtime.js');
 const { getStream, setStream } = require('./streams.js');
+const { DATES, rangeWords, toDays } = require('./usage.js');
 const { commonPrefix, EntryWatch, ValuedWatch } = require('./watch-values.js');
 const { Watch } = require('./watch.js');
 
@@ -534,10 +535,19 @@ class Kv {
     });
   }
 
-  usage(options) {
-    return new Promise((resolve, reject) => {
-      this.#request(Op.USAGE, '', '', 0, 0, options, resolve, reject, toUsage);
+  async usage(options) {
+    const { from, to, timeout, signal } = optionsBehindKey(options, [...CALL, ...DATES]) ?? {};
+    const range = rangeWords({ from, to });
+    const current = new Promise((resolve, reject) => {
+      this.#request(Op.USAGE, '', '', 0, 0, { timeout, signal }, resolve, reject, toUsage);
     });
+    if (range.length === 0) {
+      return current;
+    }
+    const [usage, days] = await Promise.all([current, new Promise((resolve, reject) => {
+      this.#command(['PROJECT', 'USAGE', '', ...range], { timeout, signal }, resolve, reject, toDays);
+    })]);
+    return { ...usage, days };
   }
 
   list(prefix, options) {

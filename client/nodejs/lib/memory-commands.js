@@ -517,6 +517,9 @@ function flush(rows, words) {
 
 /** @type {Handler} */
 function project(rows, words) {
+  if (words.length > 2 && upper(words[1]) === 'USAGE' && words[2].length === 0) {
+    return [Buffer.from('name'), Buffer.from(rows.project), Buffer.from('days'), []];
+  }
   if (words.length !== 2 || upper(words[1]) !== 'INFO') {
     throw refuse('the in-memory kv supports only PROJECT INFO, and only for its own project');
   }

@@ -7,6 +7,7 @@ const { toUsage } = require('./kv.js');
 const { CALL, optionsOf } = require('./options.js');
 const { PREFIX } = require('./queue-input.js');
 const { now, setTimeout } = require('./runtime.js');
+const { DATES, fieldsOf, rangeWords, toDays } = require('./usage.js');
 
 const PAGE = 1000;
 const RETRY_PAUSE_MS = 50;
@@ -19,6 +20,15 @@ function checkQuota(bytes) {
     throw new RangeError(`a quota must be from 0 to 2^50 bytes, not ${bytes}`);
   }
   return bytes;
+}
+
+/**
+ * @param {string} keyword
+ * @param {number | null | undefined} limit
+ * @param {string} name
+ */
+function limitWords(keyword, limit, name) {
+  return limit === undefined ? [] : [keyword, limit === null ? 'DEFAULT' : check.integer(limit, name)];
 }
 
 /** @param {any[]} pairs names and values in turn */
@@ -138,6 +148,39 @@ class Projects {
    */
   async setQuota(name, bytes, options) {
     await this.#run(['SET-QUOTA', check.projectName(name), checkQuota(bytes)], options);
+  }
+
+  /**
+   * @param {string} name
+   * @param {CallOptions & import('./index.js').DateRange} [options]
+   */
+  async dailyUsage(name, options) {
+    const { from, to, ...call } = optionsOf(options, [...DATES, ...CALL]) ?? {};
+    return toDays(await this.#run(['USAGE', check.projectName(name), ...rangeWords({ from, to })], call));
+  }
+
+  /**
+   * @param {string} name
+   * @param {CallOptions} [options]
+   */
+  async limits(name, options) {
+    const fields = fieldsOf(await this.#run(['LIMITS', check.projectName(name)], options));
+    return { requestsPerSecond: fields.requests_per_second, maxConnections: fields.max_connections, state: fields.state };
+  }
+
+  /**
+   * @param {string} name
+   * @param {Partial<import('./index.js').ProjectLimits>} limits
+   * @param {CallOptions} [options]
+   */
+  async setLimits(name, limits, options) {
+    const { requestsPerSecond, maxConnections, state } = optionsOf(limits, ['requestsPerSecond', 'maxConnections', 'state']) ?? {};
+    await this.#run([
+      'SET-LIMITS', check.projectName(name),
+      ...limitWords('RATE', requestsPerSecond, 'requestsPerSecond'),
+      ...limitWords('CONNECTIONS', maxConnections, 'maxConnections'),
+      ...(state === undefined ? [] : ['STATE', state]),
+    ], options);
   }
 
   /**

@@ -35,6 +35,29 @@ test('a project is created once, limited, listed and deleted', async () => {
   await Promise.all(calls.map((call) => assert.rejects(call, MISSING)));
 });
 
+test('limits are set, and usage is read by day', async () => {
+  const name = projectName();
+  const kv = platform.project(name, { create: true });
+  await kv.set('a', 1);
+  await projects.setLimits(name, { requestsPerSecond: 500, maxConnections: 9 });
+  await projects.setLimits(name, { maxConnections: null, state: 'readonly' });
+  assert.deepEqual(await projects.limits(name), { requestsPerSecond: 500, maxConnections: null, state: 'readonly' });
+  await assert.rejects(kv.set('a', 2), { code: 'PERMISSION', message: /read-only/ });
+  await assert.rejects(kv.usage({ from: 'today' }), TypeError);
+  const { port1, port2 } = new MessageChannel();
+  serveKv(kv, port1);
+  for (const each of [kv, await connectGuest(port2)]) {
+    const { keys, days } = await each.usage({ from: '2000-01-01' });
+    assert.deepEqual([keys, days.length, days[61].storedBytes], [1, 62, 2]);
+  }
+  port1.close();
+  await projects.delete(name);
+  const { date } = (await projects.dailyUsage(name))[9];
+  assert.deepEqual(await projects.dailyUsage(name, { from: date, to: date }), [
+    { date, reads: 0, writes: 0, bytesReceived: 0, bytesSent: 0, scriptCpuMicroseconds: 0, refused: 0, storedBytes: 0 },
+  ]);
+});
+
 test('tokens are added, listed and revoked', async () => {
   const name = projectName();
   await projects.create(name);

@@ -139,7 +139,7 @@ static bool on_checked(struct call_step *base, struct session *session, const st
     bool has_failed = result->kind == RESULT_ERROR;
     /* A missing barrier is not an error, because clients that resubscribe by themselves after a
      * reconnect do not retry. */
-    if (has_failed && (base->needs_feed || has_token(session))) {
+    if (has_failed && (base->needs_feed || has_token(session) || result->code == ERROR_NOPERM)) {
         subscriptions_end_reservation(session);
         return result->code != ERROR_NOAUTH && drop_if_stale(session, step);
     }
@@ -167,6 +167,12 @@ static void submit_check(struct call *call, struct feed_step *step) {
     call_submit_step(call, &step->base);
 }
 
+static bool may_be_suspended(const struct session *session) {
+    const struct session_host *host = session->host;
+    return host->meters != NULL &&
+           host->port.limits_version(host->port.data, session_shard(session)) != 0;
+}
+
 /* Subscribes to the `n` names that start at argv[1]. */
 static void check_and_begin(struct call *call, const struct feed_step *wanted, unsigned n) {
     struct feed_step *step = mem_zalloc(1, sizeof *step);
@@ -178,8 +184,11 @@ static void check_and_begin(struct call *call, const struct feed_step *wanted, u
             step->needs_barrier ||
             (!step->is_watch && subscriptions_need_barrier(call->session, call->argv[1 + i]));
     }
-    if (has_token(call->session) || subscriptions_are_far(call->session) ||
-        (step->needs_barrier && subscriptions_are_served(call->session))) {
+    bool is_served = subscriptions_are_served(call->session);
+    bool needs_check = has_token(call->session) || subscriptions_are_far(call->session) ||
+                       (step->needs_barrier && is_served);
+    if (needs_check || (is_served && may_be_suspended(call->session))) {
+        step->base.is_eventual = !needs_check;
         submit_check(call, step);
         return;
     }

@@ -1,5 +1,6 @@
 #include "node/machine/catalog/access.h"
 
+#include "node/machine/catalog/settings.h"
 #include "node/machine/codec/project_name.h"
 
 bool access_require_project(const struct project *project, const struct command *command,
@@ -32,8 +33,29 @@ static bool check_token(struct catalog *catalog, const struct project *project,
     return true;
 }
 
-bool access_is_allowed(struct catalog *catalog, const struct project *project,
-                       const struct command *command, struct result *result) {
+/* Maintenance continues in every state. ONCE still returns the result of a write that was applied
+ * earlier, and its nested write is checked separately. */
+static bool ignores_state(enum command_kind kind) {
+    return command_has(kind, TRAIT_ADMINISTERS | TRAIT_PROJECTLESS) || kind == COMMAND_PURGE ||
+           kind == COMMAND_LIST_PUT_BACK || kind == COMMAND_ZSET_PUT_BACK || kind == COMMAND_ONCE ||
+           kind == COMMAND_ONCE_OPEN || kind == COMMAND_ONCE_CLOSE;
+}
+
+static bool check_state(const struct catalog *catalog, const struct project *project,
+                        const struct command *command, struct result *result) {
+    bool is_read_only = project->state == PROJECT_READ_ONLY;
+    if (catalog->is_offline || ignores_state(command->kind) ||
+        (is_read_only && command_only_reads(command))) {
+        return true;
+    }
+    const struct project_label label = project_label(command->project);
+    const struct refusal refusal = {.id = is_read_only ? REFUSAL_READ_ONLY : REFUSAL_SUSPENDED,
+                                    .name = slice_of(label.text)};
+    return catalog_refuse(catalog, refusal, result);
+}
+
+static bool is_authorized(struct catalog *catalog, const struct project *project,
+                          const struct command *command, struct result *result) {
     if (project == NULL && catalog->slots.n_splits > 0 &&
         !command_has(command->kind, TRAIT_PROJECTLESS) &&
         !catalog_owns(catalog, command->project)) {
@@ -50,4 +72,11 @@ bool access_is_allowed(struct catalog *catalog, const struct project *project,
                access_require_project(project, command, result);
     }
     return check_token(catalog, project, command, result);
+}
+
+bool access_is_allowed(struct catalog *catalog, const struct project *project,
+                       const struct command *command, struct result *result) {
+    return is_authorized(catalog, project, command, result) &&
+           (project == NULL || project->state == PROJECT_ACTIVE ||
+            check_state(catalog, project, command, result));
 }

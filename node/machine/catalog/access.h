@@ -6,7 +6,7 @@
 #include "node/machine/catalog/catalog.h"
 
 /* Returns false and sets an error result if the command's project, which may be NULL, has moved to
- * another shard, or if its token does not allow it. */
+ * another shard, or if its token or the project's state does not allow it. */
 bool access_is_allowed(struct catalog *catalog, const struct project *project,
                        const struct command *command, struct result *result);
 /* Returns false and sets an error result if the project is NULL. */

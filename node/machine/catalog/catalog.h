@@ -17,6 +17,7 @@ struct catalog {
     struct buffer statements; /* queued for the next flush */
     uint64_t read_time_ms;    /* see machine_set_read_time() */
     uint64_t overdue_ms;      /* see machine_read_overdue_ms() */
+    bool is_offline;          /* A tool has opened the shard, and may read suspended projects. */
 };
 
 void catalog_free(struct catalog *catalog);

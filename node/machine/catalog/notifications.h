@@ -1,9 +1,7 @@
 /* A project's notify-keyspace-events setting.
  *
- * The flags are stored as the quota of a hidden project without keys, whose name is
- * PROJECT_OF_SETTINGS followed by the owner's name. Digests, snapshots, splits and backups
- * therefore cover them. Each event carries the flags that were off when it was applied, so every
- * node filters it in the same way, even a node without a replica. */
+ * settings.h stores the flags. Each event carries the flags that were off when it was applied, so
+ * every node filters it in the same way, even a node without a replica. */
 #pragma once
 
 #include "node/machine/catalog/projects.h"
@@ -30,11 +28,3 @@ enum notification_flag {
     NOTIFY_DEFAULT = NOTIFY_GENERIC | NOTIFY_STRING | NOTIFY_COLLECTIONS | NOTIFY_EXPIRED |
                      NOTIFY_KEYSPACE | NOTIFY_KEYEVENT
 };
-
-/* Returns the hidden project's name, which the caller frees. */
-struct buffer notifications_holder_name(struct slice owner);
-/* Returns the hidden project, or NULL if the owner has never set the flags. */
-struct project *notifications_holder(const struct projects *projects, struct slice owner);
-/* If `holder` is such a hidden project, updates its owner's `muted`. The owner has the lower ID, so
- * it is always loaded first. */
-void notifications_load(const struct projects *projects, const struct project *holder);

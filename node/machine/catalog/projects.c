@@ -129,8 +129,10 @@ bool projects_can_add(const struct projects *projects, struct slice name) {
     if (is_dependent(name)) {
         return project_database(name) < LIMIT_DATABASES && parent_of(projects, name) != NULL;
     }
-    size_t n_visible = projects->count - projects->n_hidden - projects->n_dependent;
-    return (project_is_hidden(name) ? projects->n_hidden : n_visible) < LIMIT_PROJECTS;
+    size_t n_visible =
+        projects->count - projects->n_hidden - projects->n_dependent - projects->n_usage;
+    return project_is_of_usage(name) ||
+           (project_is_hidden(name) ? projects->n_hidden : n_visible) < LIMIT_PROJECTS;
 }
 
 struct project *projects_add(struct projects *projects, struct slice name, uint64_t id) {
@@ -149,8 +151,11 @@ struct project *projects_add(struct projects *projects, struct slice name, uint6
     }
     projects->by_id[projects->count++] = project;
     project->owner = project;
+    project->is_internal = project_is_of_pages(name) || project_is_of_usage(name);
     if (is_dependent(name)) {
         attach(projects, project);
+    } else if (project_is_of_usage(name)) {
+        projects->n_usage++;
     } else {
         projects->n_hidden += project_is_hidden(name);
     }
@@ -187,6 +192,8 @@ static void release(struct projects *projects, struct project *project) {
     hash_table_remove(&projects->by_name, &project->node);
     if (is_dependent(project_name(project))) {
         detach(projects, project);
+    } else if (project_is_of_usage(project_name(project))) {
+        projects->n_usage--;
     } else {
         projects->n_hidden -= project_is_hidden(project_name(project));
     }

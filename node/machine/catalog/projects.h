@@ -52,7 +52,9 @@ struct project {
     struct project *next_dirty;
     bool is_dirty;
     bool is_removed;  /* removed, while it was on the dirty list */
-    bool holds_pages; /* A companion's keys and bytes are not part of the shard's totals. */
+    bool holds_pages; /* It is a companion. */
+    bool is_internal; /* Its rows are pages or usage, which the shard's totals omit. */
+    uint8_t state;    /* enum project_state */
     uint8_t database; /* see project_database() */
     /* The project that has the tokens, quota and settings. Only a database points to another. */
     struct project *owner;
@@ -83,6 +85,7 @@ struct projects {
     size_t count;
     size_t n_hidden;    /* included in `count`; see project_name.h */
     size_t n_dependent; /* databases and companions, which are in `count` but not in `n_hidden` */
+    size_t n_usage;     /* likewise; there is at most one for each slot */
     size_t capacity;
     uint64_t last_id; /* the highest ID ever assigned */
     struct hash_table by_name;

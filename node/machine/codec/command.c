@@ -119,6 +119,15 @@ bool command_includes(struct slice bytes, unsigned traits) {
     return (sum.traits & traits) != 0;
 }
 
+bool command_only_reads(const struct command *command) {
+    if (!is_script_effects(command->kind)) {
+        return !command_is_write(command->kind);
+    }
+    struct reader args = reader_make(command->args);
+    uint32_t n_args = skip_reply(&args, command->kind, command->n_args), n_watched = 0;
+    return read_watch_count(&args, n_args, &n_watched) && n_args == 1 + 2 * n_watched;
+}
+
 unsigned command_level(struct slice bytes) {
     struct command_rule sum = {0};
     add_rules(bytes, &sum);
@@ -276,6 +285,9 @@ static enum error_code check_project(const struct command *command, const struct
         return ERROR_NONE;
     }
     struct slice name = command->project;
+    if (rule->kind == COMMAND_PURGE && project_is_of_usage(name)) {
+        return ERROR_NONE;
+    }
     if (project_is_hidden(name) && may_use_hidden(name, rule)) {
         name = project_owner(name);
     }

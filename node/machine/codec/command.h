@@ -168,6 +168,8 @@ static inline bool command_runs_script(struct slice bytes) {
     return bytes.size > 0 && command_has(bytes.data[0], TRAIT_RUNS_SCRIPT | TRAIT_NESTS) &&
            command_includes(bytes, TRAIT_RUNS_SCRIPT);
 }
+/* Whether a decoded command is a read, or the effects of a script that has written nothing. */
+bool command_only_reads(const struct command *command);
 /* Returns the encoded write of a decoded ONCE. */
 struct slice command_in_once(const struct command *once);
 /* Returns the project_owner() of an encoded command, or an empty slice if it has none or is
@@ -182,7 +184,7 @@ void command_copy(struct buffer *out, const struct command *command);
 /* Does the same with a u32 size before it, which makes it an argument of another command. */
 void command_put_nested(struct buffer *out, const struct command *command);
 /* command_encode_numbers() encodes a command with up to this many numeric arguments. */
-enum { COMMAND_NUMBERS_MAX = 8 };
+enum { COMMAND_NUMBERS_MAX = 10 };
 void command_encode_numbers(struct buffer *out, const struct command *command,
                             const uint64_t *numbers, uint32_t n);
 /* Decodes and checks everything: kind, flags, project size, argument count and sizes against what

@@ -70,8 +70,15 @@ struct slice project_of_pages(struct slice database, uint8_t bytes[PROJECT_NAME_
                          bytes);
 }
 
+struct slice project_of_usage(struct slice project, uint8_t bytes[PROJECT_OF_USAGE_SIZE]) {
+    bytes[0] = PROJECT_OF_USAGE;
+    bytes_put_u16(bytes + 1, (uint16_t)project_slot(project));
+    return slice_make(bytes, PROJECT_OF_USAGE_SIZE);
+}
+
 struct project_label project_label(struct slice name) {
     struct project_label label;
+    name = project_is_of_usage(name) ? slice_of("(usage records)") : name;
     name = project_is_database(name) || project_is_of_pages(name) ? project_owner(name) : name;
     size_t most = sizeof label.text - sizeof "...";
     size_t size = name.size;

@@ -20,7 +20,7 @@ enum { PROJECT_OF_CREDENTIALS = 0x02 };
 static inline bool project_is_of_credentials(struct slice name) {
     return name.size > 0 && name.data[0] == PROJECT_OF_CREDENTIALS;
 }
-/* See node/machine/catalog/notifications.h. */
+/* See node/machine/catalog/settings.h. */
 enum { PROJECT_OF_SETTINGS = 0x03 };
 static inline bool project_is_of_settings(struct slice name) {
     return name.size > 0 && name.data[0] == PROJECT_OF_SETTINGS;
@@ -37,8 +37,13 @@ enum { PROJECT_OF_PAGES = 0x05 };
 static inline bool project_is_of_pages(struct slice name) {
     return name.size > 2 && name.data[0] == PROJECT_OF_PAGES;
 }
+/* The usage of all projects in a slot; see node/machine/exec/usage.h. The u16 slot follows. */
+enum { PROJECT_OF_USAGE = 0x06, PROJECT_OF_USAGE_SIZE = 3 };
+static inline bool project_is_of_usage(struct slice name) {
+    return name.size == PROJECT_OF_USAGE_SIZE && name.data[0] == PROJECT_OF_USAGE;
+}
 static inline bool project_is_hidden(struct slice name) {
-    return name.size > 0 && name.data[0] >= PROJECT_OF_SCRIPTS && name.data[0] <= PROJECT_OF_PAGES;
+    return name.size > 0 && name.data[0] >= PROJECT_OF_SCRIPTS && name.data[0] <= PROJECT_OF_USAGE;
 }
 /* Returns the number of a database or of its companion, and 0 for any other project. */
 static inline unsigned project_database(struct slice name) {
@@ -47,7 +52,7 @@ static inline unsigned project_database(struct slice name) {
 /* Returns the project whose scripts, settings, database or pages this project holds, or else the
  * name itself. */
 static inline struct slice project_owner(struct slice name) {
-    if (!project_is_hidden(name) || project_is_of_credentials(name)) {
+    if (!project_is_hidden(name) || project_is_of_credentials(name) || project_is_of_usage(name)) {
         return name;
     }
     size_t prefix = project_is_database(name) || project_is_of_pages(name) ? 2 : 1;
@@ -55,7 +60,8 @@ static inline struct slice project_owner(struct slice name) {
 }
 /* Hidden projects are in the same shard as their owner. */
 static inline unsigned project_slot(struct slice name) {
-    return slot_of(project_owner(name));
+    return project_is_of_usage(name) ? bytes_get_u16(name.data + 1) % SLOT_COUNT
+                                     : slot_of(project_owner(name));
 }
 /* Returns the name of the hidden project that holds the scripts, which all databases share. The
  * caller frees it. */
@@ -65,6 +71,7 @@ struct buffer project_of_scripts(struct slice project);
 struct slice project_of_database(struct slice project, unsigned database,
                                  uint8_t bytes[PROJECT_NAME_MAX]);
 struct slice project_of_pages(struct slice database, uint8_t bytes[PROJECT_NAME_MAX]);
+struct slice project_of_usage(struct slice project, uint8_t bytes[PROJECT_OF_USAGE_SIZE]);
 
 /* ERROR_TOOBIG: too long; ERROR_INVALID: empty, not UTF-8, or with a control character. */
 enum error_code project_name_check(struct slice name, struct error *error);

@@ -27,10 +27,11 @@ struct machine_state {
     unsigned split_steps;    /* slot_map_steps() of machine_slots() */
     uint64_t digest;         /* order-independent digest of all live rows and projects */
     uint64_t credentials;    /* the part of the digest that covers named credentials */
+    uint64_t limits;         /* changes with any project's limits; not replicated */
     uint64_t next_expiry_ms; /* this replica's lower bound; 0 when nothing expires */
     uint64_t keys;           /* in all projects, including expired keys that are not purged yet */
     uint64_t used_bytes;     /* the size of those keys and their values */
-    uint64_t page_bytes;     /* the size of the companions' rows */
+    uint64_t page_bytes;     /* the size of the rows of companions and of usage */
     uint64_t garbage_ms;     /* when the last garbage row that was only partly freed is due again */
     uint64_t projects;       /* includes the projects that hold scripts */
     uint64_t sessions;       /* idempotency sessions */

@@ -317,6 +317,7 @@ void apply_once(struct operation *op) {
     if (stored != NULL) {
         op->context->code =
             replay_result(op->context, session, sequence, stored, op->result, op->context->error);
+        op->result->is_replay = op->context->catalog->state.level >= MACHINE_LEVEL_5;
     } else if (may_run(op->context->executor, session, op->command, sequence, op->result)) {
         run_and_store(op, session, sequence);
     }

@@ -2,8 +2,10 @@
 #include "node/machine/catalog/access.h"
 #include "node/machine/catalog/credentials.h"
 #include "node/machine/catalog/notifications.h"
+#include "node/machine/catalog/settings.h"
 #include "node/machine/catalog/tokens.h"
 #include "node/machine/codec/project_name.h"
+#include "node/machine/exec/usage.h"
 #include "node/machine/keyspace/context.h"
 
 /* Reads a token for this project from the arguments, or refuses the command. */
@@ -63,8 +65,11 @@ void apply_project_delete(struct operation *op) {
     const struct projects *projects = &op->context->catalog->projects;
     struct buffer scripts = project_of_scripts(op->command->project);
     result_set_integer(op->result, op->project != NULL);
+    usage_note_deletion(op);
     remove_project(op, op->project);
-    remove_project(op, notifications_holder(projects, op->command->project));
+    struct project *holder = settings_holder(projects, op->command->project);
+    settings_retire(op->context->catalog, holder);
+    remove_project(op, holder);
     remove_project(op, projects_find(projects, buffer_slice(&scripts)));
     buffer_free(&scripts);
 }
@@ -87,19 +92,50 @@ void apply_project_set_quota(struct operation *op) {
     }
 }
 
+/* Returns NULL if the command is refused. */
+static struct project *open_settings(struct operation *op) {
+    struct buffer name = settings_holder_name(project_owner(op->command->project));
+    struct project *holder = keyspace_open_project(op, buffer_slice(&name));
+    buffer_free(&name);
+    return holder;
+}
+
 void apply_set_notifications(struct operation *op) {
     if (project_is_of_scripts(op->command->project)) {
         (void)access_require_project(NULL, op->command, op->result);
         return;
     }
-    struct buffer name = notifications_holder_name(project_owner(op->command->project));
-    struct project *holder =
-        keyspace_ensure_project(op) ? keyspace_open_project(op, buffer_slice(&name)) : NULL;
+    struct project *holder = keyspace_ensure_project(op) ? open_settings(op) : NULL;
     if (holder != NULL) {
-        catalog_set_quota(op->context->catalog, holder, next_number(op) & NOTIFY_ALL);
-        notifications_load(&op->context->catalog->projects, holder);
+        struct project_settings settings = settings_of(holder);
+        settings.notifications = (int64_t)(next_number(op) & NOTIFY_ALL);
+        settings_store(op->context->catalog, holder, &settings);
     }
-    buffer_free(&name);
+}
+
+static bool next_setting(struct operation *op, int64_t min, int64_t max, int64_t *setting) {
+    int64_t value = (int64_t)next_number(op);
+    *setting = value == SETTING_UNCHANGED ? *setting : value;
+    return (*setting >= min && *setting <= max) || OP_REFUSE(op, REFUSAL_LIMIT_RANGE);
+}
+
+void apply_project_set_limits(struct operation *op) {
+    struct catalog *catalog = op->context->catalog;
+    struct project_settings settings =
+        settings_of(settings_holder(&catalog->projects, op->command->project));
+    bool is_valid = access_require_project(op->project, op->command, op->result) &&
+                    next_setting(op, SETTING_DEFAULT, SETTING_MAX, &settings.rate) &&
+                    next_setting(op, SETTING_DEFAULT, SETTING_MAX, &settings.connections) &&
+                    next_setting(op, PROJECT_ACTIVE, PROJECT_SUSPENDED, &settings.state);
+    struct project *holder = is_valid ? open_settings(op) : NULL;
+    if (holder == NULL) {
+        return;
+    }
+    settings_store(catalog, holder, &settings);
+    if (settings.state == PROJECT_SUSPENDED) {
+        machine_event_record(op->context->keyspace->events, op->project, MACHINE_EVENT_REVOKED,
+                             SLICE_U64(COMMAND_TOKEN_OPEN));
+    }
 }
 
 /* ---- tokens ---- */

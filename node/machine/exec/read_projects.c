@@ -1,7 +1,8 @@
 /* Reads about projects and their tokens. */
 #include "base/limits.h"
+#include "node/machine/catalog/access.h"
 #include "node/machine/catalog/credentials.h"
-#include "node/machine/catalog/notifications.h"
+#include "node/machine/catalog/settings.h"
 #include "node/machine/codec/project_name.h"
 #include "node/machine/keyspace/context.h"
 
@@ -13,10 +14,14 @@ void read_project_list(struct operation *op) {
     size_t from = projects_index_after(projects, after);
     size_t left = projects->count - from;
     limit = limit < LIMIT_PROJECTS_LISTED ? limit : LIMIT_PROJECTS_LISTED;
-    uint32_t count = (uint32_t)(left < limit ? left : limit);
-    uint32_t shown = 0;
-    for (uint32_t i = 0; i < count; i++) {
-        shown += !project_is_hidden(project_name(projects->by_id[from + i]));
+    uint32_t count = 0, shown = 0;
+    /* Usage records appear in the background, and must not change the size of a page. */
+    for (uint64_t examined = 0; count < left; count++) {
+        struct slice name = project_name(projects->by_id[from + count]);
+        if (!project_is_of_usage(name) && examined++ == limit) {
+            break;
+        }
+        shown += !project_is_hidden(name);
     }
     bool has_splits = op->context->catalog->slots.n_splits > 0;
     result_begin_array(op->result, has_splits ? 3 : 2);
@@ -81,11 +86,27 @@ void read_authenticate(struct operation *op) {
     result_set_integer(op->result, token->access);
 }
 
+static struct project_settings settings_for(const struct operation *op) {
+    return settings_of(
+        settings_holder(&op->context->catalog->projects, project_owner(op->command->project)));
+}
+
 void read_notifications(struct operation *op) {
-    const struct project *holder =
-        notifications_holder(&op->context->catalog->projects, project_owner(op->command->project));
-    op->result->kind = holder != NULL ? RESULT_INTEGER : RESULT_NIL;
-    op->result->integer = holder != NULL ? (int64_t)holder->quota : 0;
+    int64_t flags = settings_for(op).notifications;
+    op->result->kind = RESULT_NIL;
+    if (flags != SETTING_DEFAULT) {
+        result_set_integer(op->result, flags);
+    }
+}
+
+void read_project_limits(struct operation *op) {
+    if (access_require_project(op->project, op->command, op->result)) {
+        const struct project_settings settings = settings_for(op);
+        op->result->kind = RESULT_INTEGERS;
+        buffer_put_u64(&op->result->data, (uint64_t)settings.rate);
+        buffer_put_u64(&op->result->data, (uint64_t)settings.connections);
+        buffer_put_u64(&op->result->data, (uint64_t)settings.state);
+    }
 }
 
 void read_usage(struct operation *op) {

@@ -60,6 +60,10 @@ static inline bool machine_event_is_change(const struct machine_event *event) {
     return event->kind >= MACHINE_EVENT_CHANGE;
 }
 
+static inline bool machine_event_is_suspension(const struct machine_event *event) {
+    return event->kind == MACHINE_EVENT_REVOKED && bytes_get_u64(event->key.data) == 0;
+}
+
 static inline bool machine_event_is_message(const struct machine_event *event) {
     return event->kind == MACHINE_EVENT_MESSAGE || event->kind == MACHINE_EVENT_SHARDED_MESSAGE;
 }

@@ -40,6 +40,9 @@ bool keyspace_requested_expiry(struct operation *op, const char *name, uint64_t 
 }
 
 static uint64_t initial_quota(const struct operation *op, struct slice project) {
+    if (project_is_of_settings(project)) {
+        return 0;
+    }
     return project_is_of_scripts(project) ? LIMIT_SCRIPT_TEXTS : op->context->default_quota;
 }
 

@@ -154,7 +154,7 @@ static inline void add_totals(struct catalog *catalog, struct project *project, 
     project->keys += keys;
     project->used_bytes += bytes;
     project->digest += digest;
-    if (project->holds_pages) {
+    if (project->is_internal) {
         catalog->state.page_bytes += bytes;
     } else {
         catalog->state.keys += keys;
@@ -243,7 +243,7 @@ enum error_code row_purge(struct keyspace *keyspace, struct project *project, st
     }
     code = row_discard_pages(keyspace, project, &old, error);
     if (code == ERROR_NONE) {
-        row_remove(keyspace, project, &old, MACHINE_EVENT_EXPIRED);
+        row_remove(keyspace, project, &old, project->is_internal ? 0 : MACHINE_EVENT_EXPIRED);
     }
     return code;
 }
@@ -313,7 +313,7 @@ static void clear_rows(struct keyspace *keyspace, struct project *project) {
 }
 
 void keyspace_clear(struct keyspace *keyspace, struct project *project) {
-    bool has_keys = project->keys > 0 && !project->holds_pages;
+    bool has_keys = project->keys > 0 && !project->is_internal;
     clear_rows(keyspace, project);
     if (project->pages != NULL) {
         clear_rows(keyspace, project->pages);

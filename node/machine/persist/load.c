@@ -1,7 +1,7 @@
 #include "node/machine/persist/load.h"
 
 #include "node/lsm/row/digest.h"
-#include "node/machine/catalog/notifications.h"
+#include "node/machine/catalog/settings.h"
 #include "node/machine/catalog/tokens.h"
 #include "node/machine/codec/project_name.h"
 #include "node/machine/exec/once_store.h"
@@ -107,7 +107,7 @@ static const char *load_project(void *data) {
     project->used_bytes = tables_u64(tables, all, PROJECT_USED_BYTES);
     project->keys = tables_u64(tables, all, PROJECT_KEYS);
     project->digest = tables_u64(tables, all, PROJECT_DIGEST);
-    notifications_load(&machine->catalog.projects, project);
+    settings_activate(&machine->catalog, project);
     return NULL;
 }
 
@@ -241,7 +241,7 @@ static enum error_code check_totals(struct machine *machine, struct error *error
     uint64_t digest = 0;
     for (size_t i = 0; i < machine->catalog.projects.count; i++) {
         const struct project *project = machine->catalog.projects.by_id[i];
-        if (project->holds_pages) {
+        if (project->is_internal) {
             machine->catalog.state.page_bytes += project->used_bytes;
         } else {
             keys += project->keys;
@@ -341,6 +341,7 @@ enum error_code machine_open_to_read(struct machine **machine,
                                      const struct machine_options *options, struct error *error) {
     *machine = machine_new(options);
     (*machine)->only_reads = true;
+    (*machine)->catalog.is_offline = true;
     enum error_code code = load_to_read(*machine, options, error);
     if (code != ERROR_NONE) {
         machine_free(*machine);

@@ -163,8 +163,8 @@ static enum error_code compare_projects(const struct recount *recount, struct er
         if (sums->digest != project->digest) {
             return differs(recount, error, "digest of a project", sums->digest, project->digest);
         }
-        total.keys += project->holds_pages ? 0 : sums->keys;
-        total.used_bytes += project->holds_pages ? 0 : sums->used_bytes;
+        total.keys += project->is_internal ? 0 : sums->keys;
+        total.used_bytes += project->is_internal ? 0 : sums->used_bytes;
         total.digest += sums->digest + digest_project(project->seed, project->quota);
     }
     if (total.keys != machine->catalog.state.keys) {

@@ -63,7 +63,8 @@ static bool on_event(void *data, const struct machine_event *event) {
     }
     /* The shard refuses the probe of a revoked token, which ends the wait. */
     LIST_EACH(struct wait_entry, entry, &queue->entries, link) {
-        if (slice_equal(event->key, SLICE_U64(entry->waiter->token))) {
+        if (machine_event_is_suspension(event) ||
+            slice_equal(event->key, SLICE_U64(entry->waiter->token))) {
             entry->waiter->must_probe = true;
             waiter_schedule(entry->waiter);
         }

@@ -4,6 +4,7 @@
 #include "node/machine/codec/project_name.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
+#include "node/sessions/meters.h"
 #include "node/sessions/project_limits.h"
 #include "node/sessions/pubsub/subscriptions_internal.h"
 
@@ -109,11 +110,11 @@ static void push_message(struct session *session, enum channel_kind kind, struct
     session_end_push(session);
 }
 
-static void end_access(struct session *session, const char *why) {
+static void end_access(struct session *session, const char *prefix, const char *why) {
     if (session->closing) {
         return;
     }
-    resp_write_error(session_begin_push(session), "NOAUTH", why);
+    resp_write_error(session_begin_push(session), prefix, why);
     session->host->stats.errors++;
     session->closing = true;
     session_end_push(session);
@@ -122,9 +123,14 @@ static void end_access(struct session *session, const char *why) {
 void subscriptions_revoke(struct session *session, uint64_t token,
                           const struct machine_event *event) {
     ASSERT(event->key.size == sizeof token);
-    if (bytes_get_u64(event->key.data) == token) {
-        end_access(session, "a token used by this connection's subscriptions was revoked or has "
-                            "expired, or its project was deleted");
+    if (machine_event_is_suspension(event)) {
+        end_access(session, "NOPERM",
+                   "the project of this connection's subscriptions is suspended (state); see "
+                   "PROJECT LIMITS");
+    } else if (bytes_get_u64(event->key.data) == token) {
+        end_access(session, "NOAUTH",
+                   "a token used by this connection's subscriptions was revoked or has "
+                   "expired, or its project was deleted");
     }
 }
 
@@ -192,6 +198,8 @@ static bool deliver(struct subscriber *subscriber, const struct machine_event *e
         return false;
     }
     push_message(subscriber->session, kind, name->by_name.node->name, channel, text);
+    meters_add(subscriber->session->host->meters, event->project, event->index, USAGE_BYTES_SENT,
+               channel.size + text.size);
     count_work(subscriber->session, text.size / BYTES_PER_WORK);
     subscriber->has_messages = subscriber->has_messages || is_published;
     return true;
@@ -276,7 +284,7 @@ static void subscriber_on_lost(void *data, enum feed_loss loss, uint64_t index) 
                      "the client does not read its messages fast enough: undelivered events were "
                      "discarded from the change feed's history (feed_history)");
     } else if (has_token(subscriber->token)) {
-        end_access(subscriber->session,
+        end_access(subscriber->session, "NOAUTH",
                    "the subscription ended because this replica skipped log entries and cannot "
                    "tell whether the token was revoked; connect again");
     } else if (subscriber->has_messages) {

@@ -14,6 +14,7 @@ struct watch {
     struct buffer prefix;
     uint64_t project_key; /* the project charged in host->projects, or 0 */
     uint64_t token;
+    uint64_t checked;      /* any suspension up to this index has ended */
     uint64_t start;        /* only events after this index are delivered */
     uint64_t settled;      /* all events up to this index have been delivered */
     uint64_t last_push_ms; /* the time of the last push */

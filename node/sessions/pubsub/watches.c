@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
+#include "node/sessions/meters.h"
 #include "node/sessions/pubsub/subscriptions_internal.h"
 
 static void push_watched(struct watch *watch, uint64_t index, struct slice kind, struct slice key) {
@@ -38,7 +39,9 @@ static bool is_watched(const struct watch *watch, const struct machine_event *ev
 static bool watch_on_event(void *data, const struct machine_event *event) {
     struct watch *watch = data;
     if (event->kind == MACHINE_EVENT_REVOKED) {
-        subscriptions_revoke(watch->session, watch->token, event);
+        if (!machine_event_is_suspension(event) || event->index > watch->checked) {
+            subscriptions_revoke(watch->session, watch->token, event);
+        }
         return true;
     }
     if (watch->session->closing || event->index <= watch->start ||
@@ -58,6 +61,8 @@ static bool watch_on_event(void *data, const struct machine_event *event) {
         watch, event->index,
         feed_event_name(machine_event_is_change(event) ? MACHINE_EVENT_CHANGE : event->kind),
         event->key);
+    meters_add(watch->session->host->meters, event->project, event->index, USAGE_BYTES_SENT,
+               event->key.size);
     watch->needs_progress = true;
     return true;
 }
@@ -143,6 +148,7 @@ enum watch_start subscriptions_watch(struct session *session, struct slice prefi
     watch->reader.listener = &watch_listener;
     watch->reader.data = watch;
     watch->token = session_access_token(&session->access);
+    watch->checked = since != SUBSCRIPTIONS_NOW ? since : feed_index(feed, session_shard(session));
     if (!open_watch(watch, from_now, index, since)) {
         *index = feed_oldest(feed, session_shard(session), session_project(session));
         mem_free(watch);

@@ -37,7 +37,7 @@ async function pair(context, limits = {}) {
 test('a guest cannot run administrative commands or name another project', async () => {
   const { send } = rawGuest();
   for (const line of [
-    'PROJECT USE other', 'project info other', 'PROJECT LIST', 'PROJECT DELETE other', 'AUTH other x', 'CLUSTER MEMBERS',
+    'PROJECT USE other', 'project info other', 'PROJECT USAGE other', 'PROJECT LIST', 'PROJECT DELETE other', 'AUTH other x', 'CLUSTER MEMBERS',
     'INFO', 'CLIENT LIST', 'CONFIG GET *', 'SLOWLOG GET', 'ONCE OPEN', 'MULTI', 'GET\0 a', 'WATCHVER a 1 b 2',
   ]) {
     const words = line.split(' ');

@@ -1,6 +1,9 @@
 /* How the keyspace stores collections: accounting, freeing pages, limits and databases. Lists stand
  * for all types. */
 #include "base/prng.h"
+#include "node/lsm/row/digest.h"
+#include "node/machine/codec/project_name.h"
+#include "node/machine/codec/usage.h"
 #include "tests/unit/node/machine/one_machine.h"
 
 static const char *const databases[] = {"p", "\4\11p", "\4\2p"};
@@ -270,9 +273,13 @@ KEYSPACE_TEST(a_project_takes_its_databases_and_pages_with_it) {
     fixture_reopen(&f);
     run(IN(0, PROJECT_DELETE, ), NULL, 0);
     assert_int_equal(machine_state(f.machine).projects, 0);
-    assert_int_equal(machine_state(f.machine).digest, 0);
-    assert_int_equal(page_bytes(), 0);
+    /* Once the usage records have expired, only their empty hidden project remains. */
+    uint8_t name[PROJECT_OF_USAGE_SIZE];
+    now_ms += (USAGE_DAYS + 2) * USAGE_DAY_MS;
     purge_step();
+    assert_int_equal(machine_state(f.machine).digest,
+                     digest_project(digest_seed(project_of_usage(slice_of("p"), name)), 0));
+    assert_int_equal(page_bytes(), 0);
     fixture_recount(&f);
 }
 

@@ -27,55 +27,55 @@ static uint64_t key_of(const struct project_limits *limits, unsigned number) {
 }
 
 TEST(connections_of_a_project) {
-    struct project_limits *limits = project_limits_new(2, 0, 7);
+    struct project_limits *limits = project_limits_new(7);
     uint64_t a = key_of(limits, 1), b = key_of(limits, 2);
     assert_true(a != b && a != 0);
-    assert_true(project_limits_move(limits, 0, a, 0) && project_limits_move(limits, 0, a, 0));
-    assert_false(project_limits_move(limits, 0, a, 0));
-    assert_true(project_limits_move(limits, 0, b, 0));
+    assert_true(project_limits_move(limits, 0, a, 2, 0) && project_limits_move(limits, 0, a, 2, 0));
+    assert_false(project_limits_move(limits, 0, a, 2, 0));
+    assert_true(project_limits_move(limits, 0, b, 2, 0));
     assert_int_equal(project_limits_connections(limits, a), 2);
     project_limits_leave(limits, a);
-    assert_true(project_limits_move(limits, 0, a, 0));
+    assert_true(project_limits_move(limits, 0, a, 2, 0));
     uint64_t wait_us = 0;
     for (int i = 0; i < 100000; i++) {
-        assert_true(project_limits_take(limits, a, 0, &wait_us)); /* no rate */
+        assert_true(project_limits_take(limits, a, 0, 0, &wait_us)); /* no rate */
     }
     project_limits_free(limits);
 }
 
 TEST(a_bucket_holds_a_second) {
-    struct project_limits *limits = project_limits_new(0, 100, 7);
+    struct project_limits *limits = project_limits_new(7);
     uint64_t key = key_of(limits, 1), wait_us = 0, now_us = 5 * (uint64_t)SECOND_US;
     for (int i = 0; i < 100; i++) {
-        assert_true(project_limits_take(limits, key, now_us, &wait_us));
+        assert_true(project_limits_take(limits, key, 100, now_us, &wait_us));
     }
-    assert_false(project_limits_take(limits, key, now_us, &wait_us));
+    assert_false(project_limits_take(limits, key, 100, now_us, &wait_us));
     assert_int_equal(wait_us, SECOND_US / 100);
     /* It comes back bit by bit, and no more than a second's worth. */
-    assert_false(project_limits_take(limits, key, now_us + wait_us - 1, &wait_us));
-    assert_true(project_limits_take(limits, key, now_us + SECOND_US / 100, &wait_us));
-    assert_false(project_limits_take(limits, key, now_us + SECOND_US / 100, &wait_us));
+    assert_false(project_limits_take(limits, key, 100, now_us + wait_us - 1, &wait_us));
+    assert_true(project_limits_take(limits, key, 100, now_us + SECOND_US / 100, &wait_us));
+    assert_false(project_limits_take(limits, key, 100, now_us + SECOND_US / 100, &wait_us));
     now_us += 100 * (uint64_t)SECOND_US;
     unsigned taken = 0;
-    while (project_limits_take(limits, key, now_us, &wait_us)) {
+    while (project_limits_take(limits, key, 100, now_us, &wait_us)) {
         taken++;
     }
     assert_int_equal(taken, 100);
     /* Another project has its own; in the long run the rate is kept. */
-    assert_true(project_limits_take(limits, key_of(limits, 2), now_us, &wait_us));
+    assert_true(project_limits_take(limits, key_of(limits, 2), 100, now_us, &wait_us));
     for (int ms = 0; ms < 10000; ms++) {
         now_us += 1000;
-        taken += project_limits_take(limits, key, now_us, &wait_us) ? 1 : 0;
+        taken += project_limits_take(limits, key, 100, now_us, &wait_us) ? 1 : 0;
     }
     assert_int_equal(taken, 1100);
     project_limits_free(limits);
 }
 
 TEST(the_highest_rate) {
-    struct project_limits *limits = project_limits_new(0, LIMIT_PROJECT_RATE, 7);
+    struct project_limits *limits = project_limits_new(7);
     uint64_t key = key_of(limits, 1), wait_us = 0;
     unsigned taken = 0;
-    while (project_limits_take(limits, key, SECOND_US, &wait_us)) {
+    while (project_limits_take(limits, key, LIMIT_PROJECT_RATE, SECOND_US, &wait_us)) {
         taken++;
     }
     assert_int_equal(taken, LIMIT_PROJECT_RATE);
@@ -83,29 +83,29 @@ TEST(the_highest_rate) {
 }
 
 TEST(projects_share_the_connections) {
-    struct project_limits *limits = project_limits_new(0, 0, 7);
+    struct project_limits *limits = project_limits_new(7);
     uint64_t greedy = key_of(limits, 1), other = key_of(limits, 2);
     project_limits_share(limits, &(struct project_shares){.connections = 1000});
     unsigned taken = 0;
-    while (project_limits_move(limits, 0, greedy, 0)) {
+    while (project_limits_move(limits, 0, greedy, 0, 0)) {
         taken++;
     }
     assert_int_equal(taken, 875);
     /* Nor by way of another project. */
-    assert_true(project_limits_move(limits, 0, other, 0));
-    assert_false(project_limits_move(limits, other, greedy, 0));
+    assert_true(project_limits_move(limits, 0, other, 0, 0));
+    assert_false(project_limits_move(limits, other, greedy, 0, 0));
     assert_int_equal(project_limits_connections(limits, other), 1);
     for (unsigned i = 3; i < 30; i++) {
-        assert_true(project_limits_move(limits, 0, key_of(limits, i), 0));
-        assert_true(project_limits_move(limits, 0, key_of(limits, i), 0));
+        assert_true(project_limits_move(limits, 0, key_of(limits, i), 0, 0));
+        assert_true(project_limits_move(limits, 0, key_of(limits, i), 0, 0));
     }
-    assert_true(project_limits_move(limits, greedy, other, 0));
+    assert_true(project_limits_move(limits, greedy, other, 0, 0));
     assert_int_equal(project_limits_connections(limits, greedy), taken - 1);
     project_limits_free(limits);
 }
 
 TEST(projects_share_what_is_under_way) {
-    struct project_limits *limits = project_limits_new(0, 0, 7);
+    struct project_limits *limits = project_limits_new(7);
     uint64_t greedy = key_of(limits, 1), other = key_of(limits, 2);
     project_limits_share(limits,
                          &(struct project_shares){.ops = 100, .op_bytes = UINT64_C(16) * GIB});
@@ -128,7 +128,7 @@ TEST(projects_share_what_is_under_way) {
 
 /* The last of some large operations must not take more than there is: nobody else could begin. */
 TEST(large_operations_leave_room) {
-    struct project_limits *limits = project_limits_new(0, 0, 7);
+    struct project_limits *limits = project_limits_new(7);
     uint64_t greedy = key_of(limits, 1), other = key_of(limits, 2);
     project_limits_share(limits, &(struct project_shares){.op_bytes = 2 * MIB});
     unsigned n = 0;
@@ -144,7 +144,7 @@ TEST(large_operations_leave_room) {
 }
 
 TEST(an_oversized_operation_neither_blocks_others_nor_starves) {
-    struct project_limits *limits = project_limits_new(0, 0, 7);
+    struct project_limits *limits = project_limits_new(7);
     uint64_t greedy = key_of(limits, 1), other = key_of(limits, 2);
     project_limits_share(limits, &(struct project_shares){.ops = 100, .op_bytes = MIB});
     project_limits_begin(limits, other, 100, 0);
@@ -161,21 +161,21 @@ TEST(an_oversized_operation_neither_blocks_others_nor_starves) {
 /* 100,000 projects at once take little, and what is over is forgotten. */
 TEST(memory_of_many_projects) {
     enum { PROJECTS = 100000 };
-    struct project_limits *limits = project_limits_new(10, 1, 42);
+    struct project_limits *limits = project_limits_new(42);
     uint64_t wait_us = 0, now_us = SECOND_US;
     for (unsigned i = 0; i < PROJECTS; i++) {
-        assert_true(project_limits_take(limits, key_of(limits, i), now_us, &wait_us));
+        assert_true(project_limits_take(limits, key_of(limits, i), 1, now_us, &wait_us));
     }
     for (unsigned i = 0; i < PROJECTS; i += 1000) {
-        assert_false(project_limits_take(limits, key_of(limits, i), now_us, &wait_us));
-        assert_true(project_limits_move(limits, 0, key_of(limits, i), now_us));
+        assert_false(project_limits_take(limits, key_of(limits, i), 1, now_us, &wait_us));
+        assert_true(project_limits_move(limits, 0, key_of(limits, i), 10, now_us));
     }
     assert_true(project_limits_memory(limits) <= 7 * MIB);
     for (unsigned second = 2; second < 200; second++) {
         now_us += 2 * SECOND_US;
         for (unsigned i = 0; i < 5000; i++) {
-            assert_true(
-                project_limits_take(limits, key_of(limits, second * 5000 + i), now_us, &wait_us));
+            assert_true(project_limits_take(limits, key_of(limits, second * 5000 + i), 1, now_us,
+                                            &wait_us));
         }
     }
     assert_true(project_limits_memory(limits) <= 896 * KIB);
@@ -337,7 +337,7 @@ static void begin(bool required, unsigned connections, unsigned rate) {
     secret_digest(slice_of("service-secret"), t.credentials.service);
     secret_digest(slice_of("admin-secret"), t.credentials.admin);
     t.host.credentials = &t.credentials;
-    t.host.projects = project_limits_new(connections, rate, 99);
+    t.host.projects = project_limits_new(99);
 }
 
 static struct session *dial(void) {

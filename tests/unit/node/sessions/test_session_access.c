@@ -249,11 +249,12 @@ TEST_WITH(every_verb_has_its_roles, setup_required, teardown) {
 /* The lists, in words, so that a flag that is forgotten shows. */
 TEST_WITH(who_may_give_what, setup_required, teardown) {
     static const char *const of_admins[] = {
-        "cluster|archive",   "cluster|backup",    "cluster|add",     "cluster|members",
-        "cluster|rebalance", "cluster|recover",   "cluster|remove",  "cluster|replace",
-        "cluster|transfer",  "config|resetstat",  "project|delete",  "project|set-quota",
-        "project|token",     "cluster|level",     "cluster|drain",   "cluster|split",
-        "cluster|isolate",   "credential|create", "credential|list", "credential|revoke",
+        "cluster|archive",    "cluster|backup",   "cluster|add",       "cluster|members",
+        "cluster|rebalance",  "cluster|recover",  "cluster|remove",    "cluster|replace",
+        "cluster|transfer",   "config|resetstat", "project|delete",    "project|set-quota",
+        "project|set-limits", "project|token",    "cluster|level",     "cluster|drain",
+        "cluster|split",      "cluster|isolate",  "credential|create", "credential|list",
+        "credential|revoke",
     };
     static const char *const of_services[] = {"cluster|health",  "cluster|history", "cluster|plan",
                                               "cluster|slowlog", "project|create",  "project|list",

@@ -451,7 +451,7 @@ TEST_WITH(copies_of_a_large_message_wait_for_memory, setup, teardown) {
     session_free(t.session);
     feed_free(t.feed);
     t.host.port.feed = t.feed = feed_new(1, MIB);
-    t.host.projects = project_limits_new(0, 0, 7);
+    t.host.projects = project_limits_new(7);
     project_limits_share(t.host.projects, &(struct project_shares){.names = 2 * sizeof text});
     for (unsigned i = 0; i < 2; i++) {
         t.session = sessions[i] = session_new(&t.host, "client", "node", on_wake, NULL);

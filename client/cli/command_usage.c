@@ -1,0 +1,170 @@
+/* usage and project limits. */
+#include <inttypes.h>
+#include <string.h>
+
+#include "base/json.h"
+#include "client/cli/commands.h"
+#include "formats/table/csv.h"
+
+static const char *const figures[] = {"reads",         "writes",  "bytes_received", "bytes_sent",
+                                      "script_cpu_us", "refused", "stored_bytes"};
+enum { N_FIGURES = sizeof figures / sizeof figures[0], N_SUMMED = N_FIGURES - 1 };
+
+/* Appends the option as a keyword and a value if it was given. Returns the new number of words. */
+static size_t add_option(ikv_bytes *words, size_t n, const struct arguments *arguments,
+                         const char *name) {
+    const char *value = argument_option(arguments, name);
+    if (value != NULL) {
+        words[n++] = ikv_text(name);
+        words[n++] = ikv_text(value);
+    }
+    return n;
+}
+
+/* ---- usage ---- */
+
+static void print_table(struct cli *cli, const ikv_value *days) {
+    uint64_t totals[N_FIGURES] = {0};
+    cli_print(cli, "%-10s", "date");
+    for (unsigned i = 0; i < N_FIGURES; i++) {
+        cli_print(cli, " %14s", figures[i]);
+    }
+    for (size_t at = 0; at < days->size; at++) {
+        cli_put(cli, "\n", 1);
+        cli_put_readable(cli, cli_field_text(&days->elements[at], "date"));
+        for (unsigned i = 0; i < N_FIGURES; i++) {
+            uint64_t number = cli_field_number(&days->elements[at], figures[i]);
+            totals[i] += number;
+            cli_print(cli, " %14" PRIu64, number);
+        }
+    }
+    cli_print(cli, "\n%-10s", "total");
+    for (unsigned i = 0; i < N_SUMMED; i++) {
+        cli_print(cli, " %14" PRIu64, totals[i]);
+    }
+    cli_put(cli, "\n", 1);
+}
+
+static void print_csv(struct cli *cli, struct slice name, const ikv_value *days) {
+    cli_print(cli, "project,date");
+    for (unsigned i = 0; i < N_FIGURES; i++) {
+        cli_print(cli, ",%s", figures[i]);
+    }
+    for (size_t at = 0; at < days->size; at++) {
+        cli_put(cli, "\n", 1);
+        csv_write(&cli->out, name, true);
+        cli_put(cli, ",", 1);
+        csv_write(&cli->out, cli_field_text(&days->elements[at], "date"), true);
+        for (unsigned i = 0; i < N_FIGURES; i++) {
+            cli_print(cli, ",%" PRIu64, cli_field_number(&days->elements[at], figures[i]));
+        }
+    }
+    cli_put(cli, "\n", 1);
+}
+
+static void print_json(struct cli *cli, struct slice name, const ikv_value *days) {
+    json_open(&cli->out, NULL, '{');
+    json_put_bytes(&cli->out, "name", name);
+    json_open(&cli->out, "days", '[');
+    for (size_t at = 0; at < days->size; at++) {
+        const ikv_value *day = &days->elements[at];
+        json_open(&cli->out, NULL, '{');
+        json_put_bytes(&cli->out, "date", cli_field_text(day, "date"));
+        for (unsigned i = 0; i < N_FIGURES; i++) {
+            json_put_unsigned(&cli->out, figures[i], cli_field_number(day, figures[i]));
+        }
+        json_close(&cli->out, '}');
+    }
+    json_close(&cli->out, ']');
+    cli_json_close(cli);
+}
+
+static int print_usage(struct cli *cli, const ikv_value *usage, bool is_csv) {
+    const ikv_value *days = cli_field(usage, "days");
+    if (days == NULL || days->type != IKV_ARRAY) {
+        return cli_fail(cli, EXIT_REFUSED, "the server's reply has no list of days");
+    }
+    if (cli->json) {
+        print_json(cli, cli_field_text(usage, "name"), days);
+    } else if (is_csv) {
+        print_csv(cli, cli_field_text(usage, "name"), days);
+    } else {
+        print_table(cli, days);
+    }
+    return EXIT_OK;
+}
+
+int run_usage(struct cli *cli, const struct arguments *arguments) {
+    ikv_bytes words[7] = {ikv_text("PROJECT"), ikv_text("USAGE")};
+    size_t n = add_option(words, 3, arguments, "from");
+    n = add_option(words, n, arguments, "to");
+    bool is_csv = argument_option(arguments, "csv") != NULL;
+    if (n == 3 && !is_csv) {
+        return run_project_info(cli, arguments);
+    }
+    if (is_csv && cli->json) {
+        return cli_fail(cli, EXIT_USAGE, "--csv and --json are mutually exclusive");
+    }
+    ikv_reply *reply = NULL;
+    words[2] = ikv_text(cli->connection.project != NULL ? cli->connection.project : "default");
+    int code = cli_call(cli, n, words, &reply);
+    code = code == EXIT_OK ? print_usage(cli, ikv_reply_value(reply), is_csv) : code;
+    ikv_reply_free(reply);
+    return code;
+}
+
+/* ---- limits ---- */
+
+static void print_limit(struct cli *cli, const ikv_value *limits, const char *default_name) {
+    const char *name = default_name + strlen("default_");
+    const ikv_value *own = cli_field(limits, name);
+    bool is_own = own != NULL && own->type == IKV_INTEGER;
+    uint64_t limit = cli_field_number(limits, is_own ? name : default_name);
+    const char *source = is_own ? "" : " (default)";
+    if (cli->json) {
+        if (is_own) {
+            json_put_unsigned(&cli->out, name, limit);
+        } else {
+            json_put_null(&cli->out, name);
+        }
+        json_put_unsigned(&cli->out, default_name, cli_field_number(limits, default_name));
+    } else if (limit == 0) {
+        cli_print(cli, "%-20s unlimited%s\n", name, source);
+    } else {
+        cli_print(cli, "%-20s %" PRIu64 " per node%s\n", name, limit, source);
+    }
+}
+
+static void print_limits(struct cli *cli, const ikv_value *limits) {
+    char state[16];
+    cli_field_copy(limits, "state", state, sizeof state);
+    if (cli->json) {
+        json_open(&cli->out, NULL, '{');
+        json_put_bytes(&cli->out, "name", cli_field_text(limits, "name"));
+        json_put_text(&cli->out, "state", state);
+    } else {
+        cli_print(cli, "%-20s %s\n", "state", state);
+    }
+    print_limit(cli, limits, "default_requests_per_second");
+    print_limit(cli, limits, "default_max_connections");
+    if (cli->json) {
+        cli_json_close(cli);
+    }
+}
+
+int run_project_limits(struct cli *cli, const struct arguments *arguments) {
+    ikv_bytes words[9] = {ikv_text("PROJECT"), ikv_text("SET-LIMITS"),
+                          ikv_text(arguments->words[0])};
+    ikv_reply *reply = NULL;
+    size_t n = add_option(words, 3, arguments, "rate");
+    n = add_option(words, n, arguments, "connections");
+    n = add_option(words, n, arguments, "state");
+    int code = n > 3 ? cli_call_node(cli, n, words, NULL) : EXIT_OK;
+    words[1] = ikv_text("LIMITS");
+    code = code == EXIT_OK ? cli_call(cli, 3, words, &reply) : code;
+    if (code == EXIT_OK) {
+        print_limits(cli, ikv_reply_value(reply));
+    }
+    ikv_reply_free(reply);
+    return code;
+}

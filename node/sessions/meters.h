@@ -1,0 +1,61 @@
+/* Counts the usage of the projects that are active on this node, and caches their limits.
+ *
+ * A meter periodically turns its counts into a numbered report, and resends that report until the
+ * project's shard confirms it. The shard ignores duplicates. A stopping node saves its reports in a
+ * file instead of waiting for a quorum, and sends them after its next start. Event loop only. */
+#pragma once
+
+#include "node/machine/codec/usage.h"
+#include "node/sessions/host.h"
+
+struct meter {
+    struct hash_node node; /* The hash is the project_limits_key(). */
+    uint64_t counts[USAGE_COUNTERS];
+    uint64_t first_index; /* the first log index that a counted request saw, or 0 */
+    unsigned references;  /* The meter is not freed while this is above 0. */
+    bool is_used;         /* since the limits were last read */
+    /* The project's own limits, or SETTING_DEFAULT. */
+    int32_t rate;
+    int32_t connections;
+
+    /* The remaining fields are private. */
+    bool is_reporting;
+    bool is_reading;
+    uint16_t slot;
+    uint16_t name_size;
+    struct list_node link;
+    uint64_t visit_ms;
+    uint64_t report_ms;
+    uint64_t limits_version;
+    struct buffer reports; /* unconfirmed operations, oldest first, each with its u32 size */
+    uint8_t name[];
+};
+
+/* `sender` must be unique to this process. Loads the reports that were saved in `dir`. */
+struct meters *meters_open(struct session_host *host, const char *dir, uint64_t sender,
+                           uint64_t interval_ms);
+/* Call this when a shutdown begins. */
+void meters_prepare_close(struct meters *meters);
+/* Saves the unconfirmed counts. No operation may be in flight. */
+void meters_close(struct meters *meters);
+void meters_tick(struct meters *meters, uint64_t now_ms);
+
+/* Returns the project's meter, or NULL if there are too many. Without a reference, it is valid
+ * until the next tick. */
+struct meter *meters_get(struct meters *meters, struct slice project);
+/* Counts work that was done at a log index. `meters` may be NULL. */
+void meters_add(struct meters *meters, struct slice project, uint64_t index,
+                enum usage_figure figure, uint64_t amount);
+
+static inline void meter_note_index(struct meter *meter, uint64_t index) {
+    if (meter->first_index == 0) {
+        meter->first_index = index;
+    }
+}
+
+static inline void meter_release(struct meter **meter) {
+    if (*meter != NULL) {
+        (*meter)->references--;
+        *meter = NULL;
+    }
+}
