@@ -78,6 +78,8 @@ SCENARIO(expiry_has_one_step_in_flight) {
 /* The first leader's search has passed the key, but its purge entry is replaced. */
 SCENARIO_SEEDS(expiry_resumes_after_a_purge_entry_is_lost, 3) {
     struct node *leader = start();
+    /* The flush below would be skipped while an earlier one is running. */
+    UNTIL(shard_of(leader)->state.flushed_index == shard_of(leader)->state.applied_index);
     struct talk *reader = talk_to(leader->id);
     EXPECT_ANSWER("OK", leader->id, "SET k v PX 1000");
     run_in_node(leader, flush, shard_of(leader));
