@@ -13,6 +13,7 @@ import { LoadPage } from "./projects/load-page";
 import { ProjectsPage } from "./projects/projects-page";
 import { QueuesPage } from "./projects/queues-page";
 import { SettingsPage } from "./projects/settings-page";
+import { UsagePage } from "./projects/usage-page";
 import { PromptPage } from "./prompt/prompt-page";
 import { databaseOf, link, type Page, usePage } from "./route";
 import { SignIn } from "./sign-in";
@@ -128,6 +129,9 @@ function Pages(props: { session: Session; page: Page; cluster: Loaded<Cluster | 
                 {page.name === "prompt" && <PromptPage name={page.project} session={session} />}
             </DatabaseContext.Provider>
         );
+    }
+    if (page.name === "usage") {
+        return <UsagePage key={page.project} name={page.project} session={session} />;
     }
     if (page.name === "connect") {
         return <ConnectPage key={page.project} name={page.project} session={session} />;

@@ -23,7 +23,7 @@ export type Page =
     | { name: "keys"; project: string; db?: string; show?: Shown }
     | { name: "queues"; project: string; db?: string }
     | { name: "load" | "prompt"; project: string; db?: string }
-    | { name: "settings" | "connect"; project: string };
+    | { name: "settings" | "connect" | "usage"; project: string };
 
 export function parse(hash: string): Page {
     const [first, second, ...rest] = hash.replace(/^#\/?/, "").split("/");
@@ -46,6 +46,7 @@ export function parse(hash: string): Page {
         case "load":
         case "prompt":
             return { name: third, project, ...database };
+        case "usage":
         case "connect":
         case "settings":
             return { name: third, project };
@@ -79,6 +80,7 @@ export function link(page: Page): string {
         case "queues":
         case "load":
         case "prompt":
+        case "usage":
         case "connect":
         case "settings":
             return `${projectLink(page)}/${page.name}`;

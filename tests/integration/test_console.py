@@ -199,6 +199,12 @@ class Cluster(NodeTest):
         prepare()
         self.run_file("prompt.test.mjs", prepare=spread_with_authentication, n=1)
 
+    @long
+    def test_usage_and_limits(self):
+        prepare()
+        settings = {"n": 1, "usage_interval_ms": 100}
+        self.run_file("usage.test.mjs", prepare=spread_with_authentication, **settings)
+
     def run_examples(self, **options):
         prepare()
         test_nodejs.build()

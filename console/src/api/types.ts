@@ -300,3 +300,24 @@ export interface Addresses {
     tls: boolean;
     nodes: Address[];
 }
+
+export interface UsageDay {
+    /** In UTC, as YYYY-MM-DD. */
+    date: string;
+    reads: number;
+    writes: number;
+    bytes_received: number;
+    bytes_sent: number;
+    script_cpu_us: number;
+    refused: number;
+    stored_bytes: number;
+}
+
+/** Limits apply per node. Null selects the default, and 0 means unlimited. */
+export interface Limits {
+    state: "active" | "readonly" | "suspended";
+    requests_per_second: number | null;
+    max_connections: number | null;
+    default_requests_per_second: number;
+    default_max_connections: number;
+}

@@ -5,6 +5,7 @@ import { useState } from "preact/hooks";
 import type { Figure, History, Mark, Points } from "../api/types";
 import { bytes, clock, latency, number, rate } from "../format";
 import { Failure, Waiting } from "../ui/parts";
+import { axisTop, Scale } from "../ui/scale";
 import { type Range, RANGES, useHistory } from "./history";
 
 type Fold = (...values: number[]) => number;
@@ -76,15 +77,6 @@ function lineOf(points: Points, top: number): string {
     return line;
 }
 
-/** Rounds the peak up so that the top of the axis and its half are whole, round values. */
-function axisTop(peak: number, is_binary: boolean): number {
-    const least = Math.max(2, peak);
-    const unit = is_binary ? 1024 ** Math.floor(Math.log2(least) / 10) : 1;
-    const decade = 10 ** Math.floor(Math.log10(least / unit));
-    const top = decade * ([1, 2, 4, 6, 8].find((step) => step * decade * unit >= least) ?? 10);
-    return unit * (is_binary && top >= 1000 ? 1024 : top);
-}
-
 /** Steps of the golden angle keep hues apart, and a node keeps its colour when others leave. */
 function colourOf(node: number): Record<string, string> {
     return { "--hue": String(Math.round(112 + node * 137.5) % 360) };
@@ -121,11 +113,7 @@ function GraphView(props: { graph: Graph; history: History; at: number; onAt: (a
             <figcaption>
                 {graph.title} <strong>{value === null ? "–" : graph.say(value)}</strong>
             </figcaption>
-            <div class="scale" aria-hidden="true">
-                {[top, top / 2, 0].map((level) => (
-                    <span key={level}>{label(level)}</span>
-                ))}
-            </div>
+            <Scale top={top} format={label} />
             <svg
                 class={graph.is_bad === true && peak > 1 ? "graph bad" : "graph"}
                 viewBox={`0 0 100 ${HEIGHT}`}

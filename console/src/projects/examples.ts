@@ -19,6 +19,7 @@ interface Example {
     code: (target: Target) => string;
 }
 
+const NEEDS_LINUX = "On macOS and Windows, list the HTTP URLs of the nodes instead.";
 const ONE_ADDRESS = "This client uses one address. Any node works, so use a load balancer in production.";
 
 function literal(text: string): string {
@@ -110,7 +111,7 @@ END`;
 const NODE_CLIENT = { ca_variable: "NODE_EXTRA_CA_CERTS", note: ONE_ADDRESS };
 
 export const EXAMPLES: [Example, ...Example[]] = [
-    { name: "kv", packages: "invoke-kv", ca_variable: "SSL_CERT_FILE", note: "This client fails over between nodes.", code: kv },
+    { name: "kv", packages: "invoke-kv", ca_variable: "SSL_CERT_FILE", note: NEEDS_LINUX, code: kv },
     { name: "ioredis", packages: "ioredis", ...NODE_CLIENT, code: ioredis },
     { name: "@upstash/redis", packages: "@upstash/redis", ...NODE_CLIENT, code: upstash },
     { name: "BullMQ", packages: "bullmq ioredis", ...NODE_CLIENT, code: bullmq },
