@@ -71,18 +71,25 @@ static void slot_attach_meter(struct reply_slot *slot, bool is_write) {
     }
 }
 
-/* The slot keeps its meter if the size of its reply remains to be counted. */
-static inline void count_usage(struct reply_slot *slot, unsigned result) {
-    struct meter *meter = slot->meter;
-    enum request_outcome outcome = result == 0 ? REQUEST_SERVED : requests_outcome(result);
-    if (outcome != REQUEST_FAILED) {
-        meter_note_index(meter, slot->op.seen_index);
+/* Returns true if the request counts as served despite its error. */
+__attribute__((cold, noinline)) static bool count_error(struct reply_slot *slot, unsigned result) {
+    enum request_outcome outcome = requests_outcome(result);
+    if (outcome == REQUEST_REFUSED) {
+        meter_note_index(slot->meter, slot->op.seen_index);
+        slot->meter->counts[USAGE_REFUSED]++;
     }
-    if (outcome != REQUEST_SERVED) {
-        meter->counts[USAGE_REFUSED] += outcome == REQUEST_REFUSED;
+    return outcome == REQUEST_SERVED;
+}
+
+/* The slot keeps its meter if the size of its reply remains to be counted. */
+__attribute__((always_inline)) static inline void count_usage(struct reply_slot *slot,
+                                                              unsigned result) {
+    struct meter *meter = slot->meter;
+    if (result != 0 && !count_error(slot, result)) {
         meter_release(&slot->meter);
         return;
     }
+    meter_note_index(meter, slot->op.seen_index);
     meter->counts[slot->figure]++;
     meter->counts[USAGE_BYTES_RECEIVED] += slot->request_bytes;
     if (!slot->is_op) { /* The replies of later commands may be appended to this one. */
@@ -437,7 +444,8 @@ static unsigned slot_result_number(const struct reply_slot *slot) {
                        : requests_result_of(buffer_slice(&slot->local));
 }
 
-static void count_op(struct reply_slot *slot, unsigned result, uint64_t took_us) {
+__attribute__((always_inline)) static inline void count_op(struct reply_slot *slot, unsigned result,
+                                                           uint64_t took_us) {
     if (slot->meter != NULL) {
         count_usage(slot, result);
     }

@@ -20,21 +20,22 @@ static bool uses_project(const struct verb *verb) {
 
 /* ---- usage ---- */
 
-static void switch_meter(struct session *session) {
+__attribute__((noinline)) static bool switch_meter(struct session *session) {
+    if (session->host->meters == NULL) {
+        return false;
+    }
     meter_release(&session->meter);
     session->meter = meters_get(session->host->meters, session_project(session));
     if (session->meter != NULL) {
         session->meter->references++;
     }
+    return session->meter != NULL;
 }
 
 /* Points session->meter at the current project. Returns false if it has no meter. */
 static inline bool attach_meter(struct session *session) {
-    if ((session->meter == NULL || session->meter->node.hash != session->project_key) &&
-        session->host->meters != NULL) {
-        switch_meter(session);
-    }
-    return session->meter != NULL;
+    return (session->meter != NULL && session->meter->node.hash == session->project_key) ||
+           switch_meter(session);
 }
 
 void session_limits_count_refusal(struct session *session) {
@@ -302,7 +303,8 @@ static void leave_if_surplus(struct session *session) {
     }
 }
 
-static bool admit_project(struct call *call, const struct verb *verb, size_t bytes) {
+__attribute__((always_inline)) static inline bool
+admit_project(struct call *call, const struct verb *verb, size_t bytes) {
     struct session *session = call->session;
     struct session_host *host = session->host;
     struct slice project = session_project(session);
