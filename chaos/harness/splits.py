@@ -11,7 +11,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from harness import resp
+from harness.resp import Client, ReplyError, slot_of
 from harness.server import Server
 
 SLOTS = 16384
@@ -37,7 +37,7 @@ def _fields(pairs: Sequence[Any]) -> dict[str, Any]:
     return dict(zip((name.decode() for name in pairs[::2]), values))
 
 
-def splits_of(client: resp.Client) -> list[Split]:
+def splits_of(client: Client) -> list[Split]:
     return [Split(**_fields(pairs)) for pairs in client.call("CLUSTER", "SPLITS")]
 
 
@@ -50,16 +50,16 @@ def why_open(node: Server) -> str | None:
     """None when the node knows of no split that is under way."""
     try:
         return next((str(split) for split in splits_at(node) if split.state != "done"), None)
-    except (OSError, resp.ReplyError) as error:
+    except (OSError, ReplyError) as error:
         return f"it does not tell of splits: {error}"
 
 
-def projects_of(client: resp.Client) -> list[str]:
+def projects_of(client: Client) -> list[str]:
     """Some of those that exist."""
     return [name.decode() for name in client.call("PROJECT", "LIST", "COUNT", 200)[1]]
 
 
-def shard_of(client: resp.Client, project: str) -> int:
+def shard_of(client: Client, project: str) -> int:
     return int(_fields(client.call("PROJECT", "INFO", project))["shard"])
 
 
@@ -74,7 +74,7 @@ def owners_of(n_founded: int, splits: Sequence[Split]) -> list[int]:
 
 def project_in(owners: Sequence[int], shard: int, prefix: str) -> str:
     names = (f"{prefix}-{number}" for number in itertools.count())
-    return next(name for name in names if owners[resp.slot_of(name)] == shard)
+    return next(name for name in names if owners[slot_of(name)] == shard)
 
 
 def disagreements(told: Mapping[str, list[Split]]) -> list[str]:
@@ -90,7 +90,7 @@ def disagreements(told: Mapping[str, list[Split]]) -> list[str]:
 def _slot_of(name: bytes) -> int:
     if name.startswith(OF_USAGE):
         return int.from_bytes(name[1:], "little")
-    return int(resp.slot_of(HIDDEN_PREFIX.sub("", name.decode())))
+    return int(slot_of(HIDDEN_PREFIX.sub("", name.decode())))
 
 
 def strangers(what: str, exported: str, shard: int, owners: Sequence[int]) -> list[str]:

@@ -23,6 +23,7 @@
 #include "node/sandbox/fork_server.h"
 #include "node/sandbox/node_link.h"
 #include "node/sandbox/runner.h"
+#include "os/clock.h"
 
 /* A sandbox is confined to computation and I/O on its existing descriptors. */
 
@@ -119,10 +120,8 @@ static struct runner runner;
  * coarse, so this uses the thread's. */
 static uint32_t take_cpu_us(void) {
     static uint64_t taken_us;
-    struct timespec now = {0};
-    (void)clock_gettime(CLOCK_THREAD_CPUTIME_ID, &now);
     uint64_t before_us = taken_us;
-    taken_us = (uint64_t)now.tv_sec * 1000000 + (uint64_t)now.tv_nsec / 1000;
+    taken_us = clock_read_ns(CLOCK_THREAD_CPUTIME_ID) / 1000;
     return (uint32_t)(taken_us - before_us);
 }
 

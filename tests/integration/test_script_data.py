@@ -162,7 +162,8 @@ class ScriptDataTest(ClusterTest):
     def test_workers_take_jobs_at_the_quota_within_a_bounded_reserve(self):
         self.call("RPUSH", "wait", *"abc")
         self.call("PROJECT", "SET-QUOTA", "default", self.call("MEMORY", "USAGE", "wait"))
-        take = "redis.call('SET', 'lock', ARGV[2]) return redis.call('RPOPLPUSH', ARGV[1], 'active')"
+        take = """redis.call('SET', 'lock', ARGV[2])
+                  return redis.call('RPOPLPUSH', ARGV[1], 'active')"""
         self.assertEqual(self.call("BLMOVE", "wait", "processing", "LEFT", "LEFT", 0), b"a")
         self.assertEqual(self.eval(take, "wait", "token"), b"c")
         self.call("LMOVE", "processing", "wait", "LEFT", "LEFT")
