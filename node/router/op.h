@@ -73,7 +73,7 @@ struct op {
     uint64_t arrival;  /* increases in order of submission */
     bool is_misrouted; /* OP_MOVING: `shard` has replied that the project has moved */
     bool is_script;    /* write: has an EVAL, which the leader runs before it proposes anything */
-    bool is_held;      /* OP_FORWARDED: the leader has queued it behind scripts of its project */
+    bool is_held;      /* The leader has queued it behind scripts of its project. */
     enum op_state state;
     uint64_t sequence;    /* 0 until the operation is first sent */
     uint64_t project;     /* see router_project() */

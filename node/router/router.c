@@ -63,6 +63,7 @@ void router_finish(struct router *router, struct op *op, struct result *result) 
     list_remove(&op->link);
     if (!op->is_forwarded) {
         router_leave_window(&router->routes[op->shard], op);
+        fair_queue_release(&router->routes[op->shard].queue, op);
         if (op->sequence != 0) {
             release_sequence(router, op);
         }
@@ -116,6 +117,7 @@ void router_park(struct route *route, struct op *op) {
     struct list_node *at = route->parked.prev;
     list_remove(&op->link);
     router_leave_window(route, op);
+    fair_queue_release(&route->queue, op);
     op->state = OP_PARKED;
     while (at != &route->parked && LIST_ENTRY(at, struct op, link)->sequence > op->sequence) {
         at = at->prev;
@@ -190,7 +192,6 @@ static bool forward_op(struct route *route, struct op *op, uint64_t leader, uint
         return false;
     }
     op->state = OP_FORWARDED;
-    op->is_held = false;
     op->term = forward.term;
     op->stream = route->stream;
     op->link_epoch = epoch;
@@ -289,7 +290,8 @@ static bool must_queue(const struct route *route, const struct op *op) {
     if (!op->is_write && !op->after_writes && router_leads(route)) {
         return false;
     }
-    if (!list_empty(&route->parked)) {
+    if (!list_empty(&route->parked) ||
+        ((op->is_write || op->after_writes) && fair_queue_is_paused(&route->queue, op->project))) {
         return true;
     }
     return !fair_queue_is_empty(&route->queue) &&
@@ -302,6 +304,7 @@ static void reset_routing(struct op *op) {
     op->state = OP_NEW;
     op->outcome_lost = false;
     op->in_window = false;
+    op->is_held = false;
     op->is_misrouted = false;
     op->job = NULL;
     op->sequence = 0;

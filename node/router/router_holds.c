@@ -11,7 +11,9 @@
 enum {
     HOLD_MS = 2500,
     HOLD_SHARD_MS = 100,
-    HOLD_BYTES = 16 << 20 /* A hold ends early if its operations exceed this size. */
+    /* A hold ends early if its operations exceed this size. Gateways pause a project long before,
+     * unless its values are huge: see fair_queue_hold(). */
+    HOLD_BYTES = 64 << 20
 };
 static_assert((int)HOLD_MS < (int)ROUTER_SCRIPT_SILENCE_MS, "a hold causes no fence");
 
@@ -118,6 +120,7 @@ bool holds_take(struct route *route, struct op *op) {
     }
     op->state = OP_PARKED;
     list_move(&hold->ops, &op->link);
+    fair_queue_hold(&route->queue, op);
     charge(hold, op->command.size);
     return true;
 }

@@ -7,7 +7,8 @@ static void fail_late(struct route *route, struct list_node *late) {
         bool sent = op->state == OP_PROPOSED || op->state == OP_FORWARDED;
         if (sent && op->is_write) {
             router_fail_uncertain(router, op);
-        } else if (op->state == OP_PARKED && route->window_ops >= ROUTER_WINDOW_OPS) {
+        } else if (op->state == OP_PARKED && (route->window_ops >= ROUTER_WINDOW_OPS ||
+                                              fair_queue_is_paused(&route->queue, op->project))) {
             router->stats.busy++;
             router_fail(router, op, ERROR_BUSY,
                         "timed out behind earlier writes to this project's shard; the request was "

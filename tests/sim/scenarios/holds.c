@@ -87,3 +87,27 @@ SCENARIO(held_writes_precede_a_fence) {
     settle_cluster();
     EXPECT_ANSWER("ab", leader->id, "GET k%u", gateway->id);
 }
+
+SCENARIO(held_writes_pause_their_project_at_the_gateway) {
+    enum { CLIENTS = 8, WRITES = 6 };
+    static const uint8_t value[512 << 10];
+    struct node *leader = leader_with_hold();
+    const struct node *gateways[] = {leader, other_node(leader->id, 0)};
+    struct talk *writers[CLIENTS];
+    for (unsigned i = 0; i < CLIENTS; i++) {
+        writers[i] = talk_to(gateways[i % 2]->id);
+        for (unsigned n = 0; n < WRITES; n++) {
+            talk_send_value(writers[i], slice_make(value, sizeof value), "SET flood");
+        }
+    }
+    run_for_ms(1000);
+    struct talk *local = send_held(gateways[0]);
+    struct talk *forwarded = send_held(gateways[1]);
+    EXPECT(hold.bytes >= 8 << 20 && hold.bytes < 16 << 20);
+    run_in_node(leader, end_hold, NULL);
+    expect_applied_in_order(local);
+    expect_applied_in_order(forwarded);
+    for (unsigned i = 0; i < CLIENTS * WRITES; i++) {
+        EXPECT_NEXT("OK", writers[i % CLIENTS]);
+    }
+}
