@@ -146,6 +146,10 @@ struct shard {
     struct shard_options options;
     struct group *group;
     struct cluster_time clock;
+    /* Unless NULL, this may propose a batch with an earlier time before one with the current time.
+     */
+    void (*before_proposal)(void *data);
+    void *before_proposal_data;
     struct machine_state state;   /* as of the newest finished job */
     struct machine_state durable; /* as of the last flush */
     struct buffer durable_config;
@@ -217,9 +221,10 @@ int64_t shard_time_lag_ms(const struct shard *shard);
 /* The same difference as of the last applied batch. If this process has applied none, the result
  * may be too high. */
 int64_t shard_applied_lag_ms(const struct shard *shard);
-/* Writes the current time into batches that nobody shares yet, and proposes them. */
+/* Writes a time into batches that nobody shares yet, and proposes them. It is the closest to
+ * `time_ms` between the previous batch's time and the current one, so UINT64_MAX means now. */
 bool shard_propose(struct shard *shard, struct payload *const *batches, unsigned n,
-                   uint64_t *first);
+                   uint64_t time_ms, uint64_t *first);
 /* Makes the leader advance state.clock_ms to `time_ms`, which must not be in the future, even if no
  * client writes. SHARD_READS_ADVANCED follows. */
 void shard_await_clock(struct shard *shard, uint64_t time_ms);

@@ -17,7 +17,8 @@ struct shard_lead {
     struct shard_proposal level_entry;
     struct wall_time wall;
     uint64_t poll_at_ms;     /* when to ask for the voters' wall clocks again */
-    int64_t proposed_lag_ms; /* of the last batch that this node proposed */
+    uint64_t proposed_ms;    /* the time of the last batch that this node proposed */
+    int64_t proposed_lag_ms; /* of that batch */
     int64_t applied_lag_ms;  /* of the last batch that it applied */
     bool has_applied_lag;
 };
@@ -124,15 +125,23 @@ static bool propose_with_wall(struct shard *shard, struct payload *const *batche
 }
 
 bool shard_propose(struct shard *shard, struct payload *const *batches, unsigned n,
-                   uint64_t *first) {
+                   uint64_t time_ms, uint64_t *first) {
     uint64_t now_ms = shard_now_ms(shard);
+    if (time_ms == UINT64_MAX && shard->before_proposal != NULL) {
+        shard->before_proposal(shard->before_proposal_data);
+        now_ms = shard_now_ms(shard);
+    }
+    uint64_t current_ms = cluster_time_estimate(&shard->clock, now_ms);
+    time_ms = time_ms > shard->lead->proposed_ms ? time_ms : shard->lead->proposed_ms;
+    time_ms = time_ms < current_ms ? time_ms : current_ms;
     int64_t lag_ms = lag_at(shard, now_ms);
     for (unsigned i = 0; i < n; i++) {
-        command_batch_set_time(batches[i], cluster_time_estimate(&shard->clock, now_ms));
+        command_batch_set_time(batches[i], time_ms);
     }
     bool proposed = lag_ms != 0 ? propose_with_wall(shard, batches, n, now_ms, first)
                                 : group_propose(shard->group, now_ms, batches, n, first);
     if (proposed) {
+        shard->lead->proposed_ms = time_ms;
         shard->lead->proposed_lag_ms = lag_ms;
     }
     return proposed;
@@ -141,7 +150,7 @@ bool shard_propose(struct shard *shard, struct payload *const *batches, unsigned
 bool shard_propose_batch(struct shard *shard, struct buffer *batch, uint64_t *index) {
     struct payload *payload = payload_copy(buffer_slice(batch));
     buffer_free(batch);
-    bool proposed = shard_propose(shard, &payload, 1, index);
+    bool proposed = shard_propose(shard, &payload, 1, UINT64_MAX, index);
     payload_unref(payload);
     return proposed;
 }

@@ -152,13 +152,16 @@ bool router_wants_script(const struct router *router, const struct router_script
 bool router_refuses_script(const struct router *router, unsigned shard, bool grows,
                            struct result *result);
 /* Proposes a batch of SCRIPT commands and sets *index. Returns false if that is not possible
- * now. */
+ * now. See shard_propose() for `time_ms`. */
 bool router_propose_scripts(struct router *router, unsigned shard, struct payload *batch,
-                            uint64_t *index);
-/* The caller allocates a hold with zeros, and only reads its first two fields. */
+                            uint64_t time_ms, uint64_t *index);
+/* The caller allocates a hold with zeros, and uses only its first three fields. */
 struct router_hold {
     struct route *route; /* NULL unless the hold is in force */
     uint64_t index;      /* No later entry has a write that the hold covers. */
+    /* The caller may set this. It runs before other entries are proposed, and may call
+     * router_propose_scripts() with an explicit time. */
+    void (*before_proposal)(struct router_hold *hold);
 
     struct list_node link;
     struct slice project;

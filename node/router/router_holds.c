@@ -24,6 +24,15 @@ struct held_forward {
     uint8_t command[];
 };
 
+static void before_proposal(void *data) {
+    struct route *route = data;
+    LIST_EACH(struct router_hold, hold, &route->holds, link) {
+        if (hold->before_proposal != NULL) {
+            hold->before_proposal(hold);
+        }
+    }
+}
+
 void router_hold(struct router *router, unsigned shard, struct slice project,
                  struct router_hold *hold) {
     struct route *route = &router->routes[shard];
@@ -42,6 +51,8 @@ void router_hold(struct router *router, unsigned shard, struct slice project,
     list_init(&hold->ops);
     list_init(&hold->forwards);
     list_push(&route->holds, &hold->link);
+    route->shard->before_proposal = before_proposal;
+    route->shard->before_proposal_data = route;
 }
 
 /* A failed proposal calls holds_cancel(), which empties the lists and ends the hold. */
@@ -50,6 +61,7 @@ void router_release(struct router_hold *hold) {
     if (route == NULL) {
         return;
     }
+    hold->before_proposal = NULL;
     while (!list_empty(&hold->ops) && lead_make_slots(route)) {
         struct op *op = LIST_ENTRY(hold->ops.next, struct op, link);
         route->expire_at_ms = 0;
@@ -71,6 +83,7 @@ void router_release(struct router_hold *hold) {
 }
 
 void holds_cancel(struct route *route) {
+    route->shard->before_proposal = NULL;
     LIST_DRAIN(struct router_hold, hold, &route->holds, link) {
         LIST_DRAIN(struct op, op, &hold->ops, link) {
             router_park(route, op);

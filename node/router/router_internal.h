@@ -339,7 +339,7 @@ void lead_reply_without_effect(struct route *route, uint64_t node, const struct 
 /* Sets an error and returns true if there is no disk space for the effects of scripts. */
 bool lead_refuses_script(const struct route *route, bool grows, struct result *result);
 /* Proposes a complete batch, independently of the pending ones. */
-bool lead_propose(struct route *route, struct payload *batch, uint64_t *index);
+bool lead_propose(struct route *route, struct payload *batch, uint64_t time_ms, uint64_t *index);
 
 /* These batch a write or begin a read that has passed all checks. The first returns false if the
  * read cannot begin. */

@@ -243,7 +243,7 @@ bool lead_flush(struct route *route) {
         return true;
     }
     if (!shard_is_ready(route->shard) ||
-        !shard_propose(route->shard, gathered->closed, gathered->n_closed, &first)) {
+        !shard_propose(route->shard, gathered->closed, gathered->n_closed, UINT64_MAX, &first)) {
         cancel_batches(route);
         return false;
     }
@@ -262,12 +262,12 @@ bool lead_make_slots(struct route *route) {
     return has_slots(route) || lead_flush(route);
 }
 
-bool lead_propose(struct route *route, struct payload *batch, uint64_t *index) {
+bool lead_propose(struct route *route, struct payload *batch, uint64_t time_ms, uint64_t *index) {
     struct group *group = route->shard->group;
     if (!shard_is_ready(route->shard) || group_is_transferring(group) || !has_room(route)) {
         return false;
     }
-    if (!shard_propose(route->shard, &batch, 1, index)) {
+    if (!shard_propose(route->shard, &batch, 1, time_ms, index)) {
         return false;
     }
     set_uncommitted(route, route->uncommitted_bytes + batch->size);

@@ -88,8 +88,8 @@ bool router_refuses_script(const struct router *router, unsigned shard, bool gro
 }
 
 bool router_propose_scripts(struct router *router, unsigned shard, struct payload *batch,
-                            uint64_t *index) {
-    return lead_propose(&router->routes[shard], batch, index);
+                            uint64_t time_ms, uint64_t *index) {
+    return lead_propose(&router->routes[shard], batch, time_ms, index);
 }
 
 void lead_note_lost(struct route *route, struct command_origin origin) {

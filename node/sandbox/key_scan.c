@@ -25,6 +25,11 @@ static bool is_changed_key(const struct batch_row *row) {
     return row != NULL && row->is_changed && row->name.space == ROW_OF_KEY;
 }
 
+/* The shard still lists a key that has expired by the script's time, but not by its own clock. */
+static bool is_known_missing(const struct batch_row *row) {
+    return row != NULL && row->state == ROW_LOADED && !row->existed;
+}
+
 static bool was_listed(const struct batch_row *row, const struct filter *filter) {
     return row->existed && (filter->type == KEY_ANY || filter->type == row->type);
 }
@@ -44,7 +49,8 @@ static void merge_keys(const struct working_set *set, const struct filter *filte
         (void)reader_u8(stored);
         struct slice key = reader_bytes(stored);
         const struct batch_row *row = working_set_find(set, key);
-        if (!is_changed_key(row) || (was_listed(row, filter) && is_listed(set, row, filter))) {
+        if (is_changed_key(row) ? was_listed(row, filter) && is_listed(set, row, filter)
+                                : !is_known_missing(row)) {
             result_add_bulk(result, key);
             count++;
         }

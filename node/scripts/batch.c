@@ -43,7 +43,8 @@ bool batch_encode(struct lane *lane, struct buffer *frame) {
         return false;
     }
     script_frame_begin(frame);
-    buffer_put_u64(frame, router_time_ms(options->router, lane->shard));
+    lane->time_ms = router_time_ms(options->router, lane->shard) + lane->ahead_ms;
+    buffer_put_u64(frame, lane->time_ms);
     buffer_put_u64(frame, options->max_value);
     buffer_put_u8(frame, (uint8_t)((lane->has_level_5 ? SCRIPT_BATCH_LEVEL_5 : 0) |
                                    (lane->is_read_only ? SCRIPT_BATCH_UNLOGGED : 0) |
@@ -149,7 +150,7 @@ static void finish_read_only(struct lane *lane, bool has_run) {
  * batch needs one. A token's permission is checked only when an entry is applied. */
 static bool needs_no_entry(const struct lane *lane, const struct run *run) {
     return run->is_pure && run->command.token == COMMAND_TOKEN_OPEN && !lane->has_scanned &&
-           !sources_is_new(lane, &run->calls[0]);
+           lane->ahead_ms == 0 && !sources_is_new(lane, &run->calls[0]);
 }
 
 static void add_effects(struct lane *lane, const struct run *run, struct buffer *entry) {

@@ -269,6 +269,7 @@ static void begin_batch(struct lane *lane) {
     const struct router *router = lane->scripts->options.router;
     const struct run *first = LIST_ENTRY(lane->waiting.next, struct run, link);
     lane->is_retry = first->was_batched;
+    lane->ahead_ms = lane->is_retry ? lane->ahead_ms : 0;
     lane->is_killed = false;
     fill_batch(lane, first);
     if (lane->has_level_5 || lane->admitted_level >= MACHINE_LEVEL_5 ||
@@ -340,7 +341,30 @@ static void let_writes_pass(struct lane *lane) {
     }
 }
 
-static void propose(struct lane *lane) {
+/* Clears lane->effects once they are in the log. */
+static void append_if_due(struct lane *lane) {
+    struct router *router = lane->scripts->options.router;
+    bool is_ahead = lane->ahead_ms > 0;
+    if (is_ahead && router_time_ms(router, lane->shard) < lane->time_ms) {
+        return;
+    }
+    if (router_propose_scripts(router, lane->shard, lane->effects,
+                               is_ahead ? lane->time_ms : UINT64_MAX, &lane->index)) {
+        lane->was_held = lane->hold.route != NULL;
+        payload_unref(lane->effects);
+        lane->effects = NULL;
+    }
+}
+
+/* Any other entry would move the shard's clock past the time of a batch that ran ahead. */
+static void before_other_entry(struct router_hold *hold) {
+    struct lane *lane = LIST_ENTRY(hold, struct lane, hold);
+    if (lane->effects != NULL && !has_run_with_status(lane, false)) {
+        append_if_due(lane);
+    }
+}
+
+static void check_and_append(struct lane *lane) {
     struct scripts *scripts = lane->scripts;
     struct router *router = scripts->options.router;
     if (has_run_with_status(lane, false)) {
@@ -361,18 +385,37 @@ static void propose(struct lane *lane) {
         end_batch(lane);
         return;
     }
-    if (router_propose_scripts(router, lane->shard, lane->effects, &lane->index)) {
-        payload_unref(lane->effects);
-        lane->effects = NULL;
+    append_if_due(lane);
+    lane->hold.before_proposal = lane->ahead_ms > 0 ? before_other_entry : NULL;
+}
+
+static void propose(struct lane *lane) {
+    if (lane->effects != NULL) {
+        check_and_append(lane);
+    }
+    if (lane->state == LANE_READY_TO_PROPOSE && lane->effects == NULL) {
         let_writes_pass(lane);
         set_state(lane, LANE_PROPOSED);
     }
+}
+
+/* If the first script has a conflict despite a hold, one of its keys has expired during the run.
+ * The shard's clock cannot wait for one project. The retry therefore runs as of a time by which it
+ * should have finished, and its entry waits for that time and carries it. */
+static uint64_t next_ahead_ms(const struct lane *lane) {
+    enum { MARGIN_MS = 5, AHEAD_MAX_MS = 1500 };
+    if (!lane->has_level_5 || !lane->was_held || !lane_first(lane)->has_conflict) {
+        return 0;
+    }
+    uint64_t ahead_ms = lane->duration_ms + lane->duration_ms / 2 + MARGIN_MS;
+    return ahead_ms < AHEAD_MAX_MS ? ahead_ms : AHEAD_MAX_MS;
 }
 
 /* Ends a proposed batch and retries the scripts that had a conflict; the router has answered the
  * others. Called when the entry is applied, or when no script is wanted any more, since after a
  * leader change the entry may never be applied. */
 static void finish_proposal(struct lane *lane) {
+    lane->ahead_ms = next_ahead_ms(lane);
     LIST_EACH_SAFE(struct run, run, &lane->batch, link) {
         if (!run->has_conflict || !is_wanted(lane, run)) {
             free_run(lane, run);
@@ -397,6 +440,7 @@ static void finish_batch(struct lane *lane) {
         answer_delegated(lane);
     }
     if (lane->effects != NULL) {
+        lane->duration_ms = now(lane->scripts) - lane->started_ms;
         set_state(lane, LANE_READY_TO_PROPOSE);
         propose(lane);
     } else {
@@ -426,7 +470,8 @@ static void start_sandbox(struct lane *lane) {
     set_state(lane, LANE_RUNNING);
     lane->is_signaled = false;
     lane->has_begun = false;
-    lane->until_ms = now(lane->scripts) + LIMIT_SCRIPT_START_MS;
+    lane->started_ms = now(lane->scripts);
+    lane->until_ms = lane->started_ms + LIMIT_SCRIPT_START_MS;
     struct buffer tenant = tenant_of(lane);
     sandboxes_begin(lane->scripts->options.sandboxes, buffer_slice(&tenant), lane, &frame);
     buffer_free(&tenant);

@@ -77,6 +77,7 @@ struct lane {
     uint64_t until_ms;        /* deadline for the sandbox in LANE_RUNNING */
     uint64_t contended_until_ms;
     struct router_hold hold;
+    uint64_t ahead_ms; /* how far in the future the batch runs: see next_ahead_ms() */
 
     /* The current batch. */
     struct list_node batch;
@@ -94,6 +95,10 @@ struct lane {
     unsigned read_shard;
     bool is_torn;     /* the reads saw different positions */
     bool has_scanned; /* a script has read the whole keyspace */
+    bool was_held;    /* until it was proposed */
+    uint64_t time_ms; /* the cluster time that its scripts see */
+    uint64_t started_ms;
+    uint64_t duration_ms; /* of the run in the sandbox */
     bool has_level_5;
     bool is_retry;
     bool is_delegated;       /* `rows` runs the read-only script on the leader */

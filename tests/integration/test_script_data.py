@@ -178,6 +178,23 @@ class ScriptDataTest(ClusterTest):
         self.assertEqual(self.call("LRANGE", "wait", 0, -1), [b"a", b"b"])
 
     @quick
+    def test_a_script_finishes_while_its_keys_keep_expiring(self):
+        script = """local n = redis.call('DEL', unpack(redis.call('KEYS', '*')))
+            for i = 1, 5e6 do end
+            return {n, redis.call('TIME')}"""
+
+        def milliseconds(time):
+            return int(time[0]) * 1000 + int(time[1]) // 1000
+
+        start = milliseconds(self.eval(CALL, "TIME"))
+        expiries = range(start, start + 12000, 4)
+        self.client.pipeline([("SET", at, 1, "PXAT", at) for at in expiries])
+        deleted, time = self.eval(script)
+        self.assertLessEqual(milliseconds(time), milliseconds(self.eval(CALL, "TIME")))
+        self.assertEqual(deleted, sum(at > milliseconds(time) for at in expiries))
+        self.assertEqual(self.call("KEYS", "*"), [])
+
+    @quick
     def test_the_cache_holds_several_megabytes(self):
         hashes = [self.call("SCRIPT", "LOAD", f"--{i}" + "x" * 400000) for i in range(8)]
         self.assertEqual(self.call("SCRIPT", "EXISTS", *hashes), [1] * 8)

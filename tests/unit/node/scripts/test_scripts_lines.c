@@ -63,10 +63,11 @@ bool router_refuses_script(const struct router *router, unsigned shard, bool gro
 }
 
 bool router_propose_scripts(struct router *router, unsigned shard, struct payload *batch,
-                            uint64_t *index) {
+                            uint64_t time_ms, uint64_t *index) {
     (void)router;
     (void)shard;
     (void)batch;
+    (void)time_ms;
     w.n_proposed++;
     *index = ENTRY;
     return true;
