@@ -174,6 +174,14 @@ static bool keeps_script_order(const struct session *session, unsigned flags) {
     return session->writes == ((flags & VERB_WRITE) != 0 ? session->scripts : 0);
 }
 
+/* An element whose reply is queued behind unsent ones would be lost if the client left. An HTTP
+ * response is sent only after its last command, so it cannot wait. */
+static bool pop_must_wait(const struct session *session) {
+    enum command_kind kind = session->pending_leaf->operation;
+    return (kind == COMMAND_LMPOP || kind == COMMAND_ZMPOP) && !session->is_http &&
+           (session->unsent > 0 || !list_empty(&session->reply_slots));
+}
+
 static bool session_may_dispatch(const struct session *session) {
     const struct session_limits *limits = &session->host->limits;
     unsigned flags = session->pending_leaf != NULL
@@ -189,7 +197,8 @@ static bool session_may_dispatch(const struct session *session) {
     if (session->op_bytes >= SESSION_OP_BYTES || level_wait_is_needed(session)) {
         return false;
     }
-    if (!keeps_script_order(session, flags)) {
+    if (!keeps_script_order(session, flags) ||
+        ((flags & VERB_BLOCKS) != 0 && pop_must_wait(session))) {
         return false;
     }
     if ((flags & VERB_WRITE) != 0 && session->reads > 0) {

@@ -97,6 +97,21 @@ class BlockingTest(BlockingCase):
 
     @quick
     @asan
+    def test_nothing_is_popped_behind_unsent_replies(self):
+        node = self.start_cluster(1, shards=1, max_value="16MiB", max_output="64MiB")[1]
+        large = b"x" * (12 << 20)
+        node.call("SET", "large", large)
+        node.call("RPUSH", "k", "a", "b")
+        leaver, reader = self.connect(node), self.connect(node)
+        for client in (leaver, reader):
+            client.send_raw(encode("GET", "large") + encode("BLPOP", "k", 0))
+            client.socket.recv(1, socket.MSG_PEEK)
+        self.assertEqual([reader.read() == large, reader.read()], [True, [b"k", b"a"]])
+        leaver.close()
+        self.assertEqual(node.call("BLPOP", "k", 0), [b"k", b"b"])
+
+    @quick
+    @asan
     def test_a_pipeline_waits_and_does_not_hide_a_disconnect(self):
         node = self.start_cluster(1, shards=1)[1]
         leaver, client = (self.block(node, "BLPOP", "k", 0) for _ in range(2))

@@ -162,8 +162,11 @@ TEST_WITH(a_known_backlog_needs_no_probe, setup, teardown) {
     complete_probe(0, 2);
     run_after(0);
     complete_pop(1);
+    assert_int_equal(t.n_ops, 2); /* The second pop waits until the first reply is sent. */
+    assert_string_equal(sent(), POPPED);
+    run_after(0);
     complete_pop(2);
-    assert_string_equal(sent(), POPPED POPPED);
+    assert_string_equal(sent(), POPPED);
 }
 
 TEST_WITH(client_reply_suppresses_only_its_own_commands, setup, teardown) {
