@@ -1,4 +1,5 @@
 /* Encodes a batch for its sandbox, and turns the sandbox's results into replies and a log entry. */
+#include "node/machine/codec/reserve.h"
 #include "node/scripts/scripts_internal.h"
 
 /* The size limit for one script's effects. It leaves space in the entry for new sources. */
@@ -192,6 +193,21 @@ static bool take_run(struct lane *lane, struct run *run, bool is_disk_low, struc
     return true;
 }
 
+/* The scripts that may exceed a quota also get a reserve on a nearly full disk, which scripts that
+ * free space refill. */
+static void use_disk_reserve(struct run *run, int64_t *used) {
+    const struct command effects = command_view(run->effects);
+    if (effects.kind != COMMAND_SCRIPT_REPLAY) {
+        return;
+    }
+    int64_t growth = reserve_script_growth(&effects);
+    int64_t reserve = (int64_t)reserve_of_script(&effects);
+    if (growth < 0 || (reserve > 0 && growth <= reserve - *used)) {
+        *used = *used + growth > 0 ? *used + growth : 0;
+        run->grows = false;
+    }
+}
+
 /* The entry ends before the first script that it cannot have, since later ones saw its writes. */
 static void build_entry(struct lane *lane, uint32_t count) {
     struct result no_space = {0};
@@ -200,10 +216,16 @@ static void build_entry(struct lane *lane, uint32_t count) {
         router_refuses_script(lane->scripts->options.router, lane->shard, true, &no_space);
     bool is_open = true;
     uint32_t i = 0;
+    int64_t *reserve_used = &lane->scripts->disk_reserve_used[lane->shard];
+    *reserve_used = is_disk_low ? *reserve_used : 0;
     lane->grows = false;
     LIST_EACH_SAFE(struct run, run, &lane->batch, link) {
         bool has_run = i++ < count;
         run->is_in_entry = false;
+        if (has_run && is_disk_low) {
+            int64_t copy = *reserve_used; /* A script that has to run again is charged then. */
+            use_disk_reserve(run, is_open ? reserve_used : &copy);
+        }
         if (has_run && is_disk_low && run->grows) {
             refuse_with(lane, run, &no_space);
             is_open = false;

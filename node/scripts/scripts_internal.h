@@ -128,6 +128,7 @@ struct scripts {
     struct list_node submitted; /* runs from scripts_submit() that have no lane yet */
     struct recent_texts *recent;
     uint64_t waiting_bytes;
+    int64_t disk_reserve_used[LIMIT_SHARDS]; /* since the shard's disk became nearly full */
     unsigned n_reading; /* lanes that are preparing a batch and have reserved a sandbox */
 };
 

@@ -231,6 +231,12 @@ class BlockingTest(BlockingCase):
         self.assertEqual(client.call("BLPOP", "k", 0), [b"k", b"x"])
         self.assertEqual(client.call("BRPOPLPUSH", "k", "active", 0), b"y")
         self.assertEqual(client.call("BZPOPMIN", "z", 0), [b"z", b"x", b"1"])
+        take = "redis.call('RPOPLPUSH', 'active', 'active') "
+        take += "return redis.call('LPUSH', 'l', ARGV[1])"
+        for _ in range(2):
+            first, second = client.pipeline([("EVAL", take, 0, "x" * 40000)] * 2)
+            self.assertEqual((first, second.code), (1, "NOSPACE"))
+            client.call("EVAL", "redis.call('LPOP', 'l')", 0)
 
     @quick
     def test_timeouts_write_nothing_and_appear_in_info(self):

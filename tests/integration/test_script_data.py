@@ -162,8 +162,8 @@ class ScriptDataTest(ClusterTest):
     def test_workers_take_jobs_at_the_quota_within_a_bounded_reserve(self):
         self.call("RPUSH", "wait", *"abc")
         self.call("PROJECT", "SET-QUOTA", "default", self.call("MEMORY", "USAGE", "wait"))
-        take = """redis.call('SET', 'lock', ARGV[2])
-                  return redis.call('RPOPLPUSH', ARGV[1], 'active')"""
+        take = "redis.call('SET', 'lock', ARGV[2]) "
+        take += "return redis.call('RPOPLPUSH', ARGV[1], 'active')"
         self.assertEqual(self.call("BLMOVE", "wait", "processing", "LEFT", "LEFT", 0), b"a")
         self.assertEqual(self.eval(take, "wait", "token"), b"c")
         self.call("LMOVE", "processing", "wait", "LEFT", "LEFT")
@@ -193,6 +193,27 @@ class ScriptDataTest(ClusterTest):
         self.assertLessEqual(milliseconds(time), milliseconds(self.eval(CALL, "TIME")))
         self.assertEqual(deleted, sum(at > milliseconds(time) for at in expiries))
         self.assertEqual(self.call("KEYS", "*"), [])
+
+    @quick
+    def test_each_kind_of_cleanup_has_room_after_the_previous_one(self):
+        self.call("ZADD", "z", 1, "a", 2, "b")
+        self.call("XGROUP", "CREATE", "events", "g", 0, "MKSTREAM")
+        self.call("PROJECT", "SET-QUOTA", "default", 1)
+        take = "redis.call('ZPOPMIN', 'z') return redis.call('LPUSH', 'active', ARGV[1])"
+        log = "redis.call('XADD', 'events', '*', 'event', 'paused') " + CALL
+        self.assertEqual(self.eval(take, "x" * 65000), 1)
+        refused = self.client.pipeline([
+            ("EVAL", take, 0, "x" * 1000),
+            ("EVAL", log, 0, "LPUSH", "wait", 1),
+            ("EVAL", log, 0, "SET", "s", 1),
+            ("EVAL", log, 0, "HSET", "meta", "f", "x" * 256),
+        ])
+        self.assertEqual([reply.code for reply in refused], ["QUOTA"] * 4)
+        replies = self.client.pipeline(
+            [("EVAL", log, 0, "HSET", "meta", i, "x" * 180) for i in range(180)])
+        self.assertEqual((replies[:100], replies[-1].code), ([1] * 100, "QUOTA"))
+        delivered = self.eval(CALL, *"XREADGROUP GROUP g c COUNT 50 STREAMS events >".split())
+        self.assertEqual(len(delivered[0][1]), 50)
 
     @quick
     def test_the_cache_holds_several_megabytes(self):

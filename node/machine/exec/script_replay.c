@@ -1,5 +1,6 @@
 /* Replays the write commands of a script that the leader has run. They must have the effects that
  * the script saw, so they run at the script's time, and nothing refuses or expires in between. */
+#include "node/machine/codec/reserve.h"
 #include "node/machine/codec/script_rows.h"
 #include "node/machine/exec/dispatch.h"
 
@@ -74,19 +75,9 @@ static bool decode_result(struct slice bytes, struct result *result) {
             (result->kind == RESULT_REPLY && result->data.size > 0));
 }
 
-static bool moves_element(struct reader writes) {
-    while (writes.rest.size > 0) {
-        if (command_is(command_next_arg(&writes), COMMAND_LMOVE)) {
-            return true;
-        }
-    }
-    return false;
-}
-
-/* A script that takes a job also records a lock or an event, so all of it may use the reserve. */
 static bool admit(struct operation *op, int64_t growth) {
-    bool uses_reserve =
-        growth > 0 && keyspace_has_reserve(op, (uint64_t)growth) && moves_element(op->args);
+    bool uses_reserve = growth > 0 && !keyspace_has_room(op, (uint64_t)growth) &&
+                        keyspace_has_reserve(op, (uint64_t)growth, reserve_of_script(op->command));
     return keyspace_admit(op, uses_reserve ? 0 : growth);
 }
 

@@ -54,9 +54,8 @@ bool keyspace_check_size(struct operation *op, uint64_t size, uint64_t max_value
 uint64_t keyspace_reply_room(const struct operation *op);
 /* Returns whether the project exists, and has this much of its quota left. */
 bool keyspace_has_room(const struct operation *op, uint64_t bytes);
-/* The same, but with a small reserve above the quota. A worker must move a job to another list
- * before it can remove it, so a full queue could not be drained without one. */
-bool keyspace_has_reserve(const struct operation *op, uint64_t bytes);
+/* The same, but with a reserve above the quota: see codec/reserve.h. */
+bool keyspace_has_reserve(const struct operation *op, uint64_t bytes, uint64_t reserve);
 /* Computes the expiry time that the command requests, or 0 for none. If it is out of range, refuses
  * the command under the given name. */
 bool keyspace_requested_expiry(struct operation *op, const char *name, uint64_t *expires_at_ms);

@@ -102,15 +102,12 @@ static bool may_grow(struct operation *op, uint64_t growth) {
 }
 
 bool keyspace_has_room(const struct operation *op, uint64_t bytes) {
-    const struct project *project = operation_owner(op);
-    return project != NULL && project_total_bytes(project) + bytes <= project->quota;
+    return keyspace_has_reserve(op, bytes, 0);
 }
 
-bool keyspace_has_reserve(const struct operation *op, uint64_t bytes) {
-    enum { RESERVE_BYTES = 64 << 10 };
+bool keyspace_has_reserve(const struct operation *op, uint64_t bytes, uint64_t reserve) {
     const struct project *project = operation_owner(op);
-    return project != NULL &&
-           project_total_bytes(project) + bytes <= project->quota + RESERVE_BYTES;
+    return project != NULL && project_total_bytes(project) + bytes <= project->quota + reserve;
 }
 
 /* A project above its quota can still make writes that do not increase its usage. */

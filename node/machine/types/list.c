@@ -1,6 +1,7 @@
 /* The list commands, except for those in pops.c. */
 #include "base/limits.h"
 #include "base/number.h"
+#include "node/machine/codec/reserve.h"
 #include "node/machine/types/range.h"
 
 static void push(const struct operation *op, struct tree *list, struct slice element) {
@@ -33,7 +34,7 @@ void apply_lmove(struct operation *op) {
     uint64_t rank = has_flag(op, POP_LAST) ? tree_count(from.tree) - 1 : 0;
     if (range_reply_one(op, tree_at(from.tree, rank, &element), &element.value) &&
         members_open(op, destination, &to)) {
-        if (keyspace_has_reserve(op, destination.size)) {
+        if (keyspace_has_reserve(op, destination.size, RESERVE_FOR_JOBS)) {
             keyspace_waive_quota(op);
         }
         tree_remove_range(from.tree, rank, 1);

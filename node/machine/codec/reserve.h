@@ -1,0 +1,18 @@
+/* The reserve above a project's quota. Workers write before they can remove a job, so a full queue
+ * could not be drained without one. These rules decide results, so all replicas must agree. */
+#pragma once
+
+#include "node/machine/codec/command.h"
+
+/* How far the project's usage may exceed its quota. Each kind of write has room left after the
+ * previous kind has used up its own. */
+enum {
+    RESERVE_FOR_JOBS = 64 << 10,
+    RESERVE_FOR_EVENTS = 96 << 10,
+    RESERVE_FOR_DELIVERIES = 160 << 10
+};
+
+/* Both functions take a decoded SCRIPT_REPLAY. This one returns its change in quota usage. */
+int64_t reserve_script_growth(const struct command *replay);
+/* Returns the reserve that the whole script may use, or 0. */
+uint64_t reserve_of_script(const struct command *replay);
