@@ -239,6 +239,22 @@ class BlockingTest(BlockingCase):
             client.call("EVAL", "redis.call('LPOP', 'l')", 0)
 
     @quick
+    def test_a_consumer_is_unblocked_when_its_stream_is_removed(self):
+        node = self.start_cluster(1, shards=1)[1]
+        read = "XREADGROUP GROUP g c BLOCK 0 STREAMS s >".split()
+        for write, error, later_error in (
+            ("XGROUP DESTROY s g", "^NOGROUP", "^NOGROUP"),
+            ("DEL s", "^UNBLOCKED the stream key no longer exists", "^NOGROUP"),
+            ("SET s x", "^UNBLOCKED", "^WRONGTYPE"),
+        ):
+            node.call("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM")
+            client = self.block(node, *read)
+            node.call(*write.split())
+            self.assert_fails(client, error)
+            client.send(*read)
+            self.assert_fails(client, later_error)
+
+    @quick
     def test_timeouts_write_nothing_and_appear_in_info(self):
         node = self.start_cluster(1, shards=1)[1]
         node.call("BLPOP", "k", 0.001)

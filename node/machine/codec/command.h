@@ -69,6 +69,9 @@
  * condition. ATOMIC returns versions, so it must be the last command of its entry: a later write in
  * that entry would change a key without changing its version. */
 
+/* The result of XREADGROUP_PROBE if the key is missing or has another type. */
+#define PROBE_STREAM_GONE (INT64_MAX - 1)
+
 enum command_expiry {
     COMMAND_EXPIRY_NONE = 0,
     COMMAND_EXPIRY_AFTER = 1, /* milliseconds from the batch's cluster time */

@@ -12,7 +12,8 @@
  *       n < 0   something becomes available in -n milliseconds
  *
  *   After a WRONGTYPE error, only a client that has just arrived makes an attempt. To end all waits
- *   with an error, let the probe return INT64_MAX and the attempt fail. */
+ *   with an error, let the probe return INT64_MAX and the attempt fail. After
+ *   PROBE_STREAM_GONE, clients that were already waiting get -UNBLOCKED instead of that error. */
 #pragma once
 
 #include "node/machine/codec/command.h"

@@ -24,6 +24,7 @@ struct wait_queue {
     unsigned n_granted;
     unsigned n_probing;
     bool needs_probe; /* the key may have changed since the latest probe began */
+    bool is_stream_gone;
     uint64_t last_probe_sent;
     uint64_t last_probe_used;
     uint64_t changes;
@@ -216,6 +217,7 @@ void wait_queue_end_probe(struct wait_entry *entry, int64_t result) {
         return; /* A later probe has overtaken this one. */
     }
     queue->last_probe_used = number;
+    queue->is_stream_gone = result == PROBE_STREAM_GONE;
     queue->available = result > queue->n_granted ? result - queue->n_granted : 0;
     if (must_poll(queue) && (result >= 0 || result < -POLL_MS)) {
         start_timer(queue, POLL_MS);
@@ -235,6 +237,10 @@ void wait_queue_on_empty(struct wait_entry *entry) {
 
 uint64_t wait_queue_changes(const struct wait_queue *queue) {
     return queue->changes;
+}
+
+bool wait_queue_is_stream_gone(const struct wait_queue *queue) {
+    return queue->is_stream_gone;
 }
 
 bool wait_queue_grant(struct wait_entry *entry) {

@@ -213,12 +213,22 @@ static void on_attempted(struct waiter *waiter, const struct result *result) {
     }
 }
 
+/* Under ONCE, the reply must be the stored error, which a retry would get. */
+static bool has_lost_stream(const struct waiter *waiter, enum error_code code) {
+    return (code == ERROR_NOGROUP || code == ERROR_WRONGTYPE) && waiter->is_blocked &&
+           !is_idempotent(waiter) && waiter->grant != NULL &&
+           wait_queue_is_stream_gone(waiter->grant);
+}
+
 static bool on_done(struct call_step *step, struct session *session, const struct result *result,
                     struct buffer *out) {
     struct waiter *waiter = (struct waiter *)step;
     (void)session;
     step->needs_feed = false;
     if (result->kind == RESULT_ERROR) {
+        if (has_lost_stream(waiter, result->code)) {
+            resp_write_error(out, "UNBLOCKED", "the stream key no longer exists");
+        }
         undo_report_unknown(waiter, result);
         detach(waiter);
     } else if (waiter->state == WAITER_ATTEMPTING) {

@@ -78,6 +78,8 @@ void wait_queue_end_probe(struct wait_entry *entry, int64_t result);
 void wait_queue_on_empty(struct wait_entry *entry);
 /* Counts the events and feed gaps that may have changed the key. */
 uint64_t wait_queue_changes(const struct wait_queue *queue);
+/* Whether the latest probe returned PROBE_STREAM_GONE. */
+bool wait_queue_is_stream_gone(const struct wait_queue *queue);
 /* Schedules the waiters that should probe or make an attempt. */
 void wait_queues_serve(struct waiters *waiters);
 void wait_queues_free(struct waiters *waiters);

@@ -187,8 +187,9 @@ void read_xreadgroup_probe(struct operation *op) {
     struct slice name = next_arg(op);
     struct stream stream;
     struct consumer_group group;
-    result_set_integer(op->result, INT64_MAX);
-    if (keyspace_find(op, name).type == KEY_STREAM && stream_open(op, name, &stream) &&
+    bool is_stream = keyspace_find(op, name).type == KEY_STREAM;
+    result_set_integer(op->result, is_stream ? INT64_MAX : PROBE_STREAM_GONE);
+    if (is_stream && stream_open(op, name, &stream) &&
         consumer_group_find(&stream, next_arg(op), &group)) {
         result_set_integer(op->result,
                            (int64_t)span_count(stream_entries_after(&stream, group.last_id)));
