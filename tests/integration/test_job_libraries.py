@@ -93,9 +93,16 @@ class Application:
             thread.join()
         self.process.communicate()
 
+    def last_run(self):
+        return self.runs[-1][0] if self.runs else 0
+
+    def interval(self):
+        """A slow machine must be able to catch up. Requests never stop, because adds can fail."""
+        return 1 / RATE if self.requested - self.last_run() < 5 * RATE else 1
+
     def request(self):
         with contextlib.suppress(BrokenPipeError):
-            while not self.stopping.wait(1 / RATE):
+            while not self.stopping.wait(self.interval()):
                 self.requested += 1
                 self.process.stdin.write(f"{self.requested}\n")
 
@@ -113,7 +120,9 @@ class Application:
         goal = self.requested + RATE
 
         def has_progressed():
-            require(self.runs and self.runs[-1][0] > goal, "".join(self.messages[-15:]))
+            counts = (f"{self.requested} requested, {len(self.added)} added, {len(self.runs)} ran; "
+                      f"the last was {self.last_run()}, and the goal is {goal}\n")
+            require(self.last_run() > goal, counts + "".join(self.messages[-15:]))
             return True
 
         wait_for(has_progressed, f"{self.name} to run new jobs", 120)
