@@ -268,11 +268,14 @@ int cli_fail_reply(const struct cli *cli, int error, const ikv_reply *reply, con
     bool is_missing = cli_reason(reply) == REASON_NO_PROJECT;
     bool is_tagged =
         reason_strip_tag(reply_text).size < strlen(reply_text); /* the tag must stay last */
-    const char *todo = is_missing  ? "create it with invoke-kv project create"
-                       : is_tagged ? NULL
-                       : slice_has_prefix(slice_of(reply_text), "WRONGTYPE")
-                           ? "see invoke-kv type and invoke-kv elements"
-                           : advice(error);
+    const char *todo =
+        is_missing  ? "create it with invoke-kv project create"
+        : is_tagged ? NULL
+        : slice_has_prefix(slice_of(reply_text), "WRONGTYPE")
+            ? "see invoke-kv type and invoke-kv elements"
+        : strstr(reply_text, "(state)") != NULL
+            ? "the platform can change that with invoke-kv project limits --state active"
+            : advice(error);
     return cli_fail(cli, is_missing ? EXIT_NO : cli_exit_code(error), "%s%s%s%s%s",
                     what != NULL ? what : "", what != NULL ? ": " : "",
                     reply_text[0] != '\0' ? reply_text : ikv_strerror(error),

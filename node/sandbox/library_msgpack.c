@@ -14,7 +14,7 @@ enum {
 static struct buffer packed;
 static msgpack_unpacked unpacked;
 
-/* ---- packing ---- */
+/* ---- encoding Lua values ---- */
 
 /* Lua's memory limit does not bound the output, because a table can contain a string many times. */
 static int append(void *data, const char *bytes, size_t size) {

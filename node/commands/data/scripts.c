@@ -10,7 +10,7 @@
 #include "node/scripts/messages.h"
 #include "protocol/resp.h"
 
-/* ---- calls ---- */
+/* ---- running scripts ---- */
 
 /* Converts a SHA-1 to lowercase. Returns false if it has the wrong length. */
 static bool parse_sha(struct slice text, char sha[SCRIPT_SHA_SIZE]) {

@@ -41,11 +41,11 @@ struct api_field {
     const char *help;
     bool is_required;
     bool may_be_null;
-    bool may_be_negative;   /* accepts any 64-bit integer, ignoring `min` and `max` */
-    uint64_t min;           /* a number's value, a list's length or a required string's size */
-    uint64_t max;           /* a number's value or a list's length */
-    uint64_t default_value; /* for an omitted number */
-    const char *choices;    /* space-separated; the first is the default */
+    bool may_be_negative;            /* accepts any 64-bit integer, ignoring `min` and `max` */
+    uint64_t min;                    /* the smallest number, list length or required string size */
+    uint64_t max;                    /* a number's value or a list's length */
+    uint64_t default_value;          /* for an omitted number */
+    const char *choices;             /* space-separated; the first is the default */
     const struct api_field *members; /* an object's fields, terminated by a NULL name */
     const char *missing_message;     /* replaces the error "NAME is missing" unless NULL */
 };
