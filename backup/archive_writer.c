@@ -6,8 +6,8 @@
 #include "base/mem.h"
 
 enum {
-    LEVEL_MAX = 3,
-    WRITER_BITS = 7 /* mask of the ID bits that encode the join level */
+    JOIN_LEVEL_MAX = 3,
+    JOIN_LEVEL_MASK = 7 /* mask of the ID bits that encode the join level */
 };
 
 struct archive_piece_file {
@@ -23,21 +23,22 @@ static void free_piece(struct archive_piece_file *piece) {
     mem_free(piece);
 }
 
-static unsigned level_of(const struct archive_piece_file *piece) {
-    return (piece->id & WRITER_BITS) / 2;
+static unsigned join_level_of(const struct archive_piece_file *piece) {
+    return (piece->id & JOIN_LEVEL_MASK) / 2;
 }
 
 /* Returns true if a file will not be joined again. */
-static bool is_done(uint32_t id, uint64_t size) {
-    return (id & 1) != 0 || (id & WRITER_BITS) / 2 >= LEVEL_MAX || size >= ARCHIVE_FULL;
+static bool is_final_file(uint32_t id, uint64_t size) {
+    return (id & 1) != 0 || (id & JOIN_LEVEL_MASK) / 2 >= JOIN_LEVEL_MAX ||
+           size >= ARCHIVE_JOIN_TARGET_BYTES;
 }
 
-static bool piece_is_done(const struct archive_piece_file *piece) {
-    return is_done(piece->id, piece->archived.bytes.size);
+static bool piece_is_final(const struct archive_piece_file *piece) {
+    return is_final_file(piece->id, piece->archived.bytes.size);
 }
 
 /* Drops the `n` oldest files from memory. They remain in the store. */
-static void forget(struct archive_writer *writer, unsigned n) {
+static void evict_oldest_pieces(struct archive_writer *writer, unsigned n) {
     for (unsigned i = 0; i < n; i++) {
         free_piece(writer->pieces[i]);
     }
@@ -53,7 +54,7 @@ static bool add_part(struct archive_part *part, const struct archive_part *next,
                      struct buffer *entries) {
     struct reader reader = reader_make(next->entries);
     struct archive_entry entry;
-    if (next->since != part->since || next->first > part->last + 1) {
+    if (next->contiguous_from != part->contiguous_from || next->first > part->last + 1) {
         return false;
     }
     part->covered_ms = next->covered_ms > part->covered_ms ? next->covered_ms : part->covered_ms;
@@ -140,21 +141,21 @@ static enum error_code read_back(struct store *store, const struct archive_piece
 }
 
 /* Joins `n` files, starting at position `at`. */
-static enum error_code join(struct archive_writer *writer, unsigned at, unsigned n,
-                            struct error *error) {
+static enum error_code join_files(struct archive_writer *writer, unsigned at, unsigned n,
+                                  struct error *error) {
     struct archive_piece_file **pieces = writer->pieces + at;
     struct buffer bytes = {0};
     unsigned level = 0;
     for (unsigned i = 0; i < n; i++) {
-        level = level_of(pieces[i]) > level ? level_of(pieces[i]) : level;
+        level = join_level_of(pieces[i]) > level ? join_level_of(pieces[i]) : level;
     }
     if (!join_entries(pieces, n, &bytes)) { /* a gap, or two archivers at once */
-        forget(writer, at + 1);
+        evict_oldest_pieces(writer, at + 1);
         return ERROR_NONE;
     }
     struct archive_piece_file *joined =
         put(writer, &bytes, pieces[0]->archived.file.number,
-            writer->id + 2 * (level < LEVEL_MAX ? level + 1 : LEVEL_MAX), error);
+            writer->id + 2 * (level < JOIN_LEVEL_MAX ? level + 1 : JOIN_LEVEL_MAX), error);
     if (joined == NULL) {
         return error->code;
     }
@@ -177,26 +178,26 @@ static enum error_code join(struct archive_writer *writer, unsigned at, unsigned
 
 /* Returns how many of the `n` oldest files to join now, and sets *at to the first. With `ends`,
  * files of different levels are joined too. */
-static unsigned find_ripe(const struct archive_writer *writer, unsigned n, bool ends,
-                          unsigned *at) {
+static unsigned pick_files_to_join(const struct archive_writer *writer, unsigned n, bool ends,
+                                   unsigned *at) {
     unsigned alike = 1;
     *at = 0;
     if (n < 2 || ends) {
-        return n < 2 ? 0 : n < ARCHIVE_JOINED ? n : (unsigned)ARCHIVE_JOINED;
+        return n < 2 ? 0 : n < ARCHIVE_JOIN_INPUTS_MAX ? n : (unsigned)ARCHIVE_JOIN_INPUTS_MAX;
     }
-    while (alike < n && alike < ARCHIVE_JOINED &&
-           level_of(writer->pieces[n - 1 - alike]) == level_of(writer->pieces[n - 1])) {
+    while (alike < n && alike < ARCHIVE_JOIN_INPUTS_MAX &&
+           join_level_of(writer->pieces[n - 1 - alike]) == join_level_of(writer->pieces[n - 1])) {
         alike++;
     }
     *at = n - alike;
-    return alike == ARCHIVE_JOINED ? alike : 0;
+    return alike == ARCHIVE_JOIN_INPUTS_MAX ? alike : 0;
 }
 
 /* A join cannot span a final file, so this forgets that file and all older ones. */
-static void forget_done(struct archive_writer *writer) {
+static void evict_final_pieces(struct archive_writer *writer) {
     for (unsigned i = writer->n; i-- > 1;) {
-        if (piece_is_done(writer->pieces[i - 1])) {
-            forget(writer, i);
+        if (piece_is_final(writer->pieces[i - 1])) {
+            evict_oldest_pieces(writer, i);
             return;
         }
     }
@@ -209,8 +210,8 @@ static bool is_full(const struct archive_writer *writer) {
     for (unsigned i = 0; i + 1 < writer->n; i++) {
         size += writer->pieces[i]->archived.bytes.size;
     }
-    return size >= ARCHIVE_FULL || writer->n == ARCHIVE_PIECES ||
-           (writer->n > 0 && piece_is_done(writer->pieces[writer->n - 1]));
+    return size >= ARCHIVE_JOIN_TARGET_BYTES || writer->n == ARCHIVE_CACHED_FILES_MAX ||
+           (writer->n > 0 && piece_is_final(writer->pieces[writer->n - 1]));
 }
 
 static enum error_code remove_joined(struct archive_writer *writer, struct error *error) {
@@ -222,20 +223,20 @@ static enum error_code remove_joined(struct archive_writer *writer, struct error
 }
 
 enum error_code archive_writer_join(struct archive_writer *writer, struct error *error) {
-    forget_done(writer);
+    evict_final_pieces(writer);
     bool ends = is_full(writer);
     enum error_code code = remove_joined(writer, error);
     while (code == ERROR_NONE && writer->n > 1) {
         unsigned at;
         unsigned old = writer->n - 1; /* the newest one stays */
-        unsigned n = find_ripe(writer, old, ends, &at);
+        unsigned n = pick_files_to_join(writer, old, ends, &at);
         if (n == 0) {
-            forget(writer, ends ? old : 0);
+            evict_oldest_pieces(writer, ends ? old : 0);
             break;
         }
-        code = join(writer, at, n, error);
+        code = join_files(writer, at, n, error);
         code = code == ERROR_NONE ? remove_joined(writer, error) : code;
-        forget_done(writer);
+        evict_final_pieces(writer);
     }
     return code;
 }
@@ -250,8 +251,8 @@ enum error_code archive_writer_put(struct archive_writer *writer, const struct a
     if (piece == NULL) {
         return error->code;
     }
-    if (writer->n == ARCHIVE_PIECES) { /* joins have been failing for a long time */
-        forget(writer, 1);
+    if (writer->n == ARCHIVE_CACHED_FILES_MAX) { /* joins have been failing for a long time */
+        evict_oldest_pieces(writer, 1);
     }
     writer->pieces[writer->n++] = piece;
     return ERROR_NONE;
@@ -261,13 +262,13 @@ enum error_code archive_writer_put(struct archive_writer *writer, const struct a
 
 /* Advances each shard's resume position to the end of `file`. All earlier entries are archived
  * too. */
-static void note_last(struct archive_file *last, const struct archive_file *file) {
+static void advance_resume_positions(struct archive_file *last, const struct archive_file *file) {
     add_shards(last, file);
     for (unsigned i = 0; i < file->n_shards; i++) {
         struct archive_part *part = &last->parts[i];
         const struct archive_part *found = &file->parts[i];
         if (found->last >= part->last) {
-            *part = (struct archive_part){.since = found->since,
+            *part = (struct archive_part){.contiguous_from = found->contiguous_from,
                                           .first = found->last + 1,
                                           .last = found->last,
                                           .covered_ms = found->covered_ms};
@@ -292,7 +293,7 @@ static enum error_code read_older(struct archive_writer *writer, const struct st
     if (writer->n == 0) {
         *last = piece->archived.file;
     }
-    note_last(last, &piece->archived.file);
+    advance_resume_positions(last, &piece->archived.file);
     memmove(writer->pieces + 1, writer->pieces, writer->n * sizeof writer->pieces[0]);
     writer->pieces[0] = piece;
     writer->n++;
@@ -304,13 +305,15 @@ static enum error_code read_older(struct archive_writer *writer, const struct st
 static enum error_code read_newest(struct archive_writer *writer, const struct store_list *list,
                                    uint64_t cluster_id, struct archive_file *last,
                                    struct error *error) {
-    enum { FEW = 4 };
+    enum { FILES_TO_READ_MIN = 4 };
     enum error_code code = ERROR_MISSING;
     uint64_t size = 0;
-    for (size_t i = list->n; i-- > 0 && writer->n < ARCHIVE_PIECES - ARCHIVE_JOINED;) {
+    for (size_t i = list->n;
+         i-- > 0 && writer->n < ARCHIVE_CACHED_FILES_MAX - ARCHIVE_JOIN_INPUTS_MAX;) {
         const struct store_entry *entry = &list->entries[i];
         size += entry->size;
-        if (writer->n >= FEW && (size >= 2 * ARCHIVE_FULL || piece_is_done(writer->pieces[0]))) {
+        if (writer->n >= FILES_TO_READ_MIN &&
+            (size >= 2 * ARCHIVE_JOIN_TARGET_BYTES || piece_is_final(writer->pieces[0]))) {
             break;
         }
         enum error_code own = read_older(writer, entry, cluster_id, last, error);
@@ -335,7 +338,7 @@ enum error_code archive_writer_open(struct archive_writer *writer, struct store 
             return error_set(error, ERROR_IO,
                              "cannot get random bytes from OpenSSL's random number generator");
         }
-        writer->id &= ~(uint32_t)WRITER_BITS;
+        writer->id &= ~(uint32_t)JOIN_LEVEL_MASK;
     } while (writer->id == 0);
     enum error_code code = read_newest(writer, list, cluster_id, last, error);
     last->number = 0;
@@ -347,6 +350,6 @@ enum error_code archive_writer_open(struct archive_writer *writer, struct store 
 }
 
 void archive_writer_close(struct archive_writer *writer) {
-    forget(writer, writer->n);
+    evict_oldest_pieces(writer, writer->n);
     store_list_free(&writer->joined);
 }

@@ -15,8 +15,8 @@
 
 #include "backup/archived.h"
 
-enum { ARCHIVE_PIECES = 48 };
-#define ARCHIVE_FULL (4 * MIB)
+enum { ARCHIVE_CACHED_FILES_MAX = 48 };
+#define ARCHIVE_JOIN_TARGET_BYTES (4 * MIB)
 
 /* An in-memory copy of a stored file that may still be joined. */
 struct archive_piece_file;
@@ -25,7 +25,7 @@ struct archive_writer {
     struct store *store;
     char dir[ARCHIVED_DIR_SIZE];
     uint32_t id;
-    struct archive_piece_file *pieces[ARCHIVE_PIECES]; /* the oldest first */
+    struct archive_piece_file *pieces[ARCHIVE_CACHED_FILES_MAX]; /* the oldest first */
     unsigned n;
     struct store_list joined; /* inputs of completed joins, waiting to be removed */
 };

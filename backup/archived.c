@@ -9,8 +9,8 @@
 /* Files are only roughly ordered by their entries: concurrent archivers can be a few files apart,
  * and a joined file precedes its leftover inputs. A replay therefore starts this many files before
  * the result of the binary search. */
-enum { OVERLAP = 16 };
-static_assert((int)OVERLAP > (int)ARCHIVE_JOINED,
+enum { REPLAY_OVERLAP_FILES = 16 };
+static_assert((int)REPLAY_OVERLAP_FILES > (int)ARCHIVE_JOIN_INPUTS_MAX,
               "a joined file is found, and not removed too early");
 
 void archived_dir(char dir[ARCHIVED_DIR_SIZE], const char *cluster, uint64_t cluster_id) {
@@ -48,7 +48,7 @@ enum error_code archived_list(struct store *store, const char *dir, struct store
 enum error_code archived_get(struct store *store, const char *name, uint64_t cluster_id,
                              struct archived *archived, struct error *error) {
     archived->bytes.size = 0;
-    enum error_code code = store_get(store, name, ARCHIVED_SIZE_MAX, &archived->bytes, error);
+    enum error_code code = store_get(store, name, ARCHIVE_FILE_BYTES_MAX, &archived->bytes, error);
     code = code == ERROR_NONE ? archive_read(buffer_slice(&archived->bytes), &archived->file, error)
                               : code;
     if (code == ERROR_NONE && archived->file.cluster_id != cluster_id) {
@@ -63,7 +63,8 @@ enum error_code archived_get(struct store *store, const char *name, uint64_t clu
 
 /* Returns true if the backup already contains all entries up to the end of this file. Shards that
  * the backup lacks need no check, because their entries follow a split that it also lacks. */
-static bool is_past(const struct archive_file *file, const struct backup_manifest *backup) {
+static bool is_covered_by_backup(const struct archive_file *file,
+                                 const struct backup_manifest *backup) {
     for (unsigned i = 0; i < file->n_shards && i < backup->n_shards; i++) {
         if (file->parts[i].last > backup->shards[i].index) {
             return false;
@@ -72,23 +73,25 @@ static bool is_past(const struct archive_file *file, const struct backup_manifes
     return true;
 }
 
-enum error_code archived_get_head(struct store *store, const char *name, struct archive_file *file,
-                                  struct error *error) {
+enum error_code archived_get_header(struct store *store, const char *name,
+                                    struct archive_file *file, struct error *error) {
     struct buffer head = {0};
-    enum error_code code = store_get_first(store, name, ARCHIVE_HEAD_MAX, &head, error);
+    enum error_code code =
+        store_get_first_bytes(store, name, ARCHIVE_HEADER_SIZE_MAX, &head, error);
     if (code == ERROR_NONE) {
-        code = archive_read_head(buffer_slice(&head), file, error);
+        code = archive_read_header(buffer_slice(&head), file, error);
         code = code == ERROR_NONE ? code : error_wrap(error, "%s", name);
     }
     buffer_free(&head);
     return code;
 }
 
-static enum error_code look(struct store *store, const struct store_list *list, size_t at,
-                            const struct backup_manifest *backup, bool *past, struct error *error) {
+static enum error_code probe_file_coverage(struct store *store, const struct store_list *list,
+                                           size_t at, const struct backup_manifest *backup,
+                                           bool *past, struct error *error) {
     struct archive_file *file = mem_alloc(sizeof *file);
-    enum error_code code = archived_get_head(store, list->entries[at].name, file, error);
-    *past = code == ERROR_NONE && is_past(file, backup);
+    enum error_code code = archived_get_header(store, list->entries[at].name, file, error);
+    *past = code == ERROR_NONE && is_covered_by_backup(file, backup);
     mem_free(file);
     return code == ERROR_CORRUPT ? ERROR_NONE : code; /* starting too early is harmless */
 }
@@ -102,14 +105,14 @@ enum error_code archived_find(struct store *store, const struct store_list *list
     while (low < high && code == ERROR_NONE) {
         size_t middle = low + (high - low) / 2;
         bool past;
-        code = look(store, list, middle, backup, &past, error);
+        code = probe_file_coverage(store, list, middle, backup, &past, error);
         if (past) {
             low = middle + 1;
         } else {
             high = middle;
         }
     }
-    *first = low > OVERLAP ? low - OVERLAP : 0;
+    *first = low > REPLAY_OVERLAP_FILES ? low - REPLAY_OVERLAP_FILES : 0;
     return code;
 }
 

@@ -8,12 +8,12 @@
 
 enum { ARCHIVED_DIR_SIZE = BACKUP_NAME_SIZE + 32 };
 
-/* An archiver ends a file at ARCHIVED_SIZE. Large final entries can extend it to
- * ARCHIVED_SIZE_MAX. */
-#define ARCHIVED_SIZE (8 * MIB)
-#define ARCHIVED_SIZE_MAX (ARCHIVED_SIZE + 2 * LIMIT_ENTRY_SIZE + MIB)
+/* An archiver ends a file at ARCHIVE_FILE_TARGET_BYTES. Large final entries can extend it to
+ * ARCHIVE_FILE_BYTES_MAX. */
+#define ARCHIVE_FILE_TARGET_BYTES (8 * MIB)
+#define ARCHIVE_FILE_BYTES_MAX (ARCHIVE_FILE_TARGET_BYTES + 2 * LIMIT_ENTRY_SIZE + MIB)
 
-enum { ARCHIVE_JOINED = 12 /* maximum inputs per join; see backup/archive_writer.h */ };
+enum { ARCHIVE_JOIN_INPUTS_MAX = 12 /* maximum inputs per join; see backup/archive_writer.h */ };
 
 /* "archive/NAME-ID/" */
 void archived_dir(char dir[ARCHIVED_DIR_SIZE], const char *cluster, uint64_t cluster_id);
@@ -33,8 +33,8 @@ enum error_code archived_list(struct store *store, const char *dir, struct store
 enum error_code archived_get(struct store *store, const char *name, uint64_t cluster_id,
                              struct archived *archived, struct error *error);
 /* Reads only the header of a file. */
-enum error_code archived_get_head(struct store *store, const char *name, struct archive_file *file,
-                                  struct error *error);
+enum error_code archived_get_header(struct store *store, const char *name,
+                                    struct archive_file *file, struct error *error);
 /* Sets *first to the position in `list` at which a replay on top of `backup` must start. */
 enum error_code archived_find(struct store *store, const struct store_list *list,
                               const struct backup_manifest *backup, size_t *first,

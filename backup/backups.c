@@ -25,8 +25,9 @@ enum { TIME_SIZE = 16 /* 20261220T030000Z */, MANIFEST_MAX = 1024 * LIMIT_SHARDS
 
 /* --- names ------------------------------------------------------------------------------------ */
 
-void backups_cluster(const struct backup_manifest *manifest, char name[BACKUPS_CLUSTER_SIZE]) {
-    snprintf(name, BACKUPS_CLUSTER_SIZE, "%s-%s", manifest->cluster, manifest->cluster_id);
+void backups_cluster_dir_name(const struct backup_manifest *manifest,
+                              char name[BACKUPS_CLUSTER_DIR_SIZE]) {
+    snprintf(name, BACKUPS_CLUSTER_DIR_SIZE, "%s-%s", manifest->cluster, manifest->cluster_id);
 }
 
 enum error_code backups_new_path(const char *cluster, int64_t now_ms, char path[BACKUPS_PATH_SIZE],
@@ -44,7 +45,7 @@ enum error_code backups_new_path(const char *cluster, int64_t now_ms, char path[
     return ERROR_NONE;
 }
 
-static bool is_like(const char *text, const char *pattern) {
+static bool matches_digit_pattern(const char *text, const char *pattern) {
     for (; *pattern != '\0'; pattern++, text++) {
         bool good = *pattern == '0'   ? isdigit((unsigned char)*text) != 0
                     : *pattern == 'x' ? isxdigit((unsigned char)*text) != 0
@@ -67,7 +68,7 @@ static int number_at(const char *text, int digits) {
 /* Parses a name such as 20261220T030000Z-250e3d4c. In earlier releases, all eight final digits are
  * random. */
 static bool parse_name(const char *name, int64_t *begun_s) {
-    if (!is_like(name, "00000000T000000Z-xxxxxxxx")) {
+    if (!matches_digit_pattern(name, "00000000T000000Z-xxxxxxxx")) {
         return false;
     }
     struct tm parts = {.tm_year = number_at(name, 4) - 1900,
@@ -109,19 +110,19 @@ static struct backups_entry *add(struct backups *backups, const char *path, int6
     return entry;
 }
 
-static void take_marker(struct backups_entry *entry, const char *name) {
+static void apply_marker_file(struct backups_entry *entry, const char *name) {
     size_t length = sizeof corrupt_marker - 1;
     int64_t time_s;
     entry->suspect = entry->suspect || strcmp(name, suspect_marker) == 0;
     entry->is_base = entry->is_base || strcmp(name, base_marker) == 0;
     if (strncmp(name, corrupt_marker, length) == 0 &&
         number_parse_integer(slice_of(name + length), &time_s)) {
-        entry->corrupt_s = time_s;
+        entry->corruption_found_s = time_s;
     }
 }
 
 /* Accounts for `file` in the backup that it belongs to, if any. Modifies the string. */
-static void take_file(struct backups *backups, char *file, uint64_t size) {
+static void account_listed_file(struct backups *backups, char *file, uint64_t size) {
     char *slash = strrchr(file, '/');
     struct slice cluster;
     int64_t begun_s;
@@ -132,10 +133,11 @@ static void take_file(struct backups *backups, char *file, uint64_t size) {
     if (backups_parse_path(file, &cluster, &begun_s)) {
         struct backups_entry *entry = add(backups, file, begun_s);
         entry->size += size;
-        entry->whole = entry->whole || strcmp(slash + 1, BACKUP_MANIFEST) == 0;
-        entry->proved = entry->proved || strcmp(slash + 1, BACKUPS_PROOF) == 0;
+        entry->is_complete = entry->is_complete || strcmp(slash + 1, BACKUP_MANIFEST) == 0;
+        entry->restore_verified =
+            entry->restore_verified || strcmp(slash + 1, BACKUPS_VERIFICATION_FILE) == 0;
         entry->partial = entry->partial || strcmp(slash + 1, BACKUP_PARTIAL_MANIFEST) == 0;
-        take_marker(entry, slash + 1);
+        apply_marker_file(entry, slash + 1);
     }
 }
 
@@ -155,13 +157,13 @@ enum error_code backups_list(struct store *store, const char *cluster, struct ba
              cluster != NULL ? "/" : "");
     enum error_code code = store_list(store, prefix, &list, error);
     for (size_t i = 0; i < list.n; i++) {
-        take_file(backups, list.entries[i].name, list.entries[i].size);
+        account_listed_file(backups, list.entries[i].name, list.entries[i].size);
     }
     for (size_t i = 0; i < backups->n; i++) {
         struct backups_entry *entry = &backups->entries[i];
-        entry->partial = entry->partial && !entry->whole;
-        entry->corrupt_s = entry->whole ? entry->corrupt_s : 0;
-        entry->proved = entry->proved && backups_is_usable(entry);
+        entry->partial = entry->partial && !entry->is_complete;
+        entry->corruption_found_s = entry->is_complete ? entry->corruption_found_s : 0;
+        entry->restore_verified = entry->restore_verified && backups_is_usable(entry);
         entry->suspect = entry->suspect && backups_is_usable(entry);
     }
     if (backups->n > 1) {
@@ -178,7 +180,7 @@ void backups_free(struct backups *backups) {
 
 /* --- one backup ------------------------------------------------------------------------------- */
 
-static char *join(const char *folder_of, const char *name) {
+static char *join_path(const char *folder_of, const char *name) {
     struct buffer path = {0};
     buffer_printf(&path, "%s%s%s", folder_of, folder_of[0] != '\0' ? "/" : "", name);
     return (char *)path.data;
@@ -187,10 +189,10 @@ static char *join(const char *folder_of, const char *name) {
 /* With a corrupt name or ID, a restore would find no archive and take that for its end. */
 static enum error_code check_cluster(const char *path, const struct backup_manifest *manifest,
                                      struct error *error) {
-    char named[BACKUPS_CLUSTER_SIZE];
+    char named[BACKUPS_CLUSTER_DIR_SIZE];
     struct slice cluster;
     int64_t begun_s;
-    backups_cluster(manifest, named);
+    backups_cluster_dir_name(manifest, named);
     if (backups_parse_path(path, &cluster, &begun_s) && !slice_equal(cluster, slice_of(named))) {
         return error_set(error, ERROR_CORRUPT,
                          "the manifest is corrupt or misplaced: it names cluster %s", named);
@@ -201,7 +203,7 @@ static enum error_code check_cluster(const char *path, const struct backup_manif
 static enum error_code read_manifest(struct store *store, const char *path, const char *file,
                                      struct backup_manifest *manifest, struct error *error) {
     struct buffer text = {0};
-    char *name = join(path, file);
+    char *name = join_path(path, file);
     enum error_code code = store_get(store, name, MANIFEST_MAX, &text, error);
     if (code == ERROR_NONE) {
         code = backup_parse_manifest(buffer_slice(&text), manifest, error);
@@ -231,14 +233,14 @@ enum error_code backups_read_manifest(struct store *store, const char *path,
 enum error_code backups_read_parts(struct store *store, const char *path,
                                    const struct backup_shard *shard, struct backup_parts *parts,
                                    struct error *error) {
-    char file[BACKUP_FILE_SIZE];
+    char file[BACKUP_FILE_NAME_SIZE];
     struct buffer text = {0};
     *parts = (struct backup_parts){0};
     if (!backup_has_parts(shard)) {
         return ERROR_NONE;
     }
     backup_parts_name(shard, file);
-    char *name = join(path, file);
+    char *name = join_path(path, file);
     enum error_code code = store_get(store, name, BACKUP_PARTS_TEXT_MAX, &text, error);
     code = code == ERROR_NONE ? backup_parse_parts(buffer_slice(&text), shard, parts, error) : code;
     mem_free(name);
@@ -248,8 +250,8 @@ enum error_code backups_read_parts(struct store *store, const char *path,
 
 static enum error_code fetch_file(struct store *store, const char *path, const char *dir,
                                   const char *file, struct error *error) {
-    char *from = join(path, file);
-    char *to = join(dir, file);
+    char *from = join_path(path, file);
+    char *to = join_path(dir, file);
     enum error_code code = store_get_file(store, from, to, error);
     mem_free(from);
     mem_free(to);
@@ -261,7 +263,7 @@ enum error_code backups_fetch_shard(struct store *store, const char *path, const
     struct backup_parts parts = {0};
     enum error_code code = fetch_file(store, path, dir, shard->file, error);
     if (code == ERROR_NONE && backup_has_parts(shard)) {
-        char list[BACKUP_FILE_SIZE];
+        char list[BACKUP_FILE_NAME_SIZE];
         backup_parts_name(shard, list);
         code = fetch_file(store, path, dir, list, error);
     }
@@ -275,7 +277,7 @@ enum error_code backups_fetch_shard(struct store *store, const char *path, const
 
 static void remove_fetched(void *dir, const char *name) {
     if (name[0] != '.') {
-        char *path = join(dir, name);
+        char *path = join_path(dir, name);
         (void)fs_unlink(path);
         mem_free(path);
     }
@@ -313,87 +315,88 @@ enum error_code backups_fetch(struct store *store, const char *path, const char 
 }
 
 enum error_code backups_begin(struct store *store, const char *path, struct error *error) {
-    char *name = join(path, "begun");
+    char *name = join_path(path, "begun");
     enum error_code code = store_put(store, name, slice_of("This backup is being made.\n"), error);
     mem_free(name);
     return code;
 }
 
-enum error_code backups_take_over(struct store *store, const char *earlier, const char *path,
-                                  const struct backup_part *part, struct error *error) {
-    char *from = join(earlier, part->file);
-    char *to = join(path, part->file);
+enum error_code backups_reuse_part(struct store *store, const char *earlier, const char *path,
+                                   const struct backup_part *part, struct error *error) {
+    char *from = join_path(earlier, part->file);
+    char *to = join_path(path, part->file);
     enum error_code code = store_copy(store, from, to, error);
     mem_free(from);
     mem_free(to);
     return code;
 }
 
-struct putting {
+struct backup_upload {
     struct store *store;
     const char *path;
     const char *dir;
-    struct store_list there; /* files in the target before the upload */
+    struct store_list existing_files; /* files in the target before the upload */
 };
 
-static bool is_there(const struct putting *putting, const char *name) {
-    for (size_t i = 0; i < putting->there.n; i++) {
-        if (strcmp(putting->there.entries[i].name, name) == 0) {
+static bool is_already_uploaded(const struct backup_upload *backup_upload, const char *name) {
+    for (size_t i = 0; i < backup_upload->existing_files.n; i++) {
+        if (strcmp(backup_upload->existing_files.entries[i].name, name) == 0) {
             return true;
         }
     }
     return false;
 }
 
-static enum error_code put_file(const struct putting *putting, const char *file,
+static enum error_code put_file(const struct backup_upload *backup_upload, const char *file,
                                 struct error *error) {
-    char *from = join(putting->dir, file);
-    char *to = join(putting->path, file);
-    bool is_taken_over = access(from, F_OK) != 0 && is_there(putting, to);
+    char *from = join_path(backup_upload->dir, file);
+    char *to = join_path(backup_upload->path, file);
+    bool is_taken_over = access(from, F_OK) != 0 && is_already_uploaded(backup_upload, to);
     enum error_code code =
-        is_taken_over ? ERROR_NONE : store_put_file(putting->store, to, from, error);
+        is_taken_over ? ERROR_NONE : store_put_file(backup_upload->store, to, from, error);
     mem_free(from);
     mem_free(to);
     return code;
 }
 
-static enum error_code put_shard(const struct putting *putting, const struct backup_shard *shard,
-                                 struct error *error) {
+static enum error_code put_shard(const struct backup_upload *backup_upload,
+                                 const struct backup_shard *shard, struct error *error) {
     struct backup_parts parts;
-    enum error_code code = backup_read_parts(putting->dir, shard, &parts, error);
+    enum error_code code = backup_read_parts(backup_upload->dir, shard, &parts, error);
     for (size_t i = 0; i < parts.n && code == ERROR_NONE; i++) {
-        code = put_file(putting, parts.items[i].file, error);
+        code = put_file(backup_upload, parts.items[i].file, error);
     }
     backup_parts_free(&parts);
     if (code == ERROR_NONE && backup_has_parts(shard)) {
-        char list[BACKUP_FILE_SIZE];
+        char list[BACKUP_FILE_NAME_SIZE];
         backup_parts_name(shard, list);
-        code = put_file(putting, list, error);
+        code = put_file(backup_upload, list, error);
     }
-    return code == ERROR_NONE ? put_file(putting, shard->file, error) : code;
+    return code == ERROR_NONE ? put_file(backup_upload, shard->file, error) : code;
 }
 
 enum error_code backups_put(struct store *store, const char *path, const char *dir,
                             const struct backup_manifest *manifest, struct error *error) {
-    struct putting putting = {.store = store, .path = path, .dir = dir};
-    char *prefix = join(path, "");
-    enum error_code code = store_list(store, prefix, &putting.there, error);
+    struct backup_upload backup_upload = {.store = store, .path = path, .dir = dir};
+    char *prefix = join_path(path, "");
+    enum error_code code = store_list(store, prefix, &backup_upload.existing_files, error);
     for (unsigned i = 0; i < manifest->n_shards && code == ERROR_NONE; i++) {
         if (backup_has_shard(manifest, i)) {
-            code = put_shard(&putting, &manifest->shards[i], error);
+            code = put_shard(&backup_upload, &manifest->shards[i], error);
         }
     }
-    code = code == ERROR_NONE ? put_file(&putting, backup_manifest_name(manifest), error) : code;
-    store_list_free(&putting.there);
+    code =
+        code == ERROR_NONE ? put_file(&backup_upload, backup_manifest_name(manifest), error) : code;
+    store_list_free(&backup_upload.existing_files);
     mem_free(prefix);
     return code;
 }
 
 enum error_code backups_remove(struct store *store, const char *path, struct error *error) {
     struct store_list list;
-    char *prefix = join(path, "");
-    char *manifest = join(path, BACKUP_MANIFEST);
-    char *partial = join(path, BACKUP_PARTIAL_MANIFEST);
+    char *prefix = join_path(path, "");
+    char *manifest = join_path(path, BACKUP_MANIFEST);
+    char *partial = join_path(path, BACKUP_PARTIAL_MANIFEST);
     enum error_code code = store_list(store, prefix, &list, error);
     code = code == ERROR_NONE ? store_remove(store, manifest, error) : code;
     code = code == ERROR_NONE ? store_remove(store, partial, error) : code;
@@ -408,7 +411,7 @@ enum error_code backups_remove(struct store *store, const char *path, struct err
 /* --- corruption ------------------------------------------------------------------------------- */
 
 bool backups_is_usable(const struct backups_entry *backup) {
-    return backup->whole && backup->corrupt_s == 0;
+    return backup->is_complete && backup->corruption_found_s == 0;
 }
 
 bool backups_have_suspect(const struct backups *backups) {
@@ -432,7 +435,7 @@ bool backups_may_share_files(int64_t begun_s, int64_t other_begun_s) {
 
 enum error_code backups_set_suspect(struct store *store, const char *path, bool is_suspect,
                                     struct error *error) {
-    char *name = join(path, suspect_marker);
+    char *name = join_path(path, suspect_marker);
     enum error_code code =
         is_suspect
             ? store_put(store, name, slice_of("This backup must be verified again.\n"), error)
@@ -442,7 +445,7 @@ enum error_code backups_set_suspect(struct store *store, const char *path, bool 
 }
 
 enum error_code backups_mark_base(struct store *store, const char *path, struct error *error) {
-    char *name = join(path, base_marker);
+    char *name = join_path(path, base_marker);
     enum error_code code =
         store_put(store, name, slice_of("The archive before this backup is corrupt.\n"), error);
     mem_free(name);
@@ -472,8 +475,8 @@ enum error_code backups_suspect_related(struct store *store, const char *path,
 /* The proof is removed first: that works on a full disk, and older releases ignore the markers. */
 enum error_code backups_mark_corrupt(struct store *store, const char *path, int64_t now_s,
                                      struct error *error) {
-    char marker[BACKUPS_PATH_SIZE + BACKUP_FILE_SIZE];
-    char *proof = join(path, BACKUPS_PROOF);
+    char marker[BACKUPS_PATH_SIZE + BACKUP_FILE_NAME_SIZE];
+    char *proof = join_path(path, BACKUPS_VERIFICATION_FILE);
     snprintf(marker, sizeof marker, "%s/%s%" PRId64, path, corrupt_marker, now_s);
     enum error_code code = store_remove(store, proof, error);
     mem_free(proof);

@@ -17,23 +17,23 @@
 #include "backup/format/backup.h"
 #include "backup/store/store.h"
 
-#define BACKUPS_PROOF "proved.json"
+#define BACKUPS_VERIFICATION_FILE "proved.json"
 
 enum {
-    BACKUPS_CLUSTER_SIZE = BACKUP_NAME_SIZE + 17,
-    BACKUPS_PATH_SIZE = BACKUPS_CLUSTER_SIZE + 64
+    BACKUPS_CLUSTER_DIR_SIZE = BACKUP_NAME_SIZE + 17,
+    BACKUPS_PATH_SIZE = BACKUPS_CLUSTER_DIR_SIZE + 64
 };
 
 struct backups_entry {
     char path[BACKUPS_PATH_SIZE]; /* relative to the target */
     int64_t begun_s;              /* Unix time */
     uint64_t size;                /* total stored size in bytes */
-    bool whole;
-    bool partial; /* finished without some shards; never `whole` or `proved` */
-    bool proved;
+    bool is_complete;
+    bool partial; /* finished without some shards; never `is_complete` or `restore_verified` */
+    bool restore_verified;
     bool suspect;
     bool is_base;
-    int64_t corrupt_s; /* when corruption was detected; 0 if it was not */
+    int64_t corruption_found_s; /* when corruption was detected; 0 if it was not */
 };
 
 struct backups {
@@ -42,7 +42,8 @@ struct backups {
 };
 
 /* Formats the CLUSTER path component for a manifest. */
-void backups_cluster(const struct backup_manifest *manifest, char name[BACKUPS_CLUSTER_SIZE]);
+void backups_cluster_dir_name(const struct backup_manifest *manifest,
+                              char name[BACKUPS_CLUSTER_DIR_SIZE]);
 /* Generates the path for a backup that starts at `now_ms`. Fails with ERROR_IO if random bytes are
  * unavailable. */
 enum error_code backups_new_path(const char *cluster, int64_t now_ms, char path[BACKUPS_PATH_SIZE],
@@ -76,10 +77,10 @@ void backups_drop_fetched(const char *dir);
 enum error_code backups_begin(struct store *store, const char *path, struct error *error);
 /* Reuses a part of the backup at `earlier` for the new backup at `path`, without transferring
  * it. */
-enum error_code backups_take_over(struct store *store, const char *earlier, const char *path,
-                                  const struct backup_part *part, struct error *error);
+enum error_code backups_reuse_part(struct store *store, const char *earlier, const char *path,
+                                   const struct backup_part *part, struct error *error);
 /* Uploads the backup in `dir`, writing its manifest last. Parts that `dir` lacks must have been
- * added with backups_take_over(). */
+ * added with backups_reuse_part(). */
 enum error_code backups_put(struct store *store, const char *path, const char *dir,
                             const struct backup_manifest *manifest, struct error *error);
 /* Removes a backup, starting with its manifest. */
@@ -92,7 +93,7 @@ bool backups_is_usable(const struct backups_entry *backup);
 bool backups_have_suspect(const struct backups *backups);
 /* Whether this error on a file that a readable manifest lists means that the backup is corrupt. */
 bool backups_is_corruption(enum error_code code);
-/* Whether backups that began at these times may share files; see schedule_earlier(). */
+/* Whether backups that began at these times may share files; see schedule_incremental_base(). */
 bool backups_may_share_files(int64_t begun_s, int64_t other_begun_s);
 
 enum error_code backups_set_suspect(struct store *store, const char *path, bool is_suspect,

@@ -9,7 +9,7 @@ enum { DAY = 24 * 3600 };
 static size_t default_window_start(const struct backups *backups, const bool *keeps) {
     size_t oldest = 0;
     size_t start = 0;
-    while (oldest < backups->n && !(keeps[oldest] && backups->entries[oldest].whole)) {
+    while (oldest < backups->n && !(keeps[oldest] && backups->entries[oldest].is_complete)) {
         oldest++;
     }
     while (start < oldest && oldest < backups->n &&
@@ -22,7 +22,8 @@ static size_t default_window_start(const struct backups *backups, const bool *ke
 /* The newest verified backup that can restore `since_s`, or else the oldest backup. */
 static size_t window_start(const struct retention_input *input, int64_t since_s) {
     for (size_t i = input->backups->n; i-- > 0;) {
-        if (input->backups->entries[i].proved && input->details[i].ready_s <= since_s) {
+        if (input->backups->entries[i].restore_verified &&
+            input->details[i].restorable_from_s <= since_s) {
             return i;
         }
     }
@@ -32,23 +33,26 @@ static size_t window_start(const struct retention_input *input, int64_t since_s)
 /* Whether the kept backup `base` and the archive make the newer backup `i` unnecessary. One backup
  * per window length is always kept; otherwise no backup might live long enough to become the next
  * base, and the archive would grow forever. */
-static bool replaces(const struct retention_input *input, size_t base, size_t i, unsigned days) {
+static bool base_supersedes_backup(const struct retention_input *input, size_t base, size_t i,
+                                   unsigned days) {
     const struct backups_entry *entries = input->backups->entries;
-    return base < i && input->details[base].stretch == input->details[i].stretch &&
+    return base < i && input->details[base].gapless_range == input->details[i].gapless_range &&
            (days == 0 || entries[i].begun_s - entries[base].begun_s < (int64_t)days * DAY);
 }
 
 /* An unverified backup can be the only base of a stretch, but never replaces a verified one. */
-static void keep_bases(const struct retention_input *input, size_t start, unsigned days,
-                       bool *keeps) {
+static void keep_base_backups(const struct retention_input *input, size_t start, unsigned days,
+                              bool *keeps) {
     size_t base = SIZE_MAX;
     size_t verified_base = SIZE_MAX;
     for (size_t i = start; i < input->backups->n; i++) {
         const struct backups_entry *backup = &input->backups->entries[i];
         if (backups_is_usable(backup)) {
-            keeps[i] = keeps[i] || !replaces(input, backup->proved ? verified_base : base, i, days);
+            keeps[i] =
+                keeps[i] || !base_supersedes_backup(
+                                input, backup->restore_verified ? verified_base : base, i, days);
             base = keeps[i] ? i : base;
-            verified_base = keeps[i] && backup->proved ? i : verified_base;
+            verified_base = keeps[i] && backup->restore_verified ? i : verified_base;
         }
     }
 }
@@ -57,7 +61,7 @@ static void keep_bases(const struct retention_input *input, size_t start, unsign
 
 /* Once a level is enabled, only an older backup can bring back the previous release. Keeps the last
  * verified backup before each level, and the last complete one if that is newer. */
-static void keep_levels(const struct retention_input *input, bool *keeps) {
+static void keep_pre_upgrade_backups(const struct retention_input *input, bool *keeps) {
     size_t last = SIZE_MAX;
     size_t last_verified = SIZE_MAX;
     unsigned level = 0;
@@ -72,23 +76,23 @@ static void keep_levels(const struct retention_input *input, bool *keeps) {
         }
         level = input->details[i].level > level ? input->details[i].level : level;
         last = i;
-        last_verified = backup->proved ? i : last_verified;
+        last_verified = backup->restore_verified ? i : last_verified;
     }
 }
 
 const struct backups_entry *retention_plan(const struct retention_input *input,
-                                           const struct schedule_keep *keep, unsigned archive_days,
-                                           int64_t now_s, bool *keeps) {
+                                           const struct retention_counts *keep,
+                                           unsigned archive_days, int64_t now_s, bool *keeps) {
     const struct backups *backups = input->backups;
     schedule_retain(backups, keep, now_s, keeps);
-    int64_t since_s = schedule_likely_now(backups, now_s) - (int64_t)archive_days * DAY;
+    int64_t since_s = schedule_clamp_now(backups, now_s) - (int64_t)archive_days * DAY;
     size_t start =
         archive_days > 0 ? window_start(input, since_s) : default_window_start(backups, keeps);
     if (input->has_archive || archive_days > 0) {
-        keep_bases(input, start, archive_days, keeps);
+        keep_base_backups(input, start, archive_days, keeps);
     }
-    keep_levels(input, keeps);
-    while (start < backups->n && !(keeps[start] && backups->entries[start].whole)) {
+    keep_pre_upgrade_backups(input, keeps);
+    while (start < backups->n && !(keeps[start] && backups->entries[start].is_complete)) {
         start++;
     }
     /* The intact shards of a corrupt backup still need the archive. */

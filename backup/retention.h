@@ -8,12 +8,12 @@
 
 /* What retention needs from the manifest of a complete backup. */
 struct retention_backup {
-    int64_t ready_s; /* earliest time to which all of its shards can be restored */
-    unsigned level;  /* highest feature level among its shards; 0 if unknown */
+    int64_t restorable_from_s; /* earliest time to which all of its shards can be restored */
+    unsigned level;            /* highest feature level among its shards; 0 if unknown */
     /* Number of points, up to this backup, at which the archive of some shard starts or resumes
      * after a gap or a corrupt file. If two backups have the same number, the older one can replace
      * the newer. */
-    size_t stretch;
+    size_t gapless_range;
 };
 
 struct retention_input {
@@ -35,5 +35,5 @@ enum error_code retention_read(struct store *store, const char *cluster,
  * older archive files can be deleted, or NULL to keep the whole archive. With `archive_days` 0 the
  * window starts on the day of the oldest backup that `keep` selects. Does no I/O. */
 const struct backups_entry *retention_plan(const struct retention_input *input,
-                                           const struct schedule_keep *keep, unsigned archive_days,
-                                           int64_t now_s, bool *keeps);
+                                           const struct retention_counts *keep,
+                                           unsigned archive_days, int64_t now_s, bool *keeps);

@@ -9,7 +9,7 @@
 /* --- gaps in the archive ---------------------------------------------------------------------- */
 
 /* The first entry of a stretch in which a shard's archive has no gap. */
-struct stretch_start {
+struct gapless_range_start {
     unsigned shard;
     uint64_t index;
 };
@@ -20,21 +20,22 @@ struct gap_search {
     struct store_list files;
     struct archive_file current; /* header of a file in the current stretch */
     struct archive_file probe;
-    struct stretch_start *starts;
+    struct gapless_range_start *starts;
     size_t n_starts;
 };
 
 static void add_start(struct gap_search *search, unsigned shard, uint64_t index) {
     search->starts = mem_realloc(search->starts, (search->n_starts + 1) * sizeof *search->starts);
-    search->starts[search->n_starts++] = (struct stretch_start){.shard = shard, .index = index};
+    search->starts[search->n_starts++] =
+        (struct gapless_range_start){.shard = shard, .index = index};
 }
 
 /* Reads the first intact header at or after `at`. The header has no shards if there is none. */
 static enum error_code read_probe(struct gap_search *search, size_t at, struct error *error) {
     enum error_code code = ERROR_CORRUPT;
     for (; at < search->files.n && code == ERROR_CORRUPT; at++) {
-        code =
-            archived_get_head(search->store, search->files.entries[at].name, &search->probe, error);
+        code = archived_get_header(search->store, search->files.entries[at].name, &search->probe,
+                                   error);
     }
     if (code == ERROR_CORRUPT) {
         search->probe.n_shards = 0;
@@ -45,12 +46,13 @@ static enum error_code read_probe(struct gap_search *search, size_t at, struct e
 
 /* A new shard that is archived from its split onwards continues the stretch of its parent. */
 static bool shard_has_gap(const struct gap_search *search, unsigned shard) {
-    uint64_t since = shard < search->current.n_shards ? search->current.parts[shard].since
-                                                      : search->split_indexes[shard] + 1;
-    return search->probe.parts[shard].since != since;
+    uint64_t contiguous_from = shard < search->current.n_shards
+                                   ? search->current.parts[shard].contiguous_from
+                                   : search->split_indexes[shard] + 1;
+    return search->probe.parts[shard].contiguous_from != contiguous_from;
 }
 
-static bool ends_stretch(const struct gap_search *search) {
+static bool ends_gapless_range(const struct gap_search *search) {
     bool ends = search->probe.n_shards == 0;
     for (unsigned i = 0; i < search->probe.n_shards && !ends; i++) {
         ends = shard_has_gap(search, i);
@@ -60,15 +62,15 @@ static bool ends_stretch(const struct gap_search *search) {
 
 /* Moves *at to the first file after the current stretch and reads it into the probe. Every header
  * says since when each shard is continuous, so a binary search is enough. */
-static enum error_code find_next_stretch(struct gap_search *search, size_t *at,
-                                         struct error *error) {
+static enum error_code find_next_gapless_range(struct gap_search *search, size_t *at,
+                                               struct error *error) {
     size_t low = *at + 1;
     size_t high = search->files.n;
     enum error_code code = ERROR_NONE;
     while (low < high && code == ERROR_NONE) {
         size_t middle = low + (high - low) / 2;
         code = read_probe(search, middle, error);
-        if (code == ERROR_NONE && ends_stretch(search)) {
+        if (code == ERROR_NONE && ends_gapless_range(search)) {
             high = middle;
         } else {
             low = middle + 1;
@@ -78,8 +80,8 @@ static enum error_code find_next_stretch(struct gap_search *search, size_t *at,
     return code == ERROR_NONE ? read_probe(search, low, error) : code;
 }
 
-static enum error_code find_stretches(struct gap_search *search, const char *dir,
-                                      struct error *error) {
+static enum error_code find_gapless_ranges(struct gap_search *search, const char *dir,
+                                           struct error *error) {
     const struct archive_file *probe = &search->probe;
     size_t at = 0;
     enum error_code code = archived_list(search->store, dir, &search->files, error);
@@ -89,20 +91,21 @@ static enum error_code find_stretches(struct gap_search *search, const char *dir
     }
     while (code == ERROR_NONE && probe->n_shards > 0) {
         search->current = *probe;
-        code = find_next_stretch(search, &at, error);
+        code = find_next_gapless_range(search, &at, error);
         for (unsigned i = 0; code == ERROR_NONE && i < probe->n_shards; i++) {
             if (shard_has_gap(search, i)) {
-                add_start(search, i, probe->parts[i].since);
+                add_start(search, i, probe->parts[i].contiguous_from);
             }
         }
     }
     return code;
 }
 
-static size_t stretch_of(const struct gap_search *search, const struct backup_manifest *manifest) {
+static size_t gapless_range_of(const struct gap_search *search,
+                               const struct backup_manifest *manifest) {
     size_t n = 0;
     for (size_t i = 0; i < search->n_starts; i++) {
-        const struct stretch_start *start = &search->starts[i];
+        const struct gapless_range_start *start = &search->starts[i];
         n += start->shard < manifest->n_shards &&
              start->index <= manifest->shards[start->shard].index + 1;
     }
@@ -132,13 +135,13 @@ static enum error_code infer_level(struct store *store, const char *path,
                                    const struct backup_shard *shard, unsigned *level,
                                    struct error *error) {
     enum { USER_VERSION_END = 64 }; /* the field is big-endian */
-    char name[BACKUPS_PATH_SIZE + BACKUP_FILE_SIZE];
+    char name[BACKUPS_PATH_SIZE + BACKUP_FILE_NAME_SIZE];
     struct buffer header = {0};
     if (shard->level != 0) {
         return ERROR_NONE;
     }
     snprintf(name, sizeof name, "%s/%s", path, shard->file);
-    enum error_code code = store_get_first(store, name, USER_VERSION_END, &header, error);
+    enum error_code code = store_get_first_bytes(store, name, USER_VERSION_END, &header, error);
     if (header.size == USER_VERSION_END && header.data[USER_VERSION_END - 1] > *level) {
         *level = header.data[USER_VERSION_END - 1] - 1U;
     }
@@ -146,12 +149,14 @@ static enum error_code infer_level(struct store *store, const char *path,
     return code;
 }
 
-static enum error_code describe(const struct gap_search *search, const struct backups_entry *backup,
-                                const struct backup_manifest *manifest,
-                                struct retention_backup *details, struct error *error) {
+static enum error_code fill_retention_details(const struct gap_search *search,
+                                              const struct backups_entry *backup,
+                                              const struct backup_manifest *manifest,
+                                              struct retention_backup *details,
+                                              struct error *error) {
     const struct backup_shard *shards = manifest->shards;
-    details->ready_s = backup->begun_s + duration_of(manifest);
-    details->stretch = stretch_of(search, manifest);
+    details->restorable_from_s = backup->begun_s + duration_of(manifest);
+    details->gapless_range = gapless_range_of(search, manifest);
     for (unsigned i = 0; i < manifest->n_shards; i++) {
         details->level = shards[i].level > details->level ? shards[i].level : details->level;
     }
@@ -173,7 +178,7 @@ enum error_code retention_read(struct store *store, const char *cluster,
     search->store = store;
     search->split_indexes = split_indexes;
     snprintf(dir, sizeof dir, "archive/%s/", cluster);
-    enum error_code code = find_stretches(search, dir, error);
+    enum error_code code = find_gapless_ranges(search, dir, error);
     *input = (struct retention_input){.backups = backups,
                                       .details = mem_zalloc(backups->n + 1, sizeof *input->details),
                                       .has_archive = search->files.n > 0};
@@ -184,9 +189,9 @@ enum error_code retention_read(struct store *store, const char *cluster,
         if (backups_is_usable(backup)) {
             code = backups_read_manifest(store, backup->path, manifest, error);
             code = code == ERROR_NONE
-                       ? describe(search, backup, manifest, &input->details[i], error)
+                       ? fill_retention_details(search, backup, manifest, &input->details[i], error)
                        : code;
-            input->details[i].stretch += n_bases;
+            input->details[i].gapless_range += n_bases;
             input->unreadable = code != ERROR_NONE ? backup : NULL;
         }
     }

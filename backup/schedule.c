@@ -5,14 +5,14 @@
 enum {
     HOUR = 3600,
     DAY = 24 * HOUR,
-    SKEW = HOUR,               /* tolerated clock difference between hosts */
+    CLOCK_SKEW_MAX_S = HOUR,   /* tolerated clock difference between hosts */
     CREATE_TIMEOUT = 6 * HOUR, /* an unfinished backup of this age is abandoned */
     VERIFY_GRACE = HOUR,       /* time for the creating host to verify its backup */
     UNVERIFIED_RETENTION = 2 * DAY,
-    QUARANTINE = 7 * DAY /* how long a corrupt backup is kept and reported */
+    CORRUPT_RETENTION_S = 7 * DAY /* how long a corrupt backup is kept and reported */
 };
 
-int64_t schedule_due(int64_t now_s, unsigned at_minute) {
+int64_t schedule_last_due_time(int64_t now_s, unsigned at_minute) {
     time_t now = (time_t)now_s;
     struct tm parts;
     if (localtime_r(&now, &parts) == NULL) {
@@ -32,19 +32,19 @@ int64_t schedule_due(int64_t now_s, unsigned at_minute) {
 }
 
 static bool is_future(const struct backups_entry *backup, int64_t now_s) {
-    return backup->begun_s > now_s + SKEW;
+    return backup->begun_s > now_s + CLOCK_SKEW_MAX_S;
 }
 
 const struct backups_entry *schedule_newest(const struct backups *backups, int64_t now_s) {
     for (size_t i = backups->n; i-- > 0;) {
-        if (backups->entries[i].proved && !is_future(&backups->entries[i], now_s)) {
+        if (backups->entries[i].restore_verified && !is_future(&backups->entries[i], now_s)) {
             return &backups->entries[i];
         }
     }
     return NULL;
 }
 
-const struct backups_entry *schedule_newest_whole(const struct backups *backups, int64_t now_s) {
+const struct backups_entry *schedule_newest_complete(const struct backups *backups, int64_t now_s) {
     for (size_t i = backups->n; i-- > 0;) {
         if (backups_is_usable(&backups->entries[i]) && !is_future(&backups->entries[i], now_s)) {
             return &backups->entries[i];
@@ -64,24 +64,24 @@ const struct backups_entry *schedule_newest_partial(const struct backups *backup
 
 enum schedule_step schedule_next(const struct backups *backups, int64_t now_s, int64_t due_s,
                                  size_t *at) {
-    enum schedule_step step = SCHEDULE_MAKE;
+    enum schedule_step step = SCHEDULE_CREATE;
     for (size_t i = backups->n; i-- > 0;) {
         const struct backups_entry *backup = &backups->entries[i];
-        if (is_future(backup, now_s) || backup->corrupt_s != 0 || backup->partial) {
+        if (is_future(backup, now_s) || backup->corruption_found_s != 0 || backup->partial) {
             continue;
         }
-        if (backup->proved) { /* older backups do not matter */
-            return backup->begun_s >= due_s ? SCHEDULE_REST : step;
+        if (backup->restore_verified) { /* older backups do not matter */
+            return backup->begun_s >= due_s ? SCHEDULE_IDLE : step;
         }
         int64_t age_s = now_s - backup->begun_s;
         /* Ignore unverified backups from before the due time. They may be impossible to verify, for
          * example after a key change. */
-        if (backup->whole && backup->begun_s >= due_s) {
+        if (backup->is_complete && backup->begun_s >= due_s) {
             *at = i;
-            return age_s < VERIFY_GRACE ? SCHEDULE_REST : SCHEDULE_PROVE;
+            return age_s < VERIFY_GRACE ? SCHEDULE_IDLE : SCHEDULE_VERIFY;
         }
-        if (!backup->whole && age_s < CREATE_TIMEOUT) {
-            step = SCHEDULE_REST;
+        if (!backup->is_complete && age_s < CREATE_TIMEOUT) {
+            step = SCHEDULE_IDLE;
         }
     }
     return step;
@@ -111,7 +111,8 @@ static void keep_periods(const struct backups *backups, unsigned periods,
     int64_t seen = INT64_MAX;
     for (size_t i = backups->n; i-- > 0 && periods > 0;) {
         const struct backups_entry *backup = &backups->entries[i];
-        if (backup->proved && !is_future(backup, now_s) && period_of(backup->begun_s) != seen) {
+        if (backup->restore_verified && !is_future(backup, now_s) &&
+            period_of(backup->begun_s) != seen) {
             seen = period_of(backup->begun_s);
             keeps[i] = true;
             periods--;
@@ -119,20 +120,21 @@ static void keep_periods(const struct backups *backups, unsigned periods,
     }
 }
 
-void schedule_retain(const struct backups *backups, const struct schedule_keep *keep, int64_t now_s,
-                     bool *keeps) {
+void schedule_retain(const struct backups *backups, const struct retention_counts *keep,
+                     int64_t now_s, bool *keeps) {
     const struct backups_entry *newest = schedule_newest(backups, now_s);
     unsigned n_waiting = 0;
     unsigned n_partial = 0;
     for (size_t i = backups->n; i-- > 0;) {
         const struct backups_entry *backup = &backups->entries[i];
         bool is_superseded = newest != NULL && newest->begun_s >= backup->begun_s;
-        if (backup->corrupt_s != 0) {
-            keeps[i] = !is_superseded || backup->corrupt_s > now_s - QUARANTINE;
+        if (backup->corruption_found_s != 0) {
+            keeps[i] = !is_superseded || backup->corruption_found_s > now_s - CORRUPT_RETENTION_S;
             continue;
         }
-        bool is_recent = !backup->proved && backup->begun_s > now_s - UNVERIFIED_RETENTION;
-        bool is_waiting = backup->whole && !backup->proved && !is_superseded;
+        bool is_recent =
+            !backup->restore_verified && backup->begun_s > now_s - UNVERIFIED_RETENTION;
+        bool is_waiting = backup->is_complete && !backup->restore_verified && !is_superseded;
         keeps[i] = backup == newest || is_future(backup, now_s) || is_recent ||
                    (is_waiting && n_waiting <= keep->daily) ||
                    (backup->partial && !is_superseded && n_partial <= keep->daily);
@@ -144,18 +146,19 @@ void schedule_retain(const struct backups *backups, const struct schedule_keep *
     keep_periods(backups, keep->monthly, month_of, now_s, keeps);
 }
 
-int64_t schedule_likely_now(const struct backups *backups, int64_t now_s) {
+int64_t schedule_clamp_now(const struct backups *backups, int64_t now_s) {
     const struct backups_entry *newest = schedule_newest(backups, now_s);
     for (size_t i = backups->n; i-- > 0;) {
         const struct backups_entry *backup = &backups->entries[i];
-        if (backup->proved && backup != newest && !is_future(backup, now_s)) {
+        if (backup->restore_verified && backup != newest && !is_future(backup, now_s)) {
             return backup->begun_s + DAY < now_s ? backup->begun_s + DAY : now_s;
         }
     }
     return now_s;
 }
 
-const struct backups_entry *schedule_earlier(const struct backups *backups, int64_t now_s) {
+const struct backups_entry *schedule_incremental_base(const struct backups *backups,
+                                                      int64_t now_s) {
     const struct backups_entry *newest = schedule_newest(backups, now_s);
     return newest != NULL && !newest->suspect && week_of(newest->begun_s) == week_of(now_s) ? newest
                                                                                             : NULL;

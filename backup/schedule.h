@@ -8,19 +8,19 @@
 #include "backup/backups.h"
 
 enum schedule_step {
-    SCHEDULE_REST, /* a current backup is verified or in progress */
-    SCHEDULE_MAKE,
-    SCHEDULE_PROVE /* verify the newest complete backup */
+    SCHEDULE_IDLE, /* a current backup is verified or in progress */
+    SCHEDULE_CREATE,
+    SCHEDULE_VERIFY /* verify the newest complete backup */
 };
 
 /* Returns the most recent time at which a backup became due, which is `at_minute` in local time. */
-int64_t schedule_due(int64_t now_s, unsigned at_minute);
+int64_t schedule_last_due_time(int64_t now_s, unsigned at_minute);
 
-/* Returns the next action. For SCHEDULE_PROVE, *at is the index of the backup to verify. */
+/* Returns the next action. For SCHEDULE_VERIFY, *at is the index of the backup to verify. */
 enum schedule_step schedule_next(const struct backups *backups, int64_t now_s, int64_t due_s,
                                  size_t *at);
 
-struct schedule_keep {
+struct retention_counts {
     unsigned daily; /* keep the last backup of this many days that have one */
     unsigned weekly;
     unsigned monthly;
@@ -30,15 +30,15 @@ struct schedule_keep {
  * kept for two days, and up to `daily` + 1 of them until a newer one is verified. A corrupt backup
  * counts for no period; it is kept for a week after detection, and until a newer one is verified.
  * Partial backups are kept like unverified ones, but are counted separately. */
-void schedule_retain(const struct backups *backups, const struct schedule_keep *keep, int64_t now_s,
-                     bool *keeps);
+void schedule_retain(const struct backups *backups, const struct retention_counts *keep,
+                     int64_t now_s, bool *keeps);
 
 /* Returns `now_s`, but at most one day after the second newest verified backup, so that a clock
  * that jumps ahead does not expire the archive. */
-int64_t schedule_likely_now(const struct backups *backups, int64_t now_s);
+int64_t schedule_clamp_now(const struct backups *backups, int64_t now_s);
 
 /* Returns the newest usable backup, verified or not, that is not dated in the future, or NULL. */
-const struct backups_entry *schedule_newest_whole(const struct backups *backups, int64_t now_s);
+const struct backups_entry *schedule_newest_complete(const struct backups *backups, int64_t now_s);
 /* Returns the newest partial backup that is not dated in the future, or NULL. */
 const struct backups_entry *schedule_newest_partial(const struct backups *backups, int64_t now_s);
 /* Returns the newest verified backup that is not dated in the future, or NULL. */
@@ -46,4 +46,4 @@ const struct backups_entry *schedule_newest(const struct backups *backups, int64
 /* Returns the backup whose parts a new backup may reuse, or NULL. This is the newest verified
  * backup, if it is from the current week and not suspect. Backups of different weeks thus share no
  * files, and one corrupt file cannot affect them all. */
-const struct backups_entry *schedule_earlier(const struct backups *backups, int64_t now_s);
+const struct backups_entry *schedule_incremental_base(const struct backups *backups, int64_t now_s);

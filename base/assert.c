@@ -11,7 +11,7 @@
 #include <execinfo.h>
 #endif
 
-enum { NOTE_COUNT = 32, FRAME_COUNT = 64 };
+enum { NOTE_COUNT = 32, BACKTRACE_FRAMES_MAX = 64 };
 
 struct note {
     const char *what;
@@ -41,22 +41,22 @@ static void notes_print(void) {
     }
 }
 
-static volatile sig_atomic_t explained;
+static volatile sig_atomic_t has_printed_trace;
 
-bool assert_has_explained(void) {
-    return explained != 0;
+bool assert_has_printed_trace(void) {
+    return has_printed_trace != 0;
 }
 
 _Noreturn static void explain_and_abort(void) {
     notes_print();
 #ifdef __GLIBC__
-    void *frames[FRAME_COUNT];
+    void *frames[BACKTRACE_FRAMES_MAX];
     fprintf(stderr, "backtrace:\n");
     fflush(stderr);
     /* The heap may be corrupt, so use the variant that does not allocate. */
-    backtrace_symbols_fd(frames, backtrace(frames, FRAME_COUNT), STDERR_FILENO);
+    backtrace_symbols_fd(frames, backtrace(frames, BACKTRACE_FRAMES_MAX), STDERR_FILENO);
 #endif
-    explained = 1;
+    has_printed_trace = 1;
     abort();
 }
 

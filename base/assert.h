@@ -22,7 +22,7 @@ _Noreturn void assert_fatal(const char *format, ...) __attribute__((format(print
 
 /* Returns true if an assertion has already printed a backtrace, so that the SIGABRT handler can
  * skip its own. Async-signal-safe. */
-bool assert_has_explained(void);
+bool assert_has_printed_trace(void);
 
 /* Records an event in a small per-thread ring buffer that a failed assertion prints. `what` must be
  * a string literal, and `a` and `b` are arbitrary diagnostic values. Takes a few nanoseconds. */

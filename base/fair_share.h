@@ -29,6 +29,6 @@ static inline bool fair_share_allows(uint64_t limit, uint64_t used, uint64_t own
 
 /* A variant for resources that are held only briefly. Fair shares apply only to the last eighth of
  * the limit, and the rest is first come, first served. */
-static inline bool fair_share_allows_briefly(uint64_t limit, uint64_t used, uint64_t own) {
+static inline bool fair_share_allows_transient(uint64_t limit, uint64_t used, uint64_t own) {
     return used < limit - limit / 8 || fair_share_allows(limit, used, own);
 }

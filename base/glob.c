@@ -1,6 +1,6 @@
 #include "base/glob.h"
 
-static uint8_t fold(uint8_t c, bool ignore_case) {
+static uint8_t fold_case(uint8_t c, bool ignore_case) {
     return ignore_case ? ascii_lower(c) : c;
 }
 
@@ -9,7 +9,7 @@ static uint8_t take_literal(struct slice pattern, size_t *at, bool ignore_case) 
     if (pattern.data[*at] == '\\' && *at + 1 < pattern.size) {
         ++*at;
     }
-    return fold(pattern.data[(*at)++], ignore_case);
+    return fold_case(pattern.data[(*at)++], ignore_case);
 }
 
 /* Matches `c` against the character class at *at, and advances past its ']' or to the end of the
@@ -28,7 +28,7 @@ static bool match_class(struct slice pattern, size_t *at, uint8_t c, bool ignore
         uint8_t low = take_literal(pattern, at, ignore_case);
         uint8_t high = low;
         if (is_range) {
-            high = fold(pattern.data[*at + 1], ignore_case);
+            high = fold_case(pattern.data[*at + 1], ignore_case);
             *at += 2;
         }
         if (low > high) {
@@ -71,7 +71,7 @@ static bool match(struct slice pattern, struct slice text, bool ignore_case, uin
             continue;
         }
         if (at < pattern.size &&
-            match_one(pattern, &at, fold(text.data[i], ignore_case), ignore_case)) {
+            match_one(pattern, &at, fold_case(text.data[i], ignore_case), ignore_case)) {
             i++;
             continue;
         }

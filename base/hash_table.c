@@ -62,8 +62,8 @@ size_t hash_table_memory(const struct hash_table *table) {
     return table->buckets != NULL ? (table->mask + 1) * sizeof(struct hash_node *) : 0;
 }
 
-void *hash_table_after(const struct hash_table *table, const struct hash_node *node,
-                       size_t offset) {
+void *hash_table_next_element(const struct hash_table *table, const struct hash_node *node,
+                              size_t offset) {
     struct hash_node *next = node != NULL ? node->next : NULL;
     size_t bucket = node != NULL ? (node->hash & table->mask) + 1 : 0;
     while (next == NULL && bucket <= table->mask) {

@@ -42,7 +42,8 @@ size_t hash_table_memory(const struct hash_table *table);
 uint64_t hash_bytes(struct slice bytes);
 
 /* The macros below use these three functions. `offset` is that of the node in its element. */
-void *hash_table_after(const struct hash_table *table, const struct hash_node *node, size_t offset);
+void *hash_table_next_element(const struct hash_table *table, const struct hash_node *node,
+                              size_t offset);
 static inline struct hash_node *hash_table_chain(const struct hash_table *table, uint64_t hash) {
     return table->buckets != NULL ? table->buckets[hash & table->mask] : table->only_bucket;
 }
@@ -63,7 +64,9 @@ static inline void *hash_chain_find(struct hash_node *node, uint64_t hash, size_
          item = hash_chain_find(item->member.next, item->member.hash, offsetof(type, member)))
 /* Visits each element. The body may remove or free `item`, but must make no other change. */
 #define HASH_EACH(type, item, table, member)                                                       \
-    for (type *item = hash_table_after(table, NULL, offsetof(type, member)), *item##_next = NULL;  \
+    for (type *item = hash_table_next_element(table, NULL, offsetof(type, member)),                \
+              *item##_next = NULL;                                                                 \
          item != NULL &&                                                                           \
-         (item##_next = hash_table_after(table, &item->member, offsetof(type, member)), true);     \
+         (item##_next = hash_table_next_element(table, &item->member, offsetof(type, member)),     \
+         true);                                                                                    \
          item = item##_next)

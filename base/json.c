@@ -23,18 +23,19 @@ int json_peek(const struct json_cursor *cursor) {
     return cursor->at < cursor->text.size ? cursor->text.data[cursor->at] : -1;
 }
 
-static enum json_status bad(struct json_cursor *cursor, const char *reason) {
+static enum json_status syntax_error(struct json_cursor *cursor, const char *reason) {
     cursor->reason = reason;
     return JSON_BAD;
 }
 
 /* Reports the unexpected byte `c`, with a specific message for single or typographic quotes. */
 static enum json_status bad_text(struct json_cursor *cursor, uint8_t c, const char *reason) {
-    return bad(cursor, c == 0xE2 || c == '\'' ? "JSON strings must use double quotes" : reason);
+    return syntax_error(cursor,
+                        c == 0xE2 || c == '\'' ? "JSON strings must use double quotes" : reason);
 }
 
 static enum json_status at_end(struct json_cursor *cursor) {
-    return cursor->is_whole ? bad(cursor, "unexpected end of input") : JSON_MORE;
+    return cursor->is_whole ? syntax_error(cursor, "unexpected end of input") : JSON_MORE;
 }
 
 enum json_status json_expect(struct json_cursor *cursor, char wanted) {
@@ -44,9 +45,9 @@ enum json_status json_expect(struct json_cursor *cursor, char wanted) {
         return at_end(cursor);
     }
     if (c != (unsigned char)wanted) {
-        return bad(cursor, wanted == ':'   ? "expected ':' after a JSON property name"
-                           : wanted == '{' ? "expected an object, which begins with {"
-                                           : "unexpected character");
+        return syntax_error(cursor, wanted == ':'   ? "expected ':' after a JSON property name"
+                                    : wanted == '{' ? "expected an object, which begins with {"
+                                                    : "unexpected character");
     }
     cursor->at++;
     return JSON_OK;
@@ -63,14 +64,14 @@ static enum json_status skip_escape(struct json_cursor *cursor, size_t *at) {
     if (c != 'u') {
         return c != '\0' && strchr("\"\\/bfnrt", c) != NULL
                    ? JSON_OK
-                   : bad(cursor, "unknown escape in a string");
+                   : syntax_error(cursor, "unknown escape in a string");
     }
     for (int i = 0; i < 4; i++) {
         if (*at == cursor->text.size) {
             return at_end(cursor);
         }
         if (number_hex_digit(cursor->text.data[(*at)++]) < 0) {
-            return bad(cursor, "\\u needs four hexadecimal digits");
+            return syntax_error(cursor, "\\u needs four hexadecimal digits");
         }
     }
     return JSON_OK;
@@ -84,13 +85,13 @@ static enum json_status skip_character(struct json_cursor *cursor, size_t *at) {
         return skip_escape(cursor, at);
     }
     if (c < 0x20) {
-        return bad(cursor, "control character in a string; it must be escaped");
+        return syntax_error(cursor, "control character in a string; it must be escaped");
     }
     bool cut;
     size_t size =
-        utf8_character(slice_make(cursor->text.data + *at, cursor->text.size - *at), &cut);
+        utf8_character_size(slice_make(cursor->text.data + *at, cursor->text.size - *at), &cut);
     if (size == 0) {
-        return cut ? at_end(cursor) : bad(cursor, "not UTF-8");
+        return cut ? at_end(cursor) : syntax_error(cursor, "not UTF-8");
     }
     *at += size;
     return JSON_OK;
@@ -165,7 +166,7 @@ static enum json_status need_digits(struct json_cursor *cursor, size_t *at) {
     if (skip_digits(cursor, at) > 0) {
         return JSON_OK;
     }
-    return *at == cursor->text.size ? at_end(cursor) : bad(cursor, "malformed number");
+    return *at == cursor->text.size ? at_end(cursor) : syntax_error(cursor, "malformed number");
 }
 
 static bool is_at(const struct json_cursor *cursor, size_t at, const char *any) {
@@ -204,7 +205,7 @@ static enum json_status skip_word_at(struct json_cursor *cursor, size_t *at, con
             return at_end(cursor);
         }
         if (cursor->text.data[(*at)++] != (uint8_t)*c) {
-            return bad(cursor, "expected a JSON value");
+            return syntax_error(cursor, "expected a JSON value");
         }
     }
     return JSON_OK;
@@ -239,7 +240,7 @@ enum expected {
 /* The stack of open arrays and objects, with one bit per level. */
 struct nesting {
     unsigned depth;
-    uint8_t is_object[JSON_DEPTH / 8];
+    uint8_t is_object[JSON_DEPTH_MAX / 8];
 };
 
 static bool in_object(const struct nesting *nesting) {
@@ -248,7 +249,7 @@ static bool in_object(const struct nesting *nesting) {
 }
 
 static bool nesting_open(struct nesting *nesting, bool is_object) {
-    if (nesting->depth == JSON_DEPTH) {
+    if (nesting->depth == JSON_DEPTH_MAX) {
         return false;
     }
     unsigned top = nesting->depth++;
@@ -258,7 +259,7 @@ static bool nesting_open(struct nesting *nesting, bool is_object) {
     return true;
 }
 
-static bool closes(const struct nesting *nesting, uint8_t c, enum expected expected) {
+static bool closes_container(const struct nesting *nesting, uint8_t c, enum expected expected) {
     bool may_end = expected == EXPECT_VALUE_OR_END || expected == EXPECT_KEY_OR_END ||
                    expected == EXPECT_COMMA_OR_END;
     return may_end && c == (in_object(nesting) ? '}' : ']');
@@ -269,7 +270,7 @@ static enum json_status skip_token(struct json_cursor *cursor, size_t *at, struc
                                    enum expected *expected) {
     uint8_t c = cursor->text.data[*at];
     enum json_status status = JSON_OK;
-    if (nesting->depth > 0 && closes(nesting, c, *expected)) {
+    if (nesting->depth > 0 && closes_container(nesting, c, *expected)) {
         (*at)++;
         nesting->depth--;
         *expected = EXPECT_COMMA_OR_END;
@@ -279,11 +280,12 @@ static enum json_status skip_token(struct json_cursor *cursor, size_t *at, struc
     case EXPECT_COLON:
         (*at)++;
         *expected = EXPECT_VALUE;
-        return c == ':' ? JSON_OK : bad(cursor, "expected ':' after a JSON property name");
+        return c == ':' ? JSON_OK : syntax_error(cursor, "expected ':' after a JSON property name");
     case EXPECT_COMMA_OR_END:
         (*at)++;
         *expected = in_object(nesting) ? EXPECT_KEY : EXPECT_VALUE;
-        return c == ',' ? JSON_OK : bad(cursor, "expected a comma or a closing bracket in JSON");
+        return c == ',' ? JSON_OK
+                        : syntax_error(cursor, "expected a comma or a closing bracket in JSON");
     case EXPECT_KEY:
     case EXPECT_KEY_OR_END:
         *expected = EXPECT_COLON;
@@ -295,8 +297,9 @@ static enum json_status skip_token(struct json_cursor *cursor, size_t *at, struc
     if (c == '{' || c == '[') {
         (*at)++;
         *expected = c == '{' ? EXPECT_KEY_OR_END : EXPECT_VALUE_OR_END;
-        return nesting_open(nesting, c == '{') ? JSON_OK
-                                               : bad(cursor, "the JSON is nested too deeply");
+        return nesting_open(nesting, c == '{')
+                   ? JSON_OK
+                   : syntax_error(cursor, "the JSON is nested too deeply");
     }
     status = skip_scalar_at(cursor, at);
     *expected = EXPECT_COMMA_OR_END;
@@ -507,7 +510,7 @@ void json_end_line(struct buffer *out) {
     buffer_append(out, "}\n", 2);
 }
 
-void json_put_words(struct buffer *out, const char *name, struct slice words) {
+void json_put_message(struct buffer *out, const char *name, struct slice words) {
     json_put_name(out, name);
     json_append_string(out, slice_make(words.data, utf8_valid_size(words)));
 }

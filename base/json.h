@@ -11,7 +11,7 @@
 #include "base/utf8.h"
 
 /* The maximum nesting depth of arrays and objects. */
-enum { JSON_DEPTH = 1024 };
+enum { JSON_DEPTH_MAX = 1024 };
 
 enum json_status {
     JSON_OK,
@@ -70,7 +70,7 @@ void json_put_text(struct buffer *out, const char *name, const char *text);
 /* Writes a string member. Bytes that are not UTF-8 are encoded in a member named NAME_base64. */
 void json_put_bytes(struct buffer *out, const char *name, struct slice bytes);
 /* Writes a human-readable message, truncated at the first invalid UTF-8 sequence. */
-void json_put_words(struct buffer *out, const char *name, struct slice words);
+void json_put_message(struct buffer *out, const char *name, struct slice words);
 void json_put_unsigned(struct buffer *out, const char *name, uint64_t number);
 void json_put_integer(struct buffer *out, const char *name, int64_t number);
 void json_put_bool(struct buffer *out, const char *name, bool truth);

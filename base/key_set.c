@@ -3,7 +3,7 @@
 #include "base/crc32c.h"
 #include "base/mem.h"
 
-enum { FIRST_SLOTS = 64 };
+enum { INITIAL_SLOT_COUNT = 64 };
 
 static struct slice name_at(const struct key_set *set, size_t at) {
     const uint8_t *data = set->names.data + at;
@@ -25,7 +25,7 @@ static void grow(struct key_set *set) {
     size_t place = 0;
     struct slice key;
     mem_free(set->slots);
-    set->n_slots = set->n_slots > 0 ? 2 * set->n_slots : FIRST_SLOTS;
+    set->n_slots = set->n_slots > 0 ? 2 * set->n_slots : INITIAL_SLOT_COUNT;
     set->slots = mem_alloc(set->n_slots * sizeof *set->slots);
     memset(set->slots, 0, set->n_slots * sizeof *set->slots);
     while (key_set_next(set, &at, &key)) {

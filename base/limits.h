@@ -10,9 +10,9 @@
 #define GIB (1024 * MIB)
 
 enum {
-    LIMIT_HOLDERS = 100, /* nodes that can vote in shards */
-    LIMIT_READERS = 32,  /* read replicas, which never vote */
-    LIMIT_NODES = LIMIT_HOLDERS + LIMIT_READERS,
+    LIMIT_VOTING_NODES = 100, /* nodes that can vote in shards */
+    LIMIT_READ_REPLICAS = 32, /* read replicas, which never vote */
+    LIMIT_NODES = LIMIT_VOTING_NODES + LIMIT_READ_REPLICAS,
     LIMIT_VOTERS = 16,      /* voters per shard, and per cluster if every node has every shard */
     LIMIT_REPLICAS_MIN = 3, /* lowest `replicas` setting; fewer cannot survive a node failure */
     LIMIT_REPLICAS = 9,
@@ -43,7 +43,7 @@ enum {
 #define LIMIT_RESP_INLINE (64 * KIB)
 
 /* A reply with multiple keys or values fails with an error if it would exceed this size. */
-#define LIMIT_ANSWER_SIZE (64 * MIB)
+#define LIMIT_REPLY_SIZE (64 * MIB)
 /* The total size of BITOP's sources. Replicas must agree on it, so a change needs a feature level.
  */
 #define LIMIT_BITOP_BYTES (128 * MIB)
@@ -60,17 +60,17 @@ enum {
 #define LIMIT_ATOMIC_PARTS 1000
 /* In a transaction, KEYS and SCAN count as this many extra arguments, because they examine many
  * keys. */
-#define LIMIT_TRANSACTION_WALK 4096
+#define LIMIT_TRANSACTION_SCAN_COST 4096
 /* The total size of a transaction's results. Beyond it, only integers and errors are added, so the
  * reply still fits in LIMIT_ENTRY_SIZE. */
-#define LIMIT_TRANSACTION_ANSWER (60 * MIB)
+#define LIMIT_TRANSACTION_REPLY (60 * MIB)
 /* The number of keys that KEYS may return and may examine. */
-#define LIMIT_KEYS_ANSWERED 100000
+#define LIMIT_KEYS_RETURNED 100000
 #define LIMIT_KEYS_EXAMINED 1000000
 #define LIMIT_KEYS_BYTES (1 * GIB) /* total size of the examined keys */
 /* The number and total size of the keys that one SCAN examines to find its cursor position. */
-#define LIMIT_SEARCH_KEYS 100000
-#define LIMIT_SEARCH_BYTES (64 * MIB)
+#define LIMIT_CURSOR_SEARCH_KEYS 100000
+#define LIMIT_CURSOR_SEARCH_BYTES (64 * MIB)
 /* The number and total size of the keys that one SCAN examines, regardless of COUNT. */
 #define LIMIT_SCAN_KEYS 10000
 #define LIMIT_SCAN_BYTES (1 * MIB)
@@ -97,10 +97,10 @@ enum {
 
 /* In order: the CPU time of one script, the elapsed time of a batch of scripts, the startup time of
  * the sandbox process, and the size of its address space. */
-#define LIMIT_SCRIPT_MS 500
+#define LIMIT_SCRIPT_CPU_MS 500
 #define LIMIT_SCRIPT_WALL_MS 2000
 #define LIMIT_SCRIPT_START_MS 10000
-#define LIMIT_SCRIPT_PROCESS (1 * GIB)
+#define LIMIT_SCRIPT_ADDRESS_SPACE (1 * GIB)
 /* The scripts that a node runs at once, and the maximum of script_processes. */
 #define LIMIT_SCRIPTS_RUNNING 4
 #define LIMIT_SCRIPT_PROCESSES 4096

@@ -49,7 +49,7 @@ static inline void list_move(struct list_node *list, struct list_node *node) {
     list_push(list, node);
 }
 /* Moves all nodes of `from` to the end of `list`. */
-static inline void list_take(struct list_node *list, struct list_node *from) {
+static inline void list_splice_tail(struct list_node *list, struct list_node *from) {
     if (!list_empty(from)) {
         from->next->prev = list->prev;
         list->prev->next = from->next;

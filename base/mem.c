@@ -72,7 +72,7 @@ static bool cache_put(void *block, size_t size) {
     return is_kept;
 }
 
-void mem_keep_large(void) {
+void mem_enable_large_cache(void) {
     is_cache_enabled = true;
 }
 

@@ -28,7 +28,7 @@ _Noreturn void mem_exhausted(size_t size);
 /* Enables a cache of freed blocks of at least MEM_LARGE bytes, because faulting in new pages takes
  * ten times as long as copying a value into them. Call it before starting other threads, and only
  * in a program that uses the C library's malloc() and calls mem_trim() regularly. */
-void mem_keep_large(void);
+void mem_enable_large_cache(void);
 /* mem_trim() frees the cached blocks that were unused for MEM_IDLE_TRIMS calls, or all of them. */
 enum { MEM_LARGE = 1 << 20, MEM_IDLE_TRIMS = 20 };
 void mem_trim(bool all);

@@ -4,8 +4,8 @@
 #include "base/mem.h"
 
 struct payload *payload_new(size_t size) {
-    ASSERT(size <= SIZE_MAX - sizeof(struct payload) - PAYLOAD_ROOM);
-    uint32_t room = size >= PAYLOAD_LARGE ? PAYLOAD_ROOM : 0;
+    ASSERT(size <= SIZE_MAX - sizeof(struct payload) - PAYLOAD_HEADROOM);
+    uint32_t room = size >= PAYLOAD_LARGE ? PAYLOAD_HEADROOM : 0;
     struct payload *payload = mem_alloc(sizeof(struct payload) + room + size);
     atomic_init(&payload->refs, 1);
     payload->room = room;
@@ -41,7 +41,7 @@ void payload_unref(struct payload *payload) {
     }
 }
 
-bool payload_widen(struct payload *payload, size_t n) {
+bool payload_extend_front(struct payload *payload, size_t n) {
     /* Acquire ordering ensures that the previous owners' accesses have completed. */
     if (atomic_load_explicit(&payload->refs, memory_order_acquire) != 1 || payload->room < n) {
         return false;
@@ -56,6 +56,6 @@ struct slice payload_slice(const struct payload *payload) {
     return slice_make(payload->data, payload->size);
 }
 
-bool payload_is(const struct payload *payload, struct slice bytes) {
+bool payload_is_same_memory(const struct payload *payload, struct slice bytes) {
     return payload != NULL && payload->data == bytes.data && payload->size == bytes.size;
 }

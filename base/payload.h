@@ -17,9 +17,9 @@ struct payload {
     uint8_t memory[];
 };
 
-/* Payloads of at least PAYLOAD_LARGE bytes have PAYLOAD_ROOM bytes of headroom, so that command and
- * log entry headers can be prepended without copying a large value. */
-enum { PAYLOAD_LARGE = 64 * 1024, PAYLOAD_ROOM = 1024 };
+/* Payloads of at least PAYLOAD_LARGE bytes have PAYLOAD_HEADROOM bytes of headroom, so that command
+ * and log entry headers can be prepended without copying a large value. */
+enum { PAYLOAD_LARGE = 64 * 1024, PAYLOAD_HEADROOM = 1024 };
 
 /* Allocates `size` uninitialized bytes with one reference. Fill them before sharing the payload. */
 struct payload *payload_new(size_t size);
@@ -29,7 +29,7 @@ struct payload *payload_ref(struct payload *payload);
 void payload_unref(struct payload *payload);
 /* Extends the payload by `n` bytes at the front, which the caller fills. Returns false and changes
  * nothing if the payload is shared or has too little headroom. */
-bool payload_widen(struct payload *payload, size_t n);
+bool payload_extend_front(struct payload *payload, size_t n);
 struct slice payload_slice(const struct payload *payload);
 /* Returns true if `bytes` has the payload's address and size. Returns false for a NULL payload. */
-bool payload_is(const struct payload *payload, struct slice bytes);
+bool payload_is_same_memory(const struct payload *payload, struct slice bytes);

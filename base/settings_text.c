@@ -196,7 +196,7 @@ bool settings_text_is_key(struct slice key, const char *name) {
     return true;
 }
 
-enum error_code settings_text_each(const char *name, struct slice file, settings_text_take take,
+enum error_code settings_text_each(const char *name, struct slice file, settings_text_visit_fn take,
                                    void *data, struct error *error) {
     struct buffer decoded = {0};
     /* Reserve the full size now, because reallocation would leave secrets in freed memory. */
@@ -232,7 +232,7 @@ struct slice settings_text_secret(struct slice file, struct buffer *decoded) {
     return secret;
 }
 
-struct slice settings_text_variable(const char *text) {
+struct slice settings_text_trim_env(const char *text) {
     struct slice value = settings_text_trim(slice_of(text));
     bool has_quotes =
         value.size >= 2 && (value.data[0] == '"' || value.data[0] == '\'') &&

@@ -29,9 +29,9 @@ enum error_code settings_text_next(struct settings_text *text, struct assignment
 
 /* Calls `take` for each assignment until a call fails. Errors name the file and line. The decoded
  * text is wiped afterwards, because it may contain secrets. */
-typedef enum error_code (*settings_text_take)(void *data, const struct assignment *assignment,
-                                              struct error *error);
-enum error_code settings_text_each(const char *name, struct slice file, settings_text_take take,
+typedef enum error_code (*settings_text_visit_fn)(void *data, const struct assignment *assignment,
+                                                  struct error *error);
+enum error_code settings_text_each(const char *name, struct slice file, settings_text_visit_fn take,
                                    void *data, struct error *error);
 
 /* Compares a key with `name`, ignoring case and treating '-' as '_'. */
@@ -47,4 +47,4 @@ struct slice settings_text_trim(struct slice text);
 
 /* Removes surrounding whitespace and quotes from the value of an environment variable. Tools that
  * load environment files may leave quotes or a trailing CR in it. */
-struct slice settings_text_variable(const char *text);
+struct slice settings_text_trim_env(const char *text);

@@ -9,7 +9,7 @@
 #include "base/mem.h"
 #include "base/tls_keys.h"
 
-enum { REASON_SIZE = 160, KEPT_CAPACITY = 4 * 1024 };
+enum { REASON_SIZE = 160, IDLE_CAPACITY_MAX = 4 * 1024 };
 
 struct tls_stream {
     SSL *ssl;
@@ -18,7 +18,7 @@ struct tls_stream {
     struct buffer wire;
     size_t protocol_bytes; /* bytes of protocol messages queued since `wire` was last empty */
     bool writing;          /* tls_stream_write() is running */
-    bool starved;
+    bool needs_input;
     enum tls_stream_state state;
     bool lacks_certificate;
     char reason[REASON_SIZE];
@@ -51,7 +51,7 @@ static int bio_write(BIO *bio, const char *data, int size) {
     }
     if (!stream->writing) {
         stream->protocol_bytes += (size_t)size;
-        if (stream->protocol_bytes > TLS_OWN_WIRE_MAX) {
+        if (stream->protocol_bytes > TLS_PROTOCOL_OUTPUT_MAX) {
             return -1; /* a permanent error, because no retry flag is set */
         }
     }
@@ -106,7 +106,7 @@ static struct tls_stream *stream_new(const struct tls_keys *keys) {
 struct tls_stream *tls_stream_accept(const struct tls_keys *keys) {
     struct tls_stream *stream = stream_new(keys);
     SSL_set_accept_state(stream->ssl);
-    stream->starved = true;
+    stream->needs_input = true;
     return stream;
 }
 
@@ -137,11 +137,11 @@ bool tls_stream_lacks_certificate(const struct tls_stream *stream) {
     return stream->lacks_certificate;
 }
 
-bool tls_stream_is_starved(const struct tls_stream *stream) {
-    return stream->starved;
+bool tls_stream_needs_input(const struct tls_stream *stream) {
+    return stream->needs_input;
 }
 
-struct buffer *tls_stream_wire(struct tls_stream *stream) {
+struct buffer *tls_stream_output(struct tls_stream *stream) {
     return &stream->wire;
 }
 
@@ -161,7 +161,7 @@ static void fail_with_openssl_error(struct tls_stream *stream) {
     int what = ERR_GET_REASON(code);
     stream->lacks_certificate =
         what == SSL_R_CERTIFICATE_VERIFY_FAILED || what == SSL_R_PEER_DID_NOT_RETURN_A_CERTIFICATE;
-    if (stream->protocol_bytes > TLS_OWN_WIRE_MAX) {
+    if (stream->protocol_bytes > TLS_PROTOCOL_OUTPUT_MAX) {
         fail_stream(stream,
                     "the other side keeps sending TLS requests without reading the replies");
     } else if (ERR_GET_REASON(code) == SSL_R_CERTIFICATE_VERIFY_FAILED && verified != X509_V_OK) {
@@ -183,7 +183,7 @@ static void fail_with_openssl_error(struct tls_stream *stream) {
 static void handle_ssl_error(struct tls_stream *stream, int result) {
     switch (SSL_get_error(stream->ssl, result)) {
     case SSL_ERROR_WANT_READ:
-        stream->starved = true;
+        stream->needs_input = true;
         break;
     case SSL_ERROR_ZERO_RETURN:
         stream->state = TLS_STREAM_ENDED;
@@ -197,19 +197,19 @@ static void handle_ssl_error(struct tls_stream *stream, int result) {
 /* ---- reading and writing ---- */
 
 void tls_stream_feed(struct tls_stream *stream, struct slice wire) {
-    ASSERT(wire.size <= TLS_FEED_MAX && stream->starved);
+    ASSERT(wire.size <= TLS_FEED_MAX && stream->needs_input);
     ASSERT(stream->taken == stream->input.size);
     if (wire.size == 0) {
         return;
     }
     stream->taken = 0;
     buffer_assign(&stream->input, wire);
-    stream->starved = false;
+    stream->needs_input = false;
 }
 
 /* Frees a large input buffer once it is consumed, so that idle connections use little memory. */
-static void stream_tidy(struct tls_stream *stream) {
-    if (stream->taken == stream->input.size && stream->input.capacity > KEPT_CAPACITY) {
+static void release_consumed_input(struct tls_stream *stream) {
+    if (stream->taken == stream->input.size && stream->input.capacity > IDLE_CAPACITY_MAX) {
         buffer_free(&stream->input);
         stream->taken = 0;
     }
@@ -219,8 +219,8 @@ static bool has_input(const struct tls_stream *stream) {
     return stream->taken < stream->input.size || SSL_has_pending(stream->ssl);
 }
 
-enum tls_stream_state tls_stream_shake(struct tls_stream *stream) {
-    if (stream->state != TLS_STREAM_SHAKING || stream->starved) {
+enum tls_stream_state tls_stream_handshake(struct tls_stream *stream) {
+    if (stream->state != TLS_STREAM_HANDSHAKING || stream->needs_input) {
         return stream->state;
     }
     if (stream->input.size > 0 && stream->taken == 0 && SSL_in_before(stream->ssl) &&
@@ -233,41 +233,41 @@ enum tls_stream_state tls_stream_shake(struct tls_stream *stream) {
     if (result == 1) {
         stream->state = TLS_STREAM_UP;
         /* Application data may have arrived together with the end of the handshake. */
-        stream->starved = !has_input(stream);
+        stream->needs_input = !has_input(stream);
     } else {
         handle_ssl_error(stream, result);
     }
-    if (stream->starved) {
-        stream_tidy(stream);
+    if (stream->needs_input) {
+        release_consumed_input(stream);
     }
     return stream->state;
 }
 
 size_t tls_stream_read(struct tls_stream *stream, void *plain, size_t size) {
-    ASSERT(stream->state != TLS_STREAM_SHAKING);
-    if (stream->state != TLS_STREAM_UP || stream->starved || size == 0) {
+    ASSERT(stream->state != TLS_STREAM_HANDSHAKING);
+    if (stream->state != TLS_STREAM_UP || stream->needs_input || size == 0) {
         return 0;
     }
     ERR_clear_error();
     int result = SSL_read(stream->ssl, plain, size < INT_MAX ? (int)size : INT_MAX);
     if (result <= 0) {
         handle_ssl_error(stream, result);
-        stream_tidy(stream);
+        release_consumed_input(stream);
     } else if (!has_input(stream)) {
         /* Another SSL_read() would allocate and wipe a 16 KiB buffer only to report the same. */
-        stream->starved = true;
-        stream_tidy(stream);
+        stream->needs_input = true;
+        release_consumed_input(stream);
     }
     return result > 0 ? (size_t)result : 0;
 }
 
 bool tls_stream_write(struct tls_stream *stream, struct slice plain) {
-    ASSERT(stream->state != TLS_STREAM_SHAKING);
+    ASSERT(stream->state != TLS_STREAM_HANDSHAKING);
     if (stream->state == TLS_STREAM_BROKEN) {
         return false;
     }
     size_t records = plain.size / TLS_RECORD_SIZE + 1;
-    buffer_reserve(&stream->wire, plain.size + records * TLS_RECORD_EXTRA);
+    buffer_reserve(&stream->wire, plain.size + records * TLS_RECORD_OVERHEAD);
     stream->writing = true;
     while (plain.size > 0) {
         int size = plain.size < INT_MAX ? (int)plain.size : INT_MAX;

@@ -1,13 +1,13 @@
 /* One end of a TLS connection, operating on memory buffers. The caller does all socket I/O.
  *
  *   socket -> tls_stream_feed() -> tls_stream_read()  -> plaintext
- *   socket <- tls_stream_wire() <- tls_stream_write() <- plaintext
+ *   socket <- tls_stream_output() <- tls_stream_write() <- plaintext
  *
- * Any call may add handshake messages, alerts or data to the output buffer, tls_stream_wire().
+ * Any call may add handshake messages, alerts or data to the output buffer, tls_stream_output().
  *
  * Memory use is limited. The caller feeds at most TLS_FEED_MAX bytes at a time, and only while
- * tls_stream_is_starved(). Besides the caller's unsent data, the output holds at most
- * TLS_OWN_WIRE_MAX bytes of protocol messages; the stream fails if the peer triggers more.
+ * tls_stream_needs_input(). Besides the caller's unsent data, the output holds at most
+ * TLS_PROTOCOL_OUTPUT_MAX bytes of protocol messages; the stream fails if the peer triggers more.
  *
  * Only the thread that created a stream may use it. */
 #pragma once
@@ -21,14 +21,14 @@ struct tls_stream;
 
 enum {
     TLS_FEED_MAX = 64 * 1024,
-    TLS_OWN_WIRE_MAX = 256 * 1024,
+    TLS_PROTOCOL_OUTPUT_MAX = 256 * 1024,
     TLS_RECORD_SIZE = 16 * 1024, /* maximum plaintext size of a record */
-    TLS_RECORD_EXTRA = 64,       /* maximum overhead that encryption adds to a record */
+    TLS_RECORD_OVERHEAD = 64,    /* maximum overhead that encryption adds to a record */
     TLS_FIRST_BYTE = 0x16        /* starts every TLS connection, but no plaintext connection */
 };
 
 enum tls_stream_state {
-    TLS_STREAM_SHAKING, /* the handshake is in progress; call tls_stream_shake() */
+    TLS_STREAM_HANDSHAKING, /* the handshake is in progress; call tls_stream_handshake() */
     TLS_STREAM_UP,
     TLS_STREAM_ENDED, /* the peer has finished sending; writing is still possible */
     TLS_STREAM_BROKEN /* see tls_stream_error(); the output may contain an alert */
@@ -46,13 +46,14 @@ const char *tls_stream_error(const struct tls_stream *stream);
 /* Returns true if the stream failed because the peer's certificate was missing or invalid. */
 bool tls_stream_lacks_certificate(const struct tls_stream *stream);
 
-/* Copies bytes from the socket. The next tls_stream_shake() or tls_stream_read() processes them. */
+/* Copies bytes from the socket. The next tls_stream_handshake() or tls_stream_read() processes
+ * them. */
 void tls_stream_feed(struct tls_stream *stream, struct slice wire);
 /* Returns true if the stream needs more input to make progress. */
-bool tls_stream_is_starved(const struct tls_stream *stream);
+bool tls_stream_needs_input(const struct tls_stream *stream);
 
 /* Advances the handshake as far as the input allows. This call does the expensive cryptography. */
-enum tls_stream_state tls_stream_shake(struct tls_stream *stream);
+enum tls_stream_state tls_stream_handshake(struct tls_stream *stream);
 
 /* Decrypts up to `size` bytes. Returns 0 if the stream needs input, has ended or has failed. The
  * handshake must be complete. */
@@ -66,7 +67,7 @@ void tls_stream_end(struct tls_stream *stream);
 
 /* Returns the buffer of bytes to send. The caller may consume bytes from its front, or take the
  * whole buffer and leave a zeroed one. */
-struct buffer *tls_stream_wire(struct tls_stream *stream);
+struct buffer *tls_stream_output(struct tls_stream *stream);
 
 /* Returns true if the peer's certificate was verified and has `uri` as a subject alternative
  * name. */

@@ -25,7 +25,7 @@ static size_t utf8_size(uint8_t first, uint8_t *low, uint8_t *high) {
     return 0;
 }
 
-size_t utf8_character(struct slice text, bool *cut) {
+size_t utf8_character_size(struct slice text, bool *cut) {
     uint8_t low;
     uint8_t high;
     size_t size = utf8_size(text.data[0], &low, &high);
@@ -59,7 +59,8 @@ size_t utf8_valid_size(struct slice text) {
     size_t at = 0;
     size_t size = 1;
     while (size > 0 && (at = skip_ascii_words(text, at)) < text.size) {
-        size = utf8_character((struct slice){.data = text.data + at, .size = text.size - at}, &cut);
+        size = utf8_character_size((struct slice){.data = text.data + at, .size = text.size - at},
+                                   &cut);
         at += size;
     }
     return at;

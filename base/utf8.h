@@ -6,7 +6,7 @@
 
 /* Returns the size of the first character of a non-empty text, or 0 if it is malformed. `cut` is
  * set if the text ends within the character. */
-size_t utf8_character(struct slice text, bool *cut);
+size_t utf8_character_size(struct slice text, bool *cut);
 /* Returns true for U+0000 to U+001F and U+007F to U+009F. The character must be well-formed. */
 bool utf8_is_control(const uint8_t *character);
 bool utf8_is_valid(struct slice text);

@@ -6,7 +6,7 @@
 #include "base/number.h"
 #include "formats/input/field.h"
 
-enum { TAKE_ELEMENTS = 1000, TAKE_BYTES = 128 * 1024, ELEMENT_OVERHEAD_BYTES = 8 };
+enum { COMMAND_ELEMENTS_MAX = 1000, COMMAND_BYTES_MAX = 128 * 1024, ELEMENT_OVERHEAD_BYTES = 8 };
 
 const struct element_type *element_type_find(struct slice name) {
     static const struct element_type types[] = {
@@ -48,13 +48,13 @@ struct elements_totals elements_measure(struct slice elements) {
     return totals;
 }
 
-struct slice elements_take(struct slice *elements) {
+struct slice elements_take_batch(struct slice *elements) {
     struct slice all = *elements;
     struct reader reader = reader_make(all);
     struct elements_totals totals = {0};
-    while (!reader_done(&reader) && totals.n_elements < TAKE_ELEMENTS) {
+    while (!reader_done(&reader) && totals.n_elements < COMMAND_ELEMENTS_MAX) {
         measure_element(&reader, &totals);
-        if (totals.n_elements > 1 && all.size - reader.rest.size > TAKE_BYTES) {
+        if (totals.n_elements > 1 && all.size - reader.rest.size > COMMAND_BYTES_MAX) {
             break;
         }
         *elements = reader.rest;

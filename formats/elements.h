@@ -29,7 +29,7 @@ struct elements_totals {
 struct elements_totals elements_measure(struct slice elements);
 
 /* Removes and returns as many leading elements as fit into one small command, and at least one. */
-struct slice elements_take(struct slice *elements);
+struct slice elements_take_batch(struct slice *elements);
 
 /* Appends the member "elements". */
 void elements_put_json(struct buffer *out, const struct element_type *type, struct slice elements);

@@ -48,7 +48,7 @@ size_t entry_charged_bytes(const struct entry *entry) {
 }
 
 uint64_t entries_consumed(const struct entries *entries) {
-    return entries->window.passed + entries->window.at;
+    return entries->window.discarded_bytes + entries->window.at;
 }
 
 static enum error_code refuse(const struct entries *entries, const char *reason,
@@ -443,7 +443,7 @@ static const char *parse_deno(struct entries *entries, const struct line *line) 
         return deno.reason;
     }
     entries->deno_members = deno.members;
-    entries->n_converted += deno.is_changed;
+    entries->n_non_json_values += deno.had_non_json_type;
     return NULL;
 }
 
@@ -629,8 +629,8 @@ static enum error_code skip_banner(struct entries *entries, int *c, struct error
                                         : code;
 }
 
-static enum error_code next_of_wrangler(struct entries *entries, struct entry *entry, bool *found,
-                                        struct error *error) {
+static enum error_code next_wrangler_entry(struct entries *entries, struct entry *entry,
+                                           bool *found, struct error *error) {
     enum error_code code = ERROR_NONE;
     int c = '{';
     if (!entries->is_open) {
@@ -660,7 +660,7 @@ static enum error_code next_of_wrangler(struct entries *entries, struct entry *e
 
 /* --- detecting and reading any format --------------------------------------------------------- */
 
-static bool is_lines(struct slice text) {
+static bool is_json_lines(struct slice text) {
     struct json_cursor cursor = json_cursor_make(text, true);
     struct slice name;
     return json_expect(&cursor, '{') == JSON_OK && json_skip_string(&cursor, &name) == JSON_OK &&
@@ -716,9 +716,9 @@ static enum error_code detect(struct entries *entries, struct error *error) {
     if (advice != NULL) {
         return refuse(entries, advice, error);
     }
-    entries->format = is_lines(text)   ? ENTRIES_LINES
-                      : is_array(text) ? ENTRIES_ARRAY
-                                       : ENTRIES_OBJECT;
+    entries->format = is_json_lines(text) ? ENTRIES_LINES
+                      : is_array(text)    ? ENTRIES_ARRAY
+                                          : ENTRIES_OBJECT;
     bool is_deno = false;
     if (entries->format == ENTRIES_OBJECT && c == '{' && is_ambiguous(text, &is_deno)) {
         entries->format = is_deno ? ENTRIES_LINES : ENTRIES_OBJECT;
@@ -729,7 +729,7 @@ static enum error_code detect(struct entries *entries, struct error *error) {
                                 error);
     }
     if (entries->format == ENTRIES_OBJECT && c >= 0 &&
-        (wrangler_is(text) || (c == '{' && window->ended && wrangler_has_trailer(text)))) {
+        (is_wrangler_format(text) || (c == '{' && window->ended && wrangler_has_trailer(text)))) {
         entries->format = ENTRIES_WRANGLER;
         return ERROR_NONE;
     }
@@ -753,10 +753,10 @@ static enum error_code next_row(struct entries *entries, struct entry *entry, bo
     if (code == ERROR_NONE && *found) {
         const size_t *positions = entries->table.columns.positions;
         entry->has_expiry_field =
-            positions[COLUMN_TTL] != ROW_CELLS || positions[COLUMN_ENCODING] != ROW_CELLS;
+            positions[COLUMN_TTL] != ROW_CELLS_MAX || positions[COLUMN_ENCODING] != ROW_CELLS_MAX;
         entry->namespace_size = row_cell(&entries->table.row, positions[COLUMN_NAMESPACE]).size;
         entry->expires_ms = entries->table.expires_ms;
-        entries->n_converted += entries->table.is_converted;
+        entries->n_non_json_values += entries->table.had_non_json_value;
         return finish_entry(entries, entry, found, error);
     }
     entries->is_done = entries->window.resume == RESUME_NEVER;
@@ -786,7 +786,7 @@ static enum error_code next_in_any_format(struct entries *entries, struct entry 
     case ENTRIES_TABLE:
         return next_row(entries, entry, found, error);
     case ENTRIES_WRANGLER:
-        return next_of_wrangler(entries, entry, found, error);
+        return next_wrangler_entry(entries, entry, found, error);
     default:
         return next_member(entries, entry, found, error);
     }

@@ -86,7 +86,7 @@ struct entries {
     enum entries_format format; /* AUTO until the first entry */
     struct table table;         /* the caller sets table.form for ENTRIES_TABLE */
     uint64_t count;             /* entries returned so far */
-    uint64_t n_converted;       /* entries that contained a type that JSON lacks */
+    uint64_t n_non_json_values; /* entries that contained a type that JSON lacks */
     uint64_t n_lossy;           /* wrangler values that contain U+FFFD in place of binary data */
     uint64_t n_refused;
     uint64_t n_torn;    /* collections that the export has marked as torn */
@@ -101,7 +101,7 @@ struct entries {
     struct buffer key;
     struct buffer value;
     struct buffer inner; /* wrangler: an object within the object */
-    size_t inner_at;
+    size_t inner_offset;
     char reason[160]; /* for a message */
 };
 

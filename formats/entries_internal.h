@@ -33,7 +33,7 @@ enum error_code entries_track_chunk(struct entries *entries, const struct entry 
 /* --- what `wrangler kv bulk get` prints: {"key": value, ...}, or that as a member "values" --- */
 
 /* Whether a text begins with wrangler's name. */
-bool wrangler_is(struct slice text);
+bool is_wrangler_format(struct slice text);
 /* Whether a text ends with the line that wrangler prints after its JSON. */
 bool wrangler_has_trailer(struct slice text);
 /* Returns true if the member contains the entries, which wrangler_next_inner() then returns. */

@@ -4,7 +4,7 @@
 #include "base/settings_text.h"
 #include "formats/entries_internal.h"
 
-bool wrangler_is(struct slice text) {
+bool is_wrangler_format(struct slice text) {
     static const char name[] = "wrangler ";
     const uint8_t *json = text.size > 0 ? memchr(text.data, '{', text.size) : NULL;
     size_t size = json != NULL ? (size_t)(json - text.data) : text.size;
@@ -30,7 +30,7 @@ bool wrangler_open_inner(struct entries *entries, const struct entry *member) {
         return false;
     }
     entries->inner.size = 0;
-    entries->inner_at = 0;
+    entries->inner_offset = 0;
     buffer_append_slice(&entries->inner, member->value);
     return true;
 }
@@ -38,12 +38,12 @@ bool wrangler_open_inner(struct entries *entries, const struct entry *member) {
 bool wrangler_next_inner(struct entries *entries, struct entry *entry) {
     struct json_cursor cursor = json_cursor_make(buffer_slice(&entries->inner), true);
     struct slice name;
-    cursor.at = entries->inner_at;
+    cursor.at = entries->inner_offset;
     if (entries->inner.size == 0 || !json_next_member(&cursor, &name, &entry->value)) {
         entries->inner.size = 0;
         return false;
     }
-    entries->inner_at = cursor.at;
+    entries->inner_offset = cursor.at;
     entries->key.size = 0;
     (void)json_decode_string(name, &entries->key); /* an unpaired surrogate gives an empty key */
     entry->key = buffer_slice(&entries->key);

@@ -4,9 +4,9 @@
 #include "base/number.h"
 #include "formats/input/field.h"
 
-void keyv_free(struct keyv *keyv) {
-    buffer_free(&keyv->name);
-    buffer_free(&keyv->value);
+void keyv_free(struct keyv_converter *keyv_converter) {
+    buffer_free(&keyv_converter->name);
+    buffer_free(&keyv_converter->value);
 }
 
 static bool starts_with(struct slice text, struct slice start) {
@@ -29,9 +29,9 @@ static size_t find_colons(struct slice key) {
     return at;
 }
 
-void keyv_from_redis(struct keyv *keyv, struct slice *key) {
+void keyv_from_redis(struct keyv_converter *keyv_converter, struct slice *key) {
     struct slice old = slice_of("sets:namespace:");
-    struct buffer *name = &keyv->name;
+    struct buffer *name = &keyv_converter->name;
     size_t colons = find_colons(*key);
     if (starts_with(*key, old)) {
         /* The rest may be NAMESPACE:NAMESPACE:KEY, because Keyv adds its own prefix too. */
@@ -44,7 +44,8 @@ void keyv_from_redis(struct keyv *keyv, struct slice *key) {
     }
     /* In PROJECT:a::b, which has no store prefix, the double colon belongs to the key. */
     struct slice bare = slice_make(key->data, colons);
-    bool is_in_key = keyv->kind != KEYV_PREFIXES && keyv_convert_name(keyv, &bare);
+    bool is_in_key =
+        keyv_converter->kind != KEYV_PREFIXES && keyv_convert_name(keyv_converter, &bare);
     if (colons == key->size || is_in_key) {
         return;
     }
@@ -64,11 +65,11 @@ struct slice keyv_namespace(const struct entry *entry) {
     return slice_make(entry->key.data, entry->namespace_size > 0 ? entry->namespace_size : size);
 }
 
-bool keyv_convert_name(struct keyv *keyv, struct slice *key) {
-    if (keyv->kind != KEYV_PROJECTS && keyv->kind != KEYV_KV) {
+bool keyv_convert_name(struct keyv_converter *keyv_converter, struct slice *key) {
+    if (keyv_converter->kind != KEYV_PROJECTS && keyv_converter->kind != KEYV_KV) {
         return true;
     }
-    struct slice project = slice_of(keyv->project);
+    struct slice project = slice_of(keyv_converter->project);
     if (!starts_with(*key, project) ||
         !starts_with(skip_prefix(*key, project.size), slice_of(":"))) {
         return false;
@@ -158,36 +159,37 @@ static bool copy_plain(struct slice raw, struct buffer *out) {
     return true;
 }
 
-enum keyv_result keyv_convert(struct keyv *keyv, struct entry *entry, int64_t now_ms) {
+enum keyv_result keyv_convert(struct keyv_converter *keyv_converter, struct entry *entry,
+                              int64_t now_ms) {
     struct envelope envelope;
-    bool is_per_project = keyv->kind == KEYV_PROJECTS || keyv->kind == KEYV_KV;
+    bool is_per_project = keyv_converter->kind == KEYV_PROJECTS || keyv_converter->kind == KEYV_KV;
     /* The namespace "shop:eu" is not part of the project "shop". */
     if ((is_per_project && entry->namespace_size > 0 &&
-         entry->namespace_size != strlen(keyv->project)) ||
-        !keyv_convert_name(keyv, &entry->key)) {
-        return KEYV_FOREIGN;
+         entry->namespace_size != strlen(keyv_converter->project)) ||
+        !keyv_convert_name(keyv_converter, &entry->key)) {
+        return KEYV_OTHER_NAMESPACE;
     }
     /* An application's own {"value", "expires"} object must not override the file's expiry. */
-    bool is_assumed = !is_per_project && !keyv->is_requested;
-    if (keyv->kind == KEYV_NONE || entry->chunk.type != NULL ||
+    bool is_assumed = !is_per_project && !keyv_converter->is_requested;
+    if (keyv_converter->kind == KEYV_NONE || entry->chunk.type != NULL ||
         (is_assumed && entry->has_expiry_field)) {
         return KEYV_CONVERTED;
     }
     if (!read_envelope(entry->value, &envelope) || (is_assumed && envelope.value.size == 0)) {
         /* A custom serializer wrote this value, and the adapter will read it with that one. */
-        return keyv->kind == KEYV_KV ? KEYV_BAD : KEYV_CONVERTED;
+        return keyv_converter->kind == KEYV_KV ? KEYV_BAD : KEYV_CONVERTED;
     }
     if ((envelope.expires != 0 && envelope.expires <= now_ms) ||
-        (keyv->kind == KEYV_KV && envelope.value.size == 0)) {
+        (keyv_converter->kind == KEYV_KV && envelope.value.size == 0)) {
         return KEYV_EXPIRED;
     }
     entry->ttl_ms =
         envelope.expires != 0 ? field_clamp_ttl(envelope.expires - now_ms) : entry->ttl_ms;
-    if (keyv->kind == KEYV_KV) {
-        if (!copy_plain(envelope.value, &keyv->value)) {
+    if (keyv_converter->kind == KEYV_KV) {
+        if (!copy_plain(envelope.value, &keyv_converter->value)) {
             return KEYV_BAD;
         }
-        entry->value = buffer_slice(&keyv->value);
+        entry->value = buffer_slice(&keyv_converter->value);
     }
     return KEYV_CONVERTED;
 }

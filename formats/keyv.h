@@ -12,7 +12,7 @@
 enum keyv_kind { KEYV_NONE, KEYV_PREFIXES, KEYV_PROJECTS, KEYV_KV };
 
 /* Starts as {.kind = kind, .project = name}. */
-struct keyv {
+struct keyv_converter {
     enum keyv_kind kind;
     bool is_requested; /* by the user; otherwise Keyv is only assumed from the file format */
     const char *project;
@@ -22,20 +22,21 @@ struct keyv {
 
 enum keyv_result {
     KEYV_CONVERTED,
-    KEYV_EXPIRED, /* or set to undefined, which Keyv also reads as a missing key */
-    KEYV_FOREIGN, /* of another namespace */
-    KEYV_BAD      /* not what Keyv writes */
+    KEYV_EXPIRED,         /* or set to undefined, which Keyv also reads as a missing key */
+    KEYV_OTHER_NAMESPACE, /* of another namespace */
+    KEYV_BAD              /* not what Keyv writes */
 };
 
 /* Converts the entry's key, value and ttl_ms. The result is valid until the next call. `now_ms` is
  * a Unix time. */
-enum keyv_result keyv_convert(struct keyv *keyv, struct entry *entry, int64_t now_ms);
+enum keyv_result keyv_convert(struct keyv_converter *keyv_converter, struct entry *entry,
+                              int64_t now_ms);
 /* The namespace of an entry: its namespace column, or else the key up to the first colon. Empty if
  * the entry has neither. */
 struct slice keyv_namespace(const struct entry *entry);
 /* Converts only the key. Returns false if it belongs to another namespace. */
-bool keyv_convert_name(struct keyv *keyv, struct slice *key);
+bool keyv_convert_name(struct keyv_converter *keyv_converter, struct slice *key);
 /* Converts a key of @keyv/redis, NAMESPACE::KEY or in older releases sets:namespace:NAMESPACE:KEY,
  * to Keyv's own name for it. */
-void keyv_from_redis(struct keyv *keyv, struct slice *key);
-void keyv_free(struct keyv *keyv);
+void keyv_from_redis(struct keyv_converter *keyv_converter, struct slice *key);
+void keyv_free(struct keyv_converter *keyv_converter);

@@ -43,11 +43,11 @@
 enum { OWNER_ONLY = S_IRWXU };
 
 /* From now on files that the process creates are 0600 and directories 0700 at most. */
-static void private_files_begin(void) {
+static void set_private_umask(void) {
     (void)umask(S_IRWXG | S_IRWXO);
 }
 
-static bool is_ours(const char *name) {
+static bool is_node_file_name(const char *name) {
     static const char *const names[] = {"identity", "boot",    "peers",      "lock",
                                         "level",    "history", "log",        "reserve",
                                         "archived", "scrub",   "quarantine", "usage"};
@@ -59,7 +59,7 @@ static bool is_ours(const char *name) {
     return strncmp(name, "shard-", 6) == 0 && strstr(name, ".db") != NULL;
 }
 
-static void narrow(int directory, const char *name) {
+static void restrict_permissions(int directory, const char *name) {
     struct stat info;
     if (fstatat(directory, name, &info, AT_SYMLINK_NOFOLLOW) != 0 || S_ISLNK(info.st_mode) ||
         (info.st_mode & (S_IRWXG | S_IRWXO)) == 0) {
@@ -73,13 +73,13 @@ static void narrow(int directory, const char *name) {
 }
 
 /* Everything in the directory, or what has a name of ours. */
-static void narrow_all(int directory, bool only_ours) {
+static void restrict_directory_entries(int directory, bool only_ours) {
     DIR *stream = directory >= 0 ? fdopendir(directory) : NULL;
     const struct dirent *item;
     while (stream != NULL && (item = readdir(stream)) != NULL) {
         bool is_file = strcmp(item->d_name, ".") != 0 && strcmp(item->d_name, "..") != 0;
-        if (is_file && (!only_ours || is_ours(item->d_name))) {
-            narrow(directory, item->d_name);
+        if (is_file && (!only_ours || is_node_file_name(item->d_name))) {
+            restrict_permissions(directory, item->d_name);
         }
     }
     if (stream != NULL) {
@@ -89,13 +89,13 @@ static void narrow_all(int directory, bool only_ours) {
 
 /* Takes wider rights from what is in the data directory already. Others' files there, and the
  * directory itself, stay as they are. */
-static void private_files_narrow(const char *data_dir) {
+static void restrict_existing_files(const char *data_dir) {
     int directory = open(data_dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC);
     if (directory < 0) {
         return; /* a new node */
     }
-    narrow_all(openat(directory, "log", O_RDONLY | O_DIRECTORY | O_CLOEXEC), false);
-    narrow_all(directory, true);
+    restrict_directory_entries(openat(directory, "log", O_RDONLY | O_DIRECTORY | O_CLOEXEC), false);
+    restrict_directory_entries(directory, true);
 }
 
 /* --- the command line ------------------------------------------------------------------------- */
@@ -121,16 +121,16 @@ struct arguments {
     const char *overrides[MAX_OVERRIDES];
     unsigned n_overrides;
     bool check_only;
-    const struct tool *tool; /* NULL: run the node */
-    char **words;            /* that it takes */
-    struct source_wish wish; /* of restore */
+    const struct tool *tool;              /* NULL: run the node */
+    char **words;                         /* that it takes */
+    struct source_request restore_source; /* of restore */
     bool accepts_data_loss;
     bool allows_corrupt;
     bool stages; /* restore --stage */
-    struct replay_only staged;
+    struct replay_slot_filter staged;
     uint64_t versions_above; /* of restore and recover, or 0 */
     const char *project;     /* of restore, or NULL: all */
-    bool tells_damage;       /* of restore, by its exit status */
+    bool detailed_exit_code; /* of restore, by its exit status */
 };
 
 static void print_usage(FILE *to) {
@@ -197,11 +197,11 @@ static int check_tool(int n_words, char **words, struct arguments *given) {
     bool has_words = n_words == given->tool->n_words;
     bool has_config = (given->config_path != NULL) == given->tool->has_config;
     given->words = words;
-    given->wish.place = restores && has_words ? words[0] : NULL;
+    given->restore_source.place = restores && has_words ? words[0] : NULL;
     if (!has_words || !has_config || (given->project != NULL && given->versions_above > 0) ||
         given->single_dir != NULL || given->check_only ||
-        ((given->wish.until != NULL || given->wish.cluster != NULL || given->project != NULL ||
-          given->tells_damage) &&
+        ((given->restore_source.until != NULL || given->restore_source.cluster != NULL ||
+          given->project != NULL || given->detailed_exit_code) &&
          !restores)) {
         fprintf(stderr, "invoke-kvd: invalid arguments for %s\nTry 'invoke-kvd --help'.\n",
                 given->tool->name);
@@ -234,25 +234,25 @@ static void find_tool(int *argc, char ***argv, struct arguments *given) {
 static int run_tool(const struct arguments *given, const struct config *config) {
     descriptors_raise();
     if (given->stages) {
-        return offline_stage(&given->wish, given->staged, config);
+        return offline_stage(&given->restore_source, given->staged, config);
     }
     if (given->project != NULL) {
-        return offline_restore_project(&given->wish, given->project, config);
+        return offline_restore_project(&given->restore_source, given->project, config);
     }
     struct owner owner = owner_of(config->data_dir);
     int status = given->tool == &tools[TOOL_RESTORE]
-                     ? offline_restore(&given->wish, given->versions_above, config)
+                     ? offline_restore(&given->restore_source, given->versions_above, config)
                  : given->tool == &tools[TOOL_RECOVER]
                      ? offline_recover(config, given->versions_above, given->allows_corrupt)
-                     : offline_go_back(config);
+                     : offline_downgrade(config);
     if (status == 0 && given->tool != &tools[TOOL_DOWNGRADE]) {
         audit_note_save(config, given->tool == &tools[TOOL_RESTORE] ? "cluster.restore"
                                                                     : "cluster.recover");
     }
-    if (!owner_give(&owner, config->data_dir)) {
+    if (!owner_chown_directory(&owner, config->data_dir)) {
         return EXIT_CANNOT_START;
     }
-    return status == 0 || given->tells_damage ? status : EXIT_CANNOT_START;
+    return status == 0 || given->detailed_exit_code ? status : EXIT_CANNOT_START;
 }
 
 /* getopt_long() has said what is wrong with the option. */
@@ -269,13 +269,13 @@ static void print_hint(const struct option *options, const char *word) {
 }
 
 /* Tools that are told a directory. */
-static int run_on(const char *dir, const struct arguments *given) {
+static int run_directory_tool(const char *dir, const struct arguments *given) {
     struct owner owner = owner_of(dir);
     int status = given->tool != &tools[TOOL_VERIFY]
                      ? offline_export(dir, given->words[1], given->words[2])
                  : backup_is_partial(dir) ? offline_verify_partial(dir)
                                           : offline_verify(dir);
-    return owner_give(&owner, dir) || status != 0 ? status : EXIT_CANNOT_START;
+    return owner_chown_directory(&owner, dir) || status != 0 ? status : EXIT_CANNOT_START;
 }
 
 static bool parse_stage(const char *text, struct arguments *given) {
@@ -284,7 +284,7 @@ static bool parse_stage(const char *text, struct arguments *given) {
     uint64_t slot = 0;
     given->stages = given->tool == &tools[TOOL_RESTORE] && number_parse_next(&list, &shard) &&
                     shard < LIMIT_SHARDS && number_parse_range(list, 0, SLOT_COUNT - 1, &slot);
-    given->staged = (struct replay_only){.slot = (unsigned)slot, .shard = (unsigned)shard};
+    given->staged = (struct replay_slot_filter){.slot = (unsigned)slot, .shard = (unsigned)shard};
     if (!given->stages) {
         fputs("invoke-kvd: --stage takes SHARD,SLOT, and applies only to restore\n", stderr);
     }
@@ -364,10 +364,10 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
             given->allows_corrupt = true;
             break;
         case OPT_UNTIL:
-            given->wish.until = optarg;
+            given->restore_source.until = optarg;
             break;
         case OPT_CLUSTER:
-            given->wish.cluster = optarg;
+            given->restore_source.cluster = optarg;
             break;
         case OPT_STAGE:
             if (!parse_stage(optarg, given)) {
@@ -378,7 +378,7 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
             given->project = optarg;
             break;
         case OPT_DETAILED_EXIT_CODE:
-            given->tells_damage = true;
+            given->detailed_exit_code = true;
             break;
         case OPT_VERSIONS_ABOVE:
             if (!parse_versions_above(optarg, given)) {
@@ -410,8 +410,8 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
     if (given->tool != NULL) {
         return check_tool(argc - optind, argv + optind, given);
     }
-    if (given->wish.until != NULL || given->wish.cluster != NULL || given->project != NULL ||
-        given->tells_damage || given->accepts_data_loss) {
+    if (given->restore_source.until != NULL || given->restore_source.cluster != NULL ||
+        given->project != NULL || given->detailed_exit_code || given->accepts_data_loss) {
         fputs("invoke-kvd: --until, --cluster, --project and --detailed-exit-code apply only to "
               "restore, and --i-accept-data-loss only to recover\n"
               "Try 'invoke-kvd --help'.\n",
@@ -518,15 +518,15 @@ static int run(struct config *config) {
     crash_install();
     mapped_faults_install();
     (void)signal(SIGHUP, SIG_IGN); /* until there is something to reload */
-    private_files_narrow(config->data_dir);
-    mem_keep_large();
+    restrict_existing_files(config->data_dir);
+    mem_enable_large_cache();
     page_memory_install();
     uv_loop_init(&loop);
     say_set_level(config->log_level);
     say_info("starting", "version=%s build_id=%s node=%u cluster=%s data_dir=%s", release_name(),
              crash_build_id(), config->node_id, config->cluster, config->data_dir);
-    config_warn_of_names(config);
-    if (descriptors_provide(config, &error) != ERROR_NONE ||
+    config_warn_loopback_names(config);
+    if (descriptors_ensure_limit(config, &error) != ERROR_NONE ||
         server_open(&server, &loop, config, &error) != ERROR_NONE) {
         say_error("cannot start", "reason=%s", error.message);
         /* Nothing was promised to anybody yet: threads and files end with the process. */
@@ -535,7 +535,7 @@ static int run(struct config *config) {
     audit_note_publish(config);
     watch_signals(&loop, server);
     /* Clients and other nodes wait for this thread; the others compute. */
-    if (!short_turns_ask()) {
+    if (!request_short_time_slices()) {
         say_debug("cannot request short scheduler time slices", "allowed=no detail=%s",
                   "the Linux CPU scheduler did not grant this optional latency tuning; no action "
                   "is needed");
@@ -553,11 +553,11 @@ int main(int argc, char **argv) {
     fork_server_note_program(argc, argv);
     struct config *config = mem_zalloc(1, sizeof *config);
     struct error error = {0};
-    private_files_begin();
+    set_private_umask();
     find_tool(&argc, &argv, &arguments);
     int status = parse_arguments(argc, argv, &arguments);
     if (status < 0 && arguments.tool != NULL && !arguments.tool->has_config) {
-        status = run_on(arguments.words[0], &arguments);
+        status = run_directory_tool(arguments.words[0], &arguments);
     }
     if (status < 0 && load_config(&arguments, config, &error) != ERROR_NONE) {
         fprintf(stderr, "invoke-kvd: %s\n", error.message);

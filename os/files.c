@@ -67,11 +67,11 @@ void files_write_back(const char *path, bool is_throttled) {
         (void)close(fd);
     }
     if (is_throttled) {
-        throttle_to_share(began_us, 1, PAUSE_MAX_US);
+        throttle_to_duty_cycle(began_us, 1, PAUSE_MAX_US);
     }
 }
 
-char *files_join(const char *path, const char *suffix) {
+char *files_path_with_suffix(const char *path, const char *suffix) {
     size_t size = strlen(path) + strlen(suffix) + 1;
     char *joined = mem_alloc(size);
     snprintf(joined, size, "%s%s", path, suffix);
@@ -144,7 +144,7 @@ enum error_code files_copy(const char *from, const char *to, struct error *error
     return code;
 }
 
-enum error_code files_share(const char *from, const char *to, struct error *error) {
+enum error_code files_link_or_copy(const char *from, const char *to, struct error *error) {
     return fs_link(from, to) == 0 ? ERROR_NONE : files_copy(from, to, error);
 }
 
@@ -175,10 +175,10 @@ static void add_match(void *data, const char *name) {
 
 enum error_code files_visit(const char *path, const char *suffix, files_visit_fn visit, void *data,
                             struct error *error) {
-    char *prefix = files_join(path, suffix);
+    char *prefix = files_path_with_suffix(path, suffix);
     const char *slash = strrchr(prefix, '/');
     struct matches matches = {.prefix = slash != NULL ? slash + 1 : prefix};
-    char *copy = files_join(prefix, "x"); /* dirname() would ignore a trailing slash */
+    char *copy = files_path_with_suffix(prefix, "x"); /* dirname() would ignore a trailing slash */
     enum error_code code =
         fs_list(dirname(copy), add_match, &matches) == 0
             ? ERROR_NONE
@@ -186,7 +186,7 @@ enum error_code files_visit(const char *path, const char *suffix, files_visit_fn
     mem_free(copy);
     for (size_t at = 0; at < matches.rests.size && code == ERROR_NONE;) {
         const char *rest = (const char *)matches.rests.data + at;
-        char *found = files_join(prefix, rest);
+        char *found = files_path_with_suffix(prefix, rest);
         code = visit(data, found, error);
         mem_free(found);
         at += strlen(rest) + 1;
@@ -206,7 +206,7 @@ enum error_code files_remove_all(const char *path, const char *suffix, struct er
 }
 
 enum error_code files_remove(const char *path, const char *suffix, struct error *error) {
-    char *name = files_join(path, suffix);
+    char *name = files_path_with_suffix(path, suffix);
     enum error_code code = ERROR_NONE;
     if (fs_unlink(name) != 0 && errno != ENOENT) {
         code = error_set_errno(error, errno, "cannot remove %s", name);
@@ -223,7 +223,7 @@ enum error_code files_rename(const char *from, const char *to, struct error *err
 }
 
 bool files_exists(const char *path, const char *suffix) {
-    char *name = files_join(path, suffix);
+    char *name = files_path_with_suffix(path, suffix);
     bool exists = access(name, F_OK) == 0;
     mem_free(name);
     return exists;

@@ -10,7 +10,7 @@
 #include "base/error.h"
 
 /* Returns path + suffix, which the caller frees with mem_free(). */
-char *files_join(const char *path, const char *suffix);
+char *files_path_with_suffix(const char *path, const char *suffix);
 /* Makes the entries of the directory that contains `path` durable. */
 enum error_code files_sync_directory_of(const char *path, struct error *error);
 /* Makes the contents of a file durable. */
@@ -20,7 +20,7 @@ void files_sync_data(int fd, const char *path);
  * `is_throttled`, it then sleeps for as long as the write-back took. */
 void files_write_back(const char *path, bool is_throttled);
 /* Makes `to` a hard link to an immutable file, or a copy if the link cannot be made. */
-enum error_code files_share(const char *from, const char *to, struct error *error);
+enum error_code files_link_or_copy(const char *from, const char *to, struct error *error);
 /* Copies a file and syncs the copy. */
 enum error_code files_copy(const char *from, const char *to, struct error *error);
 /* Moves `size` bytes of the open file `from` to a new, synced file. This needs almost no free space

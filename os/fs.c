@@ -86,10 +86,10 @@ ssize_t fs_read_at(int fd, uint64_t offset, void *data, size_t size) {
 
 int fs_read_all(int fd, size_t max_size, struct buffer *out) {
     /* Larger than a private key, because a buffer that grows leaves a copy in freed memory. */
-    enum { STEP = 64 * 1024 };
+    enum { READ_CHUNK_BYTES = 64 * 1024 };
     while (out->size <= max_size) {
         if (out->size == out->capacity) {
-            buffer_reserve(out, STEP);
+            buffer_reserve(out, READ_CHUNK_BYTES);
         }
         ssize_t n = TEMP_FAILURE_RETRY(read(fd, out->data + out->size, out->capacity - out->size));
         if (n <= 0) {

@@ -30,7 +30,7 @@ void throttle_yield(const struct throttle *throttle) {
         return;
     }
     if (now_us - slice_began_us < STALE_SLICE_US) {
-        throttle_to_share(slice_began_us, PAUSE_FACTOR, PAUSE_MAX_US);
+        throttle_to_duty_cycle(slice_began_us, PAUSE_FACTOR, PAUSE_MAX_US);
     }
     slice_began_us = clock_monotonic_us();
 }
@@ -43,7 +43,7 @@ void throttle_pause(uint64_t us) {
     }
 }
 
-void throttle_to_share(uint64_t began_us, unsigned factor, uint64_t max_us) {
+void throttle_to_duty_cycle(uint64_t began_us, unsigned factor, uint64_t max_us) {
     uint64_t pause_us = (clock_monotonic_us() - began_us) * factor;
     clock_sleep_us(pause_us < max_us ? pause_us : max_us);
 }

@@ -24,7 +24,7 @@ void throttle_yield(const struct throttle *throttle);
 /* Sleeps for `us`, or only lets other threads run if that is 0. */
 void throttle_pause(uint64_t us);
 /* Sleeps for `factor` times the time since `began_us`, but at most for `max_us`. */
-void throttle_to_share(uint64_t began_us, unsigned factor, uint64_t max_us);
+void throttle_to_duty_cycle(uint64_t began_us, unsigned factor, uint64_t max_us);
 
 /* Returns how long `bytes` take at this rate. A rate of 0 is unlimited. */
 uint64_t throttle_cost_us(uint64_t bytes, uint64_t bytes_per_s);

@@ -52,14 +52,14 @@ bool result_is_empty(const struct result *result) {
            (result->kind == RESULT_ELEMENT && reader_u8(&data) == RESULT_TAG_NULL_ARRAY);
 }
 
-void result_set_elsewhere(struct result *result, unsigned child, uint64_t index) {
+void result_set_project_moved(struct result *result, unsigned child, uint64_t index) {
     result_free(result);
     *result = (struct result){.kind = RESULT_ERROR, .code = ERROR_ELSEWHERE};
     buffer_put_u16(&result->data, (uint16_t)child);
     buffer_put_u64(&result->data, index);
 }
 
-bool result_is_elsewhere(const struct result *result, unsigned *child, uint64_t *index) {
+bool result_is_project_moved(const struct result *result, unsigned *child, uint64_t *index) {
     if (result->kind != RESULT_ERROR || result->code != ERROR_ELSEWHERE) {
         return false;
     }
@@ -245,7 +245,7 @@ static bool results_are_valid(struct slice data) {
     for (uint32_t i = 0; i < count && !reader.failed; i++) {
         struct result_view element;
         if (!read_result(reader_bytes(&reader), &element) || element.kind == RESULT_RESULTS ||
-            element.kind == RESULT_LOST || !result_is_valid(&element)) {
+            element.kind == RESULT_SCRIPT_CONFLICT || !result_is_valid(&element)) {
             return false;
         }
     }
@@ -271,7 +271,7 @@ static bool result_is_valid(const struct result_view *view) {
     case RESULT_OK:
     case RESULT_NIL:
     case RESULT_INTEGER:
-    case RESULT_LOST:
+    case RESULT_SCRIPT_CONFLICT:
         return data.size == 0;
     case RESULT_INTEGERS:
         return data.size % sizeof(uint64_t) == 0;
@@ -437,7 +437,7 @@ void render_result(struct buffer *out, const struct result_view *result, int ver
     case RESULT_REPLY:
         buffer_append_slice(out, result->data);
         return;
-    case RESULT_LOST: /* the leader has run the script again */
+    case RESULT_SCRIPT_CONFLICT: /* the leader has run the script again */
         break;
     }
     ASSERT(false);

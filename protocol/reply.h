@@ -16,8 +16,8 @@ enum result_kind {
     /* Results of nested commands. data: u32 count, then each: u32 size, encoded result. Errors may
      * be among them, but no RESULT_RESULTS. */
     RESULT_RESULTS = 8,
-    RESULT_REPLY = 9,   /* data is a whole reply in RESP, for the version that was asked for */
-    RESULT_LOST = 10,   /* of a SCRIPT: it had no effect and has to run again */
+    RESULT_REPLY = 9, /* data is a whole reply in RESP, for the version that was asked for */
+    RESULT_SCRIPT_CONFLICT = 10, /* of a SCRIPT: it had no effect and has to run again */
     RESULT_ELEMENT = 11 /* `data` is a single element, such as a map; needs feature level 5 */
 };
 
@@ -72,9 +72,9 @@ void result_set_bulk(struct result *result, struct slice bytes);
 /* Whether the result is nil, a null array or an empty array. */
 bool result_is_empty(const struct result *result);
 /* Sets ERROR_ELSEWHERE with the shard's latest completed split. Clients never see this error. */
-void result_set_elsewhere(struct result *result, unsigned child, uint64_t index);
+void result_set_project_moved(struct result *result, unsigned child, uint64_t index);
 /* Returns false for any other result. */
-bool result_is_elsewhere(const struct result *result, unsigned *child, uint64_t *index);
+bool result_is_project_moved(const struct result *result, unsigned *child, uint64_t *index);
 /* Makes `result` an array, to be followed by `count` elements. */
 void result_begin_array(struct result *result, uint32_t count);
 /* Makes `result` a RESULT_ELEMENT, to be followed by that element. */

@@ -27,14 +27,14 @@ void resp_parser_free(struct resp_parser *parser);
 /* Returns the buffer for the next socket read, which has at least one byte and is valid until the
  * next call on the parser. Memory stays bounded only if the caller reads after resp_parser_next()
  * has returned RESP_MORE. Otherwise the input buffer grows. */
-void resp_parser_space(struct resp_parser *parser, uint8_t **data, size_t *size);
-/* Reports that `size` bytes were read into the buffer from resp_parser_space(). */
+void resp_parser_read_buffer(struct resp_parser *parser, uint8_t **data, size_t *size);
+/* Reports that `size` bytes were read into the buffer from resp_parser_read_buffer(). */
 void resp_parser_filled(struct resp_parser *parser, size_t size);
 /* Returns the parser's current memory usage in bytes. */
 size_t resp_parser_memory(const struct resp_parser *parser);
 /* Frees the buffers of an idle parser. As in a new parser, they are allocated when input
  * arrives. */
-void resp_parser_rest(struct resp_parser *parser);
+void resp_parser_release_buffers(struct resp_parser *parser);
 /* Returns true if the parser holds no partial or unparsed command. */
 bool resp_parser_is_idle(const struct resp_parser *parser);
 
@@ -54,18 +54,19 @@ enum resp_status {
     RESP_COMMAND, /* *command is filled; argc may be 0 for an empty line or array: ignore it */
     RESP_MORE,    /* needs more bytes */
     RESP_BROKEN,  /* protocol error: answer resp_parser_error() and close */
-    RESP_FOREIGN  /* like RESP_BROKEN, but the client uses another protocol, such as HTTP */
+    RESP_WRONG_PROTOCOL /* like RESP_BROKEN, but the client uses another protocol, such as HTTP */
 };
 
 enum resp_status resp_parser_next(struct resp_parser *parser, struct resp_command *command);
 /* Takes ownership of the payload that holds `value`, a large argument of the last command, and
  * empties its argv entry. Returns NULL if the argument has no payload of its own with at least
  * `room` unused bytes before the data. */
-struct payload *resp_parser_take(struct resp_parser *parser, struct slice value, size_t room);
+struct payload *resp_parser_take_payload(struct resp_parser *parser, struct slice value,
+                                         size_t room);
 /* Returns the error message in Redis's wording, for example "Protocol error: invalid bulk
  * length". */
 const char *resp_parser_error(const struct resp_parser *parser);
-/* After RESP_FOREIGN: returns whether the other protocol is HTTP. */
+/* After RESP_WRONG_PROTOCOL: returns whether the other protocol is HTTP. */
 bool resp_parser_saw_http(const struct resp_parser *parser);
 
 /* Detect another protocol from the first byte or the first line of a command. */

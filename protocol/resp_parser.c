@@ -57,7 +57,7 @@ struct arg {
 struct resp_parser {
     struct resp_limits limits;
     enum parser_state state;
-    uint8_t *input; /* allocated on demand; see resp_parser_rest() */
+    uint8_t *input; /* allocated on demand; see resp_parser_release_buffers() */
     size_t capacity;
     size_t base;
     size_t gap;
@@ -131,7 +131,7 @@ void resp_parser_free(struct resp_parser *parser) {
     mem_free(parser);
 }
 
-void resp_parser_rest(struct resp_parser *parser) {
+void resp_parser_release_buffers(struct resp_parser *parser) {
     if (!resp_parser_is_idle(parser) || parser->handed_out) {
         return;
     }
@@ -220,8 +220,8 @@ static void input_trim(struct resp_parser *parser) {
     }
 }
 
-__attribute__((format(printf, 2, 3))) static enum step parser_break(struct resp_parser *parser,
-                                                                    const char *format, ...) {
+__attribute__((format(printf, 2, 3))) static enum step parser_fail(struct resp_parser *parser,
+                                                                   const char *format, ...) {
     va_list args;
     va_start(args, format);
     vsnprintf(parser->error, sizeof parser->error, format, args);
@@ -235,7 +235,7 @@ __attribute__((format(printf, 2, 3))) static enum step parser_break(struct resp_
 
 static enum step parser_refuse_foreign(struct resp_parser *parser, bool is_http) {
     parser->saw_http = is_http;
-    (void)parser_break(parser, "Protocol error: this port speaks the Redis protocol only");
+    (void)parser_fail(parser, "Protocol error: this port speaks the Redis protocol only");
     parser->state = STATE_FOREIGN;
     return STEP_FOREIGN;
 }
@@ -279,7 +279,7 @@ static bool bulk_large_is_open(const struct resp_parser *parser) {
     return parser->state == STATE_BULK_LARGE && parser->bulk_done < parser->bulk_size;
 }
 
-void resp_parser_space(struct resp_parser *parser, uint8_t **data, size_t *size) {
+void resp_parser_read_buffer(struct resp_parser *parser, uint8_t **data, size_t *size) {
     if (bulk_large_is_open(parser)) {
         *data = parser->args[parser->n_args - 1].owned->data + parser->bulk_done;
         *size = parser->bulk_size - parser->bulk_done;
@@ -305,13 +305,14 @@ void resp_parser_filled(struct resp_parser *parser, size_t size) {
 
 /* ---- arguments ---- */
 
-struct payload *resp_parser_take(struct resp_parser *parser, struct slice value, size_t room) {
+struct payload *resp_parser_take_payload(struct resp_parser *parser, struct slice value,
+                                         size_t room) {
     if (!parser->handed_out) {
         return NULL; /* a script's command, which was never parsed */
     }
     for (unsigned i = 0; i < parser->n_args; i++) {
         struct payload *owned = parser->args[i].owned;
-        if (payload_is(owned, value) && owned->room >= room) {
+        if (payload_is_same_memory(owned, value) && owned->room >= room) {
             parser->owned_size -= parser->args[i].size;
             parser->args[i] = (struct arg){0};
             parser->argv[i] = (struct slice){0};
@@ -444,14 +445,14 @@ static enum step inline_split(struct resp_parser *parser, struct slice line) {
     enum resp_inline_status status;
     while ((status = resp_inline_next(&words, &word)) == RESP_INLINE_WORD) {
         if (parser->n_args == parser->limits.max_args) {
-            return parser_break(parser, "Protocol error: too big inline request");
+            return parser_fail(parser, "Protocol error: too big inline request");
         }
         size_t offset = (size_t)(word.data - (parser->input + parser->base));
         args_push(parser, (struct arg){.offset = offset,
                                        .size = args_admit(parser, word.size) ? word.size : 0});
     }
     if (status == RESP_INLINE_UNBALANCED) {
-        return parser_break(parser, "Protocol error: unbalanced quotes in request");
+        return parser_fail(parser, "Protocol error: unbalanced quotes in request");
     }
     parser->argc = parser->n_args;
     parser->announced = parser->n_args;
@@ -465,7 +466,7 @@ static enum step step_inline(struct resp_parser *parser) {
     case LINE_PARTIAL:
         return STEP_MORE;
     case LINE_TOO_LONG:
-        return parser_break(parser, "Protocol error: too big inline request");
+        return parser_fail(parser, "Protocol error: too big inline request");
     case LINE_READY:
         break;
     }
@@ -484,7 +485,7 @@ static enum step step_array_header(struct resp_parser *parser) {
     case LINE_PARTIAL:
         return STEP_MORE;
     case LINE_TOO_LONG:
-        return parser_break(parser, "Protocol error: too big mbulk count string");
+        return parser_fail(parser, "Protocol error: too big mbulk count string");
     case LINE_READY:
         break;
     }
@@ -492,7 +493,7 @@ static enum step step_array_header(struct resp_parser *parser) {
     if (!header_number(line, &count) || count > ANNOUNCED_ARGS_MAX) {
         return resp_is_foreign_line(line)
                    ? parser_refuse_foreign(parser, true)
-                   : parser_break(parser, "Protocol error: invalid multibulk length");
+                   : parser_fail(parser, "Protocol error: invalid multibulk length");
     }
     line_consume(parser, line);
     command_begin(parser, count > 0 ? (uint64_t)count : 0);
@@ -526,7 +527,7 @@ static int short_header(const uint8_t **at, const uint8_t *end, uint8_t type) {
 
 /* Parses a small, complete and valid command in one pass. Otherwise returns false without consuming
  * input, and the state machine takes over. */
-static bool take_whole(struct resp_parser *parser) {
+static bool try_parse_whole_command(struct resp_parser *parser) {
     const uint8_t *end = parser->input + parser->end;
     const uint8_t *at = parser->input + parser->next;
     int count = short_header(&at, end, '*');
@@ -569,7 +570,7 @@ static enum step step_start(struct resp_parser *parser) {
     if (first != '*') {
         return step_inline(parser);
     }
-    return take_whole(parser) ? command_finish(parser) : step_array_header(parser);
+    return try_parse_whole_command(parser) ? command_finish(parser) : step_array_header(parser);
 }
 
 /* Allocates a payload for a large argument and moves the bytes received so far into it. */
@@ -611,9 +612,9 @@ static void bulk_begin(struct resp_parser *parser, size_t size) {
 
 static enum step refuse_bulk_type(struct resp_parser *parser, uint8_t type) {
     if (type >= ' ' && type <= '~') {
-        return parser_break(parser, "Protocol error: expected '$', got '%c'", type);
+        return parser_fail(parser, "Protocol error: expected '$', got '%c'", type);
     }
-    return parser_break(parser, "Protocol error: expected '$', got '\\x%02x'", type);
+    return parser_fail(parser, "Protocol error: expected '$', got '\\x%02x'", type);
 }
 
 static enum step step_bulk_header(struct resp_parser *parser) {
@@ -622,7 +623,7 @@ static enum step step_bulk_header(struct resp_parser *parser) {
     case LINE_PARTIAL:
         return STEP_MORE;
     case LINE_TOO_LONG:
-        return parser_break(parser, "Protocol error: too big bulk count string");
+        return parser_fail(parser, "Protocol error: too big bulk count string");
     case LINE_READY:
         break;
     }
@@ -633,7 +634,7 @@ static enum step step_bulk_header(struct resp_parser *parser) {
     }
     int64_t size;
     if (!header_number(line, &size) || size < 0 || size > (int64_t)ANNOUNCED_BULK_MAX) {
-        return parser_break(parser, "Protocol error: invalid bulk length");
+        return parser_fail(parser, "Protocol error: invalid bulk length");
     }
     line_consume(parser, line);
     bulk_begin(parser, (size_t)size);
@@ -645,7 +646,7 @@ static enum step step_bulk_header(struct resp_parser *parser) {
 static enum step bulk_end(struct resp_parser *parser) {
     const uint8_t *at = parser->input + parser->next;
     if (at[0] != '\r' || at[1] != '\n') {
-        return parser_break(parser, "Protocol error: expected CR LF after a bulk string");
+        return parser_fail(parser, "Protocol error: expected CR LF after a bulk string");
     }
     parser->next += END_OF_LINE_SIZE;
     if (parser->n_begun == parser->announced) {
@@ -732,7 +733,7 @@ enum resp_status resp_parser_next(struct resp_parser *parser, struct resp_comman
         return RESP_MORE;
     }
     if (step != STEP_COMMAND) {
-        return step == STEP_BROKEN ? RESP_BROKEN : RESP_FOREIGN;
+        return step == STEP_BROKEN ? RESP_BROKEN : RESP_WRONG_PROTOCOL;
     }
     *command =
         (struct resp_command){.argc = parser->argc,

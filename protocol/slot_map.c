@@ -6,26 +6,26 @@
 void slot_map_free(struct slot_map *map) {
     mem_free(map->splits);
     mem_free(map->owners);
-    *map = (struct slot_map){.n_founded = map->n_founded};
+    *map = (struct slot_map){.n_bootstrap_shards = map->n_bootstrap_shards};
 }
 
 /* ---- slots ---- */
 
 unsigned slot_map_shards(const struct slot_map *map) {
     bool is_planned = map->n_splits > 0 && map->splits[map->n_splits - 1].index == 0;
-    return map->n_founded + map->n_splits - is_planned;
+    return map->n_bootstrap_shards + map->n_splits - is_planned;
 }
 
 unsigned slot_map_owner(const struct slot_map *map, unsigned slot) {
     if (map->owners != NULL) {
         return map->owners[slot];
     }
-    unsigned owner = slot_shard(slot, map->n_founded);
+    unsigned owner = slot_shard(slot, map->n_bootstrap_shards);
     for (unsigned i = 0; i < map->n_splits; i++) {
         const struct split *split = &map->splits[i];
         if (split->parent == owner && slot >= split->first && slot <= split->last &&
             split->index != 0) {
-            owner = map->n_founded + i;
+            owner = map->n_bootstrap_shards + i;
         }
     }
     return owner;
@@ -34,10 +34,10 @@ unsigned slot_map_owner(const struct slot_map *map, unsigned slot) {
 static uint16_t *all_owners(const struct slot_map *map) {
     uint16_t *owners = mem_alloc(SLOT_COUNT * sizeof *owners);
     for (unsigned slot = 0; slot < SLOT_COUNT; slot++) {
-        owners[slot] = (uint16_t)slot_shard(slot, map->n_founded);
+        owners[slot] = (uint16_t)slot_shard(slot, map->n_bootstrap_shards);
     }
-    for (unsigned child = map->n_founded; child < slot_map_shards(map); child++) {
-        const struct split *split = slot_map_split(map, child);
+    for (unsigned child = map->n_bootstrap_shards; child < slot_map_shards(map); child++) {
+        const struct split *split = slot_map_find_split(map, child);
         for (unsigned slot = split->first; slot <= split->last; slot++) {
             owners[slot] = owners[slot] == split->parent ? (uint16_t)child : owners[slot];
         }
@@ -45,7 +45,7 @@ static uint16_t *all_owners(const struct slot_map *map) {
     return owners;
 }
 
-void slot_map_index(struct slot_map *map) {
+void slot_map_build_index(struct slot_map *map) {
     if (map->owners == NULL && map->n_splits > 0) {
         map->owners = all_owners(map);
     }
@@ -74,23 +74,24 @@ unsigned slot_map_middle(const struct slot_map *map, unsigned shard) {
 
 /* ---- splits ---- */
 
-const struct split *slot_map_split(const struct slot_map *map, unsigned child) {
-    bool is_known = child >= map->n_founded && child - map->n_founded < map->n_splits;
-    return is_known ? &map->splits[child - map->n_founded] : NULL;
+const struct split *slot_map_find_split(const struct slot_map *map, unsigned child) {
+    bool is_known =
+        child >= map->n_bootstrap_shards && child - map->n_bootstrap_shards < map->n_splits;
+    return is_known ? &map->splits[child - map->n_bootstrap_shards] : NULL;
 }
 
 unsigned slot_map_newest(const struct slot_map *map) {
-    return map->n_founded + map->n_splits - 1;
+    return map->n_bootstrap_shards + map->n_splits - 1;
 }
 
-const struct split *slot_map_open_split(const struct slot_map *map) {
-    const struct split *split = slot_map_split(map, slot_map_newest(map));
+const struct split *slot_map_unsettled_split(const struct slot_map *map) {
+    const struct split *split = slot_map_find_split(map, slot_map_newest(map));
     return split != NULL && !split->is_settled ? split : NULL;
 }
 
-unsigned slot_map_founder(const struct slot_map *map, unsigned shard) {
+unsigned slot_map_initial_ancestor(const struct slot_map *map, unsigned shard) {
     const struct split *split;
-    while ((split = slot_map_split(map, shard)) != NULL) {
+    while ((split = slot_map_find_split(map, shard)) != NULL) {
         shard = split->parent;
     }
     return shard;
@@ -99,7 +100,7 @@ unsigned slot_map_founder(const struct slot_map *map, unsigned shard) {
 bool slot_map_has_split(const struct slot_map *map, unsigned shard) {
     for (unsigned i = 0; i < map->n_splits; i++) {
         if (map->splits[i].index != 0 &&
-            (map->splits[i].parent == shard || map->n_founded + i == shard)) {
+            (map->splits[i].parent == shard || map->n_bootstrap_shards + i == shard)) {
             return true;
         }
     }
@@ -118,13 +119,13 @@ unsigned slot_map_steps(const struct slot_map *map) {
 }
 
 static bool may_follow(const struct slot_map *map, unsigned child, const struct split *split) {
-    return child == map->n_founded + map->n_splits && child < LIMIT_SHARDS &&
-           slot_map_open_split(map) == NULL && split->parent < child &&
+    return child == map->n_bootstrap_shards + map->n_splits && child < LIMIT_SHARDS &&
+           slot_map_unsettled_split(map) == NULL && split->parent < child &&
            split->first <= split->last && split->last < SLOT_COUNT;
 }
 
-bool slot_map_note(struct slot_map *map, unsigned child, struct split split) {
-    const struct split *known = slot_map_split(map, child);
+bool slot_map_record_split(struct slot_map *map, unsigned child, struct split split) {
+    const struct split *known = slot_map_find_split(map, child);
     if (steps_of(&split) <= steps_of(known) || (split.is_settled && split.index == 0) ||
         (known == NULL && !may_follow(map, child, &split))) {
         return false;
@@ -140,10 +141,12 @@ bool slot_map_note(struct slot_map *map, unsigned child, struct split split) {
     return true;
 }
 
-bool slot_map_join(struct slot_map *map, const struct slot_map *other) {
+bool slot_map_merge(struct slot_map *map, const struct slot_map *other) {
     bool has_learnt = false;
-    for (unsigned i = 0; i < other->n_splits && other->n_founded == map->n_founded; i++) {
-        has_learnt = slot_map_note(map, map->n_founded + i, other->splits[i]) || has_learnt;
+    for (unsigned i = 0;
+         i < other->n_splits && other->n_bootstrap_shards == map->n_bootstrap_shards; i++) {
+        has_learnt =
+            slot_map_record_split(map, map->n_bootstrap_shards + i, other->splits[i]) || has_learnt;
     }
     return has_learnt;
 }
@@ -151,7 +154,7 @@ bool slot_map_join(struct slot_map *map, const struct slot_map *other) {
 /* ---- encoding ---- */
 
 void slot_map_encode(const struct slot_map *map, struct buffer *out) {
-    buffer_put_u16(out, (uint16_t)map->n_founded);
+    buffer_put_u16(out, (uint16_t)map->n_bootstrap_shards);
     for (unsigned i = 0; i < map->n_splits; i++) {
         const struct split *split = &map->splits[i];
         buffer_put_u16(out, split->parent);
@@ -164,8 +167,8 @@ void slot_map_encode(const struct slot_map *map, struct buffer *out) {
 
 bool slot_map_decode(struct slice bytes, struct slot_map *map) {
     struct reader reader = reader_make(bytes);
-    *map = (struct slot_map){.n_founded = reader_u16(&reader)};
-    bool is_sound = map->n_founded > 0 && map->n_founded <= LIMIT_SHARDS;
+    *map = (struct slot_map){.n_bootstrap_shards = reader_u16(&reader)};
+    bool is_sound = map->n_bootstrap_shards > 0 && map->n_bootstrap_shards <= LIMIT_SHARDS;
     while (is_sound && reader.rest.size > 0) {
         struct split split;
         split.parent = reader_u16(&reader);
@@ -173,7 +176,8 @@ bool slot_map_decode(struct slice bytes, struct slot_map *map) {
         split.last = reader_u16(&reader);
         split.is_settled = reader_u8(&reader) != 0;
         split.index = reader_u64(&reader);
-        is_sound = !reader.failed && slot_map_note(map, map->n_founded + map->n_splits, split);
+        is_sound = !reader.failed &&
+                   slot_map_record_split(map, map->n_bootstrap_shards + map->n_splits, split);
     }
     if (!is_sound) {
         slot_map_free(map);

@@ -121,8 +121,8 @@ static enum error_code random_incarnation(uint64_t *incarnation, struct error *e
     return ERROR_NONE;
 }
 
-static unsigned words_of_arrived(const struct identity *identity) {
-    return identity->standing == IDENTITY_JOINING ? (identity->n_shards + 63) / 64 : 0;
+static unsigned joined_bitmap_words(const struct identity *identity) {
+    return identity->membership_state == IDENTITY_JOINING ? (identity->n_shards + 63) / 64 : 0;
 }
 
 static enum error_code identity_write(const char *dir, const struct identity *identity,
@@ -134,8 +134,8 @@ static enum error_code identity_write(const char *dir, const struct identity *id
     buffer_put_u64(&bytes, identity->incarnation);
     buffer_put_bytes(&bytes, slice_of(identity->cluster));
     buffer_put_u64(&bytes, identity->cluster_id);
-    buffer_put_u8(&bytes, (uint8_t)identity->standing);
-    for (unsigned i = 0; i < words_of_arrived(identity); i++) {
+    buffer_put_u8(&bytes, (uint8_t)identity->membership_state);
+    for (unsigned i = 0; i < joined_bitmap_words(identity); i++) {
         buffer_put_u64(&bytes, identity->arrived.words[i]);
     }
     for (unsigned i = 0; i < LIMIT_SHARDS; i++) {
@@ -191,16 +191,17 @@ static enum error_code identity_parse(const char *dir, struct reader *body,
     identity->incarnation = reader_u64(body);
     struct slice cluster = reader_bytes(body);
     identity->cluster_id = reader_u64(body);
-    uint8_t standing = reader_u8(body);
-    identity->standing = (enum identity_standing)standing;
+    uint8_t membership_state = reader_u8(body);
+    identity->membership_state = (enum identity_membership)membership_state;
     if (identity->n_shards > LIMIT_SHARDS) {
         return whole_file_malformed(dir, "identity", error);
     }
-    for (unsigned i = 0; i < words_of_arrived(identity); i++) {
+    for (unsigned i = 0; i < joined_bitmap_words(identity); i++) {
         shard_set_put_word(&identity->arrived, i, reader_u64(body));
     }
-    if (!read_floors(body, identity) || cluster.data == NULL || standing > IDENTITY_RESTORING ||
-        cluster.size > IDENTITY_CLUSTER_MAX || identity->incarnation == 0) {
+    if (!read_floors(body, identity) || cluster.data == NULL ||
+        membership_state > IDENTITY_RESTORING || cluster.size > IDENTITY_CLUSTER_MAX ||
+        identity->incarnation == 0) {
         return whole_file_malformed(dir, "identity", error);
     }
     slice_to_text(cluster, identity->cluster, sizeof identity->cluster);
@@ -311,22 +312,22 @@ static enum error_code identity_change(const char *dir, struct identity *identit
 }
 
 enum error_code identity_join(const char *dir, struct identity *identity, uint64_t cluster_id,
-                              enum identity_standing standing, struct error *error) {
+                              enum identity_membership membership_state, struct error *error) {
     struct identity changed = *identity;
     changed.cluster_id = cluster_id;
-    changed.standing = standing;
+    changed.membership_state = membership_state;
     changed.arrived = (struct shard_set){0};
     return identity_change(dir, identity, &changed, error);
 }
 
-enum error_code identity_arrive(const char *dir, struct identity *identity,
-                                const struct shard_set *shards, struct error *error) {
+enum error_code identity_mark_joined(const char *dir, struct identity *identity,
+                                     const struct shard_set *shards, struct error *error) {
     struct identity changed = *identity;
     SHARD_SET_EACH (i, shards) {
         shard_set_add(&changed.arrived, i);
     }
     if (shard_set_count(&changed.arrived) == identity->n_shards) {
-        changed.standing = IDENTITY_MEMBER;
+        changed.membership_state = IDENTITY_MEMBER;
         changed.arrived = (struct shard_set){0};
     }
     return identity_change(dir, identity, &changed, error);
@@ -340,7 +341,8 @@ enum error_code identity_set_floor(const char *dir, struct identity *identity, u
     return identity_change(dir, identity, &changed, error);
 }
 
-enum error_code identity_boot(const char *dir, struct identity *identity, struct error *error) {
+enum error_code identity_increment_boot(const char *dir, struct identity *identity,
+                                        struct error *error) {
     struct buffer bytes = {.data = NULL};
     whole_file_begin(&bytes, boot_magic);
     buffer_put_u64(&bytes, identity->incarnation);

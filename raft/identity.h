@@ -30,10 +30,10 @@
 
 enum { IDENTITY_CLUSTER_MAX = 128 };
 
-enum identity_standing {
-    IDENTITY_MEMBER,   /* joined an existing cluster, or was restored */
-    IDENTITY_FOUNDER,  /* an initial member, which writes each shard's first log entry */
-    IDENTITY_JOINING,  /* still joining; its logs may predate its membership */
+enum identity_membership {
+    IDENTITY_MEMBER,         /* joined an existing cluster, or was restored */
+    IDENTITY_INITIAL_MEMBER, /* an initial member, which writes each shard's first log entry */
+    IDENTITY_JOINING,        /* still joining; its logs may predate its membership */
     IDENTITY_RESTORING /* holds a backup; the cluster id is provisional until the first start */
 };
 
@@ -44,12 +44,13 @@ struct identity {
     /* Distinguishes clusters with the same name, such as a restored cluster and the surviving nodes
      * of the original. It is 0 until the node joins a cluster. */
     uint64_t cluster_id;
-    enum identity_standing standing;
+    enum identity_membership membership_state;
     struct shard_set arrived; /* while joining, the shards whose current membership is known */
-    /* The last log position of each replica that this node has discarded; see group_vacate(). */
+    /* The last log position of each replica that this node has discarded; see group_discard_log().
+     */
     struct log_position floors[LIMIT_SHARDS];
     unsigned n_shards;
-    uint64_t boot; /* number of completed starts; see identity_boot() */
+    uint64_t boot; /* number of completed starts; see identity_increment_boot() */
 };
 
 /* Locks the directory, creating it if necessary. ERROR_LOCKED reports the holder's pid. The lock is
@@ -68,12 +69,12 @@ enum error_code identity_read(const char *dir, struct identity *identity, struct
 
 /* Durably sets the cluster ID and membership state. On error, `identity` is unchanged. */
 enum error_code identity_join(const char *dir, struct identity *identity, uint64_t cluster_id,
-                              enum identity_standing standing, struct error *error);
+                              enum identity_membership membership_state, struct error *error);
 
 /* Durably records that a joining node knows the current membership of `shards`. The node becomes
  * IDENTITY_MEMBER once this holds for all shards. On error, `identity` is unchanged. */
-enum error_code identity_arrive(const char *dir, struct identity *identity,
-                                const struct shard_set *shards, struct error *error);
+enum error_code identity_mark_joined(const char *dir, struct identity *identity,
+                                     const struct shard_set *shards, struct error *error);
 
 /* Durably records the last log position of a replica that is about to be discarded. On error,
  * `identity` is unchanged. */
@@ -82,7 +83,8 @@ enum error_code identity_set_floor(const char *dir, struct identity *identity, u
 
 /* Durably increments identity->boot. Call it after log_open(), so that `boot > 0` implies that the
  * log exists and can be used as log_options.must_exist at the next start. */
-enum error_code identity_boot(const char *dir, struct identity *identity, struct error *error);
+enum error_code identity_increment_boot(const char *dir, struct identity *identity,
+                                        struct error *error);
 
 struct known_peers {
     char *dir;

@@ -6,7 +6,12 @@
 #include "base/crc32c.h"
 #include "base/number.h"
 
-enum { MAGIC_SIZE = 8, CHECKED = ARCHIVE_ENTRY_HEAD - 4, NUMBER_DIGITS = 16, WRITER_DIGITS = 8 };
+enum {
+    MAGIC_SIZE = 8,
+    CHECKSUMMED_HEADER_BYTES = ARCHIVE_ENTRY_HEADER_SIZE - 4,
+    NUMBER_DIGITS = 16,
+    WRITER_DIGITS = 8
+};
 
 static const char magic[] = "IKVARCH1";
 
@@ -31,20 +36,20 @@ bool archive_parse_name(const char *name, uint64_t *number, uint32_t *writer) {
 
 void archive_put_entry(struct buffer *out, const struct archive_entry *entry) {
     ASSERT(entry->payload.size <= UINT32_MAX);
-    buffer_reserve(out, ARCHIVE_ENTRY_HEAD + entry->payload.size);
+    buffer_reserve(out, ARCHIVE_ENTRY_HEADER_SIZE + entry->payload.size);
     size_t start = out->size;
     buffer_put_u64(out, entry->index);
     buffer_put_u64(out, entry->term);
     buffer_put_u32(out, (uint32_t)entry->payload.size);
     buffer_put_u32(out, (uint32_t)entry->kind);
-    uint32_t crc = crc32c(0, out->data + start, CHECKED);
+    uint32_t crc = crc32c(0, out->data + start, CHECKSUMMED_HEADER_BYTES);
     buffer_put_u32(out, crc32c(crc, entry->payload.data, entry->payload.size));
     buffer_append_slice(out, entry->payload);
 }
 
 enum error_code archive_next_entry(struct reader *entries, struct archive_entry *entry,
                                    struct error *error) {
-    struct slice checked = {.data = entries->rest.data, .size = CHECKED};
+    struct slice checked = {.data = entries->rest.data, .size = CHECKSUMMED_HEADER_BYTES};
     entry->index = reader_u64(entries);
     entry->term = reader_u64(entries);
     uint32_t size = reader_u32(entries);
@@ -74,7 +79,7 @@ void archive_write(const struct archive_file *file, struct buffer *out) {
     buffer_put_u64(out, file->number);
     buffer_put_u32(out, file->n_shards);
     for (unsigned i = 0; i < file->n_shards; i++) {
-        buffer_put_u64(out, file->parts[i].since);
+        buffer_put_u64(out, file->parts[i].contiguous_from);
         buffer_put_u64(out, file->parts[i].first);
         buffer_put_u64(out, file->parts[i].last);
         buffer_put_u64(out, file->parts[i].covered_ms);
@@ -89,26 +94,27 @@ void archive_write(const struct archive_file *file, struct buffer *out) {
 /* Validates a part's index range. The minimum entry size bounds the number of entries that it can
  * claim. */
 static bool part_is_valid(const struct archive_part *part) {
-    if (part->since == 0 || part->since > part->first || part->last == UINT64_MAX ||
-        part->first > part->last + 1) {
+    if (part->contiguous_from == 0 || part->contiguous_from > part->first ||
+        part->last == UINT64_MAX || part->first > part->last + 1) {
         return false;
     }
     uint64_t n = part->last + 1 - part->first;
-    return n == 0 ? part->size == 0 : part->size / ARCHIVE_ENTRY_HEAD >= n;
+    return n == 0 ? part->size == 0 : part->size / ARCHIVE_ENTRY_HEADER_SIZE >= n;
 }
 
-static enum error_code corrupt_file(struct error *error, const char *what) {
+static enum error_code fail_corrupt_file(struct error *error, const char *what) {
     return error_set(error, ERROR_CORRUPT, "the file is corrupt: %s", what);
 }
 
 /* Reads the header and leaves `reader` at the first entry. */
-static enum error_code read_head(struct reader *reader, struct archive_file *file,
-                                 struct error *error) {
+static enum error_code read_header(struct reader *reader, struct archive_file *file,
+                                   struct error *error) {
     struct slice all = reader->rest;
     struct slice begin = reader_take(reader, MAGIC_SIZE);
     memset(file, 0, sizeof *file);
     if (reader->failed || memcmp(begin.data, magic, MAGIC_SIZE - 1) != 0) {
-        return corrupt_file(error, "it does not start with the magic number of a log archive file");
+        return fail_corrupt_file(error,
+                                 "it does not start with the magic number of a log archive file");
     }
     if (memcmp(begin.data, magic, MAGIC_SIZE) != 0) {
         return error_set(error, ERROR_VERSION,
@@ -118,12 +124,12 @@ static enum error_code read_head(struct reader *reader, struct archive_file *fil
     file->number = reader_u64(reader);
     file->n_shards = reader_u32(reader);
     if (reader->failed || file->n_shards == 0 || file->n_shards > LIMIT_SHARDS) {
-        return corrupt_file(error, "its shard count is invalid");
+        return fail_corrupt_file(error, "its shard count is invalid");
     }
     bool is_valid = true;
     for (unsigned i = 0; i < file->n_shards; i++) {
         struct archive_part *part = &file->parts[i];
-        part->since = reader_u64(reader);
+        part->contiguous_from = reader_u64(reader);
         part->first = reader_u64(reader);
         part->last = reader_u64(reader);
         part->covered_ms = reader_u64(reader);
@@ -133,25 +139,25 @@ static enum error_code read_head(struct reader *reader, struct archive_file *fil
     size_t size = all.size - reader->rest.size;
     uint32_t crc = reader_u32(reader);
     if (reader->failed || crc != crc32c(0, all.data, size) || !is_valid) {
-        return corrupt_file(error, "its header is invalid");
+        return fail_corrupt_file(error, "its header is invalid");
     }
     return ERROR_NONE;
 }
 
-enum error_code archive_read_head(struct slice bytes, struct archive_file *file,
-                                  struct error *error) {
+enum error_code archive_read_header(struct slice bytes, struct archive_file *file,
+                                    struct error *error) {
     struct reader reader = reader_make(bytes);
-    return read_head(&reader, file, error);
+    return read_header(&reader, file, error);
 }
 
 enum error_code archive_read(struct slice bytes, struct archive_file *file, struct error *error) {
     struct reader reader = reader_make(bytes);
-    enum error_code code = read_head(&reader, file, error);
+    enum error_code code = read_header(&reader, file, error);
     for (unsigned i = 0; i < file->n_shards && code == ERROR_NONE; i++) {
         struct archive_part *part = &file->parts[i];
         part->entries = reader_take(&reader, part->size);
     }
     return code == ERROR_NONE && !reader_done(&reader)
-               ? corrupt_file(error, "its size does not match its header")
+               ? fail_corrupt_file(error, "its size does not match its header")
                : code;
 }

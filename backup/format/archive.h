@@ -36,8 +36,8 @@
 
 enum {
     ARCHIVE_NAME_SIZE = 48,
-    ARCHIVE_HEAD_MAX = 8 + 8 + 8 + 4 + 40 * LIMIT_SHARDS + 4,
-    ARCHIVE_ENTRY_HEAD = 8 + 8 + 4 + 4 + 4
+    ARCHIVE_HEADER_SIZE_MAX = 8 + 8 + 8 + 4 + 40 * LIMIT_SHARDS + 4,
+    ARCHIVE_ENTRY_HEADER_SIZE = 8 + 8 + 4 + 4 + 4
 };
 
 enum archive_kind { ARCHIVE_COMMANDS = 1, ARCHIVE_BARRIER = 2, ARCHIVE_CONFIG = 3 };
@@ -50,7 +50,7 @@ struct archive_entry {
 };
 
 struct archive_part {
-    uint64_t since;
+    uint64_t contiguous_from;
     uint64_t first;
     uint64_t last;
     uint64_t covered_ms;
@@ -83,6 +83,7 @@ void archive_write(const struct archive_file *file, struct buffer *out);
  * verifies their entries. Fails with ERROR_CORRUPT, or with ERROR_VERSION if a newer release wrote
  * the file. */
 enum error_code archive_read(struct slice bytes, struct archive_file *file, struct error *error);
-/* Reads only the header, for which the first ARCHIVE_HEAD_MAX bytes of the file are enough. */
-enum error_code archive_read_head(struct slice bytes, struct archive_file *file,
-                                  struct error *error);
+/* Reads only the header, for which the first ARCHIVE_HEADER_SIZE_MAX bytes of the file are enough.
+ */
+enum error_code archive_read_header(struct slice bytes, struct archive_file *file,
+                                    struct error *error);

@@ -13,11 +13,11 @@
 #include "base/mem.h"
 #include "base/number.h"
 
-enum { MANIFEST_SIZE_MAX = 1024 * 1024, PIECE = 1024 * 1024 };
+enum { MANIFEST_SIZE_MAX = 1024 * 1024, HASH_CHUNK_BYTES = 1024 * 1024 };
 enum { FORMAT_PARTS = 2, FORMAT_PARTIAL = 3 };
 
-void backup_file_name(unsigned shard, char name[BACKUP_FILE_SIZE]) {
-    snprintf(name, BACKUP_FILE_SIZE, "shard-%u.db", shard);
+void backup_file_name(unsigned shard, char name[BACKUP_FILE_NAME_SIZE]) {
+    snprintf(name, BACKUP_FILE_NAME_SIZE, "shard-%u.db", shard);
 }
 
 /* --- writing ---------------------------------------------------------------------------------- */
@@ -111,16 +111,16 @@ void backup_write_manifest(const struct backup_manifest *manifest, struct buffer
     buffer_put_text(out, "\n  ]\n}\n");
 }
 
-void backup_write_proof(const struct backup_proof *proof, struct buffer *out) {
+void backup_write_verification(const struct backup_verification *proof, struct buffer *out) {
     buffer_put_text(out, "{");
-    put_number(out, "proved_s", proof->proved_s, ", ");
+    put_number(out, "proved_s", proof->verified_at_s, ", ");
     put_number(out, "duration_ms", proof->duration_ms, ", ");
     put_number(out, "size", proof->size, "}\n");
 }
 
 /* --- reading ---------------------------------------------------------------------------------- */
 
-static enum error_code corrupt_manifest(struct error *error, const char *what) {
+static enum error_code fail_corrupt_manifest(struct error *error, const char *what) {
     return error_set(error, ERROR_CORRUPT, BACKUP_MANIFEST " is corrupt: %s", what);
 }
 
@@ -156,7 +156,7 @@ static bool get_number(struct slice object, const char *name, uint64_t *number) 
 }
 
 static bool parse_shard(struct slice object, unsigned number, struct backup_shard *shard) {
-    char expected[BACKUP_FILE_SIZE];
+    char expected[BACKUP_FILE_NAME_SIZE];
     uint64_t own = 0;
     uint64_t level = 0;
     backup_file_name(number, expected);
@@ -204,7 +204,7 @@ static enum error_code parse_partial(struct slice text, struct backup_manifest *
     }
     if (!get_number(text, "initial_shards", &n_initial) || n_initial == 0 ||
         n_initial > manifest->n_shards || n_present == 0 || n_present == manifest->n_shards) {
-        return corrupt_manifest(error, "the shard counts of a partial backup are invalid");
+        return fail_corrupt_manifest(error, "the shard counts of a partial backup are invalid");
     }
     manifest->n_initial_shards = (unsigned)n_initial;
     return ERROR_NONE;
@@ -214,7 +214,7 @@ static enum error_code parse_shards(struct slice list, struct backup_manifest *m
                                     struct error *error) {
     struct json_cursor cursor = json_cursor_make(list, true);
     if (json_expect(&cursor, '[') != JSON_OK) {
-        return corrupt_manifest(error, "the list of shards is missing");
+        return fail_corrupt_manifest(error, "the list of shards is missing");
     }
     do {
         struct slice object;
@@ -222,7 +222,7 @@ static enum error_code parse_shards(struct slice list, struct backup_manifest *m
         if (manifest->n_shards == LIMIT_SHARDS || json_skip_value(&cursor, &object) != JSON_OK ||
             (!(manifest->is_partial && is_missing_shard(object, manifest->n_shards)) &&
              !parse_shard(object, manifest->n_shards, &manifest->shards[manifest->n_shards]))) {
-            return corrupt_manifest(error, "a shard's entry is invalid");
+            return fail_corrupt_manifest(error, "a shard's entry is invalid");
         }
         manifest->n_shards++;
     } while (json_expect(&cursor, ',') == JSON_OK);
@@ -235,13 +235,13 @@ enum error_code backup_parse_manifest(struct slice text, struct backup_manifest 
     struct slice shards;
     memset(manifest, 0, sizeof *manifest);
     if (!json_is_value(text) || !get_number(text, "format", &format)) {
-        return corrupt_manifest(error, "it is not a backup manifest");
+        return fail_corrupt_manifest(error, "it is not a backup manifest");
     }
-    if (format < 1 || format > BACKUP_FORMAT) {
+    if (format < 1 || format > BACKUP_FORMAT_VERSION) {
         return error_set(error, ERROR_VERSION,
                          "the backup has format %llu, but this program supports formats up to %d: "
                          "use the release that made it",
-                         (unsigned long long)format, BACKUP_FORMAT);
+                         (unsigned long long)format, BACKUP_FORMAT_VERSION);
     }
     if (!get_text(text, "id", manifest->id, sizeof manifest->id) ||
         !get_text(text, "cluster", manifest->cluster, sizeof manifest->cluster) ||
@@ -249,7 +249,7 @@ enum error_code backup_parse_manifest(struct slice text, struct backup_manifest 
         !get_text(text, "created", manifest->created, sizeof manifest->created) ||
         !get_text(text, "release", manifest->release, sizeof manifest->release) ||
         !find_member(text, "shards", &shards)) {
-        return corrupt_manifest(error, "a required field is missing");
+        return fail_corrupt_manifest(error, "a required field is missing");
     }
     manifest->is_partial = format == FORMAT_PARTIAL;
     enum error_code code = parse_shards(shards, manifest, error);
@@ -290,21 +290,21 @@ enum error_code backup_read_manifest(const char *dir, struct backup_manifest *ma
     return code;
 }
 
-bool backup_parse_proof(struct slice text, struct backup_proof *proof) {
-    return get_number(text, "proved_s", &proof->proved_s) &&
+bool backup_parse_verification(struct slice text, struct backup_verification *proof) {
+    return get_number(text, "proved_s", &proof->verified_at_s) &&
            get_number(text, "duration_ms", &proof->duration_ms) &&
            get_number(text, "size", &proof->size);
 }
 
 /* --- files ------------------------------------------------------------------------------------ */
 
-static enum error_code hash_open(int file, const char *path, EVP_MD_CTX *context, uint64_t *size,
-                                 struct error *error) {
-    uint8_t *piece = mem_alloc(PIECE);
+static enum error_code hash_open_file(int file, const char *path, EVP_MD_CTX *context,
+                                      uint64_t *size, struct error *error) {
+    uint8_t *piece = mem_alloc(HASH_CHUNK_BYTES);
     ssize_t n;
     *size = 0;
     do {
-        n = read(file, piece, PIECE);
+        n = read(file, piece, HASH_CHUNK_BYTES);
         if (n > 0) {
             EVP_DigestUpdate(context, piece, (size_t)n);
             *size += (uint64_t)n;
@@ -323,7 +323,7 @@ enum error_code backup_hash_file(const char *path, char sha256[BACKUP_HASH_SIZE]
     }
     EVP_MD_CTX *context = EVP_MD_CTX_new();
     ASSERT(context != NULL && EVP_DigestInit_ex(context, EVP_sha256(), NULL) == 1);
-    enum error_code code = hash_open(file, path, context, size, error);
+    enum error_code code = hash_open_file(file, path, context, size, error);
     EVP_DigestFinal_ex(context, hash, NULL);
     EVP_MD_CTX_free(context);
     close(file);
@@ -331,8 +331,8 @@ enum error_code backup_hash_file(const char *path, char sha256[BACKUP_HASH_SIZE]
     return code;
 }
 
-static enum error_code check_one(const char *dir, const char *file, uint64_t wanted_size,
-                                 const char *wanted_sha256, struct error *error) {
+static enum error_code check_size_and_hash(const char *dir, const char *file, uint64_t wanted_size,
+                                           const char *wanted_sha256, struct error *error) {
     char path[PATH_MAX];
     char sha256[BACKUP_HASH_SIZE] = "";
     uint64_t size = 0;
@@ -355,11 +355,11 @@ static enum error_code check_one(const char *dir, const char *file, uint64_t wan
 enum error_code backup_check_file(const char *dir, const struct backup_shard *shard,
                                   struct error *error) {
     struct backup_parts parts = {0};
-    enum error_code code = check_one(dir, shard->file, shard->size, shard->sha256, error);
+    enum error_code code = check_size_and_hash(dir, shard->file, shard->size, shard->sha256, error);
     code = code == ERROR_NONE ? backup_read_parts(dir, shard, &parts, error) : code;
     for (size_t i = 0; i < parts.n && code == ERROR_NONE; i++) {
         const struct backup_part *part = &parts.items[i];
-        code = check_one(dir, part->file, part->size, part->sha256, error);
+        code = check_size_and_hash(dir, part->file, part->size, part->sha256, error);
     }
     backup_parts_free(&parts);
     return code;

@@ -17,18 +17,23 @@
 #include "base/error.h"
 #include "base/limits.h"
 
-enum { BACKUP_FORMAT = 3, BACKUP_NAME_SIZE = 129, BACKUP_HASH_SIZE = 65, BACKUP_FILE_SIZE = 64 };
+enum {
+    BACKUP_FORMAT_VERSION = 3,
+    BACKUP_NAME_SIZE = 129,
+    BACKUP_HASH_SIZE = 65,
+    BACKUP_FILE_NAME_SIZE = 64
+};
 enum { BACKUP_PARTS_MAX = 1 << 16, BACKUP_PARTS_TEXT_MAX = BACKUP_PARTS_MAX * 192 };
 
 #define BACKUP_MANIFEST "backup.json"
 #define BACKUP_PARTIAL_MANIFEST "partial.json"
 
 struct backup_shard {
-    char file[BACKUP_FILE_SIZE]; /* within the directory */
-    uint64_t index;              /* index of the last applied entry */
-    uint64_t term;               /* term of that entry */
-    uint64_t clock_ms;           /* the shard's cluster time */
-    int64_t lag_ms;              /* wall time minus clock_ms */
+    char file[BACKUP_FILE_NAME_SIZE]; /* within the directory */
+    uint64_t index;                   /* index of the last applied entry */
+    uint64_t term;                    /* term of that entry */
+    uint64_t clock_ms;                /* the shard's cluster time */
+    int64_t lag_ms;                   /* wall time minus clock_ms */
     uint64_t keys;
     uint64_t used_bytes;
     uint64_t size;                 /* bytes of the file */
@@ -51,7 +56,7 @@ static inline void backup_set_wall_ms(struct backup_shard *shard, uint64_t wall_
 }
 
 struct backup_part {
-    char file[BACKUP_FILE_SIZE];
+    char file[BACKUP_FILE_NAME_SIZE];
     uint64_t size;
     char salt[17]; /* hexadecimal; uniquely identifies the file */
     char sha256[BACKUP_HASH_SIZE];
@@ -78,10 +83,10 @@ struct backup_manifest {
 };
 
 /* The result of verifying a backup with a test restore. */
-struct backup_proof {
-    uint64_t proved_s;    /* Unix time */
-    uint64_t duration_ms; /* from the start of the backup to its verification */
-    uint64_t size;        /* bytes of the databases */
+struct backup_verification {
+    uint64_t verified_at_s; /* Unix time */
+    uint64_t duration_ms;   /* from the start of the backup to its verification */
+    uint64_t size;          /* bytes of the databases */
 };
 
 /* False for a shard that a partial backup lacks, and for a child that a replay has not reached. */
@@ -94,7 +99,7 @@ static inline const char *backup_manifest_name(const struct backup_manifest *man
 }
 
 /* "shard-N.db". */
-void backup_file_name(unsigned shard, char name[BACKUP_FILE_SIZE]);
+void backup_file_name(unsigned shard, char name[BACKUP_FILE_NAME_SIZE]);
 
 /* Appends the manifest as JSON. */
 void backup_write_manifest(const struct backup_manifest *manifest, struct buffer *out);
@@ -110,8 +115,8 @@ enum error_code backup_read_manifest(const char *dir, struct backup_manifest *ma
 /* Returns the total size of all shards' files. */
 uint64_t backup_bytes(const struct backup_manifest *manifest);
 
-void backup_write_proof(const struct backup_proof *proof, struct buffer *out);
-bool backup_parse_proof(struct slice text, struct backup_proof *proof);
+void backup_write_verification(const struct backup_verification *proof, struct buffer *out);
+bool backup_parse_verification(struct slice text, struct backup_verification *proof);
 
 /* SHA-256 and size of a file; blocks. */
 enum error_code backup_hash_file(const char *path, char sha256[BACKUP_HASH_SIZE], uint64_t *size,
@@ -125,7 +130,7 @@ enum error_code backup_check_file(const char *dir, const struct backup_shard *sh
 
 bool backup_has_parts(const struct backup_shard *shard);
 /* Formats the file name of the shard's parts list. */
-void backup_parts_name(const struct backup_shard *shard, char name[BACKUP_FILE_SIZE]);
+void backup_parts_name(const struct backup_shard *shard, char name[BACKUP_FILE_NAME_SIZE]);
 /* Adds a zeroed part whose name is the shard's file name plus `suffix`. Returns NULL if the suffix
  * is invalid or the list is full. */
 struct backup_part *backup_parts_add(struct backup_parts *parts, const struct backup_shard *shard,

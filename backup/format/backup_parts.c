@@ -11,8 +11,8 @@
 #include "base/mem.h"
 #include "base/number.h"
 
-void backup_parts_name(const struct backup_shard *shard, char name[BACKUP_FILE_SIZE]) {
-    snprintf(name, BACKUP_FILE_SIZE, "%.20s.parts", shard->file);
+void backup_parts_name(const struct backup_shard *shard, char name[BACKUP_FILE_NAME_SIZE]) {
+    snprintf(name, BACKUP_FILE_NAME_SIZE, "%.20s.parts", shard->file);
 }
 
 bool backup_has_parts(const struct backup_shard *shard) {
@@ -119,7 +119,7 @@ enum error_code backup_parse_parts(struct slice text, const struct backup_shard 
 
 enum error_code backup_read_parts(const char *dir, const struct backup_shard *shard,
                                   struct backup_parts *parts, struct error *error) {
-    char name[BACKUP_FILE_SIZE];
+    char name[BACKUP_FILE_NAME_SIZE];
     char path[PATH_MAX];
     *parts = (struct backup_parts){0};
     if (!backup_has_parts(shard)) {

@@ -99,8 +99,8 @@ static enum error_code make_directories(const struct store *store, char *path,
     return code;
 }
 
-static enum error_code write_unfinished(const char *path, int file, struct source *source,
-                                        const struct pace *pace, struct error *error) {
+static enum error_code write_temporary_file(const char *path, int file, struct source *source,
+                                            const struct pace *pace, struct error *error) {
     struct file_sink sink;
     file_sink_init(&sink, path, file);
     return stream_copy(source, &sink.sink, pace, error);
@@ -110,12 +110,12 @@ static enum error_code put_at(const struct store *store, const char *path, struc
                               struct error *error) {
     struct buffer unfinished = {0};
     buffer_printf(&unfinished, "%.*s/%sXXXXXX", (int)(strrchr(path, '/') - path), path,
-                  STORE_UNFINISHED);
+                  STORE_TEMPORARY_PREFIX);
     char *name = (char *)unfinished.data;
     int file = mkostemp(name, O_CLOEXEC); /* 0600 */
     enum error_code code = file < 0
                                ? stream_error(error, errno, "create a temporary file for", path)
-                               : write_unfinished(path, file, source, &store->pace, error);
+                               : write_temporary_file(path, file, source, &store->pace, error);
     if (code == ERROR_NONE) {
         chown_to_target_owner(store, name);
         code = fs_publish(file, name, path) == 0 ? code : stream_error(error, errno, "write", path);
@@ -176,7 +176,7 @@ struct listing {
     const struct store *store;
     const char *prefix;
     struct store_list *list;
-    struct store_list waiting; /* queue of directories to read */
+    struct store_list pending_dirs; /* queue of directories to read */
 };
 
 static bool is_either_prefix(const char *a, const char *b) {
@@ -186,18 +186,18 @@ static bool is_either_prefix(const char *a, const char *b) {
 }
 
 /* Handles one directory entry. Also removes old temporary files of interrupted writes. */
-static void found(struct listing *listing, const char *name, const char *last) {
+static void visit_directory_entry(struct listing *listing, const char *name, const char *last) {
     struct stat status;
     char *path = path_of(listing->store, name);
     if (lstat(path, &status) != 0) {
         status.st_mode = 0; /* removed concurrently */
     }
-    if (strncmp(last, STORE_UNFINISHED, sizeof STORE_UNFINISHED - 1) == 0) {
+    if (strncmp(last, STORE_TEMPORARY_PREFIX, sizeof STORE_TEMPORARY_PREFIX - 1) == 0) {
         if (S_ISREG(status.st_mode) && clock_wall_s() - status.st_mtime > STORE_ABANDONED_S) {
             (void)fs_unlink(path);
         }
     } else if (S_ISDIR(status.st_mode) && is_either_prefix(name, listing->prefix)) {
-        store_list_add(&listing->waiting, name, strlen(name), 0);
+        store_list_add(&listing->pending_dirs, name, strlen(name), 0);
     } else if (S_ISREG(status.st_mode) &&
                strncmp(name, listing->prefix, strlen(listing->prefix)) == 0) {
         store_list_add(listing->list, name, strlen(name), (uint64_t)status.st_size);
@@ -221,7 +221,7 @@ static enum error_code read_directory(struct listing *listing, const char *name,
         if (strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0) {
             struct buffer inner = {0};
             buffer_printf(&inner, "%s%s%s", name, name[0] != '\0' ? "/" : "", entry->d_name);
-            found(listing, (const char *)inner.data, entry->d_name);
+            visit_directory_entry(listing, (const char *)inner.data, entry->d_name);
             buffer_free(&inner);
         }
     }
@@ -238,10 +238,10 @@ static enum error_code list_files(struct store *store, const char *prefix, struc
     struct listing listing = {.store = store, .prefix = prefix, .list = list};
     enum error_code code = record_directory_identity(store, error);
     code = code == ERROR_NONE ? read_directory(&listing, "", error) : code;
-    for (size_t i = 0; i < listing.waiting.n && code == ERROR_NONE; i++) {
-        code = read_directory(&listing, listing.waiting.entries[i].name, error);
+    for (size_t i = 0; i < listing.pending_dirs.n && code == ERROR_NONE; i++) {
+        code = read_directory(&listing, listing.pending_dirs.entries[i].name, error);
     }
-    store_list_free(&listing.waiting);
+    store_list_free(&listing.pending_dirs);
     return code;
 }
 
@@ -273,5 +273,5 @@ static enum error_code remove_files(struct store *store, const struct store_list
     return code;
 }
 
-const struct store_kind store_directory = {
+const struct store_backend store_directory = {
     .put = put, .copy = copy, .get = get, .list = list_files, .remove = remove_files};

@@ -33,7 +33,7 @@ enum error_code store_http_send(struct http *http, const struct http_request *re
 
 #include "base/mem.h"
 
-enum { ANSWER_MAX = 8 << 20, CONNECT_S = 15, IDLE_TIMEOUT_S = 60 };
+enum { RESPONSE_BYTES_MAX = 8 << 20, CONNECT_TIMEOUT_S = 15, IDLE_TIMEOUT_S = 60 };
 
 struct curl {
     __typeof__(&curl_global_init) global_init;
@@ -56,12 +56,12 @@ struct http {
     const struct http_request *request;
     struct http_answer *answer;
     struct error *error;
-    char why[CURL_ERROR_SIZE];
+    char curl_error[CURL_ERROR_SIZE];
 };
 
 /* --- loading ---------------------------------------------------------------------------------- */
 
-static bool load(struct curl *curl) {
+static bool load_libcurl(struct curl *curl) {
     static const char *const names[] = {"libcurl.so.4", "libcurl-gnutls.so.4"};
     const struct {
         const char *name;
@@ -87,7 +87,7 @@ static bool load(struct curl *curl) {
 
 enum error_code store_http_open(struct http **http, const char *ca_file, struct error *error) {
     struct http *made = mem_zalloc(1, sizeof *made);
-    if (!load(&made->curl)) {
+    if (!load_libcurl(&made->curl)) {
         mem_free(made);
         return error_set(error, ERROR_INVALID,
                          "s3:// needs libcurl, which is not installed: apt install libcurl4");
@@ -110,7 +110,7 @@ void store_http_close(struct http *http) {
 
 /* ---- responses ---- */
 
-static size_t take_body(char *data, size_t size, size_t n, void *context) {
+static size_t on_response_body(char *data, size_t size, size_t n, void *context) {
     struct http *http = context;
     struct http_answer *answer = http->answer;
     struct slice piece = slice_make(data, size * n);
@@ -119,7 +119,7 @@ static size_t take_body(char *data, size_t size, size_t n, void *context) {
         answer->sink_code = http->request->to->write(http->request->to, piece, http->error);
         return answer->sink_code != ERROR_NONE ? 0 : piece.size;
     }
-    if (answer->answer.size + piece.size > ANSWER_MAX) {
+    if (answer->answer.size + piece.size > RESPONSE_BYTES_MAX) {
         return 0;
     }
     buffer_append_slice(&answer->answer, piece);
@@ -142,7 +142,7 @@ static void take_value(struct slice line, const char *name, char to[HTTP_HEADER_
     snprintf(to, HTTP_HEADER_SIZE, "%.*s", (int)value.size, (const char *)value.data);
 }
 
-static size_t take_header(char *data, size_t size, size_t n, void *context) {
+static size_t on_response_header(char *data, size_t size, size_t n, void *context) {
     const struct http *http = context;
     struct slice line = slice_make(data, size * n);
     char version[HTTP_HEADER_SIZE] = "";
@@ -162,7 +162,7 @@ static int check_signal(void *context, curl_off_t to_come, curl_off_t come, curl
     (void)come;
     (void)to_go;
     (void)gone;
-    return pace_is_over(&http->request->pace);
+    return transfer_is_cancelled(&http->request->pace);
 }
 
 /* ---- requests ---- */
@@ -175,16 +175,16 @@ static void prepare(struct http *http, struct curl_slist *headers) {
     curl->set(handle, CURLOPT_URL, request->url);
     curl->set(handle, CURLOPT_PATH_AS_IS, 1L);
     curl->set(handle, CURLOPT_NOSIGNAL, 1L);
-    curl->set(handle, CURLOPT_CONNECTTIMEOUT, (long)CONNECT_S);
+    curl->set(handle, CURLOPT_CONNECTTIMEOUT, (long)CONNECT_TIMEOUT_S);
     curl->set(handle, CURLOPT_LOW_SPEED_LIMIT, 1L);
     curl->set(handle, CURLOPT_LOW_SPEED_TIME,
               request->idle_timeout_s > 0 ? (long)request->idle_timeout_s : (long)IDLE_TIMEOUT_S);
     curl->set(handle, CURLOPT_TCP_KEEPALIVE, 1L);
-    curl->set(handle, CURLOPT_ERRORBUFFER, http->why);
+    curl->set(handle, CURLOPT_ERRORBUFFER, http->curl_error);
     curl->set(handle, CURLOPT_HTTPHEADER, headers);
-    curl->set(handle, CURLOPT_WRITEFUNCTION, take_body);
+    curl->set(handle, CURLOPT_WRITEFUNCTION, on_response_body);
     curl->set(handle, CURLOPT_WRITEDATA, http);
-    curl->set(handle, CURLOPT_HEADERFUNCTION, take_header);
+    curl->set(handle, CURLOPT_HEADERFUNCTION, on_response_header);
     curl->set(handle, CURLOPT_HEADERDATA, http);
     curl->set(handle, CURLOPT_MAX_SEND_SPEED_LARGE, (curl_off_t)request->pace.rate);
     curl->set(handle, CURLOPT_MAX_RECV_SPEED_LARGE, (curl_off_t)request->pace.rate);
@@ -208,7 +208,7 @@ enum error_code store_http_send(struct http *http, const struct http_request *re
     http->request = request;
     http->answer = answer;
     http->error = error;
-    http->why[0] = '\0';
+    http->curl_error[0] = '\0';
     *answer = (struct http_answer){0};
     for (unsigned i = 0; i < request->n_headers; i++) {
         headers = http->curl.append(headers, request->headers[i]);
@@ -225,7 +225,7 @@ enum error_code store_http_send(struct http *http, const struct http_request *re
     }
     return error_set(error, ERROR_IO, "%s",
                      result == CURLE_ABORTED_BY_CALLBACK ? "interrupted"
-                     : http->why[0] != '\0'              ? http->why
+                     : http->curl_error[0] != '\0'       ? http->curl_error
                                                          : http->curl.describe(result));
 }
 

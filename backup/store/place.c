@@ -51,7 +51,7 @@ static char **parameter(struct target *target, struct slice name, struct nearest
     struct {
         const char *name;
         char **value;
-        bool of_s3;
+        bool is_s3_only;
     } const known[] = {{"endpoint", &target->endpoint, true},
                        {"region", &target->region, true},
                        {"ca_file", &target->ca_file, true},
@@ -59,7 +59,7 @@ static char **parameter(struct target *target, struct slice name, struct nearest
                        {"key_file", &target->key_file, false}};
     *nearest = (struct nearest){.word = name};
     for (unsigned i = 0; i < sizeof known / sizeof known[0]; i++) {
-        if (!target->is_s3 && known[i].of_s3) {
+        if (!target->is_s3 && known[i].is_s3_only) {
             continue;
         }
         if (slice_equal(name, slice_of(known[i].name))) {

@@ -8,7 +8,7 @@ enum { SINGLE_PUT_MAX = 16 << 20 /* larger files use a multipart upload */ };
 static enum error_code put(struct store *store, const char *name, struct source *source,
                            struct error *error) {
     if (source->size > SINGLE_PUT_MAX) {
-        return s3_put_large(store, name, source, error);
+        return s3_put_multipart(store, name, source, error);
     }
     uint8_t *data = mem_alloc((size_t)source->size + 1);
     struct s3_call call = {.method = "PUT", .name = name, .query = ""};
@@ -45,14 +45,14 @@ static enum error_code get(struct store *store, const char *name, struct sink *s
     return s3_send_ignoring_body(store, &call, error);
 }
 
-static enum error_code tidy(struct store *store, const char *prefix, struct error *error) {
-    enum error_code code = s3_drop_uploads(store, prefix, error);
-    return code == ERROR_NONE ? s3_drop_versions(store, prefix, error) : code;
+static enum error_code reclaim_space(struct store *store, const char *prefix, struct error *error) {
+    enum error_code code = s3_abort_stale_uploads(store, prefix, error);
+    return code == ERROR_NONE ? s3_delete_old_versions(store, prefix, error) : code;
 }
 
-static const char *kept(const struct store *store) {
+static const char *unreclaimed_warning(const struct store *store) {
     const struct s3 *s3 = store->data;
-    return s3->kept[0] != '\0' ? s3->kept : NULL;
+    return s3->unreclaimed_warning[0] != '\0' ? s3->unreclaimed_warning : NULL;
 }
 
 static void close_s3(struct store *store) {
@@ -62,14 +62,14 @@ static void close_s3(struct store *store) {
     mem_free(s3);
 }
 
-static const struct store_kind kind = {.put = put,
-                                       .copy = copy,
-                                       .get = get,
-                                       .list = s3_list_objects,
-                                       .remove = s3_remove,
-                                       .tidy = tidy,
-                                       .kept = kept,
-                                       .close = close_s3};
+static const struct store_backend kind = {.put = put,
+                                          .copy = copy,
+                                          .get = get,
+                                          .list = s3_list_objects,
+                                          .remove = s3_remove,
+                                          .reclaim_space = reclaim_space,
+                                          .unreclaimed_warning = unreclaimed_warning,
+                                          .close = close_s3};
 
 enum error_code store_s3_open(struct store *store, struct error *error) {
     struct s3 *s3 = mem_zalloc(1, sizeof *s3);

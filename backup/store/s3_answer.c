@@ -51,7 +51,7 @@ static bool begins_with_error(struct slice text) {
     return text.size - at >= sizeof error - 1 && memcmp(text.data + at, error, 6) == 0;
 }
 
-enum s3_verdict s3_answer_judge(long status, struct slice text) {
+enum s3_verdict s3_classify_response(long status, struct slice text) {
     struct buffer code = {0};
     enum s3_verdict verdict = S3_PERMANENT;
     if (status / 100 == 2 && !begins_with_error(text)) {
@@ -180,8 +180,8 @@ static bool read_page(struct slice xml, struct page *page) {
     return is_valid && !page->has_invalid_file;
 }
 
-enum error_code s3_answer_list(struct slice xml, size_t skipped, struct store_list *list,
-                               struct s3_more *more, struct error *error) {
+enum error_code s3_parse_object_list(struct slice xml, size_t skipped, struct store_list *list,
+                                     struct s3_page_cursor *more, struct error *error) {
     struct buffer text = {0};
     struct page page = {.skipped = skipped, .files = list, .last_key = &more->last};
     page.is_encoded = xml_find(xml, "EncodingType", &text) && text.size > 0;
@@ -199,14 +199,14 @@ enum error_code s3_answer_list(struct slice xml, size_t skipped, struct store_li
                             "cannot parse the object listing that the S3 store returned");
 }
 
-size_t s3_answer_versions(struct slice xml, struct s3_ids *noncurrent, struct s3_ids *markers) {
+size_t s3_parse_version_list(struct slice xml, struct s3_ids *noncurrent, struct s3_ids *markers) {
     struct page page = {.noncurrent = noncurrent, .markers = markers};
     (void)read_page(xml, &page);
     return page.n_queued;
 }
 
-size_t s3_answer_uploads(struct slice xml, size_t skipped, const char *before,
-                         struct s3_ids *uploads) {
+size_t s3_parse_upload_list(struct slice xml, size_t skipped, const char *before,
+                            struct s3_ids *uploads) {
     struct page page = {.skipped = skipped, .before = before, .uploads = uploads};
     (void)read_page(xml, &page);
     return page.n_queued;

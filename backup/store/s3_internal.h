@@ -9,12 +9,12 @@
 struct s3 {
     struct http *http;
     struct s3_keys keys;
-    const char *host;            /* the endpoint without its scheme */
-    size_t host_size;            /* length of the host and port, which a path may follow */
-    bool has_succeeded;          /* a request has succeeded, so failures may be transient */
-    bool keeps_versions;         /* the bucket has versioning enabled */
-    bool cannot_delete_versions; /* deleting old versions was refused */
-    char kept[512];              /* the message for store_kept() */
+    const char *host;              /* the endpoint without its scheme */
+    size_t host_size;              /* length of the host and port, which a path may follow */
+    bool has_succeeded;            /* a request has succeeded, so failures may be transient */
+    bool keeps_versions;           /* the bucket has versioning enabled */
+    bool cannot_delete_versions;   /* deleting old versions was refused */
+    char unreclaimed_warning[512]; /* the message for store_unreclaimed_warning() */
 };
 
 /* One request on a file, or on the bucket. */
@@ -63,17 +63,19 @@ enum error_code s3_list_pages(const struct store *store, enum s3_listing listing
 /* --- s3_upload.c ------------------------------------------------------------------------------ */
 
 /* Stores a file with a multipart upload. */
-enum error_code s3_put_large(const struct store *store, const char *name, struct source *source,
-                             struct error *error);
+enum error_code s3_put_multipart(const struct store *store, const char *name, struct source *source,
+                                 struct error *error);
 /* Aborts abandoned multipart uploads under `prefix`. */
-enum error_code s3_drop_uploads(struct store *store, const char *prefix, struct error *error);
+enum error_code s3_abort_stale_uploads(struct store *store, const char *prefix,
+                                       struct error *error);
 
 /* --- s3_remove.c ------------------------------------------------------------------------------ */
 
 enum error_code s3_remove(struct store *store, const struct store_list *files, struct error *error);
 /* Deletes noncurrent object versions under `prefix`. Does nothing unless an earlier response showed
  * that the bucket is versioned. */
-enum error_code s3_drop_versions(struct store *store, const char *prefix, struct error *error);
+enum error_code s3_delete_old_versions(struct store *store, const char *prefix,
+                                       struct error *error);
 
 /* The access keys of an S3 store: from a file with the lines of ~/.aws/credentials, or from the
  * variables AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_SESSION_TOKEN. */

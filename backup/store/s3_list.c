@@ -33,7 +33,7 @@ static int compare_hashes(const void *a, const void *b) {
 
 /* Returns false if `text` is empty or already in the set. The set holds hashes because the store
  * chooses the length of the text. */
-static bool add_new(void **set, const struct buffer *text) {
+static bool insert_if_unseen(void **set, const struct buffer *text) {
     if (text->size == 0) {
         return false;
     }
@@ -49,7 +49,7 @@ static bool add_new(void **set, const struct buffer *text) {
 
 /* Counts a truncated page, of which `sample` identifies one entry. Returns false at a limit. */
 static bool count_page(struct pagination *pages, const struct buffer *sample, size_t n_entries) {
-    pages->n_idle_pages = add_new(&pages->samples, sample) ? 0 : pages->n_idle_pages + 1;
+    pages->n_idle_pages = insert_if_unseen(&pages->samples, sample) ? 0 : pages->n_idle_pages + 1;
     pages->n_pages++;
     return pages->n_idle_pages <= IDLE_PAGES_MAX && pages->n_pages < PAGES_MAX &&
            n_entries < ENTRIES_MAX;
@@ -102,7 +102,7 @@ static enum error_code request_page(const struct store *store, struct buffer *qu
 
 /* Reads the page that follows `more`: by its token if it has one, otherwise by its last key. */
 static enum error_code read_objects(const struct store *store, const char *prefix,
-                                    struct store_list *list, struct s3_more *more,
+                                    struct store_list *list, struct s3_page_cursor *more,
                                     struct error *error) {
     struct buffer query = {0};
     struct http_answer answer;
@@ -114,8 +114,8 @@ static enum error_code read_objects(const struct store *store, const char *prefi
     }
     enum error_code code = request_page(store, &query, "</ListBucketResult>", &answer, error);
     if (code == ERROR_NONE) {
-        code = s3_answer_list(buffer_slice(&answer.answer), strlen(store->target.path), list, more,
-                              error);
+        code = s3_parse_object_list(buffer_slice(&answer.answer), strlen(store->target.path), list,
+                                    more, error);
         buffer_free(&answer.answer);
     }
     return code;
@@ -135,7 +135,7 @@ static bool is_sorted_from(const struct store_list *list, size_t first) {
 enum error_code s3_list_objects(struct store *store, const char *prefix, struct store_list *list,
                                 struct error *error) {
     struct pagination pages = {0};
-    struct s3_more more = {.is_cut = false};
+    struct s3_page_cursor more = {.is_cut = false};
     bool is_sorted = true;
     bool needs_order = false;
     enum error_code code;
@@ -144,7 +144,7 @@ enum error_code s3_list_objects(struct store *store, const char *prefix, struct 
         code = read_objects(store, prefix, list, &more, error);
         is_sorted = is_sorted && is_sorted_from(list, n_before);
         bool advances = !more.is_cut || count_page(&pages, &more.last, list->n);
-        if (more.is_cut && !add_new(&pages.cursors, &more.token)) {
+        if (more.is_cut && !insert_if_unseen(&pages.cursors, &more.token)) {
             more.token.size = 0;
             needs_order = true;
             advances = advances && pages.n_idle_pages == 0;
@@ -196,7 +196,7 @@ static bool advance(struct pagination *pages, const struct listing_names *names,
     put_parameter(&cursor, names->id_parameter, &next->id);
     (void)xml_find(xml, "Key", &sample);
     (void)xml_find(xml, names->id_element, &sample);
-    bool advances = next->key.size > 0 && add_new(&pages->cursors, &cursor) &&
+    bool advances = next->key.size > 0 && insert_if_unseen(&pages->cursors, &cursor) &&
                     count_page(pages, &sample, n_entries);
     buffer_free(&cursor);
     buffer_free(&sample);

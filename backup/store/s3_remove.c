@@ -1,5 +1,6 @@
 /* Deletes objects. A versioned bucket only hides a deleted object behind a delete marker, so the
- * old versions and markers are deleted too. If that is refused, store_kept() reports why. */
+ * old versions and markers are deleted too. If that is refused, store_unreclaimed_warning() reports
+ * why. */
 #include <stdio.h>
 
 #include "backup/store/s3_answer.h"
@@ -95,7 +96,7 @@ struct obsolete {
 
 static size_t collect_obsolete(void *data, struct slice xml) {
     struct obsolete *obsolete = data;
-    return s3_answer_versions(xml, &obsolete->versions, &obsolete->delete_markers);
+    return s3_parse_version_list(xml, &obsolete->versions, &obsolete->delete_markers);
 }
 
 /* Delete markers are removed last, and only after a complete listing: without its marker, a
@@ -129,10 +130,10 @@ static bool has_lifecycle_rule(const struct store *store) {
     return found;
 }
 
-static void explain(const struct store *store, const struct error *error) {
+static void warn_of_retained_versions(const struct store *store, const struct error *error) {
     struct s3 *s3 = store->data;
     if (!has_lifecycle_rule(store)) {
-        snprintf(s3->kept, sizeof s3->kept,
+        snprintf(s3->unreclaimed_warning, sizeof s3->unreclaimed_warning,
                  "bucket %s retains old versions of deleted files: allow s3:ListBucketVersions and "
                  "s3:DeleteObjectVersion, or give the bucket a lifecycle rule with "
                  "NoncurrentVersionExpiration (%.*s)",
@@ -141,7 +142,8 @@ static void explain(const struct store *store, const struct error *error) {
     s3->cannot_delete_versions = true;
 }
 
-enum error_code s3_drop_versions(struct store *store, const char *prefix, struct error *error) {
+enum error_code s3_delete_old_versions(struct store *store, const char *prefix,
+                                       struct error *error) {
     const struct s3 *s3 = store->data;
     struct error why = {0};
     if (!s3->keeps_versions || s3->cannot_delete_versions) {
@@ -151,7 +153,7 @@ enum error_code s3_drop_versions(struct store *store, const char *prefix, struct
     if (code == ERROR_NONE || code == ERROR_IO) {
         return code == ERROR_NONE ? code : error_set(error, code, "%s", why.message);
     }
-    explain(store, &why);
+    warn_of_retained_versions(store, &why);
     return ERROR_NONE;
 }
 
@@ -180,7 +182,7 @@ enum error_code s3_remove(struct store *store, const struct store_list *files,
     }
     if (code == ERROR_NONE) {
         char *prefix = common_prefix(files);
-        code = s3_drop_versions(store, prefix, error);
+        code = s3_delete_old_versions(store, prefix, error);
         mem_free(prefix);
     }
     return code;

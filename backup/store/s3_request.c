@@ -10,11 +10,11 @@
 #include "os/clock.h"
 
 enum {
-    PAUSE_MS = 250, /* initial retry delay, which doubles with each attempt */
-    PAUSE_MAX_MS = 10000,
+    RETRY_DELAY_FIRST_MS = 250, /* initial retry delay, which doubles with each attempt */
+    RETRY_DELAY_MAX_MS = 10000,
     /* Retry limit before the first success, since the endpoint may be wrong. */
     FIRST_RETRY_TIMEOUT_MS = 8000,
-    HEADERS = 12
+    HEADERS_MAX = 12
 };
 
 /* --- one request ------------------------------------------------------------------------------ */
@@ -44,12 +44,12 @@ static void put_md5(struct slice body, struct buffer *out) {
 /* Request headers, stored as consecutive strings in one buffer. */
 struct headers {
     struct buffer text;
-    size_t starts[HEADERS];
+    size_t starts[HEADERS_MAX];
     unsigned n;
 };
 
 static void add_header(struct headers *headers, const char *name, const char *value) {
-    ASSERT(headers->n < HEADERS);
+    ASSERT(headers->n < HEADERS_MAX);
     headers->starts[headers->n++] = headers->text.size;
     buffer_printf(&headers->text, "%s:%s%s", name, value[0] != '\0' ? " " : "", value);
     buffer_append(&headers->text, "", 1);
@@ -64,7 +64,7 @@ static enum error_code send(const struct store *store, const struct s3_request *
     struct buffer url = {0};
     struct buffer md5 = {0};
     struct pace pace = store->pace;
-    const char *texts[HEADERS];
+    const char *texts[HEADERS_MAX];
     s3_sign(signed_request, &s3->keys, &signature);
     buffer_append(&signature, "", 1);
     add_header(&headers, "Host", signed_request->host);
@@ -101,7 +101,7 @@ static enum error_code send(const struct store *store, const struct s3_request *
                   (int)(s3->host - store->target.endpoint + (ptrdiff_t)s3->host_size),
                   store->target.endpoint, signed_request->path, call->query[0] != '\0' ? "?" : "",
                   call->query);
-    pace.stops = call->is_cleanup ? NULL : pace.stops;
+    pace.cancel_flag = call->is_cleanup ? NULL : pace.cancel_flag;
     struct http_request request = {.method = call->method,
                                    .url = (const char *)url.data,
                                    .headers = texts,
@@ -153,8 +153,8 @@ static bool is_cut(const struct s3_call *call, const struct http_answer *answer)
 }
 
 /* Converts a failed response to an error. */
-static enum error_code s3_refuse(const struct store *store, const struct s3_call *call,
-                                 const struct http_answer *answer, struct error *error) {
+static enum error_code s3_response_to_error(const struct store *store, const struct s3_call *call,
+                                            const struct http_answer *answer, struct error *error) {
     struct buffer reason = {0};
     struct buffer text = {0};
     struct slice xml = buffer_slice(&answer->answer);
@@ -171,7 +171,7 @@ static enum error_code s3_refuse(const struct store *store, const struct s3_call
     (void)xml_find(xml, "Code", &reason);
     (void)xml_find(xml, "Message", &text);
     bool no_bucket = slice_equal(buffer_slice(&reason), slice_of("NoSuchBucket"));
-    bool is_expired = s3_answer_judge(answer->status, xml) == S3_EXPIRED;
+    bool is_expired = s3_classify_response(answer->status, xml) == S3_EXPIRED;
     enum error_code code = ERROR_IO;
     if (answer->status == 404 && !no_bucket) {
         code = ERROR_MISSING;
@@ -204,7 +204,7 @@ struct retry_state {
 
 /* Reloads the credentials file and returns true if the keys changed. Errors are ignored, because
  * the file may be in the middle of an update. */
-static bool renew_keys(const struct store *store) {
+static bool reload_credentials(const struct store *store) {
     struct s3 *s3 = store->data;
     struct s3_keys keys = {0};
     bool is_new = store->target.credentials != NULL &&
@@ -223,17 +223,17 @@ static bool renew_keys(const struct store *store) {
 static bool wait_for_retry(const struct store *store, const struct s3_call *call,
                            enum s3_verdict verdict, struct retry_state *retry_state) {
     const struct s3 *s3 = store->data;
-    uint64_t patience_ms = store->patience_ms;
-    if (!s3->has_succeeded && patience_ms > FIRST_RETRY_TIMEOUT_MS) {
-        patience_ms = FIRST_RETRY_TIMEOUT_MS;
+    uint64_t retry_timeout_ms = store->retry_timeout_ms;
+    if (!s3->has_succeeded && retry_timeout_ms > FIRST_RETRY_TIMEOUT_MS) {
+        retry_timeout_ms = FIRST_RETRY_TIMEOUT_MS;
     }
     bool is_over =
-        (!call->is_cleanup && pace_is_over(&store->pace)) ||
-        clock_monotonic_ms() + retry_state->pause_ms > retry_state->since_ms + patience_ms;
+        (!call->is_cleanup && transfer_is_cancelled(&store->pace)) ||
+        clock_monotonic_ms() + retry_state->pause_ms > retry_state->since_ms + retry_timeout_ms;
     if (is_over || verdict == S3_SUCCESS || verdict == S3_PERMANENT) {
         return false;
     }
-    if (verdict != S3_TRANSIENT && renew_keys(store)) {
+    if (verdict != S3_TRANSIENT && reload_credentials(store)) {
         return true;
     }
     /* Retry expired keys only if they worked before and come from a file, which may soon be
@@ -243,9 +243,10 @@ static bool wait_for_retry(const struct store *store, const struct s3_call *call
         return false;
     }
     clock_sleep_ms(retry_state->pause_ms);
-    retry_state->pause_ms = 2 * retry_state->pause_ms < PAUSE_MAX_MS ? 2 * retry_state->pause_ms
-                                                                     : (uint64_t)PAUSE_MAX_MS;
-    return call->is_cleanup || !pace_is_over(&store->pace);
+    retry_state->pause_ms = 2 * retry_state->pause_ms < RETRY_DELAY_MAX_MS
+                                ? 2 * retry_state->pause_ms
+                                : (uint64_t)RETRY_DELAY_MAX_MS;
+    return call->is_cleanup || !transfer_is_cancelled(&store->pace);
 }
 
 /* Counts the received bytes, so that a retry can resume the download. */
@@ -266,7 +267,7 @@ static enum s3_verdict classify(const struct s3_call *call, enum error_code code
     if (code != ERROR_NONE) {
         return answer->sink_code == ERROR_NONE ? S3_TRANSIENT : S3_PERMANENT;
     }
-    enum s3_verdict verdict = s3_answer_judge(answer->status, buffer_slice(&answer->answer));
+    enum s3_verdict verdict = s3_classify_response(answer->status, buffer_slice(&answer->answer));
     return verdict == S3_SUCCESS && is_cut(call, answer) ? S3_TRANSIENT : verdict;
 }
 
@@ -279,7 +280,8 @@ enum error_code s3_send(const struct store *store, const struct s3_call *wanted,
     call.to = wanted->to != NULL ? &counting.sink : NULL;
     enum error_code code = attempt(store, &call, answer, error);
     enum s3_verdict verdict = classify(&call, code, answer);
-    struct retry_state retry_state = {.since_ms = clock_monotonic_ms(), .pause_ms = PAUSE_MS};
+    struct retry_state retry_state = {.since_ms = clock_monotonic_ms(),
+                                      .pause_ms = RETRY_DELAY_FIRST_MS};
     while (wait_for_retry(store, &call, verdict, &retry_state)) {
         buffer_free(&answer->answer);
         call.from = wanted->from + counting.size;
@@ -290,8 +292,8 @@ enum error_code s3_send(const struct store *store, const struct s3_call *wanted,
         code = attempt(store, &call, answer, error);
         verdict = classify(&call, code, answer);
         if (wanted->from + counting.size > call.from) {
-            retry_state =
-                (struct retry_state){.since_ms = clock_monotonic_ms(), .pause_ms = PAUSE_MS};
+            retry_state = (struct retry_state){.since_ms = clock_monotonic_ms(),
+                                               .pause_ms = RETRY_DELAY_FIRST_MS};
         }
         if (code == ERROR_NONE && call.from > 0 && answer->status == 200) {
             code = error_set(
@@ -301,7 +303,7 @@ enum error_code s3_send(const struct store *store, const struct s3_call *wanted,
         }
     }
     if (code == ERROR_NONE && verdict != S3_SUCCESS) {
-        code = s3_refuse(store, &call, answer, error);
+        code = s3_response_to_error(store, &call, answer, error);
     } else if (code != ERROR_NONE && answer->sink_code == ERROR_NONE) {
         error_wrap(error, "%s", store->target.endpoint);
     }

@@ -7,31 +7,32 @@
 
 #include "base/number.h"
 
-enum { HASH = 32 };
+enum { SHA256_BYTES = 32 };
 
 void s3_hash(struct slice body, char hash[S3_HASH_SIZE]) {
-    uint8_t bytes[HASH];
+    uint8_t bytes[SHA256_BYTES];
     ASSERT(EVP_Digest(body.data, body.size, bytes, NULL, EVP_sha256(), NULL) == 1);
-    hex_encode(bytes, HASH, hash);
+    hex_encode(bytes, SHA256_BYTES, hash);
 }
 
-static void hmac(const uint8_t *key, size_t key_size, const char *text, uint8_t out[HASH]) {
+static void hmac(const uint8_t *key, size_t key_size, const char *text, uint8_t out[SHA256_BYTES]) {
     ASSERT(HMAC(EVP_sha256(), key, (int)key_size, (const uint8_t *)text, strlen(text), out, NULL) !=
            NULL);
 }
 
 /* Derives the signing key for the request's date, region and service. */
-static void signing_key(const struct s3_request *request, const char *secret, uint8_t key[HASH]) {
+static void signing_key(const struct s3_request *request, const char *secret,
+                        uint8_t key[SHA256_BYTES]) {
     struct buffer first = {0};
     char day[9];
-    uint8_t step[HASH];
+    uint8_t step[SHA256_BYTES];
     snprintf(day, sizeof day, "%.8s", request->time);
     buffer_reserve(&first, strlen(secret) + 8);
     buffer_printf(&first, "AWS4%s", secret);
     hmac(first.data, first.size, day, step);
-    hmac(step, HASH, request->region, key);
-    hmac(key, HASH, "s3", step);
-    hmac(step, HASH, "aws4_request", key);
+    hmac(step, SHA256_BYTES, request->region, key);
+    hmac(key, SHA256_BYTES, "s3", step);
+    hmac(step, SHA256_BYTES, "aws4_request", key);
     OPENSSL_cleanse(step, sizeof step);
     buffer_wipe(&first);
 }
@@ -60,7 +61,7 @@ void s3_sign(const struct s3_request *request, const struct s3_keys *keys, struc
     char names[128];
     char hash[S3_HASH_SIZE];
     char scope[160];
-    uint8_t key[HASH];
+    uint8_t key[SHA256_BYTES];
     snprintf(names, sizeof names, "host;%sx-amz-content-sha256;%sx-amz-date%s%s",
              request->range != NULL ? "range;" : "",
              request->copy_source != NULL ? "x-amz-copy-source;" : "",
@@ -75,8 +76,8 @@ void s3_sign(const struct s3_request *request, const struct s3_keys *keys, struc
     snprintf(scope, sizeof scope, "%.8s/%s/s3/aws4_request", request->time, request->region);
     buffer_printf(&text, "AWS4-HMAC-SHA256\n%s\n%s\n%s", request->time, scope, hash);
     signing_key(request, keys->secret, key);
-    hmac(key, HASH, (const char *)text.data, key);
-    hex_encode(key, HASH, hash);
+    hmac(key, SHA256_BYTES, (const char *)text.data, key);
+    hex_encode(key, SHA256_BYTES, hash);
     buffer_printf(out, "AWS4-HMAC-SHA256 Credential=%s/%s,SignedHeaders=%s,Signature=%s",
                   keys->access, scope, names, hash);
     buffer_free(&text);

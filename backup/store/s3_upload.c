@@ -10,9 +10,9 @@
 #include "os/clock.h"
 
 enum {
-    PART = 16 << 20,
+    UPLOAD_PART_BYTES = 16 << 20,
     PARTS_MAX = 9000, /* S3 allows 10,000 */
-    MARK_SIZE = 33,
+    UPLOAD_MARKER_SIZE = 33,
     COMPLETION_TIMEOUT_S = 900, /* a store may send almost nothing while it completes an upload */
     COMPLETION_POLLS = 12,      /* checks for an upload whose completion was not confirmed */
     POLL_INTERVAL_S = 5
@@ -22,7 +22,7 @@ struct upload {
     const struct store *store;
     const char *name;
     uint64_t size;
-    char mark[MARK_SIZE];
+    char mark[UPLOAD_MARKER_SIZE];
     struct buffer id;   /* percent-encoded upload ID */
     struct buffer list; /* of the parts, as XML */
 };
@@ -32,7 +32,7 @@ static enum error_code begin_upload(struct upload *upload, struct error *error) 
         .method = "POST", .name = upload->name, .query = "uploads=", .mark = upload->mark};
     struct http_answer answer;
     struct buffer id = {0};
-    uint8_t random[MARK_SIZE / 2];
+    uint8_t random[UPLOAD_MARKER_SIZE / 2];
     if (RAND_bytes(random, sizeof random) != 1) {
         return error_set(error, ERROR_IO,
                          "cannot get random bytes from OpenSSL's random number generator");
@@ -76,7 +76,7 @@ static void query_of(const struct upload *upload, struct buffer *query) {
     buffer_printf(query, "uploadId=%s", (const char *)upload->id.data);
 }
 
-static enum error_code drop(const struct upload *upload, struct error *error) {
+static enum error_code abort_upload(const struct upload *upload, struct error *error) {
     struct buffer query = {0};
     query_of(upload, &query);
     struct s3_call call = {.method = "DELETE",
@@ -122,7 +122,7 @@ static enum error_code complete_upload(const struct upload *upload, struct error
 static enum error_code put_parts(struct upload *upload, struct source *source,
                                  struct error *error) {
     uint64_t part = source->size / PARTS_MAX + 1;
-    part = part > PART ? part : PART;
+    part = part > UPLOAD_PART_BYTES ? part : UPLOAD_PART_BYTES;
     uint8_t *data = mem_alloc((size_t)part);
     enum error_code code = ERROR_NONE;
     uint64_t left = source->size;
@@ -156,16 +156,17 @@ static bool is_completed(const struct upload *upload) {
 static bool poll_for_completion(const struct upload *upload, enum error_code failure) {
     bool may_come = failure == ERROR_IO || failure == ERROR_MISSING;
     bool joined = is_completed(upload);
-    for (unsigned i = 1;
-         i < COMPLETION_POLLS && may_come && !joined && !pace_is_over(&upload->store->pace); i++) {
+    for (unsigned i = 1; i < COMPLETION_POLLS && may_come && !joined &&
+                         !transfer_is_cancelled(&upload->store->pace);
+         i++) {
         clock_sleep_ms(POLL_INTERVAL_S * UINT64_C(1000));
         joined = is_completed(upload);
     }
     return joined;
 }
 
-enum error_code s3_put_large(const struct store *store, const char *name, struct source *source,
-                             struct error *error) {
+enum error_code s3_put_multipart(const struct store *store, const char *name, struct source *source,
+                                 struct error *error) {
     struct upload upload = {.store = store, .name = name, .size = source->size};
     enum error_code code = begin_upload(&upload, error);
     if (code == ERROR_NONE) {
@@ -175,7 +176,7 @@ enum error_code s3_put_large(const struct store *store, const char *name, struct
         if (code != ERROR_NONE && all_there && poll_for_completion(&upload, code)) {
             code = ERROR_NONE;
         } else if (code != ERROR_NONE) {
-            (void)drop(&upload, NULL);
+            (void)abort_upload(&upload, NULL);
         }
     }
     buffer_free(&upload.id);
@@ -191,10 +192,12 @@ struct abandoned {
 
 static size_t collect_abandoned(void *data, struct slice xml) {
     struct abandoned *abandoned = data;
-    return s3_answer_uploads(xml, abandoned->prefix_size, abandoned->before, &abandoned->uploads);
+    return s3_parse_upload_list(xml, abandoned->prefix_size, abandoned->before,
+                                &abandoned->uploads);
 }
 
-enum error_code s3_drop_uploads(struct store *store, const char *prefix, struct error *error) {
+enum error_code s3_abort_stale_uploads(struct store *store, const char *prefix,
+                                       struct error *error) {
     struct abandoned abandoned = {.prefix_size = strlen(store->target.path)};
     time_t when = clock_wall_s() - STORE_ABANDONED_S;
     const char *name;
@@ -206,7 +209,7 @@ enum error_code s3_drop_uploads(struct store *store, const char *prefix, struct 
         struct upload upload = {.store = store, .name = name};
         percent_encode(id, false, &upload.id);
         buffer_append(&upload.id, "", 1);
-        code = drop(&upload, error);
+        code = abort_upload(&upload, error);
         code = code == ERROR_MISSING ? ERROR_NONE : code;
         buffer_free(&upload.id);
     }

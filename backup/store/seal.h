@@ -20,11 +20,11 @@
 #include "backup/store/stream.h"
 
 enum {
-    SEAL_SALT = 32,
-    SEAL_CHECK = 16,
-    SEAL_HEADER = 8 + SEAL_SALT + SEAL_CHECK,
-    SEAL_CHUNK = 64 * 1024,
-    SEAL_TAG = 16,
+    SEAL_SALT_SIZE = 32,
+    SEAL_KEY_CHECK_SIZE = 16,
+    SEAL_HEADER_SIZE = 8 + SEAL_SALT_SIZE + SEAL_KEY_CHECK_SIZE,
+    SEAL_CHUNK_SIZE = 64 * 1024,
+    SEAL_AUTH_TAG_SIZE = 16,
     SEAL_SECRET_MIN = 32 /* characters */
 };
 
@@ -59,4 +59,4 @@ enum error_code seal_sink_finish(struct seal_sink *seal, struct error *error);
 void seal_sink_free(struct seal_sink *seal);
 
 /* Returns true if the data starts with the magic number of an encrypted file. */
-bool seal_is_sealed(struct slice beginning);
+bool seal_is_encrypted(struct slice beginning);

@@ -8,9 +8,9 @@
 #include "base/number.h"
 #include "base/settings_text.h"
 
-enum { FILE_MAX = 64 * 1024, KEEP_MAX = 1000 };
+enum { SETTINGS_FILE_BYTES_MAX = 64 * 1024, KEEP_MAX = 1000 };
 
-enum kind { TEXT, COUNT, CLOCK, RATE };
+enum kind { TEXT, COUNT, TIME_OF_DAY, RATE };
 
 #define KEY(kind, field)                                                                           \
     { #field, kind, offsetof(struct backup_settings, field) }
@@ -27,7 +27,7 @@ static const struct key {
     KEY(TEXT, client),
     KEY(TEXT, scratch),
     KEY(RATE, rate),
-    {"at", CLOCK, offsetof(struct backup_settings, at_minute)},
+    {"at", TIME_OF_DAY, offsetof(struct backup_settings, at_minute)},
     KEY(COUNT, keep_daily),
     KEY(COUNT, keep_weekly),
     KEY(COUNT, keep_monthly),
@@ -35,13 +35,13 @@ static const struct key {
 };
 enum { KEYS = sizeof keys / sizeof keys[0] };
 
-static enum error_code take_text(struct slice value, char **to) {
+static enum error_code parse_text_setting(struct slice value, char **to) {
     mem_free(*to);
     *to = value.size > 0 ? slice_dup(value) : NULL;
     return ERROR_NONE;
 }
 
-static enum error_code take_count(struct slice value, unsigned *to, struct error *error) {
+static enum error_code parse_count_setting(struct slice value, unsigned *to, struct error *error) {
     int64_t number;
     if (!number_parse_integer(value, &number) || number < 0 || number > KEEP_MAX) {
         return error_set(error, ERROR_INVALID, "expected a number from 0 to %d", KEEP_MAX);
@@ -51,7 +51,7 @@ static enum error_code take_count(struct slice value, unsigned *to, struct error
 }
 
 /* A number with KiB, MiB or GiB. */
-static enum error_code take_rate(struct slice value, uint64_t *to, struct error *error) {
+static enum error_code parse_rate_setting(struct slice value, uint64_t *to, struct error *error) {
     static const char *const units[] = {"KiB", "MiB", "GiB"};
     int64_t number = 0;
     unsigned unit = 0;
@@ -90,13 +90,13 @@ static bool parse_clock(struct slice text, unsigned *minute) {
 
 /* YAML converts an unquoted 23:00 to 1380, and 23:00:00 to 82800. */
 static bool parse_yaml_clock(int64_t number, unsigned *minute) {
-    enum { MINUTES = 24 * 60 };
+    enum { MINUTES_PER_DAY = 24 * 60 };
     number = number >= 60 * 60 && number % 60 == 0 ? number / 60 : number;
     *minute = (unsigned)number;
-    return number >= 60 && number < MINUTES;
+    return number >= 60 && number < MINUTES_PER_DAY;
 }
 
-static enum error_code take_time(struct slice value, unsigned *to, struct error *error) {
+static enum error_code parse_time_setting(struct slice value, unsigned *to, struct error *error) {
     int64_t number;
     if (parse_clock(value, to)) {
         return ERROR_NONE;
@@ -141,15 +141,15 @@ static enum error_code take_value(struct backup_settings *settings, const struct
     void *field = (char *)settings + key->offset;
     switch (key->kind) {
     case TEXT:
-        return take_text(line->value, field);
+        return parse_text_setting(line->value, field);
     case COUNT:
-        return take_count(line->value, field, error);
-    case CLOCK:
-        return take_time(line->value, field, error);
+        return parse_count_setting(line->value, field, error);
+    case TIME_OF_DAY:
+        return parse_time_setting(line->value, field, error);
     case RATE:
         break;
     }
-    return take_rate(line->value, field, error);
+    return parse_rate_setting(line->value, field, error);
 }
 
 static enum error_code take(void *data, const struct assignment *line, struct error *error) {
@@ -166,9 +166,9 @@ static enum error_code take_reporting_settings(void *data, const struct assignme
     struct backup_settings *settings = data;
     (void)error;
     if (settings_text_is_key(line->key, "client")) {
-        (void)take_text(line->value, &settings->client);
+        (void)parse_text_setting(line->value, &settings->client);
     } else if (settings_text_is_key(line->key, "target")) {
-        (void)take_text(line->value, &settings->target);
+        (void)parse_text_setting(line->value, &settings->target);
     }
     return ERROR_NONE;
 }
@@ -191,7 +191,7 @@ enum error_code backup_settings_read(const char *path, struct backup_settings *s
                                      struct error *error) {
     struct buffer text = {0};
     *settings = (struct backup_settings){0};
-    enum error_code code = stream_read_file(path, FILE_MAX, &text, error);
+    enum error_code code = stream_read_file(path, SETTINGS_FILE_BYTES_MAX, &text, error);
     code = code == ERROR_NONE ? backup_settings_parse(path, buffer_slice(&text), settings, error)
                               : code;
     buffer_free(&text);

@@ -17,7 +17,7 @@ enum { KEY_FILE_MAX = 4096, RETRY_TIMEOUT_MS = 300000 };
 
 /* --- opening ---------------------------------------------------------------------------------- */
 
-static void take_default(char **to, char **from) {
+static void move_if_unset(char **to, char **from) {
     if (*to == NULL) {
         *to = *from;
         *from = NULL;
@@ -36,8 +36,8 @@ static enum error_code parse_settings(const char *path, struct target *target,
     code = code == ERROR_NONE ? target_parse(settings.target, target, error) : code;
     if (code == ERROR_NONE) {
         target->must_exist = true;
-        take_default(&target->key_file, &settings.key_file);
-        take_default(&target->credentials, &settings.credentials);
+        move_if_unset(&target->key_file, &settings.key_file);
+        move_if_unset(&target->credentials, &settings.credentials);
     }
     backup_settings_free(&settings);
     return code;
@@ -69,7 +69,7 @@ static enum error_code read_key(struct store *store, struct error *error) {
 
 enum error_code store_open(const char *text, struct store **opened, struct error *error) {
     struct store *store = mem_zalloc(1, sizeof *store);
-    store->patience_ms = RETRY_TIMEOUT_MS;
+    store->retry_timeout_ms = RETRY_TIMEOUT_MS;
     *opened = NULL;
     enum error_code code = is_file(text) ? parse_settings(text, &store->target, error)
                                          : target_parse(text, &store->target, error);
@@ -108,20 +108,20 @@ void store_set_rate(struct store *store, uint64_t rate) {
     store->pace.rate = rate;
 }
 
-void store_set_patience(struct store *store, uint64_t patience_ms) {
-    store->patience_ms = patience_ms;
+void store_set_retry_timeout(struct store *store, uint64_t retry_timeout_ms) {
+    store->retry_timeout_ms = retry_timeout_ms;
 }
 
-void store_stop_on(struct store *store, const volatile sig_atomic_t *signal) {
-    store->pace.stops = signal;
+void store_set_cancel_flag(struct store *store, const volatile sig_atomic_t *signal) {
+    store->pace.cancel_flag = signal;
 }
 
 /* --- names ------------------------------------------------------------------------------------ */
 
-static bool is_part(const char *part, size_t size) {
+static bool is_valid_path_component(const char *part, size_t size) {
     bool is_dots = (size == 1 && part[0] == '.') || (size == 2 && memcmp(part, "..", 2) == 0);
-    size_t mark = sizeof STORE_UNFINISHED - 1;
-    return size > 0 && !is_dots && (size < mark || memcmp(part, STORE_UNFINISHED, mark) != 0);
+    size_t mark = sizeof STORE_TEMPORARY_PREFIX - 1;
+    return size > 0 && !is_dots && (size < mark || memcmp(part, STORE_TEMPORARY_PREFIX, mark) != 0);
 }
 
 static enum error_code check_name(const char *name, struct error *error) {
@@ -129,7 +129,7 @@ static enum error_code check_name(const char *name, struct error *error) {
     size_t size;
     do {
         size = strcspn(part, "/");
-        if (!is_part(part, size)) {
+        if (!is_valid_path_component(part, size)) {
             return error_set(error, ERROR_INVALID, "invalid file name '%s'", name);
         }
         part += size + 1;
@@ -189,7 +189,7 @@ struct plain_sink {
 
 static enum error_code write_plain(struct sink *sink, struct slice data, struct error *error) {
     struct plain_sink *plain = (struct plain_sink *)sink;
-    if (!plain->begun && seal_is_sealed(data)) {
+    if (!plain->begun && seal_is_encrypted(data)) {
         return error_set(error, ERROR_MISMATCH,
                          "it is encrypted, but no key is configured (key_file)");
     }
@@ -237,14 +237,15 @@ enum error_code store_get(struct store *store, const char *name, size_t size_max
 }
 
 /* A sink that aborts the transfer once it has the requested bytes. */
-struct first_sink {
+struct first_bytes_sink {
     struct sink sink;
     struct buffer *to;
     size_t left;
 };
 
-static enum error_code write_first(struct sink *sink, struct slice data, struct error *error) {
-    struct first_sink *first = (struct first_sink *)sink;
+static enum error_code write_first_bytes(struct sink *sink, struct slice data,
+                                         struct error *error) {
+    struct first_bytes_sink *first = (struct first_bytes_sink *)sink;
     size_t size = data.size < first->left ? data.size : first->left;
     buffer_append_slice(first->to, slice_make(data.data, size));
     first->left -= size;
@@ -253,10 +254,11 @@ static enum error_code write_first(struct sink *sink, struct slice data, struct 
                                        "the read stopped after the requested number of bytes");
 }
 
-enum error_code store_get_first(struct store *store, const char *name, size_t size,
-                                struct buffer *data, struct error *error) {
+enum error_code store_get_first_bytes(struct store *store, const char *name, size_t size,
+                                      struct buffer *data, struct error *error) {
     size_t before = data->size;
-    struct first_sink first = {.sink = {.write = write_first}, .to = data, .left = size};
+    struct first_bytes_sink first = {
+        .sink = {.write = write_first_bytes}, .to = data, .left = size};
     enum error_code code = get(store, name, &first.sink, error);
     if (code == ERROR_TOOBIG && first.left == 0) {
         return ERROR_NONE;
@@ -333,8 +335,9 @@ void store_list_free(struct store_list *list) {
     *list = (struct store_list){0};
 }
 
-enum error_code store_tidy(struct store *store, const char *prefix, struct error *error) {
-    return store->kind->tidy != NULL ? store->kind->tidy(store, prefix, error) : ERROR_NONE;
+enum error_code store_reclaim_space(struct store *store, const char *prefix, struct error *error) {
+    return store->kind->reclaim_space != NULL ? store->kind->reclaim_space(store, prefix, error)
+                                              : ERROR_NONE;
 }
 
 enum error_code store_remove_all(struct store *store, const struct store_list *list,
@@ -354,6 +357,7 @@ enum error_code store_remove(struct store *store, const char *name, struct error
     return code;
 }
 
-const char *store_kept(const struct store *store) {
-    return store->kind->kept != NULL ? store->kind->kept(store) : NULL;
+const char *store_unreclaimed_warning(const struct store *store) {
+    return store->kind->unreclaimed_warning != NULL ? store->kind->unreclaimed_warning(store)
+                                                    : NULL;
 }

@@ -44,11 +44,11 @@ const char *store_path(const struct store *store);
 /* Limits transfers to `rate` bytes per second. 0 removes the limit. */
 void store_set_rate(struct store *store, uint64_t rate);
 /* Makes calls fail soon after a signal handler sets *signal. NULL disables this. */
-void store_stop_on(struct store *store, const volatile sig_atomic_t *signal);
+void store_set_cancel_flag(struct store *store, const volatile sig_atomic_t *signal);
 
 /* Sets how long transient failures are retried, which is five minutes by default. A shorter limit
  * applies until the first request has succeeded. */
-void store_set_patience(struct store *store, uint64_t patience_ms);
+void store_set_retry_timeout(struct store *store, uint64_t retry_timeout_ms);
 
 /* Create or atomically replace a file. Both fail if the target directory has changed identity since
  * it was last listed, which indicates an unmounted disk. */
@@ -67,8 +67,8 @@ enum error_code store_copy(struct store *store, const char *from, const char *to
 enum error_code store_get(struct store *store, const char *name, size_t size_max,
                           struct buffer *data, struct error *error);
 /* Like store_get(), but reads at most the first `size` bytes. */
-enum error_code store_get_first(struct store *store, const char *name, size_t size,
-                                struct buffer *data, struct error *error);
+enum error_code store_get_first_bytes(struct store *store, const char *name, size_t size,
+                                      struct buffer *data, struct error *error);
 /* Downloads a file to `path`, which must not exist. The file has mode 0600 and is synced. It is
  * removed on failure. */
 enum error_code store_get_file(struct store *store, const char *name, const char *path,
@@ -93,7 +93,7 @@ void store_list_free(struct store_list *list);
 
 /* Frees S3 storage under `prefix` that listings do not show: noncurrent object versions, and
  * incomplete multipart uploads older than a day. */
-enum error_code store_tidy(struct store *store, const char *prefix, struct error *error);
+enum error_code store_reclaim_space(struct store *store, const char *prefix, struct error *error);
 
 /* Removing a missing file succeeds. store_remove_all() removes the files in list order. */
 enum error_code store_remove(struct store *store, const char *name, struct error *error);
@@ -101,4 +101,4 @@ enum error_code store_remove_all(struct store *store, const struct store_list *l
                                  struct error *error);
 /* Returns a message that explains why deleted files still use storage and how to fix that, or NULL
  * if no such problem is known. */
-const char *store_kept(const struct store *store);
+const char *store_unreclaimed_warning(const struct store *store);

@@ -27,7 +27,7 @@ struct target {
 enum error_code target_parse(const char *text, struct target *target, struct error *error);
 void target_free(struct target *target);
 
-struct store_kind {
+struct store_backend {
     enum error_code (*put)(struct store *store, const char *name, struct source *source,
                            struct error *error);
     enum error_code (*copy)(struct store *store, const char *from, const char *to,
@@ -40,19 +40,19 @@ struct store_kind {
     /* Must ignore missing files. */
     enum error_code (*remove)(struct store *store, const struct store_list *files,
                               struct error *error);
-    enum error_code (*tidy)(struct store *store, const char *prefix,
-                            struct error *error);   /* may be NULL */
-    const char *(*kept)(const struct store *store); /* may be NULL */
-    void (*close)(struct store *store);             /* frees store->data; may be NULL */
+    enum error_code (*reclaim_space)(struct store *store, const char *prefix,
+                                     struct error *error);         /* may be NULL */
+    const char *(*unreclaimed_warning)(const struct store *store); /* may be NULL */
+    void (*close)(struct store *store); /* frees store->data; may be NULL */
 };
 
 struct store {
-    const struct store_kind *kind;
+    const struct store_backend *kind;
     struct target target;
     struct buffer key;   /* the decoded key file, which `secret` points into */
     struct slice secret; /* empty if encryption is disabled */
     struct pace pace;
-    uint64_t patience_ms;
+    uint64_t retry_timeout_ms;
     void *data; /* backend state */
     struct {
         uint64_t device;
@@ -60,11 +60,11 @@ struct store {
     } directory;
 };
 
-extern const struct store_kind store_directory;
+extern const struct store_backend store_directory;
 
 /* Sets store->kind and store->data for the S3 backend. */
 enum error_code store_s3_open(struct store *store, struct error *error);
 
 /* The name prefix of temporary files in a target directory. */
-#define STORE_UNFINISHED ".unfinished-"
+#define STORE_TEMPORARY_PREFIX ".unfinished-"
 enum { STORE_ABANDONED_S = 86400 }; /* age at which an unfinished write is cleaned up */

@@ -10,7 +10,7 @@
 #include "os/fs.h"
 #include "os/throttle.h"
 
-enum { PIECE = 256 * 1024 };
+enum { COPY_CHUNK_BYTES = 256 * 1024 };
 
 enum error_code stream_error(struct error *error, int errnum, const char *what, const char *path) {
     enum error_code code = error_set_errno(error, errnum, "cannot %s %s", what, path);
@@ -107,11 +107,11 @@ static bool write_range(int file, uint64_t from, uint64_t to, unsigned flags) {
 /* Waits for the writeback of the previous piece and starts that of the next. Errors must be
  * returned here, because the kernel reports them only once and a later fsync() would succeed. */
 static enum error_code write_behind(struct file_sink *to, struct error *error) {
-    enum { BEHIND = 1 << 20 };
-    if (to->size - to->begun < BEHIND) {
+    enum { WRITEBACK_BYTES = 1 << 20 };
+    if (to->size - to->begun < WRITEBACK_BYTES) {
         return ERROR_NONE;
     }
-    uint64_t before = to->begun > BEHIND ? to->begun - BEHIND : 0;
+    uint64_t before = to->begun > WRITEBACK_BYTES ? to->begun - WRITEBACK_BYTES : 0;
     bool good = write_range(to->file, before, to->begun,
                             SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE |
                                 SYNC_FILE_RANGE_WAIT_AFTER) &&
@@ -133,22 +133,22 @@ void file_sink_init(struct file_sink *sink, const char *path, int file) {
     *sink = (struct file_sink){.sink = {.write = write_file}, .path = path, .file = file};
 }
 
-bool pace_is_over(const struct pace *pace) {
-    return pace->stops != NULL && *pace->stops != 0;
+bool transfer_is_cancelled(const struct pace *pace) {
+    return pace->cancel_flag != NULL && *pace->cancel_flag != 0;
 }
 
 enum error_code stream_copy(struct source *source, struct sink *sink, const struct pace *pace,
                             struct error *error) {
-    uint8_t *piece = mem_alloc(PIECE);
+    uint8_t *piece = mem_alloc(COPY_CHUNK_BYTES);
     enum error_code code = ERROR_NONE;
     uint64_t began_us = clock_monotonic_us();
     for (uint64_t left = source->size; left > 0 && code == ERROR_NONE;) {
-        size_t size = left < PIECE ? (size_t)left : PIECE;
+        size_t size = left < COPY_CHUNK_BYTES ? (size_t)left : COPY_CHUNK_BYTES;
         code = source->read(source, piece, size, error);
         code = code == ERROR_NONE ? sink->write(sink, slice_make(piece, size), error) : code;
         left -= size;
         throttle_to_rate(began_us, source->size - left, pace->rate);
-        if (code == ERROR_NONE && left > 0 && pace_is_over(pace)) {
+        if (code == ERROR_NONE && left > 0 && transfer_is_cancelled(pace)) {
             code = error_set(error, ERROR_IO, "interrupted");
         }
     }

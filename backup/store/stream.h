@@ -59,9 +59,9 @@ void file_sink_init(struct file_sink *sink, const char *path, int file);
 struct pace {
     uint64_t rate; /* bytes per second, or 0 for no limit */
     /* Optional; transfers fail with ERROR_IO once it is nonzero. */
-    const volatile sig_atomic_t *stops;
+    const volatile sig_atomic_t *cancel_flag;
 };
-bool pace_is_over(const struct pace *pace);
+bool transfer_is_cancelled(const struct pace *pace);
 
 /* Copies all of `source` to `sink`. */
 enum error_code stream_copy(struct source *source, struct sink *sink, const struct pace *pace,

@@ -111,13 +111,13 @@ static uint64_t measure_files(bool drop) {
 
 static void *run_compactions(void *unused) {
     while (!bench.must_stop) {
-        bool did = false;
+        bool did_work = false;
         struct error error = {0};
-        if (lsm_compact(bench.rows, bench.is_idle, &did, &error) != ERROR_NONE) {
+        if (lsm_compact(bench.rows, bench.is_idle, &did_work, &error) != ERROR_NONE) {
             fail("merge", &error);
         }
-        bench.is_compacted = !did && !lsm_manifest_is_stale(bench.rows);
-        if (!did) {
+        bench.is_compacted = !did_work && !lsm_manifest_is_stale(bench.rows);
+        if (!did_work) {
             (void)usleep(1000);
         }
     }
@@ -193,9 +193,9 @@ static void wait_for_compaction(bool is_idle) {
     bench.is_idle = false;
 }
 
-static struct row_place place_of(uint64_t key, char text[KEY_SIZE + 1]) {
+static struct internal_key place_of(uint64_t key, char text[KEY_SIZE + 1]) {
     snprintf(text, KEY_SIZE + 1, "key:%012llu", (unsigned long long)key);
-    return (struct row_place){.project = 1, .epoch = 1, .key = slice_make(text, KEY_SIZE)};
+    return (struct internal_key){.project = 1, .epoch = 1, .key = slice_make(text, KEY_SIZE)};
 }
 
 static struct slice value_of(uint64_t key, uint32_t set) {
@@ -268,7 +268,7 @@ static void get(const char *name, uint64_t first) {
     unsigned wrong = 0;
     for (unsigned i = 0; i < GETS; i++) {
         char text[KEY_SIZE + 1];
-        struct kept_row *kept;
+        struct memtable_row *kept;
         struct error error = {0};
         uint64_t key = prng_below(&bench.prng, bench.n_rows);
         value.size = 0;
@@ -294,7 +294,7 @@ static void scan(void) {
         uint64_t key = prng_below(&bench.prng, bench.n_rows - SCAN_ROWS);
         struct lsm_iterator *walk = lsm_iterator_begin(bench.rows, place_of(key, text));
         for (unsigned n = 0; n < SCAN_ROWS; n++, key++) {
-            struct row_place place;
+            struct internal_key place;
             struct row row;
             bool found = false;
             (void)lsm_iterator_next(walk, &found, &place, &row, NULL);

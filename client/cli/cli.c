@@ -57,7 +57,7 @@ static int open_client(struct cli *cli, ikv_options *options) {
     set_text(options, IKV_OPTION_KEY_FILE, cli->settings.values[SETTING_KEY_FILE]);
     error = ikv_open(connection->seeds, options, &cli->client, message, sizeof message);
     if (error != IKV_OK) {
-        return cli_fail(cli, error == IKV_ERR_INVALID ? EXIT_USAGE : EXIT_LOCAL, "%s",
+        return cli_fail(cli, error == IKV_ERR_INVALID ? EXIT_USAGE : EXIT_LOCAL_ERROR, "%s",
                         message[0] != '\0' ? message : ikv_strerror(error));
     }
     error = ikv_project_open(cli->client, connection->project, connection->token,
@@ -79,7 +79,7 @@ int cli_connect(struct cli *cli) {
     }
     ikv_options *options = ikv_options_new();
     if (options == NULL) {
-        return cli_fail(cli, EXIT_LOCAL, "out of memory");
+        return cli_fail(cli, EXIT_LOCAL_ERROR, "out of memory");
     }
     int code = open_client(cli, options);
     ikv_options_free(options);
@@ -218,11 +218,11 @@ int cli_exit_code(int error) {
     case IKV_ERR_CLOSED:
         return EXIT_UNREACHABLE;
     case IKV_ERR_UNKNOWN_OUTCOME:
-        return EXIT_UNKNOWN;
+        return EXIT_OUTCOME_UNKNOWN;
     case IKV_ERR_NOMEM:
     case IKV_ERR_FORKED:
     case IKV_ERR_DEADLOCK:
-        return EXIT_LOCAL;
+        return EXIT_LOCAL_ERROR;
     default:
         return EXIT_REFUSED;
     }
@@ -276,7 +276,7 @@ int cli_fail_reply(const struct cli *cli, int error, const ikv_reply *reply, con
         : strstr(reply_text, "(state)") != NULL
             ? "the platform can change that with invoke-kv project limits --state active"
             : advice(error);
-    return cli_fail(cli, is_missing ? EXIT_NO : cli_exit_code(error), "%s%s%s%s%s",
+    return cli_fail(cli, is_missing ? EXIT_NEGATIVE_RESULT : cli_exit_code(error), "%s%s%s%s%s",
                     what != NULL ? what : "", what != NULL ? ": " : "",
                     reply_text[0] != '\0' ? reply_text : ikv_strerror(error),
                     todo != NULL ? "; " : "", todo != NULL ? todo : "");
@@ -300,7 +300,7 @@ static void write_out(struct cli *cli) {
     if (!cli->out_failed && fs_write(STDOUT_FILENO, buffer_slice(&cli->out)) != 0) {
         cli->out_failed = true;
         if (errno != EPIPE) {
-            cli_fail(cli, EXIT_LOCAL, "cannot write to standard output: %s", strerror(errno));
+            cli_fail(cli, EXIT_LOCAL_ERROR, "cannot write to standard output: %s", strerror(errno));
         }
     }
     cli->out.size = 0;
@@ -325,7 +325,7 @@ void cli_print(struct cli *cli, const char *format, ...) {
 
 int cli_flush(struct cli *cli) {
     write_out(cli);
-    return cli->out_failed ? EXIT_LOCAL : EXIT_OK;
+    return cli->out_failed ? EXIT_LOCAL_ERROR : EXIT_OK;
 }
 
 void cli_json_close(struct cli *cli) {
@@ -373,7 +373,7 @@ int cli_confirm(const struct cli *cli, bool is_confirmed, const char *format, ..
         (strcmp(answer, "y\n") == 0 || strcmp(answer, "yes\n") == 0)) {
         return EXIT_OK;
     }
-    return cli_fail(cli, EXIT_NO, "cancelled; nothing was changed");
+    return cli_fail(cli, EXIT_NEGATIVE_RESULT, "cancelled; nothing was changed");
 }
 
 /* --- values ----------------------------------------------------------------------------------- */

@@ -14,13 +14,13 @@ enum { CLI_FAILURE_SIZE = 512 };
 
 enum exit_code {
     EXIT_OK = 0,
-    EXIT_NO = 1,           /* not found, condition not true, cluster degraded */
-    EXIT_USAGE = 2,        /* invalid command line or settings */
-    EXIT_REFUSED = 3,      /* the server rejected the request */
-    EXIT_UNREACHABLE = 4,  /* no answer: nothing was done */
-    EXIT_UNKNOWN = 5,      /* no answer to a write: its outcome is unknown */
-    EXIT_LOCAL = 6,        /* a local file, its contents or the output caused an error */
-    EXIT_INTERRUPTED = 130 /* SIGINT */
+    EXIT_NEGATIVE_RESULT = 1, /* not found, condition not true, cluster degraded */
+    EXIT_USAGE = 2,           /* invalid command line or settings */
+    EXIT_REFUSED = 3,         /* the server rejected the request */
+    EXIT_UNREACHABLE = 4,     /* no answer: nothing was done */
+    EXIT_OUTCOME_UNKNOWN = 5, /* no answer to a write: its outcome is unknown */
+    EXIT_LOCAL_ERROR = 6,     /* a local file, its contents or the output caused an error */
+    EXIT_INTERRUPTED = 130    /* SIGINT */
 };
 
 struct cli {
@@ -72,8 +72,8 @@ int cli_call(struct cli *cli, size_t argc, const ikv_bytes *argv, ikv_reply **re
 /* The same for a command that any node answers. */
 int cli_call_node(struct cli *cli, size_t argc, const ikv_bytes *argv, ikv_reply **reply);
 
-/* Standard output is buffered. cli_flush() returns 0, or EXIT_LOCAL after printing the error. It
- * prints nothing for a closed pipe (EPIPE). */
+/* Standard output is buffered. cli_flush() returns 0, or EXIT_LOCAL_ERROR after printing the error.
+ * It prints nothing for a closed pipe (EPIPE). */
 void cli_put(struct cli *cli, const void *data, size_t size);
 void cli_print(struct cli *cli, const char *format, ...) __attribute__((format(printf, 2, 3)));
 int cli_flush(struct cli *cli);

@@ -333,7 +333,7 @@ int run_bench(struct cli *cli, const struct arguments *arguments) {
                               "operations");
     }
     if (code == EXIT_OK && getrandom(&seed, sizeof seed, 0) != (ssize_t)sizeof seed) {
-        code = cli_fail(cli, EXIT_LOCAL, "cannot get random bytes");
+        code = cli_fail(cli, EXIT_LOCAL_ERROR, "cannot get random bytes");
     }
     if (code == EXIT_OK) {
         cli_catch_signals();

@@ -219,7 +219,7 @@ static int list_page(struct cli *cli, char *cursor, struct buffer *skipped) {
     for (size_t i = 0; i < value->elements[1].size; i++) {
         struct slice name = cli_slice(&value->elements[1].elements[i]);
         if (cli->json) {
-            json_put_words(&cli->out, NULL, name);
+            json_put_message(&cli->out, NULL, name);
         } else {
             cli_put_readable(cli, name);
             cli_put(cli, "\n", 1);
@@ -318,7 +318,7 @@ int run_project_delete(struct cli *cli, const struct arguments *arguments) {
         print_done(cli, name, "deleted", deleted);
         if (!deleted) {
             cli_note(cli, "invoke-kv: there is no project %s", name);
-            code = EXIT_NO;
+            code = EXIT_NEGATIVE_RESULT;
         }
     }
     ikv_reply_free(reply);
@@ -429,7 +429,7 @@ int run_token_revoke(struct cli *cli, const struct arguments *arguments) {
         print_done(cli, arguments->words[0], "revoked", revoked);
         if (!revoked) {
             cli_note(cli, "invoke-kv: project %s has no such token", arguments->words[0]);
-            code = EXIT_NO;
+            code = EXIT_NEGATIVE_RESULT;
         }
     }
     ikv_reply_free(reply);
@@ -537,5 +537,5 @@ int run_credential_revoke(struct cli *cli, const struct arguments *arguments) {
     if (count == 0) {
         cli_note(cli, "invoke-kv: there is no such credential");
     }
-    return count > 0 ? EXIT_OK : EXIT_NO;
+    return count > 0 ? EXIT_OK : EXIT_NEGATIVE_RESULT;
 }

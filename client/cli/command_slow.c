@@ -54,7 +54,7 @@ static void print_operation_json(struct cli *cli, const ikv_value *operation) {
     json_put_bytes(out, "name", cli_field_text(operation, "name"));
     json_open(out, "words", '[');
     for (size_t i = 0; words != NULL && i < words->size; i++) {
-        json_put_words(out, NULL, cli_slice(&words->elements[i]));
+        json_put_message(out, NULL, cli_slice(&words->elements[i]));
     }
     json_close(out, ']');
     cli_json_close(cli);

@@ -6,9 +6,9 @@
 #include "client/cli/commands.h"
 #include "formats/table/csv.h"
 
-static const char *const figures[] = {"reads",         "writes",  "bytes_received", "bytes_sent",
-                                      "script_cpu_us", "refused", "stored_bytes"};
-enum { N_FIGURES = sizeof figures / sizeof figures[0], N_SUMMED = N_FIGURES - 1 };
+static const char *const metric_names[] = {
+    "reads", "writes", "bytes_received", "bytes_sent", "script_cpu_us", "refused", "stored_bytes"};
+enum { N_METRICS = sizeof metric_names / sizeof metric_names[0], N_SUMMED_METRICS = N_METRICS - 1 };
 
 /* Appends the option as a keyword and a value if it was given. Returns the new number of words. */
 static size_t add_option(ikv_bytes *words, size_t n, const struct arguments *arguments,
@@ -24,22 +24,22 @@ static size_t add_option(ikv_bytes *words, size_t n, const struct arguments *arg
 /* ---- usage ---- */
 
 static void print_table(struct cli *cli, const ikv_value *days) {
-    uint64_t totals[N_FIGURES] = {0};
+    uint64_t totals[N_METRICS] = {0};
     cli_print(cli, "%-10s", "date");
-    for (unsigned i = 0; i < N_FIGURES; i++) {
-        cli_print(cli, " %14s", figures[i]);
+    for (unsigned i = 0; i < N_METRICS; i++) {
+        cli_print(cli, " %14s", metric_names[i]);
     }
     for (size_t at = 0; at < days->size; at++) {
         cli_put(cli, "\n", 1);
         cli_put_readable(cli, cli_field_text(&days->elements[at], "date"));
-        for (unsigned i = 0; i < N_FIGURES; i++) {
-            uint64_t number = cli_field_number(&days->elements[at], figures[i]);
+        for (unsigned i = 0; i < N_METRICS; i++) {
+            uint64_t number = cli_field_number(&days->elements[at], metric_names[i]);
             totals[i] += number;
             cli_print(cli, " %14" PRIu64, number);
         }
     }
     cli_print(cli, "\n%-10s", "total");
-    for (unsigned i = 0; i < N_SUMMED; i++) {
+    for (unsigned i = 0; i < N_SUMMED_METRICS; i++) {
         cli_print(cli, " %14" PRIu64, totals[i]);
     }
     cli_put(cli, "\n", 1);
@@ -47,16 +47,16 @@ static void print_table(struct cli *cli, const ikv_value *days) {
 
 static void print_csv(struct cli *cli, struct slice name, const ikv_value *days) {
     cli_print(cli, "project,date");
-    for (unsigned i = 0; i < N_FIGURES; i++) {
-        cli_print(cli, ",%s", figures[i]);
+    for (unsigned i = 0; i < N_METRICS; i++) {
+        cli_print(cli, ",%s", metric_names[i]);
     }
     for (size_t at = 0; at < days->size; at++) {
         cli_put(cli, "\n", 1);
         csv_write(&cli->out, name, true);
         cli_put(cli, ",", 1);
         csv_write(&cli->out, cli_field_text(&days->elements[at], "date"), true);
-        for (unsigned i = 0; i < N_FIGURES; i++) {
-            cli_print(cli, ",%" PRIu64, cli_field_number(&days->elements[at], figures[i]));
+        for (unsigned i = 0; i < N_METRICS; i++) {
+            cli_print(cli, ",%" PRIu64, cli_field_number(&days->elements[at], metric_names[i]));
         }
     }
     cli_put(cli, "\n", 1);
@@ -70,8 +70,8 @@ static void print_json(struct cli *cli, struct slice name, const ikv_value *days
         const ikv_value *day = &days->elements[at];
         json_open(&cli->out, NULL, '{');
         json_put_bytes(&cli->out, "date", cli_field_text(day, "date"));
-        for (unsigned i = 0; i < N_FIGURES; i++) {
-            json_put_unsigned(&cli->out, figures[i], cli_field_number(day, figures[i]));
+        for (unsigned i = 0; i < N_METRICS; i++) {
+            json_put_unsigned(&cli->out, metric_names[i], cli_field_number(day, metric_names[i]));
         }
         json_close(&cli->out, '}');
     }

@@ -87,7 +87,7 @@ int key_read(const struct cli *cli, const struct arguments *arguments, const cha
              bool may_be_empty, struct buffer *out);
 
 ikv_bytes key_bytes(const struct buffer *buffer);
-/* Reports that the key does not exist, and returns EXIT_NO. */
+/* Reports that the key does not exist, and returns EXIT_NEGATIVE_RESULT. */
 int key_print_missing(struct cli *cli, const struct buffer *key);
 
 /* command_plan.c: returns the node's `state` in a CLUSTER PLAN reply, or an empty slice. */

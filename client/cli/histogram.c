@@ -2,21 +2,22 @@
 
 /* Values below 2 * SUB have a bucket each; above, the top 7 bits choose it. */
 static unsigned bucket_of(uint64_t value) {
-    if (value < 2 * HISTOGRAM_SUB) {
+    if (value < 2 * HISTOGRAM_SUB_BUCKETS) {
         return (unsigned)value;
     }
     unsigned shift = 63u - (unsigned)__builtin_clzll(value) - 6u;
-    unsigned at = (shift + 1) * HISTOGRAM_SUB + (unsigned)(value >> shift) - HISTOGRAM_SUB;
+    unsigned at =
+        (shift + 1) * HISTOGRAM_SUB_BUCKETS + (unsigned)(value >> shift) - HISTOGRAM_SUB_BUCKETS;
     return at < HISTOGRAM_BUCKETS ? at : HISTOGRAM_BUCKETS - 1;
 }
 
 /* The greatest value of a bucket. */
 static uint64_t bucket_top(unsigned bucket) {
-    if (bucket < 2 * HISTOGRAM_SUB) {
+    if (bucket < 2 * HISTOGRAM_SUB_BUCKETS) {
         return bucket;
     }
-    unsigned shift = bucket / HISTOGRAM_SUB - 1;
-    uint64_t low = (uint64_t)(bucket % HISTOGRAM_SUB + HISTOGRAM_SUB) << shift;
+    unsigned shift = bucket / HISTOGRAM_SUB_BUCKETS - 1;
+    uint64_t low = (uint64_t)(bucket % HISTOGRAM_SUB_BUCKETS + HISTOGRAM_SUB_BUCKETS) << shift;
     return low + ((uint64_t)1 << shift) - 1;
 }
 

@@ -4,7 +4,7 @@
 
 #include <stdint.h>
 
-enum { HISTOGRAM_SUB = 64, HISTOGRAM_BUCKETS = HISTOGRAM_SUB * 60 };
+enum { HISTOGRAM_SUB_BUCKETS = 64, HISTOGRAM_BUCKETS = HISTOGRAM_SUB_BUCKETS * 60 };
 
 /* A zeroed struct is empty. */
 struct histogram {

@@ -32,7 +32,7 @@ int progress_start(struct progress *progress, const struct cli *cli, const char 
 
 static void append(char *line, const char *text) {
     size_t size = strlen(line);
-    snprintf(line + size, PROGRESS_LINE - size, "%s", text);
+    snprintf(line + size, PROGRESS_LINE_SIZE - size, "%s", text);
 }
 
 static void append_bar(char *line, const struct progress_state *state) {
@@ -49,7 +49,7 @@ static void append_bar(char *line, const struct progress_state *state) {
 
 void progress_format(char *line, const struct progress *progress,
                      const struct progress_state *state, uint64_t elapsed_ms) {
-    char text[PROGRESS_LINE];
+    char text[PROGRESS_LINE_SIZE];
     char count[UNITS_TEXT_SIZE];
     char bytes[UNITS_TEXT_SIZE];
     char rate[UNITS_TEXT_SIZE];
@@ -73,7 +73,7 @@ void progress_format(char *line, const struct progress *progress,
 }
 
 static void draw(struct progress *progress, const struct progress_state *state, const char *end) {
-    char line[PROGRESS_LINE];
+    char line[PROGRESS_LINE_SIZE];
     uint64_t elapsed_ms = (clock_monotonic_ns() - progress->started_ns) / 1000000;
     progress_format(line, progress, state, elapsed_ms);
     fprintf(stderr, "%s%s%s%s", progress->is_bar ? "\r" : "", line,

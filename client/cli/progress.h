@@ -7,7 +7,7 @@
 
 #include "client/cli/cli.h"
 
-enum { PROGRESS_LINE = 256 };
+enum { PROGRESS_LINE_SIZE = 256 };
 
 struct progress {
     bool is_off;
@@ -34,6 +34,6 @@ void progress_update(struct progress *progress, const struct progress_state *sta
 /* Prints the final line, unless the command has `failed`: its error then replaces the bar. */
 void progress_end(struct progress *progress, const struct progress_state *state, bool failed);
 
-/* Formats one line without a newline, in at most PROGRESS_LINE bytes including the NUL. */
+/* Formats one line without a newline, in at most PROGRESS_LINE_SIZE bytes including the NUL. */
 void progress_format(char *line, const struct progress *progress,
                      const struct progress_state *state, uint64_t elapsed_ms);

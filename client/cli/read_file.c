@@ -17,11 +17,12 @@ int file_open(const struct cli *cli, const char *path, int *file, uint64_t *size
     *size = 0;
     *file = is_stdin(path) ? STDIN_FILENO : open(path, O_RDONLY | O_CLOEXEC);
     if (*file < 0) {
-        return cli_fail(cli, EXIT_LOCAL, "cannot read %s: %s", path, strerror(errno));
+        return cli_fail(cli, EXIT_LOCAL_ERROR, "cannot read %s: %s", path, strerror(errno));
     }
     if (fstat(*file, &status) == 0) {
         if (S_ISDIR(status.st_mode)) {
-            return cli_fail(cli, EXIT_LOCAL, "%s is a directory", is_stdin(path) ? "-" : path);
+            return cli_fail(cli, EXIT_LOCAL_ERROR, "%s is a directory",
+                            is_stdin(path) ? "-" : path);
         }
         *size = S_ISREG(status.st_mode) ? (uint64_t)status.st_size : 0;
     }
@@ -46,12 +47,12 @@ int file_read_all(const struct cli *cli, const char *path, size_t max, struct bu
         buffer_reserve(out, CHUNK_SIZE);
         n = file_read(file, out->data + out->size, CHUNK_SIZE);
         if (n < 0) {
-            code = cli_fail(cli, EXIT_LOCAL, "cannot read %s: %s", name, strerror(errno));
+            code = cli_fail(cli, EXIT_LOCAL_ERROR, "cannot read %s: %s", name, strerror(errno));
         }
         out->size += n > 0 ? (size_t)n : 0;
         if (out->size > max) {
-            code = cli_fail(cli, EXIT_LOCAL, "%s is larger than %zu bytes, the maximum value size",
-                            name, max);
+            code = cli_fail(cli, EXIT_LOCAL_ERROR,
+                            "%s is larger than %zu bytes, the maximum value size", name, max);
         }
     }
     if (file > STDIN_FILENO) {

@@ -183,12 +183,12 @@ enum error_code settings_read_file(struct settings *settings, const char *path,
     return code;
 }
 
-enum { VARIABLE_SIZE = 64 };
+enum { ENV_NAME_SIZE = 64 };
 
-static const char variable_start[] = "INVOKE_KV_";
+static const char env_prefix[] = "INVOKE_KV_";
 
-static void name_variable(int setting, char variable[VARIABLE_SIZE]) {
-    size_t size = (size_t)snprintf(variable, VARIABLE_SIZE, "%s", variable_start);
+static void format_env_name(int setting, char variable[ENV_NAME_SIZE]) {
+    size_t size = (size_t)snprintf(variable, ENV_NAME_SIZE, "%s", env_prefix);
     for (const char *c = names[setting]; *c != '\0'; c++) {
         variable[size++] = (char)(*c == '-' ? '_' : toupper((unsigned char)*c));
     }
@@ -198,8 +198,8 @@ static void name_variable(int setting, char variable[VARIABLE_SIZE]) {
 void settings_write_environment(const struct settings *settings) {
     const enum settings_origin *origins = settings->origins;
     for (int i = 0; i < SETTING_COUNT; i++) {
-        char variable[VARIABLE_SIZE];
-        name_variable(i, variable);
+        char variable[ENV_NAME_SIZE];
+        format_env_name(i, variable);
         /* Of `token` and `token-file`, export only the one with the higher precedence. */
         bool is_overridden =
             (i == SETTING_TOKEN && origins[SETTING_TOKEN_FILE] > origins[SETTING_TOKEN]) ||
@@ -214,14 +214,14 @@ void settings_write_environment(const struct settings *settings) {
 
 char *settings_read_variable(char *(*get)(const char *name), const char *name) {
     const char *text = get(name);
-    struct slice value = settings_text_variable(text != NULL ? text : "");
+    struct slice value = settings_text_trim_env(text != NULL ? text : "");
     return value.size > 0 ? slice_dup(value) : NULL;
 }
 
 void settings_read_environment(struct settings *settings, char *(*get)(const char *name)) {
     for (int i = 0; i < SETTING_COUNT; i++) {
-        char variable[VARIABLE_SIZE];
-        name_variable(i, variable);
+        char variable[ENV_NAME_SIZE];
+        format_env_name(i, variable);
         char *value = settings_read_variable(get, variable);
         if (value != NULL) {
             settings_set(settings, (enum setting)i, value, FROM_ENVIRONMENT);
@@ -231,10 +231,10 @@ void settings_read_environment(struct settings *settings, char *(*get)(const cha
 }
 
 enum error_code settings_check_environment(char *const *environment, struct error *error) {
-    size_t size = sizeof variable_start - 1;
+    size_t size = sizeof env_prefix - 1;
     for (; *environment != NULL; environment++) {
         const char *name = *environment + size;
-        if (strncmp(*environment, variable_start, size) != 0) {
+        if (strncmp(*environment, env_prefix, size) != 0) {
             continue;
         }
         struct nearest nearest = find_nearest(slice_make(name, strcspn(name, "=")));
@@ -335,8 +335,9 @@ static enum error_code resolve_duration(const struct settings *settings, enum se
     return ERROR_NONE;
 }
 
-static enum error_code resolve_level(const struct settings *settings,
-                                     struct connection_settings *out, struct error *error) {
+static enum error_code resolve_consistency_level(const struct settings *settings,
+                                                 struct connection_settings *out,
+                                                 struct error *error) {
     const char *text = settings->values[SETTING_CONSISTENCY];
     if (text == NULL || strcmp(text, "linearizable") == 0) {
         out->level = IKV_LINEARIZABLE;
@@ -372,7 +373,7 @@ enum error_code settings_resolve(const struct settings *settings, struct connect
         code = resolve_duration(settings, SETTING_MAX_STALE, day_ms, &out->max_stale_ms, error);
     }
     if (code == ERROR_NONE) {
-        code = resolve_level(settings, out, error);
+        code = resolve_consistency_level(settings, out, error);
     }
     if (code != ERROR_NONE) {
         connection_settings_free(out);

@@ -209,14 +209,14 @@ int call_check_arguments(size_t argc, const ikv_bytes *argv) {
     if (argc < 1 || argv == NULL || argv[0].size == 0) {
         return message_set(IKV_ERR_INVALID, "the command has no name");
     }
-    if (argc > CLIENT_ARGUMENTS) {
+    if (argc > CLIENT_ARGUMENTS_MAX) {
         return message_set(IKV_ERR_TOO_BIG, "the command has more than 65520 arguments");
     }
     for (size_t i = 0; i < argc; i++) {
         if (argv[i].data == NULL && argv[i].size > 0) {
             return message_set(IKV_ERR_INVALID, "an argument is NULL but has a non-zero size");
         }
-        if (argv[i].size > CLIENT_REQUEST_SIZE - size) {
+        if (argv[i].size > CLIENT_REQUEST_SIZE_MAX - size) {
             return message_set(IKV_ERR_TOO_BIG, "the request exceeds 65 MiB");
         }
         size += argv[i].size;
@@ -228,7 +228,7 @@ int call_check_key(ikv_bytes key) {
     if (key.size == 0 || key.data == NULL) {
         return message_set(IKV_ERR_INVALID, "the key is empty");
     }
-    return key.size > CLIENT_KEY_SIZE
+    return key.size > CLIENT_KEY_SIZE_MAX
                ? message_set(IKV_ERR_TOO_BIG, "the key has more than 65536 bytes")
                : IKV_OK;
 }
@@ -248,7 +248,7 @@ int call_command(ikv_project *project, enum call_kind kind, size_t argc, const i
     struct request *request = request_new(project, argc, argv);
     if (request != NULL) {
         request->is_write = kind == CALL_WRITES || kind == CALL_NOT_RETRYABLE;
-        request->wants_once = kind == CALL_WRITES;
+        request->wants_idempotency = kind == CALL_WRITES;
         request->retry_safe = kind == CALL_READS || kind == CALL_QUERIES_NODE;
     }
     return call_request(project->client, request, call);

@@ -101,7 +101,7 @@ void client_wake(ikv_client *client) {
 }
 
 void client_log(const ikv_client *client, enum ikv_log_level level, const char *format, ...) {
-    char line[2 * CLIENT_TEXT_SIZE + CLIENT_NAME_SIZE];
+    char line[2 * CLIENT_TEXT_SIZE + CLIENT_ADDRESS_SIZE];
     va_list arguments;
     if (client->options.log != NULL) {
         va_start(arguments, format);
@@ -116,14 +116,14 @@ void client_notify(ikv_client *client, enum ikv_notice_type type, const char *no
     if (client->options.notice != NULL) {
         const ikv_notice notice = {
             .type = (int)type, .shard = shard, .node = node, .message = message};
-        client->called_back = true;
+        client->has_run_callback = true;
         client->options.notice(client->options.notice_data, &notice);
     }
 }
 
 void client_note_failure(ikv_client *client, int error, const char *text) {
     client->last_error = error;
-    snprintf(client->last_text, sizeof client->last_text, "%s", text);
+    snprintf(client->last_error_text, sizeof client->last_error_text, "%s", text);
 }
 
 static bool start_detached(void *(*run)(void *data), void *data) {

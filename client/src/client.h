@@ -29,19 +29,19 @@
 #include "protocol/slot_map.h"
 
 enum {
-    CLIENT_SHARDS = LIMIT_SHARDS,
-    CLIENT_NODES = 164, /* 132 members, plus 32 seeds that use other addresses */
-    CLIENT_WATCHES = 1000,
-    CLIENT_NAME_SIZE = 272, /* buffer size for "host:port" */
-    CLIENT_KEY_SIZE = 64 * 1024,
-    CLIENT_ARGUMENTS = 65536 - 16, /* the server's argument limit, minus room for ONCE */
+    CLIENT_SHARDS_MAX = LIMIT_SHARDS,
+    CLIENT_NODES_MAX = 164, /* 132 members, plus 32 seeds that use other addresses */
+    CLIENT_WATCHES_MAX = 1000,
+    CLIENT_ADDRESS_SIZE = 272, /* buffer size for "host:port" */
+    CLIENT_KEY_SIZE_MAX = 64 * 1024,
+    CLIENT_ARGUMENTS_MAX = 65536 - 16, /* the server's argument limit, minus room for ONCE */
     CLIENT_TEXT_SIZE = 256,
     CLIENT_PATH_SIZE = 256, /* space for a file path in an error message */
     CLIENT_READ_BUFFER_SIZE = 64 * 1024
 };
 /* Limits the total size of a request's arguments. The largest value fits with its key and
  * options. */
-#define CLIENT_REQUEST_SIZE ((size_t)65 * 1024 * 1024)
+#define CLIENT_REQUEST_SIZE_MAX ((size_t)65 * 1024 * 1024)
 
 /* The client opens at most one connection per node for each class of traffic. This separates
  * requests that would block each other (the server starts a write only after it has answered the
@@ -61,9 +61,9 @@ struct topology {
     bool known;
     bool unsupported; /* the server lacks the command, so the client uses only its seeds */
     char cluster[CLIENT_TEXT_SIZE];
-    unsigned n_shards;               /* includes shards created by splits */
-    struct slot_map slots;           /* topology_free() frees its `splits` array */
-    uint32_t leaders[CLIENT_SHARDS]; /* each shard's leader ID, or 0 if unknown */
+    unsigned n_shards;                   /* includes shards created by splits */
+    struct slot_map slots;               /* topology_free() frees its `splits` array */
+    uint32_t leaders[CLIENT_SHARDS_MAX]; /* each shard's leader ID, or 0 if unknown */
 };
 
 /* Identifies the thread that currently runs the event loop. See loop.h. */
@@ -126,36 +126,36 @@ struct ikv_client {
         active_requests;       /* all requests that the loop has accepted and not completed */
     struct list_node to_route; /* requests that route.c must route or complete */
     struct list_node awaiting_topology; /* requests that wait for the first topology */
-    struct node *nodes[CLIENT_NODES];
+    struct node *nodes[CLIENT_NODES_MAX];
     unsigned n_nodes;
     unsigned next_node; /* start position for round-robin node selection */
     struct topology topology;
     uint64_t slot_map_version; /* incremented whenever the slot map changes */
     /* When each shard was first reported to have no leader, or 0 if it has one. */
-    uint64_t leaderless_since_ms[CLIENT_SHARDS];
+    uint64_t leaderless_since_ms[CLIENT_SHARDS_MAX];
     bool needs_topology_refresh; /* the topology may be outdated and needs a refresh */
     unsigned n_topology_queries; /* number of topology queries in flight */
     unsigned topology_failures;
     bool topology_needs_auth; /* the server requires authentication for topology queries */
     /* The project that authenticates topology queries, or NULL. Holds a reference. */
     struct ikv_project *topology_project;
-    uint64_t topology_at_ms;   /* when the last topology arrived */
-    uint64_t topology_next_ms; /* earliest time for the next topology query */
+    uint64_t topology_received_ms; /* when the last topology arrived */
+    uint64_t topology_next_ms;     /* earliest time for the next topology query */
     struct timer topology_timer;
     /* The node for PURPOSE_SESSION or PURPOSE_EVENTUAL, or NULL if none is chosen yet. */
     struct node *nearest[PURPOSE_COUNT];
     struct list_node awaiting_nearest[PURPOSE_COUNT];
     bool session_used; /* a PURPOSE_SESSION connection has been established before */
     bool once_unsupported;
-    struct shard_writes shards[CLIENT_SHARDS];
+    struct shard_writes shards[CLIENT_SHARDS_MAX];
     struct list_node connections;
     struct list_node dirty;              /* connections that have output to flush */
     struct list_node closed_connections; /* closed connections, freed at the end of the iteration */
     struct list_node watches;
     bool stopping;
-    bool called_back; /* an application callback ran in this iteration */
-    int last_error;   /* the most recent connection error */
-    char last_text[CLIENT_TEXT_SIZE];
+    bool has_run_callback; /* an application callback ran in this iteration */
+    int last_error;        /* the most recent connection error */
+    char last_error_text[CLIENT_TEXT_SIZE];
     char *read_buffer; /* a read buffer of CLIENT_READ_BUFFER_SIZE bytes */
 };
 

@@ -14,8 +14,9 @@
 #include "protocol/health/reason.h"
 
 enum {
-    READS_PER_EVENT = 16,    /* keeps one connection from starving the others */
-    FEED_SIZE = 16 * 1024,   /* small, because hiredis moves the unparsed input after each reply */
+    READS_PER_EVENT = 16, /* keeps one connection from starving the others */
+    PARSER_CHUNK_BYTES =
+        16 * 1024,           /* small, because hiredis moves the unparsed input after each reply */
     WATCH_SILENCE_MS = 6000, /* the server sends a progress event every 5 s */
     HTTP_PORT_BACKOFF_MS =
         10000 /* long enough to try all other seeds before retrying an HTTP port */
@@ -47,9 +48,9 @@ static struct connection *connection_new(struct node *node, enum purpose purpose
     connection->redirect = -1;
     list_init(&connection->dirty_link);
     list_init(&connection->pending);
-    list_init(&connection->unauthorised);
-    list_init(&connection->unprimed);
-    list_init(&connection->unselected);
+    list_init(&connection->awaiting_auth);
+    list_init(&connection->awaiting_priming_read);
+    list_init(&connection->awaiting_select);
     list_init(&connection->refused);
     timer_init(&connection->timer, on_timer);
     list_push(&client->connections, &connection->link);
@@ -109,16 +110,16 @@ static const char *purpose_name(const struct connection *connection) {
 static void release_unsent(struct connection *connection) {
     struct list_node unsent;
     list_init(&unsent);
-    list_take(&unsent, &connection->refused);
-    list_take(&unsent, &connection->unauthorised);
-    list_take(&unsent, &connection->unprimed);
-    list_take(&unsent, &connection->unselected);
-    list_take(&unsent, &connection->pending);
+    list_splice_tail(&unsent, &connection->refused);
+    list_splice_tail(&unsent, &connection->awaiting_auth);
+    list_splice_tail(&unsent, &connection->awaiting_priming_read);
+    list_splice_tail(&unsent, &connection->awaiting_select);
+    list_splice_tail(&unsent, &connection->pending);
     LIST_DRAIN(struct request, request, &unsent, link) {
         if (connection->error == IKV_ERR_AUTH && !request->maybe_applied) {
             request_end(request, connection->error, connection->error_text);
         } else {
-            request_lost(request, false, connection->error, connection->error_text);
+            request_on_connection_lost(request, false, connection->error, connection->error_text);
         }
     }
 }
@@ -130,7 +131,7 @@ static void release_sent(struct connection *connection) {
         bool sent = connection->sent > entry->start;
         connection->ring_head++;
         if (entry->kind == ENTRY_REQUEST && request != NULL) {
-            request_lost(request, sent, connection->error, connection->error_text);
+            request_on_connection_lost(request, sent, connection->error, connection->error_text);
         }
     }
 }
@@ -202,7 +203,7 @@ void connection_free(struct connection *connection) {
     text_free(&connection->out);
     free(connection->large_memory);
     free(connection->ring);
-    free(connection->queue_error);
+    free(connection->transaction_error);
     free(connection->reported_error);
     identity_map_free(&connection->authorised);
     identity_map_free(&connection->authorising);
@@ -350,7 +351,7 @@ static void choose_nearest(struct connection *connection) {
             }
         }
     }
-    list_take(&client->to_route, &client->awaiting_nearest[purpose]);
+    list_splice_tail(&client->to_route, &client->awaiting_nearest[purpose]);
 }
 
 static void mark_ready(struct connection *connection) {
@@ -400,7 +401,7 @@ static void take_project_requests(struct list_node *from, uint64_t name, uint64_
 }
 
 static void take_slot_requests(struct connection *connection, uint64_t slot, struct list_node *to) {
-    LIST_EACH_SAFE(struct request, request, &connection->unprimed, link) {
+    LIST_EACH_SAFE(struct request, request, &connection->awaiting_priming_read, link) {
         if (request->project->identity->slot + 1 == slot) {
             list_move(to, &request->link);
         }
@@ -422,7 +423,7 @@ static void refuse_identity(struct connection *connection, struct list_node *req
         request_end(request, request->maybe_applied ? IKV_ERR_UNKNOWN_OUTCOME : IKV_ERR_AUTH,
                     value->data);
     }
-    list_take(&connection->refused, requests);
+    list_splice_tail(&connection->refused, requests);
 }
 
 static void on_authorise_reply(struct connection *connection, uint64_t name) {
@@ -433,7 +434,7 @@ static void on_authorise_reply(struct connection *connection, uint64_t name) {
     list_init(&waiting);
     list_init(&others);
     identity_map_remove(&connection->authorising, name);
-    take_project_requests(&connection->unauthorised, name, identity, &waiting, &others);
+    take_project_requests(&connection->awaiting_auth, name, identity, &waiting, &others);
     if (value->type != IKV_ERROR) {
         /* If this allocation fails, the next request authenticates again. */
         bool known = identity_map_put(&connection->authorised, name, identity);
@@ -457,7 +458,7 @@ static void on_prime_reply(struct connection *connection, uint64_t slot) {
     identity_map_remove(&connection->priming, slot);
     take_slot_requests(connection, slot, &waiting);
     if (connection->builder.root.type == IKV_ERROR) {
-        list_take(&connection->refused, &waiting);
+        list_splice_tail(&connection->refused, &waiting);
     } else {
         /* If this allocation fails, the slot is primed again. */
         (void)identity_map_put(&connection->primed, slot, 1);
@@ -469,30 +470,30 @@ static void on_prime_reply(struct connection *connection, uint64_t slot) {
 static void on_select_reply(struct connection *connection, uint64_t name) {
     bool is_refused = connection->builder.root.type == IKV_ERROR;
     connection->databases = is_refused ? DATABASES_UNTESTED : DATABASES_SUPPORTED;
-    LIST_EACH_SAFE(struct request, request, &connection->unselected, link) {
+    LIST_EACH_SAFE(struct request, request, &connection->awaiting_select, link) {
         if (is_refused && request->project->identity->name_id == name) {
             list_move(&connection->refused, &request->link);
         }
     }
-    requeue(connection, &connection->unselected);
+    requeue(connection, &connection->awaiting_select);
 }
 
 static void note_queue_error(struct connection *connection) {
     const ikv_value *value = &connection->builder.root;
-    if (value->type == IKV_ERROR && connection->queue_error == NULL) {
-        connection->queue_error = strdup(value->data);
+    if (value->type == IKV_ERROR && connection->transaction_error == NULL) {
+        connection->transaction_error = strdup(value->data);
     }
 }
 
 /* Replaces the generic error of EXEC with the error of the first rejected command. */
 static void report_queue_error(struct connection *connection) {
     ikv_value *value = &connection->builder.root;
-    if (connection->queue_error == NULL) {
+    if (connection->transaction_error == NULL) {
         return;
     }
     free(connection->reported_error);
-    connection->reported_error = connection->queue_error;
-    connection->queue_error = NULL;
+    connection->reported_error = connection->transaction_error;
+    connection->transaction_error = NULL;
     if (value->type == IKV_ERROR) {
         value->data = connection->reported_error;
         value->size = strlen(value->data);
@@ -542,14 +543,14 @@ static struct request *handle_reply(struct connection *connection) {
         break;
     case ENTRY_SETTING:
         break;
-    case ENTRY_PRIME:
+    case ENTRY_PRIMING_READ:
         on_prime_reply(connection, done.subject);
         break;
     }
     return NULL;
 }
 
-static bool is_stream(const struct connection *connection) {
+static bool is_streaming_watch(const struct connection *connection) {
     return connection->watch != NULL && connection->state == CONNECTION_READY &&
            connection->ring_head == connection->ring_tail;
 }
@@ -591,7 +592,7 @@ static bool speaks_http(const struct connection *connection) {
 }
 
 /* Passes more input to the parser. Returns false if there is none or the connection has failed. */
-static bool feed(struct connection *connection) {
+static bool feed_parser(struct connection *connection) {
     if (connection->unread_size == 0 && !receive(connection)) {
         return false;
     }
@@ -604,7 +605,8 @@ static bool feed(struct connection *connection) {
         connection->node->usable_at_ms = connection->client->now_ms + HTTP_PORT_BACKOFF_MS;
         return false;
     }
-    size_t piece = connection->unread_size < FEED_SIZE ? connection->unread_size : FEED_SIZE;
+    size_t piece =
+        connection->unread_size < PARSER_CHUNK_BYTES ? connection->unread_size : PARSER_CHUNK_BYTES;
     const char *data = connection->unread;
     connection->unread += piece;
     connection->unread_size -= piece;
@@ -621,7 +623,7 @@ static bool read_reply(struct connection *connection) {
     switch (value_next(connection->reader, &connection->builder)) {
     case VALUE_READY:
         return true;
-    case VALUE_MORE:
+    case VALUE_INCOMPLETE:
         if (reader->len - reader->pos > connection->client->options.max_reply) {
             connection_fail(connection, IKV_ERR_PROTOCOL,
                             "a reply exceeds the client's limit (IKV_OPTION_MAX_REPLY, or maxReply "
@@ -643,7 +645,7 @@ bool connection_next_reply(struct connection *connection) {
         if (reader->pos < reader->len && read_reply(connection)) {
             return true;
         }
-        if (connection->state == CONNECTION_CLOSED || !feed(connection)) {
+        if (connection->state == CONNECTION_CLOSED || !feed_parser(connection)) {
             return false;
         }
     }
@@ -656,7 +658,7 @@ struct request *connection_next_answer(struct connection *connection) {
         if (!list_empty(&connection->refused)) {
             request = LIST_ENTRY(list_first(&connection->refused), struct request, link);
             list_remove(&request->link);
-        } else if (!is_stream(connection) && connection_next_reply(connection)) {
+        } else if (!is_streaming_watch(connection) && connection_next_reply(connection)) {
             request = handle_reply(connection);
         } else {
             return NULL;
@@ -743,7 +745,7 @@ static void check_health(struct connection *connection, uint64_t now_ms) {
         connection->ring_head != connection->ring_tail || connection->watch != NULL;
     uint64_t silence = now_ms - silent_since(connection);
     uint64_t probe_after_ms =
-        client->options.probe_ms + (is_stream(connection) ? WATCH_SILENCE_MS : 0);
+        client->options.probe_ms + (is_streaming_watch(connection) ? WATCH_SILENCE_MS : 0);
     wheel_arm(&client->wheel, &connection->timer, now_ms + client->options.probe_ms);
     if (expects_input && silence >= client->options.stall_ms) {
         char text[CLIENT_TEXT_SIZE];

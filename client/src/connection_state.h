@@ -31,7 +31,8 @@ enum entry_kind {
     ENTRY_USE,     /* selects an authorized project or a supported database, so it must succeed */
     ENTRY_SELECT,  /* finds out whether the server supports databases */
     ENTRY_SETTING, /* changes a setting; errors are ignored because they only cost speed */
-    ENTRY_PRIME    /* a linearizable read that advances the session token; see put_prime() */
+    ENTRY_PRIMING_READ /* a linearizable read that advances the session token; see
+                          put_priming_read() */
 };
 
 /* A command or transaction that is waiting for its reply. */
@@ -40,7 +41,7 @@ struct entry {
     uint32_t replies;        /* number of replies still expected */
     uint64_t start;          /* offset of the command in the connection's output stream */
     struct request *request; /* for ENTRY_REQUEST; NULL if the request was abandoned */
-    /* The name ID for ENTRY_AUTHORISE and ENTRY_SELECT, or the slot + 1 for ENTRY_PRIME. */
+    /* The name ID for ENTRY_AUTHORISE and ENTRY_SELECT, or the slot + 1 for ENTRY_PRIMING_READ. */
     uint64_t subject;
 };
 
@@ -90,8 +91,8 @@ struct connection {
     size_t ring_capacity;
     uint64_t ring_head;       /* sequence number of the oldest entry */
     uint64_t ring_tail;       /* sequence number of the next entry to add */
-    char *queue_error;        /* the first error among the replies to the current transaction */
-    char *reported_error;     /* keeps the last reported queue_error allocated */
+    char *transaction_error;  /* the first error among the replies to the current transaction */
+    char *reported_error;     /* keeps the last reported transaction_error allocated */
     struct list_node refused; /* requests to which the error in `builder` applies */
 
     /* The state that the server will have once it has processed all output so far. */
@@ -99,19 +100,19 @@ struct connection {
     uint64_t last_requested_identity; /* identity ID of the last AUTH or PROJECT USE */
     struct identity_map authorised;
     struct identity_map authorising; /* projects with an AUTH or PROJECT USE in flight */
-    struct list_node unauthorised;   /* requests that wait for their project's authorization */
+    struct list_node awaiting_auth;  /* requests that wait for their project's authorization */
     bool used_token;                 /* AUTH with a project's token was sent */
     bool needs_no_token;    /* the server accepted a project without a token, so it accepts all */
     bool lacks_project_use; /* the server does not support PROJECT USE */
     int redirect; /* CLUSTER REDIRECT setting: 1 is on, 0 is off, -1 is the node's default */
     int database; /* -1 if unknown */
     enum { DATABASES_UNTESTED, DATABASES_TESTING, DATABASES_SUPPORTED } databases;
-    struct list_node unselected; /* requests that wait for the reply to ENTRY_SELECT */
-    bool level_set;
+    struct list_node awaiting_select; /* requests that wait for the reply to ENTRY_SELECT */
+    bool is_consistency_set;
     uint32_t max_stale_ms;
     bool needs_priming;
     /* The slots whose priming read has completed or is in flight. The keys are slot + 1. */
     struct identity_map primed;
     struct identity_map priming;
-    struct list_node unprimed; /* requests that wait for a priming read */
+    struct list_node awaiting_priming_read; /* requests that wait for a priming read */
 };

@@ -13,14 +13,14 @@
 #include "client/src/topology.h"
 #include "client/src/watch.h"
 
-enum { EVENTS_MAX = 64, CLOSE_ROUND_MS = 10, CLOSE_MS = 300 };
+enum { EVENTS_MAX = 64, CLOSE_ROUND_MS = 10, CLOSE_TIMEOUT_MS = 300 };
 
 /* --- input ------------------------------------------------------------------------------------ */
 
 static void take_inbox(ikv_client *client) {
     pthread_mutex_lock(&client->mutex);
     bool any = !list_empty(&client->inbox);
-    list_take(&client->to_route, &client->inbox);
+    list_splice_tail(&client->to_route, &client->inbox);
     client->has_blocking_call = false;
     pthread_mutex_unlock(&client->mutex);
     if (any) {
@@ -28,7 +28,7 @@ static void take_inbox(ikv_client *client) {
     }
 }
 
-static void take_addresses(ikv_client *client) {
+static void process_dns_results(ikv_client *client) {
     struct node *node;
     while ((node = resolve_take_answer(client)) != NULL) {
         connection_resolved(node);
@@ -56,9 +56,9 @@ static bool may_sleep(ikv_client *client) {
     return idle || corked;
 }
 
-static void serve(struct connection *connection, uint32_t events) {
+static void handle_connection_event(struct connection *connection, uint32_t events) {
     connection_event(connection, events);
-    route_answers(connection);
+    route_process_replies(connection);
     if (connection->watch != NULL) {
         watch_read(connection);
     }
@@ -82,7 +82,7 @@ static void wait_for_events(ikv_client *client, int max_wait_ms) {
             reset_counter(client->alarm_fd);
             client->alarm_ms = 0;
         } else {
-            serve(events[i].data.ptr, events[i].events);
+            handle_connection_event(events[i].data.ptr, events[i].events);
         }
     }
 }
@@ -105,9 +105,9 @@ static void free_closed_connections(ikv_client *client) {
     }
 }
 
-static void end_burst(ikv_client *client) {
-    if (client->called_back) {
-        client->called_back = false;
+static void notify_callbacks_done(ikv_client *client) {
+    if (client->has_run_callback) {
+        client->has_run_callback = false;
         if (client->options.burst != NULL) {
             client->options.burst(client->options.burst_data);
         }
@@ -117,14 +117,14 @@ static void end_burst(ikv_client *client) {
 /* Routes requests and flushes connections until no more progress is possible without waiting. */
 static void route_and_flush(ikv_client *client) {
     do {
-        route_returned(client);
+        route_queued_requests(client);
         topology_refresh(client);
         flush_all(client);
     } while (!list_empty(&client->to_route) || client->needs_topology_refresh);
 }
 
 static void run_pending_work(ikv_client *client) {
-    take_addresses(client);
+    process_dns_results(client);
     wheel_run(&client->wheel, client->now_ms);
     route_and_flush(client);
     free_closed_connections(client);
@@ -135,7 +135,7 @@ static void iterate(ikv_client *client, int max_wait_ms) {
     watch_process_pending(client);
     take_inbox(client);
     run_pending_work(client);
-    end_burst(client);
+    notify_callbacks_done(client);
 }
 
 /* --- shutdown --------------------------------------------------------------------------------- */
@@ -145,14 +145,14 @@ static void end_requests(ikv_client *client) {
         LIST_EACH(struct request, request, &client->active_requests, active_link) {
             route_abandon(request);
         }
-        route_returned(client);
+        route_queued_requests(client);
     } while (!list_empty(&client->active_requests));
 }
 
-/* Closes the idempotency sessions, and waits up to CLOSE_MS for the nodes to confirm. */
+/* Closes the idempotency sessions, and waits up to CLOSE_TIMEOUT_MS for the nodes to confirm. */
 static void close_sessions(ikv_client *client) {
     unsigned left;
-    uint64_t deadline_ms = client->now_ms + CLOSE_MS;
+    uint64_t deadline_ms = client->now_ms + CLOSE_TIMEOUT_MS;
     once_close_all(client, &left);
     route_and_flush(client);
     while (left > 0 && client->now_ms < deadline_ms) {
@@ -183,7 +183,7 @@ static void stop(ikv_client *client) {
     close_sessions(client);
     close_connections(client);
     once_free_all(client);
-    end_burst(client);
+    notify_callbacks_done(client);
     if (client->topology_project != NULL) {
         project_unref(client->topology_project);
         client->topology_project = NULL;
@@ -219,7 +219,7 @@ static void wait_for_answer(const struct request *request) {
         return;
     }
     connection->next_read_blocks = true;
-    serve(connection, EPOLLIN);
+    handle_connection_event(connection, EPOLLIN);
     connection->next_read_blocks = false;
     route_and_flush(connection->client);
     free_closed_connections(connection->client);
@@ -258,7 +258,7 @@ static void set_alarm(ikv_client *client) {
     }
 }
 
-static void leave(ikv_client *client, const struct client_run *run) {
+static void leave_loop(ikv_client *client, const struct client_run *run) {
     set_alarm(client);
     client_end_run(run);
     loop_release(client);
@@ -269,7 +269,7 @@ void loop_serve(ikv_client *client) {
     loop_acquire(client);
     client_begin_run(&run, client);
     iterate(client, 0);
-    leave(client, &run);
+    leave_loop(client, &run);
 }
 
 void loop_serve_until(ikv_client *client, const bool *done) {
@@ -279,7 +279,7 @@ void loop_serve_until(ikv_client *client, const bool *done) {
     while (!*done && !is_closing(client)) {
         iterate(client, -1);
     }
-    leave(client, &run);
+    leave_loop(client, &run);
 }
 
 void loop_end(ikv_client *client) {

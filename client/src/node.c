@@ -14,16 +14,16 @@ enum {
     FAILURE_GAP_MAX_MS = 30000 /* failures that are further apart do not count as consecutive */
 };
 
-static void format_name(char name[CLIENT_NAME_SIZE], const char *host, uint16_t port) {
+static void format_name(char name[CLIENT_ADDRESS_SIZE], const char *host, uint16_t port) {
     bool is_ipv6 = strchr(host, ':') != NULL;
-    snprintf(name, CLIENT_NAME_SIZE, is_ipv6 ? "[%s]:%u" : "%s:%u", host, port);
+    snprintf(name, CLIENT_ADDRESS_SIZE, is_ipv6 ? "[%s]:%u" : "%s:%u", host, port);
 }
 
 /* Finds a node by HOST:PORT. Brackets around an IPv6 address are optional. */
 struct node *node_find(ikv_client *client, const char *name) {
     for (unsigned i = 0; i < client->n_nodes; i++) {
         struct node *node = client->nodes[i];
-        char bare[CLIENT_NAME_SIZE];
+        char bare[CLIENT_ADDRESS_SIZE];
         snprintf(bare, sizeof bare, "%s:%u", node->host, node->port);
         if (strcmp(node->name, name) == 0 || strcmp(bare, name) == 0) {
             return node;
@@ -42,10 +42,10 @@ struct node *node_find_id(ikv_client *client, uint32_t id) {
 }
 
 struct node *node_add(ikv_client *client, const struct url_seed *address) {
-    char name[CLIENT_NAME_SIZE];
+    char name[CLIENT_ADDRESS_SIZE];
     format_name(name, address->host, address->port);
     struct node *node = node_find(client, name);
-    if (node != NULL || client->n_nodes == CLIENT_NODES) {
+    if (node != NULL || client->n_nodes == CLIENT_NODES_MAX) {
         return node;
     }
     node = calloc(1, sizeof *node);
@@ -101,7 +101,7 @@ void node_format_errors(const ikv_client *client, char text[NODE_ERRORS_SIZE]) {
                                  cause);
     }
     if (size == 0) {
-        snprintf(text, NODE_ERRORS_SIZE, "%s", client->last_text);
+        snprintf(text, NODE_ERRORS_SIZE, "%s", client->last_error_text);
     }
 }
 
@@ -124,7 +124,7 @@ static int rank(const struct node *node, bool prefers_members) {
     return (node->is_member == prefers_members ? 2 : 0) + (node->ready != 0 ? 1 : 0);
 }
 
-struct node *node_pick(ikv_client *client, const struct node *not_this) {
+struct node *node_pick(ikv_client *client, const struct node *excluded_node) {
     struct node *best = NULL;
     struct node *last_resort = NULL;
     bool prefers_members = !node_only_seeds_work(client);
@@ -133,7 +133,7 @@ struct node *node_pick(ikv_client *client, const struct node *not_this) {
         if (!node_is_usable(node)) {
             continue;
         }
-        if (node == not_this) {
+        if (node == excluded_node) {
             last_resort = node;
         } else if (best == NULL || rank(node, prefers_members) > rank(best, prefers_members)) {
             best = node;
@@ -202,6 +202,6 @@ void node_lost_connection(struct node *node, enum purpose purpose, const char *t
         client->nearest[purpose] = NULL;
     }
     if (client->nearest[purpose] == NULL && !node_any_is_connected(client, purpose)) {
-        list_take(&client->to_route, &client->awaiting_nearest[purpose]);
+        list_splice_tail(&client->to_route, &client->awaiting_nearest[purpose]);
     }
 }

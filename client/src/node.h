@@ -12,7 +12,7 @@ struct node {
     ikv_client *client;
     char host[URL_HOST_SIZE];
     uint16_t port;
-    char name[CLIENT_NAME_SIZE];
+    char name[CLIENT_ADDRESS_SIZE];
     uint32_t id;               /* 0 if unknown, as for a seed */
     bool is_member;            /* the node is listed in the latest topology */
     bool is_seed;              /* seeds are never removed from the node list */
@@ -34,8 +34,8 @@ struct node {
     struct {
         uint32_t member_id; /* the member at the other end of the control connection, or 0 */
         bool is_in_use;     /* the control connection carries that member's commands */
-        bool is_asking;
-        uint64_t ask_at_ms;
+        bool is_identifying;
+        uint64_t next_identify_ms;
     } tunnel;
 
     /* The host's addresses, which resolve.c maintains. */
@@ -55,9 +55,9 @@ struct node *node_add(ikv_client *client, const struct url_seed *address);
 bool node_is_usable(const struct node *node);
 /* Returns true if a seed has worked, while no member's address has and at least one has failed. */
 bool node_only_seeds_work(const ikv_client *client);
-/* Returns a usable node, or NULL. It prefers members unless only seeds work. `not_this` is chosen
- * only as a last resort. It is never dereferenced, so it may point to a freed node. */
-struct node *node_pick(ikv_client *client, const struct node *not_this);
+/* Returns a usable node, or NULL. It prefers members unless only seeds work. `excluded_node` is
+ * chosen only as a last resort. It is never dereferenced, so it may point to a freed node. */
+struct node *node_pick(ikv_client *client, const struct node *excluded_node);
 /* Records a connection or protocol failure and starts a backoff. `refused` means ECONNREFUSED. */
 void node_record_failure(struct node *node, int error, bool refused, const char *text);
 /* Returns true if the node has refused connections for longer than a restart takes. */

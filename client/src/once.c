@@ -11,9 +11,9 @@ enum {
     ID_SIZE = 64,
     /* Limits how far sequence numbers run ahead of the oldest incomplete write. The server allows
      * 65536. */
-    WINDOW = 60000,
+    SEQUENCE_WINDOW = 60000,
     SWITCH_MIN_AGE_MS = 1000, /* minimum age of a session before -BUSY causes its replacement */
-    CLOSE_MS = 250
+    CLOSE_TIMEOUT_MS = 250
 };
 
 struct once {
@@ -87,7 +87,7 @@ static void postpone_waiting(struct shard_writes *shard, const struct identity *
     }
 }
 
-static void note_waiting(struct shard_writes *shard, int error) {
+static void set_waiting_writes_error(struct shard_writes *shard, int error) {
     LIST_EACH(struct request, request, &shard->waiting, link) {
         if (request->last_error == IKV_OK) {
             request->last_error = error;
@@ -116,7 +116,8 @@ static void on_open_error(struct shard_writes *shard, const struct identity *ide
     case IKV_ERR_TLS:
     case IKV_ERR_PROTOCOL:
     case IKV_ERR_NO_LEADER:
-        note_waiting(shard, error); /* each write keeps retrying until its own deadline */
+        set_waiting_writes_error(shard,
+                                 error); /* each write keeps retrying until its own deadline */
         return;
     default:
         refuse_waiting(shard, NULL, error, text);
@@ -148,7 +149,7 @@ static void on_open_reply(void *data, ikv_reply *reply) {
                 shard, NULL, IKV_ERR_PROTOCOL,
                 "cannot open a session for idempotent writes: unexpected reply to ONCE OPEN");
         }
-        list_take(&client->to_route, &shard->waiting);
+        list_splice_tail(&client->to_route, &shard->waiting);
     }
     project_unref(opening->project);
     free(opening);
@@ -197,13 +198,14 @@ enum once_status once_prepare(struct request *request) {
         }
         once_release(request);
     }
-    if (request->once != NULL || !request->wants_once || client->options.exactly_once == 0 ||
+    if (request->once != NULL || !request->wants_idempotency || client->options.exactly_once == 0 ||
         client->once_unsupported || !project_shard(request->project, &shard_id)) {
         return ONCE_READY;
     }
     struct shard_writes *shard = writes_of(client, shard_id);
     struct once *once = shard->once;
-    if (once != NULL && !once->is_expired && once->next - lowest_pending_sequence(once) < WINDOW) {
+    if (once != NULL && !once->is_expired &&
+        once->next - lowest_pending_sequence(once) < SEQUENCE_WINDOW) {
         assign_sequence(once, request);
         return ONCE_READY;
     }
@@ -295,7 +297,7 @@ static bool leader_is_connected(const struct once *once) {
 
 void once_close_all(ikv_client *client, unsigned *left) {
     *left = 0;
-    for (unsigned i = 0; i < CLIENT_SHARDS; i++) {
+    for (unsigned i = 0; i < CLIENT_SHARDS_MAX; i++) {
         struct once *once = client->shards[i].once;
         if (once == NULL || once->is_expired || !leader_is_connected(once)) {
             continue; /* a session that is not closed expires on the server */
@@ -307,13 +309,13 @@ void once_close_all(ikv_client *client, unsigned *left) {
             request->retry_safe = true;
             request->no_retry = true;
             (*left)++;
-            request_submit_internal(client, request, CLOSE_MS, on_close_reply, left);
+            request_submit_internal(client, request, CLOSE_TIMEOUT_MS, on_close_reply, left);
         }
     }
 }
 
 void once_free_all(ikv_client *client) {
-    for (unsigned i = 0; i < CLIENT_SHARDS; i++) {
+    for (unsigned i = 0; i < CLIENT_SHARDS_MAX; i++) {
         if (client->shards[i].once != NULL) {
             once_unref(client->shards[i].once);
             client->shards[i].once = NULL;

@@ -543,7 +543,7 @@ static int call_node(ikv_client *client, const char *node, size_t argc, const ik
                      struct call *call) {
     int error = client == NULL ? message_set(IKV_ERR_INVALID, "the client handle is NULL")
                                : check_command(argc, argv);
-    if (error == IKV_OK && node != NULL && (*node == '\0' || strlen(node) >= CLIENT_NAME_SIZE)) {
+    if (error == IKV_OK && node != NULL && (*node == '\0' || strlen(node) >= CLIENT_ADDRESS_SIZE)) {
         error = message_set(IKV_ERR_INVALID, "a node's address must be HOST:PORT");
     }
     enum call_kind kind = error == IKV_OK ? call_kind_of(argc, argv) : CALL_REFUSED;

@@ -10,8 +10,8 @@
 enum {
     OUTPUT_BATCH_SIZE = 64 * 1024,    /* requests are batched up to this size before sending */
     OUTPUT_RETAINED_MAX = 256 * 1024, /* a larger output buffer is freed once it is empty */
-    COPY_MAX = 16 * 1024,             /* larger request bodies are sent without copying */
-    RING_MAX = 32768,                 /* limits the unanswered requests per connection */
+    BODY_COPY_BYTES_MAX = 16 * 1024,  /* larger request bodies are sent without copying */
+    IN_FLIGHT_COMMANDS_MAX = 32768,   /* limits the unanswered requests per connection */
     TOKENS_MAX = 1000 /* limits the tokens used per connection; the server allows 1024 */
 };
 
@@ -117,7 +117,7 @@ static bool put_reset(struct connection *connection) {
     connection->needs_no_token = false;
     connection->used_token = false;
     connection->redirect = -1;
-    connection->level_set = false;
+    connection->is_consistency_set = false;
     connection->needs_priming = true;
     identity_map_free(&connection->primed);
     return put_internal_command(connection, ENTRY_SETTING, 0, 1, reset) &&
@@ -146,7 +146,7 @@ static enum step use_project(struct connection *connection, struct request *requ
         (connection->needs_no_token && identity->token == NULL)) {
         return put_project_switch(connection, ENTRY_USE, identity) ? STEP_READY : STEP_NO_MEMORY;
     }
-    request_wait(request, &connection->unauthorised);
+    request_wait(request, &connection->awaiting_auth);
     if (identity_map_get(&connection->authorising, identity->name_id) != 0) {
         return STEP_WAITS;
     }
@@ -167,7 +167,7 @@ static enum step use_database(struct connection *connection, struct request *req
         return put_internal_command(connection, ENTRY_USE, 0, 2, argv) ? STEP_READY
                                                                        : STEP_NO_MEMORY;
     }
-    request_wait(request, &connection->unselected);
+    request_wait(request, &connection->awaiting_select);
     if (connection->databases == DATABASES_TESTING) {
         return STEP_WAITS;
     }
@@ -180,19 +180,19 @@ static enum step use_database(struct connection *connection, struct request *req
 
 static bool put_session_level(struct connection *connection) {
     static const char *const argv[] = {"CONSISTENCY", "SESSION"};
-    connection->level_set = true;
+    connection->is_consistency_set = true;
     return put_internal_command(connection, ENTRY_SETTING, 0, 2, argv);
 }
 
 /* Primes a new session connection with a linearizable read. The read advances the connection's
  * session token past everything that earlier connections saw in the shard. Each slot is primed
  * separately, because a split that the client does not know of may have moved other slots. */
-static bool put_prime(struct connection *connection, uint64_t slot) {
+static bool put_priming_read(struct connection *connection, uint64_t slot) {
     static const char *const strict[] = {"CONSISTENCY", "LINEARIZABLE"};
     static const char *const read[] = {"EXISTS", "invoke-kv"};
     return identity_map_put(&connection->priming, slot, 1) &&
            put_internal_command(connection, ENTRY_SETTING, 0, 2, strict) &&
-           put_internal_command(connection, ENTRY_PRIME, slot, 2, read) &&
+           put_internal_command(connection, ENTRY_PRIMING_READ, slot, 2, read) &&
            put_session_level(connection);
 }
 
@@ -200,23 +200,24 @@ static enum step prepare_session(struct connection *connection, struct request *
     uint64_t slot = request->project->identity->slot + 1;
     if (connection->needs_priming && request->retry_safe &&
         identity_map_get(&connection->primed, slot) == 0) {
-        request_wait(request, &connection->unprimed);
+        request_wait(request, &connection->awaiting_priming_read);
         if (identity_map_get(&connection->priming, slot) != 0) {
             return STEP_WAITS;
         }
-        return put_prime(connection, slot) ? STEP_WAITS : STEP_NO_MEMORY;
+        return put_priming_read(connection, slot) ? STEP_WAITS : STEP_NO_MEMORY;
     }
-    return connection->level_set || put_session_level(connection) ? STEP_READY : STEP_NO_MEMORY;
+    return connection->is_consistency_set || put_session_level(connection) ? STEP_READY
+                                                                           : STEP_NO_MEMORY;
 }
 
 static enum step prepare_eventual(struct connection *connection, uint32_t max_stale_ms) {
     char number[16];
     const char *argv[] = {"CONSISTENCY", "EVENTUAL", "MAXSTALE", number};
-    if (connection->level_set && connection->max_stale_ms == max_stale_ms) {
+    if (connection->is_consistency_set && connection->max_stale_ms == max_stale_ms) {
         return STEP_READY;
     }
     snprintf(number, sizeof number, "%u", max_stale_ms);
-    connection->level_set = true;
+    connection->is_consistency_set = true;
     connection->max_stale_ms = max_stale_ms;
     bool done = put_internal_command(connection, ENTRY_SETTING, 0, max_stale_ms > 0 ? 4 : 2, argv);
     return done ? STEP_READY : STEP_NO_MEMORY;
@@ -281,7 +282,7 @@ static bool append_suffix(struct text *out, const struct request *request) {
 
 /* A large single command is sent without copying. No output may be added until it has been sent. */
 static bool is_sent_in_place(const struct request *request) {
-    return request->commands == 0 && request->body_size > COPY_MAX;
+    return request->commands == 0 && request->body_size > BODY_COPY_BYTES_MAX;
 }
 
 static bool put_request(struct connection *connection, struct request *request) {
@@ -315,7 +316,7 @@ static bool put_request(struct connection *connection, struct request *request) 
 static bool fill_output(struct connection *connection) {
     while (connection->state == CONNECTION_READY && !list_empty(&connection->pending) &&
            connection->large_body == NULL && connection->out.size < OUTPUT_BATCH_SIZE &&
-           connection->ring_tail - connection->ring_head < RING_MAX) {
+           connection->ring_tail - connection->ring_head < IN_FLIGHT_COMMANDS_MAX) {
         struct request *request =
             LIST_ENTRY(list_first(&connection->pending), struct request, link);
         enum step step = prepare(connection, request);

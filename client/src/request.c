@@ -9,7 +9,7 @@
 
 enum {
     /* Larger bodies are allocated separately, so that they can be freed before the reply. */
-    INLINE_BODY = 16 * 1024,
+    INLINE_BODY_BYTES_MAX = 16 * 1024,
     RETRY_FIRST_MS = 10,
     RETRY_MAX_MS = 500
 };
@@ -18,7 +18,7 @@ enum {
 
 static struct request *allocate_request(struct ikv_project *project, size_t body_size,
                                         char **body) {
-    bool is_inline = body_size <= INLINE_BODY;
+    bool is_inline = body_size <= INLINE_BODY_BYTES_MAX;
     struct request *request = malloc(sizeof *request + (is_inline ? body_size : 0));
     if (request == NULL) {
         return NULL;
@@ -215,7 +215,7 @@ void request_call_back(struct request *request) {
     ikv_client *client = request->client;
     if (!request->is_internal) {
         release_capacity(client, request);
-        client->called_back |= !request->is_blocking;
+        client->has_run_callback |= !request->is_blocking;
     }
     /* Freed now, because ikv_reply_take() keeps the request allocated. */
     free(request->body_memory);
@@ -261,7 +261,7 @@ void request_retry(struct request *request, int error, const char *text) {
                  backoff_ms(&client->prng, request->attempts, RETRY_FIRST_MS, RETRY_MAX_MS));
 }
 
-void request_lost(struct request *request, bool sent, int error, const char *text) {
+void request_on_connection_lost(struct request *request, bool sent, int error, const char *text) {
     bool is_uncertain = sent && !request->retry_safe;
     if (is_uncertain && request->once == NULL) {
         request_end(request, IKV_ERR_UNKNOWN_OUTCOME, text);

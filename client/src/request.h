@@ -21,19 +21,19 @@ struct request {
     ikv_client *client; /* set on submission */
 
     /* The creator of the request sets these fields. */
-    struct ikv_project *project;      /* holds a reference; may be NULL */
-    char node_name[CLIENT_NAME_SIZE]; /* the target node, or empty for any node */
-    bool is_write;                    /* route the request as a write */
-    bool wants_once;                  /* send as an idempotent write if the server supports that */
-    bool retry_safe;                  /* may be resent even if an earlier attempt was executed */
-    bool no_retry;                    /* fail instead of retrying if the connection fails */
-    bool fails_on_busy;  /* do not retry after -BUSY, because another project may succeed */
-    bool is_internal;    /* issued by the library, not by the application */
-    bool is_blocking;    /* the callback only wakes a blocked caller */
-    bool wants_topology; /* ikv_topology(), which the client answers from its cache */
-    uint32_t commands;   /* number of commands in a transaction, or 0 for a single command */
-    uint32_t argc;       /* number of arguments of a single command */
-    const char *body;    /* encoded arguments, or whole commands of a transaction */
+    struct ikv_project *project;         /* holds a reference; may be NULL */
+    char node_name[CLIENT_ADDRESS_SIZE]; /* the target node, or empty for any node */
+    bool is_write;                       /* route the request as a write */
+    bool wants_idempotency; /* send as an idempotent write if the server supports that */
+    bool retry_safe;        /* may be resent even if an earlier attempt was executed */
+    bool no_retry;          /* fail instead of retrying if the connection fails */
+    bool fails_on_busy;     /* do not retry after -BUSY, because another project may succeed */
+    bool is_internal;       /* issued by the library, not by the application */
+    bool is_blocking;       /* the callback only wakes a blocked caller */
+    bool wants_topology;    /* ikv_topology(), which the client answers from its cache */
+    uint32_t commands;      /* number of commands in a transaction, or 0 for a single command */
+    uint32_t argc;          /* number of arguments of a single command */
+    const char *body;       /* encoded arguments, or whole commands of a transaction */
     size_t body_size;
     char *body_memory; /* the body's allocation, or NULL if the body follows the struct */
     uint64_t deadline_ms;
@@ -90,7 +90,7 @@ void request_end(struct request *request, int error, const char *text);
 void request_end_answered(struct request *request);
 /* Retries or fails a request whose connection was lost. `sent` means that the server may have
  * executed it. */
-void request_lost(struct request *request, bool sent, int error, const char *text);
+void request_on_connection_lost(struct request *request, bool sent, int error, const char *text);
 /* Records the error to report if the request times out. */
 void request_note_error(struct request *request, int error, const char *text);
 /* Schedules the request to be routed again after `delay_ms`. */

@@ -9,7 +9,7 @@
 
 #include "client/src/client.h"
 
-enum { RESOLVED_FOR_MS = 30000, ADDRESSES_MAX = 8 };
+enum { DNS_CACHE_TTL_MS = 30000, ADDRESSES_MAX = 8 };
 
 struct resolution {
     struct list_node link; /* in client->resolved, protected by the client's mutex */
@@ -130,7 +130,7 @@ struct node *resolve_take_answer(ikv_client *client) {
             node->lookup_error = resolution->error;
             memcpy(node->addresses, resolution->addresses, sizeof node->addresses);
             node->next_address = 0;
-            node->resolved_until_ms = client->now_ms + RESOLVED_FOR_MS;
+            node->resolved_until_ms = client->now_ms + DNS_CACHE_TTL_MS;
         }
         free(resolution);
     }

@@ -57,7 +57,7 @@ static void send_to(struct request *request, struct node *node, enum purpose pur
     } else if (request->no_retry) {
         const ikv_client *client = request->client;
         int error = client->last_error != IKV_OK ? client->last_error : IKV_ERR_UNREACHABLE;
-        request_end(request, error, client->last_text);
+        request_end(request, error, client->last_error_text);
     } else {
         park_without_node(request);
     }
@@ -285,10 +285,10 @@ static void on_timer(struct timer *timer, uint64_t now_ms) {
     }
 }
 
-void route_returned(ikv_client *client) {
+void route_queued_requests(ikv_client *client) {
     struct list_node taken;
     list_init(&taken);
-    list_take(&taken, &client->to_route);
+    list_splice_tail(&taken, &client->to_route);
     LIST_DRAIN(struct request, request, &taken, link) {
         list_remove(&request->link);
         if (request->state == REQUEST_COMPLETED) {
@@ -399,7 +399,7 @@ static void on_error_reply(struct request *request, struct connection *connectio
     }
 }
 
-void route_answers(struct connection *connection) {
+void route_process_replies(struct connection *connection) {
     struct request *request;
     while ((request = connection_next_answer(connection)) != NULL) {
         struct value_builder *builder = &connection->builder;

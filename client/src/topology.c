@@ -42,10 +42,10 @@ static bool parse_node(const ikv_value *value, struct topology_node *node) {
 }
 
 /* Appends the parsed nodes to `nodes` and increases *n_nodes. */
-static bool parse_nodes(const ikv_value *value, struct topology_node nodes[CLIENT_NODES],
+static bool parse_nodes(const ikv_value *value, struct topology_node nodes[CLIENT_NODES_MAX],
                         unsigned *n_nodes) {
     if (value == NULL || value->type != IKV_ARRAY || value->size < 1 ||
-        value->size > CLIENT_NODES - *n_nodes) {
+        value->size > CLIENT_NODES_MAX - *n_nodes) {
         return false;
     }
     for (size_t i = 0; i < value->size; i++) {
@@ -95,9 +95,9 @@ static bool parse_split(const ikv_value *value, struct topology *topology) {
     return true;
 }
 
-/* Avoids slot_map_note(), which aborts the process if it runs out of memory. */
+/* Avoids slot_map_record_split(), which aborts the process if it runs out of memory. */
 static bool parse_splits(const ikv_value *value, struct topology *topology) {
-    if (value->type != IKV_ARRAY || value->size > CLIENT_SHARDS - topology->n_shards) {
+    if (value->type != IKV_ARRAY || value->size > CLIENT_SHARDS_MAX - topology->n_shards) {
         return false;
     }
     topology->slots.splits = calloc(value->size + 1, sizeof(struct split));
@@ -113,22 +113,22 @@ static bool parse_splits(const ikv_value *value, struct topology *topology) {
 
 void topology_free(struct topology *topology) {
     free(topology->slots.splits);
-    topology->slots = (struct slot_map){.n_founded = topology->slots.n_founded};
+    topology->slots = (struct slot_map){.n_bootstrap_shards = topology->slots.n_bootstrap_shards};
 }
 
 bool topology_parse(const ikv_value *value, struct topology *topology,
-                    struct topology_node nodes[CLIENT_NODES], unsigned *n_nodes) {
+                    struct topology_node nodes[CLIENT_NODES_MAX], unsigned *n_nodes) {
     const ikv_value *cluster = value_field(value, "cluster");
     const ikv_value *shards = value_field(value, "shards");
     const ikv_value *more = value_field(value, "more_nodes");
     const ikv_value *splits = value_field(value, "splits");
     int64_t n_shards;
     if (cluster == NULL || cluster->type != IKV_STRING || shards == NULL ||
-        !value_number(shards, &n_shards) || n_shards < 1 || n_shards > CLIENT_SHARDS) {
+        !value_number(shards, &n_shards) || n_shards < 1 || n_shards > CLIENT_SHARDS_MAX) {
         return false;
     }
     *topology = (struct topology){.known = true, .n_shards = (unsigned)n_shards};
-    topology->slots.n_founded = topology->n_shards;
+    topology->slots.n_bootstrap_shards = topology->n_shards;
     snprintf(topology->cluster, sizeof topology->cluster, "%s", cluster->data);
     *n_nodes = 0;
     return parse_nodes(value_field(value, "nodes"), nodes, n_nodes) &&
@@ -217,7 +217,7 @@ static void log_changes(const ikv_client *client, const struct topology *topolog
 }
 
 static bool has_same_slots(const struct slot_map *a, const struct slot_map *b) {
-    bool is_same = a->n_founded == b->n_founded && a->n_splits == b->n_splits;
+    bool is_same = a->n_bootstrap_shards == b->n_bootstrap_shards && a->n_splits == b->n_splits;
     for (unsigned i = 0; i < a->n_splits && is_same; i++) {
         is_same = a->splits[i].parent == b->splits[i].parent &&
                   a->splits[i].first == b->splits[i].first &&
@@ -310,7 +310,7 @@ static void on_query_error(ikv_client *client, ikv_reply *reply) {
     const char *text = ikv_reply_message(reply);
     if (reason_of(text) == REASON_UNKNOWN_COMMAND || reason_of(text) == REASON_UNKNOWN_SUBCOMMAND) {
         client->topology.unsupported = !client->topology.known;
-        list_take(&client->to_route, &client->awaiting_topology);
+        list_splice_tail(&client->to_route, &client->awaiting_topology);
         return;
     }
     if (error == IKV_ERR_AUTH && client->options.secret == NULL) {
@@ -345,7 +345,7 @@ void topology_wait(struct request *request) {
 static void on_query_reply(void *data, ikv_reply *reply) {
     ikv_client *client = data;
     struct topology topology;
-    struct topology_node nodes[CLIENT_NODES];
+    struct topology_node nodes[CLIENT_NODES_MAX];
     unsigned n_nodes;
     client->n_topology_queries--;
     if (client->stopping) {
@@ -358,13 +358,13 @@ static void on_query_reply(void *data, ikv_reply *reply) {
         schedule_refresh(client, false, REFRESH_MAX_MS);
     } else {
         install_topology(client, &topology, nodes, n_nodes);
-        client->topology_at_ms = client->now_ms;
+        client->topology_received_ms = client->now_ms;
         schedule_refresh(client, all_leaders_usable(client), REFRESH_LEADERLESS_MS);
-        list_take(&client->to_route, &client->awaiting_topology);
+        list_splice_tail(&client->to_route, &client->awaiting_topology);
     }
     if (is_cluster_unreachable(client)) {
-        list_take(&client->to_route,
-                  &client->awaiting_topology); /* topology_wait() will fail them */
+        list_splice_tail(&client->to_route,
+                         &client->awaiting_topology); /* topology_wait() will fail them */
     }
     if (!client->topology.unsupported &&
         (!list_empty(&client->awaiting_topology) ||
@@ -448,7 +448,7 @@ void topology_refresh(ikv_client *client) {
 
 void topology_tick(ikv_client *client) {
     if (client->topology.known &&
-        client->now_ms - client->topology_at_ms >= client->options.topology_ms) {
+        client->now_ms - client->topology_received_ms >= client->options.topology_ms) {
         client->needs_topology_refresh = true;
     }
 }

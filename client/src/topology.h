@@ -23,5 +23,5 @@ void topology_answer(struct request *request);
 /* Parses a reply to CLUSTER TOPOLOGY. Returns false, with nothing to free, if the reply is
  * malformed or memory is exhausted. */
 bool topology_parse(const ikv_value *value, struct topology *topology,
-                    struct topology_node nodes[CLIENT_NODES], unsigned *n_nodes);
+                    struct topology_node nodes[CLIENT_NODES_MAX], unsigned *n_nodes);
 void topology_free(struct topology *topology);

@@ -61,7 +61,7 @@ int ikv_transaction_add(ikv_transaction *transaction, size_t argc, const ikv_byt
         commands->size = before;
         return message_set(IKV_ERR_NOMEM, NULL);
     }
-    if (commands->size > CLIENT_REQUEST_SIZE) {
+    if (commands->size > CLIENT_REQUEST_SIZE_MAX) {
         commands->size = before;
         return message_set(IKV_ERR_TOO_BIG, "the transaction exceeds 65 MiB");
     }
@@ -126,7 +126,7 @@ static struct request *make_request(const ikv_transaction *transaction) {
         /* Except for eventual reads, read-only transactions use the write connection, so that they
          * do not overtake writes. */
         request->is_write = !is_eventual_read(transaction);
-        request->wants_once = transaction->writes;
+        request->wants_idempotency = transaction->writes;
         request->retry_safe = !transaction->writes;
     }
     return request;

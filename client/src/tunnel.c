@@ -11,19 +11,19 @@ static void note_identity(void *data, ikv_reply *reply) {
         ikv_reply_error(reply) == IKV_OK ? value_field(ikv_reply_value(reply), "self") : NULL;
     bool is_connected = (seed->ready & (1U << PURPOSE_CONTROL)) != 0;
     int64_t id;
-    seed->tunnel.is_asking = false;
+    seed->tunnel.is_identifying = false;
     if (is_connected && self != NULL && value_number(self, &id) && id > 0 && id <= UINT32_MAX) {
         seed->tunnel.member_id = (uint32_t)id;
     } else {
-        seed->tunnel.ask_at_ms = seed->client->now_ms + IDENTIFY_RETRY_MS;
+        seed->tunnel.next_identify_ms = seed->client->now_ms + IDENTIFY_RETRY_MS;
     }
 }
 
 /* Asks which member the seed leads to, unless that is known or was asked recently. */
 static void identify(struct node *seed) {
     ikv_client *client = seed->client;
-    if (seed->tunnel.member_id != 0 || seed->tunnel.is_asking || !node_is_usable(seed) ||
-        client->now_ms < seed->tunnel.ask_at_ms || client->stopping) {
+    if (seed->tunnel.member_id != 0 || seed->tunnel.is_identifying || !node_is_usable(seed) ||
+        client->now_ms < seed->tunnel.next_identify_ms || client->stopping) {
         return;
     }
     ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("TOPOLOGY")};
@@ -31,7 +31,7 @@ static void identify(struct node *seed) {
     if (request == NULL) {
         return;
     }
-    seed->tunnel.is_asking = true;
+    seed->tunnel.is_identifying = true;
     request_submit_internal(client, request, client->options.connect_timeout_ms, note_identity,
                             seed);
 }
@@ -45,7 +45,7 @@ static void connect_in_background(struct node *member) {
 struct node *tunnel_choose(struct node *member) {
     ikv_client *client = member->client;
     struct node *found = NULL;
-    bool is_asking = false;
+    bool is_identifying = false;
     for (unsigned i = 0; i < client->n_nodes && member->id != 0; i++) {
         struct node *seed = client->nodes[i];
         bool leads_there = seed->tunnel.member_id == member->id;
@@ -54,7 +54,7 @@ struct node *tunnel_choose(struct node *member) {
         }
         if (seed->is_seed && !seed->is_member && !member->has_connected) {
             identify(seed);
-            is_asking = is_asking || seed->tunnel.is_asking;
+            is_identifying = is_identifying || seed->tunnel.is_identifying;
             found = leads_there ? seed : found;
         }
     }
@@ -62,7 +62,7 @@ struct node *tunnel_choose(struct node *member) {
         found->tunnel.is_in_use = true;
         return found;
     }
-    if (is_asking) {
+    if (is_identifying) {
         connect_in_background(member);
         return NULL;
     }

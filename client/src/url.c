@@ -207,7 +207,7 @@ bool url_is_project_name(const char *name) {
     size_t characters = 0;
     while (*at != '\0') {
         bool is_cut;
-        size_t size = utf8_character(slice_make(at, strnlen((const char *)at, 4)), &is_cut);
+        size_t size = utf8_character_size(slice_make(at, strnlen((const char *)at, 4)), &is_cut);
         if (size == 0 || utf8_is_control(at) || ++characters > PROJECT_NAME_CHARACTERS) {
             return false;
         }

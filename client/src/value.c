@@ -159,7 +159,7 @@ enum value_status value_next(redisReader *reader, struct value_builder *builder)
         return VALUE_BROKEN;
     }
     if (object == NULL) {
-        return VALUE_MORE;
+        return VALUE_INCOMPLETE;
     }
     return builder->filled ? VALUE_READY : VALUE_BROKEN;
 }

@@ -37,7 +37,7 @@ struct value_builder {
  * memory. */
 redisReader *value_reader_new(struct value_builder *builder, size_t limit);
 
-enum value_status { VALUE_READY, VALUE_MORE, VALUE_BROKEN };
+enum value_status { VALUE_READY, VALUE_INCOMPLETE, VALUE_BROKEN };
 
 /* Parses the next reply into builder->root, which is valid until the next call. After VALUE_BROKEN,
  * the reader is unusable and redisReaderGetError() describes the error. */

@@ -38,7 +38,7 @@ static bool is_closing(struct ikv_watch *watch) {
 
 static void deliver(struct ikv_watch *watch, const ikv_event *event) {
     if (!is_closing(watch)) {
-        watch->client->called_back = true;
+        watch->client->has_run_callback = true;
         watch->callback(watch->data, event);
     }
 }
@@ -48,7 +48,7 @@ static void deliver_index(struct ikv_watch *watch, enum ikv_event_type type, uin
     deliver(watch, &event);
 }
 
-static void let_go(struct ikv_watch *watch) {
+static void drop_connection(struct ikv_watch *watch) {
     if (watch->connection != NULL) {
         struct connection *connection = watch->connection;
         watch->connection = NULL;
@@ -67,7 +67,7 @@ static void end_watch(struct ikv_watch *watch, int error, const char *text) {
     ikv_event event = {
         .type = IKV_EVENT_END, .error = error, .index = watch->complete_index, .message = text};
     deliver(watch, &event);
-    let_go(watch);
+    drop_connection(watch);
 }
 
 /* --- connecting ------------------------------------------------------------------------------- */
@@ -82,8 +82,8 @@ static void retry(struct ikv_watch *watch) {
 }
 
 static void try_another_node(struct ikv_watch *watch) {
-    watch->not_this = watch->connection->node;
-    let_go(watch);
+    watch->excluded_node = watch->connection->node;
+    drop_connection(watch);
     retry(watch);
 }
 
@@ -92,7 +92,7 @@ static void try_another_node(struct ikv_watch *watch) {
 static struct node *next_node(const struct ikv_watch *watch) {
     ikv_client *client = watch->client;
     unsigned last = 0;
-    while (last < client->n_nodes && client->nodes[last] != watch->not_this) {
+    while (last < client->n_nodes && client->nodes[last] != watch->excluded_node) {
         last++;
     }
     for (unsigned i = 1; last < client->n_nodes && i < client->n_nodes; i++) {
@@ -101,7 +101,7 @@ static struct node *next_node(const struct ikv_watch *watch) {
             return node;
         }
     }
-    return node_pick(client, watch->not_this);
+    return node_pick(client, watch->excluded_node);
 }
 
 static void begin(struct ikv_watch *watch) {
@@ -175,7 +175,7 @@ static void select_database(struct ikv_watch *watch, struct connection *connecti
 void watch_lost(struct connection *connection) {
     struct ikv_watch *watch = connection->watch;
     watch->connection = NULL;
-    watch->not_this = connection->node;
+    watch->excluded_node = connection->node;
     if (watch->state == WATCH_ENDED) {
         return;
     }
@@ -210,7 +210,7 @@ static void on_start_reply(struct ikv_watch *watch, const ikv_value *value) {
     watch->state = WATCH_RUNNING;
     watch->failures = 0;
     watch->n_without_history = 0;
-    watch->not_this = NULL;
+    watch->excluded_node = NULL;
     watch->n_to_skip = watch->n_delivered;
     deliver_index(watch, IKV_EVENT_READY, watch->complete_index);
 }
@@ -273,8 +273,8 @@ static void on_history_gone(struct ikv_watch *watch) {
     ikv_client *client = watch->client;
     bool was_running = watch->state == WATCH_RUNNING;
     watch->n_without_history += was_running ? 0 : 1;
-    watch->not_this = watch->connection->node;
-    let_go(watch);
+    watch->excluded_node = watch->connection->node;
+    drop_connection(watch);
     if (watch->n_without_history >= client->n_nodes) {
         watch->n_without_history = 0;
         watch->resumes = false;
@@ -346,7 +346,7 @@ static void attach(ikv_client *client, struct ikv_watch *watch) {
 static void detach(ikv_client *client, struct ikv_watch *watch) {
     timer_disarm(&watch->timer);
     watch->state = WATCH_ENDED;
-    let_go(watch);
+    drop_connection(watch);
     list_remove(&watch->link);
     pthread_mutex_lock(&client->mutex);
     list_remove(&watch->pending_link);

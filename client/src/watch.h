@@ -32,7 +32,7 @@ struct ikv_watch {
     bool is_attached;
     enum watch_state state;
     struct connection *connection;
-    struct node *not_this; /* the node that failed last; never dereferenced */
+    struct node *excluded_node; /* the node that failed last; never dereferenced */
     struct timer timer;
     unsigned failures;          /* number of consecutive failures */
     unsigned n_without_history; /* consecutive nodes that no longer had the required history */

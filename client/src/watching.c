@@ -38,7 +38,7 @@ static int submit_watch(ikv_client *client, struct ikv_watch *watch) {
     pthread_mutex_lock(&client->mutex);
     if (client->closing) {
         error = IKV_ERR_CLOSED;
-    } else if (client->n_watches >= CLIENT_WATCHES) {
+    } else if (client->n_watches >= CLIENT_WATCHES_MAX) {
         error = IKV_ERR_BUSY;
     } else {
         client->n_watches++;
@@ -60,7 +60,7 @@ int ikv_watch_open(ikv_project *project, ikv_bytes prefix, uint64_t from_index,
                            "cannot open the watch: project, callback, watch and a non-empty prefix "
                            "must not be NULL, and from_index must be below 2^63");
     }
-    if (prefix.size > CLIENT_KEY_SIZE) {
+    if (prefix.size > CLIENT_KEY_SIZE_MAX) {
         return message_set(IKV_ERR_TOO_BIG, "the prefix has more than 65536 bytes");
     }
     if (client_is_forked(project->client)) {

@@ -20,7 +20,7 @@ enum deno_members { DENO_MEMBERS_UNKNOWN, DENO_MEMBERS_TYPED, DENO_MEMBERS_PLAIN
 struct deno {
     enum deno_members members; /* the caller carries it from one entry to the next */
     struct buffer *out;        /* the output is appended here */
-    bool is_changed;           /* the value contained a type that JSON lacks */
+    bool had_non_json_type;    /* the value contained a type that JSON lacks */
     const char *reason;        /* static error message if the conversion fails */
     void (*yield)(void);       /* optional; called before each nested value */
 };

@@ -194,7 +194,7 @@ static enum deno_members detect_members(enum kind kind, struct slice raw) {
 
 static bool put_value(struct deno *deno, struct slice typed);
 
-/* The recursion is limited by JSON_DEPTH, which the caller's JSON parser has enforced. */
+/* The recursion is limited by JSON_DEPTH_MAX, which the caller's JSON parser has enforced. */
 static bool put_members(struct deno *deno, enum kind kind, struct slice raw) {
     struct json_cursor cursor = json_cursor_make(raw, true);
     struct slice name = {0};
@@ -245,7 +245,7 @@ static bool put_number(struct deno *deno, struct slice raw) {
     struct slice digits = is_text ? slice_make(raw.data + 1, raw.size - 2) : raw;
     bool is_number = digits.size > 0 && json_is_value(digits) &&
                      (digits.data[0] == '-' || (digits.data[0] >= '0' && digits.data[0] <= '9'));
-    deno->is_changed = deno->is_changed || !is_number;
+    deno->had_non_json_type = deno->had_non_json_type || !is_number;
     buffer_append_slice(deno->out, is_number ? digits : slice_of("null"));
     return true;
 }
@@ -286,7 +286,7 @@ static bool put_value(struct deno *deno, struct slice typed) {
     }
     enum kind kind = wrapper.kind;
     if (kind != KIND_JSON && kind != KIND_NUMBER && kind != KIND_OBJECT && kind != KIND_ARRAY) {
-        deno->is_changed = true;
+        deno->had_non_json_type = true;
     }
     switch (kind) {
     case KIND_JSON:

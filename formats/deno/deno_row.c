@@ -12,8 +12,8 @@
 
 enum {
     DEPTH_MAX = 256,
-    HOLES_MAX = 65536,
-    INTEGER_MAX = 128, /* bytes of a large integer */
+    ARRAY_HOLES_MAX = 65536,
+    BIGINT_BYTES_MAX = 128, /* bytes of a large integer */
     VERSION_MIN = 13,
     VERSION_MAX = 16,
     VERSION_WITH_FLAGS = 14 /* array buffer views have flags from this version on */
@@ -58,10 +58,10 @@ static double double_of(uint64_t bits) {
     return number;
 }
 
-/* Formats a big-endian integer of up to INTEGER_MAX bytes in decimal. */
+/* Formats a big-endian integer of up to BIGINT_BYTES_MAX bytes in decimal. */
 static void put_integer(struct buffer *out, const uint8_t *bytes, size_t size, bool is_negative) {
-    uint8_t rest[INTEGER_MAX];
-    char digits[3 * INTEGER_MAX];
+    uint8_t rest[BIGINT_BYTES_MAX];
+    char digits[3 * BIGINT_BYTES_MAX];
     size_t n = 0;
     bool is_zero = false;
     memcpy(rest, bytes, size);
@@ -118,7 +118,7 @@ static bool put_double_part(struct deno *deno, struct slice *rest) {
 /* Tags 0x0C to 0x1C encode the sign and a size of up to eight bytes. The two adjacent tags are
  * followed by a size byte. */
 static bool put_integer_part(struct deno *deno, struct slice *rest, unsigned tag) {
-    uint8_t bytes[INTEGER_MAX];
+    uint8_t bytes[BIGINT_BYTES_MAX];
     bool is_negative = tag < 0x14;
     size_t size = is_negative ? 0x14 - tag : tag - 0x14;
     if (size > 8) {
@@ -128,7 +128,7 @@ static bool put_integer_part(struct deno *deno, struct slice *rest, unsigned tag
         size = is_negative ? 0xFF - rest->data[0] : rest->data[0];
         *rest = slice_make(rest->data + 1, rest->size - 1);
     }
-    if (size > rest->size || size > INTEGER_MAX) {
+    if (size > rest->size || size > BIGINT_BYTES_MAX) {
         return false;
     }
     for (size_t i = 0; i < size; i++) {
@@ -188,7 +188,7 @@ struct v8 {
 
 static bool put_value(struct v8 *v8);
 
-static bool is_cut(struct v8 *v8) {
+static bool fail_truncated(struct v8 *v8) {
     return fail(v8->deno, "a Deno KV value is truncated");
 }
 
@@ -201,7 +201,7 @@ static int peek(struct v8 *v8) {
 
 static bool take(struct v8 *v8, size_t size, struct slice *bytes) {
     if (size > v8->rest.size) {
-        return is_cut(v8);
+        return fail_truncated(v8);
     }
     *bytes = slice_make(v8->rest.data, size);
     v8->rest = slice_make(v8->rest.data + size, v8->rest.size - size);
@@ -225,10 +225,10 @@ static bool parse_number(struct v8 *v8, uint32_t *number) {
         value |= (uint64_t)(byte.data[0] & 0x7F) << shift;
         if (byte.data[0] < 0x80) {
             *number = (uint32_t)value;
-            return value <= UINT32_MAX || is_cut(v8);
+            return value <= UINT32_MAX || fail_truncated(v8);
         }
     }
-    return is_cut(v8);
+    return fail_truncated(v8);
 }
 
 static bool parse_double(struct v8 *v8, double *number) {
@@ -272,7 +272,7 @@ static void put_utf16(struct v8 *v8, struct buffer *text, struct slice bytes) {
             i += 2;
         }
         bool is_surrogate = code >> 11 == 0xD800 >> 11;
-        v8->deno->is_changed = v8->deno->is_changed || is_surrogate;
+        v8->deno->had_non_json_type = v8->deno->had_non_json_type || is_surrogate;
         utf8_append(text, is_surrogate ? 0xFFFD : code);
     }
 }
@@ -314,7 +314,7 @@ static void put_date(struct v8 *v8, double ms) {
     struct tm date;
     double seconds = floor(ms / 1000);
     time_t time = isfinite(ms) && fabs(ms) <= 8.64e15 ? (time_t)seconds : 0;
-    v8->deno->is_changed = true;
+    v8->deno->had_non_json_type = true;
     if (isfinite(ms) && fabs(ms) <= 8.64e15 && gmtime_r(&time, &date) != NULL) {
         int year = date.tm_year + 1900;
         bool has_four_digit_year = year >= 0 && year <= 9999;
@@ -332,7 +332,7 @@ static bool put_regexp(struct v8 *v8) {
     static const char letters[] = "dgimsuvy";
     static const uint32_t bits[] = {128, 1, 2, 4, 32, 16, 256, 8};
     uint32_t flags;
-    v8->deno->is_changed = true;
+    v8->deno->had_non_json_type = true;
     buffer_put_u8(v8->out, '"');
     size_t start = v8->out->size;
     if (!put_tagged_string(v8) || !parse_number(v8, &flags)) {
@@ -365,24 +365,24 @@ static bool put_int32(struct v8 *v8, bool is_signed) {
 }
 
 static bool put_bigint(struct v8 *v8) {
-    uint8_t bytes[INTEGER_MAX];
+    uint8_t bytes[BIGINT_BYTES_MAX];
     struct slice digits;
     uint32_t field;
     if (!parse_number(v8, &field) || !take(v8, field >> 1, &digits)) {
         return false;
     }
-    if (digits.size > INTEGER_MAX) {
+    if (digits.size > BIGINT_BYTES_MAX) {
         return fail(v8->deno, "a Deno KV value has an integer of more than 128 bytes");
     }
     for (size_t i = 0; i < digits.size; i++) {
         bytes[i] = digits.data[digits.size - 1 - i];
     }
-    v8->deno->is_changed = true;
+    v8->deno->had_non_json_type = true;
     put_integer(v8->out, bytes, digits.size, (field & 1) != 0);
     return true;
 }
 
-static bool put_real(struct v8 *v8) {
+static bool put_float_or_null(struct v8 *v8) {
     double number;
     if (!parse_double(v8, &number)) {
         return false;
@@ -390,7 +390,7 @@ static bool put_real(struct v8 *v8) {
     if (isfinite(number)) {
         put_double(v8->out, number);
     } else {
-        v8->deno->is_changed = true;
+        v8->deno->had_non_json_type = true;
         buffer_put_text(v8->out, "null");
     }
     return true;
@@ -419,9 +419,9 @@ static bool parse_counts(struct v8 *v8, unsigned n) {
 }
 
 /* Truncates the output to `size`, and invalidates references to the objects from `n_objects` on. */
-static void drop(struct v8 *v8, size_t size, size_t n_objects) {
+static void truncate_output(struct v8 *v8, size_t size, size_t n_objects) {
     v8->out->size = size;
-    v8->deno->is_changed = true;
+    v8->deno->had_non_json_type = true;
     for (; n_objects < v8->object_span.size / sizeof(struct object_span); n_objects++) {
         object_span_at(v8, n_objects)->end = 0;
     }
@@ -466,7 +466,7 @@ static bool drop_members(struct v8 *v8, int last) {
     bool has_any = peek(v8) != last;
     bool ok = put_members(v8, last, 2);
     if (has_any) {
-        drop(v8, size, n_objects);
+        truncate_output(v8, size, n_objects);
     }
     return ok;
 }
@@ -507,7 +507,7 @@ static bool put_element(struct v8 *v8, uint32_t *n, uint32_t size) {
     uint32_t number;
     if (tag != 'U' && tag != 'I') {
         bool ok = put_name(v8) && put_value(v8);
-        drop(v8, before, n_objects);
+        truncate_output(v8, before, n_objects);
         return ok;
     }
     skip_byte(v8);
@@ -516,7 +516,7 @@ static bool put_element(struct v8 *v8, uint32_t *n, uint32_t size) {
     }
     number = tag == 'I' ? number >> 1 : number;
     if (number < *n || number >= size) {
-        return is_cut(v8);
+        return fail_truncated(v8);
     }
     put_holes(v8, n, number);
     buffer_put_text(v8->out, (*n)++ > 0 ? "," : "");
@@ -524,13 +524,13 @@ static bool put_element(struct v8 *v8, uint32_t *n, uint32_t size) {
 }
 
 /* Converts a sparse array. Holes become null, as in JSON.stringify(). */
-static bool put_sparse(struct v8 *v8) {
+static bool put_sparse_array(struct v8 *v8) {
     size_t i = begin(v8);
     uint32_t size, n = 0;
     if (!parse_number(v8, &size)) {
         return false;
     }
-    if (size > HOLES_MAX) {
+    if (size > ARRAY_HOLES_MAX) {
         return fail(v8->deno,
                     "a Deno KV value is a sparse array that is too long to convert to JSON");
     }
@@ -550,7 +550,7 @@ static bool put_sparse(struct v8 *v8) {
 /* Converts a Set or Map up to the tag `last`. Map entries become pairs. */
 static bool put_collection(struct v8 *v8, int last, bool is_map) {
     size_t i = begin(v8);
-    v8->deno->is_changed = true;
+    v8->deno->had_non_json_type = true;
     buffer_put_u8(v8->out, '[');
     for (uint32_t k = 0; peek(v8) != last; k++) {
         buffer_put_text(v8->out, k > 0 ? "," : "");
@@ -573,7 +573,7 @@ static bool put_collection(struct v8 *v8, int last, bool is_map) {
 /* --- bytes --- */
 
 static void put_base64(struct v8 *v8, struct slice bytes) {
-    v8->deno->is_changed = true;
+    v8->deno->had_non_json_type = true;
     buffer_put_u8(v8->out, '"');
     base64_encode(bytes, v8->out);
     buffer_put_u8(v8->out, '"');
@@ -594,7 +594,7 @@ static bool put_view(struct v8 *v8, struct slice buffer) {
         return false;
     }
     if (offset > buffer.size || size > buffer.size - offset) {
-        return is_cut(v8);
+        return fail_truncated(v8);
     }
     const struct slice view = slice_make(size > 0 ? buffer.data + offset : buffer.data, size);
     size_t i = begin(v8);
@@ -650,7 +650,7 @@ static bool put_literal(struct v8 *v8, const char *word) {
 static bool put_boxed(struct v8 *v8, int tag) {
     size_t i = begin(v8);
     bool ok = tag == 'y' || tag == 'x' ? put_literal(v8, tag == 'y' ? "true" : "false")
-              : tag == 'n'             ? put_real(v8)
+              : tag == 'n'             ? put_float_or_null(v8)
               : tag == 'z'             ? put_bigint(v8)
                                        : put_tagged_string(v8);
     end(v8, i);
@@ -690,7 +690,7 @@ static bool put_by_tag(struct v8 *v8, int tag) {
     case 'U':
         return put_int32(v8, tag == 'I');
     case 'N':
-        return put_real(v8);
+        return put_float_or_null(v8);
     case 'Z':
         return put_bigint(v8);
     case '"':
@@ -704,7 +704,7 @@ static bool put_by_tag(struct v8 *v8, int tag) {
     case 'A':
         return put_array(v8);
     case 'a':
-        return put_sparse(v8);
+        return put_sparse_array(v8);
     case 'D':
         return put_date_object(v8);
     case 'R':
@@ -731,7 +731,7 @@ static bool put_by_tag(struct v8 *v8, int tag) {
 static bool put_value(struct v8 *v8) {
     int tag = peek(v8);
     if (tag < 0) {
-        return is_cut(v8);
+        return fail_truncated(v8);
     }
     if (v8->depth == DEPTH_MAX || v8->out->size > LIMIT_VALUE_SIZE_MAX) {
         return fail(v8->deno, "a Deno KV value is nested too deeply, or too large as JSON");
@@ -756,7 +756,7 @@ static void unpack_bytes(struct v8 *v8, size_t before) {
         last->end == v8->out->size) {
         v8->out->size = before;
         buffer_append_slice(v8->out, last->bytes);
-        v8->deno->is_changed = false;
+        v8->deno->had_non_json_type = false;
     }
 }
 

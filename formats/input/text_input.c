@@ -25,10 +25,10 @@ void text_input_free(struct text_input *input) {
 }
 
 uint64_t text_input_file_bytes(const struct text_input *input, uint64_t text_bytes) {
-    bool is_same = input->n_given == 0 || !input->converts;
-    return is_same
-               ? text_bytes
-               : (uint64_t)((double)text_bytes * (double)input->n_read / (double)input->n_given);
+    bool is_same = input->n_bytes_returned == 0 || !input->converts;
+    return is_same ? text_bytes
+                   : (uint64_t)((double)text_bytes * (double)input->n_read /
+                                (double)input->n_bytes_returned);
 }
 
 /* --- detecting the file type and encoding ----------------------------------------------------- */
@@ -195,6 +195,6 @@ ssize_t text_input_read(void *data, void *buffer, size_t size) {
     size = size < left ? size : left;
     memcpy(buffer, input->text.data + input->at, size);
     input->at += size;
-    input->n_given += size;
+    input->n_bytes_returned += size;
     return (ssize_t)size;
 }

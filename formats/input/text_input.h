@@ -15,13 +15,13 @@ struct text_input {
     iconv_t converter;    /* valid if `converts` is set */
     bool converts;
     bool is_started;
-    bool is_ended;      /* the end of the file was reached */
-    struct buffer raw;  /* read and not decoded */
-    struct buffer text; /* decoded text */
-    size_t at;          /* bytes of `text` that were returned */
-    uint64_t n_read;    /* total bytes read from the file */
-    uint64_t n_given;   /* total decoded bytes returned */
-    uint64_t line;      /* from 1 */
+    bool is_ended;             /* the end of the file was reached */
+    struct buffer raw;         /* read and not decoded */
+    struct buffer text;        /* decoded text */
+    size_t at;                 /* bytes of `text` that were returned */
+    uint64_t n_read;           /* total bytes read from the file */
+    uint64_t n_bytes_returned; /* total decoded bytes returned */
+    uint64_t line;             /* from 1 */
     struct error error; /* why text_input_read() failed; the message is empty for a read error */
 };
 

@@ -66,7 +66,7 @@ enum error_code window_fill(struct window *window, struct error *error) {
             window->line, limit);
     }
     if (window->at > 0) {
-        window->passed += window->at;
+        window->discarded_bytes += window->at;
         buffer_consume(bytes, window->at);
         window->at = 0;
     }

@@ -25,12 +25,12 @@ struct window {
     void *data;
     /* Optional. Readers call it during slow conversions, so that an event loop can run. */
     void (*yield)(void);
-    size_t text_max;     /* limit on unconsumed bytes */
-    struct buffer bytes; /* buffered input */
-    size_t at;           /* offset of the first unconsumed byte */
-    bool ended;          /* the source has no more data */
-    uint64_t passed;     /* bytes of the source before `bytes` */
-    uint64_t line;       /* at `at`, from 1 */
+    size_t text_max;          /* limit on unconsumed bytes */
+    struct buffer bytes;      /* buffered input */
+    size_t at;                /* offset of the first unconsumed byte */
+    bool ended;               /* the source has no more data */
+    uint64_t discarded_bytes; /* bytes of the source before `bytes` */
+    uint64_t line;            /* at `at`, from 1 */
 };
 
 void window_init(struct window *window, size_t text_max, window_read read, void *data);

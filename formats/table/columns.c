@@ -28,13 +28,13 @@ size_t columns_position_of(const struct row *row, const char *name) {
             return i;
         }
     }
-    return ROW_CELLS;
+    return ROW_CELLS_MAX;
 }
 
 static void find_positions(struct columns *columns, const struct row *row) {
     for (size_t i = 0; i < COLUMNS; i++) {
         columns->positions[i] =
-            i < sizeof names / sizeof names[0] ? columns_position_of(row, names[i]) : ROW_CELLS;
+            i < sizeof names / sizeof names[0] ? columns_position_of(row, names[i]) : ROW_CELLS_MAX;
     }
     columns->width = columns_width(row);
     columns->ttl_unit_ms = 1;
@@ -54,18 +54,19 @@ static bool is_known(const struct columns *columns, size_t position) {
 static void detect_keyv(struct columns *columns, const struct row *row) {
     size_t *positions = columns->positions;
     size_t key = positions[COLUMN_KEY];
-    positions[COLUMN_KEY] = key != ROW_CELLS ? key : columns_position_of(row, "id");
-    bool is_keyv = positions[COLUMN_KEY] != ROW_CELLS && positions[COLUMN_VALUE] != ROW_CELLS;
+    positions[COLUMN_KEY] = key != ROW_CELLS_MAX ? key : columns_position_of(row, "id");
+    bool is_keyv =
+        positions[COLUMN_KEY] != ROW_CELLS_MAX && positions[COLUMN_VALUE] != ROW_CELLS_MAX;
     for (size_t i = 0; i < columns->width; i++) {
         is_keyv = is_keyv && is_known(columns, i);
     }
     if (!is_keyv) {
         positions[COLUMN_KEY] = key;
     }
-    if (!is_keyv || positions[COLUMN_NAMESPACE] == ROW_CELLS ||
-        positions[COLUMN_EXPIRES] == ROW_CELLS) {
-        positions[COLUMN_NAMESPACE] = ROW_CELLS;
-        positions[COLUMN_EXPIRES] = ROW_CELLS;
+    if (!is_keyv || positions[COLUMN_NAMESPACE] == ROW_CELLS_MAX ||
+        positions[COLUMN_EXPIRES] == ROW_CELLS_MAX) {
+        positions[COLUMN_NAMESPACE] = ROW_CELLS_MAX;
+        positions[COLUMN_EXPIRES] = ROW_CELLS_MAX;
     }
 }
 
@@ -73,7 +74,7 @@ static void detect_deno(struct columns *columns, const struct row *row) {
     size_t key = columns_position_of(row, "k");
     size_t value = columns_position_of(row, "v");
     size_t encoding = columns_position_of(row, "v_encoding");
-    if (key != ROW_CELLS && value != ROW_CELLS && encoding != ROW_CELLS) {
+    if (key != ROW_CELLS_MAX && value != ROW_CELLS_MAX && encoding != ROW_CELLS_MAX) {
         columns->positions[COLUMN_KEY] = key;
         columns->positions[COLUMN_VALUE] = value;
         columns->positions[COLUMN_ENCODING] = encoding;
@@ -82,38 +83,38 @@ static void detect_deno(struct columns *columns, const struct row *row) {
 }
 
 /* In a table with two columns, identifying one also identifies the other. */
-static void complete_pair(struct columns *columns, const struct row *row) {
+static void infer_other_column(struct columns *columns, const struct row *row) {
     size_t *positions = columns->positions;
-    if (columns->width != 2 || positions[COLUMN_TTL] != ROW_CELLS) {
+    if (columns->width != 2 || positions[COLUMN_TTL] != ROW_CELLS_MAX) {
         return;
     }
-    size_t key =
-        positions[COLUMN_KEY] != ROW_CELLS ? positions[COLUMN_KEY] : columns_position_of(row, "id");
-    if (key != ROW_CELLS && positions[COLUMN_VALUE] == ROW_CELLS) {
+    size_t key = positions[COLUMN_KEY] != ROW_CELLS_MAX ? positions[COLUMN_KEY]
+                                                        : columns_position_of(row, "id");
+    if (key != ROW_CELLS_MAX && positions[COLUMN_VALUE] == ROW_CELLS_MAX) {
         positions[COLUMN_KEY] = key;
         positions[COLUMN_VALUE] = 1 - key;
-    } else if (key == ROW_CELLS && positions[COLUMN_VALUE] != ROW_CELLS) {
+    } else if (key == ROW_CELLS_MAX && positions[COLUMN_VALUE] != ROW_CELLS_MAX) {
         positions[COLUMN_KEY] = 1 - positions[COLUMN_VALUE];
     }
 }
 
-bool columns_are_names(const struct row *row) {
+bool columns_is_header_row(const struct row *row) {
     struct columns columns = {.width = 0};
     find_positions(&columns, row);
     detect_keyv(&columns, row);
     detect_deno(&columns, row);
-    return columns.positions[COLUMN_KEY] != ROW_CELLS &&
-           columns.positions[COLUMN_VALUE] != ROW_CELLS;
+    return columns.positions[COLUMN_KEY] != ROW_CELLS_MAX &&
+           columns.positions[COLUMN_VALUE] != ROW_CELLS_MAX;
 }
 
-bool columns_may_be_names(const struct row *row) {
-    return columns_position_of(row, names[COLUMN_KEY]) != ROW_CELLS ||
-           columns_position_of(row, names[COLUMN_VALUE]) != ROW_CELLS;
+bool columns_may_be_header_row(const struct row *row) {
+    return columns_position_of(row, names[COLUMN_KEY]) != ROW_CELLS_MAX ||
+           columns_position_of(row, names[COLUMN_VALUE]) != ROW_CELLS_MAX;
 }
 
 void columns_use_default_order(struct columns *columns, size_t width) {
     for (size_t i = 0; i < COLUMNS; i++) {
-        columns->positions[i] = ROW_CELLS;
+        columns->positions[i] = ROW_CELLS_MAX;
     }
     columns->positions[COLUMN_KEY] = 0;
     columns->positions[COLUMN_VALUE] = 1;
@@ -122,12 +123,12 @@ void columns_use_default_order(struct columns *columns, size_t width) {
 
 /* --- expiries --------------------------------------------------------------------------------- */
 
-enum { PLAIN_NAME = 24 };
+enum { NORMALIZED_NAME_SIZE = 24 };
 
 /* Reduces a name to lowercase letters and digits, so "TTL (ms)" becomes "ttlms". May truncate. */
-static void simplify(struct slice name, char out[PLAIN_NAME]) {
+static void normalize_name(struct slice name, char out[NORMALIZED_NAME_SIZE]) {
     size_t size = 0;
-    for (size_t i = 0; i < name.size && size + 1 < PLAIN_NAME; i++) {
+    for (size_t i = 0; i < name.size && size + 1 < NORMALIZED_NAME_SIZE; i++) {
         if (name.data[i] < 0x80 && isalnum(name.data[i])) {
             out[size++] = (char)tolower(name.data[i]);
         }
@@ -165,28 +166,29 @@ static bool looks_like_expiry(const char *name) {
 
 /* Finds a TTL column with another name than ttl_ms. Returns false if a column looks like an expiry
  * but cannot be interpreted. */
-static bool find_ttl(struct columns *columns, const struct row *row, char reason[COLUMNS_REASON]) {
-    char name[PLAIN_NAME];
-    size_t doubtful = ROW_CELLS;
-    for (size_t i = 0; i < columns->width && columns->positions[COLUMN_TTL] == ROW_CELLS; i++) {
+static bool find_ttl(struct columns *columns, const struct row *row,
+                     char reason[COLUMNS_ERROR_SIZE]) {
+    char name[NORMALIZED_NAME_SIZE];
+    size_t doubtful = ROW_CELLS_MAX;
+    for (size_t i = 0; i < columns->width && columns->positions[COLUMN_TTL] == ROW_CELLS_MAX; i++) {
         if (is_known(columns, i)) {
             continue;
         }
-        simplify(row_cell(row, i), name);
+        normalize_name(row_cell(row, i), name);
         int64_t unit = ttl_unit(name);
         if (unit > 0) {
             columns->positions[COLUMN_TTL] = i;
             columns->ttl_unit_ms = unit;
             buffer_append_slice(&columns->ttl, settings_text_trim(row_cell(row, i)));
-        } else if (looks_like_expiry(name) && doubtful == ROW_CELLS) {
+        } else if (looks_like_expiry(name) && doubtful == ROW_CELLS_MAX) {
             doubtful = i;
         }
     }
-    if (columns->positions[COLUMN_TTL] != ROW_CELLS || doubtful == ROW_CELLS) {
+    if (columns->positions[COLUMN_TTL] != ROW_CELLS_MAX || doubtful == ROW_CELLS_MAX) {
         return true;
     }
     struct slice cell = settings_text_trim(row_cell(row, doubtful));
-    snprintf(reason, COLUMNS_REASON,
+    snprintf(reason, COLUMNS_ERROR_SIZE,
              "the column '%.*s' looks like an expiry, but its unit is unknown: name it ttl_ms, "
              "with the milliseconds that are left, or remove it",
              (int)(cell.size < 64 ? cell.size : 64), (const char *)cell.data);
@@ -196,15 +198,15 @@ static bool find_ttl(struct columns *columns, const struct row *row, char reason
 /* --- the header row --------------------------------------------------------------------------- */
 
 bool columns_parse_header(struct columns *columns, const struct row *row,
-                          char reason[COLUMNS_REASON]) {
+                          char reason[COLUMNS_ERROR_SIZE]) {
     columns->ttl.size = 0;
     find_positions(columns, row);
     detect_keyv(columns, row);
     detect_deno(columns, row);
-    complete_pair(columns, row);
-    if (columns->positions[COLUMN_KEY] == ROW_CELLS ||
-        columns->positions[COLUMN_VALUE] == ROW_CELLS) {
-        snprintf(reason, COLUMNS_REASON,
+    infer_other_column(columns, row);
+    if (columns->positions[COLUMN_KEY] == ROW_CELLS_MAX ||
+        columns->positions[COLUMN_VALUE] == ROW_CELLS_MAX) {
+        snprintf(reason, COLUMNS_ERROR_SIZE,
                  "cannot identify the key and value columns; name them key and value in the file");
         return false;
     }
@@ -212,7 +214,7 @@ bool columns_parse_header(struct columns *columns, const struct row *row,
         return false;
     }
     /* Its other columns are internal. */
-    bool is_deno = columns->positions[COLUMN_ENCODING] != ROW_CELLS;
+    bool is_deno = columns->positions[COLUMN_ENCODING] != ROW_CELLS_MAX;
     for (size_t i = 0; i < columns->width && !is_deno; i++) {
         struct slice name = settings_text_trim(row_cell(row, i));
         if (!is_known(columns, i) && name.size > 0) {

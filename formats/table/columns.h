@@ -22,11 +22,11 @@ enum column {
     COLUMNS
 };
 
-enum { COLUMNS_REASON = 256 };
+enum { COLUMNS_ERROR_SIZE = 256 };
 
 /* A zeroed struct is empty. */
 struct columns {
-    size_t positions[COLUMNS]; /* column positions; ROW_CELLS if absent */
+    size_t positions[COLUMNS]; /* column positions; ROW_CELLS_MAX if absent */
     size_t width;              /* number of columns up to the last named one */
     int64_t ttl_unit_ms;
     struct key_set others; /* names of columns that are left out */
@@ -35,15 +35,15 @@ struct columns {
 
 /* Counts the columns without the trailing blank ones that spreadsheets write. */
 size_t columns_width(const struct row *row);
-/* Returns the position of the named column, or ROW_CELLS if there is none. */
+/* Returns the position of the named column, or ROW_CELLS_MAX if there is none. */
 size_t columns_position_of(const struct row *row, const char *name);
 /* Whether the row is certainly a header. */
-bool columns_are_names(const struct row *row);
+bool columns_is_header_row(const struct row *row);
 /* Whether the row contains the name of the key or value column, possibly by coincidence. */
-bool columns_may_be_names(const struct row *row);
+bool columns_may_be_header_row(const struct row *row);
 /* Uses the first column as the key and the second as the value. */
 void columns_use_default_order(struct columns *columns, size_t width);
 /* Reads a header row. Returns false and fills `reason` if it is rejected. */
 bool columns_parse_header(struct columns *columns, const struct row *row,
-                          char reason[COLUMNS_REASON]);
+                          char reason[COLUMNS_ERROR_SIZE]);
 void columns_free(struct columns *columns);

@@ -2,8 +2,9 @@
 
 #include "base/json.h"
 
-static const char foreign[] = "invalid backslash escape for PostgreSQL's COPY format; for other "
-                              "tab-separated files use --format csv";
+static const char bad_escape_message[] =
+    "invalid backslash escape for PostgreSQL's COPY format; for other "
+    "tab-separated files use --format csv";
 
 /* Decodes the byte after a backslash. Returns 0 for an escape that COPY never writes. */
 static uint8_t unescape(uint8_t c) {
@@ -24,7 +25,7 @@ static bool parse_cell(struct slice cell, struct row *row) {
             c = ++i < cell.size ? unescape(cell.data[i]) : 0;
             has_escape = true;
             if (c == 0) {
-                row->reason = foreign;
+                row->reason = bad_escape_message;
                 return false;
             }
         }
@@ -35,7 +36,7 @@ static bool parse_cell(struct slice cell, struct row *row) {
     }
     /* JSON that is valid only before unescaping was not written by COPY. */
     if (has_escape && json_is_value(cell) && !json_is_value(row_cell(row, row->count - 1))) {
-        row->reason = foreign;
+        row->reason = bad_escape_message;
         return false;
     }
     return true;
@@ -44,7 +45,7 @@ static bool parse_cell(struct slice cell, struct row *row) {
 enum row_status copy_text_read(struct slice text, bool is_whole, struct row *row, size_t *used) {
     const uint8_t *end = text.size > 0 ? memchr(text.data, '\n', text.size) : NULL;
     if (end == NULL && !is_whole) {
-        return ROW_MORE;
+        return ROW_INCOMPLETE;
     }
     size_t size = end != NULL ? (size_t)(end - text.data) : text.size;
     *used = size + (end != NULL);

@@ -45,7 +45,7 @@ static enum row_status read_quoted(struct slice text, bool is_whole, size_t *at,
         buffer_append(&row->text, start, end != NULL ? size : 0);
         *at += size + 1;
         if (end == NULL || (*at == text.size && !is_whole)) {
-            return is_whole ? bad(row, "a quoted cell has no closing quote") : ROW_MORE;
+            return is_whole ? bad(row, "a quoted cell has no closing quote") : ROW_INCOMPLETE;
         }
         if (*at == text.size || text.data[*at] != '"') {
             return ROW_OK;
@@ -83,7 +83,7 @@ enum row_status csv_read(struct slice text, bool is_whole, char separator, struc
             return status;
         }
         if (at == text.size && !is_whole) {
-            return ROW_MORE;
+            return ROW_INCOMPLETE;
         }
         if (!row_end_cell(row, false)) {
             return ROW_BAD;
@@ -100,7 +100,7 @@ enum row_status csv_read(struct slice text, bool is_whole, char separator, struc
     /* CR LF is one line ending, so a CR at the end of the buffer needs more input. */
     if (at < text.size && text.data[at] == '\r') {
         if (at + 1 == text.size && !is_whole) {
-            return ROW_MORE;
+            return ROW_INCOMPLETE;
         }
         at += at + 1 < text.size && text.data[at + 1] == '\n';
     }

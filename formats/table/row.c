@@ -6,7 +6,7 @@ void row_clear(struct row *row) {
 }
 
 bool row_end_cell(struct row *row, bool is_null) {
-    if (row->count == ROW_CELLS) {
+    if (row->count == ROW_CELLS_MAX) {
         row->reason = "a row has more than 32 columns";
         return false;
     }

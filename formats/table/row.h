@@ -5,21 +5,21 @@
 
 #include "base/bytes.h"
 
-enum { ROW_CELLS = 32 };
+enum { ROW_CELLS_MAX = 32 };
 
 /* A zeroed struct is empty. */
 struct row {
     struct buffer text; /* all cells, concatenated */
-    size_t ends[ROW_CELLS];
-    bool is_null[ROW_CELLS];
-    bool is_quoted[ROW_CELLS]; /* CSV: leading and trailing spaces are significant */
+    size_t ends[ROW_CELLS_MAX];
+    bool is_null[ROW_CELLS_MAX];
+    bool is_quoted[ROW_CELLS_MAX]; /* CSV: leading and trailing spaces are significant */
     size_t count;
     const char *reason; /* static error message for ROW_BAD */
 };
 
 enum row_status {
     ROW_OK,
-    ROW_MORE, /* the text ends within the row */
+    ROW_INCOMPLETE, /* the text ends within the row */
     ROW_BAD,
     ROW_NONE /* what was read holds no row */
 };

@@ -4,13 +4,13 @@
 #include "formats/table/copy_text.h"
 #include "formats/table/sql_value.h"
 
-enum { SQL_OTHERS = 5 };
+enum { SKIPPED_TABLE_NAMES_MAX = 5 };
 
-struct reading {
+struct parser {
     struct sql_dump *dump;
     struct sql_text text;
     struct row *row;
-    enum sql_names *names;
+    enum sql_row_kind *names;
 };
 
 static bool parse_any(struct sql_text *text, const char *const *words, size_t count) {
@@ -61,18 +61,18 @@ static bool is_wanted(const struct sql_dump *dump, const struct table_name *name
 }
 
 /* Tables with the same name in different databases must not be merged. */
-static enum row_status note_found(struct reading *reading, const struct table_name *name) {
-    struct sql_dump *dump = reading->dump;
+static enum row_status record_table_database(struct parser *parser, const struct table_name *name) {
+    struct sql_dump *dump = parser->dump;
     if (dump->found && !slice_equal(buffer_slice(&dump->database), buffer_slice(&name->database))) {
         return sql_fail(
-            &reading->text,
+            &parser->text,
             "several databases in the dump have a table of this name; use --table DATABASE.TABLE");
     }
     if (!dump->found) {
         buffer_append_slice(&dump->database, buffer_slice(&name->database));
     }
     dump->found = true;
-    dump->begins = true;
+    dump->starts_statement = true;
     return ROW_OK;
 }
 
@@ -90,19 +90,19 @@ static uint32_t find_bytea_cells(const struct sql_dump *dump, const struct row *
 }
 
 /* Reads the optional column list (NAME, ...), which defaults to that of CREATE TABLE. */
-static enum row_status parse_columns(struct reading *reading) {
-    struct sql_text *text = &reading->text;
+static enum row_status parse_columns(struct parser *parser) {
+    struct sql_text *text = &parser->text;
     if (!sql_accept_char(text, '(')) {
-        if (reading->dump->columns.count > 0) {
-            row_copy(reading->row, &reading->dump->columns);
-            *reading->names = SQL_IS_CREATED;
+        if (parser->dump->columns.count > 0) {
+            row_copy(parser->row, &parser->dump->columns);
+            *parser->names = SQL_CREATE_TABLE_COLUMNS;
         }
         return ROW_OK;
     }
-    *reading->names = SQL_IS_NAMES;
+    *parser->names = SQL_STATEMENT_COLUMNS;
     do {
-        enum row_status status = sql_parse_name(text, &reading->row->text);
-        if (status != ROW_OK || !row_end_cell(reading->row, false)) {
+        enum row_status status = sql_parse_name(text, &parser->row->text);
+        if (status != ROW_OK || !row_end_cell(parser->row, false)) {
             return status != ROW_OK ? status : ROW_BAD;
         }
     } while (sql_accept_char(text, ','));
@@ -171,12 +171,12 @@ static void record_columns(struct sql_dump *dump, struct sql_text *text) {
     row_clear(columns);
 }
 
-static enum row_status read_create(struct reading *reading) {
+static enum row_status read_create(struct parser *parser) {
     static const char *const kinds[] = {"TEMP",  "TEMPORARY", "UNLOGGED", "GLOBAL",
                                         "LOCAL", "OR",        "REPLACE"};
     static const char *const with_body[] = {"TRIGGER", "FUNCTION", "PROCEDURE"};
     static const char *const conditions[] = {"IF", "NOT", "EXISTS"};
-    struct sql_text *text = &reading->text;
+    struct sql_text *text = &parser->text;
     while (TAKE_ANY(text, kinds)) {
     }
     if (!sql_accept_word(text, "TABLE")) {
@@ -190,8 +190,8 @@ static enum row_status read_create(struct reading *reading) {
     inner.text.size = text->at;
     inner.is_whole = true;
     if (status == ROW_NONE && parse_table(&inner, &name) == ROW_OK &&
-        is_wanted(reading->dump, &name)) {
-        record_columns(reading->dump, &inner);
+        is_wanted(parser->dump, &name)) {
+        record_columns(parser->dump, &inner);
     }
     name_free(&name);
     return status;
@@ -201,16 +201,16 @@ static enum row_status read_create(struct reading *reading) {
 
 /* Reads the table name of INSERT INTO or COPY. For the requested table, sets *wanted and stores the
  * column names in the row. */
-static enum row_status enter_table(struct reading *reading, bool *wanted) {
-    struct sql_dump *dump = reading->dump;
+static enum row_status enter_table(struct parser *parser, bool *wanted) {
+    struct sql_dump *dump = parser->dump;
     struct table_name name = {.table = {0}};
-    enum row_status status = parse_table(&reading->text, &name);
+    enum row_status status = parse_table(&parser->text, &name);
     *wanted = status == ROW_OK && is_wanted(dump, &name);
     if (*wanted) {
-        status = parse_columns(reading);
-        dump->bytea_cells = find_bytea_cells(dump, reading->row);
-        status = status == ROW_OK ? note_found(reading, &name) : status;
-    } else if (status == ROW_OK && dump->others.count < SQL_OTHERS) {
+        status = parse_columns(parser);
+        dump->bytea_cells = find_bytea_cells(dump, parser->row);
+        status = status == ROW_OK ? record_table_database(parser, &name) : status;
+    } else if (status == ROW_OK && dump->others.count < SKIPPED_TABLE_NAMES_MAX) {
         key_set_add(&dump->others, buffer_slice(&name.table));
     }
     name_free(&name);
@@ -228,21 +228,21 @@ static enum row_status parse_values_word(struct sql_text *text) {
         return ROW_OK;
     }
     return text->text.size - start < LONGEST && !text->is_whole
-               ? ROW_MORE
+               ? ROW_INCOMPLETE
                : sql_fail(text, "unsupported SQL statement");
 }
 
-static enum row_status read_insert(struct reading *reading) {
+static enum row_status read_insert(struct parser *parser) {
     static const char *const before[] = {"OR",       "IGNORE",       "REPLACE", "ABORT",
                                          "ROLLBACK", "FAIL",         "DELAYED", "LOW_PRIORITY",
                                          "INTO",     "HIGH_PRIORITY"};
-    struct sql_text *text = &reading->text;
+    struct sql_text *text = &parser->text;
     bool wanted;
     while (TAKE_ANY(text, before)) {
     }
     sql_skip_space(text);
     text->dialect->has_backticks = text->dialect->has_backticks || sql_peek(text, 0) == '`';
-    enum row_status status = enter_table(reading, &wanted);
+    enum row_status status = enter_table(parser, &wanted);
     if (status == ROW_OK && !wanted) {
         return sql_skip_simple(text);
     }
@@ -250,15 +250,15 @@ static enum row_status read_insert(struct reading *reading) {
     if (status != ROW_OK) {
         return status;
     }
-    reading->dump->state = SQL_VALUES;
-    return *reading->names != SQL_IS_ROW ? ROW_OK : ROW_NONE;
+    parser->dump->state = SQL_VALUES;
+    return *parser->names != SQL_DATA_ROW ? ROW_OK : ROW_NONE;
 }
 
-static enum row_status read_copy(struct reading *reading) {
-    struct sql_text *text = &reading->text;
+static enum row_status read_copy(struct parser *parser) {
+    struct sql_text *text = &parser->text;
     bool wanted;
     text->dialect->strings = SQL_STRINGS_PLAIN;
-    enum row_status status = enter_table(reading, &wanted);
+    enum row_status status = enter_table(parser, &wanted);
     status = status == ROW_OK ? sql_skip_statement(text, false) : status;
     if (status != ROW_NONE) {
         return status;
@@ -269,38 +269,38 @@ static enum row_status read_copy(struct reading *reading) {
         return sql_at_end(text);
     }
     text->at = (size_t)(end + 1 - text->text.data);
-    reading->dump->state = wanted ? SQL_COPY : SQL_COPY_OTHER;
-    return *reading->names != SQL_IS_ROW ? ROW_OK : ROW_NONE;
+    parser->dump->state = wanted ? SQL_COPY : SQL_COPY_SKIPPED_TABLE;
+    return *parser->names != SQL_DATA_ROW ? ROW_OK : ROW_NONE;
 }
 
 /* --- other statements ------------------------------------------------------------------------- */
 
 /* UPDATE, DELETE and TRUNCATE are skipped for other tables. The latter two are also harmless before
  * the first row. */
-static enum row_status read_change(struct reading *reading, bool is_update) {
+static enum row_status read_update_or_delete(struct parser *parser, bool is_update) {
     static const char *const before[] = {"LOW_PRIORITY", "IGNORE", "QUICK",
                                          "FROM",         "TABLE",  "ONLY"};
-    struct sql_text *text = &reading->text;
+    struct sql_text *text = &parser->text;
     struct table_name name = {.table = {0}};
     while (TAKE_ANY(text, before)) {
     }
     enum row_status status = parse_table(text, &name);
-    bool wanted = status == ROW_OK && is_wanted(reading->dump, &name);
+    bool wanted = status == ROW_OK && is_wanted(parser->dump, &name);
     name_free(&name);
-    if (wanted && (is_update || reading->dump->found)) {
+    if (wanted && (is_update || parser->dump->found)) {
         return sql_fail(text, "the dump updates or deletes rows of the table; create a dump that "
                               "has only INSERT statements");
     }
     return status == ROW_OK ? sql_skip_simple(text) : status;
 }
 
-static enum row_status read_use(struct reading *reading) {
+static enum row_status read_use(struct parser *parser) {
     struct buffer name = {0};
-    enum row_status status = sql_parse_name(&reading->text, &name);
+    enum row_status status = sql_parse_name(&parser->text, &name);
     if (status == ROW_OK) {
-        struct buffer *database = &reading->dump->dialect.database;
+        struct buffer *database = &parser->dump->dialect.database;
         buffer_assign(database, buffer_slice(&name));
-        status = sql_skip_simple(&reading->text);
+        status = sql_skip_simple(&parser->text);
     }
     buffer_free(&name);
     return status;
@@ -341,10 +341,10 @@ static enum row_status skip_delimited(struct sql_text *text) {
     return line.size > 0 ? ROW_NONE : sql_at_end(text);
 }
 
-static enum row_status read_other(struct reading *reading) {
+static enum row_status read_other(struct parser *parser) {
     static const char *const sqlite_keywords[] = {"PRAGMA", "BEGIN TRANSACTION"};
     static const char *const mysql_keywords[] = {"LOCK"};
-    struct sql_text *text = &reading->text;
+    struct sql_text *text = &parser->text;
     struct sql_dialect *dialect = text->dialect;
     size_t start = text->at;
     if (sql_accept_word(text, "ROLLBACK")) {
@@ -364,36 +364,36 @@ static enum row_status read_other(struct reading *reading) {
     return status;
 }
 
-static enum row_status read_statement(struct reading *reading) {
+static enum row_status read_statement(struct parser *parser) {
     static const char *const inserts[] = {"INSERT", "REPLACE"};
     static const char *const removals[] = {"DELETE", "TRUNCATE"};
-    struct sql_text *text = &reading->text;
-    text->is_between = true;
+    struct sql_text *text = &parser->text;
+    text->is_between_statements = true;
     sql_skip_space(text);
-    text->is_between = false;
+    text->is_between_statements = false;
     if (text->at == text->text.size) {
-        return text->is_whole ? ROW_NONE : ROW_MORE;
+        return text->is_whole ? ROW_NONE : ROW_INCOMPLETE;
     }
-    return TAKE_ANY(text, inserts)              ? read_insert(reading)
-           : sql_accept_word(text, "COPY")      ? read_copy(reading)
-           : sql_accept_word(text, "CREATE")    ? read_create(reading)
-           : sql_accept_word(text, "UPDATE")    ? read_change(reading, true)
-           : TAKE_ANY(text, removals)           ? read_change(reading, false)
-           : sql_accept_word(text, "USE")       ? read_use(reading)
+    return TAKE_ANY(text, inserts)              ? read_insert(parser)
+           : sql_accept_word(text, "COPY")      ? read_copy(parser)
+           : sql_accept_word(text, "CREATE")    ? read_create(parser)
+           : sql_accept_word(text, "UPDATE")    ? read_update_or_delete(parser, true)
+           : TAKE_ANY(text, removals)           ? read_update_or_delete(parser, false)
+           : sql_accept_word(text, "USE")       ? read_use(parser)
            : sql_accept_word(text, "DELIMITER") ? skip_delimited(text)
-                                                : read_other(reading);
+                                                : read_other(parser);
 }
 
 /* --- values ----------------------------------------------------------------------------------- */
 
 /* Reads (VALUE, ...) and a following comma. Anything other than a comma ends the statement. */
-static enum row_status read_values(struct reading *reading) {
-    struct sql_text *text = &reading->text;
+static enum row_status read_values(struct parser *parser) {
+    struct sql_text *text = &parser->text;
     if (!sql_accept_char(text, '(')) {
         return text->at == text->text.size ? sql_at_end(text) : sql_fail(text, "expected a (");
     }
     do {
-        enum row_status status = sql_parse_value(text, reading->row);
+        enum row_status status = sql_parse_value(text, parser->row);
         if (status != ROW_OK) {
             return status;
         }
@@ -406,46 +406,46 @@ static enum row_status read_values(struct reading *reading) {
     }
     enum row_status status = sql_skip_simple(text);
     if (status == ROW_NONE) {
-        reading->dump->state = SQL_STATEMENTS;
+        parser->dump->state = SQL_STATEMENTS;
         status = ROW_OK;
     }
     return status;
 }
 
 /* Skips the COPY rows of another table, with any number of columns, up to the end marker. */
-static enum row_status skip_copied(struct reading *reading) {
-    enum { PORTION = 1 << 16 };
-    while (reading->text.at < PORTION) {
-        struct slice line = next_line(&reading->text);
+static enum row_status skip_copy_data(struct parser *parser) {
+    enum { SKIP_CHUNK_BYTES = 1 << 16 };
+    while (parser->text.at < SKIP_CHUNK_BYTES) {
+        struct slice line = next_line(&parser->text);
         if (line.size == 0) {
-            return reading->text.at > 0 ? ROW_NONE : sql_at_end(&reading->text);
+            return parser->text.at > 0 ? ROW_NONE : sql_at_end(&parser->text);
         }
         if (slice_equal(settings_text_trim(line), slice_of("\\."))) {
-            reading->dump->state = SQL_STATEMENTS;
+            parser->dump->state = SQL_STATEMENTS;
             break;
         }
     }
     return ROW_NONE;
 }
 
-static enum row_status read_copied(struct reading *reading) {
-    struct sql_text *text = &reading->text;
+static enum row_status read_copy_row(struct parser *parser) {
+    struct sql_text *text = &parser->text;
     if (text->text.size == 0) {
         return sql_at_end(text);
     }
-    enum row_status status = copy_text_read(text->text, text->is_whole, reading->row, &text->at);
+    enum row_status status = copy_text_read(text->text, text->is_whole, parser->row, &text->at);
     if (status == ROW_OK && text->text.data[text->at - 1] != '\n') {
         return sql_at_end(text); /* the last value may be truncated */
     }
     if (status == ROW_NONE) {
-        reading->dump->state = SQL_STATEMENTS;
+        parser->dump->state = SQL_STATEMENTS;
     }
     return status;
 }
 
 /* --- the whole dump --------------------------------------------------------------------------- */
 
-bool sql_dump_is(struct slice text) {
+bool is_sql_dump(struct slice text) {
     static const char *const first[] = {"PRAGMA", "BEGIN", "CREATE",  "INSERT",  "COPY",
                                         "SET",    "START", "USE",     "LOCK",    "DROP",
                                         "DELETE", "ALTER", "REPLACE", "TRUNCATE"};
@@ -462,40 +462,39 @@ bool sql_dump_is(struct slice text) {
 }
 
 enum row_status sql_dump_read(struct sql_dump *dump, struct slice text, bool is_whole,
-                              struct row *row, enum sql_names *names, size_t *used) {
-    struct reading reading = {
-        .dump = dump,
-        .text = {.text = text, .is_whole = is_whole, .dialect = &dump->dialect},
-        .row = row,
-        .names = names};
-    enum sql_strings strings = dump->dialect.strings;
+                              struct row *row, enum sql_row_kind *names, size_t *used) {
+    struct parser parser = {.dump = dump,
+                            .text = {.text = text, .is_whole = is_whole, .dialect = &dump->dialect},
+                            .row = row,
+                            .names = names};
+    enum sql_string_escaping strings = dump->dialect.strings;
     enum row_status status;
     row_clear(row);
     row->reason = NULL;
-    *names = SQL_IS_ROW;
+    *names = SQL_DATA_ROW;
     switch (dump->state) {
     case SQL_STATEMENTS:
-        status = read_statement(&reading);
+        status = read_statement(&parser);
         break;
     case SQL_VALUES:
-        status = read_values(&reading);
+        status = read_values(&parser);
         break;
     case SQL_COPY:
-        status = read_copied(&reading);
+        status = read_copy_row(&parser);
         break;
     default:
-        status = skip_copied(&reading);
+        status = skip_copy_data(&parser);
         break;
     }
-    if (status == ROW_OK && *names == SQL_IS_ROW && dump->bytea_cells != 0) {
-        status = sql_decode_bytea(&reading.text, row, dump->bytea_cells);
+    if (status == ROW_OK && *names == SQL_DATA_ROW && dump->bytea_cells != 0) {
+        status = sql_decode_bytea(&parser.text, row, dump->bytea_cells);
     }
-    if (status == ROW_MORE) {
+    if (status == ROW_INCOMPLETE) {
         dump->dialect.strings =
             strings; /* a later dialect setting must not apply to earlier text */
     }
-    row->reason = reading.text.reason != NULL ? reading.text.reason : row->reason;
-    *used = reading.text.at;
+    row->reason = parser.text.reason != NULL ? parser.text.reason : row->reason;
+    *used = parser.text.at;
     return status;
 }
 

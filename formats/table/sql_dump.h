@@ -6,7 +6,7 @@
 #include "base/key_set.h"
 #include "formats/table/sql_text.h"
 
-enum sql_state { SQL_STATEMENTS, SQL_VALUES, SQL_COPY, SQL_COPY_OTHER };
+enum sql_state { SQL_STATEMENTS, SQL_VALUES, SQL_COPY, SQL_COPY_SKIPPED_TABLE };
 
 /* Starts as {.table = name}, which may be DATABASE.NAME. */
 struct sql_dump {
@@ -15,7 +15,7 @@ struct sql_dump {
     enum sql_state state;
     bool found;             /* the table has been seen */
     struct buffer database; /* the database in which it was seen */
-    bool begins;            /* a new statement begins, which may have other columns */
+    bool starts_statement;  /* a new statement begins, which may have other columns */
     struct row columns;     /* of the table, as CREATE TABLE names them */
     uint32_t bytea_columns; /* a bit for each of `columns` that has the type bytea */
     uint32_t bytea_cells;   /* the same, in the column order of the current statement */
@@ -23,17 +23,17 @@ struct sql_dump {
 };
 
 /* The kind of row that sql_dump_read() returned. */
-enum sql_names {
-    SQL_IS_ROW,
-    SQL_IS_NAMES,  /* the column names of the current statement */
-    SQL_IS_CREATED /* the column names from CREATE TABLE */
+enum sql_row_kind {
+    SQL_DATA_ROW,
+    SQL_STATEMENT_COLUMNS,   /* the column names of the current statement */
+    SQL_CREATE_TABLE_COLUMNS /* the column names from CREATE TABLE */
 };
 
 /* Whether a text begins like such a dump. */
-bool sql_dump_is(struct slice text);
+bool is_sql_dump(struct slice text);
 
 /* Consumes *used bytes at the start of `text`. Returns ROW_OK for a data row or column names, and
  * ROW_NONE if it skipped something else. Call it repeatedly until the text is consumed. */
 enum row_status sql_dump_read(struct sql_dump *dump, struct slice text, bool is_whole,
-                              struct row *row, enum sql_names *names, size_t *used);
+                              struct row *row, enum sql_row_kind *names, size_t *used);
 void sql_dump_free(struct sql_dump *dump);

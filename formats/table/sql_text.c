@@ -12,7 +12,7 @@ enum row_status sql_fail(struct sql_text *text, const char *reason) {
 
 enum row_status sql_at_end(struct sql_text *text) {
     return text->is_whole ? sql_fail(text, "the dump is truncated: it ends within a statement")
-                          : ROW_MORE;
+                          : ROW_INCOMPLETE;
 }
 
 int sql_peek(const struct sql_text *text, size_t ahead) {
@@ -68,7 +68,7 @@ void sql_detect_dialect(struct sql_dialect *dialect, struct slice statement) {
 static void detect_from_comment(struct sql_dialect *dialect, struct slice comment) {
     static const struct {
         const char *name;
-        enum sql_strings strings;
+        enum sql_string_escaping strings;
     } programs[] = {{"PostgreSQL", SQL_STRINGS_PLAIN},
                     {"SQLite", SQL_STRINGS_PLAIN},
                     {"MySQL", SQL_STRINGS_ESCAPED},
@@ -129,7 +129,7 @@ void sql_skip_space(struct sql_text *text) {
         struct slice passed = slice_make(text->text.data + start, text->at - start);
         if (is_command) {
             detect_from_command(text->dialect, passed);
-        } else if (c == '\\' && text->is_between) {
+        } else if (c == '\\' && text->is_between_statements) {
             detect_from_psql(text->dialect, passed);
         } else if (c != '\\') {
             detect_from_comment(text->dialect, passed);
@@ -240,7 +240,7 @@ static bool can_be_escaped(struct slice raw) {
 }
 
 /* Guesses the dialect from a string. Values are often JSON that is valid in only one dialect. */
-static enum sql_strings detect_escaping(struct slice raw, bool has_quote) {
+static enum sql_string_escaping detect_escaping(struct slice raw, bool has_quote) {
     struct buffer other = {0};
     unescape(raw, &other);
     bool is_escaped = json_is_value(buffer_slice(&other));
@@ -268,7 +268,7 @@ static enum row_status check_escapes(struct sql_text *text, struct slice raw) {
 static enum row_status classify_string(struct sql_text *text, size_t start, struct buffer *raw,
                                        bool has_quote) {
     struct sql_dialect *dialect = text->dialect;
-    enum sql_strings found = detect_escaping(buffer_slice(raw), has_quote);
+    enum sql_string_escaping found = detect_escaping(buffer_slice(raw), has_quote);
     if (found == SQL_STRINGS_UNKNOWN && !dialect->defaults_to_plain && dialect->has_backticks) {
         found = SQL_STRINGS_ESCAPED;
     }
@@ -299,12 +299,12 @@ static enum row_status parse_escape_string(struct sql_text *text, struct buffer 
 }
 
 static enum row_status parse_plain(struct sql_text *text, struct buffer *raw, struct buffer *out) {
-    const enum sql_strings *strings = &text->dialect->strings;
+    const enum sql_string_escaping *strings = &text->dialect->strings;
     size_t start = text->at;
     bool has_quote = false;
     enum row_status status = skip_quoted(text, *strings != SQL_STRINGS_PLAIN, raw, &has_quote);
     bool has_backslash = raw->size > 0 && memchr(raw->data, '\\', raw->size) != NULL;
-    if (status != ROW_MORE && has_backslash && *strings == SQL_STRINGS_UNKNOWN) {
+    if (status != ROW_INCOMPLETE && has_backslash && *strings == SQL_STRINGS_UNKNOWN) {
         status = classify_string(text, start, raw, has_quote);
     }
     if (*strings == SQL_STRINGS_ESCAPED) {
@@ -347,7 +347,7 @@ enum row_status sql_parse_name(struct sql_text *text, struct buffer *out) {
 /* --- statements ------------------------------------------------------------------------------- */
 
 /* Skips a dollar-quoted string, $$...$$ or $TAG$...$TAG$. */
-static void skip_dollars(struct sql_text *text) {
+static void skip_dollar_quoted(struct sql_text *text) {
     size_t size = 1;
     while (sql_is_word(sql_peek(text, size)) && sql_peek(text, size) != '$') {
         size++;
@@ -394,7 +394,7 @@ enum row_status sql_skip_token(struct sql_text *text, unsigned *depth) {
     } else if (c == '"' || c == '`') {
         status = skip_quoted(text, c == '"' && is_mysql, &ignored, &has_quote);
     } else if (c == '$' && !is_mysql) {
-        skip_dollars(text);
+        skip_dollar_quoted(text);
     } else if (sql_is_word(c)) {
         status = skip_word(text, &ignored, depth);
     } else {
@@ -421,7 +421,7 @@ enum row_status sql_skip_statement(struct sql_text *text, bool has_body) {
 
 enum row_status sql_skip_simple(struct sql_text *text) {
     enum row_status status = sql_skip_statement(text, false);
-    if (status != ROW_MORE && text->insert_at > 0) {
+    if (status != ROW_INCOMPLETE && text->insert_at > 0) {
         text->at = text->insert_at;
         return sql_fail(text, "an INSERT within another statement: is a ; missing before it?");
     }

@@ -7,7 +7,7 @@
 
 #include "formats/table/row.h"
 
-enum sql_strings {
+enum sql_string_escaping {
     SQL_STRINGS_UNKNOWN,
     SQL_STRINGS_PLAIN,  /* a backslash is literal */
     SQL_STRINGS_ESCAPED /* a backslash begins an escape */
@@ -15,7 +15,7 @@ enum sql_strings {
 
 /* The dialect and other state that persists between statements. Zero means unknown. */
 struct sql_dialect {
-    enum sql_strings strings;
+    enum sql_string_escaping strings;
     bool has_backticks;     /* around names, as MySQL has them */
     bool defaults_to_plain; /* treat an ambiguous string as plain instead of rejecting it */
     struct buffer database; /* from the latest USE or \connect */
@@ -30,14 +30,14 @@ struct sql_text {
     bool is_whole;
     const char *reason; /* the error message for ROW_BAD */
     struct sql_dialect *dialect;
-    bool is_between;     /* between statements, where \connect takes effect */
-    bool follows_insert; /* the previous word was INSERT or REPLACE */
-    size_t insert_at;    /* offset after an INSERT INTO in the skipped statement, or 0 */
+    bool is_between_statements; /* between statements, where \connect takes effect */
+    bool follows_insert;        /* the previous word was INSERT or REPLACE */
+    size_t insert_at;           /* offset after an INSERT INTO in the skipped statement, or 0 */
 };
 
 /* Records the reason and returns ROW_BAD. */
 enum row_status sql_fail(struct sql_text *text, const char *reason);
-/* Returns ROW_MORE, or ROW_BAD at the end of the input. */
+/* Returns ROW_INCOMPLETE, or ROW_BAD at the end of the input. */
 enum row_status sql_at_end(struct sql_text *text);
 
 /* Returns the byte at offset `ahead` from the position, or -1 past the end. */

@@ -64,7 +64,7 @@ static enum row_status parse_bare(struct sql_text *text, struct buffer *out, boo
 static enum row_status refuse_call(struct sql_text *text) {
     enum { TOKEN_MAX = 16 }; /* near the end of the text, the token may just be incomplete */
     return !text->is_whole && text->text.size - text->at < TOKEN_MAX
-               ? ROW_MORE
+               ? ROW_INCOMPLETE
                : sql_fail(text, "a value contains an unsupported function call");
 }
 

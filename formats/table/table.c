@@ -10,7 +10,7 @@
 #include "formats/table/copy_text.h"
 #include "formats/table/csv.h"
 
-enum { TABLES_NAMED = 4 };
+enum { TABLES_IN_ERROR_MAX = 4 };
 
 static bool is_keyv(struct slice value) {
     static const char start[] = "{\"value\":";
@@ -28,7 +28,7 @@ static enum error_code use_default_order(struct table *table, const struct windo
     const struct row *row = &table->row;
     columns_use_default_order(&table->columns,
                               table->format == TABLE_CSV ? columns_width(row) : row->count);
-    if (table->format != TABLE_SQL && columns_may_be_names(row)) {
+    if (table->format != TABLE_SQL && columns_may_be_header_row(row)) {
         return window_refuse(window,
                              "cannot tell whether the first row is a header; name its columns key "
                              "and value, or add the header row key,value",
@@ -45,8 +45,8 @@ static enum error_code use_default_order(struct table *table, const struct windo
 
 static enum error_code parse_names(struct table *table, const struct window *window,
                                    struct error *error) {
-    char reason[COLUMNS_REASON];
-    table->has_names = true;
+    char reason[COLUMNS_ERROR_SIZE];
+    table->has_column_names = true;
     return columns_parse_header(&table->columns, &table->row, reason)
                ? ERROR_NONE
                : window_refuse(window, reason, error);
@@ -143,7 +143,7 @@ static enum error_code parse_deno(struct table *table, const struct window *wind
     bool ok = deno_key_of_row(&deno, *key);
     deno.out = &table->value;
     ok = ok && deno_value_of_row(&deno, *value, encoding);
-    table->is_converted = deno.is_changed;
+    table->had_non_json_value = deno.had_non_json_type;
     *key = buffer_slice(&table->key);
     *value = buffer_slice(&table->value);
     return ok ? ERROR_NONE : window_refuse(window, deno.reason, error);
@@ -175,7 +175,7 @@ static enum error_code parse_row(struct table *table, const struct window *windo
     }
     *key = row_cell(row, positions[COLUMN_KEY]);
     *value = row_cell(row, positions[COLUMN_VALUE]);
-    if (positions[COLUMN_ENCODING] != ROW_CELLS) {
+    if (positions[COLUMN_ENCODING] != ROW_CELLS_MAX) {
         return parse_deno(table, window, key, value, error);
     }
     struct slice ttl = settings_text_trim(row_cell(row, positions[COLUMN_TTL]));
@@ -188,25 +188,26 @@ static enum error_code parse_row(struct table *table, const struct window *windo
 }
 
 /* Detects a header that is not the first row. After a real header, quoted names are data. */
-static bool are_late_names(const struct table *table) {
+static bool is_misplaced_header(const struct table *table) {
     const struct row *row = &table->row;
-    return table->format != TABLE_SQL && table->has_begun && columns_are_names(row) &&
-           columns_position_of(row, "key") != ROW_CELLS &&
-           !(table->has_names && row->is_quoted[0] && row->is_quoted[1]);
+    return table->format != TABLE_SQL && table->has_begun && columns_is_header_row(row) &&
+           columns_position_of(row, "key") != ROW_CELLS_MAX &&
+           !(table->has_column_names && row->is_quoted[0] && row->is_quoted[1]);
 }
 
 /* Classifies the row. *is_entry is true for data and false for a header. */
 static enum error_code interpret_row(struct table *table, const struct window *window,
-                                     enum sql_names names, bool *is_entry, struct error *error) {
+                                     enum sql_row_kind names, bool *is_entry, struct error *error) {
     bool is_first = !table->has_begun;
-    if (are_late_names(table)) {
+    if (is_misplaced_header(table)) {
         return window_refuse(window, "the header row must come first: remove the lines above it",
                              error);
     }
-    bool are_names = names == SQL_IS_NAMES ||
-                     (is_first && (table->format != TABLE_SQL || names == SQL_IS_CREATED) &&
-                      columns_are_names(&table->row));
-    *is_entry = !are_names && names == SQL_IS_ROW;
+    bool are_names =
+        names == SQL_STATEMENT_COLUMNS ||
+        (is_first && (table->format != TABLE_SQL || names == SQL_CREATE_TABLE_COLUMNS) &&
+         columns_is_header_row(&table->row));
+    *is_entry = !are_names && names == SQL_DATA_ROW;
     table->has_begun = table->has_begun || are_names || *is_entry;
     if (are_names) {
         return parse_names(table, window, error);
@@ -221,7 +222,7 @@ static enum row_status find_separator(struct table *table, struct slice text, bo
                                       size_t *used) {
     static const char mark[] = "sep=";
     if (text.size < 6 && !is_whole) {
-        return ROW_MORE;
+        return ROW_INCOMPLETE;
     }
     if (text.data[0] == '\n' || text.data[0] == '\r') {
         *used = 1;
@@ -254,14 +255,14 @@ static enum row_status read_csv(struct table *table, struct slice text, bool is_
 }
 
 static enum row_status read_row(struct table *table, struct slice text, bool is_whole,
-                                enum sql_names *names, size_t *used) {
+                                enum sql_row_kind *names, size_t *used) {
     enum row_status status;
-    *names = SQL_IS_ROW;
+    *names = SQL_DATA_ROW;
     switch (table->format) {
     case TABLE_SQL:
         status = sql_dump_read(&table->sql, text, is_whole, &table->row, names, used);
-        table->has_begun = table->has_begun && !table->sql.begins;
-        table->sql.begins = false;
+        table->has_begun = table->has_begun && !table->sql.starts_statement;
+        table->sql.starts_statement = false;
         return status;
     case TABLE_COPY:
         return copy_text_read(text, is_whole, &table->row, used);
@@ -276,7 +277,7 @@ static void list_tables(const struct key_set *tables, char *out, size_t capacity
     size_t at = 0;
     size_t used = 0;
     unsigned n = 0;
-    for (; n < TABLES_NAMED && used < capacity && key_set_next(tables, &at, &name); n++) {
+    for (; n < TABLES_IN_ERROR_MAX && used < capacity && key_set_next(tables, &at, &name); n++) {
         used += (size_t)snprintf(out + used, capacity - used, "%s%.*s", n > 0 ? ", " : "",
                                  (int)name.size, (const char *)name.data);
     }
@@ -345,10 +346,11 @@ enum error_code table_next(struct table *table, struct window *window, struct sl
         if (text.size == 0 && window->ended) {
             return check_end(table, window, error);
         }
-        enum sql_names names = SQL_IS_ROW;
-        enum row_status status =
-            text.size == 0 ? ROW_MORE : read_row(table, text, window->ended, &names, &table->used);
-        if (status == ROW_MORE) {
+        enum sql_row_kind names = SQL_DATA_ROW;
+        enum row_status status = text.size == 0
+                                     ? ROW_INCOMPLETE
+                                     : read_row(table, text, window->ended, &names, &table->used);
+        if (status == ROW_INCOMPLETE) {
             table->used = 0; /* the row is read again from its beginning */
             code = window_fill(window, error);
             continue;
@@ -377,22 +379,23 @@ void table_free(struct table *table) {
 
 /* --- detecting the format --------------------------------------------------------------------- */
 
-static bool is_confirmed(const struct row *row) {
-    return columns_are_names(row) || (row->count == 2 && is_keyv(row_cell(row, 1)));
+static bool is_header_or_keyv_row(const struct row *row) {
+    return columns_is_header_row(row) || (row->count == 2 && is_keyv(row_cell(row, 1)));
 }
 
 enum table_format table_detect(struct slice text, bool is_whole) {
     struct row row = {.count = 0};
     enum table_format format = TABLE_NONE;
     size_t used;
-    if (sql_dump_is(text)) {
+    if (is_sql_dump(text)) {
         return TABLE_SQL;
     }
     char separator = csv_separator(text);
     if (separator != 0 && csv_read(text, is_whole, separator, &row, &used) == ROW_OK &&
-        is_confirmed(&row)) {
+        is_header_or_keyv_row(&row)) {
         format = TABLE_CSV;
-    } else if (copy_text_read(text, is_whole, &row, &used) == ROW_OK && is_confirmed(&row)) {
+    } else if (copy_text_read(text, is_whole, &row, &used) == ROW_OK &&
+               is_header_or_keyv_row(&row)) {
         format = TABLE_COPY;
     }
     row_free(&row);

@@ -21,12 +21,12 @@ struct table {
     struct row row;
     size_t used; /* size of the row that was returned last */
     bool has_begun;
-    bool has_names; /* the column names are known */
+    bool has_column_names; /* the column names are known */
     struct columns columns;
     struct buffer key; /* holds a key that was assembled from parts */
     struct buffer value;
-    int64_t expires_ms; /* the row's expiry as a Unix time, or 0 if not given */
-    bool is_converted;  /* the row's value contained a type that JSON lacks */
+    int64_t expires_ms;      /* the row's expiry as a Unix time, or 0 if not given */
+    bool had_non_json_value; /* the row's value contained a type that JSON lacks */
 };
 
 /* Guesses the format from the start of the input. Returns TABLE_CSV or TABLE_COPY only if the first

@@ -56,7 +56,7 @@ static int write_page(struct exporter *exporter, struct entry *entry) {
     }
     int code;
     do {
-        entry->value = elements_take(&rest);
+        entry->value = elements_take_batch(&rest);
         entry->chunk.has_more = rest.size > 0 || page->next.size > 0;
         code = write_entry(exporter, entry);
         entry->chunk.number++;

@@ -200,22 +200,23 @@ static int enqueue(void *data, const struct entry *entry) {
     importer->rows[importer->n_rows++] = row;
     importer->queued_bytes += row.charged_bytes;
     importer->has_unique_keys = false;
-    importer->needs_trial |= row.chunk.type != NULL || row.database > 0;
+    importer->needs_trial_write |= row.chunk.type != NULL || row.database > 0;
     return code;
 }
 
 static int convert_entry(struct importer *importer, struct entry *entry) {
     /* The expiry time in the values of a Keyv table applies even if the user did not name Keyv. */
     enum entries_format format = importer->entries.format;
-    if (importer->keyv.kind == KEYV_NONE && (format == ENTRIES_TABLE || format == ENTRIES_ARRAY)) {
-        importer->keyv.kind = KEYV_PREFIXES;
+    if (importer->keyv_converter.kind == KEYV_NONE &&
+        (format == ENTRIES_TABLE || format == ENTRIES_ARRAY)) {
+        importer->keyv_converter.kind = KEYV_PREFIXES;
     }
     int64_t now_ms = (int64_t)clock_wall_ms();
     enum keyv_result result = entry_resolve_expiry(entry, now_ms)
-                                  ? keyv_convert(&importer->keyv, entry, now_ms)
+                                  ? keyv_convert(&importer->keyv_converter, entry, now_ms)
                                   : KEYV_EXPIRED;
     importer->n_expired += result == KEYV_EXPIRED;
-    importer->n_foreign += result == KEYV_FOREIGN && entry->chunk.number == 0;
+    importer->n_other_namespace += result == KEYV_OTHER_NAMESPACE && entry->chunk.number == 0;
     if (result == KEYV_BAD) {
         return importer->callbacks->refuse(importer->data, IMPORT_NOT_KEYV, entry->line,
                                            slice_of(""));
@@ -305,5 +306,5 @@ void importer_free(struct importer *importer) {
     key_set_free(&importer->seen);
     entries_free(&importer->entries);
     text_input_free(&importer->text);
-    keyv_free(&importer->keyv);
+    keyv_free(&importer->keyv_converter);
 }

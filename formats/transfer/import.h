@@ -61,11 +61,11 @@ static inline void import_row_release(struct import_row *row) {
 }
 
 enum import_refusal {
-    IMPORT_SYNTAX,   /* the message is the parser's; see entries.window.resume */
-    IMPORT_NOT_KEYV, /* has no message */
-    IMPORT_QUOTA,    /* predicted by a dry run; has no message */
-    IMPORT_TRIAL,    /* an error reply before a replacement, which has changed nothing */
-    IMPORT_REPLY     /* the message is the server's error reply */
+    IMPORT_SYNTAX,             /* the message is the parser's; see entries.window.resume */
+    IMPORT_NOT_KEYV,           /* has no message */
+    IMPORT_QUOTA,              /* predicted by a dry run; has no message */
+    IMPORT_TRIAL_WRITE_FAILED, /* an error reply before a replacement, which has changed nothing */
+    IMPORT_REPLY               /* the message is the server's error reply */
 };
 
 struct importer_callbacks {
@@ -86,7 +86,7 @@ struct importer {
     struct runner *runner;
     const struct importer_callbacks *callbacks;
     void *data;
-    struct keyv keyv;
+    struct keyv_converter keyv_converter;
     bool is_dry;
     bool replaces;
     bool has_one_database; /* the user has chosen a database, so the file must not name any */
@@ -98,18 +98,18 @@ struct importer {
     struct text_input text;
     struct entries entries;
     bool is_done;
-    uint64_t n_keys;    /* written, or accepted by a dry run */
-    uint64_t bytes;     /* of their names and values */
-    uint64_t n_expired; /* entries skipped because they had expired */
-    uint64_t n_foreign; /* entries skipped because they belong to another Keyv namespace */
+    uint64_t n_keys;            /* written, or accepted by a dry run */
+    uint64_t bytes;             /* of their names and values */
+    uint64_t n_expired;         /* entries skipped because they had expired */
+    uint64_t n_other_namespace; /* entries skipped because they belong to another Keyv namespace */
     uint64_t n_admitted;
     struct import_row *rows; /* the queue */
     size_t n_rows;
     size_t capacity;
     uint64_t queued_bytes;
     bool has_unique_keys;
-    bool needs_trial;  /* the file has collections or several databases */
-    bool skips_pieces; /* a piece of the current collection was not admitted */
+    bool needs_trial_write; /* the file has collections or several databases */
+    bool skips_pieces;      /* a piece of the current collection was not admitted */
     struct loader loader;
     uint64_t unfinished_bytes; /* of the accepted pieces of the current collection */
     struct key_set seen;

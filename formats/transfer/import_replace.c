@@ -89,9 +89,9 @@ static void add_trial(struct importer *importer, const struct import_row *row) {
 /* Also replaces the row's estimated size with the measured one. */
 static int check_trial(struct importer *importer, const struct import_row *row) {
     struct runner *runner = importer->runner;
-    int code = row->value_size > 0
-                   ? check_result(importer, IMPORT_TRIAL, row->line, runner->next(runner))
-                   : 0;
+    int code = row->value_size > 0 ? check_result(importer, IMPORT_TRIAL_WRITE_FAILED, row->line,
+                                                  runner->next(runner))
+                                   : 0;
     importer->queued_bytes -= row->charged_bytes;
     if (code == 0 && !row->chunk.has_more) {
         uint64_t usage = (uint64_t)runner->next(runner).integer;
@@ -105,7 +105,7 @@ static int check_trial(struct importer *importer, const struct import_row *row) 
 int importer_try_replacement(struct importer *importer) {
     struct runner *runner = importer->runner;
     const struct import_row *rows = importer->rows;
-    if (!importer->needs_trial || importer->is_dry) {
+    if (!importer->needs_trial_write || importer->is_dry) {
         return 0;
     }
     importer_drop_duplicates(importer);
@@ -121,8 +121,9 @@ int importer_try_replacement(struct importer *importer) {
         }
     }
     int code = runner->exec(runner);
-    code =
-        code == 0 ? check_result(importer, IMPORT_TRIAL, rows->line, runner->next(runner)) : code;
+    code = code == 0
+               ? check_result(importer, IMPORT_TRIAL_WRITE_FAILED, rows->line, runner->next(runner))
+               : code;
     for (size_t i = 0; i < importer->n_rows && code == 0; i++) {
         code = rows[i].chunk.type != NULL ? check_trial(importer, &rows[i]) : 0;
     }

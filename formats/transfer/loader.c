@@ -16,7 +16,7 @@ int loader_split(struct loader *loader, const struct entry *entry,
                  int (*each)(void *data, const struct entry *piece), void *data) {
     struct slice rest = entry->value;
     if (entry->chunk.type == NULL ||
-        (chunk_is_whole(&entry->chunk) && elements_take(&rest).size == entry->value.size)) {
+        (chunk_is_whole(&entry->chunk) && elements_take_batch(&rest).size == entry->value.size)) {
         return each(data, entry);
     }
     struct entry piece = *entry;
@@ -25,7 +25,7 @@ int loader_split(struct loader *loader, const struct entry *entry,
     rest = entry->value;
     piece.chunk.has_more = true;
     while (code == 0 && piece.chunk.has_more && (rest.size > 0 || !entry->chunk.has_more)) {
-        piece.value = elements_take(&rest);
+        piece.value = elements_take_batch(&rest);
         piece.chunk.number = loader->n_pieces++;
         piece.chunk.has_more = piece.value.size > 0;
         code = each(data, &piece);
@@ -158,20 +158,20 @@ struct runner_result loader_result(struct loader *loader, const struct chunk *ch
     }
     if (!chunk_is_whole(chunk)) {
         loader->next_piece = result.type != RUNNER_ERROR && chunk->has_more ? chunk->number + 1 : 0;
-        loader->has_leftover = chunk->has_more;
-        loader->leftover_database = runner->database;
+        loader->may_have_staging_key = chunk->has_more;
+        loader->staging_database = runner->database;
     }
     return result;
 }
 
 int loader_clean_up(struct loader *loader) {
     struct runner *runner = loader->runner;
-    if (!loader->has_leftover || runner->has_failed) {
+    if (!loader->may_have_staging_key || runner->has_failed) {
         return 0;
     }
-    loader->has_leftover = false;
+    loader->may_have_staging_key = false;
     loader->next_piece = 0;
-    runner->database = loader->leftover_database;
+    runner->database = loader->staging_database;
     runner_add_key(runner, "DEL", staging_key(loader));
     return runner->exec(runner);
 }

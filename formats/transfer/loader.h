@@ -14,10 +14,10 @@ struct loader {
     struct runner *runner;
     char name[32]; /* of the temporary key; chosen on first use */
     size_t name_size;
-    uint64_t n_pieces;   /* that loader_split() has cut from the current collection */
-    uint64_t next_piece; /* the one that may be written next; 0 after a failure */
-    bool has_leftover;   /* the temporary key may exist in `leftover_database` */
-    unsigned leftover_database;
+    uint64_t n_pieces;         /* that loader_split() has cut from the current collection */
+    uint64_t next_piece;       /* the one that may be written next; 0 after a failure */
+    bool may_have_staging_key; /* the temporary key may exist in `staging_database` */
+    unsigned staging_database;
 };
 
 /* Passes the pieces of an entry to `each`. A string or a small collection is a single piece. */

@@ -14,23 +14,23 @@
 #include "protocol/resp.h"
 
 enum {
-    PIECE = 1 << 20, /* maximum reply size, unless a single entry is larger */
-    PIECE_ENTRIES = 1024,
-    PIECE_EXPIRY_MS = 2000, /* a piece that is not fetched within this time may be replaced */
+    REPLY_BYTES_MAX = 1 << 20, /* maximum reply size, unless a single entry is larger */
+    REPLY_ENTRIES_MAX = 1024,
+    CHUNK_EXPIRY_MS = 2000, /* a piece that is not fetched within this time may be replaced */
     /* A follower's estimate of cluster time may be ahead of its leader's by this. */
     CLOCK_SLACK_MS = 100,
     MARKER_SIZE = 24,
     MARKER_RETRY_MS = 1000,
-    ACTIVE_MS = 15000, /* an archiver counts as running for this long after a report */
+    ARCHIVER_ACTIVE_MS = 15000, /* an archiver counts as running for this long after a report */
     /* An archiver is too old if it omits the same shard this many times, and for this long. */
     OUTDATED_REPORTS = 3,
     OUTDATED_MS = 10000,
     /* A refusal expires, in case a current archiver was merely slow to learn of a split. */
-    REFUSAL_MS = 30000
+    REFUSAL_EXPIRY_MS = 30000
 };
 
 /* Entries that are read from the disk, for one archiver at a time. */
-struct archive_piece {
+struct archive_chunk {
     unsigned shard;
     uint64_t first; /* first index, or 0 if the piece is unused */
     bool is_reading;
@@ -47,20 +47,21 @@ struct archive {
     const struct router *router;
     struct ledger *ledger;
     struct log *log;
-    struct local_path marker; /* stores `place`, so that retention resumes after a restart */
+    struct local_path
+        marker; /* stores `backup_target_id`, so that retention resumes after a restart */
     uint64_t marker_retry_ms; /* 0 if the marker is up to date */
     bool is_enabled;
     bool learns_from_peers;
-    uint64_t place;       /* identifies the backup target; 0: unknown */
-    uint64_t writer;      /* the archiver that reported last, or 0 */
-    uint64_t writer_gaps; /* the gap count in that archiver's last report */
+    uint64_t backup_target_id;   /* identifies the backup target; 0: unknown */
+    uint64_t writer;             /* the archiver that reported last, or 0 */
+    uint64_t archiver_gap_count; /* the gap count in that archiver's last report */
     uint64_t gaps;
     uint64_t reported_ms;
-    uint64_t complete_ms; /* everything committed before this time is archived */
+    uint64_t archived_until_ms; /* everything committed before this time is archived */
     uint64_t waiting_bytes;
     uint64_t archived[LIMIT_SHARDS];
     bool is_abandoned[LIMIT_SHARDS]; /* unarchived entries are no longer retained */
-    struct archive_piece piece;
+    struct archive_chunk chunk;
 };
 
 struct archive *archive_new(const struct local_node *local, struct shards *shards,
@@ -79,12 +80,12 @@ struct archive *archive_new(const struct local_node *local, struct shards *shard
 }
 
 void archive_free(struct archive *archive) {
-    buffer_free(&archive->piece.bytes);
+    buffer_free(&archive->chunk.bytes);
     mem_free(archive);
 }
 
 bool archive_is_active(const struct archive *archive) {
-    return archive->is_enabled && clock_monotonic_ms() < archive->reported_ms + ACTIVE_MS;
+    return archive->is_enabled && clock_monotonic_ms() < archive->reported_ms + ARCHIVER_ACTIVE_MS;
 }
 
 uint64_t archive_last_archived(const struct archive *archive, unsigned shard) {
@@ -107,19 +108,19 @@ static void put_entry(struct buffer *out, uint64_t index, const struct log_entry
 }
 
 /* Committed entries are identical on all replicas, so any node can serve them. */
-static uint64_t committed(const struct archive *archive, unsigned shard) {
-    uint64_t commit = group_commit(shards_group(archive->shards, shard));
+static uint64_t last_committed_index(const struct archive *archive, unsigned shard) {
+    uint64_t commit = group_commit_index(shards_group(archive->shards, shard));
     uint64_t last = log_state(archive->log, shard).last;
     return commit < last ? commit : last;
 }
 
-static bool retains(const struct archive *archive, unsigned shard) {
+static bool retains_shard_log(const struct archive *archive, unsigned shard) {
     return archive_is_retaining(archive) && !archive->is_abandoned[shard];
 }
 
 static bool retains_unarchived(const struct archive *archive, unsigned shard) {
-    uint64_t last = committed(archive, shard);
-    return retains(archive, shard) && last > archive->archived[shard] &&
+    uint64_t last = last_committed_index(archive, shard);
+    return retains_shard_log(archive, shard) && last > archive->archived[shard] &&
            last >= log_state(archive->log, shard).first;
 }
 
@@ -132,55 +133,57 @@ static bool has_log(const struct archive *archive, unsigned shard) {
 static void on_read(void *data, enum error_code code, uint64_t first, struct log_entry *entries,
                     unsigned n) {
     struct archive *archive = data;
-    struct archive_piece *piece = &archive->piece;
+    struct archive_chunk *chunk = &archive->chunk;
     for (unsigned i = 0; i < n; i++) {
-        put_entry(&piece->bytes, first + i, &entries[i]);
+        put_entry(&chunk->bytes, first + i, &entries[i]);
     }
-    piece->code = code;
-    piece->is_reading = false;
-    piece->since_ms = clock_monotonic_ms();
+    chunk->code = code;
+    chunk->is_reading = false;
+    chunk->since_ms = clock_monotonic_ms();
 }
 
 static void begin_reading(struct archive *archive, unsigned shard, uint64_t index) {
-    struct archive_piece *piece = &archive->piece;
-    uint64_t left = committed(archive, shard) - index + 1;
-    buffer_free(&piece->bytes);
-    piece->shard = shard;
-    piece->first = index;
-    piece->is_reading = true;
-    log_read(archive->log, shard, index, left < PIECE_ENTRIES ? (unsigned)left : PIECE_ENTRIES,
-             PIECE, on_read, archive);
+    struct archive_chunk *chunk = &archive->chunk;
+    uint64_t left = last_committed_index(archive, shard) - index + 1;
+    buffer_free(&chunk->bytes);
+    chunk->shard = shard;
+    chunk->first = index;
+    chunk->is_reading = true;
+    log_read(archive->log, shard, index,
+             left < REPLY_ENTRIES_MAX ? (unsigned)left : REPLY_ENTRIES_MAX, REPLY_BYTES_MAX,
+             on_read, archive);
 }
 
 /* Takes the entries that were read in the background. Returns false if they are not ready. */
-static bool take_piece(struct archive *archive, unsigned shard, uint64_t index, struct buffer *out,
+static bool take_chunk(struct archive *archive, unsigned shard, uint64_t index, struct buffer *out,
                        struct error *error) {
-    struct archive_piece *piece = &archive->piece;
+    struct archive_chunk *chunk = &archive->chunk;
     uint64_t now_ms = clock_monotonic_ms();
-    if (piece->is_reading) {
+    if (chunk->is_reading) {
         return false;
     }
-    if (piece->first != index || piece->shard != shard) {
-        if (piece->first == 0 || now_ms >= piece->since_ms + PIECE_EXPIRY_MS) {
+    if (chunk->first != index || chunk->shard != shard) {
+        if (chunk->first == 0 || now_ms >= chunk->since_ms + CHUNK_EXPIRY_MS) {
             begin_reading(archive, shard, index);
         }
         return false;
     }
-    if (piece->code != ERROR_NONE) {
-        (void)error_set(error, piece->code, "cannot read entry %" PRIu64 " of shard %u: %s", index,
-                        shard, error_describe(piece->code));
+    if (chunk->code != ERROR_NONE) {
+        (void)error_set(error, chunk->code, "cannot read entry %" PRIu64 " of shard %u: %s", index,
+                        shard, error_describe(chunk->code));
     }
     buffer_free(out);
-    *out = piece->bytes;
-    *piece = (struct archive_piece){.first = 0};
+    *out = chunk->bytes;
+    *chunk = (struct archive_chunk){.first = 0};
     return true;
 }
 
-static void put_cached(const struct archive *archive, unsigned shard, uint64_t index,
-                       struct buffer *out) {
+static void put_cached_entries(const struct archive *archive, unsigned shard, uint64_t index,
+                               struct buffer *out) {
     struct log_entry entry;
-    uint64_t last = committed(archive, shard);
-    for (; index <= last && out->size < PIECE && log_cached(archive->log, shard, index, &entry);
+    uint64_t last = last_committed_index(archive, shard);
+    for (; index <= last && out->size < REPLY_BYTES_MAX &&
+           log_cached(archive->log, shard, index, &entry);
          index++) {
         put_entry(out, index, &entry);
     }
@@ -193,16 +196,16 @@ static void read_entries(struct archive *archive, unsigned shard, uint64_t index
         return;
     }
     uint64_t first = log_state(archive->log, shard).first;
-    if (index < first || index > committed(archive, shard)) {
+    if (index < first || index > last_committed_index(archive, shard)) {
         (void)error_set(error, ERROR_INVALID,
                         "the log of shard %u on this node has entries %" PRIu64 " to %" PRIu64
                         ", which excludes the requested entry %" PRIu64,
-                        shard, first, committed(archive, shard), index);
+                        shard, first, last_committed_index(archive, shard), index);
         return;
     }
     struct buffer entries = {0};
-    put_cached(archive, shard, index, &entries);
-    if (entries.size > 0 || take_piece(archive, shard, index, &entries, error)) {
+    put_cached_entries(archive, shard, index, &entries);
+    if (entries.size > 0 || take_chunk(archive, shard, index, &entries, error)) {
         resp_write_bulk(out, buffer_slice(&entries));
     } else {
         resp_write_null(out, version);
@@ -238,7 +241,7 @@ static void write_state(const struct archive *archive, struct buffer *out, int v
     resp_write_text_field(out, "cluster", archive->local->config->cluster);
     resp_write_text_field(out, "cluster_id", id);
     resp_write_number_field(out, "writer", archive->writer);
-    resp_write_number_field(out, "place", archive->place);
+    resp_write_number_field(out, "place", archive->backup_target_id);
     /* Without a report, the silence counts from the start of this process. */
     uint64_t heard_ms =
         archive->reported_ms > 0 ? archive->reported_ms : archive->local->started_ms;
@@ -248,11 +251,11 @@ static void write_state(const struct archive *archive, struct buffer *out, int v
     for (unsigned i = 0; i < shards_count(archive->shards); i++) {
         bool is_served = has_log(archive, i);
         bool is_remote = locator_is_remote(archive->locator, i);
-        const struct split *split = slot_map_split(shards_slots(archive->shards), i);
+        const struct split *split = slot_map_find_split(shards_slots(archive->shards), i);
         resp_write_array(out, split != NULL ? 6 : 4);
         resp_write_integer(out,
                            is_remote && !is_served ? 1 : (int64_t)log_state(archive->log, i).first);
-        resp_write_integer(out, is_served ? (int64_t)committed(archive, i) : 0);
+        resp_write_integer(out, is_served ? (int64_t)last_committed_index(archive, i) : 0);
         /* A former replica cannot know what has been committed since it left. */
         resp_write_integer(out, is_served && !is_remote ? (int64_t)covered_ms(archive, i) : 0);
         resp_write_integer(out, is_served && is_remote ? INT64_MAX
@@ -271,22 +274,23 @@ bool archive_is_retaining(const struct archive *archive) {
 }
 
 bool archive_needs_log(const struct archive *archive, unsigned shard) {
-    const struct archive_piece *piece = &archive->piece;
-    return retains_unarchived(archive, shard) || (piece->is_reading && piece->shard == shard);
+    const struct archive_chunk *chunk = &archive->chunk;
+    return retains_unarchived(archive, shard) || (chunk->is_reading && chunk->shard == shard);
 }
 
 void archive_write_report(const struct archive *archive, struct buffer *out) {
     if (!archive->local->is_started || !archive_is_retaining(archive)) {
         return;
     }
-    log_ranges_write_target(archive->place, out);
+    log_ranges_write_target(archive->backup_target_id, out);
     for (unsigned i = 0; i < shards_count(archive->shards); i++) {
-        if (retains(archive, i) && has_log(archive, i) && committed(archive, i) > 0) {
+        if (retains_shard_log(archive, i) && has_log(archive, i) &&
+            last_committed_index(archive, i) > 0) {
             const struct log_range range = {.shard = i,
                                             .archived = archive->archived[i],
                                             .first = log_state(archive->log, i).first,
                                             .last = locator_is_remote(archive->locator, i)
-                                                        ? committed(archive, i)
+                                                        ? last_committed_index(archive, i)
                                                         : LOG_RANGE_OPEN};
             log_ranges_write(&range, out);
         }
@@ -302,7 +306,7 @@ static void load_marker(struct archive *archive) {
         (void)fs_read_at(file, 0, text, sizeof text - 1);
         (void)close(file);
     }
-    archive->place = strtoull(text, NULL, 10);
+    archive->backup_target_id = strtoull(text, NULL, 10);
 }
 
 void archive_open(struct archive *archive) {
@@ -315,7 +319,7 @@ void archive_open(struct archive *archive) {
 
 /* The child's entries begin after the split. */
 void archive_add_child(struct archive *archive, unsigned child) {
-    archive->archived[child] = slot_map_split(shards_slots(archive->shards), child)->index;
+    archive->archived[child] = slot_map_find_split(shards_slots(archive->shards), child)->index;
     shard_keep_for_archive(shards_get(archive->shards, child), archive_is_retaining(archive),
                            archive->archived[child]);
 }
@@ -326,7 +330,7 @@ static bool write_marker(const struct archive *archive) {
     if (!archive->is_enabled) {
         return (fs_unlink(path) == 0 || errno == ENOENT) && fs_sync_parent(path) == 0;
     }
-    snprintf(text, sizeof text, "%" PRIu64 "\n", archive->place);
+    snprintf(text, sizeof text, "%" PRIu64 "\n", archive->backup_target_id);
     return fs_replace(path, slice_of(text)) == 0;
 }
 
@@ -340,27 +344,27 @@ static void save_marker(struct archive *archive) {
     archive->marker_retry_ms = is_saved ? 0 : clock_monotonic_ms() + MARKER_RETRY_MS;
 }
 
-static void enable(struct archive *archive, uint64_t place) {
+static void enable_retention(struct archive *archive, uint64_t backup_target_id) {
     archive->is_enabled = true;
-    archive->place = place;
+    archive->backup_target_id = backup_target_id;
     save_marker(archive);
 }
 
 /* A node that joins while no archiver runs must retain its log too. Only a new node believes its
  * peers, so that a peer that missed `backup --forget` cannot enable retention everywhere again. */
 void archive_on_peer_report(struct archive *archive, struct slice report) {
-    uint64_t place;
+    uint64_t backup_target_id;
     if (archive->learns_from_peers && !archive->is_enabled && archive->local->is_started &&
-        log_ranges_read_target(report, &place)) {
-        enable(archive, place);
+        log_ranges_read_target(report, &backup_target_id)) {
+        enable_retention(archive, backup_target_id);
     }
 }
 
-void archive_forget(struct archive *archive) {
+void archive_stop_retention(struct archive *archive) {
     archive->is_enabled = false;
     archive->learns_from_peers = false;
-    archive->place = 0;
-    archive->complete_ms = 0;
+    archive->backup_target_id = 0;
+    archive->archived_until_ms = 0;
     save_marker(archive);
 }
 
@@ -373,7 +377,7 @@ static uint64_t waiting_bytes(const struct archive *archive, unsigned shard) {
     return bytes > usual && !archive->is_abandoned[shard] ? bytes - usual : 0;
 }
 
-static void abandon(struct archive *archive, unsigned shard, const char *why) {
+static void abandon_retention(struct archive *archive, unsigned shard, const char *why) {
     if (archive->is_abandoned[shard]) {
         return;
     }
@@ -406,23 +410,23 @@ void archive_update(struct archive *archive) {
         longest = bytes > most ? i : longest;
         most = bytes > most ? bytes : most;
         if (bytes > 0 && lacks_space(archive)) {
-            abandon(archive, i, "the disk is nearly full");
+            abandon_retention(archive, i, "the disk is nearly full");
         }
     }
     /* Clients keep writing until the log is truncated, which takes a moment. */
     if (archive->waiting_bytes > disk_usage(archive->disk)->free_bytes / 2) {
-        abandon(archive, longest, "the log uses a third of the available space");
+        abandon_retention(archive, longest, "the log uses a third of the available space");
     } else if (archive->waiting_bytes > archive->local->config->archive_log) {
-        abandon(archive, longest, "the unarchived log has reached the archive_log limit");
+        abandon_retention(archive, longest, "the unarchived log has reached the archive_log limit");
     }
     for (unsigned i = 0; i < shards_count(archive->shards); i++) {
-        shard_keep_for_archive(shards_get(archive->shards, i), retains(archive, i),
+        shard_keep_for_archive(shards_get(archive->shards, i), retains_shard_log(archive, i),
                                archive->archived[i]);
     }
 }
 
 void archive_fill_status(const struct archive *archive, struct status *to) {
-    uint64_t since_ms = archive->complete_ms > 0        ? archive->complete_ms
+    uint64_t since_ms = archive->archived_until_ms > 0  ? archive->archived_until_ms
                         : archive_is_retaining(archive) ? archive->local->started_ms
                                                         : to->taken_ms;
     to->archive_age_ms = to->taken_ms - since_ms;
@@ -432,8 +436,8 @@ void archive_fill_status(const struct archive *archive, struct status *to) {
 
 /* --- the archiver's reports ------------------------------------------------------------------- */
 
-static void count_incomplete(struct incomplete_reports *reports, unsigned n_shards,
-                             uint64_t now_ms) {
+static void count_incomplete_report(struct incomplete_reports *reports, unsigned n_shards,
+                                    uint64_t now_ms) {
     if (reports->n_shards != n_shards) {
         *reports = (struct incomplete_reports){.n_shards = n_shards, .first_ms = now_ms};
     }
@@ -442,10 +446,10 @@ static void count_incomplete(struct incomplete_reports *reports, unsigned n_shar
 }
 
 /* Archivers send no version, so an archiver that predates splits is recognized by its reports. */
-static bool is_outdated(const struct incomplete_reports *reports, uint64_t now_ms) {
+static bool is_archiver_outdated(const struct incomplete_reports *reports, uint64_t now_ms) {
     return reports->count >= OUTDATED_REPORTS &&
            reports->last_ms >= reports->first_ms + OUTDATED_MS &&
-           now_ms < reports->last_ms + REFUSAL_MS;
+           now_ms < reports->last_ms + REFUSAL_EXPIRY_MS;
 }
 
 /* Such an archiver ignores the replies to its reports. It logs an error for READ, and silently
@@ -474,7 +478,7 @@ static void take_report(struct archive *archive, const struct archive_request *r
     /* A report that omits a shard does not count as a heartbeat, so that another archiver takes
      * over. */
     if (request->n < shards_count(archive->shards)) {
-        count_incomplete(request->incomplete, request->n, now_ms);
+        count_incomplete_report(request->incomplete, request->n, now_ms);
         (void)error_set(
             error, ERROR_INVALID,
             "the archiver's progress report is incomplete: the cluster has %u shards, not %u",
@@ -482,22 +486,22 @@ static void take_report(struct archive *archive, const struct archive_request *r
         return;
     }
     *request->incomplete = (struct incomplete_reports){0};
-    uint64_t known = archive->writer == request->writer ? archive->writer_gaps : 0;
+    uint64_t known = archive->writer == request->writer ? archive->archiver_gap_count : 0;
     archive->gaps += request->gaps > known ? request->gaps - known : 0;
     archive->writer = request->writer;
-    archive->writer_gaps = request->gaps;
+    archive->archiver_gap_count = request->gaps;
     archive->reported_ms = now_ms;
-    uint64_t complete_ms = now_ms > request->age_ms ? now_ms - request->age_ms : 1;
-    if (complete_ms > archive->complete_ms) {
-        archive->complete_ms = complete_ms;
+    uint64_t archived_until_ms = now_ms > request->age_ms ? now_ms - request->age_ms : 1;
+    if (archived_until_ms > archive->archived_until_ms) {
+        archive->archived_until_ms = archived_until_ms;
     }
     for (unsigned i = 0; i < shards_count(archive->shards); i++) {
         archive->archived[i] = request->archived[i];
         archive->is_abandoned[i] =
             archive->is_abandoned[i] && request->archived[i] + 1 < log_state(archive->log, i).first;
     }
-    if (!archive->is_enabled || archive->place != request->target_id) {
-        enable(archive, request->target_id);
+    if (!archive->is_enabled || archive->backup_target_id != request->target_id) {
+        enable_retention(archive, request->target_id);
     }
     ledger_clear_failures(archive->ledger, BACKUP_TASK_ARCHIVE);
 }
@@ -507,7 +511,7 @@ enum error_code archive_command(struct archive *archive, const struct archive_re
     if (!archive->local->is_started || archive->local->is_stopping) {
         return error_set(error, ERROR_INVALID, "this node is starting or shutting down");
     }
-    if (is_outdated(request->incomplete, clock_monotonic_ms()) &&
+    if (is_archiver_outdated(request->incomplete, clock_monotonic_ms()) &&
         refuse_outdated(archive, request, error) != ERROR_NONE) {
         return error->code;
     }

@@ -22,7 +22,7 @@ enum error_code archive_command(struct archive *archive, const struct archive_re
 /* Tells the shards what to retain. Call it often: clients can fill a small disk within a second. */
 void archive_update(struct archive *archive);
 /* Stops retention until an archiver reports again. */
-void archive_forget(struct archive *archive);
+void archive_stop_retention(struct archive *archive);
 /* Whether an archiver has reported recently. */
 bool archive_is_active(const struct archive *archive);
 /* Whether the cluster has an archive and `archive_log` lets this node retain entries for it. */

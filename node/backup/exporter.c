@@ -8,7 +8,7 @@
 #include "os/clock.h"
 #include "protocol/resp.h"
 
-enum { PIECE = 1 << 20, IDLE_MS = 30000 };
+enum { CHUNK_BYTES = 1 << 20, IDLE_TIMEOUT_MS = 30000 };
 
 enum backup_state { BACKUP_PINNING, BACKUP_CHECKSUMMING, BACKUP_READY, BACKUP_FAILED };
 
@@ -29,9 +29,9 @@ struct backup {
     uint32_t *crcs; /* CRC-32C of the database, then of each part */
     struct error error;
 
-    uint8_t *piece; /* PIECE bytes */
-    uint64_t piece_offset;
-    size_t piece_size; /* 0 if no piece is ready */
+    uint8_t *chunk; /* PIECE bytes */
+    uint64_t chunk_offset;
+    size_t chunk_size; /* 0 if no piece is ready */
 };
 
 struct exporter {
@@ -56,14 +56,14 @@ struct exporter *exporter_new(const struct local_node *local, struct shards *sha
 }
 
 static void backup_free(struct backup *backup) {
-    removal_of_snapshot(backup->loop, backup->file);
+    remove_snapshot_async(backup->loop, backup->file);
     mem_free(backup->crcs);
-    mem_free(backup->piece);
+    mem_free(backup->chunk);
     mem_free(backup);
 }
 
 /* If `stops` is set, the shard will be gone when the work in flight completes. */
-static void drop(struct exporter *exporter, bool stops) {
+static void drop_backup(struct exporter *exporter, bool stops) {
     struct backup *backup = exporter->backup;
     exporter->backup = NULL;
     if (backup == NULL) {
@@ -78,15 +78,15 @@ static void drop(struct exporter *exporter, bool stops) {
 }
 
 void exporter_close(struct exporter *exporter) {
-    drop(exporter, true);
+    drop_backup(exporter, true);
 }
 
 void exporter_update(struct exporter *exporter, uint64_t now_ms) {
-    if (exporter->backup != NULL && now_ms >= exporter->backup->last_request_ms + IDLE_MS) {
+    if (exporter->backup != NULL && now_ms >= exporter->backup->last_request_ms + IDLE_TIMEOUT_MS) {
         say_warn("backup download timed out", "shard=%u detail=%s", exporter->backup->shard,
                  "the backup client stopped reading, so its snapshot was released; check that "
                  "client's output");
-        drop(exporter, false);
+        drop_backup(exporter, false);
     }
 }
 
@@ -95,10 +95,10 @@ void exporter_update(struct exporter *exporter, uint64_t now_ms) {
 static uint32_t checksum_range(struct backup *backup, uint64_t offset, uint64_t size) {
     uint32_t crc = 0;
     while (size > 0 && backup->error.code == ERROR_NONE) {
-        size_t some = size < PIECE ? (size_t)size : PIECE;
-        if (snapshot_file_read(backup->file, offset, backup->piece, some, &backup->error) ==
+        size_t some = size < CHUNK_BYTES ? (size_t)size : CHUNK_BYTES;
+        if (snapshot_file_read(backup->file, offset, backup->chunk, some, &backup->error) ==
             ERROR_NONE) {
-            crc = crc32c(crc, backup->piece, some);
+            crc = crc32c(crc, backup->chunk, some);
         }
         offset += some;
         size -= some;
@@ -130,11 +130,11 @@ static uint64_t end_of_file_at(const struct backup *backup, uint64_t offset) {
 
 static void read_work(uv_work_t *work) {
     struct backup *backup = work->data;
-    uint64_t left = end_of_file_at(backup, backup->piece_offset) - backup->piece_offset;
-    size_t size = left < PIECE ? (size_t)left : PIECE;
+    uint64_t left = end_of_file_at(backup, backup->chunk_offset) - backup->chunk_offset;
+    size_t size = left < CHUNK_BYTES ? (size_t)left : CHUNK_BYTES;
     enum error_code code =
-        snapshot_file_read(backup->file, backup->piece_offset, backup->piece, size, &backup->error);
-    backup->piece_size = code == ERROR_NONE ? size : 0;
+        snapshot_file_read(backup->file, backup->chunk_offset, backup->chunk, size, &backup->error);
+    backup->chunk_size = code == ERROR_NONE ? size : 0;
 }
 
 /* --- on the event loop ------------------------------------------------------------------------ */
@@ -173,9 +173,9 @@ static void on_read(uv_work_t *work, int status) {
     (void)finish_work(work->data);
 }
 
-static void read_piece(struct backup *backup, uint64_t offset) {
-    backup->piece_offset = offset;
-    backup->piece_size = 0;
+static void read_chunk(struct backup *backup, uint64_t offset) {
+    backup->chunk_offset = offset;
+    backup->chunk_size = 0;
     start_work(backup, read_work, on_read);
 }
 
@@ -184,7 +184,7 @@ static void on_checksummed(uv_work_t *work, int status) {
     (void)status;
     if (finish_work(backup) && backup->state == BACKUP_CHECKSUMMING) {
         backup->state = BACKUP_READY;
-        read_piece(backup, 0);
+        read_chunk(backup, 0);
     }
 }
 
@@ -212,8 +212,8 @@ static void on_pinned(void *data, struct job *job) {
     start_work(backup, checksum_work, on_checksummed);
 }
 
-static enum error_code begin(struct exporter *exporter, const struct backup_request *request,
-                             struct buffer *out, struct error *error) {
+static enum error_code begin_backup(struct exporter *exporter, const struct backup_request *request,
+                                    struct buffer *out, struct error *error) {
     unsigned shard = request->shard;
     if (!exporter->local->is_started || exporter->local->is_stopping ||
         shard >= shards_count(exporter->shards) || locator_is_remote(exporter->locator, shard)) {
@@ -224,7 +224,7 @@ static enum error_code begin(struct exporter *exporter, const struct backup_requ
             error, ERROR_BUSY,
             "another backup is in progress on this node; try again when it has finished");
     }
-    drop(exporter, false);
+    drop_backup(exporter, false);
     struct backup *backup = mem_zalloc(1, sizeof *backup);
     backup->exporter = exporter;
     backup->loop = exporter->local->loop;
@@ -232,7 +232,7 @@ static enum error_code begin(struct exporter *exporter, const struct backup_requ
     backup->shard = shard;
     backup->ticket = clock_monotonic_ms() | 1;
     backup->last_request_ms = clock_monotonic_ms();
-    backup->piece = mem_alloc(PIECE);
+    backup->chunk = mem_alloc(CHUNK_BYTES);
     if (!shard_pin_backup(shards_get(exporter->shards, shard), request->kind == BACKUP_BEGIN,
                           on_pinned, backup)) {
         backup_free(backup);
@@ -300,17 +300,17 @@ static void write_state(const struct backup *backup, struct buffer *out, int ver
     }
 }
 
-static void write_piece(struct backup *backup, uint64_t offset, struct buffer *out, int version) {
-    bool here = !backup->working && backup->piece_size > 0 && backup->piece_offset == offset;
+static void write_chunk(struct backup *backup, uint64_t offset, struct buffer *out, int version) {
+    bool here = !backup->working && backup->chunk_size > 0 && backup->chunk_offset == offset;
     uint64_t next = offset;
     if (here) {
-        resp_write_bulk(out, slice_make(backup->piece, backup->piece_size));
-        next = offset + backup->piece_size;
+        resp_write_bulk(out, slice_make(backup->chunk, backup->chunk_size));
+        next = offset + backup->chunk_size;
     } else {
         resp_write_null(out, version);
     }
     if (!backup->working && next < backup->size) {
-        read_piece(backup, next);
+        read_chunk(backup, next);
     }
 }
 
@@ -318,12 +318,12 @@ enum error_code exporter_command(struct exporter *exporter, const struct backup_
                                  struct buffer *out, int version, struct error *error) {
     struct backup *backup = exporter->backup;
     if (request->kind == BACKUP_BEGIN || request->kind == BACKUP_FILES) {
-        return begin(exporter, request, out, error);
+        return begin_backup(exporter, request, out, error);
     }
     if (request->kind == BACKUP_VERIFIED || request->kind == BACKUP_PLAN ||
         request->kind == BACKUP_FORGET) {
         if (request->kind == BACKUP_FORGET) {
-            archive_forget(exporter->archive);
+            archive_stop_retention(exporter->archive);
         }
         ledger_record(exporter->ledger, request);
         resp_write_simple(out, "OK");
@@ -343,20 +343,20 @@ enum error_code exporter_command(struct exporter *exporter, const struct backup_
     backup->last_request_ms = clock_monotonic_ms();
     if (backup->state == BACKUP_FAILED) {
         (void)error_set(error, backup->error.code, "%s", backup->error.message);
-        drop(exporter, false);
+        drop_backup(exporter, false);
         return error->code;
     }
     if (request->kind == BACKUP_STATE) {
         write_state(backup, out, version);
     } else if (request->kind == BACKUP_END) {
-        drop(exporter, false);
+        drop_backup(exporter, false);
         resp_write_simple(out, "OK");
     } else if (backup->state != BACKUP_READY || request->offset >= backup->size) {
         return error_set(error, ERROR_INVALID,
                          "offset %" PRIu64 " is not available in the backup snapshot",
                          request->offset);
     } else {
-        write_piece(backup, request->offset, out, version);
+        write_chunk(backup, request->offset, out, version);
     }
     return ERROR_NONE;
 }

@@ -116,7 +116,7 @@ void ledger_clear_failures(struct ledger *ledger, enum backup_task task) {
 }
 
 /* Returns n_failures if there is no match. */
-static unsigned find(const struct ledger *ledger, enum backup_task task, const char *host) {
+static unsigned find_failure(const struct ledger *ledger, enum backup_task task, const char *host) {
     unsigned i = 0;
     while (i < ledger->n_failures &&
            (ledger->failures[i].task != task || strcmp(ledger->failures[i].host, host) != 0)) {
@@ -146,7 +146,7 @@ void ledger_record_failure(struct ledger *ledger, const struct backup_request *r
         ledger->verified.expected_s = clock_wall_ms() / 1000;
         save(ledger);
     }
-    unsigned i = find(ledger, failure.task, failure.host);
+    unsigned i = find_failure(ledger, failure.task, failure.host);
     if (i < ledger->n_failures) {
         remove_failure(ledger, i);
     }

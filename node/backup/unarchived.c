@@ -37,7 +37,7 @@ static struct shard_set held_only_by(const struct archive *archive, const struct
 
 bool unarchived_delays_removal(const struct archive *archive, const struct cluster_view *view,
                                uint64_t node) {
-    if (!view_member(view, 0, node)->is_leaving || view_is_void(view, node)) {
+    if (!view_member(view, 0, node)->is_leaving || view_is_leaving_unusable(view, node)) {
         return false;
     }
     const struct shard_set shards = held_only_by(archive, view, node);
@@ -51,7 +51,7 @@ struct shard_set unarchived_delayed_snapshots(const struct archive *archive,
     const struct placement_node *placed = placement_find(view->map, node);
     struct shard_set delayed = {0};
     if (placed == NULL || !view->map->is_enabled ||
-        placement_count_short(view->map, PLACEMENT_AWAY) > 0) {
+        placement_under_replicated(view->map, PLACEMENT_UNREACHABLE) > 0) {
         return delayed;
     }
     const struct shard_set shards = held_only_by(archive, view, node);

@@ -74,12 +74,13 @@ static void capture_member(const struct observer *observer, unsigned shard,
     to->is_wiped = !registry_recognizes(observer->registry, shard, to->id);
     to->is_fenced = fence_list_has(fences_list(observer->fences), marks.directory);
     to->is_joining = group_peer_is_joining(group, to->id);
-    to->reads_only = role == GROUP_PEER_READS || (role == GROUP_PEER_UNKNOWN && marks.is_reader);
+    to->reads_only =
+        role == GROUP_PEER_READ_REPLICA || (role == GROUP_PEER_UNKNOWN && marks.is_reader);
     to->has_space = space_may_lead(observer->space, group, to->id, observer->view.now_ms);
     to->is_caught_up = group_is_caught_up(group, to->id, observer->view.now_ms);
     to->membership = marks.membership;
     to->directory = marks.directory;
-    to->match = group_match(group, to->id);
+    to->match = group_match_index(group, to->id);
 }
 
 static void capture_shard(const struct observer *observer, unsigned shard, struct view_shard *to) {
@@ -91,14 +92,14 @@ static void capture_shard(const struct observer *observer, unsigned shard, struc
     to->is_remote = locator_is_remote(observer->locator, shard);
     to->is_leader = group_role(replica->group) == GROUP_LEADER;
     to->is_ready = shard_is_ready(replica);
-    to->is_changing = group_is_changing(replica->group);
+    to->is_changing = group_has_pending_config(replica->group);
     to->is_transferring = to->is_leader && group_is_transferring(replica->group);
     to->condition = replica->condition;
     to->is_flushing = shard_is_flushing(replica);
     to->has_proposed_split = shard_has_proposed_split(replica);
     to->quorum_has_space = to->is_ready && group_quorum_has_space(replica->group);
     to->leading_since_ms = locator_leading_since(observer->locator, shard);
-    to->commit = group_commit(replica->group);
+    to->commit = group_commit_index(replica->group);
     to->file_bytes = replica->room.file_bytes;
     to->state = &replica->state;
     if (to->members == NULL || n > to->n_members) {
@@ -150,8 +151,8 @@ const struct cluster_view *observer_capture(struct observer *observer) {
     view->is_stopping = observer->local->is_stopping;
     view->is_joining = group_is_joining(root);
     view->is_disk_tight = disk_usage(observer->disk)->is_tight;
-    view->hears_root = group_contact(root, &contact) &&
-                       view->now_ms <= contact.at_ms + 2 * view->config->election_ms;
+    view->has_root_leader_contact = group_contact(root, &contact) &&
+                                    view->now_ms <= contact.at_ms + 2 * view->config->election_ms;
     view->n_shards = shards_count(observer->shards);
     for (unsigned i = 0; i < view->n_shards; i++) {
         capture_shard(observer, i, &view->shards[i]);

@@ -42,7 +42,7 @@ void call_query_nodes(struct call *call, enum channel_query_kind kind, const str
     if (session->access.role == ROLE_TOKEN) {
         /* Only the shard knows whether the token is still valid. Any read checks that. */
         const struct command check =
-            call_complete(session, &(struct command){.kind = COMMAND_DBSIZE});
+            call_with_project_and_token(session, &(struct command){.kind = COMMAND_DBSIZE});
         step->base.done = on_token_checked;
         call_step_prepare(&step->base, session, &check, NULL, 0);
     } else {

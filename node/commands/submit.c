@@ -23,7 +23,7 @@ static enum error_code check_capacity(struct session *session, size_t size, stru
     uint64_t held = host->input_bytes - session->input_memory + transaction_memory(transaction) +
                     resp_parser_memory(session->parser) + size;
     if (wanted > SESSION_INPUT_SLACK && held > host->limits.max_input &&
-        session_limits_heaviest(session, held) == session) {
+        session_limits_choose_victim(session, held) == session) {
         return error_set(error, ERROR_BUSY,
                          "this node is buffering %llu bytes of incomplete commands and "
                          "transactions, more than the limit of %llu bytes; try again later",
@@ -62,8 +62,8 @@ static void call_queue(struct call *call, const struct command *command, const s
      * pause. A read with the same seed can, and it leaves that work done on the leader. An EXEC
      * that writes waits for it, as every write waits for the connection's earlier reads. A pipeline
      * therefore gets only one such read, or its transactions would run one at a time. */
-    if (queueing->code == ERROR_NONE && command_has(command->kind, TRAIT_SEEKS) && needs_leader &&
-        !session->transaction.has_dry_run) {
+    if (queueing->code == ERROR_NONE && command_has_trait(command->kind, TRAIT_SEEKS) &&
+        needs_leader && !session->transaction.has_dry_run) {
         session->transaction.has_dry_run = true;
         queueing->dry_run = mem_zalloc(1, sizeof *queueing->dry_run);
         queueing->dry_run->done = dry_run_done;
@@ -93,7 +93,7 @@ bool call_redirect(struct call *call, bool needs_leader) {
         return false;
     }
     unsigned shard = session_shard(session);
-    unsigned founder = slot_map_founder(session_slots(session), shard);
+    unsigned founder = slot_map_initial_ancestor(session_slots(session), shard);
     if ((founder != shard && !port->find_leader(port->data, founder, &host, &number)) ||
         !port->find_leader(port->data, shard, &host, &number)) {
         return false;
@@ -129,12 +129,12 @@ static void sample_keys(const struct call *call, const struct command_rule *rule
     }
     for (unsigned i = 0; i < n; i++) {
         if (command_arg_letter(rule, i) == 'k') {
-            busy_keys_note(host->busy_keys, session_project(call->session), args[i],
-                           host->sample_weight);
+            busy_keys_record_sample(host->busy_keys, session_project(call->session), args[i],
+                                    host->sample_weight);
         }
     }
-    host->until_sample =
-        busy_keys_next(host->busy_keys, call->session->run_us, &host->sample_weight);
+    host->requests_until_sample =
+        busy_keys_next_sample(host->busy_keys, call->session->run_us, &host->sample_weight);
 }
 
 void call_submit(struct call *call, const struct command *command, const struct slice *args,
@@ -143,11 +143,11 @@ void call_submit(struct call *call, const struct command *command, const struct 
     if (!call_check_level(call, rule->level)) {
         return;
     }
-    if (--call->session->host->until_sample == 0) {
+    if (--call->session->host->requests_until_sample == 0) {
         sample_keys(call, rule, args, n_args);
     }
     if (call->queueing != NULL) {
-        struct command complete = call_complete(call->session, command);
+        struct command complete = call_with_project_and_token(call->session, command);
         call_queue(call, &complete, args, n_args);
         return;
     }

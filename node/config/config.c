@@ -41,7 +41,7 @@ struct key_spec {
     const char *purpose;
     uint64_t least;
     uint64_t most;
-    enum config_counts counts;
+    enum config_apply_time counts;
 };
 
 static const struct key_spec key_specs[CONFIG_KEYS] = {
@@ -68,16 +68,16 @@ static const char *const *enum_names_of(enum value_kind kind) {
 }
 
 /* The maximum length of a value quoted in an error message. */
-enum { SHOWN_VALUE = 80 };
+enum { SHOWN_VALUE_MAX = 80 };
 
 struct shown {
-    char text[SHOWN_VALUE + 4];
+    char text[SHOWN_VALUE_MAX + 4];
 };
 
 /* Prepares a value for an error message by truncating it and replacing control characters. */
-static struct shown show(struct slice value) {
+static struct shown printable_value(struct slice value) {
     struct shown shown;
-    size_t size = value.size < SHOWN_VALUE ? value.size : SHOWN_VALUE;
+    size_t size = value.size < SHOWN_VALUE_MAX ? value.size : SHOWN_VALUE_MAX;
     for (size_t i = 0; i < size; i++) {
         uint8_t c = value.data[i];
         shown.text[i] = c < ' ' || c == 0x7f ? '?' : (char)c;
@@ -88,8 +88,8 @@ static struct shown show(struct slice value) {
 
 static enum error_code refuse(struct error *error, enum config_key key, struct slice value,
                               const char *reason) {
-    return error_set(error, ERROR_INVALID, "%s = '%s': %s", key_specs[key].name, show(value).text,
-                     reason);
+    return error_set(error, ERROR_INVALID, "%s = '%s': %s", key_specs[key].name,
+                     printable_value(value).text, reason);
 }
 
 /* Consumes the first word of `rest`. Returns an empty slice if there is none. */
@@ -323,11 +323,11 @@ static enum error_code set_node(struct config *config, struct slice value, unsig
             return refuse(error, CONFIG_KEY_node, value, reason);
         }
     }
-    unsigned most = node.role == CONFIG_ROLE_READER ? LIMIT_READERS : LIMIT_HOLDERS;
+    unsigned most = node.role == CONFIG_ROLE_READER ? LIMIT_READ_REPLICAS : LIMIT_VOTING_NODES;
     if (config_count_nodes(config, node.role) == most) {
         snprintf(reason, sizeof reason,
-                 "a cluster has at most %d voting nodes and %d read replicas", LIMIT_HOLDERS,
-                 LIMIT_READERS);
+                 "a cluster has at most %d voting nodes and %d read replicas", LIMIT_VOTING_NODES,
+                 LIMIT_READ_REPLICAS);
         return refuse(error, CONFIG_KEY_node, value, reason);
     }
     config->line_of_node[config->n_nodes] = line;
@@ -409,7 +409,7 @@ static enum error_code refuse_unknown(struct error *error, struct slice name) {
     for (unsigned i = 0; i < CONFIG_KEYS; i++) {
         nearest_try(&nearest, slice_of(key_specs[i].name));
     }
-    return error_set(error, ERROR_INVALID, "unknown key '%s'%s", show(name).text,
+    return error_set(error, ERROR_INVALID, "unknown key '%s'%s", printable_value(name).text,
                      nearest_hint(&nearest));
 }
 
@@ -512,7 +512,7 @@ enum error_code config_set(struct config *config, const char *assignment, struct
             : config_assign(config, settings_text_trim(slice_make(text.data, at)),
                             settings_text_trim(slice_make(equals + 1, text.size - at - 1)), 0,
                             error);
-    return code == ERROR_NONE ? code : error_wrap(error, "--set %s", show(text).text);
+    return code == ERROR_NONE ? code : error_wrap(error, "--set %s", printable_value(text).text);
 }
 
 const struct config_node *config_find_node(const struct config *config, uint32_t id) {
@@ -598,7 +598,7 @@ static bool is_same(const struct key_spec *spec, const struct config *a, const s
 /* Skips keys that neither configuration sets, since their values derive from other keys or the
  * host. */
 void config_write_changes(const struct config *config, const struct config *fresh,
-                          enum config_counts counts, struct buffer *names) {
+                          enum config_apply_time counts, struct buffer *names) {
     for (unsigned i = 0; i < CONFIG_KEYS; i++) {
         if (key_specs[i].counts == counts && (config->is_set[i] || fresh->is_set[i]) &&
             !is_same(&key_specs[i], config, fresh)) {

@@ -66,7 +66,7 @@ enum config_auth { CONFIG_AUTH_OFF, CONFIG_AUTH_REQUIRED };
 enum config_tls { CONFIG_TLS_OFF, CONFIG_TLS_OPTIONAL, CONFIG_TLS_REQUIRED };
 
 /* When a changed value takes effect. AT_FOUNDING values are fixed at bootstrap. */
-enum config_counts { AT_START, AT_RELOAD, AT_FOUNDING };
+enum config_apply_time { AT_START, AT_RELOAD, AT_FOUNDING };
 
 /* CONFIG_KEY_max_value and the like, in the order of keys.def. */
 enum config_key {
@@ -146,7 +146,7 @@ enum error_code config_check_data_dir(const struct config *config, struct error 
  * /etc/hosts, so a node that listens on HOST is unreachable, and its peers see only refused
  * connections. This is only a warning, because the node must not open an address that the operator
  * did not configure. Calls the resolver. */
-void config_warn_of_names(const struct config *config);
+void config_warn_loopback_names(const struct config *config);
 
 /* Copies a cluster or zone name into `field`, which has CONFIG_NAME_SIZE bytes. Returns false if it
  * is invalid. */
@@ -169,4 +169,4 @@ const char *config_key_name(enum config_key key);
 void config_describe(struct buffer *out);
 /* Appends a comma-separated list of the keys that differ in `fresh` and take effect at `counts`. */
 void config_write_changes(const struct config *config, const struct config *fresh,
-                          enum config_counts counts, struct buffer *names);
+                          enum config_apply_time counts, struct buffer *names);

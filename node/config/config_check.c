@@ -395,7 +395,7 @@ static void check_name(const char *key, const struct config_address *address) {
     }
 }
 
-void config_warn_of_names(const struct config *config) {
+void config_warn_loopback_names(const struct config *config) {
     if (config->n_nodes > 1) {
         check_name("listen", &config->listen);
         check_name("peer_listen", &config->peer_listen);

@@ -36,7 +36,7 @@ static enum error_code set_one(struct config *config, const char *variable, stru
         return ERROR_NONE;
     }
     struct slice key = slice_make(name, (size_t)(equals - name));
-    struct slice value = settings_text_variable(equals + 1);
+    struct slice value = settings_text_trim_env(equals + 1);
     if (value.size == 0 || is_kubernetes_variable(key)) {
         return ERROR_NONE;
     }

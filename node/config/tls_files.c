@@ -143,7 +143,7 @@ static void log_expiry(const struct tls_keys *keys, enum config_key key) {
     }
 }
 
-void tls_files_say_expiry(const struct tls_files *files) {
+void tls_files_log_expiry(const struct tls_files *files) {
     log_expiry(files->clients, CONFIG_KEY_tls_cert);
     log_expiry(files->peers, CONFIG_KEY_peer_tls_cert);
 }

@@ -19,4 +19,4 @@ enum error_code tls_files_load(struct tls_files *files, const struct config *con
                                struct error *error);
 void tls_files_free(struct tls_files *files);
 /* Logs when certificates expire, as a warning when that is soon. */
-void tls_files_say_expiry(const struct tls_files *files);
+void tls_files_log_expiry(const struct tls_files *files);

@@ -8,10 +8,10 @@
 
 enum {
     /* Large values are read in parts, so that heartbeats can be sent in between. The size of a read
-     * drops to READ_MIN once an iteration has read TURN_BYTES. */
+     * drops to READ_MIN once an iteration has read READ_BYTES_PER_ITERATION. */
     READ_MAX = 64 * 1024,
     READ_MIN = 4 * 1024,
-    TURN_BYTES = 512 * 1024,
+    READ_BYTES_PER_ITERATION = 512 * 1024,
     WRITE_SLICES = 64,          /* chunks given to one write */
     TLS_LOG_INTERVAL_MS = 1000, /* the minimum interval between logged TLS failures */
     ENCRYPT_SIZE = 128 * 1024,  /* plaintext that is encrypted ahead of the socket */
@@ -20,7 +20,7 @@ enum {
 
 static void connection_on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t *buf);
 
-void connection_mark(struct connection *connection) {
+void connection_schedule(struct connection *connection) {
     struct listener *listener = connection->listener;
     if (connection->is_closing || !list_empty(&connection->mark)) {
         return;
@@ -32,7 +32,7 @@ void connection_mark(struct connection *connection) {
 }
 
 void connection_on_wake(void *data) {
-    connection_mark(data);
+    connection_schedule(data);
 }
 
 static void connection_on_closed(uv_handle_t *handle) {
@@ -93,33 +93,33 @@ static void connection_on_alloc(uv_handle_t *handle, size_t suggested, uv_buf_t 
     /* The first input may turn out to be TLS. */
     size_t limit = connection->is_protocol_known ? READ_MAX : TLS_FEED_MAX;
     /* libuv repeats a read up to 32 times while it fills the buffer. */
-    limit = connection->listener->turn_bytes < TURN_BYTES ? limit : READ_MIN;
+    limit = connection->listener->turn_bytes < READ_BYTES_PER_ITERATION ? limit : READ_MIN;
     *buf = uv_buf_init((char *)data, (unsigned)(size < limit ? size : limit));
 }
 
 bool connection_has_tls_work(const struct connection *connection) {
-    if (connection->tls == NULL || tls_stream_is_starved(connection->tls)) {
+    if (connection->tls == NULL || tls_stream_needs_input(connection->tls)) {
         return false;
     }
     enum tls_stream_state state = tls_stream_state(connection->tls);
-    return state == TLS_STREAM_SHAKING ||
+    return state == TLS_STREAM_HANDSHAKING ||
            (state == TLS_STREAM_UP && session_wants_read(connection->session));
 }
 
 static bool connection_wants_read(const struct connection *connection) {
-    if (connection->tls == NULL || tls_stream_state(connection->tls) == TLS_STREAM_SHAKING) {
-        bool starved = connection->tls == NULL || tls_stream_is_starved(connection->tls);
+    if (connection->tls == NULL || tls_stream_state(connection->tls) == TLS_STREAM_HANDSHAKING) {
+        bool starved = connection->tls == NULL || tls_stream_needs_input(connection->tls);
         return starved && session_wants_read(connection->session);
     }
     return tls_stream_state(connection->tls) == TLS_STREAM_UP &&
-           tls_stream_is_starved(connection->tls) && session_wants_read(connection->session);
+           tls_stream_needs_input(connection->tls) && session_wants_read(connection->session);
 }
 
 /* Times a partial command from its first input. `size` is 0 when reading resumes after a pause,
  * which restarts the timer. */
 static void connection_time_request(struct connection *connection, size_t size) {
     const struct session *session = connection->session;
-    uint64_t number = session_commands(session);
+    uint64_t number = session_command_count(session);
     if (!session_is_mid_command(session)) {
         connection->request_since_ms = 0;
         return;
@@ -178,7 +178,7 @@ void connection_shutdown_tls(struct connection *connection) {
         return;
     }
     tls_stream_end(connection->tls);
-    const struct buffer *wire = tls_stream_wire(connection->tls);
+    const struct buffer *wire = tls_stream_output(connection->tls);
     if (wire->size > 0 && connection->ciphertext.size == 0) {
         uv_buf_t buf = uv_buf_init((char *)wire->data, (unsigned)wire->size);
         uv_try_write((uv_stream_t *)&connection->tcp, &buf, 1);
@@ -263,7 +263,7 @@ static bool connection_take_input(struct connection *connection, struct slice in
         return true;
     }
     tls_stream_feed(connection->tls, input);
-    return tls_stream_state(connection->tls) == TLS_STREAM_SHAKING ||
+    return tls_stream_state(connection->tls) == TLS_STREAM_HANDSHAKING ||
            connection_decrypt(connection);
 }
 
@@ -289,18 +289,18 @@ static void connection_on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t
         connection_time_request(connection, (size_t)size);
     }
     connection_update_reading(connection);
-    connection_mark(connection);
+    connection_schedule(connection);
 }
 
 bool connection_handshake(struct connection *connection) {
     struct listener *listener = connection->listener;
-    if (connection->tls == NULL || tls_stream_is_starved(connection->tls) ||
-        tls_stream_state(connection->tls) != TLS_STREAM_SHAKING ||
+    if (connection->tls == NULL || tls_stream_needs_input(connection->tls) ||
+        tls_stream_state(connection->tls) != TLS_STREAM_HANDSHAKING ||
         listener->handshake_steps_left == 0) {
         return true;
     }
     listener->handshake_steps_left--;
-    if (tls_stream_shake(connection->tls) != TLS_STREAM_SHAKING) {
+    if (tls_stream_handshake(connection->tls) != TLS_STREAM_HANDSHAKING) {
         connection_set_handshaking(connection, false);
     }
     return connection_check_tls(connection);
@@ -340,7 +340,7 @@ static void connection_on_written(uv_write_t *request, int status) {
     } else {
         connection_sent(connection, connection->sending_size);
     }
-    connection_mark(connection);
+    connection_schedule(connection);
 }
 
 static bool connection_start_write(struct connection *connection, const uv_buf_t *bufs,
@@ -374,7 +374,7 @@ static bool connection_encrypt(struct connection *connection) {
     struct slice slices[WRITE_SLICES];
     unsigned n = 0;
     connection->sending_size = 0;
-    if (tls_stream_state(connection->tls) != TLS_STREAM_SHAKING) {
+    if (tls_stream_state(connection->tls) != TLS_STREAM_HANDSHAKING) {
         n = output_peek(&connection->sending, slices, WRITE_SLICES);
     }
     for (unsigned i = 0; i < n && connection->sending_size < ENCRYPT_SIZE; i++) {
@@ -385,7 +385,7 @@ static bool connection_encrypt(struct connection *connection) {
         }
         connection->sending_size += size;
     }
-    struct buffer *wire = tls_stream_wire(connection->tls);
+    struct buffer *wire = tls_stream_output(connection->tls);
     struct buffer emptied = connection->ciphertext;
     ASSERT(emptied.size == 0);
     connection->ciphertext = *wire;
@@ -466,7 +466,7 @@ static bool connection_is_too_slow(const struct connection *connection, uint64_t
            has_elapsed(now_ms, connection->request_since_ms, receive_ms + earned_ms);
 }
 
-static bool connection_is_unread(struct connection *connection, uint64_t now_ms) {
+static bool connection_send_timed_out(struct connection *connection, uint64_t now_ms) {
     if (!connection->is_writing) {
         return false;
     }
@@ -493,18 +493,18 @@ static bool connection_login_is_overdue(const struct connection *connection, uin
 
 void connection_check_timeouts(struct connection *connection, uint64_t now_ms) {
     const char *text;
-    enum bound bound;
+    enum client_limit client_limit;
     if (connection_is_too_slow(connection, now_ms)) {
-        bound = BOUND_RECEIVE;
+        client_limit = CLIENT_LIMIT_RECEIVE;
         text = "closed: timed out receiving a command";
     } else if (connection_login_is_overdue(connection, now_ms)) {
-        bound = BOUND_RECEIVE;
+        client_limit = CLIENT_LIMIT_RECEIVE;
         text = "closed: the client did not authenticate in time";
-    } else if (connection_is_unread(connection, now_ms)) {
-        bound = BOUND_SEND;
+    } else if (connection_send_timed_out(connection, now_ms)) {
+        client_limit = CLIENT_LIMIT_SEND;
         text = "closed: the client does not read its replies";
     } else if (connection_is_idle(connection, now_ms)) {
-        bound = BOUND_IDLE;
+        client_limit = CLIENT_LIMIT_IDLE;
         text = "closed: idle timeout";
     } else {
         if (!connection->is_trimmed &&
@@ -515,8 +515,8 @@ void connection_check_timeouts(struct connection *connection, uint64_t now_ms) {
         return;
     }
     struct session_host *host = connection->listener->sessions;
-    host->stats.stalled += bound != BOUND_IDLE;
-    session_limits_reached(host, bound, session_peer(connection->session), slice_make(NULL, 0),
-                           text);
+    host->stats.stalled += client_limit != CLIENT_LIMIT_IDLE;
+    session_limits_reached(host, client_limit, session_peer(connection->session),
+                           slice_make(NULL, 0), text);
     connection_close(connection);
 }

@@ -30,7 +30,7 @@ static bool session_admit_size(struct call *call) {
         return true;
     }
     session_limits_count_refusal(call->session);
-    session_limits_reached(call->session->host, BOUND_REQUEST_SIZE, call->session->peer,
+    session_limits_reached(call->session->host, CLIENT_LIMIT_REQUEST_SIZE, call->session->peer,
                            session_project(call->session), NULL);
     return false;
 }
@@ -41,8 +41,8 @@ static bool session_skips_reply(struct session *session) {
     if (session->reply_mode == REPLIES_SKIP_NEXT) {
         session->reply_mode = REPLIES_ON;
     }
-    return session->pending_leaf == NULL ||
-           (session->pending_leaf->flags & subscribes) != subscribes;
+    return session->pending_leaf_verb == NULL ||
+           (session->pending_leaf_verb->flags & subscribes) != subscribes;
 }
 
 /* Executes the pending command. */
@@ -58,7 +58,7 @@ static void session_dispatch(struct session *session) {
     session->is_silent = session->reply_mode != REPLIES_ON && session_skips_reply(session);
     if (!session_admit_size(&call)) {
         if (session->transaction.is_open) {
-            transaction_break(&session->transaction);
+            transaction_mark_failed(&session->transaction);
         }
     } else if (session->transaction.is_open) {
         session->last_verb = session->pending_verb;
@@ -71,7 +71,8 @@ static void session_dispatch(struct session *session) {
 }
 
 /* Sends a final error, and stops accepting commands. */
-static void session_break(struct session *session, const char *prefix, const char *text) {
+static void session_close_with_error(struct session *session, const char *prefix,
+                                     const char *text) {
     struct call call = {.session = session};
     session->is_silent = false;
     session->answered = false;
@@ -80,9 +81,10 @@ static void session_break(struct session *session, const char *prefix, const cha
     session->closing = true;
 }
 
-static void session_break_at(struct session *session, enum bound bound, const struct error *error) {
-    session_break(session, error_prefix(error->code), error->message);
-    session_limits_reached(session->host, bound, session->peer, slice_make(NULL, 0),
+static void session_close_at_limit(struct session *session, enum client_limit client_limit,
+                                   const struct error *error) {
+    session_close_with_error(session, error_prefix(error->code), error->message);
+    session_limits_reached(session->host, client_limit, session->peer, slice_make(NULL, 0),
                            error->message);
 }
 
@@ -109,16 +111,16 @@ static void session_refuse_http(struct session *session) {
     session->closing = true;
 }
 
-static void session_refuse_foreign(struct session *session) {
+static void session_refuse_non_resp(struct session *session) {
     struct session_host *host = session->host;
     host->stats.foreign++;
-    if (host->port.on_foreign != NULL) {
-        host->port.on_foreign(host->port.data, session->peer);
+    if (host->port.on_wrong_protocol != NULL) {
+        host->port.on_wrong_protocol(host->port.data, session->peer);
     }
     if (resp_parser_saw_http(session->parser)) {
         session_refuse_http(session);
     } else {
-        session_break(session, "ERR", resp_parser_error(session->parser));
+        session_close_with_error(session, "ERR", resp_parser_error(session->parser));
     }
 }
 
@@ -129,10 +131,10 @@ static bool session_parse(struct session *session) {
         case RESP_MORE:
             return false;
         case RESP_BROKEN:
-            session_break(session, "ERR", resp_parser_error(session->parser));
+            session_close_with_error(session, "ERR", resp_parser_error(session->parser));
             return false;
-        case RESP_FOREIGN:
-            session_refuse_foreign(session);
+        case RESP_WRONG_PROTOCOL:
+            session_refuse_non_resp(session);
             return false;
         case RESP_COMMAND:
             break;
@@ -144,8 +146,8 @@ static bool session_parse(struct session *session) {
                 !slice_equal_nocase(name, session->pending_verb->name)) {
                 session->pending_verb = verb_find(name);
             }
-            session->pending_leaf =
-                verb_leaf(session->pending_verb, session->pending.argc, session->pending.argv);
+            session->pending_leaf_verb = verb_resolve_subcommand(
+                session->pending_verb, session->pending.argc, session->pending.argv);
             session->has_pending = true;
             session->pending_us = session->run_us;
             return true;
@@ -167,7 +169,8 @@ static bool once_runs_script(const struct session *session) {
 /* Scripts use a separate route to the leader, so the session has to order them relative to other
  * operations. */
 static bool keeps_script_order(const struct session *session, unsigned flags) {
-    bool is_once = (flags & VERB_CONTROL) != 0 && session->pending_leaf->operation == COMMAND_ONCE;
+    bool is_once =
+        (flags & VERB_CONTROL) != 0 && session->pending_leaf_verb->operation == COMMAND_ONCE;
     if ((flags & VERB_SCRIPT) == 0 && !(is_once && once_runs_script(session))) {
         return (flags & (VERB_WRITE | VERB_READONLY)) == 0 || session->scripts == 0;
     }
@@ -177,15 +180,15 @@ static bool keeps_script_order(const struct session *session, unsigned flags) {
 /* An element whose reply is queued behind unsent ones would be lost if the client left. An HTTP
  * response is sent only after its last command, so it cannot wait. */
 static bool pop_must_wait(const struct session *session) {
-    enum command_kind kind = session->pending_leaf->operation;
+    enum command_kind kind = session->pending_leaf_verb->operation;
     return (kind == COMMAND_LMPOP || kind == COMMAND_ZMPOP) && !session->is_http &&
            (session->unsent > 0 || !list_empty(&session->reply_slots));
 }
 
 static bool session_may_dispatch(const struct session *session) {
     const struct session_limits *limits = &session->host->limits;
-    unsigned flags = session->pending_leaf != NULL
-                         ? transaction_flags(&session->transaction, session->pending_leaf)
+    unsigned flags = session->pending_leaf_verb != NULL
+                         ? transaction_flags(&session->transaction, session->pending_leaf_verb)
                          : 0;
     if (session->blocked || session->deferred > 0 || !reply_memory_has_room(session, 0)) {
         return false;
@@ -231,13 +234,13 @@ static void session_count_input(struct session *session) {
                   "of %llu bytes; try again later",
                   (unsigned long long)host->input_bytes,
                   (unsigned long long)host->limits.max_input);
-        struct session *heaviest = session_limits_heaviest(session, host->input_bytes);
+        struct session *heaviest = session_limits_choose_victim(session, host->input_bytes);
         if (heaviest != NULL) {
-            session_break_at(heaviest, BOUND_INPUT, &error);
+            session_close_at_limit(heaviest, CLIENT_LIMIT_INPUT, &error);
             session_notify(heaviest);
         }
-    } else if (session_limits_memory(host, true, &error) != ERROR_NONE) {
-        session_break_at(session, BOUND_MEMORY, &error);
+    } else if (session_limits_check_memory(host, true, &error) != ERROR_NONE) {
+        session_close_at_limit(session, CLIENT_LIMIT_MEMORY, &error);
     }
 }
 
@@ -245,7 +248,9 @@ static void session_count_input(struct session *session) {
  * stays pending. */
 static void session_take_commands(struct session *session) {
     struct session_host *host = session->host;
-    unsigned left = host->turn_commands < SESSION_TURN_ALL ? SESSION_RUN : SESSION_RUN_BUSY;
+    unsigned left = host->iteration_commands < BUSY_ITERATION_COMMANDS
+                        ? SESSION_COMMAND_BUDGET
+                        : SESSION_COMMAND_BUDGET_BUSY;
     while (!session->closing) {
         if (!session->has_pending && !session_parse(session)) {
             break;
@@ -254,7 +259,7 @@ static void session_take_commands(struct session *session) {
             break;
         }
         left--;
-        host->turn_commands++;
+        host->iteration_commands++;
         session_dispatch(session);
     }
 }
@@ -276,9 +281,9 @@ void session_resume(struct session *session) {
 
 /* --- the interface for transports ------------------------------------------------------------- */
 
-void session_host_begin_turn(struct session_host *host) {
-    host->turn_commands = 0;
-    host->turn_feed_work = 0;
+void session_host_begin_iteration(struct session_host *host) {
+    host->iteration_commands = 0;
+    host->iteration_feed_work = 0;
     host->turn++;
     reply_memory_grant(host);
 }
@@ -288,7 +293,7 @@ const char *session_peer(const struct session *session) {
 }
 
 void session_input_space(struct session *session, uint8_t **data, size_t *size) {
-    resp_parser_space(session->parser, data, size);
+    resp_parser_read_buffer(session->parser, data, size);
 }
 
 void session_input_filled(struct session *session, size_t size) {
@@ -319,7 +324,7 @@ bool session_is_mid_command(const struct session *session) {
     return !session->closing && !session->has_pending && !resp_parser_is_idle(session->parser);
 }
 
-uint64_t session_commands(const struct session *session) {
+uint64_t session_command_count(const struct session *session) {
     return session->commands;
 }
 
@@ -338,7 +343,7 @@ uint64_t session_idle_since_ms(const struct session *session) {
 
 void session_trim(struct session *session) {
     if (!session->has_pending && resp_parser_is_idle(session->parser)) {
-        resp_parser_rest(session->parser);
+        resp_parser_release_buffers(session->parser);
         session_count_input(session);
     }
 }
@@ -369,6 +374,6 @@ bool session_is_finished(const struct session *session) {
     return no_more && list_empty(&session->reply_slots) && session->unsent == 0;
 }
 
-const char *session_dropped(const struct session *session) {
+const char *session_drop_reason(const struct session *session) {
     return session->dropped;
 }

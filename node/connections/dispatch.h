@@ -28,11 +28,11 @@
 struct session;
 
 /* Resets the budgets for the next loop iteration. */
-void session_host_begin_turn(struct session_host *host);
+void session_host_begin_iteration(struct session_host *host);
 
 const char *session_peer(const struct session *session);
 
-/* Returns the buffer for the next input (see resp_parser_space()). Requires
+/* Returns the buffer for the next input (see resp_parser_read_buffer()). Requires
  * session_wants_read(). */
 void session_input_space(struct session *session, uint8_t **data, size_t *size);
 /* Reports `size` new bytes in that buffer, and dispatches the complete commands. */
@@ -49,7 +49,7 @@ void session_resume(struct session *session);
 /* Whether a command has been partially received. */
 bool session_is_mid_command(const struct session *session);
 /* Returns the number of commands so far, which distinguishes one partial command from the next. */
-uint64_t session_commands(const struct session *session);
+uint64_t session_command_count(const struct session *session);
 /* Returns the monotonic time since which the client has been unauthenticated, or UINT64_MAX if it
  * needs no login or a login is in flight. */
 uint64_t session_unauthenticated_since_ms(const struct session *session);
@@ -69,4 +69,4 @@ void session_drain(struct session *session);
 /* Whether the transport should close the connection. */
 bool session_is_finished(const struct session *session);
 /* Returns the reason if the session was ended with undelivered output, and otherwise NULL. */
-const char *session_dropped(const struct session *session);
+const char *session_drop_reason(const struct session *session);

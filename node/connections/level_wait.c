@@ -15,7 +15,7 @@ static bool has_word(const struct resp_command *command, const char *word) {
 }
 
 static bool pending_needs_level(const struct session *session) {
-    const struct verb *verb = session->pending_leaf;
+    const struct verb *verb = session->pending_leaf_verb;
     if (!session->has_pending || verb == NULL || session->access.role == ROLE_NONE) {
         return false;
     }

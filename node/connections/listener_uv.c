@@ -35,7 +35,8 @@ static void listener_on_check(uv_check_t *handle) {
             session_resume(connection->session);
             connection_update_reading(connection);
         }
-        if (connection->tls != NULL && tls_stream_state(connection->tls) != TLS_STREAM_SHAKING &&
+        if (connection->tls != NULL &&
+            tls_stream_state(connection->tls) != TLS_STREAM_HANDSHAKING &&
             connection_decrypt(connection)) {
             connection_update_reading(connection);
         }
@@ -44,7 +45,7 @@ static void listener_on_check(uv_check_t *handle) {
 }
 
 static void connection_log_dropped(const struct connection *connection) {
-    const char *reason = session_dropped(connection->session);
+    const char *reason = session_drop_reason(connection->session);
     if (reason != NULL && !connection->session->reply_memory.is_evicted) {
         say_warn("subscriber's connection closed", "peer=%s reason=%s",
                  session_peer(connection->session), reason);
@@ -74,11 +75,11 @@ static void listener_on_prepare(uv_prepare_t *handle) {
             list_push(&marked, &connection->mark); /* resumes in the next check phase */
         }
     }
-    list_take(&listener->marked, &marked);
+    list_splice_tail(&listener->marked, &marked);
     if (list_empty(&listener->marked)) {
         uv_idle_stop(&listener->idle);
     }
-    session_host_begin_turn(listener->sessions);
+    session_host_begin_iteration(listener->sessions);
     loop_phase_end(handle->loop, "sending replies and TLS handshakes");
 }
 
@@ -154,7 +155,7 @@ static void refusal_on_closed(uv_handle_t *handle) {
 
 static void count_refusal(struct listener *listener, const char *peer) {
     listener->sessions->stats.rejected++;
-    session_limits_reached(listener->sessions, BOUND_CONNECTIONS, peer, slice_make(NULL, 0),
+    session_limits_reached(listener->sessions, CLIENT_LIMIT_CONNECTIONS, peer, slice_make(NULL, 0),
                            "refused: too many clients");
 }
 
@@ -239,7 +240,8 @@ void listener_release(struct listener *listener) {
 /* New connections wait until listener_on_scan() resumes the acceptor. */
 static void listener_on_shortage(void *data, const char *reason) {
     struct listener *listener = data;
-    session_limits_reached(listener->sessions, BOUND_DESCRIPTORS, "", slice_make(NULL, 0), reason);
+    session_limits_reached(listener->sessions, CLIENT_LIMIT_DESCRIPTORS, "", slice_make(NULL, 0),
+                           reason);
 }
 
 /* ---- opening and closing ---- */
@@ -349,7 +351,7 @@ void listener_close(struct listener *listener, uint64_t grace_ms, void (*closed)
     LIST_EACH(struct connection, connection, &listener->connections, link) {
         session_drain(connection->session);
         connection_update_reading(connection);
-        connection_mark(connection);
+        connection_schedule(connection);
     }
     if (grace_ms == 0) {
         listener_close_all(listener);

@@ -68,7 +68,7 @@ struct connection {
 /* Nothing to do: an active idle handle alone keeps the loop from sleeping. */
 void listener_on_idle(uv_idle_t *handle);
 
-void connection_mark(struct connection *connection);
+void connection_schedule(struct connection *connection);
 
 void connection_on_wake(void *data);
 

@@ -14,7 +14,7 @@ void session_host_init(struct session_host *host, const struct session_limits *l
                        const struct session_port *port) {
     ASSERT(limits->n_shards > 0 && limits->max_pipeline > 0 && limits->max_output > 0);
     *host = (struct session_host){.limits = *limits, .port = *port};
-    host->unsplit.n_founded = limits->n_shards;
+    host->unsplit.n_bootstrap_shards = limits->n_shards;
     list_init(&host->sessions);
     list_init(&host->backlogged);
     list_init(&host->reply_waiters);

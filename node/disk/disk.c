@@ -9,9 +9,9 @@
 #include "os/clock.h"
 
 enum {
-    INSTALL_BYTES = 256 << 10, /* the overhead of installing a snapshot */
-    RESERVE_PART = 4, /* the reserve is this fraction of min_free_disk, and in addition to it */
-    RETRY_MS = 60000  /* some file systems cannot preallocate */
+    INSTALL_OVERHEAD_BYTES = 256 << 10, /* the overhead of installing a snapshot */
+    RESERVE_DIVISOR = 4, /* the reserve is this fraction of min_free_disk, and in addition to it */
+    RETRY_MS = 60000     /* some file systems cannot preallocate */
 };
 
 struct disk_monitor {
@@ -19,16 +19,16 @@ struct disk_monitor {
     struct shards *shards;
     struct disk_usage usage;
     uint64_t min_free_bytes;
-    uint64_t left_bytes; /* what stays free once all accepted entries are flushed */
+    uint64_t free_after_flush_bytes; /* what stays free once all accepted entries are flushed */
     struct local_path reserve_path;
     uint64_t reserve_bytes;
     uint64_t retry_ms;
     bool is_allocating; /* meanwhile, the thread pool owns `has_reserve` */
     bool has_reserve;
-    bool is_lent;
-    unsigned lent_to; /* the shard whose snapshot has the reserve's blocks */
+    bool is_reserve_lent;
+    unsigned lent_to_shard; /* the shard whose snapshot has the reserve's blocks */
     struct local_path lent_path;
-    bool is_owed; /* The thread pool is freeing the blocks that were lent. */
+    bool is_freeing_lent_blocks; /* The thread pool is freeing the blocks that were lent. */
 };
 
 struct disk_monitor *disk_monitor_new(struct local_node *local, struct shards *shards) {
@@ -36,7 +36,7 @@ struct disk_monitor *disk_monitor_new(struct local_node *local, struct shards *s
     disk->local = local;
     disk->shards = shards;
     disk->min_free_bytes = local->config->min_free_disk;
-    disk->reserve_bytes = disk->min_free_bytes / RESERVE_PART;
+    disk->reserve_bytes = disk->min_free_bytes / RESERVE_DIVISOR;
     disk->reserve_path = local_path(local, "reserve");
     struct stat file;
     if (stat(disk->reserve_path.text, &file) != 0) {
@@ -58,7 +58,7 @@ const struct disk_usage *disk_usage(const struct disk_monitor *disk) {
 }
 
 /* Unflushed data will take about as much space as its entries or pages. */
-static uint64_t left_bytes(const struct disk_monitor *disk) {
+static uint64_t free_after_flush_bytes(const struct disk_monitor *disk) {
     uint64_t left = disk->usage.free_bytes;
     for (unsigned i = 0; i < shards_count(disk->shards); i++) {
         uint64_t grows = shards_get(disk->shards, i)->state.unflushed_bytes;
@@ -67,8 +67,8 @@ static uint64_t left_bytes(const struct disk_monitor *disk) {
     return left;
 }
 
-static void set_left(struct disk_monitor *disk, uint64_t left) {
-    disk->left_bytes = left;
+static void set_free_after_flush(struct disk_monitor *disk, uint64_t left) {
+    disk->free_after_flush_bytes = left;
     disk->usage.is_full = left < disk->min_free_bytes / 2;
 }
 
@@ -77,9 +77,9 @@ void disk_measure(struct disk_monitor *disk, struct fs_space space) {
     bool was_low = usage->is_low;
     usage->free_bytes = space.free_bytes;
     usage->total_bytes = space.total_bytes;
-    set_left(disk, left_bytes(disk));
-    usage->is_tight = disk->left_bytes < disk->min_free_bytes / 2 * 3;
-    usage->is_low = disk->left_bytes < disk->min_free_bytes;
+    set_free_after_flush(disk, free_after_flush_bytes(disk));
+    usage->is_tight = disk->free_after_flush_bytes < disk->min_free_bytes / 2 * 3;
+    usage->is_low = disk->free_after_flush_bytes < disk->min_free_bytes;
     if (usage->is_low != was_low) {
         say_warn(usage->is_low ? "disk nearly full: refusing writes" : "disk space recovered",
                  "free_bytes=%" PRIu64 " min_free_disk=%" PRIu64, usage->free_bytes,
@@ -94,7 +94,9 @@ bool disk_claim(struct disk_monitor *disk, uint64_t bytes) {
     }
     uint64_t needed = 2 * bytes; /* once in the log and once in an SSTable */
     if (disk->usage.total_bytes > 0) {
-        set_left(disk, disk->left_bytes > needed ? disk->left_bytes - needed : 0);
+        set_free_after_flush(disk, disk->free_after_flush_bytes > needed
+                                       ? disk->free_after_flush_bytes - needed
+                                       : 0);
     }
     return true;
 }
@@ -104,14 +106,14 @@ bool disk_reserve_fits(const struct disk_monitor *disk, uint64_t size) {
 }
 
 bool disk_fits_snapshot(const struct disk_monitor *disk, uint64_t size, uint64_t held) {
-    uint64_t needed = size + INSTALL_BYTES;
+    uint64_t needed = size + INSTALL_OVERHEAD_BYTES;
     /* A smaller replica frees space, so it only has to fit next to the one that it replaces. */
     if (size < held) {
         return disk->usage.free_bytes >= needed || disk_reserve_fits(disk, needed);
     }
     /* The log needs some space during the transfer, and min_free_disk must be free afterwards. */
     return disk->usage.free_bytes >= needed + disk->min_free_bytes / 4 &&
-           left_bytes(disk) + held >= size + disk->min_free_bytes;
+           free_after_flush_bytes(disk) + held >= size + disk->min_free_bytes;
 }
 
 static void allocate_on_pool(void *data) {
@@ -140,8 +142,8 @@ static void allocate_reserve(struct disk_monitor *disk) {
 }
 
 void disk_update_reserve(struct disk_monitor *disk) {
-    if (disk->is_owed && disk->usage.free_bytes >= disk->reserve_bytes) {
-        disk->is_owed = false;
+    if (disk->is_freeing_lent_blocks && disk->usage.free_bytes >= disk->reserve_bytes) {
+        disk->is_freeing_lent_blocks = false;
         allocate_reserve(disk);
     }
     /* The reserve must not take space that clients may still write to. */
@@ -155,24 +157,24 @@ void disk_lend_reserve(struct disk_monitor *disk, unsigned shard, const char *pa
     if (disk->usage.is_full && disk_reserve_fits(disk, 0) &&
         fs_recycle(disk->reserve_path.text, path) == 0) {
         disk->has_reserve = false;
-        disk->is_lent = true;
-        disk->lent_to = shard;
+        disk->is_reserve_lent = true;
+        disk->lent_to_shard = shard;
         snprintf(disk->lent_path.text, sizeof disk->lent_path.text, "%s", path);
-    } else if (disk->lent_to == shard) {
-        disk->is_lent = false; /* The shard's previous snapshot was installed. */
+    } else if (disk->lent_to_shard == shard) {
+        disk->is_reserve_lent = false; /* The shard's previous snapshot was installed. */
     }
 }
 
 void disk_on_snapshot_discarded(struct disk_monitor *disk, const char *path) {
-    if (disk->is_lent && strcmp(disk->lent_path.text, path) == 0) {
-        disk->is_lent = false;
-        disk->is_owed = true;
+    if (disk->is_reserve_lent && strcmp(disk->lent_path.text, path) == 0) {
+        disk->is_reserve_lent = false;
+        disk->is_freeing_lent_blocks = true;
     }
 }
 
 void disk_on_snapshot_lost(struct disk_monitor *disk, unsigned shard) {
-    if (disk->is_lent && disk->lent_to == shard) {
-        disk->is_lent = false;
+    if (disk->is_reserve_lent && disk->lent_to_shard == shard) {
+        disk->is_reserve_lent = false;
         allocate_reserve(disk); /* before anything else takes the blocks */
     }
 }

@@ -22,7 +22,7 @@ static void on_removed(uv_work_t *work, int status) {
     mem_free(work->data);
 }
 
-void removal_of_file(uv_loop_t *loop, const char *path) {
+void remove_file_async(uv_loop_t *loop, const char *path) {
     int fd = fs_detach(path);
     if (fd >= 0) {
         struct removal *removal = mem_zalloc(1, sizeof *removal);
@@ -34,14 +34,14 @@ void removal_of_file(uv_loop_t *loop, const char *path) {
 
 static enum error_code remove_visited(void *loop, const char *path, struct error *error) {
     (void)error;
-    removal_of_file(loop, path);
+    remove_file_async(loop, path);
     return ERROR_NONE;
 }
 
 /* A shorter prefix would match too much: a split writes shard-N.db.incoming-split while a snapshot
  * may arrive as shard-N.db.incoming. */
-void removal_of_shard(uv_loop_t *loop, const char *path) {
-    removal_of_file(loop, path);
+void remove_shard_async(uv_loop_t *loop, const char *path) {
+    remove_file_async(loop, path);
     (void)files_visit(path, "-rows-", remove_visited, loop, NULL);
     (void)files_visit(path, "-values-", remove_visited, loop, NULL);
 }
@@ -55,7 +55,7 @@ static void close_snapshot(uv_work_t *work) {
     snapshot_file_close(((struct snapshot_removal *)work->data)->file);
 }
 
-void removal_of_snapshot(uv_loop_t *loop, struct snapshot_file *file) {
+void remove_snapshot_async(uv_loop_t *loop, struct snapshot_file *file) {
     if (file != NULL) {
         struct snapshot_removal *removal = mem_zalloc(1, sizeof *removal);
         removal->file = file;

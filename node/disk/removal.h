@@ -6,8 +6,8 @@
 
 #include "node/worker/snapshot_file.h"
 
-void removal_of_file(uv_loop_t *loop, const char *path);
+void remove_file_async(uv_loop_t *loop, const char *path);
 /* Removes a closed shard database with its SSTables and blob files. */
-void removal_of_shard(uv_loop_t *loop, const char *path);
+void remove_shard_async(uv_loop_t *loop, const char *path);
 /* Closes a snapshot, which removes its files. Accepts NULL. */
-void removal_of_snapshot(uv_loop_t *loop, struct snapshot_file *file);
+void remove_snapshot_async(uv_loop_t *loop, struct snapshot_file *file);

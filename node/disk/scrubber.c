@@ -7,7 +7,7 @@
 #include "os/whole_file.h"
 
 enum {
-    FINDINGS = 16,
+    CORRUPTION_TIMES_MAX = 16,
     RECENT_MS = 24 * 3600 * 1000,
     RETRY_MS = 1000,
     SAVE_MS = 10000,
@@ -20,10 +20,11 @@ static const char file_name[] = "scrub";
 static const char magic[] = "IKVSCRUB";
 
 struct progress {
-    uint64_t began_ms;           /* of the latest pass */
-    uint64_t ended_ms;           /* of the latest complete pass */
-    uint64_t found_ms[FINDINGS]; /* when replicas were quarantined, newest first */
-    unsigned next;               /* where the search for a due shard starts */
+    uint64_t began_ms;                                  /* of the latest pass */
+    uint64_t ended_ms;                                  /* of the latest complete pass */
+    uint64_t corruption_times_ms[CORRUPTION_TIMES_MAX]; /* when replicas were quarantined, newest
+                                                           first */
+    unsigned next; /* where the search for a due shard starts */
     /* A quarantined shard stays due, so a restart finds its corruption again. */
     struct shard_set due;
 };
@@ -51,8 +52,8 @@ struct scrubber {
 static bool decode(struct reader *reader, struct progress *progress) {
     progress->began_ms = reader_u64(reader);
     progress->ended_ms = reader_u64(reader);
-    for (unsigned i = 0; i < FINDINGS; i++) {
-        progress->found_ms[i] = reader_u64(reader);
+    for (unsigned i = 0; i < CORRUPTION_TIMES_MAX; i++) {
+        progress->corruption_times_ms[i] = reader_u64(reader);
     }
     progress->next = reader_u16(reader) % LIMIT_SHARDS;
     while (!reader->failed && reader->rest.size > 0) {
@@ -65,8 +66,8 @@ static void encode(const struct progress *progress, struct buffer *out) {
     whole_file_begin(out, magic);
     buffer_put_u64(out, progress->began_ms);
     buffer_put_u64(out, progress->ended_ms);
-    for (unsigned i = 0; i < FINDINGS; i++) {
-        buffer_put_u64(out, progress->found_ms[i]);
+    for (unsigned i = 0; i < CORRUPTION_TIMES_MAX; i++) {
+        buffer_put_u64(out, progress->corruption_times_ms[i]);
     }
     buffer_put_u16(out, (uint16_t)progress->next);
     SHARD_SET_EACH (i, &progress->due) {
@@ -89,7 +90,8 @@ static void on_saved(void *data) {
 }
 
 static void save(struct scrubber *scrubber) {
-    if (!scrubber->is_dirty || scrubber->is_saving || !local_is_due(&scrubber->saved_ms, SAVE_MS)) {
+    if (!scrubber->is_dirty || scrubber->is_saving ||
+        !local_log_is_due(&scrubber->saved_ms, SAVE_MS)) {
         return;
     }
     struct progress progress = scrubber->progress;
@@ -144,8 +146,9 @@ static void note_changes(struct scrubber *scrubber) {
     SHARD_SET_EACH (i, shards_active(scrubber->shards)) {
         if (scrubber->corruptions[i] < shards_get(scrubber->shards, i)->stats.corruptions) {
             scrubber->corruptions[i]++;
-            memmove(progress->found_ms + 1, progress->found_ms, (FINDINGS - 1) * sizeof(uint64_t));
-            progress->found_ms[0] = clock_wall_ms();
+            memmove(progress->corruption_times_ms + 1, progress->corruption_times_ms,
+                    (CORRUPTION_TIMES_MAX - 1) * sizeof(uint64_t));
+            progress->corruption_times_ms[0] = clock_wall_ms();
             scrubber->saved_ms = 0;
             begin_pass(scrubber);
         }
@@ -178,7 +181,7 @@ static void on_step(struct shard_scrub *scrub, const struct job *job) {
     if (shard_is_quarantined(scrub->shard)) {
         scrub->shard = job->code == ERROR_NONE && is_recounting(scrub) ? scrub->shard : NULL;
     } else if (job->code != ERROR_NONE) {
-        if (local_is_due(&scrubber->logged_ms, LOG_MS)) {
+        if (local_log_is_due(&scrubber->logged_ms, LOG_MS)) {
             say_warn("cannot scrub a shard; retrying", "shard=%u reason=%s", job->shard,
                      job->error.message);
         }
@@ -239,7 +242,7 @@ void scrubber_fill_status(const struct scrubber *scrubber, struct status *status
     status->scrub_bytes = scrubber->read_bytes;
     status->scrub_age_ms = wall_ms > progress->ended_ms ? wall_ms - progress->ended_ms : 0;
     status->recent_corruptions = 0;
-    for (unsigned i = 0; i < FINDINGS; i++) {
-        status->recent_corruptions += wall_ms - progress->found_ms[i] < RECENT_MS;
+    for (unsigned i = 0; i < CORRUPTION_TIMES_MAX; i++) {
+        status->recent_corruptions += wall_ms - progress->corruption_times_ms[i] < RECENT_MS;
     }
 }

@@ -12,10 +12,10 @@ struct feed_audience {
     struct feed_project *project;
     struct list_node link; /* in shard->audiences */
     unsigned n_readers;
-    struct list_node live;             /* readers at the end of the stream */
-    struct list_node behind;           /* readers that are catching up */
-    struct trie names[FEED_SPACES];    /* interests in exact names */
-    struct trie prefixes[FEED_SPACES]; /* interests in prefixes */
+    struct list_node live;                 /* readers at the end of the stream */
+    struct list_node behind;               /* readers that are catching up */
+    struct trie names[FEED_NAMESPACES];    /* interests in exact names */
+    struct trie prefixes[FEED_NAMESPACES]; /* interests in prefixes */
     uint64_t offers; /* numbers the events, so that a reader with several matches gets each once */
 };
 
@@ -48,7 +48,7 @@ void feed_add_shard(struct feed *feed, size_t history_bytes) {
     feed_history_init(&shard->history, history_bytes);
     list_init(&shard->audiences);
     for (unsigned i = 0; i < feed->n_shards && history_bytes < feed->history_bytes; i++) {
-        feed_history_bound(&feed->shards[i].history, history_bytes);
+        feed_history_lower_limit(&feed->shards[i].history, history_bytes);
     }
     feed->history_bytes = history_bytes;
 }
@@ -100,7 +100,7 @@ static void release_audience(struct feed_shard *shard, struct feed_audience *aud
     list_remove(&audience->link);
     mem_free(audience);
     project->audience = NULL;
-    feed_history_settle(&shard->history, project);
+    feed_history_remove_if_unused(&shard->history, project);
 }
 
 static void set_live(struct feed_reader *reader) {
@@ -143,7 +143,7 @@ uint64_t feed_reader_open(struct feed *feed, struct feed_reader *reader, unsigne
 
 bool feed_reader_open_from(struct feed *feed, struct feed_reader *reader, unsigned shard,
                            struct slice project, uint64_t index) {
-    if (index < feed_oldest(feed, shard, project)) {
+    if (index < feed_oldest_index(feed, shard, project)) {
         return false;
     }
     open_reader(feed, reader, shard, project, index);
@@ -206,7 +206,7 @@ void feed_interest_remove(struct feed_interest *interest) {
 static void report_loss(struct feed_reader *reader, enum feed_loss loss, uint64_t index) {
     const struct feed_listener *listener = reader->listener;
     void *data = reader->data;
-    if (reader->may_skip && loss == FEED_UNKNOWN) {
+    if (reader->may_skip && loss == FEED_GAP) {
         reader->after = index;
         set_live(reader);
     } else {
@@ -238,7 +238,7 @@ static bool run_block(struct feed_reader *reader, size_t *budget) {
     return true;
 }
 
-void feed_reader_run(struct feed_reader *reader) {
+void feed_reader_catch_up(struct feed_reader *reader) {
     size_t budget = THRESHOLD(FEED_RUN_BYTES);
     if (reader->block == NULL) {
         return;
@@ -331,7 +331,7 @@ static void close_slow_readers(struct feed_shard *shard, struct feed_audience *a
 /* Evicts blocks until the history is within its limit. */
 static void trim(struct feed_shard *shard, uint64_t now_ms) {
     struct feed_block *block;
-    while ((block = feed_history_excess(&shard->history, now_ms)) != NULL) {
+    while ((block = feed_history_next_to_evict(&shard->history, now_ms)) != NULL) {
         if (block->project->audience != NULL) {
             close_slow_readers(shard, block->project->audience, block);
         }
@@ -343,12 +343,11 @@ static void trim(struct feed_shard *shard, uint64_t now_ms) {
  * missed nothing. The caller holds a reference to the audience. */
 static void report_gap(struct feed_audience *audience, uint64_t index) {
     while (!list_empty(&audience->behind)) {
-        report_loss(LIST_ENTRY(audience->behind.next, struct feed_reader, link), FEED_UNKNOWN,
-                    index);
+        report_loss(LIST_ENTRY(audience->behind.next, struct feed_reader, link), FEED_GAP, index);
     }
     LIST_EACH_SAFE(struct feed_reader, reader, &audience->live, link) {
         if (reader->after < index) {
-            report_loss(reader, FEED_UNKNOWN, index);
+            report_loss(reader, FEED_GAP, index);
         }
     }
 }
@@ -361,7 +360,7 @@ static void add_project_gap(struct feed_shard *shard, const struct machine_event
     struct feed_audience *audience = hold_audience(shard, event->project);
     struct machine_event_cursor at;
     report_gap(audience, event->index);
-    feed_history_lose(&shard->history, audience->project, event->index);
+    feed_history_record_gap(&shard->history, audience->project, event->index);
     (void)feed_history_add(&shard->history, audience->project, event, now_ms, &at);
     release_audience(shard, audience);
 }
@@ -402,8 +401,8 @@ static void add_events(struct feed_shard *shard, struct slice batch, uint64_t in
     trim(shard, now_ms);
 }
 
-void feed_applied(struct feed *feed, unsigned number, const struct machine_events *events,
-                  uint64_t index, uint64_t now_ms) {
+void feed_add_applied_events(struct feed *feed, unsigned number,
+                             const struct machine_events *events, uint64_t index, uint64_t now_ms) {
     if (!feed_is_on(feed)) {
         return;
     }
@@ -425,8 +424,8 @@ struct split_target {
 static bool moves_to_child(const void *data, struct slice project) {
     const struct split_target *target = data;
     unsigned owner = slot_map_owner(target->slots, project_slot(project));
-    while (owner > target->child && owner >= target->slots->n_founded) {
-        owner = slot_map_split(target->slots, owner)->parent;
+    while (owner > target->child && owner >= target->slots->n_bootstrap_shards) {
+        owner = slot_map_find_split(target->slots, owner)->parent;
     }
     return owner == target->child;
 }
@@ -437,8 +436,8 @@ static void set_readers_shard(struct list_node *readers, unsigned shard) {
     }
 }
 
-void feed_hand_over(struct feed *feed, const struct slot_map *slots, unsigned child) {
-    const struct split *split = slot_map_split(slots, child);
+void feed_move_to_child(struct feed *feed, const struct slot_map *slots, unsigned child) {
+    const struct split *split = slot_map_find_split(slots, child);
     const struct split_target target = {.slots = slots, .child = child};
     struct feed_shard *from = &feed->shards[split->parent];
     struct feed_shard *to = &feed->shards[child];
@@ -477,7 +476,7 @@ bool feed_has_readers(const struct feed *feed, unsigned shard) {
     return !list_empty(&feed->shards[shard].audiences);
 }
 
-void feed_forget(struct feed *feed, unsigned number) {
+void feed_drop_history(struct feed *feed, unsigned number) {
     struct feed_shard *shard = &feed->shards[number];
     ASSERT(!feed_has_readers(feed, number));
     feed_history_free(&shard->history);
@@ -523,7 +522,7 @@ uint64_t feed_index(const struct feed *feed, unsigned shard) {
     return feed->shards[shard].applied;
 }
 
-uint64_t feed_oldest(const struct feed *feed, unsigned shard, struct slice project) {
+uint64_t feed_oldest_index(const struct feed *feed, unsigned shard, struct slice project) {
     return feed_history_oldest(&feed->shards[shard].history, project);
 }
 

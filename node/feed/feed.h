@@ -4,8 +4,8 @@
  *
  * A bounded history keeps each project's newest events (node/feed/feed_history.h). A live reader
  * gets events as they arrive. A reader is behind if it asked for past events or could not accept
- * one, and it catches up through feed_reader_run(). When the history evicts events that a reader
- * still needs, the reader gets on_lost. A slow reader therefore uses no additional memory.
+ * one, and it catches up through feed_reader_catch_up(). When the history evicts events that a
+ * reader still needs, the reader gets on_lost. A slow reader therefore uses no additional memory.
  *
  * A reader registers interests in topics, and the feed offers it only the matching events, so
  * unrelated readers cost a write nothing. The reader must still check each event: it is offered all
@@ -27,11 +27,11 @@ struct feed;
 struct feed_audience;
 struct feed_block;
 
-enum { FEED_RUN_BYTES = 256 * 1024 /* roughly how much one feed_reader_run() delivers */ };
+enum { FEED_RUN_BYTES = 256 * 1024 /* roughly how much one feed_reader_catch_up() delivers */ };
 
 enum feed_loss {
     FEED_TOO_SLOW, /* the history evicted events that the reader had not received */
-    FEED_UNKNOWN   /* the replica installed a snapshot, or one batch exceeded the history */
+    FEED_GAP       /* the replica installed a snapshot, or one batch exceeded the history */
 };
 
 /* A reader's callbacks. They must not open or close readers or change interests, except that
@@ -42,7 +42,7 @@ struct feed_listener {
     /* Everything up to `index` has been delivered. Called after events, not for every index. */
     void (*on_settled)(void *data, uint64_t index);
     /* The reader has lost its undelivered events up to `index`. It is already closed, unless
-     * may_skip is set and the loss is FEED_UNKNOWN, in which case it continues after `index`. */
+     * may_skip is set and the loss is FEED_GAP, in which case it continues after `index`. */
     void (*on_lost)(void *data, enum feed_loss loss, uint64_t index);
 };
 
@@ -51,7 +51,7 @@ struct feed_reader {
     /* The owner sets these before it opens the reader. */
     const struct feed_listener *listener;
     void *data;
-    bool may_skip; /* the reader stays open after FEED_UNKNOWN */
+    bool may_skip; /* the reader stays open after FEED_GAP */
 
     /* Private to the feed. */
     struct feed *feed; /* NULL while closed */
@@ -91,13 +91,13 @@ size_t feed_capacity(const struct feed *feed);
 void feed_restart(struct feed *feed, unsigned shard, uint64_t index);
 /* Adds the events that the shard produced while applying entries up to `index`. Events that the
  * feed has already seen are skipped. */
-void feed_applied(struct feed *feed, unsigned shard, const struct machine_events *events,
-                  uint64_t index, uint64_t now_ms);
+void feed_add_applied_events(struct feed *feed, unsigned shard, const struct machine_events *events,
+                             uint64_t index, uint64_t now_ms);
 
 /* Moves the history and readers of a split's projects to the child shard, whose indexes continue
  * the parent's. Call it before the child has events and before the parent's feed passes the
  * split. */
-void feed_hand_over(struct feed *feed, const struct slot_map *slots, unsigned child);
+void feed_move_to_child(struct feed *feed, const struct slot_map *slots, unsigned child);
 
 /* For a node without a replica: see feed_history_export(). */
 uint64_t feed_export(const struct feed *feed, unsigned shard, uint64_t after, struct buffer *out);
@@ -106,7 +106,7 @@ void feed_import(struct feed *feed, unsigned shard, uint64_t since, struct slice
                  uint64_t index, uint64_t now_ms);
 bool feed_has_readers(const struct feed *feed, unsigned shard);
 /* Drops the history of a shard without readers: its feed is at index 0 again. */
-void feed_forget(struct feed *feed, unsigned shard);
+void feed_drop_history(struct feed *feed, unsigned shard);
 
 /* A stale feed has had no recent contact with the shard's leader, so the absence of events means
  * nothing. Its readers stay open; their owners should send the clients to another node. */
@@ -117,7 +117,7 @@ bool feed_has_stale_readers(const struct feed *feed);
 /* Index that the feed of the shard has reached. */
 uint64_t feed_index(const struct feed *feed, unsigned shard);
 /* Returns the index after which the history has all events of the project. */
-uint64_t feed_oldest(const struct feed *feed, unsigned shard, struct slice project);
+uint64_t feed_oldest_index(const struct feed *feed, unsigned shard, struct slice project);
 /* Returns the index after which the history has all events of all projects. */
 uint64_t feed_oldest_of_all(const struct feed *feed, unsigned shard);
 /* Bytes of all histories. */
@@ -137,7 +137,7 @@ bool feed_reader_is_open(const struct feed_reader *reader);
 bool feed_reader_is_behind(const struct feed_reader *reader);
 /* Delivers up to about FEED_RUN_BYTES of missed events. Does nothing unless the reader is
  * behind. */
-void feed_reader_run(struct feed_reader *reader);
+void feed_reader_catch_up(struct feed_reader *reader);
 struct slice feed_reader_project(const struct feed_reader *reader);
 
 /* Registers an interest in one topic, or in all topics that start with its name. Does nothing if

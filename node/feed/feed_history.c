@@ -9,9 +9,9 @@
 
 enum {
     BLOCK_BYTES_MIN = 512,
-    BLOCKS_PER_PROJECT = 8,  /* the minimum, unless blocks would be below BLOCK_BYTES_MIN */
-    FORGOTTEN_PART = 256,    /* bytes of history per column of history->forgotten */
-    ALLOCATION_OVERHEAD = 16 /* the approximate overhead of one allocation */
+    BLOCKS_PER_PROJECT = 8,         /* the minimum, unless blocks would be below BLOCK_BYTES_MIN */
+    BYTES_PER_EVICTED_COLUMN = 256, /* bytes of history per column of history->forgotten */
+    ALLOCATION_OVERHEAD = 16        /* the approximate overhead of one allocation */
 };
 
 static struct feed_block *block_of(struct list_node *node) {
@@ -20,24 +20,24 @@ static struct feed_block *block_of(struct list_node *node) {
 
 void feed_history_init(struct feed_history *history, size_t bytes) {
     *history = (struct feed_history){0};
-    list_init(&history->aged);
-    for (unsigned i = 0; i < FEED_SIZES; i++) {
+    list_init(&history->by_age);
+    for (unsigned i = 0; i < FEED_SIZE_CLASSES; i++) {
         list_init(&history->by_size[i]);
     }
     if (bytes == 0) {
         return;
     }
-    history->n_forgotten = 1;
-    while (history->n_forgotten * 2 <= bytes / FORGOTTEN_PART) {
-        history->n_forgotten *= 2;
+    history->n_evicted_columns = 1;
+    while (history->n_evicted_columns * 2 <= bytes / BYTES_PER_EVICTED_COLUMN) {
+        history->n_evicted_columns *= 2;
     }
-    size_t size = 2 * history->n_forgotten * sizeof *history->forgotten;
-    history->forgotten = mem_zalloc(1, size);
+    size_t size = 2 * history->n_evicted_columns * sizeof *history->evicted_indexes;
+    history->evicted_indexes = mem_zalloc(1, size);
     ASSERT(size < bytes);
     history->limit = bytes - size;
 }
 
-void feed_history_bound(struct feed_history *history, size_t bytes) {
+void feed_history_lower_limit(struct feed_history *history, size_t bytes) {
     history->limit = bytes < history->limit ? bytes : history->limit;
 }
 
@@ -45,7 +45,7 @@ void feed_history_free(struct feed_history *history) {
     feed_history_restart(history, history->begins);
     ASSERT(history->projects.count == 0 && history->bytes == 0);
     hash_table_free(&history->projects);
-    mem_free(history->forgotten);
+    mem_free(history->evicted_indexes);
 }
 
 /* --- projects --------------------------------------------------------------------------------- */
@@ -65,24 +65,25 @@ static struct feed_project *find_project(const struct feed_history *history, uin
 }
 
 /* Each of the two rows is indexed by its own half of the hash. */
-static uint64_t *forgotten_at(const struct feed_history *history, uint64_t hash, unsigned which) {
-    size_t at = (size_t)(hash >> (32 * which)) & (history->n_forgotten - 1);
-    return &history->forgotten[which * history->n_forgotten + at];
+static uint64_t *evicted_index_cell(const struct feed_history *history, uint64_t hash,
+                                    unsigned which) {
+    size_t at = (size_t)(hash >> (32 * which)) & (history->n_evicted_columns - 1);
+    return &history->evicted_indexes[which * history->n_evicted_columns + at];
 }
 
-static void forget(struct feed_history *history, const struct feed_project *project) {
-    if (project->dropped > history->forgotten_until) {
-        history->forgotten_until = project->dropped;
+static void save_evicted_index(struct feed_history *history, const struct feed_project *project) {
+    if (project->dropped > history->max_saved_evicted_index) {
+        history->max_saved_evicted_index = project->dropped;
     }
     for (unsigned i = 0; i < 2; i++) {
-        uint64_t *index = forgotten_at(history, project->node.hash, i);
+        uint64_t *index = evicted_index_cell(history, project->node.hash, i);
         *index = project->dropped > *index ? project->dropped : *index;
     }
 }
 
-static uint64_t forgotten_index(const struct feed_history *history, uint64_t hash) {
-    uint64_t one = *forgotten_at(history, hash, 0);
-    uint64_t other = *forgotten_at(history, hash, 1);
+static uint64_t saved_evicted_index(const struct feed_history *history, uint64_t hash) {
+    uint64_t one = *evicted_index_cell(history, hash, 0);
+    uint64_t other = *evicted_index_cell(history, hash, 1);
     return one < other ? one : other;
 }
 
@@ -95,7 +96,7 @@ struct feed_project *feed_history_project(struct feed_history *history, struct s
     project = mem_zalloc(1, sizeof *project + name.size);
     list_init(&project->link);
     list_init(&project->blocks);
-    project->dropped = forgotten_index(history, hash);
+    project->dropped = saved_evicted_index(history, hash);
     project->name_size = name.size;
     if (name.size > 0) {
         memcpy(project->name, name.data, name.size);
@@ -104,11 +105,11 @@ struct feed_project *feed_history_project(struct feed_history *history, struct s
     return project;
 }
 
-void feed_history_settle(struct feed_history *history, struct feed_project *project) {
+void feed_history_remove_if_unused(struct feed_history *history, struct feed_project *project) {
     if (project->audience != NULL || !list_empty(&project->blocks)) {
         return;
     }
-    forget(history, project);
+    save_evicted_index(history, project);
     hash_table_remove(&history->projects, &project->node);
     mem_free(project);
 }
@@ -116,7 +117,7 @@ void feed_history_settle(struct feed_history *history, struct feed_project *proj
 uint64_t feed_history_oldest(const struct feed_history *history, struct slice name) {
     uint64_t hash = digest_seed(name);
     const struct feed_project *project = find_project(history, hash, name);
-    uint64_t dropped = project != NULL ? project->dropped : forgotten_index(history, hash);
+    uint64_t dropped = project != NULL ? project->dropped : saved_evicted_index(history, hash);
     return dropped > history->begins ? dropped : history->begins;
 }
 
@@ -127,7 +128,7 @@ static unsigned size_class(size_t bytes) {
     ASSERT(bytes >= 4);
     unsigned power = 63 - (unsigned)__builtin_clzll(bytes);
     unsigned size = 4 * power + (unsigned)(bytes >> (power - 2) & 3);
-    ASSERT(size < FEED_SIZES);
+    ASSERT(size < FEED_SIZE_CLASSES);
     return size;
 }
 
@@ -181,7 +182,7 @@ static struct feed_block *add_block(struct feed_history *history, struct feed_pr
     struct feed_block *block = mem_zalloc(1, sizeof *block);
     block->project = project;
     list_push(&project->blocks, &block->link);
-    list_init(&block->aged);
+    list_init(&block->by_age);
     size_t bytes = project->bytes > 0 ? project->bytes : entry_cost(project);
     set_project_size(history, project, bytes + block_cost(block));
     return block;
@@ -219,20 +220,20 @@ struct feed_block *feed_history_add(struct feed_history *history, struct feed_pr
     block->last_index = event->index;
     block->last_ms = now_ms;
     block->batch_index = history->batch_index;
-    list_move(&history->aged, &block->aged);
+    list_move(&history->by_age, &block->by_age);
     set_project_size(history, project, project->bytes - before + block_cost(block));
     return block;
 }
 
-struct feed_block *feed_history_excess(struct feed_history *history, uint64_t now_ms) {
+struct feed_block *feed_history_next_to_evict(struct feed_history *history, uint64_t now_ms) {
     if (history->bytes <= history->limit) {
         return NULL;
     }
-    struct feed_block *oldest = LIST_ENTRY(list_first(&history->aged), struct feed_block, aged);
+    struct feed_block *oldest = LIST_ENTRY(list_first(&history->by_age), struct feed_block, by_age);
     struct feed_project *project = largest_project(history);
     bool has_one = project->blocks.next == project->blocks.prev;
     /* If even the largest project has only one block, evict by age to spare its newest events. */
-    return has_one || now_ms >= oldest->last_ms + FEED_KEPT_MS
+    return has_one || now_ms >= oldest->last_ms + FEED_EVICT_FIRST_AGE_MS
                ? oldest
                : block_of(list_first(&project->blocks));
 }
@@ -248,7 +249,7 @@ static void drop_block(struct feed_history *history, struct feed_block *block) {
     ASSERT(project->blocks.next == &block->link);
     note_dropped(history, project, block->last_index);
     list_remove(&block->link);
-    list_remove(&block->aged);
+    list_remove(&block->by_age);
     set_project_size(history, project,
                      list_empty(&project->blocks) ? 0 : project->bytes - block_cost(block));
     buffer_free(&block->bytes);
@@ -261,22 +262,23 @@ void feed_history_drop(struct feed_history *history, struct feed_block *block) {
     if (project->bytes > 0) { /* projects of the same size class take turns */
         list_move(&history->by_size[size_class(project->bytes)], &project->link);
     }
-    feed_history_settle(history, project);
+    feed_history_remove_if_unused(history, project);
 }
 
-void feed_history_lose(struct feed_history *history, struct feed_project *project, uint64_t index) {
+void feed_history_record_gap(struct feed_history *history, struct feed_project *project,
+                             uint64_t index) {
     while (!list_empty(&project->blocks)) {
         drop_block(history, block_of(list_first(&project->blocks)));
     }
     note_dropped(history, project, index);
-    feed_history_settle(history, project);
+    feed_history_remove_if_unused(history, project);
 }
 
 void feed_history_restart(struct feed_history *history, uint64_t index) {
     ASSERT(index >= history->begins);
     struct list_node *first;
-    while ((first = list_first(&history->aged)) != NULL) {
-        feed_history_drop(history, LIST_ENTRY(first, struct feed_block, aged));
+    while ((first = list_first(&history->by_age)) != NULL) {
+        feed_history_drop(history, LIST_ENTRY(first, struct feed_block, by_age));
     }
     history->begins = index;
     history->dropped = index > history->dropped ? index : history->dropped;
@@ -290,17 +292,18 @@ static uint64_t at_most(uint64_t index, uint64_t most) {
 
 /* The tables may differ in size. A cell of the smaller one covers all cells of the larger one whose
  * positions have the same low bits. */
-static void copy_forgotten(const struct feed_history *from, struct feed_history *to,
-                           uint64_t index) {
-    size_t n = from->n_forgotten > to->n_forgotten ? from->n_forgotten : to->n_forgotten;
-    for (size_t i = 0; i < 2 * n && from->forgotten_until > 0; i++) {
+static void copy_evicted_indexes(const struct feed_history *from, struct feed_history *to,
+                                 uint64_t index) {
+    size_t n = from->n_evicted_columns > to->n_evicted_columns ? from->n_evicted_columns
+                                                               : to->n_evicted_columns;
+    for (size_t i = 0; i < 2 * n && from->max_saved_evicted_index > 0; i++) {
         unsigned which = i >= n;
         uint64_t hash = (uint64_t)(i - which * n) << (32 * which);
-        uint64_t dropped = at_most(*forgotten_at(from, hash, which), index);
-        uint64_t *place = forgotten_at(to, hash, which);
+        uint64_t dropped = at_most(*evicted_index_cell(from, hash, which), index);
+        uint64_t *place = evicted_index_cell(to, hash, which);
         *place = dropped > *place ? dropped : *place;
     }
-    to->forgotten_until = at_most(from->forgotten_until, index);
+    to->max_saved_evicted_index = at_most(from->max_saved_evicted_index, index);
 }
 
 static void move_project(struct feed_history *from, struct feed_history *to,
@@ -318,15 +321,15 @@ void feed_history_move(struct feed_history *from, struct feed_history *to, uint6
     ASSERT(to->projects.count == 0);
     to->begins = at_most(from->begins, index);
     to->dropped = at_most(from->dropped, index);
-    copy_forgotten(from, to, index);
+    copy_evicted_indexes(from, to, index);
     HASH_EACH(struct feed_project, project, &from->projects, node) {
         if (should_move(data, name_of(project))) {
             move_project(from, to, project);
         }
     }
-    LIST_EACH_SAFE(struct feed_block, block, &from->aged, aged) {
+    LIST_EACH_SAFE(struct feed_block, block, &from->by_age, by_age) {
         if (should_move(data, name_of(block->project))) {
-            list_move(&to->aged, &block->aged);
+            list_move(&to->by_age, &block->by_age);
         }
     }
 }
@@ -363,18 +366,18 @@ static void export_block(const struct feed_block *block, uint64_t after, struct 
 
 uint64_t feed_history_export(const struct feed_history *history, uint64_t after,
                              struct buffer *out) {
-    const struct list_node *at = &history->aged;
+    const struct list_node *at = &history->by_age;
     after = history->begins > after ? history->begins : after;
-    after = history->forgotten_until > after ? history->forgotten_until : after;
+    after = history->max_saved_evicted_index > after ? history->max_saved_evicted_index : after;
     if (history->dropped > after) {
         export_gaps(history, after, out);
     }
-    while (at->prev != &history->aged &&
-           LIST_ENTRY(at->prev, const struct feed_block, aged)->batch_index > after) {
+    while (at->prev != &history->by_age &&
+           LIST_ENTRY(at->prev, const struct feed_block, by_age)->batch_index > after) {
         at = at->prev;
     }
-    for (; at != &history->aged; at = at->next) {
-        export_block(LIST_ENTRY(at, const struct feed_block, aged), after, out);
+    for (; at != &history->by_age; at = at->next) {
+        export_block(LIST_ENTRY(at, const struct feed_block, by_age), after, out);
     }
     return after;
 }

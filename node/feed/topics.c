@@ -100,7 +100,7 @@ struct feed_topic feed_channel_topic(enum channel_kind kind, struct slice name) 
         return (struct feed_topic){FEED_SHARDED_CHANNELS, name};
     }
     for (unsigned i = 0; i < LIMIT_DATABASES && machine_channel_is_reserved(name); i++) {
-        for (enum feed_space space = FEED_KEYS; space <= FEED_EVENT_NAMES; space++) {
+        for (enum feed_namespace space = FEED_KEYS; space <= FEED_EVENT_NAMES; space++) {
             size_t size = strlen(prefixes[i][space]);
             if (slice_has_prefix(name, prefixes[i][space])) {
                 return (struct feed_topic){space, slice_make(name.data + size, name.size - size)};

@@ -8,11 +8,17 @@
 /* The longest prefix of a keyspace notification's channel. A key or an event name follows. */
 enum { FEED_PREFIX_MAX = sizeof "__keyspace@15__:" - 1 };
 
-enum feed_space { FEED_KEYS, FEED_EVENT_NAMES, FEED_CHANNELS, FEED_SHARDED_CHANNELS, FEED_SPACES };
+enum feed_namespace {
+    FEED_KEYS,
+    FEED_EVENT_NAMES,
+    FEED_CHANNELS,
+    FEED_SHARDED_CHANNELS,
+    FEED_NAMESPACES
+};
 
 /* All databases share the topics, so a reader must check the database of each event. */
 struct feed_topic {
-    enum feed_space space;
+    enum feed_namespace space;
     struct slice name;
 };
 

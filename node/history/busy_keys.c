@@ -6,16 +6,16 @@
 #include "base/prng.h"
 
 enum {
-    SAMPLE_US = 10000, /* target interval between samples */
-    GAP_MIN = 16,      /* range of the average number of requests per sample */
+    SAMPLE_INTERVAL_US = 10000, /* target interval between samples */
+    GAP_MIN = 16,               /* range of the average number of requests per sample */
     GAP_MAX = 4096,
     DECAY_WINDOW_S = 50 /* time constant of the exponential decay */
 };
 
 /* The request counter of one key. */
 struct counter {
-    uint32_t sum;  /* CRC-32C of the whole key */
-    uint32_t size; /* size of the whole key */
+    uint32_t checksum; /* CRC-32C of the whole key */
+    uint32_t size;     /* size of the whole key */
     float count;
     float error; /* the part of `count` inherited from evicted keys */
     struct buffer key;
@@ -25,7 +25,7 @@ struct busy_project {
     struct buffer name; /* empty if the slot is unused */
     float count;
     unsigned n;
-    struct counter keys[BUSY_KEYS];
+    struct counter keys[BUSY_KEYS_PER_PROJECT];
 };
 
 struct peer_report {
@@ -35,13 +35,13 @@ struct peer_report {
 };
 
 struct busy_keys {
-    uint32_t gap;
+    uint32_t requests_per_sample;
     uint64_t sampled_us;
     struct prng prng;
-    uint64_t decayed_ms;          /* time of the last decay */
-    float span_s;                 /* time span that the counts covered at that point */
-    uint32_t sums[BUSY_PROJECTS]; /* hashes of the project names */
-    struct busy_project projects[BUSY_PROJECTS];
+    uint64_t decayed_ms; /* time of the last decay */
+    float span_s;        /* time span that the counts covered at that point */
+    uint32_t project_checksums[BUSY_PROJECTS_MAX]; /* hashes of the project names */
+    struct busy_project projects[BUSY_PROJECTS_MAX];
     struct peer_report peer_reports[LIMIT_NODES];
     struct buffer own; /* for busy_keys_list() */
 };
@@ -49,7 +49,7 @@ struct busy_keys {
 struct busy_keys *busy_keys_new(uint64_t now_ms) {
     struct busy_keys *busy = mem_zalloc(1, sizeof *busy);
     busy->decayed_ms = now_ms;
-    busy->gap = GAP_MIN;
+    busy->requests_per_sample = GAP_MIN;
     prng_seed(&busy->prng, 1);
     return busy;
 }
@@ -63,7 +63,7 @@ static void clear_project(struct busy_project *project) {
 }
 
 void busy_keys_free(struct busy_keys *busy) {
-    for (unsigned i = 0; busy != NULL && i < BUSY_PROJECTS; i++) {
+    for (unsigned i = 0; busy != NULL && i < BUSY_PROJECTS_MAX; i++) {
         clear_project(&busy->projects[i]);
     }
     for (unsigned i = 0; busy != NULL && i < LIMIT_NODES; i++) {
@@ -83,9 +83,10 @@ static uint32_t checksum_of(struct slice bytes) {
 
 /* Returns NULL if the project is not tracked. */
 static struct busy_project *find(struct busy_keys *busy, struct slice name) {
-    uint32_t sum = checksum_of(name);
-    for (unsigned i = 0; i < BUSY_PROJECTS; i++) {
-        if (busy->sums[i] == sum && slice_equal(buffer_slice(&busy->projects[i].name), name)) {
+    uint32_t checksum = checksum_of(name);
+    for (unsigned i = 0; i < BUSY_PROJECTS_MAX; i++) {
+        if (busy->project_checksums[i] == checksum &&
+            slice_equal(buffer_slice(&busy->projects[i].name), name)) {
             return &busy->projects[i];
         }
     }
@@ -98,21 +99,21 @@ static struct busy_project *find_or_add(struct busy_keys *busy, struct slice nam
         return project;
     }
     project = &busy->projects[0];
-    for (unsigned i = 1; i < BUSY_PROJECTS; i++) {
+    for (unsigned i = 1; i < BUSY_PROJECTS_MAX; i++) {
         project = busy->projects[i].count < project->count ? &busy->projects[i] : project;
     }
     clear_project(project);
-    busy->sums[project - busy->projects] = checksum_of(name);
+    busy->project_checksums[project - busy->projects] = checksum_of(name);
     buffer_append_slice(&project->name, name);
     return project;
 }
 
 static struct counter *add_counter(struct busy_project *project) {
     struct counter *least = &project->keys[0];
-    if (project->n < BUSY_KEYS) {
+    if (project->n < BUSY_KEYS_PER_PROJECT) {
         return &project->keys[project->n++];
     }
-    for (unsigned i = 1; i < BUSY_KEYS; i++) {
+    for (unsigned i = 1; i < BUSY_KEYS_PER_PROJECT; i++) {
         least = project->keys[i].count < least->count ? &project->keys[i] : least;
     }
     least->error = least->count;
@@ -120,39 +121,41 @@ static struct counter *add_counter(struct busy_project *project) {
 }
 
 static struct counter *find_counter(struct busy_project *project, struct slice key) {
-    uint32_t sum = checksum_of(key);
+    uint32_t checksum = checksum_of(key);
     struct slice begin = slice_make(key.data, key.size < BUSY_KEY_SIZE ? key.size : BUSY_KEY_SIZE);
     for (unsigned i = 0; i < project->n; i++) {
         struct counter *counter = &project->keys[i];
-        if (counter->sum == sum && counter->size == key.size &&
+        if (counter->checksum == checksum && counter->size == key.size &&
             slice_equal(buffer_slice(&counter->key), begin)) {
             return counter;
         }
     }
     struct counter *counter = add_counter(project);
-    counter->sum = sum;
+    counter->checksum = checksum;
     counter->size = (uint32_t)key.size;
     buffer_assign(&counter->key, begin);
     return counter;
 }
 
-void busy_keys_note(struct busy_keys *busy, struct slice project, struct slice key,
-                    uint32_t weight) {
+void busy_keys_record_sample(struct busy_keys *busy, struct slice project, struct slice key,
+                             uint32_t weight) {
     struct busy_project *known = find_or_add(busy, project);
     known->count += (float)weight;
     find_counter(known, key)->count += (float)weight;
 }
 
-uint32_t busy_keys_next(struct busy_keys *busy, uint64_t now_us, uint32_t *weight) {
-    if (now_us < busy->sampled_us + SAMPLE_US) {
-        busy->gap = busy->gap < GAP_MAX ? busy->gap * 2 : GAP_MAX;
+uint32_t busy_keys_next_sample(struct busy_keys *busy, uint64_t now_us, uint32_t *weight) {
+    if (now_us < busy->sampled_us + SAMPLE_INTERVAL_US) {
+        busy->requests_per_sample =
+            busy->requests_per_sample < GAP_MAX ? busy->requests_per_sample * 2 : GAP_MAX;
     } else {
-        busy->gap = busy->gap > GAP_MIN ? busy->gap / 2 : GAP_MIN;
+        busy->requests_per_sample =
+            busy->requests_per_sample > GAP_MIN ? busy->requests_per_sample / 2 : GAP_MIN;
     }
     busy->sampled_us = now_us;
-    *weight = busy->gap;
+    *weight = busy->requests_per_sample;
     /* Randomize the gap, because a fixed one could align with a periodic request pattern. */
-    return 1 + (uint32_t)prng_below(&busy->prng, 2 * (uint64_t)busy->gap - 1);
+    return 1 + (uint32_t)prng_below(&busy->prng, 2 * (uint64_t)busy->requests_per_sample - 1);
 }
 
 /* ---- sending reports ---- */
@@ -195,23 +198,23 @@ static int compare_projects(const void *a, const void *b) {
     return ((*first)->count < (*second)->count) - ((*first)->count > (*second)->count);
 }
 
-void busy_keys_tell(struct busy_keys *busy, uint64_t now_ms, struct buffer *out) {
-    struct busy_project *sorted[BUSY_PROJECTS];
+void busy_keys_write_report(struct busy_keys *busy, uint64_t now_ms, struct buffer *out) {
+    struct busy_project *sorted[BUSY_PROJECTS_MAX];
     float span_s = span_of(busy, now_ms);
     float by = span_s > DECAY_WINDOW_S ? DECAY_WINDOW_S / span_s : 1;
-    for (unsigned i = 0; i < BUSY_PROJECTS; i++) {
+    for (unsigned i = 0; i < BUSY_PROJECTS_MAX; i++) {
         sorted[i] = &busy->projects[i];
     }
-    qsort(sorted, BUSY_PROJECTS, sizeof sorted[0], compare_projects);
-    for (unsigned i = 0; i < BUSY_PROJECTS && sorted[i]->name.size > 0; i++) {
+    qsort(sorted, BUSY_PROJECTS_MAX, sizeof sorted[0], compare_projects);
+    for (unsigned i = 0; i < BUSY_PROJECTS_MAX && sorted[i]->name.size > 0; i++) {
         size_t before = out->size;
         put_project(sorted[i], span_s, out);
-        if (out->size > BUSY_NEWS) {
+        if (out->size > BUSY_REPORT_BYTES_MAX) {
             out->size = before;
             break;
         }
     }
-    for (unsigned i = 0; i < BUSY_PROJECTS; i++) {
+    for (unsigned i = 0; i < BUSY_PROJECTS_MAX; i++) {
         if (busy->projects[i].name.size > 0) {
             decay(&busy->projects[i], by);
         }
@@ -232,7 +235,7 @@ static bool take_project(struct reader *reader, struct reported_project *project
     project->name = reader_bytes(reader);
     project->per_1000s = reader_u64(reader);
     project->n = reader_u32(reader);
-    return !reader->failed && project->n <= BUSY_KEYS;
+    return !reader->failed && project->n <= BUSY_KEYS_PER_PROJECT;
 }
 
 static struct busy_key take_key(struct reader *reader) {
@@ -258,9 +261,10 @@ static bool is_valid(struct slice news) {
     return !reader.failed;
 }
 
-bool busy_keys_hear(struct busy_keys *busy, uint32_t node, uint64_t now_ms, struct slice news) {
+bool busy_keys_receive_report(struct busy_keys *busy, uint32_t node, uint64_t now_ms,
+                              struct slice news) {
     struct peer_report *peer_report = &busy->peer_reports[0];
-    if (news.size > BUSY_NEWS || !is_valid(news)) {
+    if (news.size > BUSY_REPORT_BYTES_MAX || !is_valid(news)) {
         return false;
     }
     for (unsigned i = 0; i < LIMIT_NODES && peer_report->node != node; i++) {
@@ -280,7 +284,7 @@ struct busy_list {
     struct slice project;
     uint64_t per_1000s;
     unsigned n;
-    struct busy_key keys[BUSY_KEYS * (1 + LIMIT_NODES)];
+    struct busy_key keys[BUSY_KEYS_PER_PROJECT * (1 + LIMIT_NODES)];
 };
 
 static void merge(struct busy_list *list, const struct busy_key *key) {
@@ -332,7 +336,7 @@ unsigned busy_keys_list(struct busy_keys *busy, struct slice project, uint64_t n
     }
     for (unsigned i = 0; i < LIMIT_NODES; i++) {
         const struct peer_report *peer_report = &busy->peer_reports[i];
-        if (peer_report->node != 0 && now_ms < peer_report->received_ms + BUSY_TOLD_MS) {
+        if (peer_report->node != 0 && now_ms < peer_report->received_ms + BUSY_REPORT_TTL_MS) {
             gather(list, buffer_slice(&peer_report->news));
         }
     }

@@ -1,9 +1,9 @@
 /* Estimates each project's most requested keys across all nodes. Requests are sampled, about a
  * hundred per second under load, so the overhead is negligible.
  *
- * Each project has BUSY_KEYS counters (the Space-Saving algorithm, Metwally et al. 2005). A new key
- * takes over the smallest counter, whose old count bounds the error. Counts decay with a half-life
- * of about half a minute. A new project likewise replaces the least busy one.
+ * Each project has BUSY_KEYS_PER_PROJECT counters (the Space-Saving algorithm, Metwally et al.
+ * 2005). A new key takes over the smallest counter, whose old count bounds the error. Counts decay
+ * with a half-life of about half a minute. A new project likewise replaces the least busy one.
  *
  * Keys are user data, so callers must check that the client may access the project.
  *
@@ -23,11 +23,11 @@
 #include "base/limits.h"
 
 enum {
-    BUSY_PROJECTS = 128,
-    BUSY_KEYS = 32,
-    BUSY_KEY_SIZE = 256,   /* longer keys are truncated */
-    BUSY_NEWS = 64 * 1024, /* maximum size of a node's report */
-    BUSY_TOLD_MS = 20000   /* how long a peer's report stays valid */
+    BUSY_PROJECTS_MAX = 128,
+    BUSY_KEYS_PER_PROJECT = 32,
+    BUSY_KEY_SIZE = 256,               /* longer keys are truncated */
+    BUSY_REPORT_BYTES_MAX = 64 * 1024, /* maximum size of a node's report */
+    BUSY_REPORT_TTL_MS = 20000         /* how long a peer's report stays valid */
 };
 
 struct busy_keys;
@@ -36,17 +36,18 @@ struct busy_keys *busy_keys_new(uint64_t now_ms);
 void busy_keys_free(struct busy_keys *busy);
 
 /* Records a sampled request that represents `weight` requests. */
-void busy_keys_note(struct busy_keys *busy, struct slice project, struct slice key,
-                    uint32_t weight);
+void busy_keys_record_sample(struct busy_keys *busy, struct slice project, struct slice key,
+                             uint32_t weight);
 /* Returns the number of requests until the next sample, and sets *weight to that sample's
  * weight. */
-uint32_t busy_keys_next(struct busy_keys *busy, uint64_t now_us, uint32_t *weight);
+uint32_t busy_keys_next_sample(struct busy_keys *busy, uint64_t now_us, uint32_t *weight);
 
 /* Decays the counts and appends this node's report, which may be empty, to `out`. Call it every few
  * seconds. */
-void busy_keys_tell(struct busy_keys *busy, uint64_t now_ms, struct buffer *out);
+void busy_keys_write_report(struct busy_keys *busy, uint64_t now_ms, struct buffer *out);
 /* Stores a peer's report. Returns false if it is malformed. */
-bool busy_keys_hear(struct busy_keys *busy, uint32_t node, uint64_t now_ms, struct slice news);
+bool busy_keys_receive_report(struct busy_keys *busy, uint32_t node, uint64_t now_ms,
+                              struct slice news);
 
 struct busy_key {
     struct slice key; /* at most the first BUSY_KEY_SIZE bytes */

@@ -16,7 +16,7 @@ enum {
     MARKS_PER_WINDOW = 5,
     STEP_S = 10, /* resolution of the first ring */
     MARKS_OFFSET = 0,
-    NODES_OFFSET = HISTORY_MARKS * HISTORY_MARK
+    NODES_OFFSET = HISTORY_MARKS * HISTORY_MARK_SIZE
 };
 
 static const struct ring {
@@ -32,19 +32,19 @@ enum fold { UNUSED, MEAN, MOST, LEAST, LAST };
 static const struct metric {
     const char *name;
     enum fold fold;
-} metrics[HISTORY_FIGURES] = {
+} metrics[HISTORY_METRICS] = {
 #define KEPT(number, name, fold, value, help) [number] = {name, fold},
 #include "node/history/kept.def"
 };
 
 /* Accumulates several samples into one value per metric. */
 struct aggregate {
-    unsigned n[HISTORY_FIGURES]; /* number of samples that were not NaN */
-    float values[HISTORY_FIGURES];
+    unsigned n[HISTORY_METRICS]; /* number of samples that were not NaN */
+    float values[HISTORY_METRICS];
 };
 
-static void aggregate_add(struct aggregate *aggregate, const float values[HISTORY_FIGURES]) {
-    for (unsigned i = 0; i < HISTORY_FIGURES; i++) {
+static void aggregate_add(struct aggregate *aggregate, const float values[HISTORY_METRICS]) {
+    for (unsigned i = 0; i < HISTORY_METRICS; i++) {
         float value = values[i];
         float *to = &aggregate->values[i];
         if (isnan(value)) {
@@ -62,16 +62,16 @@ static void aggregate_add(struct aggregate *aggregate, const float values[HISTOR
     }
 }
 
-static void aggregate_finish(const struct aggregate *aggregate, float values[HISTORY_FIGURES]) {
-    for (unsigned i = 0; i < HISTORY_FIGURES; i++) {
+static void aggregate_finish(const struct aggregate *aggregate, float values[HISTORY_METRICS]) {
+    for (unsigned i = 0; i < HISTORY_METRICS; i++) {
         unsigned n = aggregate->n[i];
         float by = metrics[i].fold == MEAN && n > 0 ? (float)n : 1;
         values[i] = n > 0 ? aggregate->values[i] / by : NAN;
     }
 }
 
-static void read_metrics(const struct node_info *info, float values[HISTORY_FIGURES]) {
-    for (unsigned i = 0; i < HISTORY_FIGURES; i++) {
+static void read_metrics(const struct node_info *info, float values[HISTORY_METRICS]) {
+    for (unsigned i = 0; i < HISTORY_METRICS; i++) {
         values[i] = NAN;
     }
 #define LATENCY(member) (info->requests_per_1000s > 0 ? (float)info->member : NAN)
@@ -90,7 +90,7 @@ struct series {
     struct aggregate slot; /* the samples of that interval */
     bool is_unsaved;       /* the whole section must be written */
     uint32_t saved_s;      /* intervals before this time are saved */
-    uint8_t *bytes;        /* the node's file section, of HISTORY_NODE bytes */
+    uint8_t *bytes;        /* the node's file section, of HISTORY_NODE_SIZE bytes */
 };
 
 struct history {
@@ -101,30 +101,32 @@ struct history {
     uint32_t n_marks;      /* total number ever created */
     uint32_t saved_marks;
     bool are_marks_unsaved; /* the whole mark area must be written, including unused slots */
-    uint8_t marks[HISTORY_MARKS * HISTORY_MARK];
+    uint8_t marks[HISTORY_MARKS * HISTORY_MARK_SIZE];
 };
 
-static_assert(HISTORY_MARK == 32 + MARK_TEXT, "a mark's text ends with it");
-static_assert(HISTORY_NODE / HISTORY_RECORD == 2221 + 1100, "the rings fill a node's part");
+static_assert(HISTORY_MARK_SIZE == 32 + MARK_TEXT_MAX, "a mark's text ends with it");
+static_assert(HISTORY_NODE_SIZE / HISTORY_RECORD_SIZE == 2221 + 1100,
+              "the rings fill a node's part");
 
 static uint32_t file_offset_of(const struct history *history, const struct series *series,
                                unsigned record) {
     unsigned number = (unsigned)(series - history->series);
-    return NODES_OFFSET + number * (uint32_t)HISTORY_NODE + record * (uint32_t)HISTORY_RECORD;
+    return NODES_OFFSET + number * (uint32_t)HISTORY_NODE_SIZE +
+           record * (uint32_t)HISTORY_RECORD_SIZE;
 }
 
-static uint32_t checksum_of(uint32_t place, const uint8_t *bytes, size_t size) {
+static uint32_t checksum_of(uint32_t file_offset, const uint8_t *bytes, size_t size) {
     uint8_t start[4];
-    bytes_put_u32(start, place);
+    bytes_put_u32(start, file_offset);
     return crc32c(crc32c(0, start, sizeof start), bytes + 4, size - 4);
 }
 
-static void seal(uint32_t place, uint8_t *bytes, size_t size) {
-    bytes_put_u32(bytes, checksum_of(place, bytes, size));
+static void write_checksum(uint32_t file_offset, uint8_t *bytes, size_t size) {
+    bytes_put_u32(bytes, checksum_of(file_offset, bytes, size));
 }
 
-static bool is_valid(uint32_t place, const uint8_t *bytes, size_t size) {
-    return bytes_get_u32(bytes) == checksum_of(place, bytes, size);
+static bool is_valid(uint32_t file_offset, const uint8_t *bytes, size_t size) {
+    return bytes_get_u32(bytes) == checksum_of(file_offset, bytes, size);
 }
 
 static unsigned record_at(const struct ring *ring, uint32_t time_s) {
@@ -133,27 +135,27 @@ static unsigned record_at(const struct ring *ring, uint32_t time_s) {
 
 static void put_record(const struct history *history, struct series *series,
                        const struct ring *ring, uint32_t time_s,
-                       const float values[HISTORY_FIGURES]) {
+                       const float values[HISTORY_METRICS]) {
     unsigned record = record_at(ring, time_s);
-    uint8_t *bytes = series->bytes + (size_t)record * HISTORY_RECORD;
+    uint8_t *bytes = series->bytes + (size_t)record * HISTORY_RECORD_SIZE;
     bytes_put_u32(bytes + 4, time_s);
-    for (unsigned i = 0; i < HISTORY_FIGURES; i++) {
+    for (unsigned i = 0; i < HISTORY_METRICS; i++) {
         uint32_t bits;
         memcpy(&bits, &values[i], sizeof bits);
         bytes_put_u32(bytes + 8 + 4 * (size_t)i, bits);
     }
-    seal(file_offset_of(history, series, record), bytes, HISTORY_RECORD);
+    write_checksum(file_offset_of(history, series, record), bytes, HISTORY_RECORD_SIZE);
 }
 
 /* Adds the ring's record for `time_s`, if it has one. */
 static void aggregate_record(const struct series *series, const struct ring *ring, uint32_t time_s,
                              struct aggregate *aggregate) {
-    const uint8_t *bytes = series->bytes + (size_t)record_at(ring, time_s) * HISTORY_RECORD;
-    float values[HISTORY_FIGURES];
+    const uint8_t *bytes = series->bytes + (size_t)record_at(ring, time_s) * HISTORY_RECORD_SIZE;
+    float values[HISTORY_METRICS];
     if (bytes_get_u32(bytes + 4) != time_s) {
         return;
     }
-    for (unsigned i = 0; i < HISTORY_FIGURES; i++) {
+    for (unsigned i = 0; i < HISTORY_METRICS; i++) {
         uint32_t bits = bytes_get_u32(bytes + 8 + 4 * (size_t)i);
         memcpy(&values[i], &bits, sizeof bits);
     }
@@ -163,7 +165,7 @@ static void aggregate_record(const struct series *series, const struct ring *rin
 /* Stores the current interval, and recomputes the enclosing record of each coarser ring from the
  * next finer ring. */
 static void update_rings(const struct history *history, struct series *series) {
-    float values[HISTORY_FIGURES];
+    float values[HISTORY_METRICS];
     aggregate_finish(&series->slot, values);
     put_record(history, series, &rings[0], series->slot_s, values);
     for (unsigned i = 1; i < HISTORY_RINGS; i++) {
@@ -178,10 +180,10 @@ static void update_rings(const struct history *history, struct series *series) {
 }
 
 /* Encodes the node's last known state, so that it survives a restart. */
-static void put_seen(const struct history *history, struct series *series) {
+static void encode_node_state(const struct history *history, struct series *series) {
     uint8_t *bytes = series->bytes;
     const struct seen *seen = &series->seen;
-    memset(bytes, 0, HISTORY_RECORD);
+    memset(bytes, 0, HISTORY_RECORD_SIZE);
     bytes_put_u32(bytes + 4, (uint32_t)series->node);
     bytes_put_u64(bytes + 8, seen->leads);
     bytes_put_u32(bytes + 16, seen->started_s);
@@ -190,10 +192,10 @@ static void put_seen(const struct history *history, struct series *series) {
     bytes[25] = seen->is_disk_full;
     bytes_put_u64(bytes + 32, seen->quarantined_at_ms);
     bytes_put_u64(bytes + 40, seen->rebuilt_at_ms);
-    seal(file_offset_of(history, series, 0), bytes, HISTORY_RECORD);
+    write_checksum(file_offset_of(history, series, 0), bytes, HISTORY_RECORD_SIZE);
 }
 
-static void take_seen(struct series *series) {
+static void decode_node_state(struct series *series) {
     const uint8_t *bytes = series->bytes;
     series->node = bytes_get_u32(bytes + 4);
     series->seen = (struct seen){.leads = bytes_get_u64(bytes + 8),
@@ -218,7 +220,7 @@ static struct series *series_of(struct history *history, uint64_t node) {
     }
     mem_free(oldest->bytes);
     *oldest = (struct series){
-        .node = node, .is_unsaved = true, .bytes = mem_zalloc(1, (size_t)HISTORY_NODE)};
+        .node = node, .is_unsaved = true, .bytes = mem_zalloc(1, (size_t)HISTORY_NODE_SIZE)};
     return oldest;
 }
 
@@ -239,13 +241,13 @@ void history_close(struct history *history) {
 /* --- marks ------------------------------------------------------------------------------------ */
 
 static uint8_t *mark_bytes(struct history *history, uint32_t number) {
-    return history->marks + (size_t)(number % HISTORY_MARKS) * HISTORY_MARK;
+    return history->marks + (size_t)(number % HISTORY_MARKS) * HISTORY_MARK_SIZE;
 }
 
 /* Returns false if the mark does not exist or has been overwritten. */
 static bool read_mark(const struct history *history, uint32_t number, struct mark *mark) {
-    const uint8_t *bytes = history->marks + (size_t)(number % HISTORY_MARKS) * HISTORY_MARK;
-    size_t size = bytes[29] < MARK_TEXT ? bytes[29] : MARK_TEXT;
+    const uint8_t *bytes = history->marks + (size_t)(number % HISTORY_MARKS) * HISTORY_MARK_SIZE;
+    size_t size = bytes[29] < MARK_TEXT_MAX ? bytes[29] : MARK_TEXT_MAX;
     *mark = (struct mark){.at_ms = bytes_get_u64(bytes + 8),
                           .value = bytes_get_u64(bytes + 16),
                           .node = bytes_get_u32(bytes + 24),
@@ -257,7 +259,7 @@ static bool read_mark(const struct history *history, uint32_t number, struct mar
 static void put_mark(struct history *history, uint32_t number, const struct mark *mark) {
     uint8_t *bytes = mark_bytes(history, number);
     size_t size = strlen(mark->text);
-    memset(bytes, 0, HISTORY_MARK);
+    memset(bytes, 0, HISTORY_MARK_SIZE);
     bytes_put_u32(bytes + 4, number);
     bytes_put_u64(bytes + 8, mark->at_ms);
     bytes_put_u64(bytes + 16, mark->value);
@@ -265,7 +267,8 @@ static void put_mark(struct history *history, uint32_t number, const struct mark
     bytes[28] = (uint8_t)mark->kind;
     bytes[29] = (uint8_t)size;
     memcpy(bytes + 32, mark->text, size);
-    seal(MARKS_OFFSET + number % HISTORY_MARKS * HISTORY_MARK, bytes, HISTORY_MARK);
+    write_checksum(MARKS_OFFSET + number % HISTORY_MARKS * HISTORY_MARK_SIZE, bytes,
+                   HISTORY_MARK_SIZE);
     history->saved_marks = number < history->saved_marks ? number : history->saved_marks;
 }
 
@@ -293,8 +296,8 @@ static void add_mark(void *data, const struct mark *mark) {
         }
     }
     if (n >= MARKS_PER_WINDOW || (n > 0 && is_within(newest.at_ms, mark->at_ms, MERGE_WINDOW_MS))) {
-        newest.value = mark->kind == MARK_LEADS ? newest.value | mark->value : mark->value;
-        if (mark->kind == MARK_LEADS) {
+        newest.value = mark->kind == MARK_BECAME_LEADER ? newest.value | mark->value : mark->value;
+        if (mark->kind == MARK_BECAME_LEADER) {
             memcpy(newest.text, mark->text, sizeof newest.text);
         }
         put_mark(history, number, &newest);
@@ -305,17 +308,17 @@ static void add_mark(void *data, const struct mark *mark) {
 
 /* ---- receiving reports ---- */
 
-void history_hear(struct history *history, uint64_t node, struct slice report,
-                  struct history_time time) {
+void history_record_report(struct history *history, uint64_t node, struct slice report,
+                           struct history_time time) {
     struct series *series = series_of(history, node);
     uint32_t slot_s = (uint32_t)(time.wall_ms / 1000 / STEP_S * STEP_S);
-    float values[HISTORY_FIGURES];
+    float values[HISTORY_METRICS];
     memset(&history->info, 0, sizeof history->info);
     node_info_parse(&history->info, report);
     history->info.id = node;
     series->received_ms = time.now_ms;
-    marks_compare(&series->seen, &history->info, node == history->self, time.wall_ms, add_mark,
-                  history);
+    marks_detect_events(&series->seen, &history->info, node == history->self, time.wall_ms,
+                        add_mark, history);
     if (slot_s != series->slot_s) {
         series->slot_s = slot_s;
         series->slot = (struct aggregate){.n = {0}};
@@ -349,8 +352,9 @@ void history_tick(struct history *history, struct history_time time) {
 
 /* --- the file --------------------------------------------------------------------------------- */
 
-static void put_piece(struct buffer *out, uint32_t place, const uint8_t *bytes, size_t size) {
-    buffer_put_u64(out, place);
+static void put_file_range(struct buffer *out, uint32_t file_offset, const uint8_t *bytes,
+                           size_t size) {
+    buffer_put_u64(out, file_offset);
     buffer_put_bytes(out, slice_make(bytes, size));
 }
 
@@ -359,19 +363,20 @@ static void take_records(const struct history *history, const struct series *ser
     uint32_t at_s = series->saved_s / ring->step_s * ring->step_s;
     for (; at_s <= series->slot_s; at_s += ring->step_s) {
         unsigned record = record_at(ring, at_s);
-        put_piece(out, file_offset_of(history, series, record),
-                  series->bytes + (size_t)record * HISTORY_RECORD, HISTORY_RECORD);
+        put_file_range(out, file_offset_of(history, series, record),
+                       series->bytes + (size_t)record * HISTORY_RECORD_SIZE, HISTORY_RECORD_SIZE);
     }
 }
 
 static void take_series(const struct history *history, struct series *series, struct buffer *out) {
     /* Rewrite the whole section after a long gap or a backward clock step. */
     bool has_time_jump = series->slot_s < series->saved_s || series->slot_s - series->saved_s > 600;
-    put_seen(history, series);
+    encode_node_state(history, series);
     if (series->is_unsaved || has_time_jump) {
-        put_piece(out, file_offset_of(history, series, 0), series->bytes, (size_t)HISTORY_NODE);
+        put_file_range(out, file_offset_of(history, series, 0), series->bytes,
+                       (size_t)HISTORY_NODE_SIZE);
     } else {
-        put_piece(out, file_offset_of(history, series, 0), series->bytes, HISTORY_RECORD);
+        put_file_range(out, file_offset_of(history, series, 0), series->bytes, HISTORY_RECORD_SIZE);
         for (unsigned i = 0; i < HISTORY_RINGS; i++) {
             take_records(history, series, &rings[i], out);
         }
@@ -384,11 +389,11 @@ void history_take_changes(struct history *history, struct buffer *out) {
     uint32_t oldest = oldest_mark(history);
     uint32_t at = history->saved_marks > oldest ? history->saved_marks : oldest;
     if (history->are_marks_unsaved) {
-        put_piece(out, MARKS_OFFSET, history->marks, sizeof history->marks);
+        put_file_range(out, MARKS_OFFSET, history->marks, sizeof history->marks);
     }
     for (; at < history->n_marks && !history->are_marks_unsaved; at++) {
-        put_piece(out, MARKS_OFFSET + at % HISTORY_MARKS * HISTORY_MARK, mark_bytes(history, at),
-                  HISTORY_MARK);
+        put_file_range(out, MARKS_OFFSET + at % HISTORY_MARKS * HISTORY_MARK_SIZE,
+                       mark_bytes(history, at), HISTORY_MARK_SIZE);
     }
     history->saved_marks = history->n_marks;
     history->are_marks_unsaved = false;
@@ -399,7 +404,7 @@ void history_take_changes(struct history *history, struct buffer *out) {
     }
 }
 
-void history_is_unsaved(struct history *history) {
+void history_set_unsaved(struct history *history) {
     history->are_marks_unsaved = true;
     for (unsigned i = 0; i < LIMIT_NODES; i++) {
         history->series[i].is_unsaved = true;
@@ -408,11 +413,12 @@ void history_is_unsaved(struct history *history) {
 
 static void load_marks(struct history *history, struct slice file) {
     for (uint32_t i = 0; i < HISTORY_MARKS; i++) {
-        uint32_t place = MARKS_OFFSET + i * HISTORY_MARK;
-        const uint8_t *bytes = file.data + place;
-        if (place + (size_t)HISTORY_MARK <= file.size && is_valid(place, bytes, HISTORY_MARK)) {
+        uint32_t file_offset = MARKS_OFFSET + i * HISTORY_MARK_SIZE;
+        const uint8_t *bytes = file.data + file_offset;
+        if (file_offset + (size_t)HISTORY_MARK_SIZE <= file.size &&
+            is_valid(file_offset, bytes, HISTORY_MARK_SIZE)) {
             uint32_t number = bytes_get_u32(bytes + 4);
-            memcpy(history->marks + (size_t)i * HISTORY_MARK, bytes, HISTORY_MARK);
+            memcpy(history->marks + (size_t)i * HISTORY_MARK_SIZE, bytes, HISTORY_MARK_SIZE);
             history->n_marks = number >= history->n_marks ? number + 1 : history->n_marks;
         }
     }
@@ -424,21 +430,22 @@ static void load_marks(struct history *history, struct slice file) {
 static void load_series(struct history *history, struct series *series, struct slice file) {
     uint32_t begin = file_offset_of(history, series, 0);
     for (unsigned i = 0; i <= HISTORY_RECORDS; i++) {
-        uint32_t place = file_offset_of(history, series, i);
-        bool is_good = place + (size_t)HISTORY_RECORD <= file.size &&
-                       is_valid(place, file.data + place, HISTORY_RECORD);
+        uint32_t file_offset = file_offset_of(history, series, i);
+        bool is_good = file_offset + (size_t)HISTORY_RECORD_SIZE <= file.size &&
+                       is_valid(file_offset, file.data + file_offset, HISTORY_RECORD_SIZE);
         if (i == 0 && !is_good) {
             return;
         }
         if (i == 0) {
-            series->bytes = mem_zalloc(1, (size_t)HISTORY_NODE);
-            series->is_unsaved = file.size < begin + (size_t)HISTORY_NODE;
+            series->bytes = mem_zalloc(1, (size_t)HISTORY_NODE_SIZE);
+            series->is_unsaved = file.size < begin + (size_t)HISTORY_NODE_SIZE;
         }
         if (is_good) {
-            memcpy(series->bytes + (size_t)i * HISTORY_RECORD, file.data + place, HISTORY_RECORD);
+            memcpy(series->bytes + (size_t)i * HISTORY_RECORD_SIZE, file.data + file_offset,
+                   HISTORY_RECORD_SIZE);
         }
     }
-    take_seen(series);
+    decode_node_state(series);
 }
 
 void history_load(struct history *history, struct slice file) {
@@ -465,7 +472,7 @@ static uint64_t round_up(uint64_t number, uint64_t to) {
 
 /* Selects the finest ring that reaches back far enough, or a coarser one if it still meets the
  * requested resolution. `newest_s` is the latest time with complete data. */
-static struct span make_span(const struct history_question *question, uint64_t newest_s) {
+static struct span make_span(const struct history_query *question, uint64_t newest_s) {
     const struct ring *longest = &rings[HISTORY_RINGS - 1];
     uint64_t reach_s = (uint64_t)longest->step_s * (longest->count - 1);
     uint64_t oldest_s = newest_s > reach_s ? newest_s - reach_s : 0;
@@ -474,7 +481,7 @@ static struct span make_span(const struct history_question *question, uint64_t n
     unsigned i = 0;
     from_s = from_s > oldest_s ? from_s : oldest_s;
     from_s = from_s < newest_s ? from_s : newest_s;
-    uint64_t step_s = from_s < to_s ? (to_s - from_s) / (HISTORY_POINTS - 2) : 0;
+    uint64_t step_s = from_s < to_s ? (to_s - from_s) / (HISTORY_POINTS_MAX - 2) : 0;
     step_s = question->step_ms / 1000 > step_s ? question->step_ms / 1000 : step_s;
     step_s = step_s < reach_s ? step_s : reach_s; /* a larger step adds work but no data */
     while (i + 1 < HISTORY_RINGS &&
@@ -488,7 +495,7 @@ static struct span make_span(const struct history_question *question, uint64_t n
     return (struct span){.ring = &rings[i],
                          .from_s = (uint32_t)from_s,
                          .step_s = (uint32_t)step_s,
-                         .n = (unsigned)(n < HISTORY_POINTS ? n : HISTORY_POINTS)};
+                         .n = (unsigned)(n < HISTORY_POINTS_MAX ? n : HISTORY_POINTS_MAX)};
 }
 
 /* Rounds to four significant digits to keep replies small. */
@@ -512,7 +519,7 @@ static void put_value(struct buffer *out, float value) {
 
 static void write_series(const struct series *series, const struct span *span, struct buffer *out,
                          int version) {
-    float(*values)[HISTORY_FIGURES] = mem_zalloc(span->n + 1, sizeof *values);
+    float(*values)[HISTORY_METRICS] = mem_zalloc(span->n + 1, sizeof *values);
     struct buffer text = {0};
     unsigned n_metrics = 0;
     for (unsigned i = 0; i < span->n; i++) {
@@ -523,12 +530,12 @@ static void write_series(const struct series *series, const struct span *span, s
         }
         aggregate_finish(&aggregate, values[i]);
     }
-    for (unsigned k = 0; k < HISTORY_FIGURES; k++) {
+    for (unsigned k = 0; k < HISTORY_METRICS; k++) {
         n_metrics += metrics[k].fold != UNUSED;
     }
     resp_write_map(out, 1 + n_metrics, version);
     resp_write_number_field(out, "id", series->node);
-    for (unsigned k = 0; k < HISTORY_FIGURES; k++) {
+    for (unsigned k = 0; k < HISTORY_METRICS; k++) {
         if (metrics[k].fold == UNUSED) {
             continue;
         }
@@ -544,18 +551,18 @@ static void write_series(const struct series *series, const struct span *span, s
     mem_free(values);
 }
 
-static bool matches_query(const struct history_question *question, uint64_t node) {
+static bool matches_query(const struct history_query *question, uint64_t node) {
     return node != 0 && (question->node == 0 || question->node == node);
 }
 
 /* Reads a mark and returns true if it matches the query. */
-static bool find_mark(const struct history *history, const struct history_question *question,
+static bool find_mark(const struct history *history, const struct history_query *question,
                       uint32_t number, struct mark *mark) {
     return read_mark(history, number, mark) && matches_query(question, mark->node) &&
            mark->at_ms >= question->from_ms && mark->at_ms <= question->to_ms;
 }
 
-static void write_marks(const struct history *history, const struct history_question *question,
+static void write_marks(const struct history *history, const struct history_query *question,
                         struct buffer *out, int version) {
     struct mark mark;
     size_t n = 0;
@@ -579,7 +586,7 @@ static bool has_first_point(const struct series *series, const struct span *span
     for (uint32_t at_s = span->from_s; at_s < span->from_s + span->step_s;
          at_s += span->ring->step_s) {
         size_t record = record_at(span->ring, at_s);
-        if (bytes_get_u32(series->bytes + record * HISTORY_RECORD + 4) == at_s) {
+        if (bytes_get_u32(series->bytes + record * HISTORY_RECORD_SIZE + 4) == at_s) {
             return true;
         }
     }
@@ -587,7 +594,7 @@ static bool has_first_point(const struct series *series, const struct span *span
 }
 
 /* Drops the leading points for which no selected node has data. */
-static void skip_leading_gap(const struct history *history, const struct history_question *question,
+static void skip_leading_gap(const struct history *history, const struct history_query *question,
                              struct span *span) {
     while (span->n > 0) {
         for (unsigned i = 0; i < LIMIT_NODES; i++) {
@@ -601,7 +608,7 @@ static void skip_leading_gap(const struct history *history, const struct history
     }
 }
 
-void history_write(const struct history *history, const struct history_question *question,
+void history_write(const struct history *history, const struct history_query *question,
                    uint64_t wall_ms, struct buffer *out, int version) {
     size_t n = 0;
     for (unsigned i = 0; i < LIMIT_NODES; i++) {

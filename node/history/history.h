@@ -22,15 +22,15 @@
 #include "base/limits.h"
 
 enum {
-    HISTORY_FIGURES = 14, /* metric slots per record */
-    HISTORY_RECORD = 8 + 4 * HISTORY_FIGURES,
+    HISTORY_METRICS = 14, /* metric slots per record */
+    HISTORY_RECORD_SIZE = 8 + 4 * HISTORY_METRICS,
     HISTORY_RINGS = 3,
     HISTORY_RECORDS = 720 + 1500 + 1100, /* records in all three rings */
-    HISTORY_NODE = HISTORY_RECORD * (1 + HISTORY_RECORDS),
+    HISTORY_NODE_SIZE = HISTORY_RECORD_SIZE * (1 + HISTORY_RECORDS),
     HISTORY_MARKS = 512,
-    HISTORY_MARK = 128,
-    HISTORY_FILE = HISTORY_MARKS * HISTORY_MARK + LIMIT_NODES * HISTORY_NODE,
-    HISTORY_POINTS = 720 /* maximum points per metric in a reply */
+    HISTORY_MARK_SIZE = 128,
+    HISTORY_FILE_SIZE = HISTORY_MARKS * HISTORY_MARK_SIZE + LIMIT_NODES * HISTORY_NODE_SIZE,
+    HISTORY_POINTS_MAX = 720 /* maximum points per metric in a reply */
 };
 
 struct history;
@@ -45,24 +45,24 @@ struct history *history_open(uint64_t self);
 void history_close(struct history *history);
 
 /* Records a node's report, which has the format of CLUSTER HEALTH. */
-void history_hear(struct history *history, uint64_t node, struct slice report,
-                  struct history_time time);
+void history_record_report(struct history *history, uint64_t node, struct slice report,
+                           struct history_time time);
 /* Marks nodes that have stopped reporting as down. Call it about once per second. */
 void history_tick(struct history *history, struct history_time time);
 
 /* Appends the unsaved ranges of the file, each as u64 offset, u32 size and data. */
 void history_take_changes(struct history *history, struct buffer *out);
 /* Marks the whole history as unsaved, so that the file is rewritten. */
-void history_is_unsaved(struct history *history);
+void history_set_unsaved(struct history *history);
 /* Loads the valid records of a history file of any length. */
 void history_load(struct history *history, struct slice file);
 
-struct history_question {
+struct history_query {
     uint64_t node;    /* 0 selects all nodes */
     uint64_t from_ms; /* since the Unix epoch */
     uint64_t to_ms;
     uint64_t step_ms; /* minimum interval; 0 selects the finest available */
 };
 /* Appends the RESP reply of CLUSTER HISTORY (docs/commands.md). `wall_ms` is the current time. */
-void history_write(const struct history *history, const struct history_question *question,
+void history_write(const struct history *history, const struct history_query *question,
                    uint64_t wall_ms, struct buffer *out, int version);

@@ -26,17 +26,17 @@ unsigned marks_count_leads(const struct node_info *info) {
 }
 
 struct emitter {
-    marks_tell tell;
+    marks_emit_fn emit;
     void *data;
     struct mark mark;
 };
 
-static void tell(struct emitter *emitter, enum mark_kind kind, uint64_t value, const char *text) {
+static void emit(struct emitter *emitter, enum mark_kind kind, uint64_t value, const char *text) {
     struct mark mark = emitter->mark;
     mark.kind = kind;
     mark.value = value;
     snprintf(mark.text, sizeof mark.text, "%s", text);
-    emitter->tell(emitter->data, &mark);
+    emitter->emit(emitter->data, &mark);
 }
 
 static void compare_start(struct seen *seen, const struct node_info *info, uint64_t wall_ms,
@@ -48,7 +48,7 @@ static void compare_start(struct seen *seen, const struct node_info *info, uint6
     if (seen->started_s != 0 || info->uptime_s < FRESH_S) {
         struct emitter earlier = *emitter;
         earlier.mark.at_ms = started_s * 1000;
-        tell(&earlier, MARK_STARTED, 0, info->version);
+        emit(&earlier, MARK_STARTED, 0, info->version);
     }
     seen->started_s = (uint32_t)started_s;
 }
@@ -61,7 +61,7 @@ static void compare_time(uint64_t *seen_ms, uint64_t reported_ms, enum mark_kind
     /* The other node's clock may be ahead, and queries omit marks in the future. */
     struct emitter earlier = *emitter;
     earlier.mark.at_ms = reported_ms < earlier.mark.at_ms ? reported_ms : earlier.mark.at_ms;
-    tell(&earlier, kind, 0, "");
+    emit(&earlier, kind, 0, "");
     *seen_ms = reported_ms;
 }
 
@@ -72,7 +72,7 @@ static void compare_few_leads(struct seen *seen, const struct node_info *info,
         leads |= (uint64_t)node_info_shard(info, i)->leads << i;
     }
     if ((leads & ~seen->leads) != 0) {
-        tell(emitter, MARK_LEADS, leads & ~seen->leads, "");
+        emit(emitter, MARK_BECAME_LEADER, leads & ~seen->leads, "");
     }
     seen->leads = leads;
 }
@@ -80,10 +80,10 @@ static void compare_few_leads(struct seen *seen, const struct node_info *info,
 static void compare_many_leads(struct seen *seen, const struct node_info *info,
                                struct emitter *emitter) {
     unsigned n = marks_count_leads(info);
-    char text[MARK_TEXT + 1];
+    char text[MARK_TEXT_MAX + 1];
     if (n > seen->leads) {
         snprintf(text, sizeof text, "%u shard%s", n, n == 1 ? "" : "s");
-        tell(emitter, MARK_LEADS, 0, text);
+        emit(emitter, MARK_BECAME_LEADER, 0, text);
     }
     seen->leads = n;
 }
@@ -107,21 +107,21 @@ static void compare_backup_failures(struct seen *seen, const struct node_info *i
         sums[i] = crc32c(is_archive, failure->host, strlen(failure->host));
         if (!is_known_failure(seen, sums[i])) {
             snprintf(text, sizeof text, "%s: %s", failure->host, failure->reason);
-            text[MARK_TEXT] = '\0';
-            tell(emitter, is_archive ? MARK_ARCHIVE_FAILED : MARK_BACKUP_FAILED, 0, text);
+            text[MARK_TEXT_MAX] = '\0';
+            emit(emitter, is_archive ? MARK_ARCHIVE_FAILED : MARK_BACKUP_FAILED, 0, text);
         }
     }
     memcpy(seen->backup_failures, sums, info->n_backup_failures * sizeof sums[0]);
     seen->n_backup_failures = info->n_backup_failures;
 }
 
-void marks_compare(struct seen *seen, const struct node_info *info, bool is_self, uint64_t wall_ms,
-                   marks_tell tell_mark, void *data) {
+void marks_detect_events(struct seen *seen, const struct node_info *info, bool is_self,
+                         uint64_t wall_ms, marks_emit_fn tell_mark, void *data) {
     struct emitter emitter = {
-        .tell = tell_mark, .data = data, .mark = {.at_ms = wall_ms, .node = info->id}};
+        .emit = tell_mark, .data = data, .mark = {.at_ms = wall_ms, .node = info->id}};
     compare_start(seen, info, wall_ms, &emitter);
     if (seen->is_down) {
-        tell(&emitter, MARK_UP, 0, "");
+        emit(&emitter, MARK_UP, 0, "");
         seen->is_down = false;
     }
     if (info->n_shards > LIMIT_FEW_SHARDS) {
@@ -130,13 +130,13 @@ void marks_compare(struct seen *seen, const struct node_info *info, bool is_self
         compare_few_leads(seen, info, &emitter);
     }
     if (info->disk_is_full != seen->is_disk_full) {
-        tell(&emitter, info->disk_is_full ? MARK_DISK_FULL : MARK_DISK_HAS_ROOM, 0, "");
+        emit(&emitter, info->disk_is_full ? MARK_DISK_FULL : MARK_DISK_HAS_SPACE, 0, "");
         seen->is_disk_full = info->disk_is_full;
     }
     compare_time(&seen->quarantined_at_ms, info->quarantined_at_ms, MARK_QUARANTINED, &emitter);
     compare_time(&seen->rebuilt_at_ms, info->rebuilt_at_ms, MARK_REBUILT, &emitter);
     if (is_self && info->level > seen->level) {
-        tell(&emitter, MARK_LEVEL, info->level, "");
+        emit(&emitter, MARK_LEVEL, info->level, "");
         seen->level = (uint32_t)info->level;
     }
     if (is_self) {

@@ -6,26 +6,26 @@
 
 enum { RECORD_OPERATION = 1, RECORD_RESET = 2, ADDRESS_SIZE = 64, NAME_SIZE = 128 };
 
-struct kept {
+struct stored_operation {
     struct slow_operation operation; /* its slices point into `bytes` */
     uint8_t bytes[];
 };
 
 /* A ring buffer of one project's most recent operations. */
 struct slow_project {
-    struct buffer name; /* empty if the slot is unused */
-    uint64_t newest;    /* ID of the most recent operation */
-    unsigned n_told;    /* operations already considered for sending to peers */
-    unsigned n;         /* total operations added */
-    struct kept *ring[SLOW_KEPT];
+    struct buffer name;         /* empty if the slot is unused */
+    uint64_t newest;            /* ID of the most recent operation */
+    unsigned n_sent_or_skipped; /* operations already considered for sending to peers */
+    unsigned n;                 /* total operations added */
+    struct stored_operation *ring[SLOW_LOG_PER_PROJECT];
 };
 
 struct slow_log {
     uint32_t self;
     uint64_t last_id;
-    struct buffer resets; /* encoded resets that have not been sent */
-    unsigned turn;        /* next project to send from, in round-robin order */
-    struct slow_project projects[SLOW_PROJECTS];
+    struct buffer resets;          /* encoded resets that have not been sent */
+    unsigned next_project_to_send; /* next project to send from, in round-robin order */
+    struct slow_project projects[SLOW_LOG_PROJECTS_MAX];
 };
 
 struct slow_log *slow_log_new(uint32_t self) {
@@ -35,7 +35,7 @@ struct slow_log *slow_log_new(uint32_t self) {
 }
 
 static void clear_project(struct slow_project *project) {
-    for (unsigned i = 0; i < SLOW_KEPT; i++) {
+    for (unsigned i = 0; i < SLOW_LOG_PER_PROJECT; i++) {
         mem_free(project->ring[i]);
     }
     buffer_free(&project->name);
@@ -43,7 +43,7 @@ static void clear_project(struct slow_project *project) {
 }
 
 void slow_log_free(struct slow_log *log) {
-    for (unsigned i = 0; log != NULL && i < SLOW_PROJECTS; i++) {
+    for (unsigned i = 0; log != NULL && i < SLOW_LOG_PROJECTS_MAX; i++) {
         clear_project(&log->projects[i]);
     }
     if (log != NULL) {
@@ -54,7 +54,7 @@ void slow_log_free(struct slow_log *log) {
 
 /* Returns NULL if the project has no entries. */
 static struct slow_project *find(struct slow_log *log, struct slice name) {
-    for (unsigned i = 0; i < SLOW_PROJECTS; i++) {
+    for (unsigned i = 0; i < SLOW_LOG_PROJECTS_MAX; i++) {
         if (name.size > 0 && slice_equal(buffer_slice(&log->projects[i].name), name)) {
             return &log->projects[i];
         }
@@ -69,7 +69,7 @@ static struct slow_project *find_or_add(struct slow_log *log, struct slice name)
         return project;
     }
     project = &log->projects[0];
-    for (unsigned i = 1; i < SLOW_PROJECTS; i++) {
+    for (unsigned i = 1; i < SLOW_LOG_PROJECTS_MAX; i++) {
         project = log->projects[i].newest < project->newest ? &log->projects[i] : project;
     }
     clear_project(project);
@@ -88,31 +88,31 @@ static struct slice copy(uint8_t **to, struct slice from) {
     return copied;
 }
 
-static void keep(struct slow_log *log, const struct slow_operation *operation) {
+static void store_operation(struct slow_log *log, const struct slow_operation *operation) {
     struct slow_project *project = find_or_add(log, operation->project);
-    struct kept **place = &project->ring[project->n++ % SLOW_KEPT];
+    struct stored_operation **place = &project->ring[project->n++ % SLOW_LOG_PER_PROJECT];
     size_t size = operation->client.size + operation->name.size + operation->words.size;
     mem_free(*place);
-    struct kept *kept = mem_zalloc(1, sizeof *kept + size);
-    uint8_t *at = kept->bytes;
-    kept->operation = *operation;
-    kept->operation.id = ++log->last_id;
-    kept->operation.project = buffer_slice(&project->name);
-    kept->operation.client = copy(&at, operation->client);
-    kept->operation.name = copy(&at, operation->name);
-    kept->operation.words = copy(&at, operation->words);
+    struct stored_operation *stored_operation = mem_zalloc(1, sizeof *stored_operation + size);
+    uint8_t *at = stored_operation->bytes;
+    stored_operation->operation = *operation;
+    stored_operation->operation.id = ++log->last_id;
+    stored_operation->operation.project = buffer_slice(&project->name);
+    stored_operation->operation.client = copy(&at, operation->client);
+    stored_operation->operation.name = copy(&at, operation->name);
+    stored_operation->operation.words = copy(&at, operation->words);
     project->newest = log->last_id;
-    *place = kept;
+    *place = stored_operation;
 }
 
-void slow_log_put_word(struct buffer *words, struct slice word) {
-    size_t cut = word.size > SLOW_WORD_SIZE ? word.size - SLOW_WORD_SIZE : 0;
+void slow_log_put_arg(struct buffer *words, struct slice word) {
+    size_t cut = word.size > SLOW_LOG_ARG_BYTES ? word.size - SLOW_LOG_ARG_BYTES : 0;
     if (cut == 0) {
         buffer_put_bytes(words, word);
         return;
     }
     struct buffer text = {0};
-    buffer_append(&text, word.data, SLOW_WORD_SIZE);
+    buffer_append(&text, word.data, SLOW_LOG_ARG_BYTES);
     buffer_printf(&text, "... (%zu more bytes)", cut);
     buffer_put_bytes(words, buffer_slice(&text));
     buffer_free(&text);
@@ -135,7 +135,7 @@ static void put_operation(struct buffer *out, const struct slow_operation *opera
 void slow_log_add(struct slow_log *log, const struct slow_operation *operation) {
     struct slow_operation own = *operation;
     own.node = log->self;
-    keep(log, &own);
+    store_operation(log, &own);
 }
 
 void slow_log_reset(struct slow_log *log, struct slice project) {
@@ -144,7 +144,7 @@ void slow_log_reset(struct slow_log *log, struct slice project) {
         clear_project(known);
     }
     /* Peers may have entries even if this node has none, for example after it restarted. */
-    if (known != NULL || log->resets.size < SLOW_NEWS) {
+    if (known != NULL || log->resets.size < SLOW_LOG_UPDATE_BYTES) {
         buffer_put_u8(&log->resets, RECORD_RESET);
         buffer_put_bytes(&log->resets, project);
     }
@@ -152,34 +152,37 @@ void slow_log_reset(struct slow_log *log, struct slice project) {
 
 /* Appends the project's oldest unsent local operation. Returns false if there is none. */
 static bool encode_next_unsent(struct slow_project *project, uint32_t self, struct buffer *out) {
-    if (project->n - project->n_told > SLOW_KEPT) {
-        project->n_told = project->n - SLOW_KEPT;
+    if (project->n - project->n_sent_or_skipped > SLOW_LOG_PER_PROJECT) {
+        project->n_sent_or_skipped = project->n - SLOW_LOG_PER_PROJECT;
     }
-    while (project->n_told != project->n) {
-        const struct kept *kept = project->ring[project->n_told++ % SLOW_KEPT];
-        if (kept->operation.node == self) {
-            put_operation(out, &kept->operation);
+    while (project->n_sent_or_skipped != project->n) {
+        const struct stored_operation *stored_operation =
+            project->ring[project->n_sent_or_skipped++ % SLOW_LOG_PER_PROJECT];
+        if (stored_operation->operation.node == self) {
+            put_operation(out, &stored_operation->operation);
             return true;
         }
     }
     return false;
 }
 
-void slow_log_take_news(struct slow_log *log, struct buffer *out) {
-    size_t full = out->size + SLOW_NEWS;
+void slow_log_take_unsent(struct slow_log *log, struct buffer *out) {
+    size_t full = out->size + SLOW_LOG_UPDATE_BYTES;
     buffer_append_slice(out, buffer_slice(&log->resets));
     log->resets.size = 0;
     /* Use round-robin order, so that one slow project cannot crowd out the others. */
-    for (unsigned silent = 0; silent < SLOW_PROJECTS && out->size < full;) {
-        silent = encode_next_unsent(&log->projects[log->turn], log->self, out) ? 0 : silent + 1;
-        log->turn = (log->turn + 1) % SLOW_PROJECTS;
+    for (unsigned silent = 0; silent < SLOW_LOG_PROJECTS_MAX && out->size < full;) {
+        silent = encode_next_unsent(&log->projects[log->next_project_to_send], log->self, out)
+                     ? 0
+                     : silent + 1;
+        log->next_project_to_send = (log->next_project_to_send + 1) % SLOW_LOG_PROJECTS_MAX;
     }
 }
 
 static bool take_words(struct reader *reader, struct slow_operation *operation) {
     operation->n_words = reader_u32(reader);
     const uint8_t *begin = reader->rest.data;
-    if (reader->failed || operation->n_words > SLOW_WORDS + 1) {
+    if (reader->failed || operation->n_words > SLOW_LOG_ARGS_MAX + 1) {
         return false;
     }
     for (uint32_t i = 0; i < operation->n_words; i++) {
@@ -202,7 +205,7 @@ static bool take_operation(struct reader *reader, struct slow_operation *operati
            operation->name.size <= NAME_SIZE && take_words(reader, operation);
 }
 
-bool slow_log_hear(struct slow_log *log, uint32_t node, struct slice news) {
+bool slow_log_receive(struct slow_log *log, uint32_t node, struct slice news) {
     struct reader reader = reader_make(news);
     while (reader.rest.size > 0) {
         uint8_t kind = reader_u8(&reader);
@@ -217,7 +220,7 @@ bool slow_log_hear(struct slow_log *log, uint32_t node, struct slice news) {
                 clear_project(known);
             }
         } else if (kind == RECORD_OPERATION && take_operation(&reader, &operation)) {
-            keep(log, &operation);
+            store_operation(log, &operation);
         } else {
             return false;
         }
@@ -235,12 +238,13 @@ static int compare(const void *a, const void *b) {
 
 unsigned slow_log_list(const struct slow_log *log, struct slice project,
                        struct slow_operation *operations, unsigned most) {
-    const struct slow_operation **all = mem_zalloc((size_t)SLOW_PROJECTS * SLOW_KEPT, sizeof *all);
+    const struct slow_operation **all =
+        mem_zalloc((size_t)SLOW_LOG_PROJECTS_MAX * SLOW_LOG_PER_PROJECT, sizeof *all);
     unsigned n = 0;
-    for (unsigned i = 0; i < SLOW_PROJECTS; i++) {
+    for (unsigned i = 0; i < SLOW_LOG_PROJECTS_MAX; i++) {
         const struct slow_project *known = &log->projects[i];
         bool matches_query = project.size == 0 || slice_equal(buffer_slice(&known->name), project);
-        for (unsigned k = 0; k < SLOW_KEPT && matches_query; k++) {
+        for (unsigned k = 0; k < SLOW_LOG_PER_PROJECT && matches_query; k++) {
             if (known->ring[k] != NULL) {
                 all[n++] = &known->ring[k]->operation;
             }

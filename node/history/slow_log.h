@@ -21,11 +21,11 @@
 #include "base/bytes.h"
 
 enum {
-    SLOW_PROJECTS = 64,
-    SLOW_KEPT = 64,      /* entries per project */
-    SLOW_WORDS = 16,     /* arguments kept per command; the rest are only counted */
-    SLOW_WORD_SIZE = 64, /* bytes kept per argument */
-    SLOW_NEWS = 32 * 1024
+    SLOW_LOG_PROJECTS_MAX = 64,
+    SLOW_LOG_PER_PROJECT = 64, /* entries per project */
+    SLOW_LOG_ARGS_MAX = 16,    /* arguments kept per command; the rest are only counted */
+    SLOW_LOG_ARG_BYTES = 64,   /* bytes kept per argument */
+    SLOW_LOG_UPDATE_BYTES = 32 * 1024
 };
 
 struct slow_log;
@@ -49,7 +49,7 @@ struct slow_operation {
 /* Records a slow operation of a local client. Copies all its data, without truncating `words`. */
 void slow_log_add(struct slow_log *log, const struct slow_operation *operation);
 /* Appends a command argument. A long one is truncated, with a note of the omitted size. */
-void slow_log_put_word(struct buffer *words, struct slice word);
+void slow_log_put_arg(struct buffer *words, struct slice word);
 
 /* Lists up to `most` operations, newest first, and returns their number. An empty `project` selects
  * all projects. The results are valid until the log changes. */
@@ -58,8 +58,8 @@ unsigned slow_log_list(const struct slow_log *log, struct slice project,
 /* Clears a project's log and queues the reset for the other nodes. */
 void slow_log_reset(struct slow_log *log, struct slice project);
 
-/* Appends up to about SLOW_NEWS bytes of unsent records. Later calls return the rest, unless it is
- * evicted first. */
-void slow_log_take_news(struct slow_log *log, struct buffer *out);
+/* Appends up to about SLOW_LOG_UPDATE_BYTES bytes of unsent records. Later calls return the rest,
+ * unless it is evicted first. */
+void slow_log_take_unsent(struct slow_log *log, struct buffer *out);
 /* Applies a peer's records. Returns false if they are malformed. */
-bool slow_log_hear(struct slow_log *log, uint32_t node, struct slice news);
+bool slow_log_receive(struct slow_log *log, uint32_t node, struct slice news);

@@ -10,13 +10,13 @@ static struct http *http_new(const struct http_options *options) {
     const struct config *config = options->config;
     struct http *http = mem_zalloc(1, sizeof *http);
     http->api = (struct http_api){.answer = api_handle_request,
-                                  .is_rest = rest_claims,
+                                  .is_rest = rest_matches_request,
                                   .answer_rest = rest_answer,
                                   .may_monitor = api_may_monitor,
                                   .refuse = api_refuse};
     pthread_mutex_init(&http->mutex, NULL);
-    gzip_time_init(&http->gzip_time);
-    http_bounds_init(http, config);
+    gzip_budget_init(&http->gzip_budget);
+    http_limits_init(http, config);
     atomic_init(&http->generation, 1);
     http->logins = login_cache_new();
     http->credentials = *options->credentials;
@@ -70,7 +70,7 @@ enum error_code http_open(struct http **out, const struct http_options *options,
     return ERROR_NONE;
 }
 
-void http_publish(struct http *http, const struct status *status) {
+void http_publish_status(struct http *http, const struct status *status) {
     if (http == NULL) {
         return;
     }
@@ -110,7 +110,7 @@ void http_write_sign_outs(struct http *http, struct buffer *out) {
     }
 }
 
-void http_hear_sign_outs(struct http *http, struct slice report) {
+void http_merge_sign_outs(struct http *http, struct slice report) {
     if (http != NULL) {
         pthread_mutex_lock(&http->mutex);
         sign_outs_merge(&http->sign_outs, report);

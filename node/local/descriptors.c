@@ -8,20 +8,21 @@
 #include "node/process/logging.h"
 
 enum {
-    OF_PROCESS = 64, /* standard streams, the loop's own, data directory, log and its spares */
+    FDS_FOR_PROCESS = 64, /* standard streams, the loop's own, data directory, log and its spares */
     HTTP_CONNECTIONS_MIN = 128,
-    OF_HTTP = HTTP_CONNECTIONS_MIN + 16,
-    OF_SHARD = 16,        /* metadata database, first SSTables, a snapshot */
-    OF_FURTHER_SHARD = 8, /* only a few shards snapshot or compact at a time */
-    OF_NODE = 16,         /* links, queues and handshakes in both directions */
-    OF_SEGMENTS = 256,
+    FDS_FOR_HTTP = HTTP_CONNECTIONS_MIN + 16,
+    FDS_PER_SHARD = 16,      /* metadata database, first SSTables, a snapshot */
+    FDS_PER_EXTRA_SHARD = 8, /* only a few shards snapshot or compact at a time */
+    FDS_PER_PEER = 16,       /* links, queues and handshakes in both directions */
+    FDS_FOR_LOG_SEGMENTS = 256,
     CONNECTIONS_MIN = 16
 };
 
 enum {
-    OF_REPLICA =
+    FDS_PER_REPLICA =
         5, /* outside the file cache: the metadata database, and a snapshot or legacy file */
-    OF_BACKGROUND = 64, /* one compaction and one export, which each open a file per sorted run */
+    FDS_FOR_BACKGROUND =
+        64, /* one compaction and one export, which each open a file per sorted run */
     FILE_CACHE_MIN = 32,
     FILE_CACHE_MAX = 16384 /* a quarter of the mappings that Linux allows by default */
 };
@@ -29,26 +30,26 @@ enum {
 /* The descriptors that all shards may use together. Like the limit, this is per process. */
 static uint64_t available_to_shards = UINT64_MAX;
 
-static uint64_t reserve_of_shards(const struct config *config) {
+static uint64_t fds_for_shards(const struct config *config) {
     uint64_t few = config->shards < LIMIT_FEW_SHARDS ? config->shards : LIMIT_FEW_SHARDS;
-    return OF_SHARD * few + OF_FURTHER_SHARD * (config->shards - few);
+    return FDS_PER_SHARD * few + FDS_PER_EXTRA_SHARD * (config->shards - few);
 }
 
 /* The default pool fits in the margin of the other reserves, so existing limits remain enough. */
-static uint64_t reserve_of_scripts(const struct config *config) {
+static uint64_t fds_for_scripts(const struct config *config) {
     enum { IN_MARGIN = 64 };
     return config->script_processes > IN_MARGIN ? config->script_processes - IN_MARGIN : 0;
 }
 
 /* Rejected and closed connections keep their descriptors until the end of the loop iteration. */
-uint64_t descriptors_reserve(const struct config *config) {
-    return OF_PROCESS + OF_HTTP + OF_SEGMENTS + reserve_of_shards(config) +
-           reserve_of_scripts(config) + (uint64_t)OF_NODE * config->n_nodes +
+uint64_t descriptors_reserved_count(const struct config *config) {
+    return FDS_FOR_PROCESS + FDS_FOR_HTTP + FDS_FOR_LOG_SEGMENTS + fds_for_shards(config) +
+           fds_for_scripts(config) + (uint64_t)FDS_PER_PEER * config->n_nodes +
            ACCEPTOR_PER_ITERATION + 64;
 }
 
 unsigned descriptors_for_file_cache(unsigned n_replicas) {
-    uint64_t taken = OF_BACKGROUND + (uint64_t)OF_REPLICA * n_replicas;
+    uint64_t taken = FDS_FOR_BACKGROUND + (uint64_t)FDS_PER_REPLICA * n_replicas;
     uint64_t left =
         available_to_shards > taken + FILE_CACHE_MIN ? available_to_shards - taken : FILE_CACHE_MIN;
     uint64_t most = THRESHOLD(FILE_CACHE_MAX);
@@ -90,12 +91,12 @@ static uint64_t provide_for_http(struct config *config, uint64_t spare) {
     return config->http_max_connections - HTTP_CONNECTIONS_MIN;
 }
 
-enum error_code descriptors_provide(struct config *config, struct error *error) {
-    uint64_t reserve = descriptors_reserve(config);
+enum error_code descriptors_ensure_limit(struct config *config, struct error *error) {
+    uint64_t reserve = descriptors_reserved_count(config);
     uint64_t needed = config->max_connections + reserve;
     uint64_t given = raise_limit(needed);
     uint64_t spare = given > needed ? given - needed : 0;
-    available_to_shards = reserve_of_shards(config) + spare - provide_for_http(config, spare);
+    available_to_shards = fds_for_shards(config) + spare - provide_for_http(config, spare);
     if (given >= needed) {
         return ERROR_NONE;
     }

@@ -29,7 +29,7 @@ struct peer_identity local_handshake(const struct local_node *local) {
     return handshake;
 }
 
-bool local_is_due(uint64_t *last_ms, uint64_t every_ms) {
+bool local_log_is_due(uint64_t *last_ms, uint64_t every_ms) {
     uint64_t now_ms = clock_monotonic_ms();
     bool is_due = *last_ms == 0 || now_ms >= *last_ms + every_ms;
     *last_ms = is_due ? now_ms : *last_ms;

@@ -29,7 +29,7 @@ struct local_path {
 };
 
 static inline bool local_is_restoring(const struct local_node *local) {
-    return local->identity.standing == IDENTITY_RESTORING;
+    return local->identity.membership_state == IDENTITY_RESTORING;
 }
 
 /* Returns the path of a file in the data directory. */
@@ -42,4 +42,4 @@ void local_offload(struct local_node *local, void (*work)(void *), void (*done)(
 /* Drops one reference. The last one calls `on_released`. */
 void local_release(struct local_node *local);
 /* Limits the rate of a log message: returns true and updates *last_ms at most every `every_ms`. */
-bool local_is_due(uint64_t *last_ms, uint64_t every_ms);
+bool local_log_is_due(uint64_t *last_ms, uint64_t every_ms);

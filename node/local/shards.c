@@ -13,7 +13,7 @@
 #include "os/clock.h"
 #include "os/files.h"
 
-enum { DUE_BLOCK = 32 };
+enum { GROUPS_PER_TIMER_BLOCK = 32 };
 
 struct shards {
     const struct local_node *local;
@@ -26,11 +26,12 @@ struct shards {
     struct shard_set active;
     struct shard_set awake;
     struct shard_set with_events;
-    struct shard_replay replay;
+    struct replay_budget replay;
     struct row_budget rows_budget;
     struct row_budget filters_budget;
     struct file_cache *file_cache;
-    uint64_t due_block_ms[LIMIT_SHARDS / DUE_BLOCK]; /* the earliest of each block of groups */
+    uint64_t due_block_ms[LIMIT_SHARDS /
+                          GROUPS_PER_TIMER_BLOCK]; /* the earliest of each block of groups */
     uint64_t due_group_ms[LIMIT_SHARDS];
     char *db_paths[LIMIT_SHARDS];
     struct group *groups[LIMIT_SHARDS];
@@ -69,7 +70,7 @@ struct workers *shards_workers(const struct shards *shards) {
     return shards->workers;
 }
 
-struct shard_replay *shards_replay(struct shards *shards) {
+struct replay_budget *shards_replay(struct shards *shards) {
     return &shards->replay;
 }
 
@@ -121,7 +122,7 @@ struct shards *shards_new(const struct local_node *local, const struct shards_po
     shards->local = local;
     shards->port = *port;
     shards->count = local->config->shards;
-    shards->slots.n_founded = shards->count;
+    shards->slots.n_bootstrap_shards = shards->count;
     shards->active = shard_set_all(shards->count);
     shards->replicas = mem_zalloc(LIMIT_SHARDS, sizeof *shards->replicas);
     (void)files_visit(local->config->data_dir, shard_prefix, remove_temporary, NULL, NULL);
@@ -141,21 +142,21 @@ enum error_code shards_open_log(struct shards *shards, struct error *error) {
 }
 
 /* Half of each shard's cache holds rows, and the other half holds Bloom filters. */
-static uint64_t rows_of_cache(uint64_t cache_bytes) {
+static uint64_t shard_row_budget(uint64_t cache_bytes) {
     return cache_bytes / 2;
 }
 
 /* The row budget of all shards together, capped at a fraction of the node's memory. */
-static uint64_t rows_of_node(const struct config *config, unsigned n_shards) {
-    enum { MEMORY_SHARE = 8 };
-    uint64_t own = rows_of_cache(config->shard_cache);
+static uint64_t node_row_budget(const struct config *config, unsigned n_shards) {
+    enum { MEMORY_DIVISOR = 8 };
+    uint64_t own = shard_row_budget(config->shard_cache);
     uint64_t memory = memory_size("");
     memory = config->max_memory != 0 && config->max_memory < memory ? config->max_memory : memory;
-    uint64_t most = memory / MEMORY_SHARE > own ? memory / MEMORY_SHARE : own;
+    uint64_t most = memory / MEMORY_DIVISOR > own ? memory / MEMORY_DIVISOR : own;
     return n_shards * own < most ? n_shards * own : most;
 }
 
-static enum error_code note_file(void *data, const char *path, struct error *error) {
+static enum error_code add_shard_of_file(void *data, const char *path, struct error *error) {
     unsigned long shard = strtoul(strrchr(path, '/') + strlen(shard_prefix), NULL, 10);
     (void)error;
     if (shard < LIMIT_SHARDS) {
@@ -170,9 +171,9 @@ static enum error_code open_workers(struct shards *shards, const struct machine_
     const struct config *config = shards->local->config;
     struct shard_set with_files = {0};
     bool are_many = config->shards > LIMIT_FEW_SHARDS;
-    enum error_code code =
-        are_many ? files_visit(config->data_dir, shard_prefix, note_file, &with_files, error)
-                 : ERROR_NONE;
+    enum error_code code = are_many ? files_visit(config->data_dir, shard_prefix, add_shard_of_file,
+                                                  &with_files, error)
+                                    : ERROR_NONE;
     return code != ERROR_NONE
                ? code
                : workers_open(&shards->workers, shards->local->loop, config->workers, options,
@@ -182,14 +183,14 @@ static enum error_code open_workers(struct shards *shards, const struct machine_
 /* Filters are freed only with their files. Each shard is therefore guaranteed a quarter of its
  * share, and the rest is pooled, so that the total never exceeds the sum of the shares. */
 static void share_memory(struct shards *shards, unsigned n_shards) {
-    uint64_t own = rows_of_cache(shards->local->config->shard_cache);
-    uint64_t all = rows_of_node(shards->local->config, n_shards);
+    uint64_t own = shard_row_budget(shards->local->config->shard_cache);
+    uint64_t all = node_row_budget(shards->local->config, n_shards);
     shards->rows_budget.total_bytes = all;
     shards->filters_budget.total_bytes = all - all / 4 > own ? all - all / 4 : own;
 }
 
 static struct machine_options prepare_machine(struct shards *shards, unsigned shard) {
-    uint64_t own = rows_of_cache(shards->local->config->shard_cache);
+    uint64_t own = shard_row_budget(shards->local->config->shard_cache);
     shards->db_paths[shard] = mem_strdup(shards_path(shards, shard).text);
     return (struct machine_options){
         .level_max = release_level(),
@@ -218,7 +219,7 @@ static enum error_code check_opened(struct shards *shards, unsigned i, struct er
                         "the log starts at %llu",
                         i, (unsigned long long)replica->state.applied_index,
                         (unsigned long long)first);
-        workers_reject(shards->workers, i, gap.message);
+        workers_halt_shard(shards->workers, i, gap.message);
     }
     const char *reason = workers_corruption(shards->workers, i);
     if (reason == NULL) {
@@ -240,11 +241,11 @@ static void open_shard(struct shards *shards, unsigned i) {
                                     .heartbeat_ms = (unsigned)config->heartbeat_ms,
                                     .election_ms = (unsigned)config->election_ms,
                                     .reads_only = config->role == CONFIG_ROLE_READER,
-                                    .votes_blank = i >= config->shards,
+                                    .may_vote_when_empty = i >= config->shards,
                                     .floor = shards->local->identity.floors[i],
                                     .seed = prng_next(&shards->prng),
                                     .port = shards->port.group,
-                                    .stirred = &shards->awake};
+                                    .active_groups = &shards->awake};
     shards->groups[i] = group_new(&options);
     struct shard_options shard = {.number = i,
                                   .self = config->node_id,
@@ -260,9 +261,9 @@ static void open_shard(struct shards *shards, unsigned i) {
                                   .catch_up_log = config->catch_up_log,
                                   .quarantine_size = config->quarantine_size,
                                   .tick_ms = (unsigned)config->heartbeat_ms};
-    shard.max_result_bytes = config->max_memory_inflight > LIMIT_ANSWER_SIZE
+    shard.max_result_bytes = config->max_memory_inflight > LIMIT_REPLY_SIZE
                                  ? config->max_memory_inflight
-                                 : LIMIT_ANSWER_SIZE;
+                                 : LIMIT_REPLY_SIZE;
     shard.feed_bytes = (size_t)config->feed_history;
     struct machine_state state = workers_initial_state(shards->workers, i);
     shard_init(&shards->replicas[i], &shard, state);
@@ -279,7 +280,7 @@ enum error_code shards_open(struct shards *shards, struct error *error) {
     enum error_code code = open_workers(shards, options, error);
     mem_free(options);
     prng_seed(&shards->prng, identity->incarnation ^ identity->boot ^ clock_monotonic_ms());
-    shards->replay = (struct shard_replay){.shards = shards->count, .max_us = SHARD_REPLAY_MAX_US};
+    shards->replay = (struct replay_budget){.shards = shards->count, .max_us = SHARD_REPLAY_MAX_US};
     for (unsigned i = 0; i < shards->count && code == ERROR_NONE; i++) {
         open_shard(shards, i);
         code = check_opened(shards, i, error);
@@ -338,11 +339,11 @@ const struct shard_set *shards_with_events(const struct shards *shards) {
 }
 
 static unsigned count_blocks(const struct shards *shards) {
-    return (shards->count + DUE_BLOCK - 1) / DUE_BLOCK;
+    return (shards->count + GROUPS_PER_TIMER_BLOCK - 1) / GROUPS_PER_TIMER_BLOCK;
 }
 
 static unsigned end_of_block(const struct shards *shards, unsigned block) {
-    unsigned end = (block + 1) * DUE_BLOCK;
+    unsigned end = (block + 1) * GROUPS_PER_TIMER_BLOCK;
     return end < shards->count ? end : shards->count;
 }
 
@@ -357,7 +358,7 @@ static uint64_t earliest(const uint64_t *times_ms, unsigned from, unsigned end) 
 void shards_wake_due(struct shards *shards, uint64_t now_ms) {
     for (unsigned block = 0, n = count_blocks(shards); block < n; block++) {
         unsigned end = shards->due_block_ms[block] <= now_ms ? end_of_block(shards, block) : 0;
-        for (unsigned i = block * DUE_BLOCK; i < end; i++) {
+        for (unsigned i = block * GROUPS_PER_TIMER_BLOCK; i < end; i++) {
             if (shards->due_group_ms[i] <= now_ms) {
                 shard_set_add(&shards->awake, i);
             }
@@ -366,18 +367,18 @@ void shards_wake_due(struct shards *shards, uint64_t now_ms) {
 }
 
 uint64_t shards_tick_groups(struct shards *shards, uint64_t now_ms, uint64_t heard_ms) {
-    static_assert(LIMIT_SHARDS / DUE_BLOCK <= 64, "a bit for each block");
+    static_assert(LIMIT_SHARDS / GROUPS_PER_TIMER_BLOCK <= 64, "a bit for each block");
     uint64_t blocks = 0;
     SHARD_SET_EACH (i, &shards->awake) {
-        group_heard_until(shards->groups[i], heard_ms);
+        group_set_received_until(shards->groups[i], heard_ms);
         shards->due_group_ms[i] = group_tick(shards->groups[i], now_ms);
         shard_set_remove(&shards->awake, i);
-        blocks |= UINT64_C(1) << i / DUE_BLOCK;
+        blocks |= UINT64_C(1) << i / GROUPS_PER_TIMER_BLOCK;
     }
     for (; blocks != 0; blocks &= blocks - 1) {
         unsigned block = (unsigned)__builtin_ctzll(blocks);
-        shards->due_block_ms[block] =
-            earliest(shards->due_group_ms, block * DUE_BLOCK, end_of_block(shards, block));
+        shards->due_block_ms[block] = earliest(shards->due_group_ms, block * GROUPS_PER_TIMER_BLOCK,
+                                               end_of_block(shards, block));
     }
     return earliest(shards->due_block_ms, 0, count_blocks(shards));
 }
@@ -399,7 +400,7 @@ void shards_update_budgets(struct shards *shards) {
 
 void shards_reclaim_memory(struct shards *shards) {
     if (row_budget_is_contested(&shards->rows_budget)) {
-        workers_tidy(shards->workers);
+        workers_release_memory(shards->workers);
     }
 }
 

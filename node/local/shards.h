@@ -33,7 +33,7 @@ struct group *shards_group(const struct shards *shards, unsigned shard);
 bool shards_is_leader(const struct shards *shards, unsigned shard);
 struct log *shards_log(const struct shards *shards);
 struct workers *shards_workers(const struct shards *shards);
-struct shard_replay *shards_replay(struct shards *shards);
+struct replay_budget *shards_replay(struct shards *shards);
 /* The splits that this node knows of. */
 struct slot_map *shards_slots(struct shards *shards);
 /* The path of a shard's database, which need not exist. */

@@ -18,14 +18,15 @@ uint64_t lsm_expiry_work(const struct lsm *lsm) {
 /* ---- the next expiry ---- */
 
 static enum error_code update_stored_ms(struct lsm *lsm, uint64_t purged_ms, struct error *error) {
-    const struct due_range empty = {.purged_ms = purged_ms, .until_ms = purged_ms};
+    const struct expiry_search_range empty = {.purged_ms = purged_ms, .until_ms = purged_ms};
     uint64_t first_ms = UINT64_MAX;
     enum error_code code = ERROR_NONE;
     for (unsigned i = 0; i < lsm->current->n_parts && code == ERROR_NONE; i++) {
         struct lsm_file *file = lsm->current->parts[i].file;
-        struct due_position *position = due_position_of(&file->due, &file->sstable, &empty);
+        struct expiry_position *position = expiry_position_of(&file->due, &file->sstable, &empty);
         if (position != NULL && position->ms == 0) {
-            code = due_position_load(&lsm->due.reader, &file->sstable, position, &empty, 0, error);
+            code =
+                expiry_position_load(&lsm->due.reader, &file->sstable, position, &empty, 0, error);
         }
         first_ms = position != NULL ? earlier(first_ms, position->ms) : first_ms;
     }
@@ -35,7 +36,7 @@ static enum error_code update_stored_ms(struct lsm *lsm, uint64_t purged_ms, str
 
 enum error_code lsm_next_expiry(struct lsm *lsm, uint64_t purged_ms, uint64_t *next_ms,
                                 struct error *error) {
-    const struct kept_row *kept = expiry_heap_first(&lsm->memtable.due);
+    const struct memtable_row *kept = expiry_heap_first(&lsm->memtable.due);
     enum error_code code =
         lsm->due.stored_ms == 0 ? update_stored_ms(lsm, purged_ms, error) : ERROR_NONE;
     uint64_t ms = lsm->due.stored_ms > purged_ms ? lsm->due.stored_ms : purged_ms + 1;
@@ -49,17 +50,17 @@ enum error_code lsm_next_expiry(struct lsm *lsm, uint64_t purged_ms, uint64_t *n
 /* Uses only Bloom filters, so it may return false for the newest version too. */
 static bool is_newest_version(const struct lsm *lsm, const struct lsm_file *file,
                               struct slice key) {
-    struct row_stretch stretch = version_stretch(lsm->current, key);
-    unsigned first = row_stretch_next(stretch, 0, key, bloom_hash(place_decode(key)));
-    return first < stretch.n_files && stretch.files[first] == file;
+    struct key_interval interval = version_find_interval(lsm->current, key);
+    unsigned first = key_interval_next_file(interval, 0, key, bloom_hash(internal_key_decode(key)));
+    return first < interval.n_files && interval.files[first] == file;
 }
 
 /* Checks whether the key at the position still exists with that expiry. */
 static enum error_code check_entry(struct lsm *lsm, const struct lsm_file *file,
-                                   const struct due_position *position, bool *is_current,
+                                   const struct expiry_position *position, bool *is_current,
                                    struct error *error) {
     struct slice key = buffer_slice(&position->key);
-    struct row_place place = place_decode(key);
+    struct internal_key place = internal_key_decode(key);
     struct row row;
     lsm->due.reader.work++;
     work_meter_add(lsm->meter, 1);
@@ -67,7 +68,7 @@ static enum error_code check_entry(struct lsm *lsm, const struct lsm_file *file,
     if (!*is_current || (lsm_get_cached(lsm, place) == NULL && is_newest_version(lsm, file, key))) {
         return ERROR_NONE;
     }
-    enum error_code code = lsm_peek(lsm, place, &row, error);
+    enum error_code code = lsm_get_uncached(lsm, place, &row, error);
     *is_current = code == ERROR_NONE && row.exists && row.expires_at_ms == position->ms;
     return code;
 }
@@ -78,22 +79,22 @@ struct candidate {
     uint64_t ms;
     struct slice key;
     const struct lsm_file *file;
-    struct due_position *position; /* NULL: the candidate is not from an SSTable */
+    struct expiry_position *position; /* NULL: the candidate is not from an SSTable */
 };
 
 /* Replaces the candidate by an earlier entry of an SSTable, which may be stale. */
-static enum error_code find_earlier(struct lsm *lsm, struct due_range range, struct candidate *best,
-                                    struct error *error) {
+static enum error_code find_earlier(struct lsm *lsm, struct expiry_search_range range,
+                                    struct candidate *best, struct error *error) {
     enum error_code code = ERROR_NONE;
     for (unsigned i = 0; i < lsm->current->n_parts && code == ERROR_NONE; i++) {
         struct lsm_file *file = lsm->current->parts[i].file;
-        struct due_position *position = due_position_of(&file->due, &file->sstable, &range);
+        struct expiry_position *position = expiry_position_of(&file->due, &file->sstable, &range);
         range.until_ms = earlier(range.until_ms, best->ms);
         if (position == NULL || position->ms > range.until_ms) {
             continue;
         }
-        code = due_position_load(&lsm->due.reader, &file->sstable, position, &range, UINT64_MAX,
-                                 error);
+        code = expiry_position_load(&lsm->due.reader, &file->sstable, position, &range, UINT64_MAX,
+                                    error);
         struct slice key = buffer_slice(&position->key);
         if (code == ERROR_NONE && position->ms <= range.until_ms &&
             (position->ms < best->ms || slice_compare(key, best->key) < 0)) {
@@ -104,8 +105,8 @@ static enum error_code find_earlier(struct lsm *lsm, struct due_range range, str
 }
 
 /* The same, but skips stale entries. */
-static enum error_code find_current(struct lsm *lsm, struct due_range range, struct candidate *best,
-                                    struct error *error) {
+static enum error_code find_current(struct lsm *lsm, struct expiry_search_range range,
+                                    struct candidate *best, struct error *error) {
     const struct candidate given = *best;
     for (;; *best = given) {
         bool is_current = true;
@@ -117,20 +118,20 @@ static enum error_code find_current(struct lsm *lsm, struct due_range range, str
         if (code != ERROR_NONE || is_current) {
             return code;
         }
-        due_position_skip(best->position);
+        expiry_position_skip(best->position);
     }
 }
 
-enum error_code lsm_first_expired(struct lsm *lsm, struct due_range range,
+enum error_code lsm_first_expired(struct lsm *lsm, struct expiry_search_range range,
                                   struct expired_row *first, struct error *error) {
     const struct expiry_heap *heap = &lsm->memtable.due;
-    const struct kept_row *kept = range.project == 0
-                                      ? expiry_heap_first(heap)
-                                      : expiry_heap_first_of(heap, range.project, range.epoch);
+    const struct memtable_row *kept = range.project == 0
+                                          ? expiry_heap_first(heap)
+                                          : expiry_heap_first_of(heap, range.project, range.epoch);
     struct candidate best = {.ms = UINT64_MAX};
     enum error_code code = ERROR_NONE;
     if (kept != NULL && kept->row.expires_at_ms <= range.until_ms) {
-        place_encode(&lsm->due.key, kept_row_place(kept));
+        internal_key_encode(&lsm->due.key, memtable_row_internal_key(kept));
         best.ms = kept->row.expires_at_ms;
         best.key = buffer_slice(&lsm->due.key);
     }
@@ -141,25 +142,26 @@ enum error_code lsm_first_expired(struct lsm *lsm, struct due_range range,
         code = find_current(lsm, range, &best, error);
     }
     *first = code == ERROR_NONE && best.ms != UINT64_MAX
-                 ? (struct expired_row){best.ms, place_decode(best.key)}
+                 ? (struct expired_row){best.ms, internal_key_decode(best.key)}
                  : (struct expired_row){0};
     return code;
 }
 
 /* ---- sweeps ---- */
 
-/* The buffer may still move, so lsm_sweep() points the rows at their keys in the end. */
-static void report(struct due_sweep *sweep, uint64_t expires_at_ms, struct row_place place) {
+/* The buffer may still move, so lsm_sweep_expired() points the rows at their keys in the end. */
+static void add_expired_row(struct expiry_sweep *sweep, uint64_t expires_at_ms,
+                            struct internal_key place) {
     sweep->rows[sweep->n_rows++] = (struct expired_row){expires_at_ms, place};
     buffer_append_slice(&sweep->keys, place.key);
 }
 
-static void sweep_memtable(const struct lsm *lsm, struct due_sweep *sweep) {
-    struct kept_row **found = mem_alloc(sweep->max_rows * sizeof found[0]);
+static void sweep_memtable(const struct lsm *lsm, struct expiry_sweep *sweep) {
+    struct memtable_row **found = mem_alloc(sweep->max_rows * sizeof found[0]);
     size_t n = expiry_heap_collect(&lsm->memtable.due, sweep->until_ms, found, sweep->max_rows);
-    kept_rows_fetch(found, n, ROW_WITH_KEY);
+    memtable_rows_warm_data(found, n, WARM_KEY_BYTES);
     for (size_t i = 0; i < n && sweep->keys.size < THRESHOLD(SWEEP_KEY_BYTES); i++) {
-        report(sweep, found[i]->row.expires_at_ms, kept_row_place(found[i]));
+        add_expired_row(sweep, found[i]->row.expires_at_ms, memtable_row_internal_key(found[i]));
     }
     if (n == sweep->max_rows || sweep->n_rows < n) {
         sweep->complete_ms = expiry_heap_first(&lsm->memtable.due)->row.expires_at_ms - 1;
@@ -167,19 +169,21 @@ static void sweep_memtable(const struct lsm *lsm, struct due_sweep *sweep) {
     mem_free(found);
 }
 
-static bool may_continue(const struct lsm *lsm, const struct due_sweep *sweep,
+static bool may_continue(const struct lsm *lsm, const struct expiry_sweep *sweep,
                          uint64_t work_limit) {
     return lsm->due.reader.work < work_limit && sweep->keys.size / 2 < THRESHOLD(SWEEP_KEY_BYTES);
 }
 
-static enum error_code sweep_file(struct lsm *lsm, struct lsm_file *file, struct due_sweep *sweep,
-                                  uint64_t work_limit, struct error *error) {
-    const struct due_range range = {.purged_ms = sweep->purged_ms, .until_ms = sweep->until_ms};
-    struct due_position *position = due_position_of(&file->due, &file->sstable, &range);
+static enum error_code sweep_file(struct lsm *lsm, struct lsm_file *file,
+                                  struct expiry_sweep *sweep, uint64_t work_limit,
+                                  struct error *error) {
+    const struct expiry_search_range range = {.purged_ms = sweep->purged_ms,
+                                              .until_ms = sweep->until_ms};
+    struct expiry_position *position = expiry_position_of(&file->due, &file->sstable, &range);
     while (position != NULL && may_continue(lsm, sweep, work_limit)) {
         bool is_current;
-        enum error_code code = due_position_load(&lsm->due.reader, &file->sstable, position, &range,
-                                                 work_limit, error);
+        enum error_code code = expiry_position_load(&lsm->due.reader, &file->sstable, position,
+                                                    &range, work_limit, error);
         if (code != ERROR_NONE || !position->has_key || position->ms > range.until_ms) {
             return code;
         }
@@ -188,15 +192,16 @@ static enum error_code sweep_file(struct lsm *lsm, struct lsm_file *file, struct
             return code;
         }
         if (is_current) {
-            report(sweep, position->ms, place_decode(buffer_slice(&position->key)));
+            add_expired_row(sweep, position->ms, internal_key_decode(buffer_slice(&position->key)));
         }
-        due_position_skip(position);
+        expiry_position_skip(position);
     }
     return ERROR_NONE;
 }
 
 /* The files take turns, so that a backlog in one of them does not delay the others. */
-static enum error_code sweep_files(struct lsm *lsm, struct due_sweep *sweep, struct error *error) {
+static enum error_code sweep_files(struct lsm *lsm, struct expiry_sweep *sweep,
+                                   struct error *error) {
     const struct lsm_version *version = lsm->current;
     uint64_t work_limit = lsm->due.reader.work + sweep->max_rows;
     enum error_code code = ERROR_NONE;
@@ -208,7 +213,8 @@ static enum error_code sweep_files(struct lsm *lsm, struct due_sweep *sweep, str
     return code == ERROR_NONE ? update_stored_ms(lsm, sweep->purged_ms, error) : code;
 }
 
-enum error_code lsm_sweep(struct lsm *lsm, struct due_sweep *sweep, struct error *error) {
+enum error_code lsm_sweep_expired(struct lsm *lsm, struct expiry_sweep *sweep,
+                                  struct error *error) {
     sweep->rows = mem_alloc(2 * sizeof sweep->rows[0] * sweep->max_rows);
     sweep->complete_ms = sweep->until_ms;
     sweep_memtable(lsm, sweep);
@@ -228,7 +234,7 @@ void lsm_rewind_sweep(struct lsm *lsm) {
     lsm->due.stored_ms = 0;
 }
 
-void due_sweep_free(struct due_sweep *sweep) {
+void expiry_sweep_free(struct expiry_sweep *sweep) {
     mem_free(sweep->rows);
     buffer_free(&sweep->keys);
 }

@@ -19,21 +19,21 @@ enum error_code lsm_next_expiry(struct lsm *lsm, uint64_t purged_ms, uint64_t *n
 
 struct expired_row {
     uint64_t expires_at_ms;
-    struct row_place place;
+    struct internal_key place;
 };
 
 /* Finds the first row of the range by time, project and key, which is the same on every replica.
  * first->expires_at_ms is 0 if there is none. The key is valid until the next call. A search of all
  * projects must not follow a sweep without a rewind. */
-enum error_code lsm_first_expired(struct lsm *lsm, struct due_range range,
+enum error_code lsm_first_expired(struct lsm *lsm, struct expiry_search_range range,
                                   struct expired_row *first, struct error *error);
 
-struct due_sweep {
+struct expiry_sweep {
     /* Input. */
     uint64_t purged_ms;
     uint64_t until_ms;
     unsigned max_rows; /* for the memtable, and the same again for the SSTables */
-    /* Output, which due_sweep_free() releases. */
+    /* Output, which expiry_sweep_free() releases. */
     struct expired_row *rows; /* in no particular order, and possibly with duplicates */
     unsigned n_rows;
     uint64_t complete_ms; /* sweeps have reported every row that expires up to this time */
@@ -42,9 +42,9 @@ struct due_sweep {
 
 /* Reports some expired rows with a bounded amount of work. It may report none although more exist.
  * The next sweep continues after them, so the caller must either remove them or rewind. */
-enum error_code lsm_sweep(struct lsm *lsm, struct due_sweep *sweep, struct error *error);
+enum error_code lsm_sweep_expired(struct lsm *lsm, struct expiry_sweep *sweep, struct error *error);
 void lsm_rewind_sweep(struct lsm *lsm);
-void due_sweep_free(struct due_sweep *sweep);
+void expiry_sweep_free(struct expiry_sweep *sweep);
 
 /* The work done in SSTables since they were opened, in units of about one row lookup. */
 uint64_t lsm_expiry_work(const struct lsm *lsm);

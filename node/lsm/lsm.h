@@ -43,7 +43,7 @@ struct file_cache;
 struct lsm;
 struct lsm_metadata;
 
-struct legacy_step {
+struct legacy_verify_step {
     enum file_kind kind; /* selects one of the file's two names */
     bool restarts;       /* discards the progress of earlier steps */
     uint64_t bytes;      /* to read, approximately */
@@ -59,12 +59,12 @@ struct lsm_options {
     bool defers_filters;   /* see lsm_load_filter() */
     bool only_reads;       /* nothing on disk changes */
     /* Optional metadata that saves reading the files. Requires `defers_filters`. */
-    struct lsm_metadata *spares;
+    struct lsm_metadata *file_metadata;
     struct throttle *throttle; /* of lsm_flush_write(); may be NULL */
     struct file_cache *files;  /* NULL selects a small private cache */
     /* Runs one step of comparing the legacy file with its own row hashes and totals, which the tree
      * cannot interpret. Compaction calls it before it replaces that file. May be NULL. */
-    enum error_code (*verify_legacy)(void *data, struct legacy_step step, bool *is_done,
+    enum error_code (*verify_legacy)(void *data, struct legacy_verify_step step, bool *is_done,
                                      struct error *error);
     void *data;
 };
@@ -74,9 +74,9 @@ struct lsm_options {
 enum error_code lsm_open(struct lsm **lsm, const struct lsm_options *options, struct error *error);
 /* Makes a legacy database without a WAL the oldest run of an empty tree. This takes effect with
  * the next manifest update, after which the caller may unlink `old`. */
-enum error_code lsm_adopt(struct lsm *lsm, const char *old, struct error *error);
+enum error_code lsm_adopt_legacy(struct lsm *lsm, const char *old, struct error *error);
 /* Adds a row to the memtable whose value has this number in the legacy database. */
-void lsm_adopt_value(struct lsm *lsm, struct row_place place, uint64_t number, uint64_t size);
+void lsm_adopt_value(struct lsm *lsm, struct internal_key place, uint64_t number, uint64_t size);
 /* Opens a legacy database read-only. */
 enum error_code lsm_open_legacy(struct lsm **lsm, const char *path, struct error *error);
 /* Removes all files of a closed tree. */
@@ -87,50 +87,50 @@ enum error_code lsm_move_files(const char *from, const char *to, struct error *e
 enum error_code lsm_share_files(const char *from, const char *to, struct error *error);
 /* Copies the metadata of all SSTables for a shard that will share them. Thread-safe. */
 struct lsm_metadata *lsm_copy_metadata(struct lsm *lsm);
-void lsm_metadata_free(struct lsm_metadata *spares);
+void lsm_metadata_free(struct lsm_metadata *file_metadata);
 /* Discards unflushed rows. No flush, compaction or snapshot may be in progress. */
 void lsm_close(struct lsm *lsm);
 
 /* ---- rows ---- */
 
 /* Returns the memtable's entry, which may record that the key is absent, or NULL on a miss. */
-struct kept_row *lsm_get_cached(const struct lsm *lsm, struct row_place place);
+struct memtable_row *lsm_get_cached(const struct lsm *lsm, struct internal_key place);
 /* Tries to load up to MEMTABLE_PREFETCH_MAX rows into the memtable and the CPU cache, which is
  * much faster than separate lookups. `seeds` has the digest_row() seed of each. */
-void lsm_prefetch(struct lsm *lsm, const struct row_place *places, const uint64_t *seeds,
+void lsm_prefetch(struct lsm *lsm, const struct internal_key *places, const uint64_t *seeds,
                   unsigned n, bool may_wait);
 
 /* Looks a row up and caches it. *kept is valid until the next write, and is NULL if the key is
- * absent. That result is cached only if `keeps_absence`. */
-enum error_code lsm_get(struct lsm *lsm, struct row_place place, bool keeps_absence,
-                        struct kept_row **kept, struct error *error);
+ * absent. That result is cached only if `caches_absence`. */
+enum error_code lsm_get(struct lsm *lsm, struct internal_key place, bool caches_absence,
+                        struct memtable_row **kept, struct error *error);
 /* Returns false if the row or its value cannot be had without waiting for the disk. Otherwise
  * *kept is the entry that lsm_get_cached() would return. */
-bool lsm_try_get(struct lsm *lsm, struct row_place place, struct kept_row **kept);
+bool lsm_try_get(struct lsm *lsm, struct internal_key place, struct memtable_row **kept);
 /* Appends the row's value. A value from a blob file is cached unless it is too large, which may
  * move *kept. */
-enum error_code lsm_get_value(struct lsm *lsm, struct kept_row **kept, struct buffer *value,
+enum error_code lsm_get_value(struct lsm *lsm, struct memtable_row **kept, struct buffer *value,
                               struct error *error);
 
 /* Writes go to the memtable. `is_stored` tells whether the key existed. A caller that did not
  * check passes true, and compaction then does not learn how much space it can reclaim. The size
  * is taken from `value`. */
-void lsm_put(struct lsm *lsm, struct row_place place, bool is_stored, const struct row *row,
+void lsm_put(struct lsm *lsm, struct internal_key place, bool is_stored, const struct row *row,
              struct slice value);
-void lsm_delete(struct lsm *lsm, struct row_place place, bool is_stored);
+void lsm_delete(struct lsm *lsm, struct internal_key place, bool is_stored);
 /* Changes the version, expiry and hash of a row, but not its type or value. */
-void lsm_touch(struct lsm *lsm, struct kept_row *kept, const struct row *row);
+void lsm_update_metadata(struct lsm *lsm, struct memtable_row *kept, const struct row *row);
 /* Lets compaction drop the project's rows up to `epoch`, which the caller must no longer read.
  * `bytes` is their approximate size. */
 void lsm_clear(struct lsm *lsm, uint64_t project, uint64_t epoch, uint64_t bytes);
 
 /* Iterates in the order of project, epoch and key. Any write invalidates the iterator. */
 struct lsm_iterator;
-struct lsm_iterator *lsm_iterator_begin(struct lsm *lsm, struct row_place from);
+struct lsm_iterator *lsm_iterator_begin(struct lsm *lsm, struct internal_key from);
 /* An iterator within one project that reads nothing beyond `limit`. The lower of the two places is
  * inclusive, and the higher one is exclusive. */
-struct lsm_iterator *lsm_iterator_range(struct lsm *lsm, struct row_place from,
-                                        struct row_place limit);
+struct lsm_iterator *lsm_iterator_range(struct lsm *lsm, struct internal_key from,
+                                        struct internal_key limit);
 /* While pauses are allowed, iterators share a budget of about a millisecond of work, which each
  * call renews. An iterator that exceeds it fails with ERROR_BUSY, and gets further when it is
  * repeated. This depends on the replica's files, so pauses must not be allowed while entries are
@@ -143,9 +143,9 @@ uint64_t lsm_tombstones_skipped(const struct lsm *lsm);
 /* These advance the iterator, which must always move in the same direction. *found is false at
  * the end. The place and the row are valid until the next call. */
 enum error_code lsm_iterator_next(struct lsm_iterator *iterator, bool *found,
-                                  struct row_place *place, struct row *row, struct error *error);
+                                  struct internal_key *place, struct row *row, struct error *error);
 enum error_code lsm_iterator_previous(struct lsm_iterator *iterator, bool *found,
-                                      struct row_place *place, struct row *row,
+                                      struct internal_key *place, struct row *row,
                                       struct error *error);
 /* Appends the value of the current row. */
 enum error_code lsm_iterator_value(struct lsm_iterator *iterator, struct buffer *value,
@@ -169,7 +169,7 @@ void lsm_manifest_end(struct lsm *lsm, bool is_durable);
 bool lsm_manifest_is_stale(struct lsm *lsm);
 /* Marks some of the flushed rows as clean, so that they can be evicted. Returns whether any
  * remain. */
-bool lsm_settle(struct lsm *lsm);
+bool lsm_mark_flushed_clean(struct lsm *lsm);
 
 /* ---- compactions ---- */
 
@@ -177,7 +177,7 @@ bool lsm_settle(struct lsm *lsm);
  * of an obsolete file. *did is false if there is no work, or if the previous result is waiting
  * for the manifest. After an error nothing has changed, and the step can be retried. `is_idle`
  * compacts more thoroughly and keeps no files for recycling. */
-enum error_code lsm_compact(struct lsm *lsm, bool is_idle, bool *did, struct error *error);
+enum error_code lsm_compact(struct lsm *lsm, bool is_idle, bool *did_work, struct error *error);
 /* Limits the write rate unless compaction is behind; 0 sets no rate. For the compaction thread. */
 void lsm_set_compaction_rate(struct lsm *lsm, uint64_t bytes_per_s);
 
@@ -196,16 +196,16 @@ struct lsm_memory {
 };
 struct lsm_memory lsm_memory(const struct lsm *lsm);
 /* Replaces options.filter_bytes for files that are opened from now on. */
-void lsm_allow_filters(struct lsm *lsm, uint64_t bytes);
+void lsm_set_filter_budget(struct lsm *lsm, uint64_t bytes);
 /* Loads the index and filter of the next file that was opened without them, and returns false if
  * there is none. Until then, lookups in that file go through SQLite. */
 bool lsm_load_filter(struct lsm *lsm);
 /* Evicts a clean row. */
-void lsm_evict(struct lsm *lsm, struct kept_row *kept);
-/* Evicts clean rows until the memtable fits in `most_bytes` or has no clean row left. */
-void lsm_shrink(struct lsm *lsm, uint64_t most_bytes);
+void lsm_evict(struct lsm *lsm, struct memtable_row *kept);
+/* Evicts clean rows until the memtable fits in `max_bytes` or has no clean row left. */
+void lsm_shrink(struct lsm *lsm, uint64_t max_bytes);
 /* Like lsm_shrink(), but within a request, where reading a row again does not count as reuse. */
-void lsm_make_room(struct lsm *lsm, uint64_t most_bytes);
+void lsm_shrink_in_request(struct lsm *lsm, uint64_t max_bytes);
 
 /* ---- statistics ---- */
 

@@ -28,7 +28,7 @@ struct compaction_plan {
 
 /* The state of the expiry index: see expiry_index.h. */
 struct lsm_expiry {
-    struct due_reader reader;
+    struct expiry_reader reader;
     uint64_t stored_ms; /* the earliest position in any SSTable; 0: not known */
     unsigned last_part; /* where the previous sweep stopped */
     struct buffer key;
@@ -58,15 +58,16 @@ struct lsm {
     atomic_bool is_sorted;
     bool may_lack_filters; /* see lsm_load_filter() */
     bool is_flushing;
-    bool is_settling;             /* Some flushed rows are still frozen. */
-    struct buffer flushed_values; /* struct flushed_value, until lsm_settle() has seen them */
-    struct clears cleared;        /* since the last flush began */
+    bool is_unfreezing; /* Some flushed rows are still frozen. */
+    struct buffer
+        flushed_values;    /* struct flushed_value, until lsm_mark_flushed_clean() has seen them */
+    struct clears cleared; /* since the last flush began */
     struct sstable_cursor cursor; /* for point lookups */
     struct lsm_expiry due;
     struct gaps gaps;
     struct iterator_budget walks;
-    struct work_meter *meter; /* may be NULL */
-    size_t settled_for;       /* memtable.n_changed at the last lsm_settle() */
+    struct work_meter *meter;     /* may be NULL */
+    size_t n_changed_at_unfreeze; /* memtable.n_changed at the last lsm_mark_flushed_clean() */
     struct buffer key;
     struct buffer wanted_keys[MEMTABLE_PREFETCH_MAX];
     bool has_waited;          /* the last lsm_prefetch() appeared to wait for the disk */
@@ -90,11 +91,11 @@ struct lsm {
     bool has_written;
     /* The output of a flush whose transaction failed. A crash can still make that transaction
      * visible, until the next one has overwritten it in the WAL. */
-    struct version_edit doubtful;
-    bool has_doubt;
+    struct version_edit in_doubt_edit;
+    bool has_in_doubt_edit;
     struct version_edit compacted; /* by the last step; not in the manifest yet */
     bool has_compacted;
-    bool takes_compacted;            /* the open transaction includes `compacted` */
+    bool is_saving_compacted;        /* the open transaction includes `compacted` */
     struct compaction_plan plans[2]; /* partial and full compaction: see compaction.c */
     uint64_t step_bytes;             /* estimated output size of the next step */
     uint64_t compaction_bytes_per_s; /* see lsm_set_compaction_rate() */
@@ -137,7 +138,7 @@ void lsm_close_obsolete(struct lsm *lsm);
 void lsm_remove_later(struct lsm *lsm, char *path, uint64_t reusable_bytes);
 /* Deletes part of an obsolete file. Returns false if only reusable files remain, with at most
  * `keep_bytes` in total. Only one thread at a time may call it. */
-bool lsm_remove_piece(struct lsm *lsm, uint64_t keep_bytes);
+bool lsm_remove_obsolete_step(struct lsm *lsm, uint64_t keep_bytes);
 /* Renames a reusable file of about `bytes` to `path`. Returns its size, or 0 if none fits. */
 uint64_t lsm_reuse_file(struct lsm *lsm, const char *path, uint64_t bytes);
 void lsm_forget_removals(struct lsm *lsm);
@@ -154,12 +155,12 @@ enum error_code manifest_save(struct lsm *lsm, const struct lsm_version *version
                               struct version_edit *compacted, struct error *error);
 
 /* Returns the number of the last clear whose rows compaction has dropped from all files. */
-uint64_t lsm_clears_done(const struct lsm_version *version);
+uint64_t lsm_last_compacted_clear(const struct lsm_version *version);
 
 /* ---- compaction of blob files: blob_compaction.c ---- */
 
 /* Runs one step. No result of an earlier step may be waiting for the manifest. */
-enum error_code blob_compact(struct lsm *lsm, bool is_idle, bool *did, struct error *error);
+enum error_code blob_compact(struct lsm *lsm, bool is_idle, bool *did_work, struct error *error);
 /* Called under the lock after a change of the manifest, with the former size of all values. */
 void blob_compaction_note_manifest(struct lsm *lsm, uint64_t previous_bytes);
 /* Returns whether writes outpace garbage collection. The caller holds the lock. */
@@ -171,10 +172,10 @@ enum error_code legacy_attach(struct lsm *lsm, const char *path, struct error *e
 /* ---- rows ---- */
 
 /* Looks a row up without caching it. */
-enum error_code lsm_peek(struct lsm *lsm, struct row_place place, struct row *row,
-                         struct error *error);
+enum error_code lsm_get_uncached(struct lsm *lsm, struct internal_key place, struct row *row,
+                                 struct error *error);
 /* Caches the row at lsm->cursor, or the absence of the key. */
-struct kept_row *lsm_cache_result(struct lsm *lsm, struct row_place place, bool is_found);
+struct memtable_row *lsm_cache_result(struct lsm *lsm, struct internal_key place, bool is_found);
 /* Appends a value that is in a blob file. */
 enum error_code lsm_read_blob(struct lsm *lsm, uint64_t number, struct buffer *value,
                               struct error *error);

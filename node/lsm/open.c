@@ -7,10 +7,10 @@ enum { PRIVATE_CACHE_FILES = 256 };
 
 /* If a power failure rolled a transaction back, the manifest would name deleted files. */
 static enum error_code check_shard(struct lsm *lsm, struct error *error) {
-    enum { FULL = 2 };
+    enum { SYNCHRONOUS_FULL = 2 };
     sqlite3_stmt *get = immutable_db_prepare(&lsm->shard, "PRAGMA synchronous", error);
-    bool is_full =
-        get != NULL && sqlite3_step(get) == SQLITE_ROW && sqlite3_column_int(get, 0) >= FULL;
+    bool is_full = get != NULL && sqlite3_step(get) == SQLITE_ROW &&
+                   sqlite3_column_int(get, 0) >= SYNCHRONOUS_FULL;
     sqlite3_finalize(get);
     return is_full ? ERROR_NONE
                    : error_set(error, ERROR_INVALID,
@@ -54,7 +54,7 @@ enum error_code lsm_open(struct lsm **opened, const struct lsm_options *options,
     enum error_code code = options->path != NULL ? open_files(lsm, error) : ERROR_NONE;
     lsm->may_lack_filters = options->defers_filters;
     lsm->options.defers_filters = false; /* new files load their filters immediately */
-    lsm->options.spares = NULL;
+    lsm->options.file_metadata = NULL;
     if (code != ERROR_NONE) {
         lsm_close(lsm);
         lsm = NULL;
@@ -71,7 +71,7 @@ void lsm_close(struct lsm *lsm) {
     lsm_discard_edit(lsm, &lsm->written);
     sstable_cursor_free(&lsm->cursor);
     sstable_cursor_free(&lsm->due.reader.cursor);
-    version_edit_free(&lsm->doubtful, &gone); /* the next start removes them */
+    version_edit_free(&lsm->in_doubt_edit, &gone); /* the next start removes them */
     version_unref(lsm->current, &gone);
     lsm_release_files(lsm, gone);
     lsm_close_obsolete(lsm);

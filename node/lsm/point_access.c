@@ -4,34 +4,34 @@
 
 /* ---- reading ---- */
 
-struct kept_row *lsm_get_cached(const struct lsm *lsm, struct row_place place) {
+struct memtable_row *lsm_get_cached(const struct lsm *lsm, struct internal_key place) {
     return memtable_find(&lsm->memtable, place);
 }
 
 /* Searches the runs from newest to oldest, and leaves lsm->cursor on the first match. */
-static enum error_code find_in_files(struct lsm *lsm, struct row_place place, bool *found,
+static enum error_code find_in_files(struct lsm *lsm, struct internal_key place, bool *found,
                                      struct error *error) {
     enum error_code code = ERROR_NONE;
     *found = false;
-    place_encode(&lsm->key, place);
+    internal_key_encode(&lsm->key, place);
     struct slice key = buffer_slice(&lsm->key);
     uint64_t hash = bloom_hash(place);
-    struct row_stretch stretch = version_stretch(lsm->current, key);
+    struct key_interval interval = version_find_interval(lsm->current, key);
     for (unsigned i = 0; !*found && code == ERROR_NONE; i++) {
-        i = row_stretch_next(stretch, i, key, hash);
-        if (i == stretch.n_files) {
+        i = key_interval_next_file(interval, i, key, hash);
+        if (i == interval.n_files) {
             break;
         }
-        sstable_cursor_set_file(&lsm->cursor, &stretch.files[i]->sstable);
+        sstable_cursor_set_file(&lsm->cursor, &interval.files[i]->sstable);
         code = sstable_find(&lsm->cursor, key, error);
         *found = code == ERROR_NONE && lsm->cursor.has_row;
     }
     return code;
 }
 
-enum error_code lsm_peek(struct lsm *lsm, struct row_place place, struct row *row,
-                         struct error *error) {
-    const struct kept_row *kept = lsm_get_cached(lsm, place);
+enum error_code lsm_get_uncached(struct lsm *lsm, struct internal_key place, struct row *row,
+                                 struct error *error) {
+    const struct memtable_row *kept = lsm_get_cached(lsm, place);
     bool found = false;
     if (kept != NULL) {
         *row = kept->row;
@@ -42,29 +42,29 @@ enum error_code lsm_peek(struct lsm *lsm, struct row_place place, struct row *ro
     return code;
 }
 
-struct kept_row *lsm_cache_result(struct lsm *lsm, struct row_place place, bool is_found) {
-    static const struct packed_row none = {0};
-    const struct packed_row *packed = is_found ? &lsm->cursor.row : &none;
+struct memtable_row *lsm_cache_result(struct lsm *lsm, struct internal_key place, bool is_found) {
+    static const struct sstable_row none = {0};
+    const struct sstable_row *packed = is_found ? &lsm->cursor.row : &none;
     return memtable_cache(&lsm->memtable, place, &packed->row, packed->value);
 }
 
-enum error_code lsm_get(struct lsm *lsm, struct row_place place, bool keeps_absence,
-                        struct kept_row **kept, struct error *error) {
-    struct kept_row *known = lsm_get_cached(lsm, place);
+enum error_code lsm_get(struct lsm *lsm, struct internal_key place, bool caches_absence,
+                        struct memtable_row **kept, struct error *error) {
+    struct memtable_row *known = lsm_get_cached(lsm, place);
     bool found = false;
     enum error_code code = known == NULL ? find_in_files(lsm, place, &found, error) : ERROR_NONE;
     found = found && lsm->cursor.row.row.exists;
-    if (known == NULL && code == ERROR_NONE && (found || keeps_absence)) {
+    if (known == NULL && code == ERROR_NONE && (found || caches_absence)) {
         known = lsm_cache_result(lsm, place, found);
     }
     *kept = known != NULL && known->row.exists ? known : NULL;
     return code;
 }
 
-bool lsm_try_get(struct lsm *lsm, struct row_place place, struct kept_row **kept) {
+bool lsm_try_get(struct lsm *lsm, struct internal_key place, struct memtable_row **kept) {
     *kept = lsm_get_cached(lsm, place);
     if (*kept == NULL) {
-        struct kept_row *found;
+        struct memtable_row *found;
         lsm->cursor.must_not_wait = true;
         enum error_code code = lsm_get(lsm, place, true, &found, NULL);
         lsm->cursor.must_not_wait = false;
@@ -73,10 +73,10 @@ bool lsm_try_get(struct lsm *lsm, struct row_place place, struct kept_row **kept
     return *kept != NULL && (*kept)->has_value;
 }
 
-enum error_code lsm_get_value(struct lsm *lsm, struct kept_row **kept, struct buffer *value,
+enum error_code lsm_get_value(struct lsm *lsm, struct memtable_row **kept, struct buffer *value,
                               struct error *error) {
     if ((*kept)->has_value) {
-        buffer_append_slice(value, kept_row_value(*kept));
+        buffer_append_slice(value, memtable_row_value(*kept));
         return ERROR_NONE;
     }
     size_t before = value->size;
@@ -92,27 +92,27 @@ enum error_code lsm_get_value(struct lsm *lsm, struct kept_row **kept, struct bu
 
 /* ---- writing ---- */
 
-void lsm_put(struct lsm *lsm, struct row_place place, bool is_stored, const struct row *row,
+void lsm_put(struct lsm *lsm, struct internal_key place, bool is_stored, const struct row *row,
              struct slice value) {
     struct row changed = *row;
     changed.exists = true;
     changed.size = value.size;
     changed.large = 0;
     if (lsm->gaps.n > 0) {
-        place_encode(&lsm->key, place);
+        internal_key_encode(&lsm->key, place);
         gaps_split(&lsm->gaps, buffer_slice(&lsm->key));
     }
     (void)memtable_put(&lsm->memtable, place, is_stored, &changed, value);
 }
 
-void lsm_delete(struct lsm *lsm, struct row_place place, bool is_stored) {
+void lsm_delete(struct lsm *lsm, struct internal_key place, bool is_stored) {
     (void)memtable_put(&lsm->memtable, place, is_stored, &(struct row){0}, (struct slice){0});
 }
 
-void lsm_touch(struct lsm *lsm, struct kept_row *kept, const struct row *row) {
+void lsm_update_metadata(struct lsm *lsm, struct memtable_row *kept, const struct row *row) {
     struct row changed = *row;
     changed.exists = true;
-    (void)memtable_touch(&lsm->memtable, kept, &changed);
+    (void)memtable_update_metadata(&lsm->memtable, kept, &changed);
 }
 
 void lsm_clear(struct lsm *lsm, uint64_t project, uint64_t epoch, uint64_t bytes) {
@@ -131,18 +131,18 @@ struct lsm_memory lsm_memory(const struct lsm *lsm) {
                                .n_changed_stored = cache->n_changed_stored};
 }
 
-void lsm_evict(struct lsm *lsm, struct kept_row *kept) {
+void lsm_evict(struct lsm *lsm, struct memtable_row *kept) {
     memtable_evict(&lsm->memtable, kept);
 }
 
-void lsm_make_room(struct lsm *lsm, uint64_t most_bytes) {
-    memtable_shrink(&lsm->memtable, most_bytes);
+void lsm_shrink_in_request(struct lsm *lsm, uint64_t max_bytes) {
+    memtable_shrink(&lsm->memtable, max_bytes);
 }
 
-void lsm_shrink(struct lsm *lsm, uint64_t most_bytes) {
-    if (lsm->memtable.bytes <= most_bytes) { /* each cached block can pin a whole chunk */
-        row_stock_empty(&lsm->memtable.stock);
+void lsm_shrink(struct lsm *lsm, uint64_t max_bytes) {
+    if (lsm->memtable.bytes <= max_bytes) { /* each cached block can pin a whole chunk */
+        row_free_list_drain(&lsm->memtable.free_list);
     }
-    memtable_shrink(&lsm->memtable, most_bytes);
+    memtable_shrink(&lsm->memtable, max_bytes);
     memtable_age(&lsm->memtable);
 }

@@ -110,9 +110,9 @@ static void write_back(struct exporter *exporter, uint64_t bytes) {
     }
 }
 
-static enum error_code export_row(struct exporter *exporter, const struct packed_row *packed,
+static enum error_code export_row(struct exporter *exporter, const struct sstable_row *packed,
                                   struct slice value, struct error *error) {
-    struct row_place place = place_decode(packed->key);
+    struct internal_key place = internal_key_decode(packed->key);
     if (place.project == 0) {
         return export_result(exporter, place.key, value, error);
     }
@@ -157,8 +157,8 @@ static enum error_code export_rows(struct lsm_snapshot *snapshot, struct exporte
     }
     enum error_code code = merging_iterator_seek(&merger, (struct slice){0}, false, error);
     while (code == ERROR_NONE && merger.row != NULL) {
-        const struct packed_row *row = merger.row;
-        struct row_place place = place_decode(row->key);
+        const struct sstable_row *row = merger.row;
+        struct internal_key place = internal_key_decode(row->key);
         apart.size = 0;
         if (row->row.exists && !clears_have(&snapshot->clears, place.project, place.epoch)) {
             bool is_in_blob = row->row.large != 0;
@@ -302,7 +302,7 @@ enum error_code lsm_snapshot_share(struct lsm_snapshot *snapshot, const char *pa
     for (unsigned i = 0; i < parts.n && code == ERROR_NONE; i++) {
         char *from = lsm_file_path(snapshot->lsm, parts.items[i].kind, parts.items[i].number);
         char *to = bundle_path(path, parts.items[i].kind, parts.items[i].number);
-        code = files_share(from, to, error);
+        code = files_link_or_copy(from, to, error);
         if (code == ERROR_IO && access(from, F_OK) != 0) {
             code = files_read_error(from, errno, error);
         }

@@ -46,7 +46,7 @@ struct machine_options {
     bool is_in_memory;     /* the machine has no files and never flushes */
     /* Optional metadata of the parent's files, for `defers_filters`: see machine_copy_metadata().
      */
-    struct lsm_metadata *spares;
+    struct lsm_metadata *file_metadata;
     /* Optional. Lets rows use the memory that other machines leave unused. */
     struct row_budget *rows_budget;
     struct row_budget *filters_budget; /* the same for filters */
@@ -89,7 +89,7 @@ enum error_code machine_apply(struct machine *machine, const struct machine_entr
  * keys, so it must set `restarts` unless the entry has been applied. */
 enum error_code machine_plan_purge(struct machine *machine, uint64_t now_ms, bool restarts,
                                    struct buffer *batch, struct error *error);
-bool machine_entry_purges(struct slice payload);
+bool machine_entry_is_purge(struct slice payload);
 
 /* A flush stores the state as of machine_begin_flush(), while further entries are applied.
  * machine_write_flush() may run on any thread, concurrently with all other calls. After an error
@@ -107,7 +107,7 @@ struct slice machine_flushed_config(const struct machine *machine);
 
 /* Runs one compaction step (see lsm_compact()) on any thread, concurrently with all other calls.
  * The next flush or machine_save_manifest() saves the result. */
-enum error_code machine_compact(struct machine *machine, bool is_idle, bool *did,
+enum error_code machine_compact(struct machine *machine, bool is_idle, bool *did_work,
                                 struct error *error);
 void machine_set_compaction_rate(struct machine *machine, uint64_t bytes_per_s);
 bool machine_manifest_is_stale(const struct machine *machine);
@@ -210,7 +210,7 @@ enum error_code machine_read_slots(const struct machine_options *options, struct
                                    struct error *error);
 /* These detect a SPLIT batch and decode its list of splits, which ends with the new one. The caller
  * frees the list. */
-bool machine_entry_splits(struct slice payload);
+bool machine_entry_is_split(struct slice payload);
 bool machine_read_split(struct slice payload, struct slot_map *splits);
 /* Copies the metadata of the parent's SSTables for its child. Thread-safe; lsm_metadata_free(). */
 struct lsm_metadata *machine_copy_metadata(struct machine *parent);
@@ -233,8 +233,8 @@ enum error_code machine_remove_pending_child(const char *path, struct error *err
 /* Prepares the closed database at `options->path` to bootstrap a new cluster. It gets the cluster
  * name and shard number of `options`, and the Raft configuration `config`. On success the change is
  * durable. */
-enum error_code machine_adopt(const struct machine_options *options, struct slice config,
-                              struct error *error);
+enum error_code machine_set_identity(const struct machine_options *options, struct slice config,
+                                     struct error *error);
 /* Moves the applied index forward to `index`, ends all exactly-once sessions, and flushes. Keys
  * keep their versions. Does nothing if the machine is empty or already at `index`. After an error
  * the machine must be abandoned. */

@@ -31,7 +31,7 @@ uint64_t machine_read_overdue_ms(const struct machine *machine) {
 void machine_allow_pauses(struct machine *machine, bool is_allowed) {
     key_walk_allow_pauses(&machine->keyspace, is_allowed);
     if (is_allowed) {
-        listings_age(&machine->scans.listings);
+        listings_drop_unused(&machine->scans.listings);
     }
 }
 
@@ -41,7 +41,7 @@ enum error_code machine_plan_purge(struct machine *machine, uint64_t now_ms, boo
     return code == ERROR_NONE ? executor_update_state(&machine->executor, error) : code;
 }
 
-bool machine_entry_purges(struct slice payload) {
+bool machine_entry_is_purge(struct slice payload) {
     const size_t at = COMMAND_BATCH_HEADER_SIZE + COMMAND_FRAME_SIZE;
     return payload.size > at && payload.data[at] == COMMAND_PURGED_UNTIL;
 }

@@ -66,20 +66,20 @@ void mirror_select(struct mirror *mirror, struct slice database, uint64_t time_m
     catalog->state.clock_ms = time_ms;
 }
 
-static struct row_place place_of(const struct mirror *mirror, struct row_name name) {
-    return row_key_of(name.space == ROW_OF_PAGE ? mirror->database->pages : mirror->database,
-                      name.key);
+static struct internal_key internal_key_for(const struct mirror *mirror, struct row_name name) {
+    return internal_key_of(name.space == ROW_OF_PAGE ? mirror->database->pages : mirror->database,
+                           name.key);
 }
 
 struct script_row mirror_get(const struct mirror *mirror, struct row_name name) {
-    const struct kept_row *kept =
-        lsm_get_cached(mirror->machine->keyspace.lsm, place_of(mirror, name));
+    const struct memtable_row *kept =
+        lsm_get_cached(mirror->machine->keyspace.lsm, internal_key_for(mirror, name));
     if (kept == NULL || !kept->row.exists) {
         return (struct script_row){0};
     }
     return (struct script_row){.exists = true,
                                .type = kept->row.type,
-                               .value = kept_row_value(kept),
+                               .value = memtable_row_value(kept),
                                .version = kept->row.version,
                                .expires_at_ms = kept->row.expires_at_ms};
 }
@@ -89,16 +89,16 @@ void mirror_put(struct mirror *mirror, struct row_name name, const struct script
     const struct row stored = {
         .type = row->type, .version = row->version, .expires_at_ms = row->expires_at_ms};
     if (row->exists) {
-        lsm_put(lsm, place_of(mirror, name), false, &stored, row->value);
+        lsm_put(lsm, internal_key_for(mirror, name), false, &stored, row->value);
     } else if (mirror_get(mirror, name).exists) {
-        lsm_delete(lsm, place_of(mirror, name), false);
+        lsm_delete(lsm, internal_key_for(mirror, name), false);
     }
 }
 
 static void copy_keys(struct mirror *to, const struct mirror *from, uint64_t max_bytes) {
     struct lsm_iterator *iterator = lsm_iterator_begin(
-        from->machine->keyspace.lsm, row_key_of(from->database, (struct slice){0}));
-    struct row_place place;
+        from->machine->keyspace.lsm, internal_key_of(from->database, (struct slice){0}));
+    struct internal_key place;
     struct row stored;
     bool found;
     while (mirror_memory(to) <= max_bytes &&

@@ -33,14 +33,14 @@ struct source {
 struct row {
     const char *name; /* in /metrics, or NULL if the row appears only in INFO */
     enum info_section section;
-    const char *word;   /* the name in INFO; the default is `name` without its prefix */
-    const char *labels; /* names, separated by ", " */
+    const char *info_name; /* the name in INFO; the default is `name` without its prefix */
+    const char *labels;    /* names, separated by ", " */
     const char *help;
     bool is_histogram;
     void (*write)(const struct source *source, const struct row *row);
     size_t offset; /* of the value in the struct that `write` reads */
     size_t size;   /* of the value, in bytes */
-    enum aggregation many;
+    enum aggregation many_shards_mode;
 };
 
 static void put_value(const struct source *source, uint64_t value) {
@@ -115,16 +115,16 @@ static uint64_t fold_shards(const struct status *status, const struct row *row) 
     uint64_t folded = 0;
     for (unsigned i = 0; i < status->n_shards; i++) {
         uint64_t value = field(&status->shards[i], row);
-        folded = row->many == SUM ? folded + value : value > folded ? value : folded;
+        folded = row->many_shards_mode == SUM ? folded + value : value > folded ? value : folded;
     }
     return folded;
 }
 
 static void write_shards(const struct source *source, const struct row *row) {
-    if (status_has_many_shards(source->status) && row->many != NAMED) {
+    if (status_has_many_shards(source->status) && row->many_shards_mode != NAMED) {
         put_aggregate(source, row, fold_shards(source->status, row));
     }
-    if (status_has_many_shards(source->status) && row->many == SUM) {
+    if (status_has_many_shards(source->status) && row->many_shards_mode == SUM) {
         return;
     }
     SHARD_SET_EACH (i, source->selected) {
@@ -142,7 +142,7 @@ static void write_counts(const struct source *source, const struct row *row) {
     for (unsigned i = 0; i < status->n_shards; i++) {
         counts[1].n += status->shards[i].role == STATUS_LEADER;
         counts[2].n += status->shards[i].leader == 0;
-        counts[3].n += status->shards[i].fault != SHARD_FINE;
+        counts[3].n += status->shards[i].fault != SHARD_HEALTHY;
     }
     for (size_t i = 0; i < sizeof counts / sizeof counts[0]; i++) {
         buffer_printf(source->out, "%s{state=\"%s\"} %u\n", row->name, counts[i].state,
@@ -203,9 +203,9 @@ static void write_logins(const struct source *source, const struct row *row) {
 }
 
 static void write_bounds(const struct source *source, const struct row *row) {
-    for (unsigned i = 0; i < BOUNDS; i++) {
+    for (unsigned i = 0; i < CLIENT_LIMIT_KINDS; i++) {
         buffer_printf(source->out, "%s{limit=\"%s\"} %" PRIu64 "\n", row->name,
-                      bound_name((enum bound)i), source->status->bounds.reached[i]);
+                      client_limit_name((enum client_limit)i), source->status->bounds.reached[i]);
     }
 }
 
@@ -251,7 +251,7 @@ static void write_offsets(const struct source *source, const struct row *row) {
 static void write_shards_ready(const struct source *source, const struct row *row) {
     SHARD_SET_EACH (i, source->selected) {
         put_numbered(source, row, "shard", i);
-        put_value(source, source->status->shards[i].fault == SHARD_FINE);
+        put_value(source, source->status->shards[i].fault == SHARD_HEALTHY);
     }
 }
 
@@ -323,7 +323,8 @@ static void write_results(const struct source *source, const struct row *row) {
         for (unsigned k = 0; (name = requests_result_name(k)) != NULL; k++) {
             if (requests->verbs[i].results[k] > 0) {
                 buffer_printf(source->out, "%s{command=\"%s\",result=\"%s\"} %" PRIu64 "\n",
-                              row->name, requests_name(i), name, requests->verbs[i].results[k]);
+                              row->name, requests_verb_name(i), name,
+                              requests->verbs[i].results[k]);
             }
         }
     }
@@ -365,7 +366,7 @@ static void write_durations(const struct source *source, const struct row *row) 
     for (unsigned i = 0; i < REQUESTS_VERBS; i++) {
         const struct histogram *duration = &requests->verbs[i].duration;
         if (histogram_count(duration) > 0) {
-            snprintf(label, sizeof label, "command=\"%s\"", requests_name(i));
+            snprintf(label, sizeof label, "command=\"%s\"", requests_verb_name(i));
             put_histogram(source->out, row->name, label, duration);
         }
     }
@@ -379,18 +380,25 @@ static void write_syncs(const struct source *source, const struct row *row) {
 
 #define MEMBER(type, member) .offset = offsetof(type, member), .size = sizeof(((type *)0)->member)
 #define FIGURES .section = SECTION_FIGURES
-#define AT(info, name) .section = SECTION_##info, .word = (name)
+#define AT(info, name) .section = SECTION_##info, .info_name = (name)
 #define ROW_OF_NODE(member, name, help, ...)                                                       \
     {name, __VA_ARGS__, .labels = "", help, .write = write_node, MEMBER(struct status, member)},
 
 static const struct row rows[] = {
 #define FIGURE(type, member, name, info, help) ROW_OF_NODE(member, name, help, info)
 #define OF_NODE(member, name, info, help) ROW_OF_NODE(member, name, help, info)
-#define SHARD_FIGURE(type, member, name, word, many, help) OF_SHARD(member, name, word, many, help)
-#define OF_SHARD(member, name, word, fold, help)                                                   \
-    {name,        SECTION_SHARDS, word,         "shard",                                           \
-     help,        false,          write_shards, MEMBER(struct status_shard, member),               \
-     .many = fold},
+#define SHARD_FIGURE(type, member, name, info_name, many_shards_mode, help)                        \
+    OF_SHARD(member, name, info_name, many_shards_mode, help)
+#define OF_SHARD(member, name, info_name, fold, help)                                              \
+    {name,                                                                                         \
+     SECTION_SHARDS,                                                                               \
+     info_name,                                                                                    \
+     "shard",                                                                                      \
+     help,                                                                                         \
+     false,                                                                                        \
+     write_shards,                                                                                 \
+     MEMBER(struct status_shard, member),                                                          \
+     .many_shards_mode = fold},
 #define OF_EACH(write, type, member, name, labels, help)                                           \
     {name, SECTION_NONE, NULL, labels, help, false, write, MEMBER(type, member)},
 #define SERIES(write, name, labels, help)                                                          \
@@ -426,7 +434,7 @@ static bool needs_attention(const struct status_shard *shard) {
     for (unsigned i = 0; i < shard->n_members && shard->role == STATUS_LEADER; i++) {
         lags = lags || lag_of(shard, shard->members[i].id) > NOTABLE_LAG;
     }
-    return lags || shard->fault != SHARD_FINE || shard->snapshot.sending;
+    return lags || shard->fault != SHARD_HEALTHY || shard->snapshot.sending;
 }
 
 static void select_matching(const struct status *status,
@@ -480,8 +488,8 @@ void metrics_describe(struct buffer *out) {
 
 static void put_field(struct buffer *out, const struct row *row, char between, uint64_t value) {
     static const char prefix[] = "invokekv_";
-    ASSERT(row->word != NULL || row->name != NULL);
-    buffer_put_text(out, row->word != NULL ? row->word : row->name + sizeof prefix - 1);
+    ASSERT(row->info_name != NULL || row->name != NULL);
+    buffer_put_text(out, row->info_name != NULL ? row->info_name : row->name + sizeof prefix - 1);
     buffer_put_u8(out, (uint8_t)between);
     buffer_put_decimal(out, value);
 }
@@ -501,7 +509,7 @@ void metrics_write_info(const struct status *status, enum info_section section,
 
 void metrics_write_shard_info(const struct status_shard *shard, struct buffer *out) {
     for (const struct row *row = rows; row < rows + ROWS; row++) {
-        if (row->write == write_shards && row->word != NULL) {
+        if (row->write == write_shards && row->info_name != NULL) {
             buffer_put_u8(out, ',');
             put_field(out, row, '=', field(shard, row));
         }

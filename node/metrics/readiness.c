@@ -54,14 +54,14 @@ static unsigned all_reasons(const struct status *status, reason_cb put, struct b
     }
     for (unsigned i = 0; i < shards_of(status) && put != NULL; i++) {
         enum shard_fault fault = status->shards[i].fault;
-        if (fault != SHARD_FINE && unreported[fault] > 0) {
+        if (fault != SHARD_HEALTHY && unreported[fault] > 0) {
             struct reason reason = shard_reason(status, i);
             reason.n_more = status_has_many_shards(status) ? unreported[fault] - 1 : 0;
             unreported[fault] -= reason.n_more + 1;
             put(out, &reason);
         }
     }
-    return n + shards_of(status) - unreported[SHARD_FINE];
+    return n + shards_of(status) - unreported[SHARD_HEALTHY];
 }
 
 bool readiness_is_ready(const struct status *status) {
@@ -125,7 +125,7 @@ void readiness_write_text(const struct status *status, bool has_tags, struct buf
 static void put_element(struct buffer *out, const struct reason *reason) {
     char text[2 * REASON_WIRE_SIZE];
     reason_format(reason, false, text, sizeof text);
-    json_put_words(out, NULL, slice_of(text));
+    json_put_message(out, NULL, slice_of(text));
 }
 
 static void put_details(struct buffer *out, const struct reason *reason) {

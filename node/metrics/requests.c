@@ -40,15 +40,15 @@ static const char *const result_names[] = {
 enum { RESULT_NAMES = sizeof result_names / sizeof result_names[0] };
 static_assert((int)RESULT_NAMES <= (int)REQUESTS_RESULTS, "every result has its counter");
 
-const char *requests_name(unsigned number) {
+const char *requests_verb_name(unsigned number) {
     return number == 0 ? "unknown" : verb_table()[number - 1].name;
 }
 
-unsigned requests_number(const struct verb *verb) {
+unsigned requests_verb_index(const struct verb *verb) {
     return verb != NULL ? 1 + verb->index : 0;
 }
 
-unsigned requests_result(struct slice word) {
+unsigned requests_result_index(struct slice word) {
     for (unsigned i = 0; i < RESULT_NAMES; i++) {
         if (slice_equal(word, slice_of(result_names[i]))) {
             return i;
@@ -83,7 +83,7 @@ unsigned requests_result_of(struct slice reply) {
     while (end < reply.size && isupper(reply.data[end])) {
         end++;
     }
-    return requests_result(slice_make(reply.data + 1, end - 1));
+    return requests_result_index(slice_make(reply.data + 1, end - 1));
 }
 
 const char *requests_result_name(unsigned result) {
@@ -93,10 +93,10 @@ const char *requests_result_name(unsigned result) {
 uint64_t requests_unserved(const struct requests *requests, unsigned which, const char **name) {
     static const char *const results[REQUESTS_UNSERVED] = {"NOLEADER", "UNCERTAIN", "BUSY",
                                                            "NOSPACE"};
-    unsigned result = requests_result(slice_of(results[which]));
+    unsigned result = requests_result_index(slice_of(results[which]));
     uint64_t count = 0;
     for (unsigned verb = 0; verb < REQUESTS_VERBS; verb++) {
-        const char *command = requests_name(verb);
+        const char *command = requests_verb_name(verb);
         bool is_login = strcmp(command, "auth") == 0 || strcmp(command, "hello") == 0;
         count += is_login ? 0 : requests->verbs[verb].results[result];
     }
@@ -113,10 +113,10 @@ void requests_count(struct requests *requests, unsigned verb, unsigned result,
 
 /* ---- recent rate and latency ---- */
 
-static void take_sample(const struct requests *requests, struct pace_sample *sample) {
+static void take_sample(const struct requests *requests, struct rate_sample *sample) {
     struct histogram *all = &sample->all;
     const char *name;
-    *sample = (struct pace_sample){.at_ms = sample->at_ms};
+    *sample = (struct rate_sample){.at_ms = sample->at_ms};
     for (unsigned i = 0; i < REQUESTS_VERBS; i++) {
         const struct histogram *one = &requests->verbs[i].duration;
         for (unsigned k = 0; k <= HISTOGRAM_BOUNDS; k++) {
@@ -146,11 +146,12 @@ static uint64_t quantile(const struct histogram *from, const struct histogram *t
     return total > 0 ? histogram_bounds_us[HISTOGRAM_BOUNDS - 1] : 0;
 }
 
-void pace_note(struct pace *pace, const struct requests *requests, uint64_t now_ms) {
-    struct pace_sample *newest = &pace->samples[pace->next % PACE_SAMPLES];
+void rate_window_sample(struct rate_window *rate_window, const struct requests *requests,
+                        uint64_t now_ms) {
+    struct rate_sample *newest = &rate_window->samples[rate_window->next % RATE_WINDOW_SAMPLES];
     newest->at_ms = now_ms;
     take_sample(requests, newest);
-    pace->next++;
+    rate_window->next++;
 }
 
 static void write_rate(struct buffer *out, const char *name, uint64_t count, uint64_t span_ms) {
@@ -158,14 +159,15 @@ static void write_rate(struct buffer *out, const char *name, uint64_t count, uin
                   span_ms > 0 ? count * 1000000 / span_ms : 0);
 }
 
-void pace_write(const struct pace *pace, struct buffer *out) {
-    unsigned newest = pace->next - 1;
-    unsigned oldest = pace->next > PACE_SAMPLES ? pace->next - PACE_SAMPLES : 0;
-    if (pace->next == 0) {
+void rate_window_write(const struct rate_window *rate_window, struct buffer *out) {
+    unsigned newest = rate_window->next - 1;
+    unsigned oldest =
+        rate_window->next > RATE_WINDOW_SAMPLES ? rate_window->next - RATE_WINDOW_SAMPLES : 0;
+    if (rate_window->next == 0) {
         return;
     }
-    const struct pace_sample *to = &pace->samples[newest % PACE_SAMPLES];
-    const struct pace_sample *from = &pace->samples[oldest % PACE_SAMPLES];
+    const struct rate_sample *to = &rate_window->samples[newest % RATE_WINDOW_SAMPLES];
+    const struct rate_sample *from = &rate_window->samples[oldest % RATE_WINDOW_SAMPLES];
     uint64_t served = histogram_count(&to->all) - histogram_count(&from->all);
     uint64_t span_ms = to->at_ms - from->at_ms;
     buffer_printf(out, "requests:%" PRIu64 "\r\n", histogram_count(&to->all));
@@ -197,7 +199,7 @@ void requests_write_commands(const struct requests *requests, const struct reque
         buffer_printf(out,
                       "cmdstat_%s:calls=%" PRIu64 ",usec=%" PRIu64
                       ",usec_per_call=%.2f,rejected_calls=0,failed_calls=%" PRIu64 "\r\n",
-                      requests_name(verb), calls, us, (double)us / (double)calls,
+                      requests_verb_name(verb), calls, us, (double)us / (double)calls,
                       calls - count_since(requests, since, verb, RESULT_IS_OK));
     }
 }

@@ -22,11 +22,11 @@ struct requests {
 };
 
 /* Returns a command's position in `verbs`. Unknown commands, for which `verb` is NULL, share 0. */
-unsigned requests_number(const struct verb *verb);
-const char *requests_name(unsigned number);
+unsigned requests_verb_index(const struct verb *verb);
+const char *requests_verb_name(unsigned number);
 
 /* Returns the result number for an error prefix. */
-unsigned requests_result(struct slice word);
+unsigned requests_result_index(struct slice word);
 /* Returns the result number for a RESP reply. */
 unsigned requests_result_of(struct slice reply);
 /* Counts the requests, except logins, that failed because of the cluster. `which` selects NOLEADER,
@@ -51,19 +51,20 @@ void requests_write_errors(const struct requests *requests, const struct request
 
 /* ---- request rate and latency over the last few seconds ---- */
 
-enum { PACE_SAMPLES = 6 /* the length of the window */ };
+enum { RATE_WINDOW_SAMPLES = 6 /* the length of the window */ };
 
-struct pace {
+struct rate_window {
     unsigned next; /* the number of samples taken */
-    struct pace_sample {
+    struct rate_sample {
         uint64_t at_ms;
         struct histogram all; /* requests since the start */
         uint64_t errors;      /* requests that returned an error */
         uint64_t unserved;    /* see requests_unserved() */
-    } samples[PACE_SAMPLES];
+    } samples[RATE_WINDOW_SAMPLES];
 };
 
 /* Takes a sample. Call this once per second. */
-void pace_note(struct pace *pace, const struct requests *requests, uint64_t now_ms);
+void rate_window_sample(struct rate_window *rate_window, const struct requests *requests,
+                        uint64_t now_ms);
 /* Appends lines for telemetry/health.c; latencies are the upper bounds of buckets. */
-void pace_write(const struct pace *pace, struct buffer *out);
+void rate_window_write(const struct rate_window *rate_window, struct buffer *out);

@@ -55,7 +55,7 @@ enum { STATUS_ROLES = 6 };
 const char *status_role_name(enum status_role role);
 
 enum shard_fault {
-    SHARD_FINE,
+    SHARD_HEALTHY,
     SHARD_NO_LEADER,  /* An election is running, or this node cannot reach a quorum. */
     SHARD_INSTALLING, /* A snapshot is replacing the replica's state. */
     SHARD_QUARANTINED,

@@ -6,7 +6,8 @@
 #include "node/machine/machine.h"
 #include "node/process/release.h"
 
-static enum error_code refuse_foreign(const struct backup_shard *shard, struct error *error) {
+static enum error_code fail_inconsistent_splits(const struct backup_shard *shard,
+                                                struct error *error) {
     return error_set(error, ERROR_CORRUPT,
                      "the history of shard splits in backup file %s is inconsistent with the other "
                      "shards; use another backup",
@@ -24,9 +25,12 @@ static enum error_code read_list(const char *dir, const struct backup_manifest *
         .path = path, .cluster = manifest->cluster, .shard = shard, .level_max = release_level()};
     enum error_code code = machine_read_slots(&options, &own, error);
     if (code == ERROR_NONE && own.n_splits > 0) {
-        all->n_founded = all->n_splits == 0 ? own.n_founded : all->n_founded;
-        (void)slot_map_join(all, &own);
-        code = all->n_founded == own.n_founded ? code : refuse_foreign(described, error);
+        all->n_bootstrap_shards =
+            all->n_splits == 0 ? own.n_bootstrap_shards : all->n_bootstrap_shards;
+        (void)slot_map_merge(all, &own);
+        code = all->n_bootstrap_shards == own.n_bootstrap_shards
+                   ? code
+                   : fail_inconsistent_splits(described, error);
     }
     slot_map_free(&own);
     /* Corruption is the most likely cause, and the checksum gives the clearest error. */
@@ -38,8 +42,9 @@ static enum error_code read_list(const char *dir, const struct backup_manifest *
 }
 
 /* The backup must contain the child if and only if its copy of the parent has applied the split. */
-static enum error_code follow(const struct backup_manifest *manifest, const struct split *split,
-                              unsigned child, struct layout *layout, struct error *error) {
+static enum error_code apply_split_to_layout(const struct backup_manifest *manifest,
+                                             const struct split *split, unsigned child,
+                                             struct layout *layout, struct error *error) {
     bool has_given = backup_has_shard(manifest, split->parent) &&
                      manifest->shards[split->parent].index >= split->index;
     if (manifest->is_partial && !backup_has_shard(manifest, split->parent)) {
@@ -70,42 +75,44 @@ unsigned layout_last_shard(const struct backup_manifest *manifest) {
     return last;
 }
 
-static enum error_code lay_out(const struct backup_manifest *manifest, const struct slot_map *all,
-                               struct layout *layout, struct error *error) {
+static enum error_code build_layout(const struct backup_manifest *manifest,
+                                    const struct slot_map *all, struct layout *layout,
+                                    struct error *error) {
     enum error_code code = ERROR_NONE;
     unsigned last = layout_last_shard(manifest);
-    if (manifest->n_shards < all->n_founded || last >= slot_map_shards(all)) {
-        return refuse_foreign(&manifest->shards[last], error);
+    if (manifest->n_shards < all->n_bootstrap_shards || last >= slot_map_shards(all)) {
+        return fail_inconsistent_splits(&manifest->shards[last], error);
     }
     layout->knows_splits = all->n_splits > 0;
     for (unsigned slot = 0; slot < SLOT_COUNT; slot++) {
-        layout->owners[slot] = (uint16_t)slot_shard(slot, all->n_founded);
+        layout->owners[slot] = (uint16_t)slot_shard(slot, all->n_bootstrap_shards);
     }
-    for (unsigned i = all->n_founded; i < slot_map_shards(all) && code == ERROR_NONE; i++) {
-        code = follow(manifest, slot_map_split(all, i), i, layout, error);
+    for (unsigned i = all->n_bootstrap_shards; i < slot_map_shards(all) && code == ERROR_NONE;
+         i++) {
+        code = apply_split_to_layout(manifest, slot_map_find_split(all, i), i, layout, error);
     }
     return code;
 }
 
 enum error_code layout_read(const char *dir, const struct backup_manifest *manifest,
                             struct layout *layout, struct error *error) {
-    struct slot_map all = {.n_founded = manifest->n_shards};
+    struct slot_map all = {.n_bootstrap_shards = manifest->n_shards};
     enum error_code code = ERROR_NONE;
     for (unsigned i = 0; i < manifest->n_shards && code == ERROR_NONE; i++) {
         code = backup_has_shard(manifest, i) ? read_list(dir, manifest, i, &all, error) : code;
     }
-    code = code == ERROR_NONE ? lay_out(manifest, &all, layout, error) : code;
+    code = code == ERROR_NONE ? build_layout(manifest, &all, layout, error) : code;
     slot_map_free(&all);
     return code;
 }
 
 enum error_code layout_read_for(const char *dir, const struct backup_manifest *manifest,
                                 unsigned shard, struct layout *layout, struct error *error) {
-    struct slot_map all = {.n_founded = manifest->is_partial ? manifest->n_initial_shards
-                                                             : manifest->n_shards};
+    struct slot_map all = {.n_bootstrap_shards = manifest->is_partial ? manifest->n_initial_shards
+                                                                      : manifest->n_shards};
     enum error_code code = read_list(dir, manifest, layout_last_shard(manifest), &all, error);
     code = code == ERROR_NONE ? read_list(dir, manifest, shard, &all, error) : code;
-    code = code == ERROR_NONE ? lay_out(manifest, &all, layout, error) : code;
+    code = code == ERROR_NONE ? build_layout(manifest, &all, layout, error) : code;
     slot_map_free(&all);
     return code;
 }

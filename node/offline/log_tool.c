@@ -5,7 +5,7 @@
 
 #include "base/mem.h"
 
-enum { PIECE = 4 << 20, PIECE_ENTRIES = 1024 };
+enum { CHUNK_BYTES = 4 << 20, CHUNK_ENTRIES = 1024 };
 
 enum error_code log_tool_open(struct log_tool *tool, const struct config *config,
                               const struct identity *identity, struct error *error) {
@@ -36,10 +36,10 @@ void log_tool_sync(struct log_tool *tool) {
     struct log_request request = {.done = on_durable, .data = &is_durable};
     struct log_group_state state = log_state(tool->log, 0);
     log_set_vote(tool->log, 0, state.term, state.voted_for, &request);
-    log_kick(tool->log);
+    log_submit_pending(tool->log);
     while (!is_durable) {
         uv_run(&tool->loop, UV_RUN_ONCE);
-        log_kick(tool->log);
+        log_submit_pending(tool->log);
     }
 }
 
@@ -53,35 +53,35 @@ void log_tool_close(struct log_tool *tool) {
     (void)uv_loop_close(&tool->loop);
 }
 
-struct piece {
+struct chunk {
     bool is_read;
     enum error_code code;
     struct log_entry *entries;
     unsigned n;
 };
 
-static void was_read(void *data, enum error_code code, uint64_t first, struct log_entry *entries,
-                     unsigned n) {
+static void on_chunk_read(void *data, enum error_code code, uint64_t first,
+                          struct log_entry *entries, unsigned n) {
     (void)first;
-    *(struct piece *)data =
-        (struct piece){.is_read = true,
+    *(struct chunk *)data =
+        (struct chunk){.is_read = true,
                        .code = code,
                        .entries = n > 0 ? mem_dup(entries, n * sizeof *entries) : NULL,
                        .n = n};
 }
 
-static enum error_code read_piece(struct log_tool *tool, unsigned shard, uint64_t first,
-                                  uint64_t last, struct piece *piece, struct error *error) {
+static enum error_code read_chunk(struct log_tool *tool, unsigned shard, uint64_t first,
+                                  uint64_t last, struct chunk *chunk, struct error *error) {
     uint64_t left = last - first + 1;
-    log_read(tool->log, shard, first, left < PIECE_ENTRIES ? (unsigned)left : PIECE_ENTRIES, PIECE,
-             was_read, piece);
-    while (!piece->is_read) {
+    log_read(tool->log, shard, first, left < CHUNK_ENTRIES ? (unsigned)left : CHUNK_ENTRIES,
+             CHUNK_BYTES, on_chunk_read, chunk);
+    while (!chunk->is_read) {
         uv_run(&tool->loop, UV_RUN_ONCE);
     }
-    return piece->code == ERROR_NONE
+    return chunk->code == ERROR_NONE
                ? ERROR_NONE
-               : error_set(error, piece->code, "cannot read entry %" PRIu64 " of shard %u: %s",
-                           first, shard, error_describe(piece->code));
+               : error_set(error, chunk->code, "cannot read entry %" PRIu64 " of shard %u: %s",
+                           first, shard, error_describe(chunk->code));
 }
 
 enum error_code log_tool_walk(struct log_tool *tool, unsigned shard, uint64_t first, uint64_t last,
@@ -89,10 +89,10 @@ enum error_code log_tool_walk(struct log_tool *tool, unsigned shard, uint64_t fi
     uint64_t next = first;
     enum error_code code = ERROR_NONE;
     while (next <= last && code == ERROR_NONE) {
-        struct piece piece = {.is_read = false};
-        code = read_piece(tool, shard, next, last, &piece, error);
-        for (unsigned i = 0; i < piece.n; i++) {
-            const struct log_entry *read = &piece.entries[i];
+        struct chunk chunk = {.is_read = false};
+        code = read_chunk(tool, shard, next, last, &chunk, error);
+        for (unsigned i = 0; i < chunk.n; i++) {
+            const struct log_entry *read = &chunk.entries[i];
             const struct machine_entry entry = {.index = next++,
                                                 .term = read->term,
                                                 .kind = (enum machine_entry_kind)read->kind,
@@ -100,7 +100,7 @@ enum error_code log_tool_walk(struct log_tool *tool, unsigned shard, uint64_t fi
             code = code == ERROR_NONE ? visit(data, &entry, error) : code;
             payload_unref(read->payload);
         }
-        mem_free(piece.entries);
+        mem_free(chunk.entries);
     }
     return code;
 }

@@ -28,11 +28,17 @@
 #include "raft/core/group.h"
 #include "raft/core/rescue.h"
 
-enum { PATH_SIZE = CONFIG_PATH_SIZE + 128, DONE = 0, NOT_DONE = 1, DAMAGED = 2, CACHE = 16 << 20 };
+enum {
+    PATH_SIZE = CONFIG_PATH_SIZE + 128,
+    EXIT_OK = 0,
+    EXIT_FAILED = 1,
+    EXIT_CORRUPT = 2,
+    CACHE_BYTES = 16 << 20
+};
 
 static int refuse(const struct error *error) {
     fprintf(stderr, "invoke-kvd: %s\n", error->message);
-    return NOT_DONE;
+    return EXIT_FAILED;
 }
 
 static void path_of(char path[PATH_SIZE], const char *dir, const char *name) {
@@ -72,11 +78,11 @@ int offline_verify_partial(const char *dir) {
     if (code != ERROR_NONE) {
         (void)refuse(&error);
     }
-    return code == ERROR_NONE ? DONE : code == ERROR_CORRUPT ? DAMAGED : NOT_DONE;
+    return code == ERROR_NONE ? EXIT_OK : code == ERROR_CORRUPT ? EXIT_CORRUPT : EXIT_FAILED;
 }
 
 /* With `replicas`, a node starts with only the shards that are placed on it. */
-static struct shard_set share_of(const struct config *config) {
+static struct shard_set initial_local_shards(const struct config *config) {
     struct shard_set share = {0};
     for (unsigned i = 0; i < config->shards; i++) {
         bool is_held;
@@ -98,9 +104,9 @@ static enum error_code check_backup(const char *backup_dir, const struct config 
                          backup_dir);
     }
     enum error_code code = layout_read(backup_dir, manifest, layout, error);
-    const struct shard_set needed = code == ERROR_NONE
-                                        ? reshard_sources(share_of(config), config->shards, layout)
-                                        : (struct shard_set){0};
+    const struct shard_set needed =
+        code == ERROR_NONE ? reshard_sources(initial_local_shards(config), config->shards, layout)
+                           : (struct shard_set){0};
     SHARD_SET_EACH (i, &needed) {
         code = code == ERROR_NONE ? check_shard(backup_dir, manifest, i, floor, error) : code;
     }
@@ -132,9 +138,10 @@ static enum error_code copy_parts(const char *backup_dir, const struct config *c
 }
 
 /* Each shard begins with the configuration of the new cluster, as of its last entry. */
-static enum error_code place_shard(const char *backup_dir, bool moves, const struct config *config,
-                                   const struct backup_shard *described, unsigned shard,
-                                   struct error *error) {
+static enum error_code install_shard(const char *backup_dir, bool moves,
+                                     const struct config *config,
+                                     const struct backup_shard *described, unsigned shard,
+                                     struct error *error) {
     bool is_held;
     struct payload *members = initial_members_placed(config, shard, &is_held);
     char from[PATH_SIZE];
@@ -147,23 +154,24 @@ static enum error_code place_shard(const char *backup_dir, bool moves, const str
     struct machine_options options = {.path = unfinished,
                                       .cluster = config->cluster,
                                       .shard = shard,
-                                      .filter_bytes = CACHE,
+                                      .filter_bytes = CACHE_BYTES,
                                       .level_max = release_level()};
     enum error_code code = moves ? lsm_move_files(from, path, error)
                                  : copy_parts(backup_dir, config, described, error);
     if (code == ERROR_NONE) {
         code = moves ? files_rename(from, unfinished, error) : files_copy(from, unfinished, error);
     }
-    code = code == ERROR_NONE ? machine_adopt(&options, payload_slice(members), error) : code;
+    code =
+        code == ERROR_NONE ? machine_set_identity(&options, payload_slice(members), error) : code;
     payload_unref(members);
     code = code == ERROR_NONE ? files_rename(unfinished, path, error) : code;
     return code == ERROR_NONE ? files_sync_directory_of(path, error) : code;
 }
 
 /* The backup has passed its check, so a failure here must not mark it as corrupt. */
-static enum error_code check_placed(const struct config *config,
-                                    const struct backup_manifest *manifest, unsigned shard,
-                                    struct error *error) {
+static enum error_code verify_installed_shard(const struct config *config,
+                                              const struct backup_manifest *manifest,
+                                              unsigned shard, struct error *error) {
     struct error found = {0};
     if (shard_check(config->data_dir, config->cluster, manifest, shard, SHARD_CHECK_RECOUNT, NULL,
                     &found) == ERROR_NONE) {
@@ -212,15 +220,15 @@ static enum error_code mark_restoring(const struct config *config,
                               : code;
 }
 
-static enum error_code begin_logs(const struct config *config,
-                                  const struct backup_manifest *manifest, struct identity *identity,
-                                  struct error *error) {
+static enum error_code init_raft_logs(const struct config *config,
+                                      const struct backup_manifest *manifest,
+                                      struct identity *identity, struct error *error) {
     struct log_tool tool;
     enum error_code code = log_tool_open(&tool, config, identity, error);
     if (code != ERROR_NONE) {
         return code;
     }
-    const struct shard_set share = share_of(config);
+    const struct shard_set share = initial_local_shards(config);
     SHARD_SET_EACH (i, &share) {
         rescue_reconcile(tool.log, i, manifest->shards[i].index, manifest->shards[i].term);
     }
@@ -230,7 +238,8 @@ static enum error_code begin_logs(const struct config *config,
 }
 
 /* Locks the data directory, which must not belong to a node yet. */
-static enum error_code lock_empty(const struct config *config, int *lock, struct error *error) {
+static enum error_code lock_empty_data_dir(const struct config *config, int *lock,
+                                           struct error *error) {
     struct identity identity;
     struct error none = {0};
     enum error_code code = config_check_data_dir(config, error);
@@ -255,20 +264,20 @@ static enum error_code restore(const char *backup_dir, bool moves, const struct 
     struct identity identity;
     enum error_code code = identity_open(config->data_dir, config->cluster, config->node_id,
                                          config->shards, &identity, error);
-    const struct shard_set share = share_of(config);
+    const struct shard_set share = initial_local_shards(config);
     SHARD_SET_EACH (i, &share) {
         code = code == ERROR_NONE
-                   ? place_shard(backup_dir, moves, config, &manifest->shards[i], i, error)
+                   ? install_shard(backup_dir, moves, config, &manifest->shards[i], i, error)
                    : code;
-        code = code == ERROR_NONE ? check_placed(config, manifest, i, error) : code;
+        code = code == ERROR_NONE ? verify_installed_shard(config, manifest, i, error) : code;
         if (code == ERROR_NONE) {
             printf("shard %u: %" PRIu64 " keys as of entry %" PRIu64 "\n", i,
                    manifest->shards[i].keys, manifest->shards[i].index);
         }
     }
-    code = code == ERROR_NONE ? begin_logs(config, manifest, &identity, error) : code;
+    code = code == ERROR_NONE ? init_raft_logs(config, manifest, &identity, error) : code;
     code = code == ERROR_NONE ? mark_restoring(config, manifest, floor, &identity, error) : code;
-    code = code == ERROR_NONE ? identity_boot(config->data_dir, &identity, error) : code;
+    code = code == ERROR_NONE ? identity_increment_boot(config->data_dir, &identity, error) : code;
     /* The new cluster has no earlier release to roll back to. */
     const struct upgrade_timer word = {.known_ms = UPGRADE_FOREVER,
                                        .after_ms = UPGRADE_DEFAULT_AFTER_MS};
@@ -286,8 +295,8 @@ static enum error_code restore_resharded(const char *backup_dir, const struct co
     printf("distributing the projects of %u shards over %u shards\n", manifest->n_shards,
            config->shards);
     backups_drop_fetched(dir); /* left by an interrupted restore */
-    enum error_code code =
-        reshard(backup_dir, manifest, layout, dir, share_of(config), config->shards, error);
+    enum error_code code = reshard(backup_dir, manifest, layout, dir, initial_local_shards(config),
+                                   config->shards, error);
     code = code == ERROR_NONE ? restore(dir, true, config, manifest, floor, error) : code;
     backups_drop_fetched(dir);
     return code;
@@ -295,15 +304,17 @@ static enum error_code restore_resharded(const char *backup_dir, const struct co
 
 /* Fetches a backup from the target into `dir` and `manifest`, and replays it to the requested
  * time. */
-static enum error_code bring(const struct source_wish *wish, const struct config *config,
-                             const char *dir, struct backup_manifest *manifest, int *lock,
-                             struct error *error) {
-    const char *until = wish->until;
+static enum error_code fetch_and_replay_backup(const struct source_request *selection,
+                                               const struct config *config, const char *dir,
+                                               struct backup_manifest *manifest, int *lock,
+                                               struct error *error) {
+    const char *until = selection->until;
     struct source *source = mem_zalloc(1, sizeof *source);
     uint64_t until_ms = UNTIL_LATEST;
     enum error_code code = until != NULL ? until_parse(until, &until_ms, error) : ERROR_NONE;
-    code = code == ERROR_NONE ? source_open(source, wish, config->cluster, until_ms, error) : code;
-    code = code == ERROR_NONE ? lock_empty(config, lock, error) : code;
+    code = code == ERROR_NONE ? source_open(source, selection, config->cluster, until_ms, error)
+                              : code;
+    code = code == ERROR_NONE ? lock_empty_data_dir(config, lock, error) : code;
     code = code == ERROR_NONE ? source_fetch(source, NULL, dir, error) : code;
     if (code == ERROR_NONE && until != NULL) {
         code = replay(source->store, dir, &source->manifest, until_ms, NULL, stdout, error);
@@ -314,7 +325,7 @@ static enum error_code bring(const struct source_wish *wish, const struct config
     return code;
 }
 
-int offline_restore(const struct source_wish *wish, uint64_t versions_above,
+int offline_restore(const struct source_request *selection, uint64_t versions_above,
                     const struct config *config) {
     struct restore_floor floor = {.index = versions_above};
     struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
@@ -322,13 +333,14 @@ int offline_restore(const struct source_wish *wish, uint64_t versions_above,
     struct layout layout = {0};
     char scratch[CONFIG_PATH_SIZE + 16];
     int lock = -1;
-    bool is_backup = wish->until == NULL && source_is_backup(wish->place);
-    const char *dir = is_backup ? wish->place : scratch;
+    bool is_backup = selection->until == NULL && source_is_single_backup(selection->place);
+    const char *dir = is_backup ? selection->place : scratch;
     snprintf(scratch, sizeof scratch, "%s/restoring", config->data_dir);
-    enum error_code code = is_backup ? backup_read_manifest(dir, manifest, &error)
-                                     : bring(wish, config, scratch, manifest, &lock, &error);
+    enum error_code code =
+        is_backup ? backup_read_manifest(dir, manifest, &error)
+                  : fetch_and_replay_backup(selection, config, scratch, manifest, &lock, &error);
     code = code == ERROR_NONE ? check_backup(dir, config, manifest, &layout, &floor, &error) : code;
-    code = code == ERROR_NONE && lock < 0 ? lock_empty(config, &lock, &error) : code;
+    code = code == ERROR_NONE && lock < 0 ? lock_empty_data_dir(config, &lock, &error) : code;
     if (code == ERROR_NONE) {
         code = manifest->n_shards == config->shards && !layout.knows_splits
                    ? restore(dir, !is_backup, config, manifest, floor, &error)
@@ -357,13 +369,13 @@ int offline_restore(const struct source_wish *wish, uint64_t versions_above,
     if (code != ERROR_NONE) {
         (void)refuse(&error);
     }
-    return code == ERROR_NONE ? DONE : code == ERROR_CORRUPT ? DAMAGED : NOT_DONE;
+    return code == ERROR_NONE ? EXIT_OK : code == ERROR_CORRUPT ? EXIT_CORRUPT : EXIT_FAILED;
 }
 
 /* --- recover ---------------------------------------------------------------------------------- */
 
-static enum error_code leave_cluster(const struct config *config, struct identity *identity,
-                                     struct error *error) {
+static enum error_code assign_new_cluster_id(const struct config *config, struct identity *identity,
+                                             struct error *error) {
     uint64_t cluster_id = 0;
     if (getrandom(&cluster_id, sizeof cluster_id, 0) != sizeof cluster_id) {
         return error_set_errno(error, errno, "cannot get random bytes");
@@ -372,8 +384,8 @@ static enum error_code leave_cluster(const struct config *config, struct identit
 }
 
 /* The only voter needs no agreement on the base index. */
-static enum error_code take_over(const struct survivor *survivor, struct restore_floor floor,
-                                 struct error *error) {
+static enum error_code become_sole_voter(const struct survivor *survivor,
+                                         struct restore_floor floor, struct error *error) {
     const struct config *config = survivor->config;
     char address[CONFIG_HOST_SIZE + 8];
     uint64_t wall_ms = clock_wall_ms();
@@ -385,7 +397,7 @@ static enum error_code take_over(const struct survivor *survivor, struct restore
     config_format_address(&self->peer, address, sizeof address);
     struct group_server server = {.id = config->node_id, .address = address, .voter = true};
     struct payload *alone = group_encode_config(&server, 1);
-    enum error_code code = survivor_take_over(survivor, payload_slice(alone), base, error);
+    enum error_code code = survivor_become_sole_voter(survivor, payload_slice(alone), base, error);
     payload_unref(alone);
     if (code != ERROR_NONE) {
         return error_wrap(error, "the recovery is incomplete and must be run again");
@@ -406,11 +418,11 @@ static enum error_code recover_shards(const struct config *config, uint64_t vers
     }
     const struct survivor survivor = {
         .config = config, .identity = identity, .tool = &tool, .allows_corrupt = allows_corrupt};
-    code = survivor_gather(&survivor, &floor, error);
+    code = survivor_prepare_shards(&survivor, &floor, error);
     code = code == ERROR_NONE ? restore_floor_check(floor, error) : code;
     /* The id changes first, so that the old cluster never accepts a partly recovered node. */
-    code = code == ERROR_NONE ? leave_cluster(config, identity, error) : code;
-    code = code == ERROR_NONE ? take_over(&survivor, floor, error) : code;
+    code = code == ERROR_NONE ? assign_new_cluster_id(config, identity, error) : code;
+    code = code == ERROR_NONE ? become_sole_voter(&survivor, floor, error) : code;
     if (code == ERROR_NONE) { /* otherwise the process ends without writing to the log */
         log_tool_sync(&tool);
         log_tool_close(&tool);
@@ -456,5 +468,5 @@ int offline_recover(const struct config *config, uint64_t versions_above, bool a
     printf("node %u is now a single-node cluster: start it, then add other nodes with empty data "
            "directories (invoke-kv cluster add)\n",
            config->node_id);
-    return DONE;
+    return EXIT_OK;
 }

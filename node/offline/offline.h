@@ -9,12 +9,12 @@
 /* Makes the node's data directory, which must be empty, from a backup. All nodes of the new cluster
  * are made from the same one with the same `node` lines and the same `versions_above`, which is 0
  * or a version that all new versions must exceed. */
-int offline_restore(const struct source_wish *wish, uint64_t versions_above,
+int offline_restore(const struct source_request *selection, uint64_t versions_above,
                     const struct config *config);
 
 /* Writes the restored keys of one project to standard output, in the lines format of `invoke-kv
  * import`. The node may be running. */
-int offline_restore_project(const struct source_wish *wish, const char *project,
+int offline_restore_project(const struct source_request *selection, const char *project,
                             const struct config *config);
 
 /* Turns this node into a single-node cluster after a permanent loss of quorum. Its whole log counts
@@ -28,7 +28,7 @@ int offline_verify_partial(const char *dir);
 
 /* Counts the initial shards, plus the children up to the last one that has state in the
  * directory. */
-unsigned offline_count_shards(const char *dir, unsigned n_founded);
+unsigned offline_count_shards(const char *dir, unsigned n_bootstrap_shards);
 
 /* Writes a shard to a new SQLite file, as of its last flush. After a clean shutdown, that includes
  * all applied entries. */
@@ -36,9 +36,9 @@ int offline_export(const char *dir, const char *shard, const char *file);
 
 /* Prepares the data directory for the previous release, and fails if this release's feature level
  * is enabled. Only data below level 3 needs converting. Can be repeated, also after a crash. */
-int offline_go_back(const struct config *config);
+int offline_downgrade(const struct config *config);
 
 /* Restores the shard that has this slot as a staged copy (node/machine/persist/recovery.h). The
  * node may be running. */
-int offline_stage(const struct source_wish *wish, struct replay_only wanted,
+int offline_stage(const struct source_request *selection, struct replay_slot_filter wanted,
                   const struct config *config);

@@ -32,20 +32,20 @@ struct owner owner_of(const char *dir) {
 static const struct owner *new_owner;
 
 /* Files with several hard links are skipped, because another link may be outside the directory. */
-static int give(const char *path, const struct stat *status, int kind, struct FTW *walk) {
+static int chown_entry(const char *path, const struct stat *status, int kind, struct FTW *walk) {
     bool is_ours = status->st_uid == 0 && (S_ISDIR(status->st_mode) || status->st_nlink == 1);
     (void)kind;
     (void)walk;
     return is_ours && lchown(path, new_owner->user, new_owner->group) != 0 ? errno : 0;
 }
 
-bool owner_give(const struct owner *owner, const char *dir) {
+bool owner_chown_directory(const struct owner *owner, const char *dir) {
     enum { FILES = 16 };
     if (!owner->is_other) {
         return true;
     }
     new_owner = owner;
-    int reason = nftw(dir, give, FILES, FTW_PHYS);
+    int reason = nftw(dir, chown_entry, FILES, FTW_PHYS);
     if (reason != 0 && access(dir, F_OK) == 0) {
         fprintf(stderr, "invoke-kvd: cannot change the owner of %s to the node's user: %s\n", dir,
                 strerror(reason > 0 ? reason : errno));

@@ -15,4 +15,4 @@ struct owner owner_of(const char *dir);
 
 /* Transfers the directory and the files that root created in it to the owner. Prints the error and
  * returns false if any of them fails. */
-bool owner_give(const struct owner *owner, const char *dir);
+bool owner_chown_directory(const struct owner *owner, const char *dir);

@@ -195,10 +195,10 @@ static enum error_code export_keys(const char *dir, const struct source *source,
     return code;
 }
 
-int offline_restore_project(const struct source_wish *wish, const char *project,
+int offline_restore_project(const struct source_request *selection, const char *project,
                             const struct config *config) {
-    const char *until = wish->until;
-    struct source_wish one_shard = *wish;
+    const char *until = selection->until;
+    struct source_request one_shard = *selection;
     one_shard.accepts_partial = true;
     struct source *source = mem_zalloc(1, sizeof *source);
     struct error error = {0};
@@ -213,7 +213,7 @@ int offline_restore_project(const struct source_wish *wish, const char *project,
         code = error_set_errno(&error, errno, "cannot create %s", dir);
     }
     if (code == ERROR_NONE) {
-        struct replay_only only = {.slot = slot_of(slice_of(project))};
+        struct replay_slot_filter only = {.slot = slot_of(slice_of(project))};
         code = source_fetch(source, &only, dir, &error);
         if (code == ERROR_NONE && until != NULL) {
             code = replay(source->store, dir, &source->manifest, until_ms, &only, stderr, &error);

@@ -14,18 +14,18 @@
 #include "os/clock.h"
 
 enum {
-    LAG_MS = 60000, /* a shard that ends this much before the others is lagging */
-    JUMP_MS = 1000, /* smaller steps of the wall clocks are not reported */
-    LOOKS = 5,      /* for files that an archiver joined while they were read ... */
-    LOOK_S = 1      /* ... so far apart */
+    LAGGING_SHARD_MS = 60000, /* a shard that ends this much before the others is lagging */
+    CLOCK_JUMP_MIN_MS = 1000, /* smaller steps of the wall clocks are not reported */
+    LIST_ATTEMPTS = 5,        /* for files that an archiver joined while they were read ... */
+    LIST_RETRY_S = 1          /* ... so far apart */
 };
-#define CACHE_ALL (256 * MIB) /* of all shards together */
+#define TOTAL_CACHE_BYTES (256 * MIB) /* of all shards together */
 
 /* All times are wall times. described->lag_ms follows the entries as they are applied. */
-struct replayed {
+struct replayed_shard {
     unsigned number;
     struct machine *machine; /* NULL: it is left as it is */
-    struct backup_shard *described;
+    struct backup_shard *manifest_entry;
     uint64_t applied;
     uint64_t time_ms;    /* of the newest entry that has one */
     uint64_t covered_ms; /* what was acknowledged before this is there */
@@ -34,28 +34,28 @@ struct replayed {
     bool is_done;        /* entries of a later time follow */
 };
 
-struct replaying {
+struct replay_state {
     const char *dir;
     struct backup_manifest *manifest;
-    struct replay_only *only;
+    struct replay_slot_filter *only;
     uint64_t until_ms;
     uint64_t covered_ms; /* the latest time that the archive covers for any shard */
     uint64_t backup_ms;  /* when the backup began; 0: unknown */
-    struct replayed shards[LIMIT_SHARDS];
+    struct replayed_shard shards[LIMIT_SHARDS];
     bool lacks_file; /* the list is too old, or a file is gone */
 };
 
 /* --- shards ----------------------------------------------------------------------------------- */
 
-static void path_of(const struct replaying *all, unsigned number, char path[PATH_MAX]) {
-    char file[BACKUP_FILE_SIZE];
+static void path_of(const struct replay_state *all, unsigned number, char path[PATH_MAX]) {
+    char file[BACKUP_FILE_NAME_SIZE];
     backup_file_name(number, file);
     snprintf(path, PATH_MAX, "%s/%s", all->dir, file);
 }
 
-static enum error_code open_shard(struct replaying *all, unsigned number, struct error *error) {
-    struct replayed *shard = &all->shards[number];
-    uint64_t cache_bytes = CACHE_ALL / (all->only != NULL ? 1 : all->manifest->n_shards);
+static enum error_code open_shard(struct replay_state *all, unsigned number, struct error *error) {
+    struct replayed_shard *shard = &all->shards[number];
+    uint64_t cache_bytes = TOTAL_CACHE_BYTES / (all->only != NULL ? 1 : all->manifest->n_shards);
     char path[PATH_MAX];
     path_of(all, number, path);
     struct machine_options options = {.path = path,
@@ -65,13 +65,13 @@ static enum error_code open_shard(struct replaying *all, unsigned number, struct
                                       .rows_bytes = cache_bytes / 2,
                                       .level_max = release_level()};
     shard->number = number;
-    shard->described = &all->manifest->shards[number];
-    backup_file_name(number, shard->described->file);
+    shard->manifest_entry = &all->manifest->shards[number];
+    backup_file_name(number, shard->manifest_entry->file);
     enum error_code code = machine_open(&shard->machine, &options, error);
     if (code == ERROR_NONE) {
         shard->applied = machine_state(shard->machine).applied_index;
         shard->time_ms =
-            machine_state(shard->machine).clock_ms + (uint64_t)shard->described->lag_ms;
+            machine_state(shard->machine).clock_ms + (uint64_t)shard->manifest_entry->lag_ms;
     }
     return code;
 }
@@ -79,14 +79,14 @@ static enum error_code open_shard(struct replaying *all, unsigned number, struct
 /* --- splits ----------------------------------------------------------------------------------- */
 
 /* The child that this entry makes, if it is wanted; else 0. */
-static unsigned child_of(const struct replaying *all, const struct machine_entry *entry) {
-    const struct replay_only *only = all->only;
+static unsigned child_of(const struct replay_state *all, const struct machine_entry *entry) {
+    const struct replay_slot_filter *only = all->only;
     struct slot_map told;
     if (entry->kind != MACHINE_COMMANDS || !machine_read_split(entry->payload, &told)) {
         return 0;
     }
     unsigned child = slot_map_newest(&told);
-    const struct split *split = slot_map_split(&told, child);
+    const struct split *split = slot_map_find_split(&told, child);
     bool is_wanted = split != NULL &&
                      (only == NULL || (only->slot >= split->first && only->slot <= split->last));
     slot_map_free(&told);
@@ -94,8 +94,9 @@ static unsigned child_of(const struct replaying *all, const struct machine_entry
 }
 
 /* With all entries before this one applied. A second entry for the same split makes nothing. */
-static enum error_code make_child(struct replaying *all, struct replayed *parent, unsigned child,
-                                  const struct machine_entry *entry, struct error *error) {
+static enum error_code make_child(struct replay_state *all, struct replayed_shard *parent,
+                                  unsigned child, const struct machine_entry *entry,
+                                  struct error *error) {
     struct backup_manifest *manifest = all->manifest;
     char path[PATH_MAX];
     path_of(all, child, path);
@@ -114,7 +115,7 @@ static enum error_code make_child(struct replaying *all, struct replayed *parent
         parent->is_done = true;
     }
     all->shards[child].is_unlisted = true;
-    manifest->shards[child].lag_ms = parent->described->lag_ms;
+    manifest->shards[child].lag_ms = parent->manifest_entry->lag_ms;
     code = machine_install_child(path, error);
     return code == ERROR_NONE ? open_shard(all, child, error) : code;
 }
@@ -122,7 +123,7 @@ static enum error_code make_child(struct replaying *all, struct replayed *parent
 /* --- entries ---------------------------------------------------------------------------------- */
 
 /* Memory is checked after every entry, because a small one can change many pages. */
-static enum error_code apply_entry(struct replayed *shard, const struct machine_entry *entry,
+static enum error_code apply_entry(struct replayed_shard *shard, const struct machine_entry *entry,
                                    struct error *error) {
     enum error_code code = machine_apply(shard->machine, entry, 1, NULL, NULL, error);
     shard->applied = code == ERROR_NONE ? entry->index : shard->applied;
@@ -134,12 +135,12 @@ static enum error_code apply_entry(struct replayed *shard, const struct machine_
 
 /* If the clocks jumped over the requested time, they were wrong before or after the jump, and the
  * archive does not say which. `batch` is the first one that is too late. */
-static void warn_of_jump(const struct replaying *all, const struct replayed *shard,
-                         const struct command_batch *batch) {
+static void warn_of_clock_jump(const struct replay_state *all, const struct replayed_shard *shard,
+                               const struct command_batch *batch) {
     char from[UNTIL_TEXT_SIZE];
     char to[UNTIL_TEXT_SIZE];
-    uint64_t from_ms = batch->time_ms + (uint64_t)shard->described->lag_ms;
-    if (from_ms + JUMP_MS < all->until_ms) {
+    uint64_t from_ms = batch->time_ms + (uint64_t)shard->manifest_entry->lag_ms;
+    if (from_ms + CLOCK_JUMP_MIN_MS < all->until_ms) {
         until_format(from, from_ms);
         until_format(to, batch->time_ms + (uint64_t)batch->lag_ms);
         fprintf(stderr,
@@ -150,8 +151,9 @@ static void warn_of_jump(const struct replaying *all, const struct replayed *sha
 }
 
 /* Advances the shard's time to that of the entry, or sets is_done if the entry is too late. */
-static enum error_code take_time(const struct replaying *all, struct replayed *shard,
-                                 const struct archive_entry *entry, struct error *error) {
+static enum error_code advance_shard_time(const struct replay_state *all,
+                                          struct replayed_shard *shard,
+                                          const struct archive_entry *entry, struct error *error) {
     struct command_batch batch;
     if (entry->kind != ARCHIVE_COMMANDS) {
         return ERROR_NONE;
@@ -163,15 +165,15 @@ static enum error_code take_time(const struct replaying *all, struct replayed *s
     uint64_t wall_ms = batch.time_ms + (uint64_t)batch.lag_ms;
     shard->is_done = wall_ms > all->until_ms;
     if (shard->is_done) {
-        warn_of_jump(all, shard, &batch);
+        warn_of_clock_jump(all, shard, &batch);
     } else {
         shard->time_ms = wall_ms;
-        shard->described->lag_ms = batch.lag_ms;
+        shard->manifest_entry->lag_ms = batch.lag_ms;
     }
     return ERROR_NONE;
 }
 
-static enum error_code add_entry(struct replaying *all, struct replayed *shard,
+static enum error_code add_entry(struct replay_state *all, struct replayed_shard *shard,
                                  const struct archive_entry *archived, struct error *error) {
     const struct machine_entry entry = {.index = archived->index,
                                         .term = archived->term,
@@ -183,7 +185,7 @@ static enum error_code add_entry(struct replaying *all, struct replayed *shard,
 }
 
 /* The entries of one file that the shard does not have, up to the moment. */
-static enum error_code apply_part(struct replaying *all, struct replayed *shard,
+static enum error_code apply_part(struct replay_state *all, struct replayed_shard *shard,
                                   const struct archive_part *part, struct error *error) {
     struct reader reader = reader_make(part->entries);
     struct archive_entry entry;
@@ -200,7 +202,7 @@ static enum error_code apply_part(struct replaying *all, struct replayed *shard,
                              " is missing from the archive; choose an earlier time with --until",
                              next);
         }
-        code = take_time(all, shard, &entry, error);
+        code = advance_shard_time(all, shard, &entry, error);
         if (shard->is_done) {
             break;
         }
@@ -213,18 +215,19 @@ static enum error_code apply_part(struct replaying *all, struct replayed *shard,
 /* --- what can be reached ---------------------------------------------------------------------- */
 
 /* Entries follow in the order of their times, so all that is older than the newest one is there. */
-static uint64_t reached_ms(const struct replayed *shard) {
+static uint64_t complete_until_ms(const struct replayed_shard *shard) {
     uint64_t before_ms = shard->time_ms > 0 ? shard->time_ms - 1 : 0;
     return shard->covered_ms > before_ms ? shard->covered_ms : before_ms;
 }
 
 /* Converts the cluster time that a part covers. A lag may have shrunk since the last entry. */
-static uint64_t covered_by(const struct archive_part *part, const struct backup_shard *shard) {
+static uint64_t part_covered_wall_ms(const struct archive_part *part,
+                                     const struct backup_shard *shard) {
     int64_t lag_ms = shard->lag_ms > 0 ? shard->lag_ms - WALL_TIME_LOG_STEP_MS : shard->lag_ms;
     return part->covered_ms != 0 ? part->covered_ms + (uint64_t)lag_ms : 0;
 }
 
-static enum error_code refuse_missing(struct replaying *all, const struct replayed *shard,
+static enum error_code refuse_missing(struct replay_state *all, const struct replayed_shard *shard,
                                       const struct archive_part *part, struct error *error) {
     all->lacks_file = true;
     return error_set(error, ERROR_MISSING,
@@ -233,10 +236,10 @@ static enum error_code refuse_missing(struct replaying *all, const struct replay
                      shard->applied + 1, part->first - 1, shard->number);
 }
 
-static enum error_code refuse_gap(const struct replayed *shard, const struct archive_part *part,
-                                  struct error *error) {
+static enum error_code refuse_gap(const struct replayed_shard *shard,
+                                  const struct archive_part *part, struct error *error) {
     char reached[UNTIL_TEXT_SIZE];
-    until_format(reached, reached_ms(shard));
+    until_format(reached, complete_until_ms(shard));
     return error_set(error, ERROR_MISSING,
                      "entries %" PRIu64 " to %" PRIu64
                      " of shard %u were never archived: a gap that begins at %s. Choose an earlier "
@@ -244,9 +247,9 @@ static enum error_code refuse_gap(const struct replayed *shard, const struct arc
                      shard->applied + 1, part->first - 1, shard->number, reached);
 }
 
-static enum error_code refuse_end(const struct replayed *shard, struct error *error) {
+static enum error_code refuse_end(const struct replayed_shard *shard, struct error *error) {
     char reached[UNTIL_TEXT_SIZE];
-    until_format(reached, reached_ms(shard));
+    until_format(reached, complete_until_ms(shard));
     return error_set(error, ERROR_MISSING,
                      "the archive of shard %u ends at %s: choose that time or an earlier one, or "
                      "use --until latest",
@@ -255,16 +258,16 @@ static enum error_code refuse_end(const struct replayed *shard, struct error *er
 
 /* An archiver that predates splits continues without the shards that they create. The end of such
  * an archive says nothing about the last write to these shards. */
-static bool is_omitted(const struct replaying *all, const struct replayed *shard) {
+static bool is_omitted(const struct replay_state *all, const struct replayed_shard *shard) {
     /* While a current archiver takes over, the old one may still write a slightly later file. */
-    uint64_t slack_ms = shard->covered_ms > 0 ? LAG_MS : 0;
-    return shard->is_unlisted ||
-           (shard->omitted_ms > reached_ms(shard) + slack_ms && shard->omitted_ms > all->backup_ms);
+    uint64_t slack_ms = shard->covered_ms > 0 ? LAGGING_SHARD_MS : 0;
+    return shard->is_unlisted || (shard->omitted_ms > complete_until_ms(shard) + slack_ms &&
+                                  shard->omitted_ms > all->backup_ms);
 }
 
-static enum error_code refuse_omitted(const struct replayed *shard, struct error *error) {
+static enum error_code refuse_omitted(const struct replayed_shard *shard, struct error *error) {
     char reached[UNTIL_TEXT_SIZE];
-    until_format(reached, reached_ms(shard));
+    until_format(reached, complete_until_ms(shard));
     return error_set(error, ERROR_MISSING,
                      "the archive lacks shard %u, which a split created, after %s. Run a current "
                      "archiver until it has caught up, or restore an earlier time, or restore "
@@ -272,12 +275,12 @@ static enum error_code refuse_omitted(const struct replayed *shard, struct error
                      shard->number, reached);
 }
 
-static enum error_code take_part(struct replaying *all, struct replayed *shard,
-                                 const struct archive_part *part, struct error *error) {
+static enum error_code replay_part(struct replay_state *all, struct replayed_shard *shard,
+                                   const struct archive_part *part, struct error *error) {
     if (shard->machine == NULL || shard->is_done) {
         return ERROR_NONE;
     }
-    if (part->since > shard->applied + 1) {
+    if (part->contiguous_from > shard->applied + 1) {
         /* What was acknowledged before the moment may be there all the same. */
         shard->is_done = shard->covered_ms >= all->until_ms;
         return shard->is_done ? ERROR_NONE : refuse_gap(shard, part, error);
@@ -287,14 +290,14 @@ static enum error_code take_part(struct replaying *all, struct replayed *shard,
     }
     enum error_code code =
         part->last > shard->applied ? apply_part(all, shard, part, error) : ERROR_NONE;
-    uint64_t covered_ms = covered_by(part, shard->described);
+    uint64_t covered_ms = part_covered_wall_ms(part, shard->manifest_entry);
     if (code == ERROR_NONE && !shard->is_done && covered_ms > shard->covered_ms) {
         shard->covered_ms = covered_ms;
     }
     return code;
 }
 
-static bool is_over(const struct replaying *all) {
+static bool all_shards_done(const struct replay_state *all) {
     for (unsigned i = 0; i < all->manifest->n_shards; i++) {
         if (all->shards[i].machine != NULL && !all->shards[i].is_done) {
             return false;
@@ -304,29 +307,29 @@ static bool is_over(const struct replaying *all) {
 }
 
 /* Parents come before their children. */
-static enum error_code take_file(struct replaying *all, const struct archive_file *file,
-                                 struct error *error) {
+static enum error_code replay_file(struct replay_state *all, const struct archive_file *file,
+                                   struct error *error) {
     enum error_code code = ERROR_NONE;
     uint64_t covered_ms = 0;
     for (unsigned i = 0; i < file->n_shards && code == ERROR_NONE; i++) {
         const struct archive_part *part = &file->parts[i];
         all->shards[i].is_unlisted = false;
-        code = take_part(all, &all->shards[i], part, error);
+        code = replay_part(all, &all->shards[i], part, error);
         /* Only the lag of a replayed shard is known, but the other shards' lags are similar. */
         unsigned known = all->only != NULL ? all->only->shard : i;
-        uint64_t own_ms = covered_by(part, &all->manifest->shards[known]);
+        uint64_t own_ms = part_covered_wall_ms(part, &all->manifest->shards[known]);
         covered_ms = own_ms > covered_ms ? own_ms : covered_ms;
     }
     all->covered_ms = covered_ms > all->covered_ms ? covered_ms : all->covered_ms;
     for (unsigned i = file->n_shards; i < all->manifest->n_shards; i++) {
-        struct replayed *shard = &all->shards[i];
+        struct replayed_shard *shard = &all->shards[i];
         shard->omitted_ms = covered_ms > shard->omitted_ms ? covered_ms : shard->omitted_ms;
     }
     return code;
 }
 
 /* `reached` says as a backup would what is there already. */
-static enum error_code read_listed(struct replaying *all, struct store *store,
+static enum error_code read_listed(struct replay_state *all, struct store *store,
                                    const struct backup_manifest *reached, struct error *error) {
     char dir[ARCHIVED_DIR_SIZE];
     struct store_list list = {0};
@@ -339,7 +342,7 @@ static enum error_code read_listed(struct replaying *all, struct store *store,
         code = archived_find(store, &list, reached, &at, error);
         all->lacks_file = code == ERROR_MISSING;
     }
-    for (; at < list.n && code == ERROR_NONE && !is_over(all); at++) {
+    for (; at < list.n && code == ERROR_NONE && !all_shards_done(all); at++) {
         code = archived_get(store, list.entries[at].name, id, &archived, error);
         all->lacks_file = code == ERROR_MISSING;
         if (code == ERROR_CORRUPT && at + 1 < list.n) {
@@ -352,7 +355,7 @@ static enum error_code read_listed(struct replaying *all, struct store *store,
             code = ERROR_NONE;
             continue;
         }
-        code = code == ERROR_NONE ? take_file(all, &archived.file, error) : code;
+        code = code == ERROR_NONE ? replay_file(all, &archived.file, error) : code;
     }
     archived_free(&archived);
     store_list_free(&list);
@@ -361,19 +364,20 @@ static enum error_code read_listed(struct replaying *all, struct store *store,
 
 /* An archiver may join files while they are listed and read, after which others have their entries:
  * a new list shows these. */
-static enum error_code read_files(struct replaying *all, struct store *store,
+static enum error_code read_files(struct replay_state *all, struct store *store,
                                   struct backup_manifest *reached, struct error *error) {
     enum error_code code = read_listed(all, store, reached, error);
-    for (unsigned looks = 1; code == ERROR_MISSING && all->lacks_file && looks < LOOKS; looks++) {
+    for (unsigned looks = 1; code == ERROR_MISSING && all->lacks_file && looks < LIST_ATTEMPTS;
+         looks++) {
         reached->n_shards = all->manifest->n_shards;
         for (unsigned i = 0; i < reached->n_shards; i++) {
-            const struct replayed *shard = &all->shards[i];
+            const struct replayed_shard *shard = &all->shards[i];
             uint64_t *index = &reached->shards[i].index;
             looks = shard->machine != NULL && shard->applied > *index ? 0 : looks;
             *index = shard->machine != NULL ? shard->applied : UINT64_MAX - 1;
         }
         all->lacks_file = false;
-        clock_sleep_ms(LOOK_S * UINT64_C(1000));
+        clock_sleep_ms(LIST_RETRY_S * UINT64_C(1000));
         code = read_listed(all, store, reached, error);
     }
     return code;
@@ -382,9 +386,10 @@ static enum error_code read_files(struct replaying *all, struct store *store,
 /* --- the backup ------------------------------------------------------------------------------- */
 
 /* The manifest says of the file what it now holds. */
-static enum error_code close_shard(struct replayed *shard, const char *dir, struct error *error) {
+static enum error_code close_shard(struct replayed_shard *shard, const char *dir,
+                                   struct error *error) {
     char path[PATH_MAX];
-    struct backup_shard *to = shard->described;
+    struct backup_shard *to = shard->manifest_entry;
     struct machine_state state = machine_state(shard->machine);
     snprintf(path, sizeof path, "%s/%s", dir, to->file);
     enum error_code code = machine_close_to_file(shard->machine, error);
@@ -400,19 +405,19 @@ static enum error_code close_shard(struct replayed *shard, const char *dir, stru
     return code == ERROR_NONE ? backup_hash_file(path, to->sha256, &to->size, error) : code;
 }
 
-static enum error_code finish_shard(const struct replaying *all, struct replayed *shard,
+static enum error_code finish_shard(const struct replay_state *all, struct replayed_shard *shard,
                                     const char *dir, FILE *told, struct error *error) {
     char text[UNTIL_TEXT_SIZE];
-    bool is_there = shard->is_done || reached_ms(shard) >= all->until_ms;
+    bool is_there = shard->is_done || complete_until_ms(shard) >= all->until_ms;
     if (!is_there && is_omitted(all, shard)) {
         return refuse_omitted(shard, error);
     }
     if (!is_there && all->until_ms != UNTIL_LATEST) {
         return refuse_end(shard, error);
     }
-    until_format(text, is_there ? all->until_ms : reached_ms(shard));
+    until_format(text, is_there ? all->until_ms : complete_until_ms(shard));
     /* This is no error: a shard that lost its quorum ends early too, and must be restorable. */
-    if (!is_there && all->covered_ms > reached_ms(shard) + LAG_MS &&
+    if (!is_there && all->covered_ms > complete_until_ms(shard) + LAGGING_SHARD_MS &&
         all->covered_ms > all->backup_ms) {
         fprintf(stderr,
                 "invoke-kvd: warning: the archive of shard %u ends at %s, before that of other "
@@ -422,14 +427,14 @@ static enum error_code finish_shard(const struct replaying *all, struct replayed
     enum error_code code = close_shard(shard, dir, error);
     if (code == ERROR_NONE) {
         fprintf(told, "shard %u: as of %s, entry %" PRIu64 "\n", shard->number, text,
-                shard->described->index);
+                shard->manifest_entry->index);
     }
     return code;
 }
 
 /* Nodes that were carried on to the same entries are one cluster, whatever backups they began with,
  * and others are not. */
-static void name_anew(struct backup_manifest *manifest) {
+static void derive_manifest_id(struct backup_manifest *manifest) {
     uint64_t id = strtoull(manifest->cluster_id, NULL, 16);
     for (unsigned i = 0; i < manifest->n_shards; i++) {
         id = (id ^ manifest->shards[i].index) * UINT64_C(0x100000001b3);
@@ -437,7 +442,7 @@ static void name_anew(struct backup_manifest *manifest) {
     snprintf(manifest->id, sizeof manifest->id, "%016" PRIx64, id);
 }
 
-static void date_anew(struct backup_manifest *manifest, uint64_t until_ms) {
+static void set_manifest_time(struct backup_manifest *manifest, uint64_t until_ms) {
     if (until_ms != UNTIL_LATEST) {
         clock_format(manifest->created, sizeof manifest->created, CLOCK_ISO_8601,
                      (time_t)(until_ms / 1000));
@@ -445,9 +450,9 @@ static void date_anew(struct backup_manifest *manifest, uint64_t until_ms) {
 }
 
 enum error_code replay(struct store *store, const char *dir, struct backup_manifest *manifest,
-                       uint64_t until_ms, struct replay_only *only, FILE *told,
+                       uint64_t until_ms, struct replay_slot_filter *only, FILE *told,
                        struct error *error) {
-    struct replaying *all = mem_zalloc(1, sizeof *all);
+    struct replay_state *all = mem_zalloc(1, sizeof *all);
     struct backup_manifest *before = mem_dup(manifest, sizeof *manifest);
     enum error_code code = ERROR_NONE;
     all->until_ms = until_ms;
@@ -465,7 +470,7 @@ enum error_code replay(struct store *store, const char *dir, struct backup_manif
     }
     code = code == ERROR_NONE ? read_files(all, store, before, error) : code;
     for (unsigned i = 0; i < manifest->n_shards; i++) {
-        struct replayed *shard = &all->shards[i];
+        struct replayed_shard *shard = &all->shards[i];
         if (shard->machine != NULL && code == ERROR_NONE) {
             code = finish_shard(all, shard, dir, told, error);
         }
@@ -473,8 +478,8 @@ enum error_code replay(struct store *store, const char *dir, struct backup_manif
             machine_close(shard->machine);
         }
     }
-    name_anew(manifest);
-    date_anew(manifest, until_ms);
+    derive_manifest_id(manifest);
+    set_manifest_time(manifest, until_ms);
     mem_free(before);
     mem_free(all);
     return code;

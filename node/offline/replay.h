@@ -9,7 +9,7 @@
 #include "backup/store/store.h"
 
 /* A slot and the shard that owns it, which a replayed split may change. */
-struct replay_only {
+struct replay_slot_filter {
     unsigned slot;
     unsigned shard;
 };
@@ -23,5 +23,5 @@ struct replay_only {
  * ERROR_MISSING: a gap, or the end of the archive, lies before that moment, or the archive omits a
  * shard; the message tells which moments can be had. */
 enum error_code replay(struct store *store, const char *dir, struct backup_manifest *manifest,
-                       uint64_t until_ms, struct replay_only *only, FILE *told,
+                       uint64_t until_ms, struct replay_slot_filter *only, FILE *told,
                        struct error *error);

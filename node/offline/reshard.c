@@ -42,8 +42,9 @@ static struct machine_options options_of(const struct resharding *all, const cha
                                     .level_max = release_level()};
 }
 
-static enum error_code take_from(const struct resharding *all, unsigned source,
-                                 struct machine *machine, unsigned shard, struct error *error) {
+static enum error_code copy_projects_from(const struct resharding *all, unsigned source,
+                                          struct machine *machine, unsigned shard,
+                                          struct error *error) {
     char path[PATH_MAX];
     struct machine *from;
     snprintf(path, sizeof path, "%s/%s", all->from, all->manifest->shards[source].file);
@@ -71,7 +72,7 @@ static enum error_code make_shard(const struct resharding *all, unsigned shard,
     shard_set_add(&own, shard);
     const struct shard_set sources = reshard_sources(own, all->n_shards, all->layout);
     SHARD_SET_EACH (i, &sources) {
-        code = code == ERROR_NONE ? take_from(all, i, machine, shard, error) : code;
+        code = code == ERROR_NONE ? copy_projects_from(all, i, machine, shard, error) : code;
     }
     const struct machine_state state = machine_state(machine);
     described->index = state.applied_index;

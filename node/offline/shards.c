@@ -15,30 +15,30 @@
 #include "os/files.h"
 #include "raft/identity.h"
 
-enum { PATH_SIZE = CONFIG_PATH_SIZE + 64, DONE = 0, NOT_DONE = 1, CACHE = 16 << 20 };
+enum { PATH_SIZE = CONFIG_PATH_SIZE + 64, EXIT_OK = 0, EXIT_FAILED = 1, CACHE_BYTES = 16 << 20 };
 
 struct shard_file {
     char path[PATH_SIZE];
     struct machine_options options;
 };
 
-static struct machine_options *describe(struct shard_file *file, const char *dir,
-                                        const struct identity *identity, unsigned shard) {
+static struct machine_options *init_shard_options(struct shard_file *file, const char *dir,
+                                                  const struct identity *identity, unsigned shard) {
     snprintf(file->path, sizeof file->path, "%s/shard-%u.db", dir, shard);
     file->options = (struct machine_options){.path = file->path,
                                              .cluster = identity->cluster,
                                              .shard = shard,
-                                             .filter_bytes = CACHE,
-                                             .rows_bytes = CACHE,
+                                             .filter_bytes = CACHE_BYTES,
+                                             .rows_bytes = CACHE_BYTES,
                                              .level_max = release_level()};
     return &file->options;
 }
 
-unsigned offline_count_shards(const char *dir, unsigned n_founded) {
+unsigned offline_count_shards(const char *dir, unsigned n_bootstrap_shards) {
     char path[PATH_SIZE];
     const struct machine_options options = {.path = path};
     unsigned n = LIMIT_SHARDS;
-    for (; n > n_founded; n--) {
+    for (; n > n_bootstrap_shards; n--) {
         snprintf(path, sizeof path, "%s/shard-%u.db", dir, n - 1);
         if (machine_exists(&options) || machine_has_pending_child(path)) {
             break;
@@ -64,40 +64,42 @@ static int run_locked(const char *dir,
     if (code != ERROR_NONE) {
         fprintf(stderr, "invoke-kvd: %s\n", error.message);
     }
-    return code == ERROR_NONE ? DONE : NOT_DONE;
+    return code == ERROR_NONE ? EXIT_OK : EXIT_FAILED;
 }
 
 /* --- export ----------------------------------------------------------------------------------- */
 
-struct wish {
+struct selection {
     const char *shard;
     const char *file;
 };
 
-static enum error_code check_wish(const struct wish *wish, unsigned n_shards, int64_t *shard,
-                                  struct error *error) {
-    if (!number_parse_integer(slice_of(wish->shard), shard) || *shard < 0 || *shard >= n_shards) {
+static enum error_code check_export_request(const struct selection *selection, unsigned n_shards,
+                                            int64_t *shard, struct error *error) {
+    if (!number_parse_integer(slice_of(selection->shard), shard) || *shard < 0 ||
+        *shard >= n_shards) {
         return error_set(error, ERROR_INVALID, "there is no shard %s: the node has shards 0 to %u",
-                         wish->shard, n_shards - 1);
+                         selection->shard, n_shards - 1);
     }
-    if (files_exists(wish->file, "")) {
-        return error_set(error, ERROR_INVALID, "%s already exists", wish->file);
+    if (files_exists(selection->file, "")) {
+        return error_set(error, ERROR_INVALID, "%s already exists", selection->file);
     }
     return ERROR_NONE;
 }
 
 static enum error_code export_shard(const char *dir, const struct identity *identity,
                                     const void *data, struct error *error) {
-    const struct wish *wish = data;
+    const struct selection *selection = data;
     struct machine *machine = NULL;
     struct shard_file file;
     int64_t shard;
     unsigned n_shards = offline_count_shards(dir, identity->n_shards);
-    enum error_code code = check_wish(wish, n_shards, &shard, error);
+    enum error_code code = check_export_request(selection, n_shards, &shard, error);
     if (code != ERROR_NONE) {
         return code;
     }
-    const struct machine_options *options = describe(&file, dir, identity, (unsigned)shard);
+    const struct machine_options *options =
+        init_shard_options(&file, dir, identity, (unsigned)shard);
     file.options.must_exist = true;
     if (machine_has_pending_child(options->path)) {
         return error_set(error, ERROR_MISSING,
@@ -112,7 +114,8 @@ static enum error_code export_shard(const char *dir, const struct identity *iden
     }
     code = machine_open(&machine, options, error);
     /* An initial member has every initial shard until its replica is removed. */
-    bool has_it = shard < identity->n_shards && identity->standing == IDENTITY_FOUNDER &&
+    bool has_it = shard < identity->n_shards &&
+                  identity->membership_state == IDENTITY_INITIAL_MEMBER &&
                   identity->floors[shard].index == 0;
     if (code == ERROR_NONE && machine_state(machine).applied_index == 0 && !has_it) {
         code = error_set(
@@ -120,34 +123,34 @@ static enum error_code export_shard(const char *dir, const struct identity *iden
             "this node has no replica of shard %u: invoke-kv cluster plan shows which nodes do",
             (unsigned)shard);
     }
-    code = code == ERROR_NONE ? machine_export(machine, wish->file, error) : code;
+    code = code == ERROR_NONE ? machine_export(machine, selection->file, error) : code;
     if (code == ERROR_NONE) {
         struct machine_state state = machine_state(machine);
         printf("shard %u: %" PRIu64 " keys as of entry %" PRIu64 ": sqlite3 %s\n", (unsigned)shard,
-               state.keys, state.applied_index, wish->file);
+               state.keys, state.applied_index, selection->file);
     }
     machine_close(machine);
     return code;
 }
 
 int offline_export(const char *dir, const char *shard, const char *file) {
-    struct wish wish = {.shard = shard, .file = file};
-    return run_locked(dir, export_shard, &wish);
+    struct selection selection = {.shard = shard, .file = file};
+    return run_locked(dir, export_shard, &selection);
 }
 
 /* --- downgrade -------------------------------------------------------------------------------- */
 
 /* Whether the shard is in the legacy format, because it was downgraded already or never
  * converted. */
-static bool is_old(const struct machine_options *options) {
+static bool is_legacy_format(const struct machine_options *options) {
     struct machine *machine = NULL;
-    bool is_old = !files_exists(options->path, ".received") &&
-                  machine_open_to_read(&machine, options, NULL) == ERROR_NONE &&
-                  machine_is_legacy(machine);
+    bool is_legacy_format = !files_exists(options->path, ".received") &&
+                            machine_open_to_read(&machine, options, NULL) == ERROR_NONE &&
+                            machine_is_legacy(machine);
     if (machine != NULL) {
         machine_abandon(machine);
     }
-    return is_old;
+    return is_legacy_format;
 }
 
 /* Raises the level that `data` points to if the entry enables a higher one. */
@@ -160,9 +163,9 @@ static enum error_code note_raised_level(void *data, const struct machine_entry 
     }
     enum error_code code = command_batch_decode(entry->payload, &batch, error);
     for (uint32_t i = 0; code == ERROR_NONE && i < batch.count; i++) {
-        struct command_origin origin;
+        struct gateway_request_id request_id;
         struct command command;
-        code = command_batch_next(&batch, &origin, &command, error);
+        code = command_batch_next(&batch, &request_id, &command, error);
         if (code == ERROR_NONE && command.kind == COMMAND_RAISE_LEVEL) {
             struct reader args = reader_make(command.args);
             uint64_t raised = bytes_get_u64(command_next_arg(&args).data);
@@ -177,8 +180,9 @@ static enum error_code find_level(const struct machine_options *options, struct 
                                   uint64_t *level, struct error *error) {
     struct machine *machine = NULL;
     /* Opening a legacy file for writing would convert it. */
-    enum error_code code = is_old(options) ? machine_open_to_read(&machine, options, error)
-                                           : machine_open(&machine, options, error);
+    enum error_code code = is_legacy_format(options)
+                               ? machine_open_to_read(&machine, options, error)
+                               : machine_open(&machine, options, error);
     if (code != ERROR_NONE) {
         return code;
     }
@@ -202,7 +206,8 @@ static enum error_code check_levels(const struct config *config, const struct id
     }
     log_add_groups(tool.log, n_shards);
     for (unsigned i = 0; i < n_shards && code == ERROR_NONE; i++) {
-        const struct machine_options *options = describe(&file, config->data_dir, identity, i);
+        const struct machine_options *options =
+            init_shard_options(&file, config->data_dir, identity, i);
         file.options.must_exist = log_state(tool.log, i).first > 1;
         code = machine_exists(options) ? find_level(options, &tool, level, error) : ERROR_NONE;
         if (code == ERROR_NONE && *level >= release_level()) {
@@ -217,11 +222,12 @@ static enum error_code check_levels(const struct config *config, const struct id
     return code;
 }
 
-static enum error_code write_old(const struct machine_options *options, struct error *error) {
+static enum error_code convert_to_legacy(const struct machine_options *options,
+                                         struct error *error) {
     struct machine *machine = NULL;
     /* Earlier releases would keep these. */
     (void)files_remove_all(options->path, SNAPSHOT_SUFFIX, NULL);
-    if (is_old(options)) {
+    if (is_legacy_format(options)) {
         /* Remove what a crash may have left. */
         enum error_code code = files_remove_all(options->path, ".converted", error);
         return code == ERROR_NONE ? lsm_remove_files(options->path, error) : code;
@@ -231,11 +237,11 @@ static enum error_code write_old(const struct machine_options *options, struct e
 }
 
 /* Checks every shard before it converts the first one. */
-static enum error_code go_back(const char *dir, const struct identity *identity, const void *data,
-                               struct error *error) {
+static enum error_code downgrade(const char *dir, const struct identity *identity, const void *data,
+                                 struct error *error) {
     struct shard_file file;
     uint64_t level = 0;
-    if (identity->standing == IDENTITY_RESTORING) {
+    if (identity->membership_state == IDENTITY_RESTORING) {
         return error_set(error, ERROR_VERSION,
                          "%s was restored by this release: to roll back, restore the backup with "
                          "the previous release. Nothing was changed",
@@ -246,15 +252,15 @@ static enum error_code go_back(const char *dir, const struct identity *identity,
         return code; /* every release that knows this level opens the files as they are */
     }
     for (unsigned i = 0; i < identity->n_shards && code == ERROR_NONE; i++) {
-        const struct machine_options *options = describe(&file, dir, identity, i);
-        code = machine_exists(options) ? write_old(options, error) : ERROR_NONE;
+        const struct machine_options *options = init_shard_options(&file, dir, identity, i);
+        code = machine_exists(options) ? convert_to_legacy(options, error) : ERROR_NONE;
     }
     return code;
 }
 
-int offline_go_back(const struct config *config) {
-    int status = run_locked(config->data_dir, go_back, config);
-    if (status == DONE) {
+int offline_downgrade(const struct config *config) {
+    int status = run_locked(config->data_dir, downgrade, config);
+    if (status == EXIT_OK) {
         printf("%s is ready for a downgrade; this release can also still open it\n",
                config->data_dir);
     }

@@ -13,7 +13,7 @@
 #include "node/offline/until.h"
 #include "os/fs.h"
 
-bool source_is_backup(const char *place) {
+bool source_is_single_backup(const char *place) {
     char path[PATH_MAX];
     struct stat there;
     int length = snprintf(path, sizeof path, "%s/backups", place);
@@ -22,7 +22,7 @@ bool source_is_backup(const char *place) {
 }
 
 /* The wall time of the newest entry in any shard. */
-static uint64_t clock_of(const struct backup_manifest *manifest) {
+static uint64_t newest_entry_wall_ms(const struct backup_manifest *manifest) {
     uint64_t clock_ms = 0;
     for (unsigned i = 0; i < manifest->n_shards; i++) {
         uint64_t own_ms = backup_wall_ms(&manifest->shards[i]);
@@ -37,22 +37,22 @@ static struct slice name_of(const struct backups_entry *entry) {
     enum { ID = 1 + 16 };
     struct slice cluster;
     int64_t begun_s;
-    bool good = (entry->whole || entry->partial) &&
+    bool good = (entry->is_complete || entry->partial) &&
                 backups_parse_path(entry->path, &cluster, &begun_s) && cluster.size > ID &&
                 cluster.data[cluster.size - ID] == '-';
     return good ? slice_make(cluster.data, cluster.size - ID) : slice_of("");
 }
 
 static bool is_candidate(const struct source *source, const struct backups_entry *entry) {
-    bool is_eligible =
-        entry->partial ? source->accepts_partial : entry->proved || !source->needs_proof;
+    bool is_eligible = entry->partial ? source->accepts_partial
+                                      : entry->restore_verified || !source->needs_verified;
     return source->is_single ||
            (is_eligible && slice_equal(name_of(entry), slice_of(source->cluster)));
 }
 
 /* --- choosing the cluster --------------------------------------------------------------------- */
 
-static bool has(const struct source *source, struct slice name) {
+static bool has_cluster_backup(const struct source *source, struct slice name) {
     bool found = false;
     for (size_t i = 0; i < source->backups.n && !found; i++) {
         found = name.size > 0 && slice_equal(name_of(&source->backups.entries[i]), name);
@@ -89,11 +89,11 @@ static enum error_code choose_cluster(struct source *source, const char *wished,
     enum error_code code = ERROR_NONE;
     const char *cluster = wished != NULL ? wished : own;
     unsigned n = list_names(source, &names);
-    if (wished == NULL && n == 1 && !has(source, slice_of(own))) {
+    if (wished == NULL && n == 1 && !has_cluster_backup(source, slice_of(own))) {
         cluster = (const char *)names.data;
         fprintf(stderr, "invoke-kvd: the target has backups of cluster %s only; using those\n",
                 cluster);
-    } else if (n > 0 && !has(source, slice_of(cluster))) {
+    } else if (n > 0 && !has_cluster_backup(source, slice_of(cluster))) {
         code = error_set(
             error, ERROR_MISSING,
             "the target has no backup of cluster %s, only of %s: choose one with --cluster NAME",
@@ -139,9 +139,9 @@ static enum error_code choose(struct source *source, struct error *error) {
             fprintf(stderr, "invoke-kvd: %s; trying the previous backup\n", error->message);
             continue;
         }
-        oldest_ms = code == ERROR_NONE ? clock_of(&source->manifest) : 0;
+        oldest_ms = code == ERROR_NONE ? newest_entry_wall_ms(&source->manifest) : 0;
         if (code != ERROR_NONE || oldest_ms <= source->until_ms) {
-            if (entry->corrupt_s != 0) {
+            if (entry->corruption_found_s != 0) {
                 fprintf(stderr,
                         "invoke-kvd: %s is marked as corrupt; it is used only if the files that "
                         "this restore needs match their checksums\n",
@@ -165,21 +165,22 @@ static enum error_code find_single(struct source *source, struct error *error) {
     return code == ERROR_MISSING ? ERROR_NONE : code;
 }
 
-enum error_code source_open(struct source *source, const struct source_wish *wish, const char *own,
-                            uint64_t until_ms, struct error *error) {
+enum error_code source_open(struct source *source, const struct source_request *selection,
+                            const char *own, uint64_t until_ms, struct error *error) {
     memset(source, 0, sizeof *source);
     source->until_ms = until_ms;
-    enum error_code code = store_open(wish->place, &source->store, error);
+    enum error_code code = store_open(selection->place, &source->store, error);
     code = code == ERROR_NONE ? backups_list(source->store, NULL, &source->backups, error) : code;
-    code = code == ERROR_NONE ? choose_cluster(source, wish->cluster, own, error) : code;
-    source->accepts_partial = wish->accepts_partial;
-    if (code == ERROR_NONE && source->backups.n == 0 && wish->accepts_partial) {
+    code = code == ERROR_NONE ? choose_cluster(source, selection->cluster, own, error) : code;
+    source->accepts_partial = selection->accepts_partial;
+    if (code == ERROR_NONE && source->backups.n == 0 && selection->accepts_partial) {
         code = find_single(source, error);
     }
     source->at = source->backups.n;
-    for (size_t i = 0; i < source->backups.n && wish->until == NULL; i++) {
+    for (size_t i = 0; i < source->backups.n && selection->until == NULL; i++) {
         const struct backups_entry *entry = &source->backups.entries[i];
-        source->needs_proof = source->needs_proof || (entry->proved && is_candidate(source, entry));
+        source->needs_verified =
+            source->needs_verified || (entry->restore_verified && is_candidate(source, entry));
     }
     return code == ERROR_NONE ? choose(source, error) : code;
 }
@@ -215,7 +216,7 @@ static enum error_code fetch_all(const struct source *source, const char *dir,
 }
 
 static enum error_code find_owner(const struct backup_manifest *manifest,
-                                  const struct layout *layout, struct replay_only *only,
+                                  const struct layout *layout, struct replay_slot_filter *only,
                                   struct error *error) {
     only->shard = layout->owners[only->slot];
     return backup_has_shard(manifest, only->shard)
@@ -226,8 +227,9 @@ static enum error_code find_owner(const struct backup_manifest *manifest,
 
 /* The last shard's metadata database identifies the slot's owner, so its data files are not
  * needed. */
-static enum error_code fetch_only(const struct source *source, struct replay_only *only,
-                                  const char *dir, struct error *error) {
+static enum error_code fetch_slot_owner(const struct source *source,
+                                        struct replay_slot_filter *only, const char *dir,
+                                        struct error *error) {
     const struct backup_manifest *manifest = &source->manifest;
     unsigned last = layout_last_shard(manifest);
     struct backup_shard database = manifest->shards[last];
@@ -254,8 +256,8 @@ static enum error_code fetch_only(const struct source *source, struct replay_onl
     return code == ERROR_NONE ? find_owner(manifest, &layout, only, error) : code;
 }
 
-static enum error_code fetch(const struct source *source, struct replay_only *only, const char *dir,
-                             struct error *error) {
+static enum error_code fetch(const struct source *source, struct replay_slot_filter *only,
+                             const char *dir, struct error *error) {
     backups_drop_fetched(dir);
     if (mkdir(dir, 0700) != 0) {
         return error_set_errno(error, errno, "cannot create %s", dir);
@@ -263,14 +265,14 @@ static enum error_code fetch(const struct source *source, struct replay_only *on
     if (only == NULL) {
         return fetch_all(source, dir, error);
     }
-    enum error_code code = fetch_only(source, only, dir, error);
+    enum error_code code = fetch_slot_owner(source, only, dir, error);
     return code == ERROR_NONE ? shard_check(dir, source->manifest.cluster, &source->manifest,
                                             only->shard, SHARD_CHECK_RECOUNT, NULL, error)
                               : code;
 }
 
-enum error_code source_fetch(struct source *source, struct replay_only *only, const char *dir,
-                             struct error *error) {
+enum error_code source_fetch(struct source *source, struct replay_slot_filter *only,
+                             const char *dir, struct error *error) {
     enum error_code code = fetch(source, only, dir, error);
     while (!source->is_single && (code == ERROR_CORRUPT || code == ERROR_MISSING)) {
         fprintf(stderr, "invoke-kvd: %s; trying the previous backup\n", error->message);

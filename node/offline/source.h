@@ -12,7 +12,7 @@ struct source {
     struct store *store;
     struct backups backups; /* all backups in the target */
     size_t at;              /* index of the chosen backup */
-    bool needs_proof;
+    bool needs_verified;
     bool accepts_partial;
     bool is_single; /* the target is one backup, which `backups` lists with an empty path */
     uint64_t until_ms;
@@ -21,10 +21,10 @@ struct source {
 };
 
 /* Whether `place` is the directory of a single backup rather than a backup target. */
-bool source_is_backup(const char *place);
+bool source_is_single_backup(const char *place);
 
 /* Selects what to restore from a backup target or a single backup. */
-struct source_wish {
+struct source_request {
     const char *place;
     const char *until; /* a point in time (until.h); NULL selects the newest backup */
     /* NULL selects the node's cluster or, if it has no backups, the only cluster that has any. */
@@ -36,13 +36,13 @@ struct source_wish {
  * the node's cluster. UNTIL_LATEST accepts any time, but prefers verified backups unless archived
  * entries will be replayed. Returns ERROR_MISSING if there is none. Call source_close() in either
  * case. */
-enum error_code source_open(struct source *source, const struct source_wish *wish, const char *own,
-                            uint64_t until_ms, struct error *error);
+enum error_code source_open(struct source *source, const struct source_request *selection,
+                            const char *own, uint64_t until_ms, struct error *error);
 void source_close(struct source *source);
 
 /* Creates `dir`, downloads the backup into it and checks the files. If the backup is corrupt, or a
  * slot has two owners or none, reports that and tries the previous backup. backups_drop_fetched()
  * removes the directory. Unless `only` is NULL, this fetches just the shard that has `only->slot`,
  * and sets `only->shard`. */
-enum error_code source_fetch(struct source *source, struct replay_only *only, const char *dir,
-                             struct error *error);
+enum error_code source_fetch(struct source *source, struct replay_slot_filter *only,
+                             const char *dir, struct error *error);

@@ -32,17 +32,18 @@ static enum error_code put_in_place(const char *dir, const char *file, unsigned 
     const struct machine_options options = {
         .path = path, .cluster = config->cluster, .shard = shard};
     const struct owner owner = owner_of(config->data_dir);
-    return owner_give(&owner, path) ? machine_stage(&options, is_ancestor, config->data_dir, error)
-                                    : error_set(error, ERROR_IO,
-                                                "cannot change the owner of %s to the node's user; "
-                                                "run the command as that user or as root",
-                                                path);
+    return owner_chown_directory(&owner, path)
+               ? machine_stage(&options, is_ancestor, config->data_dir, error)
+               : error_set(error, ERROR_IO,
+                           "cannot change the owner of %s to the node's user; "
+                           "run the command as that user or as root",
+                           path);
 }
 
-static enum error_code stage(struct source *source, struct replay_only wanted, const char *dir,
-                             const struct config *config, struct error *error) {
+static enum error_code stage(struct source *source, struct replay_slot_filter wanted,
+                             const char *dir, const struct config *config, struct error *error) {
     struct backup_manifest *manifest = &source->manifest;
-    struct replay_only found = wanted;
+    struct replay_slot_filter found = wanted;
     struct identity identity;
     enum error_code code = identity_read(config->data_dir, &identity, error);
     code = code == ERROR_NONE ? source_fetch(source, &found, dir, error) : code;
@@ -64,15 +65,15 @@ static enum error_code stage(struct source *source, struct replay_only wanted, c
                         found.shard != wanted.shard, config, error);
 }
 
-int offline_stage(const struct source_wish *wish, struct replay_only wanted,
+int offline_stage(const struct source_request *selection, struct replay_slot_filter wanted,
                   const struct config *config) {
     struct source *source = mem_zalloc(1, sizeof *source);
-    struct source_wish one_shard = *wish;
+    struct source_request one_shard = *selection;
     struct error error = {0};
     uint64_t until_ms = UNTIL_LATEST;
     char dir[CONFIG_PATH_SIZE + 32];
     snprintf(dir, sizeof dir, "%s/recovery-%u.download", config->data_dir, wanted.shard);
-    one_shard.until = wish->until != NULL ? wish->until : "latest";
+    one_shard.until = selection->until != NULL ? selection->until : "latest";
     one_shard.accepts_partial = true;
     enum error_code code = until_parse(one_shard.until, &until_ms, &error);
     if (code == ERROR_NONE) {

@@ -18,10 +18,10 @@ struct survivor {
  * replaced with its staged copy if the log continues that copy. Splits in the log are carried out,
  * because a child that the node created later would wait for the lost members. Raises `floor` to
  * cover every shard. After ERROR_CORRUPT, no entry has been applied. */
-enum error_code survivor_gather(const struct survivor *survivor, struct restore_floor *floor,
-                                struct error *error);
+enum error_code survivor_prepare_shards(const struct survivor *survivor,
+                                        struct restore_floor *floor, struct error *error);
 
-/* After survivor_gather(): applies the rest of each shard's log, gives the shard the Raft
+/* After survivor_prepare_shards(): applies the rest of each shard's log, gives the shard the Raft
  * configuration `members`, and moves it to the index `base`. */
-enum error_code survivor_take_over(const struct survivor *survivor, struct slice members,
-                                   uint64_t base, struct error *error);
+enum error_code survivor_become_sole_voter(const struct survivor *survivor, struct slice members,
+                                           uint64_t base, struct error *error);

@@ -19,12 +19,17 @@
 #include "raft/log/log_recover.h"
 
 /* The worst finding is the exit status. */
-enum { SOUND = 0, UNKNOWN = 1, DAMAGED = 2 };
+enum { VERIFY_OK = 0, VERIFY_INCOMPLETE = 1, VERIFY_CORRUPT = 2 };
 
-enum { PATH_SIZE = CONFIG_PATH_SIZE + 64, CACHE = 16 << 20, PIECE = 1 << 20, ALIGNMENT = 4096 };
+enum {
+    PATH_SIZE = CONFIG_PATH_SIZE + 64,
+    CACHE_BYTES = 16 << 20,
+    CHUNK_BYTES = 1 << 20,
+    ALIGNMENT = 4096
+};
 
 /* Direct I/O requires an aligned buffer. */
-static _Alignas(ALIGNMENT) uint8_t piece[PIECE];
+static _Alignas(ALIGNMENT) uint8_t piece[CHUNK_BYTES];
 /* Set if any file did not support direct I/O. */
 static bool trusted_cache;
 
@@ -33,10 +38,10 @@ static bool trusted_cache;
 static int report(const char *what, const struct error *error) {
     bool is_damage = error->code == ERROR_CORRUPT;
     printf("%s: %s: %s\n", what, is_damage ? "CORRUPT" : "NOT CHECKED", error->message);
-    return is_damage ? DAMAGED : UNKNOWN;
+    return is_damage ? VERIFY_CORRUPT : VERIFY_INCOMPLETE;
 }
 
-static int worse(int a, int b) {
+static int worse_status(int a, int b) {
     return a > b ? a : b;
 }
 
@@ -56,8 +61,8 @@ static ssize_t read_direct(int file, uint64_t offset, void *data, size_t size) {
     for (size_t some = 1; some > 0 && done < size; done += some) {
         size_t skipped = (size_t)((offset + done) % ALIGNMENT);
         size_t wanted = (skipped + size - done + ALIGNMENT - 1) / ALIGNMENT * ALIGNMENT;
-        ssize_t n =
-            pread(file, piece, wanted < PIECE ? wanted : PIECE, (off_t)(offset + done - skipped));
+        ssize_t n = pread(file, piece, wanted < CHUNK_BYTES ? wanted : CHUNK_BYTES,
+                          (off_t)(offset + done - skipped));
         if (n < 0) {
             return -1;
         }
@@ -69,13 +74,14 @@ static ssize_t read_direct(int file, uint64_t offset, void *data, size_t size) {
 }
 
 /* Compares a file's contents in the page cache with those on the disk. */
-static enum error_code compare_open(const char *path, int cached, int direct, struct error *error) {
-    uint8_t *expected = mem_alloc(PIECE);
+static enum error_code compare_cache_with_disk(const char *path, int cached, int direct,
+                                               struct error *error) {
+    uint8_t *expected = mem_alloc(CHUNK_BYTES);
     enum error_code code = ERROR_NONE;
     ssize_t n = 1;
     for (off_t at = 0; n > 0 && code == ERROR_NONE; at += n) {
-        n = pread(cached, expected, PIECE, at);
-        ssize_t on_disk = n < 0 ? n : pread(direct, piece, PIECE, at);
+        n = pread(cached, expected, CHUNK_BYTES, at);
+        ssize_t on_disk = n < 0 ? n : pread(direct, piece, CHUNK_BYTES, at);
         if (on_disk < 0) {
             code = error_set_errno(error, errno, "cannot read %s", path);
         } else if (on_disk != n || memcmp(expected, piece, (size_t)n) != 0) {
@@ -93,7 +99,7 @@ static enum error_code check_on_disk(void *data, const char *path, struct error 
     (void)data;
     int cached = open(path, O_RDONLY | O_CLOEXEC);
     int direct = cached >= 0 ? open_direct(path) : -1;
-    enum error_code code = direct >= 0 ? compare_open(path, cached, direct, error)
+    enum error_code code = direct >= 0 ? compare_cache_with_disk(path, cached, direct, error)
                                        : error_set_errno(error, errno, "cannot open %s", path);
     if (cached >= 0) {
         close(cached);
@@ -122,7 +128,7 @@ static int verify_log(const char *dir, const struct identity *identity, struct l
     }
     printf("log: %u segments: OK\n", recovery.n_segments);
     log_recovery_free(&recovery, true);
-    return SOUND;
+    return VERIFY_OK;
 }
 
 /* Terms must not decrease or exceed the current term. */
@@ -159,11 +165,11 @@ static enum error_code check_database(const struct machine_options *options,
 }
 
 /* Verifies the pending state of a split's child, which the next start installs or removes. */
-static int verify_birth(const char *name, struct machine_options options) {
+static int verify_pending_child(const char *name, struct machine_options options) {
     struct error error = {0};
     struct machine_state state = {0};
     if (!machine_has_pending_child(options.path)) {
-        return SOUND;
+        return VERIFY_OK;
     }
     char *path = machine_pending_child_path(options.path);
     options.path = path;
@@ -175,7 +181,7 @@ static int verify_birth(const char *name, struct machine_options options) {
     }
     printf("%s: created by a split at entry %" PRIu64 ", not opened yet: OK\n", name,
            state.applied_index + 1);
-    return SOUND;
+    return VERIFY_OK;
 }
 
 static int verify_shard(const char *dir, const struct identity *identity, unsigned shard,
@@ -189,17 +195,17 @@ static int verify_shard(const char *dir, const struct identity *identity, unsign
     struct machine_options options = {.path = path,
                                       .cluster = identity->cluster,
                                       .shard = shard,
-                                      .filter_bytes = CACHE,
+                                      .filter_bytes = CACHE_BYTES,
                                       .level_max = release_level()};
     struct log_group_state log = log_index_state(index, shard);
-    int birth = verify_birth(name, options);
-    if (birth != SOUND) {
+    int birth = verify_pending_child(name, options);
+    if (birth != VERIFY_OK) {
         *is_repairable = false;
         return birth;
     }
     if (log.last == 0 && !machine_exists(&options)) {
         printf("%s: empty: OK\n", name); /* the shard may be placed on other nodes */
-        return SOUND;
+        return VERIFY_OK;
     }
     options.must_exist = log.first > 1;
     enum error_code code = check_database(&options, &state, &error);
@@ -223,7 +229,7 @@ static int verify_shard(const char *dir, const struct identity *identity, unsign
            " keys, %" PRIu64 " bytes, digest %016" PRIx64 ", last entry's term %" PRIu64 ": OK\n",
            name, log.term, log.last, state.applied_index, state.keys, state.used_bytes,
            state.digest, last != NULL ? last->term : state.applied_term);
-    return SOUND;
+    return VERIFY_OK;
 }
 
 static int verify_peers(const char *dir, const struct identity *identity) {
@@ -233,41 +239,42 @@ static int verify_peers(const char *dir, const struct identity *identity) {
         return report("peers", &error);
     }
     known_peers_free(&peers);
-    return SOUND;
+    return VERIFY_OK;
 }
 
 static int verify_restore(const char *dir, const struct identity *identity) {
     struct restore_record record;
     struct error error = {0};
-    bool must_exist = identity->standing == IDENTITY_RESTORING;
+    bool must_exist = identity->membership_state == IDENTITY_RESTORING;
     return restore_file_load(dir, must_exist, &record, &error) == ERROR_NONE
-               ? SOUND
+               ? VERIFY_OK
                : report("restore", &error);
 }
 
-static int verify_taken(const char *dir, const struct identity *identity) {
+static int verify_locked_directory(const char *dir, const struct identity *identity) {
     static const char *const verdicts[] = {
-        [SOUND] = "all checks passed",
-        [UNKNOWN] = "no corruption was found, but not everything could be checked: see above",
-        [DAMAGED] =
+        [VERIFY_OK] = "all checks passed",
+        [VERIFY_INCOMPLETE] =
+            "no corruption was found, but not everything could be checked: see above",
+        [VERIFY_CORRUPT] =
             "corruption found: do not start this node; replace it (invoke-kv cluster replace)",
     };
     struct log_index *index = log_index_new(identity->n_shards, 0);
     int status = verify_peers(dir, identity);
-    status = worse(status, verify_restore(dir, identity));
+    status = worse_status(status, verify_restore(dir, identity));
     int log = verify_log(dir, identity, index);
-    status = worse(status, log);
-    bool is_repairable = status == SOUND; /* A node can rebuild only its shard files. */
+    status = worse_status(status, log);
+    bool is_repairable = status == VERIFY_OK; /* A node can rebuild only its shard files. */
     log_index_add_groups(index, offline_count_shards(dir, identity->n_shards));
-    for (unsigned i = 0; i < log_index_groups(index) && log == SOUND; i++) {
-        status = worse(status, verify_shard(dir, identity, i, index, &is_repairable));
+    for (unsigned i = 0; i < log_index_groups(index) && log == VERIFY_OK; i++) {
+        status = worse_status(status, verify_shard(dir, identity, i, index, &is_repairable));
     }
     log_index_free(index);
     if (trusted_cache) {
         puts("this file system does not support direct reads: if a sync has failed since boot, the "
              "page cache may hide corruption on the disk");
     }
-    puts(status == DAMAGED && is_repairable
+    puts(status == VERIFY_CORRUPT && is_repairable
              ? "corruption found in shard files only: if another node has a healthy replica, start "
                "this node, which rebuilds them when it next reads or scrubs them (see "
                "docs/corruption.md)"
@@ -286,12 +293,12 @@ int offline_verify(const char *dir) {
     code = code == ERROR_NONE ? identity_lock(dir, &lock, &error) : code;
     if (code != ERROR_NONE) {
         fprintf(stderr, "invoke-kvd: %s\n", error.message);
-        return UNKNOWN;
+        return VERIFY_INCOMPLETE;
     }
     printf(
         "identity: cluster %s (%016" PRIx64 "), node %" PRIu64 ", %u shards, %" PRIu64 " starts\n",
         identity.cluster, identity.cluster_id, identity.node_id, identity.n_shards, identity.boot);
-    int status = verify_taken(dir, &identity);
+    int status = verify_locked_directory(dir, &identity);
     close(lock);
     return status;
 }

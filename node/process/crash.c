@@ -128,9 +128,9 @@ static void on_crash(int number, siginfo_t *info, void *context) {
     used = append(line, used, sizeof line, release_name());
     used = append(line, used, sizeof line, " build_id=");
     used = append(line, used, sizeof line, build_id);
-    used = append(line, used, sizeof line, assert_has_explained() ? "\n" : "\nbacktrace:\n");
+    used = append(line, used, sizeof line, assert_has_printed_trace() ? "\n" : "\nbacktrace:\n");
     ssize_t written = write(STDERR_FILENO, line, used);
-    if (written > 0 && !assert_has_explained()) {
+    if (written > 0 && !assert_has_printed_trace()) {
         backtrace_symbols_fd(frames, backtrace(frames, FRAMES), STDERR_FILENO);
     }
     /* The handler was reset when it was entered. */

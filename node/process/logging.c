@@ -308,7 +308,7 @@ void say(enum say_level level, const char *event, const char *format, ...) {
         line_build(line + prefix, sizeof line - prefix, unix_ms, level, event, format, &arguments);
     va_end(arguments.list);
 
-    recent_note(unix_ms, slice_make(line + prefix, size));
+    recent_log_add(unix_ms, slice_make(line + prefix, size));
     /* Write errors are ignored, because there is nowhere to report them. */
     ssize_t written;
     do {

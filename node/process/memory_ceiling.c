@@ -2,7 +2,13 @@
 
 /* Thresholds in sixteenths of the limit. Requests are rejected at the higher value of each pair,
  * and accepted again below the lower. */
-enum { WRITES_RESUME = 11, WRITES_STOP = 12, READS_RESUME = 13, READS_STOP = 14, PARTS = 16 };
+enum {
+    WRITES_RESUME = 11,
+    WRITES_STOP = 12,
+    READS_RESUME = 13,
+    READS_STOP = 14,
+    THRESHOLD_DENOMINATOR = 16
+};
 
 void memory_ceiling_init(struct memory_ceiling *ceiling, uint64_t max) {
     *ceiling = (struct memory_ceiling){.max = max, .level = MEMORY_ENOUGH};
@@ -21,9 +27,9 @@ void memory_ceiling_measure(struct memory_ceiling *ceiling, uint64_t resident, u
     (void)memory_ceiling_level(ceiling, counted, expected);
 }
 
-static bool is_over(const struct memory_ceiling *ceiling, uint64_t used, unsigned begins,
-                    unsigned ends, bool was_over) {
-    return used >= ceiling->max / PARTS * (was_over ? begins : ends);
+static bool exceeds_threshold(const struct memory_ceiling *ceiling, uint64_t used, unsigned begins,
+                              unsigned ends, bool was_over) {
+    return used >= ceiling->max / THRESHOLD_DENOMINATOR * (was_over ? begins : ends);
 }
 
 enum memory_level memory_ceiling_level(struct memory_ceiling *ceiling, uint64_t counted,
@@ -32,10 +38,11 @@ enum memory_level memory_ceiling_level(struct memory_ceiling *ceiling, uint64_t 
         return MEMORY_ENOUGH;
     }
     uint64_t used = memory_ceiling_used(ceiling, counted) + expected;
-    if (is_over(ceiling, used, READS_RESUME, READS_STOP, ceiling->level >= MEMORY_NO_DATA)) {
-        ceiling->level = MEMORY_NO_DATA;
-    } else if (is_over(ceiling, used, WRITES_RESUME, WRITES_STOP,
-                       ceiling->level >= MEMORY_NO_WRITES)) {
+    if (exceeds_threshold(ceiling, used, READS_RESUME, READS_STOP,
+                          ceiling->level >= MEMORY_NO_READS_OR_WRITES)) {
+        ceiling->level = MEMORY_NO_READS_OR_WRITES;
+    } else if (exceeds_threshold(ceiling, used, WRITES_RESUME, WRITES_STOP,
+                                 ceiling->level >= MEMORY_NO_WRITES)) {
         ceiling->level = MEMORY_NO_WRITES;
     } else {
         ceiling->level = MEMORY_ENOUGH;

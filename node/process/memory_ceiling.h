@@ -13,8 +13,8 @@
 
 enum memory_level {
     MEMORY_ENOUGH,
-    MEMORY_NO_WRITES, /* writes are refused */
-    MEMORY_NO_DATA    /* key reads are refused too; status commands still work */
+    MEMORY_NO_WRITES,         /* writes are refused */
+    MEMORY_NO_READS_OR_WRITES /* key reads are refused too; status commands still work */
 };
 
 struct memory_ceiling {

@@ -10,7 +10,7 @@ struct recent_line {
     uint32_t kind; /* a hash of the event's name */
     bool is_important;
     size_t size;
-    char text[RECENT_SIZE];
+    char text[RECENT_LINE_SIZE];
 };
 
 static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
@@ -27,7 +27,7 @@ static struct slice event_of(struct slice text) {
     return slice_cut(&text, '"');
 }
 
-bool recent_is_important(struct slice text) {
+bool recent_log_is_important(struct slice text) {
     static const char *const changes[] = {"started",
                                           "corrupt replica rebuilt",
                                           "a shard was split",
@@ -81,7 +81,7 @@ static void add_line(uint64_t unix_ms, struct slice text) {
     struct slice event = event_of(text);
     lines[n_lines] = (struct recent_line){.unix_ms = unix_ms,
                                           .kind = crc32c(0, event.data, event.size),
-                                          .is_important = recent_is_important(text),
+                                          .is_important = recent_log_is_important(text),
                                           .size = text.size};
     memcpy(lines[n_lines++].text, text.data, text.size);
     unsigned evicted = choose_eviction();
@@ -91,7 +91,7 @@ static void add_line(uint64_t unix_ms, struct slice text) {
     }
 }
 
-void recent_note(uint64_t unix_ms, struct slice line) {
+void recent_log_add(uint64_t unix_ms, struct slice line) {
     static const char begin[] = "level=";
     const uint8_t *at = memmem(line.data, line.size, begin, sizeof begin - 1);
     if (at == NULL || slice_contains(line, " peer=")) {
@@ -101,13 +101,13 @@ void recent_note(uint64_t unix_ms, struct slice line) {
     while (text.size > 0 && text.data[text.size - 1] == '\n') {
         text.size--;
     }
-    text.size = text.size < RECENT_SIZE ? text.size : RECENT_SIZE;
+    text.size = text.size < RECENT_LINE_SIZE ? text.size : RECENT_LINE_SIZE;
     pthread_mutex_lock(&mutex);
     add_line(unix_ms, text);
     pthread_mutex_unlock(&mutex);
 }
 
-void recent_write(struct buffer *out) {
+void recent_log_write(struct buffer *out) {
     pthread_mutex_lock(&mutex);
     for (unsigned i = 0; i < n_lines; i++) {
         buffer_printf(out, "event:%" PRIu64 " ", lines[i].unix_ms);

@@ -14,4 +14,4 @@ const char *release_name(void);
 uint32_t release_level(void);
 
 /* Whether nodes of these levels may run side by side. */
-bool release_is_neighbour(uint32_t level, uint32_t other);
+bool release_is_compatible(uint32_t level, uint32_t other);

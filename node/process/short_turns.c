@@ -19,7 +19,7 @@ struct attributes {
     uint64_t period_ns;
 };
 
-bool short_turns_ask(void) {
+bool request_short_time_slices(void) {
     struct attributes attributes = {0};
     if (syscall(SYS_sched_getattr, 0, &attributes, (unsigned)sizeof attributes, 0) != 0) {
         return false;

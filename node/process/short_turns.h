@@ -9,4 +9,4 @@
 
 /* Applies to the calling thread and is not inherited. Returns false if the request is denied.
  * Kernels before 6.12 ignore it. */
-bool short_turns_ask(void);
+bool request_short_time_slices(void);

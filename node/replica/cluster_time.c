@@ -68,7 +68,7 @@ void cluster_time_follow(struct cluster_time *clock, uint64_t time_ms, uint64_t 
     clock->anchored = true;
 }
 
-void cluster_time_open(struct cluster_time *clock, uint64_t now_ms) {
+void cluster_time_begin_opening(struct cluster_time *clock, uint64_t now_ms) {
     clock->opening = true;
     clock->opening_since_ms = now_ms;
     clock->n_samples = 0;
@@ -105,7 +105,7 @@ static uint64_t median_wall(const struct cluster_time *clock) {
     return walls[(clock->n_samples - 1) / 2];
 }
 
-bool cluster_time_settle(struct cluster_time *clock, unsigned n_voters, uint64_t now_ms) {
+bool cluster_time_try_open(struct cluster_time *clock, unsigned n_voters, uint64_t now_ms) {
     if (!clock->opening) {
         return true;
     }

@@ -76,13 +76,13 @@ uint64_t cluster_time_estimate(const struct cluster_time *clock, uint64_t now_ms
  * restart, or 0 if that is unknown. */
 uint64_t cluster_time_by_wall(uint64_t wall_ms, int64_t offset_ms);
 
-/* Call this when the replica becomes leader. The clock is unusable until cluster_time_settle()
+/* Call this when the replica becomes leader. The clock is unusable until cluster_time_try_open()
  * returns true. */
-void cluster_time_open(struct cluster_time *clock, uint64_t now_ms);
+void cluster_time_begin_opening(struct cluster_time *clock, uint64_t now_ms);
 /* Records the clock of a voter, which may be this node. */
 void cluster_time_sample(struct cluster_time *clock, const struct cluster_time_sample *sample);
 /* Tries to open the clock with the samples so far. Returns true once it is open. */
-bool cluster_time_settle(struct cluster_time *clock, unsigned n_voters, uint64_t now_ms);
+bool cluster_time_try_open(struct cluster_time *clock, unsigned n_voters, uint64_t now_ms);
 /* Moves a leader's open clock 1 ms towards `wall_ms`, if the slew rate allows it. Called often. */
 void cluster_time_slew(struct cluster_time *clock, uint64_t wall_ms, uint64_t now_ms);
 /* Call this when the replica loses the leadership. */

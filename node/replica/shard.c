@@ -6,7 +6,7 @@
 #include "base/mem.h"
 #include "node/replica/shard_internal.h"
 
-/* The events that shard_take() has not returned yet. */
+/* The events that shard_take_event() has not returned yet. */
 struct shard_events {
     struct list_node applied;     /* finished jobs */
     struct shard_event installed; /* index 0 if there is none */
@@ -53,7 +53,7 @@ void shard_init(struct shard *shard, const struct shard_options *options,
     shard->group = options->group;
     shard->state = state;
     shard->settled = state.applied_index;
-    shard->room = workers_initial_room(options->workers, options->number);
+    shard->room = workers_initial_disk_usage(options->workers, options->number);
     shard_set_durable(shard, &state, workers_initial_config(options->workers, options->number));
     shard->events = mem_zalloc(1, sizeof *shard->events);
     list_init(&shard->events->applied);
@@ -106,7 +106,7 @@ bool shard_take_new_slots(struct shard *shard, struct slot_map *slots) {
     return true;
 }
 
-void shard_take_state(struct shard *shard, const struct job *job) {
+void shard_adopt_job_state(struct shard *shard, const struct job *job) {
     if (job->has_halted) {
         return;
     }
@@ -126,7 +126,7 @@ void shard_set_durable(struct shard *shard, const struct machine_state *state,
 }
 
 void shard_replace_state(struct shard *shard, const struct job *job, struct slice config) {
-    shard_take_state(shard, job);
+    shard_adopt_job_state(shard, job);
     shard->room = job->room;
     if (job->state.applied_index > shard->settled) {
         shard->settled = job->state.applied_index;
@@ -164,11 +164,11 @@ void shard_resume_after_job(struct shard *shard) {
     }
 }
 
-void shard_on_group(struct shard *shard, const struct group_event *event) {
+void shard_on_group_event(struct shard *shard, const struct group_event *event) {
     switch (event->kind) {
     case GROUP_ROLE_CHANGED:
         shard_update_last_resort(shard);
-        shard_follow_role(shard);
+        shard_on_role_change(shard);
         return;
     case GROUP_INSTALLED:
         shard_end_installing(shard);
@@ -177,8 +177,8 @@ void shard_on_group(struct shard *shard, const struct group_event *event) {
         shard_apply_committed(shard);
         shard_note_reads(shard);
         return;
-    case GROUP_CLOCK_TOLD:
-        shard_take_clock(shard, event->node, &event->clock);
+    case GROUP_CLOCK_REPORTED:
+        shard_on_clock_report(shard, event->node, &event->clock);
         return;
     case GROUP_READS_CONFIRMED:
         shard_note_reads(shard);
@@ -189,7 +189,7 @@ void shard_on_group(struct shard *shard, const struct group_event *event) {
     }
 }
 
-bool shard_take(struct shard *shard, struct shard_event *event) {
+bool shard_take_event(struct shard *shard, struct shard_event *event) {
     struct list_node *first = list_first(&shard->events->applied);
     *event = (struct shard_event){0};
     if (shard->events->installed.index > 0) { /* A snapshot precedes the entries after it. */

@@ -24,7 +24,7 @@ struct shard_port {
     /* Closes a snapshot that will not be sent. */
     void (*drop_snapshot)(void *data, struct snapshot_file *file);
     /* Returns the disk space that a snapshot may use. */
-    uint64_t (*room_bytes)(void *data);
+    uint64_t (*snapshot_space_bytes)(void *data);
     /* Removes an unwanted file and everything that was unpacked from it. */
     void (*discard)(void *data, const char *path);
     /* Returns the database path for the child of a SPLIT entry, which the caller frees. Returns
@@ -59,7 +59,7 @@ struct shard_event {
 
 /* The unflushed work that a node would have to replay after a crash. All shards share this budget,
  * because they share the CPU and the disk during a restart. */
-struct shard_replay {
+struct replay_budget {
     unsigned shards;       /* the number of local replicas, at least 1 */
     uint64_t us;           /* the sum of their machine_state.replay_us */
     uint64_t change_us;    /* the sum of their machine_state.change_us */
@@ -78,7 +78,7 @@ enum { SHARD_REPLAY_MAX_US = 3000000 };
 
 /* Returns the bytes of entries that all shards together may accumulate before their logs are
  * truncated. The budget stops growing at eight shards. */
-static inline uint64_t shard_log_budget(const struct shard_replay *replay,
+static inline uint64_t shard_log_budget(const struct replay_budget *replay,
                                         uint64_t snapshot_log_bytes) {
     enum { FEW_SHARDS = 8 };
     return snapshot_log_bytes * (replay->shards < FEW_SHARDS ? replay->shards : FEW_SHARDS);
@@ -92,9 +92,10 @@ struct shard_options {
     struct group *group;
     struct workers *workers; /* the threads that run state machine jobs */
     struct shard_port port;
-    struct shard_replay *replay;
-    struct shard_set *with_events; /* contains this shard while it has events for shard_take() */
-    uint64_t snapshot_log_bytes;   /* a shard's share of shard_log_budget() */
+    struct replay_budget *replay;
+    struct shard_set
+        *with_events; /* contains this shard while it has events for shard_take_event() */
+    uint64_t snapshot_log_bytes; /* a shard's share of shard_log_budget() */
     unsigned trailing_entries;
     uint64_t catch_up_log;     /* the limit for replay->missed_bytes */
     uint64_t quarantine_size;  /* The files of a larger replica are not kept after a rebuild. */
@@ -200,10 +201,10 @@ void shard_set_placed(struct shard *shard, bool is_placed);
 bool shard_take_new_slots(struct shard *shard, struct slot_map *slots);
 
 /* Handles an event of the shard's Raft group. */
-void shard_on_group(struct shard *shard, const struct group_event *event);
+void shard_on_group_event(struct shard *shard, const struct group_event *event);
 
 /* Takes the next event, or returns false. Call this at the end of each loop iteration. */
-bool shard_take(struct shard *shard, struct shard_event *event);
+bool shard_take_event(struct shard *shard, struct shard_event *event);
 
 void shard_tick(struct shard *shard, uint64_t now_ms);
 
@@ -235,7 +236,7 @@ bool shard_knows_time(const struct shard *shard);
 /* Fills in this replica's clock for a Raft message. */
 void shard_clock(const struct shard *shard, struct group_clock *clock);
 /* Returns the last index that was passed to the state machine. A read job submitted now sees it. */
-uint64_t shard_enqueued(const struct shard *shard);
+uint64_t shard_enqueued_index(const struct shard *shard);
 
 /* Returns the feature level of this node's pending proposal, or 0. */
 unsigned shard_proposed_level(const struct shard *shard);
@@ -279,15 +280,16 @@ void shard_request_truncation(struct shard *shard);
 /* Starts a snapshot for a backup, or returns false if that is not possible now. `on_pinned`
  * receives the result, and may take ownership of job->snapshot_file. If job->code is ERROR_NONE,
  * the caller must call shard_unpin_backup() later. */
-bool shard_pin_backup(struct shard *shard, bool wants_old_form,
+bool shard_pin_backup(struct shard *shard, bool wants_legacy_format,
                       void (*on_pinned)(void *data, struct job *job), void *data);
 void shard_unpin_backup(struct shard *shard);
 
 /* Whether the replica has log entries or a state. */
 bool shard_has_data(const struct shard *shard);
-/* Whether the replica is idle and group_may_vacate() allows its removal. */
+/* Whether the replica is idle and group_may_discard_log() allows its removal. */
 bool shard_may_remove(const struct shard *shard, struct log_position floor);
-/* Removes the log and the state (see group_vacate()), and then restarts the empty Raft group. */
+/* Removes the log and the state (see group_discard_log()), and then restarts the empty Raft group.
+ */
 void shard_remove(struct shard *shard, struct log_position floor);
 
 /* Corruption: see shard_quarantine.c. */

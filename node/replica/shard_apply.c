@@ -10,7 +10,7 @@ enum {
     APPLY_BYTES_OUT = 32 << 20 /* bytes of all jobs in flight */
 };
 
-enum { GATEWAYS = 4, GATEWAY_MS = 10000 };
+enum { TRACKED_GATEWAYS_MAX = 4, GATEWAY_RETENTION_MS = 10000 };
 
 struct shard_applier {
     uint64_t next; /* the index of the next entry to submit */
@@ -21,7 +21,7 @@ struct shard_applier {
     struct gateway {
         uint64_t node;
         uint64_t until_ms;
-    } gateways[GATEWAYS]; /* see shard_keep_outcomes_of() */
+    } gateways[TRACKED_GATEWAYS_MAX]; /* see shard_keep_outcomes_of() */
 };
 
 void shard_applier_init(struct shard *shard) {
@@ -81,7 +81,7 @@ static void apply_done(struct job *job) {
     if (job->state.unflushed_bytes > counted) {
         shard->options.replay->inflow.bytes += job->state.unflushed_bytes - counted;
     }
-    shard_take_state(shard, job);
+    shard_adopt_job_state(shard, job);
     shard_note_applied(shard);
     uint64_t last = job->state.applied_index;
     if (last > shard->settled) {
@@ -111,7 +111,7 @@ static void set_wall_offset(const struct shard *shard, struct job *job) {
 static struct gateway *find_gateway(const struct shard *shard, uint64_t node) {
     struct gateway *gateways = shard->applier->gateways;
     struct gateway *oldest = gateways;
-    for (unsigned i = 0; i < GATEWAYS; i++) {
+    for (unsigned i = 0; i < TRACKED_GATEWAYS_MAX; i++) {
         if (gateways[i].node == node) {
             return &gateways[i];
         }
@@ -122,7 +122,8 @@ static struct gateway *find_gateway(const struct shard *shard, uint64_t node) {
 
 void shard_keep_outcomes_of(struct shard *shard, uint64_t node) {
     if (node != 0) {
-        *find_gateway(shard, node) = (struct gateway){node, shard_now_ms(shard) + GATEWAY_MS};
+        *find_gateway(shard, node) =
+            (struct gateway){node, shard_now_ms(shard) + GATEWAY_RETENTION_MS};
     }
 }
 
@@ -148,8 +149,8 @@ static struct job *new_apply(struct shard *shard, unsigned capacity) {
     job->events.limit_bytes = shard->options.feed_bytes;
     job->events.after = shard->settled;
     job->settled = shard->settled;
-    job->answer_term = group_role(shard->group) == GROUP_LEADER ? group_term(shard->group) : 0;
-    job->is_unplaced = !shard->is_placed;
+    job->reply_term = group_role(shard->group) == GROUP_LEADER ? group_term(shard->group) : 0;
+    job->is_on_all_nodes = !shard->is_placed;
     list_voters(shard, job);
     set_wall_offset(shard, job);
     return job;
@@ -173,7 +174,8 @@ static void submit_apply(struct shard *shard, struct job *job) {
 
 /* A SPLIT entry needs a job of its own. */
 static bool is_split(const struct log_entry *entry) {
-    return entry->kind == LOG_ENTRY_COMMAND && machine_entry_splits(payload_slice(entry->payload));
+    return entry->kind == LOG_ENTRY_COMMAND &&
+           machine_entry_is_split(payload_slice(entry->payload));
 }
 
 /* Returns how many of these entries belong to the next job. */
@@ -190,8 +192,8 @@ struct fetch {
     uint64_t epoch;
 };
 
-static void fetched(void *data, enum error_code code, uint64_t first, struct log_entry *entries,
-                    unsigned n) {
+static void on_entries_fetched(void *data, enum error_code code, uint64_t first,
+                               struct log_entry *entries, unsigned n) {
     struct fetch *fetch = data;
     struct shard *shard = fetch->shard;
     bool current = fetch->epoch == shard->applier->fetch_epoch;
@@ -231,8 +233,8 @@ static void fetch_entries(struct shard *shard, uint64_t last) {
     fetch->epoch = shard->applier->fetch_epoch;
     shard->applier->is_fetching = true;
     log_read(shard->options.log, shard->options.number, shard->applier->next,
-             n < APPLY_ENTRIES ? (unsigned)n : APPLY_ENTRIES, THRESHOLD(APPLY_BYTES), fetched,
-             fetch);
+             n < APPLY_ENTRIES ? (unsigned)n : APPLY_ENTRIES, THRESHOLD(APPLY_BYTES),
+             on_entries_fetched, fetch);
 }
 
 /* A full memtable stops only jobs that have not been submitted yet. Each member in an entry can
@@ -254,10 +256,10 @@ static bool can_apply(const struct shard *shard, uint64_t commit) {
 
 /* Keeps entries cached until they are applied here and stored by all responsive followers. */
 static void keep_entries_cached(struct shard *shard) {
-    uint64_t held = group_held_by_followers(shard->group);
+    uint64_t held = group_min_follower_match(shard->group);
     uint64_t next =
-        shard_is_bypassed(shard) ? group_commit(shard->group) + 1 : shard->applier->next;
-    log_expect(shard->options.log, shard->options.number, held < next ? held + 1 : next);
+        shard_is_bypassed(shard) ? group_commit_index(shard->group) + 1 : shard->applier->next;
+    log_keep_cached_from(shard->options.log, shard->options.number, held < next ? held + 1 : next);
 }
 
 /* Applies `entry` and the cached entries after it. Takes over the entry's reference. */
@@ -281,14 +283,14 @@ static void apply_cached(struct shard *shard, struct log_entry entry, uint64_t c
 }
 
 void shard_apply_committed(struct shard *shard) {
-    uint64_t commit = group_commit(shard->group);
+    uint64_t commit = group_commit_index(shard->group);
     if (shard_is_quarantined(shard) && shard_lead_term(shard) == 0) {
         commit = shard->apply_limit;
     } else if (shard->known_commit > commit) {
         commit = shard->known_commit;
     }
     if (shard->recovery.step == RECOVERY_APPLYING) {
-        commit = group_last(shard->group);
+        commit = group_last_index(shard->group);
     } else if (shard->recovery.step == RECOVERY_REPLAYING) {
         commit = shard->settled;
     }
@@ -306,6 +308,6 @@ void shard_apply_committed(struct shard *shard) {
     }
 }
 
-uint64_t shard_enqueued(const struct shard *shard) {
+uint64_t shard_enqueued_index(const struct shard *shard) {
     return shard->applier->next - 1;
 }

@@ -24,7 +24,7 @@ struct expiry_step shard_expiry_step(const struct shard *shard) {
     return (struct expiry_step){.index = shard->expiry->index, .time_ms = shard->expiry->time_ms};
 }
 
-bool shard_has_expired(const struct shard *shard, uint64_t time_ms) {
+bool shard_may_need_purge(const struct shard *shard, uint64_t time_ms) {
     return shard->state.next_expiry_ms > 0 && shard->state.next_expiry_ms <= time_ms;
 }
 
@@ -47,7 +47,7 @@ static bool tick_fits(const struct shard *shard) {
 
 /* A new leader serves nothing before its clock has advanced, so it may use the log's reserve. */
 static bool may_propose(const struct shard *shard) {
-    return shard_has_opened(shard) && !group_is_transferring(shard->group) &&
+    return shard_has_open_clock(shard) && !group_is_transferring(shard->group) &&
            (shard_opening_awaits_clock(shard) || tick_fits(shard));
 }
 
@@ -64,7 +64,7 @@ static void search_done(struct job *job) {
         assert_fatal("shard %u: cannot search for expired keys: %s", shard->options.number,
                      job->error.message);
     }
-    shard_take_state(shard, job);
+    shard_adopt_job_state(shard, job);
     bool is_usable = expiry->search_term == shard_lead_term(shard) && may_propose(shard) &&
                      log_has_space(shard->options.log);
     expiry->search_term = 0;
@@ -95,10 +95,10 @@ static void begin_search(struct shard *shard, uint64_t now_ms) {
 static bool step_is_due(const struct shard *shard, uint64_t now_ms) {
     const struct shard_expiry *expiry = shard->expiry;
     return clock_is_awaited(shard) || expiry->must_restart ||
-           shard_has_expired(shard, expiry->time_ms) ||
+           shard_may_need_purge(shard, expiry->time_ms) ||
            ((now_ms >= expiry->began_ms + shard->options.tick_ms ||
              shard->state.garbage_ms > expiry->time_ms) &&
-            shard_has_expired(shard, cluster_time_estimate(&shard->clock, now_ms)));
+            shard_may_need_purge(shard, cluster_time_estimate(&shard->clock, now_ms)));
 }
 
 static bool step_is_in_flight(const struct shard *shard) {
@@ -132,7 +132,7 @@ void shard_await_clock(struct shard *shard, uint64_t time_ms) {
 bool shard_clock_lacks_space(const struct shard *shard) {
     enum { COMMIT_WAIT_MS = 1000 };
     const struct shard_expiry *expiry = shard->expiry;
-    return !tick_fits(shard) || (group_commit(shard->group) < expiry->index &&
+    return !tick_fits(shard) || (group_commit_index(shard->group) < expiry->index &&
                                  shard_now_ms(shard) >= expiry->began_ms + COMMIT_WAIT_MS &&
                                  !group_quorum_has_space(shard->group));
 }

@@ -7,13 +7,13 @@
 #include "node/replica/shard_internal.h"
 
 enum {
-    IDLE_MS = 10000,           /* idle time before a flush, so that a burst needs only one */
-    LOW_DISK_IDLE_MS = 200,    /* replaces IDLE_MS while the disk is nearly full */
-    FLUSH_MS = 30000,          /* the maximum time that an entry waits for a flush */
-    RETRY_MS = 500,            /* the delay after a failed job */
-    LOG_INTERVAL_MS = 60000,   /* the minimum interval between log messages about such failures */
-    IDLE_COMPACTION_MS = 5000, /* idle time after which compaction reclaims more space */
-    PACE_MS = 5                /* the pause between apply jobs while compaction is behind */
+    IDLE_MS = 10000,            /* idle time before a flush, so that a burst needs only one */
+    LOW_DISK_IDLE_MS = 200,     /* replaces IDLE_MS while the disk is nearly full */
+    FLUSH_DELAY_MAX_MS = 30000, /* the maximum time that an entry waits for a flush */
+    RETRY_MS = 500,             /* the delay after a failed job */
+    LOG_INTERVAL_MS = 60000,    /* the minimum interval between log messages about such failures */
+    IDLE_COMPACTION_MS = 5000,  /* idle time after which compaction reclaims more space */
+    APPLY_PAUSE_MS = 5          /* the pause between apply jobs while compaction is behind */
 };
 
 struct shard_flusher {
@@ -83,7 +83,7 @@ static bool job_succeeded(struct shard *shard, const struct job *job, const char
 
 static void flush_ended(struct job *job) {
     struct shard *shard = job->data;
-    shard_take_state(shard, job);
+    shard_adopt_job_state(shard, job);
     shard->room = job->has_halted ? shard->room : job->room;
     shard->flusher->is_flushing = false;
     shard->flusher->has_compacted_all = false;
@@ -109,7 +109,7 @@ static void flush_written(struct job *job) {
 
 static void flush_begun(struct job *job) {
     struct shard *shard = job->data;
-    shard_take_state(shard, job);
+    shard_adopt_job_state(shard, job);
     bool has_begun = job_succeeded(shard, job, "begin a flush");
     job_free(job);
     shard->flusher->is_writing = has_begun;
@@ -142,7 +142,7 @@ static void begin_flush(struct shard *shard, uint64_t throttle_ms) {
 void shard_flush(struct shard *shard) {
     if (shard->flusher->is_flushing && shard->flusher->throttle_ms > 0) {
         shard->flusher->throttle_ms = 0;
-        workers_hurry(shard->options.workers);
+        workers_unthrottle_flushes(shard->options.workers);
     }
     begin_flush(shard, 0);
 }
@@ -150,29 +150,29 @@ void shard_flush(struct shard *shard) {
 /* Throttles the flush for a fraction of the time in which its rows arrived, unless the memtable is
  * filling up again or the disk is nearly full. */
 static void flush_in_background(struct shard *shard) {
-    enum { SHARE = 3, MAX_MS = 5000 };
-    uint64_t ms = (shard_now_ms(shard) - shard->flusher->began_ms) / SHARE;
+    enum { THROTTLE_DIVISOR = 3, THROTTLE_MAX_MS = 5000 };
+    uint64_t ms = (shard_now_ms(shard) - shard->flusher->began_ms) / THROTTLE_DIVISOR;
     bool is_urgent = shard->flusher->is_writing && shard->state.has_many_rows;
     if (is_urgent || shard->state.is_full || shard->disk_is_low) {
         shard_flush(shard);
     } else {
-        begin_flush(shard, ms < MAX_MS ? ms : MAX_MS);
+        begin_flush(shard, ms < THROTTLE_MAX_MS ? ms : THROTTLE_MAX_MS);
     }
 }
 
 /* When the node exceeds its replay budget, the shards with at least an average share flush. */
 static bool exceeds_replay_budget(const struct shard *shard) {
-    const struct shard_replay *replay = shard->options.replay;
+    const struct replay_budget *replay = shard->options.replay;
     return replay->us + replay->change_us >= replay->max_us &&
            shard->state.replay_us * replay->shards >= replay->us;
 }
 
 void shard_note_replay(struct shard *shard, const struct machine_state *state) {
-    struct shard_replay *replay = shard->options.replay;
+    struct replay_budget *replay = shard->options.replay;
     replay->us = replay->us - shard->state.replay_us + state->replay_us;
     replay->change_us = replay->change_us - shard->state.change_us + state->change_us;
     if (state->replay_us > 0 && shard->flusher->due_ms == 0) {
-        shard->flusher->due_ms = shard_now_ms(shard) + FLUSH_MS;
+        shard->flusher->due_ms = shard_now_ms(shard) + FLUSH_DELAY_MAX_MS;
     }
 }
 
@@ -187,7 +187,7 @@ static void flush_credentials(struct shard *shard) {
 void shard_note_applied(struct shard *shard) {
     uint64_t now_ms = shard_now_ms(shard);
     shard->flusher->last_applied_ms = now_ms;
-    shard->paced_until_ms = shard->room.is_behind ? now_ms + PACE_MS : 0;
+    shard->paced_until_ms = shard->room.is_behind ? now_ms + APPLY_PAUSE_MS : 0;
     flush_credentials(shard);
     if (shard->state.has_many_rows || exceeds_replay_budget(shard)) {
         flush_in_background(shard);
@@ -196,10 +196,10 @@ void shard_note_applied(struct shard *shard) {
 
 /* Whether the offset between cluster time and the wall clock has changed enough that it has to be
  * made durable. */
-static bool offset_is_due(const struct shard *shard, uint64_t now_ms) {
-    enum { OFFSET_MS = 50, OFFSET_EVERY_MS = 1000 };
+static bool wall_offset_needs_flush(const struct shard *shard, uint64_t now_ms) {
+    enum { WALL_OFFSET_CHANGE_MS = 50, OFFSET_EVERY_MS = 1000 };
     int64_t moved_ms = shard->state.wall_offset_ms - shard->durable.wall_offset_ms;
-    return (moved_ms >= OFFSET_MS || moved_ms <= -OFFSET_MS) &&
+    return (moved_ms >= WALL_OFFSET_CHANGE_MS || moved_ms <= -WALL_OFFSET_CHANGE_MS) &&
            now_ms >= shard->flusher->began_ms + OFFSET_EVERY_MS;
 }
 
@@ -220,7 +220,7 @@ void shard_flush_if_due(struct shard *shard, uint64_t now_ms) {
         (now_ms >= shard->flusher->due_ms || now_ms >= shard->flusher->last_applied_ms + idle_ms);
     if (is_due || exceeds_replay_budget(shard) || shard->state.has_many_rows) {
         flush_in_background(shard);
-    } else if (shard_truncation_is_due(shard) || offset_is_due(shard, now_ms)) {
+    } else if (shard_truncation_is_due(shard) || wall_offset_needs_flush(shard, now_ms)) {
         shard_request_truncation(shard);
     } else {
         shard_recheck_retention(shard, now_ms);
@@ -231,7 +231,7 @@ void shard_flush_if_due(struct shard *shard, uint64_t now_ms) {
 
 static void manifest_saved(struct job *job) {
     struct shard *shard = job->data;
-    shard_take_state(shard, job);
+    shard_adopt_job_state(shard, job);
     shard->room = job->has_halted ? shard->room : job->room;
     shard->flusher->is_compacting = false;
     (void)job_succeeded(shard, job, "save the manifest");
@@ -240,11 +240,11 @@ static void manifest_saved(struct job *job) {
     shard_compact_if_due(shard, shard_now_ms(shard)); /* the next step */
 }
 
-static void compacted(struct job *job) {
+static void on_compaction_done(struct job *job) {
     enum { RECHECK_SOON_MS = 1000, RECHECK_MS = 60000 };
     struct shard *shard = job->data;
-    bool did = job_succeeded(shard, job, "compact files") && job->did;
-    shard->flusher->has_compacted_all = job->code == ERROR_NONE && !job->did;
+    bool did_work = job_succeeded(shard, job, "compact files") && job->did_work;
+    shard->flusher->has_compacted_all = job->code == ERROR_NONE && !job->did_work;
     shard->flusher->has_compacted_idle = shard->flusher->has_compacted_all && job->is_idle;
     if (job->code == ERROR_CORRUPT) {
         shard->flusher->corrupt_until_ms = shard_now_ms(shard) + RECHECK_MS;
@@ -253,7 +253,7 @@ static void compacted(struct job *job) {
     shard->flusher->compact_again_ms =
         shard_now_ms(shard) + (shard->disk_is_low ? RECHECK_SOON_MS : RECHECK_MS);
     job_free(job);
-    if (did) {
+    if (did_work) {
         submit(shard, JOB_SAVE_MANIFEST, manifest_saved);
     } else {
         shard->flusher->is_compacting = false;
@@ -263,15 +263,15 @@ static void compacted(struct job *job) {
 
 /* An unthrottled compaction takes CPU time and disk bandwidth from clients, on all replicas at
  * once. Each byte is compacted up to four times, so this rate leaves a margin. */
-static uint64_t compaction_rate(struct shard_replay *replay, uint64_t now_ms) {
-    enum { TIMES = 12, SAMPLE_MS = 1000 };
+static uint64_t compaction_rate(struct replay_budget *replay, uint64_t now_ms) {
+    enum { WRITE_RATE_FACTOR = 12, SAMPLE_MS = 1000 };
     uint64_t passed_ms = now_ms - replay->inflow.since_ms;
     if (passed_ms >= SAMPLE_MS) {
         replay->inflow.bytes_per_s = replay->inflow.bytes * 1000 / passed_ms;
         replay->inflow.since_ms = now_ms;
         replay->inflow.bytes = 0;
     }
-    return TIMES * replay->inflow.bytes_per_s + 1;
+    return WRITE_RATE_FACTOR * replay->inflow.bytes_per_s + 1;
 }
 
 void shard_compact_if_due(struct shard *shard, uint64_t now_ms) {
@@ -287,7 +287,7 @@ void shard_compact_if_due(struct shard *shard, uint64_t now_ms) {
         (!shard->room.is_behind && port->splits_soon(port->data))) {
         return;
     }
-    struct job *job = job_new(JOB_COMPACT, shard->options.number, compacted, shard);
+    struct job *job = job_new(JOB_COMPACT, shard->options.number, on_compaction_done, shard);
     job->is_idle = is_idle;
     job->bytes_per_s = is_idle ? 0 : compaction_rate(shard->options.replay, now_ms);
     shard->flusher->is_compacting = true;

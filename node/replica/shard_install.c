@@ -25,7 +25,7 @@ static bool rebuilds_in_place(const struct shard *shard, const struct snapshot_i
         return shard_awaits_recovered(shard, info) || shard_awaits_base(shard, info);
     }
     return shard_is_quarantined(shard) && info->index >= shard_rebuild_index(shard) &&
-           (!group_is_started(shard->group) || info->index <= group_commit(shard->group));
+           (!group_is_started(shard->group) || info->index <= group_commit_index(shard->group));
 }
 
 static bool is_from_leader_and_newer(const struct shard *shard, const struct snapshot_info *info) {
@@ -120,7 +120,8 @@ static bool keeps_old_files(const struct shard *shard) {
     const struct shard_port *port = &shard->options.port;
     uint64_t bytes = shard->room.file_bytes;
     return shard_is_quarantined(shard) && !shard->disk_is_low && bytes > 0 &&
-           bytes <= shard->options.quarantine_size && bytes <= port->room_bytes(port->data);
+           bytes <= shard->options.quarantine_size &&
+           bytes <= port->snapshot_space_bytes(port->data);
 }
 
 static void verify_done(struct job *job) {
@@ -132,7 +133,8 @@ static void verify_done(struct job *job) {
     /* A deposed leader may still be sending its own files, and has to keep them until it has
      * finished. The new leader will offer its snapshot again. */
     bool is_in_place = rebuilds_in_place(shard, &shard->install->info);
-    bool wanted = good && (is_in_place || shard_enqueued(shard) < shard->install->info.index) &&
+    bool wanted = good &&
+                  (is_in_place || shard_enqueued_index(shard) < shard->install->info.index) &&
                   shard_snapshot_pins(shard) == 0;
     struct error error = job->error;
     if (job->code == ERROR_CORRUPT && shard_is_quarantined(shard)) {

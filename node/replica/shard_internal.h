@@ -8,13 +8,13 @@
 
 uint64_t shard_now_ms(const struct shard *shard);
 /* Adopts the state machine's state after a job. */
-void shard_take_state(struct shard *shard, const struct job *job);
+void shard_adopt_job_state(struct shard *shard, const struct job *job);
 void shard_set_durable(struct shard *shard, const struct machine_state *state, struct slice config);
 /* Adopts a state that has replaced the previous one. shard_note_new_state() follows once the Raft
  * group continues from it. */
 void shard_replace_state(struct shard *shard, const struct job *job, struct slice config);
 void shard_note_new_state(struct shard *shard);
-/* These queue events for shard_take(). shard_note_results() takes ownership of the job. */
+/* These queue events for shard_take_event(). shard_note_results() takes ownership of the job. */
 void shard_note_results(struct shard *shard, struct job *job);
 void shard_note_reads(struct shard *shard);
 void shard_note_role(struct shard *shard);
@@ -49,11 +49,11 @@ void shard_lead_tick(struct shard *shard, uint64_t now_ms);
 void shard_lead_on_applied(struct shard *shard);
 void shard_note_applied_lag(struct shard *shard, int64_t lag_ms);
 void shard_forget_applied_lag(struct shard *shard);
-void shard_follow_role(struct shard *shard);
-void shard_take_clock(struct shard *shard, uint64_t from, const struct group_clock *clock);
+void shard_on_role_change(struct shard *shard);
+void shard_on_clock_report(struct shard *shard, uint64_t from, const struct group_clock *clock);
 uint64_t shard_inherited_index(const struct shard *shard);
 /* Whether this node leads and may put times into batches. */
-bool shard_has_opened(const struct shard *shard);
+bool shard_has_open_clock(const struct shard *shard);
 bool shard_opening_awaits_clock(const struct shard *shard);
 /* Proposes a command as an entry of its own. Returns false if that is not possible now. */
 bool shard_propose_command(struct shard *shard, enum command_kind kind, struct slice arg,
@@ -74,7 +74,7 @@ void shard_expiry_init(struct shard *shard);
 /* Returns the entry and the cluster time of the latest step. */
 struct expiry_step shard_expiry_step(const struct shard *shard);
 /* Whether something may have to be purged at this cluster time. */
-bool shard_has_expired(const struct shard *shard, uint64_t time_ms);
+bool shard_may_need_purge(const struct shard *shard, uint64_t time_ms);
 /* Proposes an empty batch, which counts as the step in flight. */
 bool shard_propose_tick(struct shard *shard, uint64_t now_ms);
 /* Starts the next step if one is due. */

@@ -47,14 +47,14 @@ bool shard_knows_time(const struct shard *shard) {
     return shard->clock.anchored && !shard->clock.opening;
 }
 
-bool shard_has_opened(const struct shard *shard) {
+bool shard_has_open_clock(const struct shard *shard) {
     return !shard->stopped && !shard_is_bypassed(shard) && shard->lead->term != 0 &&
            group_role(shard->group) == GROUP_LEADER &&
            shard->lead->term == group_term(shard->group) && shard->lead->opening_index > 0;
 }
 
 bool shard_is_ready(const struct shard *shard) {
-    return shard_has_opened(shard) && shard->lead->opening_clock_ms == 0;
+    return shard_has_open_clock(shard) && shard->lead->opening_clock_ms == 0;
 }
 
 uint64_t shard_time_ms(const struct shard *shard) {
@@ -168,7 +168,7 @@ bool shard_propose_command(struct shard *shard, enum command_kind kind, struct s
     struct buffer batch = {0};
     command_encode(&command, &head, &arg, 1);
     command_batch_begin(&batch, shard_time_ms(shard), LIMIT_QUOTA_DEFAULT);
-    command_batch_add(&batch, (struct command_origin){0}, buffer_slice(&command));
+    command_batch_add(&batch, (struct gateway_request_id){0}, buffer_slice(&command));
     buffer_free(&command);
     *proposal = (struct shard_proposal){.term = group_term(shard->group)};
     return shard_propose_batch(shard, &batch, &proposal->index);
@@ -206,7 +206,8 @@ static void update_wall_time(struct shard *shard) {
     wall_time_update(&shard->lead->wall, voters, n_voters, now_ms);
 }
 
-static void take_wall_reading(struct shard *shard, uint64_t from, const struct group_clock *clock) {
+static void record_wall_reading(struct shard *shard, uint64_t from,
+                                const struct group_clock *clock) {
     struct wall_time *wall = &shard->lead->wall;
     uint64_t now_ms = shard_now_ms(shard);
     if (!shard->clock.opening) {
@@ -247,7 +248,7 @@ static void follow_wall_time(struct shard *shard) {
  * libraft proposes a barrier if necessary. It has then seen every committed time, so its own time
  * cannot be earlier. Next it opens its clock and proposes an empty batch. Followers continue from
  * that batch's time, and routers treat the entry as the end of all earlier terms. */
-static void try_open(struct shard *shard, uint64_t now_ms) {
+static void try_open_clock(struct shard *shard, uint64_t now_ms) {
     uint64_t voters[LIMIT_NODES];
     if (shard->lead->term == 0 || shard->lead->opening_index > 0 ||
         shard->state.applied_index < shard->lead->inherited_index ||
@@ -258,7 +259,7 @@ static void try_open(struct shard *shard, uint64_t now_ms) {
         !shard->options.port.may_lead(shard->options.port.data)) {
         return;
     }
-    if (!cluster_time_settle(&shard->clock, group_voters(shard->group, voters), now_ms)) {
+    if (!cluster_time_try_open(&shard->clock, group_voters(shard->group, voters), now_ms)) {
         return;
     }
     uint64_t time_ms = cluster_time_estimate(&shard->clock, now_ms);
@@ -269,7 +270,7 @@ static void try_open(struct shard *shard, uint64_t now_ms) {
     }
     struct expiry_step step = shard_expiry_step(shard);
     shard->lead->opening_index = step.index;
-    if (shard_has_expired(shard, step.time_ms)) {
+    if (shard_may_need_purge(shard, step.time_ms)) {
         shard->lead->opening_clock_ms = step.time_ms;
     } else {
         shard_note_role(shard);
@@ -279,7 +280,7 @@ static void try_open(struct shard *shard, uint64_t now_ms) {
 /* The shard's clock stands still without a leader, possibly for hours. A new leader serves no
  * requests until the clock has caught up. */
 void shard_lead_on_applied(struct shard *shard) {
-    try_open(shard, shard_now_ms(shard));
+    try_open_clock(shard, shard_now_ms(shard));
     if (shard->lead->opening_clock_ms > 0 &&
         shard->state.clock_ms >= shard->lead->opening_clock_ms) {
         shard->lead->opening_clock_ms = 0;
@@ -301,26 +302,27 @@ static void begin_leading(struct shard *shard) {
                                       .wall_ms = clock.wall_ms,
                                       .anchored = shard->clock.anchored};
     shard->lead->term = group_term(shard->group);
-    shard->lead->inherited_index = group_last(shard->group);
+    shard->lead->inherited_index = group_last_index(shard->group);
     forget_opening(shard);
     shard->lead->wall = (struct wall_time){0};
     shard->lead->poll_at_ms = 0;
-    cluster_time_open(&shard->clock, now_ms);
+    cluster_time_begin_opening(&shard->clock, now_ms);
     cluster_time_sample(&shard->clock, &own);
-    (void)group_read(shard->group); /* The replies to its probes carry the voters' clocks. */
-    try_open(shard, now_ms);
+    (void)group_request_read_index(
+        shard->group); /* The replies to its probes carry the voters' clocks. */
+    try_open_clock(shard, now_ms);
 }
 
 /* Repeats the probes while the clock is opening, to include voters that have started since. */
 void shard_lead_tick(struct shard *shard, uint64_t now_ms) {
     /* A leader that cannot apply its own clients' writes has to ask for their results. */
     shard_keep_outcomes_of(shard, group_leader(shard->group));
-    try_open(shard, now_ms);
+    try_open_clock(shard, now_ms);
     if (shard->clock.opening && shard->lead->term != 0 &&
         group_role(shard->group) == GROUP_LEADER) {
-        (void)group_read(shard->group);
+        (void)group_request_read_index(shard->group);
     }
-    if (tracks_wall_time(shard) && shard_has_opened(shard)) {
+    if (tracks_wall_time(shard) && shard_has_open_clock(shard)) {
         follow_wall_time(shard);
     }
 }
@@ -334,7 +336,7 @@ static void end_leading(struct shard *shard) {
     shard_note_lead_lost(shard);
 }
 
-void shard_follow_role(struct shard *shard) {
+void shard_on_role_change(struct shard *shard) {
     bool leads = group_role(shard->group) == GROUP_LEADER;
     shard_keep_outcomes_of(shard, group_leader(shard->group));
     if (shard->lead->term != 0 && (!leads || shard->lead->term != group_term(shard->group))) {
@@ -346,7 +348,7 @@ void shard_follow_role(struct shard *shard) {
     shard_note_role(shard);
 }
 
-void shard_take_clock(struct shard *shard, uint64_t from, const struct group_clock *clock) {
+void shard_on_clock_report(struct shard *shard, uint64_t from, const struct group_clock *clock) {
     if (group_role(shard->group) != GROUP_LEADER) {
         if (clock->anchored) {
             cluster_time_follow(&shard->clock, clock->time_ms, clock->age_max_ms,
@@ -360,7 +362,7 @@ void shard_take_clock(struct shard *shard, uint64_t from, const struct group_clo
                                          .anchored = clock->anchored};
     cluster_time_sample(&shard->clock, &sample);
     if (clock->host_wall_ms != 0) {
-        take_wall_reading(shard, from, clock);
+        record_wall_reading(shard, from, clock);
     }
-    try_open(shard, shard_now_ms(shard));
+    try_open_clock(shard, shard_now_ms(shard));
 }

@@ -42,7 +42,7 @@ uint64_t shard_untruncated_bytes(const struct shard *shard) {
 }
 
 static uint64_t log_share(const struct shard *shard) {
-    const struct shard_replay *replay = shard->options.replay;
+    const struct replay_budget *replay = shard->options.replay;
     return shard_log_budget(replay, shard->options.snapshot_log_bytes) / replay->shards;
 }
 
@@ -50,7 +50,7 @@ static uint64_t log_share(const struct shard *shard) {
  * often its rows have changed, so a busy shard may also use the budget that other shards leave
  * unused. */
 static uint64_t log_limit(const struct shard *shard) {
-    const struct shard_replay *replay = shard->options.replay;
+    const struct replay_budget *replay = shard->options.replay;
     uint64_t own = log_share(shard);
     uint64_t others = replay->log_bytes - shard->retention->bytes;
     uint64_t all = own * replay->shards;
@@ -69,7 +69,7 @@ uint64_t shard_log_cost(const struct shard *shard, uint64_t index) {
 void shard_count_log_from(struct shard *shard, uint64_t durable_index) {
     uint64_t n = shard->retention->entries;
     uint64_t mean_bytes = n > 0 ? shard->retention->bytes / n : 0;
-    uint64_t behind = shard_enqueued(shard) - durable_index;
+    uint64_t behind = shard_enqueued_index(shard) - durable_index;
     shard->retention->entries = behind < n ? behind : n;
     shard->options.replay->log_bytes -= shard->retention->bytes;
     shard->retention->bytes = shard->retention->entries * mean_bytes;
@@ -80,7 +80,7 @@ void shard_count_log_from(struct shard *shard, uint64_t durable_index) {
  * `fits`. A snapshot would only delay a follower that lags by a few large values. */
 static uint64_t needed_by_followers(const struct shard *shard, uint64_t durable_index,
                                     uint64_t fits) {
-    uint64_t held = group_held_by_followers(shard->group);
+    uint64_t held = group_min_follower_match(shard->group);
     uint64_t lacks = held < durable_index ? durable_index - held : 0;
     return lacks <= fits ? lacks : 0;
 }
@@ -88,7 +88,7 @@ static uint64_t needed_by_followers(const struct shard *shard, uint64_t durable_
 /* Returns the number of flushed entries that the receiver of the latest snapshot will need. */
 static uint64_t needed_after_snapshot(const struct shard *shard, uint64_t durable_index) {
     const struct log_hold hold = shard_snapshot_hold(shard);
-    uint64_t match = group_match(shard->group, hold.follower);
+    uint64_t match = group_match_index(shard->group, hold.follower);
     uint64_t from = match > hold.index ? match : hold.index;
     bool is_wanted = shard_now_ms(shard) < hold.until_ms && from < durable_index;
     return is_wanted ? durable_index - from : 0;
@@ -103,7 +103,7 @@ static uint64_t lowest_match(const struct shard *shard, uint64_t first) {
         group_role(shard->group) == GROUP_LEADER ? group_servers(shard->group, servers) : 0;
     uint64_t least = UINT64_MAX;
     for (unsigned i = 0; i < n; i++) {
-        uint64_t match = group_match(shard->group, servers[i].id);
+        uint64_t match = group_match_index(shard->group, servers[i].id);
         uint64_t held = match == 0 && first <= shard_inherited_index(shard) + 1 ? first : match;
         if (servers[i].id != shard->options.self && held > 0 && held + 1 >= first && held < least) {
             least = held;
@@ -126,7 +126,7 @@ static uint64_t retain_for_catch_up(struct shard *shard, uint64_t durable_index)
         shard->room.file_bytes >= THRESHOLD(LARGE_BYTES) && bytes <= shard->room.file_bytes;
     bool keeps = bytes > 0 && (may_replay || beats_snapshot) &&
                  others + bytes <= options->catch_up_log && !shard->disk_is_low &&
-                 others + bytes <= options->port.room_bytes(options->port.data) / 4;
+                 others + bytes <= options->port.snapshot_space_bytes(options->port.data) / 4;
     shard->retention->missed_bytes = keeps ? bytes : 0;
     options->replay->missed_bytes = others + shard->retention->missed_bytes;
     return keeps ? durable_index - held + 1 : 0; /* One more entry is needed to compare terms. */
@@ -174,8 +174,8 @@ void shard_truncate_log(struct shard *shard) {
     uint64_t kept = trailing > own ? trailing - own : 0;
     uint64_t index = durable->applied_index > kept ? durable->applied_index - kept : 0;
     if (durable->config_index > 0 && index >= durable->config_index) {
-        group_cut(shard->group, shard_now_ms(shard), index, durable->config_index,
-                  buffer_slice(&shard->durable_config), trailing < own ? trailing : own);
+        group_compact_log(shard->group, shard_now_ms(shard), index, durable->config_index,
+                          buffer_slice(&shard->durable_config), trailing < own ? trailing : own);
     }
     shard_count_log_from(shard, durable->applied_index);
     shard->retention->must_recheck = kept > 0 || for_catch_up > 0;

@@ -40,7 +40,7 @@ void shard_update_last_resort(struct shard *shard) {
 
 void shard_limit_halted_log(struct shard *shard) {
     enum { FLUSH_INTERVALS = 4 };
-    if (shard_is_halted(shard) && shard_log_cost(shard, shard_enqueued(shard)) >
+    if (shard_is_halted(shard) && shard_log_cost(shard, shard_enqueued_index(shard)) >
                                       FLUSH_INTERVALS * shard->options.snapshot_log_bytes) {
         group_decline_entries(shard->group);
     }
@@ -100,7 +100,7 @@ void shard_end_quarantine(struct shard *shard) {
 
 uint64_t shard_rebuild_index(const struct shard *shard) {
     uint64_t truncated = log_state(shard->options.log, shard->options.number).first - 1;
-    return truncated > shard_enqueued(shard) ? truncated : shard_enqueued(shard);
+    return truncated > shard_enqueued_index(shard) ? truncated : shard_enqueued_index(shard);
 }
 
 /* Logs that share an entry are identical up to it. */
@@ -117,7 +117,7 @@ void shard_note_committed(struct shard *shard, struct log_position entry) {
 }
 
 void shard_catch_up(struct shard *shard) {
-    shard->apply_limit = group_commit(shard->group);
+    shard->apply_limit = group_commit_index(shard->group);
     shard_apply_committed(shard);
 }
 
@@ -142,7 +142,7 @@ void shard_discard_files(struct shard *shard) {
              shard->options.number);
     shard_set_condition(shard, GROUP_HALTED);
     shard->is_replacing = true;
-    struct job *job = job_new(JOB_DISCARD, shard->options.number, on_discarded, shard);
+    struct job *job = job_new(JOB_DISCARD_CORRUPT, shard->options.number, on_discarded, shard);
     job->snapshot_number = ++shard->n_snapshots;
     workers_submit(shard->options.workers, job);
 }
@@ -184,8 +184,8 @@ bool shard_scrub(struct shard_scrub *scrub) {
     }
     shard->is_scrubbing = true;
     if (scrub->cursor.phase == SCRUB_PIN) {
-        workers_submit(shard->options.workers,
-                       job_new(JOB_PIN, shard->options.number, on_pinned_for_scrub, scrub));
+        workers_submit(shard->options.workers, job_new(JOB_PIN_SNAPSHOT, shard->options.number,
+                                                       on_pinned_for_scrub, scrub));
     } else {
         submit_scrub(scrub, NULL);
     }

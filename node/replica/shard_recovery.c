@@ -82,7 +82,7 @@ bool shard_awaits_recovered(const struct shard *shard, const struct snapshot_inf
 /* An uncommitted SPLIT may have been superseded by one at another index, whose child exists. */
 bool shard_recovery_needs_child(const struct shard *shard, unsigned child) {
     const struct recovery_point *point = shard->recovery.point;
-    const struct split *known = slot_map_split(&point->slots, child);
+    const struct split *known = slot_map_find_split(&point->slots, child);
     return known == NULL || known->index == 0 || shard_set_has(&point->orphans, child);
 }
 
@@ -117,7 +117,7 @@ void shard_advance_recovery(struct shard *shard) {
                (shard_is_halted(shard) || group_role(shard->group) == GROUP_LEADER)) {
         (void)shard_cancel_recovery(shard);
     } else if (recovery->step == RECOVERY_APPLYING &&
-               has_applied(shard, group_last(shard->group))) {
+               has_applied(shard, group_last_index(shard->group))) {
         shard_flush(shard); /* A snapshot for a backup may be waiting for it. */
         shard->is_replacing = true;
         recovery->step = RECOVERY_REBASING;

@@ -7,13 +7,13 @@
 #include "node/replica/shard_internal.h"
 
 enum {
-    RETAIN_MS = 60000,    /* how long the log waits for a follower that got a snapshot */
-    PIN_RETRY_MS = 1000,  /* the delay after a failed snapshot */
-    INSTALL_MS = 1000,    /* the time that a follower gets to install a snapshot, plus ... */
-    INSTALL_TIMES = 4,    /* ... this multiple of the transfer time */
-    STUCK_MS = 1000,      /* A full follower is stuck if it lacks flushed entries for this long. */
-    DOUBLINGS = 4,        /* how often that time doubles between repeated offers */
-    SMALL_BYTES = 4 << 20 /* Only states up to this size are offered to full followers. */
+    RETAIN_MS = 60000,       /* how long the log waits for a follower that got a snapshot */
+    PIN_RETRY_MS = 1000,     /* the delay after a failed snapshot */
+    INSTALL_MS = 1000,       /* the time that a follower gets to install a snapshot, plus ... */
+    INSTALL_TIME_FACTOR = 4, /* ... this multiple of the transfer time */
+    STUCK_MS = 1000, /* A full follower is stuck if it lacks flushed entries for this long. */
+    BACKOFF_DOUBLINGS_MAX = 4, /* how often that time doubles between repeated offers */
+    SMALL_BYTES = 4 << 20      /* Only states up to this size are offered to full followers. */
 };
 
 /* A request for a snapshot. */
@@ -23,7 +23,7 @@ struct pin {
     uint64_t to;    /* the follower, or 0 for a backup, which uses the callback */
     void (*on_pinned)(void *data, struct job *job);
     void *data;
-    bool wants_old_form;
+    bool wants_legacy_format;
     bool is_rebuild; /* The receiver needs it whatever its log holds, and from any replica. */
 };
 
@@ -74,7 +74,7 @@ struct log_hold shard_snapshot_hold(const struct shard *shard) {
     return shard->sender->hold;
 }
 
-static void release(struct shard *shard) {
+static void release_pin(struct shard *shard) {
     ASSERT(shard->sender->pins > 0);
     shard->sender->pins--;
 }
@@ -103,22 +103,22 @@ static void send(const struct pin *pin, struct job *job) {
                                  .config_index = flushed->config_index,
                                  .config = buffer_slice(&job->config),
                                  .size = snapshot_file_size(job->snapshot_file)};
-    if ((pin->is_rebuild || (leads && group_match(shard->group, to) <= pin->match)) &&
+    if ((pin->is_rebuild || (leads && group_match_index(shard->group, to) <= pin->match)) &&
         port->send_snapshot(port->data, shard->options.number, to, &info, job->snapshot_file)) {
         job->snapshot_file = NULL;
         note_sending(shard, to, info.index);
     } else {
-        release(shard);
+        release_pin(shard);
     }
 }
 
-static void refuse(struct shard *shard, uint64_t to, const struct job *job) {
+static void report_snapshot_failure(struct shard *shard, uint64_t to, const struct job *job) {
     say_warn("cannot create a snapshot", "shard=%u number=%llu reason=%s detail=%s",
              shard->options.number, (unsigned long long)to, job->error.message,
              "it is retried if still needed; `number` is the ID of the node that needs it");
     shard->stats.snapshots_failed++;
     shard->sender->pin_after_ms = shard_now_ms(shard) + PIN_RETRY_MS;
-    release(shard);
+    release_pin(shard);
 }
 
 static void end_pin(struct job *job) {
@@ -127,11 +127,11 @@ static void end_pin(struct job *job) {
     (void)shard_found_corruption(pin.shard, job);
     if (pin.on_pinned != NULL) {
         if (job->code != ERROR_NONE) {
-            release(pin.shard);
+            release_pin(pin.shard);
         }
         pin.on_pinned(pin.data, job);
     } else if (job->code != ERROR_NONE) {
-        refuse(pin.shard, pin.to, job);
+        report_snapshot_failure(pin.shard, pin.to, job);
     } else {
         send(&pin, job);
     }
@@ -143,9 +143,9 @@ static void end_pin(struct job *job) {
     job_free(job);
 }
 
-static void pinned(struct job *job) {
+static void on_pin_done(struct job *job) {
     struct pin *pin = job->data;
-    shard_take_state(pin->shard, job);
+    shard_adopt_job_state(pin->shard, job);
     if (job->code != ERROR_NONE) {
         end_pin(job);
         return;
@@ -153,8 +153,8 @@ static void pinned(struct job *job) {
     const struct shard_port *port = &pin->shard->options.port;
     struct job *write = job_new(JOB_EXPORT, pin->shard->options.number, end_pin, pin);
     write->snapshot_number = ++pin->shard->n_snapshots;
-    write->room_bytes = port->room_bytes(port->data);
-    write->wants_old_form = pin->wants_old_form;
+    write->snapshot_space_bytes = port->snapshot_space_bytes(port->data);
+    write->wants_legacy_format = pin->wants_legacy_format;
     write->export = job->export;
     write->room = job->room;
     write->flushed = job->flushed;
@@ -171,7 +171,8 @@ static void submit_pin(struct shard *shard, struct pin pin) {
     kept->shard = shard;
     shard->sender->pins++;
     shard->sender->pin_index = shard->state.applied_index;
-    shard->sender->waiting_pin = job_new(JOB_PIN, shard->options.number, pinned, kept);
+    shard->sender->waiting_pin =
+        job_new(JOB_PIN_SNAPSHOT, shard->options.number, on_pin_done, kept);
     shard_submit_waiting_pin(shard);
 }
 
@@ -202,7 +203,7 @@ void shard_send_rebuild(struct shard *shard, uint64_t to, uint64_t min_index) {
 }
 
 void shard_send_snapshot(struct shard *shard, uint64_t to) {
-    uint64_t match = group_match(shard->group, to);
+    uint64_t match = group_match_index(shard->group, to);
     bool installs = to == shard->sender->hold.follower && match < shard->sender->hold.index &&
                     shard_now_ms(shard) < shard->sender->installs_until_ms;
     /* A shard sends one snapshot at a time. libraft repeats its requests for other followers. */
@@ -218,7 +219,7 @@ static uint64_t full_follower(const struct shard *shard, uint64_t index) {
     unsigned n = group_voters(shard->group, voters);
     for (unsigned i = 0; i < n; i++) {
         if (group_peer_space(shard->group, voters[i]) == GROUP_SPACE_LOW &&
-            group_match(shard->group, voters[i]) < index) {
+            group_match_index(shard->group, voters[i]) < index) {
             return voters[i];
         }
     }
@@ -240,32 +241,33 @@ void shard_help_full_followers(struct shard *shard, uint64_t now_ms) {
     *stuck_check = (struct stuck_check){
         .checked_ms = now_ms, .index = shard->durable.applied_index, .bytes = bytes};
     if (to != 0) {
-        stuck_check->offers = offers < DOUBLINGS ? offers + 1 : offers;
+        stuck_check->offers = offers < BACKOFF_DOUBLINGS_MAX ? offers + 1 : offers;
         shard_send_snapshot(shard, to);
     }
 }
 
-bool shard_pin_backup(struct shard *shard, bool wants_old_form,
+bool shard_pin_backup(struct shard *shard, bool wants_legacy_format,
                       void (*on_pinned)(void *data, struct job *job), void *data) {
     if (shard->stopped || shard->sender->pins > 0 || shard->is_replacing ||
         shard_is_bypassed(shard) || shard->state.config_index == 0) {
         return false;
     }
-    submit_pin(shard, (struct pin){
-                          .on_pinned = on_pinned, .data = data, .wants_old_form = wants_old_form});
+    submit_pin(shard, (struct pin){.on_pinned = on_pinned,
+                                   .data = data,
+                                   .wants_legacy_format = wants_legacy_format});
     return true;
 }
 
 void shard_unpin_backup(struct shard *shard) {
-    release(shard);
+    release_pin(shard);
 }
 
 void shard_on_snapshot_sent(struct shard *shard, uint64_t to, enum error_code code) {
     uint64_t now_ms = shard_now_ms(shard);
-    release(shard);
+    release_pin(shard);
     if (code == ERROR_NONE) {
         shard->sender->installs_until_ms =
-            now_ms + INSTALL_MS + INSTALL_TIMES * (now_ms - shard->sender->sending.since_ms);
+            now_ms + INSTALL_MS + INSTALL_TIME_FACTOR * (now_ms - shard->sender->sending.since_ms);
         shard->sender->hold.index = shard->sender->sending.index;
         shard->sender->hold.until_ms = shard->sender->installs_until_ms + RETAIN_MS;
         shard->stats.snapshots_sent++;

@@ -19,8 +19,8 @@ struct shard_split {
     uint64_t passed;        /* the index of a SPLIT that no longer has to wait */
     bool is_making;
     uint64_t retry_after_ms;
-    bool is_opening;             /* `spares` is being prepared. */
-    struct lsm_metadata *spares; /* file metadata for the child, or NULL */
+    bool is_opening;                    /* `file_metadata` is being prepared. */
+    struct lsm_metadata *file_metadata; /* file metadata for the child, or NULL */
     uint64_t metadata_until_ms;
     /* As the child. */
     bool is_opening_child;
@@ -44,7 +44,7 @@ void shard_split_reset(struct shard *shard) {
 
 void shard_split_free(struct shard *shard) {
     end_waiting(shard);
-    lsm_metadata_free(shard->split->spares);
+    lsm_metadata_free(shard->split->file_metadata);
     mem_free(shard->split);
 }
 
@@ -61,7 +61,7 @@ bool shard_is_opening_child(const struct shard *shard) {
 }
 
 bool shard_has_child_metadata(const struct shard *shard) {
-    return shard->split->spares != NULL;
+    return shard->split->file_metadata != NULL;
 }
 
 bool shard_is_preparing_split(const struct shard *shard) {
@@ -73,27 +73,28 @@ bool shard_is_preparing_split(const struct shard *shard) {
 static void split_prepared(struct job *job) {
     struct shard *shard = job->data;
     shard->split->is_opening = false;
-    shard->split->spares = job->spares;
+    shard->split->file_metadata = job->file_metadata;
     shard->split->metadata_until_ms = shard_now_ms(shard) + CHILD_METADATA_MS;
-    job->spares = NULL;
+    job->file_metadata = NULL;
     job_free(job);
     shard_resume_after_job(shard);
 }
 
 void shard_prepare_split(struct shard *shard) {
-    if (shard->split->spares == NULL && shard->state.applied_index > 0 &&
+    if (shard->split->file_metadata == NULL && shard->state.applied_index > 0 &&
         !shard->split->is_opening && !shard->stopped && !shard_is_quarantined(shard) &&
         !shard->is_replacing) {
         shard->split->is_opening = true;
-        workers_submit(shard->options.workers,
-                       job_new(JOB_OPEN_SPARES, shard->options.number, split_prepared, shard));
+        workers_submit(
+            shard->options.workers,
+            job_new(JOB_COPY_FILE_METADATA, shard->options.number, split_prepared, shard));
     }
 }
 
 void shard_expire_child_metadata(struct shard *shard, uint64_t now_ms) {
     if (shard_has_child_metadata(shard) && now_ms >= shard->split->metadata_until_ms) {
-        lsm_metadata_free(shard->split->spares);
-        shard->split->spares = NULL;
+        lsm_metadata_free(shard->split->file_metadata);
+        shard->split->file_metadata = NULL;
     }
 }
 
@@ -140,7 +141,7 @@ void shard_advance_split(struct shard *shard) {
         return;
     }
     /* A snapshot has superseded the entry. */
-    if (split->entry.index != shard_enqueued(shard) + 1) {
+    if (split->entry.index != shard_enqueued_index(shard) + 1) {
         end_waiting(shard);
         return;
     }
@@ -165,14 +166,14 @@ void shard_advance_split(struct shard *shard) {
 }
 
 bool shard_may_apply_split(struct shard *shard, const struct log_entry *entry) {
-    if (shard->split->passed != shard_enqueued(shard) + 1) {
-        shard->split->entry = (struct job_entry){.index = shard_enqueued(shard) + 1,
+    if (shard->split->passed != shard_enqueued_index(shard) + 1) {
+        shard->split->entry = (struct job_entry){.index = shard_enqueued_index(shard) + 1,
                                                  .term = entry->term,
                                                  .kind = MACHINE_COMMANDS,
                                                  .payload = payload_ref(entry->payload)};
         shard_advance_split(shard);
     }
-    return shard->split->passed == shard_enqueued(shard) + 1;
+    return shard->split->passed == shard_enqueued_index(shard) + 1;
 }
 
 /* ---- the child ---- */
@@ -197,7 +198,7 @@ static void child_opened(struct job *job) {
                      shard->options.number, job->error.message);
     }
     if (shard->split->campaigns_first) {
-        group_stand_first(shard->group, now_ms);
+        group_campaign_at_start(shard->group, now_ms);
     }
     say_info("shard created by a split", "shard=%u index=%llu keys=%llu", shard->options.number,
              (unsigned long long)state->applied_index, (unsigned long long)state->keys);
@@ -205,9 +206,9 @@ static void child_opened(struct job *job) {
     job_free(job);
 }
 
-static void submit_open_child(struct shard *shard, struct lsm_metadata *spares) {
-    struct job *job = job_new(JOB_BIRTH, shard->options.number, child_opened, shard);
-    job->spares = spares;
+static void submit_open_child(struct shard *shard, struct lsm_metadata *file_metadata) {
+    struct job *job = job_new(JOB_OPEN_CHILD, shard->options.number, child_opened, shard);
+    job->file_metadata = file_metadata;
     if (shard->stopped) {
         job_free(job);
     } else {
@@ -234,10 +235,10 @@ bool shard_open_child(struct shard *shard, struct shard *parent) {
     }
     if (has_begun) {
         shard->log_removal = (struct log_request){.done = group_is_reset, .data = shard};
-        group_vacate(shard->group, no_floor, &shard->log_removal);
+        group_discard_log(shard->group, no_floor, &shard->log_removal);
     } else {
-        submit_open_child(shard, parent->split->spares);
-        parent->split->spares = NULL;
+        submit_open_child(shard, parent->split->file_metadata);
+        parent->split->file_metadata = NULL;
     }
     return true;
 }

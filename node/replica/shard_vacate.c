@@ -6,7 +6,7 @@
 #include "node/replica/shard_internal.h"
 
 bool shard_has_data(const struct shard *shard) {
-    return shard->state.applied_index > 0 || group_last(shard->group) > 0 ||
+    return shard->state.applied_index > 0 || group_last_index(shard->group) > 0 ||
            shard_is_quarantined(shard);
 }
 
@@ -15,11 +15,11 @@ bool shard_may_remove(const struct shard *shard, struct log_position floor) {
                    shard_has_results(shard) || shard_is_making_child(shard);
     return !shard->stopped && !applies && !shard_uses_files(shard) &&
            shard_snapshot_pins(shard) == 0 && !shard->is_replacing && shard_lead_term(shard) == 0 &&
-           group_may_vacate(shard->group, floor);
+           group_may_discard_log(shard->group, floor);
 }
 
 static void reset_to_empty(struct shard *shard, const struct job *job) {
-    shard_take_state(shard, job);
+    shard_adopt_job_state(shard, job);
     shard->room = job->room;
     shard->settled = 0;
     shard_apply_after(shard, 0);
@@ -56,7 +56,7 @@ static void log_is_gone(struct log_request *request) {
     if (shard->stopped) {
         return;
     }
-    struct job *job = job_new(JOB_VACATE, shard->options.number, state_is_gone, shard);
+    struct job *job = job_new(JOB_REMOVE_REPLICA, shard->options.number, state_is_gone, shard);
     job->snapshot_number = ++shard->n_snapshots;
     workers_submit(shard->options.workers, job);
 }
@@ -65,5 +65,5 @@ void shard_remove(struct shard *shard, struct log_position floor) {
     ASSERT(shard_may_remove(shard, floor));
     shard->is_replacing = true;
     shard->log_removal = (struct log_request){.done = log_is_gone, .data = shard};
-    group_vacate(shard->group, floor, &shard->log_removal);
+    group_discard_log(shard->group, floor, &shard->log_removal);
 }

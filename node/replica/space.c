@@ -1,6 +1,6 @@
 #include "node/replica/space.h"
 
-static void note_low(struct space *space, uint64_t node, uint64_t now_ms) {
+static void record_low_disk(struct space *space, uint64_t node, uint64_t now_ms) {
     unsigned oldest = 0;
     for (unsigned i = 0; i < space->n_seen; i++) {
         if (space->seen[i].node == node) {
@@ -30,15 +30,15 @@ bool space_may_lead(const struct space *space, const struct group *group, uint64
 }
 
 /* The previous target is chosen again only if there is no alternative. */
-static uint64_t choose(const struct space *space, const struct group *group, unsigned shard,
-                       uint64_t now_ms) {
+static uint64_t choose_transfer_target(const struct space *space, const struct group *group,
+                                       unsigned shard, uint64_t now_ms) {
     uint64_t voters[LIMIT_NODES];
     unsigned n = group_voters(group, voters);
     uint64_t best = 0;
     uint64_t best_match = 0;
     bool best_is_new = false;
     for (unsigned i = 0; i < n; i++) {
-        uint64_t match = group_match(group, voters[i]);
+        uint64_t match = group_match_index(group, voters[i]);
         bool is_new = voters[i] != space->shards[shard].tried;
         if (group_is_caught_up(group, voters[i], now_ms) &&
             space_may_lead(space, group, voters[i], now_ms) &&
@@ -62,12 +62,12 @@ static void note_attempt(struct space *space, unsigned shard, uint64_t node, uin
     space->shards[shard].tried = node;
 }
 
-static void note_voters(struct space *space, const struct group *group, uint64_t now_ms) {
+static void record_voter_disks(struct space *space, const struct group *group, uint64_t now_ms) {
     uint64_t voters[LIMIT_NODES];
     unsigned n = group_voters(group, voters);
     for (unsigned i = 0; i < n; i++) {
         if (group_peer_space(group, voters[i]) == GROUP_SPACE_LOW) {
-            note_low(space, voters[i], now_ms);
+            record_low_disk(space, voters[i], now_ms);
         }
     }
 }
@@ -81,12 +81,12 @@ uint64_t space_update(struct space *space, struct group *group, unsigned shard, 
     if (group_role(group) != GROUP_LEADER) {
         return 0;
     }
-    note_voters(space, group, now_ms);
+    record_voter_disks(space, group, now_ms);
     if (!low || now_ms < space->shards[shard].retry_at_ms || group_is_transferring(group) ||
-        group_is_changing(group) || !group_quorum_has_space(group)) {
+        group_has_pending_config(group) || !group_quorum_has_space(group)) {
         return 0;
     }
-    uint64_t to = choose(space, group, shard, now_ms);
+    uint64_t to = choose_transfer_target(space, group, shard, now_ms);
     if (to == 0) {
         return 0;
     }

@@ -16,25 +16,26 @@ static void end_wait(struct commit_delay *delay, uint64_t now_ms) {
 
 void commit_round_add(struct commit_round *round, unsigned writes) {
     round->writes += writes;
-    round->most_writes = writes > round->most_writes ? writes : round->most_writes;
+    round->max_shard_writes = writes > round->max_shard_writes ? writes : round->max_shard_writes;
 }
 
 /* A shard that dominates a round batches well enough alone, and its quiet neighbors must not have
  * to wait for it. */
-static bool is_spread(struct commit_round round) {
-    return round.most_writes < COMMIT_DELAY_FULL_ROUND && 5 * round.most_writes <= 4 * round.writes;
+static bool is_spread_over_shards(struct commit_round round) {
+    return round.max_shard_writes < COMMIT_DELAY_FULL_ROUND &&
+           5 * round.max_shard_writes <= 4 * round.writes;
 }
 
 void commit_delay_on_proposed(struct commit_delay *delay, struct commit_round round,
                               uint64_t now_ms) {
-    bool may_wait = is_spread(round) && now_ms >= delay->suspended_until_ms;
+    bool may_wait = is_spread_over_shards(round) && now_ms >= delay->suspended_until_ms;
     delay->in_flight = round.writes;
     delay->until_ms = may_wait ? now_ms + COMMIT_DELAY_MS : 0;
     delay->held = 0;
 }
 
-bool commit_delay_holds(struct commit_delay *delay, unsigned waiting, bool is_committed,
-                        uint64_t now_ms) {
+bool commit_delay_should_wait(struct commit_delay *delay, unsigned waiting, bool is_committed,
+                              uint64_t now_ms) {
     if (delay->in_flight > 0) {
         /* Rounding down lets the target shrink to a single write when the load falls. */
         unsigned target = (delay->in_flight + waiting) * 9 / 10;

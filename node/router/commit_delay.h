@@ -19,7 +19,7 @@ enum {
 
 struct commit_round {
     unsigned writes;
-    unsigned most_writes; /* of one shard */
+    unsigned max_shard_writes; /* of one shard */
 };
 
 /* Adds the batch of one shard. */
@@ -41,5 +41,5 @@ void commit_delay_on_proposed(struct commit_delay *delay, struct commit_round ro
 
 /* Returns whether `waiting` writes should wait for more, until `until_ms` at the latest.
  * `is_committed` refers to the previous round. Call this in every loop iteration. */
-bool commit_delay_holds(struct commit_delay *delay, unsigned waiting, bool is_committed,
-                        uint64_t now_ms);
+bool commit_delay_should_wait(struct commit_delay *delay, unsigned waiting, bool is_committed,
+                              uint64_t now_ms);

@@ -13,7 +13,8 @@ static void finish(uint8_t type, uint16_t shard, struct slice body, struct paylo
     bool large = body.size > THRESHOLD(FORWARD_INLINE_MAX);
     *attachment = NULL;
     if (large) {
-        *attachment = payload_is(holder, body) ? payload_ref(holder) : payload_copy(body);
+        *attachment =
+            payload_is_same_memory(holder, body) ? payload_ref(holder) : payload_copy(body);
     } else {
         buffer_append_slice(header, body);
     }

@@ -76,7 +76,7 @@ struct op {
     bool is_held;      /* The leader has queued it behind scripts of its project. */
     enum op_state state;
     uint64_t sequence;    /* 0 until the operation is first sent */
-    uint64_t project;     /* see router_project() */
+    uint64_t project;     /* see router_project_hash() */
     uint64_t bytes;       /* the size that is charged while the operation is in flight */
     uint64_t extra_bytes; /* write: the expected work of applying it, in bytes of the window */
     bool in_window;       /* write: charged to its route's window */
@@ -109,7 +109,7 @@ static inline void op_reserve_command(struct op *op, size_t size) {
     }
 }
 
-static inline void op_command_is_ready(struct op *op) {
+static inline void op_finish_command(struct op *op) {
     if (op->holder != NULL) {
         ASSERT(op->command.data == op->holder->data);
         op->holder->size = op->command.size;

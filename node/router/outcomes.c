@@ -43,7 +43,7 @@ struct outcomes *outcomes_new(unsigned n_shards, uint64_t keep_ms) {
     return outcomes;
 }
 
-static void miss_until(struct shard_outcomes *shard, uint64_t index) {
+static void mark_incomplete_until(struct shard_outcomes *shard, uint64_t index) {
     shard->since = index > shard->since ? index : shard->since;
 }
 
@@ -53,7 +53,7 @@ static struct block *oldest_of(const struct outcomes *outcomes) {
 }
 
 static void drop(struct outcomes *outcomes, struct block *block) {
-    miss_until(&outcomes->shards[block->shard], block->last_index);
+    mark_incomplete_until(&outcomes->shards[block->shard], block->last_index);
     outcomes->bytes -= sizeof *block + block->size;
     list_remove(&block->link);
     mem_free(block);
@@ -69,7 +69,8 @@ void outcomes_free(struct outcomes *outcomes) {
 
 void outcomes_tick(struct outcomes *outcomes, uint64_t now_ms) {
     struct block *block;
-    uint64_t max_bytes = outcomes->is_placed ? THRESHOLD(OUTCOMES_BYTES) : OUTCOMES_UNPLACED_BYTES;
+    uint64_t max_bytes =
+        outcomes->is_placed ? THRESHOLD(OUTCOMES_BYTES) : OUTCOMES_NO_PLACEMENT_BYTES;
     while ((block = oldest_of(outcomes)) != NULL &&
            (outcomes->bytes > max_bytes || now_ms >= block->at_ms + outcomes->keep_ms)) {
         drop(outcomes, block);
@@ -80,14 +81,14 @@ void outcomes_tick(struct outcomes *outcomes, uint64_t now_ms) {
 
 void outcomes_restart(struct outcomes *outcomes, unsigned shard, struct log_position applied) {
     outcomes->shards[shard].applied = applied;
-    miss_until(&outcomes->shards[shard], applied.index);
+    mark_incomplete_until(&outcomes->shards[shard], applied.index);
 }
 
 static void take_voters(struct shard_outcomes *shard, const struct job_voters *voters) {
     for (unsigned i = 0; i < LIMIT_VOTERS && shard->voters.ids[i] != 0; i++) {
         if (!job_voters_have(voters, shard->voters.ids[i])) {
             struct former_voter *former = &shard->former[shard->next_former++ % LIMIT_VOTERS];
-            miss_until(shard, former->until);
+            mark_incomplete_until(shard, former->until);
             *former = (struct former_voter){shard->voters.ids[i], shard->applied.index};
         }
     }
@@ -101,9 +102,9 @@ static void put_record(struct buffer *out, const struct job_result *kept) {
         result_set_error(&instead, ERROR_UNCERTAIN,
                          "the write was applied, but its reply was lost in a leader failover");
     }
-    buffer_put_u32(out, kept->origin.node);
-    buffer_put_u64(out, kept->origin.boot);
-    buffer_put_u64(out, kept->origin.sequence);
+    buffer_put_u32(out, kept->request_id.node);
+    buffer_put_u64(out, kept->request_id.boot);
+    buffer_put_u64(out, kept->request_id.sequence);
     buffer_put_u64(out, kept->index);
     buffer_put_u32(out, 0);
     size_t begin = out->size;
@@ -138,10 +139,10 @@ static void keep_results(struct outcomes *outcomes, const struct job *job, uint6
     outcomes_tick(outcomes, now_ms);
 }
 
-void outcomes_note(struct outcomes *outcomes, const struct job *job, uint64_t now_ms) {
+void outcomes_cache_results(struct outcomes *outcomes, const struct job *job, uint64_t now_ms) {
     struct shard_outcomes *shard = &outcomes->shards[job->shard];
     const struct log_position applied = {job->state.applied_index, job->state.applied_term};
-    outcomes->is_placed = outcomes->is_placed || !job->is_unplaced;
+    outcomes->is_placed = outcomes->is_placed || !job->is_on_all_nodes;
     if (memcmp(&shard->voters, &job->voters, sizeof job->voters) != 0) {
         take_voters(shard, &job->voters);
     }
@@ -152,28 +153,28 @@ void outcomes_note(struct outcomes *outcomes, const struct job *job, uint64_t no
 /* --- recalling -------------------------------------------------------------------------------- */
 
 static struct slice read_record(struct reader *records, struct job_result *result) {
-    result->origin.node = reader_u32(records);
-    result->origin.boot = reader_u64(records);
-    result->origin.sequence = reader_u64(records);
+    result->request_id.node = reader_u32(records);
+    result->request_id.boot = reader_u64(records);
+    result->request_id.sequence = reader_u64(records);
     result->index = reader_u64(records);
     return reader_bytes(records);
 }
 
-static void copy_records(const struct block *block, struct command_origin from,
+static void copy_records(const struct block *block, struct gateway_request_id from,
                          struct buffer *out) {
     struct reader records = reader_make(slice_make(block->records, block->size));
     while (records.rest.size > 0) {
         struct job_result record;
         const uint8_t *begin = records.rest.data;
         struct slice result = read_record(&records, &record);
-        if (record.origin.node == from.node && record.origin.boot == from.boot &&
-            record.origin.sequence >= from.sequence) {
+        if (record.request_id.node == from.node && record.request_id.boot == from.boot &&
+            record.request_id.sequence >= from.sequence) {
             buffer_append(out, begin, (size_t)(result.data + result.size - begin));
         }
     }
 }
 
-static uint64_t since_of(const struct shard_outcomes *shard, uint32_t node) {
+static uint64_t complete_since_index(const struct shard_outcomes *shard, uint32_t node) {
     uint64_t since = shard->since;
     for (unsigned i = 0; i < LIMIT_VOTERS; i++) {
         if (shard->former[i].node == node && shard->former[i].until > since) {
@@ -186,13 +187,14 @@ static uint64_t since_of(const struct shard_outcomes *shard, uint32_t node) {
 }
 
 struct outcomes_span outcomes_recall(const struct outcomes *outcomes, unsigned shard,
-                                     struct command_origin from, struct buffer *records) {
+                                     struct gateway_request_id from, struct buffer *records) {
     LIST_EACH(const struct block, block, &outcomes->blocks, link) {
         if (block->shard == shard) {
             copy_records(block, from, records);
         }
     }
-    return (struct outcomes_span){.since = since_of(&outcomes->shards[shard], from.node),
+    return (struct outcomes_span){.since =
+                                      complete_since_index(&outcomes->shards[shard], from.node),
                                   .term = outcomes->shards[shard].applied.term};
 }
 

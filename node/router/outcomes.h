@@ -13,9 +13,9 @@
 #include "node/worker/jobs.h"
 #include "raft/log/log.h"
 
-#define OUTCOMES_BYTES (32 * MIB)         /* for all shards; the oldest results are evicted */
-#define OUTCOMES_UNPLACED_BYTES (4 * MIB) /* the limit if every node has every shard */
-#define OUTCOMES_RESULT_BYTES (1 * MIB)   /* For a larger result, only the outcome is kept. */
+#define OUTCOMES_BYTES (32 * MIB)             /* for all shards; the oldest results are evicted */
+#define OUTCOMES_NO_PLACEMENT_BYTES (4 * MIB) /* the limit if every node has every shard */
+#define OUTCOMES_RESULT_BYTES (1 * MIB)       /* For a larger result, only the outcome is kept. */
 
 struct outcomes;
 
@@ -25,7 +25,7 @@ void outcomes_free(struct outcomes *outcomes);
 /* Records that the replica continues after `applied`, and that earlier results are unknown. */
 void outcomes_restart(struct outcomes *outcomes, unsigned shard, struct log_position applied);
 /* Caches the results of an apply job. Jobs must arrive in log order. */
-void outcomes_note(struct outcomes *outcomes, const struct job *job, uint64_t now_ms);
+void outcomes_cache_results(struct outcomes *outcomes, const struct job *job, uint64_t now_ms);
 /* Evicts the results that are older than `keep_ms`. */
 void outcomes_tick(struct outcomes *outcomes, uint64_t now_ms);
 
@@ -38,7 +38,7 @@ struct outcomes_span {
 /* Appends, in log order, the records of the given node and boot, starting at the given sequence
  * number. */
 struct outcomes_span outcomes_recall(const struct outcomes *outcomes, unsigned shard,
-                                     struct command_origin from, struct buffer *records);
+                                     struct gateway_request_id from, struct buffer *records);
 
 /* Decodes the next record, whose result the caller frees. Returns false at the end or if the record
  * is malformed, in which case records->failed is set. */

@@ -12,13 +12,13 @@ uint64_t router_now(const struct router *router) {
 /* --- the table of operations in flight -------------------------------------------------------- */
 
 struct op *router_find(const struct router *router, uint64_t sequence) {
-    struct op *op = router->slots[sequence % ROUTER_SLOTS];
+    struct op *op = router->slots[sequence % ROUTER_INFLIGHT_OPS_MAX];
     return op != NULL && op->sequence == sequence ? op : NULL;
 }
 
 /* Returns false at the limit, which guarantees a free slot for every admitted operation. */
 static bool admit_op(struct router *router, struct op *op) {
-    if (router->stats.inflight >= ROUTER_SLOTS) {
+    if (router->stats.inflight >= ROUTER_INFLIGHT_OPS_MAX) {
         return false;
     }
     router->stats.inflight++;
@@ -31,17 +31,17 @@ static bool admit_op(struct router *router, struct op *op) {
 
 void router_assign_sequence(struct router *router, struct op *op) {
     ASSERT(op->sequence == 0);
-    while (router->slots[router->next_sequence % ROUTER_SLOTS] != NULL) {
+    while (router->slots[router->next_sequence % ROUTER_INFLIGHT_OPS_MAX] != NULL) {
         router->next_sequence++;
     }
     op->sequence = router->next_sequence++;
-    router->slots[op->sequence % ROUTER_SLOTS] = op;
+    router->slots[op->sequence % ROUTER_INFLIGHT_OPS_MAX] = op;
 }
 
 /* The operation has either finished or never been sent. */
 static void release_sequence(struct router *router, struct op *op) {
     ASSERT(router_find(router, op->sequence) == op);
-    router->slots[op->sequence % ROUTER_SLOTS] = NULL;
+    router->slots[op->sequence % ROUTER_INFLIGHT_OPS_MAX] = NULL;
     op->sequence = 0;
 }
 
@@ -67,7 +67,7 @@ void router_finish(struct router *router, struct op *op, struct result *result) 
         if (op->sequence != 0) {
             release_sequence(router, op);
         }
-        if (moves_take(router, op, result)) {
+        if (moves_requeue_if_moved(router, op, result)) {
             result_free(result);
             return;
         }
@@ -136,7 +136,7 @@ static bool priority_allows(const struct route *route, const struct op *op) {
     if (route->priority == PEER_PRIORITY_NORMAL) {
         return !is_large(op);
     }
-    const struct op *large = router_find(route->router, route->last_large);
+    const struct op *large = router_find(route->router, route->last_bulk_sequence);
     return is_large(op) ||
            (large != NULL && large->shard == route->number && large->state == OP_FORWARDED);
 }
@@ -199,7 +199,7 @@ static bool forward_op(struct route *route, struct op *op, uint64_t leader, uint
     op->index = route_commit(route);
     op->outcome_lost = false;
     op->sent_ms = router_now(router);
-    route->last_large = is_large(op) ? op->sequence : route->last_large;
+    route->last_bulk_sequence = is_large(op) ? op->sequence : route->last_bulk_sequence;
     list_move(&route->inflight, &op->link);
     if (op->is_write && !op->is_script) {
         router_enter_window(route, op);
@@ -266,7 +266,7 @@ static bool send_parked(struct route *route) {
 static bool send_waiting(struct route *route) {
     struct op *op;
     while (list_empty(&route->parked) && (op = fair_queue_peek(&route->queue)) != NULL) {
-        router_weigh(route, op);
+        router_estimate_apply_cost(route, op);
         (void)fair_queue_pop(&route->queue);
         if (!dispatch_new(route, op)) {
             fair_queue_put_back(&route->queue, op);
@@ -316,9 +316,9 @@ static void reset_routing(struct op *op) {
 static void route_op(struct router *router, struct op *op, uint64_t now_ms) {
     struct route *route = router_route_of(router, op);
     shard_set_add(&router->ticking, op->shard);
-    router_note_use(router, op->shard, now_ms);
+    router_note_shard_use(router, op->shard, now_ms);
     router_note_project(route, op->project, now_ms);
-    router_weigh(route, op);
+    router_estimate_apply_cost(route, op);
     if (!op->is_write && op->level != READ_LINEARIZABLE) {
         local_submit(route, op);
     } else if (must_queue(route, op) || !dispatch_new(route, op)) {
@@ -341,7 +341,7 @@ void router_submit(struct router *router, struct op *op) {
     reset_routing(op);
     uint64_t now_ms = router_now(router);
     op->deadline_ms = now_ms + router->options.request_timeout_ms;
-    op->project = router_project(router, command_project(buffer_slice(&op->command)));
+    op->project = router_project_hash(router, command_project(buffer_slice(&op->command)));
     uint64_t max = router->options.inflight_bytes_max;
     bool fits =
         router->stats.inflight == 0 || router->stats.inflight_bytes + op->command.size <= max;
@@ -352,10 +352,10 @@ void router_submit(struct router *router, struct op *op) {
                          "this node has %llu operations with %llu bytes in flight (limits %d and "
                          "%llu); try again",
                          (unsigned long long)router->stats.inflight,
-                         (unsigned long long)router->stats.inflight_bytes, ROUTER_SLOTS,
+                         (unsigned long long)router->stats.inflight_bytes, ROUTER_INFLIGHT_OPS_MAX,
                          (unsigned long long)max);
         keep_result(router, op, &result);
-    } else if (!moves_hold(router, op)) {
+    } else if (!moves_assign_or_hold(router, op)) {
         route_op(router, op, now_ms);
     }
 }
@@ -363,7 +363,7 @@ void router_submit(struct router *router, struct op *op) {
 /* --- time ------------------------------------------------------------------------------------- */
 
 static void tick_route(struct route *route, uint64_t now_ms) {
-    local_note_fresh(route);
+    local_update_freshness(route);
     holds_release_due(route, now_ms);
     router_expire(route, now_ms);
     fence_if_needed(route, now_ms);
@@ -404,8 +404,8 @@ static bool delays_round(struct router *router, uint64_t now_ms) {
     SHARD_SET_EACH (i, &router->gathering) {
         waiting += router->routes[i].batch_commands;
     }
-    return commit_delay_holds(&router->commit_delay, waiting,
-                              group_commit(group) >= router->round_index, now_ms);
+    return commit_delay_should_wait(&router->commit_delay, waiting,
+                                    group_commit_index(group) >= router->round_index, now_ms);
 }
 
 uint64_t router_flush(struct router *router, uint64_t now_ms) {
@@ -414,7 +414,7 @@ uint64_t router_flush(struct router *router, uint64_t now_ms) {
     struct commit_round round = {0};
     SHARD_SET_EACH (i, &router->gathering) {
         struct route *route = &router->routes[i];
-        uint64_t until_ms = lead_gathers_until_ms(route, delay_until_ms);
+        uint64_t until_ms = lead_batch_deadline_ms(route, delay_until_ms);
         unsigned writes = route->batch_commands;
         if (now_ms < until_ms) {
             due_ms = until_ms < due_ms ? until_ms : due_ms;
@@ -424,7 +424,7 @@ uint64_t router_flush(struct router *router, uint64_t now_ms) {
         if (lead_flush(route) && writes > 0) {
             commit_round_add(&round, writes);
             router->round_shard = i;
-            router->round_index = group_last(route->shard->group);
+            router->round_index = group_last_index(route->shard->group);
         }
     }
     if (round.writes > 0) {
@@ -467,7 +467,7 @@ static void init_shard(struct router *router, unsigned shard) {
 struct router *router_new(const struct router_options *options) {
     struct router *router = mem_zalloc(1, sizeof *router);
     router->options = *options;
-    router->slots = mem_zalloc(ROUTER_SLOTS, sizeof *router->slots);
+    router->slots = mem_zalloc(ROUTER_INFLIGHT_OPS_MAX, sizeof *router->slots);
     router->routes = mem_zalloc((size_t)2 * LIMIT_SHARDS, sizeof *router->routes);
     router->next_sequence = 1;
     /* A gateway asks within its request timeout, but starts from an index that it learned some time

@@ -25,7 +25,7 @@
 #include "node/router/op.h"
 #include "raft/transport/peers.h"
 
-enum { ROUTER_SLOTS = 1 << 16 }; /* the limit for local clients' operations in flight */
+enum { ROUTER_INFLIGHT_OPS_MAX = 1 << 16 }; /* the limit for local clients' operations in flight */
 
 struct router_port {
     void *data;
@@ -66,7 +66,7 @@ void router_free(struct router *router);
 void router_add_shard(struct router *router);
 
 /* Handles an event of the local replica, and takes the results from the event's job. */
-void router_on_shard(struct router *router, unsigned shard, const struct shard_event *event);
+void router_on_shard_event(struct router *router, unsigned shard, const struct shard_event *event);
 
 /* Where to reach a shard. */
 struct router_location {
@@ -77,9 +77,10 @@ struct router_location {
     uint64_t replicas[LIMIT_VOTERS]; /* on other nodes, nearest first */
     unsigned n_replicas;
 };
-void router_locate(struct router *router, unsigned shard, const struct router_location *location);
+void router_set_location(struct router *router, unsigned shard,
+                         const struct router_location *location);
 /* Returns the first connected replica after the `skip` nearest ones, wrapping around, or 0. */
-uint64_t router_replica(const struct router *router, unsigned shard, unsigned skip);
+uint64_t router_nearest_replica(const struct router *router, unsigned shard, unsigned skip);
 /* Whether this node is asking the leader for the outcome of writes. */
 bool router_is_recalling(const struct router *router, unsigned shard);
 /* Call this when the local replica is removed. */
@@ -107,8 +108,8 @@ struct router_stats {
     uint64_t forwarded;
     uint64_t resent; /* sent again because an attempt had no effect */
     uint64_t uncertain;
-    uint64_t busy;              /* refused because of max_memory_inflight or ROUTER_SLOTS */
-    uint64_t pressed;           /* forwarded to this node, and refused for lack of memory */
+    uint64_t busy;    /* refused because of max_memory_inflight or ROUTER_INFLIGHT_OPS_MAX */
+    uint64_t pressed; /* forwarded to this node, and refused for lack of memory */
     uint64_t uncommitted_bytes; /* of entries that this node proposed as a leader */
 };
 struct router_stats router_stats(const struct router *router);
@@ -128,7 +129,7 @@ bool router_replica_is_readable(const struct router *router, unsigned shard);
 /* Whether the shard's feature level supports scripts. The leader runs scripts asynchronously in a
  * sandbox. It proposes their effects under the IDs of the original operations, so their outcome is
  * determined like that of any write. */
-bool router_has_scripts(const struct router *router, unsigned shard);
+bool router_supports_scripts(const struct router *router, unsigned shard);
 /* Returns the feature level of the shard, or that of shard 0 if the shard is remote. */
 unsigned router_level(const struct router *router, unsigned shard);
 /* Returns the state of the local replica, or NULL if the shard is remote. */
@@ -136,7 +137,7 @@ const struct machine_state *router_local_state(const struct router *router, unsi
 /* Returns the cluster time of the shard, or that of shard 0 if the shard is remote. */
 uint64_t router_time_ms(const struct router *router, unsigned shard);
 struct router_script {
-    struct command_origin origin;
+    struct gateway_request_id request_id;
     unsigned shard;
     uint64_t ticket;       /* see router_wants_script() */
     uint64_t term, stream; /* identify the attempt of a forwarded script */
@@ -176,12 +177,14 @@ struct router_hold {
 void router_hold(struct router *router, unsigned shard, struct slice project,
                  struct router_hold *hold);
 /* Ends the hold if it is in force, and proposes the queued writes. */
-void router_release(struct router_hold *hold);
-/* Takes the next script whose entry was applied without effect (RESULT_LOST), or returns false. */
-bool router_take_lost(struct router *router, struct command_origin *origin);
+void router_release_hold(struct router_hold *hold);
+/* Takes the next script whose entry was applied without effect (RESULT_SCRIPT_CONFLICT), or returns
+ * false. */
+bool router_take_lost_script(struct router *router, struct gateway_request_id *request_id);
 /* The last entry that this node knows to be committed. */
 uint64_t router_committed(const struct router *router, unsigned shard);
-/* Returns the last index whose results the router has processed, including RESULT_LOST. */
+/* Returns the last index whose results the router has processed, including RESULT_SCRIPT_CONFLICT.
+ */
 uint64_t router_applied(const struct router *router, unsigned shard);
 /* Replies to a script that had no effect, if router_wants_script() still holds. The caller frees
  * the result. */

@@ -31,7 +31,7 @@ bool deferred_take(struct route *route, struct op *op, const struct job *job,
         (is_first || (deferred->streams[stream / 64] & bit) == 0)) {
         return false;
     }
-    if (!shard_is_ready(route->shard) || job->answer_term != shard_lead_term(route->shard)) {
+    if (!shard_is_ready(route->shard) || job->reply_term != shard_lead_term(route->shard)) {
         lead_return_read(route, op);
         return true;
     }
@@ -56,8 +56,8 @@ bool deferred_take(struct route *route, struct op *op, const struct job *job,
 }
 
 void deferred_release(struct route *route) {
-    list_take(&route->deferred.reads, &route->reading);
-    list_take(&route->reading, &route->deferred.reads);
+    list_splice_tail(&route->deferred.reads, &route->reading);
+    list_splice_tail(&route->reading, &route->deferred.reads);
 }
 
 bool deferred_resume(struct route *route) {

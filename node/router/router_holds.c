@@ -43,7 +43,7 @@ void router_hold(struct router *router, unsigned shard, struct slice project,
     uint64_t limit_ms = covers_shard ? HOLD_SHARD_MS : HOLD_MS;
     uint64_t patience_ms = router->options.request_timeout_ms / 2;
     *hold = (struct router_hold){.route = route,
-                                 .index = group_last(route->shard->group),
+                                 .index = group_last_index(route->shard->group),
                                  .project = project,
                                  .covers_shard = covers_shard,
                                  .until_ms = router_now(router) +
@@ -56,20 +56,20 @@ void router_hold(struct router *router, unsigned shard, struct slice project,
 }
 
 /* A failed proposal calls holds_cancel(), which empties the lists and ends the hold. */
-void router_release(struct router_hold *hold) {
+void router_release_hold(struct router_hold *hold) {
     struct route *route = hold->route;
     if (route == NULL) {
         return;
     }
     hold->before_proposal = NULL;
-    while (!list_empty(&hold->ops) && lead_make_slots(route)) {
+    while (!list_empty(&hold->ops) && lead_ensure_batch_slots(route)) {
         struct op *op = LIST_ENTRY(hold->ops.next, struct op, link);
         route->expire_at_ms = 0;
         if (!lead_accept(route, op)) {
             router_park(route, op);
         }
     }
-    while (!list_empty(&hold->forwards) && lead_make_slots(route)) {
+    while (!list_empty(&hold->forwards) && lead_ensure_batch_slots(route)) {
         struct held_forward *held = LIST_ENTRY(hold->forwards.next, struct held_forward, link);
         list_remove(&held->link);
         lead_accept_forward(route, held->node, &held->forward);
@@ -104,7 +104,7 @@ void holds_release_due(struct route *route, uint64_t now_ms) {
         if (hold->until_ms > now_ms) {
             return;
         }
-        router_release(hold);
+        router_release_hold(hold);
     }
 }
 
@@ -122,7 +122,7 @@ static struct router_hold *find_hold(struct route *route, struct slice command, 
 static void charge(struct router_hold *hold, size_t size) {
     hold->bytes += sizeof(struct held_forward) + size;
     if (hold->bytes > HOLD_BYTES) {
-        router_release(hold);
+        router_release_hold(hold);
     }
 }
 

@@ -10,21 +10,21 @@
 enum {
     ROUTER_FORWARDED_READS = 1 << 17, /* the limit for forwarded reads in flight */
     ROUTER_RETRY_MS = 10,             /* after a refusal or while nobody leads */
-    ROUTER_FENCE_MS = 500,            /* between two fences */
+    ROUTER_FENCE_INTERVAL_MS = 500,   /* between two fences */
     ROUTER_SILENCE_MS = 1000,         /* the time without a reply after which a fence is sent */
     ROUTER_SCRIPT_SILENCE_MS = 4000,  /* the same for scripts, which may run for a while */
     ROUTER_READ_JOB = 1024,           /* reads of one job */
     ROUTER_READ_JOBS = 4, /* concurrent jobs per shard, each with a limited reply size */
     ROUTER_UNCOMMITTED_BYTES = 96 << 20, /* proposed by this leader and not yet applied */
     ROUTER_REPLY_QUEUE = 16 << 20, /* A peer's reads pause while more bytes are queued for it. */
-    ROUTER_BATCHES = 256,          /* entries proposed at once */
+    ROUTER_BATCHES_MAX = 256,      /* entries proposed at once */
     ROUTER_ALONE = 64 * 1024,      /* larger commands are batches of their own */
-    ROUTER_GATHER_MS = 10,         /* the longest that a batch waits for the one before it */
+    ROUTER_BATCH_WAIT_MS = 10,     /* the longest that a batch waits for the one before it */
     /* See router_options.window_bytes. */
-    ROUTER_WINDOW_OPS = 2, /* This many writes may always be in flight, whatever their size. */
+    ROUTER_WINDOW_MIN_OPS = 2, /* This many writes may always be in flight, whatever their size. */
     ROUTER_WINDOW_ALONE_OPS = 8192,      /* A project that is alone may have this many writes ... */
     ROUTER_WINDOW_ALONE_BYTES = 4 << 20, /* ... and bytes in flight, to saturate disks and links. */
-    ROUTER_WINDOW_HOLD_MS = 200 /* how long a shard or project counts as active after a request */
+    ROUTER_RECENT_USE_MS = 200 /* how long a shard or project counts as active after a request */
 };
 
 /* Marks a sequence number as a fence, whose number is in the low bits. */
@@ -33,17 +33,17 @@ enum {
 #define ROUTER_SCRIPT_BIT ((uint64_t)1 << 62)
 
 /* A forwarded command in a batch that has not been proposed yet. */
-struct route_remote {
+struct batched_forward {
     uint64_t node;
     struct forward_reply reply; /* for the refusal if the batch cannot be proposed */
 };
 
 /* The closed batches that lead_flush() proposes next, and the forwarded commands in them. */
 struct route_batches {
-    struct payload *closed[ROUTER_BATCHES];
+    struct payload *closed[ROUTER_BATCHES_MAX];
     unsigned n_closed;
     uint64_t bytes;
-    struct route_remote *remotes;
+    struct batched_forward *remotes;
     unsigned n_remotes;
     unsigned remotes_capacity;
 };
@@ -61,7 +61,7 @@ struct route_remote_reads {
     unsigned n_answered;   /* how many of them are OP_ANSWERED */
     uint64_t source;       /* the node that they were sent to */
     uint64_t attempts;     /* gives each attempt a unique number */
-    unsigned skip;         /* see router_replica() */
+    unsigned skip;         /* see router_nearest_replica() */
     uint64_t skip_until_ms;
     uint64_t send_after_ms;
 };
@@ -115,18 +115,18 @@ struct route {
     uint64_t stream;
     bool stream_broken; /* A new stream begins once no operation is in flight. */
     enum peer_priority priority;
-    uint64_t answered;   /* largest sequence of the stream that the leader has taken */
-    uint64_t last_large; /* sequence of the newest operation that needs the bulk priority */
-    uint64_t fences;     /* sent so far */
+    uint64_t answered;           /* largest sequence of the stream that the leader has taken */
+    uint64_t last_bulk_sequence; /* sequence of the newest operation that needs the bulk priority */
+    uint64_t fences;             /* sent so far */
     uint64_t fence_sent_ms;
-    uint64_t fence_passed;    /* the latest fence that the leader has reported as applied */
-    uint64_t recall_after_ms; /* see router_recall.c */
+    uint64_t last_applied_fence; /* the latest fence that the leader has reported as applied */
+    uint64_t recall_after_ms;    /* see router_recall.c */
 
     /* The leader's batches and reads. */
     struct buffer batch;
     unsigned batch_commands;
-    uint64_t gather_until_ms; /* the deadline for proposing `batch` */
-    struct list_node holds;   /* see router_hold() */
+    uint64_t batch_deadline_ms; /* the deadline for proposing `batch` */
+    struct list_node holds;     /* see router_hold() */
     struct route_batches gathered;
     uint64_t uncommitted_bytes;
     struct list_node reading;   /* OP_READING: wait for their round and index */
@@ -160,14 +160,14 @@ struct route {
         uint64_t valid_from; /* This gateway's earlier tickets are invalid. */
     } fenced[LIMIT_NODES];
     unsigned n_fenced;
-    struct buffer lost;          /* encoded command IDs for router_take_lost() */
+    struct buffer lost;          /* encoded command IDs for router_take_lost_script() */
     struct log_position applied; /* the last entry whose results were processed */
 };
 
 struct router {
     struct router_options options;
     struct route *routes;
-    struct op **slots; /* by sequence modulo ROUTER_SLOTS */
+    struct op **slots; /* by sequence modulo ROUTER_INFLIGHT_OPS_MAX */
     uint64_t next_sequence;
     unsigned forwarded_reads;
     struct outcomes *outcomes;
@@ -178,12 +178,12 @@ struct router {
     unsigned round_shard; /* The previous round counts as committed once this shard ... */
     uint64_t round_index; /* ... has committed this entry. */
 
-    struct shard_set gathering;    /* may have commands that were not proposed yet */
-    struct shard_set ticking;      /* all shards except idle remote ones */
-    struct shard_set with_scripts; /* may have work for router_take_script() */
-    struct shard_set with_lost;    /* may have work for router_take_lost() */
-    struct recent_use shards;      /* includes other gateways' clients, as far as known */
-    struct list_node ops;          /* all unfinished operations of local clients */
+    struct shard_set gathering;         /* may have commands that were not proposed yet */
+    struct shard_set ticking;           /* all shards except idle remote ones */
+    struct shard_set with_scripts;      /* may have work for router_take_script() */
+    struct shard_set with_lost_scripts; /* may have work for router_take_lost_script() */
+    struct recent_use shards;           /* includes other gateways' clients, as far as known */
+    struct list_node ops;               /* all unfinished operations of local clients */
     uint64_t arrivals;
     struct list_node gate;     /* the OP_MOVING operations, in order of arrival */
     struct shard_set gated;    /* New operations for these shards also wait in `gate`. */
@@ -220,7 +220,8 @@ static inline uint64_t route_term(const struct route *route) {
     return route->location.is_remote ? route->location.term : group_term(route->shard->group);
 }
 static inline uint64_t route_commit(const struct route *route) {
-    return route->location.is_remote ? route->location.commit : group_commit(route->shard->group);
+    return route->location.is_remote ? route->location.commit
+                                     : group_commit_index(route->shard->group);
 }
 
 /* router.c */
@@ -246,10 +247,10 @@ void router_resubmit(struct router *router, struct op *op);
 
 /* router_moves.c */
 /* Assigns a new operation to its shard. Returns true if it now waits at the gate. */
-bool moves_hold(struct router *router, struct op *op);
+bool moves_assign_or_hold(struct router *router, struct op *op);
 /* If the result says that the project has moved, queues the operation at the gate and returns
  * true. */
-bool moves_take(struct router *router, struct op *op, const struct result *result);
+bool moves_requeue_if_moved(struct router *router, struct op *op, const struct result *result);
 /* Releases the operations that no longer have to wait. */
 void moves_resume(struct router *router);
 void moves_close(struct router *router);
@@ -293,14 +294,14 @@ void router_expire(struct route *route, uint64_t now_ms);
 
 /* router_window.c */
 /* These record that a client of any gateway is using a shard or a project. */
-void router_note_use(struct router *router, unsigned shard, uint64_t now_ms);
+void router_note_shard_use(struct router *router, unsigned shard, uint64_t now_ms);
 void router_note_project(struct route *route, uint64_t project, uint64_t now_ms);
 /* Returns the hash that identifies a project in op.project. */
-uint64_t router_project(const struct router *router, struct slice project);
+uint64_t router_project_hash(const struct router *router, struct slice project);
 /* Learns from a write that this node's replica has applied. */
 void router_note_cost(struct route *route, const struct job_result *result);
 /* Sets op->extra_bytes. The operation must not be in the window. */
-void router_weigh(const struct route *route, struct op *op);
+void router_estimate_apply_cost(const struct route *route, struct op *op);
 /* Whether the window has space for the operation. */
 bool router_window_admits(const struct route *route, const struct op *op);
 /* Charges a write that is being proposed or forwarded to the window. */
@@ -319,7 +320,7 @@ void lead_receive(struct route *route, uint64_t from, const struct forward *forw
 struct op *lead_take_read(struct route *route, uint64_t from, const struct forward *forward);
 /* Returns until when the open batch waits for more writes. `delay_until_ms` is the end of the
  * node's commit delay, or 0. */
-uint64_t lead_gathers_until_ms(const struct route *route, uint64_t delay_until_ms);
+uint64_t lead_batch_deadline_ms(const struct route *route, uint64_t delay_until_ms);
 /* Proposes the pending batches. On failure, parks or refuses their operations and returns false. */
 bool lead_flush(struct route *route);
 /* Returns the pending writes and reads to their gateways, because this node does not lead or is not
@@ -346,7 +347,7 @@ bool lead_propose(struct route *route, struct payload *batch, uint64_t time_ms, 
 bool lead_accept(struct route *route, struct op *op);
 void lead_accept_forward(struct route *route, uint64_t from, const struct forward *forward);
 /* Ensures that one more write can be batched. Otherwise cancels all batches and returns false. */
-bool lead_make_slots(struct route *route);
+bool lead_ensure_batch_slots(struct route *route);
 /* Makes the gateway resend this operation and the rest of its stream. */
 void lead_refuse(struct route *route, uint64_t node, const struct forward *forward);
 void lead_reply_held(struct route *route, uint64_t node, const struct forward *forward);
@@ -361,13 +362,13 @@ void holds_cancel(struct route *route);
 
 /* router_scripts.c */
 /* Queues a local or forwarded script for router_take_script(). */
-void lead_take_script(struct route *route, struct command_origin origin,
+void lead_take_script(struct route *route, struct gateway_request_id request_id,
                       const struct forward *forward);
 /* Invalidates the scripts received from `node` so far, because it will resend them. */
 void lead_fence_scripts(struct route *route, uint64_t node);
 /* Invalidates all scripts, for example after the leadership was lost. */
 void lead_drop_scripts(struct route *route);
-void lead_note_lost(struct route *route, struct command_origin origin);
+void lead_record_lost_script(struct route *route, struct gateway_request_id request_id);
 
 /* router_local.c */
 /* Submits a session or eventual read, which may finish immediately. */
@@ -382,7 +383,7 @@ bool local_check_age(struct route *route, struct op *op, uint64_t age_ms);
 /* Finishes a read with the result from a replica that had applied `index`. */
 void local_finish(struct route *route, struct op *op, uint64_t index, struct result *result);
 /* Updates the replica's freshness. Call this after each apply job and on each tick. */
-void local_note_fresh(struct route *route);
+void local_update_freshness(struct route *route);
 /* Fails the waiting reads whose deadline has passed. */
 void local_expire(struct route *route, uint64_t now_ms);
 /* Fails all waiting reads during a shutdown. */

@@ -30,12 +30,12 @@ static struct forward_reply reply_to(const struct forward *forward, enum forward
 }
 
 void lead_reply(struct route *route, const struct job_result *result) {
-    struct forward_reply reply = {.boot = result->origin.boot,
-                                  .sequence = result->origin.sequence,
+    struct forward_reply reply = {.boot = result->request_id.boot,
+                                  .sequence = result->request_id.sequence,
                                   .kind = FORWARD_REPLY_RESULT,
                                   .index = result->index,
                                   .result = result->result};
-    send_reply(route, result->origin.node, &reply);
+    send_reply(route, result->request_id.node, &reply);
 }
 
 /* Returns the position of `node` in route->refused, or n_refused if it is not listed. */
@@ -92,7 +92,7 @@ static bool refuses_growth(const struct route *route, bool grows) {
 
 /* Deletions and clears are still accepted on a nearly full disk, because they free space. */
 static bool refuses_for_space(const struct route *route, struct slice command) {
-    return refuses_growth(route, command_includes(command, TRAIT_GROWS));
+    return refuses_growth(route, command_includes_trait(command, TRAIT_GROWS));
 }
 
 static void set_no_space(struct result *result) {
@@ -111,8 +111,8 @@ bool lead_refuses_script(const struct route *route, bool grows, struct result *r
 
 /* --- batches ---------------------------------------------------------------------------------- */
 
-static void add_closed(struct route_batches *gathered, struct payload *batch) {
-    ASSERT(gathered->n_closed < ROUTER_BATCHES);
+static void add_closed_batch(struct route_batches *gathered, struct payload *batch) {
+    ASSERT(gathered->n_closed < ROUTER_BATCHES_MAX);
     gathered->closed[gathered->n_closed++] = batch;
     gathered->bytes += batch->size;
 }
@@ -121,20 +121,21 @@ static void close_batch(struct route *route) {
     if (route->batch_commands == 0) {
         return;
     }
-    add_closed(&route->gathered, payload_copy(buffer_slice(&route->batch)));
+    add_closed_batch(&route->gathered, payload_copy(buffer_slice(&route->batch)));
     route->batch.size = 0;
     route->batch_commands = 0;
 }
 
-static void add_to_batch(struct route *route, struct command_origin origin, struct slice command,
-                         struct payload *holder) {
+static void add_to_batch(struct route *route, struct gateway_request_id request_id,
+                         struct slice command, struct payload *holder) {
     uint64_t quota = route->router->options.default_quota;
     size_t added = COMMAND_FRAME_SIZE + command.size;
     route->leader_ops++;
     shard_set_add(&route->router->gathering, route->number);
     if (command.size > THRESHOLD(ROUTER_ALONE)) {
         close_batch(route);
-        add_closed(&route->gathered, command_batch_of_one(quota, origin, command, holder));
+        add_closed_batch(&route->gathered,
+                         command_batch_of_one(quota, request_id, command, holder));
         return;
     }
     if (route->batch_commands > 0 && (route->batch.size + added > THRESHOLD(LIMIT_BATCH_SIZE) ||
@@ -143,11 +144,11 @@ static void add_to_batch(struct route *route, struct command_origin origin, stru
     }
     if (route->batch_commands == 0) {
         command_batch_begin(&route->batch, 0, quota); /* lead_flush() sets the time */
-        route->gather_until_ms = router_now(route->router) + ROUTER_GATHER_MS;
+        route->batch_deadline_ms = router_now(route->router) + ROUTER_BATCH_WAIT_MS;
     }
-    command_batch_add(&route->batch, origin, command);
+    command_batch_add(&route->batch, request_id, command);
     route->batch_commands++;
-    if (command_includes(command, TRAIT_RETURNS_VERSIONS)) {
+    if (command_includes_trait(command, TRAIT_RETURNS_VERSIONS)) {
         close_batch(route);
     }
 }
@@ -160,17 +161,17 @@ static void set_uncommitted(struct route *route, uint64_t bytes) {
 }
 
 /* An operation closes at most one batch besides its own, and the flush one more. */
-static bool has_slots(const struct route *route) {
-    return route->gathered.n_closed + 2 < ROUTER_BATCHES;
+static bool has_batch_slots(const struct route *route) {
+    return route->gathered.n_closed + 2 < ROUTER_BATCHES_MAX;
 }
 
-static bool has_room(const struct route *route) {
-    return has_slots(route) &&
+static bool can_batch_more(const struct route *route) {
+    return has_batch_slots(route) &&
            route->uncommitted_bytes + route->gathered.bytes + route->batch.size <
                THRESHOLD(ROUTER_UNCOMMITTED_BYTES);
 }
 
-static void release_closed(struct route_batches *gathered) {
+static void release_closed_batches(struct route_batches *gathered) {
     for (unsigned i = 0; i < gathered->n_closed; i++) {
         payload_unref(gathered->closed[i]);
     }
@@ -178,7 +179,7 @@ static void release_closed(struct route_batches *gathered) {
     gathered->bytes = 0;
 }
 
-static void refuse_remotes(struct route *route, struct route_batches *gathered) {
+static void refuse_batched_forwards(struct route *route, struct route_batches *gathered) {
     for (unsigned i = 0; i < gathered->n_remotes; i++) {
         const struct forward_reply *reply = &gathered->remotes[i].reply;
         struct forward forward = {.term = reply->term,
@@ -199,9 +200,9 @@ static void cancel_batches(struct route *route) {
             router_park(route, op);
         }
     }
-    refuse_remotes(route, &route->gathered);
+    refuse_batched_forwards(route, &route->gathered);
     holds_cancel(route);
-    release_closed(&route->gathered);
+    release_closed_batches(&route->gathered);
     route->batch.size = 0;
     route->batch_commands = 0;
     route->retry_at_ms = router_now(route->router) + ROUTER_RETRY_MS;
@@ -223,16 +224,16 @@ static void mark_proposed(struct route *route) {
 /* Writes that arrive while others are in flight would wait for the same disks anyway. They are
  * batched until they are as large as those in flight, which saves messages, syncs and wakeups. The
  * deadline limits the delay with slow disks or distant peers. */
-uint64_t lead_gathers_until_ms(const struct route *route, uint64_t delay_until_ms) {
+uint64_t lead_batch_deadline_ms(const struct route *route, uint64_t delay_until_ms) {
     const struct group *group = route->shard->group;
     if (route->batch_commands == 0 || route->gathered.n_closed > 0 ||
         !shard_is_ready(route->shard) || route->batch.size >= THRESHOLD(ROUTER_ALONE)) {
         return 0;
     }
-    bool follows_larger =
-        route->batch.size < route->uncommitted_bytes && group_commit(group) < group_last(group);
-    uint64_t until_ms = follows_larger ? route->gather_until_ms : delay_until_ms;
-    return until_ms < route->gather_until_ms ? until_ms : route->gather_until_ms;
+    bool follows_larger = route->batch.size < route->uncommitted_bytes &&
+                          group_commit_index(group) < group_last_index(group);
+    uint64_t until_ms = follows_larger ? route->batch_deadline_ms : delay_until_ms;
+    return until_ms < route->batch_deadline_ms ? until_ms : route->batch_deadline_ms;
 }
 
 bool lead_flush(struct route *route) {
@@ -250,21 +251,21 @@ bool lead_flush(struct route *route) {
     mark_proposed(route);
     set_uncommitted(route, route->uncommitted_bytes + gathered->bytes);
     gathered->n_remotes = 0;
-    release_closed(gathered);
+    release_closed_batches(gathered);
     return true;
 }
 
-bool lead_make_slots(struct route *route) {
+bool lead_ensure_batch_slots(struct route *route) {
     if (!shard_is_ready(route->shard) || !router_leads(route)) {
         cancel_batches(route);
         return false;
     }
-    return has_slots(route) || lead_flush(route);
+    return has_batch_slots(route) || lead_flush(route);
 }
 
 bool lead_propose(struct route *route, struct payload *batch, uint64_t time_ms, uint64_t *index) {
     struct group *group = route->shard->group;
-    if (!shard_is_ready(route->shard) || group_is_transferring(group) || !has_room(route)) {
+    if (!shard_is_ready(route->shard) || group_is_transferring(group) || !can_batch_more(route)) {
         return false;
     }
     if (!shard_propose(route->shard, &batch, 1, time_ms, index)) {
@@ -279,12 +280,12 @@ bool lead_propose(struct route *route, struct payload *batch, uint64_t time_ms, 
 /* Sets the index that must be applied before the read runs. Returns false if the writes that the
  * read has to see could not be proposed. */
 static bool note_read_index(struct route *route, struct op *op) {
-    op->index = group_commit(route->shard->group);
+    op->index = group_commit_index(route->shard->group);
     if (op->after_writes) {
         if (!lead_flush(route)) {
             return false;
         }
-        op->index = group_last(route->shard->group);
+        op->index = group_last_index(route->shard->group);
     }
     return router_leads(route);
 }
@@ -293,7 +294,7 @@ static void begin_read(struct route *route, struct op *op) {
     route->leader_ops++;
     op->state = OP_READING;
     op->read_at_ms = 0;
-    op->round = group_read(route->shard->group);
+    op->round = group_request_read_index(route->shard->group);
     list_move(&route->reading, &op->link);
 }
 
@@ -306,19 +307,19 @@ bool lead_accept(struct route *route, struct op *op) {
         begin_read(route, op);
         return true;
     }
-    struct command_origin origin = {.node = (uint32_t)router->options.self,
-                                    .boot = router->options.boot,
-                                    .sequence = op->sequence};
+    struct gateway_request_id request_id = {.node = (uint32_t)router->options.self,
+                                            .boot = router->options.boot,
+                                            .sequence = op->sequence};
     op->outcome_lost = false;
     op->index = route_commit(route);
     op->term = group_term(route->shard->group);
     list_move(&route->inflight, &op->link);
     if (op->is_script) {
         const struct forward call = {.command = buffer_slice(&op->command)};
-        lead_take_script(route, origin, &call);
+        lead_take_script(route, request_id, &call);
         op->state = OP_PROPOSED;
     } else {
-        add_to_batch(route, origin, buffer_slice(&op->command), op->holder);
+        add_to_batch(route, request_id, buffer_slice(&op->command), op->holder);
         op->state = OP_BATCHED;
         router_enter_window(route, op);
     }
@@ -335,7 +336,7 @@ enum lead_answer lead_submit(struct route *route, struct op *op) {
         router_finish(route->router, op, &result);
         return LEAD_ANSWERED;
     }
-    if (op->is_write && (group_is_transferring(route->shard->group) || !has_room(route))) {
+    if (op->is_write && (group_is_transferring(route->shard->group) || !can_batch_more(route))) {
         return LEAD_LATER;
     }
     bool is_held = !list_empty(&route->holds) && holds_take(route, op);
@@ -403,11 +404,12 @@ static void begin_forwarded_read(struct route *route, uint64_t from,
     begin_read(route, op);
 }
 
-static void note_remote(struct route *route, uint64_t from, const struct forward *forward) {
+static void record_batched_forward(struct route *route, uint64_t from,
+                                   const struct forward *forward) {
     struct route_batches *gathered = &route->gathered;
     ARRAY_GROW(gathered->remotes, gathered->n_remotes, gathered->remotes_capacity, 64);
     gathered->remotes[gathered->n_remotes++] =
-        (struct route_remote){from, reply_to(forward, FORWARD_REPLY_REFUSED)};
+        (struct batched_forward){from, reply_to(forward, FORWARD_REPLY_REFUSED)};
 }
 
 /* Under memory pressure, a forwarded operation fails immediately, as a local one does. Fences are
@@ -418,7 +420,7 @@ static bool lacks_memory(const struct route *route, const struct forward *forwar
         return false;
     }
     bool is_write = (forward->flags & FORWARD_WRITE) != 0;
-    return port->memory(port->data) >= (is_write ? MEMORY_NO_WRITES : MEMORY_NO_DATA);
+    return port->memory(port->data) >= (is_write ? MEMORY_NO_WRITES : MEMORY_NO_READS_OR_WRITES);
 }
 
 void lead_reply_without_effect(struct route *route, uint64_t node, const struct forward *forward,
@@ -456,15 +458,15 @@ struct op *lead_take_read(struct route *route, uint64_t from, const struct forwa
 }
 
 void lead_accept_forward(struct route *route, uint64_t from, const struct forward *forward) {
-    const struct command_origin origin = {
+    const struct gateway_request_id request_id = {
         .node = (uint32_t)from, .boot = forward->boot, .sequence = forward->sequence};
     if ((forward->flags & FORWARD_WRITE) == 0) {
         begin_forwarded_read(route, from, forward);
     } else if (route->is_scripts) {
-        lead_take_script(route, origin, forward);
+        lead_take_script(route, request_id, forward);
     } else {
-        note_remote(route, from, forward);
-        add_to_batch(route, origin, forward->command, forward->holder);
+        record_batched_forward(route, from, forward);
+        add_to_batch(route, request_id, forward->command, forward->holder);
     }
 }
 
@@ -477,7 +479,7 @@ static void accept_fence(struct route *route, uint64_t from, const struct forwar
     } else {
         holds_release_due(route, UINT64_MAX);
     }
-    if (has_slots(route)) { /* Otherwise the gateway will send another fence. */
+    if (has_batch_slots(route)) { /* Otherwise the gateway will send another fence. */
         lead_accept_forward(route, from, forward);
     }
 }
@@ -485,16 +487,16 @@ static void accept_fence(struct route *route, uint64_t from, const struct forwar
 void lead_receive(struct route *route, uint64_t from, const struct forward *forward) {
     struct router *router = route->router;
     uint64_t now_ms = router_now(router);
-    router_note_use(router, route->number, now_ms);
+    router_note_shard_use(router, route->number, now_ms);
     if (!is_fence(forward)) {
-        router_note_project(route, router_project(router, command_project(forward->command)),
+        router_note_project(route, router_project_hash(router, command_project(forward->command)),
                             now_ms);
     }
     bool is_write = (forward->flags & FORWARD_WRITE) != 0;
     bool can_take = shard_is_ready(route->shard) &&
                     forward->term == group_term(route->shard->group) &&
                     !is_refused(route, from, forward);
-    bool room = is_write ? (is_fence(forward) ? has_slots(route) : has_room(route)) &&
+    bool room = is_write ? (is_fence(forward) ? has_batch_slots(route) : can_batch_more(route)) &&
                                !group_is_transferring(route->shard->group)
                          : router->forwarded_reads < ROUTER_FORWARDED_READS;
     if (!can_take || !room) {
@@ -539,7 +541,7 @@ void lead_on_applied(struct route *route, const struct job *job, uint64_t index)
         /* Ticks, purges, barriers and configurations were not counted when proposed. */
         bool counted = job->entries[i].kind == MACHINE_COMMANDS &&
                        size > COMMAND_BATCH_HEADER_SIZE &&
-                       !machine_entry_purges(payload_slice(job->entries[i].payload));
+                       !machine_entry_is_purge(payload_slice(job->entries[i].payload));
         if (counted && job->entries[i].term == shard_lead_term(route->shard)) {
             uint64_t before = route->uncommitted_bytes;
             set_uncommitted(route, size < before ? before - size : 0);
@@ -575,8 +577,8 @@ static void yield_to_other_projects(struct route *route, struct slice project) {
             list_move(&others, &op->link);
         }
     }
-    list_take(&others, &route->reading);
-    list_take(&route->reading, &others);
+    list_splice_tail(&others, &route->reading);
+    list_splice_tail(&route->reading, &others);
 }
 
 static void reads_done(struct job *job) {
@@ -634,7 +636,7 @@ static bool is_runnable(const struct route *route, const struct op *op) {
         }
     }
     return op->round <= group_reads_confirmed(route->shard->group) &&
-           op->index <= shard_enqueued(route->shard);
+           op->index <= shard_enqueued_index(route->shard);
 }
 
 static void submit_reads(struct route *route, struct job *job) {
@@ -666,7 +668,7 @@ void lead_run_reads(struct route *route) {
         if (job == NULL) {
             job = job_new(JOB_READ, route->number, reads_done, route);
             job->time_ms = shard_time_ms(route->shard);
-            job->answer_term = shard_lead_term(route->shard);
+            job->reply_term = shard_lead_term(route->shard);
         }
         job_add_read(job, buffer_slice(&op->command), op->index, op);
         list_move(&route->executing, &op->link);

@@ -33,7 +33,7 @@ static void note_fresh_time(struct route *route) {
     }
 }
 
-static void settle_contact(struct route *route) {
+static void apply_pending_contact(struct route *route) {
     if (route->pending_contact.at_ms == 0 || !contact_is_applied(route)) {
         return;
     }
@@ -46,16 +46,16 @@ static void settle_contact(struct route *route) {
 
 /* Under load, the latest contact with the leader is always slightly ahead of the applied index, so
  * an older contact is kept until it is reached. A contact from an earlier term is dropped. */
-void local_note_fresh(struct route *route) {
+void local_update_freshness(struct route *route) {
     struct group_contact contact;
-    settle_contact(route);
+    apply_pending_contact(route);
     if (!group_contact(route->shard->group, &contact)) {
         route->pending_contact.at_ms = 0;
         return;
     }
     struct group_contact kept = route->pending_contact;
     route->pending_contact = contact;
-    settle_contact(route);
+    apply_pending_contact(route);
     if (route->pending_contact.at_ms > 0 && kept.at_ms > 0) {
         route->pending_contact = kept;
     }
@@ -83,10 +83,10 @@ static bool is_only_copy(const struct route *route) {
     return shard->condition == GROUP_CORRUPT && route->location.is_remote && !shard->stopped &&
            !shard->is_replacing && shard->state.applied_index > 0 &&
            (shard->repair == REPAIR_NO_COPY ||
-            router_replica(route->router, route->number, 0) == 0);
+            router_nearest_replica(route->router, route->number, 0) == 0);
 }
 
-static void refuse_old(struct route *route, struct op *op, uint64_t now_ms) {
+static void fail_exceeds_max_stale(struct route *route, struct op *op, uint64_t now_ms) {
     char text[ERROR_MESSAGE_SIZE];
     if (route->fresh_ms == 0) {
         snprintf(text, sizeof text,
@@ -128,9 +128,9 @@ static bool admit_eventual(struct route *route, struct op *op) {
         return false;
     }
     uint64_t now_ms = router_now(route->router);
-    local_note_fresh(route);
+    local_update_freshness(route);
     if (is_too_old(route, op, now_ms)) {
-        refuse_old(route, op, now_ms);
+        fail_exceeds_max_stale(route, op, now_ms);
         return false;
     }
     return true;
@@ -188,7 +188,7 @@ static void finish_read(struct route *route, struct op *op, struct job *job, uns
     uint64_t now_ms = router_now(route->router);
     op->job = NULL;
     if (is_too_old(route, op, now_ms)) {
-        refuse_old(route, op, now_ms);
+        fail_exceeds_max_stale(route, op, now_ms);
     } else if (route->location.is_remote && job->reads[i].result.kind == RESULT_ERROR &&
                job->reads[i].result.code == ERROR_CORRUPT) {
         fail_stale(route, op,
@@ -202,7 +202,7 @@ static void finish_read(struct route *route, struct op *op, struct job *job, uns
 
 /* Later reads of a paused read's stream run again too, so that they do not see an older state.
  * Returns the index of the first read that has to run again. */
-static unsigned spread_pauses(struct job *job) {
+static unsigned pause_later_stream_reads(struct job *job) {
     unsigned first = 0;
     while (first < job->n_done && !job->reads[first].has_paused) {
         first++;
@@ -223,11 +223,11 @@ static void local_done(struct job *job) {
     ASSERT(route->local_job);
     route->local_job = false;
     (void)shard_found_corruption(route->shard, job);
-    local_note_fresh(route);
+    local_update_freshness(route);
     if (route->location.is_remote && job->state.applied_index > route->floor) {
         route->floor = job->state.applied_index;
     }
-    unsigned first = spread_pauses(job);
+    unsigned first = pause_later_stream_reads(job);
     for (unsigned i = job->n_reads; i-- > first;) {
         struct op *op = job->reads[i].data;
         if (op != NULL && (i >= job->n_done || job->reads[i].has_paused)) {
@@ -252,8 +252,8 @@ static bool is_runnable(const struct route *route, const struct op *op) {
         return op->level == READ_EVENTUAL; /* see is_only_copy() */
     }
     return (op->level == READ_EVENTUAL ||
-            (replica_is_readable(route) && route->floor <= shard_enqueued(route->shard))) &&
-           op->index <= shard_enqueued(route->shard) && !shard_is_bypassed(route->shard);
+            (replica_is_readable(route) && route->floor <= shard_enqueued_index(route->shard))) &&
+           op->index <= shard_enqueued_index(route->shard) && !shard_is_bypassed(route->shard);
 }
 
 static void submit_runnable(struct route *route) {
@@ -295,7 +295,7 @@ void local_run(struct route *route) {
 
 /* --- timeouts and shutdown -------------------------------------------------------------------- */
 
-static void refuse_late(struct route *route, struct op *op) {
+static void fail_catch_up_timeout(struct route *route, struct op *op) {
     char text[ERROR_MESSAGE_SIZE];
     if (route->location.is_remote) {
         fail_stale(route, op,
@@ -323,7 +323,7 @@ void local_expire(struct route *route, uint64_t now_ms) {
             router_fail(route->router, op, ERROR_BUSY,
                         "this shard's state machine did not answer in time; try again");
         } else {
-            refuse_late(route, op);
+            fail_catch_up_timeout(route, op);
         }
     }
 }

@@ -16,7 +16,7 @@ static struct op *op_of(struct list_node *link) {
 /* Returns the shard that owns the operation's project, as far as this node knows. */
 static unsigned owner_of(const struct router *router, const struct op *op) {
     struct slice command = buffer_slice(&op->command);
-    if (op->stays || command.size == 0 || command_has(command.data[0], TRAIT_PROJECTLESS)) {
+    if (op->stays || command.size == 0 || command_has_trait(command.data[0], TRAIT_PROJECTLESS)) {
         return op->shard;
     }
     return slot_map_owner(router->options.slots, project_slot(command_project(command)));
@@ -25,7 +25,7 @@ static unsigned owner_of(const struct router *router, const struct op *op) {
 /* A child starts with its parent's state at the split. A session that has seen a later state of the
  * parent may need a later state of the child too, which only the leader can guarantee. */
 static void retarget(const struct router *router, struct op *op, unsigned shard) {
-    const struct split *split = slot_map_split(router->options.slots, shard);
+    const struct split *split = slot_map_find_split(router->options.slots, shard);
     if (op->shard == shard) {
         return;
     }
@@ -46,7 +46,7 @@ static void wait_at_gate(struct router *router, struct op *op) {
     list_insert_before(at->next, &op->link);
 }
 
-bool moves_hold(struct router *router, struct op *op) {
+bool moves_assign_or_hold(struct router *router, struct op *op) {
     if (router->options.slots->n_splits == 0) {
         return false;
     }
@@ -58,11 +58,11 @@ bool moves_hold(struct router *router, struct op *op) {
     return true;
 }
 
-bool moves_take(struct router *router, struct op *op, const struct result *result) {
+bool moves_requeue_if_moved(struct router *router, struct op *op, const struct result *result) {
     const struct router_port *port = &router->options.port;
     unsigned child;
     uint64_t index;
-    if (op->is_forwarded || op->stays || !result_is_elsewhere(result, &child, &index)) {
+    if (op->is_forwarded || op->stays || !result_is_project_moved(result, &child, &index)) {
         return false;
     }
     if (op->job != NULL) { /* A later attempt is running, and its job takes over the command. */
@@ -130,7 +130,7 @@ void moves_resume(struct router *router) {
     struct list_node waiting;
     list_init(&waiting);
     open_gates(router, now_ms);
-    list_take(&waiting, &router->gate);
+    list_splice_tail(&waiting, &router->gate);
     while (!list_empty(&waiting)) {
         struct op *op = op_of(list_first(&waiting));
         unsigned owner = owner_of(router, op);

@@ -19,35 +19,35 @@ static void send_recall(struct route *route, uint64_t to, uint8_t type,
 
 /* Returns the first operation in flight if the log has decided its outcome, and otherwise NULL. All
  * operations in flight have the same term and precede the same fences. */
-static const struct op *first_decided(const struct route *route) {
+static const struct op *first_decided_op(const struct route *route) {
     const struct list_node *first = list_first(&route->inflight);
     if (!route->location.is_remote || first == NULL) {
         return NULL;
     }
     const struct op *op = LIST_ENTRY(first, const struct op, link);
-    bool is_fenced = op->state == OP_FORWARDED && op->fence < route->fence_passed;
+    bool is_fenced = op->state == OP_FORWARDED && op->fence < route->last_applied_fence;
     return op->term < route->location.term || is_fenced ? op : NULL;
 }
 
 bool router_is_recalling(const struct router *router, unsigned shard) {
-    return first_decided(router_route(router, shard, false)) != NULL ||
-           first_decided(router_route(router, shard, true)) != NULL;
+    return first_decided_op(router_route(router, shard, false)) != NULL ||
+           first_decided_op(router_route(router, shard, true)) != NULL;
 }
 
 void recall_if_needed(struct route *route, uint64_t now_ms) {
-    const struct op *op = first_decided(route);
+    const struct op *op = first_decided_op(route);
     if (op != NULL && route->location.leader != 0 && now_ms >= route->recall_after_ms) {
         const struct forward_recall recall = {.boot = route->router->options.boot,
                                               .lowest = op->sequence,
                                               .is_scripts = route->is_scripts};
-        route->recall_after_ms = now_ms + ROUTER_FENCE_MS;
+        route->recall_after_ms = now_ms + ROUTER_FENCE_INTERVAL_MS;
         send_recall(route, route->location.leader, PEER_MESSAGE_RECALL, &recall);
     }
 }
 
 /* Any replica can answer, because applied results are final. */
 static void answer(struct route *route, uint64_t to, struct forward_recall *recall) {
-    const struct command_origin from = {
+    const struct gateway_request_id from = {
         .node = (uint32_t)to, .boot = recall->boot, .sequence = recall->lowest};
     struct buffer records = {0};
     struct outcomes_span span =
@@ -64,7 +64,7 @@ static bool take_results(struct route *route, struct slice bytes, uint64_t *fenc
     struct reader records = reader_make(bytes);
     struct job_result record;
     while (outcomes_next(&records, &record)) {
-        uint64_t sequence = record.origin.sequence;
+        uint64_t sequence = record.request_id.sequence;
         if ((sequence & ROUTER_FENCE_BIT) == 0) {
             router_settle_write(route, &record);
         } else if (router_route_of_fence(route->router, route->number, sequence) == route &&
@@ -77,8 +77,8 @@ static bool take_results(struct route *route, struct slice bytes, uint64_t *fenc
 }
 
 /* The outcome of a write stays unknown if its entry could precede the replica's cached results. */
-static void note_forgotten(struct route *route, const struct forward_recall *recall,
-                           uint64_t fence) {
+static void mark_uncached_outcomes(struct route *route, const struct forward_recall *recall,
+                                   uint64_t fence) {
     LIST_EACH(struct op, op, &route->inflight, link) {
         if (op->term < recall->term || (op->state == OP_FORWARDED && op->fence < fence)) {
             op->outcome_lost = op->index < recall->since;
@@ -93,7 +93,7 @@ static bool take_answer(struct route *route, const struct forward_recall *recall
     }
     const struct list_node *first = list_first(&route->inflight);
     if (first != NULL && LIST_ENTRY(first, const struct op, link)->sequence >= recall->lowest) {
-        note_forgotten(route, recall, fence);
+        mark_uncached_outcomes(route, recall, fence);
         router_settle_fence(route, fence);
         router_settle_terms(route, recall->term);
     }

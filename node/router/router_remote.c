@@ -8,7 +8,7 @@
 
 enum { SKIP_MS = 5000 /* how long a replica is avoided after a failure */ };
 
-uint64_t router_replica(const struct router *router, unsigned shard, unsigned skip) {
+uint64_t router_nearest_replica(const struct router *router, unsigned shard, unsigned skip) {
     const struct router_port *port = &router->options.port;
     const struct router_location *location = &router->routes[shard].location;
     for (unsigned i = 0; i < location->n_replicas; i++) {
@@ -34,14 +34,14 @@ void remote_requeue_reads(struct route *route) {
         }
         op_of(at)->state = OP_READING;
     }
-    list_take(&reads->sent, &route->local);
-    list_take(&route->local, &reads->sent);
+    list_splice_tail(&reads->sent, &route->local);
+    list_splice_tail(&route->local, &reads->sent);
     reads->n_answered = 0;
     reads->source = 0;
     route->floor = route->seen_index > route->floor ? route->seen_index : route->floor;
 }
 
-static void try_another(struct route *route, uint64_t now_ms) {
+static void try_another_replica(struct route *route, uint64_t now_ms) {
     struct route_remote_reads *reads = &route->remote_reads;
     remote_requeue_reads(route);
     reads->skip++;
@@ -85,7 +85,7 @@ void remote_send_reads(struct route *route) {
     if (list_empty(&route->local) || router_now(route->router) < reads->send_after_ms) {
         return;
     }
-    uint64_t source = router_replica(route->router, route->number, reads->skip);
+    uint64_t source = router_nearest_replica(route->router, route->number, reads->skip);
     if (source != reads->source) {
         remote_requeue_reads(route);
         reads->source = source;
@@ -111,7 +111,7 @@ void remote_tick(struct route *route, uint64_t now_ms) {
     struct op *op = op_of(first);
     if (now_ms >= op->sent_ms + ((uint64_t)ROUTER_SILENCE_MS << op->tries)) {
         op->tries += op->tries < DOUBLINGS ? 1 : 0;
-        try_another(route, now_ms);
+        try_another_replica(route, now_ms);
     }
 }
 
@@ -163,7 +163,7 @@ void remote_on_reply(struct route *route, struct op *op, struct forward_reply *r
     if (op->level == READ_EVENTUAL) {
         answer_eventual(route, op, reply, is_stale);
     } else if (is_stale) {
-        try_another(route, router_now(route->router));
+        try_another_replica(route, router_now(route->router));
     } else {
         op->state = OP_ANSWERED;
         op->seen_index = reply->index;

@@ -13,10 +13,10 @@ struct taken {
     struct router_script script;
 };
 
-void lead_take_script(struct route *route, struct command_origin origin,
+void lead_take_script(struct route *route, struct gateway_request_id request_id,
                       const struct forward *forward) {
     struct taken *taken = mem_zalloc(1, sizeof *taken);
-    taken->script.origin = origin;
+    taken->script.request_id = request_id;
     taken->script.shard = route->number;
     taken->script.ticket = ++route->tickets;
     taken->script.term = forward->term;
@@ -76,7 +76,7 @@ bool router_wants_script(const struct router *router, const struct router_script
     const struct route *route = router_route(router, script->shard, true);
     bool wanted = script->ticket >= route->valid_from;
     for (unsigned i = 0; i < route->n_fenced; i++) {
-        wanted = wanted && (route->fenced[i].node != script->origin.node ||
+        wanted = wanted && (route->fenced[i].node != script->request_id.node ||
                             script->ticket >= route->fenced[i].valid_from);
     }
     return wanted;
@@ -92,26 +92,26 @@ bool router_propose_scripts(struct router *router, unsigned shard, struct payloa
     return lead_propose(&router->routes[shard], batch, time_ms, index);
 }
 
-void lead_note_lost(struct route *route, struct command_origin origin) {
+void lead_record_lost_script(struct route *route, struct gateway_request_id request_id) {
     struct buffer *lost = &router_route(route->router, route->number, true)->lost;
-    shard_set_add(&route->router->with_lost, route->number);
-    buffer_append(lost, &origin, sizeof origin);
+    shard_set_add(&route->router->with_lost_scripts, route->number);
+    buffer_append(lost, &request_id, sizeof request_id);
 }
 
-bool router_take_lost(struct router *router, struct command_origin *origin) {
-    SHARD_SET_EACH (i, &router->with_lost) {
+bool router_take_lost_script(struct router *router, struct gateway_request_id *request_id) {
+    SHARD_SET_EACH (i, &router->with_lost_scripts) {
         struct buffer *lost = &router_route(router, i, true)->lost;
         if (lost->size > 0) {
-            lost->size -= sizeof *origin;
-            memcpy(origin, lost->data + lost->size, sizeof *origin);
+            lost->size -= sizeof *request_id;
+            memcpy(request_id, lost->data + lost->size, sizeof *request_id);
             return true;
         }
-        shard_set_remove(&router->with_lost, i);
+        shard_set_remove(&router->with_lost_scripts, i);
     }
     return false;
 }
 
-bool router_has_scripts(const struct router *router, unsigned shard) {
+bool router_supports_scripts(const struct router *router, unsigned shard) {
     return route_supports_scripts(&router->routes[shard]);
 }
 
@@ -133,7 +133,7 @@ uint64_t router_time_ms(const struct router *router, unsigned shard) {
 }
 
 uint64_t router_committed(const struct router *router, unsigned shard) {
-    return group_commit(router->routes[shard].shard->group);
+    return group_commit_index(router->routes[shard].shard->group);
 }
 
 uint64_t router_applied(const struct router *router, unsigned shard) {
@@ -143,20 +143,20 @@ uint64_t router_applied(const struct router *router, unsigned shard) {
 void router_answer_script(struct router *router, const struct router_script *script,
                           struct result *result) {
     struct route *route = &router->routes[script->shard];
-    const struct command_origin *origin = &script->origin;
+    const struct gateway_request_id *request_id = &script->request_id;
     if (!router_wants_script(router, script)) {
         return; /* the next attempt may have an effect */
     }
-    if (origin->node != router->options.self) {
+    if (request_id->node != router->options.self) {
         const struct forward attempt = {.term = script->term,
                                         .stream = script->stream,
-                                        .boot = origin->boot,
-                                        .sequence = origin->sequence};
-        lead_reply_without_effect(route, origin->node, &attempt, result);
+                                        .boot = request_id->boot,
+                                        .sequence = request_id->sequence};
+        lead_reply_without_effect(route, request_id->node, &attempt, result);
         return;
     }
-    struct op *op = router_find(router, origin->sequence);
-    if (op != NULL && op->is_script && origin->boot == router->options.boot) {
+    struct op *op = router_find(router, request_id->sequence);
+    if (op != NULL && op->is_script && request_id->boot == router->options.boot) {
         op->seen_index = router_applied(router, script->shard);
         router_finish(router, op, result);
     }

@@ -18,7 +18,7 @@ static void note_answered(struct route *route, const struct op *op) {
  * leader, and was not refused, because the rest of its stream would have been refused too. So it
  * failed for lack of space or memory, and that reply was lost. This does not hold for scripts,
  * which overtake each other at the leader, or for writes that the leader has held. */
-static bool had_failed(const struct route *route, const struct op *op) {
+static bool failure_reply_was_lost(const struct route *route, const struct op *op) {
     return op->is_write && !op->is_script && !op->is_held && op->state == OP_FORWARDED &&
            op->sequence < route->answered;
 }
@@ -43,7 +43,7 @@ static void send_again(struct route *route, bool (*matches)(const struct op *op,
             continue;
         }
         route->stream_broken = true;
-        if ((op->outcome_lost && op->is_write) || had_failed(route, op)) {
+        if ((op->outcome_lost && op->is_write) || failure_reply_was_lost(route, op)) {
             fail_lost(route, op);
         } else {
             route->router->stats.resent++;
@@ -89,14 +89,14 @@ static void note_projects(struct route *route, const struct job *job) {
         route->projects.other_ms = router_now(route->router);
         route->projects.at_ms = route->projects.other_ms;
     } else {
-        router_note_project(route, router_project(route->router, job->project),
+        router_note_project(route, router_project_hash(route->router, job->project),
                             router_now(route->router));
     }
 }
 
 void router_settle_write(struct route *route, struct job_result *result) {
     struct router *router = route->router;
-    struct op *op = router_find(router, result->origin.sequence);
+    struct op *op = router_find(router, result->request_id.sequence);
     if (op != NULL && op->shard == route->number && op->is_write) {
         note_answered(router_route_of(router, op), op);
         op->seen_index = result->index;
@@ -109,14 +109,14 @@ static void settle_results(struct route *route, struct job *job) {
     struct router *router = route->router;
     for (unsigned i = 0; i < job->n_results; i++) {
         struct job_result *result = &job->results[i];
-        uint64_t sequence = result->origin.sequence;
+        uint64_t sequence = result->request_id.sequence;
         if (!result->is_awaited) {
             continue;
         }
         router_note_cost(route, result);
-        if (result->result.kind == RESULT_LOST) {
-            lead_note_lost(route, result->origin);
-        } else if (result->origin.node != router->options.self) {
+        if (result->result.kind == RESULT_SCRIPT_CONFLICT) {
+            lead_record_lost_script(route, result->request_id);
+        } else if (result->request_id.node != router->options.self) {
             lead_reply(route, result);
         } else if ((sequence & ROUTER_FENCE_BIT) != 0) {
             router_settle_fence(router_route_of_fence(router, route->number, sequence),
@@ -127,7 +127,7 @@ static void settle_results(struct route *route, struct job *job) {
     }
 }
 
-static void lose_outcomes(struct route *route) {
+static void mark_outcomes_lost(struct route *route) {
     for (struct list_node *at = route->inflight.next; at != &route->inflight; at = at->next) {
         LIST_ENTRY(at, struct op, link)->outcome_lost = true;
     }
@@ -135,7 +135,7 @@ static void lose_outcomes(struct route *route) {
 
 static bool has_client_results(const struct job *job) {
     for (unsigned i = 0; i < job->n_results; i++) {
-        if (job->results[i].is_awaited || !job->is_unplaced) {
+        if (job->results[i].is_awaited || !job->is_on_all_nodes) {
             return true;
         }
     }
@@ -146,12 +146,12 @@ static void on_applied(struct route *route, const struct shard_event *event) {
     struct job *job = event->job;
     route->applied = (struct log_position){event->index, event->term};
     if (job == NULL) {
-        lose_outcomes(route);
+        mark_outcomes_lost(route);
         outcomes_restart(route->router->outcomes, route->number, route->applied);
     } else {
-        outcomes_note(route->router->outcomes, job, router_now(route->router));
+        outcomes_cache_results(route->router->outcomes, job, router_now(route->router));
         if (has_client_results(job)) {
-            router_note_use(route->router, route->number, router_now(route->router));
+            router_note_shard_use(route->router, route->number, router_now(route->router));
         }
         if (job->project.data != NULL) {
             note_projects(route, job);
@@ -160,7 +160,7 @@ static void on_applied(struct route *route, const struct shard_event *event) {
         lead_on_applied(route, job, event->index);
     }
     router_settle_terms(route, event->term);
-    local_note_fresh(route);
+    local_update_freshness(route);
     local_run(route);
     router_drain(route);
 }
@@ -169,7 +169,7 @@ static void on_applied(struct route *route, const struct shard_event *event) {
 static void on_scripts_applied(struct route *route, const struct shard_event *event) {
     route->applied = (struct log_position){event->index, event->term};
     if (event->job == NULL) {
-        lose_outcomes(route);
+        mark_outcomes_lost(route);
     }
     router_settle_terms(route, event->term);
     router_drain(route);
@@ -184,7 +184,7 @@ static void on_role(struct route *route, bool lead_was_lost) {
     router_drain(route);
 }
 
-void router_on_shard(struct router *router, unsigned shard, const struct shard_event *event) {
+void router_on_shard_event(struct router *router, unsigned shard, const struct shard_event *event) {
     struct route *route = &router->routes[shard];
     switch (event->kind) {
     case SHARD_APPLIED:
@@ -220,7 +220,8 @@ static void locate(struct route *route, const struct router_location *location) 
     recall_if_needed(route, router_now(route->router));
 }
 
-void router_locate(struct router *router, unsigned shard, const struct router_location *location) {
+void router_set_location(struct router *router, unsigned shard,
+                         const struct router_location *location) {
     if (!location->is_remote) {
         shard_set_add(&router->ticking, shard);
     }
@@ -248,7 +249,7 @@ static bool wants_fence(const struct route *route, const struct op *op, uint64_t
         route->is_scripts || op->is_held ? ROUTER_SCRIPT_SILENCE_MS : ROUTER_SILENCE_MS;
     bool silent = op->link_epoch != epoch || now_ms >= op->sent_ms + silence_ms;
     return op->state == OP_FORWARDED && epoch != 0 && silent && op->term == route_term(route) &&
-           now_ms >= route->fence_sent_ms + ROUTER_FENCE_MS;
+           now_ms >= route->fence_sent_ms + ROUTER_FENCE_INTERVAL_MS;
 }
 
 void fence_if_needed(struct route *route, uint64_t now_ms) {
@@ -305,8 +306,8 @@ void router_on_link(struct router *router, uint64_t node, bool up) {
 }
 
 static void receive_fence_reply(struct route *route, uint64_t fence) {
-    if (fence > route->fence_passed) {
-        route->fence_passed = fence;
+    if (fence > route->last_applied_fence) {
+        route->last_applied_fence = fence;
         route->recall_after_ms = 0;
         recall_if_needed(route, router_now(route->router));
     }

@@ -1,13 +1,13 @@
 /* Fails the operations that have no result by their deadline. */
 #include "node/router/router_internal.h"
 
-static void fail_late(struct route *route, struct list_node *late) {
+static void fail_timed_out(struct route *route, struct list_node *late) {
     struct router *router = route->router;
     LIST_DRAIN(struct op, op, late, link) {
         bool sent = op->state == OP_PROPOSED || op->state == OP_FORWARDED;
         if (sent && op->is_write) {
             router_fail_uncertain(router, op);
-        } else if (op->state == OP_PARKED && (route->window_ops >= ROUTER_WINDOW_OPS ||
+        } else if (op->state == OP_PARKED && (route->window_ops >= ROUTER_WINDOW_MIN_OPS ||
                                               fair_queue_is_paused(&route->queue, op->project))) {
             router->stats.busy++;
             router_fail(router, op, ERROR_BUSY,
@@ -55,14 +55,14 @@ static void expire_list(struct route *route, struct list_node *list, uint64_t no
             list_move(&late, &op->link);
         }
     }
-    fail_late(route, &late);
+    fail_timed_out(route, &late);
 }
 
 static void expire_waiting(struct route *route, uint64_t now_ms) {
     struct list_node late;
     list_init(&late);
     fair_queue_take_expired(&route->queue, now_ms, &late);
-    fail_late(route, &late);
+    fail_timed_out(route, &late);
 }
 
 static uint64_t earliest_deadline(const struct list_node *list, uint64_t earliest_ms) {

@@ -20,16 +20,16 @@ static void note_use(struct recent_use *use, uint64_t who, uint64_t now_ms) {
 }
 
 /* Whether `who` is the only recent user. */
-static bool is_alone(const struct recent_use *use, uint64_t who, uint64_t now_ms) {
+static bool is_sole_recent_user(const struct recent_use *use, uint64_t who, uint64_t now_ms) {
     uint64_t other_ms = use->who == who ? use->other_ms : use->at_ms;
-    return other_ms == 0 || now_ms > other_ms + ROUTER_WINDOW_HOLD_MS;
+    return other_ms == 0 || now_ms > other_ms + ROUTER_RECENT_USE_MS;
 }
 
-void router_note_use(struct router *router, unsigned shard, uint64_t now_ms) {
+void router_note_shard_use(struct router *router, unsigned shard, uint64_t now_ms) {
     note_use(&router->shards, shard, now_ms);
 }
 
-uint64_t router_project(const struct router *router, struct slice project) {
+uint64_t router_project_hash(const struct router *router, struct slice project) {
     return digest_bytes(router->options.boot, project);
 }
 
@@ -57,7 +57,7 @@ void router_note_cost(struct route *route, const struct job_result *result) {
     if (sample < COSTLY_BYTES && !result->copies) {
         return;
     }
-    uint64_t project = router_project(route->router, result->project);
+    uint64_t project = router_project_hash(route->router, result->project);
     unsigned at = find_cost(costs, project);
     if (at == costs->n) {
         if (sample < COSTLY_BYTES) {
@@ -77,20 +77,20 @@ void router_note_cost(struct route *route, const struct job_result *result) {
     }
 }
 
-void router_weigh(const struct route *route, struct op *op) {
+void router_estimate_apply_cost(const struct route *route, struct op *op) {
     ASSERT(!op->in_window);
     const struct route_costs *costs = &route->costs;
     /* Without a local replica, nothing would correct an old estimate. */
     unsigned at =
         op->is_write && !route->location.is_remote ? find_cost(costs, op->project) : costs->n;
     bool is_costly = at < costs->n && costs->items[at].extra_bytes >= COSTLY_BYTES &&
-                     command_includes(buffer_slice(&op->command), TRAIT_COPIES);
+                     command_includes_trait(buffer_slice(&op->command), TRAIT_COPIES);
     op->extra_bytes = is_costly ? costs->items[at].extra_bytes : 0;
 }
 
 /* Even the only active project has a limit, because the next project's first write has to wait for
  * everything that is in flight. */
-static bool fits_alone(const struct route *route, const struct op *op) {
+static bool fits_sole_project_window(const struct route *route, const struct op *op) {
     uint64_t bytes = route->window_bytes - (uint64_t)route->window_ops * FAIR_QUEUE_OP_BYTES;
     uint64_t most =
         THRESHOLD(ROUTER_WINDOW_ALONE_BYTES) / (op->extra_bytes > 0 ? COPY_DISCOUNT : 1);
@@ -103,13 +103,14 @@ static bool fits_alone(const struct route *route, const struct op *op) {
  * Two writes are always admitted, so that a write larger than the window can proceed. */
 bool router_window_admits(const struct route *route, const struct op *op) {
     const struct router *router = route->router;
-    if (!op->is_write || route->window_ops < ROUTER_WINDOW_OPS ||
+    if (!op->is_write || route->window_ops < ROUTER_WINDOW_MIN_OPS ||
         route->window_bytes + fair_queue_weight(op) <= router->options.window_bytes) {
         return true;
     }
     uint64_t now_ms = router_now(router);
-    return is_alone(&router->shards, route->number, now_ms) &&
-           is_alone(&route->projects, op->project, now_ms) && fits_alone(route, op);
+    return is_sole_recent_user(&router->shards, route->number, now_ms) &&
+           is_sole_recent_user(&route->projects, op->project, now_ms) &&
+           fits_sole_project_window(route, op);
 }
 
 void router_enter_window(struct route *route, struct op *op) {

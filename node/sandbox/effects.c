@@ -38,8 +38,8 @@ void effects_begin_script(struct effects *effects, const struct command *request
 void effects_add(struct effects *effects, struct command command) {
     command.project = effects->project;
     command.token = effects->token;
-    effects->may_grow = effects->may_grow || command_has(command.kind, TRAIT_GROWS);
-    if (command_has(command.kind, TRAIT_PUBLISHES)) {
+    effects->may_grow = effects->may_grow || command_has_trait(command.kind, TRAIT_GROWS);
+    if (command_has_trait(command.kind, TRAIT_PUBLISHES)) {
         command_put_nested(&effects->messages, &command);
         effects->n_messages++;
     } else if (effects->writes.size <= LIMIT_ENTRY_SIZE) { /* Beyond it, the node refuses them. */

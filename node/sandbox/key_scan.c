@@ -89,7 +89,7 @@ void key_scan_run(struct working_set *set, const struct command *command, struct
     struct buffer request = {0};
     working_set_verify(set);
     command_copy(&request, command);
-    node_link_call(SCRIPT_SCANS, buffer_slice(&request), result);
+    node_link_call(SCRIPT_REQUEST_SCAN, buffer_slice(&request), result);
     buffer_free(&request);
     if (result->kind == RESULT_ARRAY) {
         merge(set, command, result);

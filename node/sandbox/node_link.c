@@ -35,7 +35,8 @@ struct slice node_link_read(struct buffer *frame) {
     return slice_make(frame->data + sizeof(uint32_t), frame->size - sizeof(uint32_t));
 }
 
-struct slice node_link_ask(enum script_answer kind, struct slice request, struct buffer *answer) {
+struct slice node_link_request(enum sandbox_message_kind kind, struct slice request,
+                               struct buffer *answer) {
     sigset_t alarm, before;
     (void)sigemptyset(&alarm);
     (void)sigaddset(&alarm, SIGPROF);
@@ -51,9 +52,9 @@ struct slice node_link_ask(enum script_answer kind, struct slice request, struct
     return node_link_read(answer);
 }
 
-void node_link_call(enum script_answer kind, struct slice request, struct result *result) {
+void node_link_call(enum sandbox_message_kind kind, struct slice request, struct result *result) {
     struct buffer answer = {0};
-    enum error_code code = result_decode(node_link_ask(kind, request, &answer), result, NULL);
+    enum error_code code = result_decode(node_link_request(kind, request, &answer), result, NULL);
     ASSERT(code == ERROR_NONE);
     buffer_free(&answer);
 }

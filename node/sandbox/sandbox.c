@@ -101,7 +101,7 @@ static void confine(size_t memory_max) {
 
 enum {
     TICK_MS = 50,
-    SCRIPT_TICKS = LIMIT_SCRIPT_MS / TICK_MS,
+    SCRIPT_TICKS = LIMIT_SCRIPT_CPU_MS / TICK_MS,
     BATCH_TICKS = 2,
     BATCH_MEMORY = 32 << 20,
     ANSWER_BYTES = 1 << 20 /* a batch ends early once its results reach this size */
@@ -203,7 +203,7 @@ int sandbox_main(void) {
     }
     runner_seed(&runner, seed);
     start_clock();
-    confine(LIMIT_SCRIPT_PROCESS);
+    confine(LIMIT_SCRIPT_ADDRESS_SPACE);
     node_link_write(slice_make(ready, sizeof ready));
     (void)take_cpu_us(); /* No project pays for the start. */
     for (;;) {

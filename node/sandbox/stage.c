@@ -40,7 +40,7 @@ static void admit(enum command_kind operation, struct slice name, uint64_t size_
     buffer_put_u8(&question, (uint8_t)operation);
     buffer_put_bytes(&question, name);
     buffer_put_u64(&question, size_bytes);
-    node_link_call(SCRIPT_ADMITS, buffer_slice(&question), result);
+    node_link_call(SCRIPT_REQUEST_ADMISSION, buffer_slice(&question), result);
     buffer_free(&question);
 }
 
@@ -55,7 +55,7 @@ static bool check_level(struct stage *stage, const struct verb *verb, enum comma
     }
     admit(COMMAND_SCRIPT_ROWS, slice_of(verb->name), 0, result);
     if (result->kind != RESULT_ERROR) {
-        working_set_discard(stage->set);
+        working_set_discard_script(stage->set);
         result_set_error(result, ERROR_BUSY, "the script has to run again");
     }
     return false;
@@ -66,14 +66,14 @@ static bool may_read_version(struct stage *stage, const struct command *command)
     struct reader args = reader_make(command->args);
     const struct batch_row *key = working_set_find(stage->set, command_next_arg(&args));
     if (key != NULL && key->is_changed && !key->is_set && !key->is_expiry_changed) {
-        working_set_discard(stage->set);
+        working_set_discard_script(stage->set);
     }
     return key == NULL || !key->is_changed;
 }
 
 static void execute(struct stage *stage, const struct command *command, uint64_t site,
                     struct result *result) {
-    bool returns_version = command_has(command->kind, TRAIT_RETURNS_VERSIONS);
+    bool returns_version = command_has_trait(command->kind, TRAIT_RETURNS_VERSIONS);
     if (script_is_scan(command->kind)) {
         key_scan_run(stage->set, command, result);
     } else if (command_is_write(command->kind) &&
@@ -86,7 +86,7 @@ static void execute(struct stage *stage, const struct command *command, uint64_t
     } else {
         bool uses_version = returns_version || (command->flags & COMMAND_FLAG_IFVER) != 0;
         working_set_execute(stage->set, command, uses_version ? 0 : site, result);
-        if (stage->set->has_changed || command_has(command->kind, TRAIT_PUBLISHES)) {
+        if (stage->set->has_changed || command_has_trait(command->kind, TRAIT_PUBLISHES)) {
             effects_add(stage->effects, *command);
         }
     }
@@ -227,7 +227,7 @@ static const char *refusal_of(const struct stage *stage, const struct verb *leaf
 }
 
 bool stage_allows(const struct stage *stage, const struct slice *argv, unsigned argc, bool *known) {
-    const struct verb *leaf = verb_leaf(verb_find(argv[0]), argc, argv);
+    const struct verb *leaf = verb_resolve_subcommand(verb_find(argv[0]), argc, argv);
     *known = leaf != NULL;
     return leaf != NULL && refusal_of(stage, leaf) == NULL;
 }
@@ -235,21 +235,21 @@ bool stage_allows(const struct stage *stage, const struct slice *argv, unsigned 
 struct slice stage_call(struct stage *stage, const struct slice *argv, unsigned argc, int version,
                         int line) {
     const struct verb *verb = verb_find(argv[0]);
-    const struct verb *leaf = verb_leaf(verb, argc, argv);
+    const struct verb *leaf = verb_resolve_subcommand(verb, argc, argv);
     if (verb == NULL) {
         struct error error;
         return refuse(stage, other_types_refuse(argv[0], &error)
                                  ? error.message
                                  : "Unknown Redis command called from script");
     }
-    if (!verb_accepts(verb, argc) || !verb_accepts(leaf, argc)) {
+    if (!verb_accepts_argc(verb, argc) || !verb_accepts_argc(leaf, argc)) {
         return refuse(stage, "Wrong number of args calling Redis command from script");
     }
     const char *refusal = refusal_of(stage, leaf);
     if (refusal != NULL) {
         return refuse(stage, refusal);
     }
-    if (command_has(leaf->operation, TRAIT_PUBLISHES)) {
+    if (command_has_trait(leaf->operation, TRAIT_PUBLISHES)) {
         return publish(stage, leaf->operation, argv[1], argv[2]);
     }
     if (mirror_memory(stage->set->mirror) > BATCH_MEMORY_MAX) {
@@ -264,7 +264,7 @@ struct slice stage_call(struct stage *stage, const struct slice *argv, unsigned 
 
 void stage_begin_script(struct stage *stage, const struct script_call *call) {
     stage->script = crc32c(0, call->sha.data, call->sha.size);
-    stage->is_read_only = (call->flags & SCRIPT_CALL_READS) != 0;
+    stage->is_read_only = (call->flags & SCRIPT_CALL_READ_ONLY) != 0;
     stage->published_bytes = 0;
 }
 

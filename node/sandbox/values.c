@@ -237,8 +237,8 @@ static int64_t integer_of(lua_Number number) {
  * times. */
 static void write_text(lua_State *lua, struct buffer *out) {
     struct slice text = string_at(lua, -1);
-    if (out->size + text.size > LIMIT_ANSWER_SIZE) {
-        luaL_error(lua, "this script's reply has more than %d bytes", (int)LIMIT_ANSWER_SIZE);
+    if (out->size + text.size > LIMIT_REPLY_SIZE) {
+        luaL_error(lua, "this script's reply has more than %d bytes", (int)LIMIT_REPLY_SIZE);
     }
     resp_write_bulk(out, text);
 }

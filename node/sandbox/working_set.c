@@ -6,7 +6,7 @@
 #include "node/sandbox/node_link.h"
 
 enum {
-    KEPT_BYTES = 16 << 20, /* of the mirror between batches */
+    MIRROR_RETAINED_BYTES = 16 << 20, /* of the mirror between batches */
     GUESS_BYTES = 16 << 10,
     /* A wrong guess wastes a batch, so a site guesses only if it errs less than once in 64 times.
      */
@@ -55,7 +55,7 @@ static void discard_from(struct working_set *set, uint32_t script) {
     set->n_valid = script < set->n_valid ? script : set->n_valid;
 }
 
-void working_set_discard(struct working_set *set) {
+void working_set_discard_script(struct working_set *set) {
     discard_from(set, set->script);
 }
 
@@ -93,8 +93,8 @@ static void guess(struct working_set *set, struct batch_row *row, uint32_t argum
     }
 }
 
-static void judge_guess(struct working_set *set, struct batch_row *row,
-                        const struct script_row *actual) {
+static void verify_guess(struct working_set *set, struct batch_row *row,
+                         const struct script_row *actual) {
     struct reader reader = reader_make(buffer_slice(&row->guess));
     const struct script_row kept = script_row_read(&reader);
     bool is_right = !row->is_too_new && kept.exists == actual->exists &&
@@ -124,7 +124,7 @@ static void load(struct working_set *set, struct batch_row *row, struct reader *
     row->is_too_new = index != set->index && actual.version > set->index &&
                       (row->name.space == ROW_OF_PAGE || mirror_has_pages(&actual));
     if (row->guess.size > 0) {
-        judge_guess(set, row, &actual);
+        verify_guess(set, row, &actual);
     }
     if (!row->is_changed) {
         mirror_put(set->mirror, row->name, &actual);
@@ -143,7 +143,8 @@ static void fetch(struct working_set *set) {
          row = takes_many ? row->next_wanted : NULL) {
         row_name_encode(&names, row->name);
     }
-    struct reader rows = reader_make(node_link_ask(SCRIPT_ASKS, buffer_slice(&names), &answer));
+    struct reader rows =
+        reader_make(node_link_request(SCRIPT_REQUEST_ROWS, buffer_slice(&names), &answer));
     uint64_t index = reader_u64(&rows);
     ASSERT(rows.rest.size > 0);
     for (; rows.rest.size > 0 && set->wanted != NULL; set->wanted = set->wanted->next_wanted) {
@@ -160,7 +161,7 @@ void working_set_verify(struct working_set *set) {
 }
 
 /* Returns false if the row is already wanted or loaded. */
-static bool want(struct working_set *set, struct batch_row *row) {
+static bool queue_row_fetch(struct working_set *set, struct batch_row *row) {
     if (row->state != ROW_UNKNOWN) {
         return false;
     }
@@ -170,8 +171,9 @@ static bool want(struct working_set *set, struct batch_row *row) {
     return true;
 }
 
-static void want_or_guess(struct working_set *set, struct batch_row *row, uint32_t argument) {
-    if (want(set, row) && set->site != 0) {
+static void queue_fetch_or_guess(struct working_set *set, struct batch_row *row,
+                                 uint32_t argument) {
+    if (queue_row_fetch(set, row) && set->site != 0) {
         guess(set, row, argument);
     }
 }
@@ -186,7 +188,7 @@ static void read_ahead(struct working_set *set, const struct batch_row *row) {
         for (uint64_t i = 1; i < size; i++) {
             uint8_t bytes[PAGE_KEY_SIZE];
             const struct row_name name = {ROW_OF_PAGE, page_key(id, number ^ i, bytes)};
-            (void)want(set, find_or_add(set, name));
+            (void)queue_row_fetch(set, find_or_add(set, name));
         }
     }
 }
@@ -209,7 +211,7 @@ static void touch(struct working_set *set, struct batch_row *row) {
 static bool before_lookup(void *data, struct row_name name) {
     struct working_set *set = data;
     struct batch_row *row = find_or_add(set, name);
-    want_or_guess(set, row, 0);
+    queue_fetch_or_guess(set, row, 0);
     if (name.space == ROW_OF_PAGE && row->state == ROW_WANTED) {
         read_ahead(set, row);
     }
@@ -239,14 +241,14 @@ static void on_change(void *data, struct row_name name, bool is_string) {
 }
 
 /* The keys of one command share a round trip. */
-static void want_later_keys(struct working_set *set, const struct command *command) {
+static void prefetch_later_keys(struct working_set *set, const struct command *command) {
     const struct command_rule *rule = &command_rules[command->kind];
     struct reader args = reader_make(command->args);
     (void)command_next_arg(&args);
     for (uint32_t i = 1; i < command->n_args; i++) {
         const struct row_name name = {ROW_OF_KEY, command_next_arg(&args)};
         if (command_arg_letter(rule, i) == 'k') {
-            want_or_guess(set, find_or_add(set, name), i);
+            queue_fetch_or_guess(set, find_or_add(set, name), i);
         }
     }
 }
@@ -261,9 +263,9 @@ void working_set_execute(struct working_set *set, const struct command *command,
     set->has_changed = false;
     set->changes_only_expiry = command->kind == COMMAND_EXPIRE ||
                                command->kind == COMMAND_PERSIST || command->kind == COMMAND_GETEX;
-    want_later_keys(set, command);
+    prefetch_later_keys(set, command);
     if (!working_set_is_valid(set) || !mirror_execute(set->mirror, command, result)) {
-        working_set_discard(set);
+        working_set_discard_script(set);
         result_set_error(result, ERROR_BUSY, "the script has to run again");
     }
 }
@@ -314,9 +316,9 @@ bool working_set_end_batch(struct working_set *set) {
     set->rows = (struct hash_table){0};
     set->wanted = NULL;
     set->touched = NULL;
-    bool is_large = mirror_memory(set->mirror) > KEPT_BYTES;
+    bool is_large = mirror_memory(set->mirror) > MIRROR_RETAINED_BYTES;
     if (is_large) {
-        mirror_trim(set->mirror, KEPT_BYTES / 4 * 3);
+        mirror_trim(set->mirror, MIRROR_RETAINED_BYTES / 4 * 3);
     }
     return is_large;
 }

@@ -97,7 +97,7 @@ struct batch_row *working_set_find(const struct working_set *set, struct slice k
 /* Compares the remaining guesses with the shard's rows. */
 void working_set_verify(struct working_set *set);
 /* Discards the current script, so that it runs again in another batch. */
-void working_set_discard(struct working_set *set);
+void working_set_discard_script(struct working_set *set);
 
 static inline bool working_set_is_valid(const struct working_set *set) {
     return set->script < set->n_valid;

@@ -39,8 +39,8 @@ bool batch_encode(struct lane *lane, struct buffer *frame) {
     const struct scripts_options *options = &lane->scripts->options;
     /* Values that are too large together are fetched on demand. */
     bool lacks_rows = lane->rows_read.kind == RESULT_ERROR && lane->rows_read.code != ERROR_TOOBIG;
-    if (lacks_rows || lane->texts_read.kind == RESULT_ERROR) {
-        batch_read_failed(lane, lacks_rows ? &lane->rows_read : &lane->texts_read);
+    if (lacks_rows || lane->sources_result.kind == RESULT_ERROR) {
+        batch_read_failed(lane, lacks_rows ? &lane->rows_read : &lane->sources_result);
         return false;
     }
     script_frame_begin(frame);
@@ -98,7 +98,7 @@ static bool parse_results(struct lane *lane, struct reader *done, uint32_t count
         }
     }
     for (uint32_t i = 0; i < lane->n_texts; i++) {
-        lane->batch_texts[i].is_valid = reader_u8(done) != 0;
+        lane->batch_sources[i].is_valid = reader_u8(done) != 0;
     }
     return reader_done(done);
 }
@@ -116,10 +116,10 @@ static void answer(struct lane *lane, struct run *run) {
 static void delegate(struct lane *lane, const struct run *run) {
     struct script_call call = run->calls[0];
     struct buffer args = {0};
-    call.flags |= SCRIPT_CALL_TEXT | SCRIPT_CALL_READS;
+    call.flags |= SCRIPT_CALL_HAS_SOURCE | SCRIPT_CALL_READ_ONLY;
     call.text = sources_find(lane, call.sha)->text;
     buffer_put_u32(&args, 0);
-    script_call_copy(&args, &call);
+    script_call_reencode(&args, &call);
     bytes_put_u32(args.data, (uint32_t)(args.size - sizeof(uint32_t)));
     const struct command eval = {.kind = COMMAND_EVAL,
                                  .project = run->command.project,
@@ -136,7 +136,7 @@ static void finish_read_only(struct lane *lane, bool has_run) {
     struct run *run = lane_first(lane);
     const struct script_call *call = &run->calls[0];
     if (sources_is_new(lane, call)) {
-        recent_texts_keep(lane->scripts->recent, lane_project(lane), call->sha, call->text);
+        recent_texts_add(lane->scripts->recent, lane_project(lane), call->sha, call->text);
     }
     if (has_run && !lane->is_torn) {
         answer(lane, run);
@@ -163,7 +163,7 @@ static void add_effects(struct lane *lane, const struct run *run, struct buffer 
         buffer_append_slice(&once, run->once);
         buffer_put_bytes(&once, run->effects);
     }
-    command_batch_add(entry, run->script.origin,
+    command_batch_add(entry, run->script.request_id,
                       once.size > 0 ? buffer_slice(&once) : run->effects);
     buffer_free(&once);
     lane->grows = lane->grows || run->grows;

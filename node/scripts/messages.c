@@ -57,7 +57,7 @@ bool script_call_decode(struct slice bytes, struct script_call *call) {
     return reader_done(&reader) && (call->flags & ~SCRIPT_CALL_FLAGS) == 0;
 }
 
-void script_call_copy(struct buffer *out, const struct script_call *call) {
+void script_call_reencode(struct buffer *out, const struct script_call *call) {
     buffer_put_u8(out, call->flags);
     buffer_append_slice(out, call->sha);
     buffer_put_bytes(out, call->text);

@@ -4,7 +4,7 @@
  * A CALL is the argument of an EVAL command (protocol/commands/all.def):
  *
  *   CALL     u8 flags, the source's SHA-1 as 40 hex digits, u32+ source (empty without
- *            SCRIPT_CALL_TEXT), u32 key count, u32+ each, u32 argument count, u32+ each
+ *            SCRIPT_CALL_HAS_SOURCE), u32 key count, u32+ each, u32 argument count, u32+ each
  *
  * Each frame of the sandbox protocol starts with its u32 size. The node sends:
  *
@@ -48,11 +48,11 @@ enum script_batch_flags {
 };
 
 enum script_call_flags {
-    SCRIPT_CALL_READS = 1, /* the script is read-only */
-    SCRIPT_CALL_RESP3 = 2, /* the client uses RESP3 */
-    SCRIPT_CALL_LOAD = 4,  /* only compiles and stores the source; returns its SHA-1 */
-    SCRIPT_CALL_KILL = 8,  /* SCRIPT KILL: stops the project's running script */
-    SCRIPT_CALL_TEXT = 16, /* the call includes the source */
+    SCRIPT_CALL_READ_ONLY = 1,   /* the script is read-only */
+    SCRIPT_CALL_RESP3 = 2,       /* the client uses RESP3 */
+    SCRIPT_CALL_LOAD = 4,        /* only compiles and stores the source; returns its SHA-1 */
+    SCRIPT_CALL_KILL = 8,        /* SCRIPT KILL: stops the project's running script */
+    SCRIPT_CALL_HAS_SOURCE = 16, /* the call includes the source */
     SCRIPT_CALL_FLAGS = 31
 };
 
@@ -75,11 +75,11 @@ void script_call_encode(struct buffer *out, uint8_t flags, struct slice sha, str
 /* Returns false if the call is malformed. The decoded slices point into `bytes`. */
 bool script_call_decode(struct slice bytes, struct script_call *call);
 /* Encodes a decoded call. */
-void script_call_copy(struct buffer *out, const struct script_call *call);
+void script_call_reencode(struct buffer *out, const struct script_call *call);
 
 /* Whether the operation reads the whole keyspace, of which a sandbox has only a part. */
 static inline bool script_is_scan(enum command_kind kind) {
-    return command_has(kind, TRAIT_WALKS) || kind == COMMAND_DBSIZE;
+    return command_has_trait(kind, TRAIT_WALKS) || kind == COMMAND_DBSIZE;
 }
 
 /* Begin a frame in the empty buffer `out`, and fill in its size after the body has been
@@ -87,11 +87,11 @@ static inline bool script_is_scan(enum command_kind kind) {
 void script_frame_begin(struct buffer *out);
 void script_frame_end(struct buffer *out);
 
-enum script_answer {
+enum sandbox_message_kind {
     SCRIPT_READY = 'r',
-    SCRIPT_ASKS = 'a',
-    SCRIPT_SCANS = 's',
-    SCRIPT_ADMITS = 'p',
+    SCRIPT_REQUEST_ROWS = 'a',
+    SCRIPT_REQUEST_SCAN = 's',
+    SCRIPT_REQUEST_ADMISSION = 'p',
     SCRIPT_DONE = 'd',
     SCRIPT_KILLED = 'k'
 };

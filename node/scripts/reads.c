@@ -7,7 +7,7 @@
 
 static void on_read(struct op *op, struct result *result) {
     struct lane *lane = op->data;
-    struct result *read = op == &lane->rows ? &lane->rows_read : &lane->texts_read;
+    struct result *read = op == &lane->rows ? &lane->rows_read : &lane->sources_result;
     buffer_free(&op->command);
     result_free(read);
     *read = *result;

@@ -60,8 +60,8 @@ void recent_texts_free(struct recent_texts *texts) {
     mem_free(texts);
 }
 
-void recent_texts_keep(struct recent_texts *texts, struct slice project, struct slice sha,
-                       struct slice text) {
+void recent_texts_add(struct recent_texts *texts, struct slice project, struct slice sha,
+                      struct slice text) {
     struct slice known;
     if (recent_texts_find(texts, project, sha, &known)) {
         return;

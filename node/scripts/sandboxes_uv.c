@@ -67,7 +67,7 @@ static void take_cpu_time(struct sandbox_event *event) {
     }
 }
 
-bool sandboxes_take(struct sandboxes *all, struct sandbox_event *event) {
+bool sandboxes_take_event(struct sandboxes *all, struct sandbox_event *event) {
     struct list_node *first = list_first(&all->events);
     if (first == NULL) {
         return false;
@@ -93,7 +93,7 @@ static void on_pipe_closed(uv_handle_t *handle) {
 static void stop(struct sandbox *sandbox) {
     struct sandboxes *all = sandbox->all;
     if (sandbox->work != NULL) {
-        push_event(all, sandbox->is_ready ? SANDBOX_DIED : SANDBOX_MISSING, sandbox->work,
+        push_event(all, sandbox->is_ready ? SANDBOX_DIED : SANDBOX_START_FAILED, sandbox->work,
                    (struct slice){0});
     }
     fork_server_signal(&all->server, sandbox->slot, SIGKILL);
@@ -129,7 +129,8 @@ static void take_frames(struct sandbox *sandbox) {
         if (size == 1 && frame[0] == SCRIPT_READY) {
             sandbox->is_ready = true;
         } else {
-            push_event(sandbox->all, SANDBOX_SAYS, sandbox->work, slice_make(frame, size));
+            push_event(sandbox->all, SANDBOX_FRAME_RECEIVED, sandbox->work,
+                       slice_make(frame, size));
         }
         at += sizeof(uint32_t) + size;
     }
@@ -198,7 +199,7 @@ static struct sandbox *start(struct sandboxes *all, struct slice tenant) {
 
 /* ---- work ---- */
 
-unsigned sandboxes_free(const struct sandboxes *all) {
+unsigned sandboxes_available(const struct sandboxes *all) {
     return LIMIT_SCRIPTS_RUNNING - list_count(&all->busy);
 }
 
@@ -235,10 +236,11 @@ static struct sandbox *find_or_start(struct sandboxes *all, struct slice tenant)
     return start(all, tenant);
 }
 
-void sandboxes_begin(struct sandboxes *all, struct slice tenant, void *work, struct buffer *frame) {
+void sandboxes_begin_batch(struct sandboxes *all, struct slice tenant, void *work,
+                           struct buffer *frame) {
     struct sandbox *sandbox = find_or_start(all, tenant);
     if (sandbox == NULL) {
-        push_event(all, SANDBOX_MISSING, work, (struct slice){0});
+        push_event(all, SANDBOX_START_FAILED, work, (struct slice){0});
         buffer_free(frame);
         return;
     }
@@ -256,7 +258,7 @@ static struct sandbox *find(const struct sandboxes *all, const void *work) {
     return NULL;
 }
 
-void sandboxes_tell(struct sandboxes *all, void *work, struct buffer *frame) {
+void sandboxes_reply(struct sandboxes *all, void *work, struct buffer *frame) {
     struct sandbox *sandbox = find(all, work);
     if (sandbox != NULL) {
         send_frame(sandbox, frame);
@@ -264,7 +266,7 @@ void sandboxes_tell(struct sandboxes *all, void *work, struct buffer *frame) {
     buffer_free(frame);
 }
 
-void sandboxes_end(struct sandboxes *all, void *work) {
+void sandboxes_end_batch(struct sandboxes *all, void *work) {
     struct sandbox *sandbox = find(all, work);
     if (sandbox != NULL && sandbox->is_signaled) {
         stop(sandbox);
@@ -282,7 +284,7 @@ void sandboxes_end(struct sandboxes *all, void *work) {
     }
 }
 
-bool sandboxes_has_begun(const struct sandboxes *all, const void *work) {
+bool sandboxes_is_ready(const struct sandboxes *all, const void *work) {
     const struct sandbox *sandbox = find(all, work);
     return sandbox != NULL && sandbox->is_ready;
 }
@@ -325,11 +327,11 @@ static void on_sweep_closed(uv_handle_t *handle) {
 void sandboxes_close(struct sandboxes *all) {
     struct sandbox_event event;
     fork_server_close(&all->server);
-    list_take(&all->idle, &all->busy);
+    list_splice_tail(&all->idle, &all->busy);
     LIST_DRAIN(struct sandbox, sandbox, &all->idle, link) {
         stop(sandbox);
     }
-    while (sandboxes_take(all, &event)) {
+    while (sandboxes_take_event(all, &event)) {
         buffer_free(&event.frame);
     }
     uv_close((uv_handle_t *)&all->sweep, on_sweep_closed);

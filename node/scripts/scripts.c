@@ -70,13 +70,13 @@ static void release_finished(struct lane *lane) {
 static void free_lane(struct lane *lane) {
     ASSERT(list_empty(&lane->waiting) && list_empty(&lane->batch) && lane->n_reads == 0);
     release_finished(lane);
-    router_release(&lane->hold);
+    router_release_hold(&lane->hold);
     hash_table_remove(&lane->scripts->lanes, &lane->link);
     list_remove(&lane->queued);
     result_free(&lane->rows_read);
-    result_free(&lane->texts_read);
+    result_free(&lane->sources_result);
     payload_unref(lane->effects);
-    mem_free(lane->batch_texts);
+    mem_free(lane->batch_sources);
     buffer_free(&lane->names);
     mem_free(lane);
 }
@@ -96,7 +96,7 @@ static void set_state(struct lane *lane, enum lane_state state) {
 /* A run that belongs to a batch stays allocated until the batch ends, because the batch's shared
  * sources point into it. */
 static void free_run(struct lane *lane, struct run *run) {
-    uint64_t bytes = SCRIPTS_CALL_BYTES + run->script.command.size;
+    uint64_t bytes = SCRIPTS_CALL_OVERHEAD_BYTES + run->script.command.size;
     lane->bytes -= bytes;
     lane->scripts->waiting_bytes -= bytes;
     if (run->was_batched && lane->state != LANE_WAITING) {
@@ -152,7 +152,7 @@ static void answer_kill(struct lane *lane, struct run *run) {
 
 static void add_run(struct lane *lane, struct run *run) {
     struct scripts *scripts = lane->scripts;
-    uint64_t bytes = SCRIPTS_CALL_BYTES + run->script.command.size;
+    uint64_t bytes = SCRIPTS_CALL_OVERHEAD_BYTES + run->script.command.size;
     bool fits = fair_share_allows(SCRIPTS_WAITING_BYTES, scripts->waiting_bytes, lane->bytes);
     run->since_ms = now(scripts);
     lane->bytes += bytes;
@@ -180,7 +180,7 @@ static bool decode_run(struct run *run, struct slice bytes) {
         return false;
     }
     if (run->command.kind == COMMAND_ONCE) {
-        struct slice nested = command_in_once(&run->command);
+        struct slice nested = command_unwrap_once(&run->command);
         run->once = slice_make(bytes.data, bytes.size - nested.size - sizeof(uint32_t));
         run->command = command_view(nested);
     }
@@ -247,7 +247,7 @@ static void hold_if_contended(struct lane *lane, const struct run *first) {
 }
 
 static void fill_batch(struct lane *lane, const struct run *first) {
-    unsigned most = lane->n_unbatched > 0 || lane->is_read_only ? 1 : SCRIPTS_BATCH;
+    unsigned most = lane->n_unbatched > 0 || lane->is_read_only ? 1 : SCRIPTS_PER_BATCH;
     size_t bytes = 0;
     for (unsigned n = 0; n < most && !list_empty(&lane->waiting); n++) {
         struct run *run = LIST_ENTRY(lane->waiting.next, struct run, link);
@@ -299,7 +299,7 @@ void requeue_runs(struct lane *lane, struct list_node *from) {
 
 static void end_batch(struct lane *lane) {
     if (lane->state != LANE_PROPOSED) {
-        router_release(&lane->hold);
+        router_release_hold(&lane->hold);
     }
     payload_unref(lane->effects);
     lane->effects = NULL;
@@ -335,7 +335,7 @@ static void note_conflict(struct lane *lane, struct run *run) {
 /* The held writes directly follow the batch. Holding later ones right away lets the next batch
  * begin as soon as these entries are applied. */
 static void let_writes_pass(struct lane *lane) {
-    router_release(&lane->hold);
+    router_release_hold(&lane->hold);
     if (!list_empty(&lane->waiting)) {
         hold_if_contended(lane, LIST_ENTRY(lane->waiting.next, struct run, link));
     }
@@ -473,7 +473,7 @@ static void start_sandbox(struct lane *lane) {
     lane->started_ms = now(lane->scripts);
     lane->until_ms = lane->started_ms + LIMIT_SCRIPT_START_MS;
     struct buffer tenant = tenant_of(lane);
-    sandboxes_begin(lane->scripts->options.sandboxes, buffer_slice(&tenant), lane, &frame);
+    sandboxes_begin_batch(lane->scripts->options.sandboxes, buffer_slice(&tenant), lane, &frame);
     buffer_free(&tenant);
 }
 
@@ -482,12 +482,12 @@ static void answer_request(struct lane *lane) {
     struct sandboxes *sandboxes = lane->scripts->options.sandboxes;
     const struct result *result = &lane->rows_read;
     struct buffer frame = {0};
-    bool is_scan = lane->request == SCRIPT_SCANS;
+    bool is_scan = lane->request == SCRIPT_REQUEST_SCAN;
     lane->request = 0;
     if (result->kind == RESULT_ERROR && !(is_scan && result->code == ERROR_TOOBIG)) {
         batch_read_failed(lane, result);
         sandboxes_kill(sandboxes, lane, true);
-        sandboxes_end(sandboxes, lane);
+        sandboxes_end_batch(sandboxes, lane);
         finish_batch(lane);
         return;
     }
@@ -498,7 +498,7 @@ static void answer_request(struct lane *lane) {
         reads_put_rows(lane, &frame);
     }
     script_frame_end(&frame);
-    sandboxes_tell(sandboxes, lane, &frame);
+    sandboxes_reply(sandboxes, lane, &frame);
 }
 
 /* Sends SIGTERM at the first timeout. Sends SIGKILL at the second, or if the process never became
@@ -513,7 +513,7 @@ static void kill_timed_out(struct lane *lane) {
  * machine. */
 static void watch_running(struct lane *lane) {
     uint64_t now_ms = now(lane->scripts);
-    if (!lane->has_begun && sandboxes_has_begun(lane->scripts->options.sandboxes, lane)) {
+    if (!lane->has_begun && sandboxes_is_ready(lane->scripts->options.sandboxes, lane)) {
         lane->has_begun = true;
         lane->until_ms = now_ms + LIMIT_SCRIPT_WALL_MS;
     }
@@ -531,7 +531,7 @@ static void advance(struct lane *lane) {
     }
     if (lane->state == LANE_READING) {
         /* The reserved sandbox may since have been killed for a protocol error. */
-        if (sandboxes_free(scripts->options.sandboxes) > 0) {
+        if (sandboxes_available(scripts->options.sandboxes) > 0) {
             start_sandbox(lane);
         }
     } else if (lane->state == LANE_RUNNING) {
@@ -570,9 +570,9 @@ static void fail_killed_script(struct lane *lane, struct reader *report) {
         snprintf(text, sizeof text,
                  "this script was terminated: it took more than %d ms of processor time, or %d ms "
                  "in total; nothing was written",
-                 LIMIT_SCRIPT_MS, LIMIT_SCRIPT_WALL_MS);
+                 LIMIT_SCRIPT_CPU_MS, LIMIT_SCRIPT_WALL_MS);
     }
-    lane->not_before_ms = now(lane->scripts) + LIMIT_SCRIPT_MS;
+    lane->not_before_ms = now(lane->scripts) + LIMIT_SCRIPT_CPU_MS;
     run_refuse(lane, LIST_ENTRY(at, struct run, link), ERROR_GENERIC, text);
 }
 
@@ -582,7 +582,7 @@ static void on_died(struct lane *lane, const char *text) {
     bool may_have_guessed = lane->has_level_5 && !lane->is_read_only && !lane->is_retry;
     if (lane->batch.next->next == &lane->batch &&
         (!may_have_guessed || lane->is_signaled || lane->is_killed)) {
-        lane->not_before_ms = now(lane->scripts) + LIMIT_SCRIPT_MS;
+        lane->not_before_ms = now(lane->scripts) + LIMIT_SCRIPT_CPU_MS;
         run_refuse(lane, LIST_ENTRY(lane->batch.next, struct run, link), ERROR_GENERIC, text);
     }
     lane->n_unbatched += list_count(&lane->batch);
@@ -614,7 +614,7 @@ static bool answer_admission(struct lane *lane, struct reader *question) {
     result_encode(&frame, &result);
     script_frame_end(&frame);
     result_free(&result);
-    sandboxes_tell(options->sandboxes, lane, &frame);
+    sandboxes_reply(options->sandboxes, lane, &frame);
     return true;
 }
 
@@ -625,12 +625,12 @@ static bool take_frame(struct lane *lane, struct slice frame) {
     if (lane->request != 0 && kind != SCRIPT_KILLED) {
         kind = 0; /* A sandbox must wait for the answer to its request. */
     }
-    if ((kind == SCRIPT_ASKS && reads_fetch(lane, reader.rest)) ||
-        (kind == SCRIPT_SCANS && reads_scan(lane, reader.rest))) {
+    if ((kind == SCRIPT_REQUEST_ROWS && reads_fetch(lane, reader.rest)) ||
+        (kind == SCRIPT_REQUEST_SCAN && reads_scan(lane, reader.rest))) {
         lane->request = kind;
         return false;
     }
-    if (kind == SCRIPT_ADMITS && answer_admission(lane, &reader)) {
+    if (kind == SCRIPT_REQUEST_ADMISSION && answer_admission(lane, &reader)) {
         return false;
     }
     if (kind == SCRIPT_KILLED) {
@@ -651,7 +651,7 @@ static void take_event(struct scripts *scripts, struct sandbox_event *event) {
         scripts->options.count_time(scripts->options.data, lane_project(lane), lane->read_index,
                                     event->cpu_us);
     }
-    if (event->kind == SANDBOX_SAYS) {
+    if (event->kind == SANDBOX_FRAME_RECEIVED) {
         ended = take_frame(lane, buffer_slice(&event->frame));
     } else if (event->kind == SANDBOX_DIED) {
         on_died(lane, "this script was terminated: it took too much memory; nothing was written");
@@ -663,7 +663,7 @@ static void take_event(struct scripts *scripts, struct sandbox_event *event) {
         return;
     }
     lane->request = 0;
-    sandboxes_end(scripts->options.sandboxes, lane);
+    sandboxes_end_batch(scripts->options.sandboxes, lane);
     set_state(lane, LANE_FINISHING);
 }
 
@@ -671,7 +671,7 @@ static void take_event(struct scripts *scripts, struct sandbox_event *event) {
 
 /* Scripts need a feature level at which every node understands their commands. */
 static bool cluster_supports_scripts(const struct lane *lane) {
-    return router_has_scripts(lane->scripts->options.router, lane->shard);
+    return router_supports_scripts(lane->scripts->options.router, lane->shard);
 }
 
 static void reject_timed_out(struct lane *lane, uint64_t now_ms) {
@@ -696,7 +696,7 @@ static void reject_timed_out(struct lane *lane, uint64_t now_ms) {
 /* Starts a batch for each waiting lane in queue order, while sandboxes are available. */
 static void start_lanes(struct scripts *scripts) {
     uint64_t now_ms = now(scripts);
-    unsigned free = sandboxes_free(scripts->options.sandboxes);
+    unsigned free = sandboxes_available(scripts->options.sandboxes);
     LIST_EACH_SAFE(struct lane, lane, &scripts->queue, queued) {
         drop_unwanted(lane, &lane->waiting);
         reject_timed_out(lane, now_ms);
@@ -706,25 +706,25 @@ static void start_lanes(struct scripts *scripts) {
                    lane->not_before_ms <= now_ms && cluster_supports_scripts(lane)) {
             begin_batch(lane);
         } else {
-            router_release(&lane->hold);
+            router_release_hold(&lane->hold);
         }
     }
 }
 
-static void mark_conflict(struct lane *lane, struct command_origin origin) {
+static void mark_conflict(struct lane *lane, struct gateway_request_id request_id) {
     LIST_EACH(struct run, run, &lane->batch, link) {
-        const struct command_origin *own = &run->script.origin;
+        const struct gateway_request_id *own = &run->script.request_id;
         run->has_conflict =
-            run->has_conflict || (own->sequence == origin.sequence && own->node == origin.node &&
-                                  own->boot == origin.boot);
+            run->has_conflict || (own->sequence == request_id.sequence &&
+                                  own->node == request_id.node && own->boot == request_id.boot);
     }
 }
 
 static void collect_conflicts(struct scripts *scripts) {
-    struct command_origin origin;
-    while (router_take_lost(scripts->options.router, &origin)) {
+    struct gateway_request_id request_id;
+    while (router_take_lost_script(scripts->options.router, &request_id)) {
         LIST_EACH(struct lane, lane, &scripts->busy, queued) {
-            mark_conflict(lane, origin);
+            mark_conflict(lane, request_id);
         }
     }
 }
@@ -732,7 +732,7 @@ static void collect_conflicts(struct scripts *scripts) {
 void scripts_run(struct scripts *scripts) {
     struct sandbox_event event;
     collect_conflicts(scripts);
-    while (sandboxes_take(scripts->options.sandboxes, &event)) {
+    while (sandboxes_take_event(scripts->options.sandboxes, &event)) {
         take_event(scripts, &event);
         buffer_free(&event.frame);
     }
@@ -748,7 +748,7 @@ void scripts_run(struct scripts *scripts) {
 struct scripts *scripts_new(const struct scripts_options *options) {
     struct scripts *scripts = mem_zalloc(1, sizeof *scripts);
     scripts->options = *options;
-    scripts->recent = recent_texts_new(SCRIPTS_RECENT_BYTES);
+    scripts->recent = recent_texts_new(SCRIPTS_SOURCE_CACHE_BYTES);
     list_init(&scripts->queue);
     list_init(&scripts->busy);
     list_init(&scripts->submitted);

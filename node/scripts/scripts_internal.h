@@ -7,7 +7,7 @@
 #include "node/scripts/scripts.h"
 
 enum {
-    SCRIPTS_BATCH = 256, /* maximum scripts per batch */
+    SCRIPTS_PER_BATCH = 256, /* maximum scripts per batch */
     /* Limit on a batch's calls, and on its effects; a single script may exceed it. */
     SCRIPTS_BATCH_BYTES = 1 << 20,
     SCRIPTS_WAIT_MS = 3000,      /* time for queuing and retries before a script fails */
@@ -17,12 +17,12 @@ enum {
 /* The memory limit for queued calls. Each project gets a fair share. */
 #define SCRIPTS_WAITING_BYTES ((uint64_t)64 << 20)
 /* The overhead charged for each queued call. */
-#define SCRIPTS_CALL_BYTES 1024
+#define SCRIPTS_CALL_OVERHEAD_BYTES 1024
 /* The size of this node's source cache for read-only scripts. */
-#define SCRIPTS_RECENT_BYTES ((size_t)4 << 20)
+#define SCRIPTS_SOURCE_CACHE_BYTES ((size_t)4 << 20)
 
 /* The source of a script in a batch. */
-struct batch_text {
+struct batch_source {
     struct slice sha;
     struct slice text;
     bool is_known;
@@ -81,13 +81,13 @@ struct lane {
 
     /* The current batch. */
     struct list_node batch;
-    struct list_node finished; /* finished runs, which `batch_texts` still points into */
+    struct list_node finished; /* finished runs, which `batch_sources` still points into */
     struct buffer names;       /* of the rows that are sent with the batch */
     struct op rows;            /* reads those rows, and then what the sandbox requests */
     struct op texts;           /* reads the script sources and their total size */
     unsigned n_reads;          /* how many of these two reads are outstanding */
     struct result rows_read;
-    struct result texts_read;
+    struct result sources_result;
     uint64_t min_index;  /* that the reads must see */
     uint64_t project_id; /* 0 if it is unknown or the project does not exist */
     bool has_read;       /* `rows` has finished at least once, most recently at this position: */
@@ -105,14 +105,14 @@ struct lane {
     bool grows;              /* see struct run */
     unsigned n_unbatched;    /* scripts to run individually, to find the one that failed a batch */
     unsigned admitted_level; /* the highest feature level of an admitted operation */
-    uint8_t request;         /* the enum script_answer for whose read the sandbox waits, or 0 */
-    bool has_begun;          /* the sandbox process is ready */
-    bool is_signaled;        /* the sandbox was signaled because the batch timed out */
-    bool is_killed;          /* by SCRIPT KILL */
-    struct batch_text *batch_texts; /* the batch's distinct sources */
+    uint8_t request;  /* the enum sandbox_message_kind for whose read the sandbox waits, or 0 */
+    bool has_begun;   /* the sandbox process is ready */
+    bool is_signaled; /* the sandbox was signaled because the batch timed out */
+    bool is_killed;   /* by SCRIPT KILL */
+    struct batch_source *batch_sources; /* the batch's distinct sources */
     uint32_t n_texts;
     uint32_t texts_capacity;
-    uint64_t texts_used; /* total size of the project's stored sources */
+    uint64_t stored_source_bytes; /* total size of the project's stored sources */
     struct payload *effects;
     uint64_t index; /* log index of the proposed effects */
 
@@ -164,7 +164,7 @@ void sources_read(struct lane *lane);
 /* Appends them to the BATCH frame. */
 void sources_put(struct lane *lane, struct buffer *frame);
 /* A call of the batch must have this SHA-1. */
-struct batch_text *sources_find(const struct lane *lane, struct slice sha);
+struct batch_source *sources_find(const struct lane *lane, struct slice sha);
 /* Whether the call brought a source that has compiled and is not stored yet. */
 bool sources_is_new(const struct lane *lane, const struct script_call *call);
 /* Adds commands to the log entry that store the run's new sources. */

@@ -6,13 +6,14 @@
 #include "node/scripts/scripts_internal.h"
 
 static int compare_texts(const void *a, const void *b) {
-    return slice_compare(((const struct batch_text *)a)->sha, ((const struct batch_text *)b)->sha);
+    return slice_compare(((const struct batch_source *)a)->sha,
+                         ((const struct batch_source *)b)->sha);
 }
 
-struct batch_text *sources_find(const struct lane *lane, struct slice sha) {
-    const struct batch_text wanted = {.sha = sha};
-    struct batch_text *text =
-        bsearch(&wanted, lane->batch_texts, lane->n_texts, sizeof wanted, compare_texts);
+struct batch_source *sources_find(const struct lane *lane, struct slice sha) {
+    const struct batch_source wanted = {.sha = sha};
+    struct batch_source *text =
+        bsearch(&wanted, lane->batch_sources, lane->n_texts, sizeof wanted, compare_texts);
     ASSERT(text != NULL);
     return text;
 }
@@ -24,14 +25,14 @@ static bool gather_texts(struct lane *lane) {
     LIST_EACH(const struct run, run, &lane->batch, link) {
         for (const struct script_call *call = run->calls; call < run->calls + run->n_calls;
              call++) {
-            ARRAY_GROW(lane->batch_texts, n, lane->texts_capacity, 4);
-            lane->batch_texts[n++] =
-                (struct batch_text){.sha = call->sha,
-                                    .text = call->text,
-                                    .is_known = (call->flags & SCRIPT_CALL_TEXT) != 0};
+            ARRAY_GROW(lane->batch_sources, n, lane->texts_capacity, 4);
+            lane->batch_sources[n++] =
+                (struct batch_source){.sha = call->sha,
+                                      .text = call->text,
+                                      .is_known = (call->flags & SCRIPT_CALL_HAS_SOURCE) != 0};
         }
     }
-    struct batch_text *texts = lane->batch_texts;
+    struct batch_source *texts = lane->batch_sources;
     qsort(texts, n, sizeof texts[0], compare_texts);
     lane->n_texts = 0;
     for (uint32_t i = 0; i < n; i++) {
@@ -64,7 +65,7 @@ void sources_read(struct lane *lane) {
     struct buffer name = project_of_scripts(lane_project(lane));
     struct buffer shas = {0};
     for (uint32_t i = 0; i < lane->n_texts; i++) {
-        buffer_put_bytes(&shas, lane->batch_texts[i].sha);
+        buffer_put_bytes(&shas, lane->batch_sources[i].sha);
     }
     const struct command get = {.kind = COMMAND_GET_MANY,
                                 .project = buffer_slice(&name),
@@ -81,12 +82,13 @@ void sources_read(struct lane *lane) {
 
 /* Returns a reader for the stored sources. */
 static struct reader take_result(struct lane *lane) {
-    struct result_view texts = result_view_of(&lane->texts_read);
+    struct result_view texts = result_view_of(&lane->sources_result);
     if (texts.kind == RESULT_RESULTS) {
         struct reader results = reader_make(texts.data);
         (void)reader_u32(&results);
         texts = result_next(&results);
-        lane->texts_used = bytes_get_u64(result_next(&results).data.data + sizeof(uint64_t));
+        lane->stored_source_bytes =
+            bytes_get_u64(result_next(&results).data.data + sizeof(uint64_t));
     }
     struct reader stored = reader_make(texts.kind == RESULT_ARRAY ? texts.data : (struct slice){0});
     (void)reader_u32(&stored);
@@ -97,7 +99,7 @@ void sources_put(struct lane *lane, struct buffer *frame) {
     struct reader stored = take_result(lane);
     buffer_put_u32(frame, lane->n_texts);
     for (uint32_t i = 0; i < lane->n_texts; i++) {
-        struct batch_text *text = &lane->batch_texts[i];
+        struct batch_source *text = &lane->batch_sources[i];
         text->is_stored = reader_u8(&stored) == RESULT_TAG_BULK;
         if (text->is_stored) {
             text->text = reader_bytes(&stored);
@@ -107,8 +109,8 @@ void sources_put(struct lane *lane, struct buffer *frame) {
         if (!text->is_known && lane->is_read_only &&
             recent_texts_find(lane->scripts->recent, lane_project(lane), text->sha, &source)) {
             /* Another lane may evict the source while this one runs. */
-            buffer_assign(&lane->texts_read.data, source);
-            text->text = buffer_slice(&lane->texts_read.data);
+            buffer_assign(&lane->sources_result.data, source);
+            text->text = buffer_slice(&lane->sources_result.data);
             text->is_known = true;
         }
         buffer_append_slice(frame, text->sha);
@@ -119,9 +121,9 @@ void sources_put(struct lane *lane, struct buffer *frame) {
 
 /* ---- new sources ---- */
 
-static struct batch_text *new_text(const struct lane *lane, const struct script_call *call) {
-    struct batch_text *text =
-        (call->flags & SCRIPT_CALL_TEXT) != 0 ? sources_find(lane, call->sha) : NULL;
+static struct batch_source *new_text(const struct lane *lane, const struct script_call *call) {
+    struct batch_source *text =
+        (call->flags & SCRIPT_CALL_HAS_SOURCE) != 0 ? sources_find(lane, call->sha) : NULL;
     return text != NULL && text->is_valid && !text->is_stored ? text : NULL;
 }
 
@@ -133,36 +135,37 @@ static void add_to_entry(struct buffer *entry, const struct command *command,
                          const struct slice *args, uint32_t n_args) {
     struct buffer bytes = {0};
     command_encode(&bytes, command, args, n_args);
-    command_batch_add(entry, (struct command_origin){0}, buffer_slice(&bytes));
+    command_batch_add(entry, (struct gateway_request_id){0}, buffer_slice(&bytes));
     buffer_free(&bytes);
 }
 
 /* If the source exceeds the cache's limit, all older ones are cleared first. */
-static void store(struct lane *lane, struct batch_text *text, struct buffer *entry) {
+static void store(struct lane *lane, struct batch_source *text, struct buffer *entry) {
     struct buffer name = project_of_scripts(lane_project(lane));
     const struct command clear = {.kind = COMMAND_CLEAR, .project = buffer_slice(&name)};
     const struct command set = {.kind = COMMAND_SET, .project = clear.project};
     const struct slice args[] = {text->sha, text->text};
     uint64_t size = SCRIPT_SHA_SIZE + text->text.size;
     bool is_large = router_level(lane->scripts->options.router, lane->shard) >= MACHINE_LEVEL_5;
-    if (lane->texts_used + size > (is_large ? LIMIT_SCRIPT_TEXTS_LEVEL_5 : LIMIT_SCRIPT_TEXTS)) {
+    if (lane->stored_source_bytes + size >
+        (is_large ? LIMIT_SCRIPT_TEXTS_LEVEL_5 : LIMIT_SCRIPT_TEXTS)) {
         add_to_entry(entry, &clear, NULL, 0);
-        lane->texts_used = 0;
+        lane->stored_source_bytes = 0;
     }
     add_to_entry(entry, &set, args, 2);
-    lane->texts_used += size;
+    lane->stored_source_bytes += size;
     text->is_stored = true;
     buffer_free(&name);
 }
 
 void sources_store(struct lane *lane, const struct run *run, struct buffer *entry) {
     /* The leader does not know the token of a read-only script that its gateway has delegated. */
-    if (run->command.kind == COMMAND_EVAL && (run->calls[0].flags & SCRIPT_CALL_READS) != 0) {
+    if (run->command.kind == COMMAND_EVAL && (run->calls[0].flags & SCRIPT_CALL_READ_ONLY) != 0) {
         return;
     }
     for (uint32_t i = 0; i < run->n_calls && entry->size < LIMIT_ENTRY_SIZE - 2 * LIMIT_SCRIPT_TEXT;
          i++) {
-        struct batch_text *text = new_text(lane, &run->calls[i]);
+        struct batch_source *text = new_text(lane, &run->calls[i]);
         if (text != NULL) {
             store(lane, text, entry);
         }

@@ -9,18 +9,18 @@
 #include "node/sessions/auth/keyring.h"
 #include "node/sessions/blocking/waiters.h"
 
-enum { ROUNDS_HERE = 4 }; /* rounds in which the loop may run state machine jobs itself */
+enum { INLINE_JOB_ROUNDS = 4 }; /* rounds in which the loop may run state machine jobs itself */
 
 /* Passes Raft events to the replicas, which hand committed entries to their state machines. */
 static bool take_group_events(struct server *server, uint64_t now_ms) {
     bool any = false;
     SHARD_SET_EACH (i, shards_awake(server->shards)) {
         struct group_event event;
-        while (group_take(shards_group(server->shards, i), now_ms, &event)) {
+        while (group_take_event(shards_group(server->shards, i), now_ms, &event)) {
             any = true;
             if (event.kind != GROUP_SNAPSHOT_NEEDED ||
                 server_claim_snapshot(server, i, event.node, now_ms)) {
-                shard_on_group(shards_get(server->shards, i), &event);
+                shard_on_group_event(shards_get(server->shards, i), &event);
             }
         }
     }
@@ -61,7 +61,7 @@ static void on_role_changed(struct server *server, unsigned shard) {
         say_info("stepped down as leader", "shard=%u term=%" PRIu64 " role=%s leader=%" PRIu64,
                  shard, group_term(group), role_name(group_role(group)), group_leader(group));
     }
-    locator_locate(server->locator, shard);
+    locator_update_location(server->locator, shard);
     registry_request_report(server->registry);
 }
 
@@ -82,11 +82,11 @@ static void take_shard_events(struct server *server) {
     SHARD_SET_EACH (i, shards_with_events(server->shards)) {
         struct shard_event event;
         splitter_on_shard_event(server->splitter, i);
-        while (shard_take(shards_get(server->shards, i), &event)) {
+        while (shard_take_event(shards_get(server->shards, i), &event)) {
             if (event.kind == SHARD_ROLE_CHANGED) {
                 on_role_changed(server, i);
             }
-            router_on_shard(server->router, i, &event);
+            router_on_shard_event(server->router, i, &event);
             if (event.kind == SHARD_APPLIED) {
                 on_applied(server, i, &event);
             }
@@ -98,7 +98,7 @@ static void take_shard_events(struct server *server) {
     locator_flush(server->locator);
 }
 
-static void ask_for_reads(struct server *server, uint64_t now_ms) {
+static void flush_group_reads(struct server *server, uint64_t now_ms) {
     SHARD_SET_EACH (i, shards_awake(server->shards)) {
         group_flush_reads(shards_group(server->shards, i), now_ms);
     }
@@ -107,22 +107,22 @@ static void ask_for_reads(struct server *server, uint64_t now_ms) {
 /* Turns Raft decisions into replies, and new requests into proposals. A single-node cluster decides
  * at once, so this repeats until no work is left. Returns when the router or a blocked client is
  * due again. */
-static uint64_t settle(struct server *server, uint64_t now_ms) {
+static uint64_t run_until_idle(struct server *server, uint64_t now_ms) {
     uint64_t flush_ms = UINT64_MAX;
     uint64_t waiters_ms;
     unsigned round = 0;
     (void)take_group_events(server, now_ms);
     do {
-        workers_flush(shards_workers(server->shards), round++ < ROUNDS_HERE);
+        workers_dispatch(shards_workers(server->shards), round++ < INLINE_JOB_ROUNDS);
         take_shard_events(server);
-        census_hand_out(server->census);
+        census_deliver_results(server->census);
         router_deliver_results(server->router);
         waiters_ms = waiters_run(server->sessions.waiters);
         scripts_run(server->scripts);
         if (server->local.is_started) {
             flush_ms = router_flush(server->router, now_ms);
         }
-        ask_for_reads(server, now_ms);
+        flush_group_reads(server, now_ms);
     } while (take_group_events(server, now_ms) ||
              workers_have_waiting(shards_workers(server->shards)));
     return flush_ms < waiters_ms ? flush_ms : waiters_ms;
@@ -143,10 +143,10 @@ void server_end_iteration(struct server *server) {
     loop_phase_end(server->local.loop, "running timers");
     uv_update_time(server->local.loop);
     uint64_t now_ms = clock_monotonic_ms();
-    log_collect(shards_log(server->shards));
+    log_run_completions(shards_log(server->shards));
     shards_wake_due(server->shards, now_ms);
     follow_credentials(server);
-    uint64_t flush_ms = settle(server, now_ms);
+    uint64_t flush_ms = run_until_idle(server, now_ms);
     uint64_t tick_ms = shards_tick_groups(server->shards, now_ms, server->heard_ms);
     uint64_t next_ms = flush_ms < tick_ms ? flush_ms : tick_ms;
     /* Messages go first: a commit waits longer for the peers' disks than for the local one, and the
@@ -154,7 +154,7 @@ void server_end_iteration(struct server *server) {
     if (server->peers != NULL) {
         peers_flush(server->peers);
     }
-    log_kick(shards_log(server->shards));
+    log_submit_pending(shards_log(server->shards));
     uv_timer_start(&server->wake, on_wake, next_ms > now_ms ? next_ms - now_ms : 0, 0);
     loop_phase_end(server->local.loop,
                    "replicating, applying entries and delivering results and events");

@@ -23,10 +23,10 @@ static void check_disk(struct server *server) {
     for (unsigned i = 0; i < shards_count(server->shards); i++) {
         shard_set_disk_low(shards_get(server->shards, i), is_tight);
     }
-    log_set_short_of_room(shards_log(server->shards), is_tight);
+    log_set_disk_low(shards_log(server->shards), is_tight);
 }
 
-static void leave_low_disk(struct server *server, uint64_t now_ms) {
+static void step_down_if_disk_low(struct server *server, uint64_t now_ms) {
     bool is_low = disk_usage(server->disk)->is_low || !log_has_space(shards_log(server->shards));
     SHARD_SET_EACH (i, shards_active(server->shards)) {
         uint64_t to =
@@ -42,7 +42,7 @@ static void leave_low_disk(struct server *server, uint64_t now_ms) {
 static bool is_idle(struct server *server) {
     uint64_t activity = server->sessions.input_bytes + server->sessions.reply_bytes;
     SHARD_SET_EACH (i, shards_active(server->shards)) {
-        activity += group_last(shards_group(server->shards, i));
+        activity += group_last_index(shards_group(server->shards, i));
     }
     bool is_same = activity == server->activity;
     server->activity = activity;
@@ -99,14 +99,14 @@ static void run_period(struct server *server, uint64_t now_ms) {
         upgrade_update(server->upgrade, now_ms);
         placer_balance_leaders(server->placer);
         membership_update(server->membership, now_ms);
-        splitter_consider(server->splitter, now_ms);
+        splitter_check_for_splits(server->splitter, now_ms);
         exporter_update(server->exporter, now_ms);
         poll_credentials(server);
         shards_reclaim_log(server->shards, archive_retained_bytes(server->archive),
                            disk_usage(server->disk)->is_tight);
     }
     collector_scan_projects(server->collector, now_ms);
-    http_publish(server->http, server_status(server));
+    http_publish_status(server->http, server_status(server));
     server_notify(server, now_ms);
 }
 
@@ -133,7 +133,7 @@ void server_on_tick(struct server *server) {
         archive_update(server->archive);
     }
     if (server->local.is_started && !server->local.is_stopping) {
-        leave_low_disk(server, now_ms);
+        step_down_if_disk_low(server, now_ms);
         splitter_update(server->splitter, now_ms);
         healer_update(server->healer, now_ms);
         participant_update(server->participant, now_ms);

@@ -87,7 +87,7 @@ static void admit_script_operation(void *data, enum command_kind operation, stru
     char text[32];
     struct error error;
     slice_to_text(name, text, sizeof text);
-    if (command_has(operation, TRAIT_PUBLISHES)) {
+    if (command_has_trait(operation, TRAIT_PUBLISHES)) {
         publish_admit(host, operation, project, name, size_bytes, result);
     } else if (session_host_require_level(host, command_rules[operation].level, text, &error) !=
                ERROR_NONE) {
@@ -251,16 +251,16 @@ static enum error_code open_clients(struct server *server, struct error *error) 
     server->sessions.audit = audit_log_new();
     server->sessions.slow_log = slow_log_new(config->node_id);
     server->sessions.busy_keys = busy_keys_new(clock_monotonic_ms());
-    server->sessions.until_sample = 1;
+    server->sessions.requests_until_sample = 1;
     server->sessions.sample_weight = 1;
     server->sessions.requests = &collector_status(server->collector)->requests;
     server->sessions.credentials = &server->credentials;
     const struct project_shares shares = {.connections = config->max_connections,
-                                          .ops = ROUTER_SLOTS,
+                                          .ops = ROUTER_INFLIGHT_OPS_MAX,
                                           .op_bytes = config->max_memory_inflight,
                                           .names = config->max_memory_inflight};
     server->sessions.projects = project_limits_new(seed);
-    project_limits_share(server->sessions.projects, &shares);
+    project_limits_set_totals(server->sessions.projects, &shares);
     server->sessions.meters =
         meters_open(&server->sessions, config->data_dir,
                     digest_mix(shards_process_tag(server->shards)) + config->node_id,
@@ -462,7 +462,7 @@ static void use_tls(struct server *server, struct tls_files *files) {
     }
     tls_files_free(&server->tls);
     server->tls = *files;
-    tls_files_say_expiry(&server->tls);
+    tls_files_log_expiry(&server->tls);
 }
 
 /* Connections that authenticated with an old secret stay open. */
@@ -552,8 +552,9 @@ enum error_code server_open(struct server **out, struct uv_loop_s *loop, struct 
     code = code != ERROR_NONE ? code : open_data_dir(server, error);
     code = code != ERROR_NONE ? code : restore_open(server->restore, error);
     code = code != ERROR_NONE ? code : shards_open_log(server->shards, error);
-    code =
-        code != ERROR_NONE ? code : identity_boot(config->data_dir, &server->local.identity, error);
+    code = code != ERROR_NONE
+               ? code
+               : identity_increment_boot(config->data_dir, &server->local.identity, error);
     code = code != ERROR_NONE ? code : open_cluster(server, error);
     code = code != ERROR_NONE ? code : open_peers(server, error);
     if (code == ERROR_NONE) {
@@ -563,7 +564,7 @@ enum error_code server_open(struct server **out, struct uv_loop_s *loop, struct 
     if (code != ERROR_NONE) {
         return code;
     }
-    tls_files_say_expiry(&server->tls);
+    tls_files_log_expiry(&server->tls);
     start_loop_handles(server);
     server_update_restored_id(server);
     code = join_start(server->join, error);

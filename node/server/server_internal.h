@@ -88,7 +88,7 @@ struct server {
     bool was_bootstrapping; /* likewise */
     bool has_config_level;  /* see level_wait_wake_all() */
     uint64_t activity;      /* changes with traffic from clients and peers */
-    uint64_t heard_ms;      /* see group_heard_until() */
+    uint64_t heard_ms;      /* see group_set_received_until() */
     uint64_t last_period_ms;
     uint64_t stop_deadline_ms;
     struct snapshot_claim snapshot_claims[LIMIT_SHARDS];

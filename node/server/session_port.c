@@ -96,7 +96,7 @@ static void write_plan(void *data, struct buffer *out, int version) {
     plan_write(observer_capture(server->observer), server->archive, out, version);
 }
 
-static void write_history(void *data, const struct history_question *question, struct buffer *out,
+static void write_history(void *data, const struct history_query *question, struct buffer *out,
                           int version) {
     recorder_query(((struct server *)data)->recorder, question, out, version);
 }
@@ -118,23 +118,23 @@ static enum memory_level memory(void *data, uint64_t *used, uint64_t *max) {
     return memory_monitor_level(((struct server *)data)->memory_monitor, used, max);
 }
 
-static void on_slow(void *data, const struct session_slow *slow) {
+static void on_slow(void *data, const struct session_slow_op *slow) {
     client_log_slow(((struct server *)data)->client_log, slow);
 }
 
-static void on_login_refused(void *data, const struct session_login *login) {
+static void on_login_refused(void *data, const struct session_refused_login *login) {
     /* Operators' alerts match this older message, so it accompanies the audit record. */
     client_log_login(((struct server *)data)->client_log, login);
     audit_refused_login(&((struct server *)data)->sessions, login);
 }
 
-static void on_foreign(void *data, const char *peer) {
-    client_log_foreign(((struct server *)data)->client_log, peer);
+static void on_wrong_protocol(void *data, const char *peer) {
+    client_log_wrong_protocol(((struct server *)data)->client_log, peer);
 }
 
-static void on_bound(void *data, enum bound bound, const char *peer, struct slice project,
-                     const char *text) {
-    client_log_limit(((struct server *)data)->client_log, bound, peer, project, text);
+static void on_limit_reached(void *data, enum client_limit client_limit, const char *peer,
+                             struct slice project, const char *text) {
+    client_log_limit(((struct server *)data)->client_log, client_limit, peer, project, text);
 }
 
 struct session_port server_session_port(struct server *server) {
@@ -161,6 +161,6 @@ struct session_port server_session_port(struct server *server) {
                                  .memory = memory,
                                  .on_slow = on_slow,
                                  .on_login_refused = on_login_refused,
-                                 .on_foreign = on_foreign,
-                                 .on_bound = on_bound};
+                                 .on_wrong_protocol = on_wrong_protocol,
+                                 .on_limit_reached = on_limit_reached};
 }

@@ -42,7 +42,7 @@ bool server_claim_snapshot(struct server *server, unsigned shard, uint64_t to, u
     }
     if (!splitter_may_send_snapshot(server->splitter, shard,
                                     shards_get(server->shards, shard)->state.applied_index)) {
-        splitter_send(server->splitter, to);
+        splitter_send_split_list(server->splitter, to);
         return false;
     }
     return claim_snapshot_slot(server, shard, to, now_ms);

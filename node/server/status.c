@@ -103,7 +103,7 @@ bool server_receive_health(struct server *server, uint64_t from, struct slice re
     if (!health_receive(server->health, from, report)) {
         return false;
     }
-    http_hear_sign_outs(server->http, report);
+    http_merge_sign_outs(server->http, report);
     upgrade_on_peer_timer(server->upgrade, &registry_get(server->registry, from)->timer);
     archive_on_peer_report(server->archive, report);
     return true;

@@ -46,7 +46,7 @@ static bool port_disk_low(void *data, unsigned group) {
     return disk_usage(server->disk)->is_low || !log_has_space(shards_log(server->shards));
 }
 
-static bool port_claim_room(void *data, uint64_t bytes) {
+static bool port_claim_disk_space(void *data, uint64_t bytes) {
     return disk_claim(((struct server *)data)->disk, bytes);
 }
 
@@ -61,8 +61,8 @@ static struct group_port group_port(struct server *server) {
                                .queued_bytes = port_queued_bytes,
                                .bulk_queued = port_bulk_queued,
                                .disk_low = port_disk_low,
-                               .claim_room = port_claim_room,
-                               .is_purge = machine_entry_purges,
+                               .reserve_disk_space = port_claim_disk_space,
+                               .is_purge = machine_entry_is_purge,
                                .clock = group_clock_port};
 }
 
@@ -78,7 +78,7 @@ static enum error_code read_snapshot(void *data, uint64_t offset, uint8_t *bytes
 
 static void close_snapshot(void *data) {
     struct sending *sending = data;
-    removal_of_snapshot(sending->loop, sending->file);
+    remove_snapshot_async(sending->loop, sending->file);
     mem_free(sending);
 }
 
@@ -105,17 +105,17 @@ static bool shard_send_snapshot(void *data, unsigned shard, uint64_t to,
 }
 
 static void shard_drop_snapshot(void *data, struct snapshot_file *file) {
-    removal_of_snapshot(((struct server *)data)->local.loop, file);
+    remove_snapshot_async(((struct server *)data)->local.loop, file);
 }
 
 static void shard_discard(void *data, const char *path) {
     const struct server *server = data;
-    removal_of_shard(server->local.loop, path);
+    remove_shard_async(server->local.loop, path);
     disk_on_snapshot_discarded(server->disk, path);
 }
 
 /* Half of min_free_disk stays free for the log. */
-static uint64_t shard_room_bytes(void *data) {
+static uint64_t shard_usable_disk_bytes(void *data) {
     const struct server *server = data;
     uint64_t reserve = server->local.config->min_free_disk / 2;
     return disk_usage(server->disk)->free_bytes > reserve
@@ -141,7 +141,7 @@ static struct shard_port shard_port(struct server *server) {
                                .wall_ms = server_wall,
                                .send_snapshot = shard_send_snapshot,
                                .drop_snapshot = shard_drop_snapshot,
-                               .room_bytes = shard_room_bytes,
+                               .snapshot_space_bytes = shard_usable_disk_bytes,
                                .discard = shard_discard,
                                .child_path = child_path,
                                .may_lead = may_lead,
@@ -149,7 +149,7 @@ static struct shard_port shard_port(struct server *server) {
 }
 
 /* Splits do not raise the total size of the feeds beyond that of a few shards. */
-static size_t feed_of_each(const struct config *config, unsigned n_shards) {
+static size_t feed_bytes_per_shard(const struct config *config, unsigned n_shards) {
     enum { FEW = 8 };
     uint64_t parts = config->shards > FEW ? config->shards : FEW;
     uint64_t bytes = config->feed_history * parts / (n_shards > parts ? n_shards : parts);
@@ -159,7 +159,7 @@ static size_t feed_of_each(const struct config *config, unsigned n_shards) {
 
 static void on_shard_added(void *data, unsigned shard) {
     const struct server *server = data;
-    feed_add_shard(server->feed, feed_of_each(server->local.config, shard + 1));
+    feed_add_shard(server->feed, feed_bytes_per_shard(server->local.config, shard + 1));
     feed_restart(server->feed, shard, shards_get(server->shards, shard)->state.applied_index);
     router_add_shard(server->router);
     if (server->relay != NULL) { /* at startup, relay_new() finds the shard */
@@ -190,7 +190,7 @@ static enum memory_level router_memory(void *data) {
 }
 
 static void router_on_split(void *data, unsigned child, uint64_t index) {
-    (void)splitter_learn(((struct server *)data)->splitter, child, index);
+    (void)splitter_record_split(((struct server *)data)->splitter, child, index);
 }
 
 struct router_port server_router_port(struct server *server) {
@@ -304,7 +304,7 @@ static void peers_link_out(void *data, uint64_t node, bool up, uint64_t epoch) {
     if (!up) {
         snapshot_streams_link_lost(server->streams, node);
     } else {
-        struct peer_record *peer = registry_edit(server->registry, node);
+        struct peer_record *peer = registry_get_or_create(server->registry, node);
         peer->was_connected = true;
         peer_refusal_set(&peer->refuses, "");
         registry_request_report(server->registry);
@@ -322,7 +322,7 @@ static void peers_link_in(void *data, uint64_t node, bool up, uint64_t epoch) {
     struct server *server = data;
     (void)epoch;
     if (!up && !server->local.is_closing) {
-        struct peer_record *peer = registry_edit(server->registry, node);
+        struct peer_record *peer = registry_get_or_create(server->registry, node);
         peer_record_set_report(peer, (struct slice){0});
         peer->timer = (struct upgrade_timer){0};
         snapshot_streams_link_lost(server->streams, node);
@@ -351,7 +351,7 @@ static void peers_refused(void *data, uint64_t node, const char *reason) {
     fences_on_refused(((struct server *)data)->fences, reason);
 }
 
-static void peers_say(void *data, enum peers_log_level level, const char *text) {
+static void log_peer_event(void *data, enum peers_log_level level, const char *text) {
     (void)data;
     if (level == PEERS_LOG_WARNING) {
         say_warn("peer link", "what=%s", text);
@@ -367,9 +367,9 @@ struct peers_callbacks server_peers_callbacks(struct server *server) {
                                     .on_link_in = peers_link_in,
                                     .on_gone = peers_gone,
                                     .check_peer = check_peer,
-                                    .check_stranger = check_fence,
+                                    .check_unknown_peer = check_fence,
                                     .on_refused = peers_refused,
-                                    .log = peers_say};
+                                    .log = log_peer_event};
 }
 
 /* --- snapshots -------------------------------------------------------------------------------- */
@@ -391,7 +391,7 @@ static bool snapshot_offer(void *data, uint64_t from, uint16_t group,
         group >= shards_count(server->shards) ||
         !shard_accepts_snapshot(shards_get(server->shards, group), info) ||
         waits_for_archiver(server, group) ||
-        !healer_make_room(server->healer, from, group, info->size)) {
+        !healer_make_disk_space(server->healer, from, group, info->size)) {
         return false;
     }
     int length = snprintf(path, path_size, "%s.incoming", shards_path(server->shards, group).text);

@@ -75,7 +75,7 @@ static const struct form {
 static const struct form *form_of(const struct session *session) {
     const struct resp_command *command = &session->pending;
     for (size_t i = 0; i < sizeof forms / sizeof forms[0]; i++) {
-        if (strcmp(forms[i].verb, session->pending_leaf->name) == 0 &&
+        if (strcmp(forms[i].verb, session->pending_leaf_verb->name) == 0 &&
             (forms[i].word == NULL ||
              (command->argc > 2 && slice_equal_nocase(command->argv[2], forms[i].word)))) {
             return &forms[i];
@@ -85,7 +85,7 @@ static const struct form *form_of(const struct session *session) {
 }
 
 static bool is_action(const struct session *session) {
-    if ((session->pending_leaf->flags & (VERB_ADMIN | VERB_AUDITED)) == 0) {
+    if ((session->pending_leaf_verb->flags & (VERB_ADMIN | VERB_AUDITED)) == 0) {
         return false;
     }
     const struct form *form = form_of(session);
@@ -95,7 +95,7 @@ static bool is_action(const struct session *session) {
 /* Only the arguments of administrative actions are logged: others may be keys or values. */
 static void describe(struct audit_record *record, const struct session *session) {
     const struct resp_command *command = &session->pending;
-    const struct verb *verb = session->pending_leaf;
+    const struct verb *verb = session->pending_leaf_verb;
     const struct form *form = form_of(session);
     unsigned first = form != NULL ? 3 : 2;
     bool names_project =
@@ -151,13 +151,13 @@ void audit_end(const struct session_host *host, struct audit_record *record,
 
 /* Client libraries send PING and similar commands to find out whether they have to log in. */
 static bool is_probe(const struct session *session) {
-    unsigned flags = session->pending_leaf->flags;
+    unsigned flags = session->pending_leaf_verb->flags;
     return session->access.role == ROLE_NONE && !session->is_http &&
            (flags & (VERB_MONITOR | VERB_NO_AUTH)) != 0 && (flags & VERB_SERVICE) == 0;
 }
 
 void audit_local_reply(struct session *session, struct slice reply) {
-    if (session->host->audit == NULL || session->pending_leaf == NULL) {
+    if (session->host->audit == NULL || session->pending_leaf_verb == NULL) {
         return;
     }
     unsigned result = requests_result_of(reply);
@@ -167,7 +167,8 @@ void audit_local_reply(struct session *session, struct slice reply) {
         return;
     }
     /* The archiver reads continuously, so only its first successful read is recorded. */
-    if (outcome != AUDIT_DENIED && strcmp(session->pending_leaf->name, "cluster|archive") == 0) {
+    if (outcome != AUDIT_DENIED &&
+        strcmp(session->pending_leaf_verb->name, "cluster|archive") == 0) {
         if (session->has_read_archive || outcome != AUDIT_OK) {
             return;
         }
@@ -194,7 +195,8 @@ void audit_refused_token(const struct session_host *host, const struct session *
     audit_log_write(host->audit, &record);
 }
 
-void audit_refused_login(const struct session_host *host, const struct session_login *login) {
+void audit_refused_login(const struct session_host *host,
+                         const struct session_refused_login *login) {
     struct audit_record record = {.role = session_role_name(ROLE_NONE, false),
                                   .protocol = login->is_http ? "http" : "resp",
                                   .action = "login",

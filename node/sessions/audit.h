@@ -18,4 +18,5 @@ void audit_local_reply(struct session *session, struct slice reply);
 /* Records that the state machine refused the token of an operation. `session` can be NULL. */
 void audit_refused_token(const struct session_host *host, const struct session *session,
                          const char *verb, struct slice command, enum error_code code);
-void audit_refused_login(const struct session_host *host, const struct session_login *login);
+void audit_refused_login(const struct session_host *host,
+                         const struct session_refused_login *login);

@@ -35,7 +35,7 @@ struct reply_slot {
     uint64_t project_key;        /* the project charged in host->projects, or 0 */
     struct meter *meter;         /* NULL if the request does not count toward usage */
     uint32_t request_bytes;
-    enum usage_figure figure; /* reads or writes */
+    enum usage_metric figure; /* reads or writes */
     size_t counted;           /* this slot's part of session->queued */
     struct buffer local;
     struct result result;
@@ -58,7 +58,9 @@ static unsigned result_number(const struct result *result) {
     if (result->kind == RESULT_REPLY) {
         return requests_result_of(buffer_slice(&result->data));
     }
-    return result->kind == RESULT_ERROR ? requests_result(slice_of(error_prefix(result->code))) : 0;
+    return result->kind == RESULT_ERROR
+               ? requests_result_index(slice_of(error_prefix(result->code)))
+               : 0;
 }
 
 static void slot_attach_meter(struct reply_slot *slot, bool is_write) {
@@ -362,11 +364,11 @@ static void report_slow_operation(const struct reply_slot *slot, uint64_t took_u
         command.project = session_project(slot->session);
     }
     command.project = redaction_public_part(host->credentials, project_owner(command.project));
-    struct session_slow slow = {.command = requests_name(slot->verb),
-                                .project = command.project,
-                                .shard = slot->op.shard,
-                                .duration_us = took_us,
-                                .failed = failed};
+    struct session_slow_op slow = {.command = requests_verb_name(slot->verb),
+                                   .project = command.project,
+                                   .shard = slot->op.shard,
+                                   .duration_us = took_us,
+                                   .failed = failed};
     host->requests->slow++;
     host->port.on_slow(host->port.data, &slow);
 }
@@ -377,13 +379,13 @@ static bool put_word(struct buffer *words, char letter, struct slice arg) {
     char number[24];
     if (letter == 'i' || letter == 'o') {
         int size = snprintf(number, sizeof number, "%lld", (long long)bytes_get_u64(arg.data));
-        slow_log_put_word(words, slice_make(number, (size_t)size));
+        slow_log_put_arg(words, slice_make(number, (size_t)size));
         return true;
     }
     if (letter == '\0' || strchr("kvpf", letter) == NULL) {
         return false;
     }
-    slow_log_put_word(words, arg);
+    slow_log_put_arg(words, arg);
     return true;
 }
 
@@ -393,14 +395,15 @@ static uint32_t put_words(struct buffer *words, const char *name, const struct c
     const struct command_rule *rule = command_rule_of((unsigned)command->kind);
     struct reader args = reader_make(command->args);
     uint32_t i = 0, n = 1;
-    slow_log_put_word(words, slice_of(name));
-    for (; i < command->n_args && n < SLOW_WORDS && rule != NULL && rule->n_letters > 0; i++) {
+    slow_log_put_arg(words, slice_of(name));
+    for (; i < command->n_args && n < SLOW_LOG_ARGS_MAX && rule != NULL && rule->n_letters > 0;
+         i++) {
         n += put_word(words, command_arg_letter(rule, i), command_next_arg(&args));
     }
-    if (n == SLOW_WORDS && i < command->n_args) {
+    if (n == SLOW_LOG_ARGS_MAX && i < command->n_args) {
         char text[40];
         snprintf(text, sizeof text, "... (of %u arguments)", command->n_args);
-        slow_log_put_word(words, slice_of(text));
+        slow_log_put_arg(words, slice_of(text));
         n++;
     }
     return n;
@@ -421,7 +424,7 @@ static void add_to_slow_log(const struct reply_slot *slot, uint64_t took_us, boo
         command.kind = 0;
         command.project = redaction_public_part(host->credentials, command.project);
     }
-    uint32_t n_words = put_words(&words, requests_name(slot->verb), &command);
+    uint32_t n_words = put_words(&words, requests_verb_name(slot->verb), &command);
     if (command.project.size > 0) {
         const struct slow_operation slow = {.at_ms = host->port.wall_ms(host->port.data),
                                             .duration_us = took_us,
@@ -493,7 +496,7 @@ static void audit_result(struct reply_slot *slot, const struct result *result) {
     } else if (has_failed && host->audit != NULL && result->integer != REFUSAL_READ_ONLY &&
                result->integer != REFUSAL_SUSPENDED &&
                (result->code == ERROR_NOAUTH || result->code == ERROR_NOPERM)) {
-        audit_refused_token(host, slot->session, requests_name(slot->verb),
+        audit_refused_token(host, slot->session, requests_verb_name(slot->verb),
                             buffer_slice(&slot->op.command), result->code);
     }
 }
@@ -512,7 +515,7 @@ static void slot_finish(struct reply_slot *slot, struct result *result) {
     slot->host->n_operations--;
     slot_leave_window(slot, result->data.size);
     if (slot->project_key != 0) {
-        project_limits_end(slot->host->projects, slot->project_key, slot->op_bytes);
+        project_limits_end_op(slot->host->projects, slot->project_key, slot->op_bytes);
     }
     uint64_t took_us = slot_took_us(slot, result);
     audit_result(slot, result);
@@ -579,8 +582,8 @@ static void slot_defer(struct reply_slot *slot, size_t size) {
     struct session *session = slot->session;
     if (session->deferred == 0) {
         session->reply_memory.until_ms = 0;
-        session_limits_reached(session->host, BOUND_OUTPUT, session->peer, session_project(session),
-                               NULL);
+        session_limits_reached(session->host, CLIENT_LIMIT_OUTPUT, session->peer,
+                               session_project(session), NULL);
         LIST_EACH(struct reply_slot, other, &session->reply_slots, link) {
             other->op.is_withdrawn = !other->op.is_write;
         }
@@ -624,7 +627,7 @@ static void session_op_done(struct op *op, struct result *result) {
 
 /* Makes the operation see everything that its session has seen, and hands it to the node. */
 static void slot_route(struct reply_slot *slot) {
-    slot->op.min_index = session_seen(slot->session, slot->op.shard);
+    slot->op.min_index = session_seen_index(slot->session, slot->op.shard);
     if (slot->op.min_index == SESSION_SEEN_UNKNOWN && slot->op.level == READ_SESSION) {
         slot->op.level = READ_LINEARIZABLE;
     }
@@ -664,13 +667,13 @@ static void session_rerun(struct session *session) {
 
 static bool returns_values(const struct submission *submission) {
     if (!submission->is_exec && submission->command->kind != COMMAND_ATOMIC) {
-        return command_answers_value(submission->command);
+        return command_returns_value(submission->command);
     }
     /* The arguments that do not decode are watched keys and their versions. */
     for (unsigned i = 0; i < submission->n_args; i++) {
         struct command nested;
         if (command_decode(submission->args[i], &nested, NULL) == ERROR_NONE &&
-            (!command_is_write(nested.kind) || command_answers_value(&nested))) {
+            (!command_is_write(nested.kind) || command_returns_value(&nested))) {
             return true;
         }
     }
@@ -699,7 +702,8 @@ static void session_resume_write(struct session *session) {
 /* ---- submitting ---- */
 
 /* Handlers leave the project and token empty. */
-struct command call_complete(const struct session *session, const struct command *command) {
+struct command call_with_project_and_token(const struct session *session,
+                                           const struct command *command) {
     struct command complete = *command;
     complete.project = session_database(session);
     complete.token = session_access_token(&session->access);
@@ -713,7 +717,7 @@ static void slot_charge(struct reply_slot *slot) {
     slot->op_bytes = slot->op.command.size;
     slot->project_key = session->project_key;
     if (slot->project_key != 0) {
-        project_limits_begin(host->projects, slot->project_key, slot->op_bytes, session->run_us);
+        project_limits_begin_op(host->projects, slot->project_key, slot->op_bytes, session->run_us);
     }
     *(slot->op.is_write ? &session->writes : &session->reads) += 1;
     session->scripts += is_script(&slot->op);
@@ -740,14 +744,14 @@ void call_submit_as(struct call *call, struct submission *submission) {
     struct reply_slot *slot = slot_new(session, true);
     slot->is_exec = submission->is_exec;
     slot->plan = submission->plan;
-    slot->audit = audit_begin(session, command_has(submission->command->kind, TRAIT_CLEARS) ||
+    slot->audit = audit_begin(session, command_has_trait(submission->command->kind, TRAIT_CLEARS) ||
                                            (submission->is_exec && session->transaction.clears));
     slot->settle = submission->settle;
     slot->settle_number = submission->settle_number;
-    slot->verb = requests_number(session->pending_leaf);
+    slot->verb = requests_verb_index(session->pending_leaf_verb);
     slot->started_us = session->pending_us;
     slot_count(slot);
-    struct command complete = call_complete(session, submission->command);
+    struct command complete = call_with_project_and_token(session, submission->command);
     slot->op.is_write = command_is_write(complete.kind);
     slot_attach_meter(slot, slot->op.is_write);
     call_encode(call, &slot->op, &complete, submission);
@@ -847,7 +851,7 @@ void call_submit_step(struct call *call, struct call_step *step) {
         slot_attach_meter(slot, (call->verb->flags & VERB_WRITE) != 0);
     }
     slot->audit = audit_begin(session, false);
-    slot->verb = requests_number(session->pending_leaf);
+    slot->verb = requests_verb_index(session->pending_leaf_verb);
     slot->started_us = session->pending_us;
     slot_send_step(slot);
 }
@@ -900,7 +904,7 @@ struct buffer *call_reply(struct call *call) {
     return session->reply;
 }
 
-int call_version(const struct call *call) {
+int call_resp_version(const struct call *call) {
     return call->session->version;
 }
 
@@ -967,7 +971,7 @@ static void session_count_local(struct session *session) {
         struct slice reply = slice_make(session->reply->data + session->reply_start,
                                         session->reply->size - session->reply_start);
         audit_local_reply(session, reply);
-        requests_count(host->requests, requests_number(session->pending_leaf),
+        requests_count(host->requests, requests_verb_index(session->pending_leaf_verb),
                        requests_result_of(reply), session_host_now_us(host) - session->pending_us);
     }
 }

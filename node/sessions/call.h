@@ -13,7 +13,7 @@
 
 /* The buffer to append the reply to. Valid until the handler returns. */
 struct buffer *call_reply(struct call *call);
-int call_version(const struct call *call);
+int call_resp_version(const struct call *call);
 void call_error(struct call *call, const char *prefix, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
 void call_ok(struct call *call);
@@ -113,7 +113,8 @@ struct once_prefix {
 };
 
 /* Returns a copy of the command with the session's project and token. */
-struct command call_complete(const struct session *session, const struct command *command);
+struct command call_with_project_and_token(const struct session *session,
+                                           const struct command *command);
 
 /* For pushes. */
 

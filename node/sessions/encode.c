@@ -53,9 +53,9 @@ static bool encode_around_value(struct call *call, struct op *op, const struct c
     struct buffer head = {0};
     encode(call, &head, command, args, submission->n_args, value.size);
     bytes_put_u32(head.data + head.size - sizeof(uint32_t), (uint32_t)value.size);
-    op->holder = resp_parser_take(call->session->parser, value, head.size);
+    op->holder = resp_parser_take_payload(call->session->parser, value, head.size);
     if (op->holder != NULL) {
-        bool fits = payload_widen(op->holder, head.size);
+        bool fits = payload_extend_front(op->holder, head.size);
         ASSERT(fits);
         memcpy(op->holder->data, head.data, head.size);
         size_t size = op->holder->size;
@@ -79,5 +79,5 @@ void call_encode(struct call *call, struct op *op, const struct command *command
     /* Reserving the exact size prevents a large value from doubling the buffer. */
     op_reserve_command(op, size);
     encode(call, &op->command, command, submission->args, submission->n_args, 0);
-    op_command_is_ready(op);
+    op_finish_command(op);
 }

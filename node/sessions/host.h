@@ -20,7 +20,7 @@ struct audit_log;
 struct busy_keys;
 struct credentials;
 struct feed;
-struct history_question;
+struct history_query;
 struct keyring;
 struct meters;
 struct op;
@@ -34,17 +34,17 @@ enum {
     SESSION_OUTPUT_DEFAULT = 8 * 1024 * 1024, /* max_output */
     /* The limit for bytes in flight, which one operation may exceed. */
     SESSION_OP_BYTES = 8 * 1024 * 1024,
-    SESSION_RUN = 32,         /* commands that a session may start per loop iteration */
-    SESSION_RUN_BUSY = 8,     /* replaces SESSION_RUN in a busy iteration */
-    SESSION_TURN_ALL = 128,   /* An iteration is busy after this many commands in total. */
-    SESSION_READ_WINDOW = 16, /* the initial limit for reads in flight; see call.c */
+    SESSION_COMMAND_BUDGET = 32,     /* commands that a session may start per loop iteration */
+    SESSION_COMMAND_BUDGET_BUSY = 8, /* replaces SESSION_COMMAND_BUDGET in a busy iteration */
+    BUSY_ITERATION_COMMANDS = 128,   /* An iteration is busy after this many commands in total. */
+    SESSION_READ_WINDOW = 16,        /* the initial limit for reads in flight; see call.c */
     SESSION_READ_WINDOW_MAX = 128,
     SESSION_LARGE_REPLY = 64 * 1024, /* a reply that narrows the window */
     SESSION_INPUT_SLACK = 64 * 1024, /* bytes of input that a session may always buffer */
     /* The arguments of a command together may exceed max_value by this many bytes. */
     SESSION_REQUEST_SLACK = 512 * 1024,
-    SESSION_CLIENT_NAME = 128, /* bytes of a name given by CLIENT SETNAME */
-    SESSION_ADDRESS_SIZE = 64  /* "[IPv6]:port" and NUL */
+    SESSION_CLIENT_NAME_MAX = 128, /* bytes of a name given by CLIENT SETNAME */
+    SESSION_ADDRESS_SIZE = 64      /* "[IPv6]:port" and NUL */
 };
 
 /* The changes that an operator can request. The numbers are part of the peer protocol. */
@@ -151,7 +151,7 @@ struct session_limits {
 };
 
 /* Describes a slow operation, without its keys or values. */
-struct session_slow {
+struct session_slow_op {
     const char *command;  /* as in struct requests */
     struct slice project; /* empty when it is not known */
     unsigned shard;
@@ -160,7 +160,7 @@ struct session_slow {
 };
 
 /* Describes a refused login, without its secret. */
-struct session_login {
+struct session_refused_login {
     const char *peer; /* the client's address */
     enum login_kind kind;
     bool is_http;
@@ -205,7 +205,7 @@ struct session_port {
     void (*write_health)(void *data, struct buffer *out, int version);
     void (*write_plan)(void *data, struct buffer *out, int version);
     /* A `to_ms` of 0 means the current time. */
-    void (*write_history)(void *data, const struct history_question *question, struct buffer *out,
+    void (*write_history)(void *data, const struct history_query *question, struct buffer *out,
                           int version);
     /* The change feed, or NULL. It must outlive the sessions. */
     struct feed *feed;
@@ -220,16 +220,16 @@ struct session_port {
     /* The clock of now_ms in microseconds. Required only with session_host.requests. */
     uint64_t (*now_us)(void *data);
     /* Slices are valid during the call. */
-    void (*on_slow)(void *data, const struct session_slow *slow);
+    void (*on_slow)(void *data, const struct session_slow_op *slow);
     /* Required only with session_host.logins. The struct is valid during the call. */
-    void (*on_login_refused)(void *data, const struct session_login *login);
+    void (*on_login_refused)(void *data, const struct session_refused_login *login);
     /* Reports a client that was refused for using another protocol. May be NULL. */
-    void (*on_foreign)(void *data, const char *peer);
+    void (*on_wrong_protocol)(void *data, const char *peer);
     /* Returns the memory pressure. May be NULL if memory is unlimited. */
     enum memory_level (*memory)(void *data, uint64_t *used, uint64_t *max);
     /* Logs that a client has reached a limit. May be NULL, and `project` may be empty. */
-    void (*on_bound)(void *data, enum bound bound, const char *peer, struct slice project,
-                     const char *text);
+    void (*on_limit_reached)(void *data, enum client_limit client_limit, const char *peer,
+                             struct slice project, const char *text);
 };
 
 struct reply_slot;
@@ -253,11 +253,12 @@ struct session_host {
     struct slow_log *slow_log;
     struct busy_keys *busy_keys;
     struct requests *requests_at_reset; /* a copy from the last CONFIG RESETSTAT, or NULL */
-    uint32_t until_sample; /* requests until the next sample for `busy_keys`; 0 disables sampling */
-    uint32_t sample_weight;    /* the number of requests that this sample represents */
-    unsigned level;            /* see session_has_level() */
-    struct list_node sessions; /* of struct session */
-    struct list_node watches;  /* for node/sessions/pubsub/subscriptions.c */
+    uint32_t requests_until_sample; /* requests until the next sample for `busy_keys`; 0 disables
+                                       sampling */
+    uint32_t sample_weight;         /* the number of requests that this sample represents */
+    unsigned level;                 /* see session_has_level() */
+    struct list_node sessions;      /* of struct session */
+    struct list_node watches;       /* for node/sessions/pubsub/subscriptions.c */
     struct channel_index channels;
     struct waiters *waiters;        /* NULL where commands never block, as in scripts */
     bool subscribers_need_tick;     /* see subscriptions_tick() */
@@ -267,9 +268,9 @@ struct session_host {
     unsigned n_operations;          /* in flight, including those of closed sessions */
     struct reply_slot *spare_slots; /* see call.c */
     unsigned n_spare_slots;
-    unsigned turn_commands;  /* commands started in this loop iteration */
-    uint64_t turn;           /* counts loop iterations */
-    uint64_t turn_feed_work; /* see subscriptions_may_work() */
+    unsigned iteration_commands;  /* commands started in this loop iteration */
+    uint64_t turn;                /* counts loop iterations */
+    uint64_t iteration_feed_work; /* see subscriptions_have_budget() */
     uint64_t last_id;
     uint64_t input_bytes; /* held by the parsers */
     uint64_t reply_bytes; /* replies not sent yet, of all sessions */

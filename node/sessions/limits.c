@@ -40,7 +40,7 @@ static inline bool attach_meter(struct session *session) {
 
 void session_limits_count_refusal(struct session *session) {
     session->is_metered = false;
-    if (permission_of(session->access.role, 0) == PERMISSION_GIVEN && attach_meter(session)) {
+    if (permission_of(session->access.role, 0) == PERMISSION_GRANTED && attach_meter(session)) {
         session->meter->counts[USAGE_REFUSED]++;
     }
 }
@@ -80,7 +80,7 @@ static uint64_t input_key(const struct session *session) {
         return session->project_key;
     }
     if (session->access.role == ROLE_NONE) {
-        return PROJECT_LIMITS_NOBODY;
+        return PROJECT_LIMITS_NO_PROJECT;
     }
     return session->access.role == ROLE_ADMIN
                ? PROJECT_LIMITS_ADMINS
@@ -90,13 +90,14 @@ static uint64_t input_key(const struct session *session) {
 void session_limits_count_input(struct session *session, size_t memory) {
     struct session_host *host = session->host;
     if (session->input_key != 0) {
-        project_limits_hold(host->projects, session->input_key, -(int64_t)session->input_memory,
-                            now_us(session));
+        project_limits_charge_input(host->projects, session->input_key,
+                                    -(int64_t)session->input_memory, now_us(session));
         session->input_key = 0;
     }
     if (memory > SESSION_INPUT_SLACK && host->projects != NULL) {
         session->input_key = input_key(session);
-        project_limits_hold(host->projects, session->input_key, (int64_t)memory, now_us(session));
+        project_limits_charge_input(host->projects, session->input_key, (int64_t)memory,
+                                    now_us(session));
     }
     host->input_bytes += memory - session->input_memory;
     session->input_memory = memory;
@@ -115,11 +116,11 @@ static uint64_t project_input(const struct session *session, const struct sessio
         return 0;
     }
     uint64_t key = input_key(session);
-    uint64_t held = project_limits_held(session->host->projects, key);
+    uint64_t held = project_limits_input_bytes(session->host->projects, key);
     return exempt != NULL && exempt->input_key == key ? held - exempt->input_memory : held;
 }
 
-struct session *session_limits_heaviest(struct session *session, uint64_t held) {
+struct session *session_limits_choose_victim(struct session *session, uint64_t held) {
     struct session_host *host = session->host;
     uint64_t growth = held > host->input_bytes ? held - host->input_bytes : 0;
     const struct session *exempt = NULL;
@@ -162,7 +163,7 @@ static void set_project(struct session *session, uint64_t key) {
 
 void session_limits_leave(struct session *session) {
     if (session->project_key != 0) {
-        project_limits_leave(session->host->projects, session->project_key);
+        project_limits_disconnect(session->host->projects, session->project_key);
         set_project(session, 0);
     }
 }
@@ -183,7 +184,8 @@ static void refuse_connection(struct session *session, struct slice project, uns
               shown_size(project), (const char *)project.data, connections,
               is_own_limit ? "max_connections_per_project"
                            : "its fair share of max_connections while the node is near that limit");
-    session_limits_reached(session->host, BOUND_PROJECT_CONNECTIONS, session->peer, project, NULL);
+    session_limits_reached(session->host, CLIENT_LIMIT_PROJECT_CONNECTIONS, session->peer, project,
+                           NULL);
 }
 
 enum error_code session_limits_enter(struct session *session, struct slice project,
@@ -200,7 +202,8 @@ enum error_code session_limits_enter(struct session *session, struct slice proje
     unsigned limit = meter != NULL && meter->connections >= 0
                          ? (unsigned)meter->connections
                          : host->limits.max_project_connections;
-    if (!project_limits_move(host->projects, session->project_key, key, limit, now_us(session))) {
+    if (!project_limits_move_connection(host->projects, session->project_key, key, limit,
+                                        now_us(session))) {
         refuse_connection(session, project, project_limits_connections(host->projects, key), limit,
                           error);
         if (meter != NULL) {
@@ -251,11 +254,12 @@ static bool admit_rate(const struct call *call, const struct verb *verb, uint64_
     }
     /* A connection can stay in WATCH forever, so its credit has to end. */
     if (*charged > 0 && (*charged < rate || *charged < WATCHING_COMMANDS_MIN)) {
-        project_limits_borrow(projects, session->project_key, rate, now_us(session));
+        project_limits_force_request(projects, session->project_key, rate, now_us(session));
         ++*charged;
         return true;
     }
-    if (!project_limits_take(projects, session->project_key, rate, now_us(session), wait_us)) {
+    if (!project_limits_take_request(projects, session->project_key, rate, now_us(session),
+                                     wait_us)) {
         return false;
     }
     *charged = is_grouped || is_watch(verb) || transaction->n_watched > 0;
@@ -275,7 +279,7 @@ static bool admit_operation(struct call *call, uint64_t bytes) {
                shown_size(project), (const char *)project.data,
                project_limits_ops(host->projects, session->project_key));
     session_limits_count_refusal(session);
-    session_limits_reached(host, BOUND_INFLIGHT, session->peer, project, NULL);
+    session_limits_reached(host, CLIENT_LIMIT_INFLIGHT, session->peer, project, NULL);
     return false;
 }
 
@@ -294,7 +298,7 @@ static bool admit_exec(struct call *call) {
 }
 
 /* After a limit was lowered, connections lose their place as they send commands. */
-static void leave_if_surplus(struct session *session) {
+static void uncharge_if_over_limit(struct session *session) {
     const struct meter *meter = session->meter;
     if (meter != NULL && meter->connections > 0 &&
         project_limits_connections(session->host->projects, meter->node.hash) >
@@ -313,7 +317,7 @@ admit_project(struct call *call, const struct verb *verb, size_t bytes) {
     if (host->projects == NULL || session->access.role == ROLE_ADMIN) {
         return true;
     }
-    leave_if_surplus(session);
+    uncharge_if_over_limit(session);
     if (session->project_key == 0 && session_limits_enter(session, project, &error) != ERROR_NONE) {
         call_error(call, error_prefix(error.code), "%s", error.message);
         return false;
@@ -330,7 +334,7 @@ admit_project(struct call *call, const struct verb *verb, size_t bytes) {
                shown_size(project), (const char *)project.data, rate_limit(session),
                (unsigned long long)((wait_us + 999) / 1000));
     session_limits_count_refusal(session);
-    session_limits_reached(host, BOUND_REQUEST_RATE, session->peer, project, NULL);
+    session_limits_reached(host, CLIENT_LIMIT_REQUEST_RATE, session->peer, project, NULL);
     return false;
 }
 
@@ -348,28 +352,28 @@ bool session_limits_may_subscribe(struct call *call) {
                (call->verb->flags & VERB_BLOCKS) != 0 ? "blocked clients and subscriptions"
                                                       : "subscriptions",
                shown_size(project), (const char *)project.data,
-               (unsigned long long)project_limits_names(host->projects, key));
+               (unsigned long long)project_limits_pubsub_bytes(host->projects, key));
     session_limits_count_refusal(session);
-    session_limits_reached(host, BOUND_INFLIGHT, session->peer, project, NULL);
+    session_limits_reached(host, CLIENT_LIMIT_INFLIGHT, session->peer, project, NULL);
     return false;
 }
 
-void session_limits_subscribe(struct session *session, uint64_t key, int64_t bytes) {
+void session_limits_charge_pubsub(struct session *session, uint64_t key, int64_t bytes) {
     if (key != 0) {
-        project_limits_subscribe(session->host->projects, key, bytes, now_us(session));
+        project_limits_charge_pubsub(session->host->projects, key, bytes, now_us(session));
     }
 }
 
 /* ---- memory ---- */
 
-enum error_code session_limits_memory(const struct session_host *host, bool is_write,
-                                      struct error *error) {
+enum error_code session_limits_check_memory(const struct session_host *host, bool is_write,
+                                            struct error *error) {
     const struct session_port *port = &host->port;
     uint64_t used = 0, max = 0;
     if (port->memory == NULL) {
         return ERROR_NONE;
     }
-    enum memory_level refused_from = is_write ? MEMORY_NO_WRITES : MEMORY_NO_DATA;
+    enum memory_level refused_from = is_write ? MEMORY_NO_WRITES : MEMORY_NO_READS_OR_WRITES;
     if (port->memory(port->data, &used, &max) < refused_from) {
         return ERROR_NONE;
     }
@@ -383,13 +387,13 @@ static bool admit_memory(struct call *call, const struct verb *verb) {
     struct session *session = call->session;
     bool is_write = (verb->flags & VERB_WRITE) != 0;
     struct error error;
-    if (session_limits_memory(session->host, is_write, &error) == ERROR_NONE) {
+    if (session_limits_check_memory(session->host, is_write, &error) == ERROR_NONE) {
         return true;
     }
     call_error(call, error_prefix(error.code), "%s", error.message);
     session_limits_count_refusal(session);
-    session_limits_reached(session->host, BOUND_MEMORY, session->peer, session_project(session),
-                           error.message);
+    session_limits_reached(session->host, CLIENT_LIMIT_MEMORY, session->peer,
+                           session_project(session), error.message);
     return false;
 }
 

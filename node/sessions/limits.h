@@ -30,8 +30,8 @@ enum error_code session_limits_enter(struct session *session, struct slice proje
 /* Counts a refused request, if the session may use its project. */
 void session_limits_count_refusal(struct session *session);
 /* Returns ERROR_BUSY while the node is close to max_memory. */
-enum error_code session_limits_memory(const struct session_host *host, bool is_write,
-                                      struct error *error);
+enum error_code session_limits_check_memory(const struct session_host *host, bool is_write,
+                                            struct error *error);
 /* Stops charging the connection to its project. */
 void session_limits_leave(struct session *session);
 
@@ -39,7 +39,7 @@ void session_limits_leave(struct session *session);
  * clients, which share one limit. */
 bool session_limits_may_subscribe(struct call *call);
 /* Adjusts the subscription memory of the project with this key. Does nothing for key 0. */
-void session_limits_subscribe(struct session *session, uint64_t key, int64_t bytes);
+void session_limits_charge_pubsub(struct session *session, uint64_t key, int64_t bytes);
 
 /* Records how much memory the session's incomplete commands use now. */
 void session_limits_count_input(struct session *session, size_t memory);
@@ -48,4 +48,4 @@ void session_limits_count_input(struct session *session, size_t memory);
  * if the limit is not exceeded. Buffers up to SESSION_INPUT_SLACK do not count, nor does one
  * command larger than half of the limit, which could otherwise succeed only at the expense of all
  * other commands. */
-struct session *session_limits_heaviest(struct session *session, uint64_t held);
+struct session *session_limits_choose_victim(struct session *session, uint64_t held);

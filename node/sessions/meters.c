@@ -15,7 +15,7 @@ enum {
     VISITS_PER_TICK = 8192,
     REPORTS_PER_SHARD = 256, /* in flight, so that a shard without a leader delays no other */
     READS_MAX = 4096,        /* in flight */
-    METERS_CROWDED = 32768,  /* More meters report early, which frees the idle ones. */
+    EARLY_REPORT_METER_COUNT = 32768, /* More meters report early, which frees the idle ones. */
     METERS_MAX = 1 << 19
 };
 
@@ -124,7 +124,7 @@ static bool has_counts(const struct meter *meter) {
 }
 
 /* Turns the counts into a report, or discards them below the required feature level. */
-static void seal(struct meters *meters, struct meter *meter) {
+static void make_usage_report(struct meters *meters, struct meter *meter) {
     enum { HEADER = 4 };
     if (has_counts(meter) && meters->level == ERROR_NONE) {
         const struct command command = command_for(meter, COMMAND_USAGE_ADD);
@@ -181,7 +181,7 @@ static void report(struct meters *meters, struct meter *meter, uint64_t now_ms) 
         return;
     }
     if (meter->reports.size == 0) {
-        seal(meters, meter);
+        make_usage_report(meters, meter);
         meter->report_ms = now_ms + meters->interval_ms;
     }
     if (meter->reports.size > 0 && meters->level == ERROR_NONE) {
@@ -236,7 +236,7 @@ struct meter *meters_get(struct meters *meters, struct slice project) {
 }
 
 void meters_add(struct meters *meters, struct slice project, uint64_t index,
-                enum usage_figure figure, uint64_t amount) {
+                enum usage_metric figure, uint64_t amount) {
     struct meter *meter = meters != NULL ? find_or_add(meters, project) : NULL;
     if (meter != NULL) {
         meter->counts[figure] += amount;
@@ -253,7 +253,7 @@ static void remove_meter(struct meters *meters, struct meter *meter) {
 
 static void visit(struct meters *meters, struct meter *meter, uint64_t now_ms) {
     bool is_due = now_ms >= meter->report_ms || meters->host->is_departing ||
-                  (meters->by_key.count > METERS_CROWDED && meter->references == 0);
+                  (meters->by_key.count > EARLY_REPORT_METER_COUNT && meter->references == 0);
     bool is_idle = !has_counts(meter) && meter->reports.size == 0;
     if (is_due && is_idle && meter->references == 0 && !meter->is_reading) {
         remove_meter(meters, meter);
@@ -274,7 +274,7 @@ static void begin_day(struct meters *meters, uint64_t day) {
     check_level(meters);
     if (meters->level != ERROR_NOLEADER) {
         LIST_EACH(struct meter, meter, &meters->visits, link) {
-            seal(meters, meter);
+            make_usage_report(meters, meter);
         }
         meters->day = day;
     }
@@ -348,7 +348,7 @@ void meters_close(struct meters *meters) {
     whole_file_begin(&bytes, magic);
     size_t empty_size = bytes.size;
     LIST_EACH_SAFE(struct meter, meter, &meters->visits, link) {
-        seal(meters, meter);
+        make_usage_report(meters, meter);
         buffer_append_slice(&bytes, buffer_slice(&meter->reports));
         remove_meter(meters, meter);
     }

@@ -45,7 +45,7 @@ void meters_tick(struct meters *meters, uint64_t now_ms);
 struct meter *meters_get(struct meters *meters, struct slice project);
 /* Counts work that was done at a log index. `meters` may be NULL. */
 void meters_add(struct meters *meters, struct slice project, uint64_t index,
-                enum usage_figure figure, uint64_t amount);
+                enum usage_metric figure, uint64_t amount);
 
 static inline void meter_note_index(struct meter *meter, uint64_t index) {
     if (meter->first_index == 0) {

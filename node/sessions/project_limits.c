@@ -22,7 +22,7 @@ struct entry {
     uint32_t ops;
     uint32_t connections;
 };
-static_assert(sizeof(struct entry) == PROJECT_LIMITS_ENTRY, "as documented");
+static_assert(sizeof(struct entry) == PROJECT_LIMITS_ENTRY_SIZE, "as documented");
 
 /* The entries are stored inline with linear probing, and idle ones stay until the table is rebuilt.
  * Unlike with base/hash_table.h, a project that becomes active thus needs no allocation. */
@@ -46,7 +46,7 @@ struct project_limits *project_limits_new(uint64_t seed) {
     return limits;
 }
 
-void project_limits_share(struct project_limits *limits, const struct project_shares *all) {
+void project_limits_set_totals(struct project_limits *limits, const struct project_shares *all) {
     limits->all = *all;
 }
 
@@ -115,28 +115,28 @@ static struct entry *find_or_add(struct project_limits *limits, uint64_t key, ui
     return entry;
 }
 
-static bool has_share(uint64_t all, uint64_t used, uint64_t own) {
-    return all == 0 || fair_share_allows_briefly(all, used, own);
+static bool is_within_fair_share(uint64_t all, uint64_t used, uint64_t own) {
+    return all == 0 || fair_share_allows_transient(all, used, own);
 }
 
-bool project_limits_move(struct project_limits *limits, uint64_t from, uint64_t key, unsigned max,
-                         uint64_t now_us) {
+bool project_limits_move_connection(struct project_limits *limits, uint64_t from, uint64_t key,
+                                    unsigned max, uint64_t now_us) {
     ASSERT(key != 0 && key != from);
     struct entry *entry = find_or_add(limits, key, now_us * NS_PER_US);
     uint64_t others = limits->taken.connections - (from != 0);
     if ((max > 0 && entry->connections >= max) ||
-        !has_share(limits->all.connections, others, entry->connections)) {
+        !is_within_fair_share(limits->all.connections, others, entry->connections)) {
         return false;
     }
     entry->connections++;
     limits->taken.connections++;
     if (from != 0) {
-        project_limits_leave(limits, from);
+        project_limits_disconnect(limits, from);
     }
     return true;
 }
 
-void project_limits_leave(struct project_limits *limits, uint64_t key) {
+void project_limits_disconnect(struct project_limits *limits, uint64_t key) {
     struct entry *entry = find(limits, key);
     ASSERT(entry->key == key && entry->connections > 0);
     entry->connections--;
@@ -148,8 +148,8 @@ unsigned project_limits_connections(const struct project_limits *limits, uint64_
     return entry->key == key ? entry->connections : 0;
 }
 
-bool project_limits_take(struct project_limits *limits, uint64_t key, unsigned rate,
-                         uint64_t now_us, uint64_t *wait_us) {
+bool project_limits_take_request(struct project_limits *limits, uint64_t key, unsigned rate,
+                                 uint64_t now_us, uint64_t *wait_us) {
     ASSERT(key != 0);
     if (rate == 0) {
         return true;
@@ -166,8 +166,8 @@ bool project_limits_take(struct project_limits *limits, uint64_t key, unsigned r
     return true;
 }
 
-void project_limits_borrow(struct project_limits *limits, uint64_t key, unsigned rate,
-                           uint64_t now_us) {
+void project_limits_force_request(struct project_limits *limits, uint64_t key, unsigned rate,
+                                  uint64_t now_us) {
     uint64_t now_ns = now_us * NS_PER_US;
     struct entry *entry = find_or_add(limits, key, now_ns);
     entry->full_at_ns =
@@ -176,8 +176,8 @@ void project_limits_borrow(struct project_limits *limits, uint64_t key, unsigned
 
 /* A project holds at most three times what it leaves free. The fair share alone would let its last
  * operation take nearly all of the rest. Its first operation only has to fit. */
-static bool has_room(const struct project_limits *limits, const struct entry *entry,
-                     uint64_t bytes) {
+static bool fits_op_bytes(const struct project_limits *limits, const struct entry *entry,
+                          uint64_t bytes) {
     uint64_t for_others = entry->ops > 0 ? (entry->op_bytes + bytes) / 3 : 0;
     return limits->taken.op_bytes + bytes + for_others <= limits->all.op_bytes;
 }
@@ -196,11 +196,11 @@ static bool has_ample_room(const struct project_limits *limits, uint64_t bytes) 
 __attribute__((noinline)) static bool may_begin_under_load(const struct project_limits *limits,
                                                            uint64_t key, uint64_t bytes) {
     const struct entry *entry = find(limits, key);
-    bool fits =
-        has_ample_room(limits, bytes) ||
-        (is_oversized(limits, bytes) ? limits->exempt_key == 0 : has_room(limits, entry, bytes));
-    return fits && has_share(limits->all.ops, limits->taken.ops, entry->ops) &&
-           has_share(limits->all.op_bytes, limits->taken.op_bytes, entry->op_bytes);
+    bool fits = has_ample_room(limits, bytes) ||
+                (is_oversized(limits, bytes) ? limits->exempt_key == 0
+                                             : fits_op_bytes(limits, entry, bytes));
+    return fits && is_within_fair_share(limits->all.ops, limits->taken.ops, entry->ops) &&
+           is_within_fair_share(limits->all.op_bytes, limits->taken.op_bytes, entry->op_bytes);
 }
 
 bool project_limits_may_begin(const struct project_limits *limits, uint64_t key, uint64_t bytes) {
@@ -208,14 +208,14 @@ bool project_limits_may_begin(const struct project_limits *limits, uint64_t key,
            may_begin_under_load(limits, key, bytes);
 }
 
-void project_limits_begin(struct project_limits *limits, uint64_t key, size_t bytes,
-                          uint64_t now_us) {
+void project_limits_begin_op(struct project_limits *limits, uint64_t key, size_t bytes,
+                             uint64_t now_us) {
     ASSERT(key != 0);
     struct entry *entry = find_or_add(limits, key, now_us * NS_PER_US);
     /* Admission uses an upper bound, so an operation that was admitted as oversized may turn out
      * smaller and still not fit. */
     if (!has_ample_room(limits, bytes) && limits->exempt_key == 0 &&
-        (is_oversized(limits, bytes) || !has_room(limits, entry, bytes))) {
+        (is_oversized(limits, bytes) || !fits_op_bytes(limits, entry, bytes))) {
         limits->exempt_key = key;
         limits->exempt_bytes = bytes;
         bytes = 0;
@@ -226,7 +226,7 @@ void project_limits_begin(struct project_limits *limits, uint64_t key, size_t by
     limits->taken.op_bytes += bytes;
 }
 
-void project_limits_end(struct project_limits *limits, uint64_t key, size_t bytes) {
+void project_limits_end_op(struct project_limits *limits, uint64_t key, size_t bytes) {
     struct entry *entry = find(limits, key);
     if (key == limits->exempt_key && bytes == limits->exempt_bytes) {
         limits->exempt_key = 0;
@@ -243,8 +243,8 @@ unsigned project_limits_ops(const struct project_limits *limits, uint64_t key) {
     return find(limits, key)->ops;
 }
 
-void project_limits_hold(struct project_limits *limits, uint64_t key, int64_t bytes,
-                         uint64_t now_us) {
+void project_limits_charge_input(struct project_limits *limits, uint64_t key, int64_t bytes,
+                                 uint64_t now_us) {
     if (bytes != 0) {
         struct entry *entry = find_or_add(limits, key, now_us * NS_PER_US);
         entry->held += (uint64_t)bytes;
@@ -252,7 +252,7 @@ void project_limits_hold(struct project_limits *limits, uint64_t key, int64_t by
     }
 }
 
-uint64_t project_limits_held(const struct project_limits *limits, uint64_t key) {
+uint64_t project_limits_input_bytes(const struct project_limits *limits, uint64_t key) {
     return find(limits, key)->held;
 }
 
@@ -261,15 +261,15 @@ bool project_limits_may_subscribe(const struct project_limits *limits, uint64_t 
     return all == 0 || fair_share_allows(all, limits->taken.names, find(limits, key)->names);
 }
 
-void project_limits_subscribe(struct project_limits *limits, uint64_t key, int64_t bytes,
-                              uint64_t now_us) {
+void project_limits_charge_pubsub(struct project_limits *limits, uint64_t key, int64_t bytes,
+                                  uint64_t now_us) {
     struct entry *entry = find_or_add(limits, key, now_us * NS_PER_US);
     entry->names += (uint64_t)bytes;
     limits->taken.names += (uint64_t)bytes;
     ASSERT(entry->names <= INT64_MAX && limits->taken.names >= entry->names);
 }
 
-uint64_t project_limits_names(const struct project_limits *limits, uint64_t key) {
+uint64_t project_limits_pubsub_bytes(const struct project_limits *limits, uint64_t key) {
     return find(limits, key)->names;
 }
 
@@ -280,7 +280,7 @@ void project_limits_charge_replies(struct project_limits *limits, uint64_t key, 
     ASSERT(entry->replies <= INT64_MAX);
 }
 
-uint64_t project_limits_replies(const struct project_limits *limits, uint64_t key) {
+uint64_t project_limits_reply_bytes(const struct project_limits *limits, uint64_t key) {
     return find(limits, key)->replies;
 }
 

@@ -3,8 +3,8 @@
  * holds one second's worth), and its share of common resources (base/fair_share.h). Nodes count
  * independently.
  *
- * A project has an entry of PROJECT_LIMITS_ENTRY bytes while it holds a resource or its bucket is
- * not full. A request keeps the entry for 1/rate seconds, so memory depends only on the active
+ * A project has an entry of PROJECT_LIMITS_ENTRY_SIZE bytes while it holds a resource or its bucket
+ * is not full. A request keeps the entry for 1/rate seconds, so memory depends only on the active
  * projects; 100,000 of them take 7 MiB. A project is identified by a 64-bit hash of its name with a
  * secret seed, so that nobody can choose a name that shares another project's limits.
  *
@@ -29,16 +29,16 @@ struct project_shares {
     uint64_t names;    /* the memory of subscriptions, in bytes */
 };
 
-enum { PROJECT_LIMITS_ENTRY = 56 };
+enum { PROJECT_LIMITS_ENTRY_SIZE = 56 };
 
 /* `seed` should be random. */
 struct project_limits *project_limits_new(uint64_t seed);
 /* Sets the totals to share. Fair shares are not enforced before this call. */
-void project_limits_share(struct project_limits *limits, const struct project_shares *all);
+void project_limits_set_totals(struct project_limits *limits, const struct project_shares *all);
 void project_limits_free(struct project_limits *limits);
 
 /* The key for connections that have no project yet. */
-#define PROJECT_LIMITS_NOBODY UINT64_C(1)
+#define PROJECT_LIMITS_NO_PROJECT UINT64_C(1)
 /* Administrators have one share of the memory for replies together. */
 #define PROJECT_LIMITS_ADMINS UINT64_C(2)
 /* Returns the key that identifies a project below. It is neither 0 nor one of the two keys
@@ -48,46 +48,46 @@ uint64_t project_limits_key(const struct project_limits *limits, struct slice pr
 /* Moves a connection from the project `from` (0 for a new connection) to the project `key`. Returns
  * false, and changes nothing, if that project has reached its fair share, or `max` unless that is
  * 0. */
-bool project_limits_move(struct project_limits *limits, uint64_t from, uint64_t key, unsigned max,
-                         uint64_t now_us);
-/* Removes a connection that project_limits_move() has added. */
-void project_limits_leave(struct project_limits *limits, uint64_t key);
+bool project_limits_move_connection(struct project_limits *limits, uint64_t from, uint64_t key,
+                                    unsigned max, uint64_t now_us);
+/* Removes a connection that project_limits_move_connection() has added. */
+void project_limits_disconnect(struct project_limits *limits, uint64_t key);
 unsigned project_limits_connections(const struct project_limits *limits, uint64_t key);
 
 /* Takes a token for one request. If the bucket is empty, returns false and sets *wait_us to the
  * time until the next token. `rate` is per second, at most LIMIT_PROJECT_RATE; 0 means unlimited.
  */
-bool project_limits_take(struct project_limits *limits, uint64_t key, unsigned rate,
-                         uint64_t now_us, uint64_t *wait_us);
+bool project_limits_take_request(struct project_limits *limits, uint64_t key, unsigned rate,
+                                 uint64_t now_us, uint64_t *wait_us);
 /* Takes a request even if the bucket is empty, which makes later requests wait longer. */
-void project_limits_borrow(struct project_limits *limits, uint64_t key, unsigned rate,
-                           uint64_t now_us);
+void project_limits_force_request(struct project_limits *limits, uint64_t key, unsigned rate,
+                                  uint64_t now_us);
 
 /* Returns whether an operation of this size fits both the node's limit and the project's share. */
 bool project_limits_may_begin(const struct project_limits *limits, uint64_t key, uint64_t bytes);
-/* Counts an operation as in flight until project_limits_end(). */
-void project_limits_begin(struct project_limits *limits, uint64_t key, size_t bytes,
-                          uint64_t now_us);
-void project_limits_end(struct project_limits *limits, uint64_t key, size_t bytes);
+/* Counts an operation as in flight until project_limits_end_op(). */
+void project_limits_begin_op(struct project_limits *limits, uint64_t key, size_t bytes,
+                             uint64_t now_us);
+void project_limits_end_op(struct project_limits *limits, uint64_t key, size_t bytes);
 /* Returns the number of the project's operations in flight. */
 unsigned project_limits_ops(const struct project_limits *limits, uint64_t key);
 
 /* Adjusts the memory of the project's incomplete commands by `bytes`. */
-void project_limits_hold(struct project_limits *limits, uint64_t key, int64_t bytes,
-                         uint64_t now_us);
-uint64_t project_limits_held(const struct project_limits *limits, uint64_t key);
+void project_limits_charge_input(struct project_limits *limits, uint64_t key, int64_t bytes,
+                                 uint64_t now_us);
+uint64_t project_limits_input_bytes(const struct project_limits *limits, uint64_t key);
 
 /* Returns whether the project's subscriptions are within their fair share. */
 bool project_limits_may_subscribe(const struct project_limits *limits, uint64_t key);
 /* Adjusts the memory of the project's subscriptions by `bytes`. */
-void project_limits_subscribe(struct project_limits *limits, uint64_t key, int64_t bytes,
-                              uint64_t now_us);
-uint64_t project_limits_names(const struct project_limits *limits, uint64_t key);
+void project_limits_charge_pubsub(struct project_limits *limits, uint64_t key, int64_t bytes,
+                                  uint64_t now_us);
+uint64_t project_limits_pubsub_bytes(const struct project_limits *limits, uint64_t key);
 
 /* Adds to the bytes of the project's unsent replies, or subtracts from them. */
 void project_limits_charge_replies(struct project_limits *limits, uint64_t key, int64_t bytes,
                                    uint64_t now_us);
-uint64_t project_limits_replies(const struct project_limits *limits, uint64_t key);
+uint64_t project_limits_reply_bytes(const struct project_limits *limits, uint64_t key);
 
 /* Returns the size of the table in bytes, including unused entries. */
 size_t project_limits_memory(const struct project_limits *limits);

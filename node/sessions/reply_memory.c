@@ -14,7 +14,7 @@ static uint64_t key_of(const struct session *session) {
     if (session->project_key != 0) {
         return session->project_key;
     }
-    return session->access.role == ROLE_ADMIN ? PROJECT_LIMITS_ADMINS : PROJECT_LIMITS_NOBODY;
+    return session->access.role == ROLE_ADMIN ? PROJECT_LIMITS_ADMINS : PROJECT_LIMITS_NO_PROJECT;
 }
 
 /* A project that holds nothing always gets one reply, whatever the others hold. */
@@ -23,7 +23,7 @@ static bool is_within_share(const struct session *session) {
     if (host->charged_reply_bytes == 0) {
         return true;
     }
-    uint64_t own = project_limits_replies(host->projects, key_of(session));
+    uint64_t own = project_limits_reply_bytes(host->projects, key_of(session));
     return own <= fair_share(host->limits.max_replies, host->charged_reply_bytes);
 }
 
@@ -78,19 +78,19 @@ void reply_memory_note_array(struct session_host *host, size_t size) {
 static void evict_excess(struct session_host *host, uint64_t key) {
     static const char reason[] = "closed: its project has too many unsent replies";
     uint64_t one_reply = host->largest_reply_bytes;
-    one_reply = one_reply > LIMIT_ANSWER_SIZE ? one_reply : LIMIT_ANSWER_SIZE;
+    one_reply = one_reply > LIMIT_REPLY_SIZE ? one_reply : LIMIT_REPLY_SIZE;
     uint64_t limit = host->limits.max_replies / 2 + one_reply;
     limit = limit > host->limits.max_replies ? limit : host->limits.max_replies;
     struct list_node *at = host->backlogged.next;
-    while (project_limits_replies(host->projects, key) > limit) {
+    while (project_limits_reply_bytes(host->projects, key) > limit) {
         ASSERT(at != &host->backlogged);
         struct session *session = LIST_ENTRY(at, struct session, reply_memory.backlog);
         at = at->next;
         if (session->reply_memory.key == key) {
             session->reply_memory.is_evicted = true;
             update_charge(session);
-            session_limits_reached(host, BOUND_OUTPUT, session->peer, session_project(session),
-                                   reason);
+            session_limits_reached(host, CLIENT_LIMIT_OUTPUT, session->peer,
+                                   session_project(session), reason);
             session_drop(session, reason);
         }
     }
@@ -114,7 +114,7 @@ void session_count_replies(struct session *session) {
     }
 }
 
-void reply_memory_set_converted(struct session *session, size_t bytes) {
+void reply_memory_set_http_bytes(struct session *session, size_t bytes) {
     session->reply_memory.converted = bytes;
     update_charge(session);
 }
@@ -148,7 +148,8 @@ size_t reply_memory_release(struct session *session) {
 
 static bool has_room_for_write(const struct session *session) {
     const struct session_host *host = session->host;
-    return project_limits_replies(host->projects, key_of(session)) <= host->limits.max_replies / 2;
+    return project_limits_reply_bytes(host->projects, key_of(session)) <=
+           host->limits.max_replies / 2;
 }
 
 static bool try_enter_window(struct session *session, struct write_window *window,
@@ -210,8 +211,8 @@ static bool poll_write(struct session *session, uint64_t now_ms) {
     /* Waiting for the window to grow is routine, so only a lack of memory is reported. */
     if (!memory->is_wait_reported && !has_room_for_write(session)) {
         memory->is_wait_reported = true;
-        session_limits_reached(session->host, BOUND_OUTPUT, session->peer, session_project(session),
-                               NULL);
+        session_limits_reached(session->host, CLIENT_LIMIT_OUTPUT, session->peer,
+                               session_project(session), NULL);
     }
     if (now_ms < memory->until_ms) {
         return false;

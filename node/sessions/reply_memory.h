@@ -21,8 +21,8 @@ enum { REPLY_SLACK = 16 * 1024, REPLY_WAIT_MS = 10000 };
 
 /* Call this after the session's unsent or queued replies have changed. */
 void session_count_replies(struct session *session);
-void reply_memory_set_converted(struct session *session, size_t bytes);
-/* Records the size of an array in RESP, which can exceed LIMIT_ANSWER_SIZE although the result does
+void reply_memory_set_http_bytes(struct session *session, size_t bytes);
+/* Records the size of an array in RESP, which can exceed LIMIT_REPLY_SIZE although the result does
  * not. Such a reply alone must not close its connection, or popped elements would be lost. */
 void reply_memory_note_array(struct session_host *host, size_t size);
 /* Returns whether the session may add `size` bytes to its replies. */

@@ -29,12 +29,12 @@ void session_drop(struct session *session, const char *reason) {
     session_notify(session);
 }
 
-void session_limits_reached(struct session_host *host, enum bound bound, const char *peer,
-                            struct slice project, const char *text) {
+void session_limits_reached(struct session_host *host, enum client_limit client_limit,
+                            const char *peer, struct slice project, const char *text) {
     const struct session_port *port = &host->port;
-    bool is_due = bounds_note(&host->bounds, bound, 1, port->now_ms(port->data));
-    if (is_due && port->on_bound != NULL) {
-        port->on_bound(port->data, bound, peer, project, text != NULL ? text : "");
+    bool is_due = client_limit_count_hit(&host->bounds, client_limit, 1, port->now_ms(port->data));
+    if (is_due && port->on_limit_reached != NULL) {
+        port->on_limit_reached(port->data, client_limit, peer, project, text != NULL ? text : "");
     }
 }
 
@@ -79,22 +79,22 @@ const struct slot_map *session_slots(const struct session *session) {
  * expects session consistency across all of them. */
 static bool has_seen_related_shard(const struct session *session, unsigned shard) {
     const struct slot_map *slots = session_slots(session);
-    unsigned ancestor = slot_map_founder(slots, shard);
+    unsigned ancestor = slot_map_initial_ancestor(slots, shard);
     for (unsigned i = 0; i < session->n_seen && slots->n_splits > 0; i++) {
-        if (session->seen[i] != 0 && slot_map_founder(slots, i) == ancestor) {
+        if (session->seen[i] != 0 && slot_map_initial_ancestor(slots, i) == ancestor) {
             return true;
         }
     }
     return false;
 }
 
-uint64_t session_seen(const struct session *session, unsigned shard) {
+uint64_t session_seen_index(const struct session *session, unsigned shard) {
     uint64_t seen = shard < session->n_seen ? session->seen[shard] : 0;
     return seen == 0 && has_seen_related_shard(session, shard) ? SESSION_SEEN_UNKNOWN : seen;
 }
 
 void session_note_seen(struct session *session, unsigned shard, uint64_t index, bool is_newest) {
-    uint64_t seen = session_seen(session, shard);
+    uint64_t seen = session_seen_index(session, shard);
     if (seen == SESSION_SEEN_UNKNOWN ? index == 0 || !is_newest : index <= seen) {
         return;
     }

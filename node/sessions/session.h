@@ -49,7 +49,7 @@ struct session {
     struct meter *meter;  /* of the project that was last used, or NULL */
     bool is_metered;      /* The current command counts as a request. */
     size_t request_bytes; /* the size of its arguments */
-    char name[SESSION_CLIENT_NAME + 1];
+    char name[SESSION_CLIENT_NAME_MAX + 1];
     uint64_t since_ms;
     uint64_t reset_ms;  /* when the connection was opened or last reset */
     uint64_t active_ms; /* of the last command */
@@ -62,7 +62,7 @@ struct session {
     /* The consistency of reads: see docs/guarantees.md. */
     enum read_level consistency;
     uint64_t max_stale_ms; /* READ_EVENTUAL: the maximum age, or 0 for no limit */
-    uint64_t *seen;        /* indexed by shard; see session_seen() */
+    uint64_t *seen;        /* indexed by shard; see session_seen_index() */
     unsigned n_seen;
 
     /* CLIENT REPLY. */
@@ -81,8 +81,8 @@ struct session {
     struct resp_parser *parser;
     struct resp_command pending; /* parsed but not yet executed; valid if `has_pending` */
     const struct verb *pending_verb;
-    const struct verb *pending_leaf; /* the subcommand, or else `pending_verb` */
-    uint64_t pending_us;             /* when the pending command was parsed */
+    const struct verb *pending_leaf_verb; /* the subcommand, or else `pending_verb` */
+    uint64_t pending_us;                  /* when the pending command was parsed */
     bool has_pending;
     bool input_ended;
     bool running;        /* session_resume() is running */
@@ -125,8 +125,8 @@ void session_notify(struct session *session);
 /* Finishes the session at once; `reason` must stay valid. */
 void session_drop(struct session *session, const char *reason);
 /* Counts that a limit was reached, and logs it at a limited rate. `text` may be NULL. */
-void session_limits_reached(struct session_host *host, enum bound bound, const char *peer,
-                            struct slice project, const char *text);
+void session_limits_reached(struct session_host *host, enum client_limit client_limit,
+                            const char *peer, struct slice project, const char *text);
 /* These read the port's monotonic clock. */
 uint64_t session_host_now_ms(const struct session_host *host);
 uint64_t session_host_now_us(const struct session_host *host);
@@ -141,11 +141,11 @@ enum error_code session_host_require_level(struct session_host *host, unsigned l
 unsigned session_shard(const struct session *session);
 const struct slot_map *session_host_slots(const struct session_host *host);
 const struct slot_map *session_slots(const struct session *session);
-/* session_seen() returns the highest index of a shard that the session has written or read. This
- * value means that the session may have seen the shard's projects on the other side of a split, so
- * reads go to the leader until it has replied once. */
+/* session_seen_index() returns the highest index of a shard that the session has written or read.
+ * This value means that the session may have seen the shard's projects on the other side of a
+ * split, so reads go to the leader until it has replied once. */
 #define SESSION_SEEN_UNKNOWN UINT64_MAX
-uint64_t session_seen(const struct session *session, unsigned shard);
+uint64_t session_seen_index(const struct session *session, unsigned shard);
 /* `is_newest` means that `index` covers every write that was acknowledged before the operation. */
 void session_note_seen(struct session *session, unsigned shard, uint64_t index, bool is_newest);
 

@@ -31,6 +31,6 @@ void session_host_open_keyring(struct session_host *host) {
 
 void session_sign_in(struct session *session, const struct named_credential *credential) {
     session_limits_leave(session);
-    session_access_become(&session->access, keyring_role(credential->token.access),
-                          credential->name, credential->token.id);
+    session_access_set_role(&session->access, keyring_role(credential->token.access),
+                            credential->name, credential->token.id);
 }

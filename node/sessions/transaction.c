@@ -41,7 +41,7 @@ void transaction_end(struct transaction *transaction) {
     transaction->is_broken = false;
 }
 
-void transaction_break(struct transaction *transaction) {
+void transaction_mark_failed(struct transaction *transaction) {
     drop_queue(transaction);
     transaction->is_broken = true;
 }
@@ -98,7 +98,7 @@ enum error_code transaction_add_command(struct transaction *transaction,
     ASSERT(transaction->is_open && !transaction->is_broken);
     enum error_code code = check_compatible(transaction, command->kind, error);
     if (code == ERROR_NONE) {
-        code = add_words(transaction, command_words(command->kind, n_args), error);
+        code = add_words(transaction, command_argument_cost(command->kind, n_args), error);
     }
     if (code != ERROR_NONE) {
         return code;
@@ -115,7 +115,7 @@ enum error_code transaction_add_command(struct transaction *transaction,
     transaction->excludes_scripts |= !command_may_join_script(command->kind);
     if (command_is_write(command->kind)) {
         transaction->writes = true;
-        transaction->clears = transaction->clears || command_has(command->kind, TRAIT_CLEARS);
+        transaction->clears = transaction->clears || command_has_trait(command->kind, TRAIT_CLEARS);
     } else if (!command_may_nest(COMMAND_TRANSACTION, command->kind)) {
         transaction->read_only = true;
     }
@@ -134,7 +134,7 @@ enum error_code transaction_add_reply(struct transaction *transaction, struct sl
     return code;
 }
 
-bool transaction_watches(const struct transaction *transaction, struct slice key) {
+bool transaction_is_watching(const struct transaction *transaction, struct slice key) {
     struct reader keys = reader_make(buffer_slice(&transaction->watched));
     for (uint32_t i = 0; i < transaction->n_watched; i++) {
         if (slice_equal(reader_bytes(&keys), key)) {

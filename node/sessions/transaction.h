@@ -54,7 +54,7 @@ void transaction_open(struct transaction *transaction);
 void transaction_end(struct transaction *transaction);
 void transaction_unwatch(struct transaction *transaction);
 /* Makes EXEC fail, and frees the queued commands. */
-void transaction_break(struct transaction *transaction);
+void transaction_mark_failed(struct transaction *transaction);
 /* Returns the allocated bytes. */
 size_t transaction_memory(const struct transaction *transaction);
 /* Returns an upper bound for the size of the encoded transaction. */
@@ -69,7 +69,7 @@ enum error_code transaction_add_command(struct transaction *transaction,
 enum error_code transaction_add_reply(struct transaction *transaction, struct slice reply,
                                       struct error *error);
 
-bool transaction_watches(const struct transaction *transaction, struct slice key);
+bool transaction_is_watching(const struct transaction *transaction, struct slice key);
 /* Appends a watched key, whose version is set later. Returns ERROR_TOOBIG at the limits, and
  * ERROR_GENERIC if keys of another project are watched. */
 enum error_code transaction_watch(struct transaction *transaction, struct slice project,

@@ -23,8 +23,8 @@ struct client_log *client_log_new(const struct session_host *sessions) {
     return log;
 }
 
-void client_log_slow(struct client_log *log, const struct session_slow *slow) {
-    if (!local_is_due(&log->slow_ms, EVERY_MS)) {
+void client_log_slow(struct client_log *log, const struct session_slow_op *slow) {
+    if (!local_log_is_due(&log->slow_ms, EVERY_MS)) {
         log->slow_skipped++;
         return;
     }
@@ -36,8 +36,8 @@ void client_log_slow(struct client_log *log, const struct session_slow *slow) {
     log->slow_skipped = 0;
 }
 
-void client_log_login(struct client_log *log, const struct session_login *login) {
-    if (!local_is_due(&log->login_ms, EVERY_MS)) {
+void client_log_login(struct client_log *log, const struct session_refused_login *login) {
+    if (!local_log_is_due(&log->login_ms, EVERY_MS)) {
         log->login_skipped++;
         return;
     }
@@ -58,17 +58,17 @@ void client_log_login(struct client_log *log, const struct session_login *login)
     log->login_skipped = 0;
 }
 
-void client_log_foreign(struct client_log *log, const char *peer) {
-    if (local_is_due(&log->foreign_ms, EVERY_MS)) {
+void client_log_wrong_protocol(struct client_log *log, const char *peer) {
+    if (local_log_is_due(&log->foreign_ms, EVERY_MS)) {
         say_warn("closed a connection that did not use the Redis protocol",
                  "peer=%s what=%s total=%" PRIu64, peer, "a browser or another HTTP client",
                  log->sessions->stats.foreign);
     }
 }
 
-void client_log_limit(const struct client_log *log, enum bound bound, const char *peer,
-                      struct slice project, const char *text) {
+void client_log_limit(const struct client_log *log, enum client_limit client_limit,
+                      const char *peer, struct slice project, const char *text) {
     say_warn("limit reached", "limit=%s total=%" PRIu64 " peer=%s project=%.*s what=%s",
-             bound_name(bound), log->sessions->bounds.reached[bound], peer, (int)project.size,
-             project.size > 0 ? (const char *)project.data : "", text);
+             client_limit_name(client_limit), log->sessions->bounds.reached[client_limit], peer,
+             (int)project.size, project.size > 0 ? (const char *)project.data : "", text);
 }

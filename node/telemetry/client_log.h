@@ -7,9 +7,9 @@
 struct client_log;
 
 struct client_log *client_log_new(const struct session_host *sessions);
-void client_log_slow(struct client_log *log, const struct session_slow *slow);
-void client_log_login(struct client_log *log, const struct session_login *login);
-void client_log_foreign(struct client_log *log, const char *peer);
-/* The caller limits the rate with bounds_note(). */
-void client_log_limit(const struct client_log *log, enum bound bound, const char *peer,
-                      struct slice project, const char *text);
+void client_log_slow(struct client_log *log, const struct session_slow_op *slow);
+void client_log_login(struct client_log *log, const struct session_refused_login *login);
+void client_log_wrong_protocol(struct client_log *log, const char *peer);
+/* The caller limits the rate with client_limit_count_hit(). */
+void client_log_limit(const struct client_log *log, enum client_limit client_limit,
+                      const char *peer, struct slice project, const char *text);

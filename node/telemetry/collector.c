@@ -24,10 +24,10 @@ struct collector {
     const struct snapshot_streams *streams;
     struct status status;
     char refusal[STATUS_REFUSAL_SIZE];
-    uint64_t led_ms[LIMIT_SHARDS];     /* when this node last knew a leader; 0: never */
-    uint64_t scanned_ms[LIMIT_SHARDS]; /* when the latest scan began */
+    uint64_t leader_known_ms[LIMIT_SHARDS]; /* when this node last knew a leader; 0: never */
+    uint64_t scanned_ms[LIMIT_SHARDS];      /* when the latest scan began */
     bool is_scanning[LIMIT_SHARDS];
-    struct machine_top *tops[LIMIT_SHARDS]; /* the latest result, or NULL */
+    struct machine_top *largest_projects[LIMIT_SHARDS]; /* the latest result, or NULL */
 };
 
 struct collector *collector_new(const struct local_node *local, struct shards *shards,
@@ -51,7 +51,7 @@ struct collector *collector_new(const struct local_node *local, struct shards *s
 
 void collector_free(struct collector *collector) {
     for (unsigned i = 0; i < LIMIT_SHARDS; i++) {
-        mem_free(collector->tops[i]);
+        mem_free(collector->largest_projects[i]);
     }
     mem_free(collector->status.shards);
     mem_free(collector);
@@ -62,7 +62,7 @@ struct status *collector_status(struct collector *collector) {
 }
 
 void collector_on_refused(struct collector *collector, uint64_t node, const char *reason) {
-    peer_refusal_set(&registry_edit(collector->registry, node)->refuses, reason);
+    peer_refusal_set(&registry_get_or_create(collector->registry, node)->refuses, reason);
     if (strncmp(collector->refusal, reason, sizeof collector->refusal - 1) != 0) {
         snprintf(collector->refusal, sizeof collector->refusal, "%s", reason);
         say_error("refused by a peer", "node=%" PRIu64 " reason=%s", node, reason);
@@ -82,7 +82,7 @@ static enum shard_fault fault_of(const struct collector *collector, unsigned sha
         }
         /* A replica that still votes must not block the rolling upgrade that will repair it. */
         return replica->repair == REPAIR_NEEDS_UPGRADE && !shard_is_halted(replica)
-                   ? SHARD_FINE
+                   ? SHARD_HEALTHY
                    : SHARD_QUARANTINED;
     }
     if (group_is_installing(shards_group(collector->shards, shard)) ||
@@ -97,7 +97,7 @@ static enum shard_fault fault_of(const struct collector *collector, unsigned sha
     if (is_gone || (status->leader == 0 && status->successor == 0)) {
         return SHARD_NO_LEADER;
     }
-    return status->staleness_ms >= STATUS_STALE_MS ? SHARD_BEHIND : SHARD_FINE;
+    return status->staleness_ms >= STATUS_STALE_MS ? SHARD_BEHIND : SHARD_HEALTHY;
 }
 
 /* Non-voting replicas remember a leader that is gone, so their reports are ignored. */
@@ -112,8 +112,9 @@ static bool reaches_leader(const struct node_info *peer, unsigned shard) {
 /* Peers need some time to notice that a leader has failed, so earlier reports are ignored. */
 static bool peer_reaches_leader(const struct collector *collector, unsigned shard) {
     const struct config *config = collector->local->config;
-    uint64_t led_ms = collector->led_ms[shard];
-    uint64_t since_ms = led_ms == 0 ? 0 : led_ms + FAILOVER_MS + 4 * config->election_ms;
+    uint64_t leader_known_ms = collector->leader_known_ms[shard];
+    uint64_t since_ms =
+        leader_known_ms == 0 ? 0 : leader_known_ms + FAILOVER_MS + 4 * config->election_ms;
     for (unsigned i = 0; i < config->n_nodes; i++) {
         uint64_t id = config->nodes[i].id;
         const struct node_info *report = registry_get(collector->registry, id)->heard_ms >= since_ms
@@ -137,7 +138,7 @@ static bool is_excluded(const struct collector *collector, unsigned shard,
            peer_reaches_leader(collector, shard);
 }
 
-static bool is_young(const struct status_shard *shard, uint64_t now_ms) {
+static bool is_recently_created(const struct status_shard *shard, uint64_t now_ms) {
     return shard->created_ms != 0 && now_ms < shard->created_ms + STATUS_NEW_SHARD_MS;
 }
 
@@ -168,7 +169,7 @@ static void gather_members(const struct collector *collector, const struct group
         to->members[i].is_spare = !servers[i].voter && !to->members[i].is_reader &&
                                   locator_map(collector->locator)->is_enabled &&
                                   group == shards_group(collector->shards, 0);
-        to->members[i].match = is_self ? to->last : group_match(group, id);
+        to->members[i].match = is_self ? to->last : group_match_index(group, id);
         to->voters += servers[i].voter ? 1 : 0;
         votes = votes || (is_self && servers[i].voter);
     }
@@ -204,7 +205,7 @@ static void gather_remote(const struct collector *collector, unsigned shard,
     to->staleness_ms = 0;
     /* A leader that resigns announces this before its successor announces itself. */
     bool awaits_successor = clock_monotonic_ms() < latest->successor_until_ms;
-    to->fault = to->leader == 0 && !awaits_successor ? SHARD_NO_LEADER : SHARD_FINE;
+    to->fault = to->leader == 0 && !awaits_successor ? SHARD_NO_LEADER : SHARD_HEALTHY;
 }
 
 static void gather_shard(struct collector *collector, unsigned i, uint64_t now_ms) {
@@ -217,11 +218,11 @@ static void gather_shard(struct collector *collector, unsigned i, uint64_t now_m
     to->leader = group_leadership(group, now_ms).leader;
     to->successor = group_successor(group, now_ms);
     to->term = group_term(group);
-    to->commit = group_commit(group);
-    to->last = group_last(group);
+    to->commit = group_commit_index(group);
+    to->last = group_last_index(group);
     to->elections = group_elections(group);
     to->leader_changes = locator_leader_changes(collector->locator, i);
-    to->is_changing = group_is_changing(group);
+    to->is_changing = group_has_pending_config(group);
     gather_members(collector, group, to);
     to->state = shard->state;
     to->apply_lag = to->commit > to->state.applied_index ? to->commit - to->state.applied_index : 0;
@@ -238,18 +239,18 @@ static void gather_shard(struct collector *collector, unsigned i, uint64_t now_m
     if (locator_is_remote(collector->locator, i)) {
         gather_remote(collector, i, to);
     }
-    if (is_young(to, now_ms) && !shard_is_quarantined(shard)) {
-        to->fault = SHARD_FINE; /* or each split would make all nodes unready */
+    if (is_recently_created(to, now_ms) && !shard_is_quarantined(shard)) {
+        to->fault = SHARD_HEALTHY; /* or each split would make all nodes unready */
     }
     if (to->fault != SHARD_NO_LEADER) {
-        collector->led_ms[i] = now_ms;
+        collector->leader_known_ms[i] = now_ms;
     }
     to->is_excluded = is_excluded(collector, i, to);
 }
 
 static void gather_shards(struct collector *collector, struct status *to, uint64_t now_ms) {
     for (unsigned i = to->n_shards; i < shards_count(collector->shards); i++) {
-        to->shards[i].created_ms = i >= shards_slots(collector->shards)->n_founded
+        to->shards[i].created_ms = i >= shards_slots(collector->shards)->n_bootstrap_shards
                                        ? splitter_split_ms(collector->splitter, i)
                                        : 0;
     }
@@ -261,7 +262,7 @@ static void gather_shards(struct collector *collector, struct status *to, uint64
         int64_t lag_ms = shard_time_lag_ms(shards_get(collector->shards, i));
         uint64_t error_ms = (uint64_t)(lag_ms < 0 ? -lag_ms : lag_ms);
         to->clock_error_ms = error_ms > to->clock_error_ms ? error_ms : to->clock_error_ms;
-        to->shards_young += is_young(&to->shards[i], now_ms);
+        to->shards_young += is_recently_created(&to->shards[i], now_ms);
     }
 }
 
@@ -278,8 +279,9 @@ static uint64_t split_known_ms(const struct collector *collector, unsigned child
 }
 
 static void gather_splits(const struct collector *collector, struct status *to, uint64_t now_ms) {
-    const struct split *open = slot_map_open_split(shards_slots(collector->shards));
-    to->splits = shards_count(collector->shards) - shards_slots(collector->shards)->n_founded;
+    const struct split *open = slot_map_unsettled_split(shards_slots(collector->shards));
+    to->splits =
+        shards_count(collector->shards) - shards_slots(collector->shards)->n_bootstrap_shards;
     to->split_child = open != NULL ? slot_map_newest(shards_slots(collector->shards)) : 0;
     to->split_parent = open != NULL ? open->parent : 0;
     uint64_t known_ms = open != NULL ? split_known_ms(collector, to->split_child, now_ms) : now_ms;
@@ -288,12 +290,12 @@ static void gather_splits(const struct collector *collector, struct status *to, 
 
 static void gather_placement(const struct collector *collector, struct status *to) {
     const struct placement *map = locator_map(collector->locator);
-    const struct shard_set moving = placement_moving(map);
+    const struct shard_set moving = placement_moving_shards(map);
     snprintf(to->zone, sizeof to->zone, "%s", collector->local->config->zone);
     to->replicas = placement_replicas(map);
     to->shards_held = locator_count_local(collector->locator);
     to->shards_moving = map->is_enabled ? shard_set_count(&moving) : 0;
-    to->shards_short = map->is_enabled ? placement_count_short(map, PLACEMENT_UP) : 0;
+    to->shards_short = map->is_enabled ? placement_under_replicated(map, PLACEMENT_UP) : 0;
 }
 
 static bool is_leaving(const struct collector *collector, uint64_t id) {
@@ -385,8 +387,8 @@ struct status *collector_refresh(struct collector *collector) {
 /* --- projects --------------------------------------------------------------------------------- */
 
 static void forget_projects(struct collector *collector, unsigned shard) {
-    mem_free(collector->tops[shard]);
-    collector->tops[shard] = NULL;
+    mem_free(collector->largest_projects[shard]);
+    collector->largest_projects[shard] = NULL;
     collector->scanned_ms[shard] = 0;
 }
 
@@ -407,12 +409,12 @@ static void on_scan_step(struct job *job) {
         scan_step(collector, top);
         return;
     }
-    mem_free(collector->tops[shard]);
-    collector->tops[shard] = top;
+    mem_free(collector->largest_projects[shard]);
+    collector->largest_projects[shard] = top;
 }
 
 static void scan_step(struct collector *collector, struct machine_top *top) {
-    struct job *job = job_new(JOB_TOP, top->shard, on_scan_step, collector);
+    struct job *job = job_new(JOB_TOP_PROJECTS, top->shard, on_scan_step, collector);
     job->top = top;
     collector->is_scanning[top->shard] = true;
     workers_submit(shards_workers(collector->shards), job);
@@ -444,7 +446,7 @@ void collector_scan_projects(struct collector *collector, uint64_t now_ms) {
     all->most = collector->local->config->metrics_projects;
     all->n = 0;
     for (unsigned i = 0; i < shards_count(collector->shards); i++) {
-        const struct machine_top *top = collector->tops[i];
+        const struct machine_top *top = collector->largest_projects[i];
         struct status_shard *shard = &collector->status.shards[i];
         shard->has_projects = top != NULL;
         if (top == NULL) {

@@ -4,15 +4,15 @@
 
 #include "node/router/forward.h"
 
-enum { KEPT = 64 };
+enum { RETAINED_DIGESTS = 64 };
 
 struct digests {
     const struct local_node *local;
     struct shards *shards;
     struct registry *registry;
     uint64_t mismatches;
-    struct job_digest own[LIMIT_SHARDS][KEPT];
-    struct job_digest leader[LIMIT_SHARDS][KEPT];
+    struct job_digest own[LIMIT_SHARDS][RETAINED_DIGESTS];
+    struct job_digest leader[LIMIT_SHARDS][RETAINED_DIGESTS];
 };
 
 struct digests *digests_new(const struct local_node *local, struct shards *shards,
@@ -43,7 +43,7 @@ static void compare(struct digests *digests, unsigned shard, const struct job_di
 }
 
 static unsigned digest_slot(uint64_t index) {
-    return (unsigned)(index / JOB_DIGEST_EVERY % KEPT);
+    return (unsigned)(index / JOB_DIGEST_EVERY % RETAINED_DIGESTS);
 }
 
 void digests_on_applied(struct digests *digests, unsigned shard, struct job_digest digest) {

@@ -15,10 +15,12 @@
 #include "protocol/resp.h"
 
 enum {
-    REPORT_MS = 1000,
-    BUSY_MS = 5000, /* between two lists of hot keys */
-    NEWS_MS = 250,  /* the minimum interval with many shards, whose leaders change by the hundred */
-    MEMBERS_END = PEER_HEADER_MAX - 128 * 1024, /* leaves space for the rest of a report */
+    REPORT_INTERVAL_MS = 1000,
+    HOT_KEYS_INTERVAL_MS = 5000, /* between two lists of hot keys */
+    MIN_REPORT_INTERVAL_MS =
+        250, /* the minimum interval with many shards, whose leaders change by the hundred */
+    MEMBERS_END_OFFSET_MAX =
+        PEER_HEADER_MAX - 128 * 1024, /* leaves space for the rest of a report */
 };
 
 struct health {
@@ -28,9 +30,9 @@ struct health {
     struct recorder *recorder;
     uint64_t sent_ms; /* 0: a report was requested */
     uint64_t quiet_until_ms;
-    uint64_t busy_sent_ms;
-    uint64_t paced_ms;
-    struct pace pace;
+    uint64_t hot_keys_sent_ms;
+    uint64_t rate_sampled_ms;
+    struct rate_window rate_window;
 };
 
 struct health *health_new(const struct local_node *local, struct registry *registry,
@@ -134,7 +136,7 @@ static void put_shards(const struct status *status, struct buffer *out) {
     } else {
         info_write(out, status, "Shards");
     }
-    for (unsigned i = 0; i < status->n_shards && out->size < MEMBERS_END; i++) {
+    for (unsigned i = 0; i < status->n_shards && out->size < MEMBERS_END_OFFSET_MAX; i++) {
         if (status->shards[i].corruption != 0) {
             put_line(out, "shard%u:corrupt=%u", i, status->shards[i].corruption);
         }
@@ -145,7 +147,7 @@ static void put_shards(const struct status *status, struct buffer *out) {
         }
     }
     /* The last known members of leaderless shards get the space that is left. */
-    for (unsigned i = 0; i < status->n_shards && out->size < MEMBERS_END; i++) {
+    for (unsigned i = 0; i < status->n_shards && out->size < MEMBERS_END_OFFSET_MAX; i++) {
         if (status->shards[i].leader == 0 && status->shards[i].n_members > 0) {
             put_members(&status->shards[i], i, out);
         }
@@ -167,7 +169,7 @@ static void put_corruption_times(const struct status *status, struct buffer *out
     }
 }
 
-static bool is_any(const char *host) {
+static bool is_wildcard_address(const char *host) {
     return strcmp(host, "0.0.0.0") == 0 || strcmp(host, "::") == 0;
 }
 
@@ -183,7 +185,7 @@ void health_console_url(const struct config *config, char text[STATUS_CONSOLE_SI
         (is_local ? !config_is_loopback(&self->client) : !is_secured)) {
         return;
     }
-    if (is_any(address.host)) {
+    if (is_wildcard_address(address.host)) {
         memcpy(address.host, self->client.host, sizeof address.host);
     }
     config_format_address(&address, place, sizeof place);
@@ -198,7 +200,7 @@ void health_client_url(const struct config *config, char text[STATUS_CONSOLE_SIZ
         buffer_printf(&url, "%s%s", config->http_public_url.origin, config->http_public_url.path);
     } else if (text[0] == '\0' && address.port != 0) {
         char authority[CONFIG_HOST_SIZE + 8];
-        if (is_any(address.host)) {
+        if (is_wildcard_address(address.host)) {
             snprintf(address.host, sizeof address.host, "127.0.0.1");
         }
         config_format_address(&address, authority, sizeof authority);
@@ -231,28 +233,28 @@ void health_write_report(const struct health *health, const struct status *statu
     put_corruption_times(status, out);
     put_line(out, "console:%s", console);
     buffer_append_slice(out, sections);
-    pace_write(&health->pace, out);
-    recent_write(out);
+    rate_window_write(&health->rate_window, out);
+    recent_log_write(out);
 }
 
 /* --- sending and receiving -------------------------------------------------------------------- */
 
 bool health_is_due(struct health *health, uint64_t now_ms) {
-    if (now_ms >= health->paced_ms + REPORT_MS) {
-        health->paced_ms = now_ms;
-        pace_note(&health->pace, health->sessions->requests, now_ms);
+    if (now_ms >= health->rate_sampled_ms + REPORT_INTERVAL_MS) {
+        health->rate_sampled_ms = now_ms;
+        rate_window_sample(&health->rate_window, health->sessions->requests, now_ms);
     }
     health->sent_ms = registry_take_report_request(health->registry) ? 0 : health->sent_ms;
-    return now_ms >= health->sent_ms + REPORT_MS && now_ms >= health->quiet_until_ms;
+    return now_ms >= health->sent_ms + REPORT_INTERVAL_MS && now_ms >= health->quiet_until_ms;
 }
 
 /* PEER_MESSAGE_LOAD: u32+ new slow operations, u32+ hot keys (empty: unchanged). */
 static void send_load(struct health *health, uint64_t now_ms) {
     struct buffer slow = {0}, busy = {0}, header = {0};
-    slow_log_take_news(health->sessions->slow_log, &slow);
-    if (now_ms >= health->busy_sent_ms + BUSY_MS) {
-        health->busy_sent_ms = now_ms;
-        busy_keys_tell(health->sessions->busy_keys, now_ms, &busy);
+    slow_log_take_unsent(health->sessions->slow_log, &slow);
+    if (now_ms >= health->hot_keys_sent_ms + HOT_KEYS_INTERVAL_MS) {
+        health->hot_keys_sent_ms = now_ms;
+        busy_keys_write_report(health->sessions->busy_keys, now_ms, &busy);
     }
     if (slow.size > 0 || busy.size > 0) {
         buffer_put_bytes(&header, buffer_slice(&slow));
@@ -271,13 +273,13 @@ bool health_receive_load(struct health *health, uint64_t from, const struct peer
     struct slice busy = reader_bytes(&reader);
     uint64_t now_ms = clock_monotonic_ms();
     return reader_done(&reader) &&
-           slow_log_hear(health->sessions->slow_log, (uint32_t)from, slow) &&
+           slow_log_receive(health->sessions->slow_log, (uint32_t)from, slow) &&
            (busy.size == 0 ||
-            busy_keys_hear(health->sessions->busy_keys, (uint32_t)from, now_ms, busy));
+            busy_keys_receive_report(health->sessions->busy_keys, (uint32_t)from, now_ms, busy));
 }
 
 void health_send(struct health *health, struct slice report, unsigned n_shards, uint64_t now_ms) {
-    health->quiet_until_ms = n_shards > LIMIT_FEW_SHARDS ? now_ms + NEWS_MS : 0;
+    health->quiet_until_ms = n_shards > LIMIT_FEW_SHARDS ? now_ms + MIN_REPORT_INTERVAL_MS : 0;
     health->sent_ms = now_ms;
     registry_broadcast(health->registry, 0, PEER_PRIORITY_NORMAL, PEER_MESSAGE_HEALTH, report);
     recorder_on_report(health->recorder, health->local->id, report);
@@ -307,7 +309,7 @@ bool health_receive(struct health *health, uint64_t from, struct slice report) {
     if (report.size == 0 || report.size > PEER_HEADER_MAX) {
         return false;
     }
-    struct peer_record *peer = registry_edit(health->registry, from);
+    struct peer_record *peer = registry_get_or_create(health->registry, from);
     peer_record_set_report(peer, report);
     peer->heard_ms = clock_monotonic_ms();
     if (!upgrade_timer_read(report, &peer->timer)) {

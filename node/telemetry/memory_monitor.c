@@ -99,15 +99,16 @@ static void count_refusals(struct memory_monitor *monitor) {
     if (routed.busy > monitor->busy_seen) {
         uint64_t times = routed.busy - monitor->busy_seen;
         monitor->busy_seen = routed.busy;
-        if (bounds_note(bounds, BOUND_INFLIGHT, times, clock_monotonic_ms())) {
-            client_log_limit(monitor->client_log, BOUND_INFLIGHT, "", slice_make(NULL, 0), "");
+        if (client_limit_count_hit(bounds, CLIENT_LIMIT_INFLIGHT, times, clock_monotonic_ms())) {
+            client_log_limit(monitor->client_log, CLIENT_LIMIT_INFLIGHT, "", slice_make(NULL, 0),
+                             "");
         }
     }
     if (routed.pressed > monitor->pressed_seen) {
         uint64_t times = routed.pressed - monitor->pressed_seen;
         monitor->pressed_seen = routed.pressed;
-        if (bounds_note(bounds, BOUND_MEMORY, times, clock_monotonic_ms())) {
-            client_log_limit(monitor->client_log, BOUND_MEMORY, "", slice_make(NULL, 0),
+        if (client_limit_count_hit(bounds, CLIENT_LIMIT_MEMORY, times, clock_monotonic_ms())) {
+            client_log_limit(monitor->client_log, CLIENT_LIMIT_MEMORY, "", slice_make(NULL, 0),
                              "memory pressure: refusing requests from other nodes");
         }
     }

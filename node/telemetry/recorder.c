@@ -29,8 +29,8 @@ struct recorder *recorder_new(struct local_node *local) {
     int descriptor = open(recorder->path.text, O_RDONLY | O_CLOEXEC);
     if (descriptor >= 0) {
         struct buffer file = {0};
-        buffer_reserve(&file, HISTORY_FILE);
-        ssize_t size = fs_read_at(descriptor, 0, file.data, HISTORY_FILE);
+        buffer_reserve(&file, HISTORY_FILE_SIZE);
+        ssize_t size = fs_read_at(descriptor, 0, file.data, HISTORY_FILE_SIZE);
         file.size = size > 0 ? (size_t)size : 0;
         close(descriptor);
         history_load(recorder->history, buffer_slice(&file));
@@ -64,7 +64,7 @@ static void write_on_pool(void *data) {
 static void on_written(void *data) {
     struct recorder *recorder = data;
     if (recorder->failure != 0) {
-        history_is_unsaved(recorder->history);
+        history_set_unsaved(recorder->history);
         if (!recorder->has_failed) {
             say_warn("cannot save the metric history", "path=%s reason=%s detail=%s",
                      recorder->path.text, strerror(recorder->failure),
@@ -88,7 +88,7 @@ void recorder_save(struct recorder *recorder) {
 
 void recorder_on_report(struct recorder *recorder, uint64_t node, struct slice report) {
     const struct history_time time = {.now_ms = clock_monotonic_ms(), .wall_ms = clock_wall_ms()};
-    history_hear(recorder->history, node, report, time);
+    history_record_report(recorder->history, node, report, time);
     if (node == recorder->local->id) {
         history_tick(recorder->history, time);
         if (time.now_ms >= recorder->saved_ms + SAVE_MS) {
@@ -97,9 +97,9 @@ void recorder_on_report(struct recorder *recorder, uint64_t node, struct slice r
     }
 }
 
-void recorder_query(struct recorder *recorder, const struct history_question *question,
+void recorder_query(struct recorder *recorder, const struct history_query *question,
                     struct buffer *out, int version) {
-    struct history_question whole = *question;
+    struct history_query whole = *question;
     uint64_t now_ms = clock_wall_ms();
     whole.to_ms = question->to_ms > 0 ? question->to_ms : now_ms;
     whole.from_ms = question->from_ms > 0 ? question->from_ms : whole.to_ms - HOUR_MS;

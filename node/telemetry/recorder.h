@@ -15,5 +15,5 @@ void recorder_free(struct recorder *recorder);
 void recorder_on_report(struct recorder *recorder, uint64_t node, struct slice report);
 void recorder_save(struct recorder *recorder);
 /* CLUSTER HISTORY; see session_port.write_history. */
-void recorder_query(struct recorder *recorder, const struct history_question *question,
+void recorder_query(struct recorder *recorder, const struct history_query *question,
                     struct buffer *out, int version);

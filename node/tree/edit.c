@@ -2,12 +2,12 @@
  * which page keeps its number in a split or a merge. */
 #include "node/tree/internal.h"
 
-enum { MERGE_BELOW = PAGE_TARGET_SIZE / 4, MIN_LEAF_ENTRY_SIZE = 2 };
+enum { MERGE_THRESHOLD_BYTES = PAGE_TARGET_SIZE / 4, MIN_LEAF_ENTRY_SIZE = 2 };
 
 /* Which pages rebalance() tries to merge, which may require reading their siblings. */
-enum merging {
+enum merge_policy {
     MERGE_NONE,
-    MERGE_SHRUNK, /* the changed page, and each ancestor that loses an entry */
+    MERGE_IF_SHRUNK, /* the changed page, and each ancestor that loses an entry */
     MERGE_ALL
 };
 
@@ -186,7 +186,7 @@ static void shrink_root(struct tree *tree) {
 }
 
 /* Propagates a change from `node` to the root, along the path of the previous descent. */
-static void rebalance(struct tree *tree, struct tree_node *node, enum merging merging) {
+static void rebalance(struct tree *tree, struct tree_node *node, enum merge_policy merge_policy) {
     tree->leaf = NULL;
     if (node->page.height == 0) {
         tree_note_change(tree, node);
@@ -200,13 +200,13 @@ static void rebalance(struct tree *tree, struct tree_node *node, enum merging me
             split(tree, node);
         } else {
             replace_children(tree, parent, position, position + 1, node);
-            if (merging != MERGE_NONE && node->page.encoded.size < MERGE_BELOW &&
+            if (merge_policy != MERGE_NONE && node->page.encoded.size < MERGE_THRESHOLD_BYTES &&
                 !try_merge(tree, parent, position) && position > 0) {
                 (void)try_merge(tree, parent, position - 1);
             }
         }
-        if (merging == MERGE_SHRUNK && parent->page.n >= n_children) {
-            merging = MERGE_NONE;
+        if (merge_policy == MERGE_IF_SHRUNK && parent->page.n >= n_children) {
+            merge_policy = MERGE_NONE;
         }
     }
     grow_root(tree);
@@ -239,10 +239,10 @@ static void store(struct tree *tree, struct tree_position at, struct slice entry
         splice(tree, added, 0, 0, entry, 1);
         link_pair(tree, leaf->parent, leaf->position, at.index == 0 ? added : leaf,
                   at.index == 0 ? leaf : added);
-        rebalance(tree, added, MERGE_SHRUNK);
+        rebalance(tree, added, MERGE_IF_SHRUNK);
     } else if (!slice_equal(old, entry)) {
         splice(tree, leaf, at.index, end, entry, 1);
-        rebalance(tree, leaf, entry.size < old.size ? MERGE_SHRUNK : MERGE_NONE);
+        rebalance(tree, leaf, entry.size < old.size ? MERGE_IF_SHRUNK : MERGE_NONE);
     }
 }
 
@@ -287,7 +287,7 @@ bool tree_delete(struct tree *tree, struct slice key) {
     if (at.exists && forest_spend(tree->forest, FOREST_COST_CHANGE)) {
         tree->removed++;
         remove_entries(tree, at.leaf, at.index, at.index + 1);
-        rebalance(tree, at.leaf, MERGE_SHRUNK);
+        rebalance(tree, at.leaf, MERGE_IF_SHRUNK);
     }
     return at.exists;
 }
@@ -332,7 +332,7 @@ void tree_remove_range(struct tree *tree, uint64_t first, uint64_t count) {
          count > 0 && (node = remove_prefix(tree, first, &count)) != NULL;) {
         /* Merging between the steps would read the range one leaf at a time. */
         n_steps++;
-        rebalance(tree, node, n_steps == 1 && count == 0 ? MERGE_SHRUNK : MERGE_NONE);
+        rebalance(tree, node, n_steps == 1 && count == 0 ? MERGE_IF_SHRUNK : MERGE_NONE);
     }
     /* The pages at the two ends become siblings only after their parents have merged. */
     for (unsigned level = n_steps > 1 ? tree->root.page.height : 0; level > 0; level--) {

@@ -28,11 +28,11 @@ const char *job_activity(enum job_kind kind) {
         return "compacting";
     case JOB_SAVE_MANIFEST:
         return "syncing the manifest after a compaction";
-    case JOB_PIN:
+    case JOB_PIN_SNAPSHOT:
         return "starting a snapshot";
     case JOB_EXPORT:
         return "writing a snapshot";
-    case JOB_TOP:
+    case JOB_TOP_PROJECTS:
         return "finding the largest projects";
     case JOB_REBASE:
         return "completing a restore or a recovery";
@@ -40,15 +40,15 @@ const char *job_activity(enum job_kind kind) {
         return "verifying a snapshot";
     case JOB_INSTALL:
         return "installing a snapshot";
-    case JOB_VACATE:
+    case JOB_REMOVE_REPLICA:
         return "removing the replica";
-    case JOB_DISCARD:
+    case JOB_DISCARD_CORRUPT:
         return "removing corrupt files";
     case JOB_SCRUB:
         return "scrubbing";
-    case JOB_BIRTH:
+    case JOB_OPEN_CHILD:
         return "opening the child of a split";
-    case JOB_OPEN_SPARES:
+    case JOB_COPY_FILE_METADATA:
         return "opening files for a split";
     case JOB_MAKE_CHILD:
         return "creating the child of a split";
@@ -63,27 +63,29 @@ struct summary {
 
 /* Timing each command would slow all of them down, so this is a guess: a command that does more
  * than look up its keys outweighs one that does not, and otherwise the longer one does. */
-static uint64_t weight_of(const struct command *command) {
-    bool is_simple = command_has(command->kind, TRAIT_IN_MEMORY) || command->project.size == 0;
+static uint64_t estimated_cost(const struct command *command) {
+    bool is_simple =
+        command_has_trait(command->kind, TRAIT_IN_MEMORY) || command->project.size == 0;
     return command->args.size + (is_simple ? 0 : 64 * KIB);
 }
 
 static void add_command(struct summary *summary, struct command command) {
-    if (summary->n_commands++ == 0 || weight_of(&command) > weight_of(&summary->heaviest)) {
+    if (summary->n_commands++ == 0 ||
+        estimated_cost(&command) > estimated_cost(&summary->heaviest)) {
         summary->heaviest = command;
     }
 }
 
 static void add_entry(struct summary *summary, const struct job_entry *entry) {
     struct command_batch batch;
-    struct command_origin origin;
+    struct gateway_request_id request_id;
     struct command command;
     if (entry->kind != MACHINE_COMMANDS ||
         command_batch_decode(payload_slice(entry->payload), &batch, NULL) != ERROR_NONE) {
         return;
     }
     for (unsigned i = 0;
-         i < batch.count && command_batch_next(&batch, &origin, &command, NULL) == ERROR_NONE;
+         i < batch.count && command_batch_next(&batch, &request_id, &command, NULL) == ERROR_NONE;
          i++) {
         add_command(summary, command);
     }

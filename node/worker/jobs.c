@@ -42,7 +42,7 @@ void job_free(struct job *job) {
     mem_free(job->top);
     snapshot_file_close(job->snapshot_file);
     machine_export_end(job->export);
-    lsm_metadata_free(job->spares);
+    lsm_metadata_free(job->file_metadata);
     buffer_free(&job->purge);
     buffer_free(&job->config);
     buffer_free(&job->splits);
@@ -78,7 +78,7 @@ static void limit_result(const struct job *job, struct job_result *last) {
     uint64_t before = 0;
     for (unsigned i = job->n_results - 1; i > 0 && before == 0; i--) {
         const struct job_result *other = &job->results[i - 1];
-        if (other->running_bytes > 0 && other->origin.node == last->origin.node &&
+        if (other->running_bytes > 0 && other->request_id.node == last->request_id.node &&
             slice_equal(other->project, last->project)) {
             before = other->running_bytes;
         }
@@ -91,15 +91,15 @@ static void limit_result(const struct job *job, struct job_result *last) {
     }
 }
 
-static void keep_result(void *data, uint64_t index, struct command_origin origin,
+static void keep_result(void *data, uint64_t index, struct gateway_request_id request_id,
                         struct result *result) {
     struct job *job = data;
     uint64_t term = term_of(job, index);
-    bool own = origin.node == job->self && origin.boot == job->boot;
-    bool remote = origin.node != 0 && origin.node != job->self;
-    bool is_awaited = own || (remote && term == job->answer_term);
-    bool is_kept =
-        remote && result->kind != RESULT_LOST && !job_voters_have(&job->voters, origin.node);
+    bool own = request_id.node == job->self && request_id.boot == job->boot;
+    bool remote = request_id.node != 0 && request_id.node != job->self;
+    bool is_awaited = own || (remote && term == job->reply_term);
+    bool is_kept = remote && result->kind != RESULT_SCRIPT_CONFLICT &&
+                   !job_voters_have(&job->voters, request_id.node);
     if ((!is_awaited && !is_kept) || index <= job->settled) {
         return;
     }
@@ -107,7 +107,7 @@ static void keep_result(void *data, uint64_t index, struct command_origin origin
     struct job_result *kept = &job->results[job->n_results++];
     kept->index = index;
     kept->term = term;
-    kept->origin = origin;
+    kept->request_id = request_id;
     kept->project = job->work.project;
     kept->work_us = job->work.meter.total_us - job->work.began_us;
     kept->copies = job->work.copies;
@@ -144,7 +144,7 @@ static void note_batches(struct job *job) {
         job->batch_lag_ms = batch.lag_ms;
         job->batch_time_ms =
             batch.time_ms > job->batch_time_ms ? batch.time_ms : job->batch_time_ms;
-        if (!machine_entry_purges(bytes)) {
+        if (!machine_entry_is_purge(bytes)) {
             note_projects(job, &batch);
         }
     }
@@ -278,16 +278,16 @@ static uint64_t legacy_snapshot_bytes(const struct job *job) {
  * it. */
 static bool is_mostly_deleted(const struct job *job) {
     uint64_t live = legacy_snapshot_bytes(job);
-    return job->room.file_bytes > 3 * live + MIB && live <= job->room_bytes;
+    return job->room.file_bytes > 3 * live + MIB && live <= job->snapshot_space_bytes;
 }
 
 static enum error_code write_legacy_snapshot(struct job *job, const char *path) {
     uint64_t wanted = legacy_snapshot_bytes(job);
-    if (wanted > job->room_bytes) {
+    if (wanted > job->snapshot_space_bytes) {
         return error_set(
             &job->error, ERROR_NOSPACE,
             "not enough disk space for a snapshot of about %llu bytes: only %llu bytes are free",
-            (unsigned long long)wanted, (unsigned long long)job->room_bytes);
+            (unsigned long long)wanted, (unsigned long long)job->snapshot_space_bytes);
     }
     return machine_export_write(job->export, path, &job->error);
 }
@@ -298,14 +298,14 @@ static char *temporary_path(const struct job *job, const struct machine_options 
     char suffix[64];
     snprintf(suffix, sizeof suffix, SNAPSHOT_SUFFIX "%llu%s",
              (unsigned long long)job->snapshot_number, end);
-    return files_join(options->path, suffix);
+    return files_path_with_suffix(options->path, suffix);
 }
 
 static void run_export(struct job *job, const struct machine_options *options) {
     struct bundle_parts parts = {0};
     bool is_linked = false;
     char *path = temporary_path(job, options, "");
-    if (!job->wants_old_form && !is_mostly_deleted(job)) {
+    if (!job->wants_legacy_format && !is_mostly_deleted(job)) {
         job->code = machine_export_link(job->export, path, &parts, &is_linked, &job->error);
     }
     if (job->code == ERROR_NONE && !is_linked) {
@@ -344,7 +344,7 @@ static void run_install(struct job *job, struct machine **machine,
     } else {
         job->code = machine_replace(options, job->path, &job->error);
     }
-    if (job->code != ERROR_NONE || job->kind == JOB_DISCARD) {
+    if (job->code != ERROR_NONE || job->kind == JOB_DISCARD_CORRUPT) {
         return;
     }
     job->code = machine_open(machine, options, &job->error);
@@ -363,7 +363,7 @@ static void run_open_child(struct job *job, struct machine **machine,
                            const struct machine_options *options) {
     struct machine_options child_options = *options;
     child_options.defers_filters = true;
-    child_options.spares = job->spares;
+    child_options.file_metadata = job->file_metadata;
     if (*machine != NULL) {
         machine_abandon(*machine);
         *machine = NULL;
@@ -376,22 +376,24 @@ static void run_open_child(struct job *job, struct machine **machine,
     }
 }
 
-bool job_runs_beside(enum job_kind kind) {
+bool job_is_concurrent(enum job_kind kind) {
     return kind == JOB_WRITE_FLUSH || kind == JOB_COMPACT || kind == JOB_EXPORT ||
-           kind == JOB_VERIFY || kind == JOB_OPEN_SPARES || kind == JOB_SCRUB;
+           kind == JOB_VERIFY || kind == JOB_COPY_FILE_METADATA || kind == JOB_SCRUB;
 }
 
 bool job_replaces_state(enum job_kind kind) {
-    return kind == JOB_INSTALL || kind == JOB_VACATE || kind == JOB_BIRTH || kind == JOB_DISCARD;
+    return kind == JOB_INSTALL || kind == JOB_REMOVE_REPLICA || kind == JOB_OPEN_CHILD ||
+           kind == JOB_DISCARD_CORRUPT;
 }
 
 /* A job that only reads files leaves the machine consistent. */
 static bool halts_machine(const struct job *job, struct machine *machine) {
     if (job->code != ERROR_CORRUPT || job->kind == JOB_VERIFY) {
-        return job->kind == JOB_DISCARD;
+        return job->kind == JOB_DISCARD_CORRUPT;
     }
-    bool only_reads = job->kind == JOB_READ || job->kind == JOB_COMPACT || job->kind == JOB_PIN ||
-                      job->kind == JOB_EXPORT || job->kind == JOB_SCRUB;
+    bool only_reads = job->kind == JOB_READ || job->kind == JOB_COMPACT ||
+                      job->kind == JOB_PIN_SNAPSHOT || job->kind == JOB_EXPORT ||
+                      job->kind == JOB_SCRUB;
     return !only_reads || !machine_verifies_reads(machine);
 }
 
@@ -403,10 +405,10 @@ static void run_concurrent(struct job *job, struct machine *machine,
         break;
     case JOB_COMPACT:
         machine_set_compaction_rate(machine, job->bytes_per_s);
-        job->code = machine_compact(machine, job->is_idle, &job->did, &job->error);
+        job->code = machine_compact(machine, job->is_idle, &job->did_work, &job->error);
         break;
-    case JOB_OPEN_SPARES:
-        job->spares = machine_copy_metadata(machine);
+    case JOB_COPY_FILE_METADATA:
+        job->file_metadata = machine_copy_metadata(machine);
         break;
     case JOB_SCRUB:
         job->code = machine_scrub(machine, job->scrub, job->export, &job->error);
@@ -450,10 +452,10 @@ static void run(struct job *job, struct machine **machine, const struct machine_
     case JOB_SAVE_MANIFEST:
         job->code = machine_save_manifest(*machine, &job->error);
         break;
-    case JOB_PIN:
+    case JOB_PIN_SNAPSHOT:
         run_pin(job, *machine);
         break;
-    case JOB_TOP:
+    case JOB_TOP_PROJECTS:
         machine_top_step(*machine, job->top);
         break;
     case JOB_MAKE_CHILD:
@@ -465,7 +467,7 @@ static void run(struct job *job, struct machine **machine, const struct machine_
         job->room = machine_disk_usage(*machine);
         buffer_append_slice(&job->config, machine_config(*machine));
         break;
-    case JOB_BIRTH:
+    case JOB_OPEN_CHILD:
         run_open_child(job, machine, options);
         break;
     default:
@@ -475,7 +477,7 @@ static void run(struct job *job, struct machine **machine, const struct machine_
 }
 
 void job_run(struct job *job, struct machine **machine, const struct machine_options *options) {
-    if (job_runs_beside(job->kind)) {
+    if (job_is_concurrent(job->kind)) {
         run_concurrent(job, *machine, options);
         job->has_halted = halts_machine(job, *machine);
         return;
@@ -491,7 +493,8 @@ void job_run(struct job *job, struct machine **machine, const struct machine_opt
             slot_map_encode(machine_slots(*machine), &job->splits);
         }
         if (job->kind == JOB_END_FLUSH || job->kind == JOB_SAVE_MANIFEST ||
-            job->kind == JOB_INSTALL || job->kind == JOB_VACATE || job->kind == JOB_BIRTH) {
+            job->kind == JOB_INSTALL || job->kind == JOB_REMOVE_REPLICA ||
+            job->kind == JOB_OPEN_CHILD) {
             job->room = machine_disk_usage(*machine);
         }
     }

@@ -19,20 +19,20 @@ enum job_kind {
     JOB_BEGIN_FLUSH, /* first of the three flush steps; see machine_begin_flush() */
     JOB_WRITE_FLUSH, /* concurrent */
     JOB_END_FLUSH,
-    JOB_COMPACT,       /* one step of machine_compact(); concurrent */
-    JOB_SAVE_MANIFEST, /* makes the result of a compaction durable */
-    JOB_PIN,           /* pins the state of the last flush */
-    JOB_EXPORT,        /* creates a snapshot of the pinned state; concurrent */
-    JOB_TOP,           /* one step of the search for the largest projects */
-    JOB_REBASE,        /* completes a restore: see machine_rebase() */
-    JOB_VERIFY,        /* unpacks and checks a received snapshot; concurrent */
-    JOB_INSTALL,       /* installs a snapshot; ordered, but runs in libuv's pool */
-    JOB_VACATE,        /* replaces the state with an empty one */
-    JOB_BIRTH,         /* opens the child state that a split created */
-    JOB_DISCARD,       /* removes a corrupt state to make room for its replacement */
-    JOB_SCRUB,         /* see machine_scrub(); concurrent */
-    JOB_OPEN_SPARES,   /* copies file metadata for the child of a split; concurrent */
-    JOB_MAKE_CHILD     /* creates the child's state; see machine_make_child() */
+    JOB_COMPACT,            /* one step of machine_compact(); concurrent */
+    JOB_SAVE_MANIFEST,      /* makes the result of a compaction durable */
+    JOB_PIN_SNAPSHOT,       /* pins the state of the last flush */
+    JOB_EXPORT,             /* creates a snapshot of the pinned state; concurrent */
+    JOB_TOP_PROJECTS,       /* one step of the search for the largest projects */
+    JOB_REBASE,             /* completes a restore: see machine_rebase() */
+    JOB_VERIFY,             /* unpacks and checks a received snapshot; concurrent */
+    JOB_INSTALL,            /* installs a snapshot; ordered, but runs in libuv's pool */
+    JOB_REMOVE_REPLICA,     /* replaces the state with an empty one */
+    JOB_OPEN_CHILD,         /* opens the child state that a split created */
+    JOB_DISCARD_CORRUPT,    /* removes a corrupt state to make room for its replacement */
+    JOB_SCRUB,              /* see machine_scrub(); concurrent */
+    JOB_COPY_FILE_METADATA, /* copies file metadata for the child of a split; concurrent */
+    JOB_MAKE_CHILD          /* creates the child's state; see machine_make_child() */
 };
 
 struct job_entry {
@@ -46,7 +46,7 @@ struct job_entry {
 struct job_result {
     uint64_t index; /* of the log entry */
     uint64_t term;
-    struct command_origin origin;
+    struct gateway_request_id request_id;
     struct result result;
     struct slice project;   /* in the payload of the entry */
     uint64_t work_us;       /* see struct work_meter */
@@ -102,12 +102,12 @@ struct job {
     unsigned n_entries;
     uint32_t self;             /* this node's ID; results of its own commands are returned */
     uint64_t boot;             /* restricts those results to the current boot */
-    uint64_t answer_term;      /* also return other nodes' results from this term, unless 0 */
+    uint64_t reply_term;       /* also return other nodes' results from this term, unless 0 */
     uint64_t settled;          /* entries up to this index are replays and return no results */
     uint64_t max_result_bytes; /* per project and gateway; 0 means unlimited */
     /* Results are retained for gateways not in this set; see outcomes.h. */
     struct job_voters voters;
-    bool is_unplaced;     /* every node has a replica, so few outcomes are needed */
+    bool is_on_all_nodes; /* every node has a replica, so few outcomes are needed */
     int64_t batch_lag_ms; /* of the last batch: see struct command_batch */
     bool knows_time;      /* wall_offset_ms is valid; see machine_set_wall_offset() */
     int64_t wall_offset_ms;
@@ -121,7 +121,7 @@ struct job {
     struct job_digest digest;     /* its index is 0 if no digest was taken */
     struct machine_events events; /* set limit_bytes to record events */
 
-    /* JOB_READ in and out; a leader also sets `answer_term`: */
+    /* JOB_READ in and out; a leader also sets `reply_term`: */
     struct job_read *reads;
     unsigned n_reads;
     unsigned reads_capacity;
@@ -144,7 +144,7 @@ struct job {
      * done. */
     bool is_idle;
     uint64_t bytes_per_s;
-    bool did;
+    bool did_work;
 
     /* JOB_READ in: a read of corrupt data gets an error. Otherwise the job ends as if `behind`. */
     bool is_last_resort;
@@ -157,22 +157,22 @@ struct job {
     uint64_t base_index;
     const struct recovery_point *recovery; /* if not NULL, see machine_recover(); borrowed */
 
-    /* JOB_TOP in and out; owned by the job. */
+    /* JOB_TOP_PROJECTS in and out; owned by the job. */
     struct machine_top *top;
 
-    /* JOB_VERIFY, JOB_INSTALL, JOB_MAKE_CHILD in: the file's path. JOB_VACATE out: the path prefix
-     * of the files to remove. Owned by the job. */
+    /* JOB_VERIFY, JOB_INSTALL, JOB_MAKE_CHILD in: the file's path. JOB_REMOVE_REPLICA out: the path
+     * prefix of the files to remove. Owned by the job. */
     char *path;
 
-    /* JOB_OPEN_SPARES out, JOB_BIRTH in; owned by the job. */
-    struct lsm_metadata *spares;
+    /* JOB_COPY_FILE_METADATA out, JOB_OPEN_CHILD in; owned by the job. */
+    struct lsm_metadata *file_metadata;
 
-    /* JOB_PIN out, JOB_EXPORT in: owned by the job. */
+    /* JOB_PIN_SNAPSHOT out, JOB_EXPORT in: owned by the job. */
     struct machine_export *export;
     /* JOB_EXPORT in: */
-    uint64_t snapshot_number; /* unique within this process; also used by JOB_VACATE */
-    uint64_t room_bytes;      /* disk space that the snapshot may use */
-    bool wants_old_form;
+    uint64_t snapshot_number;      /* unique within this process; also used by JOB_REMOVE_REPLICA */
+    uint64_t snapshot_space_bytes; /* disk space that the snapshot may use */
+    bool wants_legacy_format;
     /* JOB_EXPORT out; owned by the job. */
     struct snapshot_file *snapshot_file;
 
@@ -184,9 +184,10 @@ struct job {
     bool has_halted;
     struct machine_state state; /* of the machine after the job; JOB_VERIFY: of the staged file */
     struct buffer splits;       /* machine_slots(), encoded, when the job has changed them */
-    struct machine_disk_usage room; /* JOB_END_FLUSH, JOB_SAVE_MANIFEST, JOB_INSTALL, JOB_PIN */
-    /* The durable state after JOB_END_FLUSH, or the snapshot's state for JOB_PIN and JOB_EXPORT.
-     * `config` is its Raft configuration, which JOB_BIRTH also returns. */
+    struct machine_disk_usage
+        room; /* JOB_END_FLUSH, JOB_SAVE_MANIFEST, JOB_INSTALL, JOB_PIN_SNAPSHOT */
+    /* The durable state after JOB_END_FLUSH, or the snapshot's state for JOB_PIN_SNAPSHOT and
+     * JOB_EXPORT. `config` is its Raft configuration, which JOB_OPEN_CHILD also returns. */
     struct machine_state flushed;
     struct buffer config;
 };
@@ -202,7 +203,7 @@ void job_add_read(struct job *job, struct slice command, uint64_t index, void *d
 void job_read_abandon(struct job_read *read, struct buffer *command);
 
 /* Returns true if the job runs in libuv's thread pool, concurrently with the shard's other jobs. */
-bool job_runs_beside(enum job_kind kind);
+bool job_is_concurrent(enum job_kind kind);
 
 /* Runs a job synchronously on the shard's state machine. JOB_INSTALL replaces *machine. */
 void job_run(struct job *job, struct machine **machine, const struct machine_options *options);

@@ -48,7 +48,7 @@ uint64_t quarantine_dir_measure_unshared(const char *path) {
 /* SQLite's files are copied, because they are modified again if the node crashes now. */
 static enum error_code add_file(void *prefix, const char *path, struct error *error) {
     const char *name = name_of(path);
-    char *to = files_join(prefix, name);
+    char *to = files_path_with_suffix(prefix, name);
     if (strstr(name, "-rows-") != NULL || strstr(name, "-values-") != NULL) {
         (void)fs_link(path, to);
     } else {

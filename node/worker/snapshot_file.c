@@ -25,7 +25,7 @@ enum error_code snapshot_file_take(struct snapshot_file **taken, const char *pat
     if (parts != NULL) {
         file->parts = *parts;
         *parts = (struct bundle_parts){0};
-        bundle_put_end(&file->parts, &file->end);
+        bundle_put_trailer(&file->parts, &file->end);
     }
     *taken = NULL;
     if (stat(path, &info) != 0) {

@@ -21,8 +21,8 @@ enum { COMPLETIONS_PER_ITERATION = 8, RESULTS_PER_ITERATION = 256 };
 /* The event loop runs jobs inline if that is faster than a round trip to a thread. HERE_BYTES
  * limits the entries and reads per shard and iteration. INLINE_DURING_IO_BYTES applies while the
  * thread waits for the disk, since the round trip is then much longer. Each read counts as at least
- * READ_BYTES. */
-enum { HERE_BYTES = 8192, INLINE_DURING_IO_BYTES = 256 << 10, READ_BYTES = 128 };
+ * READ_COST_MIN_BYTES. */
+enum { HERE_BYTES = 8192, INLINE_DURING_IO_BYTES = 256 << 10, READ_COST_MIN_BYTES = 128 };
 
 /* A long job lets other shards run after each slice of its work (node/lsm/row/work_meter.h). Their
  * jobs run on top of it, on the same stack. */
@@ -43,7 +43,7 @@ struct worker {
 
 /* The event loop's bookkeeping for a shard's jobs. */
 struct shard_jobs {
-    struct list_node waiting; /* submitted since the last workers_flush() */
+    struct list_node waiting; /* submitted since the last workers_dispatch() */
     unsigned n_dispatched;    /* sent to the thread and not yet completed */
     bool has_heavy;           /* a queued job cannot run inline, even during disk I/O */
     bool has_install;         /* A JOB_INSTALL is outstanding, so later jobs wait in `held`. */
@@ -156,11 +156,11 @@ static void request_maintenance(struct worker *worker) {
     pthread_mutex_unlock(&worker->mutex);
 }
 
-/* Closes the empty machine that JOB_VACATE created, and renames its files so that they are removed
- * with the old replica's. A failure leaves only an empty state behind. */
+/* Closes the empty machine that JOB_REMOVE_REPLICA created, and renames its files so that they are
+ * removed with the old replica's. A failure leaves only an empty state behind. */
 static void drop_empty(struct machine **machine, const struct machine_options *options,
                        const struct job *vacated) {
-    char *aside = files_join(vacated->path, ".empty");
+    char *aside = files_path_with_suffix(vacated->path, ".empty");
     struct error error = {0};
     machine_abandon(*machine);
     *machine = NULL;
@@ -190,7 +190,7 @@ static void run_on_thread(struct workers *workers, struct job *job) {
     struct machine **machine = &workers->machines[job->shard];
     const struct machine_options *options = &workers->options[job->shard];
     struct error error = {0};
-    if (*machine == NULL && job->kind != JOB_BIRTH && !workers->jobs[job->shard].is_halted &&
+    if (*machine == NULL && job->kind != JOB_OPEN_CHILD && !workers->jobs[job->shard].is_halted &&
         machine_open(machine, options, &error) != ERROR_NONE) {
         assert_fatal("shard %u: cannot create a replica: %s", job->shard, error.message);
     }
@@ -199,7 +199,7 @@ static void run_on_thread(struct workers *workers, struct job *job) {
         return;
     }
     run_unless_halted(workers, job);
-    if (job->kind == JOB_VACATE && job->code == ERROR_NONE &&
+    if (job->kind == JOB_REMOVE_REPLICA && job->code == ERROR_NONE &&
         (workers->drops_empty || job->shard >= LIMIT_FEW_SHARDS)) {
         drop_empty(machine, options, job);
     }
@@ -273,7 +273,7 @@ static bool run_job(struct running_job running, struct job *job) {
     bool is_long = job->work.meter.total_us >= LONG_SLICES * job->work.meter.slice_us;
     job->work.meter = (struct work_meter){0};
     /* A flush leaves rows to evict, and a new child has Bloom filters to load. */
-    bool needs_maintenance = job->kind == JOB_END_FLUSH || job->kind == JOB_BIRTH;
+    bool needs_maintenance = job->kind == JOB_END_FLUSH || job->kind == JOB_OPEN_CHILD;
     post_completion(worker->workers, job);
     if (needs_maintenance) {
         request_maintenance(worker);
@@ -342,7 +342,7 @@ static void finish_close(struct workers *workers) {
     waker_free(workers->waker, waker_closed);
 }
 
-static struct job *take_done(struct workers *workers) {
+static struct job *take_completed_job(struct workers *workers) {
     struct job *job = NULL;
     pthread_mutex_lock(&workers->done_mutex);
     if (!list_empty(&workers->done)) {
@@ -382,7 +382,7 @@ static void on_woken(void *data) {
     struct job *job;
     unsigned results = 0;
     for (unsigned i = 0; i < COMPLETIONS_PER_ITERATION && results < RESULTS_PER_ITERATION &&
-                         (job = take_done(workers)) != NULL;
+                         (job = take_completed_job(workers)) != NULL;
          i++) {
         results += job->n_results + job->n_done;
         workers->jobs[job->shard].n_dispatched--;
@@ -437,7 +437,7 @@ enum error_code workers_add(struct workers *workers, const struct machine_option
               : ERROR_NONE;
     workers->options[shard].must_exist = false; /* The replica may be deleted and created again. */
     if (code == ERROR_CORRUPT) {
-        workers_reject(workers, shard, reason.message);
+        workers_halt_shard(workers, shard, reason.message);
         code = ERROR_NONE;
     }
     workers->n_shards++; /* publishes the shard to the threads */
@@ -448,7 +448,7 @@ const char *workers_corruption(const struct workers *workers, unsigned shard) {
     return workers->jobs[shard].corruption;
 }
 
-void workers_reject(struct workers *workers, unsigned shard, const char *reason) {
+void workers_halt_shard(struct workers *workers, unsigned shard, const char *reason) {
     workers->jobs[shard].is_halted = true;
     workers->jobs[shard].corruption = mem_strdup(reason);
 }
@@ -511,15 +511,16 @@ const struct slot_map *workers_initial_slots(const struct workers *workers, unsi
     return machine != NULL ? machine_slots(machine) : NULL;
 }
 
-struct machine_disk_usage workers_initial_room(const struct workers *workers, unsigned shard) {
+struct machine_disk_usage workers_initial_disk_usage(const struct workers *workers,
+                                                     unsigned shard) {
     struct machine *machine = workers->machines[shard];
     return machine != NULL ? machine_disk_usage(machine) : (struct machine_disk_usage){0};
 }
 
-/* JOB_OPEN_SPARES is useful only before its split begins, so it must not wait for a compaction
- * step. */
+/* JOB_COPY_FILE_METADATA is useful only before its split begins, so it must not wait for a
+ * compaction step. */
 static struct lane *lane_of(struct workers *workers, const struct job *job) {
-    bool is_short = job->kind == JOB_WRITE_FLUSH || job->kind == JOB_OPEN_SPARES;
+    bool is_short = job->kind == JOB_WRITE_FLUSH || job->kind == JOB_COPY_FILE_METADATA;
     return &workers->lanes[is_short                   ? LANE_FLUSHES
                            : job->kind == JOB_COMPACT ? LANE_COMPACTIONS
                                                       : LANE_SNAPSHOTS];
@@ -572,7 +573,7 @@ static void end_install(struct workers *workers, struct shard_jobs *jobs) {
         enqueue(workers, LIST_ENTRY(node, struct job, link));
     }
     if (workers->closing) {
-        workers_flush(workers, false);
+        workers_dispatch(workers, false);
     }
 }
 
@@ -590,11 +591,11 @@ static void lane_finished(uv_work_t *work, int status) {
     waker_wake(workers->waker); /* workers_close() may be waiting for this job */
 }
 
-void workers_hurry(struct workers *workers) {
+void workers_unthrottle_flushes(struct workers *workers) {
     throttle_shorten(&workers->throttle, 0);
 }
 
-void workers_tidy(struct workers *workers) {
+void workers_release_memory(struct workers *workers) {
     for (unsigned i = 0; i < workers->n_threads; i++) {
         request_maintenance(&workers->threads[i]);
     }
@@ -603,7 +604,7 @@ void workers_tidy(struct workers *workers) {
 void workers_submit(struct workers *workers, struct job *job) {
     ASSERT(job->shard < workers->n_shards);
     workers->outstanding++;
-    if (job_runs_beside(job->kind)) {
+    if (job_is_concurrent(job->kind)) {
         struct lane *lane = lane_of(workers, job);
         if (lane == &workers->lanes[LANE_FLUSHES]) {
             (lane->running == NULL ? throttle_enable : throttle_shorten)(&workers->throttle,
@@ -620,14 +621,14 @@ void workers_submit(struct workers *workers, struct job *job) {
 
 /* Returns the job's cost against the inline budget. Jobs that cannot run inline exceed every
  * budget. */
-static size_t size_of(const struct job *job) {
+static size_t inline_cost(const struct job *job) {
     size_t size = job->kind == JOB_APPLY || job->kind == JOB_READ ? 0 : INLINE_DURING_IO_BYTES + 1;
     for (unsigned i = 0; i < job->n_entries && size <= INLINE_DURING_IO_BYTES; i++) {
         size += job->entries[i].payload->size;
     }
     for (unsigned i = 0; i < job->n_reads && size <= INLINE_DURING_IO_BYTES; i++) {
         size_t read = job->reads[i].command.size; /* can be large for a multi-key read */
-        size += read > READ_BYTES ? read : READ_BYTES;
+        size += read > READ_COST_MIN_BYTES ? read : READ_COST_MIN_BYTES;
     }
     return size;
 }
@@ -640,8 +641,8 @@ static bool needs_memory_only(const struct job *job, const struct machine *machi
             return false;
         }
     }
-    struct slice reads[INLINE_DURING_IO_BYTES / READ_BYTES];
-    ASSERT(job->n_reads <= INLINE_DURING_IO_BYTES / READ_BYTES); /* see size_of() */
+    struct slice reads[INLINE_DURING_IO_BYTES / READ_COST_MIN_BYTES];
+    ASSERT(job->n_reads <= INLINE_DURING_IO_BYTES / READ_COST_MIN_BYTES); /* see inline_cost() */
     for (unsigned i = 0; i < job->n_reads; i++) {
         reads[i] = job->reads[i].command;
     }
@@ -650,19 +651,19 @@ static bool needs_memory_only(const struct job *job, const struct machine *machi
 
 /* Returns true if all waiting jobs can run inline. Checks the sizes first, because looking up rows
  * is most of a job's cost. */
-static bool all_are_light(const struct workers *workers, unsigned shard, size_t most_bytes) {
+static bool all_are_light(const struct workers *workers, unsigned shard, size_t max_bytes) {
     const struct list_node *waiting = &workers->jobs[shard].waiting;
     const struct list_node *at;
     size_t size = 0;
-    for (at = waiting->next; at != waiting && size <= most_bytes; at = at->next) {
-        size += size_of(LIST_ENTRY(at, struct job, link));
+    for (at = waiting->next; at != waiting && size <= max_bytes; at = at->next) {
+        size += inline_cost(LIST_ENTRY(at, struct job, link));
     }
-    for (at = waiting->next; at != waiting && size <= most_bytes; at = at->next) {
+    for (at = waiting->next; at != waiting && size <= max_bytes; at = at->next) {
         if (!needs_memory_only(LIST_ENTRY(at, struct job, link), workers->machines[shard])) {
             return false;
         }
     }
-    return size <= most_bytes;
+    return size <= max_bytes;
 }
 
 /* Moves the jobs that the thread has not started back to the front of the waiting list. */
@@ -672,14 +673,14 @@ static void reclaim_queued_jobs(struct workers *workers, struct worker *worker, 
     unsigned n = 0;
     list_init(&taken);
     pthread_mutex_lock(&worker->mutex);
-    list_take(&taken, &worker->queues[shard]);
+    list_splice_tail(&taken, &worker->queues[shard]);
     n += list_count(&taken);
     worker->n_queued -= n;
     pthread_mutex_unlock(&worker->mutex);
     jobs->n_dispatched -= n;
     workers->n_waiting += n;
-    list_take(&taken, &jobs->waiting);
-    list_take(&jobs->waiting, &taken);
+    list_splice_tail(&taken, &jobs->waiting);
+    list_splice_tail(&jobs->waiting, &taken);
 }
 
 /* Returns true if the waiting jobs can run inline. The caller must have borrowed the machine. The
@@ -713,7 +714,7 @@ static bool try_run_inline(struct workers *workers, struct worker *worker, unsig
         return false;
     }
     list_init(&done);
-    list_take(&done, &workers->jobs[shard].waiting);
+    list_splice_tail(&done, &workers->jobs[shard].waiting);
     for (node = done.next; node != &done; node = node->next) {
         struct job *job = LIST_ENTRY(node, struct job, link);
         run_unless_halted(workers, job);
@@ -733,7 +734,7 @@ static void send_to_thread(struct workers *workers, struct worker *worker, unsig
     jobs->n_dispatched += n;
     workers->n_waiting -= n;
     pthread_mutex_lock(&worker->mutex);
-    list_take(&worker->queues[shard], &jobs->waiting);
+    list_splice_tail(&worker->queues[shard], &jobs->waiting);
     shard_set_add(&worker->queued, shard);
     bool was_idle = worker->n_queued == 0;
     worker->n_queued += n;
@@ -743,12 +744,12 @@ static void send_to_thread(struct workers *workers, struct worker *worker, unsig
     }
 }
 
-void workers_flush(struct workers *workers, bool may_run_here) {
+void workers_dispatch(struct workers *workers, bool may_run_inline) {
     SHARD_SET_EACH (shard, &workers->with_jobs) {
         struct worker *worker = &workers->threads[shard % workers->n_threads];
         const struct shard_jobs *jobs = &workers->jobs[shard];
         bool has_more = !list_empty(&jobs->waiting) || jobs->n_dispatched > 1;
-        bool is_done = has_more && may_run_here && try_run_inline(workers, worker, shard);
+        bool is_done = has_more && may_run_inline && try_run_inline(workers, worker, shard);
         if (!is_done && !list_empty(&jobs->waiting)) {
             send_to_thread(workers, worker, shard);
         }
@@ -769,6 +770,6 @@ void workers_close(struct workers *workers, void (*closed)(void *data), void *da
     workers->closed = closed;
     workers->closed_data = data;
     workers->closing = true;
-    workers_hurry(workers);
+    workers_unthrottle_flushes(workers);
     waker_wake(workers->waker);
 }

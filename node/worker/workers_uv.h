@@ -10,8 +10,8 @@ struct workers;
 
 /* Opens `n_shards` state machines and starts `n_threads` threads. The strings in `options` must
  * outlive the workers. If `wanted` is not NULL, only those shards are opened: others are created at
- * their first job, and JOB_VACATE leaves neither a machine nor files. On error, *workers is NULL
- * and nothing stays open. */
+ * their first job, and JOB_REMOVE_REPLICA leaves neither a machine nor files. On error, *workers is
+ * NULL and nothing stays open. */
 enum error_code workers_open(struct workers **workers, struct uv_loop_s *loop, unsigned n_threads,
                              const struct machine_options *options, unsigned n_shards,
                              const struct shard_set *wanted, struct error *error);
@@ -25,32 +25,32 @@ enum error_code workers_add(struct workers *workers, const struct machine_option
  * returns the reason. For any other shard it returns NULL. */
 const char *workers_corruption(const struct workers *workers, unsigned shard);
 /* Halts a machine that turns out to be unusable, before its first job. */
-void workers_reject(struct workers *workers, unsigned shard, const char *reason);
+void workers_halt_shard(struct workers *workers, unsigned shard, const char *reason);
 
 /* State of a shard's machine; only before the first job was submitted. */
 struct machine_state workers_initial_state(const struct workers *workers, unsigned shard);
 struct slice workers_initial_config(const struct workers *workers, unsigned shard);
 const struct slot_map *workers_initial_slots(const struct workers *workers,
                                              unsigned shard); /* or NULL */
-struct machine_disk_usage workers_initial_room(const struct workers *workers, unsigned shard);
+struct machine_disk_usage workers_initial_disk_usage(const struct workers *workers, unsigned shard);
 
-/* Queues a job until the next workers_flush(). Concurrent jobs go to libuv's thread pool without
+/* Queues a job until the next workers_dispatch(). Concurrent jobs go to libuv's thread pool without
  * waiting for that call. */
 void workers_submit(struct workers *workers, struct job *job);
 
-/* Starts the submitted jobs. If `may_run_here` is set, small jobs of an idle shard run inline,
+/* Starts the submitted jobs. If `may_run_inline` is set, small jobs of an idle shard run inline,
  * including their `done` callbacks, because waking a thread costs more than the work. The same
  * applies while the shard's thread waits for the disk, even to jobs already queued for that
  * thread. */
-void workers_flush(struct workers *workers, bool may_run_here);
-/* Returns true if jobs are waiting for workers_flush(). */
+void workers_dispatch(struct workers *workers, bool may_run_inline);
+/* Returns true if jobs are waiting for workers_dispatch(). */
 bool workers_have_waiting(const struct workers *workers);
 
 /* Stops throttling the submitted flushes, because an operation is waiting for one. */
-void workers_hurry(struct workers *workers);
+void workers_unthrottle_flushes(struct workers *workers);
 
 /* Asks the threads to release unneeded memory when they are idle. */
-void workers_tidy(struct workers *workers);
+void workers_release_memory(struct workers *workers);
 
 /* Lets the threads finish their jobs, closes the machines; `closed` runs on the loop after the last
  * `done`. */

@@ -88,7 +88,8 @@ const struct verb *verb_find_subcommand(const struct verb *container, struct sli
     return NULL;
 }
 
-const struct verb *verb_leaf(const struct verb *verb, unsigned argc, const struct slice *argv) {
+const struct verb *verb_resolve_subcommand(const struct verb *verb, unsigned argc,
+                                           const struct slice *argv) {
     if (verb == NULL || verb->n_subcommands == 0 || argc < 2) {
         return verb;
     }
@@ -96,7 +97,7 @@ const struct verb *verb_leaf(const struct verb *verb, unsigned argc, const struc
     return subcommand != NULL ? subcommand : verb;
 }
 
-bool verb_accepts(const struct verb *verb, unsigned argc) {
+bool verb_accepts_argc(const struct verb *verb, unsigned argc) {
     return verb->arity >= 0 ? argc == (unsigned)verb->arity : argc >= (unsigned)-verb->arity;
 }
 

@@ -84,9 +84,10 @@ const struct verb *verb_table(void);
 const struct verb *verb_find(struct slice name);
 const struct verb *verb_find_subcommand(const struct verb *container, struct slice name);
 /* Returns the subcommand that argv names, or otherwise `verb`, which may be NULL. */
-const struct verb *verb_leaf(const struct verb *verb, unsigned argc, const struct slice *argv);
+const struct verb *verb_resolve_subcommand(const struct verb *verb, unsigned argc,
+                                           const struct slice *argv);
 /* Returns whether `argc` satisfies the command's arity. */
-bool verb_accepts(const struct verb *verb, unsigned argc);
+bool verb_accepts_argc(const struct verb *verb, unsigned argc);
 /* Returns whether the command itself operates on named keys. A script only declares its keys. */
 bool verb_has_keys(const struct verb *verb);
 bool verb_may_be_queued(const struct verb *verb);

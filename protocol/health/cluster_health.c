@@ -30,7 +30,7 @@ static void report(struct evaluation *evaluation, enum health health, const stru
     health = evaluation->is_of_read_replica ? HEALTH_GOOD : health;
     evaluation->health = health > evaluation->health ? health : evaluation->health;
     if (evaluation->on_problem != NULL) {
-        char text[2 * INFO_REASON];
+        char text[2 * INFO_REASON_SIZE];
         bool has_cause = reason_table[reason->cause].advice != NULL;
         const struct reason_info *info = &reason_table[has_cause ? reason->cause : reason->code];
         const struct health_problem problem = {.health = health,
@@ -77,7 +77,7 @@ static bool is_refused(const struct cluster_info *cluster, uint64_t id) {
 
 /* A node that sends no reports is running if its peers reach it or keep refusing it. */
 static bool is_running(const struct cluster_info *cluster, const struct node_info *node) {
-    return node->is_up || cluster_reaches(cluster, node->id) || is_refused(cluster, node->id);
+    return node->is_up || cluster_has_link_to(cluster, node->id) || is_refused(cluster, node->id);
 }
 
 /* --- outages ---------------------------------------------------------------------------------- */
@@ -250,7 +250,7 @@ static void check_node(struct evaluation *evaluation, const struct node_info *no
     if (node->order[0] != '\0') {
         /* With replica placement, drains and removals can take hours, but do not reduce
          * redundancy. */
-        bool moves = evaluation->replicas > 0 && node->order_empties_node;
+        bool moves = evaluation->replicas > 0 && node->member_change_drains;
         REPORT(evaluation, moves ? HEALTH_GOOD : HEALTH_DEGRADED, REASON_MEMBERSHIP_CHANGE,
                .node = node->id, .detail = node->order);
     }
@@ -371,7 +371,7 @@ static unsigned voters_wanted(const struct evaluation *evaluation) {
     unsigned n = 0;
     for (unsigned i = 0; root != NULL && i < node_info_shard(root, 0)->n_members; i++) {
         const struct member_info *member = &node_info_shard(root, 0)->members[i];
-        n += member->votes || member->is_standby || member->is_copy;
+        n += member->votes || member->is_learner || member->is_copy;
     }
     return n > 0 && n < evaluation->replicas ? n : evaluation->replicas;
 }
@@ -385,7 +385,7 @@ static unsigned check_move(struct evaluation *evaluation, unsigned number,
     unsigned n_voters = 0;
     for (unsigned i = 0; i < shard->n_members; i++) {
         n_voters += shard->members[i].votes;
-        if (shard->members[i].is_standby) {
+        if (shard->members[i].is_learner) {
             to.list[to.n++] = shard->members[i].id;
         }
     }
@@ -449,7 +449,7 @@ static void check_replicas(struct evaluation *evaluation, const struct node_info
                .count = n_voteless, .total = cluster->n_shards);
     }
     /* A node that is down is not catching up, and is already reported. */
-    if (n_behind > 0 && (node->is_up || cluster_reaches(cluster, node->id))) {
+    if (n_behind > 0 && (node->is_up || cluster_has_link_to(cluster, node->id))) {
         REPORT(evaluation, HEALTH_DEGRADED, REASON_NODE_LAGGING, .node = node->id,
                .count = n_behind, .total = cluster->n_shards, .entries = worst,
                .is_of_read_replica = evaluation->is_of_read_replica);
@@ -564,9 +564,9 @@ static void check_corrupt_shards(struct evaluation *evaluation) {
 /* --- backups ---------------------------------------------------------------------------------- */
 
 enum {
-    MISSING_S = 6 * 3600,    /* enough time for the first backup */
-    LATE_S = 36 * 3600,      /* Backups run daily. */
-    ARCHIVE_LATE_S = 5 * 60, /* The normal lag is a few seconds. */
+    BACKUP_MISSING_S = 6 * 3600, /* enough time for the first backup */
+    BACKUP_LATE_S = 36 * 3600,   /* Backups run daily. */
+    ARCHIVE_LATE_S = 5 * 60,     /* The normal lag is a few seconds. */
 };
 
 /* Whether a node before position `before` has reported the same failure. */
@@ -616,9 +616,9 @@ static void check_backups(struct evaluation *evaluation) {
     struct backup_summary backups = cluster_backups(evaluation->cluster);
     uint64_t behind_s = cluster_archive_age(evaluation->cluster);
     check_backup_failures(evaluation);
-    if (backups.is_missing && backups.age_s > MISSING_S) {
+    if (backups.is_missing && backups.age_s > BACKUP_MISSING_S) {
         REPORT(evaluation, HEALTH_DEGRADED, REASON_BACKUP_MISSING, .seconds = backups.age_s);
-    } else if (!backups.is_missing && backups.age_s > LATE_S) {
+    } else if (!backups.is_missing && backups.age_s > BACKUP_LATE_S) {
         REPORT(evaluation, HEALTH_DEGRADED, REASON_BACKUP_OVERDUE, .seconds = backups.age_s);
     }
     if (behind_s > ARCHIVE_LATE_S) {
@@ -631,7 +631,7 @@ static void check_backups(struct evaluation *evaluation) {
 enum { SPLIT_SLOW_S = 3 /* Most splits take under a second. */, SPLIT_LATE_S = 5 * 60 };
 
 static void check_split(struct evaluation *evaluation) {
-    const struct node_info *node = cluster_open_split(evaluation->cluster);
+    const struct node_info *node = cluster_split_reporter(evaluation->cluster);
     if (node != NULL && node->split_age_s >= SPLIT_LATE_S) {
         REPORT(evaluation, HEALTH_DEGRADED, REASON_SPLIT_STUCK, .shard = node->split_parent,
                .seconds = node->split_age_s);
@@ -655,12 +655,12 @@ static struct cluster_info with_checked_shards(const struct cluster_info *cluste
 
 /* --- certificates ----------------------------------------------------------------------------- */
 
-enum { CERTIFICATE_SOON_S = 14 * 86400 };
+enum { CERTIFICATE_WARNING_S = 14 * 86400 };
 
 static void check_certificate(struct evaluation *evaluation, const struct node_info *node,
                               const char *use, uint64_t until_s) {
     uint64_t now_s = evaluation->cluster->now_s;
-    if (until_s > now_s && until_s <= now_s + CERTIFICATE_SOON_S) {
+    if (until_s > now_s && until_s <= now_s + CERTIFICATE_WARNING_S) {
         REPORT(evaluation, HEALTH_GOOD, REASON_CERTIFICATE_EXPIRING, .node = node->id, .name = use,
                .seconds = until_s - now_s);
     } else if (until_s > 0 && until_s <= now_s) {
@@ -704,7 +704,7 @@ static enum health evaluate(const struct cluster_info *cluster,
     bool votes[INFO_NODES] = {false};
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         counts[i] = is_member(cluster, cluster->nodes[i].id);
-        votes[i] = counts[i] && !cluster_is_reader(cluster, cluster->nodes[i].id);
+        votes[i] = counts[i] && !cluster_is_read_replica(cluster, cluster->nodes[i].id);
     }
     check_leaders(&evaluation, votes);
     check_corrupt_shards(&evaluation);

@@ -65,7 +65,7 @@ static bool is_split_done(const struct cluster_info *cluster, uint64_t child) {
     return false;
 }
 
-const struct node_info *cluster_open_split(const struct cluster_info *cluster) {
+const struct node_info *cluster_split_reporter(const struct cluster_info *cluster) {
     const struct node_info *first = NULL;
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
@@ -160,8 +160,8 @@ unsigned cluster_replicas(const struct cluster_info *cluster) {
     return replicas < INFO_NODES ? (unsigned)replicas : INFO_NODES;
 }
 
-bool cluster_holds(const struct cluster_info *cluster, const struct node_info *node,
-                   unsigned shard) {
+bool cluster_node_has_shard(const struct cluster_info *cluster, const struct node_info *node,
+                            unsigned shard) {
     if (cluster_replicas(cluster) == 0) {
         return true;
     }
@@ -177,7 +177,7 @@ const char *cluster_role(const struct node_info *node, unsigned shard) {
     return is_unreported || strcmp(role, "none") == 0 ? "standby" : role;
 }
 
-bool cluster_is_reader(const struct cluster_info *cluster, uint64_t id) {
+bool cluster_is_read_replica(const struct cluster_info *cluster, uint64_t id) {
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
         const struct link_info *link = node_info_link(node, id);
@@ -195,7 +195,7 @@ bool cluster_lag(const struct cluster_info *cluster, const struct node_info *nod
     const struct member_info *member = cluster_member(cluster, shard, node->id);
     const struct shard_info *own = node_info_shard(node, shard);
     if (leader == NULL || !node->is_up || !node_info_has_shard(node, shard) ||
-        (member == NULL && !cluster_holds(cluster, node, shard))) {
+        (member == NULL && !cluster_node_has_shard(cluster, node, shard))) {
         return false;
     }
     if (shard >= cluster->n_shards - cluster->n_new && member != NULL &&
@@ -208,7 +208,8 @@ bool cluster_lag(const struct cluster_info *cluster, const struct node_info *nod
     return true;
 }
 
-static bool knows_better(const struct node_info *node, const struct backup_summary *known) {
+static bool has_better_backup_info(const struct node_info *node,
+                                   const struct backup_summary *known) {
     if (!known->is_wanted || node->backup_is_missing != known->is_missing) {
         return !known->is_wanted || known->is_missing;
     }
@@ -216,21 +217,21 @@ static bool knows_better(const struct node_info *node, const struct backup_summa
                              : node->backup_age_s < known->age_s;
 }
 
-static void take_newest(uint64_t *to, uint64_t time_s) {
+static void keep_latest_time(uint64_t *to, uint64_t time_s) {
     *to = time_s > *to ? time_s : *to;
 }
 
 /* The latest times are correct, because nodes that are down miss the backup timer's reports. */
-static void take_times(const struct cluster_info *cluster, struct backup_summary *backups) {
+static void merge_backup_times(const struct cluster_info *cluster, struct backup_summary *backups) {
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
         if (node->is_up) {
-            take_newest(&backups->verified_s, node->backup_verified_s);
-            take_newest(&backups->newest_s, node->backup_newest_s);
-            take_newest(&backups->next_s, node->backup_next_s);
+            keep_latest_time(&backups->verified_s, node->backup_verified_s);
+            keep_latest_time(&backups->newest_s, node->backup_newest_s);
+            keep_latest_time(&backups->next_s, node->backup_next_s);
         }
     }
-    take_newest(&backups->newest_s, backups->verified_s);
+    keep_latest_time(&backups->newest_s, backups->verified_s);
 }
 
 /* A node that was down when a backup was verified may know only older backups, or none. */
@@ -238,13 +239,13 @@ struct backup_summary cluster_backups(const struct cluster_info *cluster) {
     struct backup_summary best = {.is_wanted = false};
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
-        if (node->is_up && node->backup_age_s > 0 && knows_better(node, &best)) {
+        if (node->is_up && node->backup_age_s > 0 && has_better_backup_info(node, &best)) {
             best = (struct backup_summary){.is_wanted = true,
                                            .is_missing = node->backup_is_missing,
                                            .age_s = node->backup_age_s};
         }
     }
-    take_times(cluster, &best);
+    merge_backup_times(cluster, &best);
     return best;
 }
 
@@ -259,7 +260,7 @@ uint64_t cluster_archive_age(const struct cluster_info *cluster) {
     return age_s == UINT64_MAX ? 0 : age_s;
 }
 
-bool cluster_reaches(const struct cluster_info *cluster, uint64_t id) {
+bool cluster_has_link_to(const struct cluster_info *cluster, uint64_t id) {
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
         const struct link_info *link = node->id != id ? node_info_link(node, id) : NULL;
@@ -283,7 +284,7 @@ bool cluster_has_unseen_leader(const struct cluster_info *cluster, unsigned shar
                               ? witnessed_leader(node_info_shard(&cluster->nodes[i], shard))
                               : 0;
         const struct node_info *node = cluster_find_node(cluster, leader);
-        if (node != NULL && !node->is_up && cluster_reaches(cluster, leader)) {
+        if (node != NULL && !node->is_up && cluster_has_link_to(cluster, leader)) {
             return true;
         }
     }

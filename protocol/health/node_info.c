@@ -13,14 +13,14 @@ static uint64_t read_number(struct slice text) {
 }
 
 static void copy_text(char *to, struct slice text) {
-    size_t size = text.size < INFO_TEXT - 1 ? text.size : INFO_TEXT - 1;
+    size_t size = text.size < INFO_TEXT_SIZE - 1 ? text.size : INFO_TEXT_SIZE - 1;
     for (size_t i = 0; i < size; i++) {
         to[i] = text.data[i] > 0x20 && text.data[i] < 0x7F ? (char)text.data[i] : '?';
     }
     to[size] = '\0';
 }
 
-static bool is(struct slice text, const char *word) {
+static bool equals_word(struct slice text, const char *word) {
     return slice_equal(text, slice_of(word));
 }
 
@@ -29,9 +29,9 @@ static void parse_shard(struct shard_info *shard, struct slice fields) {
     while (fields.size > 0) {
         struct slice value = slice_cut(&fields, ',');
         struct slice name = slice_cut(&value, '=');
-        if (is(name, "role")) {
+        if (equals_word(name, "role")) {
             copy_text(shard->role, value);
-            shard->leads = is(value, "leader");
+            shard->leads = equals_word(value, "leader");
         }
         struct {
             const char *name;
@@ -48,7 +48,7 @@ static void parse_shard(struct shard_info *shard, struct slice fields) {
                        {"corrupt", &shard->corrupt},
                        {"last", &shard->last}};
         for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) {
-            if (is(name, numbers[i].name)) {
+            if (equals_word(name, numbers[i].name)) {
                 *numbers[i].to = read_number(value);
             }
         }
@@ -82,17 +82,17 @@ static void parse_members(struct shard_info *shard, struct slice fields) {
     while (fields.size > 0) {
         struct slice value = slice_cut(&fields, ',');
         struct slice name = slice_cut(&value, '=');
-        if (is(name, "changing")) {
-            shard->is_changing = is(value, "1");
+        if (equals_word(name, "changing")) {
+            shard->is_changing = equals_word(value, "1");
         } else if (read_number(name) > 0 && shard->n_members < INFO_NODES) {
             struct slice kind = slice_cut(&value, '+'); /* 12, standby, reader+12 or copy+12 */
-            bool is_standby = is(kind, "standby");
-            bool is_copy = is(kind, "copy");
-            bool votes = !is_standby && !is_copy && !is(kind, "reader");
+            bool is_learner = equals_word(kind, "standby");
+            bool is_copy = equals_word(kind, "copy");
+            bool votes = !is_learner && !is_copy && !equals_word(kind, "reader");
             shard->members[shard->n_members++] =
                 (struct member_info){.id = read_number(name),
                                      .votes = votes,
-                                     .is_standby = is_standby,
+                                     .is_learner = is_learner,
                                      .is_copy = is_copy,
                                      .behind = read_number(votes ? kind : value)};
         }
@@ -109,7 +109,7 @@ static unsigned find_link(const struct node_info *node, uint64_t id) {
 }
 
 /* Finds or adds the entry for a peer. Returns NULL if the ID is 0 or the table is full. */
-static struct link_info *link_of(struct node_info *node, uint64_t id) {
+static struct link_info *find_or_add_link(struct node_info *node, uint64_t id) {
     unsigned i = find_link(node, id);
     if (id == 0 || i == INFO_NODES) {
         return NULL;
@@ -121,22 +121,22 @@ static struct link_info *link_of(struct node_info *node, uint64_t id) {
 }
 
 static void parse_link(struct node_info *node, uint64_t id, struct slice fields) {
-    struct link_info *link = link_of(node, id);
+    struct link_info *link = find_or_add_link(node, id);
     while (fields.size > 0 && link != NULL) {
         struct slice value = slice_cut(&fields, ',');
         struct slice name = slice_cut(&value, '=');
-        if (is(name, "connected")) {
-            link->is_up = is(value, "1");
-        } else if (is(name, "role")) {
-            link->is_reader = is(value, "reader");
+        if (equals_word(name, "connected")) {
+            link->is_up = equals_word(value, "1");
+        } else if (equals_word(name, "role")) {
+            link->is_reader = equals_word(value, "reader");
         }
     }
 }
 
 static void parse_refusal(struct node_info *node, struct slice words, bool is_own) {
-    struct link_info *link = link_of(node, read_number(slice_cut(&words, ' ')));
+    struct link_info *link = find_or_add_link(node, read_number(slice_cut(&words, ' ')));
     if (link != NULL) {
-        copy_words(is_own ? link->refuses : link->refused_by, INFO_REASON, words);
+        copy_words(is_own ? link->refuses : link->refused_by, INFO_REASON_SIZE, words);
     }
 }
 
@@ -159,12 +159,12 @@ static void parse_backup_failure(struct node_info *node, struct slice words) {
 
 /* Returns false if the line is not about backups. */
 static bool parse_backups(struct node_info *node, struct slice name, struct slice value) {
-    if (is(name, "backup_is_missing")) {
-        node->backup_is_missing = is(value, "1");
-    } else if (is(name, "archive_age_s")) {
+    if (equals_word(name, "backup_is_missing")) {
+        node->backup_is_missing = equals_word(value, "1");
+    } else if (equals_word(name, "archive_age_s")) {
         node->knows_archive = true;
         node->archive_age_s = read_number(value);
-    } else if (is(name, "trouble")) {
+    } else if (equals_word(name, "trouble")) {
         parse_backup_failure(node, value);
     } else {
         return false;
@@ -173,22 +173,22 @@ static bool parse_backups(struct node_info *node, struct slice name, struct slic
 }
 
 static void parse_health(struct node_info *node, struct slice name, struct slice value) {
-    if (is(name, "ready")) {
-        node->is_ready = is(value, "1");
-    } else if (is(name, "unready") && node->n_unready++ == 0) {
+    if (equals_word(name, "ready")) {
+        node->is_ready = equals_word(value, "1");
+    } else if (equals_word(name, "unready") && node->n_unready++ == 0) {
         copy_words(node->unready, sizeof node->unready, value);
         node->unready_code = reason_of(node->unready);
-    } else if (is(name, "outage")) {
-        node->can_serve = is(value, "partial");
-    } else if (is(name, "draining") && node->n_draining < INFO_NODES) {
+    } else if (equals_word(name, "outage")) {
+        node->can_serve = equals_word(value, "partial");
+    } else if (equals_word(name, "draining") && node->n_draining < INFO_NODES) {
         node->n_draining += parse_numbered(value, "node", &node->draining[node->n_draining]);
-    } else if (is(name, "order")) {
+    } else if (equals_word(name, "order")) {
         copy_words(node->order, sizeof node->order, value);
         struct slice verb = slice_cut(&value, ' ');
-        node->order_node = read_number(value);
-        node->order_empties_node = is(verb, "remove") || is(verb, "drain");
-    } else if (is(name, "refuses") || is(name, "refused_by")) {
-        parse_refusal(node, value, is(name, "refuses"));
+        node->member_change_node = read_number(value);
+        node->member_change_drains = equals_word(verb, "remove") || equals_word(verb, "drain");
+    } else if (equals_word(name, "refuses") || equals_word(name, "refused_by")) {
+        parse_refusal(node, value, equals_word(name, "refuses"));
     }
 }
 
@@ -241,7 +241,7 @@ enum { METRICS = sizeof metrics / sizeof metrics[0] };
 /* Returns false if the name is not in the table. */
 static bool parse_metric(struct node_info *node, struct slice name, struct slice value) {
     for (size_t i = 0; i < METRICS; i++) {
-        if (is(name, metrics[i].field)) {
+        if (equals_word(name, metrics[i].field)) {
             *(uint64_t *)((char *)node + metrics[i].offset) = read_number(value);
             return true;
         }
@@ -315,7 +315,7 @@ static void parse_line(struct node_info *node, struct slice name, struct slice v
     if (parse_of_shard(node, name, value)) { /* the most common case */
         return;
     }
-    if (is(name, "zone")) { /* A zone's name may look like a number. */
+    if (equals_word(name, "zone")) { /* A zone's name may look like a number. */
         copy_text(node->zone, value);
         return;
     }
@@ -323,10 +323,10 @@ static void parse_line(struct node_info *node, struct slice name, struct slice v
     if (parse_metric(node, name, value)) {
         return;
     }
-    if (is(name, "invoke_kv_version")) {
+    if (equals_word(name, "invoke_kv_version")) {
         copy_text(node->version, value);
-    } else if (is(name, "disk_has_space")) {
-        node->disk_is_full = is(value, "0");
+    } else if (equals_word(name, "disk_has_space")) {
+        node->disk_is_full = equals_word(value, "0");
     } else if (parse_numbered(name, "node", &number)) {
         parse_link(node, number, value);
     } else if (!parse_backups(node, name, value)) {

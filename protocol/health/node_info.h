@@ -14,13 +14,13 @@
 #define BACKUP_TARGET_HOST "(target)"
 
 enum { INFO_SHARDS = LIMIT_SHARDS, INFO_NODES = LIMIT_NODES };
-enum { INFO_TEXT = 64, INFO_REASON = 300, INFO_BACKUP_FAILURES = 32, INFO_METRICS = 256 };
+enum { INFO_TEXT_SIZE = 64, INFO_REASON_SIZE = 300, INFO_BACKUP_FAILURES = 32, INFO_METRICS = 256 };
 
 /* A member of a shard, as its leader sees it. */
 struct member_info {
     uint64_t id;
     bool votes;
-    bool is_standby; /* catching up in order to become a voter */
+    bool is_learner; /* catching up in order to become a voter */
     bool is_copy;    /* a permanent non-voting replica of shard 0, with replica placement */
     uint64_t behind; /* committed entries that the member has not stored; 0 for a learner */
 };
@@ -28,7 +28,7 @@ struct member_info {
 struct shard_info {
     bool is_known;
     bool leads;
-    char role[INFO_TEXT];
+    char role[INFO_TEXT_SIZE];
     uint64_t leader, term, commit, applied, keys, bytes, voters;
     uint64_t last;      /* the index of the last log entry, or 0 if not reported */
     uint64_t successor; /* the target of a leadership transfer in progress, or 0 */
@@ -44,20 +44,20 @@ struct link_info {
     uint64_t id;
     bool is_up; /* the outgoing link is connected */
     bool is_reader;
-    char refuses[INFO_REASON];    /* why this node refuses the peer, or empty */
-    char refused_by[INFO_REASON]; /* why the peer refuses this node, or empty */
+    char refuses[INFO_REASON_SIZE];    /* why this node refuses the peer, or empty */
+    char refused_by[INFO_REASON_SIZE]; /* why the peer refuses this node, or empty */
 };
 
 /* The reason why backups or archiving fail on a host. */
 struct backup_failure_info {
-    char task[INFO_TEXT]; /* "backup" or "archive" */
-    char host[INFO_TEXT];
-    char reason[INFO_REASON];
+    char task[INFO_TEXT_SIZE]; /* "backup" or "archive" */
+    char host[INFO_TEXT_SIZE];
+    char reason[INFO_REASON_SIZE];
 };
 
 /* A numeric field of a report. The set of names depends on the node's release. */
 struct metric_info {
-    char name[INFO_TEXT];
+    char name[INFO_TEXT_SIZE];
     int64_t value;
 };
 
@@ -65,11 +65,11 @@ struct metric_info {
 struct node_info {
     uint64_t id;
     char address[256];
-    bool is_up;               /* the report is current */
-    bool is_reached;          /* the node was queried directly, and not through a peer */
-    char reason[INFO_REASON]; /* why it was not reached */
-    char version[INFO_TEXT];
-    char zone[INFO_TEXT]; /* empty if not configured */
+    bool is_up;                    /* the report is current */
+    bool is_reached;               /* the node was queried directly, and not through a peer */
+    char reason[INFO_REASON_SIZE]; /* why it was not reached */
+    char version[INFO_TEXT_SIZE];
+    char zone[INFO_TEXT_SIZE]; /* empty if not configured */
 
     unsigned n_metrics;
     struct metric_info metrics[INFO_METRICS];
@@ -100,15 +100,15 @@ struct node_info {
     uint64_t clock_error_s;
     bool disk_is_full;
     bool is_ready;
-    bool can_serve;            /* It passes /readyz, although it fails the cluster-wide check. */
-    unsigned n_unready;        /* the number of reasons why the node is not ready */
-    char unready[INFO_REASON]; /* the first of them */
+    bool can_serve;     /* It passes /readyz, although it fails the cluster-wide check. */
+    unsigned n_unready; /* the number of reasons why the node is not ready */
+    char unready[INFO_REASON_SIZE]; /* the first of them */
     enum reason_code unready_code;
-    uint64_t order_node;     /* the node that `order` concerns, or 0 */
-    bool order_empties_node; /* `order` is a removal or a drain */
-    char order[INFO_TEXT];   /* the membership change that the node is executing, or empty */
-    bool backup_is_missing;  /* backups are enabled, but none has been verified */
-    bool knows_archive;      /* `archive_age_s` was reported */
+    uint64_t member_change_node; /* the node that `order` concerns, or 0 */
+    bool member_change_drains;   /* `order` is a removal or a drain */
+    char order[INFO_TEXT_SIZE];  /* the membership change that the node is executing, or empty */
+    bool backup_is_missing;      /* backups are enabled, but none has been verified */
+    bool knows_archive;          /* `archive_age_s` was reported */
     uint64_t archive_age_s;
     unsigned n_backup_failures;
     struct backup_failure_info backup_failures[INFO_BACKUP_FAILURES];
@@ -157,7 +157,7 @@ struct node_info *cluster_find_node(const struct cluster_info *cluster, uint64_t
  * at different times. Ignores nodes that were bootstrapped with a different number of shards. */
 void cluster_count_shards(struct cluster_info *cluster, unsigned n_initial);
 /* Returns the node that first learned of the split in progress, or NULL if there is no split. */
-const struct node_info *cluster_open_split(const struct cluster_info *cluster);
+const struct node_info *cluster_split_reporter(const struct cluster_info *cluster);
 /* Returns the node that claims the shard's leadership in the highest term, or NULL. */
 const struct node_info *cluster_leader(const struct cluster_info *cluster, unsigned shard);
 /* Returns the node's entry in the member list that the shard's leader reports, or NULL. */
@@ -177,12 +177,12 @@ bool cluster_node_is_ready(const struct cluster_info *cluster, const struct node
 /* Returns the target number of voters per shard, or 0 if every node has every shard. */
 unsigned cluster_replicas(const struct cluster_info *cluster);
 /* Whether the node has the shard or is receiving it, even if the node is down. */
-bool cluster_holds(const struct cluster_info *cluster, const struct node_info *node,
-                   unsigned shard);
+bool cluster_node_has_shard(const struct cluster_info *cluster, const struct node_info *node,
+                            unsigned shard);
 /* Returns the node's role in the shard. The node must be up and hold the shard. */
 const char *cluster_role(const struct node_info *node, unsigned shard);
 /* Whether any node reports this one as a read replica. */
-bool cluster_is_reader(const struct cluster_info *cluster, uint64_t id);
+bool cluster_is_read_replica(const struct cluster_info *cluster, uint64_t id);
 /* The state of backups, according to the best-informed node. */
 struct backup_summary {
     bool is_wanted;
@@ -196,7 +196,7 @@ struct backup_summary cluster_backups(const struct cluster_info *cluster);
 /* Returns the lowest archive lag that any node reports, in seconds, or 0 if there is no archive. */
 uint64_t cluster_archive_age(const struct cluster_info *cluster);
 /* Whether any other node is connected to this one. */
-bool cluster_reaches(const struct cluster_info *cluster, uint64_t id);
+bool cluster_has_link_to(const struct cluster_info *cluster, uint64_t id);
 /* Whether no node reports that it leads the shard, but only because a planned transfer is in
  * progress or because the new leader's report has not arrived yet. */
 bool cluster_is_changing_leader(const struct cluster_info *cluster, unsigned shard);

@@ -65,7 +65,7 @@ static void put_parameter(struct rendering *to, const struct reason *reason, str
     } else if (parameter->type == TEXT) {
         struct slice text = reason_strip_tag(*(const char *const *)value);
         buffer_append_slice(&to->text, text);
-        json_put_words(&to->json, parameter->name, text);
+        json_put_message(&to->json, parameter->name, text);
     } else {
         uint64_t number = *(const uint64_t *)value;
         bool is_replica = value == &reason->node && reason->is_of_read_replica;
@@ -126,7 +126,7 @@ void reason_put_json(const struct reason *reason, struct buffer *out) {
     }
     json_put_name(out, "parameters");
     buffer_append_slice(out, buffer_slice(&parts.json));
-    json_put_words(out, "text", slice_of((const char *)parts.text.data));
+    json_put_message(out, "text", slice_of((const char *)parts.text.data));
     release(&parts);
 }
 

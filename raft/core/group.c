@@ -38,7 +38,7 @@ static void vote_written(struct log_request *request) {
     if (--group->votes_pending > 0) {
         return;
     }
-    LIST_DRAIN(struct group_held, held, &group->held, link) {
+    LIST_DRAIN(struct group_held_message, held, &group->held, link) {
         list_remove(&held->link);
         group_send_message(group, &held->message);
         mem_free(held);
@@ -62,7 +62,7 @@ static void entries_written(struct log_request *request) {
     mem_free(persist);
     /* libraft requires the index to be new and within its log, so do not report entries that were
      * overwritten or replaced by a snapshot. */
-    if (last == 0 || group->installing || last <= libraft_stored(&group->raft)) {
+    if (last == 0 || group->installing || last <= libraft_durable_index(&group->raft)) {
         return;
     }
     struct raft_event event = {.type = RAFT_PERSISTED_ENTRIES};
@@ -81,11 +81,11 @@ static void clip_persists(struct group *group, uint64_t first) {
 }
 
 static void write_entries(struct group *group, const struct raft_update *update) {
-    enum { ON_STACK = RAFT_APPEND_ENTRIES_MAX };
-    struct log_entry on_stack[ON_STACK];
+    enum { STACK_ENTRIES_MAX = RAFT_APPEND_ENTRIES_MAX };
+    struct log_entry on_stack[STACK_ENTRIES_MAX];
     const struct raft_entry *batch = update->entries.batch;
     unsigned n = update->entries.n;
-    struct log_entry *entries = n <= ON_STACK ? on_stack : mem_zalloc(n, sizeof *entries);
+    struct log_entry *entries = n <= STACK_ENTRIES_MAX ? on_stack : mem_zalloc(n, sizeof *entries);
     struct payload *own = NULL;
 
     if (libraft_is_barrier(&group->raft, batch)) {
@@ -123,7 +123,7 @@ static void send_messages(struct group *group, const struct raft_update *update)
             group_send_message(group, &update->messages.batch[i]);
             continue;
         }
-        struct group_held *held = mem_zalloc(1, sizeof *held);
+        struct group_held_message *held = mem_zalloc(1, sizeof *held);
         held->message = update->messages.batch[i];
         held->message.server_address = NULL; /* may be freed before the message is sent */
         list_push(&group->held, &held->link);
@@ -234,12 +234,12 @@ bool group_is_joining(const struct group *group) {
     return group->joining;
 }
 
-bool group_knows_present(const struct group *group) {
-    return group->joining && group->knows_present && !group->options.reads_only;
+bool group_has_current_config(const struct group *group) {
+    return group->joining && group->is_config_current && !group->options.reads_only;
 }
 
-void group_arrive(struct group *group) {
-    ASSERT(group->knows_present && !group->options.reads_only);
+void group_end_joining(struct group *group) {
+    ASSERT(group->is_config_current && !group->options.reads_only);
     group->joining = false;
 }
 
@@ -274,9 +274,9 @@ static uint64_t term_of_commit(const struct group *group) {
 
 static void check_join_progress(struct group *group) {
     uint64_t term = raft_current_term(&group->raft);
-    if (group->joining && !group->knows_present && !group->installing &&
+    if (group->joining && !group->is_config_current && !group->installing &&
         group->contact_term == term && term > 0 && term_of_commit(group) == term) {
-        group->knows_present = true;
+        group->is_config_current = true;
     }
 }
 
@@ -326,13 +326,13 @@ void group_step(struct group *group, struct raft_event *event) {
     feed_configurations(group);
 }
 
-static bool take_clock(struct group *group, struct group_event *event) {
+static bool take_clock_event(struct group *group, struct group_event *event) {
     for (unsigned i = 0; i < group->n_peers; i++) {
         struct group_peer *peer = &group->peers[i];
         if (peer->clock_noted_ms > 0) {
             uint64_t since_ms = group->now_ms - peer->clock_noted_ms;
             *event = (struct group_event){
-                .kind = GROUP_CLOCK_TOLD, .node = peer->id, .clock = peer->clock};
+                .kind = GROUP_CLOCK_REPORTED, .node = peer->id, .clock = peer->clock};
             event->clock.time_ms += since_ms;
             event->clock.wall_ms += since_ms;
             event->clock.host_wall_ms += peer->clock.host_wall_ms != 0 ? since_ms : 0;
@@ -345,32 +345,33 @@ static bool take_clock(struct group *group, struct group_event *event) {
 
 /* Clock reports are excluded, because they are not urgent. */
 static bool has_events(const struct group *group) {
-    const struct group_due *due = &group->due;
+    const struct group_pending_events *due = &group->due;
     return due->role || due->installed || due->commit || due->reads || due->snapshots > 0;
 }
 
-static bool take_flag(bool *flag, enum group_event_kind kind, struct group_event *event) {
+static bool take_flagged_event(bool *flag, enum group_event_kind kind, struct group_event *event) {
     bool was_set = *flag;
     *flag = false;
     event->kind = kind;
     return was_set;
 }
 
-bool group_take(struct group *group, uint64_t now_ms, struct group_event *event) {
-    struct group_due *due = &group->due;
+bool group_take_event(struct group *group, uint64_t now_ms, struct group_event *event) {
+    struct group_pending_events *due = &group->due;
     group_set_now(group, now_ms);
     *event = (struct group_event){0};
     if (!group->started) {
         return false;
     }
-    if (take_flag(&due->role, GROUP_ROLE_CHANGED, event) ||
-        take_flag(&due->installed, GROUP_INSTALLED, event) ||
-        take_flag(&due->commit, GROUP_COMMITTED, event) || take_clock(group, event) ||
-        take_flag(&due->reads, GROUP_READS_CONFIRMED, event)) {
+    if (take_flagged_event(&due->role, GROUP_ROLE_CHANGED, event) ||
+        take_flagged_event(&due->installed, GROUP_INSTALLED, event) ||
+        take_flagged_event(&due->commit, GROUP_COMMITTED, event) ||
+        take_clock_event(group, event) ||
+        take_flagged_event(&due->reads, GROUP_READS_CONFIRMED, event)) {
         return true;
     }
     for (unsigned i = 0; due->snapshots > 0; i++) {
-        if (take_flag(&group->peers[i].needs_snapshot, GROUP_SNAPSHOT_NEEDED, event)) {
+        if (take_flagged_event(&group->peers[i].needs_snapshot, GROUP_SNAPSHOT_NEEDED, event)) {
             event->node = group->peers[i].id;
             due->snapshots--;
             return true;
@@ -413,7 +414,7 @@ void group_free(struct group *group) {
     if (group == NULL) {
         return;
     }
-    LIST_DRAIN(struct group_held, held, &group->held, link) {
+    LIST_DRAIN(struct group_held_message, held, &group->held, link) {
         list_remove(&held->link);
         mem_free(held);
     }
@@ -433,7 +434,7 @@ static const uint64_t probe_spread_ms = 5;
 static const uint64_t probe_retry_ms = 50;
 
 static uint64_t probes_due_ms(const struct group *group) {
-    return group->reads_sent_ms + (group->reads_asked_all ? probe_retry_ms : probe_spread_ms);
+    return group->reads_sent_ms + (group->has_probed_all_voters ? probe_retry_ms : probe_spread_ms);
 }
 
 /* Until its clock is anchored, a leader probes all voters to collect their clocks. */
@@ -444,11 +445,12 @@ static void send_probes(struct group *group, bool again) {
     wire.kind = PEER_MESSAGE_PROBE;
     wire.probe.round = group->reads.started;
     group->reads_sent_ms = group->now_ms;
-    group->reads_asked_all = again || !group_has_open_clock(group);
+    group->has_probed_all_voters = again || !group_has_open_clock(group);
     for (unsigned i = 0; i < n; i++) {
         if (voters[i] != group->options.self &&
-            (group->reads_asked_all ||
-             read_index_is_first(&group->reads, voters[i], voters, n, group->options.self))) {
+            (group->has_probed_all_voters ||
+             read_index_is_probed_first(&group->reads, voters[i], voters, n,
+                                        group->options.self))) {
             group_send_wire(group, voters[i], &wire);
         }
     }
@@ -469,7 +471,7 @@ void group_poll_clocks(struct group *group) {
     }
 }
 
-uint64_t group_read(struct group *group) {
+uint64_t group_request_read_index(struct group *group) {
     ASSERT(libraft_state(&group->raft) == RAFT_LEADER);
     group_mark_dirty(group);
     return read_index_join(&group->reads);
@@ -490,7 +492,7 @@ void group_flush_reads(struct group *group, uint64_t now_ms) {
     }
 }
 
-void group_heard_until(struct group *group, uint64_t ms) {
+void group_set_received_until(struct group *group, uint64_t ms) {
     group->heard_until_ms = ms;
 }
 
@@ -520,21 +522,21 @@ static void note_lost_election(struct group *group) {
     }
 }
 
-void group_stand_first(struct group *group, uint64_t now_ms) {
+void group_campaign_at_start(struct group *group, uint64_t now_ms) {
     group_set_now(group, now_ms);
     group->campaign_until_ms = now_ms + 2 * (uint64_t)group->options.election_ms;
 }
 
-/* Implements group_stand_first(). Frequent attempts are harmless, because pre-votes do not raise
- * the term. Returns the time of the next attempt. */
+/* Implements group_campaign_at_start(). Frequent attempts are harmless, because pre-votes do not
+ * raise the term. Returns the time of the next attempt. */
 static uint64_t campaign_early(struct group *group) {
-    enum { AGAIN_MS = 10 };
+    enum { CAMPAIGN_RETRY_MS = 10 };
     if (group->now_ms >= group->campaign_until_ms || group_leader(group) != 0) {
         group->campaign_until_ms = 0;
         return UINT64_MAX;
     }
     if (group->now_ms >= group->campaign_again_ms) {
-        group->campaign_again_ms = group->now_ms + AGAIN_MS;
+        group->campaign_again_ms = group->now_ms + CAMPAIGN_RETRY_MS;
         if (libraft_expire_election_timer(&group->raft, group->now_ms)) {
             group_step(group, &(struct raft_event){.type = RAFT_TIMEOUT});
         }
@@ -548,7 +550,7 @@ uint64_t group_tick(struct group *group, uint64_t now_ms) {
     }
     group_set_now(group, now_ms);
     if (group->condition != GROUP_HEALTHY) {
-        group_yield(group, is_timeout_due(group, next_timeout(group)));
+        group_yield_to_healthier(group, is_timeout_due(group, next_timeout(group)));
     }
     if (is_timeout_due(group, next_timeout(group))) {
         struct raft_event event = {.type = RAFT_TIMEOUT};
@@ -566,7 +568,7 @@ uint64_t group_tick(struct group *group, uint64_t now_ms) {
     uint64_t again_ms = campaign_early(group);
     uint64_t next = next_timeout(group) < again_ms ? next_timeout(group) : again_ms;
     if (libraft_state(&group->raft) == RAFT_LEADER) {
-        group_pump(group);
+        group_send_queued_entries(group);
         if (read_index_is_waiting(&group->reads)) {
             if (now_ms >= probes_due_ms(group)) {
                 send_probes(group, true);
@@ -592,7 +594,7 @@ void group_link_up(struct group *group, uint64_t now_ms, uint64_t node) {
     if (peer != NULL) {
         /* Messages on the old link may have been lost. Heartbeats will detect any gap. */
         group_forget_peer(peer);
-        peer->match_at_connect = group_match(group, node);
+        peer->match_at_connect = group_match_index(group, node);
         peer->stopping = false;
     }
 }
@@ -618,14 +620,14 @@ static bool submit(struct group *group, enum raft_entry_type type, struct payloa
         entries[i].buf.len = copies[i]->size;
         entries[i].batch = batch;
     }
-    *first = group_last(group) + 1;
+    *first = group_last_index(group) + 1;
     group->step_entries = entries;
     group->step_payloads = copies;
     struct raft_event event = {.type = RAFT_SUBMIT};
     event.submit.entries = entries;
     event.submit.n = n;
     group_step(group, &event);
-    bool proposed = group_last(group) == *first + n - 1;
+    bool proposed = group_last_index(group) == *first + n - 1;
     group->step_entries = NULL;
     group->step_payloads = NULL;
     mem_free(entries);
@@ -648,7 +650,7 @@ uint64_t group_best_successor(const struct group *group, enum group_condition wo
         for (unsigned k = 0; k < n; k++) {
             votes = votes || voters[k] == peer->id;
         }
-        uint64_t match = group_match(group, peer->id);
+        uint64_t match = group_match_index(group, peer->id);
         if (votes && !peer->stopping && peer->condition <= worst && peer->heard_ms > 0 &&
             group->now_ms < peer->heard_ms + group->options.election_ms && match > best_match) {
             best = peer->id;
@@ -669,7 +671,7 @@ bool group_propose(struct group *group, uint64_t now_ms, struct payload *const *
     return submit(group, RAFT_COMMAND, payloads, n, first);
 }
 
-bool group_is_changing(const struct group *group) {
+bool group_has_pending_config(const struct group *group) {
     return libraft_changing_configuration(&group->raft) != 0;
 }
 
@@ -678,11 +680,11 @@ bool group_is_changing(const struct group *group) {
  * change can never commit (Ongaro, "bug in single-server membership changes", raft-dev 2015). */
 static bool may_change(const struct group *group) {
     return group->started && libraft_state(&group->raft) == RAFT_LEADER &&
-           !group_is_transferring(group) && !group_is_changing(group) &&
+           !group_is_transferring(group) && !group_has_pending_config(group) &&
            term_of_commit(group) == raft_current_term(&group->raft);
 }
 
-bool group_change(struct group *group, uint64_t now_ms, struct payload *config) {
+bool group_propose_config(struct group *group, uint64_t now_ms, struct payload *config) {
     uint64_t index;
     group_set_now(group, now_ms);
     /* A leader must not remove itself: a sole remaining voter would become leader in the same
@@ -740,8 +742,8 @@ bool group_prepare_stop(struct group *group, uint64_t now_ms) {
     return true;
 }
 
-void group_cut(struct group *group, uint64_t now_ms, uint64_t index, uint64_t config_index,
-               struct slice config, unsigned trailing) {
+void group_compact_log(struct group *group, uint64_t now_ms, uint64_t index, uint64_t config_index,
+                       struct slice config, unsigned trailing) {
     uint64_t term = 0;
     enum log_entry_kind kind;
     group_set_now(group, now_ms);
@@ -763,7 +765,8 @@ void group_cut(struct group *group, uint64_t now_ms, uint64_t index, uint64_t co
     event.snapshot.trailing = trailing;
     group_step(group, &event);
     if (libraft_truncated_index(&group->raft) > 0) {
-        log_cut(group->options.log, group->options.number, libraft_truncated_index(&group->raft));
+        log_truncate_prefix(group->options.log, group->options.number,
+                            libraft_truncated_index(&group->raft));
     }
 }
 

@@ -5,7 +5,8 @@
  * A message is held until all earlier term and vote writes are durable.
  *
  * Entries are opaque payloads. The group does I/O only through raft/log/log.h and `struct
- * group_port`. Instead of running callbacks, it queues events for group_take(). Event loop only.
+ * group_port`. Instead of running callbacks, it queues events for group_take_event(). Event loop
+ * only.
  *
  * The design follows Ongaro's Raft dissertation and the event model of libraft 0.22.
  * docs/replication.md lists libraft's pitfalls. */
@@ -46,7 +47,7 @@ struct group_port {
     bool (*disk_low)(void *data, unsigned group);
     /* Reserves disk space for `bytes` of entries. Returns false if the remaining space is needed
      * for entries that were already accepted. May be NULL. */
-    bool (*claim_room)(void *data, uint64_t bytes);
+    bool (*reserve_disk_space)(void *data, uint64_t bytes);
     /* Whether an entry only removes expired data, so that a full disk accepts it. May be NULL. */
     bool (*is_purge)(struct slice entry);
     /* Reports this replica's cluster time, for probe replies and a leader's appends. */
@@ -58,7 +59,7 @@ enum group_event_kind {
     GROUP_ROLE_CHANGED,    /* the role, leader or term changed */
     GROUP_INSTALLED,       /* group_install() has finished */
     GROUP_COMMITTED,       /* the commit index moved */
-    GROUP_CLOCK_TOLD,      /* `node`, a voter or the leader of this term, reported `clock` */
+    GROUP_CLOCK_REPORTED,  /* `node`, a voter or the leader of this term, reported `clock` */
     GROUP_READS_CONFIRMED, /* see group_reads_confirmed() */
     /* Follower `node` needs truncated entries. The event repeats, so ignore it while a snapshot is
      * being sent. */
@@ -79,14 +80,15 @@ struct group_options {
     unsigned election_ms;
     /* Lets an empty replica vote. Set it if the group's voters did not all start with a log, so
      * that an empty replica may be a voter. Candidates have verified its data directory. */
-    bool votes_blank;
+    bool may_vote_when_empty;
     bool reads_only;           /* this node is a read replica; see enum group_peer_role */
-    struct log_position floor; /* see group_vacate() */
+    struct log_position floor; /* see group_discard_log() */
     uint64_t seed;             /* seeds the randomized election timeouts */
     struct group_port port;
-    /* The group adds its number to this set on any activity. Other groups need no group_take(),
-     * group_flush_reads() or group_tick() until the time that group_tick() returned. */
-    struct shard_set *stirred;
+    /* The group adds its number to this set on any activity. Other groups need no
+     * group_take_event(), group_flush_reads() or group_tick() until the time that group_tick()
+     * returned. */
+    struct shard_set *active_groups;
 };
 
 /* A member in a Raft configuration. */
@@ -122,18 +124,18 @@ void group_bootstrap(struct group *group, struct payload *config, struct log_req
  * Its configuration is known to be current once it has a committed entry from the term of a leader
  * that it hears from. That leader has accepted this data directory, so all configurations that
  * meant the earlier node precede its term. After recording this durably, the caller ends the
- * joining state with group_arrive(). */
+ * joining state with group_end_joining(). */
 void group_begin_joining(struct group *group);
 bool group_is_joining(const struct group *group);
-/* Returns true if a joining replica is ready for group_arrive(). */
-bool group_knows_present(const struct group *group);
-void group_arrive(struct group *group);
+/* Returns true if a joining replica is ready for group_end_joining(). */
+bool group_has_current_config(const struct group *group);
+void group_end_joining(struct group *group);
 /* Returns whether `node` was joining in its last reply to this leader. */
 bool group_peer_is_joining(const struct group *group, uint64_t node);
 
 /* A read replica only copies the log. Regardless of the configuration, it never votes, campaigns or
  * confirms leadership. It always reports that it is joining, so that no leader promotes it. */
-enum group_peer_role { GROUP_PEER_UNKNOWN, GROUP_PEER_VOTES, GROUP_PEER_READS };
+enum group_peer_role { GROUP_PEER_UNKNOWN, GROUP_PEER_MAY_VOTE, GROUP_PEER_READ_REPLICA };
 /* Returns the role that `node` last reported, or GROUP_PEER_UNKNOWN if it has not replied to this
  * process. */
 enum group_peer_role group_peer_role(const struct group *group, uint64_t node);
@@ -148,10 +150,10 @@ enum group_peer_role group_peer_role(const struct group *group, uint64_t node);
  *
  * The caller must persist the floor first, and pass it in the options at every later start. The
  * group returns to the unstarted state. `request` completes when the empty log is durable. */
-void group_vacate(struct group *group, struct log_position floor, struct log_request *request);
+void group_discard_log(struct group *group, struct log_position floor, struct log_request *request);
 /* Returns true if this replica does not lead, has no log I/O in flight, and `floor` is recent
  * enough. */
-bool group_may_vacate(const struct group *group, struct log_position floor);
+bool group_may_discard_log(const struct group *group, struct log_position floor);
 bool group_is_refilling(const struct group *group);
 /* Returns the group to its state before group_start(), and leaves the log unchanged. Returns false
  * while log I/O is in flight. */
@@ -194,10 +196,10 @@ enum error_code group_start(struct group *group, uint64_t now_ms, uint64_t appli
 /* Declares that all messages that arrived by `ms` have been delivered. Peer timeouts use this time,
  * because a heartbeat may be waiting in a socket while this node is busy. If it is never called,
  * they use the time of group_tick(). */
-void group_heard_until(struct group *group, uint64_t ms);
+void group_set_received_until(struct group *group, uint64_t ms);
 
 /* Takes the next event, or returns false. Call it at the end of each loop iteration. */
-bool group_take(struct group *group, uint64_t now_ms, struct group_event *event);
+bool group_take_event(struct group *group, uint64_t now_ms, struct group_event *event);
 
 /* Handles timeouts. Returns the monotonic time of the next call, which is `now_ms` if events are
  * pending. */
@@ -217,7 +219,7 @@ void group_peer_gone(struct group *group, uint64_t now_ms, uint64_t node);
 
 /* Campaigns immediately in a new group whose other replicas are about to start. Retries for two
  * election timeouts, or until there is a leader. */
-void group_stand_first(struct group *group, uint64_t now_ms);
+void group_campaign_at_start(struct group *group, uint64_t now_ms);
 
 /* Proposes command entries, takes references to the payloads, and sets *first to the first index.
  * Returns false and proposes nothing if this node is not the leader or is transferring
@@ -228,24 +230,24 @@ bool group_propose(struct group *group, uint64_t now_ms, struct payload *const *
 /* Proposes a configuration that differs from the current one by at most one server. Returns false
  * if this node is not the leader, another change is uncommitted, or no entry of its term is
  * committed yet. A leader cannot remove itself, and must transfer leadership first. */
-bool group_change(struct group *group, uint64_t now_ms, struct payload *config);
+bool group_propose_config(struct group *group, uint64_t now_ms, struct payload *config);
 /* Lists the servers of the current configuration and returns their number. The addresses are valid
  * until the next call that may change the configuration. */
 unsigned group_servers(const struct group *group, struct group_server servers[LIMIT_NODES]);
 /* True while a change of the configuration is not committed yet. */
-bool group_is_changing(const struct group *group);
+bool group_has_pending_config(const struct group *group);
 
 /* Registers a linearizable read on the leader, and returns the probe round that must be confirmed
- * first. The read may use the current group_commit(), provided that an entry of this term, or the
- * whole log that the leader had when elected, is committed by then. If the role or term changes,
- * the caller must drop the read, because rounds of a later term do not validate it. */
-uint64_t group_read(struct group *group);
+ * first. The read may use the current group_commit_index(), provided that an entry of this term, or
+ * the whole log that the leader had when elected, is committed by then. If the role or term
+ * changes, the caller must drop the read, because rounds of a later term do not validate it. */
+uint64_t group_request_read_index(struct group *group);
 /* Newest confirmed round. */
 uint64_t group_reads_confirmed(const struct group *group);
 /* Sends the probes of the next round, when reads wait for one. Called at the end of each loop
  * iteration. */
 void group_flush_reads(struct group *group, uint64_t now_ms);
-/* Asks all other voters for their clocks, which arrive as GROUP_CLOCK_TOLD. Leader only. */
+/* Asks all other voters for their clocks, which arrive as GROUP_CLOCK_REPORTED. Leader only. */
 void group_poll_clocks(struct group *group);
 
 /* Transfers leadership to `to`, or to the best responsive follower if `to` is 0. Returns false if a
@@ -257,8 +259,8 @@ bool group_prepare_stop(struct group *group, uint64_t now_ms);
 
 /* Truncates the log once the state machine is durable up to `index`. Keeps up to `trailing` of
  * those entries for slow followers. `config` is the configuration at `index`. */
-void group_cut(struct group *group, uint64_t now_ms, uint64_t index, uint64_t config_index,
-               struct slice config, unsigned trailing);
+void group_compact_log(struct group *group, uint64_t now_ms, uint64_t index, uint64_t config_index,
+                       struct slice config, unsigned trailing);
 
 /* Offers a received snapshot to Raft, and returns false if it is not needed. Otherwise the caller
  * must replace the state machine and call group_install(). No entries are accepted in between. */
@@ -270,8 +272,8 @@ void group_install(struct group *group);
 enum group_role group_role(const struct group *group);
 uint64_t group_leader(const struct group *group); /* node id, 0 when unknown */
 uint64_t group_term(const struct group *group);
-uint64_t group_commit(const struct group *group);
-uint64_t group_last(const struct group *group);
+uint64_t group_commit_index(const struct group *group);
+uint64_t group_last_index(const struct group *group);
 struct log_position group_last_position(const struct group *group);
 /* Whether this replica would vote for a candidate whose log is recent enough. */
 bool group_grants_votes(const struct group *group);
@@ -281,14 +283,14 @@ bool group_is_transferring(const struct group *group);
 uint64_t group_successor(const struct group *group, uint64_t now_ms);
 bool group_is_installing(const struct group *group);
 /* Index up to which `node` is known to hold this leader's log; 0 when unknown or not leader. */
-uint64_t group_match(const struct group *group, uint64_t node);
+uint64_t group_match_index(const struct group *group, uint64_t node);
 /* Whether the follower responds to this leader and lags by less than an election timeout. */
 bool group_is_caught_up(const struct group *group, uint64_t node, uint64_t now_ms);
 /* Whether this leader and the voters that are caught up form a quorum. */
 bool group_quorum_is_caught_up(const struct group *group, uint64_t now_ms);
 /* Returns the lowest match index among followers that have replied recently. Returns UINT64_MAX if
  * there is none or this node is not the leader. */
-uint64_t group_held_by_followers(const struct group *group);
+uint64_t group_min_follower_match(const struct group *group);
 /* Whether this follower has heard from no leader for two election timeouts. */
 bool group_leader_is_silent(const struct group *group, uint64_t now_ms);
 /* A bound on a replica's staleness. */

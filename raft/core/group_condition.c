@@ -54,7 +54,7 @@ static void transfer_to_healthier(struct group *group) {
     }
 }
 
-void group_yield(struct group *group, bool has_timed_out) {
+void group_yield_to_healthier(struct group *group, bool has_timed_out) {
     uint64_t since_ms =
         group->contact_ms > group->had_leader_ms ? group->contact_ms : group->had_leader_ms;
     if (group_role(group) == GROUP_LEADER) {
@@ -68,8 +68,8 @@ void group_yield(struct group *group, bool has_timed_out) {
     }
 }
 
-void group_overhear(struct group *group, uint64_t now_ms, uint64_t from,
-                    const struct peer_message *message) {
+void group_observe_leader(struct group *group, uint64_t now_ms, uint64_t from,
+                          const struct peer_message *message) {
     struct raft_wire wire;
     if (group_awaits_rebuild(group) && message->type == PEER_MESSAGE_APPEND &&
         raft_wire_decode(message->type, message->header, &wire) &&
@@ -82,7 +82,7 @@ void group_overhear(struct group *group, uint64_t now_ms, uint64_t from,
 struct group_leadership group_leadership(const struct group *group, uint64_t now_ms) {
     if (group->started) {
         return (struct group_leadership){group_leader(group), group_term(group),
-                                         group_commit(group)};
+                                         group_commit_index(group)};
     }
     struct group_leadership known = group->overheard;
     known.leader = group_leader_is_silent(group, now_ms) ? 0 : known.leader;

@@ -76,7 +76,7 @@ struct group_peer {
     } round;
     enum group_condition condition;
     struct group_clock clock; /* the peer's last reported clock */
-    uint64_t clock_noted_ms;  /* when `clock` arrived; 0 once group_take() has returned it */
+    uint64_t clock_noted_ms;  /* when `clock` arrived; 0 once group_take_event() has returned it */
 };
 
 /* A pending log write of entries. */
@@ -94,13 +94,13 @@ struct group_vote_write {
 };
 
 /* Messages that wait for a term or vote to become durable. */
-struct group_held {
+struct group_held_message {
     struct list_node link;
     struct raft_message message;
 };
 
-/* Pending events for group_take(), other than clock reports. */
-struct group_due {
+/* Pending events for group_take_event(), other than clock reports. */
+struct group_pending_events {
     bool role;
     bool commit;
     bool reads;
@@ -113,12 +113,12 @@ struct group {
     struct raft raft;
     bool started;
     bool joining; /* must not campaign; see group_begin_joining() */
-    bool knows_present;
-    bool refilling; /* must not campaign; see group_vacate() */
+    bool is_config_current;
+    bool refilling; /* must not campaign; see group_discard_log() */
     bool stopping;  /* see group_prepare_stop() */
     bool stepping;  /* raft_step() is not re-entrant */
     uint64_t now_ms;
-    uint64_t heard_until_ms; /* see group_heard_until() */
+    uint64_t heard_until_ms; /* see group_set_received_until() */
 
     /* The input entries of the current step. libraft's update points into this array. */
     struct raft_entry *step_entries;
@@ -132,11 +132,11 @@ struct group {
     unsigned n_peers;
 
     struct read_index reads;
-    uint64_t reads_sent_ms; /* when the last probes were sent */
-    bool reads_asked_all;   /* they went to all voters instead of only a quorum */
+    uint64_t reads_sent_ms;     /* when the last probes were sent */
+    bool has_probed_all_voters; /* they went to all voters instead of only a quorum */
 
     uint64_t commit_seen;       /* configurations up to this index were reported to libraft */
-    uint64_t campaign_until_ms; /* see group_stand_first() */
+    uint64_t campaign_until_ms; /* see group_campaign_at_start() */
     uint64_t campaign_again_ms;
     bool fast_election;      /* the election timeout is lowered */
     unsigned lost_elections; /* elections lost with the shortened timeout */
@@ -168,11 +168,11 @@ struct group {
     struct raft_snapshot_metadata install;
     struct log_request install_request;
 
-    struct group_due due;
+    struct group_pending_events due;
 };
 
 static inline void group_mark_dirty(const struct group *group) {
-    shard_set_add(group->options.stirred, group->options.number);
+    shard_set_add(group->options.active_groups, group->options.number);
 }
 
 static inline bool group_may_campaign(const struct group *group) {
@@ -180,10 +180,10 @@ static inline bool group_may_campaign(const struct group *group) {
 }
 
 /* Counts entries of this size as written, unless the log or the disk is full. */
-static inline bool group_claim_room(const struct group *group, uint64_t bytes) {
+static inline bool group_reserve_space(const struct group *group, uint64_t bytes) {
     const struct group_port *port = &group->options.port;
     return log_has_space(group->options.log) &&
-           (port->claim_room == NULL || port->claim_room(port->data, bytes));
+           (port->reserve_disk_space == NULL || port->reserve_disk_space(port->data, bytes));
 }
 
 /* group.c */
@@ -210,15 +210,15 @@ void group_note_refilled(struct group *group);
 
 /* group_condition.c */
 /* Skips an election timeout, or starts a transfer, in favor of healthier replicas. */
-void group_yield(struct group *group, bool has_timed_out);
-void group_overhear(struct group *group, uint64_t now_ms, uint64_t from,
-                    const struct peer_message *message);
+void group_yield_to_healthier(struct group *group, bool has_timed_out);
+void group_observe_leader(struct group *group, uint64_t now_ms, uint64_t from,
+                          const struct peer_message *message);
 
 /* group_state.c */
 /* Returns the last time at which a quorum was known to follow this leader, or 0 if there is none in
  * this term. It uses the send times of the acknowledged messages, not the arrival times of the
  * replies. */
-uint64_t group_majority_followed_ms(const struct group *group);
+uint64_t group_quorum_acked_ms(const struct group *group);
 
 /* group_config.c */
 /* Decodes into *config, which the caller must close or pass to libraft. On failure, returns false
@@ -237,7 +237,7 @@ bool group_has_open_clock(const struct group *group);
 void group_note_snapshot_needed(struct group *group, uint64_t to);
 void group_send_wire(struct group *group, uint64_t to, struct raft_wire *wire);
 /* Sends queued entries while the transport's queues have space. */
-void group_pump(struct group *group);
+void group_send_queued_entries(struct group *group);
 void group_forget_sends(struct group *group);
 void group_forget_peer(struct group_peer *peer);
 /* Sends newly proposed entries to followers for which libraft would wait until the next

@@ -102,8 +102,8 @@ static bool is_maintenance(const struct group_port *port, const struct raft_wire
 
 /* Reserves disk space for the entries and their effect on the state machine. Maintenance entries
  * need only log space. A new leader must commit such entries before it can even reject requests. */
-static bool claim_room(const struct group *group, const struct raft_wire *wire,
-                       const struct peer_message *message) {
+static bool reserve_disk_space(const struct group *group, const struct raft_wire *wire,
+                               const struct peer_message *message) {
     const struct group_port *port = &group->options.port;
     uint64_t bytes = 0;
     for (unsigned i = 0; i < message->n_attachments; i++) {
@@ -113,7 +113,7 @@ static bool claim_room(const struct group *group, const struct raft_wire *wire,
     /* The leader accepts no more writes, but it cannot serve reads after an election unless the
      * entries that it already has commit. */
     bool is_needed = (wire->sender_flags & RAFT_SENDER_NEEDS_FULL_VOTER) != 0;
-    if (group_claim_room(group, bytes) || (is_needed && log_has_space(log))) {
+    if (group_reserve_space(group, bytes) || (is_needed && log_has_space(log))) {
         return true;
     }
     return is_maintenance(port, wire, message) && log_has_space_for(log, bytes);
@@ -153,14 +153,14 @@ static unsigned admit_entries(struct group *group, const struct raft_wire *wire,
                               uint64_t *prev_term) {
     unsigned n = wire->append.n;
     /* A leader with a lower commit index may need this follower before it can offer a snapshot. */
-    if (n > 0 && group->declines_entries && wire->append.commit >= group_commit(group)) {
+    if (n > 0 && group->declines_entries && wire->append.commit >= group_commit_index(group)) {
         /* An anchor within the log is kept, because a rebuild needs the commit index to advance. */
-        if (*prev_index > group_last(group) || is_truncated(group, *prev_index)) {
+        if (*prev_index > group_last_index(group) || is_truncated(group, *prev_index)) {
             anchor_at_committed(group, prev_index, prev_term);
         }
         return 0;
     }
-    if ((n > 0 && !claim_room(group, wire, message)) || is_truncated(group, *prev_index)) {
+    if ((n > 0 && !reserve_disk_space(group, wire, message)) || is_truncated(group, *prev_index)) {
         anchor_at_committed(group, prev_index, prev_term);
         return 0;
     }
@@ -239,7 +239,7 @@ static unsigned count_other_holders(const struct group *group, uint64_t node, ui
     *n_voters = group_voters(group, voters);
     for (unsigned i = 0; i < *n_voters; i++) {
         bool is_self = voters[i] == group->options.self;
-        uint64_t held = is_self ? group_last(group) : group_match(group, voters[i]);
+        uint64_t held = is_self ? group_last_index(group) : group_match_index(group, voters[i]);
         n += voters[i] != node && held >= index ? 1 : 0;
     }
     return n;
@@ -264,10 +264,11 @@ static bool has_lost_entries(const struct group *group, const struct group_peer 
 
 /* Detects a follower that discarded its log because it learned of its removal only after it had
  * been added again. All entries that it discarded are committed. */
-static bool has_vacated(const struct group *group, uint64_t node, const struct raft_wire *wire) {
+static bool has_discarded_log(const struct group *group, uint64_t node,
+                              const struct raft_wire *wire) {
     return (wire->sender_flags & RAFT_SENDER_REFILLS) != 0 &&
            wire->term == raft_current_term(&group->raft) && wire->append_result.rejected > 0 &&
-           wire->append_result.last_index < group_match(group, node);
+           wire->append_result.last_index < group_match_index(group, node);
 }
 
 /* Steps down by simulating a reply from a higher term. */
@@ -313,10 +314,10 @@ static void receive_append_result(struct group *group, struct raft_message *mess
         peer->condition = (wire->sender_flags & RAFT_SENDER_HALTED) != 0    ? GROUP_HALTED
                           : (wire->sender_flags & RAFT_SENDER_CORRUPT) != 0 ? GROUP_CORRUPT
                                                                             : GROUP_HEALTHY;
-        peer->role =
-            (wire->sender_flags & RAFT_SENDER_READER) != 0 ? GROUP_PEER_READS : GROUP_PEER_VOTES;
+        peer->role = (wire->sender_flags & RAFT_SENDER_READ_REPLICA) != 0 ? GROUP_PEER_READ_REPLICA
+                                                                          : GROUP_PEER_MAY_VOTE;
     }
-    if (has_vacated(group, message->server_id, wire)) {
+    if (has_discarded_log(group, message->server_id, wire)) {
         group_note_snapshot_needed(group, message->server_id);
         return;
     }
@@ -324,7 +325,7 @@ static void receive_append_result(struct group *group, struct raft_message *mess
         repair_follower(group, peer, message);
         return;
     }
-    uint64_t match_before = group_match(group, message->server_id);
+    uint64_t match_before = group_match_index(group, message->server_id);
     bool leads = libraft_state(&group->raft) == RAFT_LEADER;
     bool transferring = leads && libraft_transfers_to(&group->raft, message->server_id);
     message->type = RAFT_APPEND_ENTRIES_RESULT;
@@ -350,7 +351,7 @@ static void receive_append_result(struct group *group, struct raft_message *mess
         wire->term != raft_current_term(&group->raft)) {
         return;
     }
-    uint64_t match = group_match(group, message->server_id);
+    uint64_t match = group_match_index(group, message->server_id);
     measure_lag(group, peer, wire->term, match);
     peer->heard_ms = group->now_ms;
     peer->heard_sent_ms = wire->append_result.sent_ms;
@@ -362,7 +363,7 @@ static void receive_append_result(struct group *group, struct raft_message *mess
     } else if (match > match_before) {
         peer->entries_sent_ms = group->now_ms;
     }
-    if (transferring && match > match_before && match == group_last(group)) {
+    if (transferring && match > match_before && match == group_last_index(group)) {
         group_send_timeout_now(group, message->server_id);
     }
 }
@@ -371,11 +372,12 @@ static void receive_append_result(struct group *group, struct raft_message *mess
  * because only the candidate may have the entry that promoted it. libraft refuses unless this node
  * is a voter, and uses the configuration for nothing else here, so a temporary one is substituted.
  * libraft also never times out a non-voter's leader. A node with no configuration does not vote,
- * except with group_options.votes_blank. */
+ * except with group_options.may_vote_when_empty. */
 static void deliver_to_voter(struct group *group, struct raft_message *message) {
-    bool votes_blank = group->options.votes_blank && group->options.floor.index == 0;
+    bool may_vote_when_empty =
+        group->options.may_vote_when_empty && group->options.floor.index == 0;
     if (is_voter(group, group->options.self) ||
-        (libraft_configuration(&group->raft)->n == 0 && !votes_blank) ||
+        (libraft_configuration(&group->raft)->n == 0 && !may_vote_when_empty) ||
         libraft_state(&group->raft) != RAFT_FOLLOWER) {
         deliver(group, message);
         return;
@@ -548,7 +550,7 @@ bool group_receive(struct group *group, uint64_t now_ms, uint64_t from,
     struct raft_wire wire;
     bool counts = group->started && is_accepted(group, from, message->type);
     if (!counts || !raft_wire_decode(message->type, message->header, &wire)) {
-        group_overhear(group, now_ms, from, message);
+        group_observe_leader(group, now_ms, from, message);
         peer_message_release(message);
         return !counts;
     }

@@ -10,7 +10,7 @@ enum { USUAL_HEADER_SIZE = 128 };
 static uint8_t sender_flags(const struct group *group, uint8_t kind) {
     const struct group_port *port = &group->options.port;
     unsigned flags = port->disk_low(port->data, group->options.number) ? RAFT_SENDER_DISK_LOW : 0;
-    if (kind == PEER_MESSAGE_APPEND_RESULT && !group_claim_room(group, 0)) {
+    if (kind == PEER_MESSAGE_APPEND_RESULT && !group_reserve_space(group, 0)) {
         flags |= RAFT_SENDER_DISK_FULL;
     }
     if (kind == PEER_MESSAGE_APPEND && group_needs_full_voter(group)) {
@@ -19,7 +19,7 @@ static uint8_t sender_flags(const struct group *group, uint8_t kind) {
     flags |= group->stopping ? RAFT_SENDER_STOPPING : 0;
     flags |= group_may_campaign(group) ? 0 : RAFT_SENDER_JOINING;
     flags |= group->refilling ? RAFT_SENDER_REFILLS : 0;
-    flags |= group->options.reads_only ? RAFT_SENDER_READER : 0;
+    flags |= group->options.reads_only ? RAFT_SENDER_READ_REPLICA : 0;
     flags |= group->condition != GROUP_HEALTHY ? RAFT_SENDER_CORRUPT | RAFT_SENDER_JOINING : 0;
     flags |= group->condition == GROUP_HALTED ? RAFT_SENDER_HALTED : 0;
     return (uint8_t)flags;
@@ -76,7 +76,7 @@ bool group_has_open_clock(const struct group *group) {
  * A deposed leader does not see its successor's commits, so its followers must not consider their
  * data fresh. */
 static uint64_t freshness_bound_ms(const struct group_peer *peer) {
-    uint64_t followed_ms = group_majority_followed_ms(peer->group);
+    uint64_t followed_ms = group_quorum_acked_ms(peer->group);
     uint64_t silent_ms = peer->heard_ms > followed_ms ? peer->heard_ms - followed_ms : 0;
     bool is_known = followed_ms > 0 && peer->heard_sent_ms > silent_ms;
     return is_known ? peer->heard_sent_ms - silent_ms : 0;
@@ -301,7 +301,7 @@ static void pump_peer(struct group_peer *peer) {
     }
 }
 
-void group_pump(struct group *group) {
+void group_send_queued_entries(struct group *group) {
     for (unsigned i = 0; i < group->n_peers; i++) {
         pump_peer(&group->peers[i]);
     }
@@ -338,7 +338,7 @@ void group_send_to_idle_followers(struct group *group, uint64_t first, uint64_t 
     }
     for (unsigned i = 0; i < group->n_peers; i++) {
         struct group_peer *peer = &group->peers[i];
-        uint64_t match = group_match(group, peer->id);
+        uint64_t match = group_match_index(group, peer->id);
         bool heard =
             peer->heard_ms > 0 && group->now_ms < peer->heard_ms + group->options.election_ms;
         bool fits = first - 1 + n - match <= THRESHOLD(GROUP_INFLIGHT_ENTRIES);
@@ -366,7 +366,7 @@ static bool entries_are_in_flight(struct group *group, struct group_peer *peer) 
 
 static void send_heartbeat(struct group *group, struct group_peer *peer, uint64_t prev,
                            uint64_t prev_term) {
-    uint64_t match = group_match(group, peer->id);
+    uint64_t match = group_match_index(group, peer->id);
     uint64_t term = 0;
     enum log_entry_kind kind;
     if (match > 0 && match < prev && entries_are_in_flight(group, peer) &&
@@ -395,7 +395,7 @@ uint64_t group_announce_commit(struct group *group, uint64_t next_ms) {
     uint64_t commit = raft_commit_index(&group->raft);
     for (unsigned i = 0; i < group->n_peers; i++) {
         struct group_peer *peer = &group->peers[i];
-        uint64_t match = group_match(group, peer->id);
+        uint64_t match = group_match_index(group, peer->id);
         uint64_t follower_commit = match < commit ? match : commit;
         uint64_t term = 0;
         enum log_entry_kind kind;
@@ -462,7 +462,7 @@ static void send_timeout_now(struct group *group, uint64_t to,
                              const struct raft_timeout_now *args) {
     if (libraft_state(&group->raft) != RAFT_LEADER ||
         args->term != raft_current_term(&group->raft) ||
-        group_match(group, to) < group_last(group)) {
+        group_match_index(group, to) < group_last_index(group)) {
         return;
     }
     group_expect_successor(group, to, args->term + 1);
@@ -476,7 +476,7 @@ void group_send_timeout_now(struct group *group, uint64_t to) {
     struct raft_timeout_now args = {.term = raft_current_term(&group->raft)};
     enum log_entry_kind kind;
     uint64_t term = 0;
-    args.last_log_index = group_last(group);
+    args.last_log_index = group_last_index(group);
     if (log_lookup(group->options.log, group->options.number, args.last_log_index, &term, &kind)) {
         args.last_log_term = term;
         send_timeout_now(group, to, &args);

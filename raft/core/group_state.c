@@ -33,11 +33,11 @@ uint64_t group_term(const struct group *group) {
     return raft_current_term(&group->raft);
 }
 
-uint64_t group_commit(const struct group *group) {
+uint64_t group_commit_index(const struct group *group) {
     return raft_commit_index(&group->raft);
 }
 
-uint64_t group_last(const struct group *group) {
+uint64_t group_last_index(const struct group *group) {
     return log_state(group->options.log, group->options.number).last;
 }
 
@@ -64,7 +64,7 @@ bool group_is_installing(const struct group *group) {
     return group->installing;
 }
 
-uint64_t group_match(const struct group *group, uint64_t node) {
+uint64_t group_match_index(const struct group *group, uint64_t node) {
     raft_index index = 0;
     return raft_match_index(&group->raft, node, &index) == 0 ? index : 0;
 }
@@ -78,7 +78,7 @@ bool group_is_caught_up(const struct group *group, uint64_t node, uint64_t now_m
     for (unsigned i = 0; i < group->n_peers; i++) {
         const struct group_peer *peer = &group->peers[i];
         if (peer->id == node) {
-            return group_match(group, node) > 0 && peer->round.term == group_term(group) &&
+            return group_match_index(group, node) > 0 && peer->round.term == group_term(group) &&
                    peer->round.previous_ms < limit_ms && now_ms < peer->round.began_ms + limit_ms;
         }
     }
@@ -96,12 +96,12 @@ bool group_quorum_is_caught_up(const struct group *group, uint64_t now_ms) {
     return quorum_is_reached(caught_up, n);
 }
 
-uint64_t group_held_by_followers(const struct group *group) {
+uint64_t group_min_follower_match(const struct group *group) {
     uint64_t held = UINT64_MAX;
     uint64_t patience_ms = (uint64_t)GROUP_RETENTION_TIMEOUTS * group->options.election_ms;
     for (unsigned i = 0; i < group->n_peers && group_role(group) == GROUP_LEADER; i++) {
         const struct group_peer *peer = &group->peers[i];
-        uint64_t match = group_match(group, peer->id);
+        uint64_t match = group_match_index(group, peer->id);
         if (match > 0 && match < held && peer->heard_ms > 0 &&
             group->now_ms < peer->heard_ms + patience_ms) {
             held = match;
@@ -110,7 +110,7 @@ uint64_t group_held_by_followers(const struct group *group) {
     return held;
 }
 
-uint64_t group_majority_followed_ms(const struct group *group) {
+uint64_t group_quorum_acked_ms(const struct group *group) {
     uint64_t voters[LIMIT_NODES];
     uint64_t heard[LIMIT_NODES]; /* newest first */
     unsigned n = group_voters(group, voters);
@@ -131,7 +131,7 @@ uint64_t group_majority_followed_ms(const struct group *group) {
 bool group_contact(const struct group *group, struct group_contact *contact) {
     switch (group_role(group)) {
     case GROUP_LEADER:
-        contact->at_ms = group_majority_followed_ms(group);
+        contact->at_ms = group_quorum_acked_ms(group);
         contact->commit = raft_commit_index(&group->raft);
         return contact->at_ms > 0;
     case GROUP_FOLLOWER:
@@ -212,7 +212,8 @@ uint64_t group_elections(const struct group *group) {
 }
 
 bool group_grants_votes(const struct group *group) {
-    bool votes_blank = group->options.votes_blank && group->options.floor.index == 0;
+    bool may_vote_when_empty =
+        group->options.may_vote_when_empty && group->options.floor.index == 0;
     return group->started && !group->options.reads_only &&
-           (libraft_configuration(&group->raft)->n > 0 || votes_blank);
+           (libraft_configuration(&group->raft)->n > 0 || may_vote_when_empty);
 }

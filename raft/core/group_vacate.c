@@ -1,4 +1,4 @@
-/* Discards a replica's log and tracks its refilling; see group_vacate(). */
+/* Discards a replica's log and tracks its refilling; see group_discard_log(). */
 #include "base/assert.h"
 #include "raft/core/group_internal.h"
 
@@ -24,7 +24,7 @@ static bool waits_for_log(const struct group *group) {
     return group->installing || group->votes_pending > 0 || !list_empty(&group->persists);
 }
 
-bool group_may_vacate(const struct group *group, struct log_position floor) {
+bool group_may_discard_log(const struct group *group, struct log_position floor) {
     return (group->started || group_awaits_rebuild(group)) && group_role(group) != GROUP_LEADER &&
            !waits_for_log(group) && !log_position_is_before(floor, group_last_position(group)) &&
            !log_position_is_before(floor, group->options.floor);
@@ -42,8 +42,9 @@ bool group_reset(struct group *group) {
     return true;
 }
 
-void group_vacate(struct group *group, struct log_position floor, struct log_request *request) {
-    ASSERT(group_may_vacate(group, floor) && list_empty(&group->held));
+void group_discard_log(struct group *group, struct log_position floor,
+                       struct log_request *request) {
+    ASSERT(group_may_discard_log(group, floor) && list_empty(&group->held));
     struct group_options options = group->options;
     bool joining = group->joining;
     uint64_t elections = group->elections;
@@ -71,7 +72,7 @@ bool group_has_floor(const struct group *group, uint64_t covered) {
 
 void group_note_refilled(struct group *group) {
     if (group->refilling && !group->installing &&
-        libraft_stored(&group->raft) >= group->options.floor.index &&
+        libraft_durable_index(&group->raft) >= group->options.floor.index &&
         group_has_floor(group, libraft_snapshot_index(&group->raft))) {
         group->refilling = false;
     }

@@ -24,7 +24,7 @@ bool libraft_confirm_configuration(struct raft *raft, uint64_t index,
     return true;
 }
 
-uint64_t libraft_stored(const struct raft *raft) {
+uint64_t libraft_durable_index(const struct raft *raft) {
     return raft->last_stored;
 }
 

@@ -29,7 +29,7 @@ bool libraft_confirm_configuration(struct raft *raft, uint64_t index,
                                    const struct raft_configuration *config);
 
 /* Returns the last index that libraft knows to be durable locally. */
-uint64_t libraft_stored(const struct raft *raft);
+uint64_t libraft_durable_index(const struct raft *raft);
 /* Return the last snapshot's index and term, and the last truncated index. Each is 0 if there is
  * none. */
 uint64_t libraft_snapshot_index(const struct raft *raft);

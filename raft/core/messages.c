@@ -23,7 +23,7 @@ static void encode_append(struct buffer *out, const struct raft_wire *wire) {
     }
 }
 
-static uint8_t bits(bool first, bool second) {
+static uint8_t pack_two_flags(bool first, bool second) {
     return (uint8_t)((first ? BIT_1 : 0) | (second ? BIT_2 : 0));
 }
 
@@ -44,10 +44,10 @@ void raft_wire_encode(struct buffer *out, const struct raft_wire *wire) {
         buffer_put_u64(out, wire->vote.candidate);
         buffer_put_u64(out, wire->vote.last_index);
         buffer_put_u64(out, wire->vote.last_term);
-        buffer_put_u8(out, bits(wire->vote.disrupt, wire->vote.pre_vote));
+        buffer_put_u8(out, pack_two_flags(wire->vote.disrupt, wire->vote.pre_vote));
         return;
     case PEER_MESSAGE_VOTE_RESULT:
-        buffer_put_u8(out, bits(wire->vote_result.granted, wire->vote_result.pre_vote));
+        buffer_put_u8(out, pack_two_flags(wire->vote_result.granted, wire->vote_result.pre_vote));
         return;
     case PEER_MESSAGE_TIMEOUT_NOW:
         buffer_put_u64(out, wire->timeout_now.last_index);
@@ -60,7 +60,8 @@ void raft_wire_encode(struct buffer *out, const struct raft_wire *wire) {
         buffer_put_u64(out, wire->probe_ack.round);
         buffer_put_u64(out, wire->probe_ack.time_ms);
         buffer_put_u64(out, wire->probe_ack.wall_ms);
-        buffer_put_u8(out, bits(wire->probe_ack.anchored, wire->probe_ack.host_wall_ms != 0));
+        buffer_put_u8(out,
+                      pack_two_flags(wire->probe_ack.anchored, wire->probe_ack.host_wall_ms != 0));
         if (wire->probe_ack.host_wall_ms != 0) {
             buffer_put_u64(out, wire->probe_ack.host_wall_ms);
         }

@@ -37,11 +37,11 @@ enum raft_message_kind {
 };
 
 enum raft_sender_flags {
-    RAFT_SENDER_DISK_LOW = 1, /* the sender refuses new entries: its disk is nearly full */
-    RAFT_SENDER_JOINING = 2,  /* it cannot campaign, so it must not be promoted yet */
-    RAFT_SENDER_READER = 4,   /* a read replica; also sets JOINING for older releases */
-    RAFT_SENDER_REFILLS = 8,  /* it discarded its log, including acknowledged entries */
-    RAFT_SENDER_CORRUPT = 16, /* see enum group_condition; older releases ignore these flags */
+    RAFT_SENDER_DISK_LOW = 1,     /* the sender refuses new entries: its disk is nearly full */
+    RAFT_SENDER_JOINING = 2,      /* it cannot campaign, so it must not be promoted yet */
+    RAFT_SENDER_READ_REPLICA = 4, /* a read replica; also sets JOINING for older releases */
+    RAFT_SENDER_REFILLS = 8,      /* it discarded its log, including acknowledged entries */
+    RAFT_SENDER_CORRUPT = 16,     /* see enum group_condition; older releases ignore these flags */
     RAFT_SENDER_HALTED = 32,
     RAFT_SENDER_STOPPING = 64, /* it must not be given the leadership */
     /* The last bit depends on the message. */

@@ -57,8 +57,8 @@ static void note_ack(struct read_index *reads, uint64_t node, uint64_t round) {
     }
 }
 
-bool read_index_is_first(const struct read_index *reads, uint64_t node, const uint64_t *voters,
-                         unsigned n_voters, uint64_t self) {
+bool read_index_is_probed_first(const struct read_index *reads, uint64_t node,
+                                const uint64_t *voters, unsigned n_voters, uint64_t self) {
     uint64_t round = acked_round(reads, node);
     unsigned before = 0;
     for (unsigned i = 0; i < n_voters; i++) {

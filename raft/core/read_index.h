@@ -40,8 +40,8 @@ bool read_index_start(struct read_index *reads);
 
 /* Returns true if `node` is probed first. These are the voters that answered the most recent
  * rounds, and that form a quorum with the leader. */
-bool read_index_is_first(const struct read_index *reads, uint64_t node, const uint64_t *voters,
-                         unsigned n_voters, uint64_t self);
+bool read_index_is_probed_first(const struct read_index *reads, uint64_t node,
+                                const uint64_t *voters, unsigned n_voters, uint64_t self);
 
 /* Returns true while a round is unconfirmed, so that its probes may need to be resent. */
 bool read_index_is_waiting(const struct read_index *reads);

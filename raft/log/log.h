@@ -122,26 +122,27 @@ void log_reset(struct log *log, unsigned group, uint64_t index, uint64_t term,
 /* Truncates the group's log up to and including `index`. The truncation is persisted lazily, so a
  * crash may undo it, but later entries are never lost. Segments that no group needs are removed or
  * recycled. */
-void log_cut(struct log *log, unsigned group, uint64_t index);
+void log_truncate_prefix(struct log *log, unsigned group, uint64_t index);
 
 /* Runs the available completions. Called at the end of a loop iteration, so that the messages they
  * produce are sent in the same iteration. */
-void log_collect(struct log *log);
+void log_run_completions(struct log *log);
 
 /* Submits the pending requests to the log thread. Called once at the end of each loop iteration, so
  * that they share one sync. Requests of several iterations accumulate while a sync is in
  * progress. */
-void log_kick(struct log *log);
+void log_submit_pending(struct log *log);
 
 /* Returns a cached entry with a new payload reference, or false on a cache miss. Never reads the
  * disk. LOG_ENTRY_CHANGE entries are always cached. */
 bool log_cached(const struct log *log, unsigned group, uint64_t index, struct log_entry *entry);
 
-/* log_expect() declares that the entries of `group` at and after `index` will be read soon. They
- * stay cached until the cache exceeds its size by LOG_AHEAD_SIZE. Otherwise a few large concurrent
- * writes would evict each other and be read back from disk to be applied and replicated. */
+/* log_keep_cached_from() declares that the entries of `group` at and after `index` will be read
+ * soon. They stay cached until the cache exceeds its size by LOG_AHEAD_SIZE. Otherwise a few large
+ * concurrent writes would evict each other and be read back from disk to be applied and replicated.
+ */
 #define LOG_AHEAD_SIZE (112 * MIB)
-void log_expect(struct log *log, unsigned group, uint64_t index);
+void log_keep_cached_from(struct log *log, unsigned group, uint64_t index);
 
 /* Reads entries [first, first + n) in the background. The result has at most `max_bytes` of
  * payload, but at least one entry. `done` runs on the event loop and takes ownership of the payload
@@ -164,7 +165,7 @@ bool log_has_space_for(const struct log *log, uint64_t bytes);
 
 /* Declares that the disk is nearly full. The log then keeps only one spare file, and relocates the
  * remaining entries of mostly unused segments as early as possible. */
-void log_set_short_of_room(struct log *log, bool is_short);
+void log_set_disk_low(struct log *log, bool is_short);
 
 /* Declares that some group cannot truncate its entries for a long time. The log then relocates them
  * even out of full segments, so that they do not retain all later segments. */

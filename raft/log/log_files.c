@@ -13,7 +13,7 @@
 #include "raft/log/log_newest.h"
 
 static bool unfinished_path(char path[PATH_MAX], const char *dir, const char *name) {
-    char unfinished[LOG_SPARE_NAME + 4];
+    char unfinished[LOG_SPARE_NAME_SIZE + 4];
     snprintf(unfinished, sizeof unfinished, "%s.tmp", name);
     return log_path(path, dir, unfinished);
 }
@@ -113,7 +113,7 @@ int log_file_prepare(const char *dir, const char *name, uint64_t size, bool fill
 
 int log_file_activate(const struct log_files *files, const struct log_spare *spare, uint64_t number,
                       uint64_t base_sequence, uint64_t size) {
-    char name[LOG_SEGMENT_NAME];
+    char name[LOG_SEGMENT_NAME_SIZE];
     char from[PATH_MAX];
     char to[PATH_MAX];
     log_segment_name(number, name);
@@ -142,8 +142,8 @@ int log_file_activate(const struct log_files *files, const struct log_spare *spa
     return result == 0 ? log_newest_store(files, number) : result;
 }
 
-void log_spare_name(uint32_t number, char name[LOG_SPARE_NAME]) {
-    snprintf(name, LOG_SPARE_NAME, "spare-%08" PRIx32, number);
+void log_spare_name(uint32_t number, char name[LOG_SPARE_NAME_SIZE]) {
+    snprintf(name, LOG_SPARE_NAME_SIZE, "spare-%08" PRIx32, number);
 }
 
 bool log_spare_name_parse(const char *name, uint32_t *number) {
@@ -178,7 +178,7 @@ static int recycle(const struct log_files *files, const char *path, struct log_s
 }
 
 int log_file_retire(const struct log_files *files, uint64_t number, struct log_spare *spare) {
-    char name[LOG_SEGMENT_NAME];
+    char name[LOG_SEGMENT_NAME_SIZE];
     char path[PATH_MAX];
     log_segment_name(number, name);
     if (!log_path(path, files->dir, name)) {

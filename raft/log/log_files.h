@@ -12,12 +12,12 @@
 
 #include "raft/log/log_format.h"
 
-enum { LOG_SPARE_NAME = 32, LOG_FILL_STEP = 1 << 20 };
+enum { LOG_SPARE_NAME_SIZE = 32, LOG_FILL_STEP = 1 << 20 };
 
 /* A preallocated file named "spare-N" that can become a segment. Its content is arbitrary. */
 struct log_spare {
     int file;
-    char name[LOG_SPARE_NAME]; /* within the log's directory */
+    char name[LOG_SPARE_NAME_SIZE]; /* within the log's directory */
 };
 
 /* Creates the file `name` with `size` bytes, and writes zeros to it if `fill` is set. Returns its
@@ -39,5 +39,5 @@ int log_file_activate(const struct log_files *files, const struct log_spare *spa
  * retried. */
 int log_file_retire(const struct log_files *files, uint64_t number, struct log_spare *spare);
 /* Convert between a spare's number and its file name. */
-void log_spare_name(uint32_t number, char name[LOG_SPARE_NAME]);
+void log_spare_name(uint32_t number, char name[LOG_SPARE_NAME_SIZE]);
 bool log_spare_name_parse(const char *name, uint32_t *number);

@@ -11,7 +11,7 @@
 
 static const uint8_t magic[8] = {'I', 'K', 'V', 'S', 'E', 'G', '1', '\n'};
 
-enum { LAST_BIT = 0x80 };
+enum { LAST_IN_BATCH_BIT = 0x80 };
 
 void log_segment_header_encode(const struct log_segment_header *header, uint8_t *out) {
     memset(out, 0, LOG_BLOCK);
@@ -66,7 +66,7 @@ void log_record_encode(const struct log_record *record, uint32_t seed, uint64_t 
     ASSERT(offset % 8 == 0);
     bytes_put_u32(out + 4, record->payload_crc);
     bytes_put_u32(out + 8, record->size);
-    out[12] = (uint8_t)((unsigned)record->type | (record->last ? LAST_BIT : 0U));
+    out[12] = (uint8_t)((unsigned)record->type | (record->last ? LAST_IN_BATCH_BIT : 0U));
     out[13] = (uint8_t)record->kind;
     bytes_put_u16(out + 14, (uint16_t)record->group);
     bytes_put_u64(out + 16, record->sequence);
@@ -87,7 +87,7 @@ static bool record_is_sane(const struct log_record *record) {
         return record->size < 2 * LOG_BLOCK && record->kind == 0;
     case LOG_RECORD_VOTE:
     case LOG_RECORD_RESET:
-    case LOG_RECORD_CUT:
+    case LOG_RECORD_TRUNCATE_PREFIX:
     case LOG_RECORD_SEAL:
         return record->size == 0 && record->kind == 0;
     }
@@ -105,8 +105,8 @@ bool log_record_decode_at(struct slice bytes, uint64_t offset, uint32_t seed,
     }
     record->payload_crc = bytes_get_u32(header + 4);
     record->size = bytes_get_u32(header + 8);
-    record->type = (enum log_record_type)(header[12] & ~LAST_BIT);
-    record->last = (header[12] & LAST_BIT) != 0;
+    record->type = (enum log_record_type)(header[12] & ~LAST_IN_BATCH_BIT);
+    record->last = (header[12] & LAST_IN_BATCH_BIT) != 0;
     record->kind = (enum log_entry_kind)header[13];
     record->group = bytes_get_u16(header + 14);
     record->sequence = bytes_get_u64(header + 16);
@@ -149,9 +149,9 @@ bool log_batch_find(struct slice segment, uint64_t offset, uint32_t seed, uint64
     return true;
 }
 
-struct log_remains log_remains_find(struct slice segment, uint64_t offset, uint32_t seed,
-                                    uint64_t sequence) {
-    struct log_remains remains = {.later = false};
+struct log_trailing_records log_find_trailing_records(struct slice segment, uint64_t offset,
+                                                      uint32_t seed, uint64_t sequence) {
+    struct log_trailing_records remains = {.later = false};
     ASSERT(offset % 8 == 0);
     if (segment.size < LOG_RECORD_HEADER) {
         return remains;
@@ -203,13 +203,13 @@ bool log_state_decode(struct slice payload, struct log_group_state *states, unsi
     return true;
 }
 
-void log_segment_name(uint64_t number, char name[LOG_SEGMENT_NAME]) {
-    int size = snprintf(name, LOG_SEGMENT_NAME, "%016" PRIx64 ".seg", number);
-    ASSERT(size == LOG_SEGMENT_NAME - 1);
+void log_segment_name(uint64_t number, char name[LOG_SEGMENT_NAME_SIZE]) {
+    int size = snprintf(name, LOG_SEGMENT_NAME_SIZE, "%016" PRIx64 ".seg", number);
+    ASSERT(size == LOG_SEGMENT_NAME_SIZE - 1);
 }
 
 bool log_segment_name_parse(const char *name, uint64_t *number) {
-    if (strlen(name) != LOG_SEGMENT_NAME - 1 || strcmp(name + 16, ".seg") != 0) {
+    if (strlen(name) != LOG_SEGMENT_NAME_SIZE - 1 || strcmp(name + 16, ".seg") != 0) {
         return false;
     }
     uint64_t value = 0;

@@ -50,14 +50,14 @@ enum {
 };
 
 enum log_record_type {
-    LOG_RECORD_ENTRY = 1,     /* appends an entry; discards entries at or after index */
-    LOG_RECORD_VOTE = 2,      /* term; index is the node voted for */
-    LOG_RECORD_RESET = 3,     /* the group's log continues after (index, term) */
-    LOG_RECORD_CUT = 4,       /* truncates the log up to (index, term) */
-    LOG_RECORD_STATE = 5,     /* state of every group; starts each segment */
-    LOG_RECORD_RELOCATED = 6, /* a copy of an entry from an older segment */
-    LOG_RECORD_PAD = 7,       /* fills space */
-    LOG_RECORD_SEAL = 8       /* proves that the previous batch was synced */
+    LOG_RECORD_ENTRY = 1,           /* appends an entry; discards entries at or after index */
+    LOG_RECORD_VOTE = 2,            /* term; index is the node voted for */
+    LOG_RECORD_RESET = 3,           /* the group's log continues after (index, term) */
+    LOG_RECORD_TRUNCATE_PREFIX = 4, /* truncates the log up to (index, term) */
+    LOG_RECORD_STATE = 5,           /* state of every group; starts each segment */
+    LOG_RECORD_RELOCATED = 6,       /* a copy of an entry from an older segment */
+    LOG_RECORD_PAD = 7,             /* fills space */
+    LOG_RECORD_SEAL = 8             /* proves that the previous batch was synced */
 };
 
 struct log_record {
@@ -118,27 +118,27 @@ bool log_batch_find(struct slice segment, uint64_t offset, uint32_t seed, uint64
                     uint64_t *end);
 
 /* Describes the records found after the last complete batch. */
-struct log_remains {
+struct log_trailing_records {
     bool later;            /* found a record of a batch later than `sequence` */
     uint64_t later_offset; /* offset of the first such record */
     bool same;             /* found a record of batch `sequence` itself */
 };
 
 /* Scans every aligned position from `offset` for records of batch `sequence` or later batches. */
-struct log_remains log_remains_find(struct slice segment, uint64_t offset, uint32_t seed,
-                                    uint64_t sequence);
+struct log_trailing_records log_find_trailing_records(struct slice segment, uint64_t offset,
+                                                      uint32_t seed, uint64_t sequence);
 
 /* Payload of a LOG_RECORD_STATE: n_groups times LOG_STATE_SIZE bytes. */
 void log_state_encode(const struct log_group_state *states, unsigned n_groups, uint8_t *out);
 bool log_state_decode(struct slice payload, struct log_group_state *states, unsigned n_groups);
 
 /* File name of a segment: 16 hexadecimal digits and ".seg". */
-enum { LOG_SEGMENT_NAME = 21 };
-void log_segment_name(uint64_t number, char name[LOG_SEGMENT_NAME]);
+enum { LOG_SEGMENT_NAME_SIZE = 21 };
+void log_segment_name(uint64_t number, char name[LOG_SEGMENT_NAME_SIZE]);
 bool log_segment_name_parse(const char *name, uint64_t *number);
 
 /* The common suffix of error messages about a corrupt log. */
-#define LOG_REBUILD                                                                                \
+#define LOG_REBUILD_ADVICE                                                                         \
     "acknowledged data may be lost, so this node cannot start: rebuild it from its peers "         \
     "(replace the node)"
 

@@ -12,7 +12,7 @@ static_assert(sizeof(struct log_index_entry) <= 32, "the promise of at most 32 b
 
 struct group {
     struct log_group_state state;
-    uint64_t expected; /* first index that will be read soon; see log_expect() */
+    uint64_t expected; /* first index that will be read soon; see log_keep_cached_from() */
     uint64_t bytes;    /* total record size of the durable entries */
     /* chunks[k] starts at entry (chunk_first + k) * CHUNK_ENTRIES. It is NULL until recovery finds
      * one of its entries. */
@@ -314,7 +314,7 @@ static void queue_pop(struct log_index *index) {
     index->queue_size--;
 }
 
-void log_index_expect(struct log_index *index, unsigned group, uint64_t i) {
+void log_index_keep_cached_from(struct log_index *index, unsigned group, uint64_t i) {
     group_of(index, group)->expected = i;
 }
 
@@ -405,7 +405,7 @@ void log_index_reset(struct log_index *index, unsigned group, uint64_t i, uint64
     group_trim(g);
 }
 
-static void cut_to(struct log_index *index, unsigned group, uint64_t i, uint64_t term) {
+static void truncate_prefix(struct log_index *index, unsigned group, uint64_t i, uint64_t term) {
     struct group *g = group_of(index, group);
     drop_range(index, group, g->state.first, i);
     g->state.first = i + 1;
@@ -413,11 +413,11 @@ static void cut_to(struct log_index *index, unsigned group, uint64_t i, uint64_t
     group_trim(g);
 }
 
-uint64_t log_index_cut(struct log_index *index, unsigned group, uint64_t i) {
+uint64_t log_index_truncate_prefix(struct log_index *index, unsigned group, uint64_t i) {
     const struct log_index_entry *entry = log_index_get(index, group, i);
     ASSERT(entry != NULL);
     uint64_t term = entry->term;
-    cut_to(index, group, i, term);
+    truncate_prefix(index, group, i, term);
     return term;
 }
 
@@ -529,11 +529,12 @@ bool log_index_replay_relocation(struct log_index *index, unsigned group, uint64
     return true;
 }
 
-bool log_index_replay_cut(struct log_index *index, unsigned group, uint64_t i, uint64_t term) {
+bool log_index_replay_truncation(struct log_index *index, unsigned group, uint64_t i,
+                                 uint64_t term) {
     if (!group_has(group_of(index, group), i)) {
         return false;
     }
-    cut_to(index, group, i, term);
+    truncate_prefix(index, group, i, term);
     return true;
 }
 
@@ -547,7 +548,7 @@ void log_index_pin_configuration(struct log_index *index, unsigned group, uint64
     index->cache_bytes += cache_cost(entry);
 }
 
-uint64_t log_index_unplaced(const struct log_index *index, unsigned group) {
+uint64_t log_index_first_missing(const struct log_index *index, unsigned group) {
     const struct group *g = group_of(index, group);
     for (uint64_t i = g->state.first; i <= g->state.last; i++) {
         const struct log_index_entry *entry = group_find(g, i);

@@ -58,11 +58,12 @@ void log_index_relocated(struct log_index *index, unsigned group, uint64_t i,
                          struct log_location from, struct log_location to);
 void log_index_reset(struct log_index *index, unsigned group, uint64_t i, uint64_t term);
 /* Discards the entries up to and including `i`, which must exist. Returns the term of entry `i`. */
-uint64_t log_index_cut(struct log_index *index, unsigned group, uint64_t i);
-/* See log_expect(). */
-void log_index_expect(struct log_index *index, unsigned group, uint64_t i);
+uint64_t log_index_truncate_prefix(struct log_index *index, unsigned group, uint64_t i);
+/* See log_keep_cached_from(). */
+void log_index_keep_cached_from(struct log_index *index, unsigned group, uint64_t i);
 /* Evicts payloads, oldest first, until the cache fits its limit. Configurations are never evicted.
- * Entries declared by log_expect() are evicted only if the excess is above LOG_AHEAD_SIZE. */
+ * Entries declared by log_keep_cached_from() are evicted only if the excess is above
+ * LOG_AHEAD_SIZE. */
 void log_index_evict(struct log_index *index);
 /* Returns the total record size of the group's durable entries. */
 uint64_t log_index_group_bytes(const struct log_index *index, unsigned group);
@@ -97,10 +98,11 @@ bool log_index_replay_relocation(struct log_index *index, unsigned group, uint64
                                  enum log_entry_kind kind, uint32_t size,
                                  struct log_location location);
 /* Replays a cut. False when it lies outside the log. */
-bool log_index_replay_cut(struct log_index *index, unsigned group, uint64_t i, uint64_t term);
+bool log_index_replay_truncation(struct log_index *index, unsigned group, uint64_t i,
+                                 uint64_t term);
 /* Caches the payload of a configuration entry (LOG_ENTRY_CHANGE) that was just replayed. Like an
  * appended configuration, it stays in memory as long as the entry is retained. */
 void log_index_pin_configuration(struct log_index *index, unsigned group, uint64_t i,
                                  struct slice bytes);
 /* Returns the index of the group's first entry that recovery has not found, or 0. */
-uint64_t log_index_unplaced(const struct log_index *index, unsigned group);
+uint64_t log_index_first_missing(const struct log_index *index, unsigned group);

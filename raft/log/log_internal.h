@@ -47,7 +47,7 @@ struct shared {
     unsigned n_spares;
     uint64_t free_bytes; /* bytes left in the current segment */
     struct log_writer_stats stats;
-    uint64_t starved_ns; /* when the log thread began to wait for disk space, or 0 */
+    uint64_t disk_full_since_ns; /* when the log thread began to wait for disk space, or 0 */
     bool exited;
 };
 
@@ -79,7 +79,7 @@ struct log {
     bool job_running;
     bool prepare_failed; /* preparing a spare failed, and none is left */
     bool is_stalled;     /* see log_set_stalled() */
-    bool is_disk_low;    /* see log_set_short_of_room() */
+    bool is_disk_low;    /* see log_set_disk_low() */
     bool starved;        /* the log thread waits for space, as last seen in `shared` */
     unsigned n_spares;   /* as last seen in `shared` */
     uint32_t next_spare;
@@ -98,8 +98,8 @@ struct log {
 
 /* log_uv.c */
 void log_push(struct log *log, struct log_op *op, bool urgent);
-/* Submits pending background operations without waiting for log_kick(). Does nothing if urgent
- * operations are pending too, so that those still share one sync. */
+/* Submits pending background operations without waiting for log_submit_pending(). Does nothing if
+ * urgent operations are pending too, so that those still share one sync. */
 void log_submit_background(struct log *log);
 void log_maybe_closed(struct log *log);
 
@@ -113,7 +113,7 @@ void log_segment_release(struct segment *segment);
 void log_segments_adopt(struct log *log, struct segment *segment);
 void log_segment_retired(struct log *log, uint64_t number);
 /* Retires unused segments, starts relocations, and keeps a spare file ready. */
-void log_service(struct log *log);
+void log_maintain_segments(struct log *log);
 
 /* log_reads_uv.c */
 bool log_relocation_is_due(const struct log *log);

@@ -24,7 +24,7 @@ void log_newest_encode(const struct log_newest *newest, uint8_t *out) {
 
 enum error_code log_newest_decode(struct slice bytes, struct log_newest *newest,
                                   struct error *error) {
-    if (bytes.size < LOG_NEWEST_SLOT || memcmp(bytes.data, magic, sizeof magic) != 0 ||
+    if (bytes.size < LOG_NEWEST_SLOT_SIZE || memcmp(bytes.data, magic, sizeof magic) != 0 ||
         bytes_get_u32(bytes.data + 28) != crc32c(0, bytes.data, 28)) {
         return error_set(error, ERROR_CORRUPT,
                          "the file that records the newest log segment is invalid");
@@ -99,7 +99,7 @@ enum error_code log_newest_load(const struct log_files *files, bool must_exist, 
     if (*number == 0 && must_exist) {
         return error_set(error, ERROR_CORRUPT,
                          "%s/%s, which names the newest log segment, is %s: that segment may be "
-                         "lost; " LOG_REBUILD,
+                         "lost; " LOG_REBUILD_ADVICE,
                          files->dir, file_name, file < 0 ? "missing" : "corrupt");
     }
     return ERROR_NONE;
@@ -107,7 +107,7 @@ enum error_code log_newest_load(const struct log_files *files, bool must_exist, 
 
 static int write_slot(const struct log_files *files, int file, uint64_t number) {
     const struct log_newest newest = {.number = number, .identity = files->identity};
-    uint8_t slot[LOG_NEWEST_SLOT];
+    uint8_t slot[LOG_NEWEST_SLOT_SIZE];
     log_newest_encode(&newest, slot);
     uint64_t offset = number % LOG_NEWEST_SLOTS * LOG_BLOCK;
     int result = fs_status(fs_write_at(file, offset, slice_make(slot, sizeof slot)));

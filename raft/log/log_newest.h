@@ -21,14 +21,14 @@
 #include "base/error.h"
 #include "raft/log/log_format.h"
 
-enum { LOG_NEWEST_SLOT = 32, LOG_NEWEST_SLOTS = 2 };
+enum { LOG_NEWEST_SLOT_SIZE = 32, LOG_NEWEST_SLOTS = 2 };
 
 struct log_newest {
     uint64_t number;
     uint64_t identity;
 };
 
-/* `out` has LOG_NEWEST_SLOT bytes. */
+/* `out` has LOG_NEWEST_SLOT_SIZE bytes. */
 void log_newest_encode(const struct log_newest *newest, uint8_t *out);
 /* Fails with ERROR_CORRUPT if the slot is unwritten, torn or corrupt, or with ERROR_VERSION. */
 enum error_code log_newest_decode(struct slice bytes, struct log_newest *newest,

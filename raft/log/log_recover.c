@@ -26,7 +26,7 @@ struct replay {
 
 static enum error_code replay_contradiction(const struct replay *replay, uint64_t offset,
                                             const char *what) {
-    return error_set(replay->error, ERROR_CORRUPT, "at offset %" PRIu64 ": %s; " LOG_REBUILD,
+    return error_set(replay->error, ERROR_CORRUPT, "at offset %" PRIu64 ": %s; " LOG_REBUILD_ADVICE,
                      offset, what);
 }
 
@@ -85,8 +85,9 @@ static enum error_code replay_group_record(const struct replay *replay, uint64_t
             log_index_reset(replay->index, record->group, record->index, record->term);
         }
         break;
-    case LOG_RECORD_CUT:
-        is_valid = log_index_replay_cut(replay->index, record->group, record->index, record->term);
+    case LOG_RECORD_TRUNCATE_PREFIX:
+        is_valid =
+            log_index_replay_truncation(replay->index, record->group, record->index, record->term);
         break;
     case LOG_RECORD_STATE:
     case LOG_RECORD_PAD:
@@ -170,12 +171,12 @@ struct listing {
     uint64_t *numbers;
     unsigned n_numbers;
     unsigned capacity;
-    char (*others)[LOG_SPARE_NAME + 4]; /* spares and unfinished files */
+    char (*others)[LOG_SPARE_NAME_SIZE + 4]; /* spares and unfinished files */
     unsigned n_others;
 };
 
 static bool name_is_ours(const char *name) {
-    return strlen(name) < LOG_SPARE_NAME + 4 &&
+    return strlen(name) < LOG_SPARE_NAME_SIZE + 4 &&
            (strncmp(name, "spare-", 6) == 0 || strncmp(name, "next-", 5) == 0);
 }
 
@@ -214,7 +215,7 @@ static enum error_code recover_spares(const struct log_files *files, const struc
             if (file >= 0 && fs_size(file, &size) == 0 && size == files->segment_size) {
                 struct log_spare *spare = &recovery->spares[recovery->n_spares++];
                 spare->file = file;
-                snprintf(spare->name, sizeof spare->name, "%.*s", LOG_SPARE_NAME - 1, name);
+                snprintf(spare->name, sizeof spare->name, "%.*s", LOG_SPARE_NAME_SIZE - 1, name);
                 if (number >= recovery->next_spare) {
                     recovery->next_spare = number + 1;
                 }
@@ -255,7 +256,7 @@ static enum error_code check_header(const struct log_files *files, uint64_t numb
     if (header->size > file_size || header->size < 2 * LOG_BLOCK || header->size % LOG_BLOCK != 0) {
         return error_set(error, ERROR_CORRUPT,
                          "the file has %" PRIu64 " bytes, but its header says %" PRIu64
-                         "; " LOG_REBUILD,
+                         "; " LOG_REBUILD_ADVICE,
                          file_size, header->size);
     }
     return ERROR_NONE;
@@ -308,7 +309,7 @@ static enum error_code read_segment(struct recover *recover, uint64_t number, co
         return error_set_errno(error, (int)-done, "cannot read");
     }
     if ((uint64_t)done != header->size) {
-        return error_set(error, ERROR_CORRUPT, "the file is truncated; " LOG_REBUILD);
+        return error_set(error, ERROR_CORRUPT, "the file is truncated; " LOG_REBUILD_ADVICE);
     }
     recover->bytes.size = (size_t)done;
     return ERROR_NONE;
@@ -322,16 +323,16 @@ static enum error_code check_continues(struct recover *recover,
     if (header->base_sequence == before->sequence) {
         return ERROR_NONE;
     }
-    char name[LOG_SEGMENT_NAME];
+    char name[LOG_SEGMENT_NAME_SIZE];
     log_segment_name(header->number - 1, name);
     return error_set(recover->error, ERROR_CORRUPT,
                      "starts with batch %" PRIu64 ", but segment %s is corrupt at offset %" PRIu64
-                     ", where batch %" PRIu64 " should be; " LOG_REBUILD,
+                     ", where batch %" PRIu64 " should be; " LOG_REBUILD_ADVICE,
                      header->base_sequence, name, before->offset, before->sequence);
 }
 
 static enum error_code recover_segment(struct recover *recover, uint64_t number, bool oldest) {
-    char name[LOG_SEGMENT_NAME];
+    char name[LOG_SEGMENT_NAME_SIZE];
     char path[PATH_MAX];
     log_segment_name(number, name);
     if (!log_path(path, recover->files->dir, name)) {
@@ -419,22 +420,22 @@ static enum error_code recover_tail(struct recover *recover) {
     struct log_recovery *recovery = recover->recovery;
     const struct log_segment_file *newest = &recovery->segments[recovery->n_segments - 1];
     const struct log_replay_end *end = &recover->end;
-    struct log_remains remains =
-        log_remains_find(buffer_slice(&recover->bytes), end->offset,
-                         log_record_seed(files->identity, newest->number), end->sequence);
-    char name[LOG_SEGMENT_NAME];
+    struct log_trailing_records remains =
+        log_find_trailing_records(buffer_slice(&recover->bytes), end->offset,
+                                  log_record_seed(files->identity, newest->number), end->sequence);
+    char name[LOG_SEGMENT_NAME_SIZE];
     log_segment_name(newest->number, name);
     if (remains.later) {
         return error_set(recover->error, ERROR_CORRUPT,
                          "log segment %s/%s is corrupt at offset %" PRIu64 ": batch %" PRIu64
                          " is not readable, although a later batch at offset %" PRIu64
-                         " is intact; " LOG_REBUILD,
+                         " is intact; " LOG_REBUILD_ADVICE,
                          files->dir, name, end->offset, end->sequence, remains.later_offset);
     }
     if (recovery->n_segments == 1 && end->offset == LOG_BLOCK && end->sequence != 1) {
         return error_set(recover->error, ERROR_CORRUPT,
                          "log segment %s/%s should start with batch %" PRIu64
-                         " and a Raft state record, but is empty; " LOG_REBUILD,
+                         " and a Raft state record, but is empty; " LOG_REBUILD_ADVICE,
                          files->dir, name, end->sequence);
     }
     if (remains.same) {
@@ -459,12 +460,12 @@ static enum error_code recover_tail(struct recover *recover) {
 
 static enum error_code check_complete(const struct recover *recover) {
     for (unsigned g = 0; g < log_index_groups(recover->index); g++) {
-        uint64_t missing = log_index_unplaced(recover->index, g);
+        uint64_t missing = log_index_first_missing(recover->index, g);
         if (missing != 0) {
             return error_set(recover->error, ERROR_CORRUPT,
                              "entry %" PRIu64
                              " of shard %u is missing from the log segments in %s (the oldest "
-                             "segment may have been deleted); " LOG_REBUILD,
+                             "segment may have been deleted); " LOG_REBUILD_ADVICE,
                              missing, g, recover->files->dir);
         }
     }
@@ -476,10 +477,10 @@ static enum error_code check_newest(const struct recover *recover, const struct 
     if ((n > 0 ? listing->numbers[n - 1] : 0) >= recover->recorded) {
         return ERROR_NONE;
     }
-    char name[LOG_SEGMENT_NAME];
+    char name[LOG_SEGMENT_NAME_SIZE];
     log_segment_name(recover->recorded, name);
     return error_set(recover->error, ERROR_CORRUPT,
-                     "log segment %s/%s is missing, and it was the newest one; " LOG_REBUILD,
+                     "log segment %s/%s is missing, and it was the newest one; " LOG_REBUILD_ADVICE,
                      recover->files->dir, name);
 }
 
@@ -494,11 +495,12 @@ static enum error_code recover_existing(struct recover *recover, const struct li
     recover->recovery->segments = mem_zalloc(n, sizeof *recover->recovery->segments);
     for (unsigned k = 0; k < n; k++) {
         if (numbers[k] != numbers[0] + k) {
-            char name[LOG_SEGMENT_NAME];
+            char name[LOG_SEGMENT_NAME_SIZE];
             log_segment_name(numbers[0] + k, name);
-            return error_set(recover->error, ERROR_CORRUPT,
-                             "log segment %s/%s is missing, but later ones exist; " LOG_REBUILD,
-                             recover->files->dir, name);
+            return error_set(
+                recover->error, ERROR_CORRUPT,
+                "log segment %s/%s is missing, but later ones exist; " LOG_REBUILD_ADVICE,
+                recover->files->dir, name);
         }
         enum error_code code = recover_segment(recover, numbers[k], k == 0);
         if (code != ERROR_NONE) {
@@ -558,10 +560,10 @@ static enum error_code recover_directory(struct recover *recover, bool must_exis
         qsort(listing->numbers, listing->n_numbers, sizeof *listing->numbers, number_compare);
     }
     if (listing->n_numbers == 0 && must_exist) {
-        return error_set(
-            recover->error, ERROR_CORRUPT,
-            "log directory %s is empty, but this node previously had a Raft log; " LOG_REBUILD,
-            files->dir);
+        return error_set(recover->error, ERROR_CORRUPT,
+                         "log directory %s is empty, but this node previously had a Raft "
+                         "log; " LOG_REBUILD_ADVICE,
+                         files->dir);
     }
     enum error_code code = log_newest_load(files, must_exist, &recover->recorded, recover->error);
     if (code == ERROR_NONE) {

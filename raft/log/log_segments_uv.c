@@ -159,7 +159,7 @@ static void job_work(uv_work_t *work) {
 }
 
 static void retry_fired(uv_timer_t *timer) {
-    log_service(timer->data);
+    log_maintain_segments(timer->data);
 }
 
 static void job_after(uv_work_t *work, int status) {
@@ -191,7 +191,7 @@ static void job_after(uv_work_t *work, int status) {
         uv_timer_start(&log->retry, retry_fired, job->failed ? RETRY_MS : FILL_PAUSE_MS, 0);
     }
     mem_free(job);
-    log_service(log);
+    log_maintain_segments(log);
     log_maybe_closed(log);
 }
 
@@ -261,7 +261,7 @@ void log_segment_retired(struct log *log, uint64_t number) {
     uv_timer_stop(&log->retry); /* retry now, since there is a file to recycle */
 }
 
-void log_service(struct log *log) {
+void log_maintain_segments(struct log *log) {
     if (log->closing) {
         return;
     }

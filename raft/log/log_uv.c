@@ -16,8 +16,8 @@
 
 enum {
     SEAL_AFTER_MS = 100,
-    STARVED_RETRY_MS = 50, /* retry interval for a new segment on a full disk */
-    STARVED_MAX_S = 60,    /* time after which those retries stop */
+    DISK_FULL_RETRY_MS = 50,   /* retry interval for a new segment on a full disk */
+    DISK_FULL_WAIT_MAX_S = 60, /* time after which those retries stop */
 };
 #define NS_PER_S UINT64_C(1000000000)
 
@@ -39,14 +39,16 @@ static bool thread_wait_for_space(void *context) {
     struct shared *shared = &log->shared;
     uint64_t now_ns = clock_monotonic_ns();
     uv_mutex_lock(&shared->mutex);
-    bool begins = shared->starved_ns == 0;
-    shared->starved_ns = begins ? now_ns : shared->starved_ns;
-    bool should_retry = !shared->closing && now_ns < shared->starved_ns + STARVED_MAX_S * NS_PER_S;
+    bool begins = shared->disk_full_since_ns == 0;
+    shared->disk_full_since_ns = begins ? now_ns : shared->disk_full_since_ns;
+    bool should_retry =
+        !shared->closing && now_ns < shared->disk_full_since_ns + DISK_FULL_WAIT_MAX_S * NS_PER_S;
     if (begins) {
         waker_wake(log->waker); /* see log_has_space() */
     }
     if (should_retry) {
-        (void)uv_cond_timedwait(&shared->wake, &shared->mutex, STARVED_RETRY_MS * NS_PER_S / 1000);
+        (void)uv_cond_timedwait(&shared->wake, &shared->mutex,
+                                DISK_FULL_RETRY_MS * NS_PER_S / 1000);
     }
     uv_mutex_unlock(&shared->mutex);
     return should_retry;
@@ -57,7 +59,7 @@ static void thread_segment_started(void *context, uint32_t number, int file, uin
     struct segment *segment = log_segment_new(number, file, size);
     uv_mutex_lock(&log->shared.mutex);
     log_segment_list_push(&log->shared.started, segment);
-    log->shared.starved_ns = 0;
+    log->shared.disk_full_since_ns = 0;
     uv_mutex_unlock(&log->shared.mutex);
     waker_wake(log->waker);
 }
@@ -142,11 +144,11 @@ static void log_submit(struct log *log, bool closing) {
     log->pending_urgent = false;
 }
 
-void log_collect(struct log *log) {
+void log_run_completions(struct log *log) {
     waker_check(log->waker);
 }
 
-void log_kick(struct log *log) {
+void log_submit_pending(struct log *log) {
     log_submit(log, log->closing);
 }
 
@@ -183,17 +185,17 @@ void log_reset(struct log *log, unsigned group, uint64_t index, uint64_t term,
     op->request = request;
     log_index_reset(log->index, group, index, term);
     log_push(log, op, true);
-    log_service(log);
+    log_maintain_segments(log);
 }
 
-void log_cut(struct log *log, unsigned group, uint64_t index) {
+void log_truncate_prefix(struct log *log, unsigned group, uint64_t index) {
     struct log_group_state state = log_index_state(log->index, group);
     if (index < state.first) {
         return;
     }
-    uint64_t term = log_index_cut(log->index, group, index);
-    log_push(log, log_op_new(LOG_OP_CUT, group, index, term, 0), false);
-    log_service(log);
+    uint64_t term = log_index_truncate_prefix(log->index, group, index);
+    log_push(log, log_op_new(LOG_OP_TRUNCATE_PREFIX, group, index, term, 0), false);
+    log_maintain_segments(log);
 }
 
 /* ---- Looking up ----------------------------------------------------------------------------- */
@@ -234,8 +236,8 @@ bool log_cached(const struct log *log, unsigned group, uint64_t index, struct lo
     return true;
 }
 
-void log_expect(struct log *log, unsigned group, uint64_t index) {
-    log_index_expect(log->index, group, index);
+void log_keep_cached_from(struct log *log, unsigned group, uint64_t index) {
+    log_index_keep_cached_from(log->index, group, index);
     log_index_evict(log->index);
 }
 
@@ -268,10 +270,10 @@ bool log_has_space_for(const struct log *log, uint64_t bytes) {
            (!log->starved && log->free_bytes > vote_reserve(log) + log->queued_bytes + bytes);
 }
 
-void log_set_short_of_room(struct log *log, bool is_short) {
+void log_set_disk_low(struct log *log, bool is_short) {
     if (log->is_disk_low != is_short) {
         log->is_disk_low = is_short;
-        log_service(log);
+        log_maintain_segments(log);
     }
 }
 
@@ -342,7 +344,7 @@ static void op_completed(struct log *log, const struct log_op *op) {
         break;
     case LOG_OP_VOTE:
     case LOG_OP_RESET:
-    case LOG_OP_CUT:
+    case LOG_OP_TRUNCATE_PREFIX:
         break;
     }
 }
@@ -362,7 +364,7 @@ static void log_completions(void *data) {
     }
     log->free_bytes = shared->free_bytes;
     log->n_spares = shared->n_spares;
-    log->starved = shared->starved_ns != 0;
+    log->starved = shared->disk_full_since_ns != 0;
     bool exited = shared->exited;
     uv_mutex_unlock(&shared->mutex);
 
@@ -383,7 +385,7 @@ static void log_completions(void *data) {
         }
     }
     log_index_evict(log->index);
-    log_service(log);
+    log_maintain_segments(log);
     if (exited && log->thread_running) {
         uv_thread_join(&log->thread);
         log->thread_running = false;
@@ -522,7 +524,7 @@ enum error_code log_open(struct log **out, struct uv_loop_s *loop,
                      uv_strerror(result));
     }
     log->thread_running = true;
-    log_service(log);
+    log_maintain_segments(log);
     *out = log;
     return ERROR_NONE;
 }

@@ -376,8 +376,8 @@ static bool batch_add_small(struct log_writer *writer, const struct log_op *op) 
         state->last = op->index;
         state->base_term = op->term;
         break;
-    case LOG_OP_CUT:
-        record.type = LOG_RECORD_CUT;
+    case LOG_OP_TRUNCATE_PREFIX:
+        record.type = LOG_RECORD_TRUNCATE_PREFIX;
         ASSERT(op->index >= state->first && op->index <= state->last);
         state->first = op->index + 1;
         state->base_term = op->term;
@@ -400,7 +400,7 @@ static bool batch_add_op(struct log_writer *writer, struct log_op *op) {
         return true; /* leaves no record */
     case LOG_OP_VOTE:
     case LOG_OP_RESET:
-    case LOG_OP_CUT:
+    case LOG_OP_TRUNCATE_PREFIX:
         return batch_add_small(writer, op);
     }
     return false;

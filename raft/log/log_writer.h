@@ -18,7 +18,7 @@ enum log_op_type {
     LOG_OP_APPEND,
     LOG_OP_VOTE,
     LOG_OP_RESET,
-    LOG_OP_CUT,
+    LOG_OP_TRUNCATE_PREFIX,
     LOG_OP_RELOCATE,
     LOG_OP_RETIRE
 };

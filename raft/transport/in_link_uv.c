@@ -84,7 +84,7 @@ static int write_answer(struct in_link *link, const struct wire_handshake *answe
     return uv_write(&link->write, (uv_stream_t *)&link->tcp, &buffer, 1, done);
 }
 
-static void refuse(struct in_link *link, uint64_t node, const struct error *error) {
+static void refuse_handshake(struct in_link *link, uint64_t node, const struct error *error) {
     peers_log_limited(link->peers, "refused a connection from node %llu at %s: %s",
                       (unsigned long long)node, link->remote, error->message);
     struct wire_handshake answer = {.kind = WIRE_REFUSED, .code = error->code};
@@ -145,9 +145,9 @@ static enum error_code check_hello(struct in_link *link, const struct wire_hands
                          (unsigned long long)hello->from);
     }
     struct peer *peer = peers_find(peers, hello->from);
-    if (peer == NULL && options->callbacks.check_stranger != NULL &&
-        !options->callbacks.check_stranger(options->callbacks.data, hello->from, hello->incarnation,
-                                           error)) {
+    if (peer == NULL && options->callbacks.check_unknown_peer != NULL &&
+        !options->callbacks.check_unknown_peer(options->callbacks.data, hello->from,
+                                               hello->incarnation, error)) {
         return error->code;
     }
     if (peer == NULL) {
@@ -162,7 +162,7 @@ static enum error_code check_hello(struct in_link *link, const struct wire_hands
     return check_epoch(peer, hello, error);
 }
 
-static void welcome(struct in_link *link, const struct wire_handshake *hello) {
+static void accept_handshake(struct in_link *link, const struct wire_handshake *hello) {
     struct peers *peers = link->peers;
     struct peer *peer = peers_find(peers, hello->from);
     if (peer->in != NULL) {
@@ -204,7 +204,7 @@ static void on_handshake_data(struct in_link *link, struct slice *input) {
         return;
     }
     if (status == WIRE_BROKEN && error.code == ERROR_VERSION) {
-        refuse(link, 0, &error);
+        refuse_handshake(link, 0, &error);
         return;
     }
     if (status == WIRE_BROKEN) {
@@ -218,10 +218,10 @@ static void on_handshake_data(struct in_link *link, struct slice *input) {
         return;
     }
     if (code == ERROR_NONE) {
-        welcome(link, &hello);
+        accept_handshake(link, &hello);
     } else {
         error.code = code;
-        refuse(link, hello.from, &error);
+        refuse_handshake(link, hello.from, &error);
     }
 }
 
@@ -289,9 +289,10 @@ static bool detect_tls(struct in_link *link, uint8_t first) {
 static void on_encrypted(struct in_link *link, struct slice input) {
     uint8_t plain[TLS_RECORD_SIZE];
     tls_stream_feed(link->tls, input);
-    enum tls_stream_state state = tls_stream_shake(link->tls);
+    enum tls_stream_state state = tls_stream_handshake(link->tls);
     link_tls_send(link->tls, &link->tcp);
-    while (state != TLS_STREAM_SHAKING && (link->state == IN_HANDSHAKE || link->state == IN_UP)) {
+    while (state != TLS_STREAM_HANDSHAKING &&
+           (link->state == IN_HANDSHAKE || link->state == IN_UP)) {
         size_t size = tls_stream_read(link->tls, plain, sizeof plain);
         if (size == 0) {
             break;

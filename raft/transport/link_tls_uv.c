@@ -19,7 +19,7 @@ static void on_written(uv_write_t *request, int status) {
 
 void link_tls_take(struct tls_stream *tls, struct buffer *to) {
     ASSERT(to->size == 0);
-    struct buffer *wire = tls_stream_wire(tls);
+    struct buffer *wire = tls_stream_output(tls);
     struct buffer emptied = *to;
     *to = *wire;
     *wire = emptied;
@@ -27,8 +27,8 @@ void link_tls_take(struct tls_stream *tls, struct buffer *to) {
 
 void link_tls_send(struct tls_stream *tls, uv_tcp_t *tcp) {
     uv_stream_t *stream = (uv_stream_t *)tcp;
-    if (tls_stream_wire(tls)->size == 0 ||
-        uv_stream_get_write_queue_size(stream) > TLS_OWN_WIRE_MAX) {
+    if (tls_stream_output(tls)->size == 0 ||
+        uv_stream_get_write_queue_size(stream) > TLS_PROTOCOL_OUTPUT_MAX) {
         return;
     }
     struct wire_write *write = mem_zalloc(1, sizeof *write);

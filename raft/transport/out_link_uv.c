@@ -137,7 +137,7 @@ static enum error_code check_welcome(struct out_link *link, const struct wire_ha
     return peers_check(peers, welcome, error) ? ERROR_NONE : ERROR_MISMATCH;
 }
 
-static void refused(struct out_link *link, const struct wire_handshake *answer) {
+static void on_handshake_refused(struct out_link *link, const struct wire_handshake *answer) {
     struct peer *peer = link->peer;
     const struct peers_callbacks *callbacks = &peer->peers->options.callbacks;
     out_link_end(link, false);
@@ -147,7 +147,7 @@ static void refused(struct out_link *link, const struct wire_handshake *answer) 
     }
 }
 
-static void established(struct out_link *link) {
+static void on_established(struct out_link *link) {
     struct peer *peer = link->peer;
     const struct peers_callbacks *callbacks = &peer->peers->options.callbacks;
     uv_timer_stop(&link->deadline);
@@ -170,7 +170,7 @@ static void on_handshake_data(struct out_link *link, struct slice input) {
         return;
     }
     if (status == WIRE_FOUND && answer.kind == WIRE_REFUSED) {
-        refused(link, &answer);
+        on_handshake_refused(link, &answer);
         return;
     }
     if (status == WIRE_FOUND && input.size > 0) {
@@ -184,7 +184,7 @@ static void on_handshake_data(struct out_link *link, struct slice input) {
         return;
     }
     if (link->state != OUT_CLOSED) {
-        established(link);
+        on_established(link);
     }
 }
 
@@ -224,14 +224,14 @@ static bool verify_and_send_hello(struct out_link *link) {
 
 static void on_encrypted(struct out_link *link, struct slice input) {
     uint8_t plain[TLS_RECORD_SIZE];
-    bool was_in_handshake = tls_stream_state(link->tls) == TLS_STREAM_SHAKING;
+    bool was_in_handshake = tls_stream_state(link->tls) == TLS_STREAM_HANDSHAKING;
     tls_stream_feed(link->tls, input);
-    enum tls_stream_state state = tls_stream_shake(link->tls);
+    enum tls_stream_state state = tls_stream_handshake(link->tls);
     link_tls_send(link->tls, &link->tcp);
     if (was_in_handshake && state == TLS_STREAM_UP && !verify_and_send_hello(link)) {
         return;
     }
-    while (state != TLS_STREAM_SHAKING && link->state != OUT_CLOSED) {
+    while (state != TLS_STREAM_HANDSHAKING && link->state != OUT_CLOSED) {
         size_t size = tls_stream_read(link->tls, plain, sizeof plain);
         if (size == 0) {
             break;
@@ -418,7 +418,7 @@ static void on_connected(uv_connect_t *connect, int status) {
         return;
     }
     link->tls = tls_stream_connect(options->tls);
-    (void)tls_stream_shake(link->tls);
+    (void)tls_stream_handshake(link->tls);
     link_tls_send(link->tls, &link->tcp);
 }
 

@@ -113,7 +113,8 @@ struct peers_callbacks {
                        struct error *error);
     /* Like check_peer, for a node that is not in the configuration. Such a node is always refused,
      * so this only selects the reason. May be NULL. */
-    bool (*check_stranger)(void *data, uint64_t node, uint64_t incarnation, struct error *error);
+    bool (*check_unknown_peer)(void *data, uint64_t node, uint64_t incarnation,
+                               struct error *error);
     /* The peer refused this node's handshake, for example because of a wrong cluster or a wiped
      * disk. Called at most once per dial. */
     void (*on_refused)(void *data, uint64_t node, const char *reason);
@@ -153,7 +154,7 @@ void peers_set_tls(struct peers *peers, const struct tls_keys *keys);
 void peers_set_cluster_id(struct peers *peers, uint64_t cluster_id);
 
 /* Sets peer_identity.named for future handshakes. */
-void peers_set_named(struct peers *peers, bool named);
+void peers_set_listed_as_member(struct peers *peers, bool named);
 
 /* Replaces the peer list, which has at most LIMIT_NODES - 1 nodes, and dials the new ones. Links to
  * nodes that were removed or changed their address are closed, which triggers only on_link_out()

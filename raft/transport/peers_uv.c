@@ -250,7 +250,7 @@ void peers_set_cluster_id(struct peers *peers, uint64_t cluster_id) {
     peers->options.identity.is_restoring = false;
 }
 
-void peers_set_named(struct peers *peers, bool named) {
+void peers_set_listed_as_member(struct peers *peers, bool named) {
     peers->options.identity.named = named;
 }
 

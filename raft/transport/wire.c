@@ -184,7 +184,7 @@ bool wire_message_is_valid(const struct peer_message *message) {
 }
 
 size_t wire_message_head_size(const struct peer_message *message) {
-    return WIRE_PREFIX + 4 * (size_t)message->n_attachments + message->header.size;
+    return WIRE_PREFIX_SIZE + 4 * (size_t)message->n_attachments + message->header.size;
 }
 
 uint64_t wire_message_size(const struct peer_message *message) {
@@ -201,7 +201,7 @@ void wire_message_encode_head(const struct peer_message *message, uint8_t *head)
     bytes_put_u16(head + 2, message->group);
     bytes_put_u32(head + 4, (uint32_t)message->header.size);
     bytes_put_u32(head + 8, message->n_attachments);
-    uint8_t *at = head + WIRE_PREFIX;
+    uint8_t *at = head + WIRE_PREFIX_SIZE;
     for (unsigned i = 0; i < message->n_attachments; i++) {
         bytes_put_u32(at, (uint32_t)message->attachments[i]->size);
         at += 4;
@@ -295,7 +295,7 @@ static void assembly_start(struct assembly *assembly) {
 }
 
 static uint32_t attachment_size(const struct assembly *assembly, unsigned i) {
-    return bytes_get_u32(assembly->head.data + WIRE_PREFIX + 4 * (size_t)i);
+    return bytes_get_u32(assembly->head.data + WIRE_PREFIX_SIZE + 4 * (size_t)i);
 }
 
 /* Consumes `input` until the head has `want` bytes. Returns false if more input is needed. */
@@ -323,11 +323,11 @@ static const char *assembly_check_prefix(struct assembly *assembly, size_t fragm
     if (n > PEER_ATTACHMENTS_MAX) {
         return "a message has too many payloads";
     }
-    if (WIRE_PREFIX + 4 * (size_t)n > fragment_size) {
+    if (WIRE_PREFIX_SIZE + 4 * (size_t)n > fragment_size) {
         return "the first fragment of a message lacks the payload sizes";
     }
     assembly->n_attachments = n;
-    assembly->head_size = WIRE_PREFIX + 4 * (size_t)n + header_size;
+    assembly->head_size = WIRE_PREFIX_SIZE + 4 * (size_t)n + header_size;
     return NULL;
 }
 
@@ -355,7 +355,7 @@ static const char *assembly_check_sizes(struct assembly *assembly, size_t fragme
     if (is_last ? fragment_size != message_size : fragment_size >= message_size) {
         return "first fragment and message size disagree";
     }
-    assembly->left = message_size - WIRE_PREFIX - 4 * (uint64_t)assembly->n_attachments;
+    assembly->left = message_size - WIRE_PREFIX_SIZE - 4 * (uint64_t)assembly->n_attachments;
     assembly->sized = true;
     assembly_reserve_array(assembly);
     return NULL;
@@ -395,14 +395,15 @@ static const char *assembly_feed(struct assembly *assembly, struct slice input,
                                  size_t fragment_size, bool is_last) {
     const char *problem = NULL;
     if (!assembly->sized) {
-        if (!head_collect(assembly, &input, WIRE_PREFIX)) {
+        if (!head_collect(assembly, &input, WIRE_PREFIX_SIZE)) {
             return NULL;
         }
         if (assembly->head_size == 0) {
             problem = assembly_check_prefix(assembly, fragment_size);
         }
         if (problem != NULL ||
-            !head_collect(assembly, &input, WIRE_PREFIX + 4 * (size_t)assembly->n_attachments)) {
+            !head_collect(assembly, &input,
+                          WIRE_PREFIX_SIZE + 4 * (size_t)assembly->n_attachments)) {
             return problem;
         }
         problem = assembly_check_sizes(assembly, fragment_size, is_last);
@@ -424,7 +425,7 @@ static void assembly_finish(struct assembly *assembly, struct peer_message *mess
     assembly_next_attachment(assembly); /* allocates trailing empty attachments */
     ASSERT(assembly->n_allocated == assembly->n_attachments);
     const uint8_t *head = assembly->head.data;
-    size_t header_at = WIRE_PREFIX + 4 * (size_t)assembly->n_attachments;
+    size_t header_at = WIRE_PREFIX_SIZE + 4 * (size_t)assembly->n_attachments;
     message->type = head[0];
     message->group = bytes_get_u16(head + 2);
     message->header = slice_make(head + header_at, assembly->head_size - header_at);
@@ -454,7 +455,7 @@ static const char *decoder_start_fragment(struct wire_decoder *decoder) {
                         : "the first fragment of a message is missing";
     }
     if (is_first) {
-        if (length < WIRE_PREFIX) {
+        if (length < WIRE_PREFIX_SIZE) {
             return "the first fragment lacks the message prefix";
         }
         assembly_start(assembly);

@@ -58,7 +58,8 @@ static struct result execute(struct op *op) {
     struct result result = {0};
     if (op->is_write) {
         batch_begin(&f.batch, now_ms, LIMIT_QUOTA_DEFAULT);
-        command_batch_add(&f.batch, (struct command_origin){1, 2, 3}, buffer_slice(&op->command));
+        command_batch_add(&f.batch, (struct gateway_request_id){1, 2, 3},
+                          buffer_slice(&op->command));
         fixture_apply_only(&f);
         result = f.results[0];
         f.results[0] = (struct result){0};
@@ -91,7 +92,7 @@ static void execute_all(void) {
         }
         t.n_ops = 0;
         (void)waiters_run(t.host.waiters);
-        session_host_begin_turn(&t.host);
+        session_host_begin_iteration(&t.host);
         resume();
     } while (t.n_ops > 0 || skip_wait());
 }

@@ -14,7 +14,7 @@ static void check(bool holds) {
 }
 
 static void check_shard(const struct backup_shard *shard, unsigned number) {
-    char name[BACKUP_FILE_SIZE];
+    char name[BACKUP_FILE_NAME_SIZE];
     backup_file_name(number, name);
     check(strcmp(shard->file, name) == 0 && shard->index > 0 && shard->term > 0);
 }

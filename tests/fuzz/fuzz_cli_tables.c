@@ -21,7 +21,7 @@ enum kind { CSV, COPY, SQL, KINDS };
 
 static enum row_status read_row(enum kind kind, struct sql_dump *sql, struct slice text,
                                 bool is_whole, struct row *row, size_t *used) {
-    enum sql_names names;
+    enum sql_row_kind names;
     switch (kind) {
     case CSV:
         return csv_read(text, is_whole, ',', row, used);
@@ -41,10 +41,10 @@ static bool read_all(enum kind kind, struct slice text, size_t step, struct buff
     for (size_t at = 0; at < text.size && status != ROW_BAD;) {
         size_t used = 0;
         struct slice part = slice_make(text.data + at, seen - at);
-        status =
-            part.size == 0 ? ROW_MORE : read_row(kind, &sql, part, seen == text.size, &row, &used);
-        require(status != ROW_MORE || seen < text.size);
-        if (status == ROW_MORE) {
+        status = part.size == 0 ? ROW_INCOMPLETE
+                                : read_row(kind, &sql, part, seen == text.size, &row, &used);
+        require(status != ROW_INCOMPLETE || seen < text.size);
+        if (status == ROW_INCOMPLETE) {
             seen = seen + step < text.size ? seen + step : text.size;
             continue;
         }
@@ -61,12 +61,12 @@ static bool read_all(enum kind kind, struct slice text, size_t step, struct buff
 
 static void convert(struct slice value) {
     for (enum keyv_kind kind = KEYV_NONE; kind <= KEYV_KV; kind++) {
-        struct keyv keyv = {.kind = kind, .project = "a"};
+        struct keyv_converter keyv_converter = {.kind = kind, .project = "a"};
         struct entry entry = {.key = slice_of("a:b"), .value = value};
-        require(keyv_convert(&keyv, &entry, 1000) != KEYV_CONVERTED || entry.ttl_ms >= 0);
+        require(keyv_convert(&keyv_converter, &entry, 1000) != KEYV_CONVERTED || entry.ttl_ms >= 0);
         struct slice key = value;
-        keyv_from_redis(&keyv, &key);
-        keyv_free(&keyv);
+        keyv_from_redis(&keyv_converter, &key);
+        keyv_free(&keyv_converter);
     }
 }
 

@@ -45,13 +45,13 @@ static void try_batch(struct slice bytes) {
     command_batch_begin(&again, batch.time_ms, batch.default_quota);
     bool is_good = true;
     for (unsigned i = 0; i < batch.count && is_good; i++) {
-        struct command_origin origin;
+        struct gateway_request_id request_id;
         struct command command;
-        is_good = command_batch_next(&batch, &origin, &command, &error) == ERROR_NONE;
+        is_good = command_batch_next(&batch, &request_id, &command, &error) == ERROR_NONE;
         if (is_good) {
             struct buffer encoded = {0};
             encode_again(&encoded, &command);
-            command_batch_add(&again, origin, buffer_slice(&encoded));
+            command_batch_add(&again, request_id, buffer_slice(&encoded));
             buffer_free(&encoded);
         }
     }

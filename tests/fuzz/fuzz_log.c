@@ -74,12 +74,12 @@ static void replay(bool oldest) {
     for (unsigned g = 0; g < GROUPS; g++) {
         struct log_group_state state = log_index_state(index, g);
         ASSERT(state.first >= 1 && state.first - 1 <= state.last);
-        uint64_t missing = log_index_unplaced(index, g);
+        uint64_t missing = log_index_first_missing(index, g);
         ASSERT(missing == 0 || (missing >= state.first && missing <= state.last));
     }
     if (code == ERROR_NONE) {
-        struct log_remains remains =
-            log_remains_find(segment, end.offset, log_record_seed(IDENTITY, NUMBER), end.sequence);
+        struct log_trailing_records remains = log_find_trailing_records(
+            segment, end.offset, log_record_seed(IDENTITY, NUMBER), end.sequence);
         ASSERT(!remains.later || remains.later_offset >= end.offset);
     }
     log_index_free(index);
@@ -90,7 +90,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     log_segment_header_decode(slice_make(data, size), &header, NULL);
     struct log_newest newest;
     if (log_newest_decode(slice_make(data, size), &newest, NULL) == ERROR_NONE) {
-        uint8_t again[LOG_NEWEST_SLOT];
+        uint8_t again[LOG_NEWEST_SLOT_SIZE];
         log_newest_encode(&newest, again);
         ASSERT(memcmp(again, data, sizeof again) == 0);
     }

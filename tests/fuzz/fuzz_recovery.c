@@ -13,7 +13,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     static struct inventory inventory;
     static struct recovery_plan plan;
     const struct slice bytes = slice_make(data, size);
-    const struct slot_map slots = {.n_founded = 2};
+    const struct slot_map slots = {.n_bootstrap_shards = 2};
     const struct census census = {.slots = &slots, .n = 1, .nodes = {&inventory}};
     struct buffer encoded = {0};
     struct log_position point;

@@ -72,8 +72,8 @@ static void try_headers(struct http_request *request) {
     try_query(request->query);
     check_policy(request);
     (void)http_accepts_gzip(request->accept_encoding);
-    expect(tags_parse(request->if_none_match) != TAGS_ANY ||
-           !tags_match(request->if_none_match, 1));
+    expect(etags_parse(request->if_none_match) != TAGS_ANY ||
+           !etags_match(request->if_none_match, 1));
 }
 
 static void try_gunzip(struct slice body) {

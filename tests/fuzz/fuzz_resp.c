@@ -57,7 +57,7 @@ static void outcome_drain(struct outcome *outcome, struct resp_parser *parser) {
         if (status == RESP_MORE) {
             return;
         }
-        if (status == RESP_BROKEN || status == RESP_FOREIGN) {
+        if (status == RESP_BROKEN || status == RESP_WRONG_PROTOCOL) {
             const char *text = resp_parser_error(parser);
             ASSERT(text[0] != '\0');
             outcome->checksum = crc32c(outcome->checksum, text, strlen(text));
@@ -81,7 +81,7 @@ static struct outcome parse(struct slice bytes, unsigned cut, bool single_bytes)
         uint8_t *at = NULL;
         size_t room = 0;
         size_t size = single_bytes ? 1 : read_size(cut, nth);
-        resp_parser_space(parser, &at, &room);
+        resp_parser_read_buffer(parser, &at, &room);
         ASSERT(room > 0);
         size = size < room ? size : room;
         size = size < bytes.size ? size : bytes.size;

@@ -17,7 +17,8 @@ static void check_reply(struct slice reply) {
     for (int is_base64 = 0; is_base64 < 2; is_base64++) {
         struct slice rest = reply;
         rest_put_reply(&(struct rest_writer){.out = &out, .is_base64 = is_base64}, &rest);
-        expect(rest.size == 0 && (json_is_value(buffer_slice(&out)) || reply.size > JSON_DEPTH));
+        expect(rest.size == 0 &&
+               (json_is_value(buffer_slice(&out)) || reply.size > JSON_DEPTH_MAX));
         out.size = 0;
     }
     rest_put_event(&out, reply);

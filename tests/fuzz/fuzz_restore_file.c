@@ -18,7 +18,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     uint64_t base = restore_base(record.floor, wall_ms);
     ASSERT(restore_base_is_valid(base) && base > record.floor.index);
     record.poll.self = record.poll.voters[0].id;
-    restore_poll_step(&record.poll, base, 1);
+    restore_paxos_step(&record.poll, base, 1);
     ASSERT(record.poll.own.chosen == 0 || restore_base_is_valid(record.poll.own.chosen));
     return 0;
 }

@@ -16,7 +16,7 @@ static void try_call(struct slice bytes) {
     struct script_call call;
     if (script_call_decode(bytes, &call)) {
         struct buffer again = {0};
-        script_call_copy(&again, &call);
+        script_call_reencode(&again, &call);
         ASSERT(slice_equal(buffer_slice(&again), bytes));
         buffer_free(&again);
     }
@@ -67,7 +67,7 @@ static void apply(struct machine *machine, struct command command, struct buffer
     command.args = buffer_slice(args);
     command_copy(&encoded, &command);
     command_batch_begin(&batch, NOW_MS, MIB);
-    command_batch_add(&batch, (struct command_origin){0}, buffer_slice(&encoded));
+    command_batch_add(&batch, (struct gateway_request_id){0}, buffer_slice(&encoded));
     const struct machine_entry entry = {.index = machine_state(machine).applied_index + 1,
                                         .term = 1,
                                         .kind = MACHINE_COMMANDS,

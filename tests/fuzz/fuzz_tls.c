@@ -32,14 +32,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct tls_stream *stream =
         (data[0] & 1) != 0 ? tls_stream_connect(keys) : tls_stream_accept(keys);
     size_t piece = (size_t)(data[0] >> 1) * 16 + 1;
-    (void)tls_stream_shake(stream);
-    for (size_t at = 1; at < size && tls_stream_is_starved(stream); at += piece) {
+    (void)tls_stream_handshake(stream);
+    for (size_t at = 1; at < size && tls_stream_needs_input(stream); at += piece) {
         size_t rest = size - at;
         tls_stream_feed(stream, slice_make(data + at, rest < piece ? rest : piece));
-        if (tls_stream_shake(stream) == TLS_STREAM_UP) {
+        if (tls_stream_handshake(stream) == TLS_STREAM_UP) {
             abort(); /* nobody without a certificate gets this far */
         }
-        if (tls_stream_wire(stream)->size > TLS_OWN_WIRE_MAX) {
+        if (tls_stream_output(stream)->size > TLS_PROTOCOL_OUTPUT_MAX) {
             abort();
         }
     }

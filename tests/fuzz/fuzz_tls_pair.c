@@ -48,7 +48,7 @@ static bool is_up(const struct end *end) {
 
 /* Takes over what the stream has to say. */
 static void collect(struct end *end) {
-    struct buffer *wire = tls_stream_wire(end->stream);
+    struct buffer *wire = tls_stream_output(end->stream);
     buffer_append_slice(&end->wire, buffer_slice(wire));
     wire->size = 0;
 }
@@ -68,14 +68,14 @@ static void read_all(struct end *end, const struct end *other) {
 static void deliver(struct end *to, struct end *from, size_t size) {
     size = size < from->wire.size ? size : from->wire.size;
     size = size < TLS_FEED_MAX ? size : TLS_FEED_MAX;
-    if (size == 0 || !tls_stream_is_starved(to->stream) ||
+    if (size == 0 || !tls_stream_needs_input(to->stream) ||
         tls_stream_state(to->stream) == TLS_STREAM_BROKEN ||
         tls_stream_state(to->stream) == TLS_STREAM_ENDED) {
         return;
     }
     tls_stream_feed(to->stream, slice_make(from->wire.data, size));
     buffer_consume(&from->wire, size);
-    if (tls_stream_shake(to->stream) == TLS_STREAM_UP) {
+    if (tls_stream_handshake(to->stream) == TLS_STREAM_UP) {
         read_all(to, from);
     }
     collect(to);
@@ -147,7 +147,7 @@ static void step(uint8_t what, uint8_t amount) {
         collect(end);
         break;
     }
-    expect(tls_stream_wire(end->stream)->size == 0);
+    expect(tls_stream_output(end->stream)->size == 0);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -163,7 +163,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     memset(ends, 0, sizeof ends);
     ends[CLIENT].stream = tls_stream_connect(keys);
     ends[SERVER].stream = tls_stream_accept(keys);
-    (void)tls_stream_shake(ends[CLIENT].stream);
+    (void)tls_stream_handshake(ends[CLIENT].stream);
     collect(&ends[CLIENT]);
     if ((data[0] & 1) != 0) {
         shake_hands();

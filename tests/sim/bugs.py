@@ -74,7 +74,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "scenario/before_a_fence", "node/router/router_scripts.c",
         "    bool wanted = script->ticket >= route->valid_from;\n",
         "    bool wanted = true;\n",
-        "        wanted = wanted && (route->fenced[i].node != script->origin.node ||\n"
+        "        wanted = wanted && (route->fenced[i].node != script->request_id.node ||\n"
         "                            script->ticket >= route->fenced[i].valid_from);\n",
         "        wanted = wanted || script->ticket > 0;\n"),
     "apply-twice": (
@@ -119,12 +119,14 @@ BUGS: dict[str, tuple[str, ...]] = {
     "removed-node-counts": (
         "nodes that were removed, or have no vote yet, confirm reads like voters",
         "raft/core/group.c",
-        "    for (unsigned i = 0; i < n; i++) {\n"
+        "for (unsigned i = 0; i < n; i++) {\n"
         "        if (voters[i] != group->options.self &&\n"
-        "            (group->reads_asked_all ||\n"
-        "             read_index_is_first(&group->reads, voters[i], voters, n, "
-        "group->options.self))) {\n"
-        "            group_send_wire(group, voters[i], &wire);\n        }\n    }\n",
+        "            (group->has_probed_all_voters ||\n"
+        "             read_index_is_probed_first(&group->reads, voters[i], voters, n,\n"
+        "                                        group->options.self))) {\n"
+        "            group_send_wire(group, voters[i], &wire);\n"
+        "        }\n"
+        "    }",
         "    for (unsigned i = 0; i < group->n_peers; i++) {\n"
         "        group_send_wire(group, group->peers[i].id, &wire);\n    }\n",
         "raft/core/read_index.c",
@@ -136,9 +138,9 @@ BUGS: dict[str, tuple[str, ...]] = {
     "members-too-early": (
         "a leader changes the members before anything of its term is committed",
         "scenario/commits_before_it", "raft/core/group.c",
-        "           !group_is_transferring(group) && !group_is_changing(group) &&\n"
+        "           !group_is_transferring(group) && !group_has_pending_config(group) &&\n"
         "           term_of_commit(group) == raft_current_term(&group->raft);\n",
-        "           !group_is_transferring(group) && !group_is_changing(group);\n"),
+        "           !group_is_transferring(group) && !group_has_pending_config(group);\n"),
     "replaced-by-id": (
         "answers count by the node's id, whichever data directory the members' log names",
         "node/cluster/state/registry.c",
@@ -157,7 +159,8 @@ BUGS: dict[str, tuple[str, ...]] = {
     "leader-without-vote": (
         "a leader takes itself out, and goes on confirming its reads",
         "scenario/change", "node/cluster/membership/steps.c",
-        "    return leaving->id == goal->self ? MEMBERSHIP_HAND_OVER : MEMBERSHIP_REMOVE;\n",
+        "    return leaving->id == goal->self ? MEMBERSHIP_TRANSFER_LEADER : MEMBERSHIP_REMOV"
+        "E;\n",
         "    return MEMBERSHIP_REMOVE;\n",
         "raft/core/group.c",
         "    if (!may_change(group) || !group_self_votes(group, payload_slice(config), false)) {\n",
@@ -180,8 +183,8 @@ BUGS: dict[str, tuple[str, ...]] = {
     "wiped-node-votes": (
         "a node that lost its disk is let in under its old identity",
         "node/cluster/join/admission.c",
-        "    if (!met || may_forget(admission, node, known)) {\n",
-        "    if (!met || known != 0 || may_forget(admission, node, known)) {\n"),
+        "    if (!met || may_forget_directory(admission, node, known)) {\n",
+        "    if (!met || known != 0 || may_forget_directory(admission, node, known)) {\n"),
     "fenced-leader-serves": (
         "a restarted leader serves before its peers could tell it that it is fenced",
         "scenario/old_majority_behind_a_slow_link", "node/cluster/state/fences.c",
@@ -228,17 +231,20 @@ BUGS: dict[str, tuple[str, ...]] = {
         "scenario/rows_survive", "node/lsm/memtable/memtable.c",
         "    if (kept->is_replaced) {\n        drop_row(memtable, kept);\n"
         "    } else if (!is_written) {\n",
-        "    if (kept->is_replaced) {\n        struct kept_row *newer = memtable_find(memtable, "
-        "kept_row_place(kept));\n"
+        "    if (kept->is_replaced) {\n"
+        "        struct memtable_row *newer = memtable_find(memtable, memtable_row_internal_k"
+        "ey(kept));\n"
         "        if (is_written && newer != NULL && newer->is_changed) {\n"
-        "            take_out(memtable, newer);\n"
-        "            mark_clean(memtable, newer);\n        }\n"
-        "        drop_row(memtable, kept);\n    } else if (!is_written) {\n"),
+        "            remove_from_row_lists(memtable, newer);\n"
+        "            mark_clean(memtable, newer);\n"
+        "        }\n"
+        "        drop_row(memtable, kept);\n"
+        "    } else if (!is_written) {\n"),
     "failed-commit-forgotten": (
         "rows that a flush had no room for are not in the next one",
         "scenario/a_full_disk", "node/lsm/flush/flush.c",
-        "    while (memtable_settle(&lsm->memtable, false)) {\n",
-        "    while (memtable_settle(&lsm->memtable, true)) {\n"),
+        "    while (memtable_unfreeze_some(&lsm->memtable, false)) {\n",
+        "    while (memtable_unfreeze_some(&lsm->memtable, true)) {\n"),
     "failed-tables-forgotten": (
         "sessions and projects of a flush that failed are not in the next one",
         "scenario/sessions_survive", "node/machine/persist/tables.c",
@@ -444,12 +450,14 @@ BUGS: dict[str, tuple[str, ...]] = {
     "taken-back-behind": (
         "jobs that the loop takes back from a thread come behind later ones",
         "scenario/a_loop_goes_on", "node/worker/workers_uv.c",
-        "    list_take(&taken, &jobs->waiting);\n", ""),
+        "    list_splice_tail(&taken, &jobs->waiting);\n", ""),
     "rows-go-meanwhile": (
         "rows leave the memory while only that can be read",
         "scenario/a_loop_goes_on", "node/machine/persist/instance.c",
-        "    if (!machine->is_busy) {\n        (void)lsm_settle",
-        "    if (machine != NULL) {\n        (void)lsm_settle"),
+        "    if (!machine->is_busy) {\n"
+        "        (void)lsm_mark_flushed_clean",
+        "    if (machine != NULL) {\n"
+        "        (void)lsm_mark_flushed_clean"),
     "snapshot-of-now": (
         "a snapshot is named after the newest term, not after its own",
         "scenario/a_snapshot_stays", "node/machine/persist/snapshot.c",
@@ -472,7 +480,9 @@ BUGS: dict[str, tuple[str, ...]] = {
     "unsent-snapshot-stays": (
         "a snapshot that is not sent after all is held for ever, and no other one is made",
         "scenario/a_snapshot_that", "node/replica/shard_snapshots.c",
-        "    } else {\n        release(shard);\n    }\n", "    }\n"),
+        "    } else {\n"
+        "        release_pin(shard);\n"
+        "    }\n", "    }\n"),
     "refused-stream-goes-on": (
         "a leader that refused a write takes those that were sent behind it",
         "scenario/the_order", "node/router/router_lead.c",
@@ -489,8 +499,9 @@ BUGS: dict[str, tuple[str, ...]] = {
     "one-project-floods": (
         "a project's flood goes on its way at once although others use the shard",
         "scenario/a_flood_beside_another_project", "node/router/router_window.c",
-        "           is_alone(&route->projects, op->project, now_ms) && fits_alone(route, op);",
-        "           fits_alone(route, op);"),
+        "is_sole_recent_user(&route->projects, op->project, now_ms) &&\n"
+        "           fits_sole_project_window(route, op);",
+        "           fits_sole_project_window(route, op);"),
     "floor-ignored": (
         "a replica that was given up votes for a candidate that lacks what it had",
         "scenario/an_emptied_replica", "raft/core/group_receive.c",
@@ -512,7 +523,7 @@ BUGS: dict[str, tuple[str, ...]] = {
     "followers-keep-no-outcomes": (
         "only the leader remembers what became of far nodes' writes",
         "scenario/died_with_its_leader", "node/worker/jobs.c",
-        "    bool is_kept =\n",
+        "bool is_kept =",
         "    bool is_kept = is_awaited &&\n"),
     "far-read-overtakes": (
         "a far node answers a session's read while the one before it may be sent again",
@@ -547,8 +558,9 @@ BUGS: dict[str, tuple[str, ...]] = {
     "reserve-stays-lent": (
         "blocks that were lent to a snapshot are not held again when that is lost",
         "unit/disk", "node/disk/disk.c",
-        "        disk->is_lent = false;\n        allocate_reserve(disk);",
-        "        disk->is_lent = false;\n"),
+        "        disk->is_reserve_lent = false;\n"
+        "        allocate_reserve(disk);",
+        "        disk->is_reserve_lent = false;\n"),
     "snapshot-behind-split": (
         "a parent sends a snapshot from behind a split whose child may be on one node only",
         "scenario/the_only_node_with_the_child", "node/cluster/split/splitter.c",

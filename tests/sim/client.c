@@ -23,7 +23,7 @@ const struct client_options *clients_options(void) {
 static void client_schedule(struct client *client, uint64_t after_ns);
 static void client_drop(struct client *client);
 
-void client_forget(const struct generation *generation) {
+void clients_leave_generation(const struct generation *generation) {
     for (unsigned i = 0; i < n_clients; i++) {
         if (clients[i].bound == generation) {
             clients[i].bound = NULL;
@@ -33,8 +33,8 @@ void client_forget(const struct generation *generation) {
 
 /* ---- sending ---- */
 
-struct pending *client_ask_with(struct client *client, enum pending_kind kind, struct slice value,
-                                const char *text) {
+struct pending *client_send_command_with(struct client *client, enum pending_kind kind,
+                                         struct slice value, const char *text) {
     ASSERT(client->n_pending < PENDING_MAX);
     line_add_command(&client->out, value, text);
     struct pending *pending = &client->pending[client->n_pending++];
@@ -42,14 +42,15 @@ struct pending *client_ask_with(struct client *client, enum pending_kind kind, s
     return pending;
 }
 
-struct pending *client_ask(struct client *client, enum pending_kind kind, const char *format, ...) {
-    char text[OP_TEXT + SHORT_TEXT + 50];
+struct pending *client_send_command(struct client *client, enum pending_kind kind,
+                                    const char *format, ...) {
+    char text[OP_TEXT_SIZE + SHORT_TEXT_SIZE + 50];
     va_list arguments;
     va_start(arguments, format);
     int size = vsnprintf(text, sizeof text, format, arguments);
     va_end(arguments);
     ASSERT(size > 0 && (size_t)size < sizeof text);
-    return client_ask_with(client, kind, (struct slice){0}, text);
+    return client_send_command_with(client, kind, (struct slice){0}, text);
 }
 
 struct deadline {
@@ -79,17 +80,18 @@ static void start_timeout(struct client *client, uint64_t ns) {
 
 void client_log_in(struct client *client, const char *project) {
     if (!cluster_options()->auth) {
-        client_ask(client, PENDING_META, "AUTH %s x", project);
+        client_send_command(client, PENDING_META, "AUTH %s x", project);
         return;
     }
-    client_ask(client, PENDING_META, "AUTH service " CLUSTER_SERVICE_SECRET);
-    client_ask(client, PENDING_META, "PROJECT USE %s", project);
+    client_send_command(client, PENDING_META, "AUTH service " CLUSTER_SERVICE_SECRET);
+    client_send_command(client, PENDING_META, "PROJECT USE %s", project);
 }
 
 void client_make_project(struct client *client, struct generation *generation) {
-    const char *name = generation != NULL ? generation->name : OWNERS;
+    const char *name = generation != NULL ? generation->name : OWNERS_PROJECT;
     client_log_in(client, name);
-    client_ask(client, PENDING_PROJECT, "PROJECT CREATE %s", name)->generation = generation;
+    client_send_command(client, PENDING_PROJECT, "PROJECT CREATE %s", name)->generation =
+        generation;
     if (generation != NULL) {
         generation->users++;
     }
@@ -97,45 +99,45 @@ void client_make_project(struct client *client, struct generation *generation) {
 
 /* ---- replies ---- */
 
-void client_fail(const struct client *client, const char *what, const struct line_value *reply) {
+void client_fail(const struct client *client, const char *what, const struct reply_value *reply) {
     sim_fail("REPLY client %u: %s: %.*s", client->number, what,
              (int)(reply->text.size < 100 ? reply->text.size : 100), reply->text.data);
 }
 
-bool reply_is_refusal(const struct line_value *reply) {
+bool reply_is_refusal(const struct reply_value *reply) {
     static const char *const prefixes[] = {"NOLEADER", "BUSY ", "NOSPACE",
                                            "QUOTA",    "STALE", "TOOBIG"};
     for (unsigned i = 0; i < sizeof prefixes / sizeof prefixes[0]; i++) {
-        if (line_is_error(reply, prefixes[i])) {
+        if (reply_has_error(reply, prefixes[i])) {
             cover_add("refused operations", 1);
             return true;
         }
     }
-    return line_needs_level(reply);
+    return reply_needs_feature_level(reply);
 }
 
 /* The reply has the form "MOVED slot 10.0.0.N:port", where node N is the leader. */
-bool client_is_redirected(struct client *client, const struct line_value *reply) {
+bool client_is_redirected(struct client *client, const struct reply_value *reply) {
     char text[80];
     unsigned node = 0;
-    if (!line_is_error(reply, "MOVED ")) {
+    if (!reply_has_error(reply, "MOVED ")) {
         return false;
     }
     snprintf(text, sizeof text, "%.*s", (int)reply->text.size, reply->text.data);
-    if (!client->follows || sscanf(text, "MOVED %*u 10.0.0.%u:", &node) != 1 || node == 0 ||
-        node > cluster_options()->n_nodes) {
+    if (!client->follows_redirects || sscanf(text, "MOVED %*u 10.0.0.%u:", &node) != 1 ||
+        node == 0 || node > cluster_options()->n_nodes) {
         sim_fail("REPLY client %u: %s", client->number, text);
     }
     cover("redirected operations");
-    client->sent_to = node;
+    client->redirect_node = node;
     client->leaving = true;
     return true;
 }
 
 static void project_answered(struct client *client, const struct pending *pending,
-                             const struct line_value *reply) {
-    bool exists = reply->kind == LINE_TEXT || line_is_error(reply, "ERR project");
-    if (!exists && !reply_is_refusal(reply) && !line_is_error(reply, "UNCERTAIN") &&
+                             const struct reply_value *reply) {
+    bool exists = reply->kind == LINE_TEXT || reply_has_error(reply, "ERR project");
+    if (!exists && !reply_is_refusal(reply) && !reply_has_error(reply, "UNCERTAIN") &&
         !client_is_redirected(client, reply)) {
         client_fail(client, "PROJECT CREATE", reply);
     }
@@ -149,7 +151,7 @@ static void project_answered(struct client *client, const struct pending *pendin
     generation_release(pending->generation);
 }
 
-static void on_reply(void *data, const struct line_value *reply) {
+static void on_reply(void *data, const struct reply_value *reply) {
     struct client *client = data;
     if (client->n_pending == 0) {
         sim_fail("REPLY client %u: a reply that it did not ask for", client->number);
@@ -177,7 +179,7 @@ static void on_reply(void *data, const struct line_value *reply) {
         return;
     }
     client_counts.operations++;
-    client->n_since += reply->kind != LINE_ERROR ? 1 : 0;
+    client->n_recent_ops += reply->kind != LINE_ERROR ? 1 : 0;
     if (pending.kind == PENDING_MODEL) {
         model_answered(client, &pending, reply);
     } else {
@@ -189,8 +191,8 @@ static void on_reply(void *data, const struct line_value *reply) {
 
 static void client_connect(struct client *client) {
     unsigned node = cluster_some_member();
-    node = client->sent_to > 0 ? client->sent_to : node;
-    client->sent_to = 0;
+    node = client->redirect_node > 0 ? client->redirect_node : node;
+    client->redirect_node = 0;
     client->epoch++;
     line_open(client->line, node);
     start_timeout(client, CONNECT_TIMEOUT_S * SIM_S);
@@ -223,18 +225,18 @@ static void client_drop(struct client *client) {
 static void on_up(void *data) {
     struct client *client = data;
     if (client->is_owner) {
-        client_log_in(client, OWNERS);
+        client_log_in(client, OWNERS_PROJECT);
         if (client->token[0] != '\0' && kernel_random(2) == 0) {
             owner_set_level(client);
         }
         line_write(client->line, &client->out);
-        start_timeout(client, options.patience_ns);
+        start_timeout(client, options.reply_timeout_ns);
     }
-    if (client->follows) {
+    if (client->follows_redirects) {
         if (cluster_options()->auth) {
-            client_ask(client, PENDING_META, "AUTH service " CLUSTER_SERVICE_SECRET);
+            client_send_command(client, PENDING_META, "AUTH service " CLUSTER_SERVICE_SECRET);
         }
-        client_ask(client, PENDING_META, "CLUSTER REDIRECT ON");
+        client_send_command(client, PENDING_META, "CLUSTER REDIRECT ON");
     }
     client_schedule(client, 0);
 }
@@ -259,7 +261,7 @@ static void on_down(void *data) {
 
 static void client_continue(void *data) {
     struct client *client = data;
-    client->idle_planned = false;
+    client->is_step_scheduled = false;
     if (stopped) {
         return;
     }
@@ -276,12 +278,12 @@ static void client_continue(void *data) {
         model_send(client);
     }
     line_write(client->line, &client->out);
-    start_timeout(client, options.patience_ns);
+    start_timeout(client, options.reply_timeout_ns);
 }
 
 static void client_schedule(struct client *client, uint64_t after_ns) {
-    if (!client->idle_planned) {
-        client->idle_planned = true;
+    if (!client->is_step_scheduled) {
+        client->is_step_scheduled = true;
         kernel_at(kernel_now() + after_ns, NULL, client_continue, client);
     }
 }
@@ -290,20 +292,21 @@ static void client_schedule(struct client *client, uint64_t after_ns) {
 
 void clients_start(const struct client_options *wanted) {
     options = *wanted;
-    ASSERT(options.n_model + options.n_owners <= CLIENTS_MAX);
+    ASSERT(options.n_model_clients + options.n_key_owner_clients <= CLIENTS_MAX);
     model_start();
-    static const struct line_events events = {
+    static const struct connection_callbacks events = {
         .up = on_up, .reply = on_reply, .done = on_done, .down = on_down};
-    n_clients = options.n_model + options.n_owners;
+    n_clients = options.n_model_clients + options.n_key_owner_clients;
     for (unsigned i = 0; i < n_clients; i++) {
         struct client *client = &clients[i];
         client->number = i;
         client->line = line_new(&events, client);
-        client->is_owner = i >= options.n_model;
+        client->is_owner = i >= options.n_model_clients;
         client->project = model_project(i % options.n_projects);
         client->only_reads = !client->is_owner && kernel_random(3) == 0;
-        client->numbers_writes = !client->is_owner && kernel_chance(options.numbering);
-        client->follows = !client->is_owner && kernel_random(5) == 0;
+        client->uses_idempotent_writes =
+            !client->is_owner && kernel_chance(options.idempotent_share);
+        client->follows_redirects = !client->is_owner && kernel_random(5) == 0;
         owner_start(client);
         client_schedule(client, kernel_delay(100 * SIM_MS));
     }
@@ -335,11 +338,11 @@ void clients_finish(void) {
     model_finish();
 }
 
-uint64_t clients_progress(void) {
+uint64_t clients_min_progress(void) {
     uint64_t least = UINT64_MAX;
     for (unsigned i = 0; i < n_clients; i++) {
-        least = clients[i].n_since < least ? clients[i].n_since : least;
-        clients[i].n_since = 0;
+        least = clients[i].n_recent_ops < least ? clients[i].n_recent_ops : least;
+        clients[i].n_recent_ops = 0;
     }
     return least;
 }

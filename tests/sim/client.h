@@ -11,24 +11,24 @@
 enum { CLIENTS_MAX = 24, PROJECTS_MAX = 8 };
 
 struct client_options {
-    unsigned n_model;
-    unsigned n_owners;
+    unsigned n_model_clients;
+    unsigned n_key_owner_clients;
     unsigned n_projects;
-    uint64_t think_ns;    /* mean pause between operations */
-    uint64_t patience_ns; /* reply timeout, after which a client tries another node */
-    unsigned depth;       /* maximum commands in flight per model client */
-    unsigned n_per_check; /* operations on a project before its history is checked */
-    uint32_t large_bytes; /* largest value that an owner writes */
+    uint64_t think_ns;              /* mean pause between operations */
+    uint64_t reply_timeout_ns;      /* reply timeout, after which a client tries another node */
+    unsigned depth;                 /* maximum commands in flight per model client */
+    unsigned ops_per_history_check; /* operations on a project before its history is checked */
+    uint32_t large_bytes;           /* largest value that an owner writes */
     /* How far an eventual read may exceed MAXSTALE, because a leader may not know that it was
      * deposed (docs/guarantees.md). This excludes messages that a node reads late. */
     uint64_t stale_slack_ns;
-    double multi_key;    /* share of projects with operations on several keys */
-    double collections;  /* share of projects with collections instead of strings */
-    double numbering;    /* share of model clients that use idempotent writes (ONCE) */
-    double expiry;       /* share of writes with an expiry */
-    double drift;        /* maximum clock drift */
-    uint64_t kinds;      /* the operations to use, as a bit mask of enum op_kind */
-    bool keeps_sessions; /* reuse a session for the next project of the same initial shard */
+    double multi_key;        /* share of projects with operations on several keys */
+    double collections;      /* share of projects with collections instead of strings */
+    double idempotent_share; /* share of model clients that use idempotent writes (ONCE) */
+    double expiry;           /* share of writes with an expiry */
+    double drift;            /* maximum clock drift */
+    uint64_t kinds;          /* the operations to use, as a bit mask of enum op_kind */
+    bool keeps_sessions;     /* reuse a session for the next project of the same initial shard */
 };
 
 void clients_start(const struct client_options *options);
@@ -54,7 +54,7 @@ struct client_expiry clients_expiry(void);
  * others must be gone a millisecond after their time, whatever the faults. */
 void clients_allow_late_expiry(void);
 /* Returns the fewest operations that any client has completed since the last call. */
-uint64_t clients_progress(void);
+uint64_t clients_min_progress(void);
 uint64_t clients_operations(void);
 uint64_t clients_checked(void);
 uint64_t clients_unchecked(void);

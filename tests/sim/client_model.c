@@ -75,7 +75,7 @@ void generation_release(struct generation *generation) {
     ASSERT(generation->users > 0);
     generation->users--;
     if (generation->users == 0 && generation->closed) {
-        client_forget(generation);
+        clients_leave_generation(generation);
         generation_check(generation);
     }
 }
@@ -84,16 +84,16 @@ static void project_rotate(struct project *project) {
     struct generation *old = project->now;
     project->now = generation_new(project);
     old->closed = true;
-    client_forget(old);
+    clients_leave_generation(old);
     if (old->users == 0) {
         generation_check(old);
     }
 }
 
 /* Converts a reply to a history value. */
-static struct value value_of(struct history *history, const struct line_value *reply) {
+static struct value value_of(struct history *history, const struct reply_value *reply) {
     struct value value = {.type = VALUE_NIL};
-    const struct line_value *item = reply + 1;
+    const struct reply_value *item = reply + 1;
     switch (reply->kind) {
     case LINE_TEXT: /* OK */
         return (struct value){.type = VALUE_INTEGER, .integer = 1};
@@ -114,12 +114,13 @@ static struct value value_of(struct history *history, const struct line_value *r
 }
 
 struct value collection_result(struct history *history, enum op_kind kind,
-                               const struct line_value *reply) {
+                               const struct reply_value *reply) {
     if (!collection_is_short(kind)) {
-        return (struct value){VALUE_INTEGER, .integer = line_is(reply, "OK") ? 1 : reply->integer};
+        return (struct value){VALUE_INTEGER,
+                              .integer = reply_equals(reply, "OK") ? 1 : reply->integer};
     }
     struct buffer text = {0};
-    for (const struct line_value *at = reply; at != reply->next; at++) {
+    for (const struct reply_value *at = reply; at != reply->next; at++) {
         struct slice word = at->kind == LINE_NIL ? slice_of("nil") : at->text;
         if (at->kind != LINE_ARRAY) {
             collection_abbreviate(&text, at->kind == LINE_ERROR ? slice_cut(&word, ' ') : word);
@@ -131,7 +132,7 @@ struct value collection_result(struct history *history, enum op_kind kind,
 }
 
 /* `reply` is NULL if the outcome is unknown. */
-static void record_op(struct pending *pending, const struct line_value *reply) {
+static void record_op(struct pending *pending, const struct reply_value *reply) {
     struct history *history = &pending->generation->history;
     struct op *op = &pending->op;
     op->number = history->n + 1;
@@ -160,12 +161,12 @@ static bool bind_project(struct client *client) {
 }
 
 static void send_op(struct client *client, const struct pending *wanted) {
-    char text[OP_TEXT];
+    char text[OP_TEXT_SIZE];
     op_text(wanted, text);
-    struct pending *pending = wanted->number > 0
-                                  ? client_ask(client, PENDING_MODEL, "ONCE %s %" PRIu64 " %s",
-                                               client->session, wanted->number, text)
-                                  : client_ask(client, PENDING_MODEL, "%s", text);
+    struct pending *pending =
+        wanted->number > 0 ? client_send_command(client, PENDING_MODEL, "ONCE %s %" PRIu64 " %s",
+                                                 client->session, wanted->number, text)
+                           : client_send_command(client, PENDING_MODEL, "%s", text);
     *pending = *wanted;
 }
 
@@ -174,8 +175,8 @@ static void send_new(struct client *client) {
     op_draw(client, &wanted);
     enum op_kind kind = (enum op_kind)wanted.op.kind;
     bool is_numbered = client->session[0] != '\0' && !op_kind_is_read(kind);
-    wanted.by_script = !is_numbered && wanted.other_name && (kind == OP_ADD || kind == OP_GET);
-    wanted.number = is_numbered ? ++client->n_numbered : 0;
+    wanted.by_script = !is_numbered && wanted.uses_alias && (kind == OP_ADD || kind == OP_GET);
+    wanted.number = is_numbered ? ++client->n_idempotent_writes : 0;
     client->bound->users++;
     send_op(client, &wanted);
 }
@@ -197,7 +198,8 @@ static bool has_young_session(const struct client *client) {
 static bool keeps_session(const struct client *client, unsigned slot) {
     const struct slot_map *slots = splits_known();
     if (!clients_options()->keeps_sessions || !has_young_session(client) ||
-        slot_shard(slot, slots->n_founded) != slot_shard(client->session_slot, slots->n_founded)) {
+        slot_shard(slot, slots->n_bootstrap_shards) !=
+            slot_shard(client->session_slot, slots->n_bootstrap_shards)) {
         return false;
     }
     if (slot_map_owner(slots, slot) != slot_map_owner(slots, client->session_slot)) {
@@ -214,7 +216,7 @@ static void bind_with_session(struct client *client) {
     client->session[0] = '\0';
     client->session_asked_at = kernel_now();
     client->session_slot = slot;
-    client_ask(client, PENDING_SESSION, "ONCE OPEN");
+    client_send_command(client, PENDING_SESSION, "ONCE OPEN");
 }
 
 static void send_idempotent(struct client *client) {
@@ -230,13 +232,13 @@ static void send_idempotent(struct client *client) {
         return;
     }
     send_new(client);
-    if (client->bound->history.n >= clients_options()->n_per_check) {
+    if (client->bound->history.n >= clients_options()->ops_per_history_check) {
         project_rotate(client->project);
     }
 }
 
 void model_send(struct client *client) {
-    if (client->numbers_writes) {
+    if (client->uses_idempotent_writes) {
         send_idempotent(client);
         return;
     }
@@ -252,7 +254,7 @@ void model_send(struct client *client) {
     while (n-- > 0 && client->n_pending < PENDING_MAX) {
         send_new(client);
     }
-    if (client->bound->history.n >= clients_options()->n_per_check) {
+    if (client->bound->history.n >= clients_options()->ops_per_history_check) {
         project_rotate(client->project);
     }
 }
@@ -269,11 +271,11 @@ void model_lost(struct pending *pending) {
 /* Handles errors that apply only to this attempt. The write is retried, or recorded with an unknown
  * outcome if the session is gone. */
 static bool handle_attempt_error(struct client *client, struct pending *pending,
-                                 const struct line_value *reply) {
+                                 const struct reply_value *reply) {
     if (pending->number == 0) {
         return false;
     }
-    if (line_is_error(reply, "NOSESSION")) {
+    if (reply_has_error(reply, "NOSESSION")) {
         if (has_young_session(client) && early_until == 0) {
             client_fail(client, "its session is gone before its time", reply);
         }
@@ -283,9 +285,9 @@ static bool handle_attempt_error(struct client *client, struct pending *pending,
         model_lost(pending);
         return true;
     }
-    if (line_is_error(reply, "NOLEADER") || line_is_error(reply, "NOSPACE") ||
-        line_is_error(reply, "BUSY ") || line_is_error(reply, "UNCERTAIN") ||
-        line_needs_level(reply) || client_is_redirected(client, reply)) {
+    if (reply_has_error(reply, "NOLEADER") || reply_has_error(reply, "NOSPACE") ||
+        reply_has_error(reply, "BUSY ") || reply_has_error(reply, "UNCERTAIN") ||
+        reply_needs_feature_level(reply) || client_is_redirected(client, reply)) {
         client->retry = *pending;
         client->has_retry = true;
         return true;
@@ -294,15 +296,15 @@ static bool handle_attempt_error(struct client *client, struct pending *pending,
 }
 
 void model_answered(struct client *client, struct pending *pending,
-                    const struct line_value *reply) {
+                    const struct reply_value *reply) {
     if (handle_attempt_error(client, pending, reply)) {
         return;
     }
-    if (line_is_error(reply, "UNCERTAIN")) {
+    if (reply_has_error(reply, "UNCERTAIN")) {
         cover("uncertain outcomes");
         record_op(pending, NULL);
     } else if (client_is_redirected(client, reply)) {
-        client->n_since++; /* A redirect counts as progress. */
+        client->n_recent_ops++; /* A redirect counts as progress. */
     } else if (reply->kind == LINE_ERROR && !reply_is_refusal(reply) &&
                !may_return_error((enum op_kind)pending->op.kind)) {
         client_fail(client, "unexpected error", reply);
@@ -328,7 +330,7 @@ struct project *model_project(unsigned number) {
 
 const char *clients_some_project(void) {
     uint64_t number = kernel_random(clients_options()->n_projects + 1);
-    return number < clients_options()->n_projects ? projects[number].now->name : OWNERS;
+    return number < clients_options()->n_projects ? projects[number].now->name : OWNERS_PROJECT;
 }
 
 void model_finish(void) {

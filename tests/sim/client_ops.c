@@ -9,7 +9,7 @@
 
 /* Returns the history's ID for a value that was never written before. */
 static uint32_t unique_value(struct client *client) {
-    char text[SHORT_TEXT];
+    char text[SHORT_TEXT_SIZE];
     snprintf(text, sizeof text, "%u%07" PRIu64, client->number + 1, ++client->counter);
     return texts_add(&client->bound->history.texts, slice_of(text));
 }
@@ -91,7 +91,7 @@ static void likely_value(const struct history *history, const struct op *wanted,
         bool is_set = op->kind == OP_SET || (op->kind >= OP_SETNX && op->kind <= OP_CAS);
         const struct value *seen = is_set ? &op->in : &op->out;
         if (op->key == wanted->key && (is_set || op->kind == OP_GET) && seen->type == VALUE_TEXT &&
-            texts_get(&history->texts, seen->text).size <= SHORT_TEXT) {
+            texts_get(&history->texts, seen->text).size <= SHORT_TEXT_SIZE) {
             *value = seen->text;
             return;
         }
@@ -102,7 +102,7 @@ static struct value text_value(uint32_t text) {
     return (struct value){.type = VALUE_TEXT, .text = text};
 }
 
-static void draw_more(struct client *client, struct op *op) {
+static void draw_op_arguments(struct client *client, struct op *op) {
     struct history *history = &client->bound->history;
     struct keys keys;
     switch (op->kind) {
@@ -179,37 +179,37 @@ void op_draw(struct client *client, struct pending *pending) {
                               .workload = (uint8_t)client->bound->workload,
                               .client = client->number,
                               .start = kernel_now()};
-    pending->other_name = kernel_random(4) == 0;
+    pending->uses_alias = kernel_random(4) == 0;
     pending->op.key = key_name(&client->bound->history, draw_keys().first);
-    draw_more(client, &pending->op);
+    draw_op_arguments(client, &pending->op);
 }
 
 /* ---- commands ---- */
 
-static void add(char text[OP_TEXT], const char *format, ...) {
+static void add(char text[OP_TEXT_SIZE], const char *format, ...) {
     size_t used = strlen(text);
     va_list arguments;
     va_start(arguments, format);
-    int size = vsnprintf(text + used, OP_TEXT - used, format, arguments);
+    int size = vsnprintf(text + used, OP_TEXT_SIZE - used, format, arguments);
     va_end(arguments);
-    ASSERT(size > 0 && (size_t)size < OP_TEXT - used);
+    ASSERT(size > 0 && (size_t)size < OP_TEXT_SIZE - used);
 }
 
 /* Appends a key or a value, neither of which contains spaces. */
-static void add_word(char text[OP_TEXT], const struct pending *pending, uint32_t number) {
+static void add_word(char text[OP_TEXT_SIZE], const struct pending *pending, uint32_t number) {
     struct slice word = texts_get(&pending->generation->history.texts, number);
     add(text, " %.*s", (int)word.size, word.data);
 }
 
-static void add_set(char text[OP_TEXT], const struct pending *pending) {
+static void add_set(char text[OP_TEXT_SIZE], const struct pending *pending) {
     static const char *const options[OP_KINDS] = {[OP_SETNX] = " NX",
                                                   [OP_SETXX] = " XX",
                                                   [OP_GETSET] = " GET",
                                                   [OP_SETKEEP] = " KEEPTTL",
                                                   [OP_CAS] = " IFEQ"};
     const struct op *op = &pending->op;
-    bool is_getset = pending->other_name && op->kind == OP_GETSET && op->arg == 0;
-    bool is_psetex = pending->other_name && op->kind == OP_SET && op->arg > 0;
+    bool is_getset = pending->uses_alias && op->kind == OP_GETSET && op->arg == 0;
+    bool is_psetex = pending->uses_alias && op->kind == OP_SET && op->arg > 0;
     /* SETNX is not used as an alias, because its reply differs. */
     add(text, is_getset ? "GETSET" : is_psetex ? "PSETEX" : "SET");
     add_word(text, pending, op->key);
@@ -231,24 +231,24 @@ static void add_set(char text[OP_TEXT], const struct pending *pending) {
     }
 }
 
-static void add_increment(char text[OP_TEXT], const struct pending *pending) {
+static void add_increment(char text[OP_TEXT_SIZE], const struct pending *pending) {
     int64_t number = pending->op.in.integer;
-    bool is_by_one = pending->other_name && (number == 1 || number == -1);
+    bool is_by_one = pending->uses_alias && (number == 1 || number == -1);
     if (pending->by_script) {
         add(text, "EVAL add 1");
     } else if (is_by_one) {
         add(text, number == 1 ? "INCR" : "DECR");
     } else {
-        add(text, pending->other_name ? "DECRBY" : "INCRBY");
+        add(text, pending->uses_alias ? "DECRBY" : "INCRBY");
     }
     add_word(text, pending, pending->op.key);
     if (pending->by_script || !is_by_one) {
-        add(text, " %" PRId64, pending->other_name && !pending->by_script ? -number : number);
+        add(text, " %" PRId64, pending->uses_alias && !pending->by_script ? -number : number);
     }
 }
 
 /* Appends the arguments that follow the keys. */
-static void add_rest(char text[OP_TEXT], const struct pending *pending) {
+static void add_trailing_arguments(char text[OP_TEXT_SIZE], const struct pending *pending) {
     const struct op *op = &pending->op;
     switch (op->kind) {
     case OP_GETEX:
@@ -272,7 +272,7 @@ static void add_rest(char text[OP_TEXT], const struct pending *pending) {
     }
 }
 
-void op_text(const struct pending *pending, char text[OP_TEXT]) {
+void op_text(const struct pending *pending, char text[OP_TEXT_SIZE]) {
     static const char *const names[OP_KINDS][2] = {[OP_GET] = {"GET"},
                                                    [OP_GETEX] = {"GETEX"},
                                                    [OP_EXPIRE] = {"PEXPIRE"},
@@ -311,7 +311,7 @@ void op_text(const struct pending *pending, char text[OP_TEXT]) {
     }
     add(text, "%s",
         pending->by_script                       ? "EVAL_RO tell 1"
-        : pending->other_name && name[1] != NULL ? name[1]
+        : pending->uses_alias && name[1] != NULL ? name[1]
                                                  : name[0]);
     if (op->key != 0) {
         add_word(text, pending, op->key);
@@ -325,5 +325,5 @@ void op_text(const struct pending *pending, char text[OP_TEXT]) {
     for (unsigned i = 0; op->in.type == VALUE_TEXTS && i < op->in.n; i++) {
         add_word(text, pending, (uint32_t)value_list_at(&pending->generation->history, &op->in, i));
     }
-    add_rest(text, pending);
+    add_trailing_arguments(text, pending);
 }

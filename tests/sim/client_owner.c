@@ -37,14 +37,14 @@ static void owner_write(struct client *client) {
     uint64_t sequence = attempt_new(owned, is_delete, size);
     struct pending *pending;
     if (is_delete) {
-        pending = client_ask(client, PENDING_WRITE, "DEL own-%u-%u", client->number, key);
+        pending = client_send_command(client, PENDING_WRITE, "DEL own-%u-%u", client->number, key);
     } else {
         struct buffer value = {0};
         char text[40];
         fill_value(&value, sequence, size);
         owned->attempts[sequence].size = (uint32_t)value.size;
         snprintf(text, sizeof text, "SET own-%u-%u", client->number, key);
-        pending = client_ask_with(client, PENDING_WRITE, buffer_slice(&value), text);
+        pending = client_send_command_with(client, PENDING_WRITE, buffer_slice(&value), text);
         buffer_free(&value);
     }
     pending->key = key;
@@ -55,24 +55,24 @@ static void owner_read(struct client *client) {
     uint64_t now = kernel_now();
     unsigned key = (unsigned)kernel_random(OWNED_KEYS);
     struct pending *pending =
-        client_ask(client, PENDING_READ, "GET own-%u-%u", client->number, key);
+        client_send_command(client, PENDING_READ, "GET own-%u-%u", client->number, key);
     pending->key = key;
     switch (client->level) {
     case LEVEL_LINEARIZABLE:
-        pending->reflects = now;
+        pending->must_see_before_ns = now;
         break;
     case LEVEL_SESSION:
         /* The client has kept its connection since then, or has passed a token from then. */
-        pending->reflects = client->session_since;
+        pending->must_see_before_ns = client->session_since;
         break;
     case LEVEL_EVENTUAL:
-        pending->reflects = 0;
+        pending->must_see_before_ns = 0;
         break;
     case LEVEL_BOUNDED: {
         uint64_t stale_ns =
             (uint64_t)((double)(client->stale_ms * SIM_MS) * (1 + 3 * clients_options()->drift));
         stale_ns += clients_options()->stale_slack_ns;
-        pending->reflects = now > stale_ns ? now - stale_ns : 0;
+        pending->must_see_before_ns = now > stale_ns ? now - stale_ns : 0;
         break;
     }
     }
@@ -83,24 +83,24 @@ void owner_set_level(struct client *client) {
     client->stale_ms = 20 + kernel_random(2000);
     switch (client->level) {
     case LEVEL_LINEARIZABLE:
-        client_ask(client, PENDING_META, "CONSISTENCY LINEARIZABLE");
+        client_send_command(client, PENDING_META, "CONSISTENCY LINEARIZABLE");
         break;
     case LEVEL_SESSION:
         if (client->token[0] == '\0') {
-            client_ask(client, PENDING_META, "CONSISTENCY SESSION");
+            client_send_command(client, PENDING_META, "CONSISTENCY SESSION");
             break;
         }
-        client_ask(client, PENDING_META, "CONSISTENCY SESSION %s", client->token);
+        client_send_command(client, PENDING_META, "CONSISTENCY SESSION %s", client->token);
         if (client->token_since > client->session_since) {
             client->session_since = client->token_since;
         }
         break;
     case LEVEL_EVENTUAL:
-        client_ask(client, PENDING_META, "CONSISTENCY EVENTUAL");
+        client_send_command(client, PENDING_META, "CONSISTENCY EVENTUAL");
         break;
     case LEVEL_BOUNDED:
-        client_ask(client, PENDING_META, "CONSISTENCY EVENTUAL MAXSTALE %" PRIu64,
-                   client->stale_ms);
+        client_send_command(client, PENDING_META, "CONSISTENCY EVENTUAL MAXSTALE %" PRIu64,
+                            client->stale_ms);
         break;
     }
 }
@@ -117,7 +117,7 @@ void owner_send(struct client *client) {
     if (choice == 0) {
         owner_set_level(client);
     } else if (choice == 1) {
-        client_ask(client, PENDING_TOKEN, "TOKEN");
+        client_send_command(client, PENDING_TOKEN, "TOKEN");
         client->leaving = kernel_random(2) == 0;
     } else if (choice < 9) {
         owner_write(client);
@@ -134,13 +134,13 @@ static bool value_is_intact(struct slice got, uint64_t sequence, uint32_t size) 
     return intact;
 }
 
-/* Whether a read that must reflect everything acknowledged before `reflects` may see the result of
- * attempt `sequence`. */
-static bool may_see(const struct owned *owned, uint64_t sequence, uint64_t reflects) {
+/* Whether a read that must reflect everything acknowledged before `must_see_before_ns` may see the
+ * result of attempt `sequence`. */
+static bool may_see(const struct owned *owned, uint64_t sequence, uint64_t must_see_before_ns) {
     uint64_t newest = 0;
     for (uint64_t i = 1; i < owned->n; i++) {
         const struct attempt *attempt = &owned->attempts[i];
-        if (attempt->acknowledged != 0 && attempt->acknowledged <= reflects) {
+        if (attempt->acknowledged != 0 && attempt->acknowledged <= must_see_before_ns) {
             newest = i;
         }
     }
@@ -155,14 +155,14 @@ static bool may_see(const struct owned *owned, uint64_t sequence, uint64_t refle
 static const char *const level_names[] = {"linearizable", "session", "eventual", "bounded"};
 
 static void check_owner_read(struct client *client, struct pending *pending,
-                             const struct line_value *reply) {
+                             const struct reply_value *reply) {
     struct owned *owned = &client->owned[pending->key];
     bool good = false;
     char what[80] = "nil";
     if (reply->kind == LINE_NIL) {
         for (uint64_t i = 0; i < owned->n && !good; i++) {
             bool is_nothing = i == 0 || owned->attempts[i].is_delete;
-            good = is_nothing && may_see(owned, i, pending->reflects);
+            good = is_nothing && may_see(owned, i, pending->must_see_before_ns);
         }
     } else if (reply->kind == LINE_BULK && reply->text.size > 0 && reply->text.data[0] == 'w') {
         char text[24];
@@ -171,13 +171,13 @@ static void check_owner_read(struct client *client, struct pending *pending,
         snprintf(what, sizeof what, "w%" PRIu64 " of %" PRIu64, sequence, owned->n);
         good = sequence > 0 && sequence < owned->n && !owned->attempts[sequence].is_delete &&
                value_is_intact(reply->text, sequence, owned->attempts[sequence].size) &&
-               may_see(owned, sequence, pending->reflects);
+               may_see(owned, sequence, pending->must_see_before_ns);
     }
     if (!good) {
         sim_fail("OWNER client %u: a %s read of own-%u-%u answered %s, which it must not "
                  "(reflects %.6f)",
                  client->number, level_names[client->level], client->number, pending->key, what,
-                 (double)pending->reflects / 1e9);
+                 (double)pending->must_see_before_ns / 1e9);
     }
     client_counts.checked++;
     cover(client->level == LEVEL_LINEARIZABLE ? "owner reads: linearizable"
@@ -187,20 +187,20 @@ static void check_owner_read(struct client *client, struct pending *pending,
 }
 
 void owner_answered(struct client *client, struct pending *pending,
-                    const struct line_value *reply) {
+                    const struct reply_value *reply) {
     struct owned *owned = &client->owned[pending->key];
     if (pending->kind == PENDING_READ && client->level != LEVEL_LINEARIZABLE &&
-        line_is_error(reply, "NOPROJECT")) {
+        reply_has_error(reply, "NOPROJECT")) {
         /* This replica does not have the project yet, which is equivalent to a missing key. */
-        const struct line_value nothing = {.kind = LINE_NIL};
+        const struct reply_value nothing = {.kind = LINE_NIL};
         check_owner_read(client, pending, &nothing);
         return;
     }
     if (reply->kind == LINE_ERROR) {
-        if (!line_is_error(reply, "UNCERTAIN") && !reply_is_refusal(reply)) {
+        if (!reply_has_error(reply, "UNCERTAIN") && !reply_is_refusal(reply)) {
             client_fail(client, "unexpected error", reply);
         }
-        if (pending->kind == PENDING_WRITE && !line_is_error(reply, "UNCERTAIN")) {
+        if (pending->kind == PENDING_WRITE && !reply_has_error(reply, "UNCERTAIN")) {
             owned->attempts[pending->sequence].refused = true;
         }
         return;
@@ -211,7 +211,7 @@ void owner_answered(struct client *client, struct pending *pending,
     } else if (pending->kind == PENDING_READ) {
         check_owner_read(client, pending, reply);
         if (client->level == LEVEL_LINEARIZABLE) {
-            client->session_since = pending->reflects;
+            client->session_since = pending->must_see_before_ns;
         }
     } else if (reply->kind == LINE_BULK && reply->text.size < sizeof client->token) {
         snprintf(client->token, sizeof client->token, "%.*s", (int)reply->text.size,

@@ -85,7 +85,7 @@ static void make_config(const struct node *node, struct config *config) {
     set(config, "feed_history=%s", node->id % 2 == 0 ? "256KiB" : "8MiB");
     set(config, "rebalance=%s", options.rebalance ? "yes" : "no");
     set(config, "default_quota=%llu", (unsigned long long)options.default_quota);
-    set(config, "replicas=%u", places_replicas());
+    set(config, "replicas=%u", sim_placement_replicas());
     if (options.repair_after_ms > 0) {
         set(config, "repair_after=%llu", (unsigned long long)options.repair_after_ms);
     }
@@ -99,7 +99,7 @@ static void make_config(const struct node *node, struct config *config) {
         set(config, "quarantine_size=1MiB");
     }
     if (options.n_zones > 0) {
-        set(config, "zone=z%u", places_zone_of(node));
+        set(config, "zone=z%u", sim_placement_zone_of(node));
     }
     if (options.auth) {
         set(config, "auth=required");
@@ -121,7 +121,7 @@ void node_configure(struct node *node) {
     make_config(node, &node->config);
 }
 
-bool node_may_end(const struct node *node) {
+bool node_may_exit(const struct node *node) {
     return node->damaged ||
            node->host->disk->used + ((uint64_t)8 << 20) > node->host->disk->capacity;
 }
@@ -135,7 +135,7 @@ static void node_main(void *data) {
     uv_loop_init(&loop);
     if (server_open(&server, &loop, &node->config, &error) != ERROR_NONE) {
         sim_log("n%u cannot start: %s", node->id, error.message);
-        if (!process->io_failed && !node_may_end(node)) {
+        if (!process->io_failed && !node_may_exit(node)) {
             sim_fail("START node %u cannot start: %s", node->id, error.message);
         }
         node->refused = node->damaged;
@@ -177,11 +177,11 @@ void node_start(struct node *node) {
     node->process = process_start(node->host, node, node_main, node);
 }
 
-static bool ends_by_power;
+static bool ends_by_power_loss;
 
 static void on_process_ended(struct process *process) {
     struct node *node = process->node;
-    bool by_power = ends_by_power || process->die_by_power;
+    bool by_power = ends_by_power_loss || process->crash_is_power_loss;
     posix_process_ended(process);
     net_process_ended(process, by_power);
     if (node == NULL) {
@@ -202,7 +202,7 @@ void node_kill(struct node *node, bool by_power) {
     if (node->state == NODE_DOWN) {
         return;
     }
-    node->process->die_by_power = by_power;
+    node->process->crash_is_power_loss = by_power;
     process_kill(node->process, by_power ? "power loss" : "killed");
 }
 
@@ -239,7 +239,7 @@ static bool has_current_config(const struct node *node) {
         bool known = config_find_node(node->server->local.config, i) != NULL;
         n += known != nodes[i].listed ? 1 : 0;
     }
-    return n == 0 && node->server->local.config->replicas == places_replicas();
+    return n == 0 && node->server->local.config->replicas == sim_placement_replicas();
 }
 
 void cluster_reread_files(void) {
@@ -263,7 +263,7 @@ static void on_iteration(struct process *process) {
     if (process->node->server != NULL) {
         invariants_check(process->node);
         splits_check(process->node);
-        covered_check(process->node);
+        check_archive_coverage(process->node);
         upgrades_check(process->node);
     }
     if (splitter_has_stopped()) {
@@ -280,13 +280,13 @@ void cluster_start(const struct cluster_options *wanted) {
     for (unsigned i = 1; i <= options.n_nodes; i++) {
         nodes[i] = (struct node){.id = i, .host = host_get(i)};
         nodes[i].host->disk = disk_new(nodes[i].host);
-        nodes[i].listed = i <= options.n_founders;
+        nodes[i].listed = i <= options.n_initial_members;
         nodes[i].member = nodes[i].listed;
     }
     splits_start();
-    places_start();
+    sim_placement_start();
     upgrades_start(options.upgrades);
-    for (unsigned i = 1; i <= options.n_founders; i++) {
+    for (unsigned i = 1; i <= options.n_initial_members; i++) {
         node_start(&nodes[i]);
     }
 }
@@ -310,7 +310,7 @@ unsigned cluster_some_member(void) {
     return id;
 }
 
-static bool serves(const struct server *server, unsigned shard) {
+static bool has_started_shard(const struct server *server, unsigned shard) {
     return server != NULL && server->local.is_started && shard < shards_count(server->shards);
 }
 
@@ -318,7 +318,7 @@ unsigned cluster_leader(unsigned shard) {
     unsigned leader = 0;
     uint64_t term = 0;
     for (unsigned i = 1; i <= options.n_nodes; i++) {
-        if (serves(nodes[i].server, shard)) {
+        if (has_started_shard(nodes[i].server, shard)) {
             const struct group *group = shards_group(nodes[i].server->shards, shard);
             if (group_role(group) == GROUP_LEADER && group_term(group) > term) {
                 leader = i;
@@ -338,7 +338,8 @@ struct transfer {
 static void run_transfer(void *data) {
     struct transfer *transfer = data;
     struct server *server = nodes[transfer->node].server;
-    if (serves(server, transfer->shard) && shards_is_leader(server->shards, transfer->shard)) {
+    if (has_started_shard(server, transfer->shard) &&
+        shards_is_leader(server->shards, transfer->shard)) {
         if (group_transfer(shards_group(server->shards, transfer->shard), clock_monotonic_ms(),
                            transfer->to)) {
             cover("leadership transfer");
@@ -373,12 +374,12 @@ static bool are_members(const struct group *group) {
 }
 
 bool cluster_has_all_voters(void) {
-    if (places_have_map()) {
-        return places_are_settled();
+    if (sim_placement_has_map()) {
+        return sim_placement_is_applied();
     }
     for (unsigned i = 1; i <= options.n_nodes; i++) {
         for (unsigned k = 0; k < cluster_shards() && nodes[i].member; k++) {
-            if (!serves(nodes[i].server, k) ||
+            if (!has_started_shard(nodes[i].server, k) ||
                 !are_members(shards_group(nodes[i].server->shards, k))) {
                 return false;
             }
@@ -387,7 +388,7 @@ bool cluster_has_all_voters(void) {
     return true;
 }
 
-bool cluster_is_met_by_all(const struct node *node) {
+bool cluster_all_connected_to(const struct node *node) {
     for (unsigned i = 1; i <= options.n_nodes; i++) {
         if (&nodes[i] != node && nodes[i].member &&
             (nodes[i].server == NULL || !peers_is_up(nodes[i].server->peers, node->id))) {
@@ -418,7 +419,7 @@ bool cluster_is_healthy(char *reason, size_t size) {
     return true;
 }
 
-bool cluster_is_even(void) {
+bool cluster_has_converged(void) {
     for (unsigned k = 0; k < cluster_shards(); k++) {
         const struct machine_state *first = NULL;
         for (unsigned i = 1; i <= options.n_nodes; i++) {

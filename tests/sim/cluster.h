@@ -22,25 +22,25 @@ struct node {
     struct process *process;
     struct server *server; /* NULL unless the node is serving */
     struct config config;
-    bool ready;      /* the result of /readyz */
-    bool damaged;    /* The simulator corrupted its files, so it may refuse to start. */
-    bool refused;    /* It has refused to start. */
-    bool is_rotten;  /* its shard files may be corrupt: see rot.h */
-    bool blank;      /* Its disk was wiped, so it must be replaced. */
-    bool clean_stop; /* Its last shutdown was graceful. */
-    bool listed;     /* Every configuration has its `node` line, so it may run. */
-    bool joins;      /* configured with join = yes */
-    bool reads;      /* a read replica, for which `member` is false */
-    bool member;     /* a voting member of the cluster */
+    bool ready;            /* the result of /readyz */
+    bool damaged;          /* The simulator corrupted its files, so it may refuse to start. */
+    bool refused;          /* It has refused to start. */
+    bool may_have_bit_rot; /* its shard files may be corrupt: see rot.h */
+    bool blank;            /* Its disk was wiped, so it must be replaced. */
+    bool clean_stop;       /* Its last shutdown was graceful. */
+    bool listed;           /* Every configuration has its `node` line, so it may run. */
+    bool joins;            /* configured with join = yes */
+    bool reads;            /* a read replica, for which `member` is false */
+    bool member;           /* a voting member of the cluster */
     uint64_t starts;
     unsigned release; /* the newest feature level that it supports */
 };
 
 /* The properties of the cluster that a seed determines. */
 struct cluster_options {
-    unsigned n_nodes;    /* maximum number of nodes */
-    unsigned n_founders; /* The first this many nodes are the initial members. */
-    unsigned n_shards;   /* initial number of shards */
+    unsigned n_nodes;           /* maximum number of nodes */
+    unsigned n_initial_members; /* The first this many nodes are the initial members. */
+    unsigned n_shards;          /* initial number of shards */
     uint64_t heartbeat_ms;
     uint64_t election_ms;
     uint64_t snapshot_log_bytes;
@@ -75,7 +75,7 @@ void node_start(struct node *node);
 void node_kill(struct node *node, bool by_power);
 /* SIGTERM. */
 void node_stop(struct node *node);
-bool node_may_end(const struct node *node);
+bool node_may_exit(const struct node *node);
 void node_set_ready(struct node *node, bool ready);
 unsigned cluster_count_members(void);
 unsigned cluster_some_member(void);
@@ -84,17 +84,17 @@ void cluster_reread_files(void);
 /* Whether every member is up, has joined and knows the leaders. Used by the liveness check. */
 bool cluster_is_healthy(char *reason, size_t size);
 /* Whether all members have the same applied index and digest in every shard. */
-bool cluster_is_even(void);
+bool cluster_has_converged(void);
 /* The real leader of the shard, or 0. The macro avoids a clash with the function of
  * protocol/health/node_info.h, which a scenario must include before this header. */
 #define cluster_leader sim_cluster_leader
 unsigned cluster_leader(unsigned shard);
 bool cluster_transfer(unsigned shard, unsigned to);
 /* Whether every member sees exactly the members as the voters of every shard. With a placement map,
- * returns places_are_settled(). */
+ * returns sim_placement_is_applied(). */
 bool cluster_has_all_voters(void);
 /* Whether all other members are connected to the node, and thus accept its data directory. */
-bool cluster_is_met_by_all(const struct node *node);
+bool cluster_all_connected_to(const struct node *node);
 /* Recounts the databases of a node that is down. */
 void cluster_verify_files(struct node *node);
 
@@ -103,8 +103,8 @@ void invariants_start(unsigned n_shards);
 void invariants_check(struct node *node);
 /* Records that the node has announced this term and vote (0 for none) to a peer. Both must survive
  * any crash. */
-void invariants_note_promise(const struct node *node, unsigned shard, uint64_t term,
-                             uint64_t voted_for);
+void invariants_note_sent_vote(const struct node *node, unsigned shard, uint64_t term,
+                               uint64_t voted_for);
 /* Forgets the node's terms and votes, because its disk was wiped. */
 void invariants_forget_node(const struct node *node);
 /* Records that a replica has applied the split that creates `child`. The child must start with this
@@ -114,11 +114,11 @@ void invariants_note_split(unsigned child, uint64_t config_index, struct slice c
 /* Called when a node considers the split that created `child` complete. */
 void invariants_check_settled(unsigned child);
 /* Whether so many voters of some shard lack its cluster time that a quorum may use wall clocks. */
-bool invariants_walls_may_decide(void);
+bool invariants_may_use_wall_time(void);
 uint64_t invariants_checked(void);
 
 /* covered.c: called after each iteration of a node's loop. */
-void covered_check(const struct node *node);
+void check_archive_coverage(const struct node *node);
 
 /* origins.c: called once for each committed entry that contains commands. */
 void origins_note_committed(unsigned shard, uint64_t index, struct slice entry);

@@ -8,7 +8,7 @@
 #include "node/server/server_internal.h"
 #include "tests/sim/cluster.h"
 
-#define ASK_EVERY_NS UINT64_C(20000000)
+#define QUERY_INTERVAL_NS UINT64_C(20000000)
 
 /* The cluster time at which each entry committed, which is its earliest possible acknowledgment. */
 struct acknowledged {
@@ -18,7 +18,7 @@ struct acknowledged {
 };
 
 static struct acknowledged shards[SIM_SHARDS];
-static uint64_t asked_ns[SIM_NODES + 1];
+static uint64_t last_query_ns[SIM_NODES + 1];
 
 static void note_committed(struct acknowledged *shard, uint64_t commit, uint64_t now_ms) {
     if (commit >= shard->n) {
@@ -35,7 +35,7 @@ static void note_committed(struct acknowledged *shard, uint64_t commit, uint64_t
 /* The first node to see a commit is the leader. */
 static void note_commits(const struct server *server) {
     for (unsigned k = 0; k < shards_count(server->shards); k++) {
-        uint64_t commit = group_commit(shards_group(server->shards, k));
+        uint64_t commit = group_commit_index(shards_group(server->shards, k));
         if (commit > shards[k].committed) {
             struct group_clock clock;
             shard_clock(shards_get(server->shards, k), &clock);
@@ -45,7 +45,8 @@ static void note_commits(const struct server *server) {
     }
 }
 
-static void check_claim(const struct node *node, unsigned k, uint64_t last, uint64_t covered_ms) {
+static void check_covered_time(const struct node *node, unsigned k, uint64_t last,
+                               uint64_t covered_ms) {
     const struct acknowledged *shard = &shards[k];
     if (covered_ms > 0) {
         cover("moments covered for an archive");
@@ -64,7 +65,7 @@ static uint64_t next_number(char **at) {
     return strtoull(*at, at, 10);
 }
 
-static void ask(const struct node *node) {
+static void query_archive_state(const struct node *node) {
     struct incomplete_reports incomplete = {0};
     const struct archive_request request = {.kind = ARCHIVE_STATE, .incomplete = &incomplete};
     struct buffer reply = {0};
@@ -80,19 +81,19 @@ static void ask(const struct node *node) {
                 uint64_t value = next_number(&at);
                 values[i < 4 ? i : 3] = value;
             }
-            check_claim(node, k, values[1], values[2]);
+            check_covered_time(node, k, values[1], values[2]);
         }
     }
     buffer_free(&reply);
 }
 
-void covered_check(const struct node *node) {
+void check_archive_coverage(const struct node *node) {
     if (!node->server->local.is_started) {
         return;
     }
     note_commits(node->server);
-    if (kernel_now() >= asked_ns[node->id] + ASK_EVERY_NS) {
-        asked_ns[node->id] = kernel_now();
-        ask(node);
+    if (kernel_now() >= last_query_ns[node->id] + QUERY_INTERVAL_NS) {
+        last_query_ns[node->id] = kernel_now();
+        query_archive_state(node);
     }
 }

@@ -33,7 +33,7 @@ static struct backup_manifest manifest = {.id = "0123456789abcdef",
 static void take_image(void *data) {
     struct node *node = cluster_node(cluster_some_member());
     (void)data;
-    if (!node->damaged && !node->blank && !node->is_rotten) {
+    if (!node->damaged && !node->blank && !node->may_have_bit_rot) {
         sim_log("an image of the disk of n%u is taken", node->id);
         survivor = node;
         image = disk_clone(node->host->disk, node->host);
@@ -95,11 +95,11 @@ static void recover(void *config) {
 }
 
 static void restore(void *config) {
-    exit_with(offline_restore(&(struct source_wish){.place = BACKUP_DIR}, 0, config));
+    exit_with(offline_restore(&(struct source_request){.place = BACKUP_DIR}, 0, config));
 }
 
 static struct machine *open_shard(unsigned shard) {
-    char path[DISK_PATH];
+    char path[DISK_PATH_SIZE];
     snprintf(path, sizeof path, "/data/shard-%u.db", shard);
     const struct machine_options options = {
         .path = path, .cluster = "sim", .shard = shard, .filter_bytes = MIB};
@@ -120,7 +120,7 @@ static void add_digests(void *data) {
 }
 
 static void back_up_shard(unsigned shard, struct backup_shard *entry) {
-    char path[DISK_PATH];
+    char path[DISK_PATH_SIZE];
     struct error error = {0};
     struct machine *machine = open_shard(shard);
     const struct machine_state state = machine_state(machine);
@@ -151,7 +151,7 @@ static void back_up(void *data) {
     EXPECT(fs_replace(BACKUP_DIR "/" BACKUP_MANIFEST, buffer_slice(&text)) == 0);
     buffer_free(&text);
     for (size_t i = disk->names.n; i-- > 0;) {
-        if (begins(disk->names.items[i].path, "/data")) {
+        if (text_starts_with(disk->names.items[i].path, "/data")) {
             EXPECT(disk_unlink(disk, disk->names.items[i].path) == 0);
         }
     }
@@ -238,7 +238,7 @@ static void start_members(bool with_crashes) {
         struct node *node = cluster_node(i);
         if (node->member && node->state == NODE_DOWN) {
             node_start(node);
-            node->process->die_by_power = kernel_random(2) == 0;
+            node->process->crash_is_power_loss = kernel_random(2) == 0;
             node->process->die_after_ios = with_crashes ? 1 + kernel_random(START_CALLS) : 0;
         } else if (node->member) {
             node->process->die_after_ios = 0;
@@ -269,7 +269,7 @@ bool disaster_rebuild(void) {
     for (unsigned k = 0; k < cluster_shards(); k++) {
         (void)leader_of(k);
     }
-    UNTIL(cluster_is_even());
+    UNTIL(cluster_has_converged());
     if (journal_length() > 0 && upgrades_have_collections()) {
         journal_audit(cluster_some_member(), 0);
     }
@@ -294,7 +294,7 @@ static void start_if_complete(void *data) {
                            ? workers_initial_state(shards_workers(server->shards), k).keys
                            : 0;
         }
-        EXPECT(missing == 0 && server->local.identity.standing == IDENTITY_RESTORING);
+        EXPECT(missing == 0 && server->local.identity.membership_state == IDENTITY_RESTORING);
     } else {
         EXPECT(strstr(error.message, "has not finished") != NULL);
     }

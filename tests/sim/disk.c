@@ -69,7 +69,7 @@ static void names_clear(struct disk *disk, struct disk_names *names) {
 }
 
 static void names_change(struct disk *disk, struct disk_names *names,
-                         const struct pending_name *change) {
+                         const struct unsynced_dir_change *change) {
     switch (change->change) {
     case NAME_SET:
         names_set(disk, names, change->path, change->inode);
@@ -84,7 +84,7 @@ static void names_change(struct disk *disk, struct disk_names *names,
     }
 }
 
-static void note_change(struct disk *disk, struct pending_name change) {
+static void note_change(struct disk *disk, struct unsynced_dir_change change) {
     if (disk->n_pending == disk->pending_capacity) {
         disk->pending_capacity = disk->pending_capacity == 0 ? 16 : disk->pending_capacity * 2;
         disk->pending = sim_realloc(disk->pending, disk->pending_capacity * sizeof *disk->pending);
@@ -104,7 +104,7 @@ static bool path_is_in(const char *path, const char *dir) {
 static void persist_dir_changes(struct disk *disk, const char *dir, size_t most) {
     size_t kept = 0;
     for (size_t i = 0; i < disk->n_pending; i++) {
-        struct pending_name change = disk->pending[i];
+        struct unsynced_dir_change change = disk->pending[i];
         if (!path_is_in(change.path, dir) || most == 0) {
             disk->pending[kept++] = change;
             continue;
@@ -116,17 +116,17 @@ static void persist_dir_changes(struct disk *disk, const char *dir, size_t most)
     disk->n_pending = kept;
 }
 
-void disk_plain_path(const char *path, char plain[DISK_PATH]) {
-    size_t size = (size_t)snprintf(plain, DISK_PATH, "%s", path);
-    ASSERT(size > 0 && size < DISK_PATH);
+void disk_normalize_path(const char *path, char plain[DISK_PATH_SIZE]) {
+    size_t size = (size_t)snprintf(plain, DISK_PATH_SIZE, "%s", path);
+    ASSERT(size > 0 && size < DISK_PATH_SIZE);
     while (size > 1 && plain[size - 1] == '/') {
         plain[--size] = '\0';
     }
 }
 
 struct inode *disk_find(struct disk *disk, const char *path) {
-    char plain[DISK_PATH];
-    disk_plain_path(path, plain);
+    char plain[DISK_PATH_SIZE];
+    disk_normalize_path(path, plain);
     struct disk_name *name = names_find(&disk->names, plain);
     return name == NULL ? NULL : name->inode;
 }
@@ -138,14 +138,14 @@ int disk_create(struct disk *disk, const char *path, bool is_dir, struct inode *
     *inode = sim_alloc(sizeof **inode);
     (*inode)->is_dir = is_dir;
     names_set(disk, &disk->names, path, *inode);
-    struct pending_name change = {.change = NAME_SET, .inode = *inode};
+    struct unsynced_dir_change change = {.change = NAME_SET, .inode = *inode};
     snprintf(change.path, sizeof change.path, "%s", path);
     note_change(disk, change);
     return 0;
 }
 
 int disk_rename(struct disk *disk, const char *from, const char *to) {
-    struct pending_name change = {.change = NAME_MOVED, .inode = disk_find(disk, from)};
+    struct unsynced_dir_change change = {.change = NAME_MOVED, .inode = disk_find(disk, from)};
     if (change.inode == NULL) {
         return -ENOENT;
     }
@@ -160,7 +160,7 @@ int disk_rename(struct disk *disk, const char *from, const char *to) {
 }
 
 int disk_link(struct disk *disk, const char *from, const char *to) {
-    struct pending_name change = {.change = NAME_SET, .inode = disk_find(disk, from)};
+    struct unsynced_dir_change change = {.change = NAME_SET, .inode = disk_find(disk, from)};
     if (change.inode == NULL || disk_find(disk, to) != NULL) {
         return change.inode == NULL ? -ENOENT : -EEXIST;
     }
@@ -183,7 +183,7 @@ unsigned disk_count_names(const struct disk *disk, const struct inode *inode) {
 }
 
 int disk_unlink(struct disk *disk, const char *path) {
-    struct pending_name change = {.change = NAME_REMOVED, .inode = disk_find(disk, path)};
+    struct unsynced_dir_change change = {.change = NAME_REMOVED, .inode = disk_find(disk, path)};
     if (change.inode == NULL) {
         return -ENOENT;
     }
@@ -203,7 +203,7 @@ bool disk_has_entries(const struct disk *disk, const char *dir) {
 }
 
 int disk_sync_dir(struct disk *disk, const char *dir) {
-    if (disk_call(disk) != 0) {
+    if (disk_wait_or_fail(disk) != 0) {
         return -EIO;
     }
     disk_wait(disk, kernel_delay(disk->faults.sync_ns));
@@ -222,8 +222,8 @@ struct disk *disk_new(struct host *host) {
     disk->host = host;
     disk->capacity = DISK_CAPACITY;
     disk->generation = 1;
-    disk->faults =
-        (struct disk_faults){.write_ns = 10 * SIM_US, .sync_ns = 300 * SIM_US, .survives = -1};
+    disk->faults = (struct disk_faults){
+        .write_ns = 10 * SIM_US, .sync_ns = 300 * SIM_US, .survival_chance = -1};
     make_root(disk);
     return disk;
 }
@@ -257,12 +257,12 @@ static void clone_names(struct disk *to, struct disk_names *names, const struct 
 struct disk *disk_clone(const struct disk *disk, struct host *host) {
     struct disk *clone = disk_new(host);
     clone->generation = disk->generation;
-    clone->has_holes = disk->has_holes;
+    clone->can_punch_holes = disk->can_punch_holes;
     clone->lacks_links = disk->lacks_links;
     clone_names(clone, &clone->names, &disk->names);
     clone_names(clone, &clone->durable, &disk->durable);
     for (size_t i = 0; i < disk->n_pending; i++) {
-        struct pending_name change = disk->pending[i];
+        struct unsynced_dir_change change = disk->pending[i];
         change.inode = clone_inode(clone, change.inode);
         note_change(clone, change);
     }
@@ -279,9 +279,9 @@ void disk_wait(struct disk *disk, uint64_t ns) {
     thread_sleep(ns > 0 ? ns : kernel_delay(disk->faults.write_ns));
 }
 
-int disk_call(struct disk *disk) {
+int disk_wait_or_fail(struct disk *disk) {
     disk_wait(disk, 0);
-    return disk->fails_after > 0 && --disk->fails_after == 0 ? -EIO : 0;
+    return disk->calls_until_failure > 0 && --disk->calls_until_failure == 0 ? -EIO : 0;
 }
 
 void disk_wait_while_held(const struct disk *disk) {
@@ -330,8 +330,8 @@ uint8_t *inode_bytes(struct inode *inode) {
 }
 
 static void mark_dirty(struct disk *disk, struct inode *inode, uint64_t from, uint64_t to) {
-    uint64_t first = from / DISK_SECTOR;
-    uint64_t end = (to + DISK_SECTOR - 1) / DISK_SECTOR;
+    uint64_t first = from / DISK_SECTOR_SIZE;
+    uint64_t end = (to + DISK_SECTOR_SIZE - 1) / DISK_SECTOR_SIZE;
     if (end > inode->n_sectors) {
         uint64_t n = end > 2 * inode->n_sectors ? end : 2 * inode->n_sectors;
         inode->dirty = sim_realloc(inode->dirty, n * sizeof *inode->dirty);
@@ -352,11 +352,11 @@ static void mark_dirty(struct disk *disk, struct inode *inode, uint64_t from, ui
 
 /* One sector reaches the disk. */
 static void write_back(struct inode *inode, uint64_t sector) {
-    uint64_t from = sector * DISK_SECTOR;
-    uint64_t to = from + DISK_SECTOR;
+    uint64_t from = sector * DISK_SECTOR_SIZE;
+    uint64_t to = from + DISK_SECTOR_SIZE;
     if (from < inode->capacity) {
         grow(&inode->durable, &inode->durable_capacity, to);
-        copy_out(inode->durable + from, inode, from, DISK_SECTOR);
+        copy_out(inode->durable + from, inode, from, DISK_SECTOR_SIZE);
     } else {
         zero_range(inode->durable, inode->durable_capacity, from, to);
     }
@@ -366,10 +366,10 @@ static void write_back(struct inode *inode, uint64_t sector) {
 /* A sync in progress covers the data that was written before it began. If that data is overwritten
  * meanwhile, the disk gets the old bytes and the page cache the new ones. */
 static void write_back_syncing_sectors(struct inode *inode, uint64_t from, uint64_t to) {
-    uint64_t first = from / DISK_SECTOR;
-    uint64_t end = (to + DISK_SECTOR - 1) / DISK_SECTOR;
+    uint64_t first = from / DISK_SECTOR_SIZE;
+    uint64_t end = (to + DISK_SECTOR_SIZE - 1) / DISK_SECTOR_SIZE;
     for (uint64_t i = first; i < end && i < inode->n_sectors; i++) {
-        if (inode->dirty[i] != 0 && inode->dirty[i] <= inode->sync_begun) {
+        if (inode->dirty[i] != 0 && inode->dirty[i] <= inode->started_sync_generation) {
             write_back(inode, i);
         }
     }
@@ -377,7 +377,7 @@ static void write_back_syncing_sectors(struct inode *inode, uint64_t from, uint6
 
 ssize_t disk_read(struct disk *disk, struct inode *inode, void *data, size_t size,
                   uint64_t offset) {
-    if (disk_call(disk) != 0) {
+    if (disk_wait_or_fail(disk) != 0) {
         return -EIO;
     }
     if (offset >= inode->size) {
@@ -413,7 +413,7 @@ int disk_resize(struct disk *disk, struct inode *inode, uint64_t size) {
 }
 
 int disk_punch_hole(struct disk *disk, struct inode *inode, uint64_t offset, uint64_t size) {
-    if (!disk->has_holes) {
+    if (!disk->can_punch_holes) {
         return -EOPNOTSUPP;
     }
     disk_wait(disk, 0);
@@ -428,17 +428,17 @@ int disk_punch_hole(struct disk *disk, struct inode *inode, uint64_t offset, uin
 }
 
 static bool write_hits_full_disk(struct disk *disk) {
-    if (disk->full_after == 0 || --disk->full_after > 0) {
+    if (disk->writes_until_full == 0 || --disk->writes_until_full > 0) {
         return false;
     }
-    disk->full_after = disk->stays_full ? 1 : 0;
+    disk->writes_until_full = disk->stays_full ? 1 : 0;
     return true;
 }
 
 ssize_t disk_write(struct disk *disk, struct inode *inode, const void *data, size_t size,
                    uint64_t offset) {
     /* A crash in this call precedes the write, and a crash in the next call follows it. */
-    int failure = disk_call(disk);
+    int failure = disk_wait_or_fail(disk);
     if (failure != 0 || call_fails(disk->faults.write_error)) {
         cover("failed write");
         return -EIO;
@@ -477,7 +477,7 @@ static void sync_sectors(struct inode *inode, uint32_t to, bool fails) {
                 write_back(inode, i);
                 continue;
             }
-            inode->dirty[i] = DISK_FORGOTTEN;
+            inode->dirty[i] = SECTOR_LOST_BY_FAILED_SYNC;
         }
         from = i < from ? i : from;
         end = i + 1;
@@ -487,13 +487,13 @@ static void sync_sectors(struct inode *inode, uint32_t to, bool fails) {
 }
 
 int disk_sync(struct disk *disk, struct inode *inode) {
-    if (disk->faults.lies) {
+    if (disk->faults.ignores_syncs) {
         disk_wait(disk, 0);
         return 0;
     }
     uint32_t generation = disk->generation++;
     uint64_t size = inode->size;
-    inode->sync_begun = generation;
+    inode->started_sync_generation = generation;
     uint64_t ns = kernel_delay(disk->faults.sync_ns);
     if (disk->faults.stall > 0 && kernel_chance(disk->faults.stall)) {
         ns = kernel_delay(disk->faults.stall_ns);
@@ -504,19 +504,19 @@ int disk_sync(struct disk *disk, struct inode *inode) {
         disk_wait_while_held(disk);
         process_io_point();
     }
-    bool is_last = disk->fails_after > 0 && --disk->fails_after == 0;
+    bool is_last = disk->calls_until_failure > 0 && --disk->calls_until_failure == 0;
     if (is_last || call_fails(inode->is_database ? disk->faults.database_sync_error
                                                  : disk->faults.sync_error)) {
         cover("failed sync");
-        disk->forgot = true;
-        disk->forgot_database = disk->forgot_database || inode->is_database;
+        disk->has_failed_sync = true;
+        disk->has_failed_database_sync = disk->has_failed_database_sync || inode->is_database;
         sync_sectors(inode, generation, true);
         return -EIO;
     }
     sync_sectors(inode, generation, false);
     /* A later sync may already have completed and recorded a newer size. */
-    if (generation > inode->sync_ended) {
-        inode->sync_ended = generation;
+    if (generation > inode->synced_generation) {
+        inode->synced_generation = generation;
         inode->durable_size = size < inode->size ? size : inode->size;
     }
     return 0;
@@ -529,13 +529,13 @@ bool disk_is_synced(struct disk *disk, const char *path) {
 
 /* ---- power loss and corruption ---- */
 
-static void inode_lose_power(struct disk *disk, struct inode *inode, double survives) {
+static void inode_lose_power(struct disk *disk, struct inode *inode, double survival_chance) {
     uint64_t n_dirty = 0;
     uint64_t n_lost = 0;
     for (uint64_t i = inode->dirty_from; i < inode->dirty_to; i++) {
         if (inode->dirty[i] != 0) {
             n_dirty++;
-            if (inode->dirty[i] != DISK_FORGOTTEN && kernel_chance(survives)) {
+            if (inode->dirty[i] != SECTOR_LOST_BY_FAILED_SYNC && kernel_chance(survival_chance)) {
                 write_back(inode, i);
             } else {
                 n_lost++;
@@ -548,7 +548,7 @@ static void inode_lose_power(struct disk *disk, struct inode *inode, double surv
                                   : "power loss: unsynced sectors torn");
     }
     uint64_t size = inode->size;
-    if (size != inode->durable_size && !kernel_chance(survives)) {
+    if (size != inode->durable_size && !kernel_chance(survival_chance)) {
         size = inode->durable_size;
     }
     uint64_t stored = size < inode->durable_capacity ? size : inode->durable_capacity;
@@ -568,15 +568,15 @@ static void inode_lose_power(struct disk *disk, struct inode *inode, double surv
 }
 
 void disk_lose_power(struct disk *disk) {
-    double survives = disk->faults.survives;
-    disk->forgot = false;
-    disk->forgot_database = false;
-    if (survives < 0) {
+    double survival_chance = disk->faults.survival_chance;
+    disk->has_failed_sync = false;
+    disk->has_failed_database_sync = false;
+    if (survival_chance < 0) {
         static const double chances[] = {0, 0.1, 0.5, 0.9, 1};
-        survives = chances[kernel_random(5)];
+        survival_chance = chances[kernel_random(5)];
     }
     while (disk->n_pending > 0) {
-        char dir[DISK_PATH];
+        char dir[DISK_PATH_SIZE];
         size_t n = 0;
         snprintf(dir, sizeof dir, "%s", disk->pending[0].path);
         char *slash = strrchr(dir, '/');
@@ -584,7 +584,9 @@ void disk_lose_power(struct disk *disk) {
         for (size_t i = 0; i < disk->n_pending; i++) {
             n += path_is_in(disk->pending[i].path, dir) ? 1 : 0;
         }
-        size_t kept = survives >= 1 ? n : survives <= 0 ? 0 : (size_t)kernel_random(n + 1);
+        size_t kept = survival_chance >= 1   ? n
+                      : survival_chance <= 0 ? 0
+                                             : (size_t)kernel_random(n + 1);
         cover(kept < n ? "power loss: names lost" : "power loss: names kept");
         persist_dir_changes(disk, dir, kept);
         size_t left = 0;
@@ -602,7 +604,7 @@ void disk_lose_power(struct disk *disk) {
         names_set(disk, &disk->names, disk->durable.items[i].path, disk->durable.items[i].inode);
     }
     for (size_t i = 0; i < disk->names.n; i++) {
-        inode_lose_power(disk, disk->names.items[i].inode, survives);
+        inode_lose_power(disk, disk->names.items[i].inode, survival_chance);
     }
 }
 
@@ -650,7 +652,7 @@ bool disk_flip_bit(struct disk *disk, const char *word, char *path, uint64_t *of
     }
     *offset = kernel_random(used);
     inode_corrupt(inode, *offset, (uint8_t)(1U << kernel_random(8)));
-    snprintf(path, DISK_PATH, "%s", name->path);
+    snprintf(path, DISK_PATH_SIZE, "%s", name->path);
     return true;
 }
 
@@ -659,7 +661,7 @@ bool disk_lose_file(struct disk *disk, const char *word, char *path, bool *is_ol
     if (name == NULL) {
         return false;
     }
-    snprintf(path, DISK_PATH, "%s", name->path);
+    snprintf(path, DISK_PATH_SIZE, "%s", name->path);
     unsigned earlier = 0;
     unsigned later = 0;
     for (size_t i = 0; i < disk->names.n; i++) {

@@ -13,8 +13,8 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-enum { DISK_SECTOR = 512, DISK_PATH = 256 };
-#define DISK_FORGOTTEN UINT32_MAX
+enum { DISK_SECTOR_SIZE = 512, DISK_PATH_SIZE = 256 };
+#define SECTOR_LOST_BY_FAILED_SYNC UINT32_MAX
 
 /* `data` and `durable` may be shorter than the file, whose remaining bytes are zero. Preallocated
  * log segments therefore cost no memory. */
@@ -28,13 +28,13 @@ struct inode {
     uint8_t *durable;
     uint64_t durable_size;
     uint64_t durable_capacity;
-    /* The write generation of each sector. 0 means clean, and DISK_FORGOTTEN means that a failed
-     * sync wrongly marked the sector as clean. */
+    /* The write generation of each sector. 0 means clean, and SECTOR_LOST_BY_FAILED_SYNC means that
+     * a failed sync wrongly marked the sector as clean. */
     uint32_t *dirty;
     uint64_t n_sectors;
-    uint32_t sync_begun; /* generation of the newest sync that began */
-    uint32_t sync_ended; /* generation of the newest successful sync, or 0 */
-    uint64_t dirty_from; /* bounds of the dirty sectors */
+    uint32_t started_sync_generation; /* generation of the newest sync that began */
+    uint32_t synced_generation;       /* generation of the newest successful sync, or 0 */
+    uint64_t dirty_from;              /* bounds of the dirty sectors */
     uint64_t dirty_to;
     struct process *locked_by;
     struct inode *clone; /* its copy on the disk `cloned_to` */
@@ -42,7 +42,7 @@ struct inode {
 };
 
 struct disk_name {
-    char path[DISK_PATH];
+    char path[DISK_PATH_SIZE];
     struct inode *inode;
 };
 
@@ -54,10 +54,10 @@ struct disk_names {
 
 enum name_change { NAME_SET, NAME_REMOVED, NAME_MOVED };
 
-struct pending_name {
+struct unsynced_dir_change {
     enum name_change change;
-    char path[DISK_PATH];
-    char from[DISK_PATH]; /* NAME_MOVED, which becomes durable with the directory of `path` */
+    char path[DISK_PATH_SIZE];
+    char from[DISK_PATH_SIZE]; /* NAME_MOVED, which becomes durable with the directory of `path` */
     struct inode *inode;
 };
 
@@ -69,36 +69,36 @@ struct disk_faults {
     double write_error;
     double sync_error;
     double database_sync_error; /* for databases and their WALs, which are rarely synced */
-    double survives; /* probability that an unsynced sector survives; random if negative */
-    bool holds;      /* Syncs and database writes block while this is true. */
-    bool lies;       /* Syncs succeed without persisting anything. */
+    double survival_chance; /* probability that an unsynced sector survives; random if negative */
+    bool holds;             /* Syncs and database writes block while this is true. */
+    bool ignores_syncs;     /* Syncs succeed without persisting anything. */
 };
 
 struct disk {
     struct host *host;
     struct disk_names names;   /* as processes see them */
     struct disk_names durable; /* as they are after a power loss */
-    struct pending_name *pending;
+    struct unsynced_dir_change *pending;
     size_t n_pending;
     size_t pending_capacity;
     uint64_t capacity; /* in bytes */
     uint64_t used;
     uint32_t generation;
-    bool forgot;          /* A sync has failed since the last power loss. */
-    bool forgot_database; /* That sync was of a database or its WAL. */
-    bool has_holes;       /* the file system can punch holes */
-    bool lacks_links;     /* the file system has no hard links */
+    bool has_failed_sync;          /* A sync has failed since the last power loss. */
+    bool has_failed_database_sync; /* That sync was of a database or its WAL. */
+    bool can_punch_holes;          /* the file system can punch holes */
+    bool lacks_links;              /* the file system has no hard links */
     struct disk_faults faults;
-    uint64_t fails_after; /* countdown of calls until one fails; 0 disables it */
-    uint64_t full_after;  /* countdown of writes until one gets ENOSPC */
-    bool stays_full;      /* All later writes get ENOSPC too. */
+    uint64_t calls_until_failure; /* countdown of calls until one fails; 0 disables it */
+    uint64_t writes_until_full;   /* countdown of writes until one gets ENOSPC */
+    bool stays_full;              /* All later writes get ENOSPC too. */
 };
 
 struct disk *disk_new(struct host *host);
 /* Copies the files with their hard links and unsynced changes, but none of the faults. */
 struct disk *disk_clone(const struct disk *disk, struct host *host);
 /* Removes trailing slashes. */
-void disk_plain_path(const char *path, char plain[DISK_PATH]);
+void disk_normalize_path(const char *path, char plain[DISK_PATH_SIZE]);
 struct inode *disk_find(struct disk *disk, const char *path);
 int disk_create(struct disk *disk, const char *path, bool is_dir, struct inode **inode);
 int disk_rename(struct disk *disk, const char *from, const char *to);
@@ -124,8 +124,8 @@ int disk_sync(struct disk *disk, struct inode *inode);
 bool disk_is_synced(struct disk *disk, const char *path);
 /* Sleeps for the duration of a disk call. With 0, the duration is random. */
 void disk_wait(struct disk *disk, uint64_t ns);
-/* Like disk_wait(), for a call that disk.fails_after can fail. Returns 0 or -EIO. */
-int disk_call(struct disk *disk);
+/* Like disk_wait(), for a call that disk.calls_until_failure can fail. Returns 0 or -EIO. */
+int disk_wait_or_fail(struct disk *disk);
 /* Blocks while disk_faults.holds is set. */
 void disk_wait_while_held(const struct disk *disk);
 

@@ -11,7 +11,7 @@ static struct held {
     uint64_t starts; /* the node's start count, to detect jobs of an earlier process */
     bool is_held;
     bool holds_entries;
-    unsigned failing;
+    unsigned failing_job_kinds;
     bool holds_flush;
     struct job *flush;             /* the flush whose completion is delayed */
     void (*done)(struct job *job); /* its original callback */
@@ -19,10 +19,10 @@ static struct held {
     unsigned flushes[SIM_SHARDS]; /* since the delay began */
 } all[SIM_NODES + 1];
 
-static lose_fn is_lost;
+static message_drop_filter_fn is_lost;
 static uint64_t compaction_delay_ns;
 
-void lose_messages(lose_fn wanted) {
+void lose_messages(message_drop_filter_fn wanted) {
     is_lost = wanted;
 }
 
@@ -108,7 +108,7 @@ void __wrap_workers_submit(struct workers *workers, struct job *job) {
         held->done = job->done;
         job->done = end_flush;
     }
-    if ((held->failing >> job->kind & 1) != 0) {
+    if ((held->failing_job_kinds >> job->kind & 1) != 0) {
         job->code = error_set(&job->error, ERROR_NOSPACE, "as the scenario wants");
         job->state = shards_get(process->node->server->shards, job->shard)->state;
         uv_loop_signal(process, end_job, job);
@@ -126,7 +126,7 @@ static void release(void *data) {
     struct held *held = held_of(node);
     struct list_node jobs;
     list_init(&jobs);
-    list_take(&jobs, &held->jobs);
+    list_splice_tail(&jobs, &held->jobs);
     while (!list_empty(&jobs)) {
         struct job *job = LIST_ENTRY(list_first(&jobs), struct job, link);
         list_remove(&job->link);
@@ -145,7 +145,7 @@ void hold_entries(struct node *node, bool held) {
 }
 
 void fail_jobs(struct node *node, unsigned kinds) {
-    held_of(node)->failing = kinds;
+    held_of(node)->failing_job_kinds = kinds;
 }
 
 /* --- disks ------------------------------------------------------------------------------------ */

@@ -16,8 +16,9 @@ bool hold_flush(struct node *node, bool held);
 void fail_jobs(struct node *node, unsigned kinds);
 
 /* Drops the messages that the function selects, while the connection stays up. NULL drops none. */
-typedef bool (*lose_fn)(unsigned from, unsigned to, const struct peer_message *message);
-void lose_messages(lose_fn is_lost);
+typedef bool (*message_drop_filter_fn)(unsigned from, unsigned to,
+                                       const struct peer_message *message);
+void lose_messages(message_drop_filter_fn is_lost);
 bool message_is_lost(unsigned from, unsigned to, const struct peer_message *message);
 
 /* Fills all disks until the nodes refuse writes that need space, or frees them again. */

@@ -67,7 +67,8 @@ struct node_facts {
     uint64_t led_term;   /* its term if it led after the previous iteration, or 0 */
     uint64_t led_voters; /* the voters at that time */
     uint64_t reads;      /* the newest confirmed read round at that time */
-    uint64_t changing;   /* index of the uncommitted membership change at that time, or 0 */
+    uint64_t
+        pending_config_index; /* index of the uncommitted membership change at that time, or 0 */
 };
 
 static struct shard_facts shards[SIM_SHARDS];
@@ -103,8 +104,8 @@ static void check_wiped(const struct node *node, unsigned shard) {
     }
 }
 
-void invariants_note_promise(const struct node *node, unsigned shard, uint64_t term,
-                             uint64_t voted_for) {
+void invariants_note_sent_vote(const struct node *node, unsigned shard, uint64_t term,
+                               uint64_t voted_for) {
     struct node_facts *facts = &node_facts[node->id][shard];
     check_wiped(node, shard);
     if (term > facts->term) {
@@ -218,49 +219,50 @@ static void check_change(struct shard_facts *facts, const struct node *node, uns
                  k, (unsigned long long)index, (unsigned long long)facts->members.voters,
                  (unsigned long long)members.voters, node->id);
     }
-    places_check_change(k, facts->members.voters, members.voters);
+    sim_placement_check_change(k, facts->members.voters, members.voters);
     facts->members = members;
     cover("committed changes of members");
 }
 
 /* A change is pending exactly until it commits. A leader proposes one only after an entry of its
  * own term has committed, which rules out a competing change of an earlier leader. */
-static void check_changing(struct node_facts *own, const struct node *node, unsigned k,
-                           uint64_t commit) {
+static void check_pending_config_change(struct node_facts *own, const struct node *node, unsigned k,
+                                        uint64_t commit) {
     const struct group *group = shards_group(node->server->shards, k);
     const struct log *log = shards_log(node->server->shards);
-    uint64_t changing = libraft_changing_configuration(&group->raft);
+    uint64_t pending_config_index = libraft_changing_configuration(&group->raft);
     uint64_t proposed_term = 0;
     uint64_t commit_term = 0;
     enum log_entry_kind kind;
-    if (changing == 0 || group_is_installing(group)) {
-        own->changing = 0;
+    if (pending_config_index == 0 || group_is_installing(group)) {
+        own->pending_config_index = 0;
         return;
     }
-    if (changing <= commit) {
+    if (pending_config_index <= commit) {
         sim_fail(
             "MEMBERS shard %u: node %u takes the change in entry %llu for open at commit index "
             "%llu",
-            k, node->id, (unsigned long long)changing, (unsigned long long)commit);
+            k, node->id, (unsigned long long)pending_config_index, (unsigned long long)commit);
     }
-    bool is_new = changing != own->changing;
-    own->changing = changing;
+    bool is_new = pending_config_index != own->pending_config_index;
+    own->pending_config_index = pending_config_index;
     if (!is_new || group_role(group) != GROUP_LEADER ||
-        !log_lookup(log, k, changing, &proposed_term, &kind) ||
+        !log_lookup(log, k, pending_config_index, &proposed_term, &kind) ||
         proposed_term != group_term(group)) {
         return;
     }
     if (log_lookup(log, k, commit, &commit_term, &kind) && commit_term != proposed_term) {
         sim_fail("MEMBERS shard %u: node %u changes members in entry %llu when nothing of its term "
                  "%llu is committed",
-                 k, node->id, (unsigned long long)changing, (unsigned long long)proposed_term);
+                 k, node->id, (unsigned long long)pending_config_index,
+                 (unsigned long long)proposed_term);
     }
     members_on_proposal(node);
 }
 
 /* A leader is a voter and uses the newest configuration. */
-static void check_leading(struct shard_facts *facts, const struct node *node, unsigned k,
-                          uint64_t commit) {
+static void check_leader_config(struct shard_facts *facts, const struct node *node, unsigned k,
+                                uint64_t commit) {
     const struct group *group = shards_group(node->server->shards, k);
     struct members members = members_of(group);
     if ((members.voters >> node->id & 1) == 0) {
@@ -270,13 +272,14 @@ static void check_leading(struct shard_facts *facts, const struct node *node, un
      * the database. */
     uint64_t newest = libraft_committed_configuration(&group->raft);
     if (newest > facts->members.index) {
-        if (group_is_changing(group)) {
+        if (group_has_pending_config(group)) {
             memset(&members, 0, sizeof members);
         }
         facts->members = members;
         facts->members.index = newest;
     }
-    if (!group_is_changing(group) && facts->members.voters != 0 && commit >= facts->members.index &&
+    if (!group_has_pending_config(group) && facts->members.voters != 0 &&
+        commit >= facts->members.index &&
         (members.voters != facts->members.voters || members.all != facts->members.all)) {
         sim_fail("MEMBERS shard %u: node %u leads with the voters %llx, entry %llu says %llx", k,
                  node->id, (unsigned long long)members.voters,
@@ -295,7 +298,7 @@ static void check_quorum(const struct node *node, unsigned k, uint64_t commit) {
             continue;
         }
         uint64_t held = i == node->id ? log_state(shards_log(node->server->shards), k).last
-                                      : group_match(group, i);
+                                      : group_match_index(group, i);
         holders += held >= commit ? 1 : 0;
     }
     if (holders <= count(voters) / 2) {
@@ -324,7 +327,7 @@ static void check_reads(const struct node *node, unsigned k, uint64_t round) {
 
 /* A child that has no state here yet has its parent's time. */
 static bool knows_time(const struct server *server, unsigned k) {
-    const struct split *split = slot_map_split(splits_known(), k);
+    const struct split *split = slot_map_find_split(splits_known(), k);
     if (k < shards_count(server->shards) && shards_get(server->shards, k)->clock.anchored) {
         return true;
     }
@@ -335,7 +338,7 @@ static bool knows_time(const struct server *server, unsigned k) {
 }
 
 /* Errs by one voter on the side of wall clocks, because a membership change may be in progress. */
-static bool walls_may_decide(unsigned k) {
+static bool may_use_wall_time(unsigned k) {
     unsigned n_voters = 0;
     unsigned n_know = 0;
     for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
@@ -349,9 +352,9 @@ static bool walls_may_decide(unsigned k) {
     return 2 * (n_voters - n_know) >= n_voters;
 }
 
-bool invariants_walls_may_decide(void) {
+bool invariants_may_use_wall_time(void) {
     for (unsigned k = 0; k < cluster_shards(); k++) {
-        if (walls_may_decide(k)) {
+        if (may_use_wall_time(k)) {
             return true;
         }
     }
@@ -399,8 +402,8 @@ static void check_committed(struct shard_facts *facts, const struct node *node, 
 }
 
 /* The leader of the newest term has everything that was committed before. */
-static void check_complete(const struct shard_facts *facts, const struct node *node, unsigned k,
-                           uint64_t last) {
+static void check_leader_completeness(const struct shard_facts *facts, const struct node *node,
+                                      unsigned k, uint64_t last) {
     if (last < facts->committed) {
         sim_fail("INCOMPLETE shard %u: node %u leads term %llu with entries up to %llu, entry %llu "
                  "was committed",
@@ -473,7 +476,7 @@ static void check_fresh(const struct shard_facts *facts, struct node_facts *own,
         return;
     }
     own->fresh_ms = fresh_ms;
-    uint64_t age_ns = host_to_real(node->host, (now_ms - fresh_ms + DRIFT_MS) * SIM_MS);
+    uint64_t age_ns = host_to_sim_duration(node->host, (now_ms - fresh_ms + DRIFT_MS) * SIM_MS);
     uint64_t held =
         shard->state.applied_index > shard->settled ? shard->state.applied_index : shard->settled;
     uint64_t expected = committed_at(facts, kernel_now() > age_ns ? kernel_now() - age_ns : 0);
@@ -490,7 +493,7 @@ static void check_fresh(const struct shard_facts *facts, struct node_facts *own,
 
 void invariants_note_split(unsigned child, uint64_t config_index, struct slice config,
                            uint64_t clock_ms) {
-    const struct split *split = slot_map_split(splits_known(), child);
+    const struct split *split = slot_map_find_split(splits_known(), child);
     shards[child].members = read_members(child, config_index, config);
     shards[child].created_ms = clock_ms;
     note_commit(&shards[child], split->index);
@@ -502,7 +505,7 @@ void invariants_note_split(unsigned child, uint64_t config_index, struct slice c
 }
 
 void invariants_check_settled(unsigned child) {
-    if (shards[child].committed <= slot_map_split(splits_known(), child)->index) {
+    if (shards[child].committed <= slot_map_find_split(splits_known(), child)->index) {
         sim_fail("SETTLED shard %u has committed nothing, and its split is taken for done", child);
     }
 }
@@ -540,7 +543,7 @@ static void check_shard(const struct node *node, unsigned k) {
     struct log_group_state state = log_state(shards_log(node->server->shards), k);
     bool is_removed = !group_is_started(group);
     /* A rebuild would otherwise hide bugs that corrupt files. */
-    if (shard_is_quarantined(shard) && !node->is_rotten && !node->damaged) {
+    if (shard_is_quarantined(shard) && !node->may_have_bit_rot && !node->damaged) {
         sim_fail("CORRUPT shard %u: node %u reports corruption that was not injected", k, node->id);
     }
     if (own->process != node->process->number || is_removed) {
@@ -550,7 +553,7 @@ static void check_shard(const struct node *node, unsigned k) {
         own->settled = 0;
         own->fresh_ms = 0;
         own->led_term = 0;
-        own->changing = 0;
+        own->pending_config_index = 0;
     }
     if (is_removed) {
         return;
@@ -563,7 +566,7 @@ static void check_shard(const struct node *node, unsigned k) {
         own->term = term;
         own->voted_for = voted_for;
     }
-    uint64_t commit = group_commit(group);
+    uint64_t commit = group_commit_index(group);
     /* A snapshot replaces the database before the log is reset to follow it. */
     bool ahead = shard->state.applied_index > commit &&
                  shard->state.applied_index > shard->known_commit && !group_is_installing(group);
@@ -576,13 +579,13 @@ static void check_shard(const struct node *node, unsigned k) {
         check_committed(facts, node, k, index);
     }
     bool leads = group_role(group) == GROUP_LEADER;
-    check_changing(own, node, k, commit);
+    check_pending_config_change(own, node, k, commit);
     if (leads &&
         (own->led_term != term || !shard_is_ready(shard) || shard->state.level < MACHINE_LEVEL_4)) {
         clients_allow_late_expiry();
     }
     if (leads) {
-        check_leading(facts, node, k, commit);
+        check_leader_config(facts, node, k, commit);
     }
     if (leads && commit > own->commit && own->led_term == term) {
         check_quorum(node, k, commit);
@@ -600,7 +603,7 @@ static void check_shard(const struct node *node, unsigned k) {
         uint64_t newest = facts->n_leaders > 0 ? facts->leaders[facts->n_leaders - 1].term : 0;
         check_leader(facts, node, k, group_term(group));
         if (group_term(group) > newest) {
-            check_complete(facts, node, k, state.last);
+            check_leader_completeness(facts, node, k, state.last);
         }
     }
     note_commit(facts, commit);
@@ -623,7 +626,7 @@ static void check_shard(const struct node *node, unsigned k) {
     check_fresh(facts, own, node, k);
     check_clock(own, node, k);
     if (k >= cluster_options()->n_shards) {
-        check_child(node, k, slot_map_split(splits_known(), k));
+        check_child(node, k, slot_map_find_split(splits_known(), k));
     }
     if (shard->state.applied_index != own->applied) {
         own->applied = shard->state.applied_index;

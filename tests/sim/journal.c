@@ -20,7 +20,7 @@ static struct model_state state_after(size_t n) {
     return n > 0 ? states[n - 1] : (struct model_state){{0}};
 }
 
-static struct op completed(const struct line_value *reply) {
+static struct op completed(const struct reply_value *reply) {
     struct op op = {.outcome = reply != NULL ? OUTCOME_OK : OUTCOME_UNKNOWN};
     collection_invoke(&history, &command, &op);
     if (reply != NULL) {
@@ -39,7 +39,7 @@ const struct collection_command *journal_draw(void) {
     return &command;
 }
 
-void journal_record(const struct line_value *reply) {
+void journal_record(const struct reply_value *reply) {
     const struct op op = completed(reply);
     struct model_state state = state_after(n_states);
     if (model_collections.step(&context, &op, &state) == STEP_NO && reply != NULL) {
@@ -79,7 +79,7 @@ static void on_up(void *data) {
     line_send(line, "%s", command.text);
 }
 
-static void on_reply(void *data, const struct line_value *reply) {
+static void on_reply(void *data, const struct reply_value *reply) {
     (void)data;
     if (--exchange.n_pending > 0 || worker_is_refusal(reply)) {
         return;
@@ -88,7 +88,7 @@ static void on_reply(void *data, const struct line_value *reply) {
     if (exchange.result == NULL) {
         journal_record(reply);
     } else {
-        exchange.lacks_project = line_is_error(reply, "NOPROJECT");
+        exchange.lacks_project = reply_has_error(reply, "NOPROJECT");
         *exchange.result = completed(reply);
     }
 }
@@ -99,7 +99,8 @@ static void on_down(void *data) {
 }
 
 static bool execute(unsigned node, struct op *result) {
-    static const struct line_events events = {.up = on_up, .reply = on_reply, .down = on_down};
+    static const struct connection_callbacks events = {
+        .up = on_up, .reply = on_reply, .down = on_down};
     line = line != NULL ? line : line_new(&events, NULL);
     exchange = (struct exchange){.n_pending = 3, .result = result};
     line_open(line, node);
@@ -118,7 +119,7 @@ void journal_run(unsigned node, unsigned n) {
     }
 }
 
-static bool explains(struct model_state state, const struct op *reads, unsigned n) {
+static bool state_matches_reads(struct model_state state, const struct op *reads, unsigned n) {
     while (n > 0 && model_collections.step(&context, &reads[n - 1], &state) != STEP_NO) {
         n--;
     }
@@ -148,7 +149,7 @@ void journal_audit(unsigned node, size_t least) {
         return; /* An image of a disk can be older than the project. */
     }
     execute_on_streams(node, OP_QUERY, "XPENDING", " g", reads + COLLECTION_KEYS);
-    for (; !explains(state_after(n_states), reads, COLLECTION_KEYS + 2); n_states--) {
+    for (; !state_matches_reads(state_after(n_states), reads, COLLECTION_KEYS + 2); n_states--) {
         if (n_states <= least) {
             sim_fail("COLLECTIONS the keys have no state that followed command %zu", least);
         }

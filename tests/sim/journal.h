@@ -13,7 +13,7 @@ struct collection_command;
 const struct collection_command *journal_draw(void);
 /* Checks the reply to that command. NULL means that the outcome is unknown, after which only
  * journal_audit() may follow. */
-void journal_record(const struct line_value *reply);
+void journal_record(const struct reply_value *reply);
 /* Returns the number of commands with a known outcome. */
 size_t journal_length(void);
 

@@ -18,7 +18,7 @@
 
 #include "base/assert.h"
 
-enum { STACK_SIZE = HAVE_ASAN ? 2 << 20 : 512 << 10, STACKS_KEPT = 64 };
+enum { STACK_SIZE = HAVE_ASAN ? 2 << 20 : 512 << 10, STACK_POOL_MAX = 64 };
 
 struct event {
     uint64_t at;
@@ -40,8 +40,8 @@ struct thread {
     void *data;
     bool ended;
     bool parked;
-    bool token;    /* woken before it parked */
-    uint64_t park; /* counts waits, so that a late timeout is recognised */
+    bool has_pending_wakeup;  /* woken before it parked */
+    uint64_t park_generation; /* counts waits, so that a late timeout is recognised */
     bool timed_out;
     struct thread *joiner;
     void *fake_stack;
@@ -50,7 +50,7 @@ struct thread {
 /* A timeout of one wait. */
 struct timeout {
     struct thread *thread;
-    uint64_t park;
+    uint64_t park_generation;
 };
 
 static struct {
@@ -64,9 +64,9 @@ static struct {
     size_t capacity;
     struct host hosts[SIM_HOSTS];
     struct thread *running;
-    struct process *doomed; /* killed from one of its own threads */
+    struct process *pending_kill; /* killed from one of its own threads */
     jmp_buf scheduler;
-    void *stacks[STACKS_KEPT];
+    void *stacks[STACK_POOL_MAX];
     unsigned n_stacks;
     uint64_t n_processes;
     const void *scheduler_bottom;
@@ -213,7 +213,7 @@ uint64_t host_wall_ns(const struct host *host) {
            (uint64_t)((double)kernel.now * (1.0 + host->drift));
 }
 
-uint64_t host_to_real(const struct host *host, uint64_t ns) {
+uint64_t host_to_sim_duration(const struct host *host, uint64_t ns) {
     return (uint64_t)((double)ns / (1.0 + host->drift)) + 1;
 }
 
@@ -235,7 +235,7 @@ static void stack_release(void *stack) {
 #if HAVE_ASAN
     __asan_unpoison_memory_region((char *)stack + 4096, STACK_SIZE - 4096);
 #endif
-    if (kernel.n_stacks < STACKS_KEPT) {
+    if (kernel.n_stacks < STACK_POOL_MAX) {
         kernel.stacks[kernel.n_stacks++] = stack;
     } else {
         munmap(stack, STACK_SIZE);
@@ -291,9 +291,9 @@ static void thread_run(void *data) {
     struct thread *thread = data;
     struct process *process = thread->process;
     enter_thread(thread);
-    if (kernel.doomed != NULL) {
-        ASSERT(kernel.doomed == process);
-        kernel.doomed = NULL;
+    if (kernel.pending_kill != NULL) {
+        ASSERT(kernel.pending_kill == process);
+        kernel.pending_kill = NULL;
         process_finish(process);
         return;
     }
@@ -336,8 +336,8 @@ struct thread *thread_current(void) {
 void thread_park(void) {
     struct thread *thread = kernel.running;
     ASSERT(thread != NULL);
-    if (thread->token) {
-        thread->token = false;
+    if (thread->has_pending_wakeup) {
+        thread->has_pending_wakeup = false;
         return;
     }
     thread->parked = true;
@@ -346,11 +346,11 @@ void thread_park(void) {
 
 void thread_unpark(struct thread *thread) {
     if (!thread->parked) {
-        thread->token = true;
+        thread->has_pending_wakeup = true;
         return;
     }
     thread->parked = false;
-    thread->park++;
+    thread->park_generation++;
     thread->timed_out = false;
     kernel_at(kernel.now + kernel_random(3 * SIM_US), thread->process, thread_run, thread);
 }
@@ -358,9 +358,9 @@ void thread_unpark(struct thread *thread) {
 static void timeout_run(void *data) {
     struct timeout *timeout = data;
     struct thread *thread = timeout->thread;
-    if (thread->parked && thread->park == timeout->park) {
+    if (thread->parked && thread->park_generation == timeout->park_generation) {
         thread->parked = false;
-        thread->park++;
+        thread->park_generation++;
         thread->timed_out = true;
         sim_free(timeout);
         thread_run(thread);
@@ -371,12 +371,12 @@ static void timeout_run(void *data) {
 
 bool thread_park_for(uint64_t ns) {
     struct thread *thread = kernel.running;
-    if (thread->token) {
-        thread->token = false;
+    if (thread->has_pending_wakeup) {
+        thread->has_pending_wakeup = false;
         return true;
     }
     struct timeout *timeout = sim_alloc(sizeof *timeout);
-    *timeout = (struct timeout){.thread = thread, .park = thread->park};
+    *timeout = (struct timeout){.thread = thread, .park_generation = thread->park_generation};
     kernel_at(kernel.now + ns, thread->process, timeout_run, timeout);
     thread->parked = true;
     leave_thread(thread, false);
@@ -454,7 +454,7 @@ void process_kill(struct process *process, const char *reason) {
     }
     snprintf(process->reason, sizeof process->reason, "%s", reason);
     if (kernel.running != NULL && kernel.running->process == process) {
-        kernel.doomed = process;
+        kernel.pending_kill = process;
         leave_thread(kernel.running, true);
         ASSERT(false);
     }
@@ -473,6 +473,6 @@ void process_io_point(void) {
     struct process *process = process_current();
     if (process->die_after_ios > 0 && --process->die_after_ios == 0) {
         cover("crash at an I/O boundary");
-        process_kill(process, process->die_by_power ? "power loss" : "killed");
+        process_kill(process, process->crash_is_power_loss ? "power loss" : "killed");
     }
 }

@@ -44,7 +44,7 @@ struct process {
     struct list_node blocks; /* its allocations */
     uint64_t bytes;
     uint64_t die_after_ios; /* countdown of I/O calls until a crash; 0 disables it */
-    bool die_by_power;
+    bool crash_is_power_loss;
     bool io_failed; /* The simulator has injected an I/O error. */
     void *loop;     /* uv.c */
     void *shm;      /* vfs.c: wal indexes and locks of this process */
@@ -72,7 +72,7 @@ struct host *host_get(unsigned number);
 uint64_t host_monotonic_ns(const struct host *host);
 uint64_t host_wall_ns(const struct host *host);
 /* How much simulated time passes while the host's clock counts `ns`. */
-uint64_t host_to_real(const struct host *host, uint64_t ns);
+uint64_t host_to_sim_duration(const struct host *host, uint64_t ns);
 
 /* Starts a process on the host with one thread that runs main(data); when that returns the process
  * has ended cleanly. */
@@ -103,7 +103,7 @@ void thread_join(struct thread *thread);
 void sim_log(const char *format, ...) __attribute__((format(printf, 1, 2)));
 void sim_log_to_output(bool on);
 /* Sets the replay command that a failure prints, and whether it also prints the event log. */
-void sim_tell_failures(const char *command, bool with_log);
+void sim_set_failure_report(const char *command, bool with_log);
 /* Prints the failure and the end of the event log, and exits with status 1. The first word names
  * the kind of failure, which shrinking compares. */
 _Noreturn void sim_fail(const char *format, ...) __attribute__((format(printf, 1, 2)));

@@ -13,18 +13,18 @@
 enum { COMMAND_MAX = 8192 };
 
 struct line {
-    struct line_events events;
+    struct connection_callbacks events;
     void *data;
     struct endpoint *endpoint;
     bool up;
     struct buffer in;
     struct buffer out;
     size_t out_at;
-    struct line_value values[LINE_VALUES];
+    struct reply_value values[REPLY_VALUES_MAX];
     unsigned n_values;
 };
 
-struct line *line_new(const struct line_events *events, void *data) {
+struct line *line_new(const struct connection_callbacks *events, void *data) {
     struct line *line = sim_alloc(sizeof *line);
     line->events = *events;
     line->data = data;
@@ -39,24 +39,24 @@ bool line_is_up(const struct line *line) {
     return line->up;
 }
 
-bool line_is(const struct line_value *value, const char *text) {
+bool reply_equals(const struct reply_value *value, const char *text) {
     return (value->kind == LINE_BULK || value->kind == LINE_TEXT) &&
            value->text.size == strlen(text) && memcmp(value->text.data, text, strlen(text)) == 0;
 }
 
-bool line_is_error(const struct line_value *value, const char *prefix) {
+bool reply_has_error(const struct reply_value *value, const char *prefix) {
     return value->kind == LINE_ERROR && value->text.size >= strlen(prefix) &&
            memcmp(value->text.data, prefix, strlen(prefix)) == 0;
 }
 
-bool line_needs_level(const struct line_value *value) {
+bool reply_needs_feature_level(const struct reply_value *value) {
     return value->kind == LINE_ERROR && slice_contains(value->text, "needs feature level");
 }
 
-int64_t line_field(const struct line_value *map, const char *name) {
-    const struct line_value *at = map + 1;
+int64_t reply_find_field(const struct reply_value *map, const char *name) {
+    const struct reply_value *at = map + 1;
     for (int64_t i = 0; i < map->integer; i += 2) {
-        if (line_is(at, name)) {
+        if (reply_equals(at, name)) {
             return at->next->integer;
         }
         at = at->next->next;
@@ -87,9 +87,9 @@ static bool take_value(struct line *line, struct slice in, size_t *at) {
     if (!take_line(in, at, &text)) {
         return false;
     }
-    ASSERT(line->n_values < LINE_VALUES);
-    struct line_value *value = &line->values[line->n_values++];
-    *value = (struct line_value){.kind = LINE_TEXT, .text = text};
+    ASSERT(line->n_values < REPLY_VALUES_MAX);
+    struct reply_value *value = &line->values[line->n_values++];
+    *value = (struct reply_value){.kind = LINE_TEXT, .text = text};
     value->integer = strtoll((const char *)text.data, NULL, 10);
     switch (type) {
     case '+':

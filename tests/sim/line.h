@@ -7,31 +7,31 @@
 
 #include "base/bytes.h"
 
-enum { LINE_VALUES = 4096 /* values of one reply, nested ones included */ };
+enum { REPLY_VALUES_MAX = 4096 /* values of one reply, nested ones included */ };
 
 enum line_kind { LINE_NIL, LINE_TEXT, LINE_ERROR, LINE_INTEGER, LINE_BULK, LINE_ARRAY };
 
 /* `text` is valid only during the callback. */
-struct line_value {
+struct reply_value {
     enum line_kind kind;
     int64_t integer; /* for an array, the number of items that follow */
     struct slice text;
-    const struct line_value *next; /* the value after this one and all of its items */
+    const struct reply_value *next; /* the value after this one and all of its items */
 };
 
 struct line;
 
-struct line_events {
+struct connection_callbacks {
     void (*up)(void *data);
     /* A reply, or an event of a watch. */
-    void (*reply)(void *data, const struct line_value *value);
+    void (*reply)(void *data, const struct reply_value *value);
     /* Called after all received replies have been delivered. May be NULL. */
     void (*done)(void *data);
     /* Called when the connection breaks or cannot be made. Outstanding replies are lost. */
     void (*down)(void *data);
 };
 
-struct line *line_new(const struct line_events *events, void *data);
+struct line *line_new(const struct connection_callbacks *events, void *data);
 /* Connects to a node; the line must be down. */
 void line_open(struct line *line, unsigned node);
 /* Closes without a call of `down`. */
@@ -46,10 +46,10 @@ void line_add_command(struct buffer *commands, struct slice value, const char *t
 /* Sends a command of space-separated arguments. */
 void line_send(struct line *line, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
-bool line_is(const struct line_value *value, const char *text);
+bool reply_equals(const struct reply_value *value, const char *text);
 /* Returns the integer field of a map, or -1 if it is missing. */
-int64_t line_field(const struct line_value *map, const char *name);
+int64_t reply_find_field(const struct reply_value *map, const char *name);
 /* Whether the value is an error with this prefix. */
-bool line_is_error(const struct line_value *value, const char *prefix);
+bool reply_has_error(const struct reply_value *value, const char *prefix);
 /* Whether the gateway refused a command because it does not know of the required feature level. */
-bool line_needs_level(const struct line_value *value);
+bool reply_needs_feature_level(const struct reply_value *value);

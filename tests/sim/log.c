@@ -9,9 +9,9 @@
 #include "base/assert.h"
 #include "tests/sim/kernel.h"
 
-enum { RING = 400, LINE = 400, COUNTERS = 256 };
+enum { LOG_RING_LINES = 400, LOG_LINE_SIZE = 400, COVERAGE_COUNTERS_MAX = 256 };
 
-static char ring[RING][LINE];
+static char ring[LOG_RING_LINES][LOG_LINE_SIZE];
 static uint64_t n_lines;
 static bool to_output;
 static char replay[600];
@@ -20,25 +20,26 @@ static bool quiet;
 static struct {
     const char *name;
     uint64_t n;
-} counters[COUNTERS];
+} counters[COVERAGE_COUNTERS_MAX];
 static unsigned n_counters;
 
 void sim_log_to_output(bool on) {
     to_output = on;
 }
 
-void sim_tell_failures(const char *command, bool with_log) {
+void sim_set_failure_report(const char *command, bool with_log) {
     snprintf(replay, sizeof replay, "%s", command);
     quiet = !with_log;
 }
 
 void sim_log(const char *format, ...) {
-    char *line = ring[n_lines++ % RING];
+    char *line = ring[n_lines++ % LOG_RING_LINES];
     uint64_t now = kernel_now();
-    int n = snprintf(line, LINE, "%6" PRIu64 ".%06" PRIu64 " ", now / SIM_S, now % SIM_S / SIM_US);
+    int n = snprintf(line, LOG_LINE_SIZE, "%6" PRIu64 ".%06" PRIu64 " ", now / SIM_S,
+                     now % SIM_S / SIM_US);
     va_list arguments;
     va_start(arguments, format);
-    vsnprintf(line + n, LINE - (size_t)n, format, arguments);
+    vsnprintf(line + n, LOG_LINE_SIZE - (size_t)n, format, arguments);
     va_end(arguments);
     for (const char *c = line; *c != '\0'; c++) {
         kernel_mix((uint64_t)*c);
@@ -49,9 +50,9 @@ void sim_log(const char *format, ...) {
 }
 
 void sim_print_log_tail(void) {
-    uint64_t first = n_lines > RING ? n_lines - RING : 0;
+    uint64_t first = n_lines > LOG_RING_LINES ? n_lines - LOG_RING_LINES : 0;
     for (uint64_t i = first; i < n_lines; i++) {
-        puts(ring[i % RING]);
+        puts(ring[i % LOG_RING_LINES]);
     }
 }
 
@@ -79,7 +80,7 @@ void cover_add(const char *name, uint64_t n) {
             return;
         }
     }
-    ASSERT(n_counters < COUNTERS);
+    ASSERT(n_counters < COVERAGE_COUNTERS_MAX);
     counters[n_counters].name = name;
     counters[n_counters++].n = n;
 }

@@ -49,7 +49,7 @@ static void usage(FILE *to) {
 int main_run_one(uint64_t seed, const struct run_limits *limits, bool is_quiet) {
     char command[600];
     swarm_format_command(command, sizeof command, seed, limits);
-    sim_tell_failures(command, !is_quiet);
+    sim_set_failure_report(command, !is_quiet);
     struct run_result result = run_seed(seed, limits);
     printf("seed %" PRIu64 " ok: %.1f s simulated, %" PRIu64 " events, %" PRIu64
            " operations, %" PRIu64 " checked, %" PRIu64 " unchecked, %" PRIu64

@@ -29,7 +29,7 @@ void members_heal(void) {
     wanted = false;
 }
 
-bool members_let_restart(const struct node *node) {
+bool members_may_restart(const struct node *node) {
     return node->listed && !(change == CHANGE_STOPPING && node->id == subject);
 }
 
@@ -70,14 +70,14 @@ static void repeat_change(enum cluster_change kind) {
 
 /* Whether the node has this role in every shard's committed configuration, as its leader sees
  * it. */
-static bool is_everywhere(enum presence presence) {
+static bool has_role_in_all_shards(enum presence presence) {
     for (unsigned k = 0; k < cluster_shards(); k++) {
         unsigned leader = cluster_leader(k);
         if (leader == 0) {
             return false;
         }
         const struct group *group = shards_group(cluster_node(leader)->server->shards, k);
-        if (group_is_changing(group) || member_presence(group, subject) != presence ||
+        if (group_has_pending_config(group) || member_presence(group, subject) != presence ||
             !shard_is_ready(shards_get(cluster_node(leader)->server->shards, k))) {
             return false;
         }
@@ -90,9 +90,9 @@ static bool is_added(void) {
     unsigned leader = cluster_leader(0);
     const struct server *server = leader != 0 ? cluster_node(leader)->server : NULL;
     if (server == NULL || !locator_map(server->locator)->is_enabled) {
-        return is_everywhere(VOTER);
+        return has_role_in_all_shards(VOTER);
     }
-    return !group_is_changing(shards_group(server->shards, 0)) &&
+    return !group_has_pending_config(shards_group(server->shards, 0)) &&
            !member_marks(shards_group(server->shards, 0), subject).is_leaving &&
            member_marks(shards_group(server->shards, 0), subject).directory != 0;
 }
@@ -136,11 +136,11 @@ static void begin(void) {
     } else if (cluster_count_members() > 1) {
         unsigned leader = cluster_leader((unsigned)kernel_random(cluster_shards()));
         subject = leader != 0 && kernel_random(2) == 0 ? leader : inside;
-        if (!places_let_go(cluster_node(subject))) {
+        if (!sim_placement_may_remove(cluster_node(subject))) {
             return;
         }
         change = CHANGE_REMOVING;
-        places_on_sent_away(cluster_node(subject));
+        sim_placement_note_removal(cluster_node(subject));
         sim_log("n%u is to be removed", subject);
         cover(subject == leader ? "removals of a leader" : "removals");
     }
@@ -156,7 +156,7 @@ static void note_removed(void) {
     cover("nodes removed");
     /* Isolate the leader with the removed node, which must not count towards its quorum. */
     if (!healing && kernel_random(3) == 0) {
-        nemesis_part_from_others(bit_of(subject) | bit_of(leader));
+        nemesis_partition_nodes(bit_of(subject) | bit_of(leader));
         return;
     }
     for (unsigned k = 0; k < cluster_shards(); k++) {
@@ -164,7 +164,7 @@ static void note_removed(void) {
     }
 }
 
-static void retire(void) {
+static void wipe_removed_node(void) {
     struct node *node = cluster_node(subject);
     node->listed = false;
     disk_wipe(node->host->disk);
@@ -197,7 +197,7 @@ void members_on_proposal(const struct node *leader) {
     side |= kernel_random(2) == 0 ? bit_of(subject) : 0;
     side |= kernel_random(4) == 0 ? bit_of(cluster_some_member()) : 0;
     cover("leaders cut off behind a change of members");
-    nemesis_part_from_others(side);
+    nemesis_partition_nodes(side);
 }
 
 /* Delays the new leader's first commit, before which it must not change the membership. */
@@ -232,7 +232,7 @@ void members_watch(bool may_begin) {
         repeat_change(CLUSTER_ADD);
         return;
     case CHANGE_REMOVING:
-        if (is_everywhere(ABSENT)) {
+        if (has_role_in_all_shards(ABSENT)) {
             note_removed();
             return;
         }
@@ -253,7 +253,7 @@ void members_watch(bool may_begin) {
         return;
     case CHANGE_STOPPING:
         if (cluster_node(subject)->state == NODE_DOWN) {
-            retire();
+            wipe_removed_node();
         } else {
             node_stop(cluster_node(subject));
         }

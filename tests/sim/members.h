@@ -20,4 +20,4 @@ void members_on_proposal(const struct node *leader);
 /* The node has just become the leader of a shard. */
 void members_on_election(const struct node *leader);
 /* Returns false for a node that is unlisted, or that is stopping so that its disk can be wiped. */
-bool members_let_restart(const struct node *node);
+bool members_may_restart(const struct node *node);

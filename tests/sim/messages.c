@@ -88,9 +88,9 @@ static void note_promise(struct node *node, uint64_t to, const struct peer_messa
         votes = wire.vote_result.granted;
         voted_for = votes ? to : 0;
     }
-    invariants_note_promise(node, message->group, wire.term, voted_for);
+    invariants_note_sent_vote(node, message->group, wire.term, voted_for);
     if (votes || wire.kind == PEER_MESSAGE_APPEND_RESULT) {
-        nemesis_on_promise(node, votes);
+        nemesis_on_vote_or_ack(node, votes);
     }
 }
 
@@ -99,8 +99,8 @@ static void note_promise(struct node *node, uint64_t to, const struct peer_messa
 static void check_database(const struct node *node, unsigned shard) {
     enum { WAL_HEADER = 32 };
     struct disk *disk = node->host->disk;
-    char database[DISK_PATH];
-    char wal[DISK_PATH];
+    char database[DISK_PATH_SIZE];
+    char wal[DISK_PATH_SIZE];
     snprintf(database, sizeof database, "/data/shard-%u.db", shard);
     snprintf(wal, sizeof wal, "/data/shard-%u.db-wal", shard);
     const struct inode *frames = disk_find(disk, wal);

@@ -15,7 +15,7 @@
 #include "tests/sim/upgrades.h"
 #include "tests/sim/uv.h"
 
-enum { WATCH_MS = 20 };
+enum { POLL_INTERVAL_MS = 20 };
 
 static uint64_t kinds;
 static uint64_t mean_ns;
@@ -27,8 +27,8 @@ static uint64_t epoch; /* counts network and disk faults, so that stale repair t
 /* The node whose files are missing or corrupt. */
 static unsigned replaced; /* 0: none */
 static unsigned damage_after_stop;
-static bool replaced_is_blank;
-static bool must_be_noticed; /* Every later start must detect the corruption and fail. */
+static bool replaced_is_wiped;
+static bool must_detect_corruption; /* Every later start must detect the corruption and fail. */
 static uint64_t replace_again_at;
 
 static const char *const fault_names[] = {
@@ -92,25 +92,26 @@ static void kill_all(void) {
 
 static void plan_io_crash(struct node *node) {
     if (node->process != NULL && node->state != NODE_DOWN) {
-        node->process->die_by_power = kernel_random(2) == 0;
+        node->process->crash_is_power_loss = kernel_random(2) == 0;
         node->process->die_after_ios = 1 + kernel_random(kernel_random(2) == 0 ? 20 : 400);
     }
 }
 
-void nemesis_on_promise(struct node *node, bool is_vote) {
+void nemesis_on_vote_or_ack(struct node *node, bool is_vote) {
     bool strikes = (kinds & ((uint64_t)1 << FAULT_IO_CRASH | (uint64_t)1 << FAULT_POWER)) != 0;
     /* Data that a failed sync dropped is missed only if the power fails before it is
      * overwritten. */
-    bool forgot = node->host->disk->forgot && !node->host->disk->forgot_database;
-    uint64_t one_in = forgot ? 1000 : 3000;
+    bool has_failed_sync =
+        node->host->disk->has_failed_sync && !node->host->disk->has_failed_database_sync;
+    uint64_t one_in = has_failed_sync ? 1000 : 3000;
     if (!strikes || healing || node->state != NODE_UP || damage_after_stop == node->id ||
         node->process->die_after_ios != 0 || kernel_random(is_vote ? 8 : one_in) != 0) {
         return;
     }
-    cover(forgot    ? "power lost some time after a failed sync"
-          : is_vote ? "power lost behind a vote"
-                    : "power lost behind an acknowledgement");
-    node->process->die_by_power = true;
+    cover(has_failed_sync ? "power lost some time after a failed sync"
+          : is_vote       ? "power lost behind a vote"
+                          : "power lost behind an acknowledgement");
+    node->process->crash_is_power_loss = true;
     node->process->die_after_ios = 1 + kernel_random(4);
 }
 
@@ -123,16 +124,16 @@ static bool may_crash(const struct node *node) {
 void nemesis_on_reset(struct node *node, bool at_start) {
     if (may_crash(node) && (at_start ? kernel_random(4) != 0 : kernel_random(6) == 0)) {
         cover("power lost behind a log's new beginning");
-        node->process->die_by_power = true;
+        node->process->crash_is_power_loss = true;
         node->process->die_after_ios = 1 + kernel_random(60);
     }
 }
 
 void nemesis_on_database_write(struct node *node) {
-    if (node->state == NODE_UP && node->host->disk->forgot_database && may_crash(node) &&
+    if (node->state == NODE_UP && node->host->disk->has_failed_database_sync && may_crash(node) &&
         kernel_random(4) == 0) {
         cover("power lost while a database is written after a failed sync");
-        node->process->die_by_power = true;
+        node->process->crash_is_power_loss = true;
         node->process->die_after_ios = 1 + kernel_random(12);
     }
 }
@@ -176,7 +177,7 @@ static void repair_later(void) {
     kernel_at(kernel_now() + kernel_delay(mean), NULL, end_network_faults, of);
 }
 
-void nemesis_part_from_others(uint64_t side) {
+void nemesis_partition_nodes(uint64_t side) {
     sim_log("partition %llx", (unsigned long long)side);
     cover("partitions");
     for (unsigned a = 1; a <= n_nodes(); a++) {
@@ -193,10 +194,10 @@ static void partition(void) {
     if (kernel_random(2) == 0) {
         side = (uint64_t)1 << (some_leader()->id - 1);
     }
-    nemesis_part_from_others(side);
+    nemesis_partition_nodes(side);
 }
 
-static void one_way(void) {
+static void partition_one_way(void) {
     unsigned from = (unsigned)kernel_random(n_nodes() + 1);
     unsigned to = (unsigned)kernel_random(n_nodes() + 1);
     if (from != to) {
@@ -276,7 +277,7 @@ static void set_corrupt(struct net_path *path) {
     path->corrupt = drop_rate;
 }
 
-static void lossy(bool corrupt) {
+static void make_links_lossy(bool corrupt) {
     static const double rates[] = {0.001, 0.01, 0.05, 0.2};
     drop_rate = rates[kernel_random(4)];
     sim_log("the network %s %g", corrupt ? "corrupts" : "drops", drop_rate);
@@ -287,7 +288,8 @@ static void lossy(bool corrupt) {
 /* ---- disks ---- */
 
 static struct disk_faults good_disk(void) {
-    return (struct disk_faults){.write_ns = 10 * SIM_US, .sync_ns = 300 * SIM_US, .survives = -1};
+    return (struct disk_faults){
+        .write_ns = 10 * SIM_US, .sync_ns = 300 * SIM_US, .survival_chance = -1};
 }
 
 static void repair_disk(void *data) {
@@ -306,8 +308,8 @@ struct crash_trigger {
 
 static bool is_ahead_of_log(struct crash_trigger *crash_trigger, unsigned k) {
     const struct group *group = shards_group(crash_trigger->node->server->shards, k);
-    if (libraft_stored(&group->raft) >= crash_trigger->given[k]) {
-        crash_trigger->given[k] = group_last(group);
+    if (libraft_durable_index(&group->raft) >= crash_trigger->given[k]) {
+        crash_trigger->given[k] = group_last_index(group);
     }
     return shards_get(crash_trigger->node->server->shards, k)->state.applied_index >
            crash_trigger->given[k];
@@ -378,7 +380,7 @@ static void bad_disk(struct node *node, enum fault fault) {
 /* Without `join = yes`, an empty node starts once all others have accepted it. */
 static bool is_accepted(const struct node *blank) {
     return blank->server != NULL && blank->server->local.is_started &&
-           (!blank->joins || cluster_is_met_by_all(blank));
+           (!blank->joins || cluster_all_connected_to(blank));
 }
 
 static void request_replacement(void *data) {
@@ -402,12 +404,12 @@ static void wipe(struct node *node) {
     kill_node(node, true);
     disk_wipe(node->host->disk);
     invariants_forget_node(node);
-    places_on_sent_away(node);
+    sim_placement_note_removal(node);
     node->damaged = false;
     node->blank = true;
     node->joins = node->joins || kernel_random(2) == 0;
     replaced = node->id;
-    replaced_is_blank = true;
+    replaced_is_wiped = true;
     replace_again_at = 0;
     restart_at[node->id] = kernel_now() + down_time();
     sim_log("n%u lost its disk", node->id);
@@ -416,7 +418,7 @@ static void wipe(struct node *node) {
 
 /* Corrupts the log or identity of a node that stopped gracefully, where this is detectable. */
 static void damage(struct node *node, enum fault fault) {
-    char path[DISK_PATH];
+    char path[DISK_PATH_SIZE];
     uint64_t offset = 0;
     static const char *const flip_words[] = {".seg",      ".seg",  ".seg",   ".seg",
                                              "/identity", "/boot", "/peers", "/newest"};
@@ -430,19 +432,19 @@ static void damage(struct node *node, enum fault fault) {
         return;
     }
     /* The oldest segment may be obsolete. */
-    must_be_noticed = fault == FAULT_LOST_FILE && !is_oldest;
+    must_detect_corruption = fault == FAULT_LOST_FILE && !is_oldest;
     sim_log("n%u %s: %s at %llu", node->id, fault_names[fault], path, (unsigned long long)offset);
     cover(fault == FAULT_BIT_FLIP ? "flipped bits" : "lost files");
     node->damaged = true;
     replaced = node->id;
-    replaced_is_blank = false;
+    replaced_is_wiped = false;
     replace_again_at = 0;
     restart_at[node->id] = kernel_now() + down_time();
 }
 
 static enum fault planned_damage;
 
-static void begin_loss(struct node *node, enum fault fault) {
+static void begin_data_loss(struct node *node, enum fault fault) {
     char reason[100];
     if (cluster_count_members() < 3 || replaced != 0 || damage_after_stop != 0 ||
         rot_is_present() || members_are_changing() || !node->member ||
@@ -470,11 +472,11 @@ static void watch_replacement(void) {
         return;
     }
     struct node *node = cluster_node(replaced);
-    if (!replaced_is_blank) {
+    if (!replaced_is_wiped) {
         if (node->refused && node->state == NODE_DOWN) {
             wipe(node);
         } else if (node->server != NULL && node->server->local.is_started) {
-            if (must_be_noticed) {
+            if (must_detect_corruption) {
                 sim_fail("UNNOTICED node %u starts although a file of it was lost", node->id);
             }
             /* The corruption hit unused data. */
@@ -485,7 +487,7 @@ static void watch_replacement(void) {
         return;
     }
     if (node->server != NULL && node->server->local.is_started && cluster_has_all_voters() &&
-        cluster_is_met_by_all(node)) {
+        cluster_all_connected_to(node)) {
         sim_log("n%u is replaced", node->id);
         cover("replaced nodes");
         node->blank = false;
@@ -503,14 +505,14 @@ static void watch_replacement(void) {
 
 /* ---- scheduling ---- */
 
-static bool may_touch(const struct node *node) {
+static bool may_inject_fault_on(const struct node *node) {
     /* A node whose disk will be corrupted must stop gracefully. */
     return damage_after_stop != node->id;
 }
 
 static void inject_fault(enum fault fault) {
     struct node *node = some_node();
-    if (!may_touch(node)) {
+    if (!may_inject_fault_on(node)) {
         return;
     }
     switch (fault) {
@@ -532,7 +534,7 @@ static void inject_fault(enum fault fault) {
         break;
     case FAULT_PAUSE:
         node = some_leader();
-        if (may_touch(node)) {
+        if (may_inject_fault_on(node)) {
             pause_node(node);
         }
         break;
@@ -540,7 +542,7 @@ static void inject_fault(enum fault fault) {
         partition();
         break;
     case FAULT_ONE_WAY:
-        one_way();
+        partition_one_way();
         break;
     case FAULT_SLOW:
         if (kernel_random(2) == 0) {
@@ -550,10 +552,10 @@ static void inject_fault(enum fault fault) {
         }
         break;
     case FAULT_DROP:
-        lossy(false);
+        make_links_lossy(false);
         break;
     case FAULT_CORRUPT:
-        lossy(true);
+        make_links_lossy(true);
         break;
     case FAULT_RESET:
         if (net_reset_some(node->id, (unsigned)kernel_random(n_nodes() + 1))) {
@@ -578,16 +580,16 @@ static void inject_fault(enum fault fault) {
     case FAULT_WIPE:
     case FAULT_BIT_FLIP:
     case FAULT_LOST_FILE:
-        begin_loss(node, fault);
+        begin_data_loss(node, fault);
         break;
     case FAULT_MEMBERS:
         members_want_change();
         break;
     case FAULT_UPGRADE:
-        upgrades_strike();
+        upgrades_maybe_finalize();
         break;
     case FAULT_PLACES:
-        places_strike();
+        sim_placement_inject_fault();
         break;
     case FAULT_SPLITS:
     case FAULT_THRESHOLDS:
@@ -624,7 +626,7 @@ static void next_fault(void *data) {
 void nemesis_on_split(struct node *node) {
     if (node->state == NODE_UP && may_crash(node) && kernel_random(4) == 0) {
         cover("power lost while a child is made or taken up");
-        node->process->die_by_power = true;
+        node->process->crash_is_power_loss = true;
         node->process->die_after_ios = 1 + kernel_random(80);
     } else if (kinds != 0 && kernel_random(4) == 0) {
         kernel_at(kernel_now() + kernel_delay(2 * SIM_MS), NULL, inject_random_fault, NULL);
@@ -636,7 +638,7 @@ static void maybe_crash_start(struct node *node) {
     bool strikes = (kinds & ((uint64_t)1 << FAULT_IO_CRASH | (uint64_t)1 << FAULT_POWER)) != 0;
     if (strikes && !healing && kernel_random(4) == 0) {
         cover("power lost during a start");
-        node->process->die_by_power = true;
+        node->process->crash_is_power_loss = true;
         node->process->die_after_ios = 1 + kernel_random(kernel_random(2) == 0 ? 30 : 150);
     }
 }
@@ -644,8 +646,8 @@ static void maybe_crash_start(struct node *node) {
 static void restart_nodes(void) {
     for (unsigned i = 1; i <= n_nodes(); i++) {
         struct node *node = cluster_node(i);
-        if (node->state != NODE_DOWN || damage_after_stop == i || !members_let_restart(node) ||
-            (node->refused && !replaced_is_blank)) {
+        if (node->state != NODE_DOWN || damage_after_stop == i || !members_may_restart(node) ||
+            (node->refused && !replaced_is_wiped)) {
             restart_at[i] = node->state == NODE_DOWN ? restart_at[i] : 0;
             continue;
         }
@@ -664,14 +666,14 @@ static void watch(void *data) {
     if (ended) {
         return;
     }
-    if (invariants_walls_may_decide()) {
+    if (invariants_may_use_wall_time()) {
         clients_allow_early_expiry();
     }
     watch_replacement();
     members_watch(replaced == 0 && damage_after_stop == 0 && !rot_is_present());
     upgrades_watch();
     restart_nodes();
-    kernel_at(kernel_now() + WATCH_MS * SIM_MS, NULL, watch, NULL);
+    kernel_at(kernel_now() + POLL_INTERVAL_MS * SIM_MS, NULL, watch, NULL);
 }
 
 void nemesis_start(uint64_t wanted, uint64_t mean) {

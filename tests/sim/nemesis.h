@@ -54,7 +54,7 @@ const char *fault_name(enum fault fault);
 void nemesis_start(uint64_t kinds, uint64_t mean_ns);
 /* Called when the node sends a vote or acknowledges entries. Sometimes cuts the power at that
  * moment, to check that they were durable. */
-void nemesis_on_promise(struct node *node, bool is_vote);
+void nemesis_on_vote_or_ack(struct node *node, bool is_vote);
 /* Called when the node resets its log to continue after its database, which must be durable by
  * then. Sometimes cuts the power. `at_start` means that startup found the database ahead of the
  * log. */
@@ -70,7 +70,7 @@ void nemesis_heal(void);
 /* Stops restarting nodes that exit. */
 void nemesis_end(void);
 /* Temporarily partitions these nodes from the others. Bit 0 is node 1. */
-void nemesis_part_from_others(uint64_t side);
+void nemesis_partition_nodes(uint64_t side);
 /* Temporarily sets the mean duration of the node's syncs. */
 void nemesis_stall_disk(struct node *node, uint64_t ns);
 /* Kills the node, and restarts it after `ns`. */

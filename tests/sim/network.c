@@ -4,13 +4,18 @@
 
 #include "base/assert.h"
 
-enum { WINDOW = 256 * 1024, SEGMENT_MAX = 32 * 1024, LISTENERS = 64, PEER_PORT_MIN = 7200 };
+enum {
+    SEND_WINDOW_BYTES = 256 * 1024,
+    SEGMENT_MAX = 32 * 1024,
+    LISTENERS = 64,
+    PEER_PORT_MIN = 7200
+};
 
 #define RETRY_FIRST (200 * SIM_MS)
 #define RETRY_MAX (3 * SIM_S)
-#define GIVE_UP (10 * SIM_S)
+#define TCP_TIMEOUT_NS (10 * SIM_S)
 /* The socket options of peer connections (raft/transport/peers_internal.h). */
-#define PEER_GIVE_UP (5 * SIM_S)
+#define PEER_TCP_TIMEOUT_NS (5 * SIM_S)
 #define KEEPALIVE_IDLE (2 * SIM_S)
 #define KEEPALIVE_INTERVAL SIM_S
 
@@ -29,11 +34,11 @@ struct endpoint {
     struct endpoint *next; /* in the list of all endpoints */
     net_event_fn on_event;
     void *data;
-    bool owned; /* It has not been closed. */
+    bool is_open; /* It has not been closed. */
     bool connected;
     bool broken;
     bool end_sent;
-    bool is_ghost; /* Its host lost power. It stays silent until the other side notices. */
+    bool host_lost_power; /* Its host lost power. It stays silent until the other side notices. */
 
     /* The sending side. */
     struct segment *first; /* not yet arrived */
@@ -43,20 +48,20 @@ struct endpoint {
     uint64_t attempts_since;
     size_t unacknowledged;
     bool wants_writable;
-    struct segment *flying; /* segments in propagation, which arrive in order */
-    struct segment **last_flying;
+    struct segment *in_transit; /* segments in propagation, which arrive in order */
+    struct segment **in_transit_tail;
 
     /* The receiving side. */
     uint8_t *arrived;
     size_t arrived_size;
-    size_t arrived_at; /* read so far */
+    size_t read_offset; /* read so far */
     size_t arrived_capacity;
     bool end_arrived;
     size_t to_acknowledge;
     unsigned ack_attempts;
     uint64_t ack_since;
     bool acking;
-    uint64_t heard_at; /* time of the last packet from the other side, for keepalive */
+    uint64_t last_packet_ns; /* time of the last packet from the other side, for keepalive */
 
     unsigned n_events; /* scheduled events that refer to it */
 };
@@ -103,7 +108,7 @@ static uint64_t transmit_delay(unsigned from, unsigned to, size_t size) {
 }
 
 static uint64_t path_delay(unsigned from, unsigned to, size_t size) {
-    return transmit_delay(from, to, size) + paths[from][to].distance_ns;
+    return transmit_delay(from, to, size) + paths[from][to].propagation_ns;
 }
 
 static bool is_peer_link(const struct endpoint *endpoint) {
@@ -112,7 +117,7 @@ static bool is_peer_link(const struct endpoint *endpoint) {
 }
 
 static uint64_t timeout_ns(const struct endpoint *endpoint) {
-    return is_peer_link(endpoint) ? PEER_GIVE_UP : GIVE_UP;
+    return is_peer_link(endpoint) ? PEER_TCP_TIMEOUT_NS : TCP_TIMEOUT_NS;
 }
 
 static uint64_t retry_delay(unsigned attempts) {
@@ -128,8 +133,8 @@ static struct endpoint *endpoint_new(unsigned host, uint16_t port) {
     endpoint->host = host;
     endpoint->port = port;
     endpoint->last = &endpoint->first;
-    endpoint->last_flying = &endpoint->flying;
-    endpoint->owned = true;
+    endpoint->in_transit_tail = &endpoint->in_transit;
+    endpoint->is_open = true;
     endpoint->next = endpoints;
     endpoints = endpoint;
     return endpoint;
@@ -147,9 +152,9 @@ static void drop_segments(struct endpoint *endpoint) {
 
 /* Frees an endpoint that has no owner, no scheduled event and nothing left to send. */
 static void maybe_free(struct endpoint *endpoint) {
-    if (endpoint->owned || endpoint->n_events > 0 ||
+    if (endpoint->is_open || endpoint->n_events > 0 ||
         (endpoint->first != NULL && !endpoint->broken) ||
-        (endpoint->is_ghost && endpoint->other != NULL && endpoint->other->owned &&
+        (endpoint->host_lost_power && endpoint->other != NULL && endpoint->other->is_open &&
          !endpoint->other->broken)) {
         return;
     }
@@ -165,13 +170,13 @@ static void maybe_free(struct endpoint *endpoint) {
     drop_segments(endpoint);
     sim_free(endpoint->arrived);
     sim_free(endpoint);
-    if (other != NULL && other->is_ghost) {
+    if (other != NULL && other->host_lost_power) {
         maybe_free(other);
     }
 }
 
 static void notify(struct endpoint *endpoint, enum net_event event) {
-    if (endpoint->owned && endpoint->on_event != NULL) {
+    if (endpoint->is_open && endpoint->on_event != NULL) {
         endpoint->on_event(endpoint->data, event);
     }
 }
@@ -230,12 +235,12 @@ static void try_acknowledge(struct endpoint *endpoint);
 static void arrive(struct endpoint *sender, struct segment *segment) {
     struct endpoint *receiver = sender->other;
     if (receiver != NULL) {
-        receiver->heard_at = kernel_now();
+        receiver->last_packet_ns = kernel_now();
     }
     if (receiver == NULL || receiver->broken || !host_get(receiver->host)->powered ||
-        (!receiver->owned && segment->size > 0)) {
+        (!receiver->is_open && segment->size > 0)) {
         /* The receiver is gone, so its kernel sends a reset. */
-        if (sender->owned) {
+        if (sender->is_open) {
             send_reset(receiver != NULL ? receiver->host : 0, sender);
         }
     } else {
@@ -245,8 +250,8 @@ static void arrive(struct endpoint *sender, struct segment *segment) {
             segment->data[kernel_random(segment->size)] ^= (uint8_t)(1U << kernel_random(8));
             cover("corrupted segment");
         }
-        if (receiver->arrived_at == receiver->arrived_size) {
-            receiver->arrived_at = 0;
+        if (receiver->read_offset == receiver->arrived_size) {
+            receiver->read_offset = 0;
             receiver->arrived_size = 0;
         }
         if (receiver->arrived_size + segment->size > receiver->arrived_capacity) {
@@ -265,16 +270,16 @@ static void arrive(struct endpoint *sender, struct segment *segment) {
     sim_free(segment);
 }
 
-static void on_landing(struct endpoint *sender) {
-    struct segment *segment = sender->flying;
-    sender->flying = segment->next;
-    if (sender->flying == NULL) {
-        sender->last_flying = &sender->flying;
+static void on_segment_arrived(struct endpoint *sender) {
+    struct segment *segment = sender->in_transit;
+    sender->in_transit = segment->next;
+    if (sender->in_transit == NULL) {
+        sender->in_transit_tail = &sender->in_transit;
     }
     arrive(sender, segment);
 }
 
-static void on_entry(struct endpoint *sender) {
+static void on_segment_transmitted(struct endpoint *sender) {
     struct segment *segment = sender->first;
     sender->sending = false;
     if (sender->broken || segment == NULL) {
@@ -285,13 +290,13 @@ static void on_entry(struct endpoint *sender) {
         sender->last = &sender->first;
     }
     sender->attempts = 0;
-    uint64_t distance_ns =
-        sender->other != NULL ? paths[sender->host][sender->other->host].distance_ns : 0;
-    if (distance_ns > 0 || sender->flying != NULL) {
+    uint64_t propagation_ns =
+        sender->other != NULL ? paths[sender->host][sender->other->host].propagation_ns : 0;
+    if (propagation_ns > 0 || sender->in_transit != NULL) {
         segment->next = NULL;
-        *sender->last_flying = segment;
-        sender->last_flying = &segment->next;
-        schedule(sender, kernel_now() + distance_ns, on_landing);
+        *sender->in_transit_tail = segment;
+        sender->in_transit_tail = &segment->next;
+        schedule(sender, kernel_now() + propagation_ns, on_segment_arrived);
     } else {
         arrive(sender, segment);
     }
@@ -316,7 +321,7 @@ static void try_send(struct endpoint *sender) {
     if (!lost) {
         uint64_t at =
             kernel_now() + transmit_delay(sender->host, receiver->host, sender->first->size);
-        schedule(sender, at, on_entry);
+        schedule(sender, at, on_segment_transmitted);
         return;
     }
     cover("dropped segment");
@@ -349,7 +354,9 @@ size_t net_send(struct endpoint *endpoint, const void *data, size_t size) {
     if (endpoint->broken || !endpoint->connected || endpoint->end_sent) {
         return 0;
     }
-    size_t room = WINDOW > endpoint->unacknowledged ? WINDOW - endpoint->unacknowledged : 0;
+    size_t room = SEND_WINDOW_BYTES > endpoint->unacknowledged
+                      ? SEND_WINDOW_BYTES - endpoint->unacknowledged
+                      : 0;
     size_t taken = size < room ? size : room;
     endpoint->wants_writable = taken < size;
     const uint8_t *from = data;
@@ -373,7 +380,7 @@ static void on_acknowledged(struct endpoint *receiver) {
     receiver->to_acknowledge = 0;
     receiver->ack_attempts = 0;
     if (sender != NULL) {
-        sender->heard_at = kernel_now();
+        sender->last_packet_ns = kernel_now();
         sender->unacknowledged -= n < sender->unacknowledged ? n : sender->unacknowledged;
         if (sender->wants_writable && !sender->broken) {
             sender->wants_writable = false;
@@ -411,11 +418,11 @@ static void try_acknowledge(struct endpoint *receiver) {
 }
 
 size_t net_receive(struct endpoint *endpoint, void *data, size_t size, bool *end) {
-    size_t there = endpoint->arrived_size - endpoint->arrived_at;
+    size_t there = endpoint->arrived_size - endpoint->read_offset;
     size_t n = there < size ? there : size;
     if (n > 0) {
-        memcpy(data, endpoint->arrived + endpoint->arrived_at, n);
-        endpoint->arrived_at += n;
+        memcpy(data, endpoint->arrived + endpoint->read_offset, n);
+        endpoint->read_offset += n;
         endpoint->to_acknowledge += n;
         try_acknowledge(endpoint);
     }
@@ -435,18 +442,18 @@ static bool probe_is_answered(const struct endpoint *endpoint) {
 
 static void keep_alive(struct endpoint *endpoint) {
     struct endpoint *other = endpoint->other;
-    if (!endpoint->owned || endpoint->broken || endpoint->end_sent || other == NULL) {
+    if (!endpoint->is_open || endpoint->broken || endpoint->end_sent || other == NULL) {
         return;
     }
-    if (kernel_now() - endpoint->heard_at >= KEEPALIVE_IDLE && probe_is_answered(endpoint)) {
-        if (other->is_ghost || other->broken) {
+    if (kernel_now() - endpoint->last_packet_ns >= KEEPALIVE_IDLE && probe_is_answered(endpoint)) {
+        if (other->host_lost_power || other->broken) {
             cover("keepalive answered by a reset");
             on_reset(endpoint);
             return;
         }
-        endpoint->heard_at = kernel_now();
+        endpoint->last_packet_ns = kernel_now();
     }
-    if (kernel_now() - endpoint->heard_at > PEER_GIVE_UP) {
+    if (kernel_now() - endpoint->last_packet_ns > PEER_TCP_TIMEOUT_NS) {
         cover("keepalive found a dead link");
         endpoint_break(endpoint);
         return;
@@ -456,7 +463,7 @@ static void keep_alive(struct endpoint *endpoint) {
 
 static void begin_keepalive(struct endpoint *endpoint) {
     if (is_peer_link(endpoint)) {
-        endpoint->heard_at = kernel_now();
+        endpoint->last_packet_ns = kernel_now();
         schedule(endpoint, kernel_now() + KEEPALIVE_INTERVAL, keep_alive);
     }
 }
@@ -503,14 +510,14 @@ static void on_connect_answer(struct endpoint *dialer) {
 
 static void try_connect(struct endpoint *dialer) {
     struct endpoint *acceptor = dialer->other;
-    if (!dialer->owned || dialer->broken) {
-        acceptor->owned = false;
+    if (!dialer->is_open || dialer->broken) {
+        acceptor->is_open = false;
         maybe_free(acceptor);
         return;
     }
     if (path_is_cut(dialer->host, acceptor->host) || path_is_cut(acceptor->host, dialer->host)) {
         if (dialer->attempts >= 8) {
-            acceptor->owned = false;
+            acceptor->is_open = false;
             maybe_free(acceptor);
             endpoint_break(dialer);
             return;
@@ -523,7 +530,7 @@ static void try_connect(struct endpoint *dialer) {
     struct listener *listener = listener_find(acceptor->host, acceptor->port);
     uint64_t back = kernel_now() + path_delay(acceptor->host, dialer->host, 0);
     if (listener == NULL) {
-        acceptor->owned = false;
+        acceptor->is_open = false;
         maybe_free(acceptor);
         schedule(dialer, back, on_reset);
         return;
@@ -556,7 +563,7 @@ void net_adopt(struct endpoint *endpoint, struct process *process, net_event_fn 
 }
 
 bool net_has_input(const struct endpoint *endpoint) {
-    return endpoint->arrived_at < endpoint->arrived_size || endpoint->end_arrived ||
+    return endpoint->read_offset < endpoint->arrived_size || endpoint->end_arrived ||
            endpoint->broken;
 }
 
@@ -573,9 +580,9 @@ uint16_t net_remote_port(const struct endpoint *endpoint) {
 }
 
 void net_close(struct endpoint *endpoint) {
-    ASSERT(endpoint->owned);
-    bool unread = endpoint->arrived_at < endpoint->arrived_size;
-    endpoint->owned = false;
+    ASSERT(endpoint->is_open);
+    bool unread = endpoint->read_offset < endpoint->arrived_size;
+    endpoint->is_open = false;
     endpoint->process = NULL;
     if (endpoint->connected && !endpoint->broken && endpoint->other != NULL) {
         if (unread) {
@@ -593,7 +600,7 @@ bool net_reset_some(unsigned a, unsigned b) {
     struct endpoint *chosen = NULL;
     uint64_t seen = 0;
     for (struct endpoint *at = endpoints; at != NULL; at = at->next) {
-        if (at->connected && at->owned && !at->broken && at->host == a && at->other != NULL &&
+        if (at->connected && at->is_open && !at->broken && at->host == a && at->other != NULL &&
             at->other->host == b && kernel_random(++seen) == 0) {
             chosen = at;
         }
@@ -616,14 +623,14 @@ void net_process_ended(struct process *process, bool by_power) {
     struct endpoint *next;
     for (struct endpoint *at = endpoints; at != NULL; at = next) {
         next = at->next;
-        if (at->process != process || !at->owned) {
+        if (at->process != process || !at->is_open) {
             continue;
         }
         at->on_event = NULL;
         if (by_power) {
             at->broken = true;
-            at->is_ghost = true;
-            at->owned = false;
+            at->host_lost_power = true;
+            at->is_open = false;
             at->process = NULL;
             drop_segments(at);
             maybe_free(at);
@@ -632,7 +639,7 @@ void net_process_ended(struct process *process, bool by_power) {
         }
         /* Closing may have freed others, but only those that nobody owned. */
         next = endpoints;
-        while (next != NULL && (next->process != process || !next->owned)) {
+        while (next != NULL && (next->process != process || !next->is_open)) {
             next = next->next;
         }
     }

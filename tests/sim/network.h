@@ -33,7 +33,7 @@ typedef void (*net_accept_fn)(void *data, struct endpoint *endpoint);
 struct net_path {
     /* Mean random delay, plus a fixed fifth of it. Segments incur this delay one after another. */
     uint64_t latency_ns;
-    uint64_t distance_ns; /* propagation delay, which segments incur concurrently */
+    uint64_t propagation_ns; /* propagation delay, which segments incur concurrently */
     double drop;
     double corrupt;
     uint64_t bytes_per_s; /* 0 for unlimited */

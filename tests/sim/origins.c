@@ -9,7 +9,7 @@
 #include "tests/sim/cluster.h"
 
 struct logged_write {
-    struct command_origin origin; /* node 0 marks a free slot */
+    struct gateway_request_id request_id; /* node 0 marks a free slot */
     unsigned shard;
     uint64_t index; /* the entry's log index */
 };
@@ -26,15 +26,16 @@ static uint64_t n_slots; /* a power of two, or 0 */
 static uint64_t n_used;
 
 static bool is_same(const struct logged_write *a, const struct logged_write *b) {
-    return a->origin.sequence == b->origin.sequence && a->origin.boot == b->origin.boot &&
-           a->origin.node == b->origin.node && a->shard == b->shard;
+    return a->request_id.sequence == b->request_id.sequence &&
+           a->request_id.boot == b->request_id.boot && a->request_id.node == b->request_id.node &&
+           a->shard == b->shard;
 }
 
 static struct logged_write *find(const struct logged_write *wanted) {
-    uint64_t hash = wanted->origin.sequence * 0x9E3779B97F4A7C15U ^
-                    (wanted->origin.boot + wanted->origin.node) * 0xC2B2AE3D27D4EB4FU;
+    uint64_t hash = wanted->request_id.sequence * 0x9E3779B97F4A7C15U ^
+                    (wanted->request_id.boot + wanted->request_id.node) * 0xC2B2AE3D27D4EB4FU;
     uint64_t at = (hash ^ hash >> 32) & (n_slots - 1);
-    while (slots[at].origin.node != 0 && !is_same(&slots[at], wanted)) {
+    while (slots[at].request_id.node != 0 && !is_same(&slots[at], wanted)) {
         at = (at + 1) & (n_slots - 1);
     }
     return &slots[at];
@@ -46,7 +47,7 @@ static void grow(void) {
     n_slots = n_old == 0 ? 4096 : 2 * n_old;
     slots = sim_alloc(n_slots * sizeof *slots);
     for (uint64_t i = 0; i < n_old; i++) {
-        if (old[i].origin.node != 0) {
+        if (old[i].request_id.node != 0) {
             *find(&old[i]) = old[i];
         }
     }
@@ -58,14 +59,15 @@ static void note(const struct logged_write *logged_write) {
         grow();
     }
     struct logged_write *there = find(logged_write);
-    if (there->origin.node == 0) {
+    if (there->request_id.node == 0) {
         *there = *logged_write;
         n_used++;
     } else if (there->index != logged_write->index) {
         sim_fail("TWICE shard %u: entries %llu and %llu both carry write %llu of node %u",
                  logged_write->shard, (unsigned long long)there->index,
                  (unsigned long long)logged_write->index,
-                 (unsigned long long)logged_write->origin.sequence, logged_write->origin.node);
+                 (unsigned long long)logged_write->request_id.sequence,
+                 logged_write->request_id.node);
     }
 }
 
@@ -88,12 +90,12 @@ void origins_note_committed(unsigned shard, uint64_t index, struct slice entry) 
     }
     newest[shard] = (struct newest){index, batch.time_ms};
     for (unsigned i = 0; i < batch.count; i++) {
-        if (command_batch_next(&batch, &logged_write.origin, &command, &error) != ERROR_NONE) {
+        if (command_batch_next(&batch, &logged_write.request_id, &command, &error) != ERROR_NONE) {
             sim_fail("ENTRY shard %u: command %u of %llu: %s", shard, i, (unsigned long long)index,
                      error.message);
         }
         /* A script's effects are proposed again if they were not applied. */
-        if (logged_write.origin.node != 0 && command.kind != COMMAND_FENCE &&
+        if (logged_write.request_id.node != 0 && command.kind != COMMAND_FENCE &&
             command.kind != COMMAND_SCRIPT && command.kind != COMMAND_SCRIPT_REPLAY) {
             note(&logged_write);
         }

@@ -10,21 +10,21 @@ static unsigned replicas;
 static uint64_t
     removed_nodes; /* nodes that an operator ever removed or replaced; node n is bit n */
 
-void places_start(void) {
+void sim_placement_start(void) {
     replicas = cluster_options()->replicas;
 }
 
-unsigned places_replicas(void) {
+unsigned sim_placement_replicas(void) {
     return replicas;
 }
 
-void places_set_replicas(unsigned wanted) {
+void sim_placement_set_replicas(unsigned wanted) {
     sim_log("the files say replicas = %u", wanted);
     replicas = wanted;
     cluster_reread_files();
 }
 
-unsigned places_zone_of(const struct node *node) {
+unsigned sim_placement_zone_of(const struct node *node) {
     unsigned n_zones = cluster_options()->n_zones;
     return n_zones > 0 ? node->id % n_zones : node->id;
 }
@@ -35,7 +35,7 @@ static bool is_serving(const struct node *node) {
 
 /* ---- invariants ---- */
 
-bool places_have_map(void) {
+bool sim_placement_has_map(void) {
     for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
         if (is_serving(cluster_node(i)) &&
             locator_map(cluster_node(i)->server->locator)->is_enabled) {
@@ -75,8 +75,8 @@ static bool has_voters_of(const struct placement *map, unsigned shard) {
         n_voters += servers[i].voter;
         n_members += !node->reads;
     }
-    unsigned wanted = placement_wanted(map);
-    return !group_is_changing(shards_group(server->shards, shard)) &&
+    unsigned wanted = placement_wanted_replicas(map);
+    return !group_has_pending_config(shards_group(server->shards, shard)) &&
            (n_voters == wanted || (n_voters < wanted && is_on_all)) &&
            (shard != 0 || n_members == cluster_count_members());
 }
@@ -106,9 +106,9 @@ static const struct placement *map_of_root(void) {
                                                                       : NULL;
 }
 
-bool places_are_settled(void) {
+bool sim_placement_is_applied(void) {
     const struct placement *map = map_of_root();
-    const struct shard_set moving = map != NULL ? placement_moving(map) : shard_set_all(1);
+    const struct shard_set moving = map != NULL ? placement_moving_shards(map) : shard_set_all(1);
     bool is_settled = shard_set_is_empty(&moving) && map->n_shards == cluster_shards();
     for (unsigned k = 0; k < cluster_shards() && is_settled; k++) {
         is_settled = has_voters_of(map, k);
@@ -124,24 +124,24 @@ static void check_zones(const struct placement *map, unsigned shard) {
     uint64_t there = 0;
     for (unsigned i = 0; i < map->n_nodes; i++) {
         const struct placement_node *node = &map->nodes[i];
-        uint64_t zone = (uint64_t)1 << places_zone_of(cluster_node((unsigned)node->id));
+        uint64_t zone = (uint64_t)1 << sim_placement_zone_of(cluster_node((unsigned)node->id));
         bool holds = shard_set_has(&node->shards, shard);
         used |= holds ? zone : 0;
         there |= holds || node->fate == PLACEMENT_STAYS ? zone : 0;
     }
-    if (used != there && (unsigned)__builtin_popcountll(used) < placement_wanted(map)) {
+    if (used != there && (unsigned)__builtin_popcountll(used) < placement_wanted_replicas(map)) {
         sim_fail("ZONES shard %u stays in the zones %llx, and there are %llx", shard,
                  (unsigned long long)used, (unsigned long long)there);
     }
 }
 
-bool places_are_done(void) {
+bool sim_placement_is_optimal(void) {
     struct placement_move move;
     const struct placement *map = map_of_root();
-    if (replicas == 0 && !places_have_map()) {
+    if (replicas == 0 && !sim_placement_has_map()) {
         return true;
     }
-    if (!places_are_settled() || map->replicas != replicas || placement_next(map, &move)) {
+    if (!sim_placement_is_applied() || map->replicas != replicas || placement_next(map, &move)) {
         return false;
     }
     for (unsigned k = 0; k < map->n_shards; k++) {
@@ -160,19 +160,19 @@ bool places_are_done(void) {
     return true;
 }
 
-bool places_let_go(const struct node *node) {
+bool sim_placement_may_remove(const struct node *node) {
     const struct placement *map = map_of_root();
     return map == NULL || !placement_others_are_drained(map, node->id);
 }
 
-void places_on_sent_away(const struct node *node) {
+void sim_placement_note_removal(const struct node *node) {
     removed_nodes |= (uint64_t)1 << node->id;
 }
 
 /* A shard drops below three voters only if an operator removes a node. */
-void places_check_change(unsigned shard, uint64_t voters_before, uint64_t voters) {
+void sim_placement_check_change(unsigned shard, uint64_t voters_before, uint64_t voters) {
     uint64_t gone = voters_before & ~voters;
-    if (gone == 0 || !places_have_map()) {
+    if (gone == 0 || !sim_placement_has_map()) {
         return;
     }
     cover("replicas that left a shard");
@@ -201,25 +201,26 @@ static void toggle_drain(void *data) {
     }
 }
 
-static void lose(const struct node *lost, bool with_zone) {
+static void stop_node_or_zone(const struct node *lost, bool with_zone) {
     uint64_t ns = cluster_options()->repair_after_ms * SIM_MS + kernel_random(8 * SIM_S);
     cover(with_zone ? "zones lost" : "nodes lost");
     for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
         struct node *node = cluster_node(i);
-        if (node == lost || (with_zone && places_zone_of(node) == places_zone_of(lost))) {
+        if (node == lost ||
+            (with_zone && sim_placement_zone_of(node) == sim_placement_zone_of(lost))) {
             nemesis_keep_down(node, ns);
         }
     }
 }
 
-void places_strike(void) {
+void sim_placement_inject_fault(void) {
     static const unsigned others[] = {3, 3, 3, 4, 5, 0};
     struct node *node = cluster_node(cluster_some_member());
     uint64_t what = kernel_random(12);
     if (what == 0) {
-        places_set_replicas(others[kernel_random(sizeof others / sizeof others[0])]);
+        sim_placement_set_replicas(others[kernel_random(sizeof others / sizeof others[0])]);
     } else if (what < 3) {
-        lose(node, what == 1);
+        stop_node_or_zone(node, what == 1);
     } else if (node->server != NULL) {
         uv_loop_signal(node->process, toggle_drain, node);
     }

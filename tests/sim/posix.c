@@ -27,13 +27,13 @@ enum { FD_FIRST = 1000, FD_MAX = 4096 };
 struct open_file {
     struct process *process; /* NULL if the descriptor is free */
     struct inode *inode;
-    char path[DISK_PATH]; /* the path that was opened */
+    char path[DISK_PATH_SIZE]; /* the path that was opened */
     uint64_t at;
 };
 
 /* A directory being listed: names as they were when it was opened. */
 struct listing {
-    char (*names)[DISK_PATH];
+    char (*names)[DISK_PATH_SIZE];
     size_t n;
     size_t at;
     struct dirent item;
@@ -87,7 +87,7 @@ int __wrap_open(const char *path, int flags, ...) {
         return __real_open(path, flags, 0644); /* A coverage build saves its counters at exit. */
     }
     struct disk *disk = disk_here();
-    if (disk_call(disk) != 0) {
+    if (disk_wait_or_fail(disk) != 0) {
         return result_of(-EIO);
     }
     struct inode *inode = disk_find(disk, path);
@@ -112,7 +112,7 @@ int __wrap_open(const char *path, int flags, ...) {
     for (int i = 0; i < FD_MAX; i++) {
         if (files[i].process == NULL) {
             files[i] = (struct open_file){.process = process_current(), .inode = inode};
-            disk_plain_path(path, files[i].path);
+            disk_normalize_path(path, files[i].path);
             inode_ref(inode);
             return FD_FIRST + i;
         }
@@ -214,7 +214,7 @@ int __wrap_fallocate(int fd, int mode, off_t offset, off_t size) {
         check_unshared(file_of(fd));
         return result_of(disk_punch_hole(disk_here(), inode, (uint64_t)offset, (uint64_t)size));
     }
-    if (disk_call(disk_here()) != 0) {
+    if (disk_wait_or_fail(disk_here()) != 0) {
         return result_of(-EIO);
     }
     uint64_t end = (uint64_t)(offset + size);
@@ -261,7 +261,7 @@ int __wrap_access(const char *path, int mode) {
 int __wrap_mkdir(const char *path, mode_t mode) {
     (void)mode;
     struct inode *inode;
-    if (disk_call(disk_here()) != 0) {
+    if (disk_wait_or_fail(disk_here()) != 0) {
         return result_of(-EIO);
     }
     if (disk_find(disk_here(), path) != NULL) {
@@ -271,17 +271,17 @@ int __wrap_mkdir(const char *path, mode_t mode) {
 }
 
 int __wrap_rename(const char *from, const char *to) {
-    int failure = disk_call(disk_here());
+    int failure = disk_wait_or_fail(disk_here());
     return result_of(failure != 0 ? failure : disk_rename(disk_here(), from, to));
 }
 
 int __wrap_link(const char *from, const char *to) {
-    int failure = disk_call(disk_here());
+    int failure = disk_wait_or_fail(disk_here());
     return result_of(failure != 0 ? failure : disk_link(disk_here(), from, to));
 }
 
 static int remove_name(const char *path) {
-    int failure = disk_call(disk_here());
+    int failure = disk_wait_or_fail(disk_here());
     return result_of(failure != 0 ? failure : disk_unlink(disk_here(), path));
 }
 
@@ -305,7 +305,7 @@ int __wrap_statvfs(const char *path, struct statvfs *info) {
 
 DIR *__wrap_opendir(const char *path) {
     struct disk *disk = disk_here();
-    if (disk_call(disk) != 0) {
+    if (disk_wait_or_fail(disk) != 0) {
         errno = EIO;
         return NULL;
     }
@@ -321,7 +321,7 @@ DIR *__wrap_opendir(const char *path) {
         const char *name = disk->names.items[i].path;
         if (strncmp(name, path, size) == 0 && name[size] == '/' && name[size + 1] != '\0' &&
             strchr(name + size + 1, '/') == NULL) {
-            snprintf(listing->names[listing->n++], DISK_PATH, "%s", name + size + 1);
+            snprintf(listing->names[listing->n++], DISK_PATH_SIZE, "%s", name + size + 1);
         }
     }
     return (DIR *)(void *)listing;

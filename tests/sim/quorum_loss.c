@@ -41,18 +41,18 @@ static bool is_lost(unsigned id) {
 static void check_leader(const struct node *node, unsigned k, const struct shard *shard) {
     struct history *history = &histories[k];
     uint64_t term = group_term(shard->group);
-    bool is_superseded = group_last(shard->group) + RECOVERY_JUMP < history->index;
+    bool is_superseded = group_last_index(shard->group) + RECOVERY_JUMP < history->index;
     if (is_superseded || (is_fenced && !are_wiped && is_lost(node->id)) ||
         (term == history->term && node->id != history->leader)) {
         sim_fail("TWO-LEADERS shard %u: node %u serves in term %" PRIu64 ", after node %u", k,
                  node->id, term, history->leader);
     }
     if (term > history->term) {
-        if (group_last(shard->group) <= history->index) {
+        if (group_last_index(shard->group) <= history->index) {
             sim_fail("VERSIONS shard %u: node %u reuses index %" PRIu64, k, node->id,
                      history->index);
         }
-        history->is_recovered |= group_last(shard->group) > history->index + RECOVERY_JUMP;
+        history->is_recovered |= group_last_index(shard->group) > history->index + RECOVERY_JUMP;
         history->term = term;
         history->leader = node->id;
     }
@@ -62,7 +62,7 @@ static void check_node(struct process *process) {
     const struct server *server = process->node != NULL ? process->node->server : NULL;
     for (unsigned k = 0; server != NULL && k < shards_count(server->shards); k++) {
         const struct shard *shard = shards_get(server->shards, k);
-        if (shard_is_quarantined(shard) && !process->node->is_rotten) {
+        if (shard_is_quarantined(shard) && !process->node->may_have_bit_rot) {
             sim_fail("CORRUPT shard %u on node %u", k, process->node->id);
         }
         if (shard_is_ready(shard)) {
@@ -96,14 +96,14 @@ static bool is_settled(void) {
         return false;
     }
     splits_adopt(shards_slots(cluster_node(root)->server->shards));
-    if (!cluster_is_healthy(reason, sizeof reason) || !cluster_is_even()) {
+    if (!cluster_is_healthy(reason, sizeof reason) || !cluster_has_converged()) {
         return false;
     }
     EACH_NODE(id) {
         for (unsigned k = 0; k < cluster_shards() && cluster_node(id)->reads; k++) {
             if (!is_running(id) || k >= shards_count(cluster_node(id)->server->shards) ||
-                group_commit(group_of(cluster_node(id), k)) <
-                    group_commit(group_of(cluster_node(cluster_leader(k)), k))) {
+                group_commit_index(group_of(cluster_node(id), k)) <
+                    group_commit_index(group_of(cluster_node(cluster_leader(k)), k))) {
                 return false;
             }
         }
@@ -113,7 +113,7 @@ static bool is_settled(void) {
 
 static bool is_accepted(const char *change, unsigned id) {
     run_for_ms(200);
-    return begins(ask(some_survivor(), "CLUSTER %s %u", change, id), "OK");
+    return text_starts_with(call_node(some_survivor(), "CLUSTER %s %u", change, id), "OK");
 }
 
 /* A node that restarts without a quorum knows only the feature level that it has flushed. */
@@ -122,7 +122,7 @@ static void flush_root(void *data) {
 }
 
 void loss_start(struct cluster_options options) {
-    found_cluster(options);
+    bootstrap_cluster(options);
     settle_levels();
     splits_forget();
     uv_loop_observer = check_node;
@@ -147,7 +147,7 @@ void loss_start(struct cluster_options options) {
 const char *loss_ask(unsigned node, unsigned project, const char *command) {
     n_operations++;
     EXPECT_ANSWER("OK", node, "PROJECT USE p%u", project);
-    return ask(node, "%s", command);
+    return call_node(node, "%s", command);
 }
 
 static bool increment(unsigned node, unsigned project) {
@@ -180,8 +180,8 @@ static bool may_have_lost(unsigned node, unsigned project) {
     char name[16];
     snprintf(name, sizeof name, "p%u", project);
     unsigned shard = slot_map_owner(slots, slot_of(slice_of(name)));
-    while (!histories[shard].is_recovered && slot_map_split(slots, shard) != NULL) {
-        shard = slot_map_split(slots, shard)->parent;
+    while (!histories[shard].is_recovered && slot_map_find_split(slots, shard) != NULL) {
+        shard = slot_map_find_split(slots, shard)->parent;
     }
     return histories[shard].is_recovered;
 }
@@ -214,12 +214,13 @@ void loss_kill(uint64_t nodes) {
             node_kill(cluster_node(id), kernel_random(2) == 0);
         }
     }
-    part_network(0);
+    partition_network(0);
 }
 
 static const char *poll_node(unsigned node, const char *word, const char *pending) {
     const char *reply;
-    UNTIL((run_for_ms(20), !begins(reply = ask(node, "CLUSTER RECOVER %s", word), pending)));
+    UNTIL((run_for_ms(20),
+           !text_starts_with(reply = call_node(node, "CLUSTER RECOVER %s", word), pending)));
     sim_log("n%u answers %s", node, reply);
     return reply;
 }
@@ -229,14 +230,14 @@ const char *loss_plan(unsigned node) {
 }
 
 const char *loss_confirm(unsigned node, const char *plan) {
-    EXPECT(begins(plan, "[plan, "));
+    EXPECT(text_starts_with(plan, "[plan, "));
     cover_add("plans with a parent as a source", strstr(plan, "source, parent") != NULL);
-    return ask(node, "CLUSTER RECOVER CONFIRM %.16s", plan + strlen("[plan, "));
+    return call_node(node, "CLUSTER RECOVER CONFIRM %.16s", plan + strlen("[plan, "));
 }
 
 const char *loss_outcome(unsigned node) {
     const char *reply = poll_node(node, "STATUS", "[state, running");
-    is_fenced |= begins(reply, "[state, done");
+    is_fenced |= text_starts_with(reply, "[state, done");
     return reply;
 }
 
@@ -257,7 +258,7 @@ static void crash_survivor(void) {
     enum { CALLS = 120 };
     unsigned id = 1 + (unsigned)kernel_random(cluster_options()->n_nodes);
     struct node *node = cluster_node(is_lost(id) ? some_survivor() : id);
-    node->process->die_by_power = kernel_random(2) == 0;
+    node->process->crash_is_power_loss = kernel_random(2) == 0;
     node->process->die_after_ios = 1 + kernel_random(CALLS);
     run_for_ms(kernel_random(1500));
     node_kill(node, kernel_random(2) == 0);
@@ -282,16 +283,17 @@ void loss_recover(unsigned crashes) {
                 counters[i].replicated = 0;
             }
         }
-        EXPECT(begins(loss_confirm(node, plan), "OK"));
+        EXPECT(text_starts_with(loss_confirm(node, plan), "OK"));
         if (attempt < crashes) {
             crash_survivor();
         } else {
-            cover(begins(loss_outcome(node), "[state, done") ? "recoveries" : "failed recoveries");
+            cover(text_starts_with(loss_outcome(node), "[state, done") ? "recoveries"
+                                                                       : "failed recoveries");
         }
     }
 }
 
-void loss_bring_back(void) {
+void loss_restart_lost_nodes(void) {
     is_fenced = true;
     EACH_NODE(id) {
         if (is_lost(id)) {
@@ -375,8 +377,8 @@ void loss_replace(void) {
 
 static uint64_t choose_victims(void) {
     const struct cluster_options *options = cluster_options();
-    unsigned least = options->replicas > 0 ? 2 : (options->n_founders + 1) / 2;
-    unsigned n = least + (least + 1 < options->n_founders && kernel_random(4) == 0);
+    unsigned least = options->replicas > 0 ? 2 : (options->n_initial_members + 1) / 2;
+    unsigned n = least + (least + 1 < options->n_initial_members && kernel_random(4) == 0);
     uint64_t victims = 0;
     while ((unsigned)__builtin_popcountll(victims) < n) {
         victims |= bit(cluster_node(cluster_some_member()));
@@ -389,22 +391,22 @@ static void lead_up_to_loss(uint64_t victims) {
     unsigned gateway = (unsigned)__builtin_ctzll(victims);
     uint64_t lagging = kernel_random(2) == 0 ? kernel_random(256) & ~victims : 0;
     if (cluster_options()->replicas > 0 && kernel_random(2) == 0) {
-        (void)ask(cluster_some_member(), "CLUSTER DRAIN %u", gateway);
+        (void)call_node(cluster_some_member(), "CLUSTER DRAIN %u", gateway);
         run_for_ms(kernel_random(3000));
     }
-    part_network(lagging);
+    partition_network(lagging);
     journal_run(gateway, (unsigned)kernel_random(30));
     for (unsigned n = (unsigned)kernel_random(8); n > 0; n--) {
         (void)increment(gateway, (unsigned)kernel_random(LOSS_PROJECTS));
     }
     if (kernel_random(2) == 0) {
-        (void)ask(gateway, "CLUSTER SPLIT %u", (unsigned)kernel_random(cluster_shards()));
+        (void)call_node(gateway, "CLUSTER SPLIT %u", (unsigned)kernel_random(cluster_shards()));
         run_for_ms(90 + kernel_random(150));
     }
     for (unsigned i = 0; i < LOSS_PROJECTS; i++) {
-        struct talk *talk = talk_to(cluster_some_member());
-        talk_send(talk, "PROJECT USE p%u", i);
-        talk_send(talk, "INCR counter");
+        struct conn *conn = conn_open(cluster_some_member());
+        conn_send(conn, "PROJECT USE p%u", i);
+        conn_send(conn, "INCR counter");
         counters[i].sent++;
     }
     run_for_ms(kernel_random(5));
@@ -414,7 +416,7 @@ uint64_t loss_run_random(void) {
     bool is_placed = kernel_random(2) == 0;
     unsigned voters = is_placed ? 4 + (unsigned)kernel_random(2) : 3 + (unsigned)kernel_random(3);
     struct cluster_options options = {
-        .n_founders = voters, .replicas = is_placed ? 3 : 0, .request_timeout_ms = 1500};
+        .n_initial_members = voters, .replicas = is_placed ? 3 : 0, .request_timeout_ms = 1500};
     options.n_nodes = voters + (kernel_random(3) == 0);
     options.n_shards = 1 + is_placed + (unsigned)kernel_random(2);
     options.trailing_entries = kernel_random(2) == 0 ? 1 : 4096;
@@ -440,7 +442,7 @@ uint64_t loss_run_random(void) {
         if (!are_wiped &&
             fence_list_has(fences_list(server->fences),
                            member_marks(shards_group(server->shards, 0), victim).directory)) {
-            loss_bring_back();
+            loss_restart_lost_nodes();
         }
         loss_replace();
     }

@@ -16,7 +16,7 @@ const char *loss_ask(unsigned node, unsigned project, const char *command);
 /* Checks that no counter has lost a replicated increment, or has gained one that was never sent. */
 void loss_check_counters(void);
 
-/* Sets of nodes are bit masks, as in part_network(). */
+/* Sets of nodes are bit masks, as in partition_network(). */
 void loss_kill(uint64_t nodes);
 /* Returns the reply to CLUSTER RECOVER PLAN once the node is no longer busy. */
 const char *loss_plan(unsigned node);
@@ -26,7 +26,7 @@ const char *loss_outcome(unsigned node);
 /* Recovers until every shard has a quorum. A survivor crashes in the first `crashes` attempts. */
 void loss_recover(unsigned crashes);
 /* Starts all lost nodes at once with their old disks, and waits until they have exited. */
-void loss_bring_back(void);
+void loss_restart_lost_nodes(void);
 /* Starts the lost nodes with empty disks, as a supervisor would. `joins` is their `join` setting.
  */
 void loss_start_wiped(bool joins);

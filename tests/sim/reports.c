@@ -33,7 +33,7 @@ struct cluster_info reports_gather(unsigned observer) {
         cluster.nodes[id - 1].id = id;
         if (observer != 0 || cluster_node(id)->server != NULL) {
             read_report(&cluster.nodes[id - 1], id,
-                        ask(observer != 0 ? observer : id, "CLUSTER HEALTH"));
+                        call_node(observer != 0 ? observer : id, "CLUSTER HEALTH"));
         }
     }
     cluster_count_shards(&cluster, cluster_options()->n_shards);

@@ -10,10 +10,10 @@
 #include "tests/sim/disk.h"
 #include "tests/sim/nemesis.h"
 
-enum { STEP_MS = 150, STRIKES_MAX = 6 };
+enum { STEP_MS = 150, CORRUPTIONS_MAX = 6 };
 
 static struct node *victim;
-static unsigned strikes_left;
+static unsigned corruptions_left;
 static uint64_t until_ns;
 /* Shards whose scrub has begun, or has also ended, since the last strike. */
 static uint64_t begun;
@@ -56,7 +56,7 @@ static bool is_target(const struct disk_name *name) {
             (fnmatch("/data/shard-*.db", name->path, 0) == 0 && has_checksum(name->path)));
 }
 
-static void strike(struct disk *disk) {
+static void corrupt_random_file(struct disk *disk) {
     const struct disk_name *file = NULL;
     for (size_t i = 0, seen = 0; i < disk->names.n; i++) {
         if (is_target(&disk->names.items[i]) && kernel_random(++seen) == 0) {
@@ -96,18 +96,18 @@ static bool is_clean(const struct node *node) {
 static void step(void *data) {
     char reason[100];
     bool may_strike = kernel_now() < until_ns;
-    if (victim != NULL && may_strike && strikes_left > 0) {
-        strikes_left--;
-        strike(victim->host->disk);
+    if (victim != NULL && may_strike && corruptions_left > 0) {
+        corruptions_left--;
+        corrupt_random_file(victim->host->disk);
     } else if (victim != NULL && is_clean(victim)) {
         sim_log("n%u has no corrupt files", victim->id);
-        victim->is_rotten = false;
+        victim->may_have_bit_rot = false;
         victim = NULL;
     } else if (victim == NULL && may_strike && cluster_count_members() >= 3 &&
                !nemesis_is_replacing() && cluster_is_healthy(reason, sizeof reason)) {
         victim = cluster_node(cluster_some_member());
-        victim->is_rotten = true;
-        strikes_left = 1 + (unsigned)kernel_random(STRIKES_MAX);
+        victim->may_have_bit_rot = true;
+        corruptions_left = 1 + (unsigned)kernel_random(CORRUPTIONS_MAX);
     }
     if (may_strike || victim != NULL) {
         kernel_at(kernel_now() + kernel_delay(STEP_MS * SIM_MS), NULL, step, data);

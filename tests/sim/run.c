@@ -24,7 +24,7 @@
 
 /* Liveness deadlines, which apply after all faults have ended. */
 #define HEALTHY_WITHIN (180 * SIM_S)
-#define EVEN_WITHIN (60 * SIM_S)
+#define CONVERGED_WITHIN (60 * SIM_S)
 #define ANSWERED_WITHIN (40 * SIM_S)
 #define PROGRESS_WITHIN (60 * SIM_S)
 #define PROGRESS_STEP (3 * SIM_S)
@@ -39,7 +39,7 @@ static uint64_t pick(struct prng *prng, const uint64_t *choices, unsigned n) {
          sizeof((const uint64_t[]){__VA_ARGS__}) / sizeof(uint64_t))
 
 /* Sets each bit with a probability of 1/4. */
-static uint64_t few_bits(struct prng *prng) {
+static uint64_t random_sparse_mask(struct prng *prng) {
     uint64_t bits = prng_next(prng);
     return bits & prng_next(prng);
 }
@@ -63,7 +63,7 @@ static struct workload_options plan_workloads(uint64_t seed, const struct client
                                        .scan = prng_below(&prng, 4) == 0,
                                        .feed = prng_below(&prng, 3) == 0,
                                        .think_ns = clients->think_ns,
-                                       .patience_ns = clients->patience_ns};
+                                       .reply_timeout_ns = clients->reply_timeout_ns};
     options.tokens = prng_below(&prng, 4) == 0;
     options.collections = prng_below(&prng, 2) == 0;
     options.waiters = prng_below(&prng, 4) == 0;
@@ -75,7 +75,7 @@ static void plan_members(uint64_t seed, struct plan *plan, const struct run_limi
     const uint64_t bit = (uint64_t)1 << FAULT_MEMBERS;
     struct prng prng;
     prng_seed(&prng, seed ^ 0x6d656d62);
-    plan->cluster.n_founders = plan->cluster.n_nodes;
+    plan->cluster.n_initial_members = plan->cluster.n_nodes;
     plan->faults &= ~bit;
     if (prng_below(&prng, 3) != 0 || (limits->faults_off & bit) != 0) {
         return;
@@ -84,7 +84,7 @@ static void plan_members(uint64_t seed, struct plan *plan, const struct run_limi
         plan->cluster.n_nodes = 2;
     }
     plan->faults |= bit;
-    plan->cluster.n_founders = 1 + (unsigned)prng_below(&prng, plan->cluster.n_nodes);
+    plan->cluster.n_initial_members = 1 + (unsigned)prng_below(&prng, plan->cluster.n_nodes);
 }
 
 /* In some seeds the cluster is upgraded. */
@@ -167,7 +167,7 @@ static void plan_storage(uint64_t seed, struct plan *plan, const struct run_limi
 
 static void vary_file_systems(void) {
     for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
-        host_get(i)->disk->has_holes = kernel_random(4) != 0;
+        host_get(i)->disk->can_punch_holes = kernel_random(4) != 0;
         host_get(i)->disk->lacks_links = kernel_random(8) == 0;
     }
 }
@@ -199,33 +199,33 @@ static struct plan make_plan(uint64_t seed, const struct run_limits *limits) {
     plan.cluster.election_ms = plan.cluster.heartbeat_ms * PICK(&prng, 5, 10);
     plan.drift = (double)PICK(&prng, 0, 1, 10) / 10000;
     plan.clients = (struct client_options){
-        .n_model = (unsigned)PICK(&prng, 2, 4, 6, 10),
-        .n_owners = (unsigned)PICK(&prng, 1, 2, 4),
+        .n_model_clients = (unsigned)PICK(&prng, 2, 4, 6, 10),
+        .n_key_owner_clients = (unsigned)PICK(&prng, 1, 2, 4),
         .n_projects = (unsigned)PICK(&prng, 1, 2, 3),
         .think_ns = PICK(&prng, 2 * SIM_MS, 10 * SIM_MS, 10 * SIM_MS, 40 * SIM_MS),
-        .patience_ns = PICK(&prng, 300 * SIM_MS, SIM_S, 4 * SIM_S, 15 * SIM_S),
+        .reply_timeout_ns = PICK(&prng, 300 * SIM_MS, SIM_S, 4 * SIM_S, 15 * SIM_S),
         .depth = (unsigned)PICK(&prng, 1, 1, 2, 4),
-        .n_per_check = (unsigned)PICK(&prng, 60, 150, 300),
+        .ops_per_history_check = (unsigned)PICK(&prng, 60, 150, 300),
         .large_bytes = (uint32_t)PICK(&prng, 100, 5000, 60000, 200000),
         .multi_key = (double)PICK(&prng, 0, 1, 2) / 2,
-        .numbering = (double)PICK(&prng, 0, 1, 2) / 2,
+        .idempotent_share = (double)PICK(&prng, 0, 1, 2) / 2,
         .expiry = (double)PICK(&prng, 0, 1, 5) / 10,
         .drift = plan.drift + 0.0001 + 1.0 / CLUSTER_TIME_SLEW,
-        .kinds = ~few_bits(&prng) | (uint64_t)1 << OP_SET | (uint64_t)1 << OP_GET};
+        .kinds = ~random_sparse_mask(&prng) | (uint64_t)1 << OP_SET | (uint64_t)1 << OP_GET};
     /* Large runs cost much and find few additional bugs, so they get less load. */
-    if (plan.cluster.n_nodes > 3 || plan.clients.n_model > 4) {
+    if (plan.cluster.n_nodes > 3 || plan.clients.n_model_clients > 4) {
         plan.clients.think_ns =
             plan.clients.think_ns < 10 * SIM_MS ? 10 * SIM_MS : plan.clients.think_ns;
     }
     /* A history with many concurrent operations on one project is too expensive to check. */
-    while (plan.clients.n_model * plan.clients.depth > 8 * plan.clients.n_projects) {
+    while (plan.clients.n_model_clients * plan.clients.depth > 8 * plan.clients.n_projects) {
         if (plan.clients.depth > 1) {
             plan.clients.depth /= 2;
         } else {
             plan.clients.n_projects++;
         }
     }
-    plan.faults = few_bits(&prng);
+    plan.faults = random_sparse_mask(&prng);
     if (prng_below(&prng, 8) == 0) {
         plan.faults |= prng_next(&prng);
     }
@@ -248,8 +248,8 @@ static struct plan make_plan(uint64_t seed, const struct run_limits *limits) {
         plan.cluster.n_shards = limits->shards;
     }
     if (limits->clients > 0) {
-        plan.clients.n_model = limits->clients;
-        plan.clients.n_owners = 1;
+        plan.clients.n_model_clients = limits->clients;
+        plan.clients.n_key_owner_clients = 1;
     }
     plan_placement(seed, &plan, limits);
     plan_members(seed, &plan, limits);
@@ -274,9 +274,9 @@ static void describe(uint64_t seed, const struct plan *plan) {
         }
     }
     sim_log("seed %llu: %u of %u nodes, %u shards, %u+%u clients, %llu s, faults every %llu ms:%s",
-            (unsigned long long)seed, plan->cluster.n_founders, plan->cluster.n_nodes,
-            plan->cluster.n_shards, plan->clients.n_model, plan->clients.n_owners,
-            (unsigned long long)(plan->chaos_ns / SIM_S),
+            (unsigned long long)seed, plan->cluster.n_initial_members, plan->cluster.n_nodes,
+            plan->cluster.n_shards, plan->clients.n_model_clients,
+            plan->clients.n_key_owner_clients, (unsigned long long)(plan->chaos_ns / SIM_S),
             (unsigned long long)(plan->fault_mean_ns / SIM_MS), faults);
 }
 
@@ -319,7 +319,7 @@ static bool is_healed(void) {
         snprintf(reason, sizeof reason, "a split does not end");
         return false;
     }
-    if (is_healthy() && !places_are_done()) {
+    if (is_healthy() && !sim_placement_is_optimal()) {
         snprintf(reason, sizeof reason, "shards are not where they should be");
         return false;
     }
@@ -336,7 +336,7 @@ static bool all_down(void) {
 }
 
 static uint64_t least_progress(void) {
-    uint64_t clients = clients_progress();
+    uint64_t clients = clients_min_progress();
     uint64_t workers = workloads_progress();
     return clients < workers ? clients : workers;
 }
@@ -445,7 +445,7 @@ struct run_result run_seed(uint64_t seed, const struct run_limits *limits) {
     }
     clients_finish();
     workloads_finish();
-    if (!run_until(cluster_is_even, EVEN_WITHIN)) {
+    if (!run_until(cluster_has_converged, CONVERGED_WITHIN)) {
         sim_fail("LIVENESS replicas do not catch up");
     }
     nemesis_end();

@@ -328,7 +328,7 @@ void sandboxes_close(struct sandboxes *all) {
     uv_close((uv_handle_t *)&all->timer, on_closed);
 }
 
-unsigned sandboxes_free(const struct sandboxes *all) {
+unsigned sandboxes_available(const struct sandboxes *all) {
     unsigned n = 0;
     for (unsigned i = 0; i < SANDBOXES; i++) {
         n += all->sandboxes[i].work == NULL;
@@ -345,7 +345,8 @@ static struct sandbox *find(struct sandboxes *all, const void *work) {
     return NULL;
 }
 
-void sandboxes_begin(struct sandboxes *all, struct slice tenant, void *work, struct buffer *frame) {
+void sandboxes_begin_batch(struct sandboxes *all, struct slice tenant, void *work,
+                           struct buffer *frame) {
     struct sandbox *sandbox = find(all, NULL);
     (void)tenant;
     ASSERT(sandbox != NULL);
@@ -356,7 +357,7 @@ void sandboxes_begin(struct sandboxes *all, struct slice tenant, void *work, str
 }
 
 /* The sandbox already has the requested key, so this exercises only the round trip. */
-void sandboxes_tell(struct sandboxes *all, void *work, struct buffer *frame) {
+void sandboxes_reply(struct sandboxes *all, void *work, struct buffer *frame) {
     struct sandbox *sandbox = find(all, work);
     ASSERT(sandbox != NULL && frame->size > sizeof(uint32_t));
     buffer_free(frame);
@@ -364,7 +365,7 @@ void sandboxes_tell(struct sandboxes *all, void *work, struct buffer *frame) {
     schedule(all, sandbox);
 }
 
-void sandboxes_end(struct sandboxes *all, void *work) {
+void sandboxes_end_batch(struct sandboxes *all, void *work) {
     struct sandbox *sandbox = find(all, work);
     if (sandbox != NULL) {
         buffer_free(&sandbox->frame);
@@ -372,7 +373,7 @@ void sandboxes_end(struct sandboxes *all, void *work) {
     }
 }
 
-bool sandboxes_has_begun(const struct sandboxes *all, const void *work) {
+bool sandboxes_is_ready(const struct sandboxes *all, const void *work) {
     (void)all;
     (void)work;
     return true;
@@ -388,7 +389,7 @@ static void produce_reply(struct sandbox *sandbox, struct sandbox_event *event) 
     struct batch *batch = mem_zalloc(1, sizeof *batch);
     read_batch(buffer_slice(&sandbox->frame), batch);
     if (sandbox->asks && batch->n_rows > 0) {
-        buffer_put_u8(&event->frame, SCRIPT_ASKS);
+        buffer_put_u8(&event->frame, SCRIPT_REQUEST_ROWS);
         row_name_encode(&event->frame, (struct row_name){ROW_OF_KEY, slice_of(batch->rows[0].key)});
     } else if (batch->n_scripts > 1 && kernel_random(50) == 0) {
         event->kind = SANDBOX_DIED;
@@ -400,11 +401,11 @@ static void produce_reply(struct sandbox *sandbox, struct sandbox_event *event) 
     mem_free(batch);
 }
 
-bool sandboxes_take(struct sandboxes *all, struct sandbox_event *event) {
+bool sandboxes_take_event(struct sandboxes *all, struct sandbox_event *event) {
     for (unsigned i = 0; i < SANDBOXES; i++) {
         struct sandbox *sandbox = &all->sandboxes[i];
         if (sandbox->work != NULL && sandbox->due_ns <= kernel_now()) {
-            *event = (struct sandbox_event){.kind = SANDBOX_SAYS, .work = sandbox->work};
+            *event = (struct sandbox_event){.kind = SANDBOX_FRAME_RECEIVED, .work = sandbox->work};
             sandbox->due_ns = UINT64_MAX; /* until it gets a reply or is stopped */
             produce_reply(sandbox, event);
             return true;

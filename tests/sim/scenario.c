@@ -17,7 +17,7 @@
 #include "tests/sim/uv.h"
 #include "tests/sim/vfs.h"
 
-enum { SCENARIOS_MAX = 512, ANSWERS_MAX = 64, COMMAND_MAX = 4096, LIMIT_S = 120 };
+enum { SCENARIOS_MAX = 512, ANSWERS_MAX = 64, COMMAND_MAX = 4096, CPU_LIMIT_S = 120 };
 
 static struct scenario {
     const char *name;
@@ -38,12 +38,12 @@ unsigned scenario_seed(void) {
     return current_seed;
 }
 
-static void run_here(const struct scenario *scenario, uint64_t seed) {
+static void run_in_this_process(const struct scenario *scenario, uint64_t seed) {
     char command[200];
     snprintf(command, sizeof command, "--scenarios %s", scenario->name);
-    sim_tell_failures(command, true);
+    sim_set_failure_report(command, true);
     /* A limit on real time would fail correct scenarios on a busy machine. */
-    (void)setrlimit(RLIMIT_CPU, &(struct rlimit){.rlim_cur = LIMIT_S, .rlim_max = LIMIT_S});
+    (void)setrlimit(RLIMIT_CPU, &(struct rlimit){.rlim_cur = CPU_LIMIT_S, .rlim_max = CPU_LIMIT_S});
     current_seed = (unsigned)seed;
     memory_install();
     kernel_start(seed);
@@ -53,12 +53,12 @@ static void run_here(const struct scenario *scenario, uint64_t seed) {
     scenario->run();
 }
 
-static bool run_alone(const struct scenario *scenario, uint64_t seed) {
+static bool run_in_child_process(const struct scenario *scenario, uint64_t seed) {
     int status = 0;
     fflush(stdout);
     pid_t pid = fork();
     if (pid == 0) {
-        run_here(scenario, seed);
+        run_in_this_process(scenario, seed);
         exit(0);
     }
     if (pid < 0 || waitpid(pid, &status, 0) != pid) {
@@ -77,7 +77,7 @@ int scenarios_run(const char *word, bool log) {
             continue;
         }
         uint64_t seed = 1;
-        while (seed <= scenarios[i].n_seeds && run_alone(&scenarios[i], seed)) {
+        while (seed <= scenarios[i].n_seeds && run_in_child_process(&scenarios[i], seed)) {
             seed++;
         }
         n++;
@@ -119,7 +119,8 @@ static void set_default(uint64_t *value, uint64_t usual) {
 
 void start_cluster(struct cluster_options options) {
     options.n_nodes = options.n_nodes == 0 ? 1 : options.n_nodes;
-    options.n_founders = options.n_founders == 0 ? options.n_nodes : options.n_founders;
+    options.n_initial_members =
+        options.n_initial_members == 0 ? options.n_nodes : options.n_initial_members;
     options.n_shards = options.n_shards == 0 ? 1 : options.n_shards;
     options.workers = options.workers == 0 ? 1 : options.workers;
     set_default(&options.heartbeat_ms, 50);
@@ -134,7 +135,7 @@ void start_cluster(struct cluster_options options) {
     cluster_start(&options);
 }
 
-void found_cluster(struct cluster_options options) {
+void bootstrap_cluster(struct cluster_options options) {
     char reason[200];
     start_cluster(options);
     UNTIL(cluster_is_healthy(reason, sizeof reason));
@@ -142,7 +143,7 @@ void found_cluster(struct cluster_options options) {
 
 void settle_cluster(void) {
     char reason[200];
-    UNTIL(cluster_is_healthy(reason, sizeof reason) && cluster_is_even());
+    UNTIL(cluster_is_healthy(reason, sizeof reason) && cluster_has_converged());
 }
 
 void settle_levels(void) {
@@ -170,7 +171,7 @@ struct node *other_node(unsigned a, unsigned b) {
     sim_fail("EXPECTED another node that runs");
 }
 
-void part_network(uint64_t side) {
+void partition_network(uint64_t side) {
     sim_log("parted %llx", (unsigned long long)side);
     for (unsigned a = 1; a < SIM_HOSTS; a++) {
         for (unsigned b = 1; b < SIM_HOSTS; b++) {
@@ -228,11 +229,11 @@ const struct raft_wire *receive_wire(struct node *to, const struct node *from,
 
 static char reason[sizeof((struct process *)0)->reason];
 
-const char *last_words(void) {
+const char *last_exit_reason(void) {
     return reason;
 }
 
-struct disk *lone_disk(void) {
+struct disk *standalone_disk(void) {
     struct host *host = host_get(1);
     host->disk = host->disk != NULL ? host->disk : disk_new(host);
     return host->disk;
@@ -255,19 +256,19 @@ static void ignore_iteration(struct process *process) {
 bool process_run(void (*work)(void *data), void *data, uint64_t dies_after, enum death death) {
     process_ended = note_end;
     uv_loop_observer = ignore_iteration;
-    (void)lone_disk();
+    (void)standalone_disk();
     struct process *process = process_start(host_get(1), NULL, work, data);
     sim_log("process %llu", (unsigned long long)process->number);
     process->io_failed = true; /* A fatal error is allowed, and the scenario checks it. */
     process->die_after_ios = dies_after;
-    process->die_by_power = death == DIES_OF_POWER;
+    process->crash_is_power_loss = death == DIES_OF_POWER_LOSS;
     UNTIL(!process->alive);
     return process->clean;
 }
 
 /* ---- clients ---- */
 
-struct talk {
+struct conn {
     struct line *line;
     uint64_t starts;  /* the node's start count when the connection was made */
     unsigned n_asked; /* commands without a reply */
@@ -276,16 +277,16 @@ struct talk {
     char *taken;
 };
 
-static struct talk *own[SIM_HOSTS]; /* the connections of ask(), by node */
+static struct conn *own[SIM_HOSTS]; /* the connections of call_node(), by node */
 
-static void add_text(struct buffer *text, const struct line_value *value) {
+static void add_text(struct buffer *text, const struct reply_value *value) {
     static const char nil[] = "nil";
     if (value->kind == LINE_NIL) {
         buffer_append(text, nil, sizeof nil - 1);
     } else if (value->kind != LINE_ARRAY) {
         buffer_append_slice(text, value->text);
     } else {
-        const struct line_value *item = value + 1;
+        const struct reply_value *item = value + 1;
         buffer_append(text, "[", 1);
         for (int64_t i = 0; i < value->integer; i++, item = item->next) {
             buffer_append(text, ", ", i == 0 ? 0 : 2);
@@ -295,99 +296,100 @@ static void add_text(struct buffer *text, const struct line_value *value) {
     }
 }
 
-static void add_answer(struct talk *talk, struct slice text) {
-    ASSERT(talk->n_answers < ANSWERS_MAX);
+static void add_answer(struct conn *conn, struct slice text) {
+    ASSERT(conn->n_answers < ANSWERS_MAX);
     char *answer = sim_alloc(text.size + 1);
     if (text.size > 0) {
         memcpy(answer, text.data, text.size);
     }
-    talk->answers[talk->n_answers++] = answer;
+    conn->answers[conn->n_answers++] = answer;
 }
 
 static void on_up(void *data) {
     (void)data;
 }
 
-static void on_reply(void *data, const struct line_value *value) {
-    struct talk *talk = data;
+static void on_reply(void *data, const struct reply_value *value) {
+    struct conn *conn = data;
     struct buffer text = {0};
     add_text(&text, value);
-    add_answer(talk, buffer_slice(&text));
+    add_answer(conn, buffer_slice(&text));
     buffer_free(&text);
-    talk->n_asked -= talk->n_asked > 0 ? 1 : 0;
+    conn->n_asked -= conn->n_asked > 0 ? 1 : 0;
 }
 
 static void on_down(void *data) {
-    struct talk *talk = data;
-    for (; talk->n_asked > 0; talk->n_asked--) {
-        add_answer(talk, slice_of("gone"));
+    struct conn *conn = data;
+    for (; conn->n_asked > 0; conn->n_asked--) {
+        add_answer(conn, slice_of("gone"));
     }
 }
 
-struct talk *talk_to(unsigned node) {
-    static const struct line_events events = {.up = on_up, .reply = on_reply, .down = on_down};
-    struct talk *talk = sim_alloc(sizeof *talk);
-    talk->starts = cluster_node(node)->starts;
-    talk->line = line_new(&events, talk);
-    line_open(talk->line, node);
-    UNTIL(line_is_up(talk->line) || !line_is_open(talk->line));
-    return talk;
+struct conn *conn_open(unsigned node) {
+    static const struct connection_callbacks events = {
+        .up = on_up, .reply = on_reply, .down = on_down};
+    struct conn *conn = sim_alloc(sizeof *conn);
+    conn->starts = cluster_node(node)->starts;
+    conn->line = line_new(&events, conn);
+    line_open(conn->line, node);
+    UNTIL(line_is_up(conn->line) || !line_is_open(conn->line));
+    return conn;
 }
 
-static void send_text(struct talk *talk, const char *format, va_list arguments) {
+static void send_text(struct conn *conn, const char *format, va_list arguments) {
     char command[COMMAND_MAX];
     int size = vsnprintf(command, sizeof command, format, arguments);
     ASSERT(size > 0 && size < COMMAND_MAX);
-    talk->n_asked++;
-    if (line_is_up(talk->line)) {
-        line_send(talk->line, "%s", command);
+    conn->n_asked++;
+    if (line_is_up(conn->line)) {
+        line_send(conn->line, "%s", command);
     } else {
-        on_down(talk);
+        on_down(conn);
     }
 }
 
-void talk_send(struct talk *talk, const char *format, ...) {
+void conn_send(struct conn *conn, const char *format, ...) {
     va_list arguments;
     va_start(arguments, format);
-    send_text(talk, format, arguments);
+    send_text(conn, format, arguments);
     va_end(arguments);
 }
 
-void talk_send_value(struct talk *talk, struct slice value, const char *text) {
+void conn_send_value(struct conn *conn, struct slice value, const char *text) {
     struct buffer command = {0};
-    talk->n_asked++;
-    if (line_is_up(talk->line)) {
+    conn->n_asked++;
+    if (line_is_up(conn->line)) {
         line_add_command(&command, value, text);
-        line_write(talk->line, &command);
+        line_write(conn->line, &command);
     } else {
-        on_down(talk);
+        on_down(conn);
     }
     buffer_free(&command);
 }
 
-unsigned talk_answers(const struct talk *talk) {
-    return talk->n_answers;
+unsigned conn_unread_replies(const struct conn *conn) {
+    return conn->n_answers;
 }
 
-const char *talk_answer(struct talk *talk) {
-    UNTIL(talk->n_answers > 0);
-    sim_free(talk->taken);
-    talk->taken = talk->answers[0];
-    talk->n_answers--;
-    memmove(talk->answers, talk->answers + 1, talk->n_answers * sizeof talk->answers[0]);
-    return talk->taken;
+const char *conn_next_reply(struct conn *conn) {
+    UNTIL(conn->n_answers > 0);
+    sim_free(conn->taken);
+    conn->taken = conn->answers[0];
+    conn->n_answers--;
+    memmove(conn->answers, conn->answers + 1, conn->n_answers * sizeof conn->answers[0]);
+    return conn->taken;
 }
 
-const char *ask(unsigned node, const char *format, ...) {
+const char *call_node(unsigned node, const char *format, ...) {
     if (own[node] == NULL || !line_is_up(own[node]->line) ||
         own[node]->starts != cluster_node(node)->starts) {
-        own[node] = talk_to(node);
+        own[node] = conn_open(node);
     }
     va_list arguments;
     va_start(arguments, format);
     send_text(own[node], format, arguments);
     va_end(arguments);
-    return talk_answer(own[node]);
+    return conn_next_reply(own[node]);
 }
 
 void expect_text(const char *expected, const char *text, const char *file, int line) {
@@ -396,6 +398,6 @@ void expect_text(const char *expected, const char *text, const char *file, int l
     }
 }
 
-bool begins(const char *text, const char *with) {
+bool text_starts_with(const char *text, const char *with) {
     return strncmp(text, with, strlen(with)) == 0;
 }

@@ -2,7 +2,7 @@
  * rules of Raft after each loop iteration of each node.
  *
  *     SCENARIO(a_write_survives_its_leader) {
- *         found_cluster((struct cluster_options){.n_nodes = 3});
+ *         bootstrap_cluster((struct cluster_options){.n_nodes = 3});
  *         EXPECT_ANSWER("OK", 1, "SET a 1");
  *         node_kill(leader_of(0), true);
  *         UNTIL(cluster_leader(0) != 0);
@@ -62,8 +62,8 @@ void run_for_ms(uint64_t ms);
 /* Bootstraps a cluster, and returns when all initial members are up and every shard has a leader.
  * The defaults are one node, one shard, heartbeats every 50 ms and an election timeout of 500
  * ms. */
-void found_cluster(struct cluster_options options);
-/* Like found_cluster(), but returns at once. */
+void bootstrap_cluster(struct cluster_options options);
+/* Like bootstrap_cluster(), but returns at once. */
 void start_cluster(struct cluster_options options);
 /* Runs until all members are up, know the leaders, and have applied the same entries. */
 void settle_cluster(void);
@@ -77,7 +77,7 @@ struct group *group_of(const struct node *node, unsigned shard);
 struct node *other_node(unsigned a, unsigned b);
 /* Partitions the nodes in `side` (node n is bit n) from the rest. Clients still reach all nodes. 0
  * ends the partition. */
-void part_network(uint64_t side);
+void partition_network(uint64_t side);
 static inline uint64_t bit(const struct node *node) {
     return (uint64_t)1 << node->id;
 }
@@ -96,40 +96,40 @@ const struct raft_wire *receive_wire(struct node *to, const struct node *from,
 /* ---- parts of a server ---- */
 
 /* Runs `work(data)` in a simulated process on host 1, without a node. Returns false if the process
- * was killed or had a fatal error; last_words() gives the reason. Unless `dies_after` is 0, the
- * process dies after that many disk calls, with or without a power loss. */
-enum death { DIES_ALONE, DIES_OF_POWER };
+ * was killed or had a fatal error; last_exit_reason() gives the reason. Unless `dies_after` is 0,
+ * the process dies after that many disk calls, with or without a power loss. */
+enum death { DIES_OF_PROCESS_CRASH, DIES_OF_POWER_LOSS };
 bool process_run(void (*work)(void *data), void *data, uint64_t dies_after, enum death death);
-const char *last_words(void);
-struct disk *lone_disk(void);
+const char *last_exit_reason(void);
+struct disk *standalone_disk(void);
 
 /* ---- clients ---- */
 
 /* A client connection to one node. Commands have space-separated arguments. */
-struct talk;
+struct conn;
 
-struct talk *talk_to(unsigned node);
-void talk_send(struct talk *talk, const char *format, ...) __attribute__((format(printf, 2, 3)));
-/* Like talk_send(), with a binary value as the last argument. */
-void talk_send_value(struct talk *talk, struct slice value, const char *text);
+struct conn *conn_open(unsigned node);
+void conn_send(struct conn *conn, const char *format, ...) __attribute__((format(printf, 2, 3)));
+/* Like conn_send(), with a binary value as the last argument. */
+void conn_send_value(struct conn *conn, struct slice value, const char *text);
 /* Counts the unread replies. If the connection breaks, each outstanding reply becomes "gone". */
-unsigned talk_answers(const struct talk *talk);
+unsigned conn_unread_replies(const struct conn *conn);
 /* Waits for the next reply and returns it as text, with `nil` for null and `[a, b]` for an array.
  * The text is valid until the next call. */
-const char *talk_answer(struct talk *talk);
+const char *conn_next_reply(struct conn *conn);
 
-#define EXPECT_NEXT(answer, talk) expect_text(answer, talk_answer(talk), __FILE__, __LINE__)
+#define EXPECT_NEXT(answer, conn) expect_text(answer, conn_next_reply(conn), __FILE__, __LINE__)
 #define EXPECT_OF(answer, whom, ...)                                                               \
     do {                                                                                           \
-        struct talk *at = (whom);                                                                  \
-        talk_send(at, __VA_ARGS__);                                                                \
+        struct conn *at = (whom);                                                                  \
+        conn_send(at, __VA_ARGS__);                                                                \
         EXPECT_NEXT(answer, at);                                                                   \
     } while (0)
 
 /* Sends one command on the node's default connection, and returns the reply. */
-const char *ask(unsigned node, const char *format, ...) __attribute__((format(printf, 2, 3)));
+const char *call_node(unsigned node, const char *format, ...) __attribute__((format(printf, 2, 3)));
 #define EXPECT_ANSWER(answer, node, ...)                                                           \
-    expect_text(answer, ask(node, __VA_ARGS__), __FILE__, __LINE__)
+    expect_text(answer, call_node(node, __VA_ARGS__), __FILE__, __LINE__)
 void expect_text(const char *expected, const char *text, const char *file, int line);
 /* Whether `text` has the given prefix, such as an error code. */
-bool begins(const char *text, const char *with);
+bool text_starts_with(const char *text, const char *with);

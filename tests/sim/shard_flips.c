@@ -64,7 +64,7 @@ static void flip_once(const struct disk *disk, const struct machine_options *opt
 }
 
 static void flip_bits(void *disk) {
-    char path[DISK_PATH];
+    char path[DISK_PATH_SIZE];
     unsigned shard = (unsigned)kernel_random(cluster_shards());
     snprintf(path, sizeof path, "/data/shard-%u.db", shard);
     const struct machine_options options = {

@@ -47,7 +47,7 @@ void splits_adopt(const struct slot_map *slots) {
 }
 
 void splits_start(void) {
-    known.n_founded = cluster_options()->n_shards;
+    known.n_bootstrap_shards = cluster_options()->n_shards;
 }
 
 const struct slot_map *splits_known(void) {
@@ -64,7 +64,7 @@ static bool agree(const struct split *a, const struct split *b) {
 /* `was_applied` means that a replica of the parent or child has just applied the split. Only such a
  * replica may introduce a new split index. */
 static void check_list(const struct slot_map *slots, unsigned host, bool was_applied) {
-    ASSERT(slots->n_founded + slots->n_splits <= SIM_SHARDS);
+    ASSERT(slots->n_bootstrap_shards + slots->n_splits <= SIM_SHARDS);
     for (unsigned i = 0; i < slots->n_splits; i++) {
         const struct split *split = &slots->splits[i];
         if (i == known.n_splits) {
@@ -72,16 +72,17 @@ static void check_list(const struct slot_map *slots, unsigned host, bool was_app
                 (struct split){.parent = split->parent, .first = split->first, .last = split->last};
         }
         bool is_made_up = split->index != 0 && list[i].index == 0 && !was_applied;
-        if (slots->n_founded != known.n_founded || !agree(split, &list[i]) || is_made_up) {
+        if (slots->n_bootstrap_shards != known.n_bootstrap_shards || !agree(split, &list[i]) ||
+            is_made_up) {
             sim_fail(
                 "SLOTS shard %u has the slots %u-%u of shard %u from entry %llu on at node %u, "
                 "and %u-%u of shard %u from entry %llu on elsewhere",
-                known.n_founded + i, split->first, split->last, split->parent,
+                known.n_bootstrap_shards + i, split->first, split->last, split->parent,
                 (unsigned long long)split->index, host, list[i].first, list[i].last, list[i].parent,
                 (unsigned long long)list[i].index);
         }
         if (split->is_settled && !list[i].is_settled) {
-            invariants_check_settled(known.n_founded + i);
+            invariants_check_settled(known.n_bootstrap_shards + i);
             cover("splits done");
         }
         list[i].index = split->index != 0 ? split->index : list[i].index;
@@ -92,8 +93,9 @@ static void check_list(const struct slot_map *slots, unsigned host, bool was_app
 /* Checks the slot table that routing uses. */
 static void check_owners(const struct node *node) {
     const struct slot_map *slots = shards_slots(node->server->shards);
-    const struct slot_map plain = {
-        .n_founded = slots->n_founded, .n_splits = slots->n_splits, .splits = slots->splits};
+    const struct slot_map plain = {.n_bootstrap_shards = slots->n_bootstrap_shards,
+                                   .n_splits = slots->n_splits,
+                                   .splits = slots->splits};
     for (unsigned slot = 0; slot < SLOT_COUNT; slot++) {
         unsigned owner = slot_map_owner(slots, slot);
         if (owner != slot_map_owner(&plain, slot) || owner >= shards_count(node->server->shards)) {
@@ -144,7 +146,7 @@ static void check_projects(const struct machine *machine, size_t from) {
 
 static struct contents contents_of(const struct machine *machine) {
     return (struct contents){.digest = machine->catalog.state.digest -
-                                       machine->executor.once.settled_digest,
+                                       machine->executor.once.counted_digest,
                              .keys = machine->catalog.state.keys,
                              .bytes = machine->catalog.state.used_bytes,
                              .projects = machine->catalog.projects.count};
@@ -207,7 +209,7 @@ void __wrap_apply_split(struct operation *op) {
     if (!is_checking) {
         return;
     }
-    const struct split *split = slot_map_open_split(&machine->catalog.slots);
+    const struct split *split = slot_map_unsettled_split(&machine->catalog.slots);
     if (op->context->code == ERROR_NONE && split != NULL && split->index == op->context->index &&
         (machine->catalog.shard == split->parent ||
          machine->catalog.shard == slot_map_newest(&machine->catalog.slots))) {
@@ -219,10 +221,10 @@ void __wrap_apply_split(struct operation *op) {
 
 void __wrap_job_run(struct job *job, struct machine **machine,
                     const struct machine_options *options) {
-    bool is_whole = job->kind == JOB_INSTALL || job->kind == JOB_BIRTH;
+    bool is_whole = job->kind == JOB_INSTALL || job->kind == JOB_OPEN_CHILD;
     uint64_t last_id = job->kind == JOB_APPLY ? (*machine)->catalog.projects.last_id : 0;
     struct node *node = process_current()->node;
-    if (node != NULL && (job->kind == JOB_MAKE_CHILD || job->kind == JOB_BIRTH)) {
+    if (node != NULL && (job->kind == JOB_MAKE_CHILD || job->kind == JOB_OPEN_CHILD)) {
         nemesis_on_split(node);
     }
     bool begins_scrub = job->kind == JOB_SCRUB && job->scrub->phase == SCRUB_START;
@@ -233,7 +235,7 @@ void __wrap_job_run(struct job *job, struct machine **machine,
     if (node != NULL) {
         rot_on_job(node, job);
     }
-    if (job->kind == JOB_INSTALL && job->shard >= known.n_founded) {
+    if (job->kind == JOB_INSTALL && job->shard >= known.n_bootstrap_shards) {
         cover("snapshots of shards that came from a split");
     }
     if (is_checking && node != NULL && job->code == ERROR_NONE &&

@@ -26,7 +26,7 @@ static void on_up(void *data) {
 }
 
 /* A split may be refused for many reasons, and an unanswered request may still take effect. */
-static void on_reply(void *data, const struct line_value *value) {
+static void on_reply(void *data, const struct reply_value *value) {
     (void)data;
     if (value->kind == LINE_INTEGER) {
         sim_log("the operator is promised shard %lld", (long long)value->integer);
@@ -50,7 +50,8 @@ static void ask_for_split(void *data) {
 }
 
 void splitter_start(unsigned n_splits, uint64_t mean) {
-    static const struct line_events events = {.up = on_up, .reply = on_reply, .down = on_down};
+    static const struct connection_callbacks events = {
+        .up = on_up, .reply = on_reply, .down = on_down};
     line = line_new(&events, NULL);
     n_wanted = n_splits;
     mean_ns = mean;

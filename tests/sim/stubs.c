@@ -26,7 +26,7 @@ void assert_fatal(const char *format, ...) {
     va_end(arguments);
     struct process *process = process_current();
     if (process != NULL &&
-        (process->io_failed || (process->node != NULL && node_may_end(process->node)))) {
+        (process->io_failed || (process->node != NULL && node_may_exit(process->node)))) {
         cover("process ended itself after a failed disk");
         process_kill(process, text);
     }
@@ -83,7 +83,7 @@ enum error_code http_open(struct http **http, const struct http_options *options
     return ERROR_NONE;
 }
 
-void http_publish(struct http *http, const struct status *status) {
+void http_publish_status(struct http *http, const struct status *status) {
     (void)http;
     node_set_ready(process_current()->node, readiness_is_ready(status));
 }
@@ -108,7 +108,7 @@ void http_write_sign_outs(struct http *http, struct buffer *out) {
     (void)out;
 }
 
-void http_hear_sign_outs(struct http *http, struct slice report) {
+void http_merge_sign_outs(struct http *http, struct slice report) {
     (void)http;
     (void)report;
 }

@@ -12,93 +12,99 @@
 #include "tests/sim/kernel.h"
 #include "tests/sim/nemesis.h"
 
-enum { JOBS_MAX = 64, COVER_MAX = 256, NAME = 96, KIND = 32, LIMIT_S = 600 };
+enum {
+    JOBS_MAX = 64,
+    COVERAGE_COUNTERS_MAX = 256,
+    COUNTER_NAME_SIZE = 96,
+    FAILURE_KIND_SIZE = 32,
+    CPU_LIMIT_S = 600
+};
 
 /* The coverage events that every swarm of 100 seeds or more must reach. */
-static const char *const required[] = {"leaders elected",
-                                       "corruption found by the scrub",
-                                       "kills",
-                                       "power losses",
-                                       "crash at an I/O boundary",
-                                       "power loss: unsynced sectors torn",
-                                       "all nodes down at once",
-                                       "orderly stops",
-                                       "pauses",
-                                       "partitions",
-                                       "one-way cuts",
-                                       "corrupted segment",
-                                       "dropped segment",
-                                       "connection resets",
-                                       "stalled sync",
-                                       "failed sync",
-                                       "failed write",
-                                       "ENOSPC",
-                                       "leadership transfer",
-                                       "wall clock jumps",
-                                       "sending a snapshot",
-                                       "receiving a snapshot",
-                                       "replaced nodes",
-                                       "damaged node refused to start",
-                                       "uncertain outcomes",
-                                       "histories checked",
-                                       "jobs delivered to waiters",
-                                       "histories of collections checked",
-                                       "replies about collections checked",
-                                       "collections audited after a recovery or restore",
-                                       "databases recounted",
-                                       "owner reads: session",
-                                       "sessions opened",
-                                       "numbered writes sent again",
-                                       "owner reads: bounded",
-                                       "session tokens taken along",
-                                       "commits beside the state machine",
-                                       "steps of merges",
-                                       "replicas given up",
-                                       "outcomes recalled for a far node",
-                                       "power lost behind a vote",
-                                       "transactions carried out",
-                                       "transactions by versions carried out",
-                                       "atomic writes carried out",
-                                       "transactions in conflict",
-                                       "transactions that read",
-                                       "used bytes of a project checked",
-                                       "writes beyond a quota refused",
-                                       "whole walks by SCAN",
-                                       "events of a watch checked",
-                                       "watches resumed",
-                                       "published messages checked",
-                                       "commands served by a token",
-                                       "tokens that were ended refused",
-                                       "tokens that expired refused",
-                                       "writes by tokens that only read refused",
-                                       "wrong secrets refused",
-                                       "lists of tokens checked",
-                                       "projects made anew under the same name",
-                                       "whole walks by PROJECT LIST",
-                                       "redirected operations",
-                                       "nodes added",
-                                       "nodes removed",
-                                       "committed changes of members",
-                                       "nodes upgraded",
-                                       "nodes that go back to the release before",
-                                       "feature levels ordered",
-                                       "feature levels that wait",
-                                       "shards split by an operator",
-                                       "projects isolated",
-                                       "splitting a shard",
-                                       "splits done",
-                                       "splits with keys on both sides added up",
-                                       "power lost while a child is made or taken up",
-                                       "snapshots of shards that came from a split",
-                                       "sessions taken to another shard",
-                                       "runs with lowered thresholds",
-                                       "files truncated",
-                                       "holes punched",
-                                       "hard links refused",
-                                       "bit flips in shard files reported",
-                                       "forced recoveries",
-                                       "restores",
-                                       "keepalive found a dead link"};
+static const char *const required_coverage[] = {"leaders elected",
+                                                "corruption found by the scrub",
+                                                "kills",
+                                                "power losses",
+                                                "crash at an I/O boundary",
+                                                "power loss: unsynced sectors torn",
+                                                "all nodes down at once",
+                                                "orderly stops",
+                                                "pauses",
+                                                "partitions",
+                                                "one-way cuts",
+                                                "corrupted segment",
+                                                "dropped segment",
+                                                "connection resets",
+                                                "stalled sync",
+                                                "failed sync",
+                                                "failed write",
+                                                "ENOSPC",
+                                                "leadership transfer",
+                                                "wall clock jumps",
+                                                "sending a snapshot",
+                                                "receiving a snapshot",
+                                                "replaced nodes",
+                                                "damaged node refused to start",
+                                                "uncertain outcomes",
+                                                "histories checked",
+                                                "jobs delivered to waiters",
+                                                "histories of collections checked",
+                                                "replies about collections checked",
+                                                "collections audited after a recovery or restore",
+                                                "databases recounted",
+                                                "owner reads: session",
+                                                "sessions opened",
+                                                "numbered writes sent again",
+                                                "owner reads: bounded",
+                                                "session tokens taken along",
+                                                "commits beside the state machine",
+                                                "steps of merges",
+                                                "replicas given up",
+                                                "outcomes recalled for a far node",
+                                                "power lost behind a vote",
+                                                "transactions carried out",
+                                                "transactions by versions carried out",
+                                                "atomic writes carried out",
+                                                "transactions in conflict",
+                                                "transactions that read",
+                                                "used bytes of a project checked",
+                                                "writes beyond a quota refused",
+                                                "whole walks by SCAN",
+                                                "events of a watch checked",
+                                                "watches resumed",
+                                                "published messages checked",
+                                                "commands served by a token",
+                                                "tokens that were ended refused",
+                                                "tokens that expired refused",
+                                                "writes by tokens that only read refused",
+                                                "wrong secrets refused",
+                                                "lists of tokens checked",
+                                                "projects made anew under the same name",
+                                                "whole walks by PROJECT LIST",
+                                                "redirected operations",
+                                                "nodes added",
+                                                "nodes removed",
+                                                "committed changes of members",
+                                                "nodes upgraded",
+                                                "nodes that go back to the release before",
+                                                "feature levels ordered",
+                                                "feature levels that wait",
+                                                "shards split by an operator",
+                                                "projects isolated",
+                                                "splitting a shard",
+                                                "splits done",
+                                                "splits with keys on both sides added up",
+                                                "power lost while a child is made or taken up",
+                                                "snapshots of shards that came from a split",
+                                                "sessions taken to another shard",
+                                                "runs with lowered thresholds",
+                                                "files truncated",
+                                                "holes punched",
+                                                "hard links refused",
+                                                "bit flips in shard files reported",
+                                                "forced recoveries",
+                                                "restores",
+                                                "keepalive found a dead link"};
 
 struct totals {
     uint64_t seeds;
@@ -110,9 +116,9 @@ struct totals {
     uint64_t invariants;
     double simulated_s;
     struct {
-        char name[NAME];
+        char name[COUNTER_NAME_SIZE];
         uint64_t n;
-    } cover[COVER_MAX];
+    } cover[COVERAGE_COUNTERS_MAX];
     unsigned n_cover;
 };
 
@@ -192,7 +198,8 @@ static struct job job_start(uint64_t seed, const struct run_limits *limits) {
     if (job.pid == 0) {
         (void)dup2(fileno(job.output), STDOUT_FILENO);
         (void)dup2(fileno(job.output), STDERR_FILENO);
-        (void)setrlimit(RLIMIT_CPU, &(struct rlimit){.rlim_cur = LIMIT_S, .rlim_max = LIMIT_S});
+        (void)setrlimit(RLIMIT_CPU,
+                        &(struct rlimit){.rlim_cur = CPU_LIMIT_S, .rlim_max = CPU_LIMIT_S});
         exit(main_run_one(seed, limits, true));
     }
     return job;
@@ -205,8 +212,8 @@ static void count_cover(const char *name, uint64_t n) {
             return;
         }
     }
-    if (totals.n_cover < COVER_MAX) {
-        snprintf(totals.cover[totals.n_cover].name, NAME, "%s", name);
+    if (totals.n_cover < COVERAGE_COUNTERS_MAX) {
+        snprintf(totals.cover[totals.n_cover].name, COUNTER_NAME_SIZE, "%s", name);
         totals.cover[totals.n_cover++].n = n;
     }
 }
@@ -227,24 +234,24 @@ static void read_line(const char *line) {
     }
     const char *tab = strchr(line, '\t');
     if (strncmp(line, "COVER ", 6) == 0 && tab != NULL) {
-        char name[NAME];
+        char name[COUNTER_NAME_SIZE];
         snprintf(name, sizeof name, "%.*s", (int)(tab - line - 6), line + 6);
         count_cover(name, strtoull(tab + 1, NULL, 10));
     }
 }
 
 /* The kind of failure is the first word of its text; a crash has the kind of its signal. */
-static bool job_finish(struct job *job, int status, char kind[KIND], bool show) {
+static bool job_finish(struct job *job, int status, char kind[FAILURE_KIND_SIZE], bool show) {
     char line[4096];
     bool failed = !WIFEXITED(status) || WEXITSTATUS(status) != 0;
     rewind(job->output);
-    snprintf(kind, KIND, "%s%d", WIFEXITED(status) ? "exit" : "signal",
+    snprintf(kind, FAILURE_KIND_SIZE, "%s%d", WIFEXITED(status) ? "exit" : "signal",
              WIFEXITED(status) ? WEXITSTATUS(status) : WTERMSIG(status));
     while (fgets(line, sizeof line, job->output) != NULL) {
         read_line(line);
         const char *text = strstr(line, " s: ");
         if (strncmp(line, "FAILED at ", 10) == 0 && text != NULL) {
-            snprintf(kind, KIND, "%.*s", (int)strcspn(text + 4, " "), text + 4);
+            snprintf(kind, FAILURE_KIND_SIZE, "%.*s", (int)strcspn(text + 4, " "), text + 4);
         }
         if (failed && show && strncmp(line, "COVER ", 6) != 0) {
             fputs(line, stdout);
@@ -254,7 +261,8 @@ static bool job_finish(struct job *job, int status, char kind[KIND], bool show) 
     return !failed;
 }
 
-static bool run_alone(uint64_t seed, const struct run_limits *limits, char kind[KIND], bool show) {
+static bool run_single_seed(uint64_t seed, const struct run_limits *limits,
+                            char kind[FAILURE_KIND_SIZE], bool show) {
     struct job job = job_start(seed, limits);
     int status = 0;
     (void)waitpid(job.pid, &status, 0);
@@ -266,8 +274,8 @@ static bool run_alone(uint64_t seed, const struct run_limits *limits, char kind[
 /* Keeps the smaller run if it has the same kind of failure. */
 static bool try_smaller(uint64_t seed, struct run_limits *best, const struct run_limits *smaller,
                         const char *wanted) {
-    char kind[KIND];
-    if (run_alone(seed, smaller, kind, false) || strcmp(kind, wanted) != 0) {
+    char kind[FAILURE_KIND_SIZE];
+    if (run_single_seed(seed, smaller, kind, false) || strcmp(kind, wanted) != 0) {
         return false;
     }
     char command[600];
@@ -279,9 +287,9 @@ static bool try_smaller(uint64_t seed, struct run_limits *best, const struct run
 
 int swarm_shrink(uint64_t seed, const struct run_limits *limits) {
     struct run_limits best = *limits;
-    char wanted[KIND];
+    char wanted[FAILURE_KIND_SIZE];
     char command[600];
-    if (run_alone(seed, &best, wanted, true)) {
+    if (run_single_seed(seed, &best, wanted, true)) {
         printf("seed %" PRIu64 " does not fail\n", seed);
         return 0;
     }
@@ -354,13 +362,13 @@ static int print_summary(double took_s, bool whole) {
         printf("  %10" PRIu64 "  %s\n", totals.cover[i].n, totals.cover[i].name);
     }
     int missing = 0;
-    for (size_t i = 0; i < sizeof required / sizeof required[0] && whole; i++) {
+    for (size_t i = 0; i < sizeof required_coverage / sizeof required_coverage[0] && whole; i++) {
         bool found = false;
         for (unsigned k = 0; k < totals.n_cover; k++) {
-            found = found || strcmp(totals.cover[k].name, required[i]) == 0;
+            found = found || strcmp(totals.cover[k].name, required_coverage[i]) == 0;
         }
         if (!found) {
-            printf("never happened: %s\n", required[i]);
+            printf("never happened: %s\n", required_coverage[i]);
             missing++;
         }
     }
@@ -391,7 +399,7 @@ int swarm_run(const struct swarm_options *options) {
         int status = 0;
         pid_t pid = waitpid(-1, &status, 0);
         for (unsigned i = 0; i < n_jobs; i++) {
-            char kind[KIND];
+            char kind[FAILURE_KIND_SIZE];
             if (jobs[i].pid != pid) {
                 continue;
             }

@@ -5,8 +5,8 @@
 #include "tests/sim/kernel.h"
 
 /* How much earlier or later than its exact time a token may expire. */
-#define EARLIER (5 * SIM_MS)
-#define LATER (5 * SIM_S)
+#define EARLY_EXPIRY_SLACK_NS (5 * SIM_MS)
+#define LATE_EXPIRY_SLACK_NS (5 * SIM_S)
 
 /* Whether the token may have expired by the time `at`. */
 static bool may_be_expired(const struct token *token, uint64_t at,
@@ -15,7 +15,7 @@ static bool may_be_expired(const struct token *token, uint64_t at,
         return false;
     }
     uint64_t least = (uint64_t)((double)(token->ttl_ms * SIM_MS) * (1 - clocks->drift));
-    return token->asked < clocks->early_until || at + EARLIER >= token->asked + least;
+    return token->asked < clocks->early_until || at + EARLY_EXPIRY_SLACK_NS >= token->asked + least;
 }
 
 static bool must_be_expired(const struct token *token, uint64_t at,
@@ -24,11 +24,11 @@ static bool must_be_expired(const struct token *token, uint64_t at,
         return false;
     }
     uint64_t most = (uint64_t)((double)(token->ttl_ms * SIM_MS) * (1 + clocks->drift));
-    return at > token->shown + most + LATER;
+    return at > token->shown + most + LATE_EXPIRY_SLACK_NS;
 }
 
-const char *token_judge(const struct token *token, const struct token_use *use,
-                        const struct token_clocks *clocks) {
+const char *token_find_violation(const struct token *token, const struct token_use *use,
+                                 const struct token_clocks *clocks) {
     switch (use->answer) {
     case TOKEN_SERVED:
         if (use->called > token->ended) {
@@ -41,7 +41,8 @@ const char *token_judge(const struct token *token, const struct token_use *use,
     case TOKEN_NOPERM:
         return use->writes && token->reads_only ? NULL : "a token lacks a right that it was given";
     case TOKEN_REFUSED:
-        return use->returned >= token->ends_from || may_be_expired(token, use->returned, clocks)
+        return use->returned >= token->revoke_sent_ns ||
+                       may_be_expired(token, use->returned, clocks)
                    ? NULL
                    : "a valid token was refused";
     }

@@ -9,11 +9,11 @@
 
 struct token {
     bool reads_only;
-    uint64_t asked;     /* when its creation was requested */
-    uint64_t shown;     /* when the reply arrived */
-    uint64_t ttl_ms;    /* starts between those two times; 0 if it does not expire */
-    uint64_t ends_from; /* when its revocation or its project's deletion was sent */
-    uint64_t ended;     /* when that command was acknowledged */
+    uint64_t asked;          /* when its creation was requested */
+    uint64_t shown;          /* when the reply arrived */
+    uint64_t ttl_ms;         /* starts between those two times; 0 if it does not expire */
+    uint64_t revoke_sent_ns; /* when its revocation or its project's deletion was sent */
+    uint64_t ended;          /* when that command was acknowledged */
 };
 
 enum token_answer {
@@ -37,5 +37,5 @@ struct token_clocks {
 };
 
 /* Returns NULL if the reply is correct, and otherwise a description of the violation. */
-const char *token_judge(const struct token *token, const struct token_use *use,
-                        const struct token_clocks *clocks);
+const char *token_find_violation(const struct token *token, const struct token_use *use,
+                                 const struct token_clocks *clocks);

@@ -6,7 +6,7 @@
 #include "tests/sim/places.h"
 #include "tests/sim/uv.h"
 
-enum { AFTER_MS = 5000 };
+enum { AUTO_FINALIZE_MS = 5000 };
 
 static unsigned upgrade_level = MACHINE_LEVEL_4;
 static unsigned old_level;
@@ -15,8 +15,8 @@ static bool enabled;
 static bool healing;
 static bool
     is_finalize_requested; /* Immediate finalization was requested, so no node rolls back. */
-/* Finalization AFTER_MS after the last upgrade was requested, so no node rolls back. */
-static bool is_timed;
+/* Finalization AUTO_FINALIZE_MS after the last upgrade was requested, so no node rolls back. */
+static bool has_finalize_timer;
 /* The timer has run out once. Nodes that are added later do not undo that. */
 static bool has_timer_expired;
 static uint64_t upgraded_at[SIM_NODES + 1]; /* when each node last started with a newer release */
@@ -46,7 +46,7 @@ void upgrades_start(bool wanted) {
 }
 
 void upgrades_on_start(struct node *node) {
-    bool may_go_back = !healing && !is_finalize_requested && !is_timed;
+    bool may_go_back = !healing && !is_finalize_requested && !has_finalize_timer;
     bool changes = may_go_back ? kernel_random(2) == 0 : node->release == old_level;
     if (!enabled || node->starts == 1 || !changes) {
         return;
@@ -62,7 +62,7 @@ void upgrades_on_start(struct node *node) {
 
 /* ---- operator commands ---- */
 
-static bool all_are_new(void) {
+static bool all_are_upgraded(void) {
     for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
         if (cluster_node(i)->listed && cluster_node(i)->release == old_level) {
             return false;
@@ -76,11 +76,11 @@ static void send_level_request(void *data) {
     struct error error = {0};
     struct buffer reply = {0};
     struct level_request request = {.kind = LEVEL_RAISE, .level = new_level};
-    if (node->server == NULL || !all_are_new()) {
+    if (node->server == NULL || !all_are_upgraded()) {
         return;
     }
-    if (is_timed || kernel_random(2) == 0) {
-        request = (struct level_request){.kind = LEVEL_AFTER, .after_ms = AFTER_MS};
+    if (has_finalize_timer || kernel_random(2) == 0) {
+        request = (struct level_request){.kind = LEVEL_AFTER, .after_ms = AUTO_FINALIZE_MS};
     }
     enum error_code code = upgrade_command(node->server->upgrade, &request, &reply, 2, &error);
     buffer_free(&reply);
@@ -92,13 +92,13 @@ static void send_level_request(void *data) {
     }
     cover(request.kind == LEVEL_RAISE ? "feature levels ordered" : "feature levels that wait");
     is_finalize_requested = is_finalize_requested || request.kind == LEVEL_RAISE;
-    is_timed = is_timed || request.kind == LEVEL_AFTER;
+    has_finalize_timer = has_finalize_timer || request.kind == LEVEL_AFTER;
     for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
         cluster_node(i)->release = new_level; /* including nodes that join later */
     }
 }
 
-void upgrades_strike(void) {
+void upgrades_maybe_finalize(void) {
     struct node *node = cluster_node(cluster_some_member());
     if (node->server != NULL && kernel_random(3) == 0) {
         uv_loop_signal(node->process, send_level_request, node);
@@ -118,7 +118,8 @@ static bool is_finalize_due(const struct node *node) {
         uint64_t at = upgraded_at[servers[i].id];
         newest = at > newest ? at : newest;
     }
-    return is_timed && kernel_now() >= newest + (AFTER_MS - 20) * SIM_MS; /* clocks drift */
+    return has_finalize_timer &&
+           kernel_now() >= newest + (AUTO_FINALIZE_MS - 20) * SIM_MS; /* clocks drift */
 }
 
 void upgrades_check(const struct node *node) {
@@ -139,16 +140,16 @@ void upgrades_heal(void) {
     healing = true;
 }
 
-static bool uses_new(const struct node *node) {
+static bool uses_new_level(const struct node *node) {
     return node->server != NULL && locator_level(node->server->locator) == new_level;
 }
 
 /* `replicas` needs the level. An initial member whose first start was interrupted cannot rule out
  * that it ran the previous release meanwhile, so the operator must finalize in that case too. */
 bool upgrades_are_done(void) {
-    bool is_needed = enabled || places_replicas() > 0;
+    bool is_needed = enabled || sim_placement_replicas() > 0;
     for (unsigned i = 1; i <= cluster_options()->n_nodes && is_needed && healing; i++) {
-        if (cluster_node(i)->member && !uses_new(cluster_node(i))) {
+        if (cluster_node(i)->member && !uses_new_level(cluster_node(i))) {
             return false;
         }
     }

@@ -10,7 +10,7 @@ void upgrades_start(bool wanted);
 /* Called when a node starts. May switch it to another release. */
 void upgrades_on_start(struct node *node);
 /* May make the operator send a feature level command. */
-void upgrades_strike(void);
+void upgrades_maybe_finalize(void);
 /* Checks after each loop iteration that no level is enabled before it was requested. */
 void upgrades_check(const struct node *node);
 /* Ends the rollbacks. All nodes get the new release, and then enable its feature level. */

@@ -146,7 +146,7 @@ static void wait_for_events(struct loop *loop) {
     const struct handle *timer = next_timer(loop);
     if (timer != NULL) {
         uint64_t wait_ms = timer->due_ms > loop->now_ms ? timer->due_ms - loop->now_ms : 0;
-        timeout_ns = host_to_real(loop->process->host, wait_ms * SIM_MS);
+        timeout_ns = host_to_sim_duration(loop->process->host, wait_ms * SIM_MS);
     }
     if (!list_empty(&loop->ready) || timeout_ns == 0) {
         return;

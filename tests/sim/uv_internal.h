@@ -92,7 +92,7 @@ struct handle {
     int connect_status;
     bool connect_done;
     bool reading;
-    bool end_told;
+    bool eof_reported;
     struct write *writes; /* in order; those that are done stay until their callback ran */
     struct write **writes_end;
 };

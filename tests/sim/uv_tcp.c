@@ -332,7 +332,7 @@ static void poll_writes(struct handle *handle) {
 static void poll_reads(struct handle *handle) {
     uv_stream_t *stream = (uv_stream_t *)handle->uv;
     for (unsigned i = 0; i < READS_IN_A_ROW && handle->reading && !handle->closing; i++) {
-        if (handle->end_told || handle->connect != NULL || handle->endpoint == NULL) {
+        if (handle->eof_reported || handle->connect != NULL || handle->endpoint == NULL) {
             return;
         }
         uv_buf_t buf = {.base = NULL, .len = 0};
@@ -351,7 +351,7 @@ static void poll_reads(struct handle *handle) {
             continue;
         }
         if (end || net_is_broken(handle->endpoint)) {
-            handle->end_told = true;
+            handle->eof_reported = true;
             handle->reading = false;
             stream->read_cb(stream, end ? UV_EOF : UV_ECONNRESET, &buf);
             return;

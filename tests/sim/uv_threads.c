@@ -36,7 +36,7 @@ void uv_cond_wait(uv_cond_t *condition, uv_mutex_t *mutex) {
 }
 
 int uv_cond_timedwait(uv_cond_t *condition, uv_mutex_t *mutex, uint64_t timeout) {
-    uint64_t ns = host_to_real(process_current()->host, timeout);
+    uint64_t ns = host_to_sim_duration(process_current()->host, timeout);
     return posix_cond_wait_for(condition, mutex, ns) ? 0 : UV_ETIMEDOUT;
 }
 

@@ -32,7 +32,7 @@ struct vfs_file {
     struct disk *disk;
     struct inode *inode;
     struct shared *shared; /* main databases only */
-    char path[DISK_PATH];
+    char path[DISK_PATH_SIZE];
     /* The first sync also syncs the directory, as the Unix VFS does for journals and WALs. */
     bool sync_dir;
     bool delete_on_close;
@@ -157,7 +157,7 @@ static int sim_truncate(sqlite3_file *file, sqlite3_int64 size) {
 }
 
 static void sync_dir_of(struct disk *disk, const char *path) {
-    char dir[DISK_PATH];
+    char dir[DISK_PATH_SIZE];
     snprintf(dir, sizeof dir, "%s", path);
     char *slash = strrchr(dir, '/');
     slash[slash == dir ? 1 : 0] = '\0';
@@ -371,7 +371,7 @@ static int sim_open(sqlite3_vfs *vfs, sqlite3_filename name, sqlite3_file *file,
 static int sim_delete(sqlite3_vfs *vfs, const char *name, int sync_dir) {
     (void)vfs;
     struct disk *disk = disk_here();
-    if (disk_call(disk) != 0) {
+    if (disk_wait_or_fail(disk) != 0) {
         return SQLITE_IOERR_DELETE;
     }
     if (disk_unlink(disk, name) != 0) {
@@ -426,7 +426,7 @@ static int sim_last_error(sqlite3_vfs *vfs, int size, char *out) {
 void vfs_install(void) {
     static sqlite3_vfs vfs = {.iVersion = 2,
                               .szOsFile = sizeof(struct vfs_file),
-                              .mxPathname = DISK_PATH,
+                              .mxPathname = DISK_PATH_SIZE,
                               .zName = "simulated",
                               .xOpen = sim_open,
                               .xDelete = sim_delete,

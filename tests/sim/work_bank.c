@@ -6,7 +6,7 @@
 
 #include "tests/sim/worker.h"
 
-enum { ACCOUNTS = 4, EACH = 100, TURNS_PER_NODE = 60 };
+enum { ACCOUNTS = 4, INITIAL_BALANCE = 100, TURNS_PER_NODE = 60 };
 
 enum stage { BANK_OPEN, BANK_WATCH, BANK_EXEC, BANK_COUNT };
 
@@ -20,13 +20,13 @@ struct bank {
     bool by_version;
     bool by_script;
     bool by_atomic;
-    int64_t versions[2]; /* versions of the balances that were read */
-    unsigned last;       /* position of EXEC among the commands in flight */
-    bool refused;        /* One of the commands in flight was refused. */
-    uint64_t least;      /* number of transfers that the current audit must see */
+    int64_t versions[2];    /* versions of the balances that were read */
+    unsigned last;          /* position of EXEC among the commands in flight */
+    bool refused;           /* One of the commands in flight was refused. */
+    uint64_t min_transfers; /* number of transfers that the current audit must see */
     unsigned number;
-    int64_t n_moved;     /* this worker's acknowledged script transfers */
-    int64_t n_uncertain; /* its script transfers with an unknown outcome */
+    int64_t n_script_transfers; /* this worker's acknowledged script transfers */
+    int64_t n_uncertain;        /* its script transfers with an unknown outcome */
 };
 
 /* Transfer counts over all workers. */
@@ -43,24 +43,24 @@ static void read_accounts(struct bank *bank) {
     struct worker *worker = &bank->worker;
     bank->by_version = kernel_random(3) == 0;
     if (bank->by_version) {
-        worker_ask(worker, "UNWATCH");
-        worker_ask(worker, "GETVER a%u", bank->from);
-        worker_ask(worker, "GETVER a%u", bank->to);
+        worker_send(worker, "UNWATCH");
+        worker_send(worker, "GETVER a%u", bank->from);
+        worker_send(worker, "GETVER a%u", bank->to);
     } else {
-        worker_ask(worker, "WATCH a%u a%u", bank->from, bank->to);
-        worker_ask(worker, "GET a%u", bank->from);
-        worker_ask(worker, "GET a%u", bank->to);
+        worker_send(worker, "WATCH a%u a%u", bank->from, bank->to);
+        worker_send(worker, "GET a%u", bank->from);
+        worker_send(worker, "GET a%u", bank->to);
     }
 }
 
 static void ask_atomic(struct bank *bank) {
     bank->last = 0;
-    worker_ask(&bank->worker,
-               "ATOMIC CHECK a%u %lld SUM a%u %lld SUM a%u %lld SUM n 1 GET a%u GET a%u "
-               "CHECK a%u %lld",
-               bank->from, (long long)bank->versions[0], bank->from, (long long)-bank->amount,
-               bank->to, (long long)bank->amount, bank->from, bank->to, bank->to,
-               (long long)bank->versions[1]);
+    worker_send(&bank->worker,
+                "ATOMIC CHECK a%u %lld SUM a%u %lld SUM a%u %lld SUM n 1 GET a%u GET a%u "
+                "CHECK a%u %lld",
+                bank->from, (long long)bank->versions[0], bank->from, (long long)-bank->amount,
+                bank->to, (long long)bank->amount, bank->from, bank->to, bank->to,
+                (long long)bank->versions[1]);
 }
 
 static void bank_act(struct worker *worker) {
@@ -68,11 +68,12 @@ static void bank_act(struct worker *worker) {
     bank->refused = false;
     switch (bank->stage) {
     case BANK_OPEN:
-        worker_ask(worker, "MSETNX a0 %d a1 %d a2 %d a3 %d n 0", EACH, EACH, EACH, EACH);
+        worker_send(worker, "MSETNX a0 %d a1 %d a2 %d a3 %d n 0", INITIAL_BALANCE, INITIAL_BALANCE,
+                    INITIAL_BALANCE, INITIAL_BALANCE);
         return;
     case BANK_WATCH:
         if (kernel_random(TURNS_PER_NODE) == 0) {
-            worker_move_on(worker);
+            worker_switch_node(worker);
             return;
         }
         bank->from = (unsigned)kernel_random(ACCOUNTS);
@@ -84,9 +85,9 @@ static void bank_act(struct worker *worker) {
         bank->by_script = kernel_random(3) == 0;
         if (bank->by_script) {
             bank->last = 1;
-            worker_ask(worker, "UNWATCH");
-            worker_ask(worker, "EVAL move 4 a%u a%u n m%u %lld", bank->from, bank->to, bank->number,
-                       (long long)bank->amount);
+            worker_send(worker, "UNWATCH");
+            worker_send(worker, "EVAL move 4 a%u a%u n m%u %lld", bank->from, bank->to,
+                        bank->number, (long long)bank->amount);
             return;
         }
         bank->by_atomic = bank->by_version && kernel_random(2) == 0;
@@ -94,38 +95,38 @@ static void bank_act(struct worker *worker) {
             ask_atomic(bank);
             return;
         }
-        worker_ask(worker, "MULTI");
+        worker_send(worker, "MULTI");
         if (bank->by_version) {
-            worker_ask(worker, "WATCHVER a%u %lld a%u %lld", bank->from,
-                       (long long)bank->versions[0], bank->to, (long long)bank->versions[1]);
+            worker_send(worker, "WATCHVER a%u %lld a%u %lld", bank->from,
+                        (long long)bank->versions[0], bank->to, (long long)bank->versions[1]);
         }
         bank->last = bank->by_version ? 5 : 4;
-        worker_ask(worker, "DECRBY a%u %lld", bank->from, (long long)bank->amount);
-        worker_ask(worker, "INCRBY a%u %lld", bank->to, (long long)bank->amount);
-        worker_ask(worker, "INCR n");
-        worker_ask(worker, "EXEC");
+        worker_send(worker, "DECRBY a%u %lld", bank->from, (long long)bank->amount);
+        worker_send(worker, "INCRBY a%u %lld", bank->to, (long long)bank->amount);
+        worker_send(worker, "INCR n");
+        worker_send(worker, "EXEC");
         return;
     case BANK_COUNT:
-        bank->least = n_applied;
-        worker_ask(worker, "MULTI");
-        worker_ask(worker, "GET a0");
-        worker_ask(worker, "MGET a1 a2");
-        worker_ask(worker, "GET a3");
-        worker_ask(worker, "GET n");
-        worker_ask(worker, "EXEC");
+        bank->min_transfers = n_applied;
+        worker_send(worker, "MULTI");
+        worker_send(worker, "GET a0");
+        worker_send(worker, "MGET a1 a2");
+        worker_send(worker, "GET a3");
+        worker_send(worker, "GET n");
+        worker_send(worker, "EXEC");
         return;
     }
 }
 
-static int64_t number_of(const struct worker *worker, const struct line_value *value) {
+static int64_t number_of(const struct worker *worker, const struct reply_value *value) {
     if (value->kind != LINE_BULK) {
         worker_fail(worker, "an account is gone", value);
     }
     return strtoll((const char *)value->text.data, NULL, 10);
 }
 
-static void check_transfer(struct bank *bank, const struct line_value *value) {
-    const struct line_value *taken = value + 1;
+static void check_transfer(struct bank *bank, const struct reply_value *value) {
+    const struct reply_value *taken = value + 1;
     if (value->kind == LINE_NIL) {
         cover("transactions in conflict");
         return;
@@ -142,9 +143,9 @@ static void check_transfer(struct bank *bank, const struct line_value *value) {
 
 /* The reply has the versions of three keys, and then the value and version of both accounts. Any
  * later write changes a version, so the next transfer can reuse these values. */
-static void check_atomic_transfer(struct bank *bank, const struct line_value *value) {
-    const struct line_value *from = value + 4;
-    const struct line_value *to = value + 7;
+static void check_atomic_transfer(struct bank *bank, const struct reply_value *value) {
+    const struct reply_value *from = value + 4;
+    const struct reply_value *to = value + 7;
     if (value->kind == LINE_INTEGER && (value->integer == 1 || value->integer == 7)) {
         cover("atomic writes in conflict");
         return;
@@ -167,12 +168,13 @@ static void check_atomic_transfer(struct bank *bank, const struct line_value *va
 
 /* Only the last element of a script's reply is predictable. It counts the transfers of this worker
  * that took effect. */
-static void check_script_transfer(struct bank *bank, const struct line_value *value) {
+static void check_script_transfer(struct bank *bank, const struct reply_value *value) {
     if (value->kind != LINE_ARRAY || value->integer != 3) {
         worker_fail(&bank->worker, "a script answers something else", value);
     }
-    bank->n_moved++;
-    if (value[3].integer < bank->n_moved || value[3].integer > bank->n_moved + bank->n_uncertain) {
+    bank->n_script_transfers++;
+    if (value[3].integer < bank->n_script_transfers ||
+        value[3].integer > bank->n_script_transfers + bank->n_uncertain) {
         worker_fail(&bank->worker, "a script took effect twice, or one that was refused did",
                     &value[3]);
     }
@@ -180,32 +182,32 @@ static void check_script_transfer(struct bank *bank, const struct line_value *va
     cover("transfers by scripts");
 }
 
-static void check_total(const struct bank *bank, const struct line_value *value) {
-    const struct line_value *at = value + 1;
+static void check_total(const struct bank *bank, const struct reply_value *value) {
+    const struct reply_value *at = value + 1;
     if (value->kind != LINE_ARRAY || value->integer != 4) {
         worker_fail(&bank->worker, "a transaction that reads", value);
     }
     int64_t sum = number_of(&bank->worker, &at[0]) + number_of(&bank->worker, &at[2]) +
                   number_of(&bank->worker, &at[3]) + number_of(&bank->worker, &at[4]);
     int64_t n = number_of(&bank->worker, &at[5]);
-    if (sum != (int64_t)ACCOUNTS * EACH) {
+    if (sum != (int64_t)ACCOUNTS * INITIAL_BALANCE) {
         worker_fail(&bank->worker, "money was made or lost", &at[5]);
     }
-    if (n < (int64_t)bank->least || n > (int64_t)(n_applied + n_unknown) + 3) {
+    if (n < (int64_t)bank->min_transfers || n > (int64_t)(n_applied + n_unknown) + 3) {
         worker_fail(&bank->worker, "a transfer was lost or carried out twice", &at[5]);
     }
     cover("transactions that read");
 }
 
-static void bank_reply(struct worker *worker, unsigned at, const struct line_value *value) {
+static void bank_reply(struct worker *worker, unsigned at, const struct reply_value *value) {
     struct bank *bank = (struct bank *)worker;
     if (value->kind == LINE_ERROR) {
         bool is_end = bank->stage == BANK_EXEC && at == bank->last;
-        if (is_end && line_is_error(value, "UNCERTAIN")) {
+        if (is_end && reply_has_error(value, "UNCERTAIN")) {
             n_unknown++;
             bank->n_uncertain++;
         }
-        if (!worker_is_refusal(value) && !line_is_error(value, "EXECABORT")) {
+        if (!worker_is_refusal(value) && !reply_has_error(value, "EXECABORT")) {
             worker_fail(worker, "unexpected error", value);
         }
         bank->refused = true;

@@ -20,14 +20,15 @@ static void collections_init(struct worker *worker, unsigned number) {
 static void collections_act(struct worker *worker) {
     if (worker->session[0] == '\0') {
         bool rests = ((struct collector *)worker)->has_given_up || !upgrades_have_collections();
-        worker_ask(worker, rests ? "DBSIZE" : "ONCE OPEN");
+        worker_send(worker, rests ? "DBSIZE" : "ONCE OPEN");
         return;
     }
     const struct collection_command *command = journal_draw();
-    (op_kind_is_read(command->kind) ? worker_ask : worker_ask_once)(worker, "%s", command->text);
+    (op_kind_is_read(command->kind) ? worker_send : worker_send_idempotent)(worker, "%s",
+                                                                            command->text);
 }
 
-static void collections_reply(struct worker *worker, unsigned at, const struct line_value *value) {
+static void collections_reply(struct worker *worker, unsigned at, const struct reply_value *value) {
     (void)at;
     if (worker_is_refusal(value)) {
         return;
@@ -41,9 +42,9 @@ static void collections_reply(struct worker *worker, unsigned at, const struct l
     }
 }
 
-static void collections_answered(struct worker *worker, const struct line_value *value) {
+static void collections_answered(struct worker *worker, const struct reply_value *value) {
     ((struct collector *)worker)->has_given_up = value == NULL;
-    if (value != NULL && line_is_error(value, "QUOTA")) {
+    if (value != NULL && reply_has_error(value, "QUOTA")) {
         cover("writes to collections refused at the quota");
     } else {
         journal_record(value);

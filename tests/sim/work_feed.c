@@ -8,7 +8,10 @@
 #include "base/assert.h"
 #include "tests/sim/worker.h"
 
-enum { EVENTS_MAX = 60000, MOVES_ON = 80 /* A reader changes nodes once in this many events. */ };
+enum {
+    EVENTS_MAX = 60000,
+    EVENTS_PER_RECONNECT = 80 /* A reader changes nodes once in this many events. */
+};
 
 struct expected {
     bool is_delete;
@@ -35,11 +38,11 @@ static void writer_init(struct worker *worker, unsigned number) {
 static void writer_act(struct worker *worker) {
     struct feed_writer *writer = (struct feed_writer *)worker;
     if (worker->session[0] == '\0') {
-        worker_ask(worker, "ONCE OPEN");
+        worker_send(worker, "ONCE OPEN");
         return;
     }
     if (n_expected == EVENTS_MAX) {
-        worker_ask(worker, "PING");
+        worker_send(worker, "PING");
         return;
     }
     ASSERT(expected != NULL);
@@ -48,14 +51,14 @@ static void writer_act(struct worker *worker) {
     const struct expected *before = n_expected > 1 ? &expected[n_expected - 2] : NULL;
     if (before != NULL && !before->is_delete && !before->is_uncertain && kernel_random(4) == 0) {
         *event = (struct expected){.is_delete = true, .key = before->key};
-        worker_ask_once(worker, "DEL s-%u", event->key);
+        worker_send_idempotent(worker, "DEL s-%u", event->key);
     } else {
         *event = (struct expected){.key = writer->next_key++};
-        worker_ask_once(worker, "SET s-%u x", event->key);
+        worker_send_idempotent(worker, "SET s-%u x", event->key);
     }
 }
 
-static void writer_reply(struct worker *worker, unsigned at, const struct line_value *value) {
+static void writer_reply(struct worker *worker, unsigned at, const struct reply_value *value) {
     (void)at;
     if (value->kind == LINE_BULK) {
         snprintf(worker->session, sizeof worker->session, "%.*s", (int)value->text.size,
@@ -66,12 +69,12 @@ static void writer_reply(struct worker *worker, unsigned at, const struct line_v
     }
 }
 
-static void writer_answered(struct worker *worker, const struct line_value *value) {
+static void writer_answered(struct worker *worker, const struct reply_value *value) {
     if (value == NULL) {
         expected[n_expected - 1].is_uncertain = true;
-    } else if (line_is_error(value, "QUOTA")) {
+    } else if (reply_has_error(value, "QUOTA")) {
         n_expected--; /* This reply is final, so the write will never be applied. */
-        worker->n_since++;
+        worker->n_recent_ops++;
     } else if (value->kind == LINE_ERROR) {
         worker_fail(worker, "unexpected error", value);
     }
@@ -104,9 +107,9 @@ static void reader_act(struct worker *worker) {
     }
     reader->watching = true;
     if (reader->has_complete) {
-        worker_ask(worker, "WATCHKEYS s- FROM %llu", (unsigned long long)reader->complete);
+        worker_send(worker, "WATCHKEYS s- FROM %llu", (unsigned long long)reader->complete);
     } else {
-        worker_ask(worker, "WATCHKEYS s-");
+        worker_send(worker, "WATCHKEYS s-");
     }
 }
 
@@ -119,20 +122,20 @@ static void lose_position(struct feed_reader *reader) {
     cover("watches that were told of a gap");
 }
 
-static void begin_watch(struct feed_reader *reader, const struct line_value *value) {
+static void begin_watch(struct feed_reader *reader, const struct reply_value *value) {
     if (value->kind == LINE_ERROR) {
         reader->watching = false;
-        if (line_is_error(value, "GONE")) {
+        if (reply_has_error(value, "GONE")) {
             if (kernel_random(2) == 0) {
                 lose_position(reader); /* Otherwise, try the history of another node. */
             }
         } else if (!worker_is_refusal(value)) {
             worker_fail(&reader->worker, "WATCHKEYS", value);
         }
-        worker_move_on(&reader->worker);
+        worker_switch_node(&reader->worker);
         return;
     }
-    if (value->kind != LINE_ARRAY || !line_is(value + 1, "watchkeys")) {
+    if (value->kind != LINE_ARRAY || !reply_equals(value + 1, "watchkeys")) {
         worker_fail(&reader->worker, "WATCHKEYS", value);
     }
     uint64_t index = (uint64_t)value[3].integer;
@@ -145,12 +148,12 @@ static void begin_watch(struct feed_reader *reader, const struct line_value *val
     reader->complete = index;
 }
 
-static bool is_event(const struct expected *event, const struct line_value *kind, uint32_t key) {
-    return event->key == key && line_is(kind, event->is_delete ? "del" : "set");
+static bool is_event(const struct expected *event, const struct reply_value *kind, uint32_t key) {
+    return event->key == key && reply_equals(kind, event->is_delete ? "del" : "set");
 }
 
-static void check_event(struct feed_reader *reader, const struct line_value *kind,
-                        const struct line_value *name) {
+static void check_event(struct feed_reader *reader, const struct reply_value *kind,
+                        const struct reply_value *name) {
     uint32_t key = (uint32_t)strtoul((const char *)name->text.data + 2, NULL, 10);
     uint64_t at = reader->next;
     /* At a known position, only events with an unknown outcome may be skipped. Otherwise any later
@@ -169,22 +172,22 @@ static void check_event(struct feed_reader *reader, const struct line_value *kin
     }
     reader->has_position = true;
     reader->next = at + 1;
-    reader->worker.n_since++;
+    reader->worker.n_recent_ops++;
     cover("events of a watch checked");
 }
 
-static void reader_pushed(struct worker *worker, const struct line_value *value) {
+static void reader_pushed(struct worker *worker, const struct reply_value *value) {
     struct feed_reader *reader = (struct feed_reader *)worker;
-    if (line_is_error(value, "GONE")) {
+    if (reply_has_error(value, "GONE")) {
         reader->watching = false;
-        worker_move_on(worker); /* Resume from the last complete index. */
+        worker_switch_node(worker); /* Resume from the last complete index. */
         return;
     }
-    if (value->kind != LINE_ARRAY || value->integer != 4 || !line_is(value + 1, "event")) {
+    if (value->kind != LINE_ARRAY || value->integer != 4 || !reply_equals(value + 1, "event")) {
         worker_fail(worker, "a watch", value);
     }
     uint64_t index = (uint64_t)value[2].integer;
-    bool is_progress = line_is(value + 3, "progress");
+    bool is_progress = reply_equals(value + 3, "progress");
     if (index < reader->complete || (index == reader->complete && !is_progress) ||
         (index < reader->partial && !is_progress)) {
         worker_fail(worker, "an event of an earlier index", value + 2);
@@ -214,12 +217,12 @@ static void reader_pushed(struct worker *worker, const struct line_value *value)
     }
     reader->n_seen = reader->n_received;
     check_event(reader, value + 3, value + 4);
-    if (kernel_random(MOVES_ON) == 0) {
-        worker_move_on(worker);
+    if (kernel_random(EVENTS_PER_RECONNECT) == 0) {
+        worker_switch_node(worker);
     }
 }
 
-static void reader_reply(struct worker *worker, unsigned at, const struct line_value *value) {
+static void reader_reply(struct worker *worker, unsigned at, const struct reply_value *value) {
     (void)at;
     begin_watch((struct feed_reader *)worker, value);
 }

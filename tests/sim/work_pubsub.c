@@ -33,36 +33,36 @@ static bool uses_once(const struct publisher *publisher) {
 static void publisher_act(struct worker *worker) {
     struct publisher *publisher = (struct publisher *)worker;
     if (publisher->n_sent + PIPELINE_MAX > MESSAGES_MAX) {
-        worker_ask(worker, "PING");
+        worker_send(worker, "PING");
     } else if (!uses_once(publisher)) {
         for (uint64_t left = 1 + kernel_random(PIPELINE_MAX); left > 0; left--) {
-            worker_ask(worker, "PUBLISH c1 %u", publisher->n_sent++);
+            worker_send(worker, "PUBLISH c1 %u", publisher->n_sent++);
         }
     } else if (worker->session[0] == '\0') {
-        worker_ask(worker, "ONCE OPEN");
+        worker_send(worker, "ONCE OPEN");
     } else {
-        worker_ask_once(worker, "PUBLISH c0 %u", publisher->n_sent++);
+        worker_send_idempotent(worker, "PUBLISH c0 %u", publisher->n_sent++);
     }
 }
 
-static void publisher_answered(struct worker *worker, const struct line_value *value) {
+static void publisher_answered(struct worker *worker, const struct reply_value *value) {
     struct publisher *publisher = (struct publisher *)worker;
     enum outcome outcome = REFUSED;
-    if (value == NULL || line_is_error(value, "UNCERTAIN")) {
+    if (value == NULL || reply_has_error(value, "UNCERTAIN")) {
         outcome = UNKNOWN;
     } else if (value->kind == LINE_INTEGER) {
         outcome = ACKNOWLEDGED;
-    } else if (line_is_error(value, "ERR 'publish' needs feature level")) {
+    } else if (reply_has_error(value, "ERR 'publish' needs feature level")) {
         /* Another node may have accepted an earlier attempt. */
         outcome = uses_once(publisher) ? UNKNOWN : REFUSED;
-        worker->n_since++;
+        worker->n_recent_ops++;
     } else if (!worker_is_refusal(value)) {
         worker_fail(worker, "PUBLISH", value);
     }
     publisher->outcomes[publisher->n_decided++] = (uint8_t)outcome;
 }
 
-static void publisher_reply(struct worker *worker, unsigned at, const struct line_value *value) {
+static void publisher_reply(struct worker *worker, unsigned at, const struct reply_value *value) {
     const struct publisher *publisher = (const struct publisher *)worker;
     (void)at;
     if (publisher->n_decided < publisher->n_sent) {
@@ -147,25 +147,25 @@ static void subscriber_act(struct worker *worker) {
     if (!subscriber->is_subscribed) {
         subscriber->is_subscribed = true;
         subscriber->connection++;
-        worker_ask(worker, "PSUBSCRIBE c?");
+        worker_send(worker, "PSUBSCRIBE c?");
     }
 }
 
-static void subscriber_reply(struct worker *worker, unsigned at, const struct line_value *value) {
+static void subscriber_reply(struct worker *worker, unsigned at, const struct reply_value *value) {
     (void)at;
     if (worker_is_refusal(value)) {
-        worker_move_on(worker);
-    } else if (value->kind != LINE_ARRAY || !line_is(value + 1, "psubscribe")) {
+        worker_switch_node(worker);
+    } else if (value->kind != LINE_ARRAY || !reply_equals(value + 1, "psubscribe")) {
         worker_fail(worker, "PSUBSCRIBE", value);
     }
 }
 
-static void subscriber_pushed(struct worker *worker, const struct line_value *value) {
+static void subscriber_pushed(struct worker *worker, const struct reply_value *value) {
     struct subscriber *subscriber = (struct subscriber *)worker;
-    if (value->kind != LINE_ARRAY || value->integer != 4 || !line_is(value + 1, "pmessage")) {
+    if (value->kind != LINE_ARRAY || value->integer != 4 || !reply_equals(value + 1, "pmessage")) {
         worker_fail(worker, "a subscription", value);
     }
-    const struct publisher *publisher = publishers[line_is(value + 3, "c1")];
+    const struct publisher *publisher = publishers[reply_equals(value + 3, "c1")];
     struct inbox *inbox = &subscriber->inboxes[publisher->number];
     uint32_t message = (uint32_t)strtoul((const char *)value[4].text.data, NULL, 10);
     if (message >= publisher->n_sent || inbox->is_seen[message]) {
@@ -175,7 +175,7 @@ static void subscriber_pushed(struct worker *worker, const struct line_value *va
     inbox->deliveries[inbox->n_delivered++] = (struct delivery){message, subscriber->connection};
     check_inbox(inbox, publisher);
     if (kernel_random(MESSAGES_PER_CONNECTION) == 0) {
-        worker_move_on(worker);
+        worker_switch_node(worker);
     }
 }
 

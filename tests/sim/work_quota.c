@@ -64,56 +64,56 @@ static void write_something(struct quota *quota) {
     if (kernel_random(5) == 0) {
         quota->appends = false;
         quota->size = -1;
-        worker_ask_once(&quota->worker, "DEL %s", name_of(quota->key));
+        worker_send_idempotent(&quota->worker, "DEL %s", name_of(quota->key));
         return;
     }
     int64_t before = quota->sizes[quota->key] > 0 ? quota->sizes[quota->key] : 0;
     quota->size = (int64_t)size + (quota->appends ? before : 0);
-    worker_ask_once(&quota->worker, "%s %s %s", quota->appends ? "APPEND" : "SET",
-                    name_of(quota->key), value);
+    worker_send_idempotent(&quota->worker, "%s %s %s", quota->appends ? "APPEND" : "SET",
+                           name_of(quota->key), value);
 }
 
 static void quota_act(struct worker *worker) {
     struct quota *quota = (struct quota *)worker;
     switch (quota->stage) {
     case QUOTA_CREATE:
-        worker_ask(worker, "PROJECT CREATE %s QUOTA %d", worker->project, QUOTA);
+        worker_send(worker, "PROJECT CREATE %s QUOTA %d", worker->project, QUOTA);
         return;
     case QUOTA_SESSION:
-        worker_ask(worker, "ONCE OPEN");
+        worker_send(worker, "ONCE OPEN");
         return;
     case QUOTA_WORK:
         if (kernel_random(4) == 0) {
-            worker_ask(worker, "PROJECT INFO");
+            worker_send(worker, "PROJECT INFO");
         } else {
             write_something(quota);
         }
         return;
     case QUOTA_DELETE:
-        worker_ask(worker, "PROJECT DELETE %s", worker->project);
+        worker_send(worker, "PROJECT DELETE %s", worker->project);
         return;
     }
 }
 
-static void check_info(const struct quota *quota, const struct line_value *value) {
+static void check_info(const struct quota *quota, const struct reply_value *value) {
     int64_t keys = 0;
     for (unsigned i = 0; i < QUOTA_KEYS; i++) {
         keys += quota->sizes[i] >= 0 ? 1 : 0;
     }
-    if (value->kind != LINE_ARRAY || line_field(value, "keys") != keys ||
-        line_field(value, "used_bytes") != used_with(quota, QUOTA_KEYS, 0) ||
-        line_field(value, "quota_bytes") != QUOTA) {
+    if (value->kind != LINE_ARRAY || reply_find_field(value, "keys") != keys ||
+        reply_find_field(value, "used_bytes") != used_with(quota, QUOTA_KEYS, 0) ||
+        reply_find_field(value, "quota_bytes") != QUOTA) {
         sim_fail("WORKLOAD %s: PROJECT INFO says %lld keys, %lld bytes, quota %lld; there are %lld "
                  "keys, %lld bytes, quota %d",
-                 quota->worker.project, (long long)line_field(value, "keys"),
-                 (long long)line_field(value, "used_bytes"),
-                 (long long)line_field(value, "quota_bytes"), (long long)keys,
+                 quota->worker.project, (long long)reply_find_field(value, "keys"),
+                 (long long)reply_find_field(value, "used_bytes"),
+                 (long long)reply_find_field(value, "quota_bytes"), (long long)keys,
                  (long long)used_with(quota, QUOTA_KEYS, 0), QUOTA);
     }
     cover("used bytes of a project checked");
 }
 
-static void quota_reply(struct worker *worker, unsigned at, const struct line_value *value) {
+static void quota_reply(struct worker *worker, unsigned at, const struct reply_value *value) {
     struct quota *quota = (struct quota *)worker;
     (void)at;
     if (value->kind == LINE_ERROR && !worker_is_refusal(value)) {
@@ -148,14 +148,14 @@ static void quota_reply(struct worker *worker, unsigned at, const struct line_va
     }
 }
 
-static void quota_answered(struct worker *worker, const struct line_value *value) {
+static void quota_answered(struct worker *worker, const struct reply_value *value) {
     struct quota *quota = (struct quota *)worker;
     if (value == NULL) {
         next_project(quota);
         return;
     }
     int64_t before = quota->sizes[quota->key];
-    if (line_is_error(value, "QUOTA")) {
+    if (reply_has_error(value, "QUOTA")) {
         if (quota->size < 0 || used_with(quota, quota->key, quota->size) <= QUOTA) {
             worker_fail(worker, "refused although it is within the quota", value);
         }

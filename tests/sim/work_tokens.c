@@ -7,7 +7,7 @@
 
 #include "tests/sim/projects.h"
 
-enum { PIPELINE = 4, TOKEN_KEYS = 3, TURNS_PER_NODE = 40, SECRET_AT = 30 };
+enum { PIPELINE = 4, TOKEN_KEYS = 3, TURNS_PER_NODE = 40, SECRET_OFFSET = 30 };
 
 enum asked {
     ASKED_AUTH,
@@ -24,7 +24,7 @@ struct holder {
     struct worker worker;
     struct project_token *now; /* the connection's current token, or NULL */
     /* Tokens that the connection has authenticated with. */
-    struct project_token *shown[PROJECT_PLACES];
+    struct project_token *shown[LIVE_PROJECTS_MAX];
     struct project_token *wanted; /* the token that the pending AUTH or PROJECT USE selects */
     enum asked asked[1 + 3 * PIPELINE];
     unsigned n_asked;
@@ -47,18 +47,18 @@ static void ask(struct holder *holder, enum asked asked, const char *format, ...
     __attribute__((format(printf, 3, 4)));
 
 static void ask(struct holder *holder, enum asked asked, const char *format, ...) {
-    char command[2 * PROJECT_TOKEN_TEXT];
+    char command[2 * PROJECT_TOKEN_TEXT_SIZE];
     va_list arguments;
     va_start(arguments, format);
     vsnprintf(command, sizeof command, format, arguments);
     va_end(arguments);
     holder->asked[holder->n_asked++] = asked;
-    worker_ask(&holder->worker, "%s", command);
+    worker_send(&holder->worker, "%s", command);
 }
 
 /* Returns false if no token is available. */
 static bool change_token(struct holder *holder) {
-    struct project_token *back = holder->shown[kernel_random(PROJECT_PLACES)];
+    struct project_token *back = holder->shown[kernel_random(LIVE_PROJECTS_MAX)];
     if (back != NULL && kernel_random(3) == 0) {
         holder->wanted = back;
         ask(holder, ASKED_USE, "PROJECT USE %s", back->project);
@@ -68,11 +68,11 @@ static bool change_token(struct holder *holder) {
     if (holder->wanted == NULL) {
         return false;
     }
-    char text[PROJECT_TOKEN_TEXT];
+    char text[PROJECT_TOKEN_TEXT_SIZE];
     bool is_wrong = kernel_random(10) == 0;
     snprintf(text, sizeof text, "%s", holder->wanted->text);
     if (is_wrong) {
-        text[SECRET_AT] = text[SECRET_AT] == 'x' ? 'y' : 'x';
+        text[SECRET_OFFSET] = text[SECRET_OFFSET] == 'x' ? 'y' : 'x';
     }
     ask(holder, is_wrong ? ASKED_WRONG_AUTH : ASKED_AUTH, "AUTH %s %s", holder->wanted->project,
         text);
@@ -81,7 +81,7 @@ static bool change_token(struct holder *holder) {
 
 /* The value records its project, and whether its token may write. */
 static void set_key(struct holder *holder, enum asked asked, unsigned key) {
-    ask(holder, asked, "SET k%u %llu%c", key, (unsigned long long)holder->now->life,
+    ask(holder, asked, "SET k%u %llu%c", key, (unsigned long long)holder->now->incarnation,
         holder->now->facts.reads_only ? 'r' : 'w');
 }
 
@@ -104,7 +104,7 @@ static void work(struct holder *holder, bool only_reads) {
 static void holder_act(struct worker *worker) {
     struct holder *holder = (struct holder *)worker;
     if (kernel_random(TURNS_PER_NODE) == 0) {
-        worker_move_on(worker);
+        worker_switch_node(worker);
         return;
     }
     holder->called = kernel_now();
@@ -119,23 +119,24 @@ static void holder_act(struct worker *worker) {
 /* ---- replies ---- */
 
 static void check_token_use(const struct holder *holder, const struct token *token, bool writes,
-                            enum token_answer answer, const struct line_value *value) {
+                            enum token_answer answer, const struct reply_value *value) {
     const struct token_use use = {
         .writes = writes, .called = holder->called, .returned = kernel_now(), .answer = answer};
-    projects_judge(&holder->worker, token, &use, value);
+    projects_check_token_use(&holder->worker, token, &use, value);
     if (answer == TOKEN_SERVED) {
         cover("commands served by a token");
     } else if (answer == TOKEN_NOPERM) {
         cover("writes by tokens that only read refused");
     } else if (holder->called > token->ended) {
         cover("tokens that were ended refused");
-    } else if (token->ends_from == TOKEN_NEVER) {
+    } else if (token->revoke_sent_ns == TOKEN_NEVER) {
         cover("tokens that expired refused");
     }
 }
 
-static void changed(struct holder *holder, enum asked asked, const struct line_value *value) {
-    bool is_wrong = line_is_error(value, "WRONGPASS");
+static void on_token_switch_reply(struct holder *holder, enum asked asked,
+                                  const struct reply_value *value) {
+    bool is_wrong = reply_has_error(value, "WRONGPASS");
     if (value->kind == LINE_ERROR && !is_wrong) {
         worker_fail(&holder->worker, "unexpected error", value);
     }
@@ -156,25 +157,27 @@ static void changed(struct holder *holder, enum asked asked, const struct line_v
     }
 }
 
-static void check_value(const struct holder *holder, const struct line_value *value) {
+static void check_value(const struct holder *holder, const struct reply_value *value) {
     char expected[32];
-    snprintf(expected, sizeof expected, "%lluw", (unsigned long long)holder->now->life);
-    if (value->kind != LINE_NIL && !line_is(value, expected)) {
+    snprintf(expected, sizeof expected, "%lluw", (unsigned long long)holder->now->incarnation);
+    if (value->kind != LINE_NIL && !reply_equals(value, expected)) {
         worker_fail(&holder->worker, "a value of an earlier project, or of a token that only reads",
                     value);
     }
 }
 
-static void worked(struct holder *holder, enum asked asked, const struct line_value *value) {
-    bool is_refused = line_is_error(value, "NOAUTH");
+static void on_data_reply(struct holder *holder, enum asked asked,
+                          const struct reply_value *value) {
+    bool is_refused = reply_has_error(value, "NOAUTH");
     if (holder->now == NULL) {
         if (!is_refused) {
             worker_fail(&holder->worker, "served without a token", value);
         }
         return;
     }
-    bool is_noperm = line_is_error(value, "NOPERM");
-    if (value->kind == LINE_ERROR && !is_refused && !is_noperm && !line_is_error(value, "QUOTA")) {
+    bool is_noperm = reply_has_error(value, "NOPERM");
+    if (value->kind == LINE_ERROR && !is_refused && !is_noperm &&
+        !reply_has_error(value, "QUOTA")) {
         worker_fail(&holder->worker, "unexpected error", value);
     }
     enum token_answer answer = is_refused ? TOKEN_REFUSED : is_noperm ? TOKEN_NOPERM : TOKEN_SERVED;
@@ -184,17 +187,17 @@ static void worked(struct holder *holder, enum asked asked, const struct line_va
     }
 }
 
-static void holder_reply(struct worker *worker, unsigned at, const struct line_value *value) {
+static void holder_reply(struct worker *worker, unsigned at, const struct reply_value *value) {
     struct holder *holder = (struct holder *)worker;
     enum asked asked = holder->asked[at];
-    if (worker_is_refusal(value) || line_is_error(value, "EXECABORT")) {
+    if (worker_is_refusal(value) || reply_has_error(value, "EXECABORT")) {
         return;
     }
     switch (asked) {
     case ASKED_AUTH:
     case ASKED_WRONG_AUTH:
     case ASKED_USE:
-        changed(holder, asked, value);
+        on_token_switch_reply(holder, asked, value);
         return;
     case ASKED_TO_QUEUE:
         if (value->kind == LINE_ERROR) {
@@ -205,7 +208,7 @@ static void holder_reply(struct worker *worker, unsigned at, const struct line_v
     case ASKED_SET:
     case ASKED_DEL:
     case ASKED_EXEC:
-        worked(holder, asked, value);
+        on_data_reply(holder, asked, value);
         return;
     }
 }

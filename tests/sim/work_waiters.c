@@ -16,7 +16,7 @@ static struct job_queue {
     bool is_ready;
     struct buffer jobs; /* the flags of each job */
     uint64_t n_missing; /* added but not delivered */
-    uint64_t n_excused;
+    uint64_t n_possibly_lost;
 } queues[QUEUES];
 
 struct participant {
@@ -38,13 +38,13 @@ static void mark(struct job_queue *queue, size_t job, uint8_t flag) {
 /* Returns false after sending a command that prepares the worker or passes the time. */
 static bool prepare(struct worker *worker, bool has_work) {
     if (!has_work || worker->session[0] == '\0') {
-        worker_ask(worker, has_work ? "ONCE OPEN" : "DBSIZE");
+        worker_send(worker, has_work ? "ONCE OPEN" : "DBSIZE");
         return false;
     }
     return true;
 }
 
-static void prepared(struct worker *worker, unsigned at, const struct line_value *value) {
+static void prepared(struct worker *worker, unsigned at, const struct reply_value *value) {
     (void)at;
     if (value->kind == LINE_BULK) {
         slice_to_text(value->text, worker->session, sizeof worker->session);
@@ -73,24 +73,24 @@ static void producer_act(struct worker *worker) {
     struct job_queue *queue = queue_of(worker);
     unsigned key = ((struct participant *)worker)->key;
     if (!prepare(worker, upgrades_have_collections() &&
-                             queue->n_missing < queue->n_excused + BACKLOG_MAX)) {
+                             queue->n_missing < queue->n_possibly_lost + BACKLOG_MAX)) {
         return;
     }
     if (queue->type == STREAM && !queue->is_ready) {
-        worker_ask_once(worker, "XGROUP CREATE q%u g 0 MKSTREAM", key);
+        worker_send_idempotent(worker, "XGROUP CREATE q%u g 0 MKSTREAM", key);
         return;
     }
-    worker_ask_once(worker, "%s q%u%s %zu", words[queue->type][0], key, words[queue->type][1],
-                    queue->jobs.size);
+    worker_send_idempotent(worker, "%s q%u%s %zu", words[queue->type][0], key,
+                           words[queue->type][1], queue->jobs.size);
     buffer_put_u8(&queue->jobs, 0);
 }
 
-static void producer_answered(struct worker *worker, const struct line_value *value) {
+static void producer_answered(struct worker *worker, const struct reply_value *value) {
     struct job_queue *queue = queue_of(worker);
-    if (value == NULL || line_is_error(value, "QUOTA")) {
+    if (value == NULL || reply_has_error(value, "QUOTA")) {
         return;
     }
-    if (value->kind == LINE_ERROR && !line_is_error(value, "BUSYGROUP")) {
+    if (value->kind == LINE_ERROR && !reply_has_error(value, "BUSYGROUP")) {
         worker_fail(worker, "cannot add a job", value);
     }
     queue->is_ready = true;
@@ -128,20 +128,20 @@ static void consumer_act(struct worker *worker) {
                  consumer->key, timeout_ms / 1e3);
     }
     consumer->is_popping = consumer->key != 0;
-    (consumer->is_popping ? worker_ask : worker_ask_once)(worker, "%s", text);
+    (consumer->is_popping ? worker_send : worker_send_idempotent)(worker, "%s", text);
 }
 
-static void consumer_answered(struct worker *worker, const struct line_value *value) {
+static void consumer_answered(struct worker *worker, const struct reply_value *value) {
     struct job_queue *queue = queue_of(worker);
     uint64_t job;
-    if (value == NULL || line_is_error(value, "UNCERTAIN")) {
-        queue->n_excused++;
+    if (value == NULL || reply_has_error(value, "UNCERTAIN")) {
+        queue->n_possibly_lost++;
         return;
     }
     if (value->kind == LINE_NIL || worker_is_refusal(value)) {
         return;
     }
-    const struct line_value *item =
+    const struct reply_value *item =
         value->next - (queue->type == SORTED_SET && value->kind == LINE_ARRAY ? 2 : 1);
     if (!number_parse_range(item->text, 0, UINT32_MAX, &job) || job >= queue->jobs.size) {
         worker_fail(worker, "the reply is not a job", item);
@@ -153,7 +153,7 @@ static void consumer_answered(struct worker *worker, const struct line_value *va
     cover("jobs delivered to waiters");
 }
 
-static void consumer_reply(struct worker *worker, unsigned at, const struct line_value *value) {
+static void consumer_reply(struct worker *worker, unsigned at, const struct reply_value *value) {
     struct participant *consumer = (struct participant *)worker;
     if (consumer->is_popping) {
         consumer->is_popping = false;
@@ -165,7 +165,7 @@ static void consumer_reply(struct worker *worker, unsigned at, const struct line
 
 static void consumer_down(struct worker *worker) {
     struct participant *consumer = (struct participant *)worker;
-    queue_of(worker)->n_excused += consumer->is_popping;
+    queue_of(worker)->n_possibly_lost += consumer->is_popping;
     consumer->is_popping = false;
 }
 
@@ -173,12 +173,12 @@ static void consumer_down(struct worker *worker) {
 static bool consumer_is_done(struct worker *worker) {
     static uint64_t deadline_ns;
     const struct job_queue *queue = queue_of(worker);
-    bool is_done = queue->n_missing <= queue->n_excused;
+    bool is_done = queue->n_missing <= queue->n_possibly_lost;
     deadline_ns = deadline_ns != 0 ? deadline_ns : kernel_now() + 30 * SIM_S;
     if (!is_done && kernel_now() > deadline_ns) {
         sim_fail("WAITERS q%u lost %llu jobs, and only %llu outcomes are unknown",
                  ((struct participant *)worker)->key, (unsigned long long)queue->n_missing,
-                 (unsigned long long)queue->n_excused);
+                 (unsigned long long)queue->n_possibly_lost);
     }
     return is_done;
 }

@@ -22,27 +22,27 @@ static bool is_in_flight(const struct worker *worker) {
     return worker->n_answered < worker->n_asked;
 }
 
-void worker_fail(const struct worker *worker, const char *what, const struct line_value *value) {
+void worker_fail(const struct worker *worker, const char *what, const struct reply_value *value) {
     int size = value == NULL ? 0 : (int)value->text.size;
     sim_fail("WORKLOAD %s: %s: %.*s (%lld)", worker->project, what, size < 200 ? size : 200,
              value == NULL ? "" : (const char *)value->text.data,
              value == NULL ? 0LL : (long long)value->integer);
 }
 
-bool worker_is_refusal(const struct line_value *value) {
+bool worker_is_refusal(const struct reply_value *value) {
     static const char *const prefixes[] = {"NOLEADER", "BUSY ", "NOSPACE", "STALE", "UNCERTAIN"};
     for (unsigned i = 0; i < sizeof prefixes / sizeof prefixes[0]; i++) {
-        if (line_is_error(value, prefixes[i])) {
+        if (reply_has_error(value, prefixes[i])) {
             return true;
         }
     }
-    return line_needs_level(value);
+    return reply_needs_feature_level(value);
 }
 
 /* ---- sending ---- */
 
-void worker_ask(struct worker *worker, const char *format, ...) {
-    char text[WORKER_COMMAND + 100];
+void worker_send(struct worker *worker, const char *format, ...) {
+    char text[WORKER_COMMAND_SIZE + 100];
     va_list arguments;
     va_start(arguments, format);
     int size = vsnprintf(text, sizeof text, format, arguments);
@@ -54,30 +54,32 @@ void worker_ask(struct worker *worker, const char *format, ...) {
 
 static void send_idempotent(struct worker *worker) {
     worker->must_send_again = false;
-    worker_ask(worker, "ONCE %s %llu DONE %llu %s", worker->session,
-               (unsigned long long)worker->number, (unsigned long long)worker->number,
-               worker->numbered);
+    worker_send(worker, "ONCE %s %llu DONE %llu %s", worker->session,
+                (unsigned long long)worker->number, (unsigned long long)worker->number,
+                worker->idempotent_command);
 }
 
-void worker_ask_once(struct worker *worker, const char *format, ...) {
+void worker_send_idempotent(struct worker *worker, const char *format, ...) {
     va_list arguments;
     va_start(arguments, format);
-    int size = vsnprintf(worker->numbered, sizeof worker->numbered, format, arguments);
+    int size =
+        vsnprintf(worker->idempotent_command, sizeof worker->idempotent_command, format, arguments);
     va_end(arguments);
-    ASSERT(size > 0 && (size_t)size < sizeof worker->numbered && worker->session[0] != '\0');
+    ASSERT(size > 0 && (size_t)size < sizeof worker->idempotent_command &&
+           worker->session[0] != '\0');
     worker->number++;
     send_idempotent(worker);
 }
 
 /* ---- replies ---- */
 
-static void idempotent_answered(struct worker *worker, const struct line_value *value) {
+static void idempotent_answered(struct worker *worker, const struct reply_value *value) {
     if (worker_is_refusal(value)) {
         worker->must_send_again = true;
         return;
     }
-    worker->numbered[0] = '\0';
-    if (line_is_error(value, "NOSESSION")) {
+    worker->idempotent_command[0] = '\0';
+    if (reply_has_error(value, "NOSESSION")) {
         cover("workload sessions lost");
         worker->session[0] = '\0';
         worker->kind->answered(worker, NULL);
@@ -86,9 +88,9 @@ static void idempotent_answered(struct worker *worker, const struct line_value *
     }
 }
 
-static void login_answered(struct worker *worker, const struct line_value *value) {
+static void login_answered(struct worker *worker, const struct reply_value *value) {
     bool creates = cluster_options()->auth;
-    if (value->kind != LINE_ERROR || (creates && line_is_error(value, "ERR project"))) {
+    if (value->kind != LINE_ERROR || (creates && reply_has_error(value, "ERR project"))) {
         return; /* it may exist already */
     }
     if (!creates || !worker_is_refusal(value)) {
@@ -97,9 +99,9 @@ static void login_answered(struct worker *worker, const struct line_value *value
     worker->bound = false;
 }
 
-static void on_reply(void *data, const struct line_value *value) {
+static void on_reply(void *data, const struct reply_value *value) {
     struct worker *worker = data;
-    worker->heard_at = kernel_now();
+    worker->last_reply_ns = kernel_now();
     if (!is_in_flight(worker)) {
         if (worker->kind->pushed == NULL) {
             worker_fail(worker, "a reply that it did not ask for", value);
@@ -109,13 +111,13 @@ static void on_reply(void *data, const struct line_value *value) {
     }
     unsigned at = worker->n_answered++;
     n_operations++;
-    worker->n_since += value->kind != LINE_ERROR ? 1 : 0;
-    if (at < worker->n_hidden) {
+    worker->n_recent_ops += value->kind != LINE_ERROR ? 1 : 0;
+    if (at < worker->n_setup_commands) {
         login_answered(worker, value);
-    } else if (worker->numbered[0] != '\0' && !is_in_flight(worker)) {
+    } else if (worker->idempotent_command[0] != '\0' && !is_in_flight(worker)) {
         idempotent_answered(worker, value);
     } else {
-        worker->kind->reply(worker, at - worker->n_hidden, value);
+        worker->kind->reply(worker, at - worker->n_setup_commands, value);
     }
     if (line_is_up(worker->line) && !is_in_flight(worker)) {
         schedule(worker, kernel_delay(options.think_ns));
@@ -126,11 +128,11 @@ static void on_reply(void *data, const struct line_value *value) {
 
 static void on_down(void *data) {
     struct worker *worker = data;
-    bool had_numbered = worker->numbered[0] != '\0';
+    bool had_numbered = worker->idempotent_command[0] != '\0';
     worker->epoch++;
     worker->n_asked = 0;
     worker->n_answered = 0;
-    worker->n_hidden = 0;
+    worker->n_setup_commands = 0;
     worker->bound = false;
     worker->must_send_again = had_numbered;
     if (worker->kind->down != NULL) {
@@ -139,7 +141,7 @@ static void on_down(void *data) {
     schedule(worker, kernel_delay(50 * SIM_MS));
 }
 
-void worker_move_on(struct worker *worker) {
+void worker_switch_node(struct worker *worker) {
     line_close(worker->line);
     on_down(worker);
 }
@@ -150,7 +152,7 @@ struct deadline {
     struct worker *worker;
     uint64_t ns;
     uint64_t epoch;
-    uint64_t heard_at;
+    uint64_t last_reply_ns;
 };
 
 static void on_deadline(void *data) {
@@ -161,7 +163,7 @@ static void on_deadline(void *data) {
     if (worker->epoch != deadline.epoch || !waits) {
         return;
     }
-    if (worker->heard_at != deadline.heard_at) {
+    if (worker->last_reply_ns != deadline.last_reply_ns) {
         start_timeout(worker, deadline.ns);
         return;
     }
@@ -171,14 +173,14 @@ static void on_deadline(void *data) {
 
 static void start_timeout(struct worker *worker, uint64_t ns) {
     struct deadline *deadline = sim_alloc(sizeof *deadline);
-    *deadline = (struct deadline){worker, ns, worker->epoch, worker->heard_at};
+    *deadline = (struct deadline){worker, ns, worker->epoch, worker->last_reply_ns};
     kernel_at(kernel_now() + ns, NULL, on_deadline, deadline);
 }
 
 static void begin_turn(struct worker *worker) {
     worker->n_asked = 0;
     worker->n_answered = 0;
-    worker->n_hidden = 0;
+    worker->n_setup_commands = 0;
 }
 
 static void on_up(void *data) {
@@ -190,20 +192,20 @@ static void on_up(void *data) {
 static void log_in(struct worker *worker) {
     worker->bound = true;
     if (!cluster_options()->auth) {
-        worker_ask(worker, "AUTH %s x", worker->project);
+        worker_send(worker, "AUTH %s x", worker->project);
     } else if (worker->kind->login != WORKER_BY_TOKENS) {
-        worker_ask(worker, "AUTH admin %s", CLUSTER_ADMIN_SECRET);
-        worker_ask(worker, "PROJECT USE %s", worker->project);
+        worker_send(worker, "AUTH admin %s", CLUSTER_ADMIN_SECRET);
+        worker_send(worker, "PROJECT USE %s", worker->project);
         if (worker->kind->login == WORKER_IN_PROJECT) {
-            worker_ask(worker, "PROJECT CREATE %s", worker->project);
+            worker_send(worker, "PROJECT CREATE %s", worker->project);
         }
     }
-    worker->n_hidden = worker->n_asked;
+    worker->n_setup_commands = worker->n_asked;
 }
 
 static void continue_work(void *data) {
     struct worker *worker = data;
-    worker->planned = false;
+    worker->is_step_scheduled = false;
     bool rests = stopped && !worker->must_send_again && !worker->listens;
     if (rests || is_in_flight(worker)) {
         return;
@@ -221,19 +223,19 @@ static void continue_work(void *data) {
         log_in(worker);
     }
     /* With authentication, wait until the project is known to exist. */
-    bool waits = cluster_options()->auth && worker->n_hidden > 0;
+    bool waits = cluster_options()->auth && worker->n_setup_commands > 0;
     if (worker->must_send_again && !waits) {
         cover("workload writes sent again");
         send_idempotent(worker);
     } else if (!waits) {
         worker->kind->act(worker);
     }
-    start_timeout(worker, worker->listens ? LISTEN_TIMEOUT_S * SIM_S : options.patience_ns);
+    start_timeout(worker, worker->listens ? LISTEN_TIMEOUT_S * SIM_S : options.reply_timeout_ns);
 }
 
 static void schedule(struct worker *worker, uint64_t after_ns) {
-    if (!worker->planned) {
-        worker->planned = true;
+    if (!worker->is_step_scheduled) {
+        worker->is_step_scheduled = true;
         kernel_at(kernel_now() + after_ns, NULL, continue_work, worker);
     }
 }
@@ -241,7 +243,8 @@ static void schedule(struct worker *worker, uint64_t after_ns) {
 /* ---- all workers ---- */
 
 static void add(const struct worker_kind *kind, unsigned n) {
-    static const struct line_events events = {.up = on_up, .reply = on_reply, .down = on_down};
+    static const struct connection_callbacks events = {
+        .up = on_up, .reply = on_reply, .down = on_down};
     for (unsigned i = 0; i < n; i++) {
         ASSERT(n_workers < WORKERS_MAX);
         struct worker *worker = sim_alloc(kind->size);
@@ -301,9 +304,9 @@ uint64_t workloads_progress(void) {
     uint64_t least = UINT64_MAX;
     for (unsigned i = 0; i < n_workers; i++) {
         if (!workers[i]->listens) {
-            least = workers[i]->n_since < least ? workers[i]->n_since : least;
+            least = workers[i]->n_recent_ops < least ? workers[i]->n_recent_ops : least;
         }
-        workers[i]->n_since = 0;
+        workers[i]->n_recent_ops = 0;
     }
     return least;
 }

@@ -20,8 +20,8 @@ struct workload_options {
     bool tokens;
     bool collections;
     bool waiters;
-    uint64_t think_ns;    /* mean pause between operations */
-    uint64_t patience_ns; /* reply timeout, after which a worker tries another node */
+    uint64_t think_ns;         /* mean pause between operations */
+    uint64_t reply_timeout_ns; /* reply timeout, after which a worker tries another node */
 };
 
 void workloads_start(const struct workload_options *options);

@@ -17,12 +17,13 @@ enum { CHECK_INTERVAL_MS = 60000, RETRY_MS = 600000 };
 
 /* Whether the archive continues the backup without a gap. A shard that is newer than the backup is
  * restored from its parent's entries. */
-static bool reaches_archive(const struct backup_manifest *backup,
-                            const struct archive_file *archived, const struct source_state *state) {
+static bool archive_continues_backup(const struct backup_manifest *backup,
+                                     const struct archive_file *archived,
+                                     const struct source_state *state) {
     for (unsigned i = 0; i < archived->n_shards; i++) {
         uint64_t index = i < backup->n_shards ? backup->shards[i].index : state->shards[i].split;
         bool is_omitted = i < backup->n_shards && !backup_has_shard(backup, i);
-        if (!is_omitted && index + 1 < archived->parts[i].since) {
+        if (!is_omitted && index + 1 < archived->parts[i].contiguous_from) {
             return false;
         }
     }
@@ -43,7 +44,7 @@ static enum error_code find(struct store *store, const char *cluster,
     if (code == ERROR_NONE && at > 0) {
         code = backups_read_manifest(store, backups.entries[at - 1].path, manifest, error);
     }
-    *found = code == ERROR_NONE && at > 0 && reaches_archive(manifest, archived, state);
+    *found = code == ERROR_NONE && at > 0 && archive_continues_backup(manifest, archived, state);
     backups_free(&backups);
     mem_free(manifest);
     return code;
@@ -57,7 +58,7 @@ static bool has_partial_base(struct cli *cli, struct store *store, const char *c
     struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
     bool found = backups_list(store, cluster, &backups, NULL) == ERROR_NONE &&
                  partial_is_current(cli, store, &backups, 0, manifest) &&
-                 reaches_archive(manifest, archived, state);
+                 archive_continues_backup(manifest, archived, state);
     backups_free(&backups);
     mem_free(manifest);
     return found;
@@ -70,7 +71,7 @@ static void exec_backup(const struct cli *cli, const char *location) {
     char *words[] = {(char *)"invoke-kv", (char *)"backup", (char *)location, NULL};
     settings_write_environment(&cli->settings);
     execv("/proc/self/exe", words);
-    _exit(EXIT_LOCAL);
+    _exit(EXIT_LOCAL_ERROR);
 }
 
 /* Converts a directory to a URL, because `backup DIR` would treat it as a single backup. */

@@ -11,8 +11,8 @@
 #include "os/clock.h"
 
 enum {
-    STATE_MS = 2000,         /* a slower node is treated as down */
-    READ_MS = 20000,         /* allows for disk reads and large values */
+    STATE_TIMEOUT_MS = 2000, /* a slower node is treated as down */
+    READ_TIMEOUT_MS = 20000, /* allows for disk reads and large values */
     STATE_MAX_AGE_MS = 5000, /* a node whose state is older is considered partitioned */
     PAUSE_MS = 2,
     NUMBER_SIZE = 24
@@ -43,7 +43,7 @@ static bool call(struct source *source, unsigned node, size_t argc, const ikv_by
 /* --- nodes ------------------------------------------------------------------------------------ */
 
 /* Returns the first node among the seeds, which is probably on this host. */
-static unsigned find_first(const struct source *source) {
+static unsigned find_first_seed_node(const struct source *source) {
     const char *seeds = source->cli->connection.seeds;
     const char *earliest = NULL;
     unsigned first = 0;
@@ -72,8 +72,9 @@ bool source_find_nodes(struct source *source) {
                      address->data);
             source->node_ids[i] = (uint64_t)nodes->elements[i].elements[0].integer;
         }
-        source->at = source->has_chosen ? source->at % source->n_nodes : find_first(source);
-        source->has_chosen = true;
+        source->at = source->has_preferred_node ? source->at % source->n_nodes
+                                                : find_first_seed_node(source);
+        source->has_preferred_node = true;
     } else {
         (void)record_failure(source, "cannot discover the cluster's nodes",
                              error != IKV_OK ? ikv_strerror(error)
@@ -86,7 +87,7 @@ bool source_find_nodes(struct source *source) {
 bool source_confirm_nodes(struct source *source, unsigned node) {
     const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("TOPOLOGY")};
     ikv_reply *reply;
-    if (!call(source, node, 2, words, STATE_MS, &reply)) {
+    if (!call(source, node, 2, words, STATE_TIMEOUT_MS, &reply)) {
         return false;
     }
     struct cluster_info cluster = {0};
@@ -141,7 +142,7 @@ static bool parse_state(const ikv_value *map, unsigned node, struct source_state
     cli_field_copy(map, "cluster", state->cluster, sizeof state->cluster);
     cli_field_copy(map, "cluster_id", id, sizeof id);
     state->writer = cli_field_number(map, "writer");
-    state->silence_ms = cli_field_number(map, "silence_ms");
+    state->report_age_ms = cli_field_number(map, "silence_ms");
     state->location = cli_field_number(map, "place");
     state->checks_reports = cli_field_number(map, "checks_reports") != 0;
     return sscanf(id, "%16" SCNx64, &state->cluster_id) == 1 && state->cluster_id != 0 &&
@@ -162,7 +163,7 @@ struct answer {
 struct round {
     pthread_mutex_t mutex;
     pthread_cond_t answered;
-    unsigned n_open;
+    unsigned n_unanswered;
     bool is_abandoned;
     unsigned n_good, n_taken;
     const struct source_state *ok[LIMIT_NODES]; /* in the order of their arrival */
@@ -170,7 +171,7 @@ struct round {
 };
 
 static void unlock_round(struct round *round) {
-    bool is_over = round->is_abandoned && round->n_open == 0;
+    bool is_over = round->is_abandoned && round->n_unanswered == 0;
     pthread_mutex_unlock(&round->mutex);
     if (is_over) {
         pthread_cond_destroy(&round->answered);
@@ -187,7 +188,7 @@ static void on_reply(void *data, ikv_reply *reply) {
         parse_state(ikv_reply_value(reply), answer->node, &answer->state)) {
         round->ok[round->n_good++] = &answer->state;
     }
-    round->n_open--;
+    round->n_unanswered--;
     pthread_cond_signal(&round->answered);
     unlock_round(round);
 }
@@ -201,9 +202,10 @@ static struct round *begin_round(const struct source *source, unsigned excluded_
     for (unsigned i = 0; i < source->n_nodes; i++) {
         round->answers[i].round = round;
         round->answers[i].node = i;
-        round->n_open += i != excluded_node &&
-                         ikv_node_command_async(source->cli->client, source->nodes[i], 3, words,
-                                                STATE_MS, on_reply, &round->answers[i]) == IKV_OK;
+        round->n_unanswered +=
+            i != excluded_node &&
+            ikv_node_command_async(source->cli->client, source->nodes[i], 3, words,
+                                   STATE_TIMEOUT_MS, on_reply, &round->answers[i]) == IKV_OK;
     }
     pthread_mutex_unlock(&round->mutex);
     return round;
@@ -212,7 +214,7 @@ static struct round *begin_round(const struct source *source, unsigned excluded_
 /* Waits for the next answer. Returns NULL if no more will come. */
 static const struct source_state *next_answer(struct round *round) {
     pthread_mutex_lock(&round->mutex);
-    while (round->n_taken == round->n_good && round->n_open > 0) {
+    while (round->n_taken == round->n_good && round->n_unanswered > 0) {
         pthread_cond_wait(&round->answered, &round->mutex);
     }
     const struct source_state *state =
@@ -232,7 +234,7 @@ static void abandon_round(struct round *round) {
 static bool query_first(struct source *source, struct source_state *state) {
     const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("ARCHIVE"), ikv_text("STATE")};
     ikv_reply *reply;
-    if (!call(source, source->at, 3, words, STATE_MS, &reply)) {
+    if (!call(source, source->at, 3, words, STATE_TIMEOUT_MS, &reply)) {
         return false;
     }
     bool ok = parse_state(ikv_reply_value(reply), source->at, state);
@@ -310,13 +312,13 @@ static bool is_better(const struct source_shard *a, const struct source_shard *b
                                   : rank != RANK_CURRENT && a->age_ms < b->age_ms;
 }
 
-static uint64_t next_of(const uint64_t *next, unsigned shard) {
+static uint64_t next_index_of(const uint64_t *next, unsigned shard) {
     return next != NULL ? next[shard] : UINT64_MAX;
 }
 
 static bool is_complete(const struct source_state *state, const uint64_t *next) {
     for (unsigned i = 0; i < state->n_shards; i++) {
-        if (rank_of(&state->shards[i], next_of(next, i)) != RANK_CURRENT) {
+        if (rank_of(&state->shards[i], next_index_of(next, i)) != RANK_CURRENT) {
             return false;
         }
     }
@@ -327,14 +329,14 @@ static void merge_better_sources(struct source_state *state, const struct source
                                  const uint64_t *next) {
     unsigned n = other->n_shards < state->n_shards ? other->n_shards : state->n_shards;
     for (unsigned i = 0; i < n && other->cluster_id == state->cluster_id; i++) {
-        if (is_better(&other->shards[i], &state->shards[i], next_of(next, i))) {
+        if (is_better(&other->shards[i], &state->shards[i], next_index_of(next, i))) {
             state->shards[i] = other->shards[i];
         }
     }
 }
 
-bool source_complete(struct source *source, const uint64_t *next, unsigned excluded_node,
-                     struct source_state *state) {
+bool source_fill_missing_shards(struct source *source, const uint64_t *next, unsigned excluded_node,
+                                struct source_state *state) {
     if (is_complete(state, next)) {
         return true;
     }
@@ -379,9 +381,10 @@ bool source_read(struct source *source, unsigned node, unsigned shard, uint64_t 
     snprintf(numbers[1], NUMBER_SIZE, "%" PRIu64, index);
     ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("ARCHIVE"), ikv_text("READ"),
                          ikv_text(numbers[0]), ikv_text(numbers[1])};
-    for (unsigned waited_ms = 0; waited_ms < READ_MS && !cli_interrupted; waited_ms += PAUSE_MS) {
+    for (unsigned waited_ms = 0; waited_ms < READ_TIMEOUT_MS && !cli_interrupted;
+         waited_ms += PAUSE_MS) {
         ikv_reply *reply;
-        if (!call(source, node, 5, words, READ_MS, &reply)) {
+        if (!call(source, node, 5, words, READ_TIMEOUT_MS, &reply)) {
             return false;
         }
         struct slice chunk = cli_slice(ikv_reply_value(reply));
@@ -408,14 +411,14 @@ static void on_report_reply(void *data, ikv_reply *reply) {
 }
 
 void source_send_report(struct source *source, const struct source_report *report) {
-    enum { NUMBERS = 4, FIXED = 3 + NUMBERS }; /* argument counts */
+    enum { NUMERIC_ARGS = 4, FIXED_ARGS = 3 + NUMERIC_ARGS }; /* argument counts */
     static const char *const command[] = {"CLUSTER", "ARCHIVE", "REPORT"};
-    char numbers[NUMBERS + LIMIT_SHARDS][NUMBER_SIZE];
-    ikv_bytes words[FIXED + LIMIT_SHARDS];
-    uint64_t head[NUMBERS] = {report->writer, report->age_ms, report->gaps, report->location};
-    for (unsigned i = 0; i < NUMBERS + report->n_shards; i++) {
+    char numbers[NUMERIC_ARGS + LIMIT_SHARDS][NUMBER_SIZE];
+    ikv_bytes words[FIXED_ARGS + LIMIT_SHARDS];
+    uint64_t head[NUMERIC_ARGS] = {report->writer, report->age_ms, report->gaps, report->location};
+    for (unsigned i = 0; i < NUMERIC_ARGS + report->n_shards; i++) {
         snprintf(numbers[i], NUMBER_SIZE, "%" PRIu64,
-                 i < NUMBERS ? head[i] : report->archived[i - NUMBERS]);
+                 i < NUMERIC_ARGS ? head[i] : report->archived[i - NUMERIC_ARGS]);
         words[3 + i] = ikv_text(numbers[i]);
     }
     for (unsigned i = 0; i < 3; i++) {
@@ -423,7 +426,7 @@ void source_send_report(struct source *source, const struct source_report *repor
     }
     for (unsigned node = 0; node < source->n_nodes; node++) {
         (void)ikv_node_command_async(source->cli->client, source->nodes[node],
-                                     FIXED + report->n_shards, words, STATE_MS, on_report_reply,
-                                     NULL);
+                                     FIXED_ARGS + report->n_shards, words, STATE_TIMEOUT_MS,
+                                     on_report_reply, NULL);
     }
 }

@@ -16,8 +16,8 @@ enum {
 struct source {
     struct cli *cli;
     unsigned n_nodes;
-    unsigned at;     /* the preferred node, initially the first seed */
-    bool has_chosen; /* the first seed has been looked up */
+    unsigned at;             /* the preferred node, initially the first seed */
+    bool has_preferred_node; /* the first seed has been looked up */
     char nodes[LIMIT_NODES][SOURCE_ADDRESS_SIZE];
     uint64_t node_ids[LIMIT_NODES];
     char failure[SOURCE_FAILURE_SIZE]; /* of the newest call that returned false */
@@ -37,10 +37,10 @@ struct source_shard {
 struct source_state {
     char cluster[BACKUP_NAME_SIZE];
     uint64_t cluster_id;
-    uint64_t writer;     /* the archiver that reported last, or 0 */
-    uint64_t silence_ms; /* time since that report */
-    uint64_t location;   /* the archive's target_id(), or 0 if unknown */
-    bool checks_reports; /* the node rejects reports that omit a shard */
+    uint64_t writer;        /* the archiver that reported last, or 0 */
+    uint64_t report_age_ms; /* time since that report */
+    uint64_t location;      /* the archive's target_id(), or 0 if unknown */
+    bool checks_reports;    /* the node rejects reports that omit a shard */
     unsigned n_shards;
     struct source_shard shards[LIMIT_SHARDS];
 };
@@ -57,8 +57,8 @@ bool source_query_state(struct source *source, struct source_state *state);
  * next[shard] was truncated. If `next` is NULL, any entries will do. Skips the node
  * `excluded_node`, and stops waiting once all shards are found. Returns false if a node that did
  * not answer might have been a better source. */
-bool source_complete(struct source *source, const uint64_t *next, unsigned excluded_node,
-                     struct source_state *state);
+bool source_fill_missing_shards(struct source *source, const uint64_t *next, unsigned excluded_node,
+                                struct source_state *state);
 /* Validates and appends committed entries from `index` on. *last is the last one's index. */
 bool source_read(struct source *source, unsigned node, unsigned shard, uint64_t index,
                  struct buffer *entries, uint64_t *last);

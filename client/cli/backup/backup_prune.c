@@ -63,7 +63,7 @@ static enum error_code verify_backup(struct pruning *pruning, const struct backu
         scratch_close(&scratch);
     }
     if (status != EXIT_OK) {
-        pruning->corrupt = status == EXIT_NO ? backup : NULL;
+        pruning->corrupt = status == EXIT_NEGATIVE_RESULT ? backup : NULL;
         return error_set(error, ERROR_IO, "%s, which replaces them, could not be verified",
                          backup->path);
     }
@@ -104,7 +104,7 @@ static enum error_code verify_replacements(struct pruning *pruning,
     for (size_t i = 0; i < input->backups->n && code == ERROR_NONE; i++) {
         const struct backups_entry *backup = &input->backups->entries[i];
         if (!backups_is_usable(backup)) {
-            follows_deleted |= !keeps[i] && (backup->whole || backup->partial);
+            follows_deleted |= !keeps[i] && (backup->is_complete || backup->partial);
         } else if (keeps[i]) {
             code = follows_deleted ? verify_backup(pruning, backup, error) : code;
             follows_deleted = false;
@@ -142,8 +142,8 @@ static enum error_code apply_plan(struct pruning *pruning, const struct retentio
                                   struct error *error) {
     const struct backup_settings *settings = pruning->settings;
     const struct backups *backups = input->backups;
-    const struct schedule_keep keep = {settings->keep_daily, settings->keep_weekly,
-                                       settings->keep_monthly};
+    const struct retention_counts keep = {settings->keep_daily, settings->keep_weekly,
+                                          settings->keep_monthly};
     bool *keeps = mem_zalloc(backups->n + 1, sizeof *keeps);
     const struct backups_entry *base =
         retention_plan(input, &keep, settings->keep_archive_days, clock_wall_s(), keeps);
@@ -200,7 +200,7 @@ enum error_code backup_prune_corrupt(struct cli *cli, struct store *store, const
     struct backups backups;
     enum error_code code = backups_list(store, cluster, &backups, error);
     for (size_t i = 0; i < backups.n && code == ERROR_NONE; i++) {
-        if (backups.entries[i].corrupt_s != 0) {
+        if (backups.entries[i].corruption_found_s != 0) {
             code = remove_backup(cli, store, &backups.entries[i], error);
         }
     }

@@ -20,7 +20,7 @@ bool target_is_url_or_file(const char *word) {
 }
 
 static int fail(const struct cli *cli, const struct error *error) {
-    int code = error->code == ERROR_INVALID ? EXIT_USAGE : EXIT_LOCAL;
+    int code = error->code == ERROR_INVALID ? EXIT_USAGE : EXIT_LOCAL_ERROR;
     return cli_fail(cli, cli_interrupted ? EXIT_INTERRUPTED : code, "%s", error->message);
 }
 
@@ -29,7 +29,7 @@ int target_open(const struct cli *cli, const char *location, struct store **stor
     if (store_open(location, store, &error) != ERROR_NONE) {
         return fail(cli, &error);
     }
-    store_stop_on(*store, &cli_interrupted);
+    store_set_cancel_flag(*store, &cli_interrupted);
     return EXIT_OK;
 }
 
@@ -38,11 +38,11 @@ int target_connect(struct cli *cli, const struct backup_settings *settings) {
 }
 
 int target_find_cluster(struct cli *cli, const struct backup_settings *settings,
-                        char cluster[BACKUPS_CLUSTER_SIZE]) {
+                        char cluster[BACKUPS_CLUSTER_DIR_SIZE]) {
     struct backup_manifest *manifest = mem_zalloc(1, sizeof *manifest);
     int code = target_connect(cli, settings);
     code = code == EXIT_OK ? fetch_description(cli, manifest) : code;
-    backups_cluster(manifest, cluster);
+    backups_cluster_dir_name(manifest, cluster);
     mem_free(manifest);
     return code;
 }
@@ -92,11 +92,11 @@ int target_check_mounted(struct cli *cli, struct store *store) {
 /* --- creating a backup ------------------------------------------------------------------------ */
 
 /* Finds the base for an incremental backup. Without one, the backup is full. */
-static void find_earlier(struct earlier_backup *earlier, const char *cluster) {
+static void find_incremental_base(struct earlier_backup *earlier, const char *cluster) {
     struct backups backups;
     bool is_listed = backups_list(earlier->store, cluster, &backups, NULL) == ERROR_NONE;
     const struct backups_entry *entry =
-        is_listed ? schedule_earlier(&backups, clock_wall_s()) : NULL;
+        is_listed ? schedule_incremental_base(&backups, clock_wall_s()) : NULL;
     if (entry != NULL && backups_read_manifest(earlier->store, entry->path, &earlier->manifest,
                                                NULL) == ERROR_NONE) {
         memcpy(earlier->path, entry->path, sizeof earlier->path);
@@ -107,17 +107,17 @@ static void find_earlier(struct earlier_backup *earlier, const char *cluster) {
 static int fetch_missing_files(struct cli *cli, struct store *store, const char *dir,
                                struct fetch_options options, struct backup_manifest *manifest,
                                struct uploaded_backup *uploaded) {
-    char cluster[BACKUPS_CLUSTER_SIZE];
+    char cluster[BACKUPS_CLUSTER_DIR_SIZE];
     struct earlier_backup *earlier = mem_zalloc(1, sizeof *earlier);
     earlier->store = store;
     earlier->new_path = uploaded->path;
     options.earlier = earlier;
-    backups_cluster(manifest, cluster);
+    backups_cluster_dir_name(manifest, cluster);
     if (!uploaded->is_full) {
-        find_earlier(earlier, cluster);
+        find_incremental_base(earlier, cluster);
     }
     int code = fetch_backup(cli, dir, &options, manifest);
-    uploaded->taken_bytes = earlier->taken_bytes;
+    uploaded->reused_bytes = earlier->reused_bytes;
     mem_free(earlier);
     return code;
 }
@@ -127,14 +127,14 @@ int target_put(struct cli *cli, struct store *store, const struct scratch *scrat
                struct uploaded_backup *uploaded) {
     char *path = uploaded->path;
     char dir[PATH_MAX];
-    char cluster[BACKUPS_CLUSTER_SIZE];
+    char cluster[BACKUPS_CLUSTER_DIR_SIZE];
     struct error error;
     int code = target_check_mounted(cli, store);
     code = code == EXIT_OK ? fetch_description(cli, manifest) : code;
     if (code != EXIT_OK) {
         return code;
     }
-    backups_cluster(manifest, cluster);
+    backups_cluster_dir_name(manifest, cluster);
     snprintf(dir, sizeof dir, "%s/backup", scratch->path);
     int64_t now_ms = (int64_t)clock_wall_ms();
     /* backups_begin() shows other hosts that a backup is in progress. */
@@ -148,7 +148,7 @@ int target_put(struct cli *cli, struct store *store, const struct scratch *scrat
     }
     scratch_remove(dir);
     if (code != EXIT_OK) {
-        store_stop_on(store, NULL);
+        store_set_cancel_flag(store, NULL);
         (void)backups_remove(store, path, NULL);
     }
     return code;
@@ -158,16 +158,16 @@ int target_put(struct cli *cli, struct store *store, const struct scratch *scrat
 
 /* The JSON values are part of the released interface, so they keep their former names. */
 static const char *state_of(const struct backups_entry *backup, bool is_json) {
-    if (backup->corrupt_s != 0) {
+    if (backup->corruption_found_s != 0) {
         return "corrupt";
     }
     if (backup->partial) {
         return "partial";
     }
-    if (backup->proved && !backup->suspect) {
+    if (backup->restore_verified && !backup->suspect) {
         return is_json ? "proved" : "verified";
     }
-    return !backup->whole ? "unfinished" : is_json ? "whole" : "unverified";
+    return !backup->is_complete ? "unfinished" : is_json ? "whole" : "unverified";
 }
 
 static void print_backup(struct cli *cli, const struct backups_entry *backup) {
@@ -188,8 +188,8 @@ static void print_backup(struct cli *cli, const struct backups_entry *backup) {
 }
 
 /* Reads the newest backup's manifest, which detects a wrong encryption key. */
-static enum error_code try_newest(struct store *store, const struct backups *backups,
-                                  struct error *error) {
+static enum error_code read_newest_manifest(struct store *store, const struct backups *backups,
+                                            struct error *error) {
     enum error_code code = ERROR_NONE;
     for (size_t i = backups->n; i-- > 0 && code == ERROR_NONE;) {
         if (backups_is_usable(&backups->entries[i])) {
@@ -206,9 +206,9 @@ int target_check_key(const struct cli *cli, struct store *store, const char *clu
     struct backups backups;
     struct error error;
     enum error_code code = backups_list(store, cluster, &backups, &error);
-    code = code == ERROR_NONE ? try_newest(store, &backups, &error) : code;
+    code = code == ERROR_NONE ? read_newest_manifest(store, &backups, &error) : code;
     backups_free(&backups);
-    return code == ERROR_MISMATCH ? cli_fail(cli, EXIT_LOCAL,
+    return code == ERROR_MISMATCH ? cli_fail(cli, EXIT_LOCAL_ERROR,
                                              "%s; keep the key_file setting of the existing "
                                              "backups, or choose a new backup "
                                              "target to change the encryption key",
@@ -222,7 +222,7 @@ int target_list(struct cli *cli, const char *location) {
     struct error error;
     int code = target_open(cli, location, &store);
     if (code == EXIT_OK && (backups_list(store, NULL, &backups, &error) != ERROR_NONE ||
-                            try_newest(store, &backups, &error) != ERROR_NONE)) {
+                            read_newest_manifest(store, &backups, &error) != ERROR_NONE)) {
         code = fail(cli, &error);
     }
     for (size_t i = 0; i < backups.n && code == EXIT_OK; i++) {
@@ -239,8 +239,8 @@ int target_list(struct cli *cli, const char *location) {
 /* --- checking --------------------------------------------------------------------------------- */
 
 /* Chooses the newest complete backup. The path is "" if the target is itself a single backup. */
-static int choose(const struct cli *cli, struct store *store, char path[BACKUPS_PATH_SIZE],
-                  struct backup_manifest *manifest) {
+static int choose_newest_backup(const struct cli *cli, struct store *store,
+                                char path[BACKUPS_PATH_SIZE], struct backup_manifest *manifest) {
     struct backups backups;
     struct error error;
     path[0] = '\0';
@@ -250,13 +250,14 @@ static int choose(const struct cli *cli, struct store *store, char path[BACKUPS_
     }
     code = backups_list(store, NULL, &backups, &error);
     for (size_t i = 0; i < backups.n && code == ERROR_NONE; i++) {
-        if (backups.entries[i].whole) {
+        if (backups.entries[i].is_complete) {
             memcpy(path, backups.entries[i].path, BACKUPS_PATH_SIZE);
         }
     }
     backups_free(&backups);
     if (code == ERROR_NONE && path[0] == '\0') {
-        return cli_fail(cli, EXIT_NO, "there are no backups to verify in the backup target");
+        return cli_fail(cli, EXIT_NEGATIVE_RESULT,
+                        "there are no backups to verify in the backup target");
     }
     code = code == ERROR_NONE ? backups_read_manifest(store, path, manifest, &error) : code;
     return code == ERROR_NONE ? EXIT_OK : fail(cli, &error);
@@ -285,7 +286,7 @@ int target_verify(struct cli *cli, const char *location, struct backup_manifest 
     struct store *store;
     char path[BACKUPS_PATH_SIZE];
     int code = target_open(cli, location, &store);
-    code = code == EXIT_OK ? choose(cli, store, path, manifest) : code;
+    code = code == EXIT_OK ? choose_newest_backup(cli, store, path, manifest) : code;
     code = code == EXIT_OK ? fetch(cli, store, path) : code;
     store_close(store);
     return code;

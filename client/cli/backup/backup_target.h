@@ -17,7 +17,7 @@ struct earlier_backup {
     const char *new_path;
     char path[BACKUPS_PATH_SIZE]; /* empty if there is no usable backup */
     struct backup_manifest manifest;
-    uint64_t taken_bytes; /* bytes that the new backup reuses */
+    uint64_t reused_bytes; /* bytes that the new backup reuses */
 };
 
 struct fetch_options {
@@ -47,7 +47,7 @@ int target_open(const struct cli *cli, const char *location, struct store **stor
 int target_connect(struct cli *cli, const struct backup_settings *settings);
 /* Like target_connect(), and also gets the name under which the cluster's backups are stored. */
 int target_find_cluster(struct cli *cli, const struct backup_settings *settings,
-                        char cluster[BACKUPS_CLUSTER_SIZE]);
+                        char cluster[BACKUPS_CLUSTER_DIR_SIZE]);
 
 /* Returns an ID for a target directory, which is the same on all hosts with the same settings, or 0
  * for S3. Nodes remember the ID of the archive's target, because an unmounted directory looks like
@@ -61,7 +61,7 @@ int target_check_mounted(struct cli *cli, struct store *store);
 struct uploaded_backup {
     bool is_full; /* set by the caller: reuse no files of an earlier backup */
     char path[BACKUPS_PATH_SIZE];
-    uint64_t taken_bytes;
+    uint64_t reused_bytes;
 };
 
 /* Makes a backup and uploads it to the target. An incomplete backup is removed. */

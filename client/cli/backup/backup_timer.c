@@ -19,27 +19,27 @@
 #include "os/clock.h"
 #include "protocol/health/node_info.h"
 
-enum { VERIFICATION_RECORD_MAX = 4096, NODE_MS = 2000 };
+enum { VERIFICATION_RECORD_MAX = 4096, NODE_TIMEOUT_MS = 2000 };
 
 struct job {
     struct cli *cli;
     const struct timer_options *options;
     struct backup_settings settings;
     struct store *store;
-    char cluster[BACKUPS_CLUSTER_SIZE];
+    char cluster[BACKUPS_CLUSTER_DIR_SIZE];
     char verified[BACKUPS_PATH_SIZE]; /* the backup that this run verified, or "" */
     unsigned n_corrupt;               /* existing backups that this run found to be corrupt */
 };
 
 static int fail(const struct job *job, const struct error *error) {
-    return cli_fail(job->cli, EXIT_LOCAL, "%s", error->message);
+    return cli_fail(job->cli, EXIT_LOCAL_ERROR, "%s", error->message);
 }
 
 /* --- one backup ------------------------------------------------------------------------------- */
 
 static char *verification_path(const char *path) {
     struct buffer name = {0};
-    buffer_printf(&name, "%s/" BACKUPS_PROOF, path);
+    buffer_printf(&name, "%s/" BACKUPS_VERIFICATION_FILE, path);
     return (char *)name.data;
 }
 
@@ -48,9 +48,9 @@ static int put_verification(const struct job *job, const char *path, int64_t beg
     struct error error;
     struct buffer text = {0};
     int64_t now_s = clock_wall_s();
-    struct backup_proof proof = {.proved_s = (uint64_t)now_s, .size = size};
+    struct backup_verification proof = {.verified_at_s = (uint64_t)now_s, .size = size};
     proof.duration_ms = now_s > begun_s ? (uint64_t)(now_s - begun_s) * 1000 : 0;
-    backup_write_proof(&proof, &text);
+    backup_write_verification(&proof, &text);
     char *name = verification_path(path);
     enum error_code code = store_put(job->store, name, buffer_slice(&text), &error);
     mem_free(name);
@@ -63,7 +63,7 @@ static int verify_or_remove(const struct job *job, const struct scratch *scratch
                             uint64_t *size) {
     const struct verifier verifier = {job->cli, job->store, scratch, job->options->program};
     int code = backup_verify(&verifier, path, size);
-    if (code == EXIT_NO) {
+    if (code == EXIT_NEGATIVE_RESULT) {
         cli_note(job->cli, "invoke-kv: removing %s because it failed verification", path);
         (void)backups_remove(job->store, path, NULL);
         struct error error;
@@ -106,9 +106,9 @@ static int create_one_backup(struct job *job, const struct scratch *scratch,
     const struct fetch_options options = {
         .progress = "never", .rate = job->settings.rate, .reserve = SCRATCH_RESERVE};
     int code = target_put(job->cli, job->store, scratch, &options, manifest, uploaded);
-    if (code == EXIT_OK && uploaded->taken_bytes > 0) {
+    if (code == EXIT_OK && uploaded->reused_bytes > 0) {
         cli_print(job->cli, "unchanged since the previous backup: %" PRIu64 " bytes\n",
-                  uploaded->taken_bytes);
+                  uploaded->reused_bytes);
     }
     if (code == EXIT_OK) {
         code = manifest->is_partial ? finish_partial(job, scratch, uploaded->path, manifest)
@@ -118,14 +118,14 @@ static int create_one_backup(struct job *job, const struct scratch *scratch,
     return code;
 }
 
-static bool is_level_rising_at(const struct cli *cli, const struct node_info *node) {
+static bool is_finalizing_upgrade(const struct cli *cli, const struct node_info *node) {
     const ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("LEVEL")};
     ikv_reply *reply = NULL;
     int64_t rises_ms = -1;
     if (!node->is_reached || node->level >= node->level_newest) {
         return false;
     }
-    if (ikv_node_command(cli->client, node->address, 2, words, NODE_MS, &reply) == IKV_OK) {
+    if (ikv_node_command(cli->client, node->address, 2, words, NODE_TIMEOUT_MS, &reply) == IKV_OK) {
         const ikv_value *field = cli_field(ikv_reply_value(reply), "rises_in_ms");
         if (field != NULL) {
             (void)cli_number(field, &rises_ms);
@@ -144,7 +144,7 @@ static void wait_for_level(struct cli *cli) {
         bool is_rising = false;
         int code = cluster_gather(cli, &cluster);
         for (unsigned i = 0; code == EXIT_OK && i < cluster.n_nodes && !is_rising; i++) {
-            is_rising = is_level_rising_at(cli, &cluster.nodes[i]);
+            is_rising = is_finalizing_upgrade(cli, &cluster.nodes[i]);
         }
         cluster_free(&cluster);
         if (!is_rising || clock_monotonic_ns() > deadline_ns) {
@@ -160,7 +160,7 @@ static int create_backup(struct job *job, const struct scratch *scratch) {
     struct uploaded_backup uploaded = {.is_full = false};
     wait_for_level(job->cli);
     int code = create_one_backup(job, scratch, &uploaded);
-    if (code != EXIT_NO || uploaded.taken_bytes == 0) {
+    if (code != EXIT_NEGATIVE_RESULT || uploaded.reused_bytes == 0) {
         return code;
     }
     cli_note(job->cli, "invoke-kv: the previous backup may be corrupt too; creating a full backup");
@@ -189,17 +189,17 @@ static int run_schedule(struct job *job, bool is_forced) {
         backups_free(&backups);
         return fail(job, &error);
     }
-    int64_t due_s = schedule_due(now_s, job->settings.at_minute);
+    int64_t due_s = schedule_last_due_time(now_s, job->settings.at_minute);
     enum schedule_step step =
-        is_forced ? SCHEDULE_MAKE : schedule_next(&backups, now_s, due_s, &at);
-    int code =
-        step == SCHEDULE_MAKE && !is_forced ? fail_if_still_partial(job, &backups, due_s) : EXIT_OK;
-    if (step != SCHEDULE_REST && code == EXIT_OK) {
+        is_forced ? SCHEDULE_CREATE : schedule_next(&backups, now_s, due_s, &at);
+    int code = step == SCHEDULE_CREATE && !is_forced ? fail_if_still_partial(job, &backups, due_s)
+                                                     : EXIT_OK;
+    if (step != SCHEDULE_IDLE && code == EXIT_OK) {
         code = scratch_open(job->cli, job->settings.scratch, &scratch);
     }
-    if (step != SCHEDULE_REST && code == EXIT_OK) {
-        code = step == SCHEDULE_MAKE ? create_backup(job, &scratch)
-                                     : verify_and_record(job, &scratch, backups.entries[at].path);
+    if (step != SCHEDULE_IDLE && code == EXIT_OK) {
+        code = step == SCHEDULE_CREATE ? create_backup(job, &scratch)
+                                       : verify_and_record(job, &scratch, backups.entries[at].path);
         scratch_close(&scratch);
     }
     backups_free(&backups);
@@ -243,15 +243,15 @@ static void clean_up_target(const struct job *job) {
     for (unsigned i = 0; i < 2; i++) {
         char prefix[BACKUPS_PATH_SIZE];
         snprintf(prefix, sizeof prefix, "%s/%s/", folders[i], job->cluster);
-        if (store_tidy(job->store, prefix, &error) != ERROR_NONE) {
+        if (store_reclaim_space(job->store, prefix, &error) != ERROR_NONE) {
             cli_note(job->cli,
                      "invoke-kv: cannot clean up incomplete uploads, which only waste space: %s",
                      error.message);
             return;
         }
     }
-    if (store_kept(job->store) != NULL) {
-        cli_note(job->cli, "invoke-kv: %s", store_kept(job->store));
+    if (store_unreclaimed_warning(job->store) != NULL) {
+        cli_note(job->cli, "invoke-kv: %s", store_unreclaimed_warning(job->store));
     }
 }
 
@@ -265,7 +265,7 @@ static void send_failure(struct cli *cli, const char *task, const char *host, co
                                ikv_text(host),      ikv_text(reason != NULL ? reason : "")};
     if (cli->client != NULL && source_find_nodes(source)) {
         for (unsigned i = 0; i < source->n_nodes; i++) {
-            (void)ikv_node_command(cli->client, source->nodes[i], 6, words, NODE_MS, NULL);
+            (void)ikv_node_command(cli->client, source->nodes[i], 6, words, NODE_TIMEOUT_MS, NULL);
         }
     }
     mem_free(source);
@@ -277,7 +277,7 @@ static void report_corruption(const struct job *job, const struct backups *backu
     char reason[CLI_FAILURE_SIZE] = "";
     unsigned n = 0;
     for (size_t i = 0; i < backups->n; i++) {
-        if (backups->entries[i].corrupt_s != 0) {
+        if (backups->entries[i].corruption_found_s != 0) {
             n++;
             snprintf(reason, sizeof reason, "%u corrupt backup%s in the backup target (newest: %s)",
                      n, n > 1 ? "s" : "", strrchr(backups->entries[i].path, '/') + 1);
@@ -287,12 +287,12 @@ static void report_corruption(const struct job *job, const struct backups *backu
 }
 
 static void read_verification(const struct job *job, const struct backups_entry *newest,
-                              struct backup_proof *proof) {
+                              struct backup_verification *proof) {
     struct buffer text = {0};
     char *name = verification_path(newest->path);
     if (store_get(job->store, name, VERIFICATION_RECORD_MAX, &text, NULL) != ERROR_NONE ||
-        !backup_parse_proof(buffer_slice(&text), proof)) {
-        *proof = (struct backup_proof){.size = newest->size};
+        !backup_parse_verification(buffer_slice(&text), proof)) {
+        *proof = (struct backup_verification){.size = newest->size};
     }
     mem_free(name);
     buffer_free(&text);
@@ -300,7 +300,7 @@ static void read_verification(const struct job *job, const struct backups_entry 
 
 static int report_status(const struct job *job, const struct backups *backups) {
     const struct backups_entry *newest = schedule_newest(backups, clock_wall_s());
-    struct backup_proof proof = {0};
+    struct backup_verification proof = {0};
     char numbers[3][24];
     if (newest != NULL) {
         read_verification(job, newest, &proof);
@@ -317,11 +317,12 @@ static int report_status(const struct job *job, const struct backups *backups) {
 static int print_plan(const struct job *job, const struct backups *backups) {
     enum { DAY = 24 * 3600 };
     int64_t now_s = clock_wall_s();
-    const struct backups_entry *newest = schedule_newest_whole(backups, now_s);
-    const struct backups_entry *proved = schedule_newest(backups, now_s);
-    int64_t due_s = schedule_due(now_s, job->settings.at_minute);
-    bool is_done = proved != NULL && proved->begun_s >= due_s;
-    int64_t next_s = is_done ? schedule_due(now_s + DAY, job->settings.at_minute) : due_s;
+    const struct backups_entry *newest = schedule_newest_complete(backups, now_s);
+    const struct backups_entry *restore_verified = schedule_newest(backups, now_s);
+    int64_t due_s = schedule_last_due_time(now_s, job->settings.at_minute);
+    bool has_current_backup = restore_verified != NULL && restore_verified->begun_s >= due_s;
+    int64_t next_s =
+        has_current_backup ? schedule_last_due_time(now_s + DAY, job->settings.at_minute) : due_s;
     char numbers[2][24];
     snprintf(numbers[0], sizeof numbers[0], "%" PRId64, newest != NULL ? newest->begun_s : 0);
     snprintf(numbers[1], sizeof numbers[1], "%" PRId64, next_s);
@@ -333,10 +334,11 @@ static int print_plan(const struct job *job, const struct backups *backups) {
 /* --- a scheduled run -------------------------------------------------------------------------- */
 
 /* Whether a verified backup exists that started at or after the latest scheduled time. */
-static bool is_done(const struct job *job, const struct backups *backups) {
+static bool has_current_backup(const struct job *job, const struct backups *backups) {
     int64_t now_s = clock_wall_s();
     const struct backups_entry *newest = schedule_newest(backups, now_s);
-    return newest != NULL && newest->begun_s >= schedule_due(now_s, job->settings.at_minute);
+    return newest != NULL &&
+           newest->begun_s >= schedule_last_due_time(now_s, job->settings.at_minute);
 }
 
 static int report(const struct job *job, bool *done) {
@@ -347,7 +349,7 @@ static int report(const struct job *job, bool *done) {
         code = report_status(job, &backups);
         code = code == EXIT_OK ? print_plan(job, &backups) : code;
         report_corruption(job, &backups);
-        *done = is_done(job, &backups);
+        *done = has_current_backup(job, &backups);
     } else {
         code = fail(job, &error);
     }
@@ -413,7 +415,7 @@ int backup_timer(struct cli *cli, const struct timer_options *options) {
         backup_report_failure(cli, "backup", code != EXIT_OK ? failure : NULL);
     }
     if (code == EXIT_OK && job.n_corrupt > 0) {
-        code = cli_fail(cli, EXIT_NO,
+        code = cli_fail(cli, EXIT_NEGATIVE_RESULT,
                         "found %u corrupt backup%s; check the storage of the backup target, then "
                         "run: invoke-kv backup --remove-corrupt %s",
                         job.n_corrupt, job.n_corrupt > 1 ? "s" : "", options->settings);

@@ -27,7 +27,8 @@ static int write_config(const struct cli *cli, const char *path, const char *dat
                   manifest->cluster, manifest->n_shards, data);
     bool ok = fs_replace(path, buffer_slice(&text)) == 0;
     buffer_free(&text);
-    return ok ? EXIT_OK : cli_fail(cli, EXIT_LOCAL, "cannot write %s: %s", path, strerror(errno));
+    return ok ? EXIT_OK
+              : cli_fail(cli, EXIT_LOCAL_ERROR, "cannot write %s: %s", path, strerror(errno));
 }
 
 /* Runs invoke-kvd with its output on standard error. The environment has only PATH, because other
@@ -45,8 +46,8 @@ static int run_server(const struct cli *cli, char *const words[]) {
     int reason = posix_spawnp(&child, words[0], &actions, NULL, words, environment);
     posix_spawn_file_actions_destroy(&actions);
     if (reason != 0) {
-        return cli_fail(cli, EXIT_LOCAL, "cannot run %s (part of the server package): %s", words[0],
-                        strerror(reason));
+        return cli_fail(cli, EXIT_LOCAL_ERROR, "cannot run %s (part of the server package): %s",
+                        words[0], strerror(reason));
     }
     while (waitpid(child, &status, 0) < 0 && errno == EINTR) {
     }
@@ -55,7 +56,7 @@ static int run_server(const struct cli *cli, char *const words[]) {
     }
     /* Anything else may be this host's fault, such as a full disk or an older release. */
     bool found_corruption = WIFEXITED(status) && WEXITSTATUS(status) == EXIT_STATUS_CORRUPT;
-    return cli_fail(cli, found_corruption ? EXIT_NO : EXIT_LOCAL,
+    return cli_fail(cli, found_corruption ? EXIT_NEGATIVE_RESULT : EXIT_LOCAL_ERROR,
                     "the backup is not verified: a test with %s %s %s", words[0], words[1],
                     found_corruption
                         ? "found it corrupt; make a new backup"
@@ -111,7 +112,8 @@ static int download(const struct verifier *verifier, const char *path) {
     /* ERROR_MISSING can also refer to the scratch directory or to the whole backup. */
     bool is_corrupt = backups_is_corruption(code) && access(verifier->scratch->path, F_OK) == 0 &&
                       !is_deleted(verifier->store, path);
-    return cli_fail(verifier->cli, is_corrupt ? EXIT_NO : EXIT_LOCAL, "%s", error.message);
+    return cli_fail(verifier->cli, is_corrupt ? EXIT_NEGATIVE_RESULT : EXIT_LOCAL_ERROR, "%s",
+                    error.message);
 }
 
 int backup_verify(const struct verifier *verifier, const char *path, uint64_t *size) {
@@ -121,11 +123,12 @@ int backup_verify(const struct verifier *verifier, const char *path, uint64_t *s
     int code = EXIT_OK;
     enum error_code read = backups_read_manifest(verifier->store, path, manifest, &error);
     if (read != ERROR_NONE) {
-        code = cli_fail(cli, read == ERROR_CORRUPT ? EXIT_NO : EXIT_LOCAL, "%s", error.message);
+        code = cli_fail(cli, read == ERROR_CORRUPT ? EXIT_NEGATIVE_RESULT : EXIT_LOCAL_ERROR, "%s",
+                        error.message);
     }
     *size = backup_bytes(manifest);
     if (code == EXIT_OK && !scratch_has_space(verifier->scratch, 2 * *size)) {
-        code = cli_fail(cli, EXIT_LOCAL,
+        code = cli_fail(cli, EXIT_LOCAL_ERROR,
                         "not enough space in %s to verify the backup: twice its size is required "
                         "(see the scratch setting)",
                         verifier->scratch->path);
@@ -162,7 +165,7 @@ static int verify_suspect(const struct verifier *verifier, struct backups *backu
     uint64_t size;
     enum error_code marked;
     int code = backup_verify(verifier, path, &size);
-    if (code == EXIT_NO) {
+    if (code == EXIT_NEGATIVE_RESULT) {
         cli_print(verifier->cli, "corrupt: %s\n", path);
         ++*n_corrupt;
         marked = record_corruption(verifier->store, backups, at, checked, &error);
@@ -174,7 +177,7 @@ static int verify_suspect(const struct verifier *verifier, struct backups *backu
     }
     return marked == ERROR_NONE
                ? EXIT_OK
-               : cli_fail(verifier->cli, EXIT_LOCAL,
+               : cli_fail(verifier->cli, EXIT_LOCAL_ERROR,
                           "cannot record the verification result of %s: %s", path, error.message);
 }
 
@@ -204,7 +207,8 @@ int backup_verify_suspects(const struct verifier *verifier, struct backups *back
 
 static bool is_verified(struct store *store) {
     struct buffer text = {0};
-    bool found = store_get_first(store, BACKUPS_PROOF, 1, &text, NULL) == ERROR_NONE;
+    bool found =
+        store_get_first_bytes(store, BACKUPS_VERIFICATION_FILE, 1, &text, NULL) == ERROR_NONE;
     buffer_free(&text);
     return found;
 }

@@ -13,8 +13,9 @@ struct verifier {
 };
 
 /* Downloads the backup at `path`, restores it into the scratch directory and runs `invoke-kvd
- * verify` on the result. Returns 0, or an exit code after printing the reason. Only EXIT_NO means
- * that the backup is corrupt; any other failure may be the fault of this host. */
+ * verify` on the result. Returns 0, or an exit code after printing the reason. Only
+ * EXIT_NEGATIVE_RESULT means that the backup is corrupt; any other failure may be the fault of this
+ * host. */
 int backup_verify(const struct verifier *verifier, const char *path, uint64_t *size);
 
 /* Verifies the suspect backups in the list, and all that may share a file with a corrupt one.

@@ -20,18 +20,18 @@
 #include "os/clock.h"
 
 enum {
-    POLL_MS = 2000,            /* polling interval for new entries */
-    TAKEOVER_MS = 5000,        /* silence of the active archiver before a takeover */
-    SPREAD_MS = 1000,          /* maximum jitter, to avoid simultaneous takeovers */
-    SETTLED_S = 2,             /* a newer settings file may still be incomplete */
-    IDLE_MS = 30000,           /* interval of the empty files that record idle periods */
-    LOG_REPEAT_MS = 60000,     /* interval for repeating the same error */
-    FAILURE_REPORT_MS = 10000, /* interval for reporting it to the nodes */
-    GAP_DELAY_MS = 60000,      /* for a node that is down and may have the missing entries */
-    STORE_TIMEOUT_MS = 8000    /* another host may reach a store that this one does not */
+    POLL_MS = 2000,                 /* polling interval for new entries */
+    TAKEOVER_MS = 5000,             /* silence of the active archiver before a takeover */
+    TAKEOVER_JITTER_MS = 1000,      /* maximum jitter, to avoid simultaneous takeovers */
+    SETTINGS_MIN_AGE_S = 2,         /* a newer settings file may still be incomplete */
+    EMPTY_FILE_INTERVAL_MS = 30000, /* interval of the empty files that record idle periods */
+    LOG_REPEAT_MS = 60000,          /* interval for repeating the same error */
+    FAILURE_REPORT_MS = 10000,      /* interval for reporting it to the nodes */
+    GAP_DELAY_MS = 60000,           /* for a node that is down and may have the missing entries */
+    STORE_TIMEOUT_MS = 8000         /* another host may reach a store that this one does not */
 };
 /* The modification times of the backup settings and the client configuration. */
-struct changes {
+struct config_times {
     struct timespec settings;
     struct timespec client;
 };
@@ -40,7 +40,7 @@ struct archiver {
     struct cli *cli;
     const char *location;
     bool uses_settings_file; /* `location` is a settings file that names the target */
-    struct changes changes;
+    struct config_times config_times;
     char *client;        /* the client configuration file, or NULL */
     struct store *store; /* NULL: no target is named */
     uint64_t reload_ms;  /* when to reread unchanged settings, or 0 */
@@ -48,25 +48,26 @@ struct archiver {
     struct archive_base base;
     char cluster[ARCHIVED_DIR_SIZE]; /* name and id */
     uint32_t writer;
-    bool writes; /* this is the active archiver */
+    bool is_active; /* this is the active archiver */
     uint64_t gaps;
-    uint64_t missing_ms;  /* since when no reachable node has some next entry; 0: none is missing */
-    uint64_t complete_ms; /* all entries committed by this time are archived */
-    uint64_t reported_ms; /* time of the last report to the nodes */
-    uint64_t logged_ms;   /* time of the last error message */
+    uint64_t
+        missing_since_ms; /* since when no reachable node has some next entry; 0: none is missing */
+    uint64_t archived_until_ms;   /* all entries committed by this time are archived */
+    uint64_t reported_ms;         /* time of the last report to the nodes */
+    uint64_t error_logged_ms;     /* time of the last error message */
     uint64_t failure_reported_ms; /* time of the last error report to the nodes */
     uint64_t n_failures;          /* number of errors in the current failure, or 0 */
 
     struct archive_writer files;
     uint64_t merge_logged_ms; /* time of the last error message about merging files */
-    bool has_logged_kept;
+    bool has_logged_unreclaimed;
 
     /* The next archive file, which is not written yet. */
     struct archive_file file;
     struct buffer entries[LIMIT_SHARDS];
-    uint64_t bytes;  /* total size of `entries` */
-    uint64_t put_ms; /* when the last file was written, or 0 */
-    bool put_was_new;
+    uint64_t bytes;          /* total size of `entries` */
+    uint64_t last_upload_ms; /* when the last file was written, or 0 */
+    bool last_file_had_entries;
 };
 
 static void report_failure(struct archiver *archiver, const char *what, const char *why) {
@@ -74,8 +75,8 @@ static void report_failure(struct archiver *archiver, const char *what, const ch
     if (cli_interrupted) {
         return;
     }
-    if (archiver->n_failures++ == 0 || now >= archiver->logged_ms + LOG_REPEAT_MS) {
-        archiver->logged_ms = now;
+    if (archiver->n_failures++ == 0 || now >= archiver->error_logged_ms + LOG_REPEAT_MS) {
+        archiver->error_logged_ms = now;
         cli_note(archiver->cli, "invoke-kv: %s: %s", what, why);
     }
     /* The nodes ignore an error that closely follows a progress report, as the first one does. */
@@ -106,15 +107,16 @@ static void next_file(struct archiver *archiver) {
 static void stop_writing(struct archiver *archiver) {
     next_file(archiver);
     archive_writer_close(&archiver->files);
-    archiver->writes = false;
+    archiver->is_active = false;
 }
 
 static bool put_file(struct archiver *archiver) {
     struct error error = {0};
     uint64_t now = clock_monotonic_ms();
-    bool is_new = archiver->bytes > 0 || archiver->put_ms == 0;
+    bool is_new = archiver->bytes > 0 || archiver->last_upload_ms == 0;
     /* New entries may be later than the time that their file covers, so one more file follows. */
-    if (!is_new && !archiver->put_was_new && now < archiver->put_ms + IDLE_MS) {
+    if (!is_new && !archiver->last_file_had_entries &&
+        now < archiver->last_upload_ms + EMPTY_FILE_INTERVAL_MS) {
         return true;
     }
     for (unsigned i = 0; i < archiver->file.n_shards; i++) {
@@ -125,8 +127,8 @@ static bool put_file(struct archiver *archiver) {
         stop_writing(archiver); /* another host may reach the target, or it is gone */
         return false;
     }
-    archiver->put_ms = now;
-    archiver->put_was_new = is_new;
+    archiver->last_upload_ms = now;
+    archiver->last_file_had_entries = is_new;
     next_file(archiver);
     return true;
 }
@@ -136,15 +138,15 @@ static void merge_files(struct archiver *archiver) {
     struct error error = {0};
     uint64_t now = clock_monotonic_ms();
     enum error_code code = archive_writer_join(&archiver->files, &error);
-    const char *kept = store_kept(archiver->store);
+    const char *kept = store_unreclaimed_warning(archiver->store);
     if (code != ERROR_NONE && !cli_interrupted &&
         (archiver->merge_logged_ms == 0 || now >= archiver->merge_logged_ms + LOG_REPEAT_MS)) {
         archiver->merge_logged_ms = now;
         cli_note(archiver->cli, "invoke-kv: cannot merge archive files (archiving continues): %s",
                  error.message);
     }
-    if (kept != NULL && !archiver->has_logged_kept) {
-        archiver->has_logged_kept = true;
+    if (kept != NULL && !archiver->has_logged_unreclaimed) {
+        archiver->has_logged_unreclaimed = true;
         cli_note(archiver->cli, "invoke-kv: %s", kept);
     }
 }
@@ -159,7 +161,7 @@ static void start_new_archive(struct archive_file *file, uint64_t number,
     for (unsigned i = 0; i < state->n_shards; i++) {
         const struct source_shard *remote = &state->shards[i];
         uint64_t first = remote->first > remote->split ? remote->first : remote->split + 1;
-        file->parts[i] = (struct archive_part){.since = first, .last = first - 1};
+        file->parts[i] = (struct archive_part){.contiguous_from = first, .last = first - 1};
     }
 }
 
@@ -194,7 +196,7 @@ static bool begin_writing(struct archiver *archiver, const struct source_state *
     /* `state` must stay the first node's answer. That node is not asked again in this turn, and it
      * may be the only one that has the next entries. */
     struct source_state *current = mem_dup(state, sizeof *state);
-    (void)source_complete(&archiver->source, NULL, archiver->source.at, current);
+    (void)source_fill_missing_shards(&archiver->source, NULL, archiver->source.at, current);
     enum error_code code = find_archive_position(archiver, current, &error);
     mem_free(current);
     if (code != ERROR_NONE) {
@@ -203,33 +205,33 @@ static bool begin_writing(struct archiver *archiver, const struct source_state *
         return false;
     }
     next_file(archiver);
-    archiver->put_ms = 0;
-    archiver->complete_ms = 0;
-    archiver->missing_ms = 0;
+    archiver->last_upload_ms = 0;
+    archiver->archived_until_ms = 0;
+    archiver->missing_since_ms = 0;
     archiver->base.exists = false;
-    archiver->writes = true;
+    archiver->is_active = true;
     cli_note(archiver->cli, "invoke-kv: archiving cluster %s", state->cluster);
     return true;
 }
 
 /* Decides whether this archiver is now the active one. */
 static bool may_write(struct archiver *archiver, const struct source_state *state) {
-    bool has_other_writer =
-        state->writer != 0 && state->writer != archiver->writer && state->silence_ms < TAKEOVER_MS;
-    if (archiver->writes && archiver->file.cluster_id != state->cluster_id) {
+    bool has_other_writer = state->writer != 0 && state->writer != archiver->writer &&
+                            state->report_age_ms < TAKEOVER_MS;
+    if (archiver->is_active && archiver->file.cluster_id != state->cluster_id) {
         stop_writing(archiver); /* the cluster was restored, and has a new history */
     }
-    if (archiver->writes && has_other_writer &&
+    if (archiver->is_active && has_other_writer &&
         (state->writer > archiver->writer ||
          clock_monotonic_ms() > archiver->reported_ms + TAKEOVER_MS)) {
         cli_note(archiver->cli, "invoke-kv: standing by while another host archives");
         stop_writing(archiver);
     }
-    if (archiver->writes) {
+    if (archiver->is_active) {
         return true;
     }
-    uint64_t spread_ms = archiver->writer % SPREAD_MS;
-    return state->silence_ms >= TAKEOVER_MS + spread_ms && begin_writing(archiver, state);
+    uint64_t spread_ms = archiver->writer % TAKEOVER_JITTER_MS;
+    return state->report_age_ms >= TAKEOVER_MS + spread_ms && begin_writing(archiver, state);
 }
 
 /* --- collecting ------------------------------------------------------------------------------- */
@@ -240,25 +242,26 @@ static void follow_splits(struct archive_file *file, struct source_state *state)
     for (; file->n_shards < state->n_shards; file->n_shards++) {
         uint64_t split = state->shards[file->n_shards].split;
         file->parts[file->n_shards] =
-            (struct archive_part){.since = split + 1, .first = split + 1, .last = split};
+            (struct archive_part){.contiguous_from = split + 1, .first = split + 1, .last = split};
     }
     for (; state->n_shards < file->n_shards; state->n_shards++) {
         state->shards[state->n_shards] = (struct source_shard){.commit = 0};
     }
 }
 
-/* Finds a node with the next entries of each shard. Returns the result of source_complete(). */
+/* Finds a node with the next entries of each shard. Returns the result of
+ * source_fill_missing_shards(). */
 static bool find_sources(struct archiver *archiver, unsigned excluded_node,
                          struct source_state *state) {
     uint64_t next[LIMIT_SHARDS];
     for (unsigned i = 0; i < state->n_shards; i++) {
         next[i] = archiver->file.parts[i].last + 1;
     }
-    return source_complete(&archiver->source, next, excluded_node, state);
+    return source_fill_missing_shards(&archiver->source, next, excluded_node, state);
 }
 
 /* Skips entries that no node has. The archive after the gap is useful only with a newer backup. */
-static bool leave_gap(struct archiver *archiver, unsigned shard, uint64_t first) {
+static bool skip_lost_entries(struct archiver *archiver, unsigned shard, uint64_t first) {
     struct archive_part *part = &archiver->file.parts[shard];
     if (archiver->bytes > 0 && !put_file(archiver)) {
         return false;
@@ -270,7 +273,7 @@ static bool leave_gap(struct archiver *archiver, unsigned shard, uint64_t first)
              "invoke-kv: the archive has a gap: entries %" PRIu64 " to %" PRIu64
              " of shard %u were never archived; recovery to a later time requires a new backup",
              part->last + 1, first - 1, shard);
-    *part = (struct archive_part){.since = first, .first = first, .last = first - 1};
+    *part = (struct archive_part){.contiguous_from = first, .first = first, .last = first - 1};
     return true;
 }
 
@@ -284,10 +287,11 @@ static bool has_gap(const struct archiver *archiver, const struct source_state *
  * discovered. Until all nodes have answered, the affected shards are skipped for a limited time. */
 static void postpone_gaps(struct archiver *archiver, struct source_state *state,
                           bool all_answered) {
-    uint64_t since_ms = archiver->missing_ms != 0 ? archiver->missing_ms : clock_monotonic_ms();
+    uint64_t since_ms =
+        archiver->missing_since_ms != 0 ? archiver->missing_since_ms : clock_monotonic_ms();
     bool may_wait = clock_monotonic_ms() < since_ms + GAP_DELAY_MS;
-    bool is_logged = archiver->missing_ms != 0;
-    archiver->missing_ms = 0;
+    bool is_logged = archiver->missing_since_ms != 0;
+    archiver->missing_since_ms = 0;
     for (unsigned i = 0; i < state->n_shards && may_wait; i++) {
         if (!has_gap(archiver, state, i)) {
             continue;
@@ -296,10 +300,10 @@ static void postpone_gaps(struct archiver *archiver, struct source_state *state,
             all_answered && source_confirm_nodes(&archiver->source, state->shards[i].node);
         if (!all_answered) {
             state->shards[i].commit = 0;
-            archiver->missing_ms = since_ms;
+            archiver->missing_since_ms = since_ms;
         }
     }
-    if (archiver->missing_ms != 0 && !is_logged) {
+    if (archiver->missing_since_ms != 0 && !is_logged) {
         cli_note(archiver->cli,
                  "invoke-kv: waiting for an unreachable node that may have unarchived entries");
     }
@@ -307,7 +311,8 @@ static void postpone_gaps(struct archiver *archiver, struct source_state *state,
 
 static bool leave_gaps(struct archiver *archiver, const struct source_state *state) {
     for (unsigned i = 0; i < state->n_shards; i++) {
-        if (has_gap(archiver, state, i) && !leave_gap(archiver, i, state->shards[i].first)) {
+        if (has_gap(archiver, state, i) &&
+            !skip_lost_entries(archiver, i, state->shards[i].first)) {
             return false;
         }
     }
@@ -321,7 +326,8 @@ static bool collect_shard(struct archiver *archiver, unsigned shard,
     if (archiver->file.parts[remote->parent].last < remote->split) {
         return true; /* a restore needs the parent's SPLIT before the child's entries */
     }
-    while (part->last < remote->commit && archiver->bytes < ARCHIVED_SIZE && !cli_interrupted) {
+    while (part->last < remote->commit && archiver->bytes < ARCHIVE_FILE_TARGET_BYTES &&
+           !cli_interrupted) {
         uint64_t before = archiver->entries[shard].size;
         if (!source_read(&archiver->source, remote->node, shard, part->last + 1,
                          &archiver->entries[shard], &part->last)) {
@@ -337,8 +343,8 @@ static bool collect_shard(struct archiver *archiver, unsigned shard,
 }
 
 /* Retries on another node, because the shard may have moved or the node may have failed. */
-static bool collect_elsewhere(struct archiver *archiver, unsigned shard,
-                              struct source_state *state) {
+static bool collect_from_other_node(struct archiver *archiver, unsigned shard,
+                                    struct source_state *state) {
     struct source_shard *remote = &state->shards[shard];
     unsigned failed = remote->node;
     for (unsigned i = shard; i < state->n_shards; i++) {
@@ -354,7 +360,7 @@ static bool collect(struct archiver *archiver, struct source_state *state, uint6
     *age_ms = 0;
     for (unsigned i = 0; i < state->n_shards; i++) {
         const struct source_shard *remote = &state->shards[i];
-        if (!collect_shard(archiver, i, remote) && !collect_elsewhere(archiver, i, state)) {
+        if (!collect_shard(archiver, i, remote) && !collect_from_other_node(archiver, i, state)) {
             report_failure(archiver, "cannot read log entries", archiver->source.failure);
             return false;
         }
@@ -370,7 +376,7 @@ static bool collect(struct archiver *archiver, struct source_state *state, uint6
 static void report(struct archiver *archiver) {
     uint64_t now = clock_monotonic_ms();
     struct source_report report = {.writer = archiver->writer,
-                                   .age_ms = now - archiver->complete_ms,
+                                   .age_ms = now - archiver->archived_until_ms,
                                    .gaps = archiver->gaps,
                                    .location = target_id(archiver->store),
                                    .n_shards = archiver->file.n_shards};
@@ -401,12 +407,12 @@ static void archive_once(struct archiver *archiver, struct source_state *state, 
     if (!leave_gaps(archiver, state) || !collect(archiver, state, &age_ms)) {
         return;
     }
-    bool is_full = archiver->bytes >= ARCHIVED_SIZE;
+    bool is_full = archiver->bytes >= ARCHIVE_FILE_TARGET_BYTES;
     if (!put_file(archiver)) {
         return;
     }
-    if (age_ms < queried_ms && queried_ms - age_ms > archiver->complete_ms) {
-        archiver->complete_ms = queried_ms - age_ms;
+    if (age_ms < queried_ms && queried_ms - age_ms > archiver->archived_until_ms) {
+        archiver->archived_until_ms = queried_ms - age_ms;
     }
     *more = is_full;
     report(archiver);
@@ -430,13 +436,13 @@ static bool is_same(struct timespec a, struct timespec b) {
     return a.tv_sec == b.tv_sec && a.tv_nsec == b.tv_nsec;
 }
 
-static bool is_settled(struct timespec changed) {
+static bool is_old_enough_to_read(struct timespec changed) {
     time_t now = clock_wall_s();
-    return changed.tv_sec > now || now - changed.tv_sec >= SETTLED_S;
+    return changed.tv_sec > now || now - changed.tv_sec >= SETTINGS_MIN_AGE_S;
 }
 
 static void close_store(struct archiver *archiver) {
-    if (archiver->writes) {
+    if (archiver->is_active) {
         stop_writing(archiver);
     }
     store_close(archiver->store);
@@ -446,10 +452,10 @@ static void close_store(struct archiver *archiver) {
 static int open_target(struct archiver *archiver, struct store **store) {
     struct error error = {0};
     if (store_open(archiver->location, store, &error) != ERROR_NONE) {
-        return cli_fail(archiver->cli, EXIT_LOCAL, "%s", error.message);
+        return cli_fail(archiver->cli, EXIT_LOCAL_ERROR, "%s", error.message);
     }
-    store_stop_on(*store, &cli_interrupted);
-    store_set_patience(*store, STORE_TIMEOUT_MS);
+    store_set_cancel_flag(*store, &cli_interrupted);
+    store_set_retry_timeout(*store, STORE_TIMEOUT_MS);
     return EXIT_OK;
 }
 
@@ -477,7 +483,7 @@ static int read_settings(struct archiver *archiver) {
         mem_free(archiver->client);
         archiver->client = settings.client;
         settings.client = NULL;
-        archiver->changes.client = changed_at(archiver->client);
+        archiver->config_times.client = changed_at(archiver->client);
     } else {
         store_close(store);
     }
@@ -503,16 +509,16 @@ static int apply_settings(struct archiver *archiver) {
 
 /* The archiver keeps running if a settings file is briefly invalid or missing. */
 static void follow_settings(struct archiver *archiver) {
-    const struct changes now = {.settings = changed_at(archiver->location),
-                                .client = changed_at(archiver->client)};
-    bool is_changed = !is_same(now.settings, archiver->changes.settings) ||
-                      !is_same(now.client, archiver->changes.client);
+    const struct config_times now = {.settings = changed_at(archiver->location),
+                                     .client = changed_at(archiver->client)};
+    bool is_changed = !is_same(now.settings, archiver->config_times.settings) ||
+                      !is_same(now.client, archiver->config_times.client);
     bool is_due = archiver->reload_ms != 0 && clock_monotonic_ms() >= archiver->reload_ms;
-    if (!archiver->uses_settings_file || (!is_changed && !is_due) || !is_settled(now.settings) ||
-        !is_settled(now.client)) {
+    if (!archiver->uses_settings_file || (!is_changed && !is_due) ||
+        !is_old_enough_to_read(now.settings) || !is_old_enough_to_read(now.client)) {
         return;
     }
-    archiver->changes = now;
+    archiver->config_times = now;
     archiver->reload_ms = 0;
     if (apply_settings(archiver) != EXIT_OK) {
         archiver->reload_ms = clock_monotonic_ms() + LOG_REPEAT_MS;
@@ -548,12 +554,12 @@ int run_archive(struct cli *cli, const struct arguments *arguments) {
     archiver->cli = cli;
     archiver->location = arguments->words[0];
     archiver->source.cli = cli;
-    archiver->changes.settings = changed_at(archiver->location);
-    archiver->uses_settings_file = archiver->changes.settings.tv_sec != 0;
+    archiver->config_times.settings = changed_at(archiver->location);
+    archiver->uses_settings_file = archiver->config_times.settings.tv_sec != 0;
     cli_catch_signals();
     if (getrandom(&archiver->writer, sizeof archiver->writer, 0) !=
         (ssize_t)sizeof archiver->writer) {
-        code = cli_fail(cli, EXIT_LOCAL, "cannot generate a random ID for the archiver: %s",
+        code = cli_fail(cli, EXIT_LOCAL_ERROR, "cannot generate a random ID for the archiver: %s",
                         strerror(errno));
     }
     archiver->writer |= 1;

@@ -17,10 +17,10 @@
 
 /* --check quickly tests whether backups would work with a new settings file. */
 
-enum { TRIAL_MAX = 4096 };
+enum { PROBE_FILE_BYTES_MAX = 4096 };
 
 /* Returns advice for errors whose message from the target gives none. */
-static const char *remedy(enum error_code code) {
+static const char *advice_for_error(enum error_code code) {
     switch (code) {
     case ERROR_NOPERM:
         return "; check the access keys (credentials) and their permissions on the target";
@@ -32,7 +32,8 @@ static const char *remedy(enum error_code code) {
 }
 
 static int fail(const struct cli *cli, const char *what, const struct error *error) {
-    return cli_fail(cli, EXIT_LOCAL, "%s: %s%s", what, error->message, remedy(error->code));
+    return cli_fail(cli, EXIT_LOCAL_ERROR, "%s: %s%s", what, error->message,
+                    advice_for_error(error->code));
 }
 
 /* Writes a test file under the backups' prefix, where writes are permitted. Readers of backups
@@ -44,7 +45,7 @@ static int probe_target(const struct cli *cli, struct store *store, const char *
     struct buffer read = {0};
     struct error error;
     if (getrandom(&random, sizeof random, 0) != (ssize_t)sizeof random) {
-        return cli_fail(cli, EXIT_LOCAL,
+        return cli_fail(cli, EXIT_LOCAL_ERROR,
                         "cannot generate a random name for the test file: getrandom() failed");
     }
     snprintf(name, sizeof name, "backups/%s/check-%016" PRIx64, cluster, random);
@@ -53,16 +54,17 @@ static int probe_target(const struct cli *cli, struct store *store, const char *
         return fail(cli, "cannot write to the target", &error);
     }
     int code = EXIT_OK;
-    if (store_get(store, name, TRIAL_MAX, &read, &error) != ERROR_NONE) {
+    if (store_get(store, name, PROBE_FILE_BYTES_MAX, &read, &error) != ERROR_NONE) {
         code = fail(cli, "cannot read back the test file from the target", &error);
     } else if (!slice_equal(buffer_slice(&read), slice_of(words))) {
-        code = cli_fail(cli, EXIT_LOCAL, "the target returned different data than was written");
+        code =
+            cli_fail(cli, EXIT_LOCAL_ERROR, "the target returned different data than was written");
     }
     if (store_remove(store, name, &error) != ERROR_NONE && code == EXIT_OK) {
         code = fail(cli, "cannot delete from the target, which retention requires", &error);
     }
-    if (store_kept(store) != NULL) {
-        cli_note(cli, "invoke-kv: %s", store_kept(store));
+    if (store_unreclaimed_warning(store) != NULL) {
+        cli_note(cli, "invoke-kv: %s", store_unreclaimed_warning(store));
     }
     buffer_free(&read);
     return code;
@@ -96,7 +98,7 @@ static void report_check(struct cli *cli, const struct backup_settings *settings
 }
 
 static int check(struct cli *cli, const char *path, const struct backup_settings *settings) {
-    char cluster[BACKUPS_CLUSTER_SIZE];
+    char cluster[BACKUPS_CLUSTER_DIR_SIZE];
     struct store *store = NULL;
     int code = target_find_cluster(cli, settings, cluster);
     code = code == EXIT_OK ? target_open(cli, path, &store) : code;
@@ -192,7 +194,7 @@ static int verify_directory(const struct cli *cli, const char *dir,
         target_mark_suspect(cli, store, "");
         store_close(store);
     }
-    return code == ERROR_NONE ? EXIT_OK : cli_fail(cli, EXIT_LOCAL, "%s", error.message);
+    return code == ERROR_NONE ? EXIT_OK : cli_fail(cli, EXIT_LOCAL_ERROR, "%s", error.message);
 }
 
 static int upload_backup(struct cli *cli, struct store *store, const char *base,
@@ -267,7 +269,7 @@ int run_backup(struct cli *cli, const struct arguments *arguments) {
     bool verifies = argument_option(arguments, "verify") != NULL;
     if (code == EXIT_OK && manifest->is_partial) {
         report(cli, manifest, "partial");
-        code = partial_fail(cli, verifies ? EXIT_NO : EXIT_UNREACHABLE, manifest);
+        code = partial_fail(cli, verifies ? EXIT_NEGATIVE_RESULT : EXIT_UNREACHABLE, manifest);
     } else if (code == EXIT_OK) {
         report(cli, manifest, verifies ? "good" : "complete");
     }

@@ -10,9 +10,9 @@
 
 enum {
     POLL_MS = 100,
-    SETTLE_MS = 30000, /* for dead connections to close and leaders to step down */
-    QUIET_MS = 2000,   /* A shorter wait is not reported. */
-    WITHIN_MS = 3600000,
+    SETTLE_MS = 30000,           /* for dead connections to close and leaders to step down */
+    REPORT_WAIT_AFTER_MS = 2000, /* A shorter wait is not reported. */
+    RECOVERY_TIMEOUT_MS = 3600000,
     PROJECTS_SHOWN = 20,
     NUMBER_SIZE = 24
 };
@@ -31,14 +31,14 @@ static bool field_is(const ikv_value *map, const char *name, const char *text) {
     return slice_equal(cli_field_text(map, name), slice_of(text));
 }
 
-static const ikv_value *list_in(const ikv_reply *reply, const char *name) {
+static const ikv_value *reply_array_field(const ikv_reply *reply, const char *name) {
     static const ikv_value empty = {.type = IKV_ARRAY};
     const ikv_value *list = cli_field(ikv_reply_value(reply), name);
     return list != NULL && list->type == IKV_ARRAY ? list : &empty;
 }
 
 static const ikv_value *list_of(const struct recovery *recovery, const char *name) {
-    return list_in(recovery->plan, name);
+    return reply_array_field(recovery->plan, name);
 }
 
 /* Sends CLUSTER RECOVER with these words, which end with NULL, and repeats it while the node is
@@ -65,7 +65,7 @@ static int send_request(const struct recovery *recovery, const char *address,
             return error;
         }
         deadline_ms = is_verifying ? now_ms + SETTLE_MS : deadline_ms;
-        if (is_verifying && !is_announced && now_ms >= began_ms + QUIET_MS) {
+        if (is_verifying && !is_announced && now_ms >= began_ms + REPORT_WAIT_AFTER_MS) {
             is_announced = true;
             cli_note(recovery->cli, "invoke-kv: verifying the surviving copies");
         }
@@ -152,7 +152,8 @@ static int stage_shards(const struct recovery *recovery, const ikv_value *shards
             continue;
         }
         if (field_is(shard, "source", "none") || field_is(shard, "source", "empty")) {
-            return cli_fail(recovery->cli, EXIT_LOCAL, "cannot restore shard %" PRIu64, number);
+            return cli_fail(recovery->cli, EXIT_LOCAL_ERROR, "cannot restore shard %" PRIu64,
+                            number);
         }
         cli_note(recovery->cli,
                  "invoke-kv: cannot restore shard %" PRIu64
@@ -166,7 +167,7 @@ static int stage_backups(struct recovery *recovery) {
     ikv_reply *status = NULL;
     int error =
         send_request(recovery, recovery->coordinator, (const char *[]){"STATUS", NULL}, &status);
-    int code = error == IKV_OK ? stage_shards(recovery, list_in(status, "corrupt"))
+    int code = error == IKV_OK ? stage_shards(recovery, reply_array_field(status, "corrupt"))
                                : cli_fail_reply(recovery->cli, error, status, NULL);
     ikv_reply_free(status);
     code = code == EXIT_OK ? stage_shards(recovery, list_of(recovery, "shards")) : code;
@@ -178,7 +179,7 @@ static int stage_backups(struct recovery *recovery) {
 static void put_projects(struct cli *cli, const ikv_value *names, uint64_t *count) {
     for (size_t i = 0; i < names->size; i++, ++*count) {
         if (cli->json) {
-            json_put_words(&cli->out, NULL, cli_slice(&names->elements[i]));
+            json_put_message(&cli->out, NULL, cli_slice(&names->elements[i]));
         } else if (*count < PROJECTS_SHOWN) {
             cli_print(cli, "%s", *count > 0 ? ", " : "");
             cli_put_readable(cli, cli_slice(&names->elements[i]));
@@ -350,7 +351,7 @@ static void put_json_plan(const struct recovery *recovery) {
         for (size_t k = 0; k < sizeof numbers / sizeof numbers[0]; k++) {
             json_put_unsigned(out, numbers[k], cli_field_number(&shards->elements[i], numbers[k]));
         }
-        json_put_words(out, "source", cli_field_text(&shards->elements[i], "source"));
+        json_put_message(out, "source", cli_field_text(&shards->elements[i], "source"));
         json_put_bool(out, "verified", cli_field_number(&shards->elements[i], "verified") != 0);
         json_put_bool(out, "repair", cli_field_number(&shards->elements[i], "repair") != 0);
         json_open(out, "projects", '[');
@@ -378,7 +379,7 @@ static int show_plan(const struct recovery *recovery) {
     if (code != EXIT_OK) {
         return code;
     }
-    return cli_fail(recovery->cli, EXIT_NO,
+    return cli_fail(recovery->cli, EXIT_NEGATIVE_RESULT,
                     "the plan has not been carried out. %s this command with --confirm %s",
                     list_of(recovery, "lost")->size > 0
                         ? "Make sure that the lost nodes are stopped, and repeat"
@@ -392,7 +393,7 @@ static int await_outcome(const struct recovery *recovery, const char *id, uint64
     struct cli *cli = recovery->cli;
     ikv_reply *reply = NULL;
     char waiting[ERROR_MESSAGE_SIZE] = "";
-    uint64_t quiet_until_ms = clock_monotonic_ms() + QUIET_MS;
+    uint64_t quiet_until_ms = clock_monotonic_ms() + REPORT_WAIT_AFTER_MS;
     int code = -1;
     while (code < 0) {
         clock_sleep_ms(POLL_MS);
@@ -400,7 +401,7 @@ static int await_outcome(const struct recovery *recovery, const char *id, uint64
             send_request(recovery, recovery->coordinator, (const char *[]){"STATUS", NULL}, &reply);
         const ikv_value *status = error == IKV_OK ? ikv_reply_value(reply) : NULL;
         if (status == NULL || !field_is(status, "plan", id)) {
-            code = cli_fail(cli, EXIT_UNKNOWN,
+            code = cli_fail(cli, EXIT_OUTCOME_UNKNOWN,
                             "the node at %s stopped during the recovery; start it, and run "
                             "invoke-kv cluster recover again",
                             recovery->coordinator);
@@ -410,8 +411,9 @@ static int await_outcome(const struct recovery *recovery, const char *id, uint64
             struct slice why = cli_field_text(status, "error");
             code = cli_fail(cli, EXIT_REFUSED, "%.*s", (int)why.size, (const char *)why.data);
         } else if (clock_monotonic_ms() >= deadline_ms) {
-            code = cli_fail(cli, EXIT_UNKNOWN, "the recovery continues in the background; %s",
-                            waiting[0] != '\0' ? waiting : "see the nodes' logs");
+            code =
+                cli_fail(cli, EXIT_OUTCOME_UNKNOWN, "the recovery continues in the background; %s",
+                         waiting[0] != '\0' ? waiting : "see the nodes' logs");
         } else if (clock_monotonic_ms() >= quiet_until_ms) {
             enum reason_code before = reason_of(waiting);
             cli_field_copy(status, "waiting", waiting, sizeof waiting);
@@ -453,7 +455,7 @@ static void print_outcome(const struct recovery *recovery) {
  * repair of shard 0, only the repaired node may know enough to make the next plan. */
 static int report_remaining(struct recovery *recovery) {
     if (find_coordinator(recovery) == IKV_OK) {
-        return cli_fail(recovery->cli, EXIT_NO,
+        return cli_fail(recovery->cli, EXIT_NEGATIVE_RESULT,
                         "a shard still has no quorum; run invoke-kv cluster recover again");
     }
     return EXIT_OK;
@@ -479,7 +481,7 @@ int run_cluster_recover(struct cli *cli, const struct arguments *arguments) {
     struct recovery recovery = {.cli = cli, .arguments = arguments};
     const char *id = argument_option(arguments, "confirm");
     bool has_target = argument_option(arguments, "from") != NULL;
-    int64_t within_ms = WITHIN_MS;
+    int64_t within_ms = RECOVERY_TIMEOUT_MS;
     if (!has_target && argument_option(arguments, "until") != NULL) {
         return cli_fail(cli, EXIT_USAGE, "--until requires --from");
     }

@@ -61,14 +61,14 @@ static int start_restore(struct cli *cli, const struct arguments *arguments, con
                            NULL};
     *child = fork();
     if (*child < 0) {
-        return cli_fail(cli, EXIT_LOCAL, "cannot run %s: %s", program, strerror(errno));
+        return cli_fail(cli, EXIT_LOCAL_ERROR, "cannot run %s: %s", program, strerror(errno));
     }
     if (*child == 0) {
         (void)dup2(to, STDOUT_FILENO); /* the other descriptors close on exec */
         execvp(program, words);
         fprintf(stderr, "invoke-kv: cannot run %s: %s; it is part of the server package\n", program,
                 strerror(errno));
-        _exit(EXIT_LOCAL);
+        _exit(EXIT_LOCAL_ERROR);
     }
     return EXIT_OK;
 }
@@ -82,7 +82,7 @@ static int wait_for(pid_t child) {
     int status = 0;
     while (waitpid(child, &status, 0) < 0 && errno == EINTR) {
     }
-    return status == 0 ? EXIT_OK : EXIT_LOCAL;
+    return status == 0 ? EXIT_OK : EXIT_LOCAL_ERROR;
 }
 
 int restore_staged_copy(struct cli *cli, const struct arguments *arguments, uint64_t shard,
@@ -115,11 +115,11 @@ static int import(struct cli *cli) {
 
 /* --- into a new project ----------------------------------------------------------------------- */
 
-static int stream(struct cli *cli, const struct arguments *arguments) {
+static int pipe_restore_into_import(struct cli *cli, const struct arguments *arguments) {
     int ends[2];
     pid_t child = -1;
     if (pipe2(ends, O_CLOEXEC) != 0) {
-        return cli_fail(cli, EXIT_LOCAL, "cannot create a pipe: %s", strerror(errno));
+        return cli_fail(cli, EXIT_LOCAL_ERROR, "cannot create a pipe: %s", strerror(errno));
     }
     int code = start(cli, arguments, ends[1], &child);
     (void)dup2(ends[0], STDIN_FILENO);
@@ -134,7 +134,7 @@ static int stream(struct cli *cli, const struct arguments *arguments) {
     return code;
 }
 
-static int into_new(struct cli *cli, const struct arguments *arguments) {
+static int restore_into_new_project(struct cli *cli, const struct arguments *arguments) {
     const char *project = arguments->words[2];
     char failure[CLI_FAILURE_SIZE] = "";
     cli->failure = failure;
@@ -147,7 +147,7 @@ static int into_new(struct cli *cli, const struct arguments *arguments) {
         return code;
     }
     code = open_project(cli, project);
-    code = code == EXIT_OK ? stream(cli, arguments) : code;
+    code = code == EXIT_OK ? pipe_restore_into_import(cli, arguments) : code;
     if (code != EXIT_OK) {
         remove_project(cli, project);
     }
@@ -168,7 +168,7 @@ static int open_temporary(const struct cli *cli) {
     snprintf(path, sizeof path, "%s/invoke-kv-XXXXXX", folder != NULL ? folder : "/var/tmp");
     int file = mkostemp(path, O_CLOEXEC);
     if (file < 0) {
-        (void)cli_fail(cli, EXIT_LOCAL, "cannot create %s: %s", path, strerror(errno));
+        (void)cli_fail(cli, EXIT_LOCAL_ERROR, "cannot create %s: %s", path, strerror(errno));
     } else {
         (void)fs_unlink(path);
     }
@@ -180,7 +180,7 @@ static int replace(struct cli *cli, const struct arguments *arguments) {
     const char *project = arguments->words[2];
     pid_t child = -1;
     int lines = open_temporary(cli);
-    int code = lines >= 0 ? start(cli, arguments, lines, &child) : EXIT_LOCAL;
+    int code = lines >= 0 ? start(cli, arguments, lines, &child) : EXIT_LOCAL_ERROR;
     code = code == EXIT_OK ? wait_for(child) : code;
     if (code == EXIT_OK) {
         (void)lseek(lines, 0, SEEK_SET);
@@ -200,7 +200,7 @@ static int replace(struct cli *cli, const struct arguments *arguments) {
 
 int run_project_restore(struct cli *cli, const struct arguments *arguments) {
     if (argument_option(arguments, "replace") == NULL) {
-        return into_new(cli, arguments);
+        return restore_into_new_project(cli, arguments);
     }
     if (argument_option(arguments, "quota") != NULL) {
         return cli_fail(
@@ -232,7 +232,7 @@ int run_restore(struct cli *cli, const struct arguments *arguments) {
                            "--config",      (char *)config, NULL};
     execvp(program, words);
     return cli_fail(
-        cli, EXIT_LOCAL,
+        cli, EXIT_LOCAL_ERROR,
         "cannot run %s: %s; run this command on the node's host, or give the path with --program",
         program, strerror(errno));
 }

@@ -24,15 +24,15 @@
 #include "protocol/slot_map.h"
 
 enum {
-    ATTEMPTS = 6,             /* per shard */
-    READER_ATTEMPTS = 2,      /* how many of the first attempts go to read replicas */
-    LEADER_ATTEMPTS = 2,      /* how many of the last attempts go to the leader if nodes lag */
-    ROUNDS = 8,               /* passes, to fetch shards again that split after their copy */
-    FILES_LEVEL = 3,          /* from this feature level on, nodes serve individual files */
-    COPY_MS = 3600000,        /* how long a node may take to copy a shard */
-    CHUNK_TIMEOUT_MS = 60000, /* how long it may take to read a piece */
-    POLL_MS = 50,             /* maximum polling interval while a copy is made */
-    VIEW_MS = 5000            /* how long the placement of many shards is cached */
+    ATTEMPTS = 6,                 /* per shard */
+    READ_REPLICA_ATTEMPTS = 2,    /* how many of the first attempts go to read replicas */
+    LEADER_ATTEMPTS = 2,          /* how many of the last attempts go to the leader if nodes lag */
+    FETCH_PASSES_MAX = 8,         /* passes, to fetch shards again that split after their copy */
+    FILE_FETCH_FEATURE_LEVEL = 3, /* from this feature level on, nodes serve individual files */
+    SHARD_COPY_TIMEOUT_MS = 3600000, /* how long a node may take to copy a shard */
+    CHUNK_TIMEOUT_MS = 60000,        /* how long it may take to read a piece */
+    POLL_MS = 50,                    /* maximum polling interval while a copy is made */
+    STATUS_CACHE_MS = 5000           /* how long the placement of many shards is cached */
 };
 
 struct backup_job {
@@ -43,9 +43,9 @@ struct backup_job {
     struct progress progress;
     struct progress_state state;
     struct cluster_info cluster;
-    struct slot_map slots; /* the splits that the source nodes knew */
-    uint64_t viewed_ns;    /* when `cluster` was gathered; 0 if it is invalid */
-    char failure[1024];    /* of the newest attempt */
+    struct slot_map slots;       /* the splits that the source nodes knew */
+    uint64_t status_gathered_ns; /* when `cluster` was gathered; 0 if it is invalid */
+    char failure[1024];          /* of the newest attempt */
     struct shard_set omitted;
     struct shard_set unavailable; /* when a shard was last omitted */
     uint64_t began_ns;
@@ -71,7 +71,7 @@ static bool write_file(const struct backup_job *all, const char *name, struct sl
 static void add_children(struct backup_job *all) {
     struct backup_manifest *manifest = &all->manifest;
     for (unsigned child = manifest->n_shards; child < slot_map_shards(&all->slots); child++) {
-        const struct split *split = slot_map_split(&all->slots, child);
+        const struct split *split = slot_map_find_split(&all->slots, child);
         if (split != NULL && manifest->shards[split->parent].index >= split->index) {
             manifest->n_shards = child + 1;
         }
@@ -82,7 +82,7 @@ static void add_children(struct backup_job *all) {
  * backup. */
 static uint64_t min_index(const struct backup_job *all, unsigned shard) {
     for (unsigned child = all->manifest.n_shards - 1; child > shard; child--) {
-        const struct split *split = slot_map_split(&all->slots, child);
+        const struct split *split = slot_map_find_split(&all->slots, child);
         if (split != NULL && split->parent == shard && split->index != 0) {
             return split->index;
         }
@@ -91,7 +91,7 @@ static uint64_t min_index(const struct backup_job *all, unsigned shard) {
 }
 
 /* Returns the first shard from `shard` on whose copy is missing or too old, or n_shards. */
-static unsigned next_wanted(const struct backup_job *all, unsigned shard) {
+static unsigned next_shard_to_fetch(const struct backup_job *all, unsigned shard) {
     while (shard < all->manifest.n_shards &&
            (shard_set_has(&all->omitted, shard) ||
             all->manifest.shards[shard].index >= min_index(all, shard))) {
@@ -210,8 +210,8 @@ static bool parse_splits(struct shard_fetch *shard_fetch, const struct backup_sh
         if (!slot_map_decode(cli_slice(list), &description)) {
             return record_failure(shard_fetch, NULL, "the node sent an invalid reply");
         }
-        slots->n_founded = description.n_founded;
-        (void)slot_map_join(slots, &description);
+        slots->n_bootstrap_shards = description.n_bootstrap_shards;
+        (void)slot_map_merge(slots, &description);
         slot_map_free(&description);
     }
     return shard->index >= min_index(shard_fetch->all, shard_fetch->shard) ||
@@ -238,7 +238,7 @@ static bool record_lag(struct shard_fetch *shard_fetch, const struct node_info *
 
 /* Waits until the node has made its copy. */
 static bool wait_copied(struct shard_fetch *shard_fetch, struct backup_shard *shard) {
-    for (long waited_ms = 0; waited_ms < COPY_MS && !cli_interrupted;) {
+    for (long waited_ms = 0; waited_ms < SHARD_COPY_TIMEOUT_MS && !cli_interrupted;) {
         ikv_reply *reply;
         char state[16];
         if (!send_request(shard_fetch, "STATE", shard_fetch->ticket, NULL, &reply)) {
@@ -430,19 +430,19 @@ static bool hash_file(struct shard_fetch *shard_fetch, const char *name, uint64_
 static bool reuse_earlier_part(struct shard_fetch *shard_fetch, const struct backup_part *part) {
     struct earlier_backup *earlier = shard_fetch->all->options->earlier;
     struct error error;
-    if (backups_take_over(earlier->store, earlier->path, earlier->new_path, part, &error) !=
+    if (backups_reuse_part(earlier->store, earlier->path, earlier->new_path, part, &error) !=
         ERROR_NONE) {
         note_unreadable(shard_fetch->all, error.code);
         earlier->path[0] = '\0'; /* the next attempt fetches all files */
         return record_failure(shard_fetch, "cannot reuse unchanged files of the previous backup",
                               error.message);
     }
-    earlier->taken_bytes += part->size;
+    earlier->reused_bytes += part->size;
     return true;
 }
 
-static bool write_list(struct shard_fetch *shard_fetch, struct backup_shard *shard) {
-    char name[BACKUP_FILE_SIZE];
+static bool write_parts_list(struct shard_fetch *shard_fetch, struct backup_shard *shard) {
+    char name[BACKUP_FILE_NAME_SIZE];
     struct buffer text = {0};
     backup_parts_name(shard, name);
     backup_write_parts(&shard_fetch->parts, shard, &text);
@@ -451,14 +451,14 @@ static bool write_list(struct shard_fetch *shard_fetch, struct backup_shard *sha
     return ok || record_failure(shard_fetch, name, strerror(errno));
 }
 
-static bool describe_files(struct shard_fetch *shard_fetch, struct backup_shard *shard) {
+static bool hash_and_list_files(struct shard_fetch *shard_fetch, struct backup_shard *shard) {
     bool ok = hash_file(shard_fetch, shard->file, shard->size, shard->sha256);
     for (size_t i = 0; i < shard_fetch->parts.n && ok; i++) {
         struct backup_part *part = &shard_fetch->parts.items[i];
         ok = is_unchanged(part) ? reuse_earlier_part(shard_fetch, part)
                                 : hash_file(shard_fetch, part->file, part->size, part->sha256);
     }
-    return ok && (shard_fetch->parts.n == 0 || write_list(shard_fetch, shard));
+    return ok && (shard_fetch->parts.n == 0 || write_parts_list(shard_fetch, shard));
 }
 
 /* --- one shard -------------------------------------------------------------------------------- */
@@ -476,7 +476,7 @@ static void drop_parts(const struct shard_fetch *shard_fetch) {
 static void drop_copy(struct backup_job *all, const struct backup_shard *shard) {
     struct earlier_backup *earlier = all->options->earlier;
     struct backup_parts parts = {0};
-    char name[BACKUP_FILE_SIZE];
+    char name[BACKUP_FILE_NAME_SIZE];
     char path[PATH_MAX];
     (void)backup_read_parts(all->dir, shard, &parts, NULL);
     for (size_t i = 0; i < parts.n; i++) {
@@ -484,7 +484,7 @@ static void drop_copy(struct backup_job *all, const struct backup_shard *shard) 
         if (fs_unlink(path) != 0 && earlier != NULL) {
             snprintf(path, sizeof path, "%s/%s", earlier->new_path, parts.items[i].file);
             (void)store_remove(earlier->store, path, NULL); /* no list refers to it */
-            earlier->taken_bytes -= parts.items[i].size;
+            earlier->reused_bytes -= parts.items[i].size;
         }
     }
     backup_parts_free(&parts);
@@ -499,7 +499,7 @@ static bool fetch_from(struct backup_job *all, unsigned number, const struct nod
                                       .address = node->address,
                                       .shard = number,
                                       .wants_files = all->options->earlier != NULL &&
-                                                     node->level >= FILES_LEVEL};
+                                                     node->level >= FILE_FETCH_FEATURE_LEVEL};
     *shard = (struct backup_shard){0};
     backup_file_name(number, shard->file);
     if (!freshness_wait(all->cli, &all->cluster, number, node)) {
@@ -514,7 +514,7 @@ static bool fetch_from(struct backup_job *all, unsigned number, const struct nod
     }
     ok = ok && fetch_files(&shard_fetch, shard);
     end(&shard_fetch);
-    ok = ok && describe_files(&shard_fetch, shard);
+    ok = ok && hash_and_list_files(&shard_fetch, shard);
     all->manifest.n_initial_shards = (unsigned)(node->n_shards - node->splits);
     if (!ok) {
         drop_parts(&shard_fetch);
@@ -550,8 +550,8 @@ static unsigned find_members(const struct backup_job *all, unsigned shard, enum 
 /* Each attempt uses another node. Read replicas come first because no write waits for them, but
  * only for a few attempts because they may be distant. Followers are next, and the leader is
  * last. */
-static const struct node_info *choose(const struct backup_job *all, unsigned shard,
-                                      unsigned attempt) {
+static const struct node_info *choose_source_node(const struct backup_job *all, unsigned shard,
+                                                  unsigned attempt) {
     const struct node_info *leader = cluster_leader(&all->cluster, shard);
     const struct node_info *candidates[INFO_NODES];
     unsigned n = 0;
@@ -559,8 +559,8 @@ static const struct node_info *choose(const struct backup_job *all, unsigned sha
         leader->is_reached) {
         return leader;
     }
-    if (attempt < READER_ATTEMPTS) {
-        n = find_members(all, shard, MEMBERSHIP_READER, candidates);
+    if (attempt < READ_REPLICA_ATTEMPTS) {
+        n = find_members(all, shard, MEMBERSHIP_READ_REPLICA, candidates);
     }
     if (n > 0) {
         return candidates[(shard + attempt) % n];
@@ -573,32 +573,32 @@ static const struct node_info *choose(const struct backup_job *all, unsigned sha
 }
 
 /* With many shards the status is cached, because gathering it takes longer than a small fetch. */
-static int view_cluster(struct backup_job *all) {
-    if (all->manifest.n_shards > LIMIT_FEW_SHARDS && all->viewed_ns != 0 &&
-        clock_monotonic_ns() < all->viewed_ns + VIEW_MS * UINT64_C(1000000)) {
+static int refresh_cluster_status(struct backup_job *all) {
+    if (all->manifest.n_shards > LIMIT_FEW_SHARDS && all->status_gathered_ns != 0 &&
+        clock_monotonic_ns() < all->status_gathered_ns + STATUS_CACHE_MS * UINT64_C(1000000)) {
         return EXIT_OK;
     }
     cluster_free(&all->cluster);
-    all->viewed_ns = clock_monotonic_ns();
+    all->status_gathered_ns = clock_monotonic_ns();
     return cluster_gather(all->cli, &all->cluster);
 }
 
 /* Gets a view in which the leader's report is newer than the beginning of the backup. A report
  * that another node relays can be older at first. */
-static int view_leader(struct backup_job *all, unsigned shard) {
-    int code = view_cluster(all);
+static int await_fresh_leader_report(struct backup_job *all, unsigned shard) {
+    int code = refresh_cluster_status(all);
     const struct node_info *leader = code == EXIT_OK ? cluster_leader(&all->cluster, shard) : NULL;
-    uint64_t elapsed_ms = (all->viewed_ns - all->began_ns) / 1000000;
+    uint64_t elapsed_ms = (all->status_gathered_ns - all->began_ns) / 1000000;
     if (leader == NULL || leader->is_reached || elapsed_ms >= GATHER_MAX_AGE_MS) {
         return code;
     }
     clock_sleep_ms(GATHER_MAX_AGE_MS - elapsed_ms);
-    all->viewed_ns = 0;
-    return view_cluster(all);
+    all->status_gathered_ns = 0;
+    return refresh_cluster_status(all);
 }
 
 static int omit_shard(struct backup_job *all, unsigned number) {
-    char name[BACKUP_FILE_SIZE];
+    char name[BACKUP_FILE_NAME_SIZE];
     char path[PATH_MAX];
     backup_file_name(number, name);
     path_of(all, name, path);
@@ -621,8 +621,9 @@ static int omit_shard(struct backup_job *all, unsigned number) {
 
 static int fetch_shard(struct backup_job *all, unsigned number) {
     for (unsigned attempt = 0; attempt < ATTEMPTS && !cli_interrupted; attempt++) {
-        int code = view_leader(all, number);
-        const struct node_info *node = code == EXIT_OK ? choose(all, number, attempt) : NULL;
+        int code = await_fresh_leader_report(all, number);
+        const struct node_info *node =
+            code == EXIT_OK ? choose_source_node(all, number, attempt) : NULL;
         bool ok = node != NULL && fetch_from(all, number, node);
         if (ok || code != EXIT_OK) {
             return code;
@@ -635,7 +636,7 @@ static int fetch_shard(struct backup_job *all, unsigned number) {
             snprintf(all->failure, sizeof all->failure, "shard %u has no leader", number);
         }
         cli_note(all->cli, "invoke-kv: %s; trying again", all->failure);
-        all->viewed_ns = 0;
+        all->status_gathered_ns = 0;
         clock_sleep_ms(500);
     }
     if (!cli_interrupted && partial_may_omit(&all->cluster, number)) {
@@ -652,12 +653,12 @@ static int make_dir(struct cli *cli, const char *dir) {
     struct stat info;
     snprintf(path, sizeof path, "%s/%s", dir, BACKUP_MANIFEST);
     if (mkdir(dir, 0700) != 0 && errno != EEXIST) {
-        return cli_fail(cli, EXIT_LOCAL, "cannot create %s: %s", dir, strerror(errno));
+        return cli_fail(cli, EXIT_LOCAL_ERROR, "cannot create %s: %s", dir, strerror(errno));
     }
     return stat(path, &info) != 0
                ? EXIT_OK
-               : cli_fail(cli, EXIT_LOCAL, "%s already contains a backup: choose another directory",
-                          dir);
+               : cli_fail(cli, EXIT_LOCAL_ERROR,
+                          "%s already contains a backup: choose another directory", dir);
 }
 
 /* Returns false if the node does not answer or has not joined the cluster yet. */
@@ -693,7 +694,7 @@ int fetch_description(struct cli *cli, struct backup_manifest *manifest) {
     manifest->n_shards = cluster.n_shards;
     cluster_free(&cluster);
     if (getrandom(&id, sizeof id, 0) != (ssize_t)sizeof id) {
-        return cli_fail(cli, EXIT_LOCAL, "cannot get random bytes from the system");
+        return cli_fail(cli, EXIT_LOCAL_ERROR, "cannot get random bytes from the system");
     }
     snprintf(manifest->id, sizeof manifest->id, "%016" PRIx64, id);
     snprintf(manifest->release, sizeof manifest->release, "%s", version_name());
@@ -708,7 +709,7 @@ static int sync_dir(struct backup_job *all, const char *end) {
     snprintf(path, sizeof path, "%s%s", all->dir, end);
     bool ok = fs_sync_directory(path) == 0 || (errno == EACCES && end[0] != '\0');
     return ok ? EXIT_OK
-              : cli_fail(all->cli, EXIT_LOCAL, "cannot sync %s: %s", path, strerror(errno));
+              : cli_fail(all->cli, EXIT_LOCAL_ERROR, "cannot sync %s: %s", path, strerror(errno));
 }
 
 /* Repeating the command replaces a partial backup, whose manifest must not outlive its files. */
@@ -719,7 +720,7 @@ static int discard_partial(struct backup_job *all) {
     }
     struct backup_manifest *old = mem_zalloc(1, sizeof *old);
     (void)backup_read_manifest(all->dir, old, NULL);
-    int code = view_cluster(all);
+    int code = refresh_cluster_status(all);
     for (unsigned i = 0; i < old->n_shards && code == EXIT_OK; i++) {
         if (backup_has_shard(old, i) && partial_may_omit(&all->cluster, i)) {
             code = cli_fail(all->cli, EXIT_UNREACHABLE,
@@ -731,7 +732,7 @@ static int discard_partial(struct backup_job *all) {
     mem_free(old);
     path_of(all, BACKUP_PARTIAL_MANIFEST, path);
     if (code == EXIT_OK && fs_unlink(path) != 0) {
-        code = cli_fail(all->cli, EXIT_LOCAL, "cannot remove %s: %s", path, strerror(errno));
+        code = cli_fail(all->cli, EXIT_LOCAL_ERROR, "cannot remove %s: %s", path, strerror(errno));
     }
     return code == EXIT_OK ? sync_dir(all, "") : code;
 }
@@ -746,14 +747,14 @@ static int write_manifest(struct backup_job *all) {
     bool ok = write_file(all, name, buffer_slice(&text));
     buffer_free(&text);
     return ok ? EXIT_OK
-              : cli_fail(all->cli, EXIT_LOCAL, "cannot write %s: %s", path, strerror(errno));
+              : cli_fail(all->cli, EXIT_LOCAL_ERROR, "cannot write %s: %s", path, strerror(errno));
 }
 
-static int fetch_wanted(struct backup_job *all) {
+static int fetch_pending_shards(struct backup_job *all) {
     const struct backup_manifest *manifest = &all->manifest;
     int code = EXIT_OK;
-    for (unsigned i = next_wanted(all, 0); i < manifest->n_shards && code == EXIT_OK;
-         i = next_wanted(all, i + 1)) {
+    for (unsigned i = next_shard_to_fetch(all, 0); i < manifest->n_shards && code == EXIT_OK;
+         i = next_shard_to_fetch(all, i + 1)) {
         if (manifest->shards[i].index > 0) {
             cli_note(all->cli, "invoke-kv: shard %u was split during the backup; copying it again",
                      i);
@@ -772,16 +773,16 @@ static int fetch_wanted(struct backup_job *all) {
 
 /* Fetches shards until the backup contains every slot exactly once. */
 static int fetch_shards(struct backup_job *all) {
-    for (unsigned round = 0; round < ROUNDS; round++) {
-        int code = fetch_wanted(all);
-        if (code != EXIT_OK || next_wanted(all, 0) == all->manifest.n_shards) {
+    for (unsigned round = 0; round < FETCH_PASSES_MAX; round++) {
+        int code = fetch_pending_shards(all);
+        if (code != EXIT_OK || next_shard_to_fetch(all, 0) == all->manifest.n_shards) {
             return code;
         }
     }
     return cli_fail(all->cli, EXIT_UNREACHABLE,
                     "shard splits interrupted the backup %d times: try again later, or raise the "
                     "backup's rate limit so that it finishes sooner",
-                    ROUNDS);
+                    FETCH_PASSES_MAX);
 }
 
 static int fetch_all(struct backup_job *all) {

@@ -22,8 +22,8 @@ static int remove_entry(const char *path, const struct stat *status, int kind, s
 }
 
 void scratch_remove(const char *path) {
-    enum { FILES = 16 };
-    (void)nftw(path, remove_entry, FILES, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
+    enum { OPEN_DIRS_MAX = 16 };
+    (void)nftw(path, remove_entry, OPEN_DIRS_MAX, FTW_DEPTH | FTW_PHYS | FTW_MOUNT);
 }
 
 /* The lock is released when the process that uses the directory exits. */
@@ -66,7 +66,7 @@ static bool create_directory(const char *base, struct scratch *scratch) {
 }
 
 /* Another process may have removed the directory as abandoned before it was locked. */
-static bool is_kept(const struct scratch *scratch) {
+static bool directory_still_exists(const struct scratch *scratch) {
     struct stat status;
     return scratch->lock >= 0 && fstat(scratch->lock, &status) == 0 && status.st_nlink > 0;
 }
@@ -77,11 +77,11 @@ int scratch_open(const struct cli *cli, const char *base, struct scratch *scratc
     (void)fs_list(base, remove_abandoned, (void *)base);
     for (unsigned i = 0; i < ATTEMPTS; i++) {
         if (!create_directory(base, scratch)) {
-            return cli_fail(cli, EXIT_LOCAL, "cannot create a directory in %s: %s", base,
+            return cli_fail(cli, EXIT_LOCAL_ERROR, "cannot create a directory in %s: %s", base,
                             strerror(errno));
         }
         scratch->lock = lock(scratch->path);
-        if (is_kept(scratch) || i + 1 == ATTEMPTS) {
+        if (directory_still_exists(scratch) || i + 1 == ATTEMPTS) {
             break;
         }
         scratch_close(scratch);

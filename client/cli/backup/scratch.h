@@ -11,8 +11,8 @@ struct scratch {
     int lock;
 };
 
-/* A NULL `base` selects systemd's $CACHE_DIRECTORY, $TMPDIR or /var/tmp. Returns 0, or EXIT_LOCAL
- * after printing the error. */
+/* A NULL `base` selects systemd's $CACHE_DIRECTORY, $TMPDIR or /var/tmp. Returns 0, or
+ * EXIT_LOCAL_ERROR after printing the error. */
 int scratch_open(const struct cli *cli, const char *base, struct scratch *scratch);
 void scratch_close(struct scratch *scratch);
 

@@ -31,8 +31,8 @@ static uint64_t worst_lag(const struct cluster_info *cluster, const struct node_
     return worst;
 }
 
-static void list_led(const struct cluster_info *cluster, const struct node_info *node, char *text,
-                     size_t size) {
+static void format_led_shards(const struct cluster_info *cluster, const struct node_info *node,
+                              char *text, size_t size) {
     size_t used = 0;
     unsigned n = 0;
     for (unsigned i = 0; i < cluster->n_shards; i++) {
@@ -45,7 +45,8 @@ static void list_led(const struct cluster_info *cluster, const struct node_info 
     if (n > 0 && cluster->n_shards > LIMIT_FEW_SHARDS) {
         snprintf(text, size, "%u of %u", n, cluster->n_shards);
     } else if (n == 0) {
-        snprintf(text, size, "%s", cluster_is_reader(cluster, node->id) ? "- (read replica)" : "-");
+        snprintf(text, size, "%s",
+                 cluster_is_read_replica(cluster, node->id) ? "- (read replica)" : "-");
     }
 }
 
@@ -67,7 +68,7 @@ static void print_node(struct cli *cli, const struct cluster_info *cluster,
                   cluster_node_state(cluster, node));
         return;
     }
-    list_led(cluster, node, led, sizeof led);
+    format_led_shards(cluster, node, led, sizeof led);
     cli_print(cli, "%-5" PRIu64 " %-22s %-9s %-18s %-9s %-10s %-11s ", node->id, node->address,
               cluster_node_state(cluster, node), node->version,
               units_format_duration(node->uptime_s * 1000, uptime),
@@ -82,7 +83,7 @@ static void print_replicas(struct cli *cli, const struct cluster_info *cluster, 
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct member_info *member =
             cluster_known_member(cluster, shard, cluster->nodes[i].id);
-        if (member != NULL && (member->votes || member->is_standby)) {
+        if (member != NULL && (member->votes || member->is_learner)) {
             cli_print(cli, " %s%" PRIu64, member->votes ? "" : "+", member->id);
         }
     }
@@ -133,7 +134,7 @@ static bool needs_attention(const struct cluster_info *cluster, unsigned shard) 
         uint64_t lag = 0;
         is_unhealthy =
             member != NULL &&
-            (member->is_standby || (member->votes && !node->is_up) ||
+            (member->is_learner || (member->votes && !node->is_up) ||
              (cluster_lag(cluster, node, shard, &lag) && lag > health_for_status.lag_max));
     }
     return is_unhealthy;
@@ -317,7 +318,7 @@ static void print_text(struct cli *cli, const struct cluster_info *cluster) {
 /* --- as JSON ---------------------------------------------------------------------------------- */
 
 static void json_problem(void *data, const struct health_problem *problem) {
-    json_put_words(data, NULL, slice_of(problem->text));
+    json_put_message(data, NULL, slice_of(problem->text));
 }
 
 static void json_details(void *data, const struct health_problem *problem) {
@@ -353,7 +354,7 @@ static void json_node(struct buffer *out, const struct cluster_info *cluster,
                       const struct node_info *node) {
     json_open(out, NULL, '{');
     json_put_unsigned(out, "id", node->id);
-    json_put_text(out, "role", cluster_is_reader(cluster, node->id) ? "reader" : "voter");
+    json_put_text(out, "role", cluster_is_read_replica(cluster, node->id) ? "reader" : "voter");
     if (node->zone[0] != '\0') {
         json_put_text(out, "zone", node->zone);
     }
@@ -393,7 +394,7 @@ static void json_replica(struct buffer *out, const struct cluster_info *cluster,
 static void json_replicas(struct buffer *out, const struct cluster_info *cluster, unsigned number) {
     json_open(out, "replicas", '[');
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
-        if (cluster_holds(cluster, &cluster->nodes[i], number)) {
+        if (cluster_node_has_shard(cluster, &cluster->nodes[i], number)) {
             json_replica(out, cluster, number, &cluster->nodes[i]);
         }
     }
@@ -445,7 +446,7 @@ static void print_json(struct cli *cli, const struct cluster_info *cluster) {
 /* --- the command ------------------------------------------------------------------------------ */
 
 static int exit_code_of(enum health health) {
-    static const int codes[] = {EXIT_OK, EXIT_NO, EXIT_UNREACHABLE};
+    static const int codes[] = {EXIT_OK, EXIT_NEGATIVE_RESULT, EXIT_UNREACHABLE};
     return codes[health];
 }
 

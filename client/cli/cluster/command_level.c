@@ -14,12 +14,12 @@ enum { POLL_MS = 500 /* polling interval */ };
 /* --- asking ----------------------------------------------------------------------------------- */
 
 /* Whether the server's release predates the command. */
-static bool is_unknown(const ikv_reply *reply) {
+static bool is_unknown_command_error(const ikv_reply *reply) {
     return cli_reason(reply) == REASON_UNKNOWN_SUBCOMMAND;
 }
 
 static bool is_reached_member(const struct cluster_info *cluster, const struct node_info *node) {
-    return node->is_reached && !cluster_is_outsider(cluster, node);
+    return node->is_reached && !cluster_is_non_member(cluster, node);
 }
 
 static uint64_t newest_level(const struct cluster_info *cluster) {
@@ -56,12 +56,13 @@ static int send_request(struct cli *cli, size_t argc, const ikv_bytes *argv, ikv
     for (unsigned i = 0; i < cluster.n_nodes && code == EXIT_OK && error != IKV_OK; i++) {
         const struct node_info *node = &cluster.nodes[i];
         if (is_reached_member(&cluster, node) && node->level_newest == newest &&
-            is_best_informed(&cluster, node) && (*reply == NULL || is_unknown(*reply))) {
+            is_best_informed(&cluster, node) &&
+            (*reply == NULL || is_unknown_command_error(*reply))) {
             ikv_reply_free(*reply);
             error = ikv_node_command(cli->client, node->address, argc, argv, 0, reply);
         }
     }
-    if (code == EXIT_OK && is_unknown(*reply)) {
+    if (code == EXIT_OK && is_unknown_command_error(*reply)) {
         code = cli_fail(cli, EXIT_REFUSED,
                         "no node supports cluster level: the nodes run an older release, which "
                         "finalizes upgrades automatically; upgrade one node first");
@@ -106,7 +107,7 @@ static void print_outdated_member(struct cli *cli, const ikv_value *member, unsi
     }
 }
 
-static void json_lacking(struct cli *cli, const ikv_value *member, unsigned n) {
+static void json_outdated_member(struct cli *cli, const ikv_value *member, unsigned n) {
     (void)n;
     json_put_unsigned(&cli->out, NULL, cli_field_number(member, "id"));
 }
@@ -146,7 +147,7 @@ static void print_json(struct cli *cli, const ikv_value *map) {
     json_put_integer(&cli->out, "rises_in_ms", signed_field(map, "rises_in_ms"));
     json_put_integer(&cli->out, "after_ms", signed_field(map, "after_ms"));
     json_open(&cli->out, "waits_for_nodes", '[');
-    (void)each_outdated_member(map, newest, json_lacking, cli);
+    (void)each_outdated_member(map, newest, json_outdated_member, cli);
     json_close(&cli->out, ']');
     cli_json_close(cli);
 }
@@ -166,7 +167,7 @@ static int show(struct cli *cli) {
 
 /* --- finalizing an upgrade -------------------------------------------------------------------- */
 
-static int set_after(struct cli *cli, const char *text) {
+static int set_auto_finalize_delay(struct cli *cli, const char *text) {
     char number[24] = "NEVER";
     int64_t after_ms = 0;
     if (strcmp(text, "never") != 0) {
@@ -197,7 +198,7 @@ static int check_level_active(struct cli *cli, uint64_t level, bool *used) {
     return code;
 }
 
-static int raise_to(struct cli *cli, const char *text, int64_t within_ms) {
+static int raise_feature_level(struct cli *cli, const char *text, int64_t within_ms) {
     ikv_bytes words[] = {ikv_text("CLUSTER"), ikv_text("LEVEL"), ikv_text("RAISE"), ikv_text(text)};
     int64_t deadline_ms = (int64_t)clock_monotonic_ms() + within_ms;
     ikv_reply *reply;
@@ -216,7 +217,7 @@ static int raise_to(struct cli *cli, const char *text, int64_t within_ms) {
             return code;
         }
         if ((int64_t)clock_monotonic_ms() >= deadline_ms || cli_interrupted) {
-            return cli_fail(cli, EXIT_NO,
+            return cli_fail(cli, EXIT_NEGATIVE_RESULT,
                             "not every shard uses feature level %s yet: see invoke-kv cluster "
                             "status, then run the command again",
                             text);
@@ -230,9 +231,9 @@ int run_cluster_level(struct cli *cli, const struct arguments *arguments) {
     const char *after = argument_option(arguments, "after");
     int64_t within_ms = 60000;
     int code = argument_within(cli, arguments, &within_ms);
-    code = code == EXIT_OK && after != NULL ? set_after(cli, after) : code;
+    code = code == EXIT_OK && after != NULL ? set_auto_finalize_delay(cli, after) : code;
     if (code == EXIT_OK && arguments->n_words > 0) {
-        code = raise_to(cli, arguments->words[0], within_ms);
+        code = raise_feature_level(cli, arguments->words[0], within_ms);
     }
     return code == EXIT_OK ? show(cli) : code;
 }

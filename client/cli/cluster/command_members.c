@@ -12,9 +12,9 @@
 
 enum {
     POLL_MS = 500, /* polling interval */
-    ADD_MS = 600000,
-    MOVES_MS = 3600000, /* until all shards of a node have moved */
-    RESEND_MS = 20000   /* a command without effect is resent after this time */
+    ADD_TIMEOUT_MS = 600000,
+    SHARD_MOVES_TIMEOUT_MS = 3600000, /* until all shards of a node have moved */
+    RESEND_MS = 20000                 /* a command without effect is resent after this time */
 };
 
 static int parse_id(struct cli *cli, const char *text, uint64_t *id) {
@@ -41,7 +41,7 @@ static bool is_transient(int error, const ikv_reply *reply) {
 static const char *choose_other(const struct cluster_info *cluster, uint64_t id) {
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
-        if (cluster_takes_part(cluster, node) && node->id != id) {
+        if (cluster_can_accept_command(cluster, node) && node->id != id) {
             return node->address;
         }
     }
@@ -98,7 +98,7 @@ struct goal {
 
 static const struct goal *choose_goal(const struct cluster_info *cluster, const struct goal *goal,
                                       uint64_t id) {
-    if (goal->for_read_replica != NULL && cluster_is_reader(cluster, id)) {
+    if (goal->for_read_replica != NULL && cluster_is_read_replica(cluster, id)) {
         return goal->for_read_replica;
     }
     return goal->with_placement != NULL && cluster_replicas(cluster) > 0 ? goal->with_placement
@@ -109,7 +109,7 @@ static bool is_refused(const struct cluster_info *cluster, uint64_t id) {
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct link_info *link = node_info_link(&cluster->nodes[i], id);
         if (link != NULL && link->refuses[0] != '\0' &&
-            cluster_takes_part(cluster, &cluster->nodes[i])) {
+            cluster_can_accept_command(cluster, &cluster->nodes[i])) {
             return true;
         }
     }
@@ -166,7 +166,8 @@ static bool is_replaced(struct cli *cli, const struct cluster_info *cluster, uin
     (void)cli;
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
-        if (node->id != id && node->order_node == id && cluster_takes_part(cluster, node)) {
+        if (node->id != id && node->member_change_node == id &&
+            cluster_can_accept_command(cluster, node)) {
             return false;
         }
     }
@@ -174,7 +175,7 @@ static bool is_replaced(struct cli *cli, const struct cluster_info *cluster, uin
 }
 
 /* A drained node remains a member, so the plan must also show that the drain has ended. */
-static bool is_welcome(struct cli *cli, const struct cluster_info *cluster, uint64_t id) {
+static bool is_no_longer_drained(struct cli *cli, const struct cluster_info *cluster, uint64_t id) {
     return is_accepted(cli, cluster, id) && is_planned_as(cli, cluster, id, "up", "away");
 }
 
@@ -247,20 +248,20 @@ static int poll_change(struct cli *cli, const struct cluster_info *cluster,
 
 static int fail_timeout(struct cli *cli, const struct pending_change *change) {
     if (change->sent_ms == 0) {
-        return cli_fail(cli, EXIT_NO,
+        return cli_fail(cli, EXIT_NEGATIVE_RESULT,
                         "no node has confirmed the change to node %" PRIu64
                         "; see invoke-kv cluster status, and run the command again",
                         change->id);
     }
     return cli_fail(
-        cli, EXIT_NO,
+        cli, EXIT_NEGATIVE_RESULT,
         "node %" PRIu64 ": stopped waiting with %u of %u shards done; the change continues in the "
         "background, see invoke-kv cluster %s",
         change->id, change->n_done, change->n_shards, change->is_placed ? "plan" : "status");
 }
 
 /* Polls the nodes until the goal is reached. */
-static int follow(struct cli *cli, struct pending_change *change) {
+static int poll_until_goal(struct cli *cli, struct pending_change *change) {
     unsigned last_reported = UINT32_MAX;
     for (;;) {
         struct cluster_info cluster;
@@ -293,29 +294,29 @@ static int run_change(struct cli *cli, const struct arguments *arguments, const 
         return code;
     }
     cli_catch_signals();
-    return follow(cli, &change);
+    return poll_until_goal(cli, &change);
 }
 
 int run_cluster_add(struct cli *cli, const struct arguments *arguments) {
     static const struct goal reader = {.done = "has a replica of every shard",
                                        .code = "added_read_replica",
-                                       .root = {MEMBERSHIP_READER, MEMBERSHIP_VOTER},
-                                       .others = {MEMBERSHIP_READER, MEMBERSHIP_VOTER},
-                                       .within_ms = ADD_MS,
+                                       .root = {MEMBERSHIP_READ_REPLICA, MEMBERSHIP_VOTER},
+                                       .others = {MEMBERSHIP_READ_REPLICA, MEMBERSHIP_VOTER},
+                                       .within_ms = ADD_TIMEOUT_MS,
                                        .is_settled = is_accepted};
     static const struct goal uploaded = {
         .done = "is a member; invoke-kv cluster plan shows the shards that it will receive",
         .code = "added_member",
-        .root = {MEMBERSHIP_COPY, MEMBERSHIP_VOTER},
+        .root = {MEMBERSHIP_ROOT_NON_VOTER, MEMBERSHIP_VOTER},
         .others = {MEMBERSHIP_NONE, MEMBERSHIP_VOTER},
-        .within_ms = ADD_MS,
-        .is_settled = is_welcome};
+        .within_ms = ADD_TIMEOUT_MS,
+        .is_settled = is_no_longer_drained};
     static const struct goal goal = {.change = "ADD",
                                      .done = "votes in every shard",
                                      .code = "added_voter",
                                      .root = {MEMBERSHIP_VOTER, MEMBERSHIP_VOTER},
                                      .others = {MEMBERSHIP_VOTER, MEMBERSHIP_VOTER},
-                                     .within_ms = ADD_MS,
+                                     .within_ms = ADD_TIMEOUT_MS,
                                      .is_settled = is_accepted,
                                      .for_read_replica = &reader,
                                      .with_placement = &uploaded};
@@ -326,15 +327,15 @@ int run_cluster_drain(struct cli *cli, const struct arguments *arguments) {
     static const struct goal goal = {.change = "DRAIN",
                                      .done = "drained",
                                      .code = "drained",
-                                     .root = {MEMBERSHIP_NONE, MEMBERSHIP_COPY},
-                                     .within_ms = MOVES_MS,
+                                     .root = {MEMBERSHIP_NONE, MEMBERSHIP_ROOT_NON_VOTER},
+                                     .within_ms = SHARD_MOVES_TIMEOUT_MS,
                                      .is_settled = is_drained};
     return run_change(cli, arguments, &goal);
 }
 
 int run_cluster_remove(struct cli *cli, const struct arguments *arguments) {
     static const struct goal uploaded = {
-        .done = "removed", .code = "removed", .within_ms = MOVES_MS};
+        .done = "removed", .code = "removed", .within_ms = SHARD_MOVES_TIMEOUT_MS};
     static const struct goal goal = {.change = "REMOVE",
                                      .done = "removed",
                                      .code = "removed",
@@ -349,8 +350,8 @@ int run_cluster_replace(struct cli *cli, const struct arguments *arguments) {
         .change = "REPLACE",
         .done = "removed from every shard: start it with an empty data directory",
         .code = "replaced",
-        .root = {MEMBERSHIP_NONE, MEMBERSHIP_STANDBY},
-        .others = {MEMBERSHIP_NONE, MEMBERSHIP_STANDBY},
+        .root = {MEMBERSHIP_NONE, MEMBERSHIP_LEARNER},
+        .others = {MEMBERSHIP_NONE, MEMBERSHIP_LEARNER},
         .is_sent_once = true,
         .may_rejoin = true,
         .is_settled = is_replaced,
@@ -418,7 +419,7 @@ static int transfer_shard(struct cli *cli, unsigned shard, uint64_t only_from, u
             return code;
         }
         if ((int64_t)clock_monotonic_ms() >= deadline_ms || cli_interrupted) {
-            return cli_fail(cli, EXIT_NO,
+            return cli_fail(cli, EXIT_NEGATIVE_RESULT,
                             "timed out transferring the leadership of shard %u; check in invoke-kv "
                             "cluster status that the new leader is up and not lagging",
                             shard);
@@ -429,7 +430,7 @@ static int transfer_shard(struct cli *cli, unsigned shard, uint64_t only_from, u
 
 /* Returns the shards that the node cannot lead, because placement gives it no vote in them. If it
  * has no vote anywhere, the set is empty so that the server reports the error. */
-static struct shard_set shards_without(const struct cluster_info *cluster, uint64_t id) {
+static struct shard_set shards_without_vote(const struct cluster_info *cluster, uint64_t id) {
     struct shard_set shards = {0};
     bool votes_somewhere = false;
     for (unsigned i = 0; i < cluster->n_shards && cluster_replicas(cluster) > 0; i++) {
@@ -467,7 +468,7 @@ int run_cluster_transfer(struct cli *cli, const struct arguments *arguments) {
     code = code == EXIT_OK ? cluster_gather(cli, &cluster) : code;
     unsigned n_shards = cluster.n_shards;
     const struct shard_set foreign =
-        all && to != 0 ? shards_without(&cluster, to) : (struct shard_set){0};
+        all && to != 0 ? shards_without_vote(&cluster, to) : (struct shard_set){0};
     cluster_free(&cluster);
     cli_catch_signals();
     for (unsigned i = all ? 0 : (unsigned)shard; code == EXIT_OK && i < n_shards; i++) {

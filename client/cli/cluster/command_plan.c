@@ -203,8 +203,8 @@ static void json_shards(struct buffer *out, const ikv_value *node, const char *n
 static void json_node(struct buffer *out, const ikv_value *node) {
     json_open(out, NULL, '{');
     json_put_unsigned(out, "id", cli_field_number(node, "id"));
-    json_put_words(out, "zone", cli_field_text(node, "zone"));
-    json_put_words(out, "state", cli_field_text(node, "state"));
+    json_put_message(out, "zone", cli_field_text(node, "zone"));
+    json_put_message(out, "state", cli_field_text(node, "state"));
     json_shards(out, node, "shards");
     json_shards(out, node, "votes");
     json_close(out, '}');
@@ -217,7 +217,7 @@ static void json_move(struct buffer *out, const ikv_value *move) {
         json_put_unsigned(out, numbers[i], cli_field_number(move, numbers[i]));
     }
     json_put_bool(out, "under_way", cli_field_number(move, "under_way") != 0);
-    json_put_words(out, "why", cli_field_text(move, "why"));
+    json_put_message(out, "why", cli_field_text(move, "why"));
     json_close(out, '}');
 }
 
@@ -235,14 +235,14 @@ static void json_split(struct buffer *out, const ikv_value *split) {
     json_open(out, "split", '{');
     json_put_unsigned(out, "shard", cli_field_number(split, "shard"));
     json_put_unsigned(out, "parent", cli_field_number(split, "parent"));
-    json_put_words(out, "state", cli_field_text(split, "state"));
+    json_put_message(out, "state", cli_field_text(split, "state"));
     json_close(out, '}');
 }
 
 static void print_json(struct cli *cli, const ikv_value *plan, const char *waits) {
     json_open(&cli->out, NULL, '{');
     json_put_unsigned(&cli->out, "replicas", cli_field_number(plan, "replicas"));
-    json_put_words(&cli->out, "waits", reason_strip_tag(waits));
+    json_put_message(&cli->out, "waits", reason_strip_tag(waits));
     if (reason_of(waits) != REASON_NONE) {
         json_put_text(&cli->out, "waits_reason", reason_table[reason_of(waits)].code);
     }

@@ -16,7 +16,7 @@ struct splitting {
     bool is_sent;
     bool is_done;
     unsigned shard;        /* the child shard, once the command is accepted */
-    bool was_alone;        /* the project was already isolated */
+    bool was_isolated;     /* the project was already isolated */
     struct slot_map slots; /* as last reported by a node */
 };
 
@@ -27,7 +27,8 @@ static const struct node_info *choose_node(const struct cluster_info *cluster) {
     const struct node_info *best = NULL;
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
-        if (cluster_takes_part(cluster, node) && (best == NULL || node->splits > best->splits)) {
+        if (cluster_can_accept_command(cluster, node) &&
+            (best == NULL || node->splits > best->splits)) {
             best = node;
         }
     }
@@ -38,7 +39,7 @@ static const struct node_info *choose_node(const struct cluster_info *cluster) {
 static bool is_done_for_all(const struct cluster_info *cluster, unsigned child) {
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
         const struct node_info *node = &cluster->nodes[i];
-        if (cluster_takes_part(cluster, node) &&
+        if (cluster_can_accept_command(cluster, node) &&
             (node->n_shards <= child || node->split_child == child)) {
             return false;
         }
@@ -54,8 +55,8 @@ static void parse_split(struct slot_map *slots, const ikv_value *description) {
         .last = (uint16_t)cli_field_number(description, "last_slot"),
         .is_settled = slice_equal(cli_field_text(description, "state"), slice_of("done")),
         .index = cli_field_number(description, "index")};
-    slots->n_founded = slots->n_splits == 0 ? child : slots->n_founded;
-    (void)slot_map_note(slots, child, split);
+    slots->n_bootstrap_shards = slots->n_splits == 0 ? child : slots->n_bootstrap_shards;
+    (void)slot_map_record_split(slots, child, split);
 }
 
 /* Returns false if the node does not answer. */
@@ -97,7 +98,8 @@ static int send_split(struct cli *cli, const struct node_info *node, struct spli
         splitting->is_sent = true;
         splitting->shard = (unsigned)child;
     } else if (error == IKV_OK) {
-        code = cli_fail(cli, EXIT_UNKNOWN, "unexpected reply to CLUSTER %s", splitting->verb);
+        code =
+            cli_fail(cli, EXIT_OUTCOME_UNKNOWN, "unexpected reply to CLUSTER %s", splitting->verb);
     } else if (!may_try_again(splitting, error)) {
         code = cli_fail_reply(cli, error, reply, NULL);
     }
@@ -106,7 +108,8 @@ static int send_split(struct cli *cli, const struct node_info *node, struct spli
 }
 
 /* Whether the project's shard has a single slot, which is possible only after a split. */
-static bool is_alone(struct cli *cli, const struct node_info *node, struct splitting *splitting) {
+static bool is_project_isolated(struct cli *cli, const struct node_info *node,
+                                struct splitting *splitting) {
     if (!read_slots(cli, node, &splitting->slots) || splitting->slots.n_splits == 0) {
         return false;
     }
@@ -123,14 +126,14 @@ static int poll_split(struct cli *cli, const struct cluster_info *cluster,
     if (splitting->is_sent) {
         splitting->is_done = is_done_for_all(cluster, splitting->shard) &&
                              read_slots(cli, node, &splitting->slots) &&
-                             slot_map_split(&splitting->slots, splitting->shard) != NULL;
+                             slot_map_find_split(&splitting->slots, splitting->shard) != NULL;
         return EXIT_OK;
     }
-    if (cluster_open_split(cluster) != NULL) {
+    if (cluster_split_reporter(cluster) != NULL) {
         return EXIT_OK;
     }
-    splitting->was_alone = splitting->isolates && is_alone(cli, node, splitting);
-    splitting->is_done = splitting->was_alone;
+    splitting->was_isolated = splitting->isolates && is_project_isolated(cli, node, splitting);
+    splitting->is_done = splitting->was_isolated;
     return splitting->is_done ? EXIT_OK : send_split(cli, node, splitting);
 }
 
@@ -140,40 +143,42 @@ static void print_json(struct cli *cli, const struct splitting *splitting) {
     json_open(&cli->out, NULL, '{');
     json_put_unsigned(&cli->out, "shard", splitting->shard);
     json_put_unsigned(&cli->out, "slots", count_slots(&splitting->slots, splitting->shard));
-    if (splitting->was_alone) {
+    if (splitting->was_isolated) {
         json_put_null(&cli->out, "parent");
     } else {
         json_put_unsigned(&cli->out, "parent",
-                          slot_map_split(&splitting->slots, splitting->shard)->parent);
+                          slot_map_find_split(&splitting->slots, splitting->shard)->parent);
     }
     cli_json_close(cli);
 }
 
 static void print_text(struct cli *cli, const struct splitting *splitting) {
     unsigned n = count_slots(&splitting->slots, splitting->shard);
-    if (splitting->was_alone) {
+    if (splitting->was_isolated) {
         cli_print(cli, "the project's hash slot is already isolated in shard %u\n",
                   splitting->shard);
     } else {
         cli_print(cli, "created shard %u with %u slot%s from shard %u\n", splitting->shard, n,
-                  n == 1 ? "" : "s", slot_map_split(&splitting->slots, splitting->shard)->parent);
+                  n == 1 ? "" : "s",
+                  slot_map_find_split(&splitting->slots, splitting->shard)->parent);
     }
 }
 
 static int fail_timeout(struct cli *cli, const struct splitting *splitting) {
     if (splitting->is_sent) {
         return cli_fail(
-            cli, EXIT_NO,
+            cli, EXIT_NEGATIVE_RESULT,
             "the new shard %u is not ready yet; the split continues in the background, see "
             "invoke-kv cluster status",
             splitting->shard);
     }
-    return cli_fail(cli, EXIT_NO,
+    return cli_fail(cli, EXIT_NEGATIVE_RESULT,
                     "the split has not started: another split is in progress, or a shard has no "
                     "leader; see invoke-kv cluster status");
 }
 
-static int follow(struct cli *cli, struct splitting *splitting, int64_t deadline_ms) {
+static int poll_until_split_done(struct cli *cli, struct splitting *splitting,
+                                 int64_t deadline_ms) {
     for (;;) {
         struct cluster_info cluster;
         int code = cluster_gather(cli, &cluster);
@@ -195,7 +200,7 @@ static int run(struct cli *cli, const struct arguments *arguments, struct splitt
         return EXIT_USAGE;
     }
     cli_catch_signals();
-    int code = follow(cli, splitting, (int64_t)clock_monotonic_ms() + within_ms);
+    int code = poll_until_split_done(cli, splitting, (int64_t)clock_monotonic_ms() + within_ms);
     if (code == EXIT_OK && cli->json) {
         print_json(cli, splitting);
     } else if (code == EXIT_OK) {

@@ -15,7 +15,7 @@ struct gathering {
     struct cluster_info *cluster;
     pthread_mutex_t mutex;
     pthread_cond_t answered;
-    unsigned n_open;
+    unsigned n_unanswered;
     bool is_refused;      /* the user lacks permission */
     bool accepts_relayed; /* accept reports that a node relays for its peers */
 };
@@ -89,7 +89,7 @@ static void on_reply(void *data, ikv_reply *reply) {
     } else {
         record_failure(query, error, ikv_reply_message(reply));
     }
-    gathering->n_open--;
+    gathering->n_unanswered--;
     pthread_cond_signal(&gathering->answered);
     pthread_mutex_unlock(&gathering->mutex);
 }
@@ -111,9 +111,9 @@ static void send_queries(struct cli *cli, struct gathering *gathering, struct qu
         if (error != IKV_OK) {
             record_failure(&queries[i], error, "");
         }
-        gathering->n_open += queries[i].is_queried && error == IKV_OK;
+        gathering->n_unanswered += queries[i].is_queried && error == IKV_OK;
     }
-    while (gathering->n_open > 0) {
+    while (gathering->n_unanswered > 0) {
         pthread_cond_wait(&gathering->answered, &gathering->mutex);
     }
     pthread_mutex_unlock(&gathering->mutex);
@@ -243,17 +243,17 @@ int cluster_gather(struct cli *cli, struct cluster_info *cluster) {
     return code;
 }
 
-bool cluster_is_outsider(const struct cluster_info *cluster, const struct node_info *node) {
+bool cluster_is_non_member(const struct cluster_info *cluster, const struct node_info *node) {
     const struct node_info *leader = cluster_leader(cluster, 0);
     return leader != NULL && node_info_shard(leader, 0)->n_members > 0 &&
            cluster_member(cluster, 0, node->id) == NULL;
 }
 
 /* The node's own report is not enough, because a removed node keeps naming its last leader. */
-bool cluster_takes_part(const struct cluster_info *cluster, const struct node_info *node) {
+bool cluster_can_accept_command(const struct cluster_info *cluster, const struct node_info *node) {
     bool is_led = cluster_leader(cluster, 0) != NULL || cluster_has_unseen_leader(cluster, 0);
     return node->is_reached && node_info_shard(node, 0)->leader != 0 && is_led &&
-           !cluster_is_outsider(cluster, node);
+           !cluster_is_non_member(cluster, node);
 }
 
 static enum membership membership_of(const struct cluster_info *cluster,
@@ -265,11 +265,11 @@ static enum membership membership_of(const struct cluster_info *cluster,
     }
     /* A member with an empty log may have just been added again. */
     if (member->behind > LAG_MAX || member->behind >= shard->commit) {
-        return MEMBERSHIP_STANDBY;
+        return MEMBERSHIP_LEARNER;
     }
-    return cluster_is_reader(cluster, member->id) ? MEMBERSHIP_READER
-           : member->is_copy                      ? MEMBERSHIP_COPY
-                                                  : MEMBERSHIP_STANDBY;
+    return cluster_is_read_replica(cluster, member->id) ? MEMBERSHIP_READ_REPLICA
+           : member->is_copy                            ? MEMBERSHIP_ROOT_NON_VOTER
+                                                        : MEMBERSHIP_LEARNER;
 }
 
 bool cluster_membership(const struct cluster_info *cluster, unsigned shard, uint64_t id,

@@ -16,16 +16,16 @@ int cluster_gather(struct cli *cli, struct cluster_info *cluster);
 bool cluster_parse_topology(struct cluster_info *cluster, const ikv_value *map);
 
 /* Whether shard 0's leader does not list the node, because it was removed or is not added yet. */
-bool cluster_is_outsider(const struct cluster_info *cluster, const struct node_info *node);
+bool cluster_is_non_member(const struct cluster_info *cluster, const struct node_info *node);
 /* Whether the node can accept a command and will learn its outcome. */
-bool cluster_takes_part(const struct cluster_info *cluster, const struct node_info *node);
+bool cluster_can_accept_command(const struct cluster_info *cluster, const struct node_info *node);
 
 /* What a shard's configuration says about a node. */
 enum membership {
     MEMBERSHIP_NONE,
-    MEMBERSHIP_STANDBY, /* a learner that is still catching up */
-    MEMBERSHIP_COPY,    /* a non-voting replica of shard 0 in a cluster with placement */
-    MEMBERSHIP_READER,
+    MEMBERSHIP_LEARNER,        /* a learner that is still catching up */
+    MEMBERSHIP_ROOT_NON_VOTER, /* a non-voting replica of shard 0 in a cluster with placement */
+    MEMBERSHIP_READ_REPLICA,
     MEMBERSHIP_VOTER
 };
 /* Gets the node's membership according to the shard's leader. Returns false if there is no leader

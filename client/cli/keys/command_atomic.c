@@ -16,7 +16,7 @@ static int print_failed_check(struct cli *cli, int64_t number) {
         cli_note(cli, "invoke-kv: the check in part %" PRId64 " failed; nothing was changed",
                  number);
     }
-    return EXIT_NO;
+    return EXIT_NEGATIVE_RESULT;
 }
 
 /* Prints a part's result: a version, or for GET a value and its version. */

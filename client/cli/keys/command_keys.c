@@ -57,7 +57,7 @@ int key_print_missing(struct cli *cli, const struct buffer *key) {
     } else {
         cli_note(cli, "invoke-kv: no such key");
     }
-    return EXIT_NO;
+    return EXIT_NEGATIVE_RESULT;
 }
 
 static void print_number(struct cli *cli, const char *name, int64_t number) {
@@ -187,7 +187,7 @@ static int print_stored(struct cli *cli, const ikv_reply *reply) {
     } else if (!stored) {
         cli_note(cli, "invoke-kv: the condition was not met; nothing was stored");
     }
-    return stored ? EXIT_OK : EXIT_NO;
+    return stored ? EXIT_OK : EXIT_NEGATIVE_RESULT;
 }
 
 int run_set(struct cli *cli, const struct arguments *arguments) {
@@ -247,7 +247,7 @@ static int print_exists(struct cli *cli, const struct buffer *key, const ikv_rep
     } else {
         cli_print(cli, "%s\n", exists ? "true" : "false");
     }
-    return exists ? EXIT_OK : EXIT_NO;
+    return exists ? EXIT_OK : EXIT_NEGATIVE_RESULT;
 }
 
 int run_has(struct cli *cli, const struct arguments *arguments) {
@@ -269,7 +269,7 @@ static int delete_keys(struct cli *cli, size_t n, const struct buffer *keys) {
     int64_t deleted = ikv_reply_value(reply)->integer;
     ikv_reply_free(reply);
     print_number(cli, "deleted", deleted);
-    return deleted > 0 ? EXIT_OK : EXIT_NO;
+    return deleted > 0 ? EXIT_OK : EXIT_NEGATIVE_RESULT;
 }
 
 int run_delete(struct cli *cli, const struct arguments *arguments) {
@@ -331,18 +331,18 @@ int run_incr(struct cli *cli, const struct arguments *arguments) {
 }
 
 static int print_ttl(struct cli *cli, const struct buffer *key, const ikv_reply *reply) {
-    enum { NEVER = -1, MISSING = -2 };
+    enum { TTL_NO_EXPIRY = -1, TTL_KEY_MISSING = -2 };
     int64_t ttl_ms = ikv_reply_value(reply)->integer;
-    if (ttl_ms == MISSING) {
+    if (ttl_ms == TTL_KEY_MISSING) {
         return key_print_missing(cli, key);
     }
     if (cli->json) {
         json_open(&cli->out, NULL, '{');
         json_put_bytes(&cli->out, "key", buffer_slice(key));
         json_put_bool(&cli->out, "found", true);
-        json_put_optional(&cli->out, "ttl_ms", ttl_ms != NEVER, (uint64_t)ttl_ms);
+        json_put_optional(&cli->out, "ttl_ms", ttl_ms != TTL_NO_EXPIRY, (uint64_t)ttl_ms);
         cli_json_close(cli);
-    } else if (ttl_ms == NEVER) {
+    } else if (ttl_ms == TTL_NO_EXPIRY) {
         cli_print(cli, "never\n");
     } else {
         cli_print(cli, "%" PRId64 "\n", ttl_ms);

@@ -178,7 +178,7 @@ static int change_jobs(struct cli *cli, const struct arguments *arguments, const
     ikv_reply_free(reply);
     mem_free(argv);
     buffer_free(&key);
-    return code == EXIT_OK && count == 0 ? EXIT_NO : code;
+    return code == EXIT_OK && count == 0 ? EXIT_NEGATIVE_RESULT : code;
 }
 
 int run_queue_retry(struct cli *cli, const struct arguments *arguments) {

@@ -18,11 +18,11 @@ struct seen {
     const char *value;
 };
 
-enum { SEEN_MAX = 64 };
+enum { PARSED_OPTIONS_MAX = 64 };
 
-struct reading {
+struct parser {
     struct cli *cli;
-    struct seen seen[SEEN_MAX];
+    struct seen seen[PARSED_OPTIONS_MAX];
     int n_seen;
 };
 
@@ -58,12 +58,12 @@ static const struct option *find_option(const struct command *command, const cha
     return option != NULL ? option : option_find(setting_options, name, size, letter);
 }
 
-static int note_option(struct reading *reading, const struct option *option, const char *value) {
-    if (reading->n_seen == SEEN_MAX) {
-        return cli_fail(reading->cli, EXIT_USAGE, "the command line has more than %d options",
-                        SEEN_MAX);
+static int note_option(struct parser *parser, const struct option *option, const char *value) {
+    if (parser->n_seen == PARSED_OPTIONS_MAX) {
+        return cli_fail(parser->cli, EXIT_USAGE, "the command line has more than %d options",
+                        PARSED_OPTIONS_MAX);
     }
-    reading->seen[reading->n_seen++] = (struct seen){option, value};
+    parser->seen[parser->n_seen++] = (struct seen){option, value};
     return EXIT_OK;
 }
 
@@ -74,7 +74,7 @@ static void try_options(struct nearest *nearest, const struct option *options, s
 }
 
 /* `size` is the length of the option's name in `text`. */
-static int unknown_option(const struct reading *reading, const struct command *command,
+static int unknown_option(const struct parser *parser, const struct command *command,
                           const char *text, size_t size) {
     struct nearest nearest = {.word = slice_make(text, size)};
     if (command != NULL) {
@@ -84,54 +84,54 @@ static int unknown_option(const struct reading *reading, const struct command *c
     try_options(&nearest, setting_options, SIZE_MAX);
     bool is_near = text[1] == '-' && nearest.name[0] != '\0';
     return is_near
-               ? cli_fail(reading->cli, EXIT_USAGE, "unknown option %.*s; did you mean --%s?",
+               ? cli_fail(parser->cli, EXIT_USAGE, "unknown option %.*s; did you mean --%s?",
                           (int)size, text, nearest.name)
-               : cli_fail(reading->cli, EXIT_USAGE, "unknown option %s; see invoke-kv %s%s--help",
+               : cli_fail(parser->cli, EXIT_USAGE, "unknown option %s; see invoke-kv %s%s--help",
                           text, command != NULL ? command->name : "", command != NULL ? " " : "");
 }
 
 /* Parses --name, --name=value or --name value. Advances *next if it uses the next argument. */
-static int read_long(struct reading *reading, const struct command *command, const char *text,
-                     char ***next) {
+static int parse_long_option(struct parser *parser, const struct command *command, const char *text,
+                             char ***next) {
     const char *equals = strchr(text, '=');
     size_t size = equals != NULL ? (size_t)(equals - text) - 2 : strlen(text) - 2;
     const struct option *option = find_option(command, text + 2, size, 0);
     if (option == NULL) {
-        return unknown_option(reading, command, text, size + 2);
+        return unknown_option(parser, command, text, size + 2);
     }
     const char *value = equals != NULL ? equals + 1 : NULL;
     if (option->value == NULL && value != NULL) {
-        return cli_fail(reading->cli, EXIT_USAGE, "--%s takes no value", option->name);
+        return cli_fail(parser->cli, EXIT_USAGE, "--%s takes no value", option->name);
     }
     if (option->value != NULL && value == NULL) {
         value = **next;
         if (value == NULL) {
-            return cli_fail(reading->cli, EXIT_USAGE, "--%s needs a value, %s", option->name,
+            return cli_fail(parser->cli, EXIT_USAGE, "--%s needs a value, %s", option->name,
                             option->value);
         }
         (*next)++;
     }
-    return note_option(reading, option, value != NULL ? value : "");
+    return note_option(parser, option, value != NULL ? value : "");
 }
 
 /* -x, -xvalue, -x value, -xyz. */
-static int read_short(struct reading *reading, const struct command *command, const char *text,
-                      char ***next) {
+static int parse_short_option(struct parser *parser, const struct command *command,
+                              const char *text, char ***next) {
     for (const char *c = text + 1; *c != '\0'; c++) {
         const struct option *option = find_option(command, NULL, 0, *c);
         if (option == NULL) {
-            return unknown_option(reading, command, text, strlen(text));
+            return unknown_option(parser, command, text, strlen(text));
         }
         const char *value = "";
         if (option->value != NULL) {
             value = c[1] != '\0' ? c + 1 : **next;
             if (value == NULL) {
-                return cli_fail(reading->cli, EXIT_USAGE, "-%c needs a value, %s", *c,
+                return cli_fail(parser->cli, EXIT_USAGE, "-%c needs a value, %s", *c,
                                 option->value);
             }
             *next += c[1] == '\0';
         }
-        int code = note_option(reading, option, value);
+        int code = note_option(parser, option, value);
         if (code != EXIT_OK || option->value != NULL) {
             return code;
         }
@@ -176,7 +176,7 @@ static int set_option(struct cli *cli, struct invocation *invocation, const stru
     return EXIT_OK;
 }
 
-static int check_words(const struct cli *cli, const struct invocation *invocation) {
+static int check_argument_count(const struct cli *cli, const struct invocation *invocation) {
     const struct command *command = invocation->command;
     int n = invocation->arguments.n_words;
     if (n < command->min_words || (command->max_words >= 0 && n > command->max_words)) {
@@ -187,7 +187,7 @@ static int check_words(const struct cli *cli, const struct invocation *invocatio
     return EXIT_OK;
 }
 
-static int no_command(const struct cli *cli, char **words, int n_words) {
+static int fail_unknown_command(const struct cli *cli, char **words, int n_words) {
     if (n_words == 0) {
         return cli_fail(cli, EXIT_USAGE, "missing command; see invoke-kv --help");
     }
@@ -207,7 +207,7 @@ static int no_command(const struct cli *cli, char **words, int n_words) {
 }
 
 int command_line_read(struct cli *cli, int argc, char **argv, struct invocation *invocation) {
-    struct reading reading = {.cli = cli};
+    struct parser parser = {.cli = cli};
     char **next = argv + (argc > 0);
     char **words = next;
     int n_words = 0;
@@ -226,16 +226,16 @@ int command_line_read(struct cli *cli, int argc, char **argv, struct invocation 
         } else if (strcmp(text, "--") == 0) {
             ended = true;
         } else if (text[1] == '-') {
-            code = read_long(&reading, invocation->command, text, &next);
+            code = parse_long_option(&parser, invocation->command, text, &next);
         } else {
-            code = read_short(&reading, invocation->command, text, &next);
+            code = parse_short_option(&parser, invocation->command, text, &next);
         }
         if (code != EXIT_OK) {
             return code;
         }
     }
-    for (int i = 0; i < reading.n_seen; i++) {
-        int code = set_option(cli, invocation, &reading.seen[i]);
+    for (int i = 0; i < parser.n_seen; i++) {
+        int code = set_option(cli, invocation, &parser.seen[i]);
         if (code != EXIT_OK) {
             return code;
         }
@@ -246,6 +246,6 @@ int command_line_read(struct cli *cli, int argc, char **argv, struct invocation 
     if (invocation->help || invocation->version) {
         return EXIT_OK;
     }
-    return invocation->command != NULL ? check_words(cli, invocation)
-                                       : no_command(cli, words, n_words);
+    return invocation->command != NULL ? check_argument_count(cli, invocation)
+                                       : fail_unknown_command(cli, words, n_words);
 }

@@ -19,15 +19,16 @@ const struct option common_options[] = {
 
 const struct exit_meaning exit_meanings[] = {
     {EXIT_OK, "success; for cluster status: the cluster is healthy"},
-    {EXIT_NO, "the key or project does not exist, a condition was not met, or a prompt was "
-              "declined; for import from a server: some keys were skipped; for cluster status: the "
-              "cluster is degraded, but every shard has a leader"},
+    {EXIT_NEGATIVE_RESULT,
+     "the key or project does not exist, a condition was not met, or a prompt was "
+     "declined; for import from a server: some keys were skipped; for cluster status: the "
+     "cluster is degraded, but every shard has a leader"},
     {EXIT_USAGE, "invalid usage or settings"},
     {EXIT_REFUSED, "the server refused the request because of a quota, limit, permission or token"},
     {EXIT_UNREACHABLE,
      "the request timed out and had no effect; for cluster status: a shard is unavailable"},
-    {EXIT_UNKNOWN, "a write received no reply and may or may not have taken effect"},
-    {EXIT_LOCAL, "a file could not be read or written, or its contents are invalid"},
+    {EXIT_OUTCOME_UNKNOWN, "a write received no reply and may or may not have taken effect"},
+    {EXIT_LOCAL_ERROR, "a file could not be read or written, or its contents are invalid"},
     {EXIT_INTERRUPTED, "interrupted by SIGINT or SIGTERM"},
     {0, NULL}};
 

@@ -56,7 +56,7 @@ enum error_code redis_source_select(struct redis_source *source, unsigned databa
 
 static void add_database(struct redis_databases *databases, uint64_t number, uint64_t n_keys) {
     if (number >= LIMIT_DATABASES) {
-        databases->n_too_high += n_keys;
+        databases->n_keys_in_unsupported_dbs += n_keys;
     } else if (number > 0 && n_keys > 0) {
         databases->used |= 1U << number;
         databases->n_keys += n_keys;

@@ -64,9 +64,9 @@ enum error_code redis_source_count(struct redis_source *source, uint64_t *count,
                                    struct error *error);
 
 struct redis_databases {
-    unsigned used;       /* a bit for each database from 1 to 15 that has keys */
-    uint64_t n_keys;     /* in these databases */
-    uint64_t n_too_high; /* keys in databases above 15 */
+    unsigned used;                      /* a bit for each database from 1 to 15 that has keys */
+    uint64_t n_keys;                    /* in these databases */
+    uint64_t n_keys_in_unsupported_dbs; /* keys in databases above 15 */
 };
 enum error_code redis_source_databases(struct redis_source *source,
                                        struct redis_databases *databases, struct error *error);

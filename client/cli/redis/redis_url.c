@@ -22,7 +22,7 @@ static enum scheme scheme_of(const char *text) {
     return SCHEMES;
 }
 
-bool redis_url_is(const char *text) {
+bool is_redis_url(const char *text) {
     return scheme_of(text) != SCHEMES;
 }
 
@@ -50,12 +50,13 @@ static bool read_server(struct slice text, struct redis_url *url) {
     struct slice host;
     url->port = DEFAULT_PORT;
     return url_split_address(slice_cut(&text, '/'), &host, &url->port) && host.size > 0 &&
-           percent_decode(host, url->host, REDIS_URL_TEXT) && read_db(text, url);
+           percent_decode(host, url->host, REDIS_URL_FIELD_SIZE) && read_db(text, url);
 }
 
 static bool read_socket(struct slice path, struct redis_url *url) {
     url->is_socket = true;
-    return path.size >= 2 && path.data[0] == '/' && percent_decode(path, url->host, REDIS_URL_TEXT);
+    return path.size >= 2 && path.data[0] == '/' &&
+           percent_decode(path, url->host, REDIS_URL_FIELD_SIZE);
 }
 
 /* Parses db=DB. Sets *is_unknown for any other parameter. */

@@ -6,22 +6,22 @@
 
 #include "base/error.h"
 
-enum { REDIS_URL_TEXT = 1024 };
+enum { REDIS_URL_FIELD_SIZE = 1024 };
 
 struct redis_url {
     bool has_tls;
-    bool is_socket;            /* `host` is the path of a unix socket */
-    char host[REDIS_URL_TEXT]; /* a name, or an address without brackets */
+    bool is_socket;                  /* `host` is the path of a unix socket */
+    char host[REDIS_URL_FIELD_SIZE]; /* a name, or an address without brackets */
     uint16_t port;
-    char user[REDIS_URL_TEXT];     /* empty: none */
-    char password[REDIS_URL_TEXT]; /* empty: none */
+    char user[REDIS_URL_FIELD_SIZE];     /* empty: none */
+    char password[REDIS_URL_FIELD_SIZE]; /* empty: none */
     uint32_t db;
-    bool has_db;                     /* the URL names a database */
-    char label[REDIS_URL_TEXT + 32]; /* for messages; without user and password */
+    bool has_db;                           /* the URL names a database */
+    char label[REDIS_URL_FIELD_SIZE + 32]; /* for messages; without user and password */
 };
 
 /* Whether the text names a server, and not a file. */
-bool redis_url_is(const char *text);
+bool is_redis_url(const char *text);
 
 /* redis://[[USER]:PASSWORD@]HOST[:PORT][/DB], rediss:// the same with TLS,
  * unix://[[USER]:PASSWORD@]/PATH[?db=DB]. Percent-encoded. The message does not repeat the text,

@@ -43,7 +43,8 @@ static int open_target(const struct cli *cli, struct target *target, const char 
     snprintf(target->temporary, size, "%s.%ld.partial", path, (long)getpid());
     target->file = open(target->temporary, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600);
     if (target->file < 0) {
-        return cli_fail(cli, EXIT_LOCAL, "cannot write %s: %s", target->temporary, strerror(errno));
+        return cli_fail(cli, EXIT_LOCAL_ERROR, "cannot write %s: %s", target->temporary,
+                        strerror(errno));
     }
     return EXIT_OK;
 }
@@ -61,7 +62,8 @@ static int finish_target(struct cli *cli, struct target *target) {
     }
     if (fchmod(target->file, default_file_mode()) != 0 || fs_sync(target->file) != 0 ||
         fs_rename(target->temporary, target->path) != 0) {
-        return cli_fail(cli, EXIT_LOCAL, "cannot write %s: %s", target->path, strerror(errno));
+        return cli_fail(cli, EXIT_LOCAL_ERROR, "cannot write %s: %s", target->path,
+                        strerror(errno));
     }
     mem_free(target->temporary);
     target->temporary = NULL;
@@ -93,13 +95,13 @@ static int write_output(void *data, struct slice bytes) {
     update_progress(export_job);
     return fs_write(export_job->target.file, bytes) == 0
                ? EXIT_OK
-               : cli_fail(export_job->cli, EXIT_LOCAL, "cannot write the export: %s",
+               : cli_fail(export_job->cli, EXIT_LOCAL_ERROR, "cannot write the export: %s",
                           strerror(errno));
 }
 
 static int fail_entry(void *data, bool is_reply, struct slice message) {
     const struct export_job *export_job = data;
-    return cli_fail(export_job->cli, is_reply ? EXIT_REFUSED : EXIT_LOCAL, "%s%.*s",
+    return cli_fail(export_job->cli, is_reply ? EXIT_REFUSED : EXIT_LOCAL_ERROR, "%s%.*s",
                     is_reply ? "cannot read a key for the export: " : "", (int)message.size,
                     (const char *)message.data);
 }

@@ -9,11 +9,11 @@
 #include "client/cli/transfer/import_redis.h"
 
 /* The client library limits a transaction's commands, and each key with a TTL needs its own. */
-enum { REPLACE_EXPIRING = 9000 };
+enum { REPLACE_TTL_KEYS_MAX = 9000 };
 
 /* No server accepts a larger request. Only the server knows its actual limit, max_value + 512
  * KiB. */
-#define REPLACE_BYTES (LIMIT_VALUE_SIZE_MAX + MIB)
+#define REPLACE_BYTES_MAX (LIMIT_VALUE_SIZE_MAX + MIB)
 
 /* --- replace ---------------------------------------------------------------------------------- */
 
@@ -29,11 +29,11 @@ static int read_all(struct import_file *file) {
     int code = EXIT_OK;
     while (code == EXIT_OK && !importer->is_done) {
         code = import_file_step(file);
-        bool is_full =
-            importer->queued_bytes > REPLACE_BYTES || importer->n_rows > IMPORT_REPLACE_ARGUMENTS;
+        bool is_full = importer->queued_bytes > REPLACE_BYTES_MAX ||
+                       importer->n_rows > IMPORT_REPLACE_ARGUMENTS;
         if (code == EXIT_OK && (is_full || importer->is_done)) {
             importer_drop_duplicates(importer);
-            code = importer->queued_bytes > REPLACE_BYTES ? fail_size(file, "more than 65 MiB")
+            code = importer->queued_bytes > REPLACE_BYTES_MAX ? fail_size(file, "more than 65 MiB")
                    : importer->n_rows > IMPORT_REPLACE_ARGUMENTS ? fail_size(file, "too many keys")
                                                                  : EXIT_OK;
         }
@@ -47,7 +47,7 @@ static int check_key_count(const struct import_file *file) {
     for (size_t i = 0; i < file->importer.n_rows; i++) {
         n_expiring += file->importer.rows[i].ttl_ms > 0;
     }
-    if (n_expiring > REPLACE_EXPIRING) {
+    if (n_expiring > REPLACE_TTL_KEYS_MAX) {
         return fail_size(file, "more than 9,000 keys with an expiry");
     }
     return 2 * file->importer.n_rows + 3 * n_expiring > IMPORT_REPLACE_ARGUMENTS
@@ -61,7 +61,7 @@ static int check_not_empty(const struct import_file *file) {
     if (file->importer.n_rows > 0 || file->n_refused > 0 || file->importer.entries.is_whole) {
         return EXIT_OK;
     }
-    return cli_fail(file->cli, EXIT_LOCAL,
+    return cli_fail(file->cli, EXIT_LOCAL_ERROR,
                     "%s is empty: did the export fail? Nothing was changed. To delete every key: "
                     "invoke-kv clear",
                     file->name);
@@ -206,9 +206,10 @@ static int report_refused(const struct import_file *file) {
     if (file->n_refused == 0) {
         return EXIT_OK;
     }
-    return cli_fail(
-        file->cli, file->skips_refused ? EXIT_NO : file->refused_code, "rows that %s: %" PRIu64,
-        file->importer.is_dry ? "would be refused" : "were refused and skipped", file->n_refused);
+    return cli_fail(file->cli, file->skips_refused ? EXIT_NEGATIVE_RESULT : file->refused_code,
+                    "rows that %s: %" PRIu64,
+                    file->importer.is_dry ? "would be refused" : "were refused and skipped",
+                    file->n_refused);
 }
 
 static int import(struct import_file *file, const struct arguments *arguments, bool replaces) {
@@ -272,10 +273,10 @@ int run_import(struct cli *cli, const struct arguments *arguments) {
     const char *path = arguments->n_words > 0 ? arguments->words[0] : "";
     bool replaces = false;
     struct import_file file;
-    int code = check_options(cli, arguments, redis_url_is(path));
+    int code = check_options(cli, arguments, is_redis_url(path));
     code = code == EXIT_OK ? choose_strategy(cli, arguments, &replaces) : code;
     code = code == EXIT_OK ? check_merge_options(cli, arguments, replaces) : code;
-    if (code == EXIT_OK && redis_url_is(path)) {
+    if (code == EXIT_OK && is_redis_url(path)) {
         return import_redis(cli, arguments, path, replaces);
     }
     if (code != EXIT_OK) {

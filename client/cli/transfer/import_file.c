@@ -54,7 +54,7 @@ static int report_parse_error(struct import_file *file, struct slice message) {
     if (cli_interrupted) {
         return cli_fail(file->cli, EXIT_INTERRUPTED, "interrupted");
     }
-    int code = cli_fail(file->cli, EXIT_LOCAL, "%s: %.*s", file->name, (int)message.size,
+    int code = cli_fail(file->cli, EXIT_LOCAL_ERROR, "%s: %.*s", file->name, (int)message.size,
                         (const char *)message.data);
     if (resume == RESUME_NEXT_ENTRY ||
         (resume == RESUME_NEXT_LINE && file->importer.is_dry && !file->skips_refused)) {
@@ -75,7 +75,7 @@ static int report_refusal(void *data, enum import_refusal cause, uint64_t line,
         return report_parse_error(file, message);
     }
     if (cause == IMPORT_NOT_KEYV) {
-        return refuse_row(file, EXIT_LOCAL, line,
+        return refuse_row(file, EXIT_LOCAL_ERROR, line,
                           "the value is not Keyv's JSON, or contains a Buffer or a BigInt; "
                           "--keyv projects stores it unchanged");
     }
@@ -85,7 +85,7 @@ static int report_refusal(void *data, enum import_refusal cause, uint64_t line,
             project->name, project->target.quota_bytes,
             project->is_new ? " (default_quota); create it with a larger quota first" : "");
     }
-    if (cause == IMPORT_TRIAL) {
+    if (cause == IMPORT_TRIAL_WRITE_FAILED) {
         return refuse_row(file, EXIT_REFUSED, line, "%.*s; nothing was changed", (int)message.size,
                           (const char *)message.data);
     }
@@ -110,13 +110,13 @@ static int select_namespace(void *data, const struct entry *entry, bool *is_vali
     ikv_project *project = NULL;
     buffer_assign(&file->namespace, name);
     buffer_put_u8(&file->namespace, '\0');
-    file->importer.keyv.project = (const char *)file->namespace.data;
-    *is_valid = strlen(file->importer.keyv.project) == name.size &&
-                ikv_project_open(file->cli->client, file->importer.keyv.project, NULL,
+    file->importer.keyv_converter.project = (const char *)file->namespace.data;
+    *is_valid = strlen(file->importer.keyv_converter.project) == name.size &&
+                ikv_project_open(file->cli->client, file->importer.keyv_converter.project, NULL,
                                  IKV_LINEARIZABLE, 0, &project) != IKV_ERR_INVALID;
     ikv_project_close(project);
     return *is_valid ? EXIT_OK
-                     : refuse_row(file, EXIT_LOCAL, entry->line,
+                     : refuse_row(file, EXIT_LOCAL_ERROR, entry->line,
                                   "the key has no namespace that is a valid project name (1 to 128 "
                                   "characters, no control characters)");
 }
@@ -124,7 +124,7 @@ static int select_namespace(void *data, const struct entry *entry, bool *is_vali
 static int check_sizes(struct import_file *file, const struct entry *entry, bool *fits) {
     *fits = entry->key.size > 0;
     if (!*fits) {
-        return refuse_row(file, EXIT_LOCAL, entry->line,
+        return refuse_row(file, EXIT_LOCAL_ERROR, entry->line,
                           "the key is empty after its namespace is removed");
     }
     if (!file->importer.is_dry && !file->skips_refused) {
@@ -165,9 +165,9 @@ static int admit_entry(void *data, const struct entry *entry, struct import_targ
     if (code != EXIT_OK || !fits) {
         return code;
     }
-    *target = find_target(file, file->importer.keyv.project);
+    *target = find_target(file, file->importer.keyv_converter.project);
     return *target != NULL ? EXIT_OK
-                           : cli_fail(file->cli, EXIT_LOCAL,
+                           : cli_fail(file->cli, EXIT_LOCAL_ERROR,
                                       "%s: line %" PRIu64 ": the file has more than %d namespaces; "
                                       "split it into smaller files and import each",
                                       file->name, entry->line, PROJECTS_MAX);
@@ -216,17 +216,18 @@ static int after_batch(void *data) {
 
 /* --- the file --------------------------------------------------------------------------------- */
 
-int keyv_choose(struct keyv *keyv, const struct cli *cli, const struct arguments *arguments) {
+int keyv_choose(struct keyv_converter *keyv_converter, const struct cli *cli,
+                const struct arguments *arguments) {
     static const char *const kinds[] = {
         [KEYV_PREFIXES] = "prefixes", [KEYV_PROJECTS] = "projects", [KEYV_KV] = "kv"};
     const char *text = argument_option(arguments, "keyv");
-    keyv->project = ikv_project_name(cli->project);
-    keyv->is_requested = text != NULL;
-    keyv->kind = text == NULL ? KEYV_NONE : KEYV_KV;
-    while (keyv->kind != KEYV_NONE && strcmp(text, kinds[keyv->kind]) != 0) {
-        keyv->kind--;
+    keyv_converter->project = ikv_project_name(cli->project);
+    keyv_converter->is_requested = text != NULL;
+    keyv_converter->kind = text == NULL ? KEYV_NONE : KEYV_KV;
+    while (keyv_converter->kind != KEYV_NONE && strcmp(text, kinds[keyv_converter->kind]) != 0) {
+        keyv_converter->kind--;
     }
-    return text == NULL || keyv->kind != KEYV_NONE
+    return text == NULL || keyv_converter->kind != KEYV_NONE
                ? EXIT_OK
                : cli_fail(cli, EXIT_USAGE, "--keyv must be prefixes, projects or kv, not '%s'",
                           text);
@@ -258,7 +259,7 @@ static int open_input(struct import_file *file, const struct arguments *argument
             "--encoding: '%s' is not a known encoding; run iconv -l to list the encodings",
             encoding);
     }
-    int code = keyv_choose(&file->importer.keyv, file->cli, arguments);
+    int code = keyv_choose(&file->importer.keyv_converter, file->cli, arguments);
     return code == EXIT_OK ? file_open(file->cli, path, &file->handle, &file->state.total) : code;
 }
 
@@ -358,18 +359,18 @@ void import_file_put(const struct import_file *file, struct cli *cli) {
     if (file->n_refused > 0) {
         json_put_unsigned(&cli->out, "refused", file->n_refused);
     }
-    if (file->importer.entries.n_converted > 0) {
-        json_put_unsigned(&cli->out, "converted", file->importer.entries.n_converted);
+    if (file->importer.entries.n_non_json_values > 0) {
+        json_put_unsigned(&cli->out, "converted", file->importer.entries.n_non_json_values);
     }
 }
 
 void import_file_print_notes(const struct import_file *file) {
     print_column_notes(file);
-    if (file->importer.entries.n_converted > 0) {
+    if (file->importer.entries.n_non_json_values > 0) {
         cli_note(file->cli,
                  "%" PRIu64 " values had types that JSON lacks: dates and bytes became strings, "
                  "maps and sets became arrays, and large integers became numbers",
-                 file->importer.entries.n_converted);
+                 file->importer.entries.n_non_json_values);
     }
     if (file->importer.entries.n_lossy > 0) {
         cli_note(file->cli,
@@ -388,10 +389,10 @@ void import_file_print_notes(const struct import_file *file) {
         cli_note(file->cli, "%" PRIu64 " keys had expired and were skipped",
                  file->importer.n_expired);
     }
-    if (file->importer.n_foreign > 0) {
+    if (file->importer.n_other_namespace > 0) {
         cli_note(file->cli,
                  "%" PRIu64 " keys are not in the namespace %s and were skipped; --all-projects "
                  "imports every namespace",
-                 file->importer.n_foreign, file->importer.keyv.project);
+                 file->importer.n_other_namespace, file->importer.keyv_converter.project);
     }
 }

@@ -45,4 +45,5 @@ void import_file_print_notes(const struct import_file *file);
 void import_file_put(const struct import_file *file, struct cli *cli);
 
 /* Parses --keyv. Returns 0, or EXIT_USAGE after printing the error. */
-int keyv_choose(struct keyv *keyv, const struct cli *cli, const struct arguments *arguments);
+int keyv_choose(struct keyv_converter *keyv_converter, const struct cli *cli,
+                const struct arguments *arguments);

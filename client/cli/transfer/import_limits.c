@@ -22,7 +22,8 @@ static int fail_request(struct import_limits *limits, int error, const ikv_reply
 static int probe(struct import_limits *limits, size_t size) {
     uint8_t key[32];
     if (getentropy(key, sizeof key) != 0) {
-        return cli_fail(limits->cli, EXIT_LOCAL, "cannot get random bytes: %s", strerror(errno));
+        return cli_fail(limits->cli, EXIT_LOCAL_ERROR, "cannot get random bytes: %s",
+                        strerror(errno));
     }
     ikv_reply *reply = NULL;
     void *value = mem_zalloc(1, size);

@@ -11,7 +11,7 @@
 
 enum {
     LISTEN_MS = 200,
-    PING_EVERY = 50 /* idle waits */
+    IDLE_POLLS_PER_PING = 50 /* idle waits */
 };
 
 /* The memory limit for pending changed keys. Beyond it, the source changes faster than the copy. */
@@ -26,10 +26,11 @@ static int find_databases(struct migration *migration, struct redis_databases *f
         redis_source_databases(&migration->source, found, &error) != ERROR_NONE) {
         return migration_fail(migration, &error);
     }
-    if (found->n_keys + found->n_too_high > 0 && !migration_has_collections(migration)) {
+    if (found->n_keys + found->n_keys_in_unsupported_dbs > 0 &&
+        !migration_has_collections(migration)) {
         *found = (struct redis_databases){0};
     }
-    migration->n_in_other_databases = found->n_too_high;
+    migration->n_in_other_databases = found->n_keys_in_unsupported_dbs;
     migration->databases |= 1 | found->used;
     return EXIT_OK;
 }
@@ -48,7 +49,7 @@ static int select_database(struct migration *migration, unsigned database) {
 
 /* --- changes ---------------------------------------------------------------------------------- */
 
-static int listen_for(struct migration *migration, int wait_ms) {
+static int poll_source_changes(struct migration *migration, int wait_ms) {
     struct error error = {0};
     if (migration->is_untracked) {
         return EXIT_OK;
@@ -65,7 +66,8 @@ static int listen_for(struct migration *migration, int wait_ms) {
     return EXIT_OK;
 }
 
-static int copy_named(struct migration *migration, unsigned database, const struct key_set *names) {
+static int copy_named_keys(struct migration *migration, unsigned database,
+                           const struct key_set *names) {
     struct redis_item *items = mem_zalloc(SOURCE_BATCH_KEYS, sizeof *items);
     size_t at = 0;
     int code = select_database(migration, database);
@@ -77,7 +79,7 @@ static int copy_named(struct migration *migration, unsigned database, const stru
             count += !is_end;
         }
         code = migration_copy(migration, items, count);
-        code = code == EXIT_OK ? listen_for(migration, 0) : code;
+        code = code == EXIT_OK ? poll_source_changes(migration, 0) : code;
     }
     mem_free(items);
     return code;
@@ -85,20 +87,21 @@ static int copy_named(struct migration *migration, unsigned database, const stru
 
 /* Copies the named keys from every database, because the source does not report in which one a key
  * has changed. Empties `names` first, so that it can collect further changes meanwhile. */
-static int copy_again(struct migration *migration, struct key_set *names) {
+static int recopy_in_all_databases(struct migration *migration, struct key_set *names) {
     struct key_set taken = *names;
     struct redis_databases found;
     *names = (struct key_set){.count = 0};
     int code = find_databases(migration, &found);
     for (unsigned database = 0; database < LIMIT_DATABASES && code == EXIT_OK; database++) {
-        code = is_used(migration, database) ? copy_named(migration, database, &taken) : EXIT_OK;
+        code =
+            is_used(migration, database) ? copy_named_keys(migration, database, &taken) : EXIT_OK;
     }
     key_set_free(&taken);
     return code;
 }
 
 static int copy_changed(struct migration *migration) {
-    return copy_again(migration, &migration->source.changed);
+    return recopy_in_all_databases(migration, &migration->source.changed);
 }
 
 /* Copies changes until a round has at most one batch. The project then contains every write from
@@ -151,7 +154,7 @@ static int copy_database(struct migration *migration, unsigned database) {
         }
         code = copy_scanned(migration, keys);
         freeReplyObject(keys);
-        code = code == EXIT_OK ? listen_for(migration, 0) : code;
+        code = code == EXIT_OK ? poll_source_changes(migration, 0) : code;
     }
     return code == EXIT_OK && cli_interrupted ? EXIT_INTERRUPTED : code;
 }
@@ -181,7 +184,7 @@ static int check_flushed(const struct migration *migration) {
 
 static int keep_alive(struct migration *migration, unsigned *n_idle) {
     struct error error = {0};
-    if (++*n_idle < PING_EVERY) {
+    if (++*n_idle < IDLE_POLLS_PER_PING) {
         return EXIT_OK;
     }
     *n_idle = 0;
@@ -190,7 +193,7 @@ static int keep_alive(struct migration *migration, unsigned *n_idle) {
                : migration_fail(migration, &error);
 }
 
-static int follow(struct migration *migration) {
+static int follow_source_changes(struct migration *migration) {
     unsigned n_idle = 0;
     int code = EXIT_OK;
     cli_note(migration->cli,
@@ -198,7 +201,7 @@ static int follow(struct migration *migration) {
              "Ctrl-C here, and start your applications with invoke-kv",
              migration->url.label);
     while (code == EXIT_OK && !cli_interrupted) {
-        code = listen_for(migration, LISTEN_MS);
+        code = poll_source_changes(migration, LISTEN_MS);
         if (code == EXIT_OK && migration->source.changed.count > 0) {
             code = copy_changed(migration);
         } else if (code == EXIT_OK) {
@@ -207,7 +210,7 @@ static int follow(struct migration *migration) {
         code = code == EXIT_OK ? check_flushed(migration) : code;
     }
     /* Redis does not report changes to consumer groups, such as XREADGROUP and XACK. */
-    code = code == EXIT_OK ? copy_again(migration, &migration->streams) : code;
+    code = code == EXIT_OK ? recopy_in_all_databases(migration, &migration->streams) : code;
     return code == EXIT_OK ? catch_up(migration) : code;
 }
 
@@ -254,8 +257,9 @@ static int report(struct migration *migration, bool is_still_written) {
                  migration->url.label);
     }
     if (left > 0) {
-        return cli_fail(cli, EXIT_NO, "%" PRIu64 " keys of %s cannot be imported%s", left,
-                        migration->url.label, migration->is_dry ? "" : "; all others are copied");
+        return cli_fail(cli, EXIT_NEGATIVE_RESULT, "%" PRIu64 " keys of %s cannot be imported%s",
+                        left, migration->url.label,
+                        migration->is_dry ? "" : "; all others are copied");
     }
     if (!migration->is_dry && !is_still_written) {
         cli_note(cli, "all keys of %s are copied%s", migration->url.label,
@@ -277,7 +281,7 @@ static int migrate(struct migration *migration) {
     }
     migration->is_scan_complete = code == EXIT_OK;
     if (code == EXIT_OK && migration->follows) {
-        code = follow(migration);
+        code = follow_source_changes(migration);
     }
     code = code == EXIT_OK ? check_late_writes(migration, &is_still_written) : code;
     return code == EXIT_OK ? report(migration, is_still_written) : code;
@@ -347,7 +351,7 @@ static int read_url(struct migration *migration, const char *url) {
         return cli_fail(migration->cli, EXIT_USAGE, "%s", error.message);
     }
     migration->copies_all_databases = !migration->url.has_db && !migration->cli->has_database &&
-                                      migration->keyv.kind == KEYV_NONE;
+                                      migration->keyv_converter.kind == KEYV_NONE;
     char *database = strrchr(migration->url.label, '/');
     if (migration->copies_all_databases && database != NULL) {
         *database = '\0';
@@ -365,7 +369,7 @@ int import_redis(struct cli *cli, const struct arguments *arguments, const char 
     cli_runner_init(&migration.runner, cli, false);
     migration.loader.runner = &migration.runner.base;
     migration.follows = !migration.is_dry && argument_option(arguments, "until-caught-up") == NULL;
-    int code = keyv_choose(&migration.keyv, cli, arguments);
+    int code = keyv_choose(&migration.keyv_converter, cli, arguments);
     code = code == EXIT_OK ? read_url(&migration, url) : code;
     code = code == EXIT_OK
                ? progress_start(&migration.progress, cli, argument_option(arguments, "progress"),
@@ -378,6 +382,6 @@ int import_redis(struct cli *cli, const struct arguments *arguments, const char 
     skipped_keys_free(&migration.skipped_keys);
     cli_runner_free(&migration.runner);
     key_set_free(&migration.streams);
-    keyv_free(&migration.keyv);
+    keyv_free(&migration.keyv_converter);
     return code;
 }

@@ -3,6 +3,6 @@
 
 #include "client/cli/commands.h"
 
-/* `url`: the first word of the command line, see redis_url_is(). */
+/* `url`: the first word of the command line, see is_redis_url(). */
 int import_redis(struct cli *cli, const struct arguments *arguments, const char *url,
                  bool replaces);

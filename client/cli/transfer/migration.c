@@ -36,9 +36,9 @@ static bool is_copied(const struct redis_item *item) {
 /* The key's name in the project. */
 static struct slice name_of(struct migration *migration, const struct redis_item *item) {
     struct slice key = item->entry.key;
-    if (migration->keyv.kind != KEYV_NONE) {
-        keyv_from_redis(&migration->keyv, &key);
-        keyv_convert_name(&migration->keyv, &key);
+    if (migration->keyv_converter.kind != KEYV_NONE) {
+        keyv_from_redis(&migration->keyv_converter, &key);
+        keyv_convert_name(&migration->keyv_converter, &key);
     }
     return key;
 }
@@ -46,10 +46,10 @@ static struct slice name_of(struct migration *migration, const struct redis_item
 /* A key that is missing or has an unsupported type is deleted, so that no older value remains. */
 static void add_item(struct migration *migration, struct redis_item *item) {
     struct entry entry = item->entry;
-    if (item->kind == REDIS_STRING && migration->keyv.kind != KEYV_NONE) {
+    if (item->kind == REDIS_STRING && migration->keyv_converter.kind != KEYV_NONE) {
         /* The TTL comes from Redis, not from Keyv's wrapper. */
-        keyv_from_redis(&migration->keyv, &entry.key);
-        enum keyv_result result = keyv_convert(&migration->keyv, &entry, 0);
+        keyv_from_redis(&migration->keyv_converter, &entry.key);
+        enum keyv_result result = keyv_convert(&migration->keyv_converter, &entry, 0);
         if (result == KEYV_EXPIRED) {
             item->kind = REDIS_MISSING;
         } else if (result == KEYV_BAD) {
@@ -215,18 +215,18 @@ static void count_only(struct migration *migration, const struct redis_item *ite
 
 /* Whether the key belongs to the Keyv namespace that is being imported. */
 static bool is_wanted(struct migration *migration, struct slice key) {
-    if (migration->keyv.kind == KEYV_NONE) {
+    if (migration->keyv_converter.kind == KEYV_NONE) {
         return true;
     }
-    keyv_from_redis(&migration->keyv, &key);
-    return keyv_convert_name(&migration->keyv, &key);
+    keyv_from_redis(&migration->keyv_converter, &key);
+    return keyv_convert_name(&migration->keyv_converter, &key);
 }
 
 /* Older releases of @keyv/redis keep a set of each namespace's keys, which holds no data. */
 static bool is_keyv_index(const struct migration *migration, const struct redis_item *item) {
     static const char prefix[] = "namespace:";
     struct slice key = item->entry.key;
-    return migration->keyv.kind != KEYV_NONE && item->kind == REDIS_SET &&
+    return migration->keyv_converter.kind != KEYV_NONE && item->kind == REDIS_SET &&
            key.size >= sizeof prefix && memcmp(key.data, prefix, sizeof prefix - 1) == 0;
 }
 
@@ -241,7 +241,7 @@ static size_t keep_wanted(struct migration *migration, struct redis_item *items,
 }
 
 /* Reports a measured item that cannot be copied, and changes its kind accordingly. */
-static void screen_item(struct migration *migration, struct redis_item *item) {
+static void skip_if_uncopyable(struct migration *migration, struct redis_item *item) {
     if (name_of(migration, item).size == 0) {
         item->kind = REDIS_BAD_KEY;
     } else if (is_keyv_index(migration, item)) {
@@ -261,7 +261,7 @@ int migration_copy(struct migration *migration, struct redis_item *items, size_t
         return migration_fail(migration, &error);
     }
     for (size_t i = 0; i < count; i++) {
-        screen_item(migration, &items[i]);
+        skip_if_uncopyable(migration, &items[i]);
     }
     int code = redis_collections_read_small(&migration->source, items, count, &error) == ERROR_NONE
                    ? EXIT_OK

@@ -12,7 +12,7 @@ struct migration {
     struct progress progress;
     struct progress_state state;
     struct skipped_keys skipped_keys;
-    struct keyv keyv;
+    struct keyv_converter keyv_converter;
     struct cli_runner runner;
     struct loader loader;
     enum { TARGET_UNKNOWN, TARGET_HAS_COLLECTIONS, TARGET_HAS_ONLY_STRINGS } target;

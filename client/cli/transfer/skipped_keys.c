@@ -25,7 +25,7 @@ void skipped_keys_add(struct skipped_keys *skipped_keys, enum redis_kind kind, s
         key.size = key.size < LIMIT_KEY_SIZE ? key.size : LIMIT_KEY_SIZE;
         key_set_add(keys, key);
     } else {
-        skipped_keys->is_more[kind] = true;
+        skipped_keys->has_overflowed[kind] = true;
     }
 }
 
@@ -59,7 +59,7 @@ void skipped_keys_print(const struct skipped_keys *skipped_keys, const struct cl
         if (keys->count > 0) {
             put_names(keys, &names);
             cli_note(cli, "skipped: %s (%s%s): %.*s%s", reasons[i].label,
-                     skipped_keys->is_more[i] ? "more than " : "",
+                     skipped_keys->has_overflowed[i] ? "more than " : "",
                      units_format_count(keys->count, count), (int)names.size,
                      (const char *)names.data, keys->count > NAMES_SHOWN ? ", ..." : "");
         }

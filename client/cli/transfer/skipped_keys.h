@@ -8,7 +8,7 @@
  * bound. */
 struct skipped_keys {
     struct key_set keys[REDIS_KINDS];
-    bool is_more[REDIS_KINDS];
+    bool has_overflowed[REDIS_KINDS];
 };
 
 void skipped_keys_add(struct skipped_keys *skipped_keys, enum redis_kind kind, struct slice key);

@@ -6,20 +6,20 @@
 #include "protocol/health/node_info.h"
 
 enum {
-    REQUEST_MS = 500,
-    LEADER_MS = 10000, /* how long the leader is asked before the other replicas are */
-    SOURCE_MS = 2000,  /* how long each of them is asked */
-    PAUSE_MS = 10000,  /* how long a corrupt leader first waits for an offer */
+    REQUEST_INTERVAL_MS = 500,
+    ASK_LEADER_FOR_MS = 10000,     /* how long the leader is asked before the other replicas are */
+    ASK_EACH_SOURCE_FOR_MS = 2000, /* how long each of them is asked */
+    FIRST_LEADER_PAUSE_MS = 10000, /* how long a corrupt leader first waits for an offer */
     PAUSE_DOUBLINGS = 6,
-    PAUSE_SPACING = 6, /* After a pause in vain, it serves for this many times as long. */
-    COPIES_TO_DISCARD = 2,
-    CATCH_UP_MS = 600000, /* A replica that gets no snapshot applies its log this often. */
-    CATCH_UP_TIGHT_MS = 60000,
-    NO_SPACE_MS = 10000, /* The source reads all of its files for each offer. */
-    REJECT_MS = 2000,    /* how long sources of corrupt snapshots are first left out */
-    REJECT_DOUBLINGS = 11,
-    PRUNE_MS = 60000,
-    PRUNE_TIGHT_MS = 1000
+    SERVE_TO_PAUSE_RATIO = 6, /* After a pause in vain, it serves for this many times as long. */
+    COPIES_NEEDED_TO_DISCARD = 2,
+    CATCH_UP_INTERVAL_MS = 600000, /* A replica that gets no snapshot applies its log this often. */
+    CATCH_UP_DISK_TIGHT_MS = 60000,
+    NO_SPACE_MS = 10000,        /* The source reads all of its files for each offer. */
+    FIRST_SOURCE_BAN_MS = 2000, /* how long sources of corrupt snapshots are first left out */
+    SOURCE_BAN_DOUBLINGS = 11,
+    PRUNE_INTERVAL_MS = 60000,
+    PRUNE_DISK_TIGHT_MS = 1000
 };
 
 struct rebuild {
@@ -57,8 +57,8 @@ struct healer {
     struct splitter *splitter;
     const struct router *router;
     const struct snapshot_streams *streams;
-    uint64_t kept_bytes; /* in the quarantine directory */
-    uint64_t pruned_ms;  /* 0 if pruning is due */
+    uint64_t quarantine_dir_bytes; /* in the quarantine directory */
+    uint64_t pruned_ms;            /* 0 if pruning is due */
     bool is_pruning;
     uint64_t pruning_bytes; /* the limit, and then the result; owned by the thread pool */
     struct rebuild rebuilds[LIMIT_SHARDS];
@@ -81,7 +81,7 @@ struct healer *healer_new(struct local_node *local, struct shards *shards,
 }
 
 /* Older releases neither answer rebuild requests nor verify the snapshots that they offer. */
-static bool can_provide(const struct healer *healer, uint64_t node) {
+static bool can_provide_snapshot(const struct healer *healer, uint64_t node) {
     return node != 0 && node != healer->local->id &&
            registry_is_connected(healer->registry, node) &&
            registry_get(healer->registry, node)->handshake.level >= MACHINE_LEVEL_4;
@@ -91,7 +91,7 @@ static bool can_provide(const struct healer *healer, uint64_t node) {
 static bool may_become_current(const struct healer *healer, unsigned shard, uint64_t node) {
     const struct group *group = shards_group(healer->shards, shard);
     if (group_role(group) == GROUP_LEADER) {
-        uint64_t match = group_match(group, node);
+        uint64_t match = group_match_index(group, node);
         return match > 0 && match + 1 >= log_state(shards_log(healer->shards), shard).first;
     }
     return !group_is_started(group) || member_presence(group, node) != ABSENT ||
@@ -118,14 +118,14 @@ static struct copies find_copies(const struct healer *healer, unsigned shard) {
             is_rejected(&healer->rebuilds[shard], id)) {
             continue;
         }
-        if (can_provide(healer, id) && may_become_current(healer, shard, id)) {
+        if (can_provide_snapshot(healer, id) && may_become_current(healer, shard, id)) {
             copies.sources[copies.n_sources++] = id;
             copies.leader_is_source |= id == locator_leader(healer->locator, shard);
         }
         uint64_t applied = node_info_shard(report, shard)->applied;
         if (applied > 0) {
             enum shard_repair repair =
-                can_provide(healer, id) ? REPAIR_POSSIBLE : REPAIR_NEEDS_UPGRADE;
+                can_provide_snapshot(healer, id) ? REPAIR_POSSIBLE : REPAIR_NEEDS_UPGRADE;
             copies.repair = repair < copies.repair ? repair : copies.repair;
             copies.n_current += applied >= index;
         }
@@ -143,13 +143,14 @@ static void prune_on_pool(void *data) {
 
 static void on_pruned(void *data) {
     struct healer *healer = data;
-    healer->kept_bytes = healer->pruning_bytes;
+    healer->quarantine_dir_bytes = healer->pruning_bytes;
     healer->is_pruning = false;
 }
 
-static void prune(struct healer *healer, bool needs_space) {
-    if (!healer->is_pruning && (healer->pruned_ms == 0 || healer->kept_bytes > 0) &&
-        local_is_due(&healer->pruned_ms, needs_space ? PRUNE_TIGHT_MS : PRUNE_MS)) {
+static void prune_quarantine(struct healer *healer, bool needs_space) {
+    if (!healer->is_pruning && (healer->pruned_ms == 0 || healer->quarantine_dir_bytes > 0) &&
+        local_log_is_due(&healer->pruned_ms,
+                         needs_space ? PRUNE_DISK_TIGHT_MS : PRUNE_INTERVAL_MS)) {
         healer->is_pruning = true;
         healer->pruning_bytes = needs_space ? 0 : healer->local->config->quarantine_size;
         local_offload(healer->local, prune_on_pool, on_pruned, healer);
@@ -161,8 +162,8 @@ static void prune(struct healer *healer, bool needs_space) {
 static void discard_if_safe(struct healer *healer, uint64_t from, unsigned shard, uint64_t size) {
     struct shard *replica = shards_get(healer->shards, shard);
     unsigned n_copies = find_copies(healer, shard).n_current;
-    if (n_copies >= COPIES_TO_DISCARD && replica->room.file_bytes > 0 &&
-        can_provide(healer, from) &&
+    if (n_copies >= COPIES_NEEDED_TO_DISCARD && replica->room.file_bytes > 0 &&
+        can_provide_snapshot(healer, from) &&
         disk_usage(healer->disk)->free_bytes +
                 quarantine_dir_measure_unshared(shards_path(healer->shards, shard).text) >=
             size + healer->local->config->min_free_disk) {
@@ -176,7 +177,7 @@ static void discard_if_safe(struct healer *healer, uint64_t from, unsigned shard
     healer->rebuilds[shard].pause_until_ms = 0;
 }
 
-bool healer_make_room(struct healer *healer, uint64_t from, unsigned shard, uint64_t size) {
+bool healer_make_disk_space(struct healer *healer, uint64_t from, unsigned shard, uint64_t size) {
     const struct shard *replica = shards_get(healer->shards, shard);
     uint64_t held = replica->room.file_bytes;
     /* The log and the reserve may have taken some of the space that discarded files have left. */
@@ -184,8 +185,8 @@ bool healer_make_room(struct healer *healer, uint64_t from, unsigned shard, uint
     if (disk_fits_snapshot(healer->disk, size, is_discarded ? size : held)) {
         return true;
     }
-    if (healer->kept_bytes > 0) {
-        prune(healer, true);
+    if (healer->quarantine_dir_bytes > 0) {
+        prune_quarantine(healer, true);
     } else if (shard_is_quarantined(replica)) {
         discard_if_safe(healer, from, shard, size);
     }
@@ -202,11 +203,11 @@ static uint64_t choose_source(const struct healer *healer, unsigned shard,
                               const struct copies *copies, uint64_t waited_ms) {
     const struct group *group = shards_group(healer->shards, shard);
     bool needs_leader = group_is_started(group) && group_declines_entries(group);
-    if (copies->leader_is_source && (waited_ms < LEADER_MS || needs_leader)) {
+    if (copies->leader_is_source && (waited_ms < ASK_LEADER_FOR_MS || needs_leader)) {
         return locator_leader(healer->locator, shard);
     }
-    return copies->n_sources > 0 && waited_ms >= SOURCE_MS
-               ? copies->sources[waited_ms / SOURCE_MS % copies->n_sources]
+    return copies->n_sources > 0 && waited_ms >= ASK_EACH_SOURCE_FOR_MS
+               ? copies->sources[waited_ms / ASK_EACH_SOURCE_FOR_MS % copies->n_sources]
                : 0;
 }
 
@@ -215,10 +216,10 @@ static uint64_t choose_source(const struct healer *healer, unsigned shard,
  * the source needs more time to verify its files. Returns whether the leader pauses now. */
 static bool pause_leader(struct rebuild *rebuild, unsigned shard, uint64_t now_ms) {
     if (now_ms >= rebuild->next_pause_ms) {
-        uint64_t length_ms = (uint64_t)PAUSE_MS << rebuild->pauses;
+        uint64_t length_ms = (uint64_t)FIRST_LEADER_PAUSE_MS << rebuild->pauses;
         rebuild->pauses += rebuild->pauses < PAUSE_DOUBLINGS;
         rebuild->pause_until_ms = now_ms + length_ms;
-        rebuild->next_pause_ms = rebuild->pause_until_ms + PAUSE_SPACING * length_ms;
+        rebuild->next_pause_ms = rebuild->pause_until_ms + SERVE_TO_PAUSE_RATIO * length_ms;
         say_warn(
             "pausing a corrupt leader for its rebuild", "shard=%u detail=%s", shard,
             "the shard is unavailable while this node tries to fetch a healthy copy from a peer");
@@ -262,8 +263,8 @@ static void update_rejected_sources(struct healer *healer, unsigned shard, uint6
         rebuild->n_rejected = now_ms < rebuild->rejected_until_ms ? rebuild->n_rejected : 0;
         return;
     }
-    uint64_t delay_ms = (uint64_t)REJECT_MS << rebuild->rejections;
-    rebuild->rejections += rebuild->rejections < REJECT_DOUBLINGS;
+    uint64_t delay_ms = (uint64_t)FIRST_SOURCE_BAN_MS << rebuild->rejections;
+    rebuild->rejections += rebuild->rejections < SOURCE_BAN_DOUBLINGS;
     rebuild->rejected[rebuild->n_rejected++] = (uint32_t)source;
     rebuild->rejected_until_ms = now_ms + delay_ms;
     if (find_copies(healer, shard).n_sources == 0) {
@@ -273,18 +274,20 @@ static void update_rejected_sources(struct healer *healer, unsigned shard, uint6
     }
 }
 
-static void pursue_rebuild(struct healer *healer, unsigned shard, uint64_t now_ms) {
+static void advance_rebuild(struct healer *healer, unsigned shard, uint64_t now_ms) {
     struct rebuild *rebuild = &healer->rebuilds[shard];
     struct shard *replica = shards_get(healer->shards, shard);
     bool is_arriving = replica->is_replacing ||
                        snapshot_streams_progress(healer->streams, (uint16_t)shard).receiving;
-    locator_locate(healer->locator, shard); /* A group that has not started reports no events. */
+    locator_update_location(healer->locator,
+                            shard); /* A group that has not started reports no events. */
     if (is_arriving || !rebuild->is_pending) {
         rebuild->is_pending = true;
         rebuild->waiting_since_ms = now_ms;
     }
     uint64_t waited_ms = now_ms - rebuild->waiting_since_ms;
-    if (waited_ms >= (disk_usage(healer->disk)->is_tight ? CATCH_UP_TIGHT_MS : CATCH_UP_MS)) {
+    if (waited_ms >=
+        (disk_usage(healer->disk)->is_tight ? CATCH_UP_DISK_TIGHT_MS : CATCH_UP_INTERVAL_MS)) {
         rebuild->waiting_since_ms = now_ms;
         shard_catch_up(replica);
     }
@@ -305,7 +308,8 @@ static void pursue_rebuild(struct healer *healer, unsigned shard, uint64_t now_m
     if ((would_serve && !is_paused) || router_is_recalling(healer->router, shard)) {
         source = 0;
     }
-    if (local_is_due(&rebuild->requested_ms, source == rebuild->source ? REQUEST_MS : 0)) {
+    if (local_log_is_due(&rebuild->requested_ms,
+                         source == rebuild->source ? REQUEST_INTERVAL_MS : 0)) {
         rebuild->source = source;
         send_request(healer, shard, source);
     }
@@ -316,14 +320,14 @@ void healer_update(struct healer *healer, uint64_t now_ms) {
     SHARD_SET_EACH (i, shards_active(healer->shards)) {
         if (shard_is_quarantined(shards_get(healer->shards, i))) {
             has_quarantined = true;
-            pursue_rebuild(healer, i, now_ms);
+            advance_rebuild(healer, i, now_ms);
         } else if (healer->rebuilds[i].is_pending) {
             healer->rebuilds[i] = (struct rebuild){0};
             healer->pruned_ms = 0;
         }
     }
     log_set_stalled(shards_log(healer->shards), has_quarantined);
-    prune(healer, disk_usage(healer->disk)->is_tight);
+    prune_quarantine(healer, disk_usage(healer->disk)->is_tight);
 }
 
 bool rebuild_request_decode(struct slice header, struct rebuild_request *request) {
@@ -345,7 +349,7 @@ bool healer_receive(struct healer *healer, uint64_t from, const struct rebuild_r
     /* The peer cannot learn of splits from its own replica. */
     if (shards_slots(healer->shards)->n_splits > 0 &&
         (is_source || shards_is_leader(healer->shards, request->shard))) {
-        splitter_send(healer->splitter, from);
+        splitter_send_split_list(healer->splitter, from);
     }
     /* After a restart, this replica may need the peer's vote to learn what is committed. */
     if (is_source && registry_recognizes(healer->registry, request->shard, from)) {
@@ -355,7 +359,7 @@ bool healer_receive(struct healer *healer, uint64_t from, const struct rebuild_r
 }
 
 void healer_fill_status(const struct healer *healer, struct status *status) {
-    status->quarantine_bytes = healer->kept_bytes;
+    status->quarantine_bytes = healer->quarantine_dir_bytes;
     status->replicas_quarantined = 0;
     for (unsigned i = 0; i < status->n_shards; i++) {
         status->shards[i].corruption = shards_get(healer->shards, i)->condition;

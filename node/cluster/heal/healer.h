@@ -30,7 +30,7 @@ void healer_update(struct healer *healer, uint64_t now_ms);
 bool healer_receive(struct healer *healer, uint64_t from, const struct rebuild_request *request);
 /* Returns whether a snapshot that a peer offers fits on the disk. If it does not, this
  * frees the space of corrupt files for the next offer. */
-bool healer_make_room(struct healer *healer, uint64_t from, unsigned shard, uint64_t size);
+bool healer_make_disk_space(struct healer *healer, uint64_t from, unsigned shard, uint64_t size);
 void healer_fill_status(const struct healer *healer, struct status *status);
 /* Asks the node `source`, which need not lead, for a snapshot at `least` or later. */
 void healer_request_snapshot(const struct registry *registry, unsigned shard, uint64_t source,

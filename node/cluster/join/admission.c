@@ -35,10 +35,11 @@ struct admission *admission_new(struct local_node *local, struct shards *shards,
 }
 
 /* False when a node that is still a member has no line in `fresh`. */
-static bool keeps_members(const struct admission *admission, const struct config *fresh) {
+static bool config_lists_all_members(const struct admission *admission,
+                                     const struct config *fresh) {
     for (unsigned i = 0; i < shards_count(admission->shards); i++) {
         struct group_server servers[LIMIT_NODES];
-        unsigned n = group_servers(locator_members(admission->locator, i), servers);
+        unsigned n = group_servers(locator_membership_group(admission->locator, i), servers);
         for (unsigned k = 0; k < n; k++) {
             if (config_find_node(admission->local->config, (uint32_t)servers[k].id) != NULL &&
                 config_find_node(fresh, (uint32_t)servers[k].id) == NULL) {
@@ -59,7 +60,7 @@ void admission_reload(struct admission *admission, const struct config *fresh) {
         say_error("node list not reloaded: cluster, node_id and shards cannot change", NULL);
         return;
     }
-    if (!keeps_members(admission, fresh)) {
+    if (!config_lists_all_members(admission, fresh)) {
         return;
     }
     memcpy(config->nodes, fresh->nodes, sizeof config->nodes);
@@ -73,9 +74,11 @@ void admission_reload(struct admission *admission, const struct config *fresh) {
 }
 
 enum error_code admission_set_cluster(struct admission *admission, uint64_t cluster_id,
-                                      enum identity_standing standing, struct error *error) {
-    enum error_code code = identity_join(admission->local->config->data_dir,
-                                         &admission->local->identity, cluster_id, standing, error);
+                                      enum identity_membership membership_state,
+                                      struct error *error) {
+    enum error_code code =
+        identity_join(admission->local->config->data_dir, &admission->local->identity, cluster_id,
+                      membership_state, error);
     if (code == ERROR_NONE) {
         peers_set_cluster_id(registry_peers(admission->registry), cluster_id);
     }
@@ -103,7 +106,7 @@ static enum error_code check_cluster(struct admission *admission, uint64_t node,
                          "nodes, end its `node` line with `reader`",
                          admission->local->id);
     }
-    if (is_restoring ? restore_is_shared(admission->restore, identity)
+    if (is_restoring ? restore_has_same_backup(admission->restore, identity)
                      : own == 0 || theirs == 0 || own == theirs) {
         return ERROR_NONE;
     }
@@ -114,7 +117,7 @@ static enum error_code check_cluster(struct admission *admission, uint64_t node,
 
 /* Whether no shard relies on the node's old data directory. A leader also relies on a standby,
  * because it remembers how much of the log the standby had. */
-static bool may_forget(const struct admission *admission, uint64_t node, uint64_t known) {
+static bool may_forget_directory(const struct admission *admission, uint64_t node, uint64_t known) {
     /* A standby's replacement would otherwise end before shard 0 has removed the old directory. */
     if (member_marks(shards_group(admission->shards, 0), node).directory == known &&
         !registry_is_reader(admission->registry, node)) {
@@ -126,12 +129,12 @@ static bool may_forget(const struct admission *admission, uint64_t node, uint64_
         return false; /* it may vote in remote shards */
     }
     for (unsigned i = 0; i < shards_count(admission->shards) && admission->local->is_started; i++) {
-        const struct group *group = locator_members(admission->locator, i);
+        const struct group *group = locator_membership_group(admission->locator, i);
         enum presence presence = member_presence(group, node);
         bool leads = group_role(group) == GROUP_LEADER;
-        bool counts =
-            presence == VOTER || (presence == STANDBY && leads && group_match(group, node) > 0);
-        if (group_awaits_rebuild(group) || group_is_changing(group) || counts) {
+        bool counts = presence == VOTER ||
+                      (presence == STANDBY && leads && group_match_index(group, node) > 0);
+        if (group_awaits_rebuild(group) || group_has_pending_config(group) || counts) {
             return false;
         }
     }
@@ -147,7 +150,7 @@ static enum error_code check_incarnation(struct admission *admission, uint64_t n
     if (met && known == incarnation) {
         return ERROR_NONE;
     }
-    if (!met || may_forget(admission, node, known)) {
+    if (!met || may_forget_directory(admission, node, known)) {
         enum error_code code = known_peers_set(admission->known, node, incarnation, error);
         if (met && code == ERROR_NONE) {
             changes_on_new_directory(admission->changes, node);
@@ -176,7 +179,7 @@ static unsigned required_level(const struct admission *admission) {
 bool admission_check(struct admission *admission, uint64_t node,
                      const struct peer_identity *identity, struct error *error) {
     enum error_code code = ERROR_NONE;
-    if (!release_is_neighbour(release_level(), identity->level)) {
+    if (!release_is_compatible(release_level(), identity->level)) {
         code = REFUSE(error, REASON_RELEASE_INCOMPATIBLE, .node = node, .name = identity->release,
                       .level = identity->level, .peer = admission->local->id,
                       .limit = release_level());
@@ -187,13 +190,13 @@ bool admission_check(struct admission *admission, uint64_t node,
     }
     code = code != ERROR_NONE ? code : check_incarnation(admission, node, identity, error);
     code = code != ERROR_NONE ? code : check_cluster(admission, node, identity, error);
-    struct peer_record *peer = registry_edit(admission->registry, node);
+    struct peer_record *peer = registry_get_or_create(admission->registry, node);
     peer->refused_directory = code != ERROR_NONE ? identity->incarnation : 0;
     peer_refusal_set(&peer->refused, code != ERROR_NONE ? error->message : "");
     if (code == ERROR_NONE) {
         peer->has_handshake = true;
         peer->handshake = *identity;
-    } else if (local_is_due(&admission->logged_ms, LOG_EVERY_MS)) {
+    } else if (local_log_is_due(&admission->logged_ms, LOG_EVERY_MS)) {
         say_error("refused a peer", "node=%" PRIu64 " reason=%s", node, error->message);
     }
     return code == ERROR_NONE;
@@ -202,7 +205,7 @@ bool admission_check(struct admission *admission, uint64_t node,
 /* Whether no group depends any longer on the directory that this node remembers for `id`. */
 static bool is_recorded_everywhere(const struct admission *admission, uint64_t id) {
     for (unsigned i = 0; i < shards_count(admission->shards); i++) {
-        const struct group *group = locator_members(admission->locator, i);
+        const struct group *group = locator_membership_group(admission->locator, i);
         if (member_presence(group, id) != ABSENT && member_marks(group, id).directory == 0) {
             return false;
         }
@@ -210,7 +213,7 @@ static bool is_recorded_everywhere(const struct admission *admission, uint64_t i
     return true;
 }
 
-static void remember(struct admission *admission, uint64_t id, uint64_t directory) {
+static void save_peer_directory(struct admission *admission, uint64_t id, uint64_t directory) {
     struct error error = {0};
     if (known_peers_set(admission->known, id, directory, &error) != ERROR_NONE) {
         say_error("cannot save a peer's identity", "reason=%s", error.message);
@@ -229,19 +232,20 @@ void admission_update(struct admission *admission) {
         if (peer->has_handshake && !known_peers_get(admission->known, peer->id, &known) &&
             registry_is_connected(admission->registry, peer->id) &&
             locator_presence(admission->locator, peer->id) == VOTER) {
-            remember(admission, peer->id, peer->handshake.incarnation);
+            save_peer_directory(admission, peer->id, peer->handshake.incarnation);
         }
     }
-    peers_set_named(registry_peers(admission->registry),
-                    member_marks(root, local->id).directory == local->identity.incarnation);
-    unsigned n = group_is_changing(root) ? 0 : group_servers(root, members);
+    peers_set_listed_as_member(registry_peers(admission->registry),
+                               member_marks(root, local->id).directory ==
+                                   local->identity.incarnation);
+    unsigned n = group_has_pending_config(root) ? 0 : group_servers(root, members);
     for (unsigned i = 0; i < n; i++) {
         uint64_t id = members[i].id;
         uint64_t recorded = marks_directory(members[i].address);
         bool is_known = known_peers_get(admission->known, id, &known) && known == recorded;
         if (id != local->id && recorded != 0 && !is_known &&
             is_recorded_everywhere(admission, id)) {
-            remember(admission, id, recorded);
+            save_peer_directory(admission, id, recorded);
         }
     }
 }

@@ -22,4 +22,5 @@ void admission_update(struct admission *admission);
 void admission_reload(struct admission *admission, const struct config *fresh);
 /* Durably makes this node part of a cluster. */
 enum error_code admission_set_cluster(struct admission *admission, uint64_t cluster_id,
-                                      enum identity_standing standing, struct error *error);
+                                      enum identity_membership membership_state,
+                                      struct error *error);

@@ -32,7 +32,8 @@ struct payload *initial_members_all(const struct config *config) {
 }
 
 /* The other nodes' zones are not known yet, so shards are assigned round-robin and moved later. */
-static struct shard_set share_of(const struct config *config, unsigned position, unsigned n_nodes) {
+static struct shard_set initial_shards_of_node(const struct config *config, unsigned position,
+                                               unsigned n_nodes) {
     unsigned replicas = config->replicas < n_nodes ? config->replicas : n_nodes;
     struct shard_set shards = {0};
     for (unsigned i = position; i < config->shards * replicas; i += n_nodes) {
@@ -58,7 +59,7 @@ struct payload *initial_members_placed(const struct config *config, unsigned sha
         const struct marks marks = {.head = slice_of(head),
                                     .is_placed = shard == 0,
                                     .replicas = config->replicas,
-                                    .shards = share_of(config, i, n_nodes)};
+                                    .shards = initial_shards_of_node(config, i, n_nodes)};
         bool votes = shard_set_has(&marks.shards, shard);
         if (votes || shard == 0) {
             marks_write(&marks, addresses[i]);

@@ -47,7 +47,7 @@ static void start_first_elections(struct join *join) {
     const struct cluster_view *view = observer_capture(join->observer);
     for (unsigned i = 0; i < view->n_shards && view->n_shards <= LIMIT_FEW_SHARDS; i++) {
         if (placement_preferred_leader(view, i) == view->self) {
-            group_stand_first(shards_group(join->shards, i), view->now_ms);
+            group_campaign_at_start(shards_group(join->shards, i), view->now_ms);
         }
     }
 }
@@ -55,8 +55,8 @@ static void start_first_elections(struct join *join) {
 /* A directory that joined an existing cluster may still hold an outdated configuration. */
 static bool is_joining(const struct join *join, unsigned shard) {
     const struct identity *identity = &join->local->identity;
-    return identity->cluster_id == 0 ||
-           (identity->standing == IDENTITY_JOINING && !shard_set_has(&identity->arrived, shard));
+    return identity->cluster_id == 0 || (identity->membership_state == IDENTITY_JOINING &&
+                                         !shard_set_has(&identity->arrived, shard));
 }
 
 /* Editing a file must not turn a voter into a read replica, which could cost the quorum. The
@@ -151,7 +151,7 @@ static struct payload *first_config(const struct config *config, unsigned shard)
     return is_held ? members : NULL;
 }
 
-static bool has_blank(const struct join *join) {
+static bool has_blank_group(const struct join *join) {
     for (unsigned i = 0; i < join->local->config->shards; i++) {
         if (group_is_blank(shards_group(join->shards, i))) {
             return true;
@@ -164,7 +164,7 @@ static bool has_blank(const struct join *join) {
 static bool lacks_bootstrap(const struct join *join) {
     return join->local->config->shards > LIMIT_FEW_SHARDS
                ? group_is_blank(shards_group(join->shards, 0))
-               : has_blank(join);
+               : has_blank_group(join);
 }
 
 static void write_bootstrap(struct join *join) {
@@ -188,7 +188,7 @@ static void write_bootstrap(struct join *join) {
         }
         payload_unref(members);
     }
-    log_kick(shards_log(join->shards));
+    log_submit_pending(shards_log(join->shards));
 }
 
 /* Derives the cluster id from the initial members' data directories; 0 until all are known. */
@@ -245,7 +245,7 @@ static bool members_agree(struct join *join, uint64_t own_id) {
         const struct config_node *node = &config->nodes[i];
         bool is_initial = node->role == CONFIG_ROLE_VOTER && node->id != config->node_id;
         uint64_t theirs = is_initial ? bootstrap_id_of(join, node->id) : own_id;
-        if (theirs != own_id && theirs != 0 && local_is_due(&join->logged_ms, LOG_EVERY_MS)) {
+        if (theirs != own_id && theirs != 0 && local_log_is_due(&join->logged_ms, LOG_EVERY_MS)) {
             /* The released manual tells operators to match this event. */
             say_error("cannot found the cluster", "node=%u detail=%s", node->id,
                       "cannot bootstrap the cluster: the `shards`, `replicas` or `node` settings "
@@ -286,8 +286,9 @@ static void bootstrap_or_join(struct join *join) {
     if (joined == own_id && !members_agree(join, own_id)) {
         return;
     }
-    enum identity_standing standing = joined == own_id ? IDENTITY_FOUNDER : IDENTITY_JOINING;
-    if (admission_set_cluster(join->admission, joined, standing, &error) != ERROR_NONE) {
+    enum identity_membership membership_state =
+        joined == own_id ? IDENTITY_INITIAL_MEMBER : IDENTITY_JOINING;
+    if (admission_set_cluster(join->admission, joined, membership_state, &error) != ERROR_NONE) {
         say_error("cannot save the cluster id; retrying", "reason=%s", error.message);
         return;
     }
@@ -323,27 +324,27 @@ void join_record_progress(struct join *join) {
     struct error error;
     struct shard_set known = {0};
     SHARD_SET_EACH (i, shards_active(join->shards)) {
-        if (group_knows_present(shards_group(join->shards, i))) {
+        if (group_has_current_config(shards_group(join->shards, i))) {
             shard_set_add(&known, i);
         }
     }
-    if (shard_set_is_empty(&known) || join->local->identity.standing != IDENTITY_JOINING) {
+    if (shard_set_is_empty(&known) || join->local->identity.membership_state != IDENTITY_JOINING) {
         return;
     }
-    if (identity_arrive(join->local->config->data_dir, &join->local->identity, &known, &error) !=
-        ERROR_NONE) {
+    if (identity_mark_joined(join->local->config->data_dir, &join->local->identity, &known,
+                             &error) != ERROR_NONE) {
         say_warn("cannot save the join progress; retrying", "reason=%s", error.message);
         return;
     }
     SHARD_SET_EACH (i, &known) {
-        group_arrive(shards_group(join->shards, i));
+        group_end_joining(shards_group(join->shards, i));
     }
 }
 
 static enum error_code check_logs(const struct join *join, struct error *error) {
     /* A joining replica may have applied what its log did not hold yet; it never voted on that. */
-    bool joining =
-        join->local->identity.cluster_id != 0 && join->local->identity.standing != IDENTITY_FOUNDER;
+    bool joining = join->local->identity.cluster_id != 0 &&
+                   join->local->identity.membership_state != IDENTITY_INITIAL_MEMBER;
     for (unsigned i = 0; i < join->local->config->shards && !joining; i++) {
         if (group_is_blank(shards_group(join->shards, i)) &&
             workers_initial_state(shards_workers(join->shards), i).applied_index > 0) {
@@ -379,7 +380,7 @@ enum error_code join_start(struct join *join, struct error *error) {
         return ERROR_NONE;
     }
     bool is_blank = lacks_bootstrap(join);
-    if (is_blank && join->local->identity.standing == IDENTITY_FOUNDER) {
+    if (is_blank && join->local->identity.membership_state == IDENTITY_INITIAL_MEMBER) {
         return resume_bootstrap(join, error);
     }
     if (!is_blank || join->local->identity.cluster_id != 0) {

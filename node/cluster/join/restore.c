@@ -44,7 +44,7 @@ static uint64_t final_id(const struct restore_record *record) {
     return record->provisional_id ^ (prng_next(&prng) >> ID_HALF_BITS | 1);
 }
 
-bool restore_is_shared(const struct restore *restore, const struct peer_identity *peer) {
+bool restore_has_same_backup(const struct restore *restore, const struct peer_identity *peer) {
     const struct restore_record *record = &restore->record;
     if (!peer->is_restoring) {
         return (peer->cluster_id ^ record->provisional_id) >> ID_HALF_BITS == 0;
@@ -130,7 +130,7 @@ static bool save_vote(struct restore *restore) {
 
 static void advance(struct restore *restore, bool resends) {
     const struct config *config = restore->local->config;
-    restore_poll_step(&restore->record.poll, own_candidate(restore), clock_monotonic_ms());
+    restore_paxos_step(&restore->record.poll, own_candidate(restore), clock_monotonic_ms());
     bool sends = save_vote(restore) || resends;
     for (unsigned i = 0; i < config->n_nodes && sends; i++) {
         if (config->nodes[i].id != config->node_id) {
@@ -158,7 +158,7 @@ bool restore_receive(struct restore *restore, uint64_t from, struct slice header
     if (restore->saved.chosen != 0 && voter.vote.chosen == 0) {
         send_vote(restore, from);
     } else if (local_is_restoring(restore->local)) {
-        restore_poll_receive(&restore->record.poll, &voter);
+        restore_paxos_receive(&restore->record.poll, &voter);
         advance(restore, false);
     }
     return true;

@@ -20,6 +20,6 @@ void restore_update(struct restore *restore);
 /* Returns false if the message is malformed. */
 bool restore_receive(struct restore *restore, uint64_t from, struct slice header);
 /* Whether both nodes come from the same backup, given that at least one is still restoring. */
-bool restore_is_shared(const struct restore *restore, const struct peer_identity *peer);
+bool restore_has_same_backup(const struct restore *restore, const struct peer_identity *peer);
 /* This node's vote as it is on disk. */
 const struct restore_vote *restore_saved_vote(const struct restore *restore);

@@ -12,7 +12,7 @@ static const char magic[] = "IKVRESTO";
 static const char incomplete[] = "/restore-incomplete";
 
 bool restore_file_parse(struct reader *body, struct restore_record *record) {
-    struct restore_poll *poll = &record->poll;
+    struct restore_paxos *poll = &record->poll;
     struct error ignored;
     *record = (struct restore_record){.provisional_id = reader_u64(body)};
     record->floor.index = reader_u64(body);
@@ -60,7 +60,7 @@ enum error_code restore_file_save(const char *dir, const struct restore_record *
 }
 
 enum error_code restore_mark_incomplete(const char *dir, struct error *error) {
-    char *path = files_join(dir, incomplete);
+    char *path = files_path_with_suffix(dir, incomplete);
     enum error_code code = fs_replace(path, slice_of("")) == 0
                                ? ERROR_NONE
                                : error_set_errno(error, errno, "cannot create %s", path);
@@ -69,7 +69,7 @@ enum error_code restore_mark_incomplete(const char *dir, struct error *error) {
 }
 
 enum error_code restore_clear_incomplete(const char *dir, struct error *error) {
-    char *path = files_join(dir, incomplete);
+    char *path = files_path_with_suffix(dir, incomplete);
     enum error_code code = files_remove(path, "", error);
     code = code == ERROR_NONE ? files_sync_directory_of(path, error) : code;
     mem_free(path);

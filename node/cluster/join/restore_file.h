@@ -14,7 +14,7 @@ struct restore_record {
      * so it is the same on every node, and in every restore of that backup. */
     uint64_t provisional_id;
     struct restore_floor floor;
-    struct restore_poll poll; /* only the node's own vote and the voters' ids are stored */
+    struct restore_paxos poll; /* only the node's own vote and the voters' ids are stored */
 };
 
 /* Returns false if the body is malformed. */

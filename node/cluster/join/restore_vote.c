@@ -22,7 +22,7 @@ bool restore_vote_read(struct reader *reader, struct restore_vote *vote) {
 }
 
 /* Returns n_voters for a node that does not vote. */
-static unsigned rank_of(const struct restore_poll *poll, uint32_t id) {
+static unsigned rank_of(const struct restore_paxos *poll, uint32_t id) {
     unsigned rank = 0;
     while (rank < poll->n_voters && poll->voters[rank].id != id) {
         rank++;
@@ -30,11 +30,11 @@ static unsigned rank_of(const struct restore_poll *poll, uint32_t id) {
     return rank;
 }
 
-static bool is_majority(const struct restore_poll *poll, unsigned n) {
+static bool is_majority(const struct restore_paxos *poll, unsigned n) {
     return n > poll->n_voters / 2;
 }
 
-void restore_poll_receive(struct restore_poll *poll, const struct restore_voter *from) {
+void restore_paxos_receive(struct restore_paxos *poll, const struct restore_voter *from) {
     struct restore_vote *own = &poll->own;
     unsigned rank = rank_of(poll, from->id);
     if (rank == poll->n_voters || own->chosen != 0) {
@@ -52,7 +52,7 @@ void restore_poll_receive(struct restore_poll *poll, const struct restore_voter 
 }
 
 /* Fills `sorted` with the known candidates and returns their number. */
-static unsigned sort_candidates(const struct restore_poll *poll, uint64_t sorted[LIMIT_NODES]) {
+static unsigned sort_candidates(const struct restore_paxos *poll, uint64_t sorted[LIMIT_NODES]) {
     unsigned n = 0;
     for (unsigned i = 0; i < poll->n_voters; i++) {
         uint64_t candidate = poll->voters[i].candidate;
@@ -70,7 +70,7 @@ static unsigned sort_candidates(const struct restore_poll *poll, uint64_t sorted
 
 /* The first ballot waits briefly for the remaining voters' clocks. Timeouts differ by rank and grow
  * with the round, so that proposers do not keep interrupting each other. */
-static void begin_ballot_if_due(struct restore_poll *poll, unsigned rank, unsigned n_heard,
+static void begin_ballot_if_due(struct restore_paxos *poll, unsigned rank, unsigned n_heard,
                                 uint64_t now_ms) {
     uint64_t round = poll->own.promised >> ROUND_SHIFT;
     if (poll->since_ms == 0 || poll->timed_ballot != poll->own.promised) {
@@ -86,7 +86,7 @@ static void begin_ballot_if_due(struct restore_poll *poll, unsigned rank, unsign
 }
 
 /* A base that an earlier ballot may have chosen takes precedence over `fresh`. */
-static void propose_if_promised(struct restore_poll *poll, uint64_t fresh) {
+static void propose_if_promised(struct restore_paxos *poll, uint64_t fresh) {
     struct restore_vote *own = &poll->own;
     struct restore_vote newest = {.base = fresh};
     unsigned n = 0;
@@ -106,7 +106,7 @@ static void propose_if_promised(struct restore_poll *poll, uint64_t fresh) {
     }
 }
 
-static void choose_if_accepted(struct restore_poll *poll) {
+static void choose_if_accepted(struct restore_paxos *poll) {
     unsigned n = 0;
     for (unsigned i = 0; i < poll->n_voters; i++) {
         n += poll->voters[i].vote.accepted == poll->own.accepted;
@@ -116,7 +116,7 @@ static void choose_if_accepted(struct restore_poll *poll) {
     }
 }
 
-void restore_poll_step(struct restore_poll *poll, uint64_t candidate, uint64_t now_ms) {
+void restore_paxos_step(struct restore_paxos *poll, uint64_t candidate, uint64_t now_ms) {
     uint64_t candidates[LIMIT_NODES] = {0};
     unsigned rank = rank_of(poll, poll->self);
     if (rank == poll->n_voters || poll->own.chosen != 0) {

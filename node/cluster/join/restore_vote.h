@@ -29,7 +29,7 @@ struct restore_voter {
     struct restore_vote vote;
 };
 
-struct restore_poll {
+struct restore_paxos {
     uint32_t self; /* a node that is not among the voters only learns the result */
     struct restore_vote own;
     struct restore_voter voters[LIMIT_NODES]; /* in the same order on every node */
@@ -42,6 +42,6 @@ void restore_vote_write(const struct restore_vote *vote, struct buffer *out);
 /* Returns false if the vote is truncated or inconsistent. */
 bool restore_vote_read(struct reader *reader, struct restore_vote *vote);
 
-void restore_poll_receive(struct restore_poll *poll, const struct restore_voter *from);
+void restore_paxos_receive(struct restore_paxos *poll, const struct restore_voter *from);
 /* Advances the node's own vote. Call it after each message, and periodically. */
-void restore_poll_step(struct restore_poll *poll, uint64_t candidate, uint64_t now_ms);
+void restore_paxos_step(struct restore_paxos *poll, uint64_t candidate, uint64_t now_ms);

@@ -64,8 +64,9 @@ static void mark_placement(const struct placement *map, uint64_t id, struct mark
     }
 }
 
-bool membership_mark(const struct cluster_view *view, unsigned shard, const struct placement *map,
-                     const struct view_member *member, char address[MARKS_ADDRESS_SIZE]) {
+bool membership_wanted_marks(const struct cluster_view *view, unsigned shard,
+                             const struct placement *map, const struct view_member *member,
+                             char address[MARKS_ADDRESS_SIZE]) {
     struct marks marks = marks_read(member->address);
     if (marks.directory == 0) {
         marks.directory = directory_to_record(view, shard, member);
@@ -124,8 +125,8 @@ static bool is_unwanted(const struct cluster_view *view, unsigned shard, uint64_
     return view_root_is_fresh(view) && (is_excluded || is_predecessor(view, shard, id));
 }
 
-static unsigned list_wanted(const struct cluster_view *view, unsigned shard,
-                            uint64_t ids[LIMIT_NODES]) {
+static unsigned list_wanted_members(const struct cluster_view *view, unsigned shard,
+                                    uint64_t ids[LIMIT_NODES]) {
     const struct change_request *change = &view->change;
     unsigned source = view_root_is_fresh(view) ? 0 : shard;
     unsigned n = 0;
@@ -156,12 +157,12 @@ static bool is_caught_up(const struct cluster_view *view, unsigned shard,
            (member->directory != 0 || !needs_directory);
 }
 
-static struct member describe(const struct cluster_view *view, unsigned shard,
-                              const struct view_member *member) {
+static struct member make_goal_member(const struct cluster_view *view, unsigned shard,
+                                      const struct view_member *member) {
     uint64_t id = member->id;
     bool is_placed = view->map->is_enabled;
-    bool is_usable =
-        view_has_member(view, 0, id) && !view_is_void(view, id) && !is_predecessor(view, shard, id);
+    bool is_usable = view_has_member(view, 0, id) && !view_is_leaving_unusable(view, id) &&
+                     !is_predecessor(view, shard, id);
     /* A standby gets no vote that the map would take away again. It may be left over from an
      * abandoned move of this shard or of its parent. */
     bool may_be_spare = is_placed && (shard == 0 || !member->is_voter);
@@ -178,7 +179,7 @@ static struct member describe(const struct cluster_view *view, unsigned shard,
 
 /* During a split, too few members may have the child's data for any of them to be replaced. */
 static bool is_splitting(const struct cluster_view *view, unsigned shard) {
-    const struct split *split = slot_map_open_split(view->slots);
+    const struct split *split = slot_map_unsettled_split(view->slots);
     if (split == NULL || split->index == 0) {
         return view->shards[shard].has_proposed_split;
     }
@@ -186,7 +187,7 @@ static bool is_splitting(const struct cluster_view *view, unsigned shard) {
 }
 
 /* A node that has left the root no longer hears from it, and could lead another shard forever. */
-static bool is_outsider(const struct cluster_view *view, uint64_t id) {
+static bool is_former_member(const struct cluster_view *view, uint64_t id) {
     return id != 0 && view_root_is_fresh(view) && !view->is_joining &&
            view_member(view, 0, view->self)->is_voter && !view_has_member(view, 0, id);
 }
@@ -198,12 +199,12 @@ static bool promotion_waits(const struct cluster_view *view, unsigned shard) {
         voters += member->is_voter;
     }
     return view->map->is_enabled && !view_root_is_fresh(view) &&
-           voters >= placement_wanted(view->map);
+           voters >= placement_wanted_replicas(view->map);
 }
 
 struct membership_action membership_decide(const struct cluster_view *view, unsigned shard) {
     const struct view_shard *group = &view->shards[shard];
-    if (!group->is_leader && is_outsider(view, group->leader)) {
+    if (!group->is_leader && is_former_member(view, group->leader)) {
         return (struct membership_action){.step = MEMBERSHIP_DISMISS, .node = group->leader};
     }
     if (!group->is_leader || !group->is_ready || group->is_changing || group->is_transferring ||
@@ -212,12 +213,13 @@ struct membership_action membership_decide(const struct cluster_view *view, unsi
     }
     /* A mistaken dismissal only moves a leadership. */
     if (shard != 0 && view->now_ms < view->change.dismissed_until_ms && !view_root_is_fresh(view)) {
-        return (struct membership_action){.step = MEMBERSHIP_HAND_OVER, .node = view->self};
+        return (struct membership_action){.step = MEMBERSHIP_TRANSFER_LEADER, .node = view->self};
     }
-    struct membership_goal goal = {.replicas = placement_wanted(view->map), .self = view->self};
-    goal.n_wanted = list_wanted(view, shard, goal.wanted);
+    struct membership_goal goal = {.replicas = placement_wanted_replicas(view->map),
+                                   .self = view->self};
+    goal.n_wanted = list_wanted_members(view, shard, goal.wanted);
     VIEW_EACH_MEMBER(member, view, shard) {
-        goal.members[goal.n_members++] = describe(view, shard, member);
+        goal.members[goal.n_members++] = make_goal_member(view, shard, member);
     }
     struct membership_action action = {.updates_marks = records_directories(view, shard)};
     action.step = membership_next(&goal, &action.node);
@@ -285,8 +287,8 @@ struct remaining {
     bool loses_healthy;
 };
 
-static void count_remaining(const struct cluster_view *view, uint64_t id, uint64_t removed,
-                            struct remaining *shards) {
+static void count_remaining_voters(const struct cluster_view *view, uint64_t id, uint64_t removed,
+                                   struct remaining *shards) {
     struct node_info *report = mem_zalloc(1, sizeof *report);
     node_info_parse(report, view_node(view, id)->report);
     for (unsigned i = 0; i < view->n_shards; i++) {
@@ -315,7 +317,7 @@ static enum error_code check_corruption(const struct cluster_view *view, uint64_
     struct remaining *shards = mem_zalloc(view->n_shards, sizeof *shards);
     enum error_code code = ERROR_NONE;
     VIEW_EACH_MEMBER(member, view, 0) {
-        count_remaining(view, member->id, node, shards);
+        count_remaining_voters(view, member->id, node, shards);
     }
     for (unsigned i = 0; i < view->n_shards && code == ERROR_NONE; i++) {
         const struct remaining *shard = &shards[i];
@@ -376,7 +378,7 @@ static enum error_code check_add_member(const struct cluster_view *view, uint64_
     const struct view_node *node = view_node(view, id);
     bool is_refused = !node->is_connected && node->refused_directory != 0 &&
                       member->directory != 0 && node->refused_directory != member->directory;
-    if (!is_refused || change_is_retiring(&view->change, id)) {
+    if (!is_refused || change_is_removing_old_dir(&view->change, id)) {
         return ERROR_NONE;
     }
     return member->is_leaving ? REFUSE(error, REASON_CHANGE_IN_PROGRESS, .node = id,
@@ -419,7 +421,7 @@ static enum error_code check_drain(const struct placement *map, uint64_t id, str
     if (placement_find(map, id) == NULL) {
         return REFUSE(error, REASON_NOT_DRAINABLE, .node = id);
     }
-    unsigned others = placement_takers(map, id);
+    unsigned others = placement_count_eligible(map, id);
     return others >= map->replicas
                ? ERROR_NONE
                : REFUSE(error, REASON_TOO_FEW_NODES, .count = others, .limit = map->replicas);

@@ -15,14 +15,15 @@ struct membership_action {
     enum membership_step step;
     uint64_t node;
     uint64_t membership; /* for MEMBERSHIP_ADD; see marks.h */
-    uint64_t successor;  /* for MEMBERSHIP_HAND_OVER; 0: the most up-to-date voter */
+    uint64_t successor;  /* for MEMBERSHIP_TRANSFER_LEADER; 0: the most up-to-date voter */
 };
 
 struct membership_action membership_decide(const struct cluster_view *view, unsigned shard);
 /* Writes the address and marks that the member should have, and returns whether they differ from
  * its present ones. `map` is the placement map to store in the root, or NULL. */
-bool membership_mark(const struct cluster_view *view, unsigned shard, const struct placement *map,
-                     const struct view_member *member, char address[MARKS_ADDRESS_SIZE]);
+bool membership_wanted_marks(const struct cluster_view *view, unsigned shard,
+                             const struct placement *map, const struct view_member *member,
+                             char address[MARKS_ADDRESS_SIZE]);
 /* Validates an operator's request. `map` must be up to date; see placement_current(). */
 enum error_code membership_check(const struct cluster_view *view, const struct placement *map,
                                  enum cluster_change kind, uint64_t node, struct error *error);

@@ -75,7 +75,7 @@ enum error_code membership_transfer(struct membership *membership, unsigned shar
 
 static bool propose(struct group *group, const struct group_server *servers, unsigned n) {
     struct payload *config = group_encode_config(servers, n);
-    bool is_proposed = group_change(group, clock_monotonic_ms(), config);
+    bool is_proposed = group_propose_config(group, clock_monotonic_ms(), config);
     payload_unref(config);
     return is_proposed;
 }
@@ -88,7 +88,8 @@ static bool update_marks(struct group *group, const struct cluster_view *view, u
     char(*addresses)[MARKS_ADDRESS_SIZE] = mem_alloc(n * sizeof *addresses);
     bool differs = false;
     for (unsigned i = 0; i < n; i++) {
-        differs |= membership_mark(view, shard, map, &view->shards[shard].members[i], addresses[i]);
+        differs |= membership_wanted_marks(view, shard, map, &view->shards[shard].members[i],
+                                           addresses[i]);
         servers[i].address = addresses[i];
     }
     bool is_proposed = differs && propose(group, servers, n);
@@ -119,10 +120,10 @@ static void change_member(struct membership *membership, unsigned shard,
     } else if (action.step != MEMBERSHIP_ADD) {
         servers[at].voter = action.step == MEMBERSHIP_PROMOTE;
     } else if (node != NULL) {
-        marks_begin(node, action.membership, address);
+        marks_write_new_member(node, action.membership, address);
         servers[n++] = (struct group_server){.id = action.node, .address = address};
     } else {
-        if (local_is_due(&membership->warned_ms, WARN_EVERY_MS)) {
+        if (local_log_is_due(&membership->warned_ms, WARN_EVERY_MS)) {
             say_warn("cannot add a node: this node's configuration has no `node` line for it; add "
                      "the line and send SIGHUP",
                      "node=%" PRIu64, action.node);
@@ -148,15 +149,15 @@ static void update_shard(struct membership *membership, const struct cluster_vie
     case MEMBERSHIP_NONE:
         break;
     case MEMBERSHIP_DISMISS:
-        changes_dismiss(membership->changes, action.node, view->now_ms);
+        changes_dismiss_leader(membership->changes, action.node, view->now_ms);
         break;
     case MEMBERSHIP_UNSAFE:
-        if (local_is_due(&membership->warned_ms, WARN_EVERY_MS)) {
+        if (local_log_is_due(&membership->warned_ms, WARN_EVERY_MS)) {
             say_warn("cannot remove a member: a remaining voter is disconnected or lagging",
                      "shard=%u node=%" PRIu64, shard, action.node);
         }
         break;
-    case MEMBERSHIP_HAND_OVER:
+    case MEMBERSHIP_TRANSFER_LEADER:
         if (group_transfer(group, view->now_ms, action.successor)) {
             say_info("transferring leadership before removal", "shard=%u", shard);
         }
@@ -187,8 +188,8 @@ void membership_finish_moves(struct membership *membership) {
     const struct cluster_view *view = NULL;
     SHARD_SET_EACH (i, &membership->promoting) {
         if (membership->local->is_closing ||
-            group_is_changing(shards_group(membership->shards, 0)) ||
-            group_is_changing(shards_group(membership->shards, i))) {
+            group_has_pending_config(shards_group(membership->shards, 0)) ||
+            group_has_pending_config(shards_group(membership->shards, i))) {
             continue;
         }
         shard_set_remove(&membership->promoting, i);

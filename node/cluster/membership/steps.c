@@ -5,7 +5,7 @@
 
 #include "raft/core/quorum.h"
 
-static const struct member *find(const struct membership_goal *goal, uint64_t id) {
+static const struct member *find_member(const struct membership_goal *goal, uint64_t id) {
     for (unsigned i = 0; i < goal->n_members; i++) {
         if (goal->members[i].id == id) {
             return &goal->members[i];
@@ -33,7 +33,8 @@ static bool is_available(const struct membership_goal *goal, const struct member
 
 /* A quorum must be available without `leaving`. While a remaining voter is unavailable, the removal
  * must also not reduce the number of further failures that the group survives. */
-static bool can_spare(const struct membership_goal *goal, const struct member *leaving) {
+static bool can_remove_voter_safely(const struct membership_goal *goal,
+                                    const struct member *leaving) {
     bool is_degraded = false;
     unsigned voters = 0;
     unsigned available = 0;
@@ -54,7 +55,7 @@ static bool can_spare(const struct membership_goal *goal, const struct member *l
 
 static bool all_have_votes(const struct membership_goal *goal) {
     for (unsigned i = 0; i < goal->n_wanted; i++) {
-        const struct member *member = find(goal, goal->wanted[i]);
+        const struct member *member = find_member(goal, goal->wanted[i]);
         if (member == NULL || !(member->voter || member->reads_only || member->is_spare)) {
             return false;
         }
@@ -63,7 +64,7 @@ static bool all_have_votes(const struct membership_goal *goal) {
 }
 
 /* The map lists too few voters while a node that is being replaced has no successor. */
-static bool is_relieved(const struct membership_goal *goal, const struct member *member) {
+static bool is_voter_replaced(const struct membership_goal *goal, const struct member *member) {
     unsigned voters = 0;
     for (unsigned i = 0; i < goal->n_members; i++) {
         voters += goal->members[i].voter && goal->members[i].can_wait ? 1 : 0;
@@ -72,13 +73,13 @@ static bool is_relieved(const struct membership_goal *goal, const struct member 
 }
 
 /* Returns the least valuable member that should be removed or demoted, or NULL. */
-static const struct member *unwanted(const struct membership_goal *goal) {
+static const struct member *next_unwanted_member(const struct membership_goal *goal) {
     const struct member *first = NULL;
     unsigned first_worth = UINT_MAX;
     for (unsigned i = 0; i < goal->n_members && goal->n_wanted > 0; i++) {
         const struct member *member = &goal->members[i];
         bool goes = member->voter ? !should_vote(goal, member) : !is_wanted(goal, member->id);
-        if (!goes || (member->voter && member->can_wait && !is_relieved(goal, member))) {
+        if (!goes || (member->voter && member->can_wait && !is_voter_replaced(goal, member))) {
             continue;
         }
         unsigned worth = !member->voter                ? 0
@@ -94,18 +95,19 @@ static const struct member *unwanted(const struct membership_goal *goal) {
 }
 
 /* A standby never votes, so it can go at any time. */
-static enum membership_step step_out(const struct membership_goal *goal,
-                                     const struct member *leaving) {
-    if (leaving->voter && !can_spare(goal, leaving)) {
+static enum membership_step next_removal_step(const struct membership_goal *goal,
+                                              const struct member *leaving) {
+    if (leaving->voter && !can_remove_voter_safely(goal, leaving)) {
         return MEMBERSHIP_UNSAFE;
     }
     if (leaving->id != goal->self && is_wanted(goal, leaving->id)) {
         return MEMBERSHIP_DEMOTE;
     }
-    return leaving->id == goal->self ? MEMBERSHIP_HAND_OVER : MEMBERSHIP_REMOVE;
+    return leaving->id == goal->self ? MEMBERSHIP_TRANSFER_LEADER : MEMBERSHIP_REMOVE;
 }
 
-static enum membership_step step_in(const struct membership_goal *goal, uint64_t *id) {
+static enum membership_step next_add_or_promote_step(const struct membership_goal *goal,
+                                                     uint64_t *id) {
     for (unsigned i = 0; i < goal->n_members; i++) {
         const struct member *member = &goal->members[i];
         bool stays = goal->n_wanted == 0 || is_wanted(goal, member->id);
@@ -116,7 +118,7 @@ static enum membership_step step_in(const struct membership_goal *goal, uint64_t
         }
     }
     for (unsigned i = 0; i < goal->n_wanted; i++) {
-        if (find(goal, goal->wanted[i]) == NULL) {
+        if (find_member(goal, goal->wanted[i]) == NULL) {
             *id = goal->wanted[i];
             return MEMBERSHIP_ADD;
         }
@@ -138,24 +140,24 @@ uint64_t membership_successor(const struct membership_goal *goal) {
 
 /* A leader cannot remove itself. If its own replica is moving, it transfers the leadership before
  * the promotion, so that the group does not have an extra voter for the length of an election. */
-static bool transfers_first(const struct membership_goal *goal) {
-    const struct member *self = find(goal, goal->self);
+static bool must_transfer_first(const struct membership_goal *goal) {
+    const struct member *self = find_member(goal, goal->self);
     return self != NULL && self->can_wait && !should_vote(goal, self) &&
            membership_successor(goal) != 0;
 }
 
 enum membership_step membership_next(const struct membership_goal *goal, uint64_t *id) {
-    const struct member *leaving = unwanted(goal);
-    enum membership_step out = leaving != NULL ? step_out(goal, leaving) : MEMBERSHIP_NONE;
+    const struct member *leaving = next_unwanted_member(goal);
+    enum membership_step out = leaving != NULL ? next_removal_step(goal, leaving) : MEMBERSHIP_NONE;
     if (leaving != NULL && out != MEMBERSHIP_UNSAFE) {
         *id = leaving->id;
         return out;
     }
     /* A joining replica may be what makes the other one dispensable. */
-    enum membership_step in = step_in(goal, id);
-    if (in == MEMBERSHIP_PROMOTE && transfers_first(goal)) {
+    enum membership_step in = next_add_or_promote_step(goal, id);
+    if (in == MEMBERSHIP_PROMOTE && must_transfer_first(goal)) {
         *id = goal->self;
-        return MEMBERSHIP_HAND_OVER;
+        return MEMBERSHIP_TRANSFER_LEADER;
     }
     if (in == MEMBERSHIP_NONE && leaving != NULL) {
         *id = leaving->id;

@@ -35,7 +35,8 @@ enum membership_step {
     MEMBERSHIP_NONE,
     MEMBERSHIP_REMOVE,
     MEMBERSHIP_DEMOTE,
-    MEMBERSHIP_HAND_OVER, /* the leader must transfer its leadership before it can be removed */
+    MEMBERSHIP_TRANSFER_LEADER, /* the leader must transfer its leadership before it can be removed
+                                 */
     MEMBERSHIP_ADD,
     MEMBERSHIP_PROMOTE,
     MEMBERSHIP_UNSAFE, /* the node should be removed, but a remaining voter is unavailable */

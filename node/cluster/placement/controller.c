@@ -5,7 +5,8 @@
 #include "node/cluster/view/marks.h"
 
 enum {
-    LISTEN_MS = 1500, /* a new leader of the root collects announcements before it moves anything */
+    COLLECT_ANNOUNCEMENTS_MS =
+        1500, /* a new leader of the root collects announcements before it moves anything */
     BALANCE_AFTER_MS = 5000 /* a new leader keeps its shard for this long */
 };
 
@@ -21,7 +22,7 @@ static enum placement_health health_of(const struct cluster_view *view,
     heard_ms = heard_ms > node->heard_ms ? heard_ms : node->heard_ms;
     bool is_lost =
         member->id != view->self && view->now_ms >= heard_ms + view->config->repair_after;
-    return is_lost || member->is_fenced ? PLACEMENT_LOST : PLACEMENT_AWAY;
+    return is_lost || member->is_fenced ? PLACEMENT_LOST : PLACEMENT_UNREACHABLE;
 }
 
 static void add_node(const struct cluster_view *view, const struct view_member *member,
@@ -30,10 +31,10 @@ static void add_node(const struct cluster_view *view, const struct view_member *
     struct placement_node *node = &map->nodes[map->n_nodes++];
     node->id = member->id;
     node->health = health_of(view, member);
-    node->fate = view_is_void(view, member->id) ? PLACEMENT_VOID
-                 : member->is_leaving           ? PLACEMENT_LEAVES
-                 : member->is_drained           ? PLACEMENT_DRAINED
-                                                : PLACEMENT_STAYS;
+    node->fate = view_is_leaving_unusable(view, member->id) ? PLACEMENT_LEAVES_UNUSABLE
+                 : member->is_leaving                       ? PLACEMENT_LEAVES
+                 : member->is_drained                       ? PLACEMENT_DRAINED
+                                                            : PLACEMENT_STAYS;
     node->free_bytes = settings->free_bytes;
     node->votes = shard_set_all(member->is_voter ? 1 : 0);
     for (unsigned k = 1; k < view->n_shards; k++) {
@@ -62,7 +63,7 @@ static void add_shard(const struct cluster_view *view, unsigned k, struct placem
     }
 }
 
-static void fill(const struct cluster_view *view, struct placement *map) {
+static void fill_map_from_view(const struct cluster_view *view, struct placement *map) {
     map->n_nodes = 0;
     VIEW_EACH_MEMBER(member, view, 0) {
         const struct marks marks = marks_read(member->address);
@@ -86,14 +87,14 @@ void placement_read(const struct cluster_view *view, struct placement *map) {
     map->replicas = marks.replicas;
     map->n_nodes = 0;
     if (map->is_enabled || view->config->replicas > 0) {
-        fill(view, map);
+        fill_map_from_view(view, map);
     }
 }
 
 struct placement *placement_current(const struct cluster_view *view) {
     struct placement *map = mem_dup(view->map, sizeof *map);
     if (map->is_enabled) {
-        fill(view, map);
+        fill_map_from_view(view, map);
     }
     return map;
 }
@@ -142,7 +143,7 @@ struct placement *placement_draft(const struct cluster_view *view) {
 }
 
 bool placement_may_move(const struct cluster_view *view) {
-    return view->now_ms >= view->shards[0].leading_since_ms + LISTEN_MS;
+    return view->now_ms >= view->shards[0].leading_since_ms + COLLECT_ANNOUNCEMENTS_MS;
 }
 
 bool placement_may_delete(const struct cluster_view *view, unsigned shard) {
@@ -185,10 +186,10 @@ static bool may_transfer(const struct cluster_view *view, const struct placement
 static unsigned transfers_by_map(const struct cluster_view *view, struct placement_move *moves) {
     struct placement *map = mem_dup(view->map, sizeof *map);
     unsigned n = 0;
-    while (n < placement_at_once(map->n_shards) &&
+    while (n < placement_concurrent_moves(map->n_shards) &&
            placement_next_leader(map, view->self, &moves[n])) {
-        unsigned theirs = placement_leads(map, moves[n].to) + n * map->n_nodes / 2;
-        if ((n > 0 && placement_leads(map, view->self) <= theirs) ||
+        unsigned theirs = placement_count_led_shards(map, moves[n].to) + n * map->n_nodes / 2;
+        if ((n > 0 && placement_count_led_shards(map, view->self) <= theirs) ||
             !may_transfer(view, &moves[n])) {
             break;
         }

@@ -8,12 +8,12 @@
 #include "node/cluster/view/placement.h"
 
 enum placement_reason {
-    PLACEMENT_SURPLUS,
-    PLACEMENT_SHORT,
+    PLACEMENT_OVER_REPLICATED,
+    PLACEMENT_UNDER_REPLICATED,
     PLACEMENT_REPAIR,
     PLACEMENT_DRAIN,
-    PLACEMENT_ROOM,
-    PLACEMENT_FULL,
+    PLACEMENT_TARGET_FULL,
+    PLACEMENT_SOURCE_FULL,
     PLACEMENT_ZONE,
     PLACEMENT_BALANCE
 };
@@ -31,13 +31,13 @@ const char *placement_reason_text(enum placement_reason reason);
 bool placement_next(const struct placement *placement, struct placement_move *move);
 void placement_apply(struct placement *placement, const struct placement_move *move);
 /* Counts the nodes other than `without` that are not lost, drained or leaving. */
-unsigned placement_takers(const struct placement *placement, uint64_t without);
+unsigned placement_count_eligible(const struct placement *placement, uint64_t without);
 bool placement_others_are_drained(const struct placement *placement, uint64_t id);
 /* How many small shards or leaderships may move concurrently. Each move has a fixed cost, so this
  * lets a node with many shards drain as fast as one with few. */
-unsigned placement_at_once(unsigned n_shards);
+unsigned placement_concurrent_moves(unsigned n_shards);
 /* Counts the shards that the node leads. */
-unsigned placement_leads(const struct placement *placement, uint64_t id);
+unsigned placement_count_led_shards(const struct placement *placement, uint64_t id);
 /* The node's next leadership transfer towards an even spread; false if there is none. It starts
  * from the present leaders, so a replica move changes few of them. */
 bool placement_next_leader(const struct placement *placement, uint64_t id,

@@ -65,7 +65,7 @@ void placer_update(struct placer *placer) {
     for (unsigned i = 0; i < shards_count(placer->shards); i++) {
         struct shard *replica = shards_get(placer->shards, i);
         shard_set_placed(replica, map->is_enabled && i != 0);
-        locator_locate(placer->locator, i);
+        locator_update_location(placer->locator, i);
         bool has_data = shard_has_data(replica) || replica->is_replacing;
         shards_set_active(placer->shards, i, has_data || !locator_is_remote(placer->locator, i));
     }
@@ -79,7 +79,8 @@ void placer_update(struct placer *placer) {
 void placer_balance_leaders(struct placer *placer) {
     const struct cluster_view *view = observer_capture(placer->observer);
     unsigned n = placement_transfers(view, placer->transfers);
-    for (unsigned i = 0, left = placement_at_once(view->n_shards); i < n && left > 0; i++) {
+    for (unsigned i = 0, left = placement_concurrent_moves(view->n_shards); i < n && left > 0;
+         i++) {
         const struct placement_move *move = &placer->transfers[i];
         /* This delays the next attempt if the transfer is refused or fails. */
         locator_set_leading_since(placer->locator, move->shard, view->now_ms);

@@ -6,7 +6,7 @@
 #include "os/clock.h"
 #include "protocol/resp.h"
 
-enum { PLAN_MOVES = 512 };
+enum { PLANNED_MOVES_MAX = 512 };
 
 static void find_obstacle(const struct cluster_view *view, const struct placement *map,
                           struct reason *why) {
@@ -16,21 +16,23 @@ static void find_obstacle(const struct cluster_view *view, const struct placemen
         }
     }
     for (unsigned i = 0; i < map->n_nodes && why->code == REASON_NONE; i++) {
-        if (map->nodes[i].health == PLACEMENT_AWAY) {
+        if (map->nodes[i].health == PLACEMENT_UNREACHABLE) {
             bool is_refused = view_node(view, map->nodes[i].id)->is_refused;
             *why = (struct reason){.code = is_refused ? REASON_PLAN_NODE_REFUSED
                                                       : REASON_PLAN_NODE_DOWN,
                                    .node = map->nodes[i].id};
         }
     }
-    if (why->code == REASON_NONE && placement_takers(map, 0) < placement_wanted(map)) {
-        *why = (struct reason){.code = REASON_PLAN_NEEDS_NODES, .limit = placement_wanted(map)};
+    if (why->code == REASON_NONE &&
+        placement_count_eligible(map, 0) < placement_wanted_replicas(map)) {
+        *why = (struct reason){.code = REASON_PLAN_NEEDS_NODES,
+                               .limit = placement_wanted_replicas(map)};
     }
 }
 
 /* With enough nodes up and no move planned, only disk space can keep replicas where they must not
  * stay. */
-static void find_stranded(const struct placement *map, struct reason *why) {
+static void explain_stuck_replicas(const struct placement *map, struct reason *why) {
     for (unsigned i = 0; i < map->n_nodes && why->code == REASON_NONE; i++) {
         const struct placement_node *node = &map->nodes[i];
         if ((node->fate != PLACEMENT_STAYS || node->health == PLACEMENT_LOST) &&
@@ -96,7 +98,7 @@ static uint64_t next_change(const struct placement *map, unsigned shard, bool ge
 static void add_in_progress(struct moves *moves, const struct placement *map, unsigned shard) {
     unsigned from_at = 0;
     unsigned to_at = 0;
-    while (moves->n < PLAN_MOVES) {
+    while (moves->n < PLANNED_MOVES_MAX) {
         const struct placement_move move = {.shard = shard,
                                             .from = next_change(map, shard, false, &from_at),
                                             .to = next_change(map, shard, true, &to_at)};
@@ -118,7 +120,7 @@ static bool add_planned(struct moves *moves, const struct placement *map) {
             later->nodes[i].votes = later->nodes[i].shards;
         }
         has_more = placement_next(later, &move);
-        if (!has_more || moves->n == PLAN_MOVES || clock_monotonic_ms() >= until_ms) {
+        if (!has_more || moves->n == PLANNED_MOVES_MAX || clock_monotonic_ms() >= until_ms) {
             break;
         }
         placement_apply(later, &move);
@@ -129,7 +131,7 @@ static bool add_planned(struct moves *moves, const struct placement *map) {
 }
 
 static void write_split(struct buffer *out, const struct slot_map *slots, int version) {
-    const struct split *split = slot_map_open_split(slots);
+    const struct split *split = slot_map_unsettled_split(slots);
     resp_write_bulk(out, slice_of("split"));
     resp_write_map(out, 3, version);
     resp_write_number_field(out, "shard", slot_map_newest(slots));
@@ -144,7 +146,7 @@ void plan_write(const struct cluster_view *view, const struct archive *archive, 
     struct moves moves = {.version = version};
     struct reason why = {0};
     char waits[REASON_WIRE_SIZE];
-    if (is_placed && !view->hears_root) {
+    if (is_placed && !view->has_root_leader_contact) {
         why = (struct reason){.code = REASON_PLAN_STALE, .node = view->self};
     } else if (!placement_setting_waits(view, &why) && is_placed) {
         find_obstacle(view, map, &why);
@@ -158,9 +160,9 @@ void plan_write(const struct cluster_view *view, const struct archive *archive, 
         }
     }
     bool is_complete = !is_placed || add_planned(&moves, map);
-    bool is_splitting = slot_map_open_split(view->slots) != NULL;
+    bool is_splitting = slot_map_unsettled_split(view->slots) != NULL;
     if (is_placed && is_complete && !is_splitting && moves.n == 0) {
-        find_stranded(map, &why);
+        explain_stuck_replicas(map, &why);
     }
     resp_write_map(out, 4U + !is_complete + is_splitting, version);
     resp_write_number_field(out, "replicas", placement_replicas(view->map));

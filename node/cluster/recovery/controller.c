@@ -12,7 +12,7 @@
 enum { TERM_MARGIN = 100 };
 
 /* The fences and a small flush need this much space. A staged copy is duplicated and converted. */
-enum { MIN_FREE_BYTES = 256 << 10, STAGED_COPIES = 3 };
+enum { MIN_FREE_BYTES = 256 << 10, STAGED_SPACE_FACTOR = 3 };
 
 uint32_t recovery_state_node(const struct recovery_step *step) {
     return step->base_node != 0 ? step->base_node : step->node;
@@ -49,8 +49,8 @@ static uint64_t greater(uint64_t a, uint64_t b) {
 
 /* Replicas may have different configurations, so this follows Raft's own rules for one candidate.
  * The logs of a shard with a leader grow while they are surveyed, and cannot be compared. */
-static bool can_win(const struct census *census, unsigned shard,
-                    const struct shard_inventory *candidate) {
+static bool can_win_election(const struct census *census, unsigned shard,
+                             const struct shard_inventory *candidate) {
     unsigned votes = 0;
     for (unsigned i = 0; i < candidate->n_reachable; i++) {
         const struct shard_inventory *voter =
@@ -73,7 +73,7 @@ static bool is_intact(const struct shard_inventory *shard) {
 }
 
 /* What the surviving replicas of a shard can do without a recovery. */
-struct outlook {
+struct assessment {
     bool has_quorum;
     bool can_serve; /* A quorum of halted replicas elects a leader, but can never serve. */
     bool can_heal;  /* An intact replica is current, or can catch up. */
@@ -82,27 +82,27 @@ struct outlook {
 };
 
 /* A corrupt leader sends entries, but no snapshots. */
-static bool can_catch_up(const struct outlook *outlook, const struct shard_inventory *shard) {
+static bool can_catch_up(const struct assessment *assessment, const struct shard_inventory *shard) {
     return (shard->flags & REPLICA_LEADS) != 0 ||
-           shard->log_last.index + 1 >= outlook->newest->log_first;
+           shard->log_last.index + 1 >= assessment->newest->log_first;
 }
 
-static struct outlook assess(const struct census *census, unsigned shard) {
-    struct outlook outlook = {.newest = shard_at(NULL, shard)};
+static struct assessment assess_shard(const struct census *census, unsigned shard) {
+    struct assessment assessment = {.newest = shard_at(NULL, shard)};
     for (unsigned i = 0; i < census->n; i++) {
         const struct shard_inventory *own = shard_at(census->nodes[i], shard);
-        outlook.has_quorum |= can_win(census, shard, own);
-        if (log_position_is_before(outlook.newest->log_last, own->log_last)) {
-            outlook.newest = own;
-            outlook.newest_node = census->nodes[i]->node;
+        assessment.has_quorum |= can_win_election(census, shard, own);
+        if (log_position_is_before(assessment.newest->log_last, own->log_last)) {
+            assessment.newest = own;
+            assessment.newest_node = census->nodes[i]->node;
         }
     }
-    for (unsigned i = 0; i < census->n && outlook.has_quorum; i++) {
+    for (unsigned i = 0; i < census->n && assessment.has_quorum; i++) {
         const struct shard_inventory *own = shard_at(census->nodes[i], shard);
-        outlook.can_serve |= is_usable(own);
-        outlook.can_heal |= is_intact(own) && can_catch_up(&outlook, own);
+        assessment.can_serve |= is_usable(own);
+        assessment.can_heal |= is_intact(own) && can_catch_up(&assessment, own);
     }
-    return outlook;
+    return assessment;
 }
 
 /* Whether a leader has yet to step down, or a snapshot or a rebuild may bring the quorum back. */
@@ -111,7 +111,7 @@ static bool is_changing(const struct census *census, unsigned shard, bool has_qu
     uint64_t needed = UINT64_MAX;
     for (unsigned i = 0; i < census->n; i++) {
         const struct shard_inventory *own = shard_at(census->nodes[i], shard);
-        if ((own->flags & REPLICA_IN_FLUX) != 0 ||
+        if ((own->flags & REPLICA_BEING_REPLACED) != 0 ||
             (!has_quorum && is_usable(own) && (own->flags & REPLICA_LEADS) != 0)) {
             return true;
         }
@@ -212,7 +212,7 @@ static void note_if_lost(const struct census *census, struct known_directory kno
 }
 
 /* Shard 0 may be too old to list every member, so all other absent peers are fenced too. */
-static void find_lost(const struct census *census, struct recovery_plan *plan) {
+static void find_lost_directories(const struct census *census, struct recovery_plan *plan) {
     const struct inventory *root = newest_root(census);
     for (unsigned i = 0; i < census->n; i++) {
         const struct inventory *node = census->nodes[i];
@@ -228,7 +228,7 @@ static void find_lost(const struct census *census, struct recovery_plan *plan) {
 /* --- sources ---------------------------------------------------------------------------------- */
 
 /* Orders sources that have the same data. */
-static unsigned effort_of(const struct planned_shard *option) {
+static unsigned source_cost(const struct planned_shard *option) {
     return 2U * option->is_staged + (option->step.base_node != 0);
 }
 
@@ -251,8 +251,8 @@ static bool is_better(const struct planned_shard *a, const struct planned_shard 
     if (a->copy.last.index != b->copy.last.index || a->copy.last.term != b->copy.last.term) {
         return log_position_is_before(b->copy.last, a->copy.last);
     }
-    if (effort_of(a) != effort_of(b)) {
-        return effort_of(a) < effort_of(b);
+    if (source_cost(a) != source_cost(b)) {
+        return source_cost(a) < source_cost(b);
     }
     return a->step.leader != 0 && b->step.leader == 0;
 }
@@ -352,9 +352,9 @@ static bool lacks_root(const struct census *census) {
     return is_unopened && shard_at(newest_root(census), 0)->replica.last.index == 0;
 }
 
-static void describe_choice(const struct census *census, const struct outlook *outlook,
+static void describe_choice(const struct census *census, const struct assessment *assessment,
                             struct planned_shard *best) {
-    const struct shard_inventory *newest = outlook->newest;
+    const struct shard_inventory *newest = assessment->newest;
     const struct inventory *node = census_find(census, recovery_state_node(&best->step));
     unsigned check = best->is_staged ? CHECK_STAGED_VERIFIED : CHECK_REPLICA_VERIFIED;
     bool drops_log = best->step.mode != MODE_REPAIR &&
@@ -363,16 +363,16 @@ static void describe_choice(const struct census *census, const struct outlook *o
     best->is_verified = best->step.source != SOURCE_CORRUPT_REPLICA &&
                         (shard_at(node, best->holder)->checks & check) != 0;
     best->logged = drops_log ? newest->log_last.index : 0;
-    best->log_node = drops_log ? outlook->newest_node : 0;
+    best->log_node = drops_log ? assessment->newest_node : 0;
     best->could_replay = drops_log && best->is_staged && best->log_node != best->step.node &&
                          newest->log_first > 0 && best->copy.applied + 1 >= newest->log_first;
 }
 
 static struct planned_shard plan_shard(const struct census *census,
                                        const struct recovery_plan *plan, unsigned shard,
-                                       const struct outlook *outlook) {
+                                       const struct assessment *assessment) {
     const struct inventory *root = newest_root(census);
-    const struct split *split = slot_map_split(census->slots, shard);
+    const struct split *split = slot_map_find_split(census->slots, shard);
     bool only_repairs = lacks_root(census);
     struct planned_shard best = {.step.shard = (uint16_t)shard, .holder = shard};
     for (unsigned i = 0; i < census->n; i++) {
@@ -380,7 +380,7 @@ static struct planned_shard plan_shard(const struct census *census,
     }
     for (unsigned i = 0; i < census->n; i++) {
         const struct inventory *node = census->nodes[i];
-        bool can_rejoin = outlook->has_quorum && can_catch_up(outlook, shard_at(node, shard));
+        bool can_rejoin = assessment->has_quorum && can_catch_up(assessment, shard_at(node, shard));
         consider_log(census, node, can_rejoin || only_repairs, &best);
     }
     if (split != NULL) {
@@ -390,16 +390,16 @@ static struct planned_shard plan_shard(const struct census *census,
         const struct inventory *node = census->nodes[(shard + i) % census->n];
         best.step.leader = may_lead(root, node) ? node->node : 0;
     }
-    if (outlook->can_serve && best.step.mode != MODE_REPAIR) {
+    if (assessment->can_serve && best.step.mode != MODE_REPAIR) {
         best.step.mode = MODE_SUPERSEDE;
     }
-    describe_choice(census, outlook, &best);
+    describe_choice(census, assessment, &best);
     return best;
 }
 
 /* --- the plan --------------------------------------------------------------------------------- */
 
-static uint64_t mix(uint64_t hash, uint64_t value) {
+static uint64_t mix_hash(uint64_t hash, uint64_t value) {
     struct prng prng;
     prng_seed(&prng, hash ^ value);
     return prng_next(&prng);
@@ -407,19 +407,20 @@ static uint64_t mix(uint64_t hash, uint64_t value) {
 
 /* The source's node is left out: it changes when a corrupt replica is rebuilt, but the data does
  * not. A repair loses nothing, however far the shard's log has grown. */
-static uint64_t identify(const struct census *census, const struct recovery_plan *plan) {
+static uint64_t compute_plan_id(const struct census *census, const struct recovery_plan *plan) {
     uint64_t id = 0;
     for (unsigned i = 0; i < plan->n_lost; i++) {
-        id += mix(0, plan->lost[i].directory);
+        id += mix_hash(0, plan->lost[i].directory);
     }
     for (unsigned i = 0; i < census->n; i++) {
-        id = census->nodes[i]->n_shards > 0 ? mix(id, census->nodes[i]->directory) : id;
+        id = census->nodes[i]->n_shards > 0 ? mix_hash(id, census->nodes[i]->directory) : id;
     }
     for (unsigned i = 0; i < plan->n_shards; i++) {
         const struct planned_shard *shard = &plan->shards[i];
-        id = mix(mix(mix(id, shard->step.shard), shard->step.source), shard->step.mode);
+        id = mix_hash(mix_hash(mix_hash(id, shard->step.shard), shard->step.source),
+                      shard->step.mode);
         if (shard->step.mode != MODE_REPAIR) {
-            id = mix(mix(id, shard->copy.last.index), shard->copy.last.term);
+            id = mix_hash(mix_hash(id, shard->copy.last.index), shard->copy.last.term);
         }
     }
     return id | 1;
@@ -436,18 +437,18 @@ bool recovery_only_repairs(const struct recovery_plan *plan) {
 
 static enum error_code decide_shard(const struct census *census, unsigned number, bool allows_empty,
                                     struct recovery_plan *plan, struct error *error) {
-    const struct outlook outlook = assess(census, number);
-    if (outlook.can_heal) {
+    const struct assessment assessment = assess_shard(census, number);
+    if (assessment.can_heal) {
         return ERROR_NONE;
     }
-    if (is_changing(census, number, outlook.has_quorum)) {
+    if (is_changing(census, number, assessment.has_quorum)) {
         return REFUSE(error, REASON_RECOVERY_UNSETTLED, .shard = number);
     }
-    struct planned_shard shard = plan_shard(census, plan, number, &outlook);
+    struct planned_shard shard = plan_shard(census, plan, number, &assessment);
     bool is_intact_source =
         shard.step.source != SOURCE_NONE && shard.step.source != SOURCE_CORRUPT_REPLICA;
     /* A shard that still serves most of its data is never emptied. */
-    if (!is_intact_source && (outlook.can_serve || lacks_root(census))) {
+    if (!is_intact_source && (assessment.can_serve || lacks_root(census))) {
         shard_set_add(&plan->corrupt, number);
         return ERROR_NONE;
     }
@@ -483,9 +484,9 @@ enum error_code recovery_decide(const struct census *census, bool allows_empty,
                             .shard = shard_set_next(&plan->corrupt, 0));
     }
     if (!recovery_only_repairs(plan)) {
-        find_lost(census, plan);
+        find_lost_directories(census, plan);
     }
-    plan->id = identify(census, plan);
+    plan->id = compute_plan_id(census, plan);
     return ERROR_NONE;
 }
 
@@ -502,7 +503,7 @@ static enum error_code check_source(const struct inventory *node, const struct p
     }
     uint64_t copied = shard->is_staged && node->node == step->node ? own->staged_bytes : 0;
     bool writes = step->mode != MODE_REPAIR || node->node == step->node;
-    if (writes && node->free_bytes < MIN_FREE_BYTES + STAGED_COPIES * copied) {
+    if (writes && node->free_bytes < MIN_FREE_BYTES + STAGED_SPACE_FACTOR * copied) {
         return refuse_for_space(node, error);
     }
     if (node->node != recovery_state_node(step) || shard->is_verified ||

@@ -15,9 +15,9 @@
 
 enum {
     RESEND_MS = 200,
-    FRESH_MS = 3000,     /* An older census is not used for a plan. */
-    PATIENCE_MS = 20000, /* for a phase in which no node is working */
-    BALLOT_SHIFT = 32    /* The lower half of a ballot is the coordinator's id. */
+    CENSUS_MAX_AGE_MS = 3000, /* An older census is not used for a plan. */
+    PHASE_TIMEOUT_MS = 20000, /* for a phase in which no node is working */
+    BALLOT_SHIFT = 32         /* The lower half of a ballot is the coordinator's id. */
 };
 
 enum phase { PHASE_IDLE, PHASE_PLANNING, PHASE_CHECKING, PHASE_FENCING, PHASE_RECOVERING };
@@ -73,7 +73,7 @@ void coordinator_free(struct coordinator *coordinator) {
 }
 
 /* Takes ownership of the inventory, which may be NULL. */
-static void record(struct coordinator *coordinator, struct inventory *inventory) {
+static void record_inventory(struct coordinator *coordinator, struct inventory *inventory) {
     struct census *census = &coordinator->census;
     if (inventory == NULL || inventory->round != coordinator->round || census->n == LIMIT_NODES ||
         census_find(census, inventory->node) != NULL) {
@@ -93,7 +93,7 @@ bool coordinator_receive(struct coordinator *coordinator, uint64_t from, struct 
         mem_free(inventory);
         return false;
     }
-    record(coordinator, inventory);
+    record_inventory(coordinator, inventory);
     return true;
 }
 
@@ -126,7 +126,7 @@ static void send_survey(struct coordinator *coordinator) {
         }
     }
     survey->is_extended = true;
-    record(coordinator, participant_answer(coordinator->participant, survey));
+    record_inventory(coordinator, participant_answer(coordinator->participant, survey));
 }
 
 /* Returns ERROR_BUSY until this node and all connected ones have answered. */
@@ -145,14 +145,14 @@ static enum error_code check_complete(const struct coordinator *coordinator, str
     return ERROR_NONE;
 }
 
-static void enter(struct coordinator *coordinator, enum phase phase) {
+static void enter_phase(struct coordinator *coordinator, enum phase phase) {
     next_round(coordinator);
     coordinator->phase = phase;
     coordinator->obstacle = (struct error){0};
     coordinator->deadline_ms =
-        clock_monotonic_ms() + (phase == PHASE_PLANNING ? FRESH_MS : PATIENCE_MS);
+        clock_monotonic_ms() + (phase == PHASE_PLANNING ? CENSUS_MAX_AGE_MS : PHASE_TIMEOUT_MS);
     if (phase == PHASE_IDLE) {
-        *coordinator->survey = (struct survey){.kind = SURVEY_LOOK};
+        *coordinator->survey = (struct survey){.kind = SURVEY_INSPECT};
     } else {
         send_survey(coordinator);
     }
@@ -210,7 +210,7 @@ static enum error_code begin_fencing(struct coordinator *coordinator, struct err
     enum error_code code =
         recovery_only_repairs(coordinator->plan) ? ERROR_NONE : list_fences(coordinator, error);
     if (code == ERROR_NONE) {
-        enter(coordinator, PHASE_FENCING);
+        enter_phase(coordinator, PHASE_FENCING);
     }
     return code;
 }
@@ -242,7 +242,7 @@ static enum error_code begin_recovering(struct coordinator *coordinator, struct 
                      : "the shard continues from the copy on that node; any writes after that log "
                        "index are lost");
     }
-    enter(coordinator, PHASE_RECOVERING);
+    enter_phase(coordinator, PHASE_RECOVERING);
     return ERROR_NONE;
 }
 
@@ -286,13 +286,13 @@ static enum error_code check_progress(struct coordinator *coordinator, struct er
         working = node->is_working ? id : working;
     }
     if (working != 0) {
-        coordinator->deadline_ms = clock_monotonic_ms() + PATIENCE_MS;
+        coordinator->deadline_ms = clock_monotonic_ms() + PHASE_TIMEOUT_MS;
         return REFUSE(error, REASON_RECOVERY_IN_PROGRESS, .node = working);
     }
     say_warn("recovery complete", "plan=%016" PRIx64, coordinator->confirmed);
     coordinator->survey->kind = SURVEY_CLEAN_UP;
     send_survey(coordinator);
-    enter(coordinator, PHASE_IDLE);
+    enter_phase(coordinator, PHASE_IDLE);
     return ERROR_NONE;
 }
 
@@ -305,7 +305,7 @@ static enum error_code advance(struct coordinator *coordinator, struct error *er
     }
     enum error_code code = check_unchanged(coordinator, error);
     if (code == ERROR_BUSY && reason_of(error->message) == REASON_RECOVERY_VERIFYING) {
-        coordinator->deadline_ms = clock_monotonic_ms() + PATIENCE_MS;
+        coordinator->deadline_ms = clock_monotonic_ms() + PHASE_TIMEOUT_MS;
         coordinator->obstacle = *error;
     }
     if (code != ERROR_NONE) {
@@ -325,7 +325,7 @@ static void update_confirmed(struct coordinator *coordinator, uint64_t now_ms) {
         say_error("recovery failed", "plan=%016" PRIx64 " reason=%s", coordinator->confirmed,
                   error.message);
         coordinator->outcome = error;
-        enter(coordinator, PHASE_IDLE);
+        enter_phase(coordinator, PHASE_IDLE);
     }
 }
 
@@ -333,7 +333,7 @@ void coordinator_update(struct coordinator *coordinator, uint64_t now_ms) {
     if (coordinator->phase > PHASE_PLANNING) {
         update_confirmed(coordinator, now_ms);
     } else if (coordinator->phase == PHASE_PLANNING && now_ms >= coordinator->deadline_ms) {
-        enter(coordinator, PHASE_IDLE);
+        enter_phase(coordinator, PHASE_IDLE);
     }
     if (coordinator->phase != PHASE_IDLE && now_ms >= coordinator->sent_ms + RESEND_MS) {
         send_survey(coordinator);
@@ -454,13 +454,13 @@ static enum error_code make_plan(struct coordinator *coordinator, bool allows_em
         coordinator->survey = mem_zalloc(1, sizeof *coordinator->survey);
     }
     if (coordinator->phase == PHASE_IDLE) {
-        enter(coordinator, PHASE_PLANNING);
+        enter_phase(coordinator, PHASE_PLANNING);
     }
     enum error_code code = check_complete(coordinator, error);
     if (code == ERROR_NONE) {
         coordinator->allows_empty = allows_empty;
         code = decide(coordinator, error);
-        enter(coordinator, PHASE_IDLE);
+        enter_phase(coordinator, PHASE_IDLE);
     }
     return code;
 }
@@ -480,7 +480,7 @@ static enum error_code confirm(struct coordinator *coordinator, uint64_t id, str
     coordinator->confirmed = id;
     coordinator->confirmed_ms = clock_monotonic_ms();
     coordinator->outcome = (struct error){0};
-    enter(coordinator, PHASE_CHECKING);
+    enter_phase(coordinator, PHASE_CHECKING);
     return ERROR_NONE;
 }
 

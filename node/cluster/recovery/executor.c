@@ -9,7 +9,7 @@
 #include "node/process/release.h"
 #include "os/files.h"
 
-enum { REQUEST_MS = 500, BUILD_CACHE = 16 << 20 };
+enum { REQUEST_INTERVAL_MS = 500, BUILD_CACHE_BYTES = 16 << 20 };
 
 enum task_state { TASK_WAITING, TASK_BUILDING, TASK_BUILT, TASK_RUNNING, TASK_DONE, TASK_FAILED };
 
@@ -118,7 +118,7 @@ static bool write_members(struct task *task) {
 
 static struct task *parent_task(const struct task *task) {
     const struct executor *executor = task->executor;
-    const struct split *split = slot_map_split(&task->point.slots, task->step.shard);
+    const struct split *split = slot_map_find_split(&task->point.slots, task->step.shard);
     for (unsigned i = 0; i < executor->n_tasks && split != NULL; i++) {
         if (executor->tasks[i].step.shard == split->parent) {
             return &executor->tasks[i];
@@ -149,8 +149,8 @@ static void add_task(struct executor *executor, struct recovery_step step,
                                     .index = point.index,
                                     .term = point.term,
                                     .level = executor_known_level(executor->shards),
-                                    .slots.n_founded = config->shards}};
-    (void)slot_map_join(&task->point.slots, shards_slots(executor->shards));
+                                    .slots.n_bootstrap_shards = config->shards}};
+    (void)slot_map_merge(&task->point.slots, shards_slots(executor->shards));
     struct task *parent = parent_task(task);
     if (step.source == SOURCE_PARENT && parent != NULL) {
         shard_set_add(&parent->point.orphans, step.shard);
@@ -191,8 +191,8 @@ static void build_on_pool(void *data) {
     const struct machine_options options = {.path = task->path,
                                             .cluster = task->point.cluster,
                                             .shard = task->step.shard,
-                                            .filter_bytes = BUILD_CACHE,
-                                            .rows_bytes = BUILD_CACHE,
+                                            .filter_bytes = BUILD_CACHE_BYTES,
+                                            .rows_bytes = BUILD_CACHE_BYTES,
                                             .level_max = release_level()};
     task->error.code = task->needs_base
                            ? machine_copy_staged(&options, task->point.data_dir, &task->base,
@@ -220,8 +220,8 @@ static void build(struct task *task) {
     if (!executor->is_building) {
         executor->is_building = true;
         task->state = TASK_BUILDING;
-        task->path =
-            files_join(shards_path(executor->shards, task->step.shard).text, ".incoming-recovery");
+        task->path = files_path_with_suffix(shards_path(executor->shards, task->step.shard).text,
+                                            ".incoming-recovery");
         local_offload(executor->local, build_on_pool, on_built, task);
     }
 }
@@ -292,18 +292,18 @@ static void begin(struct task *task) {
 /* A joining replica does not campaign, but the new configuration certainly means this directory. */
 static enum error_code end_joining(struct local_node *local, unsigned shard, struct error *error) {
     struct shard_set arrived = {0};
-    if (local->identity.standing != IDENTITY_JOINING || shard >= local->config->shards ||
+    if (local->identity.membership_state != IDENTITY_JOINING || shard >= local->config->shards ||
         local->config->role == CONFIG_ROLE_READER) {
         return ERROR_NONE;
     }
     shard_set_add(&arrived, shard);
-    return identity_arrive(local->config->data_dir, &local->identity, &arrived, error);
+    return identity_mark_joined(local->config->data_dir, &local->identity, &arrived, error);
 }
 
 static void finish(struct task *task) {
     struct error error = {0};
     if (end_joining(task->executor->local, task->step.shard, &error) != ERROR_NONE) {
-        if (local_is_due(&task->requested_ms, REQUEST_MS)) {
+        if (local_log_is_due(&task->requested_ms, REQUEST_INTERVAL_MS)) {
             say_warn("cannot recover a shard; retrying", "shard=%u reason=%s", task->step.shard,
                      error.message);
         }
@@ -323,7 +323,8 @@ static void await_snapshot(struct task *task, uint32_t from, uint64_t min_index,
             fail(task, is_local ? "the copy could not be installed"
                                 : "no snapshot has arrived from the node with the surviving copy");
         }
-    } else if (!replica_of(task)->is_replacing && local_is_due(&task->requested_ms, REQUEST_MS)) {
+    } else if (!replica_of(task)->is_replacing &&
+               local_log_is_due(&task->requested_ms, REQUEST_INTERVAL_MS)) {
         healer_request_snapshot(executor->registry, task->step.shard, from,
                                 (struct log_position){.index = min_index});
     }

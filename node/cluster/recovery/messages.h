@@ -16,8 +16,8 @@ enum replica_flags {
     REPLICA_GRANTS_VOTES = 4,
     REPLICA_CORRUPT = 8,
     REPLICA_HALTED = 16,
-    REPLICA_UNOPENED = 32, /* It joins Raft after a rebuild at `applied` or later. */
-    REPLICA_IN_FLUX = 64   /* Its state is being replaced. */
+    REPLICA_UNOPENED = 32,      /* It joins Raft after a rebuild at `applied` or later. */
+    REPLICA_BEING_REPLACED = 64 /* Its state is being replaced. */
 };
 
 enum copy_checks {
@@ -109,7 +109,7 @@ struct recovery_step {
 };
 
 enum survey_kind {
-    SURVEY_LOOK,
+    SURVEY_INSPECT,
     SURVEY_FENCE,   /* Promise the ballot, and enforce the fences before answering. */
     SURVEY_RECOVER, /* Carry out the steps once, if the ballot is still the promised one. */
     SURVEY_CLEAN_UP /* Delete the staged copies. */

@@ -34,8 +34,8 @@ struct participant {
     const struct disk_monitor *disk;
     struct verifier *verifier;
     struct executor *executor;
-    uint64_t promised; /* the highest ballot */
-    uint64_t obeyed;   /* the ballot of the latest order */
+    uint64_t promised_ballot; /* the highest ballot */
+    uint64_t executed_ballot; /* the ballot of the latest order */
     uint64_t obeyed_ms;
     uint64_t ordered_ms;
 };
@@ -118,9 +118,9 @@ static uint8_t flags_of(const struct shard *replica) {
     flags |= group_grants_votes(group) ? REPLICA_GRANTS_VOTES : 0;
     flags |= shard_is_quarantined(replica) ? REPLICA_CORRUPT : 0;
     flags |= shard_is_halted(replica) ? REPLICA_HALTED : 0;
-    flags |= replica->is_replacing || group_is_installing(group) ? REPLICA_IN_FLUX : 0;
+    flags |= replica->is_replacing || group_is_installing(group) ? REPLICA_BEING_REPLACED : 0;
     if (!group_is_started(group)) {
-        flags |= shard_is_halted(replica) ? REPLICA_UNOPENED : REPLICA_IN_FLUX;
+        flags |= shard_is_halted(replica) ? REPLICA_UNOPENED : REPLICA_BEING_REPLACED;
     }
     return (uint8_t)flags;
 }
@@ -140,12 +140,12 @@ static void describe_shard(const struct participant *participant, unsigned shard
     }
     describe_staged(participant, shard, to);
     to->floor = participant->local->identity.floors[shard];
-    const struct log_position heard[] = {
-        to->floor,
-        {to->replica.applied, 0},
-        {announced->commit, announced->term},
-        {group_commit(replica->group), log_state(shards_log(participant->shards), shard).term},
-        {archive_last_archived(participant->archive, shard), 0}};
+    const struct log_position heard[] = {to->floor,
+                                         {to->replica.applied, 0},
+                                         {announced->commit, announced->term},
+                                         {group_commit_index(replica->group),
+                                          log_state(shards_log(participant->shards), shard).term},
+                                         {archive_last_archived(participant->archive, shard), 0}};
     for (unsigned i = 0; i < sizeof heard / sizeof heard[0]; i++) {
         to->committed = heard[i].index > to->committed ? heard[i].index : to->committed;
         to->term = heard[i].term > to->term ? heard[i].term : to->term;
@@ -185,18 +185,18 @@ static struct inventory *take_inventory(const struct participant *participant, u
     to->round = round;
     to->node = participant->local->id;
     to->directory = participant->local->identity.incarnation;
-    to->ballot = participant->promised;
+    to->ballot = participant->promised_ballot;
     to->wall_ms = clock_wall_ms();
     to->split_steps = slot_map_steps(shards_slots(shards));
     to->is_reader = participant->local->config->role == CONFIG_ROLE_READER;
-    to->is_restored = group_last(shards_group(shards, 0)) >= RESTORE_BASE_MIN;
+    to->is_restored = group_last_index(shards_group(shards, 0)) >= RESTORE_BASE_MIN;
     to->is_working = executor_is_working(participant->executor);
     const struct disk_usage *disk = disk_usage(participant->disk);
     to->free_bytes = disk->total_bytes > 0 || disk->is_low ? disk->free_bytes : UINT64_MAX;
     to->lacks_space = fences_lack_space(participant->fences) ||
                       (to->is_working && disk->is_low &&
                        clock_monotonic_ms() >= participant->obeyed_ms + SLOW_MS);
-    if (participant->obeyed == participant->promised) {
+    if (participant->executed_ballot == participant->promised_ballot) {
         snprintf(to->failure, sizeof to->failure, "%s", executor_failure(participant->executor));
     }
     describe_peers(participant, to);
@@ -211,14 +211,14 @@ static struct inventory *take_inventory(const struct participant *participant, u
 
 static void remove_if_present(const struct participant *participant, const char *path) {
     if (files_exists(path, "")) {
-        removal_of_file(participant->local->loop, path);
+        remove_file_async(participant->local->loop, path);
     }
 }
 
 static void remove_staged(const struct participant *participant) {
     for (unsigned i = 0; i < shards_count(participant->shards); i++) {
         char *path = machine_staged_path(participant->local->config->data_dir, i);
-        char *corrupt = files_join(path, STAGED_CORRUPT_SUFFIX);
+        char *corrupt = files_path_with_suffix(path, STAGED_CORRUPT_SUFFIX);
         remove_if_present(participant, path);
         remove_if_present(participant, corrupt);
         mem_free(corrupt);
@@ -233,13 +233,15 @@ struct inventory *participant_answer(struct participant *participant, const stru
     if ((!is_enforced && !can_explain) || participant->local->is_stopping) {
         return NULL;
     }
-    if (is_enforced && survey->kind == SURVEY_FENCE && survey->ballot > participant->promised) {
-        participant->promised = survey->ballot;
+    if (is_enforced && survey->kind == SURVEY_FENCE &&
+        survey->ballot > participant->promised_ballot) {
+        participant->promised_ballot = survey->ballot;
     }
-    if (survey->kind == SURVEY_RECOVER && survey->ballot == participant->promised) {
+    if (survey->kind == SURVEY_RECOVER && survey->ballot == participant->promised_ballot) {
         participant->ordered_ms = clock_monotonic_ms();
-        if (participant->obeyed != survey->ballot && !executor_is_working(participant->executor)) {
-            participant->obeyed = survey->ballot;
+        if (participant->executed_ballot != survey->ballot &&
+            !executor_is_working(participant->executor)) {
+            participant->executed_ballot = survey->ballot;
             participant->obeyed_ms = participant->ordered_ms;
             executor_start(participant->executor, survey);
         }
@@ -247,7 +249,7 @@ struct inventory *participant_answer(struct participant *participant, const stru
     struct inventory *inventory = take_inventory(participant, survey->round);
     inventory->is_extended = survey->is_extended;
     verifier_answer(participant->verifier, survey, inventory);
-    if (survey->kind == SURVEY_CLEAN_UP && survey->ballot >= participant->promised) {
+    if (survey->kind == SURVEY_CLEAN_UP && survey->ballot >= participant->promised_ballot) {
         remove_staged(participant);
     }
     return inventory;
@@ -259,7 +261,8 @@ bool participant_receive(struct participant *participant, uint64_t from, struct 
     struct inventory *inventory = is_valid ? participant_answer(participant, survey) : NULL;
     if (inventory != NULL) {
         struct buffer reply = {0};
-        splitter_send(participant->splitter, from); /* Both end up with the longer list. */
+        splitter_send_split_list(participant->splitter,
+                                 from); /* Both end up with the longer list. */
         inventory_encode(inventory, &reply);
         registry_send(participant->registry, from, PEER_MESSAGE_INVENTORY, &reply);
     }

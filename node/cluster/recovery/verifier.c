@@ -82,7 +82,7 @@ static void verify_on_pool(void *data) {
     struct error *error = &verifier->staged_error;
     struct machine_state state;
     char *path = machine_staged_path(config->data_dir, verifier->staged_shard);
-    char *aside = files_join(path, STAGED_CORRUPT_SUFFIX);
+    char *aside = files_path_with_suffix(path, STAGED_CORRUPT_SUFFIX);
     const struct machine_options options = {.path = path,
                                             .cluster = config->cluster,
                                             .shard = verifier->staged_shard,

@@ -47,8 +47,8 @@ struct pubsub_census *census_new(const struct local_node *local, struct registry
 
 void census_free(struct pubsub_census *census) {
     if (census != NULL) {
-        list_take(&census->finished, &census->waiting);
-        census_hand_out(census);
+        list_splice_tail(&census->finished, &census->waiting);
+        census_deliver_results(census);
         mem_free(census);
     }
 }
@@ -67,13 +67,13 @@ static bool send_body(const struct pubsub_census *census, uint64_t to, uint8_t t
     return is_sent;
 }
 
-static uint64_t patience_ms(const struct pubsub_census *census) {
+static uint64_t answer_timeout_ms(const struct pubsub_census *census) {
     return census->local->config->request_timeout_ms / 2;
 }
 
 static bool is_silent(const struct pubsub_census *census, uint64_t node, uint64_t now_ms) {
     uint64_t asked_ms = registry_get(census->registry, node)->census_asked_ms;
-    return asked_ms != 0 && now_ms >= asked_ms + patience_ms(census);
+    return asked_ms != 0 && now_ms >= asked_ms + answer_timeout_ms(census);
 }
 
 static bool send_query(const struct pubsub_census *census, uint64_t to, struct slice query) {
@@ -91,7 +91,7 @@ static void ask_peers(struct pubsub_census *census, struct request *request, str
         uint64_t id = config->nodes[i].id;
         if (id != config->node_id && registry_get(census->registry, id)->handshake.level >= level &&
             !is_silent(census, id, now_ms) && send_query(census, id, query)) {
-            struct peer_record *peer = registry_edit(census->registry, id);
+            struct peer_record *peer = registry_get_or_create(census->registry, id);
             peer->census_asked_ms = peer->census_asked_ms != 0 ? peer->census_asked_ms : now_ms;
             request->awaited[request->n_awaited++] = id;
         }
@@ -112,7 +112,7 @@ static void probe_peers(struct pubsub_census *census) {
         if (registry_is_connected(census->registry, id)) {
             (void)send_query(census, id, buffer_slice(&query));
         } else {
-            registry_edit(census->registry, id)->census_asked_ms = 0;
+            registry_get_or_create(census->registry, id)->census_asked_ms = 0;
         }
     }
     buffer_free(&query);
@@ -145,7 +145,7 @@ void census_submit(struct pubsub_census *census, struct op *op) {
     struct slice query = command_next_arg(&args);
     bool is_valid = channel_query_decode(query, &request->query);
     ASSERT(is_valid);
-    op->deadline_ms = clock_monotonic_ms() + patience_ms(census);
+    op->deadline_ms = clock_monotonic_ms() + answer_timeout_ms(census);
     request->op = op;
     list_init(&request->listing);
     request->is_refused = channel_query_is_listing(&request->query) &&
@@ -189,7 +189,7 @@ bool census_receive(struct pubsub_census *census, uint64_t from,
         return false;
     }
     if (message->type == PEER_MESSAGE_CENSUS_REPLY) {
-        registry_edit(census->registry, from)->census_asked_ms = 0;
+        registry_get_or_create(census->registry, from)->census_asked_ms = 0;
         return boot != peers_boot(registry_peers(census->registry)) ||
                receive_answer(census, from, sequence, body);
     }
@@ -219,7 +219,7 @@ void census_tick(struct pubsub_census *census, uint64_t now_ms) {
     }
 }
 
-void census_hand_out(struct pubsub_census *census) {
+void census_deliver_results(struct pubsub_census *census) {
     LIST_DRAIN(struct request, request, &census->finished, link) {
         struct result result = {0};
         list_remove(&request->link);

@@ -22,4 +22,4 @@ bool census_receive(struct pubsub_census *census, uint64_t from,
 /* Stops waiting for nodes that are disconnected or late. */
 void census_tick(struct pubsub_census *census, uint64_t now_ms);
 /* Calls `done` for the finished operations, at the end of a loop iteration. */
-void census_hand_out(struct pubsub_census *census);
+void census_deliver_results(struct pubsub_census *census);

@@ -7,35 +7,36 @@
  * EVENTS: the same, u64 since, u64 index (see feed_import()), u16 newest shard, u64 index of the
  * split that created it (or 0), and then the events, as an attachment if they are large. */
 enum {
-    ANSWER_MS = 500,        /* a poll is answered after this long, even without events */
-    PATIENCE_MS = 1500,     /* another replica is polled after this long without progress */
-    GIVE_UP_MS = 10000,     /* a new local replica takes over after this long, leaving a gap */
+    LONG_POLL_MS = 500,             /* a poll is answered after this long, even without events */
+    SWITCH_REPLICA_AFTER_MS = 1500, /* another replica is polled after this long without progress */
+    LOCAL_TAKEOVER_AFTER_MS =
+        10000,              /* a new local replica takes over after this long, leaving a gap */
     CHILD_WAIT_MS = 2000,   /* how long subscribers wait for the child of a split */
     LINGER_MS = 30000,      /* polling outlasts the last subscriber, which may reconnect */
     ANSWER_BYTES = 32 << 20 /* a larger answer is replaced by a gap */
 };
 
 /* A feed becomes stale after 5 s by default, which is enough for an election with a split vote. */
-enum { STALE_MS = 3000, STALE_ELECTIONS = 4, STALE_CHECK_MS = 200 };
+enum { STALE_MS = 3000, STALE_ELECTION_TIMEOUTS = 4, STALE_CHECK_MS = 200 };
 
 struct feed_poll {
     uint64_t node;
-    uint64_t sequence;
+    uint64_t poll_sequence;
     uint64_t after;
-    uint64_t asked_ms;
+    uint64_t polled_ms;
 };
 
 struct relay_shard {
     uint64_t replica_index; /* applied by the local replica */
     bool is_following;
-    bool is_current;          /* an answer has arrived */
-    struct list_node waiting; /* operations that wait for that */
-    uint64_t wanted_ms;       /* when there last were subscribers */
-    uint64_t sequence;        /* of the latest poll */
-    uint64_t asked_ms;
-    uint64_t progress_ms;   /* when the feed last advanced or was up to date */
-    unsigned skip;          /* see router_replica() */
-    uint64_t checked_index; /* of the feed, at the last check_staleness() */
+    bool is_current;             /* an answer has arrived */
+    struct list_node waiting;    /* operations that wait for that */
+    uint64_t last_subscribed_ms; /* when there last were subscribers */
+    uint64_t poll_sequence;      /* of the latest poll */
+    uint64_t polled_ms;
+    uint64_t progress_ms;      /* when the feed last advanced or was up to date */
+    unsigned replicas_to_skip; /* see router_nearest_replica() */
+    uint64_t checked_index;    /* of the feed, at the last check_staleness() */
     uint64_t
         alive_ms; /* when the feed last advanced or matched a leader's commit index; 0: never */
     unsigned n_polls;
@@ -50,7 +51,7 @@ struct relay {
     struct splitter *splitter;
     struct router *router;
     struct feed *feed;
-    unsigned n_fed; /* the subscribers of later shards are still with the parents */
+    unsigned n_shards_with_feed; /* the subscribers of later shards are still with the parents */
     uint64_t checked_ms;
     struct relay_shard states[LIMIT_SHARDS];
 };
@@ -66,8 +67,8 @@ struct relay *relay_new(const struct local_node *local, struct shards *shards,
     relay->splitter = splitter;
     relay->router = router;
     relay->feed = feed;
-    while (relay->n_fed < shards_count(shards)) {
-        relay_add_shard(relay, relay->n_fed++);
+    while (relay->n_shards_with_feed < shards_count(shards)) {
+        relay_add_shard(relay, relay->n_shards_with_feed++);
     }
     return relay;
 }
@@ -86,38 +87,39 @@ static bool is_served_elsewhere(const struct relay *relay, unsigned shard) {
            shard_is_bypassed(shards_get(relay->shards, shard));
 }
 
-static void hand_over_all(struct relay *relay) {
-    while (relay->n_fed < shards_count(relay->shards)) {
-        feed_hand_over(relay->feed, shards_slots(relay->shards), relay->n_fed++);
+static void split_all_feeds(struct relay *relay) {
+    while (relay->n_shards_with_feed < shards_count(relay->shards)) {
+        feed_move_to_child(relay->feed, shards_slots(relay->shards), relay->n_shards_with_feed++);
     }
 }
 
 /* Returns the split whose subscribers are still with the parent, or NULL. */
-static const struct split *unfed_split(const struct relay *relay) {
-    return relay->n_fed < shards_count(relay->shards)
-               ? slot_map_split(shards_slots(relay->shards), relay->n_fed)
+static const struct split *pending_feed_split(const struct relay *relay) {
+    return relay->n_shards_with_feed < shards_count(relay->shards)
+               ? slot_map_find_split(shards_slots(relay->shards), relay->n_shards_with_feed)
                : NULL;
 }
 
 /* A local replica of the parent first delivers the events from before the split. Without one,
  * subscribers get those events from the child's replicas, which inherit them. */
-static void hand_over_due(struct relay *relay, uint64_t now_ms) {
-    const struct split *split = unfed_split(relay);
-    unsigned child = relay->n_fed;
+static void split_feeds_if_due(struct relay *relay, uint64_t now_ms) {
+    const struct split *split = pending_feed_split(relay);
+    unsigned child = relay->n_shards_with_feed;
     if (split != NULL &&
         (is_served_elsewhere(relay, split->parent) || child + 1 < shards_count(relay->shards) ||
          feed_index(relay->feed, split->parent) >= split->index ||
          now_ms >= splitter_split_ms(relay->splitter, child) + CHILD_WAIT_MS)) {
-        hand_over_all(relay);
+        split_all_feeds(relay);
     }
 }
 
 /* Called before the shard's feed advances to `index`. */
-static void hand_over_before(struct relay *relay, unsigned shard, uint64_t index) {
-    const struct split *split = unfed_split(relay);
-    if (split != NULL && (shard >= relay->n_fed || relay->n_fed + 1 < shards_count(relay->shards) ||
+static void split_feeds_before_index(struct relay *relay, unsigned shard, uint64_t index) {
+    const struct split *split = pending_feed_split(relay);
+    if (split != NULL && (shard >= relay->n_shards_with_feed ||
+                          relay->n_shards_with_feed + 1 < shards_count(relay->shards) ||
                           (shard == split->parent && index > split->index))) {
-        hand_over_all(relay);
+        split_all_feeds(relay);
     }
 }
 
@@ -126,13 +128,14 @@ static bool is_being_created(const struct relay *relay, unsigned shard) {
     bool is_young =
         shard >= relay->local->config->shards &&
         clock_monotonic_ms() < splitter_split_ms(relay->splitter, shard) + CHILD_WAIT_MS;
-    return shard >= relay->n_fed || (is_young && !is_served_elsewhere(relay, shard) &&
-                                     !router_replica_is_readable(relay->router, shard));
+    return shard >= relay->n_shards_with_feed ||
+           (is_young && !is_served_elsewhere(relay, shard) &&
+            !router_replica_is_readable(relay->router, shard));
 }
 
 /* --- serving a local replica's events --------------------------------------------------------- */
 
-static void answer(struct relay *relay, unsigned shard, const struct feed_poll *poll) {
+static void answer_poll(struct relay *relay, unsigned shard, const struct feed_poll *poll) {
     struct buffer header = {0};
     struct buffer events = {0};
     struct payload *attachment = NULL;
@@ -143,12 +146,12 @@ static void answer(struct relay *relay, unsigned shard, const struct feed_poll *
         events.size = 0;
         since = index;
     }
-    buffer_put_u64(&header, poll->sequence);
+    buffer_put_u64(&header, poll->poll_sequence);
     buffer_put_u64(&header, poll->after);
     buffer_put_u64(&header, since);
     buffer_put_u64(&header, index);
     const struct split *newest =
-        slot_map_split(shards_slots(relay->shards), shards_count(relay->shards) - 1);
+        slot_map_find_split(shards_slots(relay->shards), shards_count(relay->shards) - 1);
     buffer_put_u16(&header, (uint16_t)(shards_count(relay->shards) - 1));
     buffer_put_u64(&header, newest != NULL ? newest->index : 0);
     enum peer_priority priority =
@@ -160,12 +163,13 @@ static void answer(struct relay *relay, unsigned shard, const struct feed_poll *
     buffer_free(&header);
 }
 
-static void answer_due(struct relay *relay, unsigned shard, uint64_t now_ms) {
+static void answer_due_polls(struct relay *relay, unsigned shard, uint64_t now_ms) {
     struct relay_shard *state = &relay->states[shard];
     for (unsigned i = state->n_polls; i-- > 0 && !relay->local->is_closing;) {
         struct feed_poll *poll = &state->polls[i];
-        if (poll->after < feed_index(relay->feed, shard) || now_ms >= poll->asked_ms + ANSWER_MS) {
-            answer(relay, shard, poll);
+        if (poll->after < feed_index(relay->feed, shard) ||
+            now_ms >= poll->polled_ms + LONG_POLL_MS) {
+            answer_poll(relay, shard, poll);
             *poll = state->polls[--state->n_polls];
         }
     }
@@ -181,7 +185,7 @@ static void receive_poll(struct relay *relay, unsigned shard, const struct feed_
         router_replica_is_readable(relay->router, shard)) {
         state->polls[i] = *poll;
         state->n_polls += i == state->n_polls ? 1 : 0;
-        answer_due(relay, shard, poll->asked_ms);
+        answer_due_polls(relay, shard, poll->polled_ms);
     }
 }
 
@@ -190,17 +194,17 @@ void relay_on_applied(struct relay *relay, unsigned shard, const struct shard_ev
     uint64_t now_ms = clock_monotonic_ms();
     uint64_t before = event->job != NULL ? event->job->entries[0].index - 1 : event->index;
     state->replica_index = event->index;
-    hand_over_before(relay, shard, event->job != NULL ? event->index : event->index + 1);
+    split_feeds_before_index(relay, shard, event->job != NULL ? event->index : event->index + 1);
     if (!state->is_following) {
         feed_restart(relay->feed, shard, before);
     }
     uint64_t has = feed_index(relay->feed, shard);
     if (event->job != NULL && before <= has && has < event->index) {
-        feed_applied(relay->feed, shard, &event->job->events, event->index, now_ms);
+        feed_add_applied_events(relay->feed, shard, &event->job->events, event->index, now_ms);
     }
-    hand_over_due(relay, now_ms);
+    split_feeds_if_due(relay, now_ms);
     if (state->n_polls > 0) {
-        answer_due(relay, shard, now_ms);
+        answer_due_polls(relay, shard, now_ms);
     }
 }
 
@@ -220,15 +224,15 @@ bool relay_is_serving(const struct relay *relay, unsigned shard) {
 
 static void send_poll(struct relay *relay, unsigned shard, uint64_t now_ms) {
     struct relay_shard *state = &relay->states[shard];
-    uint64_t source = router_replica(relay->router, shard, state->skip);
+    uint64_t source = router_nearest_replica(relay->router, shard, state->replicas_to_skip);
     struct buffer header = {0};
-    buffer_put_u64(&header, ++state->sequence);
+    buffer_put_u64(&header, ++state->poll_sequence);
     buffer_put_u64(&header, feed_index(relay->feed, shard));
     const struct peer_message message = {
         .type = PEER_MESSAGE_FOLLOW, .group = (uint16_t)shard, .header = buffer_slice(&header)};
     bool is_sent = source != 0 && peers_send(registry_peers(relay->registry), source,
                                              PEER_PRIORITY_NORMAL, &message);
-    state->asked_ms = is_sent ? now_ms : 0;
+    state->polled_ms = is_sent ? now_ms : 0;
     buffer_free(&header);
 }
 
@@ -236,12 +240,12 @@ static void send_poll(struct relay *relay, unsigned shard, uint64_t now_ms) {
 static void begin_following(struct relay *relay, unsigned shard, uint64_t now_ms) {
     struct relay_shard *state = &relay->states[shard];
     if (!feed_has_readers(relay->feed, shard)) {
-        feed_forget(relay->feed, shard);
+        feed_drop_history(relay->feed, shard);
     }
     state->is_following = true;
-    state->wanted_ms = now_ms;
+    state->last_subscribed_ms = now_ms;
     state->progress_ms = now_ms;
-    state->skip = 0;
+    state->replicas_to_skip = 0;
     send_poll(relay, shard, now_ms);
 }
 
@@ -260,7 +264,7 @@ static void end_following(struct relay *relay, unsigned shard) {
     state->is_following = false;
     state->is_current = false;
     if (is_served_elsewhere(relay, shard)) {
-        feed_forget(relay->feed, shard);
+        feed_drop_history(relay->feed, shard);
     }
     submit_waiting(relay, shard, UINT64_MAX);
 }
@@ -287,10 +291,10 @@ void relay_close(struct relay *relay) {
 
 static void keep_following(struct relay *relay, unsigned shard, uint64_t now_ms) {
     struct relay_shard *state = &relay->states[shard];
-    if (state->asked_ms != 0 && now_ms >= state->asked_ms + PATIENCE_MS) {
-        state->skip++;
+    if (state->polled_ms != 0 && now_ms >= state->polled_ms + SWITCH_REPLICA_AFTER_MS) {
+        state->replicas_to_skip++;
         send_poll(relay, shard, now_ms);
-    } else if (state->asked_ms == 0) {
+    } else if (state->polled_ms == 0) {
         send_poll(relay, shard, now_ms);
     }
     submit_waiting(relay, shard, now_ms);
@@ -300,10 +304,10 @@ static void update_feed(struct relay *relay, unsigned shard, uint64_t now_ms) {
     struct relay_shard *state = &relay->states[shard];
     bool is_remote = is_served_elsewhere(relay, shard);
     bool is_wanted = feed_has_readers(relay->feed, shard) || !list_empty(&state->waiting);
-    state->wanted_ms = is_wanted ? now_ms : state->wanted_ms;
-    bool ends = is_remote ? now_ms >= state->wanted_ms + LINGER_MS
+    state->last_subscribed_ms = is_wanted ? now_ms : state->last_subscribed_ms;
+    bool ends = is_remote ? now_ms >= state->last_subscribed_ms + LINGER_MS
                           : feed_index(relay->feed, shard) >= state->replica_index ||
-                                now_ms >= state->progress_ms + GIVE_UP_MS;
+                                now_ms >= state->progress_ms + LOCAL_TAKEOVER_AFTER_MS;
     if (state->is_following && ends) {
         end_following(relay, shard);
     } else if (state->is_following) {
@@ -315,7 +319,7 @@ static void update_feed(struct relay *relay, unsigned shard, uint64_t now_ms) {
         feed_restart(relay->feed, shard, state->replica_index);
         submit_waiting(relay, shard, UINT64_MAX);
     }
-    answer_due(relay, shard, now_ms);
+    answer_due_polls(relay, shard, now_ms);
 }
 
 /* Returns the latest commit index that a leader has reported, and when. All zero if unknown. */
@@ -342,7 +346,7 @@ static void check_staleness(struct relay *relay, unsigned shard, uint64_t now_ms
         state->alive_ms = contact.at_ms;
     }
     state->checked_index = index;
-    uint64_t limit_ms = STALE_MS + STALE_ELECTIONS * relay->local->config->election_ms;
+    uint64_t limit_ms = STALE_MS + STALE_ELECTION_TIMEOUTS * relay->local->config->election_ms;
     feed_set_stale(relay->feed, shard,
                    state->alive_ms != 0 && now_ms >= state->alive_ms + limit_ms);
 }
@@ -350,7 +354,7 @@ static void check_staleness(struct relay *relay, unsigned shard, uint64_t now_ms
 void relay_update(struct relay *relay, uint64_t now_ms) {
     bool is_check_due = now_ms >= relay->checked_ms + STALE_CHECK_MS;
     relay->checked_ms = is_check_due ? now_ms : relay->checked_ms;
-    hand_over_due(relay, now_ms);
+    split_feeds_if_due(relay, now_ms);
     for (unsigned i = 0; i < shards_count(relay->shards) && feed_is_on(relay->feed); i++) {
         if (!is_being_created(relay, i)) {
             update_feed(relay, i, now_ms);
@@ -368,8 +372,8 @@ static void note_progress(struct relay *relay, unsigned shard, uint64_t before, 
     uint64_t index = feed_index(relay->feed, shard);
     if (index > before || index >= locator_announcement(relay->locator, shard)->commit) {
         state->progress_ms = now_ms;
-    } else if (now_ms >= state->progress_ms + PATIENCE_MS) {
-        state->skip++;
+    } else if (now_ms >= state->progress_ms + SWITCH_REPLICA_AFTER_MS) {
+        state->replicas_to_skip++;
     }
 }
 
@@ -388,24 +392,24 @@ static bool receive_events(struct relay *relay, const struct peer_message *messa
         return false;
     }
     if (!state->is_following || asked->after > before ||
-        !splitter_learn(relay->splitter, newest, split_index)) {
+        !splitter_record_split(relay->splitter, newest, split_index)) {
         return true;
     }
-    hand_over_before(relay, shard, index);
-    feed_import(relay->feed, shard, since, events, index, asked->asked_ms);
-    note_progress(relay, shard, before, asked->asked_ms);
+    split_feeds_before_index(relay, shard, index);
+    feed_import(relay->feed, shard, since, events, index, asked->polled_ms);
+    note_progress(relay, shard, before, asked->polled_ms);
     state->is_current = true;
     submit_waiting(relay, shard, UINT64_MAX);
-    if (asked->sequence == state->sequence || index > before) {
-        send_poll(relay, shard, asked->asked_ms);
+    if (asked->poll_sequence == state->poll_sequence || index > before) {
+        send_poll(relay, shard, asked->polled_ms);
     }
     return true;
 }
 
 bool relay_receive(struct relay *relay, uint64_t from, const struct peer_message *message) {
     struct reader reader = reader_make(message->header);
-    struct feed_poll poll = {.node = from, .asked_ms = clock_monotonic_ms()};
-    poll.sequence = reader_u64(&reader);
+    struct feed_poll poll = {.node = from, .polled_ms = clock_monotonic_ms()};
+    poll.poll_sequence = reader_u64(&reader);
     poll.after = reader_u64(&reader);
     if (message->type == PEER_MESSAGE_EVENTS) {
         return receive_events(relay, message, &reader, &poll);

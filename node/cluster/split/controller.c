@@ -9,7 +9,7 @@ enum {
     MANY_FILES_BYTES = 256 << 20 /* replicas need time to open this much for the child */
 };
 
-static bool has_lasted(const struct cluster_view *view, uint64_t since_ms) {
+static bool has_split_delay_passed(const struct cluster_view *view, uint64_t since_ms) {
     return view->now_ms >= since_ms + view->config->shard_split_after;
 }
 
@@ -17,16 +17,19 @@ bool split_choose(const struct cluster_view *view, const struct split_history *h
                   unsigned *shard, enum split_weight *weight) {
     uint64_t max_bytes = view->config->shard_split_size;
     if (view->is_stopping || view->is_disk_tight || view->level < MACHINE_LEVEL_3 ||
-        slot_map_open_split(view->slots) != NULL || !has_lasted(view, history->started_ms)) {
+        slot_map_unsettled_split(view->slots) != NULL ||
+        !has_split_delay_passed(view, history->started_ms)) {
         return false;
     }
     for (unsigned n = 1; n <= view->n_shards; n++) {
         unsigned i = (history->candidate + n) % view->n_shards; /* round-robin */
         bool is_large = max_bytes > 0 && view->shards[i].state->used_bytes > max_bytes;
         bool is_crowded = max_bytes > 0 && view->shards[i].state->projects > PROJECTS_MAX;
-        bool is_busy = i == history->busiest && has_lasted(view, history->busiest_since_ms);
+        bool is_busy =
+            i == history->busiest && has_split_delay_passed(view, history->busiest_since_ms);
         if ((is_large || is_crowded || is_busy) && view->shards[i].is_ready &&
-            has_lasted(view, history->split_ms[i]) && has_lasted(view, history->rejected_ms[i])) {
+            has_split_delay_passed(view, history->split_ms[i]) &&
+            has_split_delay_passed(view, history->rejected_ms[i])) {
             *shard = i;
             *weight = is_crowded ? SPLIT_BY_PROJECTS : is_busy ? SPLIT_BY_LOAD : SPLIT_BY_BYTES;
             return true;
@@ -36,7 +39,7 @@ bool split_choose(const struct cluster_view *view, const struct split_history *h
 }
 
 enum split_step split_next_step(const struct cluster_view *view, uint64_t planned_ms) {
-    const struct split *split = slot_map_open_split(view->slots);
+    const struct split *split = slot_map_unsettled_split(view->slots);
     if (split->index != 0) {
         /* Once the child has committed an entry of its own, a quorum has its data. */
         const struct view_shard *child = &view->shards[slot_map_newest(view->slots)];

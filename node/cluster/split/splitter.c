@@ -9,8 +9,9 @@
 enum {
     AWAIT_PARENT_MS = 1000,   /* an empty child waits this long for its parent before it votes */
     AWAIT_FOLLOWER_MS = 3000, /* a child's leader waits this long before it sends snapshots */
-    IMMINENT_MS = SPLIT_PREPARE_MAX_MS + 1000, /* compactions pause for at most this long */
-    SHARE_MIN = 10 /* a split must separate at least a tenth of the shard */
+    COMPACTION_PAUSE_MAX_MS =
+        SPLIT_PREPARE_MAX_MS + 1000, /* compactions pause for at most this long */
+    MIN_SHARE_DIVISOR = 10           /* a split must separate at least a tenth of the shard */
 };
 
 /* A command that this node submits itself. `done` may be NULL, and is not called during shutdown.
@@ -33,13 +34,13 @@ struct splitter {
     struct shard_set pending; /* children that may still have to be created or started */
     unsigned planned;         /* the child of the latest plan */
     uint64_t planned_ms;
-    struct request note;      /* reports progress to shard 0 */
-    struct request plan;      /* finds the split point, and then plans the split */
-    enum split_weight weight; /* why the candidate was chosen */
+    struct request progress_report; /* reports progress to shard 0 */
+    struct request plan;            /* finds the split point, and then plans the split */
+    enum split_weight weight;       /* why the candidate was chosen */
     struct split_history history;
-    uint64_t led[LIMIT_SHARDS]; /* router_leader_ops() at `led_ms` */
-    uint64_t led_ms;
-    unsigned n_asked; /* selects the peer in ask_next_peer() */
+    uint64_t leader_ops[LIMIT_SHARDS]; /* router_leader_ops() at `leader_ops_at_ms` */
+    uint64_t leader_ops_at_ms;
+    unsigned n_peers_asked; /* selects the peer in ask_next_peer() */
 };
 
 struct splitter *splitter_new(const struct local_node *local, struct shards *shards,
@@ -96,7 +97,7 @@ static void submit(struct splitter *splitter, struct request *request, unsigned 
 /* --- learning of splits ----------------------------------------------------------------------- */
 
 static void register_child(struct splitter *splitter, unsigned child) {
-    const struct split *split = slot_map_split(splitter->slots, child);
+    const struct split *split = slot_map_find_split(splitter->slots, child);
     uint64_t now_ms = clock_monotonic_ms();
     shard_set_add(&splitter->pending, child);
     splitter->history.split_ms[child] = now_ms;
@@ -105,14 +106,14 @@ static void register_child(struct splitter *splitter, unsigned child) {
     shard_set_placed(shards_get(splitter->shards, child),
                      locator_map(splitter->locator)->is_enabled);
     archive_add_child(splitter->archive, child);
-    locator_locate(splitter->locator, child);
+    locator_update_location(splitter->locator, child);
     say_info("a shard was split", "shard=%u child=%u slots=%u-%u index=%" PRIu64, split->parent,
              child, split->first, split->last, split->index);
 }
 
 static void open_children(struct splitter *splitter) {
     struct error error;
-    slot_map_index(splitter->slots);
+    slot_map_build_index(splitter->slots);
     while (shards_count(splitter->shards) < slot_map_shards(splitter->slots)) {
         if (shards_add(splitter->shards, &error) != ERROR_NONE) {
             assert_fatal("cannot open shard %u: %s", shards_count(splitter->shards), error.message);
@@ -121,18 +122,18 @@ static void open_children(struct splitter *splitter) {
     }
 }
 
-bool splitter_learn(struct splitter *splitter, unsigned child, uint64_t index) {
-    const struct split *known = slot_map_split(splitter->slots, child);
+bool splitter_record_split(struct splitter *splitter, unsigned child, uint64_t index) {
+    const struct split *known = slot_map_find_split(splitter->slots, child);
     if (known != NULL && known->index == 0 && index != 0 && !splitter->local->is_closing) {
         struct split split = *known;
         split.index = index;
-        (void)slot_map_note(splitter->slots, child, split);
+        (void)slot_map_record_split(splitter->slots, child, split);
         open_children(splitter);
     }
     return child < shards_count(splitter->shards);
 }
 
-void splitter_send(struct splitter *splitter, uint64_t to) {
+void splitter_send_split_list(struct splitter *splitter, uint64_t to) {
     struct buffer list = {0};
     slot_map_encode(splitter->slots, &list);
     registry_send(splitter->registry, to, PEER_MESSAGE_SPLITS, &list);
@@ -143,12 +144,12 @@ bool splitter_receive(struct splitter *splitter, uint64_t from, struct slice lis
     if (!slot_map_decode(list, &learned)) {
         return false;
     }
-    if (splitter->local->is_started && slot_map_join(splitter->slots, &learned)) {
+    if (splitter->local->is_started && slot_map_merge(splitter->slots, &learned)) {
         open_children(splitter);
     }
-    if (learned.n_founded == splitter->slots->n_founded &&
+    if (learned.n_bootstrap_shards == splitter->slots->n_bootstrap_shards &&
         slot_map_steps(&learned) < slot_map_steps(splitter->slots)) {
-        splitter_send(splitter, from);
+        splitter_send_split_list(splitter, from);
     }
     slot_map_free(&learned);
     return true;
@@ -158,9 +159,9 @@ bool splitter_receive(struct splitter *splitter, uint64_t from, struct slice lis
  * list with one peer after another. */
 static void ask_next_peer(struct splitter *splitter, const struct cluster_view *view) {
     for (unsigned i = 0; i < view->n_nodes; i++) {
-        uint64_t id = view->nodes[splitter->n_asked++ % view->n_nodes].id;
+        uint64_t id = view->nodes[splitter->n_peers_asked++ % view->n_nodes].id;
         if (id != view->self && view_supported_level(view, id) >= MACHINE_LEVEL_4) {
-            splitter_send(splitter, id);
+            splitter_send_split_list(splitter, id);
             return;
         }
     }
@@ -173,10 +174,10 @@ void splitter_on_shard_event(struct splitter *splitter, unsigned shard) {
     if (splitter->local->is_closing || !shard_take_new_slots(replica, &learned)) {
         return;
     }
-    if (slot_map_join(splitter->slots, &learned)) {
+    if (slot_map_merge(splitter->slots, &learned)) {
         open_children(splitter);
     }
-    const struct split *last = slot_map_split(&learned, slot_map_newest(&learned));
+    const struct split *last = slot_map_find_split(&learned, slot_map_newest(&learned));
     if (last != NULL && last->parent == shard && last->index != 0) {
         shard_set_add(&splitter->pending, slot_map_newest(&learned));
     }
@@ -194,13 +195,13 @@ enum error_code splitter_open(struct splitter *splitter, struct error *error) {
         }
         const struct slot_map *learned = workers_initial_slots(shards_workers(splitter->shards), i);
         if (learned != NULL) {
-            (void)slot_map_join(splitter->slots, learned);
+            (void)slot_map_merge(splitter->slots, learned);
         }
         if (i >= splitter->local->config->shards) {
             shard_set_add(&splitter->pending, i);
         }
     }
-    slot_map_index(splitter->slots);
+    slot_map_build_index(splitter->slots);
     return ERROR_NONE;
 }
 
@@ -214,7 +215,7 @@ static bool has_own_state(const struct splitter *splitter, unsigned child) {
 }
 
 /* A replacement node may replay entries that refer to its predecessor with the same id. */
-static bool names_this_node(const struct splitter *splitter, struct slice config) {
+static bool config_has_this_node(const struct splitter *splitter, struct slice config) {
     char *address = group_config_address(config, splitter->local->id);
     bool is_named = address != NULL &&
                     marks_read_member(address).directory == splitter->local->identity.incarnation;
@@ -232,11 +233,11 @@ char *splitter_child_path(const struct splitter *splitter, struct slice entry,
     char *path = mem_strdup(shards_path(splitter->shards, child).text);
     bool is_opening = child < shards_count(splitter->shards) &&
                       shard_is_opening_child(shards_get(splitter->shards, child));
-    const struct split *split = slot_map_split(&learned, child);
+    const struct split *split = slot_map_find_split(&learned, child);
     const struct shard *parent = shards_get(splitter->shards, split != NULL ? split->parent : 0);
     bool is_wanted = parent->recovery.step == RECOVERY_APPLYING
                          ? shard_recovery_needs_child(parent, child)
-                         : names_this_node(splitter, config);
+                         : config_has_this_node(splitter, config);
     slot_map_free(&learned);
     if (is_opening || has_own_state(splitter, child) || machine_has_pending_child(path) ||
         !is_wanted) {
@@ -257,7 +258,7 @@ static void start_child(struct splitter *splitter, unsigned child, uint64_t now_
 }
 
 static bool parent_will_create(const struct splitter *splitter, unsigned child, uint64_t now_ms) {
-    const struct split *split = slot_map_split(splitter->slots, child);
+    const struct split *split = slot_map_find_split(splitter->slots, child);
     const struct shard *parent = shards_get(splitter->shards, split->parent);
     return shard_has_data(parent) && parent->state.applied_index < split->index &&
            now_ms < splitter->history.split_ms[child] + AWAIT_PARENT_MS;
@@ -267,7 +268,7 @@ static bool parent_will_create(const struct splitter *splitter, unsigned child, 
 static bool try_start_child(struct splitter *splitter, unsigned child, uint64_t now_ms) {
     struct shard *shard = shards_get(splitter->shards, child);
     struct shard *parent =
-        shards_get(splitter->shards, slot_map_split(splitter->slots, child)->parent);
+        shards_get(splitter->shards, slot_map_find_split(splitter->slots, child)->parent);
     const struct local_path file = shards_path(splitter->shards, child);
     const char *path = file.text;
     if (shard->is_replacing || shard_is_making_child(parent)) {
@@ -305,7 +306,7 @@ void splitter_start_children(struct splitter *splitter) {
 /* --- the split in progress -------------------------------------------------------------------- */
 
 bool splitter_may_send_snapshot(const struct splitter *splitter, unsigned shard, uint64_t index) {
-    const struct split *split = slot_map_open_split(splitter->slots);
+    const struct split *split = slot_map_unsettled_split(splitter->slots);
     if (shard_is_at_recovery_point(shards_get(splitter->shards, shard))) {
         return true; /* The shard may have no voter until this snapshot arrives. */
     }
@@ -318,19 +319,19 @@ bool splitter_may_send_snapshot(const struct splitter *splitter, unsigned shard,
 }
 
 bool splitter_is_imminent(const struct splitter *splitter) {
-    const struct split *open = slot_map_open_split(splitter->slots);
-    return open != NULL && clock_monotonic_ms() < splitter->planned_ms + IMMINENT_MS &&
+    const struct split *open = slot_map_unsettled_split(splitter->slots);
+    return open != NULL && clock_monotonic_ms() < splitter->planned_ms + COMPACTION_PAUSE_MAX_MS &&
            shard_has_data(shards_get(splitter->shards, open->parent));
 }
 
 static void report_to_root(struct splitter *splitter) {
     const struct command command = {.kind = COMMAND_NOTE_SPLIT};
-    struct request *note = &splitter->note;
+    struct request *progress_report = &splitter->progress_report;
     unsigned child = slot_map_newest(splitter->slots);
-    const struct split *split = slot_map_split(splitter->slots, child);
+    const struct split *split = slot_map_find_split(splitter->slots, child);
     if (split->index == 0 ||
         shards_get(splitter->shards, 0)->state.split_steps >= slot_map_steps(splitter->slots) ||
-        note->is_in_flight ||
+        progress_report->is_in_flight ||
         (!shards_is_leader(splitter->shards, child) &&
          !shards_is_leader(splitter->shards, split->parent))) {
         return;
@@ -338,9 +339,9 @@ static void report_to_root(struct splitter *splitter) {
     struct buffer list = {0};
     slot_map_encode(splitter->slots, &list);
     const struct slice arg = buffer_slice(&list);
-    command_encode(open_request(splitter, note, 0, command.kind), &command, &arg, 1);
+    command_encode(open_request(splitter, progress_report, 0, command.kind), &command, &arg, 1);
     buffer_free(&list);
-    router_submit(splitter->router, &note->op);
+    router_submit(splitter->router, &progress_report->op);
 }
 
 static void advance(struct splitter *splitter, struct split split, uint64_t now_ms) {
@@ -358,8 +359,8 @@ static void advance(struct splitter *splitter, struct split split, uint64_t now_
         shard_flush(parent);
     } else if (step == SPLIT_PROPOSE) {
         shard_propose_split(parent, splitter->slots);
-    } else if (step == SPLIT_SETTLE && slot_map_note(splitter->slots, child, split)) {
-        slot_map_index(splitter->slots);
+    } else if (step == SPLIT_SETTLE && slot_map_record_split(splitter->slots, child, split)) {
+        slot_map_build_index(splitter->slots);
     }
 }
 
@@ -370,7 +371,7 @@ void splitter_update(struct splitter *splitter, uint64_t now_ms) {
     if (splitter->slots->n_splits == 0) {
         return;
     }
-    const struct split *open = slot_map_open_split(splitter->slots);
+    const struct split *open = slot_map_unsettled_split(splitter->slots);
     shards_update_budgets(splitter->shards);
     splitter_start_children(splitter);
     if (open != NULL) {
@@ -403,7 +404,7 @@ static void on_split_point(struct splitter *splitter, unsigned shard, const stru
     struct reader numbers = reader_make(buffer_slice(&result->data));
     uint64_t slot = reader_u64(&numbers);
     uint64_t lighter = reader_u64(&numbers);
-    if (lighter == 0 || lighter < reader_u64(&numbers) / SHARE_MIN) {
+    if (lighter == 0 || lighter < reader_u64(&numbers) / MIN_SHARE_DIVISOR) {
         say_info("split skipped: one project dominates the shard", "shard=%u reason=%s detail=%s",
                  shard, reasons[splitter->weight],
                  "a project cannot span shards, so a split would not help; `reason` is why it was "
@@ -411,8 +412,8 @@ static void on_split_point(struct splitter *splitter, unsigned shard, const stru
         splitter->history.rejected_ms[shard] = clock_monotonic_ms();
         return;
     }
-    const uint64_t plan[] = {splitter->slots->n_founded, shards_count(splitter->shards), shard,
-                             slot, SLOT_COUNT - 1};
+    const uint64_t plan[] = {splitter->slots->n_bootstrap_shards, shards_count(splitter->shards),
+                             shard, slot, SLOT_COUNT - 1};
     splitter->plan.done = on_planned;
     submit(splitter, &splitter->plan, 0, COMMAND_PLAN_SPLIT, plan, 5);
 }
@@ -423,25 +424,26 @@ static void measure_load(struct splitter *splitter, uint64_t now_ms) {
     uint64_t most = 0;
     unsigned busiest = 0;
     for (unsigned i = 0; i < shards_count(splitter->shards); i++) {
-        uint64_t led = router_leader_ops(splitter->router, i) - splitter->led[i];
-        splitter->led[i] += led;
-        all += led;
-        busiest = led > most ? i : busiest;
-        most = led > most ? led : most;
+        uint64_t leader_ops = router_leader_ops(splitter->router, i) - splitter->leader_ops[i];
+        splitter->leader_ops[i] += leader_ops;
+        all += leader_ops;
+        busiest = leader_ops > most ? i : busiest;
+        most = leader_ops > most ? leader_ops : most;
     }
-    uint64_t least = splitter->local->config->shard_split_load * (now_ms - splitter->led_ms) / 1000;
+    uint64_t least =
+        splitter->local->config->shard_split_load * (now_ms - splitter->leader_ops_at_ms) / 1000;
     if (splitter->local->config->shard_split_load == 0 || most < least || 2 * most <= all ||
         busiest != splitter->history.busiest) {
         splitter->history.busiest_since_ms = now_ms;
     }
     splitter->history.busiest = busiest;
-    splitter->led_ms = now_ms;
+    splitter->leader_ops_at_ms = now_ms;
 }
 
-void splitter_consider(struct splitter *splitter, uint64_t now_ms) {
+void splitter_check_for_splits(struct splitter *splitter, uint64_t now_ms) {
     struct split_history *history = &splitter->history;
     const struct cluster_view *view = observer_capture(splitter->observer);
-    if (!view->hears_root && !view->is_joining) {
+    if (!view->has_root_leader_contact && !view->is_joining) {
         ask_next_peer(splitter, view);
     }
     measure_load(splitter, now_ms);

@@ -19,16 +19,16 @@ enum error_code splitter_open(struct splitter *splitter, struct error *error);
 void splitter_on_shard_event(struct splitter *splitter, unsigned shard);
 void splitter_start_children(struct splitter *splitter);
 /* Records that a split has happened. Returns false if this node does not know its plan yet. */
-bool splitter_learn(struct splitter *splitter, unsigned child, uint64_t index);
+bool splitter_record_split(struct splitter *splitter, unsigned child, uint64_t index);
 /* Sends the list of splits to a follower that gets no snapshot because of a split. The child may
  * need its vote, and it cannot learn that from shard 0 if shard 0 is the parent. */
-void splitter_send(struct splitter *splitter, uint64_t to);
+void splitter_send_split_list(struct splitter *splitter, uint64_t to);
 /* Returns false if the list is malformed. A sender that knows less gets this node's list. */
 bool splitter_receive(struct splitter *splitter, uint64_t from, struct slice list);
 /* Advances the split that is in progress, on every tick. */
 void splitter_update(struct splitter *splitter, uint64_t now_ms);
 /* Looks for a shard to split and for splits that this node has missed, twice a second. */
-void splitter_consider(struct splitter *splitter, uint64_t now_ms);
+void splitter_check_for_splits(struct splitter *splitter, uint64_t now_ms);
 
 /* See shard_port. */
 bool splitter_is_imminent(const struct splitter *splitter);

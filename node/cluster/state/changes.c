@@ -9,9 +9,9 @@ enum {
     TIMEOUT_MS = 60000,
     RESEND_FOR_MS = 20000,
     RESEND_EVERY_MS = 1000,
-    DISMISS_MS = 5000,  /* the interval between dismissals, and how long one is valid */
-    PAUSE_MS = 600000,  /* CLUSTER TRANSFER pauses leader balancing for this long */
-    BALANCE_MS = 30000, /* CLUSTER REBALANCE forces it for this long */
+    DISMISS_MS = 5000,           /* the interval between dismissals, and how long one is valid */
+    BALANCING_PAUSE_MS = 600000, /* CLUSTER TRANSFER pauses leader balancing for this long */
+    FORCED_BALANCING_MS = 30000, /* CLUSTER REBALANCE forces it for this long */
     DISMISSAL = CLUSTER_REBALANCE + 1 /* a message kind that older releases ignore */
 };
 
@@ -32,8 +32,9 @@ struct changes {
     const struct locator *locator;
     struct change_request request;
     uint64_t deadline_ms;
-    struct shard_set removed_from; /* the shards that were seen without the node */
-    uint64_t numbers[2]; /* of the last two requests, whose repeats may still be in flight */
+    struct shard_set removed_from;      /* the shards that were seen without the node */
+    uint64_t recent_request_numbers[2]; /* of the last two requests, whose repeats may still be in
+                                           flight */
     uint64_t n_submitted;
     struct change_message outgoing; /* resent unless its kind is CLUSTER_CHANGE_NONE */
     uint64_t resend_until_ms;
@@ -65,16 +66,17 @@ static void finish(struct changes *changes, const char *event) {
     }
 }
 
-static bool remembers(const struct changes *changes, uint64_t node, uint64_t incarnation) {
+static bool remembers_directory(const struct changes *changes, uint64_t node,
+                                uint64_t incarnation) {
     uint64_t known = 0;
     return known_peers_get(registry_directories(changes->registry), node, &known) &&
            known == incarnation;
 }
 
 /* A newer directory stays remembered, because an open connection is not checked again. */
-static bool forget(struct changes *changes, uint64_t node, uint64_t incarnation) {
+static bool forget_directory(struct changes *changes, uint64_t node, uint64_t incarnation) {
     struct error error = {0};
-    if (remembers(changes, node, incarnation) &&
+    if (remembers_directory(changes, node, incarnation) &&
         known_peers_forget(registry_directories(changes->registry), node, &error) != ERROR_NONE) {
         say_error("cannot delete a peer's identity", "reason=%s", error.message);
         return false;
@@ -104,14 +106,14 @@ static bool has_left(const struct changes *changes, const struct group *group) {
                     member_marks(group, request->node).directory == 0 &&
                     group_role(group) != GROUP_LEADER && !locator_map(changes->locator)->is_enabled;
     bool has_rejoined = member_marks(group, request->node).membership > request->membership;
-    return !group_awaits_rebuild(group) && !group_is_changing(group) &&
+    return !group_awaits_rebuild(group) && !group_has_pending_config(group) &&
            (presence == ABSENT || may_stay || has_rejoined);
 }
 
 static void check_removal(struct changes *changes, bool is_leaving) {
     const struct change_request *request = &changes->request;
     for (unsigned i = 0; i < shards_count(changes->shards); i++) {
-        if (has_left(changes, locator_members(changes->locator, i))) {
+        if (has_left(changes, locator_membership_group(changes->locator, i))) {
             shard_set_add(&changes->removed_from, i);
         }
     }
@@ -123,7 +125,7 @@ static void check_removal(struct changes *changes, bool is_leaving) {
     bool is_back = request->kind == CLUSTER_REMOVE &&
                    locator_presence(changes->locator, request->node) != ABSENT;
     if (shard_set_count(&changes->removed_from) != shards_count(changes->shards) ||
-        (!is_back && !forget(changes, request->node, request->incarnation))) {
+        (!is_back && !forget_directory(changes, request->node, request->incarnation))) {
         return;
     }
     if (request->kind == CLUSTER_REMOVE) {
@@ -137,7 +139,8 @@ void changes_check_progress(struct changes *changes, uint64_t now_ms) {
     struct change_request *request = &changes->request;
     const struct group *root = shards_group(changes->shards, 0);
     const struct marks marks = member_marks(root, request->node);
-    bool is_member = !group_is_changing(root) && member_presence(root, request->node) != ABSENT;
+    bool is_member =
+        !group_has_pending_config(root) && member_presence(root, request->node) != ABSENT;
     if (change_is_removing(request)) {
         check_removal(changes, marks.is_leaving);
     } else if (request->kind == CLUSTER_DRAIN && is_member && marks.is_drained) {
@@ -169,16 +172,20 @@ static bool is_about_leaders(uint8_t kind) {
 }
 
 /* A replacement ends by adding the node. Superseding it would keep the lost directory a member. */
-static bool is_implied(const struct changes *changes, const struct change_message *message) {
-    return message->kind == CLUSTER_ADD && change_is_retiring(&changes->request, message->node);
+static bool is_implied_by_replace(const struct changes *changes,
+                                  const struct change_message *message) {
+    return message->kind == CLUSTER_ADD &&
+           change_is_removing_old_dir(&changes->request, message->node);
 }
 
 static void begin(struct changes *changes, const struct change_message *message) {
     struct change_request *request = &changes->request;
     uint64_t now_ms = clock_monotonic_ms();
     if (is_about_leaders(message->kind)) {
-        request->balance_after_ms = message->kind == CLUSTER_TRANSFER ? now_ms + PAUSE_MS : 0;
-        request->balance_until_ms = message->kind == CLUSTER_TRANSFER ? 0 : now_ms + BALANCE_MS;
+        request->balance_after_ms =
+            message->kind == CLUSTER_TRANSFER ? now_ms + BALANCING_PAUSE_MS : 0;
+        request->balance_until_ms =
+            message->kind == CLUSTER_TRANSFER ? 0 : now_ms + FORCED_BALANCING_MS;
         return;
     }
     request->kind = (enum cluster_change)message->kind;
@@ -190,8 +197,8 @@ static void begin(struct changes *changes, const struct change_message *message)
                           &request->incarnation);
     changes->deadline_ms = now_ms + TIMEOUT_MS;
     changes->removed_from = (struct shard_set){0};
-    changes->numbers[1] = changes->numbers[0];
-    changes->numbers[0] = message->number;
+    changes->recent_request_numbers[1] = changes->recent_request_numbers[0];
+    changes->recent_request_numbers[0] = message->number;
     changes->outgoing.kind = CLUSTER_CHANGE_NONE; /* superseded */
     say_info("membership change requested", "node=%" PRIu64 " to_be=%s", request->node,
              change_participle(request->kind));
@@ -217,12 +224,13 @@ static void send_message(const struct changes *changes, const struct change_mess
 void changes_submit(struct changes *changes, enum cluster_change kind, uint64_t node) {
     const struct identity *identity = &changes->local->identity;
     struct change_message message = {.node = node, .kind = (uint8_t)kind};
-    if (is_implied(changes, &message)) {
+    if (is_implied_by_replace(changes, &message)) {
         return;
     }
     message.number = identity->incarnation + (identity->boot << 32) + ++changes->n_submitted;
     for (unsigned i = 0; i < shards_count(changes->shards); i++) {
-        uint64_t membership = member_marks(locator_members(changes->locator, i), node).membership;
+        uint64_t membership =
+            member_marks(locator_membership_group(changes->locator, i), node).membership;
         message.membership = membership > message.membership ? membership : message.membership;
     }
     begin(changes, &message);
@@ -243,7 +251,7 @@ void changes_resend(struct changes *changes, uint64_t now_ms) {
     }
 }
 
-void changes_dismiss(struct changes *changes, uint64_t node, uint64_t now_ms) {
+void changes_dismiss_leader(struct changes *changes, uint64_t node, uint64_t now_ms) {
     if (now_ms >= changes->dismissed_ms + DISMISS_MS) {
         send_message(changes, &(struct change_message){.node = node, .kind = DISMISSAL});
         changes->dismissed_ms = now_ms;
@@ -260,10 +268,12 @@ static bool applies_to_self(const struct changes *changes, uint8_t kind) {
     return kind == CLUSTER_REMOVE || kind == CLUSTER_DRAIN || (kind == CLUSTER_ADD && is_departing);
 }
 
-static bool is_new(const struct changes *changes, uint64_t from,
-                   const struct change_message *message) {
-    return message->number != changes->numbers[0] && message->number != changes->numbers[1] &&
-           !is_implied(changes, message) && message->node != from && message->node != 0 &&
+static bool is_new_request(const struct changes *changes, uint64_t from,
+                           const struct change_message *message) {
+    return message->number != changes->recent_request_numbers[0] &&
+           message->number != changes->recent_request_numbers[1] &&
+           !is_implied_by_replace(changes, message) && message->node != from &&
+           message->node != 0 &&
            (message->node != changes->local->id || applies_to_self(changes, message->kind));
 }
 
@@ -283,12 +293,12 @@ void changes_receive(struct changes *changes, uint64_t from, struct slice header
     if (message.kind == DISMISSAL) {
         request->dismissed_until_ms = clock_monotonic_ms() + DISMISS_MS;
     } else if (message.is_removed) {
-        if (remembers(changes, message.node, message.incarnation) &&
-            forget(changes, message.node, message.incarnation) &&
-            change_is_retiring(request, message.node)) {
+        if (remembers_directory(changes, message.node, message.incarnation) &&
+            forget_directory(changes, message.node, message.incarnation) &&
+            change_is_removing_old_dir(request, message.node)) {
             begin_readding(changes);
         }
-    } else if (is_about_leaders(message.kind) || is_new(changes, from, &message)) {
+    } else if (is_about_leaders(message.kind) || is_new_request(changes, from, &message)) {
         begin(changes, &message);
     }
 }

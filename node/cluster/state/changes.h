@@ -23,4 +23,4 @@ void changes_check_progress(struct changes *changes, uint64_t now_ms);
 /* The node's new data directory was admitted, so its old one has left all shards. */
 void changes_on_new_directory(struct changes *changes, uint64_t node);
 /* Tells a leader that it is no longer a member, so that it transfers its leadership. */
-void changes_dismiss(struct changes *changes, uint64_t node, uint64_t now_ms);
+void changes_dismiss_leader(struct changes *changes, uint64_t node, uint64_t now_ms);

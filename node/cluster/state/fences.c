@@ -281,7 +281,7 @@ void fences_update(struct fences *fences) {
     if (fences->list.cluster_id != 0 && !may_be_own_cluster(fences, fences->list.cluster_id)) {
         clear(fences);
     }
-    if (!fences->is_dirty || !local_is_due(&fences->tried_ms, RETRY_MS)) {
+    if (!fences->is_dirty || !local_log_is_due(&fences->tried_ms, RETRY_MS)) {
         return;
     }
     for (unsigned i = 0; i < config->n_nodes; i++) {

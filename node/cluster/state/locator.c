@@ -11,7 +11,7 @@
  * members, and for each member: u32 id, u8 votes. */
 static_assert(LIMIT_NODES <= UINT8_MAX, "the number of members is a byte");
 
-enum { LOAD_MS = 300000 }; /* the window of the load average */
+enum { LOAD_AVERAGE_WINDOW_MS = 300000 }; /* the window of the load average */
 
 struct locator {
     const struct local_node *local;
@@ -19,7 +19,7 @@ struct locator {
     struct registry *registry;
     const struct disk_monitor *disk;
     struct router *router;
-    bool has_news;
+    bool needs_announcement;
     struct shard_set remote;
     struct placement map;
     uint64_t versions[LIMIT_SHARDS]; /* changes when a shard that is led here has news */
@@ -57,14 +57,14 @@ unsigned locator_count_local(const struct locator *locator) {
     return shards_count(locator->shards) - shard_set_count(&locator->remote);
 }
 
-const struct group *locator_members(const struct locator *locator, unsigned shard) {
+const struct group *locator_membership_group(const struct locator *locator, unsigned shard) {
     return shards_group(locator->shards, locator_is_remote(locator, shard) ? 0 : shard);
 }
 
 enum presence locator_presence(const struct locator *locator, uint64_t node) {
     enum presence highest = ABSENT;
     for (unsigned i = 0; i < shards_count(locator->shards) && highest != VOTER; i++) {
-        enum presence presence = member_presence(locator_members(locator, i), node);
+        enum presence presence = member_presence(locator_membership_group(locator, i), node);
         highest = presence > highest ? presence : highest;
     }
     return highest;
@@ -194,7 +194,8 @@ static void find_replicas(const struct locator *locator, unsigned shard,
 }
 
 /* Routes around a quarantined replica. Its Raft group still knows the leader. */
-static struct router_location bypass(const struct locator *locator, unsigned shard) {
+static struct router_location locate_around_quarantine(const struct locator *locator,
+                                                       unsigned shard) {
     const struct group *group = shards_group(locator->shards, shard);
     const struct group_leadership known = group_leadership(group, clock_monotonic_ms());
     struct router_location location = {.is_remote = true,
@@ -213,7 +214,7 @@ static struct router_location bypass(const struct locator *locator, unsigned sha
     return location;
 }
 
-void locator_locate(struct locator *locator, unsigned shard) {
+void locator_update_location(struct locator *locator, unsigned shard) {
     const struct announcement *latest = &locator->announced[shard];
     struct router_location location = {
         .is_remote = lacks_replica(locator, shard),
@@ -228,9 +229,9 @@ void locator_locate(struct locator *locator, unsigned shard) {
     }
     find_replicas(locator, shard, &location);
     if (!location.is_remote && shard_is_bypassed(shards_get(locator->shards, shard))) {
-        location = bypass(locator, shard);
+        location = locate_around_quarantine(locator, shard);
     }
-    router_locate(locator->router, shard, &location);
+    router_set_location(locator->router, shard, &location);
     uint64_t leader = locator_leader(locator, shard);
     if (leader != 0 && leader != locator->last_leaders[shard]) {
         locator->leader_changes[shard] += locator->last_leaders[shard] != 0;
@@ -275,9 +276,9 @@ static void merge_announcement(struct announcement *known, struct announcement *
     uint64_t passed_ms = fresh->heard_ms - known->heard_ms;
     fresh->load = known->load;
     if (fresh->term == known->term && fresh->operations >= known->operations &&
-        passed_ms < LOAD_MS) {
+        passed_ms < LOAD_AVERAGE_WINDOW_MS) {
         double more = (double)(fresh->operations - known->operations);
-        fresh->load += (1000 * more - known->load * (double)passed_ms) / LOAD_MS;
+        fresh->load += (1000 * more - known->load * (double)passed_ms) / LOAD_AVERAGE_WINDOW_MS;
     }
     *known = *fresh;
 }
@@ -290,7 +291,7 @@ bool locator_receive(struct locator *locator, uint64_t from, struct slice bytes)
         return false;
     }
     if (registry_recognizes(locator->registry, 0, from)) {
-        registry_edit(locator->registry, from)->settings = settings;
+        registry_get_or_create(locator->registry, from)->settings = settings;
     }
     while (reader.rest.size > 0) {
         struct announcement latest = {.leader = from, .heard_ms = settings.heard_ms};
@@ -309,7 +310,7 @@ bool locator_receive(struct locator *locator, uint64_t from, struct slice bytes)
                 latest->successor_until_ms =
                     settings.heard_ms + 2 * locator->local->config->election_ms;
             }
-            locator_locate(locator, i);
+            locator_update_location(locator, i);
         }
     }
     return true;
@@ -333,13 +334,14 @@ void locator_on_shard_event(struct locator *locator, unsigned shard) {
                          : 0;
     if (fresh != locator->versions[shard]) {
         locator->versions[shard] = fresh;
-        locator->has_news = true;
+        locator->needs_announcement = true;
     }
 }
 
 void locator_on_connected(struct locator *locator) {
     /* Before its disk is measured, the node would announce that it is full. */
-    locator->has_news = locator->local->is_started && disk_usage(locator->disk)->total_bytes > 0;
+    locator->needs_announcement =
+        locator->local->is_started && disk_usage(locator->disk)->total_bytes > 0;
 }
 
 static void put_announcement(const struct locator *locator, unsigned shard, struct buffer *out) {
@@ -348,10 +350,10 @@ static void put_announcement(const struct locator *locator, unsigned shard, stru
     unsigned n = group_servers(group, servers);
     buffer_put_u16(out, (uint16_t)shard);
     buffer_put_u64(out, group_term(group));
-    buffer_put_u64(out, group_commit(group));
+    buffer_put_u64(out, group_commit_index(group));
     buffer_put_u64(out, shards_get(locator->shards, shard)->room.file_bytes);
     buffer_put_u64(out, router_leader_ops(locator->router, shard));
-    buffer_put_u8(out, group_is_changing(group));
+    buffer_put_u8(out, group_has_pending_config(group));
     buffer_put_u8(out, (uint8_t)n);
     for (unsigned i = 0; i < n; i++) {
         buffer_put_u32(out, (uint32_t)servers[i].id);
@@ -362,7 +364,7 @@ static void put_announcement(const struct locator *locator, unsigned shard, stru
 void locator_announce(struct locator *locator) {
     const struct config *config = locator->local->config;
     struct buffer header = {0};
-    locator->has_news = false;
+    locator->needs_announcement = false;
     if (locator->local->is_closing || config->role == CONFIG_ROLE_READER ||
         (!locator->map.is_enabled && config->replicas == 0)) {
         return;
@@ -384,7 +386,7 @@ void locator_announce(struct locator *locator) {
 }
 
 void locator_flush(struct locator *locator) {
-    if (locator->has_news) {
+    if (locator->needs_announcement) {
         locator_announce(locator);
     }
 }

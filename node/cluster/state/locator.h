@@ -21,7 +21,7 @@ bool locator_is_remote(const struct locator *locator, unsigned shard);
 unsigned locator_count_local(const struct locator *locator);
 /* The group to ask about the shard's members. For a remote shard that is shard 0, which a node
  * leaves last. */
-const struct group *locator_members(const struct locator *locator, unsigned shard);
+const struct group *locator_membership_group(const struct locator *locator, unsigned shard);
 /* The highest presence that the node has in any shard. */
 enum presence locator_presence(const struct locator *locator, uint64_t node);
 /* Whether this node is being removed and has no replicas left to move, or has been removed. */
@@ -38,7 +38,7 @@ unsigned locator_level(const struct locator *locator);
 bool locator_level_is_unsure(const struct locator *locator);
 
 /* Decides whether the shard is remote, and updates the router. */
-void locator_locate(struct locator *locator, unsigned shard);
+void locator_update_location(struct locator *locator, unsigned shard);
 /* The latest announcement, however old. */
 const struct announcement *locator_announcement(const struct locator *locator, unsigned shard);
 /* These two schedule an announcement if one is needed, and locator_flush() sends it. */

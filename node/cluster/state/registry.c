@@ -51,7 +51,7 @@ static bool is_configured(const struct registry *registry, uint64_t node) {
     return config_find_node(registry->local->config, (uint32_t)node) != NULL;
 }
 
-struct peer_record *registry_edit(struct registry *registry, uint64_t node) {
+struct peer_record *registry_get_or_create(struct registry *registry, uint64_t node) {
     const struct peer_record *found = registry_get(registry, node);
     if (found != &registry->unknown) {
         return &registry->records[found - registry->records];
@@ -81,13 +81,13 @@ void peer_record_set_report(struct peer_record *peer, struct slice report) {
 
 /* Reports are parsed on demand, because a healthy node has no use for them here. */
 const struct node_info *registry_report(struct registry *registry, uint64_t node) {
-    enum { RECENT_MS = 5000 };
+    enum { REPORT_MAX_AGE_MS = 5000 };
     const struct peer_record *known = registry_get(registry, node);
-    if (known->report.size == 0 || clock_monotonic_ms() > known->heard_ms + RECENT_MS ||
+    if (known->report.size == 0 || clock_monotonic_ms() > known->heard_ms + REPORT_MAX_AGE_MS ||
         !registry_is_connected(registry, node)) {
         return NULL;
     }
-    struct peer_record *peer = registry_edit(registry, node);
+    struct peer_record *peer = registry_get_or_create(registry, node);
     if (peer->parsed == NULL) {
         peer->parsed = mem_zalloc(1, sizeof *peer->parsed);
         node_info_parse(peer->parsed, buffer_slice(&peer->report));
@@ -110,8 +110,8 @@ void registry_reload(struct registry *registry) {
 }
 
 bool peer_refusal_is_current(const struct peer_refusal *refusal, uint64_t now_ms) {
-    enum { LASTS_MS = 5000 }; /* a refused peer reconnects every second */
-    return refusal->reason[0] != '\0' && now_ms < refusal->at_ms + LASTS_MS;
+    enum { REFUSAL_MAX_AGE_MS = 5000 }; /* a refused peer reconnects every second */
+    return refusal->reason[0] != '\0' && now_ms < refusal->at_ms + REFUSAL_MAX_AGE_MS;
 }
 
 void peer_refusal_set(struct peer_refusal *refusal, const char *reason) {

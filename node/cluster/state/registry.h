@@ -45,7 +45,7 @@ void registry_free(struct registry *registry);
 /* Returns an empty record for an unknown node. */
 const struct peer_record *registry_get(const struct registry *registry, uint64_t node);
 /* Returns the node's record, and creates it if necessary. */
-struct peer_record *registry_edit(struct registry *registry, uint64_t node);
+struct peer_record *registry_get_or_create(struct registry *registry, uint64_t node);
 /* Replaces the peer's health report, which may be empty. */
 void peer_record_set_report(struct peer_record *peer, struct slice report);
 /* Returns the recent health report of a connected peer, or NULL. Valid until the next report. */

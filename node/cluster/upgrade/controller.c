@@ -2,7 +2,7 @@
 
 #include "protocol/health/reason.h"
 
-enum { READER_PATIENCE_MS = 600000 };
+enum { READ_REPLICA_WAIT_MS = 600000 };
 
 static unsigned newest_level(const struct cluster_view *view) {
     return view_supported_level(view, view->self);
@@ -14,7 +14,7 @@ static unsigned newest_level(const struct cluster_view *view) {
 bool upgrade_waits_for(const struct cluster_view *view, uint64_t id) {
     const struct view_node *node = view_node(view, id);
     return !node->is_reader || node->is_connected ||
-           view->now_ms < node->heard_ms + READER_PATIENCE_MS;
+           view->now_ms < node->heard_ms + READ_REPLICA_WAIT_MS;
 }
 
 static bool all_support(const struct cluster_view *view, unsigned shard, unsigned level) {

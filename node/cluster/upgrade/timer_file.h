@@ -9,7 +9,8 @@
 #include "node/cluster/view/upgrade_timer.h"
 #include "raft/identity.h"
 
-/* Call this after identity_boot(). A missing file or an error gives a timer that has just started.
+/* Call this after identity_increment_boot(). A missing file or an error gives a timer that has just
+ * started.
  */
 enum error_code upgrade_timer_load(const char *dir, const struct identity *identity, unsigned level,
                                    struct upgrade_timer *timer, struct error *error);

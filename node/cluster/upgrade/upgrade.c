@@ -9,9 +9,9 @@
 #include "protocol/resp.h"
 
 enum {
-    BOOTSTRAP_MS = 10000,  /* how long a new node waits for the first reports of its peers */
-    SAVE_EVERY_MS = 60000, /* a crash sets the timer back by at most this much */
-    ORDER_LASTS_MS = 60000 /* this node's reports carry an operator's request for this long */
+    BOOTSTRAP_MS = 10000,        /* how long a new node waits for the first reports of its peers */
+    SAVE_EVERY_MS = 60000,       /* a crash sets the timer back by at most this much */
+    LEVEL_REQUEST_TTL_MS = 60000 /* this node's reports carry an operator's request for this long */
 };
 
 struct upgrade {
@@ -23,7 +23,7 @@ struct upgrade {
     struct upgrade_timer timer;
     uint64_t counted_ms; /* when the timer was last advanced */
     uint64_t saved_ms;   /* the `known_ms` in the file */
-    uint64_t ordered_until_ms;
+    uint64_t requested_until_ms;
     uint64_t bootstrap_until_ms;
     unsigned logged_level;
     bool is_writing; /* meanwhile, the thread pool owns `written` */
@@ -154,7 +154,7 @@ static void advance_timer(struct upgrade *upgrade, uint64_t now_ms) {
         upgrade->timer.ordered = 0;
         return;
     }
-    if (now_ms >= upgrade->ordered_until_ms) {
+    if (now_ms >= upgrade->requested_until_ms) {
         upgrade->timer.ordered = 0;
     }
     if (upgrade->timer.known_ms != UPGRADE_FOREVER) {
@@ -201,7 +201,7 @@ static enum error_code request_level(struct upgrade *upgrade, uint64_t level, st
     if (code == ERROR_NONE && level > view->level) {
         say_info("feature level requested", "feature_level=%" PRIu64, level);
         upgrade->timer.ordered = (unsigned)level;
-        upgrade->ordered_until_ms = view->now_ms + ORDER_LASTS_MS;
+        upgrade->requested_until_ms = view->now_ms + LEVEL_REQUEST_TTL_MS;
         registry_request_report(upgrade->registry);
     }
     return code;

@@ -9,8 +9,8 @@
 
 struct upgrade;
 
-/* Loads the timer and saves it for this boot. Call this directly after identity_boot(), so that a
- * failed start does not look like the run of an older release. */
+/* Loads the timer and saves it for this boot. Call this directly after identity_increment_boot(),
+ * so that a failed start does not look like the run of an older release. */
 struct upgrade_timer upgrade_resume_timer(const struct local_node *local);
 struct upgrade *upgrade_new(struct local_node *local, struct shards *shards,
                             struct registry *registry, const struct locator *locator,

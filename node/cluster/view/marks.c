@@ -48,7 +48,7 @@ static void write_shards(const struct shard_set *shards, char text[SHARDS_DIGITS
 }
 
 /* REPLICAS:SHARDS:ZONE */
-static void read_place(const char *text, struct marks *marks) {
+static void read_placement(const char *text, struct marks *marks) {
     char *end;
     marks->replicas = (unsigned)strtoul(text, &end, 10);
     const char *zone = *end == ':' ? read_shards(end + 1, &marks->shards) : end;
@@ -74,7 +74,7 @@ struct marks marks_read_member(const char *address) {
 struct marks marks_read(const char *address) {
     struct marks marks = marks_read_member(address);
     if (marks.is_placed) {
-        read_place(strchr(address, '=') + 1, &marks);
+        read_placement(strchr(address, '=') + 1, &marks);
     }
     return marks;
 }
@@ -97,8 +97,8 @@ void marks_write(const struct marks *marks, char address[MARKS_ADDRESS_SIZE]) {
              marks->is_leaving ? "!" : "", marks->is_drained ? "<" : "", place);
 }
 
-void marks_begin(const struct config_node *node, uint64_t membership,
-                 char address[MARKS_ADDRESS_SIZE]) {
+void marks_write_new_member(const struct config_node *node, uint64_t membership,
+                            char address[MARKS_ADDRESS_SIZE]) {
     config_format_address(&node->peer, address, MARKS_ADDRESS_SIZE);
     size_t size = strlen(address);
     snprintf(address + size, MARKS_ADDRESS_SIZE - size, "#%" PRIu64 "%s", membership,

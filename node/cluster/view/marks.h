@@ -33,5 +33,5 @@ struct marks marks_read_member(const char *address);
 uint64_t marks_directory(const char *address);
 void marks_write(const struct marks *marks, char address[MARKS_ADDRESS_SIZE]);
 /* The address of a node that is added to a cluster. */
-void marks_begin(const struct config_node *node, uint64_t membership,
-                 char address[MARKS_ADDRESS_SIZE]);
+void marks_write_new_member(const struct config_node *node, uint64_t membership,
+                            char address[MARKS_ADDRESS_SIZE]);

@@ -24,7 +24,7 @@ bool placement_covers(const struct placement *placement, unsigned n_initial, uns
 
 /* A lost node still counts, but a leaving one does not. A drained node does not count if every node
  * has every shard and enough others remain. */
-unsigned placement_wanted(const struct placement *placement) {
+unsigned placement_wanted_replicas(const struct placement *placement) {
     unsigned members = 0;
     unsigned staying = 0;
     for (unsigned i = 0; i < placement->n_nodes; i++) {
@@ -39,10 +39,12 @@ unsigned placement_wanted(const struct placement *placement) {
 }
 
 unsigned placement_replicas(const struct placement *map) {
-    return !map->is_enabled ? 0 : map->replicas > 0 ? map->replicas : placement_wanted(map);
+    return !map->is_enabled    ? 0
+           : map->replicas > 0 ? map->replicas
+                               : placement_wanted_replicas(map);
 }
 
-struct shard_set placement_moving(const struct placement *placement) {
+struct shard_set placement_moving_shards(const struct placement *placement) {
     struct shard_set moving = {0};
     for (unsigned i = 0; i < placement->n_nodes; i++) {
         const struct placement_node *node = &placement->nodes[i];
@@ -54,9 +56,9 @@ struct shard_set placement_moving(const struct placement *placement) {
     return moving;
 }
 
-unsigned placement_count_short(const struct placement *map, enum placement_health worst) {
+unsigned placement_under_replicated(const struct placement *map, enum placement_health worst) {
     unsigned voters[LIMIT_SHARDS] = {0};
-    unsigned wanted = placement_wanted(map);
+    unsigned wanted = placement_wanted_replicas(map);
     unsigned n = 0;
     for (unsigned i = 0; i < map->n_nodes; i++) {
         SHARD_SET_EACH (k, &map->nodes[i].votes) {

@@ -7,15 +7,15 @@
 
 enum placement_health {
     PLACEMENT_UP,
-    PLACEMENT_AWAY, /* unreachable: keeps its replicas and gets no new ones */
-    PLACEMENT_LOST  /* unreachable for longer than repair_after */
+    PLACEMENT_UNREACHABLE, /* unreachable: keeps its replicas and gets no new ones */
+    PLACEMENT_LOST         /* unreachable for longer than repair_after */
 };
 
 enum placement_fate {
     PLACEMENT_STAYS,
-    PLACEMENT_DRAINED, /* its replicas move to nodes that can take them */
-    PLACEMENT_LEAVES,  /* likewise, and replicas that no node can take are dropped */
-    PLACEMENT_VOID     /* is being removed, and its replicas are already unusable */
+    PLACEMENT_DRAINED,        /* its replicas move to nodes that can take them */
+    PLACEMENT_LEAVES,         /* likewise, and replicas that no node can take are dropped */
+    PLACEMENT_LEAVES_UNUSABLE /* is being removed, and its replicas are already unusable */
 };
 
 struct placement_node {
@@ -50,10 +50,10 @@ bool placement_assigns(const struct placement *placement, unsigned shard, uint64
 /* False for a child of a split that is not assigned to any node yet. */
 bool placement_covers(const struct placement *placement, unsigned n_initial, unsigned shard);
 /* The number of replicas that each shard should have. */
-unsigned placement_wanted(const struct placement *placement);
+unsigned placement_wanted_replicas(const struct placement *placement);
 /* The replication factor that is shown to operators, or 0 without a map. */
 unsigned placement_replicas(const struct placement *map);
 /* The shards whose voters differ from the map. */
-struct shard_set placement_moving(const struct placement *placement);
+struct shard_set placement_moving_shards(const struct placement *placement);
 /* Counts the shards that have too few voters whose health is `worst` or better. */
-unsigned placement_count_short(const struct placement *map, enum placement_health worst);
+unsigned placement_under_replicated(const struct placement *map, enum placement_health worst);

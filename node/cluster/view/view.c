@@ -37,13 +37,13 @@ bool view_is_reachable(const struct cluster_view *view, unsigned shard, uint64_t
     return view_node(view, id)->is_connected && !view_member(view, shard, id)->is_wiped;
 }
 
-bool view_is_void(const struct cluster_view *view, uint64_t id) {
+bool view_is_leaving_unusable(const struct cluster_view *view, uint64_t id) {
     bool is_replaced = view->change.kind == CLUSTER_REPLACE && view->change.node == id;
     return view_member(view, 0, id)->is_leaving && (is_replaced || !view_is_reachable(view, 0, id));
 }
 
 bool view_root_is_fresh(const struct cluster_view *view) {
-    return view->hears_root && !view->shards[0].is_changing;
+    return view->has_root_leader_contact && !view->shards[0].is_changing;
 }
 
 bool view_voters_are_identified(const struct cluster_view *view, unsigned shard) {
@@ -83,7 +83,7 @@ bool change_is_adding(const struct change_request *change) {
     return change->kind == CLUSTER_ADD || (change->kind == CLUSTER_REPLACE && change->is_readding);
 }
 
-bool change_is_retiring(const struct change_request *change, uint64_t id) {
+bool change_is_removing_old_dir(const struct change_request *change, uint64_t id) {
     return change->kind == CLUSTER_REPLACE && change->node == id && !change->is_readding;
 }
 

@@ -117,7 +117,7 @@ struct cluster_view {
     bool is_stopping;
     bool is_joining; /* this node's replica of the root may describe the past */
     bool is_disk_tight;
-    bool hears_root; /* the root's leader was heard within two election timeouts */
+    bool has_root_leader_contact; /* the root's leader was heard within two election timeouts */
     unsigned n_nodes;
     unsigned n_shards;
     struct view_node nodes[2 * LIMIT_NODES]; /* configured nodes and members of the root */
@@ -137,7 +137,7 @@ unsigned view_supported_level(const struct cluster_view *view, uint64_t id);
 /* Whether the node is connected, with the data directory that is a member of the shard. */
 bool view_is_reachable(const struct cluster_view *view, unsigned shard, uint64_t id);
 /* Whether the node is being removed, and its replicas cannot be relied on until then. */
-bool view_is_void(const struct cluster_view *view, uint64_t id);
+bool view_is_leaving_unusable(const struct cluster_view *view, uint64_t id);
 /* Whether the root's configuration is both recent and committed. */
 bool view_root_is_fresh(const struct cluster_view *view);
 /* Whether the committed configuration records the data directory of every voter. A split waits for
@@ -151,6 +151,6 @@ bool announcement_has(const struct announcement *announced, uint64_t id, bool as
 bool change_is_removing(const struct change_request *change);
 bool change_is_adding(const struct change_request *change);
 /* Whether a replacement is still removing the node's old data directory from the shards. */
-bool change_is_retiring(const struct change_request *change, uint64_t id);
+bool change_is_removing_old_dir(const struct change_request *change, uint64_t id);
 /* Returns "added", "removed", "replaced" or "drained". */
 const char *change_participle(enum cluster_change kind);

@@ -17,13 +17,13 @@ static void write_bulk_and_free(struct call *call, struct buffer *text) {
 void verb_cluster_slots(struct call *call) {
     call->session->has_slot_map = true;
     topology_write_slots(call_reply(call), session_status(call->session),
-                         session_shard(call->session), call_version(call));
+                         session_shard(call->session), call_resp_version(call));
 }
 
 void verb_cluster_shards(struct call *call) {
     call->session->has_slot_map = true;
     topology_write_shards(call_reply(call), session_status(call->session),
-                          session_shard(call->session), call_version(call));
+                          session_shard(call->session), call_resp_version(call));
 }
 
 void verb_cluster_nodes(struct call *call) {
@@ -40,7 +40,7 @@ void verb_cluster_info(struct call *call) {
 
 void verb_cluster_topology(struct call *call) {
     topology_write_map(call_reply(call), session_status(call->session),
-                       session_slots(call->session), call_version(call));
+                       session_slots(call->session), call_resp_version(call));
 }
 
 void verb_cluster_myid(struct call *call) {
@@ -114,7 +114,7 @@ void verb_cluster_drain(struct call *call) {
 
 void verb_cluster_plan(struct call *call) {
     const struct session_port *port = &call->session->host->port;
-    port->write_plan(port->data, call_reply(call), call_version(call));
+    port->write_plan(port->data, call_reply(call), call_resp_version(call));
 }
 
 void verb_cluster_rebalance(struct call *call) {
@@ -208,7 +208,7 @@ void verb_cluster_backup(struct call *call) {
     struct error error = {0};
     struct buffer reply = {0};
     if (parse_backup(call, &request)) {
-        (void)port->backup(port->data, &request, &reply, call_version(call), &error);
+        (void)port->backup(port->data, &request, &reply, call_resp_version(call), &error);
         reply_or_fail(call, &error, &reply);
     }
 }
@@ -263,7 +263,7 @@ void verb_cluster_archive(struct call *call) {
     struct error error = {0};
     struct buffer reply = {0};
     if (parse_archive(call, &request)) {
-        (void)port->archive(port->data, &request, &reply, call_version(call), &error);
+        (void)port->archive(port->data, &request, &reply, call_resp_version(call), &error);
         reply_or_fail(call, &error, &reply);
     }
 }
@@ -294,10 +294,10 @@ void verb_cluster_level(struct call *call) {
     struct error error = {0};
     struct buffer reply = {0};
     if (call->argc > 2 &&
-        permission_of(call->session->access.role, VERB_ADMIN) != PERMISSION_GIVEN) {
+        permission_of(call->session->access.role, VERB_ADMIN) != PERMISSION_GRANTED) {
         call_error(call, "NOPERM", "only an administrator can change the feature level");
     } else if (parse_level(call, &request)) {
-        (void)port->change_level(port->data, &request, &reply, call_version(call), &error);
+        (void)port->change_level(port->data, &request, &reply, call_resp_version(call), &error);
         reply_or_fail(call, &error, &reply);
     }
 }
@@ -338,7 +338,7 @@ void verb_cluster_recover(struct call *call) {
         call_syntax_error(call);
         return;
     }
-    (void)port->recover(port->data, &request, &reply, call_version(call), &error);
+    (void)port->recover(port->data, &request, &reply, call_resp_version(call), &error);
     reply_or_fail(call, &error, &reply);
 }
 
@@ -379,7 +379,7 @@ static void write_shard(struct buffer *out, const struct status *status, unsigne
 void verb_cluster_members(struct call *call) {
     const struct status *status = session_status(call->session);
     struct buffer *out = call_reply(call);
-    int version = call_version(call);
+    int version = call_resp_version(call);
     unsigned n_shards = status->is_joining ? 0 : status->n_shards;
     char cluster_id[17];
     snprintf(cluster_id, sizeof cluster_id, "%016" PRIx64, status->cluster_id);
@@ -403,17 +403,17 @@ void verb_cluster_members(struct call *call) {
 
 void verb_cluster_health(struct call *call) {
     const struct session_port *port = &call->session->host->port;
-    port->write_health(port->data, call_reply(call), call_version(call));
+    port->write_health(port->data, call_reply(call), call_resp_version(call));
 }
 
 void verb_cluster_history(struct call *call) {
     const struct session_port *port = &call->session->host->port;
-    struct history_question question = {.node = 0};
+    struct history_query question = {.node = 0};
     const struct arg_option *options = OPTIONS({"NODE", .integer = (int64_t *)&question.node},
                                                {"FROM", .integer = (int64_t *)&question.from_ms},
                                                {"TO", .integer = (int64_t *)&question.to_ms},
                                                {"STEP", .integer = (int64_t *)&question.step_ms});
     if (args_options(call, 2, NULL, options)) {
-        port->write_history(port->data, &question, call_reply(call), call_version(call));
+        port->write_history(port->data, &question, call_reply(call), call_resp_version(call));
     }
 }

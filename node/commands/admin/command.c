@@ -22,7 +22,8 @@ static unsigned shown_flags(unsigned flags) {
     if ((flags & VERB_CONTROL) != 0) {
         flags &= ~(unsigned)VERB_READONLY; /* Clients must not send WATCH to a replica. */
     }
-    if ((flags & VERB_NO_KEYSPACE) != 0) {
+    /* As in Redis, only the subcommands of a container read or write. */
+    if ((flags & (VERB_NO_KEYSPACE | VERB_CONTAINER)) != 0) {
         flags &= ~(unsigned)(VERB_WRITE | VERB_READONLY);
     }
     if ((flags & VERB_SCRIPT) != 0) {
@@ -140,7 +141,7 @@ void verb_command_info(struct call *call) {
         if (verb != NULL) {
             write_verb_info(out, verb);
         } else {
-            resp_write_null_array(out, call_version(call));
+            resp_write_null_array(out, call_resp_version(call));
         }
     }
 }
@@ -151,9 +152,9 @@ void verb_command_docs(struct call *call) {
     }
     struct buffer *out = call_reply(call);
     if (call->argc == 2) {
-        resp_write_map(out, count_top_level(), call_version(call));
+        resp_write_map(out, count_top_level(), call_resp_version(call));
         for (unsigned i = 0; i < VERB_COUNT; i += 1 + verb_table()[i].n_subcommands) {
-            write_verb_docs(out, &verb_table()[i], call_version(call));
+            write_verb_docs(out, &verb_table()[i], call_resp_version(call));
         }
         return;
     }
@@ -163,11 +164,11 @@ void verb_command_docs(struct call *call) {
     for (unsigned i = 2; i < call->argc; i++) {
         const struct verb *verb = find_named(call->argv[i]);
         if (verb != NULL) {
-            write_verb_docs(&docs, verb, call_version(call));
+            write_verb_docs(&docs, verb, call_resp_version(call));
             found++;
         }
     }
-    resp_write_map(out, found, call_version(call));
+    resp_write_map(out, found, call_resp_version(call));
     buffer_append_slice(out, buffer_slice(&docs));
     buffer_free(&docs);
 }
@@ -198,7 +199,7 @@ static size_t write_keys(struct buffer *out, const struct verb *verb, unsigned a
 void verb_command_getkeys(struct call *call) {
     unsigned argc = call->argc - 2;
     const struct slice *argv = call->argv + 2;
-    const struct verb *verb = verb_leaf(verb_find(argv[0]), argc, argv);
+    const struct verb *verb = verb_resolve_subcommand(verb_find(argv[0]), argc, argv);
     if (verb == NULL || (verb->n_subcommands > 0 && argc > 1)) {
         call_error(call, "ERR", "Invalid command specified");
         return;
@@ -207,7 +208,7 @@ void verb_command_getkeys(struct call *call) {
     size_t count = write_keys(&keys, verb, argc, argv);
     if (!verb_has_keys(verb) && verb->keys.numkeys == 0) {
         call_error(call, "ERR", "The command has no key arguments");
-    } else if (!verb_accepts(verb, argc)) {
+    } else if (!verb_accepts_argc(verb, argc)) {
         call_error(call, "ERR", "Invalid number of arguments specified for command");
     } else if (count == 0 && (verb->flags & VERB_SCRIPT) == 0) {
         call_error(call, "ERR", "Invalid arguments specified for command");

@@ -31,7 +31,7 @@ static const struct {
     {"timeout", "0"},      {HTTP_URL, NULL},
     {DEFAULT_QUOTA, NULL},
 };
-static_assert(SLOW_KEPT == 64, "as slowlog-max-len says");
+static_assert(SLOW_LOG_PER_PROJECT == 64, "as slowlog-max-len says");
 
 struct config_step {
     struct call_step base;
@@ -55,8 +55,8 @@ static void read_flags(struct call *call, struct config_step request) {
     if (!session_limits_admit(call, &verb)) {
         return;
     }
-    const struct command read =
-        call_complete(call->session, &(struct command){.kind = COMMAND_NOTIFICATIONS});
+    const struct command read = call_with_project_and_token(
+        call->session, &(struct command){.kind = COMMAND_NOTIFICATIONS});
     struct config_step *step = mem_alloc(sizeof *step);
     *step = request;
     step->base.blocks = true;
@@ -199,7 +199,7 @@ static bool continue_set(struct call_step *base, struct session *session,
         return true;
     }
     const struct command write =
-        call_complete(session, &(struct command){.kind = COMMAND_SET_NOTIFICATIONS});
+        call_with_project_and_token(session, &(struct command){.kind = COMMAND_SET_NOTIFICATIONS});
     const struct slice arg = SLICE_U64(wanted);
     call_step_prepare(base, session, &write, &arg, 1);
     base->done = NULL;

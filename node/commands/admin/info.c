@@ -44,9 +44,9 @@ static void write_persistence(struct buffer *out, const struct status *status) {
 
 static void write_stats(struct buffer *out, const struct status *status) {
     buffer_append_slice(out, slice_of("evicted_keys:0\r\n"));
-    for (unsigned i = 0; i < BOUNDS; i++) {
-        buffer_printf(out, "limit_reached_%s:%" PRIu64 "\r\n", bound_name((enum bound)i),
-                      status->bounds.reached[i]);
+    for (unsigned i = 0; i < CLIENT_LIMIT_KINDS; i++) {
+        buffer_printf(out, "limit_reached_%s:%" PRIu64 "\r\n",
+                      client_limit_name((enum client_limit)i), status->bounds.reached[i]);
     }
 }
 

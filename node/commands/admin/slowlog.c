@@ -9,7 +9,7 @@
 #include "node/history/slow_log.h"
 #include "protocol/resp.h"
 
-enum { SLOW_ALL = SLOW_PROJECTS * SLOW_KEPT, SLOW_SHOWN = 10, BUSY_SHOWN = 20 };
+enum { SLOW_ALL = SLOW_LOG_PROJECTS_MAX * SLOW_LOG_PER_PROJECT, SLOW_SHOWN = 10, BUSY_SHOWN = 20 };
 
 /* ---- authorization ---- */
 
@@ -35,7 +35,7 @@ static void reply_if_authorized(struct call *call, slow_write write, unsigned co
     struct slow_step *step = mem_zalloc(1, sizeof *step);
     struct command command = {.kind = COMMAND_EXISTS};
     struct slice key = slice_of("-");
-    command = call_complete(call->session, &command);
+    command = call_with_project_and_token(call->session, &command);
     step->write = write;
     step->count = count;
     step->base.done = on_token_checked;
@@ -125,10 +125,11 @@ void verb_slowlog_get(struct call *call) {
 
 static void write_length(struct session *session, unsigned count, struct buffer *out) {
     const struct slow_log *log = session->host->slow_log;
-    struct slow_operation operations[SLOW_KEPT];
+    struct slow_operation operations[SLOW_LOG_PER_PROJECT];
     (void)count;
-    resp_write_integer(
-        out, log != NULL ? slow_log_list(log, session_project(session), operations, SLOW_KEPT) : 0);
+    resp_write_integer(out, log != NULL ? slow_log_list(log, session_project(session), operations,
+                                                        SLOW_LOG_PER_PROJECT)
+                                        : 0);
 }
 
 void verb_slowlog_len(struct call *call) {
@@ -180,10 +181,10 @@ static void write_rate(struct buffer *out, uint64_t per_1000s) {
 
 static void write_keys(struct session *session, unsigned count, struct buffer *out) {
     struct busy_keys *busy = session->host->busy_keys;
-    struct busy_key keys[BUSY_KEYS];
+    struct busy_key keys[BUSY_KEYS_PER_PROJECT];
     uint64_t now_ms = session_host_now_ms(session->host);
     uint64_t per_1000s = 0;
-    unsigned limit = count < BUSY_KEYS ? count : BUSY_KEYS;
+    unsigned limit = count < BUSY_KEYS_PER_PROJECT ? count : BUSY_KEYS_PER_PROJECT;
     unsigned n = busy != NULL ? busy_keys_list(busy, session_project(session), now_ms, keys, limit,
                                                &per_1000s)
                               : 0;

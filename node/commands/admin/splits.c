@@ -32,7 +32,8 @@ static void prepare(struct call_step *step, const struct session *session, unsig
 static void prepare_plan(struct split_step *step, const struct session *session, unsigned first,
                          unsigned last) {
     const struct slot_map *slots = session_slots(session);
-    const uint64_t plan[] = {slots->n_founded, slot_map_shards(slots), step->parent, first, last};
+    const uint64_t plan[] = {slots->n_bootstrap_shards, slot_map_shards(slots), step->parent, first,
+                             last};
     memcpy(step->plan, plan, sizeof step->plan);
     prepare(&step->base, session, 0, COMMAND_PLAN_SPLIT, step->plan, PLAN_NUMBERS);
     step->stage = PLANNING;
@@ -42,7 +43,7 @@ static void prepare_plan(struct split_step *step, const struct session *session,
 static bool shard_0_may_be_behind(const struct session *session, const struct result *result) {
     const struct slot_map *slots = session_slots(session);
     return result->kind == RESULT_ERROR && result->code == ERROR_BUSY && slots->n_splits > 0 &&
-           slot_map_open_split(slots) == NULL;
+           slot_map_unsettled_split(slots) == NULL;
 }
 
 static void prepare_shard_0_update(struct split_step *step, const struct session *session) {
@@ -127,8 +128,8 @@ void verb_cluster_splits(struct call *call) {
     resp_write_array(out, slots->n_splits);
     for (unsigned i = 0; i < slots->n_splits; i++) {
         const struct split *split = &slots->splits[i];
-        resp_write_map(out, 6, call_version(call));
-        resp_write_number_field(out, "shard", slots->n_founded + i);
+        resp_write_map(out, 6, call_resp_version(call));
+        resp_write_number_field(out, "shard", slots->n_bootstrap_shards + i);
         resp_write_number_field(out, "parent", split->parent);
         resp_write_number_field(out, "first_slot", split->first);
         resp_write_number_field(out, "last_slot", split->last);

@@ -201,9 +201,9 @@ static void write_map_nodes(struct buffer *out, const char *name,
 /* Writes the parent, slot range and leader of each shard that a split has created. */
 static void write_map_splits(struct buffer *out, const struct status *status,
                              const struct slot_map *slots) {
-    resp_write_array_field(out, "splits", slot_map_shards(slots) - slots->n_founded);
-    for (unsigned shard = slots->n_founded; shard < slot_map_shards(slots); shard++) {
-        const struct split *split = slot_map_split(slots, shard);
+    resp_write_array_field(out, "splits", slot_map_shards(slots) - slots->n_bootstrap_shards);
+    for (unsigned shard = slots->n_bootstrap_shards; shard < slot_map_shards(slots); shard++) {
+        const struct split *split = slot_map_find_split(slots, shard);
         resp_write_array(out, 4);
         resp_write_integer(out, split->parent);
         resp_write_integer(out, split->first);
@@ -219,14 +219,14 @@ void topology_write_map(struct buffer *out, const struct status *status,
     const struct status_node *nodes[LIMIT_NODES];
     unsigned n_more = status->n_nodes > TOPOLOGY_NODES ? status->n_nodes - TOPOLOGY_NODES : 0;
     order_nodes(status, nodes);
-    bool has_split = slot_map_shards(slots) > slots->n_founded;
+    bool has_split = slot_map_shards(slots) > slots->n_bootstrap_shards;
     resp_write_map(out, 5U + (n_more > 0) + has_split, version);
     resp_write_text_field(out, "cluster", status->cluster);
     resp_write_number_field(out, "self", status->node_id);
-    resp_write_number_field(out, "shards", slots->n_founded);
+    resp_write_number_field(out, "shards", slots->n_bootstrap_shards);
     write_map_nodes(out, "nodes", nodes, status->n_nodes - n_more);
-    resp_write_array_field(out, "leaders", slots->n_founded);
-    for (unsigned shard = 0; shard < slots->n_founded; shard++) {
+    resp_write_array_field(out, "leaders", slots->n_bootstrap_shards);
+    for (unsigned shard = 0; shard < slots->n_bootstrap_shards; shard++) {
         resp_write_integer(out, topology_leader(status, shard));
     }
     if (n_more > 0) {

@@ -70,7 +70,7 @@ static bool parse_date(struct call *call, struct slice word, int64_t *day) {
 
 static bool write_usage(struct call_step *base, struct session *session,
                         const struct result *result, struct buffer *out) {
-    static const char *const names[USAGE_FIGURES] = {
+    static const char *const names[USAGE_METRIC_COUNT] = {
         "reads",         "writes",  "bytes_received", "bytes_sent",
         "script_cpu_us", "refused", "stored_bytes"};
     const struct project_step *step = (const struct project_step *)base;
@@ -86,10 +86,11 @@ static bool write_usage(struct call_step *base, struct session *session,
     for (int64_t day = from; day <= to; day++) {
         char date[DATE_SIZE];
         struct reader numbers = reader_make(buffer_slice(&result->data));
-        (void)reader_take(&numbers, (size_t)(step->today - day) * USAGE_FIGURES * sizeof(uint64_t));
-        resp_write_map(out, 1 + USAGE_FIGURES, session->version);
+        (void)reader_take(&numbers,
+                          (size_t)(step->today - day) * USAGE_METRIC_COUNT * sizeof(uint64_t));
+        resp_write_map(out, 1 + USAGE_METRIC_COUNT, session->version);
         resp_write_text_field(out, "date", format_date(day, date));
-        for (unsigned i = 0; i < USAGE_FIGURES; i++) {
+        for (unsigned i = 0; i < USAGE_METRIC_COUNT; i++) {
             resp_write_number_field(out, names[i], reader_u64(&numbers));
         }
     }

@@ -44,12 +44,12 @@ static bool may_be_secret(const struct credentials *credentials, struct slice us
 static void report_refusal(const struct session *session, enum login_kind kind, struct slice user,
                            uint64_t id, uint64_t wait_ms) {
     const struct session_host *host = session->host;
-    struct session_login login = {.peer = session->peer,
-                                  .kind = kind,
-                                  .is_http = session->is_http,
-                                  .id = id,
-                                  .user = user,
-                                  .wait_ms = wait_ms};
+    struct session_refused_login login = {.peer = session->peer,
+                                          .kind = kind,
+                                          .is_http = session->is_http,
+                                          .id = id,
+                                          .user = user,
+                                          .wait_ms = wait_ms};
     if (may_be_secret(host->credentials, user)) {
         login.user = slice_make(NULL, 0);
     }
@@ -301,7 +301,7 @@ static void authenticate(struct call *call, struct slice user, struct slice secr
     if (role != ROLE_NONE) {
         end_login(session->host, &login, LOGIN_GOOD);
         session_limits_leave(session);
-        session_access_become(&session->access, role, session_role_name(role, false), 0);
+        session_access_set_role(&session->access, role, session_role_name(role, false), 0);
         reply_success(session, hello, call_reply(call));
         return;
     }

@@ -7,7 +7,7 @@
 struct hello_options {
     int version;
     bool has_name;
-    char name[SESSION_CLIENT_NAME + 1];
+    char name[SESSION_CLIENT_NAME_MAX + 1];
 };
 
 /* Checks the secret and erases it from the input. On success, replies with OK, or with the greeting

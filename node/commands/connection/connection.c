@@ -9,7 +9,7 @@
 void verb_ping(struct call *call) {
     if (call->argc > 2) {
         args_wrong_count(call);
-    } else if (call_version(call) < 3 && subscriptions_exist(call->session)) {
+    } else if (call_resp_version(call) < 3 && subscriptions_exist(call->session)) {
         struct buffer *out = call_reply(call);
         resp_write_array(out, 2);
         resp_write_bulk(out, slice_of("pong"));
@@ -39,9 +39,9 @@ void verb_reset(struct call *call) {
 
 /* A name may be empty, which removes it. */
 static bool check_name(struct call *call, struct slice name) {
-    if (name.size > SESSION_CLIENT_NAME) {
+    if (name.size > SESSION_CLIENT_NAME_MAX) {
         call_error(call, "TOOBIG", "client name of %zu bytes exceeds the limit of %d bytes",
-                   name.size, SESSION_CLIENT_NAME);
+                   name.size, SESSION_CLIENT_NAME_MAX);
         return false;
     }
     for (size_t i = 0; i < name.size; i++) {
@@ -87,7 +87,7 @@ static bool parse_hello(struct call *call, struct hello_options *options,
 }
 
 void verb_hello(struct call *call) {
-    struct hello_options hello = {.version = call_version(call)};
+    struct hello_options hello = {.version = call_resp_version(call)};
     const struct slice *auth = NULL;
     if (!parse_hello(call, &hello, &auth)) {
         return;
@@ -111,7 +111,7 @@ void verb_client_setname(struct call *call) {
 
 void verb_client_getname(struct call *call) {
     if (call->session->name[0] == '\0') {
-        resp_write_null(call_reply(call), call_version(call));
+        resp_write_null(call_reply(call), call_resp_version(call));
     } else {
         resp_write_bulk(call_reply(call), slice_of(call->session->name));
     }

@@ -17,7 +17,7 @@ static void set_level(struct call *call, enum read_level level, uint64_t max_sta
 static bool may_be_related(const struct slot_map *slots, unsigned shard, unsigned own) {
     return shard >= slot_map_shards(slots)
                ? shard < LIMIT_SHARDS
-               : slot_map_founder(slots, shard) == slot_map_founder(slots, own);
+               : slot_map_initial_ancestor(slots, shard) == slot_map_initial_ancestor(slots, own);
 }
 
 /* A session token can only raise the index that reads must see. */
@@ -117,6 +117,6 @@ void verb_token(struct call *call) {
     char text[POSITION_SIZE + 1];
     unsigned shard = session_shard(session);
     position_write(text, session->host->limits.cluster, session->host->restored_id, shard,
-                   session_seen(session, shard));
+                   session_seen_index(session, shard));
     resp_write_bulk(call_reply(call), slice_of(text));
 }

@@ -140,7 +140,7 @@ void verb_watch(struct call *call) {
     enum error_code code = ERROR_NONE;
     for (unsigned i = 1; i < call->argc && code == ERROR_NONE; i++) {
         /* A key that is already watched keeps its original version. */
-        if (!transaction_watches(transaction, call->argv[i]) ||
+        if (!transaction_is_watching(transaction, call->argv[i]) ||
             !slice_equal(buffer_slice(&transaction->project), session_database(session))) {
             code = transaction_watch(transaction, session_database(session), call->argv[i], &error);
             keys[n_keys++] = call->argv[i];
@@ -178,7 +178,7 @@ static bool watch_versions(struct call *call) {
         if (!number_parse_integer(call->argv[i + 1], &version) || version < 0) {
             return REJECT(call, "a version must be a non-negative integer, as returned by GETVER");
         }
-        if (transaction_watches(transaction, call->argv[i])) {
+        if (transaction_is_watching(transaction, call->argv[i])) {
             return REJECT(call, "this key is already watched; UNWATCH it first");
         }
         uint32_t number = transaction->n_watched;

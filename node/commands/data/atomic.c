@@ -43,8 +43,8 @@ unsigned atomic_part_size(const struct slice *words, unsigned n_words) {
         if (!slice_equal_nocase(words[0], rule->name)) {
             continue;
         }
-        if (size < n_words && command_has(rule->kind, TRAIT_EXPIRES) &&
-            !command_has(rule->kind, TRAIT_NEEDS_EXPIRY)) {
+        if (size < n_words && command_has_trait(rule->kind, TRAIT_EXPIRES) &&
+            !command_has_trait(rule->kind, TRAIT_NEEDS_EXPIRY)) {
             size += find_expiry_option(words[size]) >= 0
                         ? 2
                         : slice_equal_nocase(words[size], "KEEPTTL");
@@ -83,7 +83,7 @@ static bool parse_expiry(struct call *call, const struct part_rule *rule, unsign
                          struct command *command) {
     struct slice word = *at < call->argc ? call->argv[*at] : (struct slice){0};
     int option = find_expiry_option(word);
-    if (option < 0 && !command_has(rule->kind, TRAIT_NEEDS_EXPIRY)) {
+    if (option < 0 && !command_has_trait(rule->kind, TRAIT_NEEDS_EXPIRY)) {
         if (slice_equal_nocase(word, "KEEPTTL")) {
             command->flags = COMMAND_FLAG_KEEPTTL;
             ++*at;
@@ -125,10 +125,10 @@ static bool add_part(struct call *call, unsigned *at, struct atomic_parts *parts
     unsigned n_args;
     *at += 1 + n_words;
     if (!args_convert(call, &command, words, n_words, args, numbers, &n_args) ||
-        (command_has(rule->kind, TRAIT_EXPIRES) && !parse_expiry(call, rule, at, &command))) {
+        (command_has_trait(rule->kind, TRAIT_EXPIRES) && !parse_expiry(call, rule, at, &command))) {
         return false;
     }
-    command = call_complete(call->session, &command);
+    command = call_with_project_and_token(call->session, &command);
     command_encode(&parts->bytes, &command, args, n_args);
     return true;
 }

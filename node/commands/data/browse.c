@@ -71,10 +71,10 @@ static void release_local(struct call_step *step) {
 static void submit_locally(struct call *call, const struct command *command,
                            const struct slice *args, uint32_t n_args) {
     struct local_browse *browse = mem_zalloc(1, sizeof *browse);
-    struct command complete = call_complete(call->session, command);
+    struct command complete = call_with_project_and_token(call->session, command);
     command_encode(&browse->command, &complete, args, n_args);
     complete = (struct command){.kind = COMMAND_EXISTS};
-    complete = call_complete(call->session, &complete);
+    complete = call_with_project_and_token(call->session, &complete);
     struct slice key = slice_of("-");
     browse->step.done = continue_locally;
     browse->step.release = release_local;

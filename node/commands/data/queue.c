@@ -218,7 +218,7 @@ bool queue_encode(struct call *call, enum command_kind kind, struct buffer *out)
     bool is_valid = parse(&parser, kind);
     if (is_valid) {
         const struct command command =
-            call_complete(call->session, &(struct command){.kind = kind});
+            call_with_project_and_token(call->session, &(struct command){.kind = kind});
         command_encode(out, &command, parser.args, parser.n);
     }
     parser_free(&parser);

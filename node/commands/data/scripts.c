@@ -47,8 +47,8 @@ static void submit_call(struct call *call, unsigned flags, const char sha[SCRIPT
     const struct slice *words = has_words ? call->argv + 3 : NULL;
     uint32_t n_words = has_words ? call->argc - 3 : 0;
     struct buffer bytes = {0};
-    flags |= command_is_write(call->verb->operation) ? 0 : SCRIPT_CALL_READS;
-    flags |= call_version(call) == 3 ? SCRIPT_CALL_RESP3 : 0;
+    flags |= command_is_write(call->verb->operation) ? 0 : SCRIPT_CALL_READ_ONLY;
+    flags |= call_resp_version(call) == 3 ? SCRIPT_CALL_RESP3 : 0;
     script_call_encode(&bytes, (uint8_t)flags, slice_make(sha, SCRIPT_SHA_SIZE), text, words,
                        n_keys, has_words ? words + n_keys : NULL, n_words - n_keys);
     /* A transaction with any script runs on the leader. */
@@ -89,7 +89,7 @@ void verb_eval(struct call *call) {
     uint32_t n_keys;
     if (check_text(call, call->argv[1]) && parse_numkeys(call, &n_keys)) {
         script_hash(call->argv[1], sha);
-        submit_call(call, SCRIPT_CALL_TEXT, sha, call->argv[1], n_keys);
+        submit_call(call, SCRIPT_CALL_HAS_SOURCE, sha, call->argv[1], n_keys);
     }
 }
 
@@ -113,18 +113,18 @@ void verb_script_load(struct call *call) {
     struct slice text = call->argv[2];
     if (check_text(call, text)) {
         script_hash(text, sha);
-        submit_call(call, SCRIPT_CALL_LOAD | SCRIPT_CALL_TEXT, sha, text, 0);
+        submit_call(call, SCRIPT_CALL_LOAD | SCRIPT_CALL_HAS_SOURCE, sha, text, 0);
     }
 }
 
-struct existing {
+struct exists_step {
     struct call_step step;
     unsigned n;
 };
 
 static bool write_exists_reply(struct call_step *step, struct session *session,
                                const struct result *result, struct buffer *out) {
-    unsigned n = ((struct existing *)step)->n;
+    unsigned n = ((struct exists_step *)step)->n;
     (void)session;
     if (result->kind == RESULT_ERROR && result->code == ERROR_INVALID) {
         /* The leader runs a release without scripts. */
@@ -147,9 +147,9 @@ static bool write_exists_reply(struct call_step *step, struct session *session,
 
 void verb_script_exists(struct call *call) {
     unsigned n = call->argc - 2;
-    struct existing *existing = mem_zalloc(1, sizeof *existing);
-    struct call_step *step = &existing->step;
-    existing->n = n;
+    struct exists_step *exists_step = mem_zalloc(1, sizeof *exists_step);
+    struct call_step *step = &exists_step->step;
+    exists_step->n = n;
     struct buffer name = project_of_scripts(session_project(call->session));
     struct slice *keys = mem_zalloc(n, sizeof keys[0]);
     char(*shas)[SCRIPT_SHA_SIZE] = mem_zalloc(n, sizeof shas[0]);
@@ -170,7 +170,7 @@ void verb_script_exists(struct call *call) {
 /* The state of SCRIPT FLUSH and SCRIPT KILL. A write without effect first checks the
  * connection's permission. The commands are then tried in order until one finds something to
  * do. */
-struct guarded {
+struct guarded_step {
     struct call_step step;
     struct buffer commands[2];
     unsigned n_commands;
@@ -178,9 +178,9 @@ struct guarded {
 };
 
 static void release_guarded(struct call_step *step) {
-    struct guarded *guarded = (struct guarded *)step;
-    for (unsigned i = 0; i < guarded->n_commands; i++) {
-        buffer_free(&guarded->commands[i]);
+    struct guarded_step *guarded_step = (struct guarded_step *)step;
+    for (unsigned i = 0; i < guarded_step->n_commands; i++) {
+        buffer_free(&guarded_step->commands[i]);
     }
 }
 
@@ -190,48 +190,48 @@ static bool found_nothing(const struct result *result) {
 
 static bool continue_guarded(struct call_step *step, struct session *session,
                              const struct result *result, struct buffer *out) {
-    struct guarded *guarded = (struct guarded *)step;
+    struct guarded_step *guarded_step = (struct guarded_step *)step;
     (void)session;
     (void)out;
-    if (guarded->n_sent == guarded->n_commands || result->kind == RESULT_ERROR ||
-        (guarded->n_sent > 0 && !found_nothing(result))) {
+    if (guarded_step->n_sent == guarded_step->n_commands || result->kind == RESULT_ERROR ||
+        (guarded_step->n_sent > 0 && !found_nothing(result))) {
         return false;
     }
-    step->command = guarded->commands[guarded->n_sent];
-    guarded->commands[guarded->n_sent++] = (struct buffer){0};
+    step->command = guarded_step->commands[guarded_step->n_sent];
+    guarded_step->commands[guarded_step->n_sent++] = (struct buffer){0};
     step->again = true;
     return false;
 }
 
-static void follow_up(struct guarded *guarded, const struct command *command,
-                      const struct slice *args, uint32_t n_args) {
-    command_encode(&guarded->commands[guarded->n_commands++], command, args, n_args);
+static void add_guarded_command(struct guarded_step *guarded_step, const struct command *command,
+                                const struct slice *args, uint32_t n_args) {
+    command_encode(&guarded_step->commands[guarded_step->n_commands++], command, args, n_args);
 }
 
 /* Adds a call of a script that does not exist. */
-static void follow_up_script(struct guarded *guarded, const struct session *session,
-                             const struct command *command, uint8_t flags) {
+static void add_guarded_script(struct guarded_step *guarded_step, const struct session *session,
+                               const struct command *command, uint8_t flags) {
     char sha[SCRIPT_SHA_SIZE];
     struct buffer bytes = {0};
     memset(sha, '0', sizeof sha);
     script_call_encode(&bytes, flags, slice_make(sha, sizeof sha), (struct slice){0}, NULL, 0, NULL,
                        0);
-    struct command complete = call_complete(session, command);
+    struct command complete = call_with_project_and_token(session, command);
     struct slice arg = buffer_slice(&bytes);
-    follow_up(guarded, &complete, &arg, 1);
+    add_guarded_command(guarded_step, &complete, &arg, 1);
     buffer_free(&bytes);
 }
 
-static void submit_guarded(struct call *call, struct guarded *guarded) {
+static void submit_guarded(struct call *call, struct guarded_step *guarded_step) {
     /* No key ever has this version. */
     const struct command probe = {.kind = COMMAND_DELETE_MATCHING, .flags = COMMAND_FLAG_IFVER};
     const struct slice args[] = {slice_of("-"), SLICE_U64(UINT64_MAX)};
-    struct command first = call_complete(call->session, &probe);
-    guarded->step.done = continue_guarded;
-    guarded->step.release = release_guarded;
-    guarded->step.blocks = true;
-    call_step_prepare(&guarded->step, call->session, &first, args, 2);
-    call_submit_step(call, &guarded->step);
+    struct command first = call_with_project_and_token(call->session, &probe);
+    guarded_step->step.done = continue_guarded;
+    guarded_step->step.release = release_guarded;
+    guarded_step->step.blocks = true;
+    call_step_prepare(&guarded_step->step, call->session, &first, args, 2);
+    call_submit_step(call, &guarded_step->step);
 }
 
 void verb_script_flush(struct call *call) {
@@ -241,23 +241,23 @@ void verb_script_flush(struct call *call) {
     }
     struct buffer name = project_of_scripts(session_project(call->session));
     const struct command clear = {.kind = COMMAND_CLEAR, .project = buffer_slice(&name)};
-    struct guarded *guarded = mem_zalloc(1, sizeof *guarded);
+    struct guarded_step *guarded_step = mem_zalloc(1, sizeof *guarded_step);
     /* A release without scripts cannot decode this write. A script call waits until all nodes
      * support scripts. */
     if (!session_has_level(call->session, MACHINE_LEVEL_2)) {
         const struct command eval = {.kind = COMMAND_EVAL};
-        follow_up_script(guarded, call->session, &eval, 0);
+        add_guarded_script(guarded_step, call->session, &eval, 0);
     }
-    follow_up(guarded, &clear, NULL, 0);
-    submit_guarded(call, guarded);
+    add_guarded_command(guarded_step, &clear, NULL, 0);
+    submit_guarded(call, guarded_step);
     buffer_free(&name);
 }
 
 /* Read-only scripts run on their client's node, and other scripts on the leader. */
 void verb_script_kill(struct call *call) {
     const struct command here = {.kind = COMMAND_EVAL_RO}, there = {.kind = COMMAND_EVAL};
-    struct guarded *guarded = mem_zalloc(1, sizeof *guarded);
-    follow_up_script(guarded, call->session, &here, SCRIPT_CALL_KILL);
-    follow_up_script(guarded, call->session, &there, SCRIPT_CALL_KILL);
-    submit_guarded(call, guarded);
+    struct guarded_step *guarded_step = mem_zalloc(1, sizeof *guarded_step);
+    add_guarded_script(guarded_step, call->session, &here, SCRIPT_CALL_KILL);
+    add_guarded_script(guarded_step, call->session, &there, SCRIPT_CALL_KILL);
+    submit_guarded(call, guarded_step);
 }

@@ -55,7 +55,7 @@ static void refuse_subcommand(struct call *call, const struct verb *container) {
 
 static bool check_permission(struct call *call, const struct verb *verb) {
     switch (permission_of(call->session->access.role, verb->flags)) {
-    case PERMISSION_GIVEN:
+    case PERMISSION_GRANTED:
         return true;
     case PERMISSION_NOAUTH:
         call_error(call, "NOAUTH", "authentication required: AUTH project token");
@@ -70,7 +70,7 @@ static bool check_permission(struct call *call, const struct verb *verb) {
 
 /* A subscribed RESP2 client could not distinguish a reply from a push. */
 static bool refuse_while_subscribed(struct call *call, const struct verb *verb) {
-    if (call_version(call) >= 3 || (verb->flags & VERB_SUBSCRIBED) != 0 ||
+    if (call_resp_version(call) >= 3 || (verb->flags & VERB_SUBSCRIBED) != 0 ||
         !subscriptions_exist(call->session)) {
         return false;
     }
@@ -83,7 +83,7 @@ static bool refuse_while_subscribed(struct call *call, const struct verb *verb) 
 
 static bool check_arity(struct call *call, const struct verb *verb) {
     call->verb = verb;
-    return verb_accepts(verb, call->argc) || args_wrong_count(call);
+    return verb_accepts_argc(verb, call->argc) || args_wrong_count(call);
 }
 
 /* Returns the command or subcommand to run, or NULL after an error reply. */
@@ -128,7 +128,7 @@ static void queue(struct call *call, const struct verb *leaf) {
     }
     buffer_free(&queueing.reply);
     if (queueing.code != ERROR_NONE) {
-        transaction_break(&session->transaction);
+        transaction_mark_failed(&session->transaction);
         call_error(call, error_prefix(queueing.code), "%s", queueing.error.message);
     } else if (queueing.dry_run != NULL) {
         call_submit_step(call, queueing.dry_run);
@@ -151,25 +151,25 @@ static bool is_exec(const struct verb *verb) {
 
 void transaction_run(struct call *call, const struct verb *verb) {
     struct transaction *transaction = &call->session->transaction;
-    if (is_exec(verb) && !verb_accepts(verb, call->argc)) {
+    if (is_exec(verb) && !verb_accepts_argc(verb, call->argc)) {
         call_abort_transaction(call, ": wrong number of arguments for 'exec' command");
         return;
     }
     const struct verb *leaf = resolve(call, verb);
     if (leaf == NULL) {
-        transaction_break(transaction);
+        transaction_mark_failed(transaction);
     } else if ((verb->flags & VERB_CONTROL) != 0) {
         if (!is_exec(verb) || session_limits_admit(call, leaf)) {
             handlers[leaf->row](call);
         }
     } else if (!verb_may_be_queued(verb)) {
-        transaction_break(transaction);
+        transaction_mark_failed(transaction);
         call_error(call, "ERR", "Command not allowed inside a transaction");
     } else if (transaction->is_broken) {
         /* Redis replies in the same way, although EXEC will fail. */
         resp_write_simple(call_reply(call), "QUEUED");
     } else if (redirect(call, leaf) || !session_limits_admit(call, leaf)) {
-        transaction_break(transaction);
+        transaction_mark_failed(transaction);
     } else {
         queue(call, leaf);
     }
@@ -240,6 +240,6 @@ void verb_once(struct call *call) {
         run_idempotent(call);
     }
     if (queues && transaction->is_open) {
-        transaction_break(transaction); /* The wrapped command was not EXEC. */
+        transaction_mark_failed(transaction); /* The wrapped command was not EXEC. */
     }
 }

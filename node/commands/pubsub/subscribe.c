@@ -129,7 +129,7 @@ static void prepare_check(const struct session *session, struct feed_step *step)
                                                  ? session_access_token(&session->access)
                                                  : COMMAND_TOKEN_OPEN};
     step->base.is_local = step->base.needs_feed;
-    step->since = has_token(session) ? subscriptions_index(session) : SUBSCRIPTIONS_NOW;
+    step->since = has_token(session) ? subscriptions_feed_index(session) : SUBSCRIPTIONS_NOW;
     call_step_prepare(&step->base, session, &command, NULL, 0);
 }
 
@@ -147,7 +147,7 @@ static bool on_checked(struct call_step *base, struct session *session, const st
      * feed in the meantime. */
     base->again = base->needs_feed ? (has_token(session) || step->needs_barrier) &&
                                          subscriptions_are_served(session)
-                                   : subscriptions_are_far(session);
+                                   : subscriptions_feed_is_remote(session);
     if (base->again) {
         base->needs_feed = !base->needs_feed;
         prepare_check(session, step);
@@ -162,7 +162,7 @@ static void submit_check(struct call *call, struct feed_step *step) {
     step->base.done = on_checked;
     step->base.release = release;
     step->base.blocks = true;
-    step->base.needs_feed = subscriptions_are_far(call->session);
+    step->base.needs_feed = subscriptions_feed_is_remote(call->session);
     prepare_check(call->session, step);
     call_submit_step(call, &step->base);
 }
@@ -185,7 +185,7 @@ static void check_and_begin(struct call *call, const struct feed_step *wanted, u
             (!step->is_watch && subscriptions_need_barrier(call->session, call->argv[1 + i]));
     }
     bool is_served = subscriptions_are_served(call->session);
-    bool needs_check = has_token(call->session) || subscriptions_are_far(call->session) ||
+    bool needs_check = has_token(call->session) || subscriptions_feed_is_remote(call->session) ||
                        (step->needs_barrier && is_served);
     if (needs_check || (is_served && may_be_suspended(call->session))) {
         step->base.is_eventual = !needs_check;
@@ -280,7 +280,7 @@ static void unsubscribe_all(struct call *call, enum channel_kind kind, const cha
     struct session *session = call->session;
     struct buffer *out = call_reply(call);
     struct slice name;
-    if (!subscriptions_any(session, kind, &name)) {
+    if (!subscriptions_pick_name(session, kind, &name)) {
         write_confirmation(session, out, what, NULL, reply_count(session, kind));
         return;
     }
@@ -291,7 +291,7 @@ static void unsubscribe_all(struct call *call, enum channel_kind kind, const cha
         subscriptions_remove(session, kind, name);
         write_confirmation(session, out, what, &name, reply_count(session, kind));
         buffer_free(&copy);
-    } while (subscriptions_any(session, kind, &name));
+    } while (subscriptions_pick_name(session, kind, &name));
 }
 
 static void unsubscribe(struct call *call, enum channel_kind kind) {
@@ -328,7 +328,7 @@ void verb_unwatchkeys(struct call *call) {
         return;
     }
     struct buffer prefix = {0};
-    buffer_append_slice(&prefix, subscriptions_prefix(session));
+    buffer_append_slice(&prefix, subscriptions_watched_prefix(session));
     struct slice name = buffer_slice(&prefix);
     write_confirmation(session, out, "unwatchkeys", &name, subscriptions_unwatch(session));
     buffer_free(&prefix);

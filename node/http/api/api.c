@@ -26,7 +26,7 @@ static bool defer_event_stream(struct exchange *exchange, unsigned status) {
 static void put_error(struct buffer *out, const char *code, struct slice message) {
     json_open(out, "error", '{');
     json_put_text(out, "code", code);
-    json_put_words(out, "message", message);
+    json_put_message(out, "message", message);
     json_close(out, '}');
 }
 
@@ -157,13 +157,13 @@ bool api_fail_link(struct exchange *exchange) {
 
 /* --- authentication --------------------------------------------------------------------------- */
 
-void api_pass_key(struct http *http, uint8_t key[PASS_KEY_SIZE]) {
+void api_session_signing_key(struct http *http, uint8_t key[PASS_KEY_SIZE]) {
     if (http->key_generation != atomic_load(&http->generation)) {
         pthread_mutex_lock(&http->mutex);
         struct credentials credentials = http->credentials;
         http->key_generation = atomic_load(&http->generation);
         pthread_mutex_unlock(&http->mutex);
-        pass_make_key(&credentials, http->cluster, http->key);
+        pass_derive_signing_key(&credentials, http->cluster, http->key);
     }
     memcpy(key, http->key, PASS_KEY_SIZE);
 }
@@ -209,7 +209,7 @@ static bool parse_session_token(struct exchange *exchange, struct slice text) {
     bool may_learn = false;
     enum sign_out_state state = SESSION_HAS_ENDED;
     uint8_t key[PASS_KEY_SIZE];
-    api_pass_key(http, key);
+    api_session_signing_key(http, key);
     if (pass_read(key, text, clock_wall_ms() / 1000, pass)) {
         state = check_sign_outs(http, pass, &may_learn);
     }
@@ -262,7 +262,7 @@ bool api_call(struct exchange *exchange, unsigned argc, const struct slice *argv
 
 bool api_exec(struct exchange *exchange, unsigned n, struct slice *reply) {
     bool ok = true;
-    link_say(&exchange->link, "EXEC");
+    link_send_strings(&exchange->link, "EXEC");
     for (unsigned i = 0; i < n + 2 && ok; i++) { /* MULTI and EXEC have replies too */
         ok = api_receive(exchange, reply);
     }
@@ -311,7 +311,7 @@ static bool authenticate(struct exchange *exchange, const struct login_attempt *
     if (!api_call(exchange, 3, argv, &reply)) {
         return false;
     }
-    link_say(&exchange->link, "CLIENT", "INFO");
+    link_send_strings(&exchange->link, "CLIENT", "INFO");
     if (!api_receive(exchange, &reply)) {
         return false;
     }
@@ -336,8 +336,8 @@ bool api_connect(struct exchange *exchange) {
 
 bool api_check_login_early(struct exchange *exchange) {
     const struct http_request *request = exchange->request;
-    bool is_small =
-        request->length <= HTTP_SMALL && !request->is_chunked && !http_request_is_gzip(request);
+    bool is_small = request->length <= HTTP_UNRESERVED_BYTES && !request->is_chunked &&
+                    !http_request_is_gzip(request);
     if (exchange->login.size == 0 || is_small) {
         return true;
     }
@@ -346,7 +346,7 @@ bool api_check_login_early(struct exchange *exchange) {
     return is_valid;
 }
 
-bool api_join_share(struct exchange *exchange, struct slice project) {
+bool api_charge_to_project(struct exchange *exchange, struct slice project) {
     const struct identity *who = &exchange->pass.who;
     if (who->role == ROLE_TOKEN) {
         project = slice_make(who->project, who->project_size);
@@ -354,13 +354,13 @@ bool api_join_share(struct exchange *exchange, struct slice project) {
         const struct login_attempt attempt = attempt_of(exchange);
         project = token_text_id(attempt.secret) != 0 ? attempt.user : project;
     }
-    return http_join_share(exchange, project);
+    return http_charge_to_project(exchange, project);
 }
 
 static bool join_share_of_query(struct exchange *exchange) {
     struct buffer project = {0};
     (void)http_query_get(exchange->request->query, "project", &project);
-    bool has_joined = api_join_share(exchange, buffer_slice(&project));
+    bool has_joined = api_charge_to_project(exchange, buffer_slice(&project));
     buffer_free(&project);
     return has_joined;
 }
@@ -559,7 +559,7 @@ void api_handle_request(struct exchange *exchange) {
     bool is_open = route != NULL && route->role == API_ANYBODY;
     if (route != NULL &&
         (parse_authorization(exchange) || (is_open && exchange->reply.status == 401))) {
-        struct api_value values[2 * API_FIELDS];
+        struct api_value values[2 * API_FIELDS_MAX];
         exchange->params = values;
         bool is_allowed =
             is_open || exchange->pass.who.role != ROLE_NONE || exchange->login.size > 0 ||

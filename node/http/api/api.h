@@ -61,7 +61,7 @@ enum api_role {
     API_AUTHENTICATED /* any credential or token */
 };
 
-enum { API_FIELDS = 10 /* per query or body, including the terminator */ };
+enum { API_FIELDS_MAX = 10 /* per query or body, including the terminator */ };
 
 typedef bool (*api_handler)(struct exchange *exchange);
 
@@ -73,8 +73,8 @@ struct api_route {
     api_handler handle;
     enum api_role role;
     const char *help; /* the summary in the OpenAPI description */
-    struct api_field query[API_FIELDS];
-    struct api_field members[API_FIELDS];
+    struct api_field query[API_FIELDS_MAX];
+    struct api_field members[API_FIELDS_MAX];
     uint64_t body_max;   /* in bytes; 0 means API_SMALL_BODY */
     bool has_raw_body;   /* the body is not JSON, and the handler reads it */
     bool has_secrets;    /* the body is ignored while auth = off, and wiped after use */
@@ -146,7 +146,7 @@ struct api_list {
     const struct api_value *list;
     struct json_cursor cursor;
     bool is_invalid; /* an element is invalid, and the error response is written */
-    struct api_value values[API_FIELDS];
+    struct api_value values[API_FIELDS_MAX];
 };
 void api_list_begin(struct api_list *list, struct exchange *exchange, const char *name);
 /* Advances to the next element. Returns false at the end or if the element is invalid. */
@@ -173,7 +173,7 @@ void api_audit(const struct exchange *exchange, struct audit_record *record);
 /* --- commands --- */
 
 /* Returns the key that signs session tokens, which is derived on demand. */
-void api_pass_key(struct http *http, uint8_t key[PASS_KEY_SIZE]);
+void api_session_signing_key(struct http *http, uint8_t key[PASS_KEY_SIZE]);
 
 /* Returns true if the request's session has expired or signed out, which also ends its streams. */
 bool api_session_has_ended(const struct exchange *exchange);
@@ -192,7 +192,7 @@ void api_recheck_login(struct exchange *exchange);
 /* Removes the request's login from the cache, so that the next request verifies it. */
 void api_forget_login(struct exchange *exchange);
 /* Charges the request to its token's project, or to `project` if it has another credential. */
-bool api_join_share(struct exchange *exchange, struct slice project);
+bool api_charge_to_project(struct exchange *exchange, struct slice project);
 /* Receives the next complete reply. An error reply fails the request. */
 bool api_receive(struct exchange *exchange, struct slice *reply);
 /* Storage for a number that is formatted as a command argument. */

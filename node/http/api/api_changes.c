@@ -57,7 +57,7 @@ static void put_end(struct buffer *out, struct slice text) {
     bool is_gone = text.size > 4 && memcmp(text.data, "GONE", 4) == 0;
     buffer_printf(out, "event: %s\ndata: ", is_gone ? "gone" : "end");
     json_open(out, NULL, '{');
-    json_put_words(out, "message", text);
+    json_put_message(out, "message", text);
     json_end_line(out);
     buffer_put_u8(out, '\n');
 }

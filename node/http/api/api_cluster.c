@@ -121,14 +121,14 @@ static void put_backups(struct buffer *out, const struct cluster_info *cluster) 
 
 static void put_reasons(struct buffer *out, struct slice report, bool as_codes) {
     struct slice name, value;
-    char line[INFO_REASON];
+    char line[INFO_REASON_SIZE];
     json_open(out, as_codes ? "reason_codes" : "reasons", '[');
     while (node_info_line(&report, &name, &value)) {
         if (slice_equal(name, slice_of("unready"))) {
             slice_to_text(value, line, sizeof line);
-            json_put_words(out, NULL,
-                           as_codes ? slice_of(reason_table[reason_of(line)].code)
-                                    : reason_strip_tag(line));
+            json_put_message(out, NULL,
+                             as_codes ? slice_of(reason_table[reason_of(line)].code)
+                                      : reason_strip_tag(line));
         }
     }
     json_close(out, ']');
@@ -168,9 +168,9 @@ static void put_addresses(struct buffer *out, struct http *http, uint64_t id) {
     }
     pthread_mutex_unlock(&http->mutex);
     config_format_address(&client, text, sizeof text);
-    json_put_words(out, "address", slice_of(text));
+    json_put_message(out, "address", slice_of(text));
     if (console[0] != '\0') {
-        json_put_words(out, "url", slice_of(console));
+        json_put_message(out, "url", slice_of(console));
     } else {
         json_put_null(out, "url");
     }
@@ -191,7 +191,8 @@ static void put_node(struct buffer *out, struct http *http, const struct view *v
     const struct member *member = &view->members[i];
     json_open(out, NULL, '{');
     json_put_unsigned(out, "id", node->id);
-    json_put_text(out, "role", cluster_is_reader(&view->cluster, node->id) ? "reader" : "voter");
+    json_put_text(out, "role",
+                  cluster_is_read_replica(&view->cluster, node->id) ? "reader" : "voter");
     if (node->zone[0] != '\0') {
         json_put_text(out, "zone", node->zone);
     }
@@ -255,7 +256,7 @@ static void put_shard(struct buffer *out, const struct cluster_info *cluster, un
     }
     json_open(out, "replicas", '[');
     for (unsigned i = 0; i < cluster->n_nodes; i++) {
-        if (cluster_holds(cluster, &cluster->nodes[i], shard)) {
+        if (cluster_node_has_shard(cluster, &cluster->nodes[i], shard)) {
             put_replica(out, cluster, shard, &cluster->nodes[i]);
         }
     }
@@ -303,10 +304,10 @@ static void put_event(struct buffer *out, const struct event *event) {
     json_open(out, NULL, '{');
     json_put_unsigned(out, "at_ms", event->at_ms);
     json_put_unsigned(out, "node", event->node);
-    json_put_words(out, "level", parse_field(&text, "level"));
-    json_put_words(out, "event", parse_field(&text, "event"));
-    json_put_words(out, "text", text);
-    json_put_bool(out, "important", recent_is_important(event->text));
+    json_put_message(out, "level", parse_field(&text, "level"));
+    json_put_message(out, "event", parse_field(&text, "event"));
+    json_put_message(out, "text", text);
+    json_put_bool(out, "important", recent_log_is_important(event->text));
     json_close(out, '}');
 }
 
@@ -335,7 +336,7 @@ static void put_events(struct buffer *out, const struct view *view) {
     qsort(events, n, sizeof events[0], compare_events);
     json_open(out, "events", '[');
     for (unsigned i = 0; i < n; i++) {
-        if (i < EVENTS_SHOWN || recent_is_important(events[i].text)) {
+        if (i < EVENTS_SHOWN || recent_log_is_important(events[i].text)) {
             put_event(out, &events[i]);
         }
     }

@@ -104,7 +104,7 @@ static bool change_element(struct exchange *exchange) {
     const struct slice watch[] = {slice_of("WATCHVER"), api_param(exchange, "key")->text,
                                   api_number(&number, version->number)};
     struct slice reply;
-    link_say(&exchange->link, "MULTI");
+    link_send_strings(&exchange->link, "MULTI");
     if (version->is_given) {
         link_send(&exchange->link, 3, watch);
     }

@@ -126,7 +126,7 @@ static bool export_keys(struct exchange *exchange) {
     bool ok = export_database(exchange, &exporter) &&
               (api_param(exchange, "db")->is_given || export_other_databases(&runner, &exporter)) &&
               exporter_finish(&exporter) == 0;
-    exchange->is_cut = !ok;
+    exchange->is_truncated = !ok;
     exporter_free(&exporter);
     return ok;
 }
@@ -150,7 +150,7 @@ static ssize_t read_body(void *data, void *buffer, size_t size) {
     struct http_connection *connection = import->exchange->connection;
     uint64_t wanted = import->importer.entries.window.bytes.size;
     import->is_out_of_memory =
-        wanted > connection->held && !http_hold(connection, wanted - connection->held);
+        wanted > connection->held && !http_reserve_memory(connection, wanted - connection->held);
     return import->is_out_of_memory ? -1 : http_read_body(import->exchange, buffer, size);
 }
 
@@ -200,7 +200,7 @@ static bool record_refusal(struct import *import, uint64_t line, const char *cod
     json_open(&import->refused, NULL, '{');
     json_put_unsigned(&import->refused, "line", line);
     json_put_text(&import->refused, "code", code);
-    json_put_words(&import->refused, "message", slice_of(message));
+    json_put_message(&import->refused, "message", slice_of(message));
     json_close(&import->refused, '}');
     return true;
 }
@@ -235,7 +235,7 @@ static int report_refusal(void *data, enum import_refusal cause, uint64_t line,
     if (cause == IMPORT_QUOTA) {
         return to_code(record_refusal(import, line, "QUOTA", "the project would exceed its quota"));
     }
-    return to_code(cause == IMPORT_REPLY || cause == IMPORT_TRIAL
+    return to_code(cause == IMPORT_REPLY || cause == IMPORT_TRIAL_WRITE_FAILED
                        ? api_fail_reply(import->exchange, message)
                        : report_parse_error(import, line, message));
 }
@@ -274,7 +274,7 @@ static int admit_entry(void *data, const struct entry *entry, struct import_targ
 static bool read_usage(struct import *import) {
     struct slice reply;
     import->target.quota_bytes = UINT64_MAX;
-    link_say(&import->exchange->link, "PROJECT", "INFO");
+    link_send_strings(&import->exchange->link, "PROJECT", "INFO");
     if (!link_receive(&import->exchange->link, LINK_WAIT_MS, &reply)) {
         return api_fail_link(import->exchange);
     }
@@ -317,7 +317,7 @@ static void put_skipped_columns(const struct key_set *names, struct buffer *out)
     if (names->count > 0) {
         json_open(out, "left_out_columns", '[');
         for (size_t at = 0; key_set_next(names, &at, &name);) {
-            json_put_words(out, NULL, name);
+            json_put_message(out, NULL, name);
         }
         json_close(out, ']');
     }
@@ -332,8 +332,8 @@ static void put_totals(const struct importer *importer, struct buffer *out) {
     if (importer->entries.n_torn > 0) {
         json_put_unsigned(out, "torn", importer->entries.n_torn);
     }
-    if (importer->entries.n_converted > 0) {
-        json_put_unsigned(out, "converted", importer->entries.n_converted);
+    if (importer->entries.n_non_json_values > 0) {
+        json_put_unsigned(out, "converted", importer->entries.n_non_json_values);
     }
     json_end_line(out);
 }
@@ -373,7 +373,7 @@ static bool import_keys(struct exchange *exchange) {
     import.importer = (struct importer){.runner = &runner.base,
                                         .callbacks = &callbacks,
                                         .data = &import,
-                                        .keyv = {.project = ""},
+                                        .keyv_converter = {.project = ""},
                                         .is_dry = is_dry,
                                         .replaces = api_param(exchange, "strategy")->number == 1,
                                         .has_one_database = api_param(exchange, "db")->is_given,

@@ -42,13 +42,13 @@ static void put_event(struct buffer *out, struct slice *reply) {
         struct reply value = reply_next(reply);
         if (slice_equal(name, slice_of("kind"))) {
             kind = value.text;
-            json_put_words(out, "kind", kind);
+            json_put_message(out, "kind", kind);
         } else if (slice_equal(name, slice_of("at_ms"))) {
             json_put_integer(out, "at_ms", value.integer);
         } else if (slice_equal(name, slice_of("node"))) {
             json_put_integer(out, "node", value.integer);
         } else if (slice_equal(name, slice_of("text"))) {
-            json_put_words(out, "text", value.text);
+            json_put_message(out, "text", value.text);
         } else if (slice_equal(name, slice_of("value"))) {
             shards = (uint64_t)value.integer;
         }
@@ -115,7 +115,7 @@ static bool get_history(struct exchange *exchange) {
 
 static void put_argument(struct buffer *out, struct slice *reply) {
     struct slice word = reply_next(reply).text;
-    json_put_words(out, NULL, word);
+    json_put_message(out, NULL, word);
 }
 
 static void put_operation(struct buffer *out, struct slice *reply) {

@@ -66,7 +66,7 @@ static bool respond_if_unmodified(struct exchange *exchange, const struct key_me
     struct slice tags = exchange->request->if_none_match;
     exchange->reply.version = (uint64_t)metadata->version;
     if (tags.size == 0 ||
-        (tags_parse(tags) != TAGS_ANY && !tags_match(tags, (uint64_t)metadata->version))) {
+        (etags_parse(tags) != TAGS_ANY && !etags_match(tags, (uint64_t)metadata->version))) {
         return false;
     }
     exchange->reply.status = 304;
@@ -79,7 +79,7 @@ static bool read_key(struct exchange *exchange, struct slice key, struct slice *
     const struct slice getver[] = {slice_of("GETVER"), key};
     const struct slice pttl[] = {slice_of("PTTL"), key};
     struct slice reply;
-    link_say(&exchange->link, "MULTI");
+    link_send_strings(&exchange->link, "MULTI");
     link_send(&exchange->link, 2, getver);
     link_send(&exchange->link, 2, pttl);
     if (!api_exec(exchange, 2, &reply)) {
@@ -248,12 +248,12 @@ static bool apply_preconditions(struct exchange *exchange, struct key_change *ch
     }
     if (none_match.size > 0) {
         change->has_version = true;
-        return tags_parse(none_match) == TAGS_ANY ||
+        return etags_parse(none_match) == TAGS_ANY ||
                api_fail(
                    exchange, 400, "ERR",
                    "a write accepts only If-None-Match: *, which requires the key not to exist");
     }
-    enum tags tags = tags_parse(match);
+    enum tags tags = etags_parse(match);
     change->must_exist = tags == TAGS_ANY;
     if (tags != TAGS_LIST) {
         return tags == TAGS_ANY ||
@@ -265,7 +265,7 @@ static bool apply_preconditions(struct exchange *exchange, struct key_change *ch
     }
     change->has_version = true;
     change->version = (uint64_t)metadata.version;
-    return (metadata.version > 0 && tags_match(match, change->version)) ||
+    return (metadata.version > 0 && etags_match(match, change->version)) ||
            api_fail(exchange, 412, "CHANGED", "the key's version does not match the precondition");
 }
 
@@ -323,7 +323,7 @@ static bool set_ttl(struct exchange *exchange, const struct key_change *change) 
     const struct slice persist[] = {slice_of("PERSIST"), change->key};
     const struct slice exists[] = {slice_of("EXISTS"), change->key};
     struct slice reply;
-    link_say(&exchange->link, "MULTI");
+    link_send_strings(&exchange->link, "MULTI");
     if (change->has_version) {
         link_send(&exchange->link, 3, watch);
     }

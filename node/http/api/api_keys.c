@@ -171,7 +171,7 @@ static bool set_ttls(struct exchange *exchange, const struct slice *keys, unsign
     if (n_keys == 0) {
         return true;
     }
-    link_say(&exchange->link, "MULTI");
+    link_send_strings(&exchange->link, "MULTI");
     for (unsigned i = 0; i < n_keys; i++) {
         const struct slice argv[] = {slice_of(ttl->is_null ? "PERSIST" : "PEXPIRE"), keys[i],
                                      api_number(&number, ttl->number)};
@@ -388,7 +388,7 @@ static unsigned queue_batch(struct writing *writing, const struct key_change **q
         }
         if (check_size(writing, change)) {
             if (n == 0) {
-                link_say(link, "MULTI");
+                link_send_strings(link, "MULTI");
             }
             link_send(link, key_set_arguments(change, argv, numbers), argv);
             queued[n++] = change;
@@ -401,7 +401,7 @@ static unsigned queue_batch(struct writing *writing, const struct key_change **q
  * the first error. */
 static bool exec_batch(struct writing *writing, unsigned n, struct slice *reply) {
     struct link *link = &writing->exchange->link;
-    link_say(link, "EXEC");
+    link_send_strings(link, "EXEC");
     writing->error.size = 0;
     for (unsigned i = 0; i < n + 2; i++) {
         if (!link_receive(link, LINK_WAIT_MS, reply)) {

@@ -337,7 +337,7 @@ unsigned api_database(const struct exchange *exchange) {
 
 static void add_values(struct exchange *exchange, const struct api_field *fields) {
     for (; fields->name != NULL; fields++) {
-        ASSERT(exchange->n_params < 2 * API_FIELDS);
+        ASSERT(exchange->n_params < 2 * API_FIELDS_MAX);
         exchange->params[exchange->n_params++] =
             (struct api_value){.field = fields, .number = fields->default_value};
         if (fields->type == API_OBJECT) {
@@ -371,7 +371,7 @@ void api_list_begin(struct api_list *list, struct exchange *exchange, const char
 }
 
 static void reset_element(struct api_list *list) {
-    for (unsigned i = 0; i < API_FIELDS; i++) {
+    for (unsigned i = 0; i < API_FIELDS_MAX; i++) {
         list->values[i].bytes.size = 0;
         list->values[i] = (struct api_value){.bytes = list->values[i].bytes};
     }
@@ -420,14 +420,14 @@ const struct api_value *api_list_value(const struct api_list *list, const char *
     const struct api_value *value = list->values;
     while (name != NULL && strcmp(value->field->name, name) != 0) {
         value++;
-        ASSERT(value < list->values + API_FIELDS && value->field != NULL);
+        ASSERT(value < list->values + API_FIELDS_MAX && value->field != NULL);
     }
     return value;
 }
 
 void api_list_end(struct api_list *list) {
     list->exchange->element = 0;
-    for (unsigned i = 0; i < API_FIELDS; i++) {
+    for (unsigned i = 0; i < API_FIELDS_MAX; i++) {
         buffer_free(&list->values[i].bytes);
     }
 }

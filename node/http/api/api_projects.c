@@ -229,7 +229,7 @@ static bool list_shard(struct exchange *exchange) {
     json_put_bool(out, "more", !slice_equal(reply_next(&reply).text, slice_of("0")));
     json_open(out, "names", '[');
     for (int64_t n = reply_next(&reply).integer; n > 0; n--) {
-        json_put_words(out, NULL, reply_next(&reply).text);
+        json_put_message(out, NULL, reply_next(&reply).text);
     }
     json_close(out, ']');
     json_end_line(out);

@@ -14,11 +14,11 @@
 
 /* Each flag mirrors the permission of the commands that implement the action. */
 static void put_permissions(struct buffer *out, const struct identity *who) {
-    bool is_platform = permission_of(who->role, VERB_ADMIN | VERB_PLATFORM) == PERMISSION_GIVEN;
-    bool is_service = permission_of(who->role, VERB_SERVICE) == PERMISSION_GIVEN;
+    bool is_platform = permission_of(who->role, VERB_ADMIN | VERB_PLATFORM) == PERMISSION_GRANTED;
+    bool is_service = permission_of(who->role, VERB_SERVICE) == PERMISSION_GRANTED;
     json_open(out, "may", '{');
     json_put_bool(out, "cluster",
-                  permission_of(who->role, VERB_SERVICE | VERB_MONITOR) == PERMISSION_GIVEN);
+                  permission_of(who->role, VERB_SERVICE | VERB_MONITOR) == PERMISSION_GRANTED);
     json_put_bool(out, "projects", is_service);
     json_put_bool(out, "create", is_service);
     json_put_bool(out, "delete", is_platform);
@@ -34,7 +34,7 @@ static void put_nodes(struct buffer *out, struct http *http) {
     pthread_mutex_lock(&http->mutex);
     for (unsigned i = 0; i < http->policy.n_nodes; i++) {
         if (http->policy.nodes[i].console[0] != '\0') {
-            json_put_words(out, NULL, slice_of(http->policy.nodes[i].console));
+            json_put_message(out, NULL, slice_of(http->policy.nodes[i].console));
         }
     }
     pthread_mutex_unlock(&http->mutex);
@@ -69,7 +69,7 @@ static bool respond_with_identity(struct exchange *exchange, bool with_session) 
     put_public_url(out, &http->policy.public_url);
     if (with_session) {
         uint8_t key[PASS_KEY_SIZE];
-        api_pass_key(exchange->http, key);
+        api_session_signing_key(exchange->http, key);
         json_put_name(out, "session");
         buffer_put_u8(out, '"');
         pass_write(key, pass, out);

@@ -25,7 +25,7 @@ static unsigned queue_reads(struct key_reader *reading) {
     struct reader keys = rest_of(reading);
     uint64_t bytes = 0;
     unsigned n = 0;
-    link_say(link, "MULTI");
+    link_send_strings(link, "MULTI");
     while (!reader_done(&keys) && n < (reading->reads_one_by_one ? 1 : READ_KEYS)) {
         struct slice key = reader_bytes(&keys);
         uint64_t size = reader_u64(&keys);

@@ -127,7 +127,7 @@ static bool decode_commands(struct rest *rest, struct slice path, struct slice q
 static bool read_commands(struct rest *rest) {
     struct exchange *exchange = rest->exchange;
     struct slice project = buffer_slice(&rest->project);
-    return api_join_share(exchange, project.size > 0 ? project : slice_of("default")) &&
+    return api_charge_to_project(exchange, project.size > 0 ? project : slice_of("default")) &&
            decode_commands(rest, exchange->request->path, exchange->request->query);
 }
 
@@ -328,7 +328,7 @@ static void answer(struct rest *rest, struct slice first) {
     }
 }
 
-bool rest_claims(const struct http_request *request) {
+bool rest_matches_request(const struct http_request *request) {
     struct slice token;
     return http_request_credential(request, "Bearer", &token) ||
            http_query_has(request->query, "_token") || rest_knows_path(request->path);

@@ -47,7 +47,7 @@ static bool end_argument(struct decoder *decoder) {
     if (decoder->argc == 0) {
         decoder->verb = verb_find(argument);
     } else if (decoder->argc == 1) {
-        decoder->verb = verb_leaf(decoder->verb, 2, (struct slice[]){{0}, argument});
+        decoder->verb = verb_resolve_subcommand(decoder->verb, 2, (struct slice[]){{0}, argument});
     }
     note_blocking(decoder, argument);
     resp_write_bulk(&decoder->arguments, argument);

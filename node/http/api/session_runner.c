@@ -11,7 +11,7 @@ static void add_command(struct runner *base, size_t argc, const struct slice *ar
         return;
     }
     if (runner->n_commands++ == 0) {
-        link_say(&runner->exchange->link, "MULTI");
+        link_send_strings(&runner->exchange->link, "MULTI");
     }
     link_send(&runner->exchange->link, (unsigned)argc, argv);
 }

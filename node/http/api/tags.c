@@ -36,7 +36,7 @@ static bool next_tag(struct slice *rest, struct slice *tag) {
     return true;
 }
 
-enum tags tags_parse(struct slice text) {
+enum tags etags_parse(struct slice text) {
     struct slice tag;
     bool has_any = false;
     if (slice_equal(text, slice_of("*"))) {
@@ -48,7 +48,7 @@ enum tags tags_parse(struct slice text) {
     return has_any && text.size == 0 ? TAGS_LIST : TAGS_BAD;
 }
 
-bool tags_match(struct slice list, uint64_t version) {
+bool etags_match(struct slice list, uint64_t version) {
     char plain[32], compressed[32];
     struct slice tag;
     snprintf(plain, sizeof plain, "%" PRIu64, version);

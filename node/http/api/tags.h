@@ -14,7 +14,7 @@ enum tags {
 };
 
 /* Classifies the value of If-Match or If-None-Match. */
-enum tags tags_parse(struct slice text);
+enum tags etags_parse(struct slice text);
 /* Whether a list names this version. A proxy that compresses a response weakens its tag to W/"412".
  * That still identifies the value exactly, so it also matches in If-Match, unlike in RFC 9110. */
-bool tags_match(struct slice list, uint64_t version);
+bool etags_match(struct slice list, uint64_t version);

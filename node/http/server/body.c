@@ -13,7 +13,7 @@ static bool refuse(struct exchange *exchange, unsigned status, const char *code,
 }
 
 static bool hold(struct exchange *exchange, uint64_t size) {
-    return http_hold(exchange->connection, size) ||
+    return http_reserve_memory(exchange->connection, size) ||
            refuse(exchange, 429, "BUSY",
                   "memory limit for request bodies reached; try again later");
 }
@@ -105,7 +105,7 @@ ssize_t http_read_body(struct exchange *exchange, void *bytes, size_t size) {
     struct buffer *received = &exchange->received;
     if (exchange->received_at == received->size) {
         exchange->received_at = received->size = 0;
-        if (!receive_more(exchange, clock_coarse_ms() + HTTP_RECEIVE_MS)) {
+        if (!receive_more(exchange, clock_coarse_ms() + HTTP_RECEIVE_TIMEOUT_MS)) {
             return -1;
         }
     }
@@ -125,7 +125,7 @@ static bool admit_size(struct exchange *exchange, uint64_t size, uint64_t max, u
         snprintf(text, sizeof text, "the body is too large: the limit is %" PRIu64 " bytes", max);
         return refuse(exchange, 413, "TOOBIG", text);
     }
-    if (size <= HTTP_SMALL || size <= *held) {
+    if (size <= HTTP_UNRESERVED_BYTES || size <= *held) {
         return true;
     }
     if (!hold(exchange, size - *held)) {
@@ -137,7 +137,7 @@ static bool admit_size(struct exchange *exchange, uint64_t size, uint64_t max, u
 
 bool http_take_body(struct exchange *exchange, uint64_t max) {
     struct buffer *received = &exchange->received;
-    uint64_t until_ms = clock_coarse_ms() + HTTP_RECEIVE_MS;
+    uint64_t until_ms = clock_coarse_ms() + HTTP_RECEIVE_TIMEOUT_MS;
     uint64_t held = 0;
     uint64_t length = http_request_is_gzip(exchange->request) ? 0 : exchange->request->length;
     if (!admit_size(exchange, length, max, &held) || !http_begin_body(exchange)) {

@@ -10,27 +10,28 @@ enum {
     STREAMS_MAX = 10000,
     BULK_REQUESTS = 64, /* each may use several megabytes */
     SHARE_BULK_REQUESTS = 48,
-    SCRAPES = 64,
-    CALLER_SESSIONS = 1024,
-    HELD_MIN = 16 * 1024 * 1024
+    CONCURRENT_SCRAPES_MAX = 64,
+    SESSIONS_PER_CALLER = 1024,
+    MEMORY_BUDGET_MIN = 16 * 1024 * 1024
 };
 
-void http_bounds_init(struct http *http, const struct config *config) {
+void http_limits_init(struct http *http, const struct config *config) {
     http->max_connections = config->http_max_connections;
-    http->share_held_max = HELD_MIN + 6 * config->max_value;
+    http->project_reserved_max = MEMORY_BUDGET_MIN + 6 * config->max_value;
     /* A full share leaves room for another project's largest value or batch of keys. */
-    http->held_max = http->share_held_max + HELD_MIN / 2 + 2 * config->max_value;
+    http->reserved_bytes_max =
+        http->project_reserved_max + MEMORY_BUDGET_MIN / 2 + 2 * config->max_value;
     semaphore_init(&http->bulk_requests, BULK_REQUESTS);
-    semaphore_init(&http->scrapes, SCRAPES);
+    semaphore_init(&http->scrapes, CONCURRENT_SCRAPES_MAX);
     semaphore_init(&http->searches, 1);
     /* A burst from one caller queues here, before it exceeds its fair share of max_connections. */
     unsigned sessions = (config->max_connections + 3) / 4;
-    sessions = sessions < CALLER_SESSIONS ? sessions : CALLER_SESSIONS;
-    for (unsigned i = 0; i < HTTP_CALLER_QUEUES; i++) {
+    sessions = sessions < SESSIONS_PER_CALLER ? sessions : SESSIONS_PER_CALLER;
+    for (unsigned i = 0; i < HTTP_CALLER_BUCKETS; i++) {
         semaphore_init(&http->callers[i], sessions);
     }
     /* One credential may serve many projects, so none of them gets all of its sessions. */
-    for (unsigned i = 0; i < HTTP_SHARES; i++) {
+    for (unsigned i = 0; i < HTTP_PROJECT_BUCKETS; i++) {
         semaphore_init(&http->shares[i].sessions, sessions - sessions / 4);
         semaphore_init(&http->shares[i].bulk_requests, SHARE_BULK_REQUESTS);
     }
@@ -38,7 +39,7 @@ void http_bounds_init(struct http *http, const struct config *config) {
 
 static void set_work(struct http_connection *connection, enum http_work work) {
     struct http *http = connection->http;
-    struct http_share *share = &http->shares[connection->share];
+    struct http_project_share *share = &http->shares[connection->share];
     if (connection->work == HTTP_WORK_REQUEST) {
         http->n_requests--;
         share->n_requests--;
@@ -56,24 +57,24 @@ static void set_work(struct http_connection *connection, enum http_work work) {
     connection->work = work;
 }
 
-static void set_held(struct http_connection *connection, uint64_t size) {
+static void set_reserved_bytes(struct http_connection *connection, uint64_t size) {
     struct http *http = connection->http;
-    struct http_share *share = &http->shares[connection->share];
+    struct http_project_share *share = &http->shares[connection->share];
     http->held = http->held - connection->held + size;
     share->held = share->held - connection->held + size;
     connection->held = size;
 }
 
-bool http_hold(struct http_connection *connection, uint64_t size) {
+bool http_reserve_memory(struct http_connection *connection, uint64_t size) {
     const struct http *http = connection->http;
-    bool fits = size <= http->held_max - http->held &&
-                size <= http->share_held_max - http->shares[connection->share].held;
-    set_held(connection, fits ? connection->held + size : 0);
+    bool fits = size <= http->reserved_bytes_max - http->held &&
+                size <= http->project_reserved_max - http->shares[connection->share].held;
+    set_reserved_bytes(connection, fits ? connection->held + size : 0);
     return fits;
 }
 
 void http_release(struct http_connection *connection) {
-    set_held(connection, 0);
+    set_reserved_bytes(connection, 0);
     set_work(connection, HTTP_WORK_NONE);
     connection->share = 0;
 }
@@ -100,7 +101,7 @@ bool http_begin_request(struct exchange *exchange) {
 
 static bool acquire(struct exchange *exchange, struct semaphore *from, struct semaphore **permit) {
     ASSERT(*permit == NULL);
-    if (!semaphore_acquire(from, HTTP_QUEUE_MS)) {
+    if (!semaphore_acquire(from, HTTP_QUEUE_TIMEOUT_MS)) {
         return refuse_busy(exchange,
                            "too many concurrent requests: this one was queued for 10 s; try again");
     }
@@ -119,26 +120,27 @@ bool http_take_permit(struct exchange *exchange, struct semaphore *semaphore) {
     return acquire(exchange, semaphore, &exchange->permit);
 }
 
-bool http_join_share(struct exchange *exchange, struct slice project) {
+bool http_charge_to_project(struct exchange *exchange, struct slice project) {
     struct http_connection *connection = exchange->connection;
     const struct http *http = exchange->http;
     uint64_t for_headers = connection->held;
     http_release(connection);
-    connection->share =
-        project.size > 0 ? 1 + crc32c(0, project.data, project.size) % (HTTP_SHARES - 1) : 0;
-    if (!fair_share_allows_briefly(max_requests(http), http->n_requests,
-                                   http->shares[connection->share].n_requests)) {
+    connection->share = project.size > 0
+                            ? 1 + crc32c(0, project.data, project.size) % (HTTP_PROJECT_BUCKETS - 1)
+                            : 0;
+    if (!fair_share_allows_transient(max_requests(http), http->n_requests,
+                                     http->shares[connection->share].n_requests)) {
         return refuse_busy(exchange, "this project has its fair share of concurrent requests "
                                      "(http_max_connections); try again");
     }
     set_work(connection, HTTP_WORK_REQUEST);
-    return http_hold(connection, for_headers) ||
+    return http_reserve_memory(connection, for_headers) ||
            refuse_busy(exchange, "memory limit for long headers reached; try again later");
 }
 
 bool http_take_bulk_permit(struct exchange *exchange) {
     struct http *http = exchange->http;
-    struct http_share *share = &http->shares[exchange->connection->share];
+    struct http_project_share *share = &http->shares[exchange->connection->share];
     return acquire(exchange, &share->bulk_requests, &exchange->share_permit) &&
            http_take_permit(exchange, &http->bulk_requests);
 }
@@ -147,7 +149,8 @@ bool http_open_link(struct exchange *exchange) {
     struct http *http = exchange->http;
     struct slice caller = exchange->login.size > 0 ? buffer_slice(&exchange->login)
                                                    : exchange->request->authorization;
-    uint32_t queue = caller.size > 0 ? crc32c(0, caller.data, caller.size) % HTTP_CALLER_QUEUES : 0;
+    uint32_t queue =
+        caller.size > 0 ? crc32c(0, caller.data, caller.size) % HTTP_CALLER_BUCKETS : 0;
     unsigned share = exchange->connection->share;
     if ((share != 0 &&
          !acquire(exchange, &http->shares[share].sessions, &exchange->session_permit)) ||
@@ -167,8 +170,8 @@ void http_close_link(struct exchange *exchange) {
 
 bool http_become_stream(struct exchange *exchange) {
     const struct http *http = exchange->http;
-    if (!fair_share_allows_briefly(STREAMS_MAX, http->n_streams,
-                                   http->shares[exchange->connection->share].n_streams)) {
+    if (!fair_share_allows_transient(STREAMS_MAX, http->n_streams,
+                                     http->shares[exchange->connection->share].n_streams)) {
         return refuse_busy(
             exchange,
             "this project has its fair share of the node's 10000 event streams; use another node");
@@ -181,7 +184,7 @@ bool http_become_stream(struct exchange *exchange) {
     struct http_connection *connection = exchange->connection;
     size_t head_size = http_parser_head_size(connection->parser);
     if (connection->held > head_size) {
-        set_held(connection, head_size);
+        set_reserved_bytes(connection, head_size);
     }
     set_work(connection, HTTP_WORK_STREAM);
     return true;

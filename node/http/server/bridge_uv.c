@@ -10,11 +10,12 @@
 #include "node/sessions/sign_in.h"
 
 enum {
-    /* Large values are fed in parts, so that heartbeats leave between them. A session gets FEED_MAX
-     * bytes per iteration, or FEED_MIN once all sessions together have had TURN_BYTES. */
-    FEED_MAX = 256 * 1024,
-    FEED_MIN = 4 * 1024,
-    TURN_BYTES = 512 * 1024
+    /* Large values are fed in parts, so that heartbeats leave between them. A session gets
+     * INPUT_QUANTUM_MAX bytes per iteration, or INPUT_QUANTUM_MIN once all sessions together have
+     * had INPUT_BYTES_PER_ITERATION. */
+    INPUT_QUANTUM_MAX = 256 * 1024,
+    INPUT_QUANTUM_MIN = 4 * 1024,
+    INPUT_BYTES_PER_ITERATION = 512 * 1024
 };
 
 struct bridge {
@@ -74,7 +75,7 @@ struct tunnel {
 
 /* If the credential was revoked, the session stays unauthenticated. It keeps the credential's name,
  * so that the audit log shows whose request was refused. */
-static void introduce_named(struct session *session, const struct identity *who) {
+static void apply_named_identity(struct session *session, const struct identity *who) {
     const struct named_credential *found = keyring_find(session->host->keyring, who->token);
     if (found != NULL) {
         session_sign_in(session, found);
@@ -87,15 +88,16 @@ static void introduce_named(struct session *session, const struct identity *who)
     }
 }
 
-static void introduce(struct session *session, const struct identity *who) {
+static void apply_identity(struct session *session, const struct identity *who) {
     struct error error;
     if (who->role == ROLE_TOKEN) {
         (void)session_access_add(&session->access, slice_make(who->project, who->project_size),
                                  who->token, who->may_write, &error);
     } else if (who->token != 0) {
-        introduce_named(session, who);
+        apply_named_identity(session, who);
     } else if (who->role == ROLE_ADMIN || who->role == ROLE_SERVICE) {
-        session_access_become(&session->access, who->role, session_role_name(who->role, false), 0);
+        session_access_set_role(&session->access, who->role, session_role_name(who->role, false),
+                                0);
     }
 }
 
@@ -122,7 +124,7 @@ static void start_session(struct tunnel *tunnel) {
     tunnel->session->is_http = true;
     tunnel->session->is_one_request = tunnel->is_one_request;
     tunnel->session->redirect = false; /* HTTP clients cannot follow -MOVED */
-    introduce(tunnel->session, &tunnel->who);
+    apply_identity(tunnel->session, &tunnel->who);
 }
 
 static void end_session(struct tunnel *tunnel) {
@@ -160,7 +162,7 @@ static void on_wakeup(uv_async_t *wakeup) {
         acknowledge(tunnel, tunnel->acknowledged);
         tunnel->acknowledged = 0;
         if (tunnel->session != NULL) {
-            reply_memory_set_converted(tunnel->session, tunnel->converted);
+            reply_memory_set_http_bytes(tunnel->session, tunnel->converted);
         }
         tunnel->is_abandoned = tunnel->is_closed;
         mark(tunnel);
@@ -173,7 +175,7 @@ static void on_wakeup(uv_async_t *wakeup) {
     }
 }
 
-static bool can_feed(const struct tunnel *tunnel, struct slice *next) {
+static bool peek_acceptable_input(const struct tunnel *tunnel, struct slice *next) {
     return session_wants_read(tunnel->session) && output_peek(&tunnel->input, next, 1) == 1;
 }
 
@@ -183,7 +185,7 @@ static size_t run_commands(struct tunnel *tunnel, size_t limit) {
     if (session_needs_resume(tunnel->session)) {
         session_resume(tunnel->session);
     }
-    if (!can_feed(tunnel, &next)) {
+    if (!peek_acceptable_input(tunnel, &next)) {
         return 0;
     }
     uint8_t *space;
@@ -208,7 +210,8 @@ static void on_check(uv_check_t *check) {
             start_session(tunnel);
         }
         if (tunnel->session != NULL) {
-            fed += run_commands(tunnel, fed < TURN_BYTES ? FEED_MAX : FEED_MIN);
+            fed += run_commands(tunnel, fed < INPUT_BYTES_PER_ITERATION ? INPUT_QUANTUM_MAX
+                                                                        : INPUT_QUANTUM_MIN);
         }
     }
     loop_phase_end(check->loop, "running the commands of HTTP requests");
@@ -255,7 +258,7 @@ static void on_prepare(uv_prepare_t *prepare) {
         struct slice next;
         has_replies = return_replies(tunnel) || has_replies;
         if (tunnel->session == NULL ||
-            !(session_needs_resume(tunnel->session) || can_feed(tunnel, &next))) {
+            !(session_needs_resume(tunnel->session) || peek_acceptable_input(tunnel, &next))) {
             list_remove(&tunnel->mark);
         }
     }

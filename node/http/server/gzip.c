@@ -9,25 +9,25 @@
 #include "os/clock.h"
 
 enum {
-    PIECE = 64 * 1024,            /* input bytes between two checks of the budget */
+    CHUNK_BYTES = 64 * 1024,      /* input bytes between two checks of the budget */
     OUTPUT_SPACE_MIN = 64 * 1024, /* the minimum free space in the output buffer */
     FORMAT = 16,                  /* added to the window bits to select the gzip format */
     MEMORY_LEVEL = 8              /* zlib's default: 256 KiB */
 };
 
 struct gzip {
-    struct gzip_time *time;
+    struct gzip_budget *time;
     z_stream stream;
     int level;
 };
 
 /* --- processor time --------------------------------------------------------------------------- */
 
-void gzip_time_init(struct gzip_time *time) {
-    *time = (struct gzip_time){.left_us = GZIP_BURST_US, .since_ms = clock_monotonic_ms()};
+void gzip_budget_init(struct gzip_budget *time) {
+    *time = (struct gzip_budget){.left_us = GZIP_BURST_US, .since_ms = clock_monotonic_ms()};
 }
 
-bool gzip_time_is_left(struct gzip_time *time, uint64_t now_ms) {
+bool gzip_budget_is_left(struct gzip_budget *time, uint64_t now_ms) {
     uint64_t passed_ms = now_ms > time->since_ms ? now_ms - time->since_ms : 0;
     uint64_t max_ms = 10 * GZIP_BURST_US / GZIP_US_PER_MS;
     time->left_us += (int64_t)((passed_ms < max_ms ? passed_ms : max_ms) * GZIP_US_PER_MS);
@@ -37,7 +37,7 @@ bool gzip_time_is_left(struct gzip_time *time, uint64_t now_ms) {
     return is_left;
 }
 
-void gzip_time_use(struct gzip_time *time, uint64_t used_us) {
+void gzip_budget_spend(struct gzip_budget *time, uint64_t used_us) {
     time->left_us -= (int64_t)used_us;
 }
 
@@ -47,8 +47,8 @@ static uint64_t used_us(void) {
 
 /* --- compressing ------------------------------------------------------------------------------ */
 
-struct gzip *gzip_open(struct gzip_time *time) {
-    if (!gzip_time_is_left(time, clock_monotonic_ms())) {
+struct gzip *gzip_open(struct gzip_budget *time) {
+    if (!gzip_budget_is_left(time, clock_monotonic_ms())) {
         return NULL;
     }
     struct gzip *gzip = mem_zalloc(1, sizeof *gzip);
@@ -76,7 +76,7 @@ static void take_output(const struct gzip *gzip, struct buffer *out) {
 /* Switches to stored blocks while the budget is exhausted. */
 static void choose_level(struct gzip *gzip, struct buffer *out) {
     int level =
-        gzip_time_is_left(gzip->time, clock_monotonic_ms()) ? Z_BEST_SPEED : Z_NO_COMPRESSION;
+        gzip_budget_is_left(gzip->time, clock_monotonic_ms()) ? Z_BEST_SPEED : Z_NO_COMPRESSION;
     int result = Z_BUF_ERROR;
     while (level != gzip->level && result == Z_BUF_ERROR) {
         reserve_output(gzip, out);
@@ -86,7 +86,7 @@ static void choose_level(struct gzip *gzip, struct buffer *out) {
     gzip->level = level;
 }
 
-static void write_piece(struct gzip *gzip, struct slice piece, bool is_end, struct buffer *out) {
+static void compress_chunk(struct gzip *gzip, struct slice piece, bool is_end, struct buffer *out) {
     int result = Z_OK;
     gzip->stream.next_in = (Bytef *)(uintptr_t)piece.data;
     gzip->stream.avail_in = (uInt)piece.size;
@@ -101,11 +101,11 @@ static void write_piece(struct gzip *gzip, struct slice piece, bool is_end, stru
 
 void gzip_write(struct gzip *gzip, struct slice bytes, bool is_end, struct buffer *out) {
     do {
-        size_t size = bytes.size < PIECE ? bytes.size : PIECE;
+        size_t size = bytes.size < CHUNK_BYTES ? bytes.size : CHUNK_BYTES;
         uint64_t before_us = used_us();
         choose_level(gzip, out);
-        write_piece(gzip, slice_make(bytes.data, size), is_end && size == bytes.size, out);
-        gzip_time_use(gzip->time, used_us() - before_us);
+        compress_chunk(gzip, slice_make(bytes.data, size), is_end && size == bytes.size, out);
+        gzip_budget_spend(gzip->time, used_us() - before_us);
         bytes = slice_make(bytes.data + size, bytes.size - size);
     } while (bytes.size > 0);
 }
@@ -117,7 +117,7 @@ void gzip_free(struct gzip *gzip) {
     }
 }
 
-bool gzip_suits(const char *type) {
+bool gzip_is_compressible_type(const char *type) {
     return type != NULL && strcmp(type, "text/event-stream") != 0 &&
            (strncmp(type, "text/", 5) == 0 || strstr(type, "json") != NULL);
 }

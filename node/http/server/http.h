@@ -35,11 +35,11 @@ struct http_options {
 };
 
 /* If the configured port is 0, HTTP is disabled: *http is NULL and the other functions do nothing.
- * The node is reported as not ready until the first http_publish(). */
+ * The node is reported as not ready until the first http_publish_status(). */
 enum error_code http_open(struct http **http, const struct http_options *options,
                           struct error *error);
 /* Copies the status for health checks and metrics. */
-void http_publish(struct http *http, const struct status *status);
+void http_publish_status(struct http *http, const struct status *status);
 /* New connections use these keys from now on. */
 void http_set_tls(struct http *http, const struct tls_keys *keys);
 /* Invalidates all console sessions. */
@@ -49,7 +49,7 @@ bool http_has_sign_out(struct http *http);
 /* These write sign-outs to this node's health report and read them from a peer's; see
  * sign_outs.h. */
 void http_write_sign_outs(struct http *http, struct buffer *out);
-void http_hear_sign_outs(struct http *http, struct slice report);
+void http_merge_sign_outs(struct http *http, struct slice report);
 /* Refuses new commands. Call it before listener_close(), which waits for those in flight. */
 void http_drain(struct http *http, uint64_t grace_ms);
 /* Ends all connections, once the listener has closed. The loop must run for another iteration. */

@@ -20,15 +20,16 @@
 #include "node/sessions/host.h"
 
 enum {
-    HTTP_SMALL = 16 * 1024,  /* headers and bodies up to this size need no http_hold() */
-    HTTP_RECEIVE_MS = 10000, /* for the headers to arrive, and for a pause within a body */
-    HTTP_QUEUE_MS = 10000,   /* for a request to wait for a permit */
-    HTTP_CALLER_QUEUES = 256,
-    HTTP_SHARES = 1024
+    HTTP_UNRESERVED_BYTES =
+        16 * 1024, /* headers and bodies up to this size need no http_reserve_memory() */
+    HTTP_RECEIVE_TIMEOUT_MS = 10000, /* for the headers to arrive, and for a pause within a body */
+    HTTP_QUEUE_TIMEOUT_MS = 10000,   /* for a request to wait for a permit */
+    HTTP_CALLER_BUCKETS = 256,
+    HTTP_PROJECT_BUCKETS = 1024
 };
 
 /* What the requests of a project use. Projects whose names hash alike have one share together. */
-struct http_share {
+struct http_project_share {
     uint64_t held;
     unsigned n_requests;
     unsigned n_streams;
@@ -58,8 +59,8 @@ struct http {
     char cluster[CONFIG_NAME_SIZE];
     uint32_t node_id;
     uint64_t max_value;
-    uint64_t held_max;
-    uint64_t share_held_max;
+    uint64_t reserved_bytes_max;
+    uint64_t project_reserved_max;
     unsigned max_connections; /* without event streams, which count as RESP connections */
     struct config_ips trusted_proxies;
     bool is_insecure; /* insecure_listen: health and metrics need no credential */
@@ -71,10 +72,10 @@ struct http {
     struct semaphore bulk_requests;
     struct semaphore scrapes;
     struct semaphore searches;
-    struct semaphore callers[HTTP_CALLER_QUEUES];
-    struct http_share shares[HTTP_SHARES];
+    struct semaphore callers[HTTP_CALLER_BUCKETS];
+    struct http_project_share shares[HTTP_PROJECT_BUCKETS];
 
-    struct gzip_time gzip_time;
+    struct gzip_budget gzip_budget;
     struct login_cache *logins;
     int64_t date_s;
     char date[64];           /* the Date header for date_s */
@@ -137,7 +138,7 @@ struct exchange {
     bool keeps_alive;
     bool streams;          /* the response headers have been sent */
     struct gzip *gzip;     /* NULL unless a stream is compressed */
-    bool is_cut;           /* the stream is incomplete, and the client must notice that */
+    bool is_truncated;     /* the stream is incomplete, and the client must notice that */
     bool is_command_error; /* the error comes from the session, which has audited it */
 
     struct pass pass;
@@ -162,11 +163,11 @@ bool http_serve(struct http_connection *connection);
 
 /* --- bounds.c; the functions for an exchange write the refusal if they return false --- */
 
-void http_bounds_init(struct http *http, const struct config *config);
+void http_limits_init(struct http *http, const struct config *config);
 /* Reserves memory until the response has been sent. On failure, the request must be refused. Its
  * earlier reservations are released at once, so that requests that grow together do not all fail.
  */
-bool http_hold(struct http_connection *connection, uint64_t size);
+bool http_reserve_memory(struct http_connection *connection, uint64_t size);
 /* Releases the request's memory reservation, and stops counting it as a concurrent request. */
 void http_release(struct http_connection *connection);
 /* Admits a request other than a health check or a scrape. */
@@ -174,7 +175,7 @@ bool http_begin_request(struct exchange *exchange);
 /* Waits for a permit, which the request keeps until http_end_request(). */
 bool http_take_permit(struct exchange *exchange, struct semaphore *semaphore);
 /* Charges the request to the share of a project, whose name is empty if there is none. */
-bool http_join_share(struct exchange *exchange, struct slice project);
+bool http_charge_to_project(struct exchange *exchange, struct slice project);
 /* Waits until both the request's share and the node have room for another bulk request. */
 bool http_take_bulk_permit(struct exchange *exchange);
 /* Opens exchange->link as exchange->pass.who. */

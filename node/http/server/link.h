@@ -18,9 +18,9 @@ enum { LINK_WAIT_MS = 60000 /* a last resort: request_timeout_ms normally expire
 
 /* Queues a command. It is sent when the handler has to wait for a reply. */
 void link_send(struct link *link, unsigned argc, const struct slice *argv);
-/* The same for strings: link_say(&link, "CLUSTER", "HEALTH"). */
+/* The same for strings: link_send_strings(&link, "CLUSTER", "HEALTH"). */
 void link_send_words(struct link *link, unsigned argc, const char *const *words);
-#define link_say(link, ...)                                                                        \
+#define link_send_strings(link, ...)                                                               \
     link_send_words((link), sizeof((const char *const[]){__VA_ARGS__}) / sizeof(const char *),     \
                     (const char *const[]){__VA_ARGS__})
 /* Returns the next reply, which is valid until the next call. Returns false if the session has

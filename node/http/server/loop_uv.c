@@ -56,13 +56,14 @@ static bool read_head(struct http_connection *connection) {
     }
     if (connection->parser == NULL) {
         connection->parser = http_parser_new();
-        connection->until_ms = clock_coarse_ms() + HTTP_RECEIVE_MS;
+        connection->until_ms = clock_coarse_ms() + HTTP_RECEIVE_TIMEOUT_MS;
     }
     struct http_parser *parser = connection->parser;
     http_socket_consume(socket, http_parser_read_head(parser, buffer_slice(&socket->input)));
     size_t size = http_parser_head_size(parser) +
                   (http_parser_state(parser) == PARSER_HEAD ? socket->input.size : 0);
-    if (size > HTTP_SMALL && connection->held == 0 && !http_hold(connection, HTTP_HEAD_MAX)) {
+    if (size > HTTP_UNRESERVED_BYTES && connection->held == 0 &&
+        !http_reserve_memory(connection, HTTP_HEAD_MAX)) {
         http_parser_fail(parser, 431, "memory limit for long headers reached; try again later");
     }
     return http_parser_state(parser) != PARSER_HEAD;
@@ -147,7 +148,7 @@ static void on_connection(void *data) {
     uv_tcp_t *tcp = &connection->socket.tcp;
     connection->http = loop->http;
     connection->socket.owner = &loop->sockets;
-    connection->until_ms = clock_coarse_ms() + HTTP_RECEIVE_MS;
+    connection->until_ms = clock_coarse_ms() + HTTP_RECEIVE_TIMEOUT_MS;
     int result = uv_tcp_init(&loop->uv, tcp);
     ASSERT(result == 0);
     tcp->data = connection;

@@ -231,16 +231,17 @@ static size_t execute(struct http_parser *parser, struct slice input) {
  * with the server allows request smuggling. All lines must therefore end like the request line: in
  * CR LF, or in LF alone, as health checks in shell scripts do. Folded lines are rejected. */
 static void read_line(struct http_parser *parser, struct slice line) {
-    bool is_bare = line.size < 2 || line.data[line.size - 2] != '\r';
-    struct slice content = slice_make(line.data, line.size - (is_bare ? 1 : 2));
+    bool has_bare_lf = line.size < 2 || line.data[line.size - 2] != '\r';
+    struct slice content = slice_make(line.data, line.size - (has_bare_lf ? 1 : 2));
     if (parser->target_size == 0) {
-        parser->request.is_bare = is_bare;
+        parser->request.has_bare_lf = has_bare_lf;
     }
-    if (is_bare != parser->request.is_bare || memchr(content.data, '\r', content.size) != NULL) {
+    if (has_bare_lf != parser->request.has_bare_lf ||
+        memchr(content.data, '\r', content.size) != NULL) {
         http_parser_fail(parser, 400, "a line does not end in CR LF");
     } else if (line.data[0] == ' ' || line.data[0] == '\t') {
         http_parser_fail(parser, 400, "a line starts with white space");
-    } else if (is_bare) {
+    } else if (has_bare_lf) {
         (void)execute(parser, content);
         (void)execute(parser, slice_of("\r\n"));
     } else {

@@ -16,8 +16,8 @@ enum {
     MAC_SIZE = 32
 };
 
-void pass_make_key(const struct credentials *credentials, const char *cluster,
-                   uint8_t key[PASS_KEY_SIZE]) {
+void pass_derive_signing_key(const struct credentials *credentials, const char *cluster,
+                             uint8_t key[PASS_KEY_SIZE]) {
     uint8_t secrets[2 * SECRET_DIGEST_SIZE];
     char salt[CONFIG_NAME_SIZE + 32];
     memcpy(secrets, credentials->admin, SECRET_DIGEST_SIZE);

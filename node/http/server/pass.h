@@ -39,8 +39,8 @@ struct pass {
 };
 
 /* Takes a tenth of a second, so that a weak secret cannot be guessed from a pass. */
-void pass_make_key(const struct credentials *credentials, const char *cluster,
-                   uint8_t key[PASS_KEY_SIZE]);
+void pass_derive_signing_key(const struct credentials *credentials, const char *cluster,
+                             uint8_t key[PASS_KEY_SIZE]);
 
 /* Appends the signed pass in base64. */
 void pass_write(const uint8_t key[PASS_KEY_SIZE], const struct pass *pass, struct buffer *out);

@@ -29,7 +29,7 @@ struct http_request {
     bool has_csrf_header; /* X-Invoke-KV: other sites cannot send it */
     bool keeps_alive;
     bool is_http_1_0; /* HTTP/1.0, which has no chunked encoding */
-    bool is_bare;     /* its lines end in LF alone */
+    bool has_bare_lf; /* its lines end in LF alone */
     bool expects_continue;
     bool is_chunked;
     bool has_length;

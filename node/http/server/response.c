@@ -124,12 +124,12 @@ static bool send_all(struct exchange *exchange, struct slice bytes) {
  * much CPU time as the command. */
 static void begin_gzip(struct exchange *exchange) {
     struct http_reply *reply = &exchange->reply;
-    if (reply->is_gzip || exchange->is_rest || !gzip_suits(reply->type)) {
+    if (reply->is_gzip || exchange->is_rest || !gzip_is_compressible_type(reply->type)) {
         return;
     }
     buffer_put_text(&reply->headers, "Vary: Accept-Encoding\r\n");
     if (http_accepts_gzip(exchange->request->accept_encoding)) {
-        exchange->gzip = gzip_open(&exchange->http->gzip_time);
+        exchange->gzip = gzip_open(&exchange->http->gzip_budget);
     }
     reply->is_gzip = exchange->gzip != NULL;
 }
@@ -165,7 +165,7 @@ static bool send_reply(struct exchange *exchange) {
         body = http_request_is(exchange->request, "HEAD") ? body : buffer_slice(&reply->body);
     }
     buffer_put_text(&out, "\r\n");
-    if (body.size <= HTTP_SMALL) {
+    if (body.size <= HTTP_UNRESERVED_BYTES) {
         buffer_append_slice(&out, body);
         body.size = 0;
     }
@@ -231,6 +231,6 @@ bool http_finish_response(struct exchange *exchange) {
         return send_reply(exchange);
     }
     return http_request_is(exchange->request, "HEAD") ||
-           (!exchange->is_cut && send_encoded(exchange, slice_of(""), true) &&
+           (!exchange->is_truncated && send_encoded(exchange, slice_of(""), true) &&
             !exchange->request->is_http_1_0 && send_all(exchange, slice_of("0\r\n\r\n")));
 }

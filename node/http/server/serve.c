@@ -85,7 +85,7 @@ static bool admit(struct exchange *exchange, bool is_asset) {
         http_reply_text(exchange, refusals[verdict].status, message);
     } else if (!is_open) {
         http->api.refuse(exchange, refusals[verdict].status, refusals[verdict].code, message);
-    } else if (exchange->request->is_bare) {
+    } else if (exchange->request->has_bare_lf) {
         http_reply_text(exchange, 400, "a line does not end in CR LF");
     } else {
         return http_check_body(exchange) && http_begin_request(exchange);
@@ -151,7 +151,7 @@ bool http_serve(struct http_connection *connection) {
     }
     exchange.keeps_alive = finish_body(&exchange) && exchange.keeps_alive;
     /* A large response keeps its session, so that a slow reader counts against its project. */
-    if (exchange.reply.body.size <= HTTP_SMALL) {
+    if (exchange.reply.body.size <= HTTP_UNRESERVED_BYTES) {
         http_close_link(&exchange);
     }
     buffer_free(&exchange.link.input);

@@ -12,7 +12,7 @@ static bool is_still_needed(const struct sign_out *out, uint64_t now_s) {
 
 void sign_outs_add(struct sign_outs *outs, const uint8_t id[PASS_ID_SIZE], uint64_t at_s) {
     struct sign_out *oldest = &outs->list[0];
-    for (unsigned i = 0; i < SIGN_OUTS; i++) {
+    for (unsigned i = 0; i < SIGN_OUTS_MAX; i++) {
         struct sign_out *out = &outs->list[i];
         if (out->at_s > 0 && memcmp(out->id, id, PASS_ID_SIZE) == 0) {
             return;
@@ -27,7 +27,7 @@ void sign_outs_add(struct sign_outs *outs, const uint8_t id[PASS_ID_SIZE], uint6
 }
 
 enum sign_out_state sign_outs_check(const struct sign_outs *outs, const struct pass *pass) {
-    for (unsigned i = 0; i < SIGN_OUTS; i++) {
+    for (unsigned i = 0; i < SIGN_OUTS_MAX; i++) {
         if (outs->list[i].at_s > 0 && memcmp(outs->list[i].id, pass->id, PASS_ID_SIZE) == 0) {
             return SESSION_HAS_ENDED;
         }
@@ -38,7 +38,7 @@ enum sign_out_state sign_outs_check(const struct sign_outs *outs, const struct p
 void sign_outs_write(const struct sign_outs *outs, uint64_t now_s, struct buffer *out) {
     struct buffer bytes = {0};
     buffer_put_u64(&bytes, outs->since_s);
-    for (unsigned i = 0; i < SIGN_OUTS; i++) {
+    for (unsigned i = 0; i < SIGN_OUTS_MAX; i++) {
         if (is_still_needed(&outs->list[i], now_s)) {
             buffer_put_u64(&bytes, outs->list[i].at_s);
             buffer_append(&bytes, outs->list[i].id, PASS_ID_SIZE);

@@ -10,7 +10,7 @@
 
 #include "node/http/server/pass.h"
 
-enum { SIGN_OUTS = 256 /* beyond this number, the oldest sign-outs are forgotten */ };
+enum { SIGN_OUTS_MAX = 256 /* beyond this number, the oldest sign-outs are forgotten */ };
 
 struct sign_out {
     uint8_t id[PASS_ID_SIZE];
@@ -20,7 +20,7 @@ struct sign_out {
 struct sign_outs {
     uint64_t since_s;
     bool has_heard; /* a peer's list has been merged */
-    struct sign_out list[SIGN_OUTS];
+    struct sign_out list[SIGN_OUTS_MAX];
 };
 
 void sign_outs_add(struct sign_outs *outs, const uint8_t id[PASS_ID_SIZE], uint64_t at_s);

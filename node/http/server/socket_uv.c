@@ -35,7 +35,7 @@ static void write_raw(struct http_socket *socket, struct slice bytes) {
     size_t sent = result > 0 ? (size_t)result : 0;
     /* Only a client that provokes TLS messages without reading them makes the queue this long. */
     socket->is_broken = (result < 0 && result != UV_EAGAIN) ||
-                        uv_stream_get_write_queue_size(stream) > TLS_OWN_WIRE_MAX;
+                        uv_stream_get_write_queue_size(stream) > TLS_PROTOCOL_OUTPUT_MAX;
     if (sent == bytes.size || socket->is_broken) {
         return;
     }
@@ -51,7 +51,7 @@ static void write_raw(struct http_socket *socket, struct slice bytes) {
 }
 
 static void flush_tls(struct http_socket *socket) {
-    struct buffer *wire = tls_stream_wire(socket->tls);
+    struct buffer *wire = tls_stream_output(socket->tls);
     write_raw(socket, buffer_slice(wire));
     buffer_free(wire);
     socket->is_broken = socket->is_broken || tls_stream_state(socket->tls) == TLS_STREAM_BROKEN;
@@ -69,10 +69,10 @@ void http_socket_write(struct http_socket *socket, struct slice bytes) {
 static void decrypt(struct http_socket *socket, struct slice bytes) {
     struct tls_stream *tls = socket->tls;
     tls_stream_feed(tls, bytes);
-    while (tls_stream_state(tls) == TLS_STREAM_SHAKING && !tls_stream_is_starved(tls)) {
-        (void)tls_stream_shake(tls);
+    while (tls_stream_state(tls) == TLS_STREAM_HANDSHAKING && !tls_stream_needs_input(tls)) {
+        (void)tls_stream_handshake(tls);
     }
-    while (tls_stream_state(tls) == TLS_STREAM_UP && !tls_stream_is_starved(tls)) {
+    while (tls_stream_state(tls) == TLS_STREAM_UP && !tls_stream_needs_input(tls)) {
         size_t size = tls_stream_read(tls, socket->owner->scratch, TLS_FEED_MAX);
         buffer_append(&socket->input, socket->owner->scratch, size);
     }

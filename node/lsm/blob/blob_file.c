@@ -26,7 +26,7 @@ enum error_code blob_file_writer_add(struct blob_file_writer *writer, uint64_t n
     /* A 6 KiB value would take two whole pages. Small pages waste less but are slower to read, so
      * a file uses them only if its first value needs them. */
     if (number == meta->first &&
-        table_row_space(number, columns, 3) > value.size + value.size / VALUE_OVERHEAD_SHARE) {
+        table_row_space(number, columns, 3) > value.size + value.size / BLOB_OVERHEAD_DIVISOR) {
         btree_writer_use_small_pages(&writer->file);
     }
     btree_writer_add(&writer->file, number, columns, 3);
@@ -60,7 +60,7 @@ enum error_code blob_file_open(struct blob_file *file, const char *path, uint64_
                                struct error *error) {
     *file = (struct blob_file){.file.path = salt != 0 ? mem_strdup(path) : NULL, .salt = salt};
     enum error_code code = salt != 0 ? immutable_db_connect(&file->file, error)
-                                     : database_open_as_it_is(&file->file, path, NULL, error);
+                                     : database_open_immutable(&file->file, path, NULL, error);
     code = code == ERROR_NONE ? prepare(file, error) : code;
     if (code != ERROR_NONE) {
         blob_file_close(file);
@@ -118,7 +118,7 @@ static enum error_code read_pinned(struct blob_file *file, uint64_t number, stru
     buffer_append_slice(value, data);
     data.data = data.size > 0 ? value->data + before : data.data;
     if (file->salt != 0 && crc32c_salted(file->salt, number, data) != sum) {
-        code = immutable_db_damaged(&file->file, "value", number, error);
+        code = immutable_db_corrupt_error(&file->file, "value", number, error);
         value->size = before;
     }
     (void)sqlite3_reset(file->get);
@@ -153,7 +153,7 @@ enum error_code blob_file_next(struct blob_file *file, uint64_t *number, struct 
     return code;
 }
 
-enum error_code blob_file_lacks_values(const struct blob_file *file, struct error *error) {
+enum error_code blob_missing_values_error(const struct blob_file *file, struct error *error) {
     return error_set(error, ERROR_CORRUPT,
                      "%s is corrupt: some of its values are missing; see docs/corruption.md",
                      file->file.path);
@@ -182,7 +182,7 @@ enum error_code blob_file_check(const char *path, uint64_t salt, uint64_t value_
         found_bytes += value.size;
     }
     bool is_complete = is_legacy ? *n_values == (uint64_t)n_rows : found_bytes == value_bytes;
-    code = code == ERROR_NONE && !is_complete ? blob_file_lacks_values(&file, error) : code;
+    code = code == ERROR_NONE && !is_complete ? blob_missing_values_error(&file, error) : code;
     buffer_free(&value);
     blob_file_close(&file);
     return code;

@@ -10,7 +10,7 @@
 #include "node/lsm/file/immutable_db.h"
 
 /* A file of values of similar size is larger than these by up to this fraction. */
-enum { VALUE_OVERHEAD_SHARE = 7 };
+enum { BLOB_OVERHEAD_DIVISOR = 7 };
 
 struct blob_file_meta {
     uint64_t salt;
@@ -63,4 +63,4 @@ enum error_code blob_file_next(struct blob_file *file, uint64_t *number, struct 
 enum error_code blob_file_check(const char *path, uint64_t salt, uint64_t value_bytes,
                                 uint64_t *n_values, struct error *error);
 /* Returns ERROR_CORRUPT. */
-enum error_code blob_file_lacks_values(const struct blob_file *file, struct error *error);
+enum error_code blob_missing_values_error(const struct blob_file *file, struct error *error);

@@ -12,22 +12,23 @@
 #include "node/lsm/compaction/blob_copy.h"
 #include "os/fs.h"
 
-/* An idle shard collects every file with more than IDLE_PERCENT of garbage. A busy shard waits
- * until all files together have BUSY_PERCENT, because the longer it waits, the less it copies. */
-enum { IDLE_PERCENT = 10, BUSY_PERCENT = 20, ALWAYS_PERCENT = 75 };
+/* An idle shard collects every file with more than IDLE_GARBAGE_PERCENT of garbage. A busy shard
+ * waits until all files together have BUSY_GARBAGE_PERCENT, because the longer it waits, the less
+ * it copies. */
+enum { IDLE_GARBAGE_PERCENT = 10, BUSY_GARBAGE_PERCENT = 20, ALWAYS_COLLECT_PERCENT = 75 };
 /* A step stops collecting once it has handled this many files, or copied this many full files or
  * this fraction of all values. Its copies need extra space until the step ends. */
-enum { STEP_SOURCES = 16, STEP_FILES = 4, STEP_SHARE = 8 };
+enum { STEP_SOURCES = 16, STEP_FILES = 4, STEP_SIZE_DIVISOR = 8 };
 enum { JOINED_FILES = 8 };
 /* Joining frees no space, so it uses only this fraction of the free space. */
-enum { JOIN_SPACE_SHARE = 4 };
+enum { JOIN_SPACE_DIVISOR = 4 };
 /* Space is scarce if the disk has room for fewer files than this. */
-enum { SCARCE_FILES = 32 };
+enum { LOW_SPACE_FILES = 32 };
 /* A conversion that frees no space leaves room for this many files. */
-enum { SPARE_FILES = 4 };
-/* Writes are slowed down once blob files exceed ALLOWED_PERCENT of the values of the oldest run and
- * have then grown by another 1/DEBT_SHARE. */
-enum { ALLOWED_PERCENT = 145, DEBT_SHARE = 16 };
+enum { HEADROOM_FILES = 4 };
+/* Writes are slowed down once blob files exceed SPACE_ALLOWANCE_PERCENT of the values of the oldest
+ * run and have then grown by another 1/DEBT_DIVISOR. */
+enum { SPACE_ALLOWANCE_PERCENT = 145, DEBT_DIVISOR = 16 };
 
 struct blob_step {
     struct lsm *lsm;
@@ -43,7 +44,7 @@ static uint64_t smaller(uint64_t a, uint64_t b) {
 }
 
 static uint64_t with_page_overhead(uint64_t value_bytes) {
-    return value_bytes + value_bytes / VALUE_OVERHEAD_SHARE;
+    return value_bytes + value_bytes / BLOB_OVERHEAD_DIVISOR;
 }
 
 static bool has_garbage(const struct lsm_file *file, unsigned percent) {
@@ -86,7 +87,7 @@ static uint64_t referenced_bytes(const struct lsm_version *version) {
 }
 
 static bool exceeds_garbage_budget(struct blob_totals totals) {
-    return totals.live_bytes * 100 < totals.bytes * (100 - BUSY_PERCENT);
+    return totals.live_bytes * 100 < totals.bytes * (100 - BUSY_GARBAGE_PERCENT);
 }
 
 static enum error_code copy_files(struct blob_step *step, unsigned from, unsigned to,
@@ -114,7 +115,7 @@ static bool exceeds_allowance(const struct lsm *lsm) {
     uint64_t allowed = 0;
     for (unsigned i = version->runs[version->n_runs - 1]; i < version->n_parts; i++) {
         const struct sstable_meta *meta = &version->parts[i].file->sstable.meta;
-        allowed += meta->bytes + meta->blob_bytes * ALLOWED_PERCENT / 100;
+        allowed += meta->bytes + meta->blob_bytes * SPACE_ALLOWANCE_PERCENT / 100;
     }
     return dead + smaller(version_blob_totals(version).live_bytes, referenced_bytes(version)) >
            allowed;
@@ -128,12 +129,12 @@ void blob_compaction_note_manifest(struct lsm *lsm, uint64_t previous_bytes) {
 
 bool blob_compaction_is_behind(const struct lsm *lsm) {
     return lsm->blob_debt_bytes > lsm->options.file_bytes / 2 &&
-           lsm->blob_debt_bytes > version_blob_totals(lsm->current).bytes / DEBT_SHARE;
+           lsm->blob_debt_bytes > version_blob_totals(lsm->current).bytes / DEBT_DIVISOR;
 }
 
 /* ---- collecting garbage ---- */
 
-static bool is_shared(const struct lsm *lsm, const struct lsm_file *file) {
+static bool is_hard_linked(const struct lsm *lsm, const struct lsm_file *file) {
     struct stat info;
     char *path = lsm_file_path(lsm, FILE_BLOB, file->number);
     bool has_other_name = stat(path, &info) == 0 && info.st_nlink > 1;
@@ -147,22 +148,22 @@ static bool is_shared(const struct lsm *lsm, const struct lsm_file *file) {
  * scarce, both parts must therefore fit, and both shards take shared files last and oldest first.
  */
 static uint64_t collection_priority(const struct blob_step *step, const struct lsm_file *file) {
-    enum { LOWEST = 1, SCALE = 1000 };
+    enum { PRIORITY_MIN = 1, PRIORITY_SCALE = 1000 };
     if (with_page_overhead(blob_live_bytes(file)) > step->free_bytes) {
         return 0;
     }
-    if (step->free_bytes / SCARCE_FILES < step->file_bytes && blob_live_bytes(file) > 0 &&
-        is_shared(step->lsm, file)) {
-        return with_page_overhead(file->values.value_bytes) <= step->free_bytes ? LOWEST : 0;
+    if (step->free_bytes / LOW_SPACE_FILES < step->file_bytes && blob_live_bytes(file) > 0 &&
+        is_hard_linked(step->lsm, file)) {
+        return with_page_overhead(file->values.value_bytes) <= step->free_bytes ? PRIORITY_MIN : 0;
     }
-    return LOWEST + file->dead_bytes * SCALE / (file->values.value_bytes + 1);
+    return PRIORITY_MIN + file->dead_bytes * PRIORITY_SCALE / (file->values.value_bytes + 1);
 }
 
 static bool choose_to_collect(const struct blob_step *step, struct blob_totals totals,
                               unsigned *chosen) {
-    unsigned percent = step->is_idle                    ? IDLE_PERCENT
-                       : exceeds_garbage_budget(totals) ? BUSY_PERCENT
-                                                        : ALWAYS_PERCENT;
+    unsigned percent = step->is_idle                    ? IDLE_GARBAGE_PERCENT
+                       : exceeds_garbage_budget(totals) ? BUSY_GARBAGE_PERCENT
+                                                        : ALWAYS_COLLECT_PERCENT;
     uint64_t highest = 0;
     for (unsigned i = 0; i < step->version->n_values; i++) {
         const struct lsm_file *file = step->version->values[i];
@@ -179,21 +180,22 @@ static bool choose_to_collect(const struct blob_step *step, struct blob_totals t
 
 /* The manifest cannot change during a flush, so under heavy writes there may be only one step per
  * flush. A step therefore collects several files, unless space is scarce. */
-static enum error_code collect(struct blob_step *step, bool *did, struct error *error) {
+static enum error_code collect_garbage(struct blob_step *step, bool *did_work,
+                                       struct error *error) {
     struct blob_totals totals = regular_totals(step->version, step->file_bytes);
-    uint64_t most_bytes = smaller(smaller(totals.bytes, step->free_bytes) / STEP_SHARE,
-                                  STEP_FILES * step->file_bytes);
+    uint64_t max_bytes = smaller(smaller(totals.bytes, step->free_bytes) / STEP_SIZE_DIVISOR,
+                                 STEP_FILES * step->file_bytes);
     uint64_t copied_bytes = 0;
     size_t n_dead = 0;
     unsigned at = 0;
     enum error_code code = ERROR_NONE;
     for (unsigned n = 0;
-         code == ERROR_NONE && n < THRESHOLD(STEP_SOURCES) && copied_bytes <= most_bytes &&
+         code == ERROR_NONE && n < THRESHOLD(STEP_SOURCES) && copied_bytes <= max_bytes &&
          n_dead < THRESHOLD(STEP_DEAD_VALUES) && choose_to_collect(step, totals, &at);
          n++) {
         struct lsm_file *file = step->version->values[at];
         uint64_t assumed_bytes = file->dead_bytes;
-        *did = true;
+        *did_work = true;
         code = blob_recount_garbage(step->lsm, file, error);
         if (code != ERROR_NONE || file->dead_bytes != assumed_bytes) {
             totals.live_bytes += assumed_bytes - file->dead_bytes;
@@ -212,7 +214,7 @@ static enum error_code collect(struct blob_step *step, bool *did, struct error *
 
 static bool choose_to_join(const struct blob_step *step, unsigned *from, unsigned *to) {
     unsigned n = step->version->n_values;
-    uint64_t most = smaller(step->file_bytes, step->free_bytes / JOIN_SPACE_SHARE);
+    uint64_t most = smaller(step->file_bytes, step->free_bytes / JOIN_SPACE_DIVISOR);
     uint64_t *newest_first = mem_zalloc(n + 1, sizeof *newest_first);
     unsigned begin = 0;
     unsigned end = 0;
@@ -232,14 +234,14 @@ static bool choose_to_join(const struct blob_step *step, unsigned *from, unsigne
 /* ---- converting ---- */
 
 static bool frees_space(const struct blob_step *step, const struct lsm_file *file) {
-    return has_garbage(file, step->is_idle ? IDLE_PERCENT : BUSY_PERCENT);
+    return has_garbage(file, step->is_idle ? IDLE_GARBAGE_PERCENT : BUSY_GARBAGE_PERCENT);
 }
 
 /* Returns the free space that the conversion must leave to clients. */
 static uint64_t spare_bytes(const struct blob_step *step, const struct lsm_file *file) {
     return frees_space(step, file)
                ? 0
-               : SPARE_FILES * smaller(step->file_bytes, file->values.value_bytes);
+               : HEADROOM_FILES * smaller(step->file_bytes, file->values.value_bytes);
 }
 
 static bool should_convert(const struct blob_step *step, const struct lsm_file *file) {
@@ -265,7 +267,7 @@ static struct blob_copy *begin_conversion(const struct blob_step *step) {
 
 /* Clients or other shards may use up the space meanwhile. The conversion then releases its output,
  * and the next attempt needs more free space, so that shards do not keep displacing each other. */
-static enum error_code convert(struct blob_step *step, struct error *error) {
+static enum error_code continue_conversion(struct blob_step *step, struct error *error) {
     struct lsm *lsm = step->lsm;
     struct blob_copy *copy = lsm->conversion;
     const struct lsm_file *source = version_blob_file(step->version, copy->range.first);
@@ -286,25 +288,25 @@ static enum error_code convert(struct blob_step *step, struct error *error) {
 
 /* ---- a step ---- */
 
-static enum error_code run_step(struct blob_step *step, bool *did, struct error *error) {
+static enum error_code run_step(struct blob_step *step, bool *did_work, struct error *error) {
     struct lsm *lsm = step->lsm;
     unsigned from = 0;
     unsigned to = 0;
-    *did = false;
-    enum error_code code = collect(step, did, error);
-    if (*did) {
+    *did_work = false;
+    enum error_code code = collect_garbage(step, did_work, error);
+    if (*did_work) {
         return code;
     }
-    *did = choose_to_join(step, &from, &to);
-    if (*did) {
+    *did_work = choose_to_join(step, &from, &to);
+    if (*did_work) {
         return copy_files(step, from, to, error);
     }
     lsm->conversion = lsm->conversion != NULL ? lsm->conversion : begin_conversion(step);
-    *did = lsm->conversion != NULL;
-    return *did ? convert(step, error) : ERROR_NONE;
+    *did_work = lsm->conversion != NULL;
+    return *did_work ? continue_conversion(step, error) : ERROR_NONE;
 }
 
-enum error_code blob_compact(struct lsm *lsm, bool is_idle, bool *did, struct error *error) {
+enum error_code blob_compact(struct lsm *lsm, bool is_idle, bool *did_work, struct error *error) {
     struct lsm_file *gone = NULL;
     struct blob_step step = {
         .lsm = lsm, .is_idle = is_idle, .free_bytes = fs_free_bytes(lsm->path)};
@@ -313,7 +315,7 @@ enum error_code blob_compact(struct lsm *lsm, bool is_idle, bool *did, struct er
     step.version->refs++;
     step.file_bytes = blob_file_bytes(lsm);
     pthread_mutex_unlock(&lsm->lock);
-    enum error_code code = run_step(&step, did, error);
+    enum error_code code = run_step(&step, did_work, error);
     if (code != ERROR_NONE) {
         lsm_discard_edit(lsm, &step.result);
     }

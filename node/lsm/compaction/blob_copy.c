@@ -55,16 +55,16 @@ static enum error_code account_for_values(const struct blob_file *file,
         n_seen == n_values
             ? ERROR_NONE
             : blob_file_check(file->file.path, meta->salt, meta->value_bytes, &n_values, error);
-    return code == ERROR_NONE && n_seen != n_values ? blob_file_lacks_values(file, error) : code;
+    return code == ERROR_NONE && n_seen != n_values ? blob_missing_values_error(file, error) : code;
 }
 
 static enum error_code copy_file(struct blob_copy *copy, const struct lsm_file *source,
-                                 uint64_t most_bytes, struct error *error) {
+                                 uint64_t max_bytes, struct error *error) {
     struct blob_file file;
     struct buffer value = {0};
     enum error_code code = open_source(copy->writer.lsm, source, &file, error);
     /* Skipping a dead value costs up to a page, too. */
-    for (uint64_t work = 0; code == ERROR_NONE && work < most_bytes;
+    for (uint64_t work = 0; code == ERROR_NONE && work < max_bytes;
          work += PAGE_BYTES + value.size) {
         uint64_t number = copy->next;
         code = blob_file_next(&file, &number, error);
@@ -73,7 +73,7 @@ static enum error_code copy_file(struct blob_copy *copy, const struct lsm_file *
             break;
         }
         if (number < source->values.first || number > source->values.last) {
-            code = immutable_db_damaged(&file.file, "value", number, error);
+            code = immutable_db_corrupt_error(&file.file, "value", number, error);
             break;
         }
         copy->next = number + 1;
@@ -128,11 +128,11 @@ static enum error_code finish(struct blob_copy *copy, const struct lsm_version *
 /* The values of a legacy file have no checksums, so the copy of a corrupt one gets a valid
  * checksum. The source is therefore verified after its last value was read, and before it is
  * replaced. */
-static enum error_code verify_legacy_source(struct blob_copy *copy, uint64_t most_bytes,
+static enum error_code verify_legacy_source(struct blob_copy *copy, uint64_t max_bytes,
                                             bool *is_done, struct error *error) {
     const struct lsm_options *options = &copy->writer.lsm->options;
-    const struct legacy_step step = {
-        .kind = FILE_BLOB, .restarts = !copy->is_verifying, .bytes = most_bytes};
+    const struct legacy_verify_step step = {
+        .kind = FILE_BLOB, .restarts = !copy->is_verifying, .bytes = max_bytes};
     copy->is_verifying = true;
     return options->verify_legacy != NULL
                ? options->verify_legacy(options->data, step, is_done, error)
@@ -140,18 +140,18 @@ static enum error_code verify_legacy_source(struct blob_copy *copy, uint64_t mos
 }
 
 enum error_code blob_copy_step(struct blob_copy *copy, const struct lsm_version *version,
-                               uint64_t most_bytes, struct version_edit *result, bool *is_done,
+                               uint64_t max_bytes, struct version_edit *result, bool *is_done,
                                struct error *error) {
     enum error_code code = ERROR_NONE;
     for (unsigned i = 0; i < version->n_values && code == ERROR_NONE; i++) {
         const struct lsm_file *source = version->values[i];
         if (source->values.last >= copy->next && source->values.last <= copy->range.last) {
-            code = copy_file(copy, source, most_bytes, error);
+            code = copy_file(copy, source, max_bytes, error);
         }
     }
     *is_done = code == ERROR_NONE && copy->next > copy->range.last;
     if (*is_done && version_blob_file(version, copy->range.first)->number == LEGACY_FILE) {
-        code = verify_legacy_source(copy, most_bytes, is_done, error);
+        code = verify_legacy_source(copy, max_bytes, is_done, error);
     }
     return code == ERROR_NONE && *is_done ? finish(copy, version, result, error) : code;
 }

@@ -23,11 +23,11 @@ struct blob_copy {
 /* Begins to copy version->values[from] to version->values[to], inclusive. */
 struct blob_copy *blob_copy_begin(struct lsm *lsm, const struct lsm_version *version, unsigned from,
                                   unsigned to);
-/* Continues for about `most_bytes`, where `version` is the current manifest. Only the copy of a
+/* Continues for about `max_bytes`, where `version` is the current manifest. Only the copy of a
  * single file may take more than one step. The last step sets *is_done and adds the replacement to
  * `result`. The caller then frees the copy, as it does after an error. */
 enum error_code blob_copy_step(struct blob_copy *copy, const struct lsm_version *version,
-                               uint64_t most_bytes, struct version_edit *result, bool *is_done,
+                               uint64_t max_bytes, struct version_edit *result, bool *is_done,
                                struct error *error);
 /* Removes the output of an unfinished copy. Accepts NULL. */
 void blob_copy_free(struct blob_copy *copy);

@@ -10,18 +10,18 @@
 #include "os/fs.h"
 #include "os/throttle.h"
 
-enum { PLAN_SOME, PLAN_ALL };
-enum { RUNS_MANY = 16, RUNS_CROWDED = 20, RUNS_BEHIND = 24 };
+enum { PLAN_PARTIAL, PLAN_FULL };
+enum { RUNS_MANY = 16, RUNS_CROWDED = 20, RUNS_SLOWDOWN_TRIGGER = 24 };
 enum { FAN = 8 };
 /* A full compaction starts when the newer runs reach these percentages of the oldest. From
- * SOON_PERCENT on, merging only the newer runs is not worthwhile. */
-enum { IDLE_PERCENT = 12, BUSY_PERCENT = 56, SOON_PERCENT = 30 };
+ * FULL_DUE_SOON_PERCENT on, merging only the newer runs is not worthwhile. */
+enum { IDLE_TRIGGER_PERCENT = 12, BUSY_TRIGGER_PERCENT = 56, FULL_DUE_SOON_PERCENT = 30 };
 /* Only a compaction of rows finds dead values, and it moves no value. The values of the oldest run
  * therefore raise its threshold only a little. */
 enum { BLOB_PERCENT = 10, BLOB_BEHIND_PERCENT = 20 };
 /* A step writes this fraction of its input, up to STEP_FILES files. This bounds the free space that
  * a compaction needs. */
-enum { STEP_SHARE = 8, STEP_FILES = 4 };
+enum { STEP_SIZE_DIVISOR = 8, STEP_FILES = 4 };
 /* Unless it is behind, compaction pauses between slices of work, within these limits. */
 enum { PAUSE_MIN_US = 1000, PAUSE_MAX_US = 16000 };
 
@@ -44,7 +44,7 @@ struct compaction_step {
 /* ---- choosing a compaction ---- */
 
 /* A partly compacted file counts in full, because it takes all its space until it is dropped. */
-static uint64_t weight_of(const struct lsm_version *version, unsigned run) {
+static uint64_t run_bytes(const struct lsm_version *version, unsigned run) {
     uint64_t weight = 0;
     for (unsigned i = version->runs[run]; i < version->runs[run + 1]; i++) {
         weight += version->parts[i].file->sstable.meta.bytes;
@@ -64,12 +64,12 @@ static uint64_t blob_bytes_of(const struct lsm_version *version, unsigned run) {
 static uint64_t share_of_oldest(const struct lsm_version *version, unsigned row_percent,
                                 unsigned blob_percent) {
     unsigned oldest = version->n_runs - 1;
-    return (weight_of(version, oldest) * row_percent +
+    return (run_bytes(version, oldest) * row_percent +
             blob_bytes_of(version, oldest) * blob_percent) /
            100;
 }
 
-static uint64_t number_of(const struct lsm_version *version, unsigned run) {
+static uint64_t run_number(const struct lsm_version *version, unsigned run) {
     return version->parts[version->runs[run]].run;
 }
 
@@ -79,8 +79,8 @@ static void begin_plan(struct lsm *lsm, unsigned which, unsigned newest, unsigne
     const struct lsm_version *version = lsm->current;
     struct compaction_plan *plan = &lsm->plans[which];
     struct slice since = {0};
-    plan->newest = number_of(version, newest);
-    plan->oldest = number_of(version, oldest);
+    plan->newest = run_number(version, newest);
+    plan->oldest = run_number(version, oldest);
     for (unsigned run = newest; run < oldest && lsm->clears.n == 0 && !plan->rewrites_oldest;
          run++) {
         struct slice from = buffer_slice(&version->parts[version->runs[run]].from);
@@ -91,15 +91,15 @@ static void begin_plan(struct lsm *lsm, unsigned which, unsigned newest, unsigne
 }
 
 /* Plans a merge of adjacent runs that are newer than the inputs of any running full compaction. */
-static bool plan_some(struct lsm *lsm) {
+static bool plan_partial_compaction(struct lsm *lsm) {
     const struct lsm_version *version = lsm->current;
-    uint64_t above = lsm->plans[PLAN_ALL].newest;
+    uint64_t above = lsm->plans[PLAN_FULL].newest;
     uint64_t weights[RUNS_MAX + 1];
     unsigned n = 0;
     unsigned from;
     unsigned to;
-    while (n + 1 < version->n_runs && n < RUNS_MAX && number_of(version, n) > above) {
-        weights[n] = weight_of(version, n);
+    while (n + 1 < version->n_runs && n < RUNS_MAX && run_number(version, n) > above) {
+        weights[n] = run_bytes(version, n);
         n++;
     }
     /* With just under FAN runs in each of several sizes, compaction would be behind but find
@@ -108,7 +108,7 @@ static bool plan_some(struct lsm *lsm) {
     if (!pick_similar_sizes(weights, n, fan, UINT64_MAX, &from, &to)) {
         return false;
     }
-    begin_plan(lsm, PLAN_SOME, from, to - 1);
+    begin_plan(lsm, PLAN_PARTIAL, from, to - 1);
     return true;
 }
 
@@ -126,12 +126,12 @@ static uint64_t doubtful_blob_bytes(const struct lsm_version *version) {
 
 /* Includes new values, since each may hide an old one. A row with a changed expiry refers to an
  * old value instead, so only those values count that the oldest run does not account for. */
-static uint64_t weight_of_newer(const struct lsm *lsm) {
+static uint64_t newer_runs_bytes(const struct lsm *lsm) {
     const struct lsm_version *version = lsm->current;
     uint64_t weight = 0;
     uint64_t referenced = 0;
     for (unsigned run = 0; run + 1 < version->n_runs; run++) {
-        weight += weight_of(version, run);
+        weight += run_bytes(version, run);
         referenced += blob_bytes_of(version, run);
     }
     if (referenced == 0) {
@@ -140,12 +140,12 @@ static uint64_t weight_of_newer(const struct lsm *lsm) {
     uint64_t stored = version_blob_totals(version).live_bytes;
     uint64_t old = blob_bytes_of(version, version->n_runs - 1);
     /* Uncertain bytes may start a compaction, but must not cause backpressure during one. */
-    old -= lsm->plans[PLAN_ALL].newest == 0 ? doubtful_blob_bytes(version) : 0;
+    old -= lsm->plans[PLAN_FULL].newest == 0 ? doubtful_blob_bytes(version) : 0;
     uint64_t added = stored > old ? stored - old : 0;
     return weight + (added < referenced ? added : referenced);
 }
 
-uint64_t lsm_clears_done(const struct lsm_version *version) {
+uint64_t lsm_last_compacted_clear(const struct lsm_version *version) {
     uint64_t done = UINT64_MAX;
     for (unsigned i = 0; i < version->n_parts; i++) {
         uint64_t clears = version->parts[i].file->clears;
@@ -154,7 +154,7 @@ uint64_t lsm_clears_done(const struct lsm_version *version) {
     return done;
 }
 
-static bool is_dense(uint64_t tombstones, uint64_t bytes, bool is_idle) {
+static bool is_tombstone_dense(uint64_t tombstones, uint64_t bytes, bool is_idle) {
     return tombstones >= THRESHOLD(DENSE_TOMBSTONES_MIN) &&
            tombstones * (is_idle ? IDLE_TOMBSTONE_BYTES : BUSY_TOMBSTONE_BYTES) >= bytes;
 }
@@ -180,7 +180,7 @@ static bool are_newer_runs_dense(const struct lsm *lsm, bool is_idle) {
         bool overlaps = slice_compare(last, low) >= 0 && slice_compare(from, high) <= 0;
         bytes += overlaps || lsm->clears.n > 0 ? meta->bytes : 0;
     }
-    return is_dense(tombstones, bytes, is_idle);
+    return is_tombstone_dense(tombstones, bytes, is_idle);
 }
 
 /* A run with tombstones becomes the oldest when compaction leaves nothing of the runs before it. */
@@ -192,43 +192,45 @@ static bool is_oldest_run_dense(const struct lsm_version *version, bool is_idle)
         tombstones += i >= version->runs[version->n_runs - 1] ? meta->tombstones : 0;
         bytes += meta->bytes;
     }
-    return is_dense(tombstones, bytes, is_idle);
+    return is_tombstone_dense(tombstones, bytes, is_idle);
 }
 
-static bool plan_all(struct lsm *lsm, bool is_idle) {
+static bool plan_full_compaction(struct lsm *lsm, bool is_idle) {
     const struct lsm_version *version = lsm->current;
     if (version->n_runs == 0) {
         return false;
     }
-    uint64_t newer = clears_bytes(&lsm->clears, lsm_clears_done(version)) + weight_of_newer(lsm) +
+    uint64_t newer = clears_bytes(&lsm->clears, lsm_last_compacted_clear(version)) +
+                     newer_runs_bytes(lsm) +
                      (lsm->shrunk_bytes > 0 ? (uint64_t)lsm->shrunk_bytes : 0);
-    uint64_t threshold =
-        share_of_oldest(version, is_idle ? IDLE_PERCENT : BUSY_PERCENT, BLOB_PERCENT);
+    uint64_t threshold = share_of_oldest(
+        version, is_idle ? IDLE_TRIGGER_PERCENT : BUSY_TRIGGER_PERCENT, BLOB_PERCENT);
     bool rewrites_oldest = is_oldest_run_dense(version, is_idle);
     if (!version_has_legacy_rows(version) && !rewrites_oldest &&
         !are_newer_runs_dense(lsm, is_idle) && newer <= threshold) {
         return false;
     }
-    lsm->plans[PLAN_ALL].rewrites_oldest = rewrites_oldest;
-    begin_plan(lsm, PLAN_ALL, 0, version->n_runs - 1);
-    lsm->plans[PLAN_ALL].shrunk_bytes = lsm->shrunk_bytes;
+    lsm->plans[PLAN_FULL].rewrites_oldest = rewrites_oldest;
+    begin_plan(lsm, PLAN_FULL, 0, version->n_runs - 1);
+    lsm->plans[PLAN_FULL].shrunk_bytes = lsm->shrunk_bytes;
     return true;
 }
 
-static bool is_all_due_soon(const struct lsm *lsm) {
+static bool is_full_compaction_near(const struct lsm *lsm) {
     const struct lsm_version *version = lsm->current;
     return version->n_runs > 0 &&
-           weight_of_newer(lsm) > share_of_oldest(version, SOON_PERCENT, BLOB_PERCENT / 2);
+           newer_runs_bytes(lsm) >
+               share_of_oldest(version, FULL_DUE_SOON_PERCENT, BLOB_PERCENT / 2);
 }
 
-static uint64_t newer_may_weigh(const struct lsm_version *version) {
-    return version->n_runs > 0 ? weight_of(version, version->n_runs - 1) / 3 * 2 : 0;
+static uint64_t max_newer_runs_bytes(const struct lsm_version *version) {
+    return version->n_runs > 0 ? run_bytes(version, version->n_runs - 1) / 3 * 2 : 0;
 }
 
 static bool is_behind(const struct lsm_version *version, const struct lsm *lsm) {
-    uint64_t most = newer_may_weigh(version) + lsm->options.file_bytes;
+    uint64_t most = max_newer_runs_bytes(version) + lsm->options.file_bytes;
     most += version->n_runs > 0 ? share_of_oldest(version, 0, BLOB_BEHIND_PERCENT) : 0;
-    return version->n_runs >= RUNS_BEHIND || weight_of_newer(lsm) > most;
+    return version->n_runs >= RUNS_SLOWDOWN_TRIGGER || newer_runs_bytes(lsm) > most;
 }
 
 bool lsm_compaction_is_behind(struct lsm *lsm) {
@@ -239,18 +241,19 @@ bool lsm_compaction_is_behind(struct lsm *lsm) {
 }
 
 /* Prefers the compaction that frees the most space, unless reads must search too many runs. */
-static struct compaction_plan *choose(struct lsm *lsm, bool is_idle) {
-    if (lsm->plans[PLAN_SOME].newest != 0) {
-        return &lsm->plans[PLAN_SOME];
+static struct compaction_plan *choose_plan(struct lsm *lsm, bool is_idle) {
+    if (lsm->plans[PLAN_PARTIAL].newest != 0) {
+        return &lsm->plans[PLAN_PARTIAL];
     }
     bool has_many = lsm->current->n_runs >= THRESHOLD(RUNS_MANY);
-    if (has_many && plan_some(lsm)) {
-        return &lsm->plans[PLAN_SOME];
+    if (has_many && plan_partial_compaction(lsm)) {
+        return &lsm->plans[PLAN_PARTIAL];
     }
-    if (lsm->plans[PLAN_ALL].newest != 0 || plan_all(lsm, is_idle)) {
-        return &lsm->plans[PLAN_ALL];
+    if (lsm->plans[PLAN_FULL].newest != 0 || plan_full_compaction(lsm, is_idle)) {
+        return &lsm->plans[PLAN_FULL];
     }
-    return !is_all_due_soon(lsm) && plan_some(lsm) ? &lsm->plans[PLAN_SOME] : NULL;
+    return !is_full_compaction_near(lsm) && plan_partial_compaction(lsm) ? &lsm->plans[PLAN_PARTIAL]
+                                                                         : NULL;
 }
 
 /* ---- a step ---- */
@@ -258,7 +261,7 @@ static struct compaction_plan *choose(struct lsm *lsm, bool is_idle) {
 /* Snapshots, splits and shutdown wait for the end of a step, so a throttled step is kept short.
  * Disk space is also freed only when a step ends. */
 static unsigned files_of_step(const struct compaction_step *step, uint64_t merged_bytes) {
-    uint64_t share = step->writer.pause_us > PAUSE_MIN_US ? 0 : merged_bytes / STEP_SHARE;
+    uint64_t share = step->writer.pause_us > PAUSE_MIN_US ? 0 : merged_bytes / STEP_SIZE_DIVISOR;
     uint64_t room = fs_free_bytes(step->lsm->path) / 2;
     uint64_t files = (share < room ? share : room) / step->writer.file_bytes;
     return files < 1 ? 1 : files > STEP_FILES ? STEP_FILES : (unsigned)files;
@@ -268,7 +271,7 @@ static void add_runs(struct compaction_step *step, struct merging_iterator *merg
     const struct lsm_version *version = step->version;
     uint64_t bytes = 1;
     for (unsigned run = 0; run < version->n_runs; run++) {
-        uint64_t number = number_of(version, run);
+        uint64_t number = run_number(version, run);
         if (number > step->plan->newest || number < step->plan->oldest) {
             continue;
         }
@@ -289,11 +292,11 @@ static bool has_written_enough(const struct compaction_step *step) {
     return step->edit.n_files + 1 >= step->most_files && run_writer_is_full(&step->writer);
 }
 
-static enum error_code take_row(struct compaction_step *step, const struct packed_row *row,
-                                struct error *error) {
-    struct row_place place = place_decode(row->key);
+static enum error_code write_or_drop_row(struct compaction_step *step,
+                                         const struct sstable_row *row, struct error *error) {
+    struct internal_key place = internal_key_decode(row->key);
     if (clears_have(&step->clears, place.project, place.epoch)) {
-        dead_add(&step->edit.dead, &row->row);
+        dead_values_add(&step->edit.dead, &row->row);
         return ERROR_NONE;
     }
     /* The oldest run needs no tombstones, because no older rows exist. */
@@ -311,13 +314,13 @@ static enum error_code merge(struct compaction_step *step, struct error *error) 
     size_t most_dead = dead_count(&step->edit.dead) + THRESHOLD(STEP_DEAD_VALUES);
     while (code == ERROR_NONE && merger.row != NULL && !has_written_enough(step) &&
            dead_count(&step->edit.dead) < most_dead &&
-           (step->rewrites_all || !merging_iterator_is_through(&merger))) {
-        code = take_row(step, merger.row, error);
+           (step->rewrites_all || !merging_iterator_only_oldest(&merger))) {
+        code = write_or_drop_row(step, merger.row, error);
         code = code == ERROR_NONE ? merging_iterator_next(&merger, error) : code;
     }
     step->edit.is_whole = merger.row == NULL;
     step->is_last =
-        merger.row == NULL || (!step->rewrites_all && merging_iterator_is_through(&merger));
+        merger.row == NULL || (!step->rewrites_all && merging_iterator_only_oldest(&merger));
     if (merger.row != NULL) {
         buffer_append_slice(&step->edit.until, merger.row->key);
     }
@@ -366,7 +369,7 @@ static void end_step(struct compaction_step *step, bool is_done) {
         lsm->has_compacted = true;
     }
     /* On a full disk, the step may fit only if it includes the deletions in later runs. */
-    if (!is_done && number_of(lsm->current, 0) > step->plan->newest) {
+    if (!is_done && run_number(lsm->current, 0) > step->plan->newest) {
         step->plan->newest = 0;
     }
     version_unref(step->version, &gone);
@@ -408,30 +411,31 @@ static enum error_code compact_runs(struct lsm *lsm, struct compaction_plan *pla
 
 /* Returns how many bytes of obsolete files to keep for recycling: the amount by which the newer
  * runs may still grow, or the output of the next compaction step if that is larger. */
-static uint64_t room_to_keep(struct lsm *lsm) {
+static uint64_t recycle_budget_bytes(struct lsm *lsm) {
     pthread_mutex_lock(&lsm->lock);
     const struct lsm_version *version = lsm->current;
-    uint64_t most = newer_may_weigh(version);
-    uint64_t newer = weight_of_newer(lsm);
-    bool goes_on = lsm->plans[PLAN_SOME].newest != 0 || lsm->plans[PLAN_ALL].newest != 0;
+    uint64_t most = max_newer_runs_bytes(version);
+    uint64_t newer = newer_runs_bytes(lsm);
+    bool goes_on = lsm->plans[PLAN_PARTIAL].newest != 0 || lsm->plans[PLAN_FULL].newest != 0;
     uint64_t step = goes_on ? lsm->step_bytes : 0;
     pthread_mutex_unlock(&lsm->lock);
     return most > newer + step ? most - newer : step;
 }
 
-static enum error_code merge_rows(struct lsm *lsm, bool is_idle, bool *did, struct error *error) {
+static enum error_code merge_rows(struct lsm *lsm, bool is_idle, bool *did_work,
+                                  struct error *error) {
     const struct lsm_options *options = &lsm->options;
     pthread_mutex_lock(&lsm->lock);
     /* The checksum of a legacy file cannot reveal corruption from before its adoption. */
     if (options->verify_legacy != NULL && !lsm->are_legacy_rows_verified &&
         version_has_legacy_rows(lsm->current)) {
-        const struct legacy_step step = {.kind = FILE_SSTABLE, .bytes = options->file_bytes};
+        const struct legacy_verify_step step = {.kind = FILE_SSTABLE, .bytes = options->file_bytes};
         pthread_mutex_unlock(&lsm->lock);
-        *did = true;
+        *did_work = true;
         return options->verify_legacy(options->data, step, &lsm->are_legacy_rows_verified, error);
     }
-    struct compaction_plan *plan = choose(lsm, is_idle);
-    *did = plan != NULL;
+    struct compaction_plan *plan = choose_plan(lsm, is_idle);
+    *did_work = plan != NULL;
     if (plan != NULL) {
         return compact_runs(lsm, plan, error);
     }
@@ -441,20 +445,20 @@ static enum error_code merge_rows(struct lsm *lsm, bool is_idle, bool *did, stru
 
 /* SSTables and blob files take turns, so that neither starves while the other has much to do or
  * keeps failing for lack of space. */
-enum error_code lsm_compact(struct lsm *lsm, bool is_idle, bool *did, struct error *error) {
+enum error_code lsm_compact(struct lsm *lsm, bool is_idle, bool *did_work, struct error *error) {
     lsm_close_obsolete(lsm);
-    *did = lsm_remove_piece(lsm, is_idle ? 0 : room_to_keep(lsm));
+    *did_work = lsm_remove_obsolete_step(lsm, is_idle ? 0 : recycle_budget_bytes(lsm));
     pthread_mutex_lock(&lsm->lock);
     bool has_compacted = lsm->has_compacted;
     pthread_mutex_unlock(&lsm->lock);
-    if (*did || has_compacted) {
+    if (*did_work || has_compacted) {
         return ERROR_NONE;
     }
     bool blobs_first = lsm->is_blob_turn;
-    enum error_code code = blobs_first ? blob_compact(lsm, is_idle, did, error) : ERROR_NONE;
+    enum error_code code = blobs_first ? blob_compact(lsm, is_idle, did_work, error) : ERROR_NONE;
     lsm->is_blob_turn = false;
-    if (!*did) {
-        code = merge_rows(lsm, is_idle, did, error);
+    if (!*did_work) {
+        code = merge_rows(lsm, is_idle, did_work, error);
     }
-    return *did || blobs_first ? code : blob_compact(lsm, is_idle, did, error);
+    return *did_work || blobs_first ? code : blob_compact(lsm, is_idle, did_work, error);
 }

@@ -3,8 +3,14 @@
 #include <sqlite3.h>
 
 /* SQLite's page types. Interior pages lack the LEAF bit. */
-enum { KEYED = 2, WITH_IDS = 5, LEAF = 8 };
-enum { FILE_HEAD = 100, LEAF_HEAD = 8, POINTER = 4, VARINT_MAX = 8, COLUMNS_MAX = 5 };
+enum { PAGE_TYPE_INDEX = 2, PAGE_TYPE_TABLE = 5, PAGE_LEAF_BIT = 8 };
+enum {
+    FILE_HEADER_SIZE = 100,
+    LEAF_HEADER_SIZE = 8,
+    PAGE_NUMBER_SIZE = 4,
+    VARINT_MAX = 8,
+    COLUMNS_MAX = 5
+};
 
 /* ---- big-endian integers ---- */
 
@@ -86,19 +92,19 @@ static size_t local_size(size_t size, size_t page_bytes, bool has_id) {
         return size;
     }
     size_t least = (page_bytes - 12) * 32 / 255 - 23;
-    size_t beside_full_pages = least + (size - least) % (page_bytes - POINTER);
+    size_t beside_full_pages = least + (size - least) % (page_bytes - PAGE_NUMBER_SIZE);
     return beside_full_pages <= most ? beside_full_pages : least;
 }
 
 static void write_overflow(struct page_writer *pages, struct record *record) {
-    const size_t capacity = pages->page_bytes - POINTER;
+    const size_t capacity = pages->page_bytes - PAGE_NUMBER_SIZE;
     while (record->size > 0) {
         uint32_t number;
         uint8_t *page = page_writer_add(pages, &number);
         size_t some = record->size < capacity ? record->size : capacity;
-        record_take(record, page + POINTER, some);
-        memset(page + POINTER + some, 0, capacity - some);
-        put_number(page, POINTER, record->size > 0 ? page_writer_next_number(pages) : 0);
+        record_take(record, page + PAGE_NUMBER_SIZE, some);
+        memset(page + PAGE_NUMBER_SIZE + some, 0, capacity - some);
+        put_number(page, PAGE_NUMBER_SIZE, record->size > 0 ? page_writer_next_number(pages) : 0);
     }
 }
 
@@ -110,19 +116,20 @@ static void page_begin(const struct btree_writer *writer, struct tree_page *page
     page->cells_at = writer->pages.page_bytes;
 }
 
-static unsigned room_at(const struct tree_page *page) {
-    return page->head_at + LEAF_HEAD + ((page->kind & LEAF) != 0 ? 0 : POINTER) + 2 * page->n_cells;
+static unsigned free_space_offset(const struct tree_page *page) {
+    return page->head_at + LEAF_HEADER_SIZE +
+           ((page->kind & PAGE_LEAF_BIT) != 0 ? 0 : PAGE_NUMBER_SIZE) + 2 * page->n_cells;
 }
 
 static bool page_has_room(const struct tree_page *page, size_t size) {
-    return room_at(page) + 2 + size <= page->cells_at;
+    return free_space_offset(page) + 2 + size <= page->cells_at;
 }
 
 static uint8_t *page_add(struct tree_page *page, size_t size) {
     ASSERT(page_has_room(page, size));
     page->last_size = (unsigned)size;
     page->cells_at -= page->last_size;
-    put_number(page->bytes + room_at(page), 2, page->cells_at);
+    put_number(page->bytes + free_space_offset(page), 2, page->cells_at);
     page->n_cells++;
     return page->bytes + page->cells_at;
 }
@@ -137,11 +144,11 @@ static struct slice page_take_last(struct tree_page *page) {
 
 static void page_end(struct tree_page *page) {
     uint8_t *head = page->bytes + page->head_at;
-    memset(head, 0, LEAF_HEAD);
+    memset(head, 0, LEAF_HEADER_SIZE);
     head[0] = page->kind;
     put_number(head + 3, 2, page->n_cells);
     put_number(head + 5, 2, page->cells_at);
-    memset(page->bytes + room_at(page), 0, page->cells_at - room_at(page));
+    memset(page->bytes + free_space_offset(page), 0, page->cells_at - free_space_offset(page));
 }
 
 /* ---- trees ---- */
@@ -156,20 +163,20 @@ static uint32_t write_page(struct btree_writer *writer) {
 
 /* Writes a full page. The parent level receives its last row ID or takes its last cell, whose child
  * becomes the page's rightmost child. */
-static void divide(struct btree_writer *writer) {
+static void write_page_and_divider(struct btree_writer *writer) {
     struct tree_page *page = &writer->page;
     uint8_t id[VARINT_MAX];
-    uint8_t child[POINTER];
-    struct slice key = page->kind == (WITH_IDS | LEAF)
+    uint8_t child[PAGE_NUMBER_SIZE];
+    struct slice key = page->kind == (PAGE_TYPE_TABLE | PAGE_LEAF_BIT)
                            ? slice_make(id, put_varint(id, writer->last_id))
                            : page_take_last(page);
-    if ((page->kind & LEAF) == 0) {
-        memcpy(page->bytes + LEAF_HEAD, key.data, POINTER);
-        key = slice_make(key.data + POINTER, key.size - POINTER);
+    if ((page->kind & PAGE_LEAF_BIT) == 0) {
+        memcpy(page->bytes + LEAF_HEADER_SIZE, key.data, PAGE_NUMBER_SIZE);
+        key = slice_make(key.data + PAGE_NUMBER_SIZE, key.size - PAGE_NUMBER_SIZE);
     }
-    put_number(child, POINTER, page_writer_next_number(&writer->pages));
-    buffer_put_u32(&writer->dividers, (uint32_t)(POINTER + key.size));
-    buffer_append(&writer->dividers, child, POINTER);
+    put_number(child, PAGE_NUMBER_SIZE, page_writer_next_number(&writer->pages));
+    buffer_put_u32(&writer->dividers, (uint32_t)(PAGE_NUMBER_SIZE + key.size));
+    buffer_append(&writer->dividers, child, PAGE_NUMBER_SIZE);
     buffer_append_slice(&writer->dividers, key);
     (void)write_page(writer);
 }
@@ -177,25 +184,27 @@ static void divide(struct btree_writer *writer) {
 static uint8_t *add_cell(struct btree_writer *writer, struct tree_page *page, size_t size) {
     if (!page_has_room(page, size)) {
         ASSERT(page == &writer->page); /* the schema has one page */
-        divide(writer);
+        write_page_and_divider(writer);
     }
     return page_add(page, size);
 }
 
 static void add_row(struct btree_writer *writer, struct tree_page *leaf, uint64_t id,
                     const struct column *columns, unsigned n) {
-    bool has_id = leaf->kind == (WITH_IDS | LEAF);
+    bool has_id = leaf->kind == (PAGE_TYPE_TABLE | PAGE_LEAF_BIT);
     struct record record;
     uint8_t head[2 * VARINT_MAX];
     record_make(&record, columns, n);
     size_t head_size = put_varint(head, record.size);
     head_size += has_id ? put_varint(head + head_size, id) : 0;
     size_t local = local_size(record.size, writer->pages.page_bytes, has_id);
-    uint8_t *cell = add_cell(writer, leaf, head_size + local + (local < record.size ? POINTER : 0));
+    uint8_t *cell =
+        add_cell(writer, leaf, head_size + local + (local < record.size ? PAGE_NUMBER_SIZE : 0));
     memcpy(cell, head, head_size);
     record_take(&record, cell + head_size, local);
     if (record.size > 0) {
-        put_number(cell + head_size + local, POINTER, page_writer_next_number(&writer->pages));
+        put_number(cell + head_size + local, PAGE_NUMBER_SIZE,
+                   page_writer_next_number(&writer->pages));
         write_overflow(&writer->pages, &record);
     }
 }
@@ -205,12 +214,12 @@ static uint32_t write_level(struct btree_writer *writer, uint32_t last) {
     struct buffer dividers = writer->dividers;
     struct reader cells = reader_make(buffer_slice(&dividers));
     writer->dividers = (struct buffer){0};
-    page_begin(writer, &writer->page, writer->page.kind & ~(unsigned)LEAF);
+    page_begin(writer, &writer->page, writer->page.kind & ~(unsigned)PAGE_LEAF_BIT);
     for (struct slice cell; (cell = reader_bytes(&cells)).size > 0;) {
         memcpy(add_cell(writer, &writer->page, cell.size), cell.data, cell.size);
     }
     buffer_free(&dividers);
-    put_number(writer->page.bytes + LEAF_HEAD, POINTER, last);
+    put_number(writer->page.bytes + LEAF_HEADER_SIZE, PAGE_NUMBER_SIZE, last);
     return write_page(writer);
 }
 
@@ -218,30 +227,30 @@ static uint32_t write_level(struct btree_writer *writer, uint32_t last) {
 
 enum error_code btree_writer_begin(struct btree_writer *writer, const char *path,
                                    struct error *error) {
-    *writer = (struct btree_writer){.schema.head_at = FILE_HEAD};
+    *writer = (struct btree_writer){.schema.head_at = FILE_HEADER_SIZE};
     enum error_code code = page_writer_begin(&writer->pages, path, error);
-    page_begin(writer, &writer->schema, WITH_IDS | LEAF);
-    page_begin(writer, &writer->page, WITH_IDS | LEAF);
+    page_begin(writer, &writer->schema, PAGE_TYPE_TABLE | PAGE_LEAF_BIT);
+    page_begin(writer, &writer->page, PAGE_TYPE_TABLE | PAGE_LEAF_BIT);
     return code;
 }
 
 void btree_writer_use_small_pages(struct btree_writer *writer) {
     ASSERT(writer->page.n_cells == 0);
     page_writer_use_small_pages(&writer->pages);
-    page_begin(writer, &writer->schema, WITH_IDS | LEAF);
-    page_begin(writer, &writer->page, WITH_IDS | LEAF);
+    page_begin(writer, &writer->schema, PAGE_TYPE_TABLE | PAGE_LEAF_BIT);
+    page_begin(writer, &writer->page, PAGE_TYPE_TABLE | PAGE_LEAF_BIT);
 }
 
 size_t table_row_space(uint64_t id, const struct column *columns, unsigned n) {
-    enum { CAPACITY = PAGE_BYTES - POINTER };
+    enum { CAPACITY = PAGE_BYTES - PAGE_NUMBER_SIZE };
     struct record record;
     uint8_t varint[VARINT_MAX];
     record_make(&record, columns, n);
     size_t local = local_size(record.size, PAGE_BYTES, true);
-    size_t cell = 2 + put_varint(varint, record.size) + local + POINTER;
+    size_t cell = 2 + put_varint(varint, record.size) + local + PAGE_NUMBER_SIZE;
     cell += put_varint(varint, id);
     size_t overflow_pages = (record.size - local + CAPACITY - 1) / CAPACITY;
-    return overflow_pages * PAGE_BYTES + PAGE_BYTES / ((PAGE_BYTES - LEAF_HEAD) / cell);
+    return overflow_pages * PAGE_BYTES + PAGE_BYTES / ((PAGE_BYTES - LEAF_HEADER_SIZE) / cell);
 }
 
 void btree_writer_add(struct btree_writer *writer, uint64_t id, const struct column *columns,
@@ -252,7 +261,7 @@ void btree_writer_add(struct btree_writer *writer, uint64_t id, const struct col
 }
 
 void btree_writer_add_keyed(struct btree_writer *writer, const struct column *columns, unsigned n) {
-    writer->page.kind = KEYED | LEAF;
+    writer->page.kind = PAGE_TYPE_INDEX | PAGE_LEAF_BIT;
     add_row(writer, &writer->page, 0, columns, n);
 }
 
@@ -270,7 +279,7 @@ void btree_writer_end_table(struct btree_writer *writer, const char *name, const
                                                 {.kind = COLUMN_TEXT, .bytes = buffer_slice(&sql)}};
     add_row(writer, &writer->schema, writer->schema.n_cells + 1, columns, COLUMNS_MAX);
     buffer_free(&sql);
-    page_begin(writer, &writer->page, WITH_IDS | LEAF);
+    page_begin(writer, &writer->page, PAGE_TYPE_TABLE | PAGE_LEAF_BIT);
 }
 
 static void put_file_head(uint8_t *head, unsigned page_bytes, uint32_t n_pages) {

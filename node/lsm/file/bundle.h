@@ -40,7 +40,7 @@ void bundle_parts_free(struct bundle_parts *parts);
 char *bundle_path(const char *path, enum file_kind kind, uint64_t number);
 
 /* Appends the bundle's trailer. */
-void bundle_put_end(const struct bundle_parts *parts, struct buffer *out);
+void bundle_put_trailer(const struct bundle_parts *parts, struct buffer *out);
 
 /* Splits the bundle at `path` in place into the database and its data files, and syncs them. A
  * plain database is left unchanged. Needs extra disk space for at most one part. An error may leave

@@ -71,8 +71,8 @@ static char *immutable_uri(const char *path) {
     return (char *)uri.data;
 }
 
-enum error_code database_connect_as_it_is(struct database *database, const char *vfs,
-                                          const char *pragmas, struct error *error) {
+enum error_code database_connect_immutable(struct database *database, const char *vfs,
+                                           const char *pragmas, struct error *error) {
     const char *path = database->path;
     if (!files_exists(path, "")) {
         return error_set(error, ERROR_CORRUPT, "%s is missing; see docs/corruption.md", path);
@@ -97,14 +97,14 @@ enum error_code database_connect_as_it_is(struct database *database, const char 
     return code;
 }
 
-enum error_code database_open_as_it_is(struct database *database, const char *path, const char *vfs,
-                                       struct error *error) {
+enum error_code database_open_immutable(struct database *database, const char *path,
+                                        const char *vfs, struct error *error) {
     *database = (struct database){.path = mem_strdup(path)};
     enum error_code code =
-        database_connect_as_it_is(database, vfs,
-                                  "PRAGMA cache_size = -1024; PRAGMA mmap_size = 1099511627776;"
-                                  "PRAGMA trusted_schema = OFF; PRAGMA cell_size_check = ON",
-                                  error);
+        database_connect_immutable(database, vfs,
+                                   "PRAGMA cache_size = -1024; PRAGMA mmap_size = 1099511627776;"
+                                   "PRAGMA trusted_schema = OFF; PRAGMA cell_size_check = ON",
+                                   error);
     if (code != ERROR_NONE) {
         database_close(database);
     }

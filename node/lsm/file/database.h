@@ -16,12 +16,12 @@ struct database {
 };
 
 /* Opens an immutable file, without a WAL, a journal or locks. */
-enum error_code database_open_as_it_is(struct database *database, const char *path, const char *vfs,
-                                       struct error *error);
+enum error_code database_open_immutable(struct database *database, const char *path,
+                                        const char *vfs, struct error *error);
 /* Connects again after database_disconnect(), with the same assumption. On error the database stays
  * disconnected. */
-enum error_code database_connect_as_it_is(struct database *database, const char *vfs,
-                                          const char *pragmas, struct error *error);
+enum error_code database_connect_immutable(struct database *database, const char *vfs,
+                                           const char *pragmas, struct error *error);
 /* Like database_close(), but keeps the path. */
 void database_disconnect(struct database *database);
 /* Finalizes all statements first. Harmless on a zeroed struct. */
@@ -50,6 +50,6 @@ enum error_code database_check_pages(const struct database *database, struct err
 
 /* The bytes stay valid until the statement is stepped or reset. NULL reads as empty. */
 struct slice database_column(sqlite3_stmt *statement, int column);
-static inline uint64_t database_number(sqlite3_stmt *statement, int column) {
+static inline uint64_t database_column_u64(sqlite3_stmt *statement, int column) {
     return (uint64_t)sqlite3_column_int64(statement, column);
 }

@@ -35,7 +35,7 @@ void file_cache_set_limit(struct file_cache *cache, unsigned limit) {
 
 /* The second-chance algorithm. A file is closed under the mutex, so that its user cannot reopen or
  * free it in the meantime. */
-static void make_room(struct file_cache *cache) {
+static void evict_idle_files(struct file_cache *cache) {
     unsigned n = cache->n_open;
     for (unsigned i = 0; i < 2 * n && cache->n_open > 0 && cache->n_open >= cache->limit; i++) {
         struct cached_file *entry = LIST_ENTRY(cache->open.next, struct cached_file, link);
@@ -56,7 +56,7 @@ void cached_file_admit(struct cached_file *entry) {
     struct file_cache *cache = entry->cache;
     pthread_mutex_lock(&cache->mutex);
     ASSERT(entry->state == CACHED_FILE_CLOSED && entry->pins == 0);
-    make_room(cache);
+    evict_idle_files(cache);
     entry->state = CACHED_FILE_PINNED;
     entry->pins = 1;
     list_push(&cache->open, &entry->link);

@@ -83,7 +83,7 @@ void immutable_db_abandon(struct database *file) {
 /* The connection takes no locks. While any connection holds a lock on a file, SQLite keeps the
  * descriptors of closed connections to that file open, and the file cache could not count them. */
 enum error_code immutable_db_connect(struct database *file, struct error *error) {
-    return database_connect_as_it_is(
+    return database_connect_immutable(
         file, NULL, "PRAGMA cache_size = -256; PRAGMA mmap_size = 1099511627776", error);
 }
 
@@ -126,12 +126,12 @@ enum error_code immutable_db_next(struct database *file, sqlite3_stmt *statement
         return ERROR_NONE;
     }
     (void)sqlite3_reset(statement);
-    return rc == SQLITE_DONE ? immutable_db_damaged(file, "part", number, error)
+    return rc == SQLITE_DONE ? immutable_db_corrupt_error(file, "part", number, error)
                              : database_error(file, rc, error);
 }
 
-enum error_code immutable_db_damaged(const struct database *file, const char *what, uint64_t number,
-                                     struct error *error) {
+enum error_code immutable_db_corrupt_error(const struct database *file, const char *what,
+                                           uint64_t number, struct error *error) {
     return error_set(
         error, ERROR_CORRUPT,
         "%s is corrupt: %s %llu does not match its checksum or is missing; see docs/corruption.md",

@@ -31,5 +31,5 @@ enum error_code immutable_db_get(struct database *file, sqlite3_stmt *statement,
 /* Like immutable_db_get() for the query's next row, which is expected to be `number`. */
 enum error_code immutable_db_next(struct database *file, sqlite3_stmt *statement, uint64_t number,
                                   struct slice *bytes, struct error *error);
-enum error_code immutable_db_damaged(const struct database *file, const char *what, uint64_t number,
-                                     struct error *error);
+enum error_code immutable_db_corrupt_error(const struct database *file, const char *what,
+                                           uint64_t number, struct error *error);

@@ -11,7 +11,7 @@
 #include "os/fs.h"
 
 /* SQLite's locks are on these bytes, and it leaves their page unused. */
-enum { LOCKS_AT = 1 << 30, LOCKS_SIZE = 512 };
+enum { LOCK_BYTES_OFFSET = 1 << 30, LOCKS_SIZE = 512 };
 enum { PART_BYTES = 128 << 10 };
 
 static void release(struct page_writer *writer) {
@@ -55,15 +55,15 @@ static bool is_cached(int fd, uint64_t at) {
 /* If the old data is in the page cache, smaller writes suffice, and they stay in the CPU cache.
  * Otherwise its remaining pages are dropped, because they would prevent a huge page. */
 static void begin_piece(struct page_writer *writer) {
-    writer->most_bytes =
+    writer->max_bytes =
         is_cached(writer->fd, writer->at) ? PART_BYTES : THRESHOLD(PAGE_PIECE_BYTES);
-    if (writer->most_bytes == PAGE_PIECE_BYTES) {
+    if (writer->max_bytes == PAGE_PIECE_BYTES) {
         (void)posix_fadvise(writer->fd, (off_t)writer->at, PAGE_PIECE_BYTES, POSIX_FADV_DONTNEED);
     }
 }
 
 static uint8_t *append(struct page_writer *writer) {
-    if (writer->piece.size == writer->most_bytes) {
+    if (writer->piece.size == writer->max_bytes) {
         write_piece(writer);
         if (writer->at % THRESHOLD(PAGE_PIECE_BYTES) == 0) {
             files_write_back(writer->path, writer->is_throttled);
@@ -76,7 +76,7 @@ static uint8_t *append(struct page_writer *writer) {
 }
 
 static bool is_being_read(int fd) {
-    struct flock lock = {.l_type = F_WRLCK, .l_start = LOCKS_AT, .l_len = LOCKS_SIZE};
+    struct flock lock = {.l_type = F_WRLCK, .l_start = LOCK_BYTES_OFFSET, .l_len = LOCKS_SIZE};
     return fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
 }
 
@@ -107,12 +107,12 @@ uint32_t page_writer_count(const struct page_writer *writer) {
 
 uint32_t page_writer_next_number(const struct page_writer *writer) {
     uint32_t next = page_writer_count(writer) + 1;
-    return writer->at + writer->piece.size == LOCKS_AT ? next + 1 : next;
+    return writer->at + writer->piece.size == LOCK_BYTES_OFFSET ? next + 1 : next;
 }
 
 uint8_t *page_writer_add(struct page_writer *writer, uint32_t *number) {
     *number = page_writer_next_number(writer);
-    if (writer->at + writer->piece.size == LOCKS_AT) {
+    if (writer->at + writer->piece.size == LOCK_BYTES_OFFSET) {
         memset(append(writer), 0, writer->page_bytes);
     }
     return append(writer);
@@ -125,7 +125,7 @@ enum error_code page_writer_check(const struct page_writer *writer, struct error
 }
 
 /* Truncates in steps (see FS_TRUNCATE_STEP_BYTES). Returns 0 or an errno value. */
-static int cut_and_sync(const struct page_writer *writer) {
+static int truncate_and_sync(const struct page_writer *writer) {
     const off_t wanted = (off_t)writer->at;
     struct stat info;
     if (fstat(writer->fd, &info) != 0) {
@@ -147,7 +147,7 @@ enum error_code page_writer_end(struct page_writer *writer, const uint8_t first[
                                 struct error *error) {
     write_piece(writer);
     write_at(writer, 0, slice_make(first, writer->page_bytes));
-    writer->failure = writer->failure == 0 ? cut_and_sync(writer) : writer->failure;
+    writer->failure = writer->failure == 0 ? truncate_and_sync(writer) : writer->failure;
     enum error_code code = page_writer_check(writer, error);
     if (code != ERROR_NONE) {
         page_writer_abandon(writer);

@@ -16,7 +16,7 @@ struct page_writer {
     unsigned page_bytes;
     struct buffer piece; /* pages that are not written yet */
     uint64_t at;         /* the file offset of `piece` */
-    size_t most_bytes;   /* size limit of one write */
+    size_t max_bytes;    /* size limit of one write */
     int failure;         /* errno of a failed write, which left a hole in the file */
     bool is_throttled;   /* pauses for as long as each write-back took */
 };

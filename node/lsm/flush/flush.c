@@ -10,7 +10,7 @@
 
 void lsm_flush_begin(struct lsm *lsm) {
     ASSERT(!lsm->is_flushing && lsm->next == NULL);
-    while (lsm_settle(lsm)) {
+    while (lsm_mark_flushed_clean(lsm)) {
     }
     memtable_freeze(&lsm->memtable);
     lsm->is_sorting = false;
@@ -30,7 +30,7 @@ void lsm_flush_begin(struct lsm *lsm) {
 static const struct row_order *sort_frozen(struct lsm *lsm, const struct throttle *throttle) {
     lsm->is_sorting = true;
     pthread_mutex_lock(&lsm->sorting);
-    row_order_tidy(&lsm->memtable.frozen, throttle);
+    row_order_sort(&lsm->memtable.frozen, throttle);
     lsm->is_sorted = true;
     pthread_mutex_unlock(&lsm->sorting);
     return &lsm->memtable.frozen;
@@ -47,12 +47,12 @@ struct flush_writer {
 /* A cached row must learn the number of its value, or a change of its expiry would write the value
  * again. Only the owner may change the row, and only after the flush has succeeded. */
 struct flushed_value {
-    struct kept_row *kept;
+    struct memtable_row *kept;
     uint64_t number;
 };
 
-static enum error_code put_blob(struct flush_writer *writer, struct kept_row *kept,
-                                struct packed_row *row, struct error *error) {
+static enum error_code put_blob(struct flush_writer *writer, struct memtable_row *kept,
+                                struct sstable_row *row, struct error *error) {
     struct lsm *lsm = writer->lsm;
     pthread_mutex_lock(&lsm->lock);
     row->row.large = ++lsm->last_value;
@@ -65,7 +65,7 @@ static enum error_code put_blob(struct flush_writer *writer, struct kept_row *ke
     return code;
 }
 
-static enum error_code write_row(struct flush_writer *writer, struct kept_row *kept,
+static enum error_code write_row(struct flush_writer *writer, struct memtable_row *kept,
                                  struct buffer *key, struct error *error) {
     struct lsm *lsm = writer->lsm;
     enum error_code code = ERROR_NONE;
@@ -74,9 +74,9 @@ static enum error_code write_row(struct flush_writer *writer, struct kept_row *k
         (!kept->row.exists && !writer->keeps_tombstones)) {
         return code;
     }
-    place_encode(key, kept_row_place(kept));
-    struct packed_row row = {
-        .key = buffer_slice(key), .row = kept->row, .value = kept_row_value(kept)};
+    internal_key_encode(key, memtable_row_internal_key(kept));
+    struct sstable_row row = {
+        .key = buffer_slice(key), .row = kept->row, .value = memtable_row_value(kept)};
     if (row.row.large != 0) {
         row.value = (struct slice){0};
     } else if (row.value.size > THRESHOLD(ROW_PACKED_MAX)) {
@@ -88,11 +88,11 @@ static enum error_code write_row(struct flush_writer *writer, struct kept_row *k
 static enum error_code write_rows(struct flush_writer *writer, struct error *error) {
     const struct throttle *throttle = writer->lsm->options.throttle;
     struct row_cursor at =
-        row_order_from(sort_frozen(writer->lsm, throttle), (struct row_place){0});
+        row_order_seek(sort_frozen(writer->lsm, throttle), (struct internal_key){0});
     struct buffer key = {0};
     enum error_code code = ERROR_NONE;
     while (at.row != NULL && code == ERROR_NONE) {
-        struct kept_row *next[MEMTABLE_PREFETCH_MAX];
+        struct memtable_row *next[MEMTABLE_PREFETCH_MAX];
         unsigned n = 0;
         for (; at.row != NULL && n < MEMTABLE_PREFETCH_MAX; row_cursor_next(&at)) {
             next[n++] = at.row;
@@ -100,7 +100,7 @@ static enum error_code write_rows(struct flush_writer *writer, struct error *err
         if (at.row != NULL) {
             throttle_yield(throttle);
         }
-        kept_rows_fetch(next, n, ROW_WHOLE);
+        memtable_rows_warm_data(next, n, WARM_KEY_VALUE_BYTES);
         for (unsigned i = 0; i < n && code == ERROR_NONE; i++) {
             code = write_row(writer, next[i], &key, error);
         }
@@ -127,10 +127,10 @@ enum error_code lsm_flush_write(struct lsm *lsm, struct error *error) {
     writer.run.file_bytes = run_file_bytes(lsm);
     writer.values.file_bytes = blob_file_bytes(lsm);
     unsigned n_runs = lsm->current->n_runs;
-    bool has_doubt = lsm->has_doubt;
+    bool has_in_doubt_edit = lsm->has_in_doubt_edit;
     writer.edit.run = ++lsm->last_run;
     pthread_mutex_unlock(&lsm->lock);
-    if (has_doubt) {
+    if (has_in_doubt_edit) {
         return error_set(error, ERROR_BUSY,
                          "%s: cannot flush until the previous manifest update is synced to disk",
                          lsm->path);
@@ -161,8 +161,8 @@ enum error_code lsm_manifest_write(struct lsm *lsm, struct error *error) {
     ASSERT(lsm->next == NULL && (!lsm->is_flushing || lsm->has_written));
     pthread_mutex_lock(&lsm->lock);
     struct lsm_version *next = version_apply(lsm->current, &lsm->written);
-    lsm->takes_compacted = lsm->has_compacted;
-    if (lsm->takes_compacted) {
+    lsm->is_saving_compacted = lsm->has_compacted;
+    if (lsm->is_saving_compacted) {
         struct lsm_version *before = next;
         next = version_apply(before, &lsm->compacted);
         version_unref(before, &gone);
@@ -170,11 +170,11 @@ enum error_code lsm_manifest_write(struct lsm *lsm, struct error *error) {
     }
     pthread_mutex_unlock(&lsm->lock);
     lsm->next = next;
-    return manifest_save(lsm, next, lsm->takes_compacted ? &lsm->compacted : NULL, error);
+    return manifest_save(lsm, next, lsm->is_saving_compacted ? &lsm->compacted : NULL, error);
 }
 
 /* Counts the values that a compaction found dead as garbage in their blob files. */
-static void note_dead(const struct lsm_version *version, const struct version_edit *edit) {
+static void count_blob_garbage(const struct lsm_version *version, const struct version_edit *edit) {
     for (size_t i = 0; i < dead_count(&edit->dead); i++) {
         version_add_dead(version, dead_values(&edit->dead)[i]);
     }
@@ -182,7 +182,7 @@ static void note_dead(const struct lsm_version *version, const struct version_ed
 
 /* Drops the range tombstones that no longer cover any row on disk or in memory. */
 static void forget_clears(struct lsm *lsm) {
-    lsm->clears_changed = clears_forget(&lsm->clears, lsm_clears_done(lsm->current));
+    lsm->clears_changed = clears_forget(&lsm->clears, lsm_last_compacted_clear(lsm->current));
 }
 
 static void drop_files(const struct lsm_version *old, const struct lsm_version *next) {
@@ -200,19 +200,19 @@ static void drop_files(const struct lsm_version *old, const struct lsm_version *
     }
 }
 
-static void keep_doubtful(struct lsm *lsm, bool was_listed) {
+static void keep_in_doubt_edit(struct lsm *lsm, bool was_listed) {
     if (was_listed && lsm->has_written) {
-        ASSERT(!lsm->has_doubt);
+        ASSERT(!lsm->has_in_doubt_edit);
         pthread_mutex_lock(&lsm->lock);
-        lsm->doubtful = lsm->written;
-        lsm->has_doubt = true;
+        lsm->in_doubt_edit = lsm->written;
+        lsm->has_in_doubt_edit = true;
         lsm->written = (struct version_edit){0};
         pthread_mutex_unlock(&lsm->lock);
     }
 }
 
-static void drop_doubtful(struct lsm *lsm) {
-    struct version_edit *edit = &lsm->doubtful;
+static void drop_in_doubt_edit(struct lsm *lsm) {
+    struct version_edit *edit = &lsm->in_doubt_edit;
     for (unsigned i = 0; i < edit->n_files; i++) {
         edit->files[i]->is_dropped = true;
     }
@@ -220,11 +220,11 @@ static void drop_doubtful(struct lsm *lsm) {
         edit->values[i]->is_dropped = true;
     }
     version_edit_free(edit, &lsm->gone);
-    lsm->has_doubt = false;
+    lsm->has_in_doubt_edit = false;
 }
 
 /* Makes lsm->next the current version. */
-static void settle(struct lsm *lsm) {
+static void install_next_version(struct lsm *lsm) {
     pthread_mutex_lock(&lsm->lock);
     struct lsm_version *old = lsm->current;
     lsm->current = lsm->next;
@@ -234,23 +234,23 @@ static void settle(struct lsm *lsm) {
         gaps_clear(&lsm->gaps); /* Every write would still have to search them. */
     }
     version_unref(old, &lsm->gone);
-    if (lsm->takes_compacted) {
-        note_dead(lsm->current, &lsm->compacted);
+    if (lsm->is_saving_compacted) {
+        count_blob_garbage(lsm->current, &lsm->compacted);
         version_edit_free(&lsm->compacted, &lsm->gone);
         lsm->has_compacted = false;
     }
     blob_compaction_note_manifest(lsm, old_blob_bytes);
     version_edit_free(&lsm->written, &lsm->gone);
-    drop_doubtful(lsm);
+    drop_in_doubt_edit(lsm);
     lsm->has_written = false;
     if (lsm->is_flushing) {
         clears_take(&lsm->clears, &lsm->frozen_clears);
         lsm->shrunk_bytes += lsm->memtable.frozen_shrunk_bytes;
         lsm->is_flushing = false;
-        lsm->is_settling = true;
-        lsm->settled_for = lsm->memtable.n_changed;
+        lsm->is_unfreezing = true;
+        lsm->n_changed_at_unfreeze = lsm->memtable.n_changed;
     }
-    if (!lsm->is_settling) {
+    if (!lsm->is_unfreezing) {
         forget_clears(lsm);
     }
     lsm->due.stored_ms = 0;
@@ -261,9 +261,9 @@ static void settle(struct lsm *lsm) {
 }
 
 /* After a failed flush, marks the frozen rows as changed again, unless they were overwritten. */
-static void take_back(struct lsm *lsm) {
+static void restore_unflushed_rows(struct lsm *lsm) {
     buffer_free(&lsm->flushed_values);
-    while (memtable_settle(&lsm->memtable, false)) {
+    while (memtable_unfreeze_some(&lsm->memtable, false)) {
     }
     lsm->is_flushing = false;
     pthread_mutex_lock(&lsm->lock);
@@ -284,35 +284,35 @@ static bool number_flushed_rows(struct lsm *lsm) {
 }
 
 /* Returns whether rows remain. */
-static bool settle_batch(struct lsm *lsm) {
-    return !number_flushed_rows(lsm) || memtable_settle(&lsm->memtable, true);
+static bool unfreeze_batch(struct lsm *lsm) {
+    return !number_flushed_rows(lsm) || memtable_unfreeze_some(&lsm->memtable, true);
 }
 
 /* Settling outpaces new changes, so that the next flush does not find a backlog when it begins. */
-static bool settle_some(struct lsm *lsm) {
-    bool has_more = settle_batch(lsm);
-    for (; has_more && lsm->settled_for + ROW_RUN_MAX < lsm->memtable.n_changed;
-         lsm->settled_for += ROW_RUN_MAX / 2) {
-        has_more = settle_batch(lsm);
+static bool unfreeze_some(struct lsm *lsm) {
+    bool has_more = unfreeze_batch(lsm);
+    for (; has_more && lsm->n_changed_at_unfreeze + ROW_RUN_MAX < lsm->memtable.n_changed;
+         lsm->n_changed_at_unfreeze += ROW_RUN_MAX / 2) {
+        has_more = unfreeze_batch(lsm);
     }
     return has_more;
 }
 
-bool lsm_settle(struct lsm *lsm) {
-    if (lsm->is_settling && !settle_some(lsm)) {
-        lsm->is_settling = false;
+bool lsm_mark_flushed_clean(struct lsm *lsm) {
+    if (lsm->is_unfreezing && !unfreeze_some(lsm)) {
+        lsm->is_unfreezing = false;
         pthread_mutex_lock(&lsm->lock);
         forget_clears(lsm);
         pthread_mutex_unlock(&lsm->lock);
     }
-    return lsm->is_settling;
+    return lsm->is_unfreezing;
 }
 
 void lsm_manifest_end(struct lsm *lsm, bool is_durable) {
     struct lsm_file *gone = NULL;
     if (is_durable) {
         ASSERT(lsm->next != NULL);
-        settle(lsm);
+        install_next_version(lsm);
         lsm->next = NULL;
         return;
     }
@@ -323,18 +323,18 @@ void lsm_manifest_end(struct lsm *lsm, bool is_durable) {
         lsm->next = NULL;
     }
     pthread_mutex_unlock(&lsm->lock);
-    keep_doubtful(lsm, was_listed);
+    keep_in_doubt_edit(lsm, was_listed);
     /* The flush's output is discarded. A compaction's output waits for the next manifest update. */
     lsm_discard_edit(lsm, &lsm->written);
     lsm->has_written = false;
     if (lsm->is_flushing) {
-        take_back(lsm);
+        restore_unflushed_rows(lsm);
     }
 }
 
 bool lsm_manifest_is_stale(struct lsm *lsm) {
     pthread_mutex_lock(&lsm->lock);
-    bool wants = lsm->has_compacted || lsm->has_doubt;
+    bool wants = lsm->has_compacted || lsm->has_in_doubt_edit;
     pthread_mutex_unlock(&lsm->lock);
     return wants;
 }

@@ -10,7 +10,7 @@
 #define KEY_BYTES_MAX (320 * KIB)
 
 /* Returns the index of the first gap that ends after the key. */
-static unsigned search(const struct gaps *gaps, struct slice key) {
+static unsigned first_ending_after(const struct gaps *gaps, struct slice key) {
     unsigned low = 0;
     LOWER_BOUND(low, gaps->n, i, key_compare(buffer_slice(&gaps->items[i].high), key) <= 0);
     return low;
@@ -30,7 +30,7 @@ static void gap_free(struct gap *gap) {
     buffer_free(&gap->high);
 }
 
-static struct gap take(struct gaps *gaps, unsigned at) {
+static struct gap remove_gap_at(struct gaps *gaps, unsigned at) {
     struct gap gap = gaps->items[at];
     gaps->n--;
     gaps->key_bytes -= gap.low.size + gap.high.size;
@@ -69,7 +69,7 @@ static uint64_t enforce_limits(struct gaps *gaps) {
         for (unsigned i = 1; i < gaps->n; i++) {
             victim = is_less_useful(gaps, &gaps->items[i], &gaps->items[victim]) ? i : victim;
         }
-        struct gap gap = take(gaps, victim);
+        struct gap gap = remove_gap_at(gaps, victim);
         lost += is_recent(gaps, &gap) ? gap.tombstones : 0;
         gap_free(&gap);
     }
@@ -77,7 +77,7 @@ static uint64_t enforce_limits(struct gaps *gaps) {
 }
 
 const struct gap *gaps_find(struct gaps *gaps, struct slice key) {
-    unsigned at = search(gaps, key);
+    unsigned at = first_ending_after(gaps, key);
     if (!begins_by(gaps, at, key)) {
         return NULL;
     }
@@ -87,11 +87,11 @@ const struct gap *gaps_find(struct gaps *gaps, struct slice key) {
 
 uint64_t gaps_add(struct gaps *gaps, struct slice low, struct slice high, uint64_t tombstones) {
     struct gap gap = {.tombstones = tombstones, .used_step = gaps->step};
-    unsigned at = search(gaps, low);
+    unsigned at = first_ending_after(gaps, low);
     assign(&gap.low, low);
     assign(&gap.high, high);
     while (begins_by(gaps, at, high)) {
-        struct gap old = take(gaps, at);
+        struct gap old = remove_gap_at(gaps, at);
         if (key_compare(buffer_slice(&old.low), low) < 0) {
             assign(&gap.low, buffer_slice(&old.low));
         }
@@ -110,19 +110,19 @@ uint64_t gaps_add(struct gaps *gaps, struct slice low, struct slice high, uint64
  * key is nearer to it, so sequential writes shorten a gap instead of fragmenting it. */
 static uint64_t estimate_before(const struct gap *gap, struct slice key) {
     enum { BITS_PER_BYTE = 4, BYTES_MAX = 15 }; /* Keys mostly count in decimal or hexadecimal. */
-    size_t with_low = key_common(buffer_slice(&gap->low), key);
-    size_t with_high = key_common(buffer_slice(&gap->high), key);
+    size_t with_low = key_common_prefix_size(buffer_slice(&gap->low), key);
+    size_t with_high = key_common_prefix_size(buffer_slice(&gap->high), key);
     size_t bytes = with_low > with_high ? with_low - with_high : with_high - with_low;
     uint64_t smaller = bytes <= BYTES_MAX ? gap->tombstones >> (1 + BITS_PER_BYTE * bytes) : 0;
     return with_low > with_high ? smaller : gap->tombstones - smaller;
 }
 
 void gaps_split(struct gaps *gaps, struct slice key) {
-    unsigned at = search(gaps, key);
+    unsigned at = first_ending_after(gaps, key);
     if (!begins_by(gaps, at, key)) {
         return;
     }
-    struct gap old = take(gaps, at);
+    struct gap old = remove_gap_at(gaps, at);
     struct gap before = {
         .low = old.low, .tombstones = estimate_before(&old, key), .used_step = old.used_step};
     struct gap after = {.high = old.high,

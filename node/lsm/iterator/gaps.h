@@ -5,7 +5,7 @@
  * A gap is a fact about the keys, not about the files. It stays true across flushes and
  * compactions, until a key is written into it. Losing a gap costs time but never changes a result.
  *
- * Keys are encoded with place_encode(). This module does no I/O. */
+ * Keys are encoded with internal_key_encode(). This module does no I/O. */
 #pragma once
 
 #include "base/bytes.h"

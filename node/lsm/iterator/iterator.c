@@ -62,7 +62,7 @@ static void grant_budget(struct lsm *lsm) {
     walks->has_budget = true;
 }
 
-static void spend(struct lsm *lsm, uint64_t work) {
+static void spend_budget(struct lsm *lsm, uint64_t work) {
     lsm->walks.left -= work < lsm->walks.left ? work : lsm->walks.left;
 }
 
@@ -81,13 +81,13 @@ static enum error_code pause_walk(struct lsm *lsm, struct error *error) {
 
 /* Returns false if unsorted rows remain. */
 static bool sort_within_budget(struct lsm *lsm, struct row_order *order) {
-    size_t before = order->loose.count;
+    size_t before = order->unsorted.count;
     size_t unpaused = lsm->meter != NULL ? THRESHOLD(SORT_SLICE_ROWS) : SIZE_MAX;
-    row_order_tidy_some(
+    row_order_sort_some(
         order, lsm->walks.may_pause ? (lsm->walks.left + slice_work()) / SORT_WORK + 1 : unpaused);
-    lsm->walks.visited += before - order->loose.count;
-    spend(lsm, (before - order->loose.count) * SORT_WORK);
-    return order->loose.count == 0;
+    lsm->walks.visited += before - order->unsorted.count;
+    spend_budget(lsm, (before - order->unsorted.count) * SORT_WORK);
+    return order->unsorted.count == 0;
 }
 
 /* The same for the rows that are being flushed, which the flush may be sorting right now. */
@@ -106,12 +106,14 @@ static bool sort_flushing(struct lsm *lsm) {
     return lsm->is_sorted;
 }
 
-static enum error_code start(struct lsm_iterator *iterator, bool goes_back, struct error *error) {
+static enum error_code start(struct lsm_iterator *iterator, bool is_descending,
+                             struct error *error) {
     struct lsm *lsm = iterator->merger.lsm;
     struct slice from = buffer_slice(&iterator->from);
-    uint64_t projects =
-        iterator->limit.size > 0 ? row_order_bit(place_decode(from).project) : UINT64_MAX;
-    bool needs_sort = (lsm->memtable.changed.loose_projects & projects) != 0;
+    uint64_t projects = iterator->limit.size > 0
+                            ? row_order_project_bit(internal_key_decode(from).project)
+                            : UINT64_MAX;
+    bool needs_sort = (lsm->memtable.changed.unsorted_projects & projects) != 0;
     bool needs_flushing = lsm->is_flushing && (lsm->memtable.frozen.projects & projects) != 0;
     grant_budget(lsm);
     work_meter_add(lsm->meter, SEEK_US);
@@ -130,7 +132,7 @@ static enum error_code start(struct lsm_iterator *iterator, bool goes_back, stru
         merging_iterator_add_run(&iterator->merger, lsm->current, run);
     }
     iterator->has_begun = true;
-    return merging_iterator_seek(&iterator->merger, from, goes_back, error);
+    return merging_iterator_seek(&iterator->merger, from, is_descending, error);
 }
 
 /* ---- tombstones ---- */
@@ -138,10 +140,10 @@ static enum error_code start(struct lsm_iterator *iterator, bool goes_back, stru
 static void widen_gap(struct lsm_iterator *iterator, struct slice key) {
     struct gap *gap = &iterator->gap;
     bool is_first = gap->low.size == 0;
-    if (is_first || iterator->merger.goes_back) {
+    if (is_first || iterator->merger.is_descending) {
         buffer_assign(&gap->low, key);
     }
-    if (is_first || !iterator->merger.goes_back) {
+    if (is_first || !iterator->merger.is_descending) {
         buffer_assign(&gap->high, key);
         buffer_put_u8(&gap->high, 0);
     }
@@ -162,7 +164,7 @@ static enum error_code record_gap(struct lsm_iterator *iterator, struct error *e
     }
     gap->tombstones = 0;
     iterator->extends_gap = true;
-    spend(lsm, progress);
+    spend_budget(lsm, progress);
     return is_long && lsm->walks.may_pause && lsm->walks.left == 0 ? pause_walk(lsm, error)
                                                                    : ERROR_NONE;
 }
@@ -174,9 +176,9 @@ static enum error_code skip_tombstone(struct lsm_iterator *iterator, struct erro
     work_meter_add(merger->lsm->meter, 1);
     if (known != NULL) {
         iterator->extends_gap = true;
-        return merging_iterator_seek(merger,
-                                     buffer_slice(merger->goes_back ? &known->low : &known->high),
-                                     merger->goes_back, error);
+        return merging_iterator_seek(
+            merger, buffer_slice(merger->is_descending ? &known->low : &known->high),
+            merger->is_descending, error);
     }
     merger->lsm->walks.skipped++;
     enum error_code code =
@@ -186,18 +188,18 @@ static enum error_code skip_tombstone(struct lsm_iterator *iterator, struct erro
 
 /* ---- walking ---- */
 
-struct lsm_iterator *lsm_iterator_begin(struct lsm *lsm, struct row_place from) {
+struct lsm_iterator *lsm_iterator_begin(struct lsm *lsm, struct internal_key from) {
     struct lsm_iterator *iterator = mem_zalloc(1, sizeof *iterator);
     iterator->merger = (struct merging_iterator){.lsm = lsm, .is_owner = true};
-    place_encode(&iterator->from, from);
+    internal_key_encode(&iterator->from, from);
     return iterator;
 }
 
-struct lsm_iterator *lsm_iterator_range(struct lsm *lsm, struct row_place from,
-                                        struct row_place limit) {
+struct lsm_iterator *lsm_iterator_range(struct lsm *lsm, struct internal_key from,
+                                        struct internal_key limit) {
     ASSERT(from.project == limit.project);
     struct lsm_iterator *iterator = lsm_iterator_begin(lsm, from);
-    place_encode(&iterator->limit, limit);
+    internal_key_encode(&iterator->limit, limit);
     return iterator;
 }
 
@@ -205,20 +207,20 @@ static bool is_in_range(const struct lsm_iterator *iterator) {
     const struct merging_iterator *merger = &iterator->merger;
     return merger->row != NULL && (iterator->limit.size == 0 ||
                                    (key_compare(merger->row->key, buffer_slice(&iterator->limit)) <
-                                    0) != merger->goes_back);
+                                    0) != merger->is_descending);
 }
 
-static enum error_code step(struct lsm_iterator *iterator, bool goes_back, bool *found,
-                            struct row_place *place, struct row *row, struct error *error) {
+static enum error_code step(struct lsm_iterator *iterator, bool is_descending, bool *found,
+                            struct internal_key *place, struct row *row, struct error *error) {
     struct merging_iterator *merger = &iterator->merger;
-    ASSERT(!iterator->has_begun || merger->goes_back == goes_back);
+    ASSERT(!iterator->has_begun || merger->is_descending == is_descending);
     enum error_code code = iterator->has_begun ? merging_iterator_next(merger, error)
-                                               : start(iterator, goes_back, error);
+                                               : start(iterator, is_descending, error);
     iterator->gap.low.size = 0;
     iterator->gap.tombstones = 0;
     iterator->extends_gap = false;
     while (code == ERROR_NONE && is_in_range(iterator)) {
-        *place = place_decode(merger->row->key);
+        *place = internal_key_decode(merger->row->key);
         *row = merger->row->row;
         merger->lsm->walks.visited++;
         if (row->exists && !lsm_is_cleared(merger->lsm, place->project, place->epoch)) {
@@ -235,19 +237,20 @@ static enum error_code step(struct lsm_iterator *iterator, bool goes_back, bool 
 }
 
 enum error_code lsm_iterator_next(struct lsm_iterator *iterator, bool *found,
-                                  struct row_place *place, struct row *row, struct error *error) {
+                                  struct internal_key *place, struct row *row,
+                                  struct error *error) {
     return step(iterator, false, found, place, row, error);
 }
 
 enum error_code lsm_iterator_previous(struct lsm_iterator *iterator, bool *found,
-                                      struct row_place *place, struct row *row,
+                                      struct internal_key *place, struct row *row,
                                       struct error *error) {
     return step(iterator, true, found, place, row, error);
 }
 
 enum error_code lsm_iterator_value(struct lsm_iterator *iterator, struct buffer *value,
                                    struct error *error) {
-    const struct packed_row *row = iterator->merger.row;
+    const struct sstable_row *row = iterator->merger.row;
     ASSERT(row->row.exists);
     if (row->row.large == 0) {
         buffer_append_slice(value, row->value);

@@ -20,7 +20,7 @@ struct merging_source {
     bool is_hidden; /* the previous source in the queue has the same key */
 };
 
-void dead_add(struct buffer *dead, const struct row *row) {
+void dead_values_add(struct buffer *dead, const struct row *row) {
     struct dead_value value = {.number = row->large, .bytes = row->size};
     if (dead != NULL && row->large != 0) {
         buffer_append(dead, &value, sizeof value);
@@ -50,27 +50,27 @@ void merging_iterator_add_run(struct merging_iterator *merger, const struct lsm_
 
 /* ---- rows in memory ---- */
 
-static void take_kept(struct merging_source *source) {
-    const struct kept_row *kept = source->kept.row;
+static void load_memtable_row(struct merging_source *source) {
+    const struct memtable_row *kept = source->kept.row;
     struct sstable_cursor *cursor = &source->cursor;
     source->has_row = kept != NULL;
     if (kept == NULL) {
         return;
     }
-    place_encode(&cursor->key, kept_row_place(kept));
-    cursor->row = (struct packed_row){
-        .key = buffer_slice(&cursor->key), .row = kept->row, .value = kept_row_value(kept)};
+    internal_key_encode(&cursor->key, memtable_row_internal_key(kept));
+    cursor->row = (struct sstable_row){
+        .key = buffer_slice(&cursor->key), .row = kept->row, .value = memtable_row_value(kept)};
     cursor->row.row.large = kept->has_value ? 0 : kept->row.large;
 }
 
 static void seek_order(const struct merging_iterator *merger, struct merging_source *source,
                        struct slice key) {
-    static const struct row_place end = {.project = UINT64_MAX, .epoch = UINT64_MAX};
+    static const struct internal_key end = {.project = UINT64_MAX, .epoch = UINT64_MAX};
     const struct row_order *order = source->order;
-    struct row_place place = key.size > 0 ? place_decode(key) : (struct row_place){0};
-    source->kept = merger->goes_back ? row_order_before(order, key.size > 0 ? place : end)
-                                     : row_order_from(order, place);
-    take_kept(source);
+    struct internal_key place = key.size > 0 ? internal_key_decode(key) : (struct internal_key){0};
+    source->kept = merger->is_descending ? row_order_before(order, key.size > 0 ? place : end)
+                                         : row_order_seek(order, place);
+    load_memtable_row(source);
 }
 
 /* ---- runs ---- */
@@ -102,15 +102,16 @@ static enum error_code open_part(const struct merging_iterator *merger,
     return code;
 }
 
-static void take_cursor(struct merging_source *source) {
+static void load_sstable_row(struct merging_source *source) {
     const struct run_part *part = &source->version->parts[source->part];
     source->has_row = source->cursor.has_row &&
                       slice_compare(source->cursor.row.key, buffer_slice(&part->from)) >= 0;
 }
 
 /* Finds the first row at or after the key, starting with `part`. */
-static enum error_code go_on(const struct merging_iterator *merger, struct merging_source *source,
-                             unsigned part, struct slice key, struct error *error) {
+static enum error_code seek_parts_forward(const struct merging_iterator *merger,
+                                          struct merging_source *source, unsigned part,
+                                          struct slice key, struct error *error) {
     enum error_code code = ERROR_NONE;
     source->has_row = false;
     for (; part < source->version->runs[source->run + 1] && !source->has_row && code == ERROR_NONE;
@@ -122,7 +123,7 @@ static enum error_code go_on(const struct merging_iterator *merger, struct mergi
             code = sstable_seek(&source->cursor, slice_compare(key, from) > 0 ? key : from, error);
         }
         if (code == ERROR_NONE) {
-            take_cursor(source);
+            load_sstable_row(source);
             source->begins_part = slice_compare(key, from) <= 0;
         }
     }
@@ -130,8 +131,9 @@ static enum error_code go_on(const struct merging_iterator *merger, struct mergi
 }
 
 /* Finds the last row before the key in the parts before `part`. An empty key means no limit. */
-static enum error_code go_back(const struct merging_iterator *merger, struct merging_source *source,
-                               unsigned part, struct slice key, struct error *error) {
+static enum error_code seek_parts_backward(const struct merging_iterator *merger,
+                                           struct merging_source *source, unsigned part,
+                                           struct slice key, struct error *error) {
     enum error_code code = ERROR_NONE;
     source->has_row = false;
     while (part > source->version->runs[source->run] && !source->has_row && code == ERROR_NONE) {
@@ -147,7 +149,7 @@ static enum error_code go_back(const struct merging_iterator *merger, struct mer
             code = sstable_previous(&source->cursor, error);
         }
         if (code == ERROR_NONE) {
-            take_cursor(source);
+            load_sstable_row(source);
         }
     }
     return code;
@@ -157,15 +159,16 @@ static enum error_code seek_run(const struct merging_iterator *merger,
                                 struct merging_source *source, struct slice key,
                                 struct error *error) {
     const struct lsm_version *version = source->version;
-    if (!merger->goes_back) {
-        return go_on(merger, source, version_seek(version, source->run, key), key, error);
+    if (!merger->is_descending) {
+        return seek_parts_forward(merger, source, version_seek(version, source->run, key), key,
+                                  error);
     }
     unsigned end = version->runs[source->run + 1];
     unsigned at = key.size > 0 ? version_seek(version, source->run, key) : end;
     if (at < end) {
         end = slice_compare(buffer_slice(&version->parts[at].from), key) < 0 ? at + 1 : at;
     }
-    return go_back(merger, source, end, key, error);
+    return seek_parts_backward(merger, source, end, key, error);
 }
 
 /* ---- merging ---- */
@@ -173,40 +176,41 @@ static enum error_code seek_run(const struct merging_iterator *merger,
 static enum error_code advance(const struct merging_iterator *merger, struct merging_source *source,
                                struct error *error) {
     if (source->order != NULL) {
-        (merger->goes_back ? row_cursor_previous : row_cursor_next)(&source->kept);
-        take_kept(source);
+        (merger->is_descending ? row_cursor_previous : row_cursor_next)(&source->kept);
+        load_memtable_row(source);
         return ERROR_NONE;
     }
-    enum error_code code = merger->goes_back ? sstable_previous(&source->cursor, error)
-                                             : sstable_next(&source->cursor, error);
+    enum error_code code = merger->is_descending ? sstable_previous(&source->cursor, error)
+                                                 : sstable_next(&source->cursor, error);
     if (code != ERROR_NONE) {
         return code;
     }
     source->has_row = source->cursor.has_row;
-    if (merger->goes_back) {
-        take_cursor(source);
+    if (merger->is_descending) {
+        load_sstable_row(source);
     }
     source->begins_part = false;
     if (source->has_row) {
         return ERROR_NONE;
     }
-    return merger->goes_back ? go_back(merger, source, source->part, (struct slice){0}, error)
-                             : go_on(merger, source, source->part + 1, (struct slice){0}, error);
+    return merger->is_descending
+               ? seek_parts_backward(merger, source, source->part, (struct slice){0}, error)
+               : seek_parts_forward(merger, source, source->part + 1, (struct slice){0}, error);
 }
 
 static int compare(const struct merging_iterator *merger, const struct merging_source *a,
                    const struct merging_source *b) {
     int order = a->head != b->head ? (a->head > b->head) - (a->head < b->head)
                                    : key_compare(a->cursor.row.key, b->cursor.row.key);
-    return merger->goes_back ? -order : order;
+    return merger->is_descending ? -order : order;
 }
 
 /* Updates the head of the source at `at`, and of all later sources if the common prefix shrinks.
  * Earlier sources are about to advance, so they are skipped. */
-static void take_head(struct merging_iterator *merger, unsigned at) {
+static void update_key_head(struct merging_iterator *merger, unsigned at) {
     struct merging_source **queue = merger->queue;
-    size_t common =
-        key_common(queue[at]->cursor.row.key, queue[merger->n_queued - 1]->cursor.row.key);
+    size_t common = key_common_prefix_size(queue[at]->cursor.row.key,
+                                           queue[merger->n_queued - 1]->cursor.row.key);
     unsigned end = common < merger->common ? merger->n_queued : at + 1;
     merger->common = common < merger->common ? common : merger->common;
     for (; at < end; at++) {
@@ -216,12 +220,12 @@ static void take_head(struct merging_iterator *merger, unsigned at) {
 
 /* Moves the source at `at`, which has advanced, to its new position in the queue, or removes it.
  * One run usually has most rows, and stays in front at the cost of one comparison. */
-static void fall_back(struct merging_iterator *merger, unsigned at) {
+static void requeue_source(struct merging_iterator *merger, unsigned at) {
     struct merging_source **queue = merger->queue;
     struct merging_source *source = queue[at];
     source->is_hidden = false;
     if (source->has_row) {
-        take_head(merger, at);
+        update_key_head(merger, at);
     }
     for (; at + 1 < merger->n_queued; at++) {
         struct merging_source *next = queue[at + 1];
@@ -238,7 +242,7 @@ static void fall_back(struct merging_iterator *merger, unsigned at) {
 }
 
 /* How many sources have the first key. */
-static unsigned count_first(const struct merging_iterator *merger) {
+static unsigned count_at_first_key(const struct merging_iterator *merger) {
     unsigned n = merger->n_queued > 0 ? 1 : 0;
     while (n < merger->n_queued && merger->queue[n]->is_hidden) {
         n++;
@@ -247,25 +251,25 @@ static unsigned count_first(const struct merging_iterator *merger) {
 }
 
 /* Selects the newest row of the first key, and reports the blob values that it shadows as dead. */
-static void choose(struct merging_iterator *merger) {
+static void select_newest_row(struct merging_iterator *merger) {
     merger->row = merger->n_queued > 0 ? &merger->queue[0]->cursor.row : NULL;
-    for (unsigned i = count_first(merger); i > 1; i--) {
+    for (unsigned i = count_at_first_key(merger); i > 1; i--) {
         const struct row *hidden = &merger->queue[i - 1]->cursor.row.row;
         if (hidden->large != merger->queue[0]->cursor.row.row.large) {
-            dead_add(merger->dead, hidden);
+            dead_values_add(merger->dead, hidden);
         }
     }
 }
 
-static enum error_code give_up(struct merging_iterator *merger, enum error_code code) {
+static enum error_code end_with_error(struct merging_iterator *merger, enum error_code code) {
     merger->n_queued = 0;
     merger->row = NULL;
     return code;
 }
 
 enum error_code merging_iterator_seek(struct merging_iterator *merger, struct slice key,
-                                      bool goes_back, struct error *error) {
-    merger->goes_back = goes_back;
+                                      bool is_descending, struct error *error) {
+    merger->is_descending = is_descending;
     mem_free(merger->queue);
     merger->queue = mem_dup(merger->sources, merger->n * sizeof merger->queue[0]);
     merger->n_queued = merger->n;
@@ -279,27 +283,27 @@ enum error_code merging_iterator_seek(struct merging_iterator *merger, struct sl
             code = seek_run(merger, source, key, error);
         }
         if (code != ERROR_NONE) {
-            return give_up(merger, code);
+            return end_with_error(merger, code);
         }
-        fall_back(merger, i - 1);
+        requeue_source(merger, i - 1);
     }
-    choose(merger);
+    select_newest_row(merger);
     return ERROR_NONE;
 }
 
 enum error_code merging_iterator_next(struct merging_iterator *merger, struct error *error) {
-    for (unsigned i = count_first(merger); i > 0; i--) {
+    for (unsigned i = count_at_first_key(merger); i > 0; i--) {
         enum error_code code = advance(merger, merger->queue[i - 1], error);
         if (code != ERROR_NONE) {
-            return give_up(merger, code);
+            return end_with_error(merger, code);
         }
-        fall_back(merger, i - 1);
+        requeue_source(merger, i - 1);
     }
-    choose(merger);
+    select_newest_row(merger);
     return ERROR_NONE;
 }
 
-bool merging_iterator_is_through(const struct merging_iterator *merger) {
+bool merging_iterator_only_oldest(const struct merging_iterator *merger) {
     return merger->n_queued == 1 && merger->n > 1 && merger->queue[0]->age == merger->n - 1 &&
            merger->queue[0]->begins_part;
 }

@@ -11,7 +11,7 @@ static enum error_code link_old(struct lsm *lsm, const char *old, struct error *
     for (enum file_kind kind = FILE_SSTABLE; kind <= FILE_BLOB && code == ERROR_NONE; kind++) {
         char *path = lsm_file_path(lsm, kind, LEGACY_FILE);
         code = files_remove(path, "", error);
-        code = code == ERROR_NONE ? files_share(old, path, error) : code;
+        code = code == ERROR_NONE ? files_link_or_copy(old, path, error) : code;
         mem_free(path);
     }
     return code == ERROR_NONE ? files_sync_directory_of(lsm->path, error) : code;
@@ -62,7 +62,7 @@ static enum error_code adopt_values(struct lsm *lsm, struct version_edit *edit,
     return code;
 }
 
-enum error_code lsm_adopt(struct lsm *lsm, const char *old, struct error *error) {
+enum error_code lsm_adopt_legacy(struct lsm *lsm, const char *old, struct error *error) {
     struct lsm_file *file = NULL;
     struct version_edit edit = {.run = ++lsm->last_run};
     ASSERT(lsm->current->n_parts == 0 && !lsm->has_compacted && lsm->memtable.n_changed == 0);
@@ -92,7 +92,7 @@ enum error_code lsm_adopt(struct lsm *lsm, const char *old, struct error *error)
     return ERROR_NONE;
 }
 
-void lsm_adopt_value(struct lsm *lsm, struct row_place place, uint64_t number, uint64_t size) {
+void lsm_adopt_value(struct lsm *lsm, struct internal_key place, uint64_t number, uint64_t size) {
     const struct row row = {.exists = true, .size = size, .large = number};
     ASSERT(size > 0);
     (void)memtable_put(&lsm->memtable, place, true, &row, (struct slice){0});

@@ -20,23 +20,23 @@ uint64_t lsm_next_file(struct lsm *lsm) {
     return number;
 }
 
-static uint64_t left_of(uint64_t most, uint64_t taken) {
+static uint64_t remaining_budget(uint64_t most, uint64_t taken) {
     return most > taken ? most - taken : 0;
 }
 
 /* A file never gives memory back, so the oldest run leaves some for the newer ones. Those are
  * searched first and usually miss, whereas the oldest run's filters help only with absent keys. */
-static struct sstable_budget room_of(struct lsm *lsm, bool is_oldest) {
+static struct sstable_budget sstable_memory_budget(struct lsm *lsm, bool is_oldest) {
     pthread_mutex_lock(&lsm->lock);
     uint64_t most = lsm->options.filter_bytes;
     uint64_t taken = lsm->filter_bytes;
     pthread_mutex_unlock(&lsm->lock);
-    return (struct sstable_budget){.index_bytes =
-                                       left_of(is_oldest ? most - most / 8 : most, taken),
-                                   .all_bytes = left_of(is_oldest ? most / 2 : most, taken)};
+    return (struct sstable_budget){
+        .index_bytes = remaining_budget(is_oldest ? most - most / 8 : most, taken),
+        .all_bytes = remaining_budget(is_oldest ? most / 2 : most, taken)};
 }
 
-void lsm_allow_filters(struct lsm *lsm, uint64_t bytes) {
+void lsm_set_filter_budget(struct lsm *lsm, uint64_t bytes) {
     pthread_mutex_lock(&lsm->lock);
     lsm->options.filter_bytes = bytes;
     pthread_mutex_unlock(&lsm->lock);
@@ -64,7 +64,8 @@ enum error_code lsm_open_sstable(struct lsm *lsm, uint64_t number, uint64_t salt
     opened->refs = 1;
     opened->lacks_filter = lsm->options.defers_filters && number != LEGACY_FILE;
     const struct sstable_budget none = {0};
-    const struct sstable_budget room = opened->lacks_filter ? none : room_of(lsm, is_oldest);
+    const struct sstable_budget room =
+        opened->lacks_filter ? none : sstable_memory_budget(lsm, is_oldest);
     enum error_code code = ERROR_NONE;
     if (number == LEGACY_FILE) {
         code = open_legacy(lsm, path, salt, &opened->sstable, error);
@@ -100,8 +101,8 @@ bool lsm_load_filter(struct lsm *lsm) {
     }
     struct lsm_file *file = version->parts[i].file;
     file->lacks_filter = false;
-    (void)sstable_load_filter(&file->sstable, room_of(lsm, i >= version->runs[version->n_runs - 1]),
-                              NULL);
+    (void)sstable_load_filter(
+        &file->sstable, sstable_memory_budget(lsm, i >= version->runs[version->n_runs - 1]), NULL);
     pthread_mutex_lock(&lsm->lock);
     lsm->filter_bytes += sstable_memory(&file->sstable);
     pthread_mutex_unlock(&lsm->lock);
@@ -137,7 +138,7 @@ enum error_code lsm_open_blob_file(struct lsm *lsm, struct lsm_file *file, struc
 
 /* ---- removing ---- */
 
-static void bury_one(struct lsm *lsm, struct lsm_file *file) {
+static void release_file(struct lsm *lsm, struct lsm_file *file) {
     enum file_kind kind = file->values.last != 0 ? FILE_BLOB : FILE_SSTABLE;
     ASSERT(file->refs == 0);
     bool is_reusable = kind == FILE_SSTABLE && file->number != LEGACY_FILE;
@@ -152,14 +153,14 @@ static void bury_one(struct lsm *lsm, struct lsm_file *file) {
         lsm_remove_later(lsm, lsm_file_path(lsm, kind, file->number), reusable_bytes);
     }
     buffer_free(&file->dead);
-    due_positions_free(&file->due);
+    expiry_positions_free(&file->due);
     mem_free(file);
 }
 
 void lsm_release_files(struct lsm *lsm, struct lsm_file *gone) {
     while (gone != NULL) {
         struct lsm_file *next = gone->next;
-        bury_one(lsm, gone);
+        release_file(lsm, gone);
         gone = next;
     }
 }
@@ -273,7 +274,7 @@ enum error_code lsm_remove_files(const char *path, struct error *error) {
     int rc = pthread_mutex_init(&lsm.lock, NULL);
     ASSERT(rc == 0);
     enum error_code code = lsm_remove_unlisted(&lsm, error);
-    while (lsm_remove_piece(&lsm, 0)) {
+    while (lsm_remove_obsolete_step(&lsm, 0)) {
     }
     (void)pthread_mutex_destroy(&lsm.lock);
     mem_free(lsm.path);
@@ -309,7 +310,7 @@ enum error_code lsm_move_files(const char *from, const char *to, struct error *e
 }
 
 enum error_code lsm_share_files(const char *from, const char *to, struct error *error) {
-    return move_all((struct move){.from = from, .to = to, .how = files_share}, error);
+    return move_all((struct move){.from = from, .to = to, .how = files_link_or_copy}, error);
 }
 
 enum error_code lsm_read_blob(struct lsm *lsm, uint64_t number, struct buffer *value,

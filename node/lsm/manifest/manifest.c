@@ -27,61 +27,62 @@ static void bind(sqlite3_stmt *statement, int at, uint64_t number) {
 /* ---- loading ---- */
 
 /* Loads one row of a manifest table. */
-typedef enum error_code (*take_fn)(struct lsm *lsm, sqlite3_stmt *row, struct error *error);
+typedef enum error_code (*load_row_fn)(struct lsm *lsm, sqlite3_stmt *row, struct error *error);
 
-static enum error_code take_numbers(struct lsm *lsm, sqlite3_stmt *row, struct error *error) {
+static enum error_code load_counters(struct lsm *lsm, sqlite3_stmt *row, struct error *error) {
     (void)error;
-    lsm->last_file = database_number(row, 0);
-    lsm->last_run = database_number(row, 1);
-    lsm->last_value = database_number(row, 2);
-    lsm->clears.number = database_number(row, 3);
+    lsm->last_file = database_column_u64(row, 0);
+    lsm->last_run = database_column_u64(row, 1);
+    lsm->last_value = database_column_u64(row, 2);
+    lsm->clears.number = database_column_u64(row, 3);
     return ERROR_NONE;
 }
 
-static enum error_code take_shrunk(struct lsm *lsm, sqlite3_stmt *row, struct error *error) {
+static enum error_code load_shrunk_bytes(struct lsm *lsm, sqlite3_stmt *row, struct error *error) {
     (void)error;
     lsm->shrunk_bytes = sqlite3_column_int64(row, 0);
     return ERROR_NONE;
 }
 
-static enum error_code take_part(struct lsm *lsm, sqlite3_stmt *row, struct error *error) {
+static enum error_code load_sstable(struct lsm *lsm, sqlite3_stmt *row, struct error *error) {
     struct lsm_file *file;
-    enum error_code code = lsm_open_sstable(lsm, database_number(row, 2), database_number(row, 3),
-                                            database_number(row, 5) != 0, &file, error);
+    enum error_code code =
+        lsm_open_sstable(lsm, database_column_u64(row, 2), database_column_u64(row, 3),
+                         database_column_u64(row, 5) != 0, &file, error);
     if (code == ERROR_NONE) {
-        file->clears = database_number(row, 4);
-        version_add_part(lsm->current, file, database_number(row, 0), database_column(row, 1));
+        file->clears = database_column_u64(row, 4);
+        version_add_part(lsm->current, file, database_column_u64(row, 0), database_column(row, 1));
     }
     return code;
 }
 
-static enum error_code take_values(struct lsm *lsm, sqlite3_stmt *row, struct error *error) {
-    struct blob_file_meta meta = {.first = database_number(row, 0),
-                                  .last = database_number(row, 1),
-                                  .salt = database_number(row, 3),
-                                  .value_bytes = database_number(row, 4)};
-    struct lsm_file *file = lsm_blob_file_new(database_number(row, 2), meta);
+static enum error_code load_blob_file(struct lsm *lsm, sqlite3_stmt *row, struct error *error) {
+    struct blob_file_meta meta = {.first = database_column_u64(row, 0),
+                                  .last = database_column_u64(row, 1),
+                                  .salt = database_column_u64(row, 3),
+                                  .value_bytes = database_column_u64(row, 4)};
+    struct lsm_file *file = lsm_blob_file_new(database_column_u64(row, 2), meta);
     version_add_blob_file(lsm->current, file);
     return lsm_open_blob_file(lsm, file, error);
 }
 
-static enum error_code take_dead(struct lsm *lsm, sqlite3_stmt *row, struct error *error) {
+static enum error_code load_dead_value(struct lsm *lsm, sqlite3_stmt *row, struct error *error) {
     (void)error;
-    version_add_dead(lsm->current, (struct dead_value){.number = database_number(row, 0),
-                                                       .bytes = database_number(row, 1)});
+    version_add_dead(lsm->current, (struct dead_value){.number = database_column_u64(row, 0),
+                                                       .bytes = database_column_u64(row, 1)});
     return ERROR_NONE;
 }
 
-static enum error_code take_clear(struct lsm *lsm, sqlite3_stmt *row, struct error *error) {
+static enum error_code load_clear(struct lsm *lsm, sqlite3_stmt *row, struct error *error) {
     (void)error;
-    clears_add(&lsm->clears, (struct clear){.project = database_number(row, 0),
-                                            .epoch = database_number(row, 1),
-                                            .number = database_number(row, 2),
-                                            .bytes = database_number(row, 3)});
+    clears_add(&lsm->clears, (struct clear){.project = database_column_u64(row, 0),
+                                            .epoch = database_column_u64(row, 1),
+                                            .number = database_column_u64(row, 2),
+                                            .bytes = database_column_u64(row, 3)});
     return ERROR_NONE;
 }
 
-static enum error_code load_table(struct lsm *lsm, const char *sql, take_fn take,
+static enum error_code load_table(struct lsm *lsm, const char *sql, load_row_fn take,
                                   struct error *error) {
     sqlite3_stmt *statement = immutable_db_prepare(&lsm->shard, sql, error);
     if (statement == NULL) {
@@ -102,16 +103,16 @@ static enum error_code load_table(struct lsm *lsm, const char *sql, take_fn take
 enum error_code manifest_load(struct lsm *lsm, struct error *error) {
     static const struct {
         const char *sql;
-        take_fn take;
+        load_row_fn take;
     } tables[] = {
-        {"SELECT file, run, value, clears FROM row_numbers", take_numbers},
+        {"SELECT file, run, value, clears FROM row_numbers", load_counters},
         {"SELECT run, start, file, salt, clears, run = (SELECT min(run) FROM row_parts)"
          " FROM row_parts ORDER BY run DESC",
-         take_part},
-        {"SELECT first, last, file, salt, bytes FROM row_values ORDER BY first", take_values},
-        {"SELECT value, bytes FROM row_dead", take_dead},
-        {"SELECT bytes FROM row_shrunk", take_shrunk},
-        {"SELECT project, epoch, number, bytes FROM row_clears", take_clear},
+         load_sstable},
+        {"SELECT first, last, file, salt, bytes FROM row_values ORDER BY first", load_blob_file},
+        {"SELECT value, bytes FROM row_dead", load_dead_value},
+        {"SELECT bytes FROM row_shrunk", load_shrunk_bytes},
+        {"SELECT project, epoch, number, bytes FROM row_clears", load_clear},
     };
     enum error_code code =
         lsm->options.only_reads ? ERROR_NONE : database_execute(&lsm->shard, schema, error);

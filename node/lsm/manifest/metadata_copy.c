@@ -16,38 +16,40 @@ static int compare_salts(const void *a, const void *b) {
 }
 
 struct lsm_metadata *lsm_copy_metadata(struct lsm *lsm) {
-    struct lsm_metadata *spares = mem_zalloc(1, sizeof *spares);
+    struct lsm_metadata *file_metadata = mem_zalloc(1, sizeof *file_metadata);
     pthread_mutex_lock(&lsm->lock);
     const struct lsm_version *version = lsm->current;
-    spares->files = mem_zalloc(version->n_parts + 1, sizeof *spares->files);
+    file_metadata->files = mem_zalloc(version->n_parts + 1, sizeof *file_metadata->files);
     for (unsigned i = 0; i < version->n_parts; i++) {
         if (version->parts[i].file->number != LEGACY_FILE) {
-            spares->files[spares->n++] = sstable_copy_metadata(&version->parts[i].file->sstable);
+            file_metadata->files[file_metadata->n++] =
+                sstable_copy_metadata(&version->parts[i].file->sstable);
         }
     }
     pthread_mutex_unlock(&lsm->lock);
-    qsort(spares->files, spares->n, sizeof *spares->files, compare_salts);
-    return spares;
+    qsort(file_metadata->files, file_metadata->n, sizeof *file_metadata->files, compare_salts);
+    return file_metadata;
 }
 
-void lsm_metadata_free(struct lsm_metadata *spares) {
-    if (spares == NULL) {
+void lsm_metadata_free(struct lsm_metadata *file_metadata) {
+    if (file_metadata == NULL) {
         return;
     }
-    for (unsigned i = 0; i < spares->n; i++) {
-        sstable_close(&spares->files[i]);
+    for (unsigned i = 0; i < file_metadata->n; i++) {
+        sstable_close(&file_metadata->files[i]);
     }
-    mem_free(spares->files);
-    mem_free(spares);
+    mem_free(file_metadata->files);
+    mem_free(file_metadata);
 }
 
 bool lsm_take_metadata(const struct lsm *lsm, const char *path, uint64_t salt,
                        struct sstable *file) {
-    const struct lsm_metadata *spares = lsm->options.spares;
+    const struct lsm_metadata *file_metadata = lsm->options.file_metadata;
     const struct sstable wanted = {.meta.salt = salt};
     const struct sstable *found =
-        spares != NULL ? bsearch(&wanted, spares->files, spares->n, sizeof wanted, compare_salts)
-                       : NULL;
+        file_metadata != NULL
+            ? bsearch(&wanted, file_metadata->files, file_metadata->n, sizeof wanted, compare_salts)
+            : NULL;
     if (found != NULL) {
         *file = sstable_copy_metadata(found);
         file->file.path = mem_strdup(path);

@@ -8,9 +8,9 @@
 #include "os/fs.h"
 
 /* Files below this fraction of options.file_bytes are not worth recycling. */
-enum { REUSED_SHARE = 8 };
+enum { RECYCLE_MIN_DIVISOR = 8 };
 /* Reusable files are deleted after this many flushes that were too small to use one. */
-enum { UNUSED_FLUSHES = 4 };
+enum { RECYCLE_FLUSHES_MAX = 4 };
 
 struct removal {
     struct removal *next;
@@ -34,7 +34,7 @@ static void unlist(struct lsm *lsm, const struct removal *removal) {
 
 void lsm_remove_later(struct lsm *lsm, char *path, uint64_t reusable_bytes) {
     struct removal *removal = mem_zalloc(1, sizeof *removal);
-    bool is_large = reusable_bytes >= lsm->options.file_bytes / REUSED_SHARE;
+    bool is_large = reusable_bytes >= lsm->options.file_bytes / RECYCLE_MIN_DIVISOR;
     removal->path = path;
     removal->reusable_bytes = is_large ? reusable_bytes : 0;
     pthread_mutex_lock(&lsm->lock);
@@ -56,7 +56,7 @@ void lsm_forget_removals(struct lsm *lsm) {
 
 /* Prefers the smallest file, because a large one is more widely reusable. The caller holds
  * lsm->lock. */
-static struct removal *next_to_go(const struct lsm *lsm, uint64_t keep_bytes) {
+static struct removal *next_to_delete(const struct lsm *lsm, uint64_t keep_bytes) {
     struct removal *smallest = lsm->removal;
     uint64_t bytes = 0;
     for (struct removal *at = lsm->removal; at != NULL; at = at->next) {
@@ -66,13 +66,13 @@ static struct removal *next_to_go(const struct lsm *lsm, uint64_t keep_bytes) {
         smallest = at->reusable_bytes < smallest->reusable_bytes ? at : smallest;
         bytes += at->reusable_bytes;
     }
-    bool are_wanted = bytes <= keep_bytes && lsm->last_run - lsm->reuse_run <= UNUSED_FLUSHES;
+    bool are_wanted = bytes <= keep_bytes && lsm->last_run - lsm->reuse_run <= RECYCLE_FLUSHES_MAX;
     return are_wanted ? NULL : smallest;
 }
 
-bool lsm_remove_piece(struct lsm *lsm, uint64_t keep_bytes) {
+bool lsm_remove_obsolete_step(struct lsm *lsm, uint64_t keep_bytes) {
     pthread_mutex_lock(&lsm->lock);
-    struct removal *removal = next_to_go(lsm, keep_bytes);
+    struct removal *removal = next_to_delete(lsm, keep_bytes);
     if (removal != NULL) {
         removal->reusable_bytes = 0;
     }
@@ -97,7 +97,7 @@ static uint64_t distance(uint64_t a, uint64_t b) {
 }
 
 /* Takes the file that is closest in size and would not be mostly truncated, or returns NULL. */
-static struct removal *take_nearest(struct lsm *lsm, uint64_t bytes) {
+static struct removal *take_closest_in_size(struct lsm *lsm, uint64_t bytes) {
     struct removal *nearest = NULL;
     pthread_mutex_lock(&lsm->lock);
     for (struct removal *at = lsm->removal; at != NULL; at = at->next) {
@@ -116,7 +116,7 @@ static struct removal *take_nearest(struct lsm *lsm, uint64_t bytes) {
 }
 
 uint64_t lsm_reuse_file(struct lsm *lsm, const char *path, uint64_t bytes) {
-    struct removal *removal = take_nearest(lsm, bytes);
+    struct removal *removal = take_closest_in_size(lsm, bytes);
     if (removal == NULL) {
         return 0;
     }

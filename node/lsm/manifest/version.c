@@ -80,29 +80,30 @@ static int compare_values(const void *a, const void *b) {
     return (x->values.first > y->values.first) - (x->values.first < y->values.first);
 }
 
-static int compare_stretches(const void *a, const void *b) {
-    const struct row_stretch *x = a;
-    const struct row_stretch *y = b;
+static int compare_intervals(const void *a, const void *b) {
+    const struct key_interval *x = a;
+    const struct key_interval *y = b;
     return slice_compare(x->from, y->from);
 }
 
-static void make_stretches(struct lsm_version *version) {
+static void build_intervals(struct lsm_version *version) {
     size_t n = version->n_parts;
-    version->stretches = mem_realloc(version->stretches, n * sizeof *version->stretches);
-    version->stretch_files =
-        mem_realloc(version->stretch_files, n * version->n_runs * sizeof *version->stretch_files);
+    version->intervals = mem_realloc(version->intervals, n * sizeof *version->intervals);
+    version->interval_files =
+        mem_realloc(version->interval_files, n * version->n_runs * sizeof *version->interval_files);
     for (size_t i = 0; i < n; i++) {
-        version->stretches[i] = (struct row_stretch){.from = buffer_slice(&version->parts[i].from)};
+        version->intervals[i] =
+            (struct key_interval){.from = buffer_slice(&version->parts[i].from)};
     }
-    qsort(version->stretches, n, sizeof *version->stretches, compare_stretches);
+    qsort(version->intervals, n, sizeof *version->intervals, compare_intervals);
     for (size_t i = 0; i < n; i++) {
-        struct row_stretch *stretch = &version->stretches[i];
-        struct lsm_file **files = &version->stretch_files[i * version->n_runs];
-        stretch->files = files;
+        struct key_interval *interval = &version->intervals[i];
+        struct lsm_file **files = &version->interval_files[i * version->n_runs];
+        interval->files = files;
         for (unsigned run = 0; run < version->n_runs; run++) {
-            const struct run_part *part = version_find(version, run, stretch->from);
+            const struct run_part *part = version_find(version, run, interval->from);
             if (part != NULL) {
-                files[stretch->n_files++] = part->file;
+                files[interval->n_files++] = part->file;
             }
         }
     }
@@ -110,11 +111,11 @@ static void make_stretches(struct lsm_version *version) {
 
 static void make_heads(struct lsm_version *version) {
     size_t n = version->n_parts;
-    version->common = version->stretches[0].from;
-    version->common.size = key_common(version->common, version->stretches[n - 1].from);
+    version->common = version->intervals[0].from;
+    version->common.size = key_common_prefix_size(version->common, version->intervals[n - 1].from);
     version->heads = mem_realloc(version->heads, n * sizeof *version->heads);
     for (size_t i = 0; i < n; i++) {
-        version->heads[i] = key_head(version->stretches[i].from, version->common.size);
+        version->heads[i] = key_head(version->intervals[i].from, version->common.size);
     }
 }
 
@@ -136,7 +137,7 @@ void version_finish(struct lsm_version *version) {
     }
     version->runs[version->n_runs] = version->n_parts;
     if (version->n_parts > 0) {
-        make_stretches(version);
+        build_intervals(version);
         make_heads(version);
     }
 }
@@ -153,8 +154,8 @@ static void share_values(struct lsm_version *version, struct lsm_file *file) {
 }
 
 /* Keeps the range of an input part that the compaction has not consumed. */
-static void keep_rest(struct lsm_version *version, const struct run_part *part,
-                      const struct version_edit *edit) {
+static void keep_uncompacted_range(struct lsm_version *version, const struct run_part *part,
+                                   const struct version_edit *edit) {
     struct slice until = buffer_slice(&edit->until);
     struct slice from = buffer_slice(&part->from);
     struct slice since = buffer_slice(&edit->since);
@@ -177,7 +178,7 @@ struct lsm_version *version_apply(const struct lsm_version *version,
     for (unsigned i = 0; i < version->n_parts; i++) {
         const struct run_part *part = &version->parts[i];
         if (edit->has_compacted && part->run <= edit->newest && part->run >= edit->oldest) {
-            keep_rest(next, part, edit);
+            keep_uncompacted_range(next, part, edit);
         } else {
             share_part(next, part->file, part->run, buffer_slice(&part->from));
         }
@@ -222,8 +223,8 @@ void version_unref(struct lsm_version *version, struct lsm_file **gone) {
     mem_free(version->parts);
     mem_free(version->values);
     mem_free(version->runs);
-    mem_free(version->stretches);
-    mem_free(version->stretch_files);
+    mem_free(version->intervals);
+    mem_free(version->interval_files);
     mem_free(version->heads);
     mem_free(version);
 }
@@ -247,23 +248,23 @@ bool pick_similar_sizes(const uint64_t *weights, unsigned n, unsigned least, uin
     return false;
 }
 
-struct row_stretch version_stretch(const struct lsm_version *version, struct slice key) {
+struct key_interval version_find_interval(const struct lsm_version *version, struct slice key) {
     struct head_search search = {.heads = version->heads,
                                  .n = version->n_parts,
                                  .head = key_head(key, version->common.size),
                                  .up_to = version->n_parts};
-    if (search.n > 0 && key_common(version->common, key) == version->common.size) {
+    if (search.n > 0 && key_common_prefix_size(version->common, key) == version->common.size) {
         head_search_all(&search, 1);
     }
     uint64_t low = search.below;
-    LOWER_BOUND(low, search.up_to, i, key_compare(version->stretches[i].from, key) <= 0);
-    return low > 0 ? version->stretches[low - 1] : (struct row_stretch){0};
+    LOWER_BOUND(low, search.up_to, i, key_compare(version->intervals[i].from, key) <= 0);
+    return low > 0 ? version->intervals[low - 1] : (struct key_interval){0};
 }
 
-unsigned row_stretch_next(struct row_stretch stretch, unsigned at, struct slice key,
-                          uint64_t hash) {
-    for (; at < stretch.n_files; at++) {
-        const struct sstable *file = &stretch.files[at]->sstable;
+unsigned key_interval_next_file(struct key_interval interval, unsigned at, struct slice key,
+                                uint64_t hash) {
+    for (; at < interval.n_files; at++) {
+        const struct sstable *file = &interval.files[at]->sstable;
         if (bloom_may_have(&file->filter, hash) &&
             key_compare(key, buffer_slice(&file->meta.last)) <= 0) {
             break;

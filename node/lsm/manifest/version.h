@@ -20,7 +20,7 @@ struct lsm_file {
     bool lacks_filter;      /* see lsm_load_filter(); owner thread only */
     uint64_t clears;        /* the clears up to this number are applied to the file */
 
-    struct due_positions due;
+    struct expiry_positions due;
 
     struct blob_file_meta values; /* never changes */
     struct blob_file blob_file;   /* opened by the owner thread on first use */
@@ -36,7 +36,7 @@ struct run_part {
 };
 
 /* The key range from the start of one part to the start of the next part of any run. */
-struct row_stretch {
+struct key_interval {
     struct slice from;
     struct lsm_file *const *files; /* files that may contain these keys, newest first */
     unsigned n_files;              /* includes files that end within the range */
@@ -47,14 +47,14 @@ struct lsm_version {
     unsigned n_parts;
     unsigned n_values;
     unsigned n_runs;
-    uint64_t tombstones;             /* in all files */
-    struct run_part *parts;          /* the newest run first; in a run by key */
-    struct lsm_file **values;        /* by numbers of their values */
-    unsigned *runs;                  /* the index of each run's first part, followed by n_parts */
-    struct row_stretch *stretches;   /* one for each part, by key */
-    struct lsm_file **stretch_files; /* storage for the stretches' `files` */
-    struct slice common;             /* the common prefix of the stretches' first keys */
-    uint64_t *heads;                 /* the head of each such key (key_prefix.h) */
+    uint64_t tombstones;              /* in all files */
+    struct run_part *parts;           /* the newest run first; in a run by key */
+    struct lsm_file **values;         /* by numbers of their values */
+    unsigned *runs;                   /* the index of each run's first part, followed by n_parts */
+    struct key_interval *intervals;   /* one for each part, by key */
+    struct lsm_file **interval_files; /* storage for the stretches' `files` */
+    struct slice common;              /* the common prefix of the stretches' first keys */
+    uint64_t *heads;                  /* the head of each such key (key_prefix.h) */
 };
 
 /* Value numbers, inclusive. */
@@ -122,10 +122,11 @@ bool pick_similar_sizes(const uint64_t *weights, unsigned n, unsigned least, uin
                         unsigned *from, unsigned *to);
 
 /* Finds the key's candidate files in all runs with a single search. */
-struct row_stretch version_stretch(const struct lsm_version *version, struct slice key);
+struct key_interval version_find_interval(const struct lsm_version *version, struct slice key);
 /* Returns the index of the first file from `at` on that may contain the key, or n_files. `hash` is
  * the key's bloom_hash(). */
-unsigned row_stretch_next(struct row_stretch stretch, unsigned at, struct slice key, uint64_t hash);
+unsigned key_interval_next_file(struct key_interval interval, unsigned at, struct slice key,
+                                uint64_t hash);
 /* The part of a run that may have the key; NULL when none does. */
 const struct run_part *version_find(const struct lsm_version *version, unsigned run,
                                     struct slice key);

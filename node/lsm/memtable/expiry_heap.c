@@ -7,45 +7,46 @@
 enum { CAPACITY_MIN = 4 };
 
 /* A group exists as long as it has rows. */
-struct due_group {
+struct expiry_group {
     struct hash_node node;
     uint64_t project;
     uint64_t epoch;
-    uint32_t due_at; /* as in struct kept_row */
+    uint32_t expiry_heap_position; /* as in struct memtable_row */
     bool is_cleared;
-    struct due_heap rows;
+    struct expiry_min_heap rows;
 };
 
-struct due_heap_entry {
+struct expiry_heap_entry {
     uint64_t expires_at_ms;
     union {
-        struct kept_row *row;
-        struct due_group *group;
+        struct memtable_row *row;
+        struct expiry_group *group;
     };
 };
 
 /* ---- heaps ---- */
 
-static bool is_before(const struct due_heap *heap, struct due_heap_entry a,
-                      struct due_heap_entry b) {
+static bool is_before(const struct expiry_min_heap *heap, struct expiry_heap_entry a,
+                      struct expiry_heap_entry b) {
     if (a.expires_at_ms != b.expires_at_ms) {
         return a.expires_at_ms < b.expires_at_ms;
     }
     return heap->holds_groups ? a.group->project < b.group->project
-                              : slice_compare(kept_row_key(a.row), kept_row_key(b.row)) < 0;
+                              : slice_compare(memtable_row_key(a.row), memtable_row_key(b.row)) < 0;
 }
 
-static uint32_t *position_of(const struct due_heap *heap, struct due_heap_entry entry) {
-    return heap->holds_groups ? &entry.group->due_at : &entry.row->due_at;
+static uint32_t *position_of(const struct expiry_min_heap *heap, struct expiry_heap_entry entry) {
+    return heap->holds_groups ? &entry.group->expiry_heap_position
+                              : &entry.row->expiry_heap_position;
 }
 
-static void store(struct due_heap *heap, size_t at, struct due_heap_entry entry) {
+static void store(struct expiry_min_heap *heap, size_t at, struct expiry_heap_entry entry) {
     heap->entries[at] = entry;
     *position_of(heap, entry) = (uint32_t)at + 1;
 }
 
-static void sift(struct due_heap *heap, size_t at, struct due_heap_entry entry) {
-    const struct due_heap_entry *entries = heap->entries;
+static void sift(struct expiry_min_heap *heap, size_t at, struct expiry_heap_entry entry) {
+    const struct expiry_heap_entry *entries = heap->entries;
     while (at > 0 && is_before(heap, entry, entries[(at - 1) / 2])) {
         store(heap, at, entries[(at - 1) / 2]);
         at = (at - 1) / 2;
@@ -63,12 +64,12 @@ static void sift(struct due_heap *heap, size_t at, struct due_heap_entry entry) 
     store(heap, at, entry);
 }
 
-static void resize(struct due_heap *heap, size_t capacity) {
+static void resize(struct expiry_min_heap *heap, size_t capacity) {
     heap->capacity = capacity;
     heap->entries = mem_realloc(heap->entries, capacity * sizeof heap->entries[0]);
 }
 
-static void heap_put(struct due_heap *heap, struct due_heap_entry entry) {
+static void heap_put(struct expiry_min_heap *heap, struct expiry_heap_entry entry) {
     uint32_t position = *position_of(heap, entry);
     if (position == 0 && heap->count == heap->capacity) {
         resize(heap, heap->capacity == 0 ? CAPACITY_MIN : 2 * heap->capacity);
@@ -76,7 +77,7 @@ static void heap_put(struct due_heap *heap, struct due_heap_entry entry) {
     sift(heap, position > 0 ? position - 1 : heap->count++, entry);
 }
 
-static void heap_remove(struct due_heap *heap, uint32_t *position) {
+static void heap_remove(struct expiry_min_heap *heap, uint32_t *position) {
     size_t at = *position - 1;
     ASSERT(at < heap->count && position_of(heap, heap->entries[at]) == position);
     *position = 0;
@@ -94,10 +95,10 @@ static uint64_t hash_of(uint64_t project, uint64_t epoch) {
     return digest_mix(project ^ (epoch << 32));
 }
 
-static struct due_group *find_group(const struct expiry_heap *due, uint64_t project,
-                                    uint64_t epoch) {
+static struct expiry_group *find_group(const struct expiry_heap *due, uint64_t project,
+                                       uint64_t epoch) {
     uint64_t hash = hash_of(project, epoch);
-    HASH_EACH_MATCH(struct due_group, group, &due->all_groups, node, hash) {
+    HASH_EACH_MATCH(struct expiry_group, group, &due->all_groups, node, hash) {
         if (group->project == project && group->epoch == epoch) {
             return group;
         }
@@ -105,8 +106,8 @@ static struct due_group *find_group(const struct expiry_heap *due, uint64_t proj
     return NULL;
 }
 
-static struct due_group *add_group(struct expiry_heap *due, uint64_t project, uint64_t epoch) {
-    struct due_group *group = mem_zalloc(1, sizeof *group);
+static struct expiry_group *add_group(struct expiry_heap *due, uint64_t project, uint64_t epoch) {
+    struct expiry_group *group = mem_zalloc(1, sizeof *group);
     group->project = project;
     group->epoch = epoch;
     hash_table_insert(&due->all_groups, &group->node, hash_of(project, epoch));
@@ -114,19 +115,20 @@ static struct due_group *add_group(struct expiry_heap *due, uint64_t project, ui
     return group;
 }
 
-static void free_group(struct expiry_heap *due, struct due_group *group) {
+static void free_group(struct expiry_heap *due, struct expiry_group *group) {
     hash_table_remove(&due->all_groups, &group->node);
     mem_free(group->rows.entries);
     mem_free(group);
 }
 
 /* Restores the order of the groups after this one has changed, and frees it if it is empty. */
-static void reorder_group(struct expiry_heap *due, struct due_group *group) {
+static void reorder_group(struct expiry_heap *due, struct expiry_group *group) {
     if (group->rows.count > 0 && !group->is_cleared) {
         uint64_t first_ms = group->rows.entries[0].expires_at_ms;
-        heap_put(&due->groups, (struct due_heap_entry){.expires_at_ms = first_ms, .group = group});
-    } else if (group->due_at != 0) {
-        heap_remove(&due->groups, &group->due_at);
+        heap_put(&due->groups,
+                 (struct expiry_heap_entry){.expires_at_ms = first_ms, .group = group});
+    } else if (group->expiry_heap_position != 0) {
+        heap_remove(&due->groups, &group->expiry_heap_position);
     }
     if (group->rows.count == 0) {
         free_group(due, group);
@@ -136,7 +138,7 @@ static void reorder_group(struct expiry_heap *due, struct due_group *group) {
 /* ---- the index ---- */
 
 void expiry_heap_free(struct expiry_heap *due) {
-    HASH_EACH(struct due_group, group, &due->all_groups, node) {
+    HASH_EACH(struct expiry_group, group, &due->all_groups, node) {
         free_group(due, group);
     }
     hash_table_free(&due->all_groups);
@@ -144,62 +146,62 @@ void expiry_heap_free(struct expiry_heap *due) {
     *due = (struct expiry_heap){0};
 }
 
-void expiry_heap_remove(struct expiry_heap *due, struct kept_row *row) {
-    if (row->due_at == 0) {
+void expiry_heap_remove(struct expiry_heap *due, struct memtable_row *row) {
+    if (row->expiry_heap_position == 0) {
         return;
     }
-    struct due_group *group = find_group(due, row->project, row->epoch);
-    bool was_first = row->due_at == 1;
+    struct expiry_group *group = find_group(due, row->project, row->epoch);
+    bool was_first = row->expiry_heap_position == 1;
     ASSERT(group != NULL);
-    heap_remove(&group->rows, &row->due_at);
+    heap_remove(&group->rows, &row->expiry_heap_position);
     if (was_first) {
         reorder_group(due, group);
     }
 }
 
-void expiry_heap_update(struct expiry_heap *due, struct kept_row *row) {
+void expiry_heap_update(struct expiry_heap *due, struct memtable_row *row) {
     if (!row->row.exists || row->row.expires_at_ms == 0) {
         expiry_heap_remove(due, row);
         return;
     }
-    struct due_group *group = find_group(due, row->project, row->epoch);
-    bool was_first = row->due_at == 1;
+    struct expiry_group *group = find_group(due, row->project, row->epoch);
+    bool was_first = row->expiry_heap_position == 1;
     group = group != NULL ? group : add_group(due, row->project, row->epoch);
     heap_put(&group->rows,
-             (struct due_heap_entry){.expires_at_ms = row->row.expires_at_ms, .row = row});
-    if (was_first || row->due_at == 1) {
+             (struct expiry_heap_entry){.expires_at_ms = row->row.expires_at_ms, .row = row});
+    if (was_first || row->expiry_heap_position == 1) {
         reorder_group(due, group);
     }
 }
 
 void expiry_heap_clear(struct expiry_heap *due, uint64_t project, uint64_t epoch) {
-    struct due_group *group = find_group(due, project, epoch);
+    struct expiry_group *group = find_group(due, project, epoch);
     if (group != NULL) {
         group->is_cleared = true;
         reorder_group(due, group);
     }
 }
 
-struct kept_row *expiry_heap_first(const struct expiry_heap *due) {
+struct memtable_row *expiry_heap_first(const struct expiry_heap *due) {
     return due->groups.count > 0 ? due->groups.entries[0].group->rows.entries[0].row : NULL;
 }
 
-struct kept_row *expiry_heap_first_of(const struct expiry_heap *due, uint64_t project,
-                                      uint64_t epoch) {
-    const struct due_group *group = find_group(due, project, epoch);
+struct memtable_row *expiry_heap_first_of(const struct expiry_heap *due, uint64_t project,
+                                          uint64_t epoch) {
+    const struct expiry_group *group = find_group(due, project, epoch);
     return group != NULL ? group->rows.entries[0].row : NULL;
 }
 
 struct collector {
     uint64_t until_ms;
-    struct kept_row **rows;
+    struct memtable_row **rows;
     size_t n;
     size_t max;
 };
 
 /* Visits children before their parent, because entries near the leaves are the cheapest to remove.
  * The recursion is as deep as the two heaps together. */
-static void collect(const struct due_heap *heap, size_t at, struct collector *collector) {
+static void collect(const struct expiry_min_heap *heap, size_t at, struct collector *collector) {
     if (at >= heap->count || heap->entries[at].expires_at_ms > collector->until_ms ||
         collector->n == collector->max) {
         return;
@@ -213,8 +215,8 @@ static void collect(const struct due_heap *heap, size_t at, struct collector *co
     }
 }
 
-size_t expiry_heap_collect(const struct expiry_heap *due, uint64_t until_ms, struct kept_row **rows,
-                           size_t max) {
+size_t expiry_heap_collect(const struct expiry_heap *due, uint64_t until_ms,
+                           struct memtable_row **rows, size_t max) {
     struct collector collector = {.until_ms = until_ms, .rows = rows, .max = max};
     collect(&due->groups, 0, &collector);
     return collector.n;

@@ -9,10 +9,10 @@
 #include "base/hash_table.h"
 #include "node/lsm/row/row.h"
 
-struct due_heap_entry;
+struct expiry_heap_entry;
 
-struct due_heap {
-    struct due_heap_entry *entries;
+struct expiry_min_heap {
+    struct expiry_heap_entry *entries;
     size_t count;
     size_t capacity;
     bool holds_groups;
@@ -20,24 +20,24 @@ struct due_heap {
 
 /* A zero-initialized index is empty. */
 struct expiry_heap {
-    struct due_heap groups;       /* all that have not been cleared */
-    struct hash_table all_groups; /* by project and epoch */
+    struct expiry_min_heap groups; /* all that have not been cleared */
+    struct hash_table all_groups;  /* by project and epoch */
 };
 
 void expiry_heap_free(struct expiry_heap *due);
 
 /* Inserts or moves the row. A tombstone or a row without an expiry is removed instead. */
-void expiry_heap_update(struct expiry_heap *due, struct kept_row *row);
-void expiry_heap_remove(struct expiry_heap *due, struct kept_row *row);
+void expiry_heap_update(struct expiry_heap *due, struct memtable_row *row);
+void expiry_heap_remove(struct expiry_heap *due, struct memtable_row *row);
 /* Hides the rows of an epoch from expiry_heap_first() and expiry_heap_collect(). */
 void expiry_heap_clear(struct expiry_heap *due, uint64_t project, uint64_t epoch);
 
 /* These return NULL if there is no row. */
-struct kept_row *expiry_heap_first(const struct expiry_heap *due);
-struct kept_row *expiry_heap_first_of(const struct expiry_heap *due, uint64_t project,
-                                      uint64_t epoch);
+struct memtable_row *expiry_heap_first(const struct expiry_heap *due);
+struct memtable_row *expiry_heap_first_of(const struct expiry_heap *due, uint64_t project,
+                                          uint64_t epoch);
 
 /* Stores up to `max` rows that expire at or before `until_ms`, in no particular order, and returns
  * their number. The rows stay in the index. */
-size_t expiry_heap_collect(const struct expiry_heap *due, uint64_t until_ms, struct kept_row **rows,
-                           size_t max);
+size_t expiry_heap_collect(const struct expiry_heap *due, uint64_t until_ms,
+                           struct memtable_row **rows, size_t max);

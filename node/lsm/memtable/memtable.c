@@ -7,8 +7,8 @@
 
 enum {
     BUCKETS_MIN = 64,
-    ROOM_UNUSED = 64, /* a row's capacity may exceed twice its size by this much */
-    ROW_OVERHEAD = 56 /* bytes per row in the allocator, hash table and ordered index */
+    CAPACITY_SLACK_BYTES = 64, /* a row's capacity may exceed twice its size by this much */
+    ROW_OVERHEAD = 56          /* bytes per row in the allocator, hash table and ordered index */
 };
 
 void memtable_init(struct memtable *memtable) {
@@ -16,12 +16,12 @@ void memtable_init(struct memtable *memtable) {
     memtable->buckets = mem_zalloc(BUCKETS_MIN, sizeof memtable->buckets[0]);
 }
 
-static void free_row(struct kept_row *kept) {
-    row_memory_give(kept, sizeof *kept + kept->capacity);
+static void free_row(struct memtable_row *kept) {
+    row_memory_free(kept, sizeof *kept + kept->capacity);
 }
 
 static void free_frozen(struct memtable *memtable) {
-    struct kept_row *rows[ROW_RUN_MAX];
+    struct memtable_row *rows[ROW_RUN_MAX];
     unsigned n;
     while ((n = row_order_take_run(&memtable->frozen, rows)) > 0) {
         for (unsigned i = 0; i < n; i++) {
@@ -36,16 +36,16 @@ static void free_frozen(struct memtable *memtable) {
 void memtable_free(struct memtable *memtable) {
     free_frozen(memtable);
     for (size_t i = 0; i < memtable->n_buckets; i++) {
-        struct kept_row *kept = memtable->buckets[i];
+        struct memtable_row *kept = memtable->buckets[i];
         while (kept != NULL) {
-            struct kept_row *next = kept->next_in_bucket;
+            struct memtable_row *next = kept->next_in_bucket;
             free_row(kept);
             kept = next;
         }
     }
     mem_free(memtable->buckets);
     row_bag_free(&memtable->clean);
-    row_stock_empty(&memtable->stock);
+    row_free_list_drain(&memtable->free_list);
     row_order_free(&memtable->changed);
     expiry_heap_free(&memtable->due);
     *memtable = (struct memtable){0};
@@ -55,26 +55,27 @@ void memtable_free(struct memtable *memtable) {
 
 /* The memtable's address, which clients do not know, seeds the hash so that they cannot choose
  * colliding keys. */
-static uint32_t hash_of(const struct memtable *memtable, struct row_place place) {
+static uint32_t hash_of(const struct memtable *memtable, struct internal_key place) {
     uint64_t seed = (uint64_t)(uintptr_t)memtable ^ digest_mix(place.project ^ (place.epoch << 32));
     return (uint32_t)digest_bytes(seed, place.key);
 }
 
-static struct kept_row **bucket_of(const struct memtable *memtable, uint32_t hash) {
+static struct memtable_row **bucket_of(const struct memtable *memtable, uint32_t hash) {
     size_t at = hash & (2 * memtable->round - 1);
     return &memtable->buckets[at -
                               (at >= memtable->n_buckets) * memtable->round]; /* without a branch */
 }
 
-static bool is_at(const struct kept_row *kept, uint32_t hash, struct row_place place) {
+static bool has_internal_key(const struct memtable_row *kept, uint32_t hash,
+                             struct internal_key place) {
     return kept->hash == hash && kept->project == place.project && kept->epoch == place.epoch &&
-           slice_equal(kept_row_key(kept), place.key);
+           slice_equal(memtable_row_key(kept), place.key);
 }
 
-static struct kept_row *find(const struct memtable *memtable, uint32_t hash,
-                             struct row_place place) {
-    struct kept_row *kept = *bucket_of(memtable, hash);
-    while (kept != NULL && !is_at(kept, hash, place)) {
+static struct memtable_row *find(const struct memtable *memtable, uint32_t hash,
+                                 struct internal_key place) {
+    struct memtable_row *kept = *bucket_of(memtable, hash);
+    while (kept != NULL && !has_internal_key(kept, hash, place)) {
         kept = kept->next_in_bucket;
     }
     return kept;
@@ -89,27 +90,27 @@ static void split_bucket(struct memtable *memtable) {
         memtable->buckets =
             mem_realloc(memtable->buckets, 2 * memtable->round * sizeof(memtable->buckets[0]));
     }
-    struct kept_row *kept = memtable->buckets[memtable->n_buckets - memtable->round];
+    struct memtable_row *kept = memtable->buckets[memtable->n_buckets - memtable->round];
     memtable->buckets[memtable->n_buckets - memtable->round] = NULL;
     memtable->buckets[memtable->n_buckets++] = NULL;
     while (kept != NULL) {
-        struct kept_row *next = kept->next_in_bucket;
-        struct kept_row **bucket = bucket_of(memtable, kept->hash);
+        struct memtable_row *next = kept->next_in_bucket;
+        struct memtable_row **bucket = bucket_of(memtable, kept->hash);
         kept->next_in_bucket = *bucket;
         *bucket = kept;
         kept = next;
     }
     /* Prefetch the bucket that the next insertion will split. */
-    memory_fetch_line(
+    memory_prefetch_line(
         memtable->buckets[(memtable->n_buckets - memtable->round) & (memtable->round - 1)]);
 }
 
-static uint64_t bytes_of(const struct kept_row *kept) {
+static uint64_t row_footprint(const struct memtable_row *kept) {
     return sizeof *kept + kept->capacity + ROW_OVERHEAD;
 }
 
-static void link_row(struct memtable *memtable, struct kept_row *kept) {
-    struct kept_row **bucket = bucket_of(memtable, kept->hash);
+static void link_row(struct memtable *memtable, struct memtable_row *kept) {
+    struct memtable_row **bucket = bucket_of(memtable, kept->hash);
     kept->next_in_bucket = *bucket;
     *bucket = kept;
     memtable->count++;
@@ -118,8 +119,8 @@ static void link_row(struct memtable *memtable, struct kept_row *kept) {
     }
 }
 
-static void unlink_row(struct memtable *memtable, struct kept_row *kept) {
-    struct kept_row **link = bucket_of(memtable, kept->hash);
+static void unlink_row(struct memtable *memtable, struct memtable_row *kept) {
+    struct memtable_row **link = bucket_of(memtable, kept->hash);
     while (*link != kept) {
         link = &(*link)->next_in_bucket;
     }
@@ -128,62 +129,62 @@ static void unlink_row(struct memtable *memtable, struct kept_row *kept) {
     memtable->count--;
 }
 
-static void drop_row(struct memtable *memtable, struct kept_row *kept) {
-    ASSERT(memtable->bytes >= bytes_of(kept));
-    memtable->bytes -= bytes_of(kept);
-    row_stock_give(&memtable->stock, kept, sizeof *kept + kept->capacity);
+static void drop_row(struct memtable *memtable, struct memtable_row *kept) {
+    ASSERT(memtable->bytes >= row_footprint(kept));
+    memtable->bytes -= row_footprint(kept);
+    row_free_list_put(&memtable->free_list, kept, sizeof *kept + kept->capacity);
 }
 
 /* --- clean and changed ------------------------------------------------------------------------ */
 
-static void mark_clean(struct memtable *memtable, struct kept_row *kept) {
+static void mark_clean(struct memtable *memtable, struct memtable_row *kept) {
     kept->is_changed = false;
     kept->is_stored = kept->row.exists;
     row_bag_add(&memtable->clean, kept);
 }
 
-static void mark_changed(struct memtable *memtable, struct kept_row *kept) {
+static void mark_changed(struct memtable *memtable, struct memtable_row *kept) {
     kept->is_changed = true;
-    kept->turn = memtable->turn;
+    kept->flush_generation = memtable->flush_generation;
     row_order_add(&memtable->changed, kept);
     expiry_heap_update(&memtable->due, kept);
     memtable->n_changed++;
     memtable->n_changed_stored += kept->is_stored;
-    memtable->changed_bytes += bytes_of(kept);
+    memtable->changed_bytes += row_footprint(kept);
 }
 
 /* Removes the row from the clean or changed rows. It must not be frozen. */
-static void take_out(struct memtable *memtable, struct kept_row *kept) {
+static void remove_from_row_lists(struct memtable *memtable, struct memtable_row *kept) {
     if (!kept->is_changed) {
         row_bag_remove(&memtable->clean, kept);
         return;
     }
-    ASSERT(kept->turn == memtable->turn);
-    ASSERT(memtable->n_changed > 0 && memtable->changed_bytes >= bytes_of(kept));
+    ASSERT(kept->flush_generation == memtable->flush_generation);
+    ASSERT(memtable->n_changed > 0 && memtable->changed_bytes >= row_footprint(kept));
     expiry_heap_remove(&memtable->due, kept);
     row_order_remove(&memtable->changed, kept);
     memtable->n_changed--;
     memtable->n_changed_stored -= kept->is_stored;
-    memtable->changed_bytes -= bytes_of(kept);
+    memtable->changed_bytes -= row_footprint(kept);
 }
 
-static struct kept_row *row_new(struct memtable *memtable, uint32_t hash, struct row_place place,
-                                size_t value_size) {
-    size_t size = row_memory_size(sizeof(struct kept_row) + place.key.size + value_size);
-    struct kept_row *kept = row_stock_take(&memtable->stock, size);
-    *kept = (struct kept_row){.project = place.project,
-                              .epoch = place.epoch,
-                              .hash = hash,
-                              .key_size = (uint32_t)place.key.size,
-                              .capacity = (uint32_t)(size - sizeof *kept)};
+static struct memtable_row *row_new(struct memtable *memtable, uint32_t hash,
+                                    struct internal_key place, size_t value_size) {
+    size_t size = row_memory_size(sizeof(struct memtable_row) + place.key.size + value_size);
+    struct memtable_row *kept = row_free_list_alloc(&memtable->free_list, size);
+    *kept = (struct memtable_row){.project = place.project,
+                                  .epoch = place.epoch,
+                                  .hash = hash,
+                                  .key_size = (uint32_t)place.key.size,
+                                  .capacity = (uint32_t)(size - sizeof *kept)};
     if (place.key.size > 0) {
         memcpy(kept->data, place.key.data, place.key.size);
     }
-    memtable->bytes += bytes_of(kept);
+    memtable->bytes += row_footprint(kept);
     return kept;
 }
 
-static void set_value(struct kept_row *kept, const struct row *row, struct slice value) {
+static void set_value(struct memtable_row *kept, const struct row *row, struct slice value) {
     ASSERT(kept->key_size + value.size <= kept->capacity);
     ASSERT(value.size == 0 || row->size == value.size);
     kept->row = *row;
@@ -196,13 +197,13 @@ static void set_value(struct kept_row *kept, const struct row *row, struct slice
 }
 
 /* Whether the value fits without wasting much of the row's capacity. */
-static bool has_room(const struct kept_row *kept, size_t value_size) {
+static bool fits_in_place(const struct memtable_row *kept, size_t value_size) {
     size_t size = kept->key_size + value_size;
-    return size <= kept->capacity && kept->capacity <= 2 * size + ROOM_UNUSED;
+    return size <= kept->capacity && kept->capacity <= 2 * size + CAPACITY_SLACK_BYTES;
 }
 
-struct kept_row *memtable_find(const struct memtable *memtable, struct row_place place) {
-    struct kept_row *kept = find(memtable, hash_of(memtable, place), place);
+struct memtable_row *memtable_find(const struct memtable *memtable, struct internal_key place) {
+    struct memtable_row *kept = find(memtable, hash_of(memtable, place), place);
     /* Further lookups by the command that loaded the row do not count as reuse. */
     if (kept != NULL && kept->age != memtable->age) {
         kept->is_used = true;
@@ -211,11 +212,11 @@ struct kept_row *memtable_find(const struct memtable *memtable, struct row_place
 }
 
 /* Prefetches each bucket, and its chain up to the row with the matching hash. */
-static void fetch_chains(const struct memtable *memtable, const uint32_t *hashes, unsigned n) {
+static void prefetch_chains(const struct memtable *memtable, const uint32_t *hashes, unsigned n) {
     const void *buckets[MEMTABLE_PREFETCH_MAX];
-    struct kept_row *rows[MEMTABLE_PREFETCH_MAX];
+    struct memtable_row *rows[MEMTABLE_PREFETCH_MAX];
     uint32_t wanted[MEMTABLE_PREFETCH_MAX];
-    struct kept_row *found[MEMTABLE_PREFETCH_MAX];
+    struct memtable_row *found[MEMTABLE_PREFETCH_MAX];
     unsigned n_rows = 0;
     unsigned n_found = 0;
     for (unsigned i = 0; i < n; i++) {
@@ -223,13 +224,13 @@ static void fetch_chains(const struct memtable *memtable, const uint32_t *hashes
     }
     memory_touch_each(buckets, n, 1);
     for (unsigned i = 0; i < n; i++) {
-        rows[n_rows] = *(struct kept_row *const *)buckets[i];
+        rows[n_rows] = *(struct memtable_row *const *)buckets[i];
         wanted[n_rows] = hashes[i];
         n_rows += rows[n_rows] != NULL;
     }
     while (n_rows > 0) {
         unsigned n_next = 0;
-        kept_rows_touch(rows, n_rows);
+        memtable_rows_warm_headers(rows, n_rows);
         for (unsigned i = 0; i < n_rows; i++) {
             if (rows[i]->hash == wanted[i]) {
                 found[n_found++] = rows[i];
@@ -241,11 +242,11 @@ static void fetch_chains(const struct memtable *memtable, const uint32_t *hashes
         }
         n_rows = n_next;
     }
-    kept_rows_fetch(found, n_found, ROW_WHOLE);
+    memtable_rows_warm_data(found, n_found, WARM_KEY_VALUE_BYTES);
 }
 
-void memtable_prefetch(const struct memtable *memtable, const struct row_place *places, unsigned n,
-                       bool *is_known) {
+void memtable_prefetch(const struct memtable *memtable, const struct internal_key *places,
+                       unsigned n, bool *is_known) {
     uint32_t hashes[MEMTABLE_PREFETCH_MAX];
     ASSERT(n <= MEMTABLE_PREFETCH_MAX);
     if (n == 0) {
@@ -254,15 +255,15 @@ void memtable_prefetch(const struct memtable *memtable, const struct row_place *
     for (unsigned i = 0; i < n; i++) {
         hashes[i] = hash_of(memtable, places[i]);
     }
-    fetch_chains(memtable, hashes, n);
+    prefetch_chains(memtable, hashes, n);
     for (unsigned i = 0; i < n; i++) {
         is_known[i] = find(memtable, hashes[i], places[i]) != NULL;
     }
 }
 
-struct kept_row *memtable_cache(struct memtable *memtable, struct row_place place,
-                                const struct row *row, struct slice value) {
-    struct kept_row *kept = row_new(memtable, hash_of(memtable, place), place, value.size);
+struct memtable_row *memtable_cache(struct memtable *memtable, struct internal_key place,
+                                    const struct row *row, struct slice value) {
+    struct memtable_row *kept = row_new(memtable, hash_of(memtable, place), place, value.size);
     set_value(kept, row, value);
     kept->age = memtable->age;
     kept->is_unchecked = row->exists && kept->has_value;
@@ -272,9 +273,10 @@ struct kept_row *memtable_cache(struct memtable *memtable, struct row_place plac
 }
 
 /* Reallocates the row for a value of `value_size` bytes, and frees the old row. */
-static struct kept_row *move_row(struct memtable *memtable, struct kept_row *old,
-                                 size_t value_size) {
-    struct kept_row *kept = row_new(memtable, old->hash, kept_row_place(old), value_size);
+static struct memtable_row *move_row(struct memtable *memtable, struct memtable_row *old,
+                                     size_t value_size) {
+    struct memtable_row *kept =
+        row_new(memtable, old->hash, memtable_row_internal_key(old), value_size);
     kept->is_stored = old->is_stored;
     unlink_row(memtable, old);
     drop_row(memtable, old);
@@ -282,11 +284,11 @@ static struct kept_row *move_row(struct memtable *memtable, struct kept_row *old
     return kept;
 }
 
-struct kept_row *memtable_cache_value(struct memtable *memtable, struct kept_row *kept,
-                                      struct slice value) {
+struct memtable_row *memtable_cache_value(struct memtable *memtable, struct memtable_row *kept,
+                                          struct slice value) {
     ASSERT(!kept->is_changed && !kept->has_value);
     const struct row row = kept->row;
-    take_out(memtable, kept);
+    remove_from_row_lists(memtable, kept);
     kept = move_row(memtable, kept, value.size);
     set_value(kept, &row, value);
     mark_clean(memtable, kept);
@@ -294,9 +296,10 @@ struct kept_row *memtable_cache_value(struct memtable *memtable, struct kept_row
 }
 
 /* Creates the row that supersedes a frozen one. */
-static struct kept_row *replace_row(struct memtable *memtable, struct kept_row *old,
-                                    size_t value_size) {
-    struct kept_row *kept = row_new(memtable, old->hash, kept_row_place(old), value_size);
+static struct memtable_row *replace_row(struct memtable *memtable, struct memtable_row *old,
+                                        size_t value_size) {
+    struct memtable_row *kept =
+        row_new(memtable, old->hash, memtable_row_internal_key(old), value_size);
     kept->is_stored = old->is_stored || old->row.exists;
     expiry_heap_remove(&memtable->due, old);
     unlink_row(memtable, old);
@@ -305,23 +308,23 @@ static struct kept_row *replace_row(struct memtable *memtable, struct kept_row *
     return kept;
 }
 
-static int64_t stored_bytes(struct row_place place, const struct row *row) {
+static int64_t stored_bytes(struct internal_key place, const struct row *row) {
     enum { STORED_OVERHEAD = 16 };
     return row->exists ? (int64_t)(place.key.size + row->size + STORED_OVERHEAD) : 0;
 }
 
-static void note_shrinking(struct memtable *memtable, const struct kept_row *old,
+static void note_shrinking(struct memtable *memtable, const struct memtable_row *old,
                            const struct row *row) {
     if (old != NULL && (old->is_stored || (row_is_frozen(memtable, old) && old->row.exists))) {
-        struct row_place place = kept_row_place(old);
+        struct internal_key place = memtable_row_internal_key(old);
         memtable->shrunk_bytes += stored_bytes(place, &old->row) - stored_bytes(place, row);
     }
 }
 
-struct kept_row *memtable_put(struct memtable *memtable, struct row_place place, bool is_stored,
-                              const struct row *row, struct slice value) {
+struct memtable_row *memtable_put(struct memtable *memtable, struct internal_key place,
+                                  bool is_stored, const struct row *row, struct slice value) {
     uint32_t hash = hash_of(memtable, place);
-    struct kept_row *kept = find(memtable, hash, place);
+    struct memtable_row *kept = find(memtable, hash, place);
     bool stays = false;
     note_shrinking(memtable, kept, row);
     if (kept == NULL) {
@@ -331,10 +334,10 @@ struct kept_row *memtable_put(struct memtable *memtable, struct row_place place,
     } else if (row_is_frozen(memtable, kept)) {
         kept = replace_row(memtable, kept, value.size);
     } else {
-        bool has_space = has_room(kept, value.size);
+        bool has_space = fits_in_place(kept, value.size);
         stays = kept->is_changed && has_space && (row->exists || kept->is_stored);
         if (!stays) {
-            take_out(memtable, kept);
+            remove_from_row_lists(memtable, kept);
         }
         kept = has_space ? kept : move_row(memtable, kept, value.size);
     }
@@ -349,16 +352,16 @@ struct kept_row *memtable_put(struct memtable *memtable, struct row_place place,
     return kept;
 }
 
-struct kept_row *memtable_touch(struct memtable *memtable, struct kept_row *kept,
-                                const struct row *row) {
+struct memtable_row *memtable_update_metadata(struct memtable *memtable, struct memtable_row *kept,
+                                              const struct row *row) {
     ASSERT(kept->row.exists && row->exists);
     struct row touched = *row;
     touched.type = kept->row.type;
     touched.large = kept->row.large;
     touched.size = kept->row.size;
     if (row_is_frozen(memtable, kept)) {
-        struct slice value = kept_row_value(kept);
-        struct kept_row *old = kept;
+        struct slice value = memtable_row_value(kept);
+        struct memtable_row *old = kept;
         kept = replace_row(memtable, old, value.size);
         set_value(kept, &touched, value);
         kept->has_value = old->has_value;
@@ -368,7 +371,7 @@ struct kept_row *memtable_touch(struct memtable *memtable, struct kept_row *kept
     }
     bool was_changed = kept->is_changed;
     if (!was_changed) {
-        take_out(memtable, kept);
+        remove_from_row_lists(memtable, kept);
     }
     kept->row = touched;
     if (was_changed) {
@@ -387,28 +390,29 @@ void memtable_freeze(struct memtable *memtable) {
     memtable->frozen = memtable->changed;
     memtable->frozen_bytes = memtable->changed_bytes;
     memtable->frozen_data_bytes =
-        memtable->changed_bytes - memtable->n_changed * (sizeof(struct kept_row) + ROW_OVERHEAD);
+        memtable->changed_bytes -
+        memtable->n_changed * (sizeof(struct memtable_row) + ROW_OVERHEAD);
     memtable->changed = (struct row_order){0};
     memtable->changed_bytes = 0;
     memtable->frozen_shrunk_bytes = memtable->shrunk_bytes;
     memtable->shrunk_bytes = 0;
     memtable->n_changed = 0;
     memtable->n_changed_stored = 0;
-    memtable->turn++;
+    memtable->flush_generation++;
 }
 
-void memtable_set_value_number(const struct memtable *memtable, struct kept_row *kept,
+void memtable_set_value_number(const struct memtable *memtable, struct memtable_row *kept,
                                uint64_t number) {
     ASSERT(row_is_frozen(memtable, kept));
-    struct kept_row *newer =
-        kept->is_replaced ? find(memtable, kept->hash, kept_row_place(kept)) : NULL;
+    struct memtable_row *newer =
+        kept->is_replaced ? find(memtable, kept->hash, memtable_row_internal_key(kept)) : NULL;
     kept->row.large = number;
     if (newer != NULL && newer->shares_value) {
         newer->row.large = number;
     }
 }
 
-static void settle_row(struct memtable *memtable, struct kept_row *kept, bool is_written) {
+static void unfreeze_row(struct memtable *memtable, struct memtable_row *kept, bool is_written) {
     if (kept->is_replaced) {
         drop_row(memtable, kept);
     } else if (!is_written) {
@@ -423,12 +427,12 @@ static void settle_row(struct memtable *memtable, struct kept_row *kept, bool is
     }
 }
 
-bool memtable_settle(struct memtable *memtable, bool is_written) {
-    struct kept_row *rows[ROW_RUN_MAX];
+bool memtable_unfreeze_some(struct memtable *memtable, bool is_written) {
+    struct memtable_row *rows[ROW_RUN_MAX];
     unsigned n = row_order_take_run(&memtable->frozen, rows);
-    kept_rows_fetch(rows, n, ROW_HEAD);
+    memtable_rows_warm_data(rows, n, WARM_HEADER_BYTES);
     for (unsigned i = 0; i < n; i++) {
-        settle_row(memtable, rows[i], is_written);
+        unfreeze_row(memtable, rows[i], is_written);
     }
     bool has_more = memtable->frozen.count > 0;
     memtable->shrunk_bytes += is_written ? 0 : memtable->frozen_shrunk_bytes;
@@ -437,50 +441,50 @@ bool memtable_settle(struct memtable *memtable, bool is_written) {
     return has_more;
 }
 
-void memtable_evict(struct memtable *memtable, struct kept_row *kept) {
+void memtable_evict(struct memtable *memtable, struct memtable_row *kept) {
     ASSERT(!kept->is_changed);
-    take_out(memtable, kept);
+    remove_from_row_lists(memtable, kept);
     unlink_row(memtable, kept);
     drop_row(memtable, kept);
 }
 
 /* Eviction candidates are prefetched whole and in batches, because new rows reuse their memory. */
-static struct kept_row *take_oldest(struct row_bag *clean) {
-    enum { AHEAD = MEMTABLE_PREFETCH_MAX };
-    if (clean->first_at % AHEAD == 0 && clean->count >= AHEAD) {
-        kept_rows_fetch(clean->rows, AHEAD, ROW_WHOLE);
+static struct memtable_row *take_oldest(struct row_bag *clean) {
+    enum { PREFETCH_ROWS = MEMTABLE_PREFETCH_MAX };
+    if (clean->first_at % PREFETCH_ROWS == 0 && clean->count >= PREFETCH_ROWS) {
+        memtable_rows_warm_data(clean->rows, PREFETCH_ROWS, WARM_KEY_VALUE_BYTES);
     }
     return row_bag_take_first(clean);
 }
 
-/* Picks the oldest clean rows for eviction until the rest fit in `most_bytes`. A recently used row
+/* Picks the oldest clean rows for eviction until the rest fit in `max_bytes`. A recently used row
  * gets a second chance. */
-static unsigned choose_leavers(struct memtable *memtable, uint64_t most_bytes,
-                               struct kept_row *rows[MEMTABLE_PREFETCH_MAX]) {
+static unsigned choose_eviction_victims(struct memtable *memtable, uint64_t max_bytes,
+                                        struct memtable_row *rows[MEMTABLE_PREFETCH_MAX]) {
     uint64_t bytes = memtable->bytes;
     unsigned n = 0;
-    while (n < MEMTABLE_PREFETCH_MAX && bytes > most_bytes && memtable->clean.count > 0) {
-        struct kept_row *kept = take_oldest(&memtable->clean);
+    while (n < MEMTABLE_PREFETCH_MAX && bytes > max_bytes && memtable->clean.count > 0) {
+        struct memtable_row *kept = take_oldest(&memtable->clean);
         if (kept->is_used) {
             kept->is_used = false;
             row_bag_add(&memtable->clean, kept);
         } else {
-            bytes -= bytes_of(kept);
+            bytes -= row_footprint(kept);
             rows[n++] = kept;
         }
     }
     return n;
 }
 
-void memtable_shrink(struct memtable *memtable, uint64_t most_bytes) {
-    struct kept_row *rows[MEMTABLE_PREFETCH_MAX];
+void memtable_shrink(struct memtable *memtable, uint64_t max_bytes) {
+    struct memtable_row *rows[MEMTABLE_PREFETCH_MAX];
     unsigned n;
-    while ((n = choose_leavers(memtable, most_bytes, rows)) > 0) {
+    while ((n = choose_eviction_victims(memtable, max_bytes, rows)) > 0) {
         uint32_t hashes[MEMTABLE_PREFETCH_MAX];
         for (unsigned i = 0; i < n; i++) {
             hashes[i] = rows[i]->hash;
         }
-        fetch_chains(memtable, hashes, n);
+        prefetch_chains(memtable, hashes, n);
         for (unsigned i = 0; i < n; i++) {
             unlink_row(memtable, rows[i]);
             drop_row(memtable, rows[i]);

@@ -24,17 +24,17 @@ enum { ROW_KEPT_MAX = 64 << 10 };
 struct memtable {
     /* Unlike base/hash_table.h, this table grows one bucket at a time (linear hashing; Litwin,
      * 1980), because rehashing millions of rows at once would stall the shard. */
-    struct kept_row **buckets;
+    struct memtable_row **buckets;
     size_t n_buckets;
     size_t round; /* buckets when the round of splitting began, a power of two */
     size_t count;
     struct row_bag clean; /* the eviction queue (Corbató's clock algorithm) */
-    struct row_stock stock;
-    struct row_order changed; /* unflushed rows, in the order in which a flush writes them */
-    struct row_order frozen;  /* being flushed */
-    struct expiry_heap due;   /* changed and frozen rows that have an expiry */
-    uint32_t turn;            /* see row_is_frozen() */
-    uint8_t age;              /* advanced by memtable_age(); wraps from 255 to 1 */
+    struct row_free_list free_list;
+    struct row_order changed;  /* unflushed rows, in the order in which a flush writes them */
+    struct row_order frozen;   /* being flushed */
+    struct expiry_heap due;    /* changed and frozen rows that have an expiry */
+    uint32_t flush_generation; /* see row_is_frozen() */
+    uint8_t age;               /* advanced by memtable_age(); wraps from 255 to 1 */
     size_t n_changed;
     size_t n_changed_stored; /* changed rows whose key also exists in an SSTable */
     uint64_t bytes;          /* of all rows */
@@ -50,41 +50,41 @@ void memtable_init(struct memtable *memtable);
 void memtable_free(struct memtable *memtable);
 
 /* Returns NULL on a miss. The pointer is valid until the row is changed or evicted. */
-struct kept_row *memtable_find(const struct memtable *memtable, struct row_place place);
+struct memtable_row *memtable_find(const struct memtable *memtable, struct internal_key place);
 
 /* Prefetches up to MEMTABLE_PREFETCH_MAX rows into the CPU cache, and reports the hits. */
-void memtable_prefetch(const struct memtable *memtable, const struct row_place *places, unsigned n,
-                       bool *is_known);
+void memtable_prefetch(const struct memtable *memtable, const struct internal_key *places,
+                       unsigned n, bool *is_known);
 
 /* Inserts a clean row or an absent key after a miss. A value in a blob file may be omitted. */
-struct kept_row *memtable_cache(struct memtable *memtable, struct row_place place,
-                                const struct row *row, struct slice value);
+struct memtable_row *memtable_cache(struct memtable *memtable, struct internal_key place,
+                                    const struct row *row, struct slice value);
 /* Adds the value that was left out of a clean row; the row may move. */
-struct kept_row *memtable_cache_value(struct memtable *memtable, struct kept_row *kept,
-                                      struct slice value);
+struct memtable_row *memtable_cache_value(struct memtable *memtable, struct memtable_row *kept,
+                                          struct slice value);
 /* Writes a row or a tombstone. `is_stored` tells whether the files contain the key, and is used
  * only if the memtable does not know. */
-struct kept_row *memtable_put(struct memtable *memtable, struct row_place place, bool is_stored,
-                              const struct row *row, struct slice value);
+struct memtable_row *memtable_put(struct memtable *memtable, struct internal_key place,
+                                  bool is_stored, const struct row *row, struct slice value);
 /* Like memtable_put(), but keeps the value. The row may move. */
-struct kept_row *memtable_touch(struct memtable *memtable, struct kept_row *kept,
-                                const struct row *row);
+struct memtable_row *memtable_update_metadata(struct memtable *memtable, struct memtable_row *kept,
+                                              const struct row *row);
 
-static inline bool row_is_frozen(const struct memtable *memtable, const struct kept_row *kept) {
-    return kept->is_changed && kept->turn != memtable->turn;
+static inline bool row_is_frozen(const struct memtable *memtable, const struct memtable_row *kept) {
+    return kept->is_changed && kept->flush_generation != memtable->flush_generation;
 }
 /* Freezes all changed rows. No row may be frozen already. */
 void memtable_freeze(struct memtable *memtable);
 /* Records the number under which a flush has stored the value of a frozen row. */
-void memtable_set_value_number(const struct memtable *memtable, struct kept_row *kept,
+void memtable_set_value_number(const struct memtable *memtable, struct memtable_row *kept,
                                uint64_t number);
 /* Unfreezes a few rows, which become clean if `is_written` and changed otherwise. Returns false
  * once no frozen row remains. */
-bool memtable_settle(struct memtable *memtable, bool is_written);
+bool memtable_unfreeze_some(struct memtable *memtable, bool is_written);
 
-/* Evicts clean rows until the memtable fits in `most_bytes` or has no clean row left. */
-void memtable_shrink(struct memtable *memtable, uint64_t most_bytes);
+/* Evicts clean rows until the memtable fits in `max_bytes` or has no clean row left. */
+void memtable_shrink(struct memtable *memtable, uint64_t max_bytes);
 /* Makes later reads of the rows that are cached now count as reuse. */
 void memtable_age(struct memtable *memtable);
 /* The row must be clean. */
-void memtable_evict(struct memtable *memtable, struct kept_row *kept);
+void memtable_evict(struct memtable *memtable, struct memtable_row *kept);

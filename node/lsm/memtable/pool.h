@@ -13,9 +13,9 @@ enum { POOL_CHUNK = 2 << 20, POOL_BLOCK_MAX = 8192 };
 struct pool {
     size_t size; /* of a block: a multiple of 16 up to POOL_BLOCK_MAX */
     size_t chunks;
-    struct list_node with_room; /* chunks that have a free block */
+    struct list_node nonfull_chunks; /* chunks that have a free block */
 };
 
 /* NULL when there is no memory. */
-void *pool_take(struct pool *pool);
-void pool_give(struct pool *pool, void *block);
+void *pool_alloc(struct pool *pool);
+void pool_release(struct pool *pool, void *block);

@@ -10,7 +10,7 @@
 
 enum { RUN_ROWS = ROW_RUN_MAX, RUNS_MIN = 16, RUN_START = 32 };
 /* The runs are rebuilt if more than this fraction of the rows are unsorted. */
-enum { LOOSE_SHARE = 4 };
+enum { UNSORTED_DIVISOR = 4 };
 
 /* Never empty, and never full. */
 struct row_run {
@@ -23,21 +23,22 @@ struct row_run {
     size_t common;            /* length of the keys' common prefix */
     uint8_t start[RUN_START]; /* the first bytes of that prefix */
     uint64_t heads[RUN_ROWS]; /* each key's head, after the prefix */
-    struct kept_row *rows[RUN_ROWS];
+    struct memtable_row *rows[RUN_ROWS];
 };
 
 /* --- heads ------------------------------------------------------------------------------------ */
 
-static bool is_same_epoch(const struct kept_row *row, uint64_t project, uint64_t epoch) {
+static bool is_same_epoch(const struct memtable_row *row, uint64_t project, uint64_t epoch) {
     return row->project == project && row->epoch == epoch;
 }
 
 /* The common prefix of the first and the last row is shared by all rows between them. */
 static void update_heads(struct row_run *run) {
-    const struct kept_row *first = run->rows[0];
-    const struct kept_row *last = run->rows[run->count - 1];
+    const struct memtable_row *first = run->rows[0];
+    const struct memtable_row *last = run->rows[run->count - 1];
     bool is_mixed = !is_same_epoch(first, last->project, last->epoch);
-    size_t common = is_mixed ? 0 : key_common(kept_row_key(first), kept_row_key(last));
+    size_t common =
+        is_mixed ? 0 : key_common_prefix_size(memtable_row_key(first), memtable_row_key(last));
     run->project = first->project;
     run->epoch = first->epoch;
     memcpy(run->start, first->data, common < RUN_START ? common : RUN_START);
@@ -46,26 +47,26 @@ static void update_heads(struct row_run *run) {
     }
     run->is_mixed = is_mixed;
     run->common = common;
-    kept_rows_fetch(run->rows, run->count, ROW_WITH_KEY);
+    memtable_rows_warm_data(run->rows, run->count, WARM_KEY_BYTES);
     for (unsigned i = 0; i < run->count; i++) {
-        run->heads[i] = is_mixed ? 0 : key_head(kept_row_key(run->rows[i]), common);
+        run->heads[i] = is_mixed ? 0 : key_head(memtable_row_key(run->rows[i]), common);
     }
 }
 
 /* --- searching -------------------------------------------------------------------------------- */
 
-static void set_start(uint64_t start[ROW_RUN_START], struct row_place place) {
+static void set_start(uint64_t start[ROW_RUN_BOUND_WORDS], struct internal_key place) {
     start[0] = place.project;
     start[1] = place.epoch;
-    for (unsigned i = 2; i < ROW_RUN_START; i++) {
+    for (unsigned i = 2; i < ROW_RUN_BOUND_WORDS; i++) {
         start[i] = key_head(place.key, (size_t)(i - 2) * KEY_HEAD_SIZE);
     }
 }
 
 /* Whether `place` sorts before all rows of the run. Reads a row only if the `start` values tie. */
-static bool is_before_run(const uint64_t start[ROW_RUN_START], struct row_place place,
-                          const struct row_run_place *run) {
-    for (unsigned i = 0; i < ROW_RUN_START; i++) {
+static bool is_before_run(const uint64_t start[ROW_RUN_BOUND_WORDS], struct internal_key place,
+                          const struct row_run_bound *run) {
+    for (unsigned i = 0; i < ROW_RUN_BOUND_WORDS; i++) {
         if (start[i] != run->start[i]) {
             return start[i] < run->start[i];
         }
@@ -74,8 +75,8 @@ static bool is_before_run(const uint64_t start[ROW_RUN_START], struct row_place 
 }
 
 /* The last run that begins at or before the place, or the first one. */
-static size_t find_run(const struct row_order *order, struct row_place place) {
-    uint64_t start[ROW_RUN_START];
+static size_t find_run(const struct row_order *order, struct internal_key place) {
+    uint64_t start[ROW_RUN_BOUND_WORDS];
     set_start(start, place);
     size_t low = 0;
     size_t high = order->n_runs;
@@ -91,7 +92,7 @@ static size_t find_run(const struct row_order *order, struct row_place place) {
 }
 
 /* Whether `place` has the run's common prefix, so that heads can be compared. */
-static bool shares_common(const struct row_run *run, struct row_place place) {
+static bool shares_common(const struct row_run *run, struct internal_key place) {
     const uint8_t *start = run->common <= RUN_START ? run->start : run->rows[0]->data;
     return !run->is_mixed && place.project == run->project && place.epoch == run->epoch &&
            place.key.size >= run->common &&
@@ -99,7 +100,7 @@ static bool shares_common(const struct row_run *run, struct row_place place) {
 }
 
 /* Returns the number of rows in the run that sort before `place`. */
-static unsigned find_in_run(const struct row_run *run, struct row_place place) {
+static unsigned find_in_run(const struct row_run *run, struct internal_key place) {
     if (!run->is_mixed && !shares_common(run, place)) {
         return row_compare(place, run->rows[0]) < 0 ? 0 : run->count;
     }
@@ -120,8 +121,8 @@ static void insert_run(struct row_order *order, size_t at, struct row_run *run) 
         order->runs = mem_realloc(order->runs, order->capacity * sizeof(order->runs[0]));
     }
     memmove(&order->runs[at + 1], &order->runs[at], (order->n_runs - at) * sizeof(order->runs[0]));
-    order->runs[at] = (struct row_run_place){.run = run};
-    set_start(order->runs[at].start, kept_row_place(run->rows[0]));
+    order->runs[at] = (struct row_run_bound){.run = run};
+    set_start(order->runs[at].start, memtable_row_internal_key(run->rows[0]));
     order->n_runs++;
     run->previous = at > 0 ? order->runs[at - 1].run : NULL;
     run->next = at + 1 < order->n_runs ? order->runs[at + 1].run : NULL;
@@ -162,8 +163,8 @@ static void split_run(struct row_order *order, size_t at) {
     update_heads(second);
 }
 
-static void insert_row(struct row_order *order, struct kept_row *row) {
-    struct row_place place = kept_row_place(row);
+static void insert_row(struct row_order *order, struct memtable_row *row) {
+    struct internal_key place = memtable_row_internal_key(row);
     size_t run_at = find_run(order, place);
     struct row_run *run = order->runs[run_at].run;
     unsigned at = find_in_run(run, place);
@@ -180,7 +181,7 @@ static void insert_row(struct row_order *order, struct kept_row *row) {
     }
 }
 
-static unsigned take_last_run(struct row_order *order, struct kept_row **rows) {
+static unsigned take_last_run(struct row_order *order, struct memtable_row **rows) {
     const struct row_run *run = order->runs[order->n_runs - 1].run;
     unsigned n = run->count;
     memcpy(rows, run->rows, n * sizeof rows[0]);
@@ -188,7 +189,7 @@ static unsigned take_last_run(struct row_order *order, struct kept_row **rows) {
     return n;
 }
 
-static void append_run(struct row_order *order, struct kept_row *const *rows, unsigned n) {
+static void append_run(struct row_order *order, struct memtable_row *const *rows, unsigned n) {
     struct row_run *run = mem_zalloc(1, sizeof *run);
     run->is_mixed = true;
     run->count = n;
@@ -198,17 +199,17 @@ static void append_run(struct row_order *order, struct kept_row *const *rows, un
 
 /* Rebuilds all runs. A run's heads are computed on the first insertion, which most never see. */
 static void make_runs(struct row_order *order, const struct throttle *throttle) {
-    enum { FILLED = RUN_ROWS / 8 * 7 };
-    ASSERT(order->loose.rows == order->loose.memory);
-    struct kept_row **rows = mem_realloc(order->loose.memory, order->count * sizeof rows[0]);
-    size_t n = order->loose.count;
-    order->loose = (struct row_bag){0};
+    enum { RUN_FILL_ROWS = RUN_ROWS / 8 * 7 };
+    ASSERT(order->unsorted.rows == order->unsorted.memory);
+    struct memtable_row **rows = mem_realloc(order->unsorted.memory, order->count * sizeof rows[0]);
+    size_t n = order->unsorted.count;
+    order->unsorted = (struct row_bag){0};
     while (order->n_runs > 0) {
         n += take_last_run(order, rows + n);
     }
     row_sort(rows, n, throttle);
-    for (size_t at = 0; at < n; at += FILLED) {
-        append_run(order, rows + at, n - at < FILLED ? (unsigned)(n - at) : FILLED);
+    for (size_t at = 0; at < n; at += RUN_FILL_ROWS) {
+        append_run(order, rows + at, n - at < RUN_FILL_ROWS ? (unsigned)(n - at) : RUN_FILL_ROWS);
     }
     mem_free(rows);
 }
@@ -220,24 +221,24 @@ void row_order_free(struct row_order *order) {
         mem_free(order->runs[i].run);
     }
     mem_free(order->runs);
-    row_bag_free(&order->loose);
+    row_bag_free(&order->unsorted);
     *order = (struct row_order){0};
 }
 
-void row_order_add(struct row_order *order, struct kept_row *row) {
-    row_bag_add(&order->loose, row);
+void row_order_add(struct row_order *order, struct memtable_row *row) {
+    row_bag_add(&order->unsorted, row);
     order->count++;
-    order->projects |= row_order_bit(row->project);
-    order->loose_projects |= row_order_bit(row->project);
+    order->projects |= row_order_project_bit(row->project);
+    order->unsorted_projects |= row_order_project_bit(row->project);
 }
 
-void row_order_remove(struct row_order *order, const struct kept_row *row) {
+void row_order_remove(struct row_order *order, const struct memtable_row *row) {
     order->count--;
-    if (row_bag_has(&order->loose, row)) {
-        row_bag_remove(&order->loose, row);
+    if (row_bag_has(&order->unsorted, row)) {
+        row_bag_remove(&order->unsorted, row);
         return;
     }
-    size_t run_at = find_run(order, kept_row_place(row));
+    size_t run_at = find_run(order, memtable_row_internal_key(row));
     struct row_run *run = order->runs[run_at].run;
     unsigned at = 0;
     while (run->rows[at] != row) {
@@ -252,19 +253,19 @@ void row_order_remove(struct row_order *order, const struct kept_row *row) {
     }
 }
 
-unsigned row_order_take_run(struct row_order *order, struct kept_row *rows[ROW_RUN_MAX]) {
+unsigned row_order_take_run(struct row_order *order, struct memtable_row *rows[ROW_RUN_MAX]) {
     unsigned n = order->n_runs > 0 ? take_last_run(order, rows) : 0;
-    while (n < ROW_RUN_MAX && order->loose.count > 0) {
-        rows[n++] = order->loose.rows[--order->loose.count];
+    while (n < ROW_RUN_MAX && order->unsorted.count > 0) {
+        rows[n++] = order->unsorted.rows[--order->unsorted.count];
     }
     order->count -= n;
     return n;
 }
 
 /* Inserts the last `n` loose rows. */
-static void insert_loose(struct row_order *order, size_t n, const struct throttle *throttle) {
-    order->loose.count -= n;
-    struct kept_row **rows = order->loose.rows + order->loose.count;
+static void insert_unsorted(struct row_order *order, size_t n, const struct throttle *throttle) {
+    order->unsorted.count -= n;
+    struct memtable_row **rows = order->unsorted.rows + order->unsorted.count;
     row_sort(rows, n, throttle);
     for (size_t i = 0; i < n; i++) {
         if (order->n_runs == 0) {
@@ -275,34 +276,34 @@ static void insert_loose(struct row_order *order, size_t n, const struct throttl
     }
 }
 
-void row_order_tidy(struct row_order *order, const struct throttle *throttle) {
-    struct row_bag *loose = &order->loose;
-    if (loose->count > order->count / LOOSE_SHARE) {
+void row_order_sort(struct row_order *order, const struct throttle *throttle) {
+    struct row_bag *unsorted = &order->unsorted;
+    if (unsorted->count > order->count / UNSORTED_DIVISOR) {
         make_runs(order, throttle);
-    } else if (loose->count > 0) {
-        insert_loose(order, loose->count, throttle);
-        row_bag_free(loose);
+    } else if (unsorted->count > 0) {
+        insert_unsorted(order, unsorted->count, throttle);
+        row_bag_free(unsorted);
     }
-    order->loose_projects = 0;
+    order->unsorted_projects = 0;
 }
 
-void row_order_tidy_some(struct row_order *order, size_t most) {
-    if (order->loose.count <= most) {
-        row_order_tidy(order, NULL);
+void row_order_sort_some(struct row_order *order, size_t most) {
+    if (order->unsorted.count <= most) {
+        row_order_sort(order, NULL);
     } else {
-        insert_loose(order, most, NULL);
+        insert_unsorted(order, most, NULL);
     }
 }
 
 /* --- cursors ---------------------------------------------------------------------------------- */
 
 /* The returned cursor has no row yet, and may be at the end of its run. */
-static struct row_cursor seek(const struct row_order *order, struct row_place place) {
+static struct row_cursor seek(const struct row_order *order, struct internal_key place) {
     const struct row_run *run = order->n_runs > 0 ? order->runs[find_run(order, place)].run : NULL;
     return (struct row_cursor){.run = run, .at = run != NULL ? find_in_run(run, place) : 0};
 }
 
-static void take_row(struct row_cursor *cursor) {
+static void load_cursor_row(struct row_cursor *cursor) {
     if (cursor->run != NULL && cursor->at == cursor->run->count) {
         cursor->run = cursor->run->next;
         cursor->at = 0;
@@ -312,7 +313,7 @@ static void take_row(struct row_cursor *cursor) {
 
 void row_cursor_next(struct row_cursor *cursor) {
     cursor->at++;
-    take_row(cursor);
+    load_cursor_row(cursor);
 }
 
 void row_cursor_previous(struct row_cursor *cursor) {
@@ -323,13 +324,13 @@ void row_cursor_previous(struct row_cursor *cursor) {
     cursor->row = cursor->run != NULL ? cursor->run->rows[--cursor->at] : NULL;
 }
 
-struct row_cursor row_order_from(const struct row_order *order, struct row_place place) {
+struct row_cursor row_order_seek(const struct row_order *order, struct internal_key place) {
     struct row_cursor cursor = seek(order, place);
-    take_row(&cursor);
+    load_cursor_row(&cursor);
     return cursor;
 }
 
-struct row_cursor row_order_before(const struct row_order *order, struct row_place place) {
+struct row_cursor row_order_before(const struct row_order *order, struct internal_key place) {
     struct row_cursor cursor = seek(order, place);
     row_cursor_previous(&cursor);
     return cursor;

@@ -6,15 +6,15 @@
 
 /* A comparison sort handles fewer than FEW rows, and rows that still tie after ROUNDS_MAX
  * rounds. */
-enum { FEW = 32, ROUNDS_MAX = 8 };
-enum { FETCHED = 64, DIGITS = 256 };
+enum { RADIX_ROWS_MIN = 32, ROUNDS_MAX = 8 };
+enum { PREFETCH_ROWS = 64, RADIX_BUCKETS = 256 };
 
 /* The position at which two rows first differ. AT_KEY + i is byte i of the key. */
 enum { AT_PROJECT, AT_EPOCH, AT_KEY };
 
 struct item {
     uint64_t head;
-    struct kept_row *row;
+    struct memtable_row *row;
 };
 
 struct sorting {
@@ -26,48 +26,50 @@ static int compare_numbers(uint64_t a, uint64_t b) {
     return (a > b) - (a < b);
 }
 
-int row_compare(struct row_place place, const struct kept_row *row) {
+int row_compare(struct internal_key place, const struct memtable_row *row) {
     int order = compare_numbers(place.project, row->project);
     order = order != 0 ? order : compare_numbers(place.epoch, row->epoch);
-    return order != 0 ? order : key_compare(place.key, kept_row_key(row));
+    return order != 0 ? order : key_compare(place.key, memtable_row_key(row));
 }
 
 static int compare_items(const void *a, const void *b) {
-    return row_compare(kept_row_place(((const struct item *)a)->row),
+    return row_compare(memtable_row_internal_key(((const struct item *)a)->row),
                        ((const struct item *)b)->row);
 }
 
-static size_t difference(const struct kept_row *a, const struct kept_row *b) {
+static size_t first_difference(const struct memtable_row *a, const struct memtable_row *b) {
     return a->project != b->project ? AT_PROJECT
-           : a->epoch != b->epoch   ? AT_EPOCH
-                                    : AT_KEY + key_common(kept_row_key(a), kept_row_key(b));
+           : a->epoch != b->epoch
+               ? AT_EPOCH
+               : AT_KEY + key_common_prefix_size(memtable_row_key(a), memtable_row_key(b));
 }
 
-static uint64_t head_of(const struct kept_row *row, size_t at) {
+static uint64_t head_of(const struct memtable_row *row, size_t at) {
     return at == AT_PROJECT ? row->project
            : at == AT_EPOCH ? row->epoch
-                            : key_head(kept_row_key(row), at - AT_KEY);
+                            : key_head(memtable_row_key(row), at - AT_KEY);
 }
 
-static void fetch_first(const struct item *items, size_t n) {
-    struct kept_row *rows[FETCHED];
-    n = n < FETCHED ? n : FETCHED;
+static void prefetch_first(const struct item *items, size_t n) {
+    struct memtable_row *rows[PREFETCH_ROWS];
+    n = n < PREFETCH_ROWS ? n : PREFETCH_ROWS;
     for (size_t i = 0; i < n; i++) {
         rows[i] = items[i].row;
     }
-    kept_rows_fetch(rows, n, ROW_WITH_KEY);
+    memtable_rows_warm_data(rows, n, WARM_KEY_BYTES);
 }
 
 /* Extracts the heads at *at, and lowers *at whenever rows differ earlier. Returns how many heads
  * were extracted before its last change, which is few unless the input is sorted. */
-static size_t take_heads(const struct sorting *sorting, struct item *items, size_t n, size_t *at) {
+static size_t extract_heads(const struct sorting *sorting, struct item *items, size_t n,
+                            size_t *at) {
     size_t n_early = 0;
     for (size_t i = 0; i < n; i++) {
-        if (i % FETCHED == 0) {
+        if (i % PREFETCH_ROWS == 0) {
             throttle_yield(sorting->throttle);
-            fetch_first(items + i, n - i);
+            prefetch_first(items + i, n - i);
         }
-        size_t differs_at = difference(items[0].row, items[i].row);
+        size_t differs_at = first_difference(items[0].row, items[i].row);
         if (differs_at < *at) {
             *at = differs_at;
             n_early = i;
@@ -79,16 +81,16 @@ static size_t take_heads(const struct sorting *sorting, struct item *items, size
 
 /* A stable counting sort. */
 static void sort_by_digit(const struct item *from, struct item *to, size_t n, unsigned shift) {
-    uint32_t next[DIGITS] = {0};
+    uint32_t next[RADIX_BUCKETS] = {0};
     for (size_t i = 0; i < n; i++) {
-        next[(from[i].head >> shift) % DIGITS]++;
+        next[(from[i].head >> shift) % RADIX_BUCKETS]++;
     }
-    for (uint32_t digit = 0, before = 0; digit < DIGITS; digit++) {
+    for (uint32_t digit = 0, before = 0; digit < RADIX_BUCKETS; digit++) {
         before += next[digit];
         next[digit] = before - next[digit];
     }
     for (size_t i = 0; i < n; i++) {
-        to[next[(from[i].head >> shift) % DIGITS]++] = from[i];
+        to[next[(from[i].head >> shift) % RADIX_BUCKETS]++] = from[i];
     }
 }
 
@@ -104,7 +106,7 @@ static void insert_by_heads(struct item *items, size_t n) {
 }
 
 /* Counts the leading items whose heads are equal from bit `shift` upward. */
-static size_t count_alike(const struct item *items, size_t n, unsigned shift) {
+static size_t count_equal_heads(const struct item *items, size_t n, unsigned shift) {
     size_t alike = 1;
     while (alike < n && (items[alike].head ^ items[0].head) >> shift == 0) {
         alike++;
@@ -115,7 +117,7 @@ static size_t count_alike(const struct item *items, size_t n, unsigned shift) {
 /* Sorts by the most significant digit first, so that partitions soon fit in the CPU cache. */
 static void sort_by_heads(const struct sorting *sorting, struct item *items, size_t n) {
     uint64_t differing = 0;
-    for (size_t i = 0; i < n && n >= FEW; i++) {
+    for (size_t i = 0; i < n && n >= RADIX_ROWS_MIN; i++) {
         differing |= items[i].head ^ items[0].head;
     }
     if (differing == 0) {
@@ -127,7 +129,7 @@ static void sort_by_heads(const struct sorting *sorting, struct item *items, siz
     sort_by_digit(items, sorting->spare, n, shift);
     memcpy(items, sorting->spare, n * sizeof items[0]);
     for (size_t at = 0, alike; at < n; at += alike) {
-        alike = count_alike(items + at, n - at, shift);
+        alike = count_equal_heads(items + at, n - at, shift);
         sort_by_heads(sorting, items + at, alike);
     }
 }
@@ -135,23 +137,23 @@ static void sort_by_heads(const struct sorting *sorting, struct item *items, siz
 static void sort_items(const struct sorting *sorting, struct item *items, size_t n,
                        unsigned round) {
     size_t differs_at = SIZE_MAX;
-    if (n < FEW || round == ROUNDS_MAX) {
-        fetch_first(items, n);
+    if (n < RADIX_ROWS_MIN || round == ROUNDS_MAX) {
+        prefetch_first(items, n);
         qsort(items, n, sizeof items[0], compare_items);
         return;
     }
-    size_t n_early = take_heads(sorting, items, n, &differs_at);
-    (void)take_heads(sorting, items, n_early, &differs_at);
+    size_t n_early = extract_heads(sorting, items, n, &differs_at);
+    (void)extract_heads(sorting, items, n_early, &differs_at);
     sort_by_heads(sorting, items, n);
     for (size_t at = 0, alike; at < n; at += alike) {
-        alike = count_alike(items + at, n - at, 0);
+        alike = count_equal_heads(items + at, n - at, 0);
         if (alike > 1) {
             sort_items(sorting, items + at, alike, round + 1);
         }
     }
 }
 
-void row_sort(struct kept_row **rows, size_t n, const struct throttle *throttle) {
+void row_sort(struct memtable_row **rows, size_t n, const struct throttle *throttle) {
     ASSERT(n <= UINT32_MAX);
     struct item *items = mem_alloc(2 * n * sizeof *items);
     for (size_t i = 0; i < n; i++) {

@@ -6,6 +6,6 @@
 #include "os/throttle.h"
 
 /* Returns a negative number if `place` sorts before the row. */
-int row_compare(struct row_place place, const struct kept_row *row);
+int row_compare(struct internal_key place, const struct memtable_row *row);
 /* The rows must be distinct. They are not modified. */
-void row_sort(struct kept_row **rows, size_t n, const struct throttle *throttle);
+void row_sort(struct memtable_row **rows, size_t n, const struct throttle *throttle);

@@ -19,7 +19,7 @@ static uint64_t next_bytes(const struct run_writer *writer) {
 
 /* A recycled file keeps its size, unless it is small or little data would remain for the next file.
  * Otherwise compactions would keep extending files that flushes then truncate. */
-static uint64_t most_bytes(const struct run_writer *writer, uint64_t old_bytes) {
+static uint64_t max_bytes(const struct run_writer *writer, uint64_t old_bytes) {
     uint64_t most = writer->file_bytes;
     bool keeps_size = old_bytes >= most / 2 && old_bytes < most && next_bytes(writer) == most;
     return keeps_size ? old_bytes : most;
@@ -36,7 +36,7 @@ static enum error_code begin(struct run_writer *writer, struct error *error) {
         is_reused ? ERROR_NONE : sstable_writer_begin(&writer->writer, path, error);
     mem_free(path);
     writer->number = code == ERROR_NONE ? number : 0;
-    writer->most_bytes = most_bytes(writer, is_reused ? old_bytes : 0);
+    writer->max_bytes = max_bytes(writer, is_reused ? old_bytes : 0);
     writer->writer.pause_us = writer->pause_us;
     writer->writer.file.pages.is_throttled = writer->pause_us > 0;
     writer->writer.is_oldest = writer->is_oldest;
@@ -63,7 +63,7 @@ static enum error_code end_file(struct run_writer *writer, struct version_edit *
     return code;
 }
 
-enum error_code run_writer_add(struct run_writer *writer, const struct packed_row *row,
+enum error_code run_writer_add(struct run_writer *writer, const struct sstable_row *row,
                                struct version_edit *edit, struct error *error) {
     enum error_code code = ERROR_NONE;
     if (run_writer_is_full(writer)) {
@@ -76,7 +76,7 @@ enum error_code run_writer_add(struct run_writer *writer, const struct packed_ro
 }
 
 bool run_writer_is_full(const struct run_writer *writer) {
-    return writer->number != 0 && writer->writer.meta.bytes >= writer->most_bytes;
+    return writer->number != 0 && writer->writer.meta.bytes >= writer->max_bytes;
 }
 
 enum error_code run_writer_end(struct run_writer *writer, struct version_edit *edit,

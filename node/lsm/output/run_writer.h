@@ -12,16 +12,16 @@ struct run_writer {
     bool is_oldest;          /* this run will be the oldest */
     uint64_t expected_bytes; /* of the run, roughly */
     struct sstable_writer writer;
-    uint64_t number;     /* of the file that is being written; 0: none */
-    uint64_t bytes;      /* total size of the finished files */
-    uint64_t most_bytes; /* size limit of the current file */
+    uint64_t number;    /* of the file that is being written; 0: none */
+    uint64_t bytes;     /* total size of the finished files */
+    uint64_t max_bytes; /* size limit of the current file */
 };
 
 /* Returns the target size of new SSTables. The caller holds lsm->lock. */
 uint64_t run_file_bytes(const struct lsm *lsm);
 
 /* Adds files that are complete to the edit. */
-enum error_code run_writer_add(struct run_writer *writer, const struct packed_row *row,
+enum error_code run_writer_add(struct run_writer *writer, const struct sstable_row *row,
                                struct version_edit *edit, struct error *error);
 /* Whether the next row would start a new file. */
 bool run_writer_is_full(const struct run_writer *writer);

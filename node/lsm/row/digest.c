@@ -38,7 +38,8 @@ uint64_t digest_row(uint64_t seed, struct slice key, uint8_t type, struct slice 
     return digest_mix(hash ^ digest_mix(expires_at_ms + GOLDEN_GAMMA));
 }
 
-uint64_t digest_row_moved(uint64_t digest, uint64_t old_expires_at_ms, uint64_t expires_at_ms) {
+uint64_t digest_row_with_expiry(uint64_t digest, uint64_t old_expires_at_ms,
+                                uint64_t expires_at_ms) {
     uint64_t hash = unmix(digest) ^ digest_mix(old_expires_at_ms + GOLDEN_GAMMA);
     return digest_mix(hash ^ digest_mix(expires_at_ms + GOLDEN_GAMMA));
 }

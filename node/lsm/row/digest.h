@@ -21,7 +21,8 @@ uint64_t digest_row(uint64_t seed, struct slice key, uint8_t type, struct slice 
                     uint64_t expires_at_ms);
 
 /* Updates a row's digest for a new expiry time, without needing its value. */
-uint64_t digest_row_moved(uint64_t digest, uint64_t old_expires_at_ms, uint64_t expires_at_ms);
+uint64_t digest_row_with_expiry(uint64_t digest, uint64_t old_expires_at_ms,
+                                uint64_t expires_at_ms);
 
 /* Returns a project's own contribution to the digest, excluding its rows. */
 uint64_t digest_project(uint64_t seed, uint64_t quota);

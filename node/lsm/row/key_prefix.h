@@ -9,7 +9,7 @@
 enum { KEY_HEAD_SIZE = 8 };
 
 /* Returns the length of the common prefix. */
-static inline size_t key_common(struct slice a, struct slice b) {
+static inline size_t key_common_prefix_size(struct slice a, struct slice b) {
     size_t most = a.size < b.size ? a.size : b.size;
     size_t common = 0;
     while (common < most && most >= KEY_HEAD_SIZE) {
@@ -28,7 +28,7 @@ static inline size_t key_common(struct slice a, struct slice b) {
 
 /* An inline slice_compare(), because a call costs more than comparing a typical key. */
 static inline int key_compare(struct slice a, struct slice b) {
-    size_t common = key_common(a, b);
+    size_t common = key_common_prefix_size(a, b);
     return common < a.size && common < b.size ? a.data[common] - b.data[common]
                                               : (a.size > b.size) - (a.size < b.size);
 }

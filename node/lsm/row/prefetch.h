@@ -8,15 +8,15 @@ enum { CACHE_LINE = 64 };
 
 /* GCC considers a function that only prefetches to have no effect, and removes calls to it. The
  * empty asm statement prevents that. */
-static inline void memory_fetch_line(const void *at) {
+static inline void memory_prefetch_line(const void *at) {
     __builtin_prefetch(at);
     __asm__ volatile("");
 }
 
-static inline void memory_fetch(const void *first, size_t size) {
+static inline void memory_prefetch(const void *first, size_t size) {
     uintptr_t end = (uintptr_t)first + size;
     for (uintptr_t at = (uintptr_t)first / CACHE_LINE * CACHE_LINE; at < end; at += CACHE_LINE) {
-        memory_fetch_line((const void *)at); // NOLINT(performance-no-int-to-ptr)
+        memory_prefetch_line((const void *)at); // NOLINT(performance-no-int-to-ptr)
     }
 }
 

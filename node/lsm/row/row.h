@@ -1,4 +1,4 @@
-/* A row is a key with its value and metadata. struct kept_row is its memtable entry. */
+/* A row is a key with its value and metadata. struct memtable_row is its memtable entry. */
 #pragma once
 
 #include <stdbool.h>
@@ -20,28 +20,28 @@ struct row {
     uint64_t large;   /* the value's number if it is in a blob file, otherwise 0 */
 };
 
-struct row_place {
+struct internal_key {
     uint64_t project;
     uint64_t epoch;
     struct slice key;
 };
 
 /* The fields that a lookup reads come first, because cache misses dominate its cost. */
-struct kept_row {
-    struct kept_row *next_in_bucket;
-    uint32_t hash;     /* of project, epoch and key */
-    uint32_t bag_at;   /* see row_bag.h */
-    uint32_t capacity; /* of data */
+struct memtable_row {
+    struct memtable_row *next_in_bucket;
+    uint32_t hash;         /* of project, epoch and key */
+    uint32_t bag_position; /* see row_bag.h */
+    uint32_t capacity;     /* of data */
     uint32_t key_size;
     uint64_t project;
     uint64_t epoch;
-    uint32_t due_at;   /* one-based position in the expiry heap, or 0 */
-    uint32_t turn;     /* memtable.turn when the row became changed */
-    struct row row;    /* row.exists is false if the key is known to be absent */
-    bool is_changed;   /* not flushed yet */
-    bool is_replaced;  /* frozen, and superseded by a newer entry */
-    bool is_stored;    /* an SSTable has, or is about to have, a row with this key */
-    bool has_value;    /* in memory; if not, it is in a blob file */
+    uint32_t expiry_heap_position; /* one-based position in the expiry heap, or 0 */
+    uint32_t flush_generation;     /* memtable.turn when the row became changed */
+    struct row row;                /* row.exists is false if the key is known to be absent */
+    bool is_changed;               /* not flushed yet */
+    bool is_replaced;              /* frozen, and superseded by a newer entry */
+    bool is_stored;                /* an SSTable has, or is about to have, a row with this key */
+    bool has_value;                /* in memory; if not, it is in a blob file */
     bool is_unchecked; /* the value was read from a file, and not yet verified by row.hash */
     bool shares_value; /* It replaced a row that was being flushed, and has the same value. */
     bool is_used;      /* since it was last looked at for eviction */
@@ -49,27 +49,28 @@ struct kept_row {
     uint8_t data[];    /* the key, then the value if it is in memory */
 };
 
-static inline struct slice kept_row_key(const struct kept_row *kept) {
+static inline struct slice memtable_row_key(const struct memtable_row *kept) {
     return (struct slice){.data = kept->data, .size = kept->key_size};
 }
 
 /* Empty when the value is not in memory. */
-static inline struct slice kept_row_value(const struct kept_row *kept) {
+static inline struct slice memtable_row_value(const struct memtable_row *kept) {
     return (struct slice){.data = kept->data + kept->key_size,
                           .size = kept->has_value ? (size_t)kept->row.size : 0};
 }
 
 /* Loads the first cache line of each row. */
-static inline void kept_rows_touch(struct kept_row *const *rows, size_t n) {
+static inline void memtable_rows_warm_headers(struct memtable_row *const *rows, size_t n) {
     for (size_t i = 0; i < n; i++) {
         memory_touch(&rows[i]->hash, 1);
     }
 }
 
 /* Loads each row and up to `data_size` bytes of its data into the CPU cache. Like
- * kept_rows_touch(), it reads only fields that never change in a frozen row. */
-static inline void kept_rows_fetch(struct kept_row *const *rows, size_t n, size_t data_size) {
-    kept_rows_touch(rows, n);
+ * memtable_rows_warm_headers(), it reads only fields that never change in a frozen row. */
+static inline void memtable_rows_warm_data(struct memtable_row *const *rows, size_t n,
+                                           size_t data_size) {
+    memtable_rows_warm_headers(rows, n);
     for (size_t i = 0; i < n; i++) {
         memory_touch(&rows[i]->row.size, 1);
         memory_touch(rows[i]->data, rows[i]->capacity < data_size ? rows[i]->capacity : data_size);
@@ -77,9 +78,9 @@ static inline void kept_rows_fetch(struct kept_row *const *rows, size_t n, size_
 }
 
 /* Values for `data_size`: only the header, a typical key, and a typical key and value. */
-enum { ROW_HEAD = 1, ROW_WITH_KEY = 16, ROW_WHOLE = 128 };
+enum { WARM_HEADER_BYTES = 1, WARM_KEY_BYTES = 16, WARM_KEY_VALUE_BYTES = 128 };
 
-static inline struct row_place kept_row_place(const struct kept_row *kept) {
-    return (struct row_place){
-        .project = kept->project, .epoch = kept->epoch, .key = kept_row_key(kept)};
+static inline struct internal_key memtable_row_internal_key(const struct memtable_row *kept) {
+    return (struct internal_key){
+        .project = kept->project, .epoch = kept->epoch, .key = memtable_row_key(kept)};
 }

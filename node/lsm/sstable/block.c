@@ -9,7 +9,7 @@
 
 enum { HAS_VALUE = 1, IS_IN_BLOB = 2, EXPIRES = 4, TYPE_SHIFT = 3 };
 _Static_assert(ROW_TYPE_MAX == UINT8_MAX >> TYPE_SHIFT, "the type fills the rest of the kind byte");
-enum { HEADER = 6, OFFSET_SIZE = 2 };
+enum { BLOCK_HEADER_SIZE = 6, OFFSET_SIZE = 2 };
 
 /* ---- places and numbers ---- */
 
@@ -24,21 +24,21 @@ static uint64_t get_big_endian(const uint8_t *at) {
     return __builtin_bswap64(value);
 }
 
-void place_encode(struct buffer *bytes, struct row_place place) {
+void internal_key_encode(struct buffer *bytes, struct internal_key place) {
     bytes->size = 0;
-    buffer_reserve(bytes, PLACE_PREFIX);
+    buffer_reserve(bytes, INTERNAL_KEY_PREFIX_SIZE);
     put_big_endian(bytes->data, place.project);
     put_big_endian(bytes->data + 8, place.epoch);
-    bytes->size = PLACE_PREFIX;
+    bytes->size = INTERNAL_KEY_PREFIX_SIZE;
     buffer_append_slice(bytes, place.key);
 }
 
-struct row_place place_decode(struct slice bytes) {
-    ASSERT(bytes.size >= PLACE_PREFIX);
-    return (struct row_place){.project = get_big_endian(bytes.data),
-                              .epoch = get_big_endian(bytes.data + 8),
-                              .key =
-                                  slice_make(bytes.data + PLACE_PREFIX, bytes.size - PLACE_PREFIX)};
+struct internal_key internal_key_decode(struct slice bytes) {
+    ASSERT(bytes.size >= INTERNAL_KEY_PREFIX_SIZE);
+    return (struct internal_key){.project = get_big_endian(bytes.data),
+                                 .epoch = get_big_endian(bytes.data + 8),
+                                 .key = slice_make(bytes.data + INTERNAL_KEY_PREFIX_SIZE,
+                                                   bytes.size - INTERNAL_KEY_PREFIX_SIZE)};
 }
 
 /* These functions return the position after the bytes that they wrote. */
@@ -59,7 +59,7 @@ static size_t varint_size(uint64_t value) {
 }
 
 static uint64_t mix_epoch(uint64_t salt, struct slice key) {
-    struct row_place place = place_decode(key);
+    struct internal_key place = internal_key_decode(key);
     return digest_mix(digest_mix(salt + place.project) + place.epoch);
 }
 
@@ -70,7 +70,7 @@ static uint64_t mix_hash(uint64_t hash, uint64_t mixed_epoch, uint64_t version) 
 
 /* ---- writing ---- */
 
-static uint8_t *put_body(uint8_t *at, const struct packed_row *packed, uint64_t mixed_epoch) {
+static uint8_t *put_body(uint8_t *at, const struct sstable_row *packed, uint64_t mixed_epoch) {
     const struct row *row = &packed->row;
     at = put_u64(varint_put(at, row->version), mix_hash(row->hash, mixed_epoch, row->version));
     if (row->expires_at_ms != 0) {
@@ -80,20 +80,20 @@ static uint8_t *put_body(uint8_t *at, const struct packed_row *packed, uint64_t 
                            : put_slice(at, packed->value);
 }
 
-struct slice block_last(const struct block_writer *block) {
+struct slice block_last_key(const struct block_writer *block) {
     ASSERT(block->n > 0);
     unsigned last = block->n - 1;
     return slice_make(block->rows.data + block->key_at[last], block->key_sizes[last]);
 }
 
-struct slice block_first(const struct block_writer *block) {
+struct slice block_first_key(const struct block_writer *block) {
     ASSERT(block->n > 0);
     return slice_make(block->rows.data + block->key_at[0], block->key_sizes[0]);
 }
 
 /* Returns the size of the block after prefix compression. */
 static size_t packed_size(const struct block_writer *block, size_t common, unsigned n) {
-    return HEADER + 2 + block->rows.size + block->extra + common - n * common;
+    return BLOCK_HEADER_SIZE + 2 + block->rows.size + block->extra + common - n * common;
 }
 
 /* A block may exceed a page if it would otherwise leave much of the page empty. The excess goes to
@@ -109,20 +109,21 @@ static unsigned kind_of(const struct row *row) {
            (row->expires_at_ms != 0 ? EXPIRES : 0U) | (unsigned)row->type << TYPE_SHIFT;
 }
 
-bool block_add(struct block_writer *block, const struct packed_row *packed, uint8_t tag) {
+bool block_add(struct block_writer *block, const struct sstable_row *packed, uint8_t tag) {
     const struct row *row = &packed->row;
     size_t start = block->rows.size;
     size_t size_before = packed_size(block, block->common, block->n);
-    size_t common =
-        block->n == 0 ? packed->key.size
-                      : key_common(slice_make(block_first(block).data, block->common), packed->key);
+    size_t common = block->n == 0
+                        ? packed->key.size
+                        : key_common_prefix_size(
+                              slice_make(block_first_key(block).data, block->common), packed->key);
     unsigned kind = row->exists ? kind_of(row) : 0;
     ASSERT(!row->exists || row->large != 0 || row->size == packed->value.size);
     buffer_reserve(&block->rows, packed->key.size + packed->value.size + 64);
     size_t key_at = start + 1;
     block->rows.data[start] = (uint8_t)kind;
     uint8_t *end = put_slice(block->rows.data + key_at, packed->key);
-    if (block->n == 0 || common < PLACE_PREFIX) {
+    if (block->n == 0 || common < INTERNAL_KEY_PREFIX_SIZE) {
         block->mixed_epoch = mix_epoch(block->salt, packed->key);
     }
     end = row->exists ? put_body(end, packed, block->mixed_epoch) : end;
@@ -157,12 +158,12 @@ static uint8_t *put_rows(const struct block_writer *block, uint8_t *first, uint8
 }
 
 void block_finish(struct block_writer *block, uint64_t number, struct buffer *out) {
-    buffer_reserve(out, block->rows.size + block->extra + HEADER + VARINT_MAX);
+    buffer_reserve(out, block->rows.size + block->extra + BLOCK_HEADER_SIZE + VARINT_MAX);
     uint8_t *start = out->data + out->size;
     bytes_put_u16(start + 4, (uint16_t)block->n);
-    uint8_t *offsets = put_slice(start + HEADER, slice_make(block->tags, block->n));
+    uint8_t *offsets = put_slice(start + BLOCK_HEADER_SIZE, slice_make(block->tags, block->n));
     uint8_t *at = varint_put(offsets + (size_t)block->n * OFFSET_SIZE, block->common);
-    at = put_slice(at, slice_make(block_first(block).data, block->common));
+    at = put_slice(at, slice_make(block_first_key(block).data, block->common));
     size_t size = (size_t)(put_rows(block, at, offsets) - start);
     bytes_put_u32(start, crc32c_salted(block->salt, number, slice_make(start + 4, size - 4)));
     out->size += size;
@@ -202,7 +203,8 @@ bool block_read(struct block *block, uint64_t salt, uint64_t number, struct slic
         !lay_out(block, salt, buffer_slice(&block->bytes))) {
         return false;
     }
-    block->mixed_epoch = block->common.size >= PLACE_PREFIX ? mix_epoch(salt, block->common) : 0;
+    block->mixed_epoch =
+        block->common.size >= INTERNAL_KEY_PREFIX_SIZE ? mix_epoch(salt, block->common) : 0;
     return true;
 }
 
@@ -225,7 +227,7 @@ static inline unsigned read_head(struct reader *reader, struct slice *rest) {
 }
 
 static inline bool read_body(struct reader *reader, unsigned kind, uint64_t mixed_epoch,
-                             struct packed_row *packed) {
+                             struct sstable_row *packed) {
     struct row *row = &packed->row;
     if ((kind & HAS_VALUE) == 0) {
         return kind == 0 && reader_done(reader);
@@ -245,15 +247,15 @@ static inline bool read_body(struct reader *reader, unsigned kind, uint64_t mixe
     return !reader->failed;
 }
 
-bool block_other_row(const struct block *block, unsigned at, struct buffer *key,
-                     struct packed_row *packed) {
+bool block_row_reusing_prefix(const struct block *block, unsigned at, struct buffer *key,
+                              struct sstable_row *packed) {
     struct reader reader = reader_make(bytes_of_row(block, at));
     struct slice rest;
     unsigned kind = read_head(&reader, &rest);
     key->size = block->common.size;
     buffer_append_slice(key, rest);
-    *packed = (struct packed_row){.key = buffer_slice(key)};
-    if (key->size < PLACE_PREFIX) {
+    *packed = (struct sstable_row){.key = buffer_slice(key)};
+    if (key->size < INTERNAL_KEY_PREFIX_SIZE) {
         return false;
     }
     uint64_t mixed =
@@ -278,13 +280,13 @@ unsigned block_find_expiring(const struct block *block, unsigned at, uint64_t ex
 }
 
 bool block_row(const struct block *block, unsigned at, struct buffer *key,
-               struct packed_row *packed) {
+               struct sstable_row *packed) {
     buffer_assign(key, block->common);
-    return block_other_row(block, at, key, packed);
+    return block_row_reusing_prefix(block, at, key, packed);
 }
 
 unsigned block_find(const struct block *block, struct slice key, bool *is_equal) {
-    size_t common = key_common(block->common, key);
+    size_t common = key_common_prefix_size(block->common, key);
     *is_equal = false;
     if (common < block->common.size) {
         return common == key.size || key.data[common] < block->common.data[common] ? 0 : block->n;
@@ -319,14 +321,14 @@ static unsigned find_tag(const struct block *block, unsigned from, uint8_t tag) 
     return found != NULL ? (unsigned)(found - block->tags) : block->n;
 }
 
-struct slice block_tagged(struct slice bytes, uint8_t tag) {
+struct slice block_row_bytes_by_tag(struct slice bytes, uint8_t tag) {
     struct block block;
     unsigned at = lay_out(&block, 0, bytes) ? find_tag(&block, 0, tag) : 0;
     return at < block.n ? bytes_of_row(&block, at) : (struct slice){0};
 }
 
-bool block_peek(struct slice bytes, uint64_t salt, struct slice key, uint8_t tag,
-                struct packed_row *packed) {
+bool block_find_unverified(struct slice bytes, uint64_t salt, struct slice key, uint8_t tag,
+                           struct sstable_row *packed) {
     struct block block;
     if (!lay_out(&block, salt, bytes) || key.size < block.common.size ||
         !slice_equal(slice_make(key.data, block.common.size), block.common)) {
@@ -338,7 +340,7 @@ bool block_peek(struct slice bytes, uint64_t salt, struct slice key, uint8_t tag
         struct slice rest;
         unsigned kind = read_head(&reader, &rest);
         if (slice_equal(rest, wanted)) {
-            *packed = (struct packed_row){.key = key};
+            *packed = (struct sstable_row){.key = key};
             return (kind & (HAS_VALUE | IS_IN_BLOB)) == HAS_VALUE &&
                    read_body(&reader, kind, mix_epoch(salt, key), packed);
         }

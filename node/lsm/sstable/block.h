@@ -12,7 +12,7 @@
  *     |        | in a blob file                                                         |
  *
  * v is a varint: seven bits per byte, least significant first, with the top bit set in all but the
- * last byte. Keys are encoded with place_encode(). A tombstone has only a key.
+ * last byte. Keys are encoded with internal_key_encode(). A tombstone has only a key.
  *
  * The low three bits of the kind say whether the row has a value, has it in a blob file, and
  * expires. The high five bits are its type. Releases without types reject a row that has one.
@@ -27,17 +27,17 @@
 enum {
     BLOCK_SIZE = 4057, /* fills a page of 4096 bytes in a table with row ids */
     BLOCK_ROWS_MAX = 512,
-    PLACE_PREFIX = 16
+    INTERNAL_KEY_PREFIX_SIZE = 16
 };
 
 /* Encodes the big-endian project and epoch followed by the key, so that the bytes sort like
  * rows. */
-void place_encode(struct buffer *bytes, struct row_place place);
-/* The result points into `bytes`, which must be at least PLACE_PREFIX long. */
-struct row_place place_decode(struct slice bytes);
+void internal_key_encode(struct buffer *bytes, struct internal_key place);
+/* The result points into `bytes`, which must be at least INTERNAL_KEY_PREFIX_SIZE long. */
+struct internal_key internal_key_decode(struct slice bytes);
 
 /* A row, or a tombstone (row.exists is false). */
-struct packed_row {
+struct sstable_row {
     struct slice key; /* encoded place */
     struct row row;
     struct slice value;
@@ -65,10 +65,10 @@ struct block_writer {
 };
 
 /* Returns false if the row does not fit. Rows must be added in key order. */
-bool block_add(struct block_writer *block, const struct packed_row *row, uint8_t tag);
+bool block_add(struct block_writer *block, const struct sstable_row *row, uint8_t tag);
 /* The keys of the first and the last row. */
-struct slice block_first(const struct block_writer *block);
-struct slice block_last(const struct block_writer *block);
+struct slice block_first_key(const struct block_writer *block);
+struct slice block_last_key(const struct block_writer *block);
 /* Appends the block to `out`, and empties the writer. */
 void block_finish(struct block_writer *block, uint64_t number, struct buffer *out);
 void block_writer_free(struct block_writer *block);
@@ -90,10 +90,10 @@ struct block {
 /* Copies and verifies the block. Returns false if it is corrupt. */
 bool block_read(struct block *block, uint64_t salt, uint64_t number, struct slice bytes);
 /* Decodes the row at `at`, and assembles its key in `key`. Returns false if it is corrupt. */
-bool block_row(const struct block *block, unsigned at, struct buffer *key, struct packed_row *row);
+bool block_row(const struct block *block, unsigned at, struct buffer *key, struct sstable_row *row);
 /* Like block_row(), but `key` must already hold the key of a row of this block. */
-bool block_other_row(const struct block *block, unsigned at, struct buffer *key,
-                     struct packed_row *row);
+bool block_row_reusing_prefix(const struct block *block, unsigned at, struct buffer *key,
+                              struct sstable_row *row);
 /* Returns the number of rows before the key. *is_equal says whether the next row has that key. */
 unsigned block_find(const struct block *block, struct slice key, bool *is_equal);
 /* Returns the first row from `at` on that has this expiry or is corrupt, or else block->n. */
@@ -102,8 +102,8 @@ unsigned block_find_expiring(const struct block *block, unsigned at, uint64_t ex
 /* ---- one row of a block that is neither copied nor checked ---- */
 
 /* The bytes of the first row with this tag; empty: there is none. */
-struct slice block_tagged(struct slice bytes, uint8_t tag);
+struct slice block_row_bytes_by_tag(struct slice bytes, uint8_t tag);
 /* Finds the key's row if its value is inline. The row points into `bytes`, and must not be trusted
  * until its hash is verified. A false result does not prove that the key is absent. */
-bool block_peek(struct slice bytes, uint64_t salt, struct slice key, uint8_t tag,
-                struct packed_row *row);
+bool block_find_unverified(struct slice bytes, uint64_t salt, struct slice key, uint8_t tag,
+                           struct sstable_row *row);

@@ -13,7 +13,7 @@
 #include "node/lsm/file/file_cache.h"
 #include "node/lsm/row/head_search.h"
 
-enum { BLOCK_INDEX_BYTES = 15 }; /* memory per block, with typical keys */
+enum { INDEX_BYTES_PER_BLOCK = 15 }; /* memory per block, with typical keys */
 
 struct block_group;
 
@@ -61,16 +61,16 @@ enum { BLOCK_SEARCHES_MAX = HEAD_SEARCHES_MAX };
 /* Interleaves the searches so that their cache misses overlap. */
 void block_index_find(struct block_search *searches, unsigned n);
 /* Loads the headers of the blocks that were found into the CPU cache. */
-void block_index_fetch_pages(const struct block_search *searches, unsigned n, bool may_wait);
+void block_index_prefetch_pages(const struct block_search *searches, unsigned n, bool may_wait);
 /* Asks the kernel to read `n_pages` ahead, starting at a block. Automatic read-ahead is off. */
 void block_index_read_ahead(const struct block_index *index, uint64_t number, unsigned n_pages);
 
-enum block_read { BLOCK_READ, BLOCK_WOULD_WAIT, BLOCK_ELSEWHERE };
-enum { BLOCK_PAGE = 4096 };
-/* Reads a block. *block points into `page` or the file's mapping. BLOCK_ELSEWHERE means that the
+enum block_read { BLOCK_READ, BLOCK_WOULD_WAIT, BLOCK_NEEDS_SQLITE };
+enum { BLOCK_PAGE_SIZE = 4096 };
+/* Reads a block. *block points into `page` or the file's mapping. BLOCK_NEEDS_SQLITE means that the
  * block must be read through SQLite. */
 enum block_read block_index_read(struct block_index *index, uint64_t number, bool may_wait,
-                                 uint8_t page[BLOCK_PAGE], struct slice *block);
+                                 uint8_t page[BLOCK_PAGE_SIZE], struct slice *block);
 /* Like block_index_read(), but returns false unless the mapping can be used. */
 bool block_index_mapped(const struct block_index *index, uint64_t number, bool may_wait,
                         struct slice *block);

@@ -7,16 +7,16 @@ enum { WORD_BITS_LOG = 6 };
 
 /* The hash has no random seed, so that simulations are reproducible. Colliding keys gain a client
  * nothing: they only cause a lookup in the file. */
-uint64_t bloom_hash(struct row_place place) {
+uint64_t bloom_hash(struct internal_key place) {
     return digest_bytes(digest_mix(place.project ^ (place.epoch << 32)), place.key);
 }
 
 void bloom_make(struct bloom_filter *filter, const uint64_t *hashes, size_t n,
-                unsigned bits_for_each) {
-    filter->n_words = (n * bits_for_each >> WORD_BITS_LOG) + 1;
+                unsigned bits_per_key) {
+    filter->n_words = (n * bits_per_key >> WORD_BITS_LOG) + 1;
     filter->words = mem_zalloc(filter->n_words, sizeof filter->words[0]);
     for (size_t i = 0; i < n; i++) {
-        filter->words[bloom_at(filter, hashes[i])] |= bloom_bits(hashes[i]);
+        filter->words[bloom_word_index(filter, hashes[i])] |= bloom_bits(hashes[i]);
     }
 }
 

@@ -13,10 +13,10 @@ struct bloom_filter {
     size_t n_words;
 };
 
-uint64_t bloom_hash(struct row_place place);
+uint64_t bloom_hash(struct internal_key place);
 
 void bloom_make(struct bloom_filter *filter, const uint64_t *hashes, size_t n,
-                unsigned bits_for_each);
+                unsigned bits_per_key);
 /* Creates a filter from its stored bytes. */
 void bloom_copy(struct bloom_filter *filter, struct slice bytes);
 void bloom_free(struct bloom_filter *filter);
@@ -29,13 +29,13 @@ static inline uint64_t bloom_bits(uint64_t hash) {
 }
 
 /* Returns the index of a key's word. */
-static inline size_t bloom_at(const struct bloom_filter *filter, uint64_t hash) {
+static inline size_t bloom_word_index(const struct bloom_filter *filter, uint64_t hash) {
     return (hash >> 32) * filter->n_words >> 32;
 }
 
 static inline const uint64_t *bloom_word(const struct bloom_filter *filter, uint64_t hash) {
     static const uint64_t any = UINT64_MAX;
-    return filter->n_words > 0 ? &filter->words[bloom_at(filter, hash)] : &any;
+    return filter->n_words > 0 ? &filter->words[bloom_word_index(filter, hash)] : &any;
 }
 
 static inline bool bloom_may_have(const struct bloom_filter *filter, uint64_t hash) {

@@ -3,7 +3,7 @@
 #include "base/mem.h"
 #include "base/search.h"
 
-void due_positions_free(struct due_positions *positions) {
+void expiry_positions_free(struct expiry_positions *positions) {
     for (size_t i = 0; i < positions->n_projects; i++) {
         buffer_free(&positions->projects[i].key);
     }
@@ -11,12 +11,12 @@ void due_positions_free(struct due_positions *positions) {
     buffer_free(&positions->all.key);
 }
 
-static struct due_position *position_of_project(struct due_positions *positions, uint64_t project,
-                                                uint64_t epoch) {
+static struct expiry_position *position_of_project(struct expiry_positions *positions,
+                                                   uint64_t project, uint64_t epoch) {
     size_t n = positions->n_projects;
     size_t at = 0;
     LOWER_BOUND(at, n, i, positions->projects[i].project < project);
-    const struct due_position fresh = {.project = project, .epoch = epoch};
+    const struct expiry_position fresh = {.project = project, .epoch = epoch};
     if (at == n || positions->projects[at].project != project) {
         positions->projects = mem_realloc(positions->projects, (n + 1) * sizeof fresh);
         memmove(&positions->projects[at + 1], &positions->projects[at], (n - at) * sizeof fresh);
@@ -29,31 +29,33 @@ static struct due_position *position_of_project(struct due_positions *positions,
     return &positions->projects[at];
 }
 
-struct due_position *due_position_of(struct due_positions *positions, const struct sstable *file,
-                                     const struct due_range *range) {
+struct expiry_position *expiry_position_of(struct expiry_positions *positions,
+                                           const struct sstable *file,
+                                           const struct expiry_search_range *range) {
     const struct sstable_meta *meta = &file->meta;
-    if (file->is_legacy ? meta->first.size == 0 : meta->n_due == 0) {
+    if (file->is_legacy ? meta->first.size == 0 : meta->n_expiry_entries == 0) {
         return NULL;
     }
     if (range->project == 0) {
         return &positions->all;
     }
-    bool overlaps = place_decode(buffer_slice(&meta->first)).project <= range->project &&
-                    place_decode(buffer_slice(&meta->last)).project >= range->project;
+    bool overlaps = internal_key_decode(buffer_slice(&meta->first)).project <= range->project &&
+                    internal_key_decode(buffer_slice(&meta->last)).project >= range->project;
     return overlaps ? position_of_project(positions, range->project, range->epoch) : NULL;
 }
 
 /* ---- entries ---- */
 
-static enum error_code go_to_entry(struct due_reader *reader, struct sstable *file,
-                                   struct due_position *position, uint64_t entry,
+static enum error_code go_to_entry(struct expiry_reader *reader, struct sstable *file,
+                                   struct expiry_position *position, uint64_t entry,
                                    struct error *error) {
-    struct due_piece *piece = &reader->piece;
-    bool is_end = entry == file->meta.n_due;
-    if (!is_end && (reader->piece_file != file || piece->number != entry / DUE_PIECE)) {
+    struct expiry_page *piece = &reader->piece;
+    bool is_end = entry == file->meta.n_expiry_entries;
+    if (!is_end && (reader->piece_file != file || piece->number != entry / EXPIRY_PAGE_ENTRIES)) {
         reader->piece_file = NULL;
         reader->work++;
-        enum error_code code = sstable_due(file, entry / DUE_PIECE, piece, error);
+        enum error_code code =
+            sstable_read_expiry_page(file, entry / EXPIRY_PAGE_ENTRIES, piece, error);
         if (code != ERROR_NONE) {
             position->ms = 0;
             return code;
@@ -61,19 +63,19 @@ static enum error_code go_to_entry(struct due_reader *reader, struct sstable *fi
         reader->piece_file = file;
     }
     position->entry = entry;
-    position->ms = is_end ? UINT64_MAX : piece->expires_at_ms[entry % DUE_PIECE];
-    position->block = is_end ? 0 : piece->blocks[entry % DUE_PIECE];
+    position->ms = is_end ? UINT64_MAX : piece->expires_at_ms[entry % EXPIRY_PAGE_ENTRIES];
+    position->block = is_end ? 0 : piece->blocks[entry % EXPIRY_PAGE_ENTRIES];
     position->row = 0;
     position->has_key = false;
     return ERROR_NONE;
 }
 
 /* Goes to the first entry after `purged_ms`. In a new file, that is usually the very first one. */
-static enum error_code seek(struct due_reader *reader, struct sstable *file,
-                            struct due_position *position, uint64_t purged_ms,
+static enum error_code seek(struct expiry_reader *reader, struct sstable *file,
+                            struct expiry_position *position, uint64_t purged_ms,
                             struct error *error) {
     uint64_t low = position->ms == 0 ? 0 : position->entry + 1;
-    uint64_t high = file->meta.n_due;
+    uint64_t high = file->meta.n_expiry_entries;
     for (uint64_t probe = low; low < high; probe = low + (high - low) / 2) {
         enum error_code code = go_to_entry(reader, file, position, probe, error);
         if (code != ERROR_NONE) {
@@ -91,12 +93,13 @@ static enum error_code seek(struct due_reader *reader, struct sstable *file,
 /* ---- rows ---- */
 
 /* A project's rows are adjacent, so most entries of other projects can be told by their block. */
-static enum error_code find_blocks(struct due_reader *reader, struct due_position *position,
+static enum error_code find_blocks(struct expiry_reader *reader, struct expiry_position *position,
                                    struct error *error) {
     uint64_t blocks[2] = {0};
     for (unsigned i = 0; i < 2; i++) {
-        const struct row_place start = {.project = position->project, .epoch = position->epoch + i};
-        place_encode(&position->key, start);
+        const struct internal_key start = {.project = position->project,
+                                           .epoch = position->epoch + i};
+        internal_key_encode(&position->key, start);
         reader->work++;
         enum error_code code = sstable_seek(&reader->cursor, buffer_slice(&position->key), error);
         if (code != ERROR_NONE) {
@@ -109,25 +112,25 @@ static enum error_code find_blocks(struct due_reader *reader, struct due_positio
     return ERROR_NONE;
 }
 
-static bool covers_block(const struct due_position *position) {
+static bool covers_block(const struct expiry_position *position) {
     return position->project == 0 ||
            (position->block >= position->first_block && position->block <= position->last_block);
 }
 
-static bool covers_key(const struct due_position *position, struct slice key) {
-    struct row_place place = place_decode(key);
+static bool covers_key(const struct expiry_position *position, struct slice key) {
+    struct internal_key place = internal_key_decode(key);
     return position->project == 0 ||
            (place.project == position->project && place.epoch == position->epoch);
 }
 
 /* Looks for the next row of the current entry in its block. */
-static enum error_code find_row(struct due_reader *reader, struct due_position *position,
+static enum error_code find_row(struct expiry_reader *reader, struct expiry_position *position,
                                 struct error *error) {
     struct sstable_cursor *cursor = &reader->cursor;
     reader->work += cursor->number != position->block;
     for (;; position->row++) {
         enum error_code code =
-            sstable_go_expiring(cursor, position->block, position->row, position->ms, error);
+            sstable_seek_expiring(cursor, position->block, position->row, position->ms, error);
         if (code != ERROR_NONE || !cursor->has_row) {
             return code;
         }
@@ -141,29 +144,30 @@ static enum error_code find_row(struct due_reader *reader, struct due_position *
 }
 
 /* A legacy file has an SQLite index in place of the list. */
-static enum error_code load_legacy(struct due_reader *reader, struct sstable *file,
-                                   struct due_position *position, const struct due_range *range,
-                                   struct error *error) {
+static enum error_code load_legacy(struct expiry_reader *reader, struct sstable *file,
+                                   struct expiry_position *position,
+                                   const struct expiry_search_range *range, struct error *error) {
     if (position->ms <= range->purged_ms) {
         position->ms = range->purged_ms;
         position->has_key = false;
-        place_encode(&position->key,
-                     (struct row_place){.project = UINT64_MAX, .epoch = UINT64_MAX});
+        internal_key_encode(&position->key,
+                            (struct internal_key){.project = UINT64_MAX, .epoch = UINT64_MAX});
     }
     if (position->has_key || position->ms > range->until_ms) {
         return ERROR_NONE;
     }
-    const struct row_place only = {.project = position->project, .epoch = position->epoch};
+    const struct internal_key only = {.project = position->project, .epoch = position->epoch};
     enum error_code code =
-        legacy_table_due(file, only, &position->ms, &position->key, &reader->work, error);
+        legacy_table_next_expiring(file, only, &position->ms, &position->key, &reader->work, error);
     position->ms = code == ERROR_NONE ? position->ms : 0;
     position->has_key = code == ERROR_NONE && position->ms != UINT64_MAX;
     return code;
 }
 
-enum error_code due_position_load(struct due_reader *reader, struct sstable *file,
-                                  struct due_position *position, const struct due_range *range,
-                                  uint64_t work_limit, struct error *error) {
+enum error_code expiry_position_load(struct expiry_reader *reader, struct sstable *file,
+                                     struct expiry_position *position,
+                                     const struct expiry_search_range *range, uint64_t work_limit,
+                                     struct error *error) {
     if (file->is_legacy) {
         return load_legacy(reader, file, position, range, error);
     }

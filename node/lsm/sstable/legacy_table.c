@@ -18,7 +18,7 @@ enum { ROW_BYTES = 64 /* approximate minimum */ };
 #define ORDERED "ORDER BY project, epoch, key "
 #define BACKWARDS "ORDER BY project DESC, epoch DESC, key DESC "
 
-static void bind_place(sqlite3_stmt *statement, struct row_place place) {
+static void bind_internal_key(sqlite3_stmt *statement, struct internal_key place) {
     (void)sqlite3_bind_int64(statement, 1, (int64_t)place.project);
     (void)sqlite3_bind_int64(statement, 2, (int64_t)place.epoch);
     (void)sqlite3_bind_blob64(statement, 3, place.key.size > 0 ? (const void *)place.key.data : "",
@@ -33,27 +33,28 @@ static enum error_code read_rows(struct sstable_cursor *cursor, sqlite3_stmt *st
     struct buffer packed = {0};
     struct buffer key = {0};
     struct buffer lowest = {0}; /* the lowest key that may come next */
-    const bool goes_back = statement == cursor->file->get_block;
+    const bool is_descending = statement == cursor->file->get_block;
     buffer_assign(&lowest, buffer_slice(&cursor->key));
     bool fits = true;
     bool is_sound = true;
     int rc = SQLITE_ROW;
     while (fits && is_sound && (rc = sqlite3_step(statement)) == SQLITE_ROW) {
-        place_encode(&key, (struct row_place){.project = database_number(statement, 0),
-                                              .epoch = database_number(statement, 1),
-                                              .key = database_column(statement, 2)});
-        uint64_t type = database_number(statement, 9);
-        struct packed_row row = {.key = buffer_slice(&key),
-                                 .row = {.exists = true,
-                                         .type = (uint8_t)type,
-                                         .version = database_number(statement, 3),
-                                         .expires_at_ms = database_number(statement, 4),
-                                         .hash = database_number(statement, 5),
-                                         .size = database_number(statement, 6),
-                                         .large = database_number(statement, 7)}};
+        internal_key_encode(&key,
+                            (struct internal_key){.project = database_column_u64(statement, 0),
+                                                  .epoch = database_column_u64(statement, 1),
+                                                  .key = database_column(statement, 2)});
+        uint64_t type = database_column_u64(statement, 9);
+        struct sstable_row row = {.key = buffer_slice(&key),
+                                  .row = {.exists = true,
+                                          .type = (uint8_t)type,
+                                          .version = database_column_u64(statement, 3),
+                                          .expires_at_ms = database_column_u64(statement, 4),
+                                          .hash = database_column_u64(statement, 5),
+                                          .size = database_column_u64(statement, 6),
+                                          .large = database_column_u64(statement, 7)}};
         row.value = row.row.large == 0 ? database_column(statement, 8) : row.value;
         is_sound = type <= ROW_TYPE_MAX && (row.row.large != 0 || row.row.size == row.value.size) &&
-                   (slice_compare(row.key, buffer_slice(&lowest)) < 0) == goes_back;
+                   (slice_compare(row.key, buffer_slice(&lowest)) < 0) == is_descending;
         buffer_assign(&lowest, row.key);
         buffer_put_u8(&lowest, 0);
         fits = is_sound && block_add(&writer, &row, 0);
@@ -85,7 +86,7 @@ static enum error_code read_rows(struct sstable_cursor *cursor, sqlite3_stmt *st
 }
 
 /* If there is no row, cursor->key holds the position. */
-static void take_row(struct sstable_cursor *cursor) {
+static void load_cursor_row(struct sstable_cursor *cursor) {
     cursor->has_row = cursor->at < cursor->block.n;
     if (cursor->has_row) {
         bool is_whole = block_row(&cursor->block, cursor->at, &cursor->key, &cursor->row);
@@ -95,15 +96,15 @@ static void take_row(struct sstable_cursor *cursor) {
 
 static enum error_code seek(struct sstable_cursor *cursor, struct error *error) {
     sqlite3_stmt *from = cursor->file->find;
-    bind_place(from, place_decode(buffer_slice(&cursor->key)));
+    bind_internal_key(from, internal_key_decode(buffer_slice(&cursor->key)));
     enum error_code code = read_rows(cursor, from, error);
-    take_row(cursor);
+    load_cursor_row(cursor);
     return code;
 }
 
 enum error_code legacy_table_seek(struct sstable_cursor *cursor, struct slice key,
                                   struct error *error) {
-    static const uint8_t first[PLACE_PREFIX];
+    static const uint8_t first[INTERNAL_KEY_PREFIX_SIZE];
     struct buffer sought = {0}; /* the key may be the cursor's own */
     buffer_append_slice(&sought, key.size > 0 ? key : slice_make(first, sizeof first));
     buffer_free(&cursor->key);
@@ -114,7 +115,7 @@ enum error_code legacy_table_seek(struct sstable_cursor *cursor, struct slice ke
 enum error_code legacy_table_next(struct sstable_cursor *cursor, struct error *error) {
     if (cursor->at + 1 < cursor->block.n) {
         cursor->at++;
-        take_row(cursor);
+        load_cursor_row(cursor);
         return ERROR_NONE;
     }
     buffer_put_u8(&cursor->key, 0); /* no key lies between the two */
@@ -123,24 +124,24 @@ enum error_code legacy_table_next(struct sstable_cursor *cursor, struct error *e
 
 enum error_code legacy_table_previous(struct sstable_cursor *cursor, struct error *error) {
     sqlite3_stmt *before = cursor->file->get_block;
-    bind_place(before, place_decode(buffer_slice(&cursor->key)));
+    bind_internal_key(before, internal_key_decode(buffer_slice(&cursor->key)));
     enum error_code code = read_rows(cursor, before, error);
-    take_row(cursor);
+    load_cursor_row(cursor);
     return code;
 }
 
 /* ---- expiry ---- */
 
-struct due_place {
+struct expiring_key {
     uint64_t ms;
     struct buffer key;
 };
 
 /* Updates `first` if this epoch has an earlier row that expires after `after`. */
-static enum error_code look_in_epoch(struct sstable *file, struct row_place epoch,
-                                     const struct due_place *after, struct due_place *first,
+static enum error_code look_in_epoch(struct sstable *file, struct internal_key epoch,
+                                     const struct expiring_key *after, struct expiring_key *first,
                                      struct error *error) {
-    struct row_place place = place_decode(buffer_slice(&after->key));
+    struct internal_key place = internal_key_decode(buffer_slice(&after->key));
     struct buffer from = {0};
     struct buffer key = {0};
     bool is_before =
@@ -150,32 +151,32 @@ static enum error_code look_in_epoch(struct sstable *file, struct row_place epoc
         buffer_put_u8(&from, 0);
     }
     epoch.key = buffer_slice(&from);
-    bind_place(file->get_due, epoch);
-    (void)sqlite3_bind_int64(file->get_due, 4, (int64_t)(after->ms + is_before));
-    int rc = sqlite3_step(file->get_due);
+    bind_internal_key(file->get_expiry_page, epoch);
+    (void)sqlite3_bind_int64(file->get_expiry_page, 4, (int64_t)(after->ms + is_before));
+    int rc = sqlite3_step(file->get_expiry_page);
     if (rc == SQLITE_ROW) {
-        uint64_t ms = database_number(file->get_due, 0);
-        epoch.key = database_column(file->get_due, 1);
-        place_encode(&key, epoch);
+        uint64_t ms = database_column_u64(file->get_expiry_page, 0);
+        epoch.key = database_column(file->get_expiry_page, 1);
+        internal_key_encode(&key, epoch);
         if (ms < first->ms ||
             (ms == first->ms && slice_compare(buffer_slice(&key), buffer_slice(&first->key)) < 0)) {
             first->ms = ms;
             buffer_assign(&first->key, buffer_slice(&key));
         }
     }
-    (void)sqlite3_reset(file->get_due);
+    (void)sqlite3_reset(file->get_expiry_page);
     buffer_free(&from);
     buffer_free(&key);
     return rc == SQLITE_ROW || rc == SQLITE_DONE ? ERROR_NONE
                                                  : database_error(&file->file, rc, error);
 }
 
-enum error_code legacy_table_due(struct sstable *file, struct row_place only,
-                                 uint64_t *expires_at_ms, struct buffer *key, uint64_t *lookups,
-                                 struct error *error) {
-    struct due_place after = {.ms = *expires_at_ms, .key = *key};
-    struct due_place first = {.ms = UINT64_MAX};
-    struct row_place epoch = {0};
+enum error_code legacy_table_next_expiring(struct sstable *file, struct internal_key only,
+                                           uint64_t *expires_at_ms, struct buffer *key,
+                                           uint64_t *lookups, struct error *error) {
+    struct expiring_key after = {.ms = *expires_at_ms, .key = *key};
+    struct expiring_key first = {.ms = UINT64_MAX};
+    struct internal_key epoch = {0};
     enum error_code code = ERROR_NONE;
     int rc = only.project == 0 ? SQLITE_ROW : SQLITE_DONE;
     if (only.project != 0) {
@@ -184,10 +185,10 @@ enum error_code legacy_table_due(struct sstable *file, struct row_place only,
     }
     while (code == ERROR_NONE && rc == SQLITE_ROW) {
         ++*lookups;
-        bind_place(file->next_epoch, epoch);
+        bind_internal_key(file->next_epoch, epoch);
         rc = sqlite3_step(file->next_epoch);
-        epoch = (struct row_place){.project = database_number(file->next_epoch, 0),
-                                   .epoch = database_number(file->next_epoch, 1)};
+        epoch = (struct internal_key){.project = database_column_u64(file->next_epoch, 0),
+                                      .epoch = database_column_u64(file->next_epoch, 1)};
         (void)sqlite3_reset(file->next_epoch);
         if (rc == SQLITE_ROW) {
             code = look_in_epoch(file, epoch, &after, &first, error);
@@ -234,7 +235,7 @@ static enum error_code read_bounds(struct sstable *file, struct error *error) {
     enum error_code code = legacy_table_seek(&cursor, (struct slice){0}, error);
     if (code == ERROR_NONE && cursor.has_row) {
         buffer_append_slice(&meta->first, cursor.row.key);
-        place_encode(&cursor.key, (struct row_place){.project = INT64_MAX});
+        internal_key_encode(&cursor.key, (struct internal_key){.project = INT64_MAX});
         code = legacy_table_previous(&cursor, error);
         buffer_append_slice(&meta->last, cursor.row.key);
     }
@@ -256,7 +257,7 @@ enum error_code legacy_table_has_types(const struct database *database, bool *ha
 enum error_code legacy_table_open(struct sstable *file, const char *path, struct error *error) {
     *file = (struct sstable){.is_legacy = true};
     bool has_types = false;
-    enum error_code code = database_open_as_it_is(&file->file, path, NULL, error);
+    enum error_code code = database_open_immutable(&file->file, path, NULL, error);
     code = code == ERROR_NONE ? legacy_table_has_types(&file->file, &has_types, error) : code;
     if (code != ERROR_NONE) {
         database_close(&file->file);
@@ -275,14 +276,15 @@ enum error_code legacy_table_open(struct sstable *file, const char *path, struct
                              "SELECT project, epoch FROM kv WHERE (project, epoch) > (?1, ?2) "
                              "AND ?3 IS NOT NULL " ORDERED "LIMIT 1",
                              error);
-    file->get_due = immutable_db_prepare(&file->file,
-                                         "SELECT expires_at, key FROM kv INDEXED BY kv_expiry "
-                                         "WHERE project = ?1 AND epoch = ?2 AND "
-                                         "(expires_at, key) >= (?4, ?3) AND expires_at > 0 "
-                                         "ORDER BY expires_at, key LIMIT 1",
-                                         error);
+    file->get_expiry_page =
+        immutable_db_prepare(&file->file,
+                             "SELECT expires_at, key FROM kv INDEXED BY kv_expiry "
+                             "WHERE project = ?1 AND epoch = ?2 AND "
+                             "(expires_at, key) >= (?4, ?3) AND expires_at > 0 "
+                             "ORDER BY expires_at, key LIMIT 1",
+                             error);
     bool is_prepared = file->find != NULL && file->get_block != NULL && file->next_epoch != NULL &&
-                       file->get_due != NULL;
+                       file->get_expiry_page != NULL;
     code = is_prepared ? read_bounds(file, error) : file->file.failed;
     if (code != ERROR_NONE) {
         sstable_close(file);

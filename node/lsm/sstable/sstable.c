@@ -4,13 +4,13 @@
 #include "base/assert.h"
 #include "node/lsm/sstable/sstable_internal.h"
 
-enum { READ_AHEAD = 16 }; /* blocks, for sequential scans */
+enum { READ_AHEAD_BLOCKS = 16 }; /* blocks, for sequential scans */
 
 /* ---- the file ---- */
 
 /* Returns false if the metadata is corrupt or belongs to another file. */
-static bool read_about(struct sstable_meta *meta, uint64_t salt, struct slice bytes,
-                       uint64_t *filter_bytes, uint32_t *filter_sum) {
+static bool read_meta(struct sstable_meta *meta, uint64_t salt, struct slice bytes,
+                      uint64_t *filter_bytes, uint32_t *filter_checksum) {
     struct reader reader = reader_make(bytes);
     uint32_t sum = reader_u32(&reader);
     if (reader.failed || sum != sstable_checksum(salt, 0, bytes)) {
@@ -20,10 +20,10 @@ static bool read_about(struct sstable_meta *meta, uint64_t salt, struct slice by
     meta->blocks = reader_u64(&reader);
     meta->rows = reader_u64(&reader);
     meta->tombstones = reader_u64(&reader);
-    meta->n_due = reader_u64(&reader);
+    meta->n_expiry_entries = reader_u64(&reader);
     meta->blob_bytes = reader_u64(&reader);
     *filter_bytes = reader_u64(&reader);
-    *filter_sum = reader_u32(&reader);
+    *filter_checksum = reader_u32(&reader);
     buffer_append_slice(&meta->first, reader_bytes(&reader));
     buffer_append_slice(&meta->last, reader_bytes(&reader));
     return reader_done(&reader) && meta->blocks > 0;
@@ -41,7 +41,7 @@ static enum error_code read_filter(struct sstable *file, uint64_t bytes, uint32_
     }
     if (data.data == NULL || data.size != bytes || bytes % 8 != 0 ||
         crc32c(0, data.data, data.size) != sum) {
-        return immutable_db_damaged(&file->file, "filter", 0, error);
+        return immutable_db_corrupt_error(&file->file, "filter", 0, error);
     }
     bloom_copy(&file->filter, data);
     sqlite3_finalize(get);
@@ -58,8 +58,10 @@ static enum error_code connect_file(struct sstable *file, struct error *error) {
         &file->file, "SELECT block FROM firsts WHERE key <= ?1 ORDER BY key DESC LIMIT 1", error);
     file->get_block = immutable_db_prepare(
         &file->file, "SELECT data FROM blocks WHERE id >= ?1 ORDER BY id", error);
-    file->get_due = immutable_db_prepare(&file->file, "SELECT data FROM due WHERE id = ?1", error);
-    bool is_prepared = file->find != NULL && file->get_block != NULL && file->get_due != NULL;
+    file->get_expiry_page =
+        immutable_db_prepare(&file->file, "SELECT data FROM due WHERE id = ?1", error);
+    bool is_prepared =
+        file->find != NULL && file->get_block != NULL && file->get_expiry_page != NULL;
     return is_prepared ? ERROR_NONE : file->file.failed;
 }
 
@@ -96,8 +98,9 @@ void sstable_use_cache(struct sstable *file, struct file_cache *cache) {
 }
 
 struct sstable sstable_copy_metadata(const struct sstable *from) {
-    struct sstable file = {
-        .meta = from->meta, .filter_size = from->filter_size, .filter_sum = from->filter_sum};
+    struct sstable file = {.meta = from->meta,
+                           .filter_size = from->filter_size,
+                           .filter_checksum = from->filter_checksum};
     file.meta.first = file.meta.last = (struct buffer){0};
     buffer_append_slice(&file.meta.first, buffer_slice(&from->meta.first));
     buffer_append_slice(&file.meta.last, buffer_slice(&from->meta.last));
@@ -113,8 +116,8 @@ static enum error_code load_metadata(struct sstable *file, uint64_t salt, struct
     struct slice data = {0};
     enum error_code code = immutable_db_get(&file->file, get, 0, &data, error);
     if (code == ERROR_NONE &&
-        !read_about(&file->meta, salt, data, &file->filter_size, &file->filter_sum)) {
-        code = immutable_db_damaged(&file->file, "head", 0, error);
+        !read_meta(&file->meta, salt, data, &file->filter_size, &file->filter_checksum)) {
+        code = immutable_db_corrupt_error(&file->file, "head", 0, error);
     }
     sqlite3_finalize(get);
     file->meta.bytes = database_file_bytes(&file->file);
@@ -127,9 +130,9 @@ enum error_code sstable_load_filter(struct sstable *file, struct sstable_budget 
     if (code != ERROR_NONE) {
         return code;
     }
-    uint64_t index_bytes = file->meta.blocks * BLOCK_INDEX_BYTES;
+    uint64_t index_bytes = file->meta.blocks * INDEX_BYTES_PER_BLOCK;
     if (file->filter_size + index_bytes <= room.all_bytes) {
-        code = read_filter(file, file->filter_size, file->filter_sum, error);
+        code = read_filter(file, file->filter_size, file->filter_checksum, error);
     }
     if (code == ERROR_NONE && index_bytes <= room.index_bytes) {
         code = block_index_open(&file->index, &file->file, file->meta.blocks,
@@ -169,41 +172,41 @@ void sstable_close(struct sstable *file) {
     *file = (struct sstable){0};
 }
 
-enum error_code sstable_due(struct sstable *file, uint64_t number, struct due_piece *piece,
-                            struct error *error) {
+enum error_code sstable_read_expiry_page(struct sstable *file, uint64_t number,
+                                         struct expiry_page *piece, struct error *error) {
     struct slice data = {0};
-    ASSERT(number * DUE_PIECE < file->meta.n_due);
-    uint64_t left = file->meta.n_due - number * DUE_PIECE;
-    size_t n = left < DUE_PIECE ? (size_t)left : DUE_PIECE;
+    ASSERT(number * EXPIRY_PAGE_ENTRIES < file->meta.n_expiry_entries);
+    uint64_t left = file->meta.n_expiry_entries - number * EXPIRY_PAGE_ENTRIES;
+    size_t n = left < EXPIRY_PAGE_ENTRIES ? (size_t)left : EXPIRY_PAGE_ENTRIES;
     enum error_code code = pin_connection(file, error);
     if (code != ERROR_NONE) {
         return code;
     }
-    code = immutable_db_get(&file->file, file->get_due, number, &data, error);
+    code = immutable_db_get(&file->file, file->get_expiry_page, number, &data, error);
     if (code != ERROR_NONE) {
         cached_file_unpin(&file->cached);
         return code;
     }
-    if (data.size < 4 + n * DUE_ENTRY ||
+    if (data.size < 4 + n * EXPIRY_ENTRY_SIZE ||
         bytes_get_u32(data.data) != sstable_checksum(file->meta.salt, number, data)) {
-        code = immutable_db_damaged(&file->file, "expiry index block", number, error);
+        code = immutable_db_corrupt_error(&file->file, "expiry index block", number, error);
         n = 0;
     }
     piece->number = number;
     for (size_t i = 0; i < n; i++) {
-        piece->expires_at_ms[i] = bytes_get_u64(data.data + 4 + i * DUE_ENTRY);
-        piece->blocks[i] = bytes_get_u32(data.data + 4 + i * DUE_ENTRY + 8);
+        piece->expires_at_ms[i] = bytes_get_u64(data.data + 4 + i * EXPIRY_ENTRY_SIZE);
+        piece->blocks[i] = bytes_get_u32(data.data + 4 + i * EXPIRY_ENTRY_SIZE + 8);
     }
-    (void)sqlite3_reset(file->get_due);
+    (void)sqlite3_reset(file->get_expiry_page);
     cached_file_unpin(&file->cached);
     return code;
 }
 
 /* ---- cursors ---- */
 
-static enum error_code damaged_block(const struct sstable_cursor *cursor, uint64_t number,
-                                     struct error *error) {
-    return immutable_db_damaged(&cursor->file->file, "block", number, error);
+static enum error_code corrupt_block_error(const struct sstable_cursor *cursor, uint64_t number,
+                                           struct error *error) {
+    return immutable_db_corrupt_error(&cursor->file->file, "block", number, error);
 }
 
 static enum error_code would_wait(struct error *error) {
@@ -226,14 +229,14 @@ static enum error_code select_block(struct sstable *file, uint64_t number, struc
 static enum error_code copy_block(struct sstable_cursor *cursor, uint64_t number, struct slice data,
                                   struct error *error) {
     cursor->number = block_read(&cursor->block, cursor->file->meta.salt, number, data) ? number : 0;
-    return cursor->number != 0 ? ERROR_NONE : damaged_block(cursor, number, error);
+    return cursor->number != 0 ? ERROR_NONE : corrupt_block_error(cursor, number, error);
 }
 
 static enum error_code read_block(struct sstable_cursor *cursor, uint64_t number,
                                   struct error *error) {
     struct sstable *file = cursor->file;
     struct slice data = {0};
-    uint8_t page[BLOCK_PAGE];
+    uint8_t page[BLOCK_PAGE_SIZE];
     if (cursor->number == number) {
         return ERROR_NONE;
     }
@@ -258,9 +261,9 @@ static enum error_code read_block(struct sstable_cursor *cursor, uint64_t number
 }
 
 /* Decodes the row at the cursor's position. */
-static enum error_code take_row(struct sstable_cursor *cursor, struct error *error) {
+static enum error_code decode_cursor_row(struct sstable_cursor *cursor, struct error *error) {
     cursor->has_row = block_row(&cursor->block, cursor->at, &cursor->key, &cursor->row);
-    return cursor->has_row ? ERROR_NONE : damaged_block(cursor, cursor->number, error);
+    return cursor->has_row ? ERROR_NONE : corrupt_block_error(cursor, cursor->number, error);
 }
 
 /* Resolves equal heads by reading the blocks. */
@@ -280,7 +283,7 @@ static enum error_code find_by_index(struct sstable_cursor *cursor, struct slice
     struct block_range range = search.found;
     while (range.low < range.high) {
         uint64_t middle = range.high - (range.high - range.low) / 2;
-        enum error_code code = sstable_go(cursor, middle, 0, error);
+        enum error_code code = sstable_seek_position(cursor, middle, 0, error);
         if (code != ERROR_NONE) {
             return code;
         }
@@ -317,15 +320,15 @@ static enum error_code find_block(struct sstable_cursor *cursor, struct slice ke
 
 /* Moves to the start of the first block after the key. Comparing that block's first row with the
  * key verifies the search. */
-static enum error_code seek_behind(struct sstable_cursor *cursor, struct slice key, uint64_t number,
-                                   struct error *error) {
+static enum error_code seek_block_after(struct sstable_cursor *cursor, struct slice key,
+                                        uint64_t number, struct error *error) {
     enum error_code code = read_block(cursor, number, error);
     cursor->at = 0;
     if (code == ERROR_NONE) {
-        code = take_row(cursor, error);
+        code = decode_cursor_row(cursor, error);
     }
     if (code == ERROR_NONE && slice_compare(cursor->row.key, key) <= 0) {
-        code = damaged_block(cursor, number, error);
+        code = corrupt_block_error(cursor, number, error);
     }
     return code;
 }
@@ -346,7 +349,7 @@ enum error_code sstable_seek(struct sstable_cursor *cursor, struct slice key, st
     enum error_code code = find_block(cursor, key, &number, error);
     cursor->has_row = false;
     if (code != ERROR_NONE || number == 0) {
-        return code != ERROR_NONE ? code : seek_behind(cursor, key, 1, error);
+        return code != ERROR_NONE ? code : seek_block_after(cursor, key, 1, error);
     }
     code = read_block(cursor, number, error);
     if (code != ERROR_NONE) {
@@ -354,12 +357,12 @@ enum error_code sstable_seek(struct sstable_cursor *cursor, struct slice key, st
     }
     cursor->at = block_find(&cursor->block, key, &is_equal);
     if (cursor->at == 0 && !is_equal) {
-        return damaged_block(cursor, number, error);
+        return corrupt_block_error(cursor, number, error);
     }
     if (cursor->at < cursor->block.n) {
-        return take_row(cursor, error);
+        return decode_cursor_row(cursor, error);
     }
-    return number < cursor->file->meta.blocks ? seek_behind(cursor, key, number + 1, error)
+    return number < cursor->file->meta.blocks ? seek_block_after(cursor, key, number + 1, error)
                                               : ERROR_NONE;
 }
 
@@ -369,21 +372,21 @@ enum error_code sstable_find(struct sstable_cursor *cursor, struct slice key, st
     return code;
 }
 
-enum error_code sstable_go(struct sstable_cursor *cursor, uint64_t block, unsigned at,
-                           struct error *error) {
+enum error_code sstable_seek_position(struct sstable_cursor *cursor, uint64_t block, unsigned at,
+                                      struct error *error) {
     cursor->has_row = false;
     enum error_code code = read_block(cursor, block, error);
     cursor->at = at;
-    return code == ERROR_NONE && at < cursor->block.n ? take_row(cursor, error) : code;
+    return code == ERROR_NONE && at < cursor->block.n ? decode_cursor_row(cursor, error) : code;
 }
 
-enum error_code sstable_go_expiring(struct sstable_cursor *cursor, uint64_t block, unsigned at,
-                                    uint64_t expires_at_ms, struct error *error) {
+enum error_code sstable_seek_expiring(struct sstable_cursor *cursor, uint64_t block, unsigned at,
+                                      uint64_t expires_at_ms, struct error *error) {
     cursor->has_row = false;
     enum error_code code = read_block(cursor, block, error);
     return code == ERROR_NONE
-               ? sstable_go(cursor, block, block_find_expiring(&cursor->block, at, expires_at_ms),
-                            error)
+               ? sstable_seek_position(
+                     cursor, block, block_find_expiring(&cursor->block, at, expires_at_ms), error)
                : code;
 }
 
@@ -393,8 +396,9 @@ enum error_code sstable_next(struct sstable_cursor *cursor, struct error *error)
         return legacy_table_next(cursor, error);
     }
     if (cursor->at + 1 < cursor->block.n) {
-        cursor->has_row = block_other_row(&cursor->block, ++cursor->at, &cursor->key, &cursor->row);
-        return cursor->has_row ? ERROR_NONE : damaged_block(cursor, cursor->number, error);
+        cursor->has_row =
+            block_row_reusing_prefix(&cursor->block, ++cursor->at, &cursor->key, &cursor->row);
+        return cursor->has_row ? ERROR_NONE : corrupt_block_error(cursor, cursor->number, error);
     }
     cursor->has_row = false;
     if (cursor->number == cursor->file->meta.blocks) {
@@ -402,11 +406,11 @@ enum error_code sstable_next(struct sstable_cursor *cursor, struct error *error)
         return ERROR_NONE;
     }
     struct block_index *index = &cursor->file->index;
-    if (cursor->number % READ_AHEAD == 0 && cached_file_try_pin(&index->cached)) {
-        block_index_read_ahead(index, cursor->number + 1, 2 * READ_AHEAD);
+    if (cursor->number % READ_AHEAD_BLOCKS == 0 && cached_file_try_pin(&index->cached)) {
+        block_index_read_ahead(index, cursor->number + 1, 2 * READ_AHEAD_BLOCKS);
         cached_file_unpin(&index->cached);
     }
-    return sstable_go(cursor, cursor->number + 1, 0, error);
+    return sstable_seek_position(cursor, cursor->number + 1, 0, error);
 }
 
 enum error_code sstable_previous(struct sstable_cursor *cursor, struct error *error) {
@@ -416,14 +420,14 @@ enum error_code sstable_previous(struct sstable_cursor *cursor, struct error *er
     cursor->has_row = false;
     if (cursor->at > 0) {
         cursor->at--;
-        return take_row(cursor, error);
+        return decode_cursor_row(cursor, error);
     }
     if (cursor->number <= 1) {
         return ERROR_NONE;
     }
     enum error_code code = read_block(cursor, cursor->number - 1, error);
     cursor->at = cursor->block.n - 1;
-    return code == ERROR_NONE ? take_row(cursor, error) : code;
+    return code == ERROR_NONE ? decode_cursor_row(cursor, error) : code;
 }
 
 void sstable_cursor_free(struct sstable_cursor *cursor) {
@@ -434,21 +438,21 @@ void sstable_cursor_free(struct sstable_cursor *cursor) {
 
 /* ---- checking ---- */
 
-/* Verifies each block and its entry in `firsts`. */
+/* Verifies each block and its entry in `first_keys`. */
 static enum error_code check_blocks(struct sstable_cursor *cursor, struct error *error) {
     struct sstable *file = cursor->file;
-    sqlite3_stmt *firsts =
+    sqlite3_stmt *first_keys =
         immutable_db_prepare(&file->file, "SELECT key, block FROM firsts ORDER BY key", error);
-    enum error_code code = firsts != NULL ? ERROR_NONE : file->file.failed;
+    enum error_code code = first_keys != NULL ? ERROR_NONE : file->file.failed;
     for (uint64_t number = 1; number <= file->meta.blocks && code == ERROR_NONE; number++) {
-        code = sstable_go(cursor, number, 0, error);
+        code = sstable_seek_position(cursor, number, 0, error);
         const void *key =
-            sqlite3_step(firsts) == SQLITE_ROW ? sqlite3_column_blob(firsts, 0) : NULL;
-        bool is_right =
-            code == ERROR_NONE && key != NULL &&
-            (uint64_t)sqlite3_column_int64(firsts, 1) == number &&
-            slice_equal(slice_make(key, (size_t)sqlite3_column_bytes(firsts, 0)), cursor->row.key);
-        code = code == ERROR_NONE && !is_right ? damaged_block(cursor, number, error) : code;
+            sqlite3_step(first_keys) == SQLITE_ROW ? sqlite3_column_blob(first_keys, 0) : NULL;
+        bool is_right = code == ERROR_NONE && key != NULL &&
+                        (uint64_t)sqlite3_column_int64(first_keys, 1) == number &&
+                        slice_equal(slice_make(key, (size_t)sqlite3_column_bytes(first_keys, 0)),
+                                    cursor->row.key);
+        code = code == ERROR_NONE && !is_right ? corrupt_block_error(cursor, number, error) : code;
     }
     return code;
 }
@@ -465,9 +469,10 @@ enum error_code sstable_check(const char *path, uint64_t salt, struct error *err
     /* A scan does not use the keys in the interior pages of a B-tree, but a point lookup does. */
     code = database_check_pages(&file.file, error);
     code = code == ERROR_NONE ? check_blocks(&cursor, error) : code;
-    for (uint64_t at = 0; at < file.meta.n_due && code == ERROR_NONE; at += DUE_PIECE) {
-        struct due_piece piece;
-        code = sstable_due(&file, at / DUE_PIECE, &piece, error);
+    for (uint64_t at = 0; at < file.meta.n_expiry_entries && code == ERROR_NONE;
+         at += EXPIRY_PAGE_ENTRIES) {
+        struct expiry_page piece;
+        code = sstable_read_expiry_page(&file, at / EXPIRY_PAGE_ENTRIES, &piece, error);
     }
     sstable_cursor_free(&cursor);
     sstable_close(&file);

@@ -23,9 +23,9 @@ struct sstable_meta {
     uint64_t blocks;
     uint64_t rows; /* including tombstones */
     uint64_t tombstones;
-    uint64_t n_due;      /* entries in the expiry list */
-    uint64_t blob_bytes; /* of values that are in blob files */
-    struct buffer first; /* the first and the last key */
+    uint64_t n_expiry_entries; /* entries in the expiry list */
+    uint64_t blob_bytes;       /* of values that are in blob files */
+    struct buffer first;       /* the first and the last key */
     struct buffer last;
 };
 void sstable_meta_free(struct sstable_meta *meta);
@@ -38,7 +38,7 @@ struct sstable_writer {
     struct btree_writer file;
     struct block_writer block;
     struct buffer packed;
-    struct buffer firsts; /* the length-prefixed first key of each block */
+    struct buffer first_keys; /* the length-prefixed first key of each block */
     struct buffer due;
     struct buffer hashes;     /* of all keys, for the filter */
     struct sstable_meta meta; /* meta.bytes estimates the size if the file ended now */
@@ -52,7 +52,7 @@ struct sstable_writer {
 enum error_code sstable_writer_begin(struct sstable_writer *writer, const char *path,
                                      struct error *error);
 /* Rows must be added in key order. */
-enum error_code sstable_writer_add(struct sstable_writer *writer, const struct packed_row *row,
+enum error_code sstable_writer_add(struct sstable_writer *writer, const struct sstable_row *row,
                                    struct error *error);
 /* Syncs the file, but not its directory, and fills in `meta`. An error removes the file. */
 enum error_code sstable_writer_end(struct sstable_writer *writer, struct sstable_meta *meta,
@@ -66,13 +66,13 @@ struct sstable {
     sqlite3_stmt *find;
     sqlite3_stmt *get_block;
     uint64_t next_block; /* the block that `get_block` returns next; 0 if it is reset */
-    sqlite3_stmt *get_due;
+    sqlite3_stmt *get_expiry_page;
     sqlite3_stmt *next_epoch; /* only for a legacy table */
     bool is_legacy;           /* see legacy_table.c */
     struct sstable_meta meta;
     struct bloom_filter filter; /* matches every key if it is not loaded */
     uint64_t filter_size;       /* the stored size */
-    uint32_t filter_sum;
+    uint32_t filter_checksum;
     struct block_index index;
     struct cached_file cached; /* covers the connection and its statements */
 };
@@ -102,14 +102,14 @@ uint64_t sstable_memory(const struct sstable *file);
 
 /* One page of the expiry list, which is sorted by time and block. The last may have fewer entries.
  */
-enum { DUE_PIECE = 337 };
-struct due_piece {
+enum { EXPIRY_PAGE_ENTRIES = 337 };
+struct expiry_page {
     uint64_t number;
-    uint64_t expires_at_ms[DUE_PIECE];
-    uint32_t blocks[DUE_PIECE];
+    uint64_t expires_at_ms[EXPIRY_PAGE_ENTRIES];
+    uint32_t blocks[EXPIRY_PAGE_ENTRIES];
 };
-enum error_code sstable_due(struct sstable *file, uint64_t number, struct due_piece *piece,
-                            struct error *error);
+enum error_code sstable_read_expiry_page(struct sstable *file, uint64_t number,
+                                         struct expiry_page *piece, struct error *error);
 
 /* A position in an SSTable: on a row, before the first row or after the last. A zeroed cursor is
  * valid once `file` is set. */
@@ -121,7 +121,7 @@ struct sstable_cursor {
     bool has_row;
     bool must_not_wait; /* return ERROR_BUSY instead of blocking on the disk */
     struct buffer key;
-    struct packed_row row;
+    struct sstable_row row;
 };
 
 void sstable_cursor_set_file(struct sstable_cursor *cursor, struct sstable *file);
@@ -133,11 +133,11 @@ enum error_code sstable_next(struct sstable_cursor *cursor, struct error *error)
 /* Also works from the position after the last row. */
 enum error_code sstable_previous(struct sstable_cursor *cursor, struct error *error);
 /* Moves to row `at` of a block. `has_row` is false if the block has fewer rows. */
-enum error_code sstable_go(struct sstable_cursor *cursor, uint64_t block, unsigned at,
-                           struct error *error);
+enum error_code sstable_seek_position(struct sstable_cursor *cursor, uint64_t block, unsigned at,
+                                      struct error *error);
 /* Goes to the block's first row from `at` on that has this expiry, or to none. */
-enum error_code sstable_go_expiring(struct sstable_cursor *cursor, uint64_t block, unsigned at,
-                                    uint64_t expires_at_ms, struct error *error);
+enum error_code sstable_seek_expiring(struct sstable_cursor *cursor, uint64_t block, unsigned at,
+                                      uint64_t expires_at_ms, struct error *error);
 void sstable_cursor_free(struct sstable_cursor *cursor);
 
 /* ---- legacy_table.c: reads the table `kv` of a legacy database as an SSTable ---- */
@@ -158,9 +158,9 @@ enum error_code legacy_table_previous(struct sstable_cursor *cursor, struct erro
 /* Advances (*expires_at_ms, *key) to the next expiring row, ordered by time and key. *expires_at_ms
  * is UINT64_MAX if there is none. Unless only.project is 0, just that project and epoch are
  * searched. Adds its work to *lookups. */
-enum error_code legacy_table_due(struct sstable *file, struct row_place only,
-                                 uint64_t *expires_at_ms, struct buffer *key, uint64_t *lookups,
-                                 struct error *error);
+enum error_code legacy_table_next_expiring(struct sstable *file, struct internal_key only,
+                                           uint64_t *expires_at_ms, struct buffer *key,
+                                           uint64_t *lookups, struct error *error);
 /* Whether the table `kv` has the column `type`. Without it, every row is a string. */
 enum error_code legacy_table_has_types(const struct database *database, bool *has_types,
                                        struct error *error);

@@ -4,7 +4,7 @@
 #include "base/crc32c.h"
 #include "node/lsm/sstable/sstable.h"
 
-enum { DUE_ENTRY = 12 }; /* bytes */
+enum { EXPIRY_ENTRY_SIZE = 12 }; /* bytes */
 
 /* Skips the first four bytes, which hold the checksum itself. */
 static inline uint32_t sstable_checksum(uint64_t salt, uint64_t number, struct slice bytes) {

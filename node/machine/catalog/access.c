@@ -21,8 +21,8 @@ static bool check_token(struct catalog *catalog, const struct project *project,
         return false;
     }
     bool writes = command_is_write(command->kind);
-    if (command_has(command->kind, TRAIT_ADMINISTERS) &&
-        !command_has(command->kind, TRAIT_ANY_TOKEN)) {
+    if (command_has_trait(command->kind, TRAIT_ADMINISTERS) &&
+        !command_has_trait(command->kind, TRAIT_ANY_TOKEN)) {
         return catalog_refuse(catalog, (struct refusal){.id = REFUSAL_TOKEN_SCOPE}, result);
     }
     if (writes && token->access != COMMAND_ACCESS_READWRITE) {
@@ -36,9 +36,10 @@ static bool check_token(struct catalog *catalog, const struct project *project,
 /* Maintenance continues in every state. ONCE still returns the result of a write that was applied
  * earlier, and its nested write is checked separately. */
 static bool ignores_state(enum command_kind kind) {
-    return command_has(kind, TRAIT_ADMINISTERS | TRAIT_PROJECTLESS) || kind == COMMAND_PURGE ||
-           kind == COMMAND_LIST_PUT_BACK || kind == COMMAND_ZSET_PUT_BACK || kind == COMMAND_ONCE ||
-           kind == COMMAND_ONCE_OPEN || kind == COMMAND_ONCE_CLOSE;
+    return command_has_trait(kind, TRAIT_ADMINISTERS | TRAIT_PROJECTLESS) ||
+           kind == COMMAND_PURGE || kind == COMMAND_LIST_PUT_BACK ||
+           kind == COMMAND_ZSET_PUT_BACK || kind == COMMAND_ONCE || kind == COMMAND_ONCE_OPEN ||
+           kind == COMMAND_ONCE_CLOSE;
 }
 
 static bool check_state(const struct catalog *catalog, const struct project *project,
@@ -57,18 +58,18 @@ static bool check_state(const struct catalog *catalog, const struct project *pro
 static bool is_authorized(struct catalog *catalog, const struct project *project,
                           const struct command *command, struct result *result) {
     if (project == NULL && catalog->slots.n_splits > 0 &&
-        !command_has(command->kind, TRAIT_PROJECTLESS) &&
+        !command_has_trait(command->kind, TRAIT_PROJECTLESS) &&
         !catalog_owns(catalog, command->project)) {
         unsigned newest = slot_map_shards(&catalog->slots) - 1;
-        const struct split *split = slot_map_split(&catalog->slots, newest);
-        result_set_elsewhere(result, newest, split != NULL ? split->index : 0);
+        const struct split *split = slot_map_find_split(&catalog->slots, newest);
+        result_set_project_moved(result, newest, split != NULL ? split->index : 0);
         return false;
     }
     if (command->project.size == 0 || command->token == COMMAND_TOKEN_OPEN) {
         return true;
     }
     if (command->token == COMMAND_TOKEN_SERVICE) {
-        return command_has(command->kind, TRAIT_ADMINISTERS) ||
+        return command_has_trait(command->kind, TRAIT_ADMINISTERS) ||
                access_require_project(project, command, result);
     }
     return check_token(catalog, project, command, result);

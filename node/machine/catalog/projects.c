@@ -81,12 +81,13 @@ uint64_t project_total_keys(const struct project *project) {
     return keys;
 }
 
-static bool is_dependent(struct slice name) {
+static bool is_database_or_companion(struct slice name) {
     return project_is_database(name) || project_is_of_pages(name);
 }
 
 /* Returns the owner of a database or the database of a companion, or NULL if there is none. */
-static struct project *parent_of(const struct projects *projects, struct slice name) {
+static struct project *owning_project_or_database(const struct projects *projects,
+                                                  struct slice name) {
     struct project *parent = projects_find(projects, project_owner(name));
     while (parent != NULL && project_is_of_pages(name) &&
            parent->database != project_database(name)) {
@@ -104,9 +105,9 @@ static struct project **link_to(struct project *parent, const struct project *pr
     return project->holds_pages ? &parent->pages : link;
 }
 
-static void attach(struct projects *projects, struct project *project) {
+static void link_to_owner(struct projects *projects, struct project *project) {
     struct slice name = project_name(project);
-    struct project *parent = parent_of(projects, name);
+    struct project *parent = owning_project_or_database(projects, name);
     project->holds_pages = project_is_of_pages(name);
     project->database = (uint8_t)project_database(name);
     project->owner = project->holds_pages ? project : parent;
@@ -116,8 +117,8 @@ static void attach(struct projects *projects, struct project *project) {
     projects->n_dependent++;
 }
 
-static void detach(struct projects *projects, const struct project *project) {
-    struct project *parent = parent_of(projects, project_name(project));
+static void unlink_from_owner(struct projects *projects, const struct project *project) {
+    struct project *parent = owning_project_or_database(projects, project_name(project));
     if (parent != NULL) {
         *link_to(parent, project) = project->next_database;
     }
@@ -126,8 +127,9 @@ static void detach(struct projects *projects, const struct project *project) {
 
 /* Hidden projects are counted separately, so that using scripts does not halve the limit. */
 bool projects_can_add(const struct projects *projects, struct slice name) {
-    if (is_dependent(name)) {
-        return project_database(name) < LIMIT_DATABASES && parent_of(projects, name) != NULL;
+    if (is_database_or_companion(name)) {
+        return project_database(name) < LIMIT_DATABASES &&
+               owning_project_or_database(projects, name) != NULL;
     }
     size_t n_visible =
         projects->count - projects->n_hidden - projects->n_dependent - projects->n_usage;
@@ -152,8 +154,8 @@ struct project *projects_add(struct projects *projects, struct slice name, uint6
     projects->by_id[projects->count++] = project;
     project->owner = project;
     project->is_internal = project_is_of_pages(name) || project_is_of_usage(name);
-    if (is_dependent(name)) {
-        attach(projects, project);
+    if (is_database_or_companion(name)) {
+        link_to_owner(projects, project);
     } else if (project_is_of_usage(name)) {
         projects->n_usage++;
     } else {
@@ -190,8 +192,8 @@ struct project *projects_take_dirty(struct projects *projects) {
 static void release(struct projects *projects, struct project *project) {
     ASSERT(project->n_tokens == 0);
     hash_table_remove(&projects->by_name, &project->node);
-    if (is_dependent(project_name(project))) {
-        detach(projects, project);
+    if (is_database_or_companion(project_name(project))) {
+        unlink_from_owner(projects, project);
     } else if (project_is_of_usage(project_name(project))) {
         projects->n_usage--;
     } else {

@@ -24,7 +24,7 @@ struct request_rate {
     uint32_t before; /* requests in the previous window */
 };
 
-static inline void request_rate_move(struct request_rate *rate, uint64_t now_ms) {
+static inline void request_rate_advance(struct request_rate *rate, uint64_t now_ms) {
     uint64_t window = now_ms / REQUEST_RATE_MS;
     if (window > rate->window) {
         rate->before = window == rate->window + 1 ? rate->count : 0;
@@ -34,14 +34,14 @@ static inline void request_rate_move(struct request_rate *rate, uint64_t now_ms)
 }
 
 static inline void request_rate_add(struct request_rate *rate, uint64_t now_ms) {
-    request_rate_move(rate, now_ms);
+    request_rate_advance(rate, now_ms);
     rate->count += rate->count < UINT32_MAX;
 }
 
 /* Returns the requests per 1000 seconds over a sliding window, which includes a proportional part
  * of the previous one. */
 static inline uint64_t request_rate_of(struct request_rate rate, uint64_t now_ms) {
-    request_rate_move(&rate, now_ms);
+    request_rate_advance(&rate, now_ms);
     uint64_t left_ms = REQUEST_RATE_MS - now_ms % REQUEST_RATE_MS;
     uint64_t requests_ms = (uint64_t)rate.count * REQUEST_RATE_MS + rate.before * left_ms;
     return requests_ms * 1000 / REQUEST_RATE_MS * 1000 / REQUEST_RATE_MS;

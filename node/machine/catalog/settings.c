@@ -5,7 +5,7 @@
 #include "node/machine/codec/project_name.h"
 
 /* The stored layout. A number is stored plus one, so that 0 means SETTING_DEFAULT. */
-enum { NUMBER_BITS = 20, RATE_AT = 20, CONNECTIONS_AT = 40, STATE_AT = 60 };
+enum { NUMBER_BITS = 20, RATE_SHIFT = 20, CONNECTIONS_SHIFT = 40, STATE_SHIFT = 60 };
 static_assert(SETTING_MAX + 1 < 1 << NUMBER_BITS, "each setting fits its field");
 static_assert(SETTING_MAX <= LIMIT_PROJECT_RATE, "nodes can enforce each rate");
 
@@ -30,13 +30,13 @@ static int64_t number_at(uint64_t bits, unsigned at) {
 struct project_settings settings_of(const struct project *holder) {
     uint64_t bits = holder != NULL ? holder->quota : 0;
     return (struct project_settings){.notifications = number_at(bits, 0),
-                                     .state = (int64_t)(bits >> STATE_AT),
-                                     .rate = number_at(bits, RATE_AT),
-                                     .connections = number_at(bits, CONNECTIONS_AT)};
+                                     .state = (int64_t)(bits >> STATE_SHIFT),
+                                     .rate = number_at(bits, RATE_SHIFT),
+                                     .connections = number_at(bits, CONNECTIONS_SHIFT)};
 }
 
 static uint64_t limits_digest(const struct project *holder) {
-    uint64_t limits = holder != NULL ? holder->quota >> RATE_AT : 0;
+    uint64_t limits = holder != NULL ? holder->quota >> RATE_SHIFT : 0;
     return limits != 0 ? digest_project(holder->seed, limits) : 0;
 }
 
@@ -62,8 +62,8 @@ void settings_store(struct catalog *catalog, struct project *holder,
     settings_retire(catalog, holder);
     catalog_set_quota(catalog, holder,
                       (uint64_t)(settings->notifications + 1) |
-                          (uint64_t)(settings->rate + 1) << RATE_AT |
-                          (uint64_t)(settings->connections + 1) << CONNECTIONS_AT |
-                          (uint64_t)settings->state << STATE_AT);
+                          (uint64_t)(settings->rate + 1) << RATE_SHIFT |
+                          (uint64_t)(settings->connections + 1) << CONNECTIONS_SHIFT |
+                          (uint64_t)settings->state << STATE_SHIFT);
     settings_activate(catalog, holder);
 }

@@ -53,9 +53,9 @@ static void push_expiry(struct catalog *catalog, const struct project *project,
 /* Revoked tokens leave stale heap entries, so the heap is rebuilt before they dominate it. A
  * rebuild visits every project, and therefore waits for at least that many revocations. */
 static void limit_heap(struct catalog *catalog) {
-    enum { SPARE = 64 };
+    enum { HEAP_SLACK = 64 };
     struct tokens *tokens = &catalog->tokens;
-    if (tokens->heap_count <= 2 * tokens->n_expiring + catalog->projects.count + SPARE) {
+    if (tokens->heap_count <= 2 * tokens->n_expiring + catalog->projects.count + HEAP_SLACK) {
         return;
     }
     tokens->heap_count = 0;

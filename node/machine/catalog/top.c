@@ -33,7 +33,7 @@ void machine_top_add(struct machine_top *top, const struct machine_top_entry *en
     }
 }
 
-static void examine(struct machine_top *top, const struct project *project) {
+static void rank_project(struct machine_top *top, const struct project *project) {
     if (project_is_hidden(project_name(project))) {
         return;
     }
@@ -59,7 +59,7 @@ void top_step(const struct projects *projects, struct machine_top *top) {
     size_t n = left < MACHINE_TOP_STEP ? left : MACHINE_TOP_STEP;
     ASSERT(top->most <= MACHINE_TOP_MAX);
     for (size_t i = at; i < at + n; i++) {
-        examine(top, projects->by_id[i]);
+        rank_project(top, projects->by_id[i]);
         top->after = projects->by_id[i]->id;
     }
     top->done = n == left;

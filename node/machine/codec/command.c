@@ -7,9 +7,9 @@
 #include "node/machine/codec/project_name.h"
 
 enum { BATCH_VERSION = 1, BATCH_VERSION_WALL = 2, BATCH_WALL_SIZE = 8 };
-enum { BATCH_TIME_AT = 1, BATCH_COUNT_AT = 1 + 8 + 8, ORIGIN_SIZE = 4 + 8 + 8 };
+enum { BATCH_TIME_AT = 1, BATCH_COUNT_AT = 1 + 8 + 8, REQUEST_ID_SIZE = 4 + 8 + 8 };
 
-static_assert(COMMAND_FRAME_SIZE == 4 + ORIGIN_SIZE, "a frame is its size and its origin");
+static_assert(COMMAND_FRAME_SIZE == 4 + REQUEST_ID_SIZE, "a frame is its size and its request ID");
 static_assert(LIMIT_BATCH_COMMANDS <= UINT16_MAX, "the header counts commands in 16 bits");
 
 #define TOKEN_ARGS "nnth"
@@ -34,8 +34,8 @@ const struct command_rule command_rules[UINT8_MAX + 1] = {
 #include "protocol/commands/all.def"
 };
 
-bool command_answers_value(const struct command *command) {
-    return command_has(command->kind, TRAIT_RETURNS_VALUE) ||
+bool command_returns_value(const struct command *command) {
+    return command_has_trait(command->kind, TRAIT_RETURNS_VALUE) ||
            (command->kind == COMMAND_SET && (command->flags & COMMAND_FLAG_GET) != 0);
 }
 
@@ -110,9 +110,9 @@ static void add_rules(struct slice bytes, struct command_rule *sum) {
     }
 }
 
-bool command_includes(struct slice bytes, unsigned traits) {
-    if (bytes.size > 0 && !command_has(bytes.data[0], TRAIT_NESTS)) {
-        return command_has(bytes.data[0], traits);
+bool command_includes_trait(struct slice bytes, unsigned traits) {
+    if (bytes.size > 0 && !command_has_trait(bytes.data[0], TRAIT_NESTS)) {
+        return command_has_trait(bytes.data[0], traits);
     }
     struct command_rule sum = {0};
     add_rules(bytes, &sum);
@@ -144,30 +144,31 @@ struct slice command_project(struct slice bytes) {
     return project_owner(command.project);
 }
 
-struct slice command_in_once(const struct command *once) {
-    enum { BEFORE = 4 * sizeof(uint32_t) + COMMAND_SESSION_SIZE + 2 * sizeof(uint64_t) };
-    return slice_make(once->args.data + BEFORE, once->args.size - BEFORE);
+struct slice command_unwrap_once(const struct command *once) {
+    enum { ONCE_PREFIX_SIZE = 4 * sizeof(uint32_t) + COMMAND_SESSION_SIZE + 2 * sizeof(uint64_t) };
+    return slice_make(once->args.data + ONCE_PREFIX_SIZE, once->args.size - ONCE_PREFIX_SIZE);
 }
 
 bool command_may_join_script(enum command_kind kind) {
-    return !command_has(kind, TRAIT_PROJECTLESS | TRAIT_ADMINISTERS | TRAIT_CLEARS | TRAIT_SEEKS) &&
+    return !command_has_trait(kind,
+                              TRAIT_PROJECTLESS | TRAIT_ADMINISTERS | TRAIT_CLEARS | TRAIT_SEEKS) &&
            kind != COMMAND_COPY_TO_DATABASE && kind != COMMAND_USAGE && kind != COMMAND_DATABASES;
 }
 
 bool command_may_nest(enum command_kind outer, enum command_kind kind) {
-    bool is_plain = command_rule_of(kind) != NULL && !command_has(kind, TRAIT_STANDALONE);
+    bool is_plain = command_rule_of(kind) != NULL && !command_has_trait(kind, TRAIT_STANDALONE);
     switch (outer) {
     case COMMAND_ATOMIC:
-        return command_has(kind, TRAIT_IN_ATOMIC);
+        return command_has_trait(kind, TRAIT_IN_ATOMIC);
     case COMMAND_SCRIPT:
-        return command_has(kind, TRAIT_IN_SCRIPT);
+        return command_has_trait(kind, TRAIT_IN_SCRIPT);
     case COMMAND_SCRIPT_REPLAY:
         return is_plain && command_is_write(kind) && command_may_join_script(kind);
     case COMMAND_ONCE:
-        return command_has(kind, TRAIT_IN_ONCE) || (is_plain && command_is_write(kind));
+        return command_has_trait(kind, TRAIT_IN_ONCE) || (is_plain && command_is_write(kind));
     case COMMAND_TRANSACTION:
         return kind == COMMAND_EVAL ||
-               (is_plain && !command_has(kind, TRAIT_WALKS | TRAIT_RETURNS_VERSIONS));
+               (is_plain && !command_has_trait(kind, TRAIT_WALKS | TRAIT_RETURNS_VERSIONS));
     default:
         return outer == COMMAND_READ_TRANSACTION && is_plain && !command_is_write(kind);
     }
@@ -220,7 +221,7 @@ static bool flags_exclude_each_other(const struct command *command) {
                ((command->flags & COMMAND_FLAG_NX) &&
                 (command->flags & (COMMAND_FLAG_GT | COMMAND_FLAG_LT)));
     default:
-        return !conditional && command_has(command->kind, TRAIT_CONDITIONAL);
+        return !conditional && command_has_trait(command->kind, TRAIT_CONDITIONAL);
     }
 }
 
@@ -365,8 +366,9 @@ static bool count_fits(uint32_t n_args, const struct command_rule *rule, const c
            n_args <= LIMIT_RESP_ARGS;
 }
 
-uint64_t command_words(enum command_kind kind, uint32_t n_args) {
-    return 1 + (uint64_t)n_args + (command_has(kind, TRAIT_WALKS) ? LIMIT_TRANSACTION_WALK : 0);
+uint64_t command_argument_cost(enum command_kind kind, uint32_t n_args) {
+    return 1 + (uint64_t)n_args +
+           (command_has_trait(kind, TRAIT_WALKS) ? LIMIT_TRANSACTION_SCAN_COST : 0);
 }
 
 /* Checks the flags and argument count of a command whose kind is allowed as a part of ATOMIC. */
@@ -436,7 +438,7 @@ static enum error_code check_transaction(const struct command *command, struct e
     for (uint32_t i = 0; i < n_nested && code == ERROR_NONE; i++) {
         struct command decoded = {0};
         code = command_decode_nested(command, reader_bytes(&args), &decoded, error);
-        words += command_words(decoded.kind, decoded.n_args);
+        words += command_argument_cost(decoded.kind, decoded.n_args);
     }
     if (code != ERROR_NONE) {
         return code;
@@ -556,37 +558,39 @@ void command_batch_begin(struct buffer *out, uint64_t time_ms, uint64_t default_
     buffer_put_u16(out, 0);
 }
 
-void command_batch_add(struct buffer *out, struct command_origin origin, struct slice command) {
+void command_batch_add(struct buffer *out, struct gateway_request_id request_id,
+                       struct slice command) {
     ASSERT(out->size >= COMMAND_BATCH_HEADER_SIZE);
-    ASSERT(command.size <= UINT32_MAX - ORIGIN_SIZE);
+    ASSERT(command.size <= UINT32_MAX - REQUEST_ID_SIZE);
     uint16_t count = bytes_get_u16(out->data + BATCH_COUNT_AT);
     ASSERT(count < UINT16_MAX);
     buffer_reserve(out, COMMAND_FRAME_SIZE + command.size);
-    buffer_put_u32(out, (uint32_t)(ORIGIN_SIZE + command.size));
-    buffer_put_u32(out, origin.node);
-    buffer_put_u64(out, origin.boot);
-    buffer_put_u64(out, origin.sequence);
+    buffer_put_u32(out, (uint32_t)(REQUEST_ID_SIZE + command.size));
+    buffer_put_u32(out, request_id.node);
+    buffer_put_u64(out, request_id.boot);
+    buffer_put_u64(out, request_id.sequence);
     buffer_append_slice(out, command);
     bytes_put_u16(out->data + BATCH_COUNT_AT, (uint16_t)(count + 1));
 }
 
-struct payload *command_batch_of_one(uint64_t default_quota, struct command_origin origin,
+struct payload *command_batch_of_one(uint64_t default_quota, struct gateway_request_id request_id,
                                      struct slice command, struct payload *holder) {
-    enum { HEAD = COMMAND_BATCH_HEADER_SIZE + COMMAND_FRAME_SIZE };
-    static_assert(HEAD <= (int)PAYLOAD_ROOM, "a large command has room for its head");
+    enum { HEADERS_SIZE = COMMAND_BATCH_HEADER_SIZE + COMMAND_FRAME_SIZE };
+    static_assert(HEADERS_SIZE <= (int)PAYLOAD_HEADROOM, "a large command has room for its head");
     struct payload *batch;
-    if (payload_is(holder, command) && payload_widen(holder, HEAD)) {
+    if (payload_is_same_memory(holder, command) && payload_extend_front(holder, HEADERS_SIZE)) {
         batch = payload_ref(holder);
     } else {
-        batch = payload_new(HEAD + command.size);
-        memcpy(batch->data + HEAD, command.data, command.size);
+        batch = payload_new(HEADERS_SIZE + command.size);
+        memcpy(batch->data + HEADERS_SIZE, command.data, command.size);
     }
     struct buffer head = {0};
     command_batch_begin(&head, 0, default_quota);
-    command_batch_add(&head, origin, (struct slice){0});
-    ASSERT(head.size == HEAD);
-    bytes_put_u32(head.data + COMMAND_BATCH_HEADER_SIZE, (uint32_t)(ORIGIN_SIZE + command.size));
-    memcpy(batch->data, head.data, HEAD);
+    command_batch_add(&head, request_id, (struct slice){0});
+    ASSERT(head.size == HEADERS_SIZE);
+    bytes_put_u32(head.data + COMMAND_BATCH_HEADER_SIZE,
+                  (uint32_t)(REQUEST_ID_SIZE + command.size));
+    memcpy(batch->data, head.data, HEADERS_SIZE);
     buffer_free(&head);
     return batch;
 }
@@ -615,7 +619,7 @@ size_t command_batch_size_without_wall(struct slice batch) {
 static enum error_code check_frames(struct reader frames, unsigned count, struct error *error) {
     for (unsigned i = 0; i < count; i++) {
         struct slice frame = reader_bytes(&frames);
-        if (frames.failed || frame.size < ORIGIN_SIZE) {
+        if (frames.failed || frame.size < REQUEST_ID_SIZE) {
             return error_set(error, ERROR_CORRUPT,
                              "cannot decode a log entry: command %u of %u is truncated", i + 1,
                              count);
@@ -660,12 +664,13 @@ enum error_code command_batch_decode(struct slice bytes, struct command_batch *b
     return code;
 }
 
-enum error_code command_batch_next(struct command_batch *batch, struct command_origin *origin,
-                                   struct command *command, struct error *error) {
+enum error_code command_batch_next(struct command_batch *batch,
+                                   struct gateway_request_id *request_id, struct command *command,
+                                   struct error *error) {
     struct reader frame = reader_make(reader_bytes(&batch->rest));
-    origin->node = reader_u32(&frame);
-    origin->boot = reader_u64(&frame);
-    origin->sequence = reader_u64(&frame);
+    request_id->node = reader_u32(&frame);
+    request_id->boot = reader_u64(&frame);
+    request_id->sequence = reader_u64(&frame);
     if (batch->rest.failed || frame.failed) {
         return error_set(error, ERROR_CORRUPT,
                          "cannot decode a log entry: attempt to read past the last command");
@@ -679,9 +684,9 @@ enum error_code command_batch_next(struct command_batch *batch, struct command_o
 
 struct slice command_batch_next_project(struct command_batch *batch) {
     struct slice frame = reader_bytes(&batch->rest);
-    size_t origin = COMMAND_FRAME_SIZE - sizeof(uint32_t);
-    if (frame.size < origin) {
+    size_t request_id = COMMAND_FRAME_SIZE - sizeof(uint32_t);
+    if (frame.size < request_id) {
         return (struct slice){0};
     }
-    return command_project(slice_make(frame.data + origin, frame.size - origin));
+    return command_project(slice_make(frame.data + request_id, frame.size - request_id));
 }

@@ -8,9 +8,9 @@
  *     u16  number of commands (0: a tick that only moves the clock)
  *     then for each command:
  *       u32  size of the rest of this command
- *       u32  origin node id       \
- *       u64  origin boot number    > the request that awaits the result; node 0: none
- *       u64  origin sequence      /
+ *       u32  gateway node id      \
+ *       u64  gateway boot number   > the request that awaits the result; node 0: none
+ *       u64  gateway sequence     /
  *       ...  command, see below
  *     u64  only in version 2: wall time, for point-in-time recovery. A leader writes version 1
  *          while wall time and cluster time agree.
@@ -49,7 +49,7 @@
  * If a watched key has another version, nothing is executed and the result is nil. Otherwise the
  * commands run in order as one atomic step, and each contributes an element to the result. An error
  * in one does not stop the others. Watched keys, versions, commands and arguments total at most
- * LIMIT_RESP_ARGS, where KEYS and SCAN count as LIMIT_TRANSACTION_WALK more.
+ * LIMIT_RESP_ARGS, where KEYS and SCAN count as LIMIT_TRANSACTION_SCAN_COST more.
  *
  * A TRANSACTION cannot contain KEYS or SCAN, because they would stall the log and cursors are not
  * replicated. Nor can it contain GET_VERSION, because a version identifies a state between two
@@ -112,7 +112,7 @@ struct command {
 };
 
 /* Identifies the gateway request that waits for a command's result. */
-struct command_origin {
+struct gateway_request_id {
     uint32_t node;
     uint64_t boot;
     uint64_t sequence;
@@ -144,7 +144,7 @@ static inline bool command_is_write(enum command_kind kind) {
     return command_rules[(uint8_t)kind].is_write;
 }
 /* Whether the operation has any of these traits. */
-static inline bool command_has(enum command_kind kind, unsigned traits) {
+static inline bool command_has_trait(enum command_kind kind, unsigned traits) {
     return (command_rules[(uint8_t)kind].traits & traits) != 0;
 }
 /* Returns the type letter of argument `i`, or NUL for an argument that the table does not list. */
@@ -154,12 +154,12 @@ static inline char command_arg_letter(const struct command_rule *rule, uint32_t 
         ->args[i < n_fixed ? i : n_fixed + (rule->repeats > 1 ? (i - n_fixed) % rule->repeats : 0)];
 }
 /* Whether a write returns a key's value, which may be large. */
-bool command_answers_value(const struct command *command);
+bool command_returns_value(const struct command *command);
 static inline bool command_keeps_expiry(const struct command *command) {
     return command->kind == COMMAND_SET && (command->flags & COMMAND_FLAG_KEEPTTL) != 0;
 }
 /* Whether an encoded operation, or one nested in it, has any of these traits. */
-bool command_includes(struct slice bytes, unsigned traits);
+bool command_includes_trait(struct slice bytes, unsigned traits);
 /* Returns the feature level that an encoded operation and those nested in it require. */
 unsigned command_level(struct slice bytes);
 /* Whether an encoded command is of that kind. */
@@ -168,13 +168,13 @@ static inline bool command_is(struct slice bytes, enum command_kind kind) {
 }
 /* Whether an encoded write is or contains an EVAL. */
 static inline bool command_runs_script(struct slice bytes) {
-    return bytes.size > 0 && command_has(bytes.data[0], TRAIT_RUNS_SCRIPT | TRAIT_NESTS) &&
-           command_includes(bytes, TRAIT_RUNS_SCRIPT);
+    return bytes.size > 0 && command_has_trait(bytes.data[0], TRAIT_RUNS_SCRIPT | TRAIT_NESTS) &&
+           command_includes_trait(bytes, TRAIT_RUNS_SCRIPT);
 }
 /* Whether a decoded command is a read, or the effects of a script that has written nothing. */
 bool command_only_reads(const struct command *command);
 /* Returns the encoded write of a decoded ONCE. */
-struct slice command_in_once(const struct command *once);
+struct slice command_unwrap_once(const struct command *once);
 /* Returns the project_owner() of an encoded command, or an empty slice if it has none or is
  * malformed. */
 struct slice command_project(struct slice bytes);
@@ -196,7 +196,7 @@ enum error_code command_decode(struct slice bytes, struct command *command, stru
 /* Decodes without validation. The bytes must have passed command_decode() before. */
 struct command command_view(struct slice bytes);
 /* Returns how much a nested command counts toward a transaction's argument limit. */
-uint64_t command_words(enum command_kind kind, uint32_t n_args);
+uint64_t command_argument_cost(enum command_kind kind, uint32_t n_args);
 /* Whether a command of `kind` may be nested in an `outer` one. */
 bool command_may_nest(enum command_kind outer, enum command_kind kind);
 /* Whether a script's process can run the operation, as a part of a transaction with scripts. */
@@ -220,10 +220,11 @@ struct command_batch {
 
 void command_batch_begin(struct buffer *out, uint64_t time_ms, uint64_t default_quota);
 /* `out` must start with command_batch_begin(); keeps the count in the header up to date. */
-void command_batch_add(struct buffer *out, struct command_origin origin, struct slice command);
+void command_batch_add(struct buffer *out, struct gateway_request_id request_id,
+                       struct slice command);
 /* Builds a batch of one large command. `holder` is the payload that contains the command, or NULL.
  * If it can be extended in place, it becomes the batch and the command is not copied. */
-struct payload *command_batch_of_one(uint64_t default_quota, struct command_origin origin,
+struct payload *command_batch_of_one(uint64_t default_quota, struct gateway_request_id request_id,
                                      struct slice command, struct payload *holder);
 /* The project of the next of batch->count commands, whose other parts are not checked. */
 struct slice command_batch_next_project(struct command_batch *batch);
@@ -235,5 +236,6 @@ size_t command_batch_size_without_wall(struct slice batch);
 enum error_code command_batch_decode(struct slice bytes, struct command_batch *batch,
                                      struct error *error);
 /* Decodes the next of batch->count commands. */
-enum error_code command_batch_next(struct command_batch *batch, struct command_origin *origin,
-                                   struct command *command, struct error *error);
+enum error_code command_batch_next(struct command_batch *batch,
+                                   struct gateway_request_id *request_id, struct command *command,
+                                   struct error *error);

@@ -11,7 +11,12 @@
 #include "base/crc32c.h"
 #include "node/machine/codec/command.h"
 
-enum { ONCE_STAMP_TIME = 8, ONCE_STAMP_TTL = 12, ONCE_STAMP_CHECK = 14, ONCE_STAMP_UNIT_MS = 2000 };
+enum {
+    ONCE_STAMP_TIME_OFFSET = 8,
+    ONCE_STAMP_TTL_OFFSET = 12,
+    ONCE_STAMP_CRC_OFFSET = 14,
+    ONCE_STAMP_UNIT_MS = 2000
+};
 
 struct once_stamp {
     uint64_t until_ms; /* 0 if the ID has no stamp */
@@ -19,17 +24,18 @@ struct once_stamp {
 };
 
 static inline void once_stamp_put(uint8_t id[COMMAND_SESSION_SIZE], struct once_stamp stamp) {
-    bytes_put_u32(id + ONCE_STAMP_TIME, (uint32_t)((stamp.until_ms + 999) / 1000));
-    bytes_put_u16(id + ONCE_STAMP_TTL,
+    bytes_put_u32(id + ONCE_STAMP_TIME_OFFSET, (uint32_t)((stamp.until_ms + 999) / 1000));
+    bytes_put_u16(id + ONCE_STAMP_TTL_OFFSET,
                   (uint16_t)((stamp.ttl_ms + ONCE_STAMP_UNIT_MS - 1) / ONCE_STAMP_UNIT_MS));
-    bytes_put_u16(id + ONCE_STAMP_CHECK, (uint16_t)crc32c(0, id, ONCE_STAMP_CHECK));
+    bytes_put_u16(id + ONCE_STAMP_CRC_OFFSET, (uint16_t)crc32c(0, id, ONCE_STAMP_CRC_OFFSET));
 }
 
 static inline struct once_stamp once_stamp_of(const uint8_t id[COMMAND_SESSION_SIZE]) {
-    if (bytes_get_u16(id + ONCE_STAMP_CHECK) != (uint16_t)crc32c(0, id, ONCE_STAMP_CHECK)) {
+    if (bytes_get_u16(id + ONCE_STAMP_CRC_OFFSET) !=
+        (uint16_t)crc32c(0, id, ONCE_STAMP_CRC_OFFSET)) {
         return (struct once_stamp){0};
     }
-    return (struct once_stamp){.until_ms = (uint64_t)bytes_get_u32(id + ONCE_STAMP_TIME) * 1000,
-                               .ttl_ms = (uint64_t)bytes_get_u16(id + ONCE_STAMP_TTL) *
-                                         ONCE_STAMP_UNIT_MS};
+    return (struct once_stamp){
+        .until_ms = (uint64_t)bytes_get_u32(id + ONCE_STAMP_TIME_OFFSET) * 1000,
+        .ttl_ms = (uint64_t)bytes_get_u16(id + ONCE_STAMP_TTL_OFFSET) * ONCE_STAMP_UNIT_MS};
 }

@@ -30,7 +30,7 @@ enum error_code project_name_check(struct slice name, struct error *error) {
             continue;
         }
         bool is_cut;
-        size_t size = utf8_character(slice_make(name.data + at, name.size - at), &is_cut);
+        size_t size = utf8_character_size(slice_make(name.data + at, name.size - at), &is_cut);
         if (size == 0) {
             return error_set(error, ERROR_INVALID, "project name is not UTF-8 at byte %zu", at + 1);
         }

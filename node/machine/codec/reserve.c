@@ -31,7 +31,8 @@ uint64_t reserve_of_script(const struct command *replay) {
         takes_job |= kind == COMMAND_LMOVE || kind == COMMAND_LREM || kind == COMMAND_ZPOP ||
                      kind == COMMAND_ZREM;
         logs_event |= kind == COMMAND_XADD;
-        adds_data |= command_has(kind, TRAIT_GROWS) && kind != COMMAND_XADD && kind != COMMAND_HSET;
+        adds_data |=
+            command_has_trait(kind, TRAIT_GROWS) && kind != COMMAND_XADD && kind != COMMAND_HSET;
     }
     if (takes_job) {
         return RESERVE_FOR_JOBS;

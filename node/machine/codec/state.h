@@ -36,7 +36,7 @@ struct machine_state {
     uint64_t projects;       /* includes the projects that hold scripts */
     uint64_t sessions;       /* idempotency sessions */
     uint64_t session_bytes;  /* their size, as counted toward the limit */
-    uint64_t unwritten;      /* rows that the next flush writes */
+    uint64_t unflushed_rows; /* rows that the next flush writes */
     bool has_many_rows;      /* unflushed rows use much of the row memory */
     bool is_full;            /* entries should wait for the running flush to free memory */
     uint64_t flushed_index;  /* of the last flush */
@@ -61,7 +61,7 @@ struct machine_entry {
 
 /* Called during machine_apply() for each command of a batch, in order. The callee may move the
  * result's data out (and zero the buffer); what is left is freed. */
-typedef void (*machine_result_cb)(void *data, uint64_t index, struct command_origin origin,
+typedef void (*machine_result_cb)(void *data, uint64_t index, struct gateway_request_id request_id,
                                   struct result *result);
 
 struct machine_work {

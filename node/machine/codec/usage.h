@@ -3,7 +3,7 @@
 
 #include <stdint.h>
 
-enum usage_figure {
+enum usage_metric {
     USAGE_READS,
     USAGE_WRITES,
     USAGE_BYTES_RECEIVED,
@@ -12,7 +12,7 @@ enum usage_figure {
     USAGE_REFUSED,
     USAGE_COUNTERS, /* Nodes count the figures above, and the shard measures the last one. */
     USAGE_STORED_BYTES = USAGE_COUNTERS,
-    USAGE_FIGURES
+    USAGE_METRIC_COUNT
 };
 
 /* Days are numbered from the Unix epoch, in UTC. */

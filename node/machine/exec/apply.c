@@ -36,10 +36,10 @@ static void advance_clock(struct operation_context *context, uint64_t time_ms) {
 static bool has_script_effects(const struct command *command) {
     return command->kind == COMMAND_SCRIPT || command->kind == COMMAND_SCRIPT_REPLAY ||
            (command->kind == COMMAND_ONCE &&
-            command_is(command_in_once(command), COMMAND_SCRIPT_REPLAY));
+            command_is(command_unwrap_once(command), COMMAND_SCRIPT_REPLAY));
 }
 
-static void apply_next(struct operation_context *context, struct command_origin origin,
+static void apply_next(struct operation_context *context, struct gateway_request_id request_id,
                        const struct command *command, const struct apply_options *options) {
     if (context->script_lost && project_is_of_scripts(command->project)) {
         return; /* the text of a script that was rejected or will be retried */
@@ -65,7 +65,7 @@ static void apply_next(struct operation_context *context, struct command_origin 
         context->script_applied = false;
     }
     if (context->code == ERROR_NONE && options->on_result != NULL) {
-        options->on_result(options->data, context->index, origin, &result);
+        options->on_result(options->data, context->index, request_id, &result);
     }
     result_free(&result);
 }
@@ -85,10 +85,10 @@ static enum error_code apply_batch(struct executor *executor, const struct machi
         struct prefetch next;
         context.code = prefetch_next(executor->keyspace, &batch, true, &next, error);
         for (unsigned i = 0; i < next.n && context.code == ERROR_NONE; i++) {
-            apply_next(&context, next.origins[i], &next.commands[i], options);
+            apply_next(&context, next.request_ids[i], &next.commands[i], options);
         }
         if (options->rows_limit != UINT64_MAX) {
-            lsm_make_room(executor->keyspace->lsm, options->rows_limit);
+            lsm_shrink_in_request(executor->keyspace->lsm, options->rows_limit);
         }
     }
     return context.code;

@@ -53,8 +53,8 @@ static void find_keys(struct operation *op) {
 static void run_read(struct operation *part, struct result *replies) {
     const struct key key = keyspace_find(part, key_of(part->command));
     if (key.exists && key.type == KEY_STRING &&
-        replies->data.size + key.size > LIMIT_TRANSACTION_ANSWER) {
-        OP_REFUSE(part, REFUSAL_ATOMIC_SIZE, .numbers = {LIMIT_TRANSACTION_ANSWER});
+        replies->data.size + key.size > LIMIT_TRANSACTION_REPLY) {
+        OP_REFUSE(part, REFUSAL_ATOMIC_SIZE, .numbers = {LIMIT_TRANSACTION_REPLY});
         return;
     }
     operation_call(part);
@@ -94,7 +94,7 @@ static bool run_parts(struct operation *op) {
         if (result.kind == RESULT_ERROR) {
             move_result(op->result, &result);
             result_free(&over_quota);
-        } else if (part.is_unmet) {
+        } else if (part.has_failed_condition) {
             result_free(&result);
             result_free(&over_quota);
             result_free(op->result);

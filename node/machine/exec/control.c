@@ -33,11 +33,11 @@ void apply_raise_level(struct operation *op) {
 void apply_purge(struct operation *op) {
     struct operation_context *context = op->context;
     while (op->project != NULL && op->args.rest.size > 0 && context->code == ERROR_NONE) {
-        struct row_place keys[PREFETCH_COMMANDS];
+        struct internal_key keys[PREFETCH_COMMANDS];
         uint64_t seeds[PREFETCH_COMMANDS];
         unsigned n = 0;
         for (; n < PREFETCH_COMMANDS && op->args.rest.size > 0; n++) {
-            keys[n] = row_key_of(op->project, next_arg(op));
+            keys[n] = internal_key_of(op->project, next_arg(op));
             seeds[n] = op->project->seed;
         }
         lsm_prefetch(context->keyspace->lsm, keys, seeds, n, true);

@@ -42,7 +42,7 @@ static inline void operation_run(struct operation_context *context, const struct
     if (!access_is_allowed(context->catalog, owner, command, result)) {
         return;
     }
-    bool is_counted = owner != NULL && !command_has(command->kind, TRAIT_UNCOUNTED);
+    bool is_counted = owner != NULL && !command_has_trait(command->kind, TRAIT_UNCOUNTED);
     if (!command_is_write(command->kind)) {
         operation_call(&op);
         if (is_counted && context->code != ERROR_BUSY) { /* A paused read runs again. */
@@ -53,7 +53,7 @@ static inline void operation_run(struct operation_context *context, const struct
     if (is_counted) { /* The write may delete the project. */
         request_rate_add(&owner->rate, context->catalog->state.clock_ms);
     }
-    if (command_has(command->kind, TRAIT_COPIES) && context->keyspace->work != NULL) {
+    if (command_has_trait(command->kind, TRAIT_COPIES) && context->keyspace->work != NULL) {
         context->keyspace->work->copies = true;
     }
     operation_call(&op);

@@ -41,7 +41,7 @@ static uint64_t due_time_of(struct operation *op, struct slice key) {
 }
 
 /* Adds the project's name and its due queues, followed by nil if it has unexamined ones. */
-static void examine(struct operation *op, struct search *search) {
+static void add_due_queues(struct operation *op, struct search *search) {
     struct result *out = &search->entries;
     struct buffer keys = {0};
     bool is_complete = list_queues(op, search, &keys);
@@ -87,7 +87,7 @@ void read_due_queues(struct operation *op) {
         if (project->no_jobs_until_ms <= now_ms && project->keys > 0 &&
             !project_is_hidden(project_name(project))) {
             in_project.project = project;
-            examine(&in_project, &search);
+            add_due_queues(&in_project, &search);
         }
     }
     if (operation_may_continue(op)) {

@@ -9,11 +9,11 @@
 enum { READ_BYTES_MAX = 256 << 10, VALUE_BYTES_MAX = 64 << 10 };
 
 /* Older operations need only the head of a collection, even to delete it. */
-static bool may_read_pages(const struct command *command, const struct kept_row *cached) {
-    struct slice value = kept_row_value(cached);
+static bool may_read_pages(const struct command *command, const struct memtable_row *cached) {
+    struct slice value = memtable_row_value(cached);
     struct head head;
     if (command_rules[command->kind].level < MACHINE_LEVEL_5 ||
-        (head_split(value, &head) && head.id == 0)) {
+        (head_decode_prefix(value, &head) && head.id == 0)) {
         return false;
     }
     return !head_decode(cached->row.type, value, &head) || head.has_pages;
@@ -23,8 +23,9 @@ static bool may_read_pages(const struct command *command, const struct kept_row 
  * size 0. */
 static inline bool is_cached(const struct executor *executor, const struct project *project,
                              const struct command *command, struct slice key, uint64_t *size) {
-    struct kept_row *cached;
-    bool is_available = lsm_try_get(executor->keyspace->lsm, row_key_of(project, key), &cached);
+    struct memtable_row *cached;
+    bool is_available =
+        lsm_try_get(executor->keyspace->lsm, internal_key_of(project, key), &cached);
     *size = is_available ? cached->row.size : 0;
     return is_available && (cached->row.type == KEY_STRING || !may_read_pages(command, cached));
 }
@@ -52,9 +53,9 @@ static bool script_rows_are_in_memory(const struct executor *executor,
     struct reader names = reader_make(command_next_arg(&args));
     for (struct row_name name; row_name_next(&names, &name);) {
         const struct project *project = name.space == ROW_OF_PAGE ? database->pages : database;
-        struct kept_row *cached;
+        struct memtable_row *cached;
         if (project == NULL ||
-            !lsm_try_get(executor->keyspace->lsm, row_key_of(project, name.key), &cached) ||
+            !lsm_try_get(executor->keyspace->lsm, internal_key_of(project, name.key), &cached) ||
             cached->row.size > *budget) {
             return false;
         }
@@ -70,7 +71,7 @@ static bool command_reads_memory_only(const struct executor *executor,
     if (command->kind == COMMAND_SCRIPT_ROWS) {
         return project == NULL || script_rows_are_in_memory(executor, project, command, budget);
     }
-    return command_has(command->kind, TRAIT_IN_MEMORY) && !rule->is_write &&
+    return command_has_trait(command->kind, TRAIT_IN_MEMORY) && !rule->is_write &&
            (project == NULL || rows_are_in_memory(executor, project, command, budget));
 }
 
@@ -103,7 +104,7 @@ static bool may_reach_quota(const struct project *project) {
 
 static bool reads_large_value(const struct command *command, uint64_t size) {
     return size > THRESHOLD(VALUE_BYTES_MAX) &&
-           (command_has(command->kind, TRAIT_READS_VALUE) || command_answers_value(command));
+           (command_has_trait(command->kind, TRAIT_READS_VALUE) || command_returns_value(command));
 }
 
 static bool command_changes_memory_only(const struct executor *executor,
@@ -144,14 +145,14 @@ static bool command_changes_memory_only(const struct executor *executor,
          listings_have_project(&executor->scans->listings, project))) {
         return false;
     }
-    if (command_has(command->kind, TRAIT_PUBLISHES)) {
+    if (command_has_trait(command->kind, TRAIT_PUBLISHES)) {
         return command->args.size <= THRESHOLD(VALUE_BYTES_MAX);
     }
     if (command->kind == COMMAND_SCRIPT) {
         return script_changes_memory_only(executor, project, command);
     }
     const struct command_rule *rule = &command_rules[command->kind];
-    bool in_memory = command_has(command->kind, TRAIT_IN_MEMORY);
+    bool in_memory = command_has_trait(command->kind, TRAIT_IN_MEMORY);
     for (uint32_t i = 0; i < command->n_args && in_memory; i++) {
         struct slice arg = command_next_arg(&args);
         uint64_t size;
@@ -176,7 +177,7 @@ static bool once_changes_memory_only(const struct executor *executor,
     }
     /* The stored result stays in memory unless it is a key's value. The row is prefetched before
      * the session is checked (prefetch.c), so even a write that will be rejected needs it. */
-    return !command_answers_value(&nested) && command_changes_memory_only(executor, &nested);
+    return !command_returns_value(&nested) && command_changes_memory_only(executor, &nested);
 }
 
 bool executor_changes_memory_only(const struct executor *executor, struct slice batch_bytes) {

@@ -19,7 +19,7 @@ static const char service_name[] = "\x01";
 
 /* --- shares ---------------------------------------------------------------------------------- */
 
-static bool has_shares(const struct executor *executor) {
+static bool uses_fair_shares(const struct executor *executor) {
     return executor->catalog->state.level >= MACHINE_LEVEL_2;
 }
 
@@ -29,7 +29,7 @@ static struct slice payer_of(const struct command *command) {
                                                    : project_owner(command->project);
 }
 
-static struct project_label label_of(struct slice payer) {
+static struct project_label payer_label(struct slice payer) {
     return project_label(slice_equal(payer, slice_of(service_name)) ? slice_of("the service")
                                                                     : payer);
 }
@@ -45,13 +45,13 @@ static bool may_have_session(const struct once *once, struct slice payer, uint64
                      "%s has %" PRIu64
                      " ONCE sessions, and its fair share on this shard is %" PRIu64
                      "; close some or wait until they expire",
-                     label_of(payer).text, own, fair_share(LIMIT_ONCE_SESSIONS, all));
+                     payer_label(payer).text, own, fair_share(LIMIT_ONCE_SESSIONS, all));
     return false;
 }
 
 /* Whether the payer's sessions may keep one more result; otherwise fills the result. */
 static bool may_store_result(const struct once *once, struct slice payer,
-                             const struct once_use *own, struct result *result) {
+                             const struct once_usage *own, struct result *result) {
     uint64_t all = once->payers.use.memory;
     if (!fair_share_allows(LIMIT_ONCE_SHARD_BYTES, all, own->memory)) {
         result_set_error(result, ERROR_BUSY,
@@ -59,7 +59,7 @@ static bool may_store_result(const struct once *once, struct slice payer,
                          "its fair share on this shard is %" PRIu64
                          "; say what is DONE (acknowledge results with the DONE option); the "
                          "command was not executed",
-                         label_of(payer).text, own->memory,
+                         payer_label(payer).text, own->memory,
                          fair_share(LIMIT_ONCE_SHARD_BYTES, all));
         return false;
     }
@@ -69,7 +69,7 @@ static bool may_store_result(const struct once *once, struct slice payer,
                          " bytes of large unacknowledged ONCE results, and the limit is %" PRIu64
                          "; say what is DONE (acknowledge results with the DONE option); the "
                          "command was not executed",
-                         label_of(payer).text, own->disk, LIMIT_ONCE_PROJECT_BYTES);
+                         payer_label(payer).text, own->disk, LIMIT_ONCE_PROJECT_BYTES);
         return false;
     }
     return true;
@@ -77,20 +77,20 @@ static bool may_store_result(const struct once *once, struct slice payer,
 
 /* Sets an error result unless the payer's fair share allows another write. A session from before
  * fair shares is charged to the first payer that writes with it. */
-static bool has_share(struct once *once, struct once_session *session,
-                      const struct command *command, struct result *result) {
+static bool check_fair_share(struct once *once, struct once_session *session,
+                             const struct command *command, struct result *result) {
     const struct once_payer *payer = session->payer;
     if (payer != NULL) {
         return may_store_result(once, slice_make(payer->name, payer->name_size), &payer->use,
                                 result);
     }
     struct slice name = payer_of(command);
-    struct once_use own = once_payers_use(&once->payers, name);
+    struct once_usage own = once_payers_usage(&once->payers, name);
     if (!may_have_session(once, name, own.sessions, result) ||
         !may_store_result(once, name, &own, result)) {
         return false;
     }
-    once_charge(once, session, name);
+    once_assign_payer(once, session, name);
     session->is_changed = true;
     once_mark_dirty(once, session);
     return true;
@@ -99,7 +99,7 @@ static bool has_share(struct once *once, struct once_session *session,
 /* --- commands -------------------------------------------------------------------------------- */
 
 /* Returns the expiry time of a session that is used now, or 0 on overflow. */
-static uint64_t deadline_of(const struct operation_context *context, uint64_t ttl_ms) {
+static uint64_t session_expiry_ms(const struct operation_context *context, uint64_t ttl_ms) {
     return ttl_ms <= INT64_MAX - context->now_ms ? context->now_ms + ttl_ms : 0;
 }
 
@@ -115,7 +115,7 @@ static struct once_session *add_session(struct executor *executor, const struct 
                                         struct slice id, uint64_t ttl_ms, uint64_t expires_at_ms,
                                         struct result *result) {
     struct once *once = &executor->once;
-    bool shares = has_shares(executor);
+    bool shares = uses_fair_shares(executor);
     struct slice payer = payer_of(command);
     if (!shares && once->count == LIMIT_ONCE_SESSIONS_LEVEL_1) {
         result_set_error(
@@ -125,12 +125,12 @@ static struct once_session *add_session(struct executor *executor, const struct 
         return NULL;
     }
     if (shares &&
-        !may_have_session(once, payer, once_payers_use(&once->payers, payer).sessions, result)) {
+        !may_have_session(once, payer, once_payers_usage(&once->payers, payer).sessions, result)) {
         return NULL;
     }
     struct once_session *session = once_add(once, id, ttl_ms, expires_at_ms, 1);
     if (shares) {
-        once_charge(once, session, payer);
+        once_assign_payer(once, session, payer);
     }
     once_mark_dirty(once, session);
     return session;
@@ -138,8 +138,8 @@ static struct once_session *add_session(struct executor *executor, const struct 
 
 /* Returns the ID's stamp while other shards may adopt the session, otherwise zero
  * (once_stamp.h). */
-static struct once_stamp stamp_in_force(const struct operation_context *context,
-                                        const uint8_t *id) {
+static struct once_stamp unexpired_stamp(const struct operation_context *context,
+                                         const uint8_t *id) {
     const struct executor *executor = context->executor;
     const struct once_stamp stamp = once_stamp_of(id);
     bool is_in_force = stamp.until_ms > context->now_ms && stamp.ttl_ms >= LIMIT_ONCE_TTL_MIN_MS &&
@@ -158,7 +158,7 @@ static struct once_session *find_open(const struct operation_context *context,
     if (session != NULL && !once_is_closed(session)) {
         return session;
     }
-    const struct once_stamp stamp = stamp_in_force(context, id.data);
+    const struct once_stamp stamp = unexpired_stamp(context, id.data);
     if (session == NULL && stamp.until_ms != 0) {
         return add_session(context->executor, command, id, stamp.ttl_ms, stamp.until_ms, result);
     }
@@ -179,7 +179,7 @@ void apply_once_open(struct operation *op) {
                          LIMIT_ONCE_TTL_MIN_MS, LIMIT_ONCE_TTL_MAX_MS, ttl_ms);
         return;
     }
-    uint64_t expires_at_ms = deadline_of(op->context, ttl_ms);
+    uint64_t expires_at_ms = session_expiry_ms(op->context, ttl_ms);
     if (expires_at_ms == 0) {
         result_set_error(op->result, ERROR_INVALID, "the session's expiry time is out of range");
         return;
@@ -203,7 +203,7 @@ void apply_once_close(struct operation *op) {
     struct once_session *session = find_open(op->context, op->command, id, &refusal);
     result_free(&refusal);
     result_set_integer(op->result, session != NULL);
-    if (session != NULL && stamp_in_force(op->context, id.data).until_ms != 0) {
+    if (session != NULL && unexpired_stamp(op->context, id.data).until_ms != 0) {
         once_discard_below(op->context->executor, session, INT64_MAX);
     } else if (session != NULL) {
         once_remove(op->context->executor, session);
@@ -212,10 +212,10 @@ void apply_once_close(struct operation *op) {
 
 /* Renews only after half the TTL, so that a busy session's row is not written by every flush. */
 static void renew(const struct operation_context *context, struct once_session *session) {
-    uint64_t deadline_ms = deadline_of(context, session->ttl_ms);
+    uint64_t deadline_ms = session_expiry_ms(context, session->ttl_ms);
     if (deadline_ms > session->expires_at_ms &&
         deadline_ms - session->expires_at_ms > session->ttl_ms / 2) {
-        once_set(&context->executor->once, session, deadline_ms, session->low);
+        once_update_session(&context->executor->once, session, deadline_ms, session->low);
     }
 }
 
@@ -240,8 +240,8 @@ static enum error_code replay_result(const struct operation_context *context,
 /* A client cannot acknowledge any result while its lowest number is outstanding. If later writes
  * have filled the session, refusing that number would block the session until the client gives up.
  */
-static bool has_room(const struct executor *executor, const struct once_session *session,
-                     uint64_t sequence) {
+static bool session_has_space(const struct executor *executor, const struct once_session *session,
+                              uint64_t sequence) {
     return session->bytes < LIMIT_ONCE_SESSION_BYTES ||
            (sequence == session->low && executor->catalog->state.level >= MACHINE_LEVEL_5);
 }
@@ -260,15 +260,15 @@ static bool may_run(struct executor *executor, struct once_session *session,
             "sequence number %" PRIu64 " is not within %d of %" PRIu64
             ", the lowest number not acknowledged with DONE; the command was not executed",
             sequence, LIMIT_ONCE_WINDOW, session->low);
-    } else if (!has_room(executor, session, sequence)) {
+    } else if (!session_has_space(executor, session, sequence)) {
         result_set_error(result, ERROR_BUSY,
                          "this session has %" PRIu64
                          " bytes of unacknowledged results, and the limit is %" PRIu64
                          "; say what is DONE (acknowledge results with the DONE option); the "
                          "command was not executed",
                          session->bytes, LIMIT_ONCE_SESSION_BYTES);
-    } else if (has_shares(executor)) {
-        return has_share(&executor->once, session, command, result);
+    } else if (uses_fair_shares(executor)) {
+        return check_fair_share(&executor->once, session, command, result);
     } else if (executor->once.bytes >= LIMIT_ONCE_SHARD_BYTES) {
         result_set_error(result, ERROR_BUSY,
                          "the ONCE sessions of this shard have %" PRIu64
@@ -288,7 +288,7 @@ static void run_and_store(struct operation *op, struct once_session *session, ui
         /* OK tells the gateway to keep waiting, whereas a stored timeout is final. */
         result_free(op->result);
         *op->result = (struct result){.kind = RESULT_OK};
-    } else if (op->context->code == ERROR_NONE && op->result->kind != RESULT_LOST) {
+    } else if (op->context->code == ERROR_NONE && op->result->kind != RESULT_SCRIPT_CONFLICT) {
         struct buffer encoded = {0};
         result_encode(&encoded, op->result);
         once_store_result(op->context->executor, session, sequence, buffer_slice(&encoded));

@@ -12,16 +12,16 @@ bool once_is_closed(const struct once_session *session) {
 
 void once_update_digest(struct executor *executor) {
     struct once *once = &executor->once;
-    executor->catalog->state.digest += once->digest - once->settled_digest;
-    once->settled_digest = once->digest;
+    executor->catalog->state.digest += once->digest - once->counted_digest;
+    once->counted_digest = once->digest;
 }
 
 /* --- results ---------------------------------------------------------------------------------- */
 
 /* Large results are stored in the LSM tree, as rows without a project. */
-static struct row_place large_result_key(const uint64_t *number, uint8_t key[sizeof(uint64_t)]) {
+static struct internal_key large_result_key(const uint64_t *number, uint8_t key[sizeof(uint64_t)]) {
     bytes_put_u64(key, __builtin_bswap64(*number)); /* big-endian, to sort by number */
-    return (struct row_place){.key = slice_make(key, sizeof *number)};
+    return (struct internal_key){.key = slice_make(key, sizeof *number)};
 }
 
 void once_store_result(struct executor *executor, struct once_session *session, uint64_t sequence,
@@ -33,9 +33,10 @@ void once_store_result(struct executor *executor, struct once_session *session, 
         lsm_put(executor->keyspace->lsm, large_result_key(&large, key), false, &(struct row){0},
                 encoded);
     }
-    struct once_chunk *chunk = once_make_chunk(&executor->once, session, sequence / ONCE_CHUNK);
-    once_put(&executor->once, session, chunk, (unsigned)(sequence % ONCE_CHUNK),
-             once_hash(session, sequence, encoded), encoded, large);
+    struct once_chunk *chunk =
+        once_make_chunk(&executor->once, session, sequence / ONCE_CHUNK_RESULTS);
+    once_put_result(&executor->once, session, chunk, (unsigned)(sequence % ONCE_CHUNK_RESULTS),
+                    once_hash(session, sequence, encoded), encoded, large);
     chunk->is_changed = true;
     once_mark_dirty(&executor->once, session);
 }
@@ -43,7 +44,7 @@ void once_store_result(struct executor *executor, struct once_session *session, 
 static enum error_code read_large(struct executor *executor, uint64_t large, struct buffer *encoded,
                                   struct error *error) {
     uint8_t key[sizeof large];
-    struct kept_row *stored;
+    struct memtable_row *stored;
     enum error_code code =
         lsm_get(executor->keyspace->lsm, large_result_key(&large, key), false, &stored, error);
     return code == ERROR_NONE && stored != NULL
@@ -56,7 +57,7 @@ enum error_code once_load_result(struct executor *executor, const struct once_se
                                  struct buffer *encoded, struct error *error) {
     ASSERT(encoded->size == 0);
     if (!once_is_large(stored)) {
-        buffer_append_slice(encoded, once_bytes(stored));
+        buffer_append_slice(encoded, once_result_bytes(stored));
         return ERROR_NONE;
     }
     enum error_code code = read_large(executor, stored->at.large, encoded, error);
@@ -76,14 +77,14 @@ static void discard_result(struct executor *executor, struct once_session *sessi
     if (once_is_large(result)) {
         lsm_delete(executor->keyspace->lsm, large_result_key(&result->at.large, key), true);
     }
-    once_clear(&executor->once, session, chunk, slot);
+    once_clear_result(&executor->once, session, chunk, slot);
 }
 
 /* Forgets the results of a chunk below the sequence, and the chunk when none is left. */
 static void discard_in_chunk(struct executor *executor, struct once_session *session,
                              struct once_chunk *chunk, uint64_t low) {
-    for (unsigned i = 0; i < ONCE_CHUNK; i++) {
-        if (chunk->results[i].size > 0 && chunk->number * ONCE_CHUNK + i < low) {
+    for (unsigned i = 0; i < ONCE_CHUNK_RESULTS; i++) {
+        if (chunk->results[i].size > 0 && chunk->number * ONCE_CHUNK_RESULTS + i < low) {
             discard_result(executor, session, chunk, i);
         }
     }
@@ -99,10 +100,10 @@ static void discard_in_chunk(struct executor *executor, struct once_session *ses
 
 void once_discard_below(struct executor *executor, struct once_session *session, uint64_t low) {
     ASSERT(low > session->low);
-    once_set(&executor->once, session, session->expires_at_ms, low);
-    while (session->n_chunks > 0 && session->chunks[0]->number * ONCE_CHUNK < low) {
+    once_update_session(&executor->once, session, session->expires_at_ms, low);
+    while (session->n_chunks > 0 && session->chunks[0]->number * ONCE_CHUNK_RESULTS < low) {
         struct once_chunk *first = session->chunks[0];
-        bool ends_above = first->number * ONCE_CHUNK + ONCE_CHUNK > low;
+        bool ends_above = first->number * ONCE_CHUNK_RESULTS + ONCE_CHUNK_RESULTS > low;
         discard_in_chunk(executor, session, first, low);
         if (ends_above) {
             break;
@@ -124,9 +125,9 @@ void once_remove(struct executor *executor, struct once_session *session) {
 void once_adopt_large(struct executor *executor) {
     for (size_t at = 0; at < executor->once.count; at++) {
         const struct once_session *session = executor->once.heap[at];
-        for (unsigned i = 0; i < session->n_chunks * ONCE_CHUNK; i++) {
+        for (unsigned i = 0; i < session->n_chunks * ONCE_CHUNK_RESULTS; i++) {
             const struct once_result *result =
-                &session->chunks[i / ONCE_CHUNK]->results[i % ONCE_CHUNK];
+                &session->chunks[i / ONCE_CHUNK_RESULTS]->results[i % ONCE_CHUNK_RESULTS];
             uint8_t key[sizeof(uint64_t)];
             if (once_is_large(result)) {
                 lsm_adopt_value(executor->keyspace->lsm, large_result_key(&result->at.large, key),
@@ -139,7 +140,8 @@ void once_adopt_large(struct executor *executor) {
 uint64_t once_purge(struct executor *executor, uint64_t now_ms) {
     struct once_session *session;
     uint64_t rows = 0;
-    while ((session = once_first(&executor->once)) != NULL && session->expires_at_ms <= now_ms) {
+    while ((session = once_earliest_expiring(&executor->once)) != NULL &&
+           session->expires_at_ms <= now_ms) {
         if (rows >= PURGE_ROWS) {
             return session->expires_at_ms;
         }

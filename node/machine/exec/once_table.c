@@ -9,7 +9,8 @@
 static_assert(sizeof(struct once_result) == 32, "most results fit into their slot");
 static_assert(sizeof(struct once_chunk) <= ONCE_CHUNK_BYTES + 64, "a chunk counts for its memory");
 /* A session must be able to continue with a full window of unacknowledged results. */
-static_assert((LIMIT_ONCE_WINDOW / ONCE_CHUNK + 1) * ONCE_CHUNK_BYTES < LIMIT_ONCE_SESSION_BYTES,
+static_assert((LIMIT_ONCE_WINDOW / ONCE_CHUNK_RESULTS + 1) * ONCE_CHUNK_BYTES <
+                  LIMIT_ONCE_SESSION_BYTES,
               "a full window of small results stays within the bound of its session");
 
 /* Sets the seed apart from those of projects. */
@@ -21,7 +22,7 @@ void once_init(struct once *once) {
 }
 
 static void free_chunk(struct once_chunk *chunk) {
-    for (unsigned i = 0; i < ONCE_CHUNK; i++) {
+    for (unsigned i = 0; i < ONCE_CHUNK_RESULTS; i++) {
         struct once_result *result = &chunk->results[i];
         if (result->size > ONCE_INLINE_MAX && !once_is_large(result)) {
             mem_free(result->at.heap_bytes);
@@ -95,7 +96,7 @@ static void heap_remove(struct once *once, struct once_session *session) {
     }
 }
 
-struct once_session *once_first(const struct once *once) {
+struct once_session *once_earliest_expiring(const struct once *once) {
     return once->count > 0 ? once->heap[0] : NULL;
 }
 
@@ -144,11 +145,11 @@ struct once_session *once_add(struct once *once, struct slice id, uint64_t ttl_m
     return session;
 }
 
-void once_charge(struct once *once, struct once_session *session, struct slice payer) {
+void once_assign_payer(struct once *once, struct once_session *session, struct slice payer) {
     ASSERT(session->payer == NULL);
     once->digest -= header_hash(session);
-    session->payer = once_payers_join(&once->payers, payer, session->bytes - session->large_bytes,
-                                      session->large_bytes);
+    session->payer = once_payers_add_session(
+        &once->payers, payer, session->bytes - session->large_bytes, session->large_bytes);
     once->digest += header_hash(session);
 }
 
@@ -156,7 +157,7 @@ void once_drop(struct once *once, struct once_session *session) {
     ASSERT(session->n_chunks == 0 && session->bytes == 0);
     once->digest -= header_hash(session);
     if (session->payer != NULL) {
-        once_payers_leave(&once->payers, session->payer);
+        once_payers_remove_session(&once->payers, session->payer);
     }
     hash_table_remove(&once->by_id, &session->node);
     heap_remove(once, session);
@@ -170,8 +171,8 @@ void once_mark_dirty(struct once *once, struct once_session *session) {
     }
 }
 
-void once_set(struct once *once, struct once_session *session, uint64_t expires_at_ms,
-              uint64_t low) {
+void once_update_session(struct once *once, struct once_session *session, uint64_t expires_at_ms,
+                         uint64_t low) {
     once->digest -= header_hash(session);
     session->expires_at_ms = expires_at_ms;
     session->low = low;
@@ -191,7 +192,7 @@ static void count_bytes(struct once *once, struct once_session *session, int64_t
     once->bytes += (uint64_t)(memory + large);
     ASSERT(session->large_bytes <= session->bytes && session->bytes <= once->bytes);
     if (session->payer != NULL) {
-        once_payers_count(&once->payers, session->payer, memory, large);
+        once_payers_add_bytes(&once->payers, session->payer, memory, large);
     }
 }
 
@@ -242,9 +243,9 @@ void once_drop_chunk(struct once *once, struct once_session *session, struct onc
 /* --- results --------------------------------------------------------------------------------- */
 
 const struct once_result *once_find_result(const struct once_session *session, uint64_t sequence) {
-    const struct once_chunk *chunk = once_find_chunk(session, sequence / ONCE_CHUNK);
+    const struct once_chunk *chunk = once_find_chunk(session, sequence / ONCE_CHUNK_RESULTS);
     const struct once_result *result =
-        chunk != NULL ? &chunk->results[sequence % ONCE_CHUNK] : NULL;
+        chunk != NULL ? &chunk->results[sequence % ONCE_CHUNK_RESULTS] : NULL;
     return result != NULL && result->size > 0 ? result : NULL;
 }
 
@@ -256,7 +257,7 @@ bool once_is_large(const struct once_result *result) {
     return result->size > ONCE_SMALL_MAX;
 }
 
-struct slice once_bytes(const struct once_result *result) {
+struct slice once_result_bytes(const struct once_result *result) {
     ASSERT(!once_is_large(result));
     return slice_make(result->size > ONCE_INLINE_MAX ? result->at.heap_bytes
                                                      : result->at.inline_bytes,
@@ -271,10 +272,10 @@ static void count_result(struct once *once, struct once_session *session,
     count_bytes(once, session, large ? 0 : size, large ? size : 0);
 }
 
-void once_put(struct once *once, struct once_session *session, struct once_chunk *chunk,
-              unsigned slot, uint64_t hash, struct slice encoded, uint64_t large) {
+void once_put_result(struct once *once, struct once_session *session, struct once_chunk *chunk,
+                     unsigned slot, uint64_t hash, struct slice encoded, uint64_t large) {
     struct once_result *result = &chunk->results[slot];
-    ASSERT(slot < ONCE_CHUNK && result->size == 0);
+    ASSERT(slot < ONCE_CHUNK_RESULTS && result->size == 0);
     ASSERT(encoded.size > 0 && encoded.size <= UINT32_MAX);
     result->hash = hash;
     result->size = (uint32_t)encoded.size;
@@ -292,10 +293,10 @@ void once_put(struct once *once, struct once_session *session, struct once_chunk
     once->digest += hash;
 }
 
-void once_clear(struct once *once, struct once_session *session, struct once_chunk *chunk,
-                unsigned slot) {
+void once_clear_result(struct once *once, struct once_session *session, struct once_chunk *chunk,
+                       unsigned slot) {
     struct once_result *result = &chunk->results[slot];
-    ASSERT(slot < ONCE_CHUNK && result->size > 0 && chunk->count > 0);
+    ASSERT(slot < ONCE_CHUNK_RESULTS && result->size > 0 && chunk->count > 0);
     once->digest -= result->hash;
     count_result(once, session, result, -1);
     if (once_is_large(result)) {
@@ -317,7 +318,8 @@ void once_payers_free(struct once_payers *payers) {
     *payers = (struct once_payers){0};
 }
 
-static struct once_payer *find(const struct once_payers *payers, struct slice name, uint64_t seed) {
+static struct once_payer *find_payer(const struct once_payers *payers, struct slice name,
+                                     uint64_t seed) {
     HASH_EACH_MATCH(struct once_payer, payer, &payers->by_name, node, seed) {
         if (slice_equal(slice_make(payer->name, payer->name_size), name)) {
             return payer;
@@ -326,7 +328,7 @@ static struct once_payer *find(const struct once_payers *payers, struct slice na
     return NULL;
 }
 
-static struct once_payer *add(struct once_payers *payers, struct slice name, uint64_t seed) {
+static struct once_payer *add_payer(struct once_payers *payers, struct slice name, uint64_t seed) {
     struct once_payer *payer = mem_zalloc(1, sizeof(*payer) + name.size);
     payer->seed = seed;
     payer->name_size = name.size;
@@ -335,30 +337,30 @@ static struct once_payer *add(struct once_payers *payers, struct slice name, uin
     return payer;
 }
 
-struct once_use once_payers_use(const struct once_payers *payers, struct slice name) {
-    const struct once_payer *payer = find(payers, name, digest_seed(name));
-    return payer != NULL ? payer->use : (struct once_use){0};
+struct once_usage once_payers_usage(const struct once_payers *payers, struct slice name) {
+    const struct once_payer *payer = find_payer(payers, name, digest_seed(name));
+    return payer != NULL ? payer->use : (struct once_usage){0};
 }
 
-static void count(struct once_use *use, int64_t sessions, int64_t memory, int64_t disk) {
+static void count(struct once_usage *use, int64_t sessions, int64_t memory, int64_t disk) {
     use->sessions += (uint64_t)sessions;
     use->memory += (uint64_t)memory;
     use->disk += (uint64_t)disk;
     ASSERT(use->sessions <= INT64_MAX && use->memory <= INT64_MAX && use->disk <= INT64_MAX);
 }
 
-struct once_payer *once_payers_join(struct once_payers *payers, struct slice name, uint64_t memory,
-                                    uint64_t disk) {
+struct once_payer *once_payers_add_session(struct once_payers *payers, struct slice name,
+                                           uint64_t memory, uint64_t disk) {
     ASSERT(name.size > 0);
     uint64_t seed = digest_seed(name);
-    struct once_payer *payer = find(payers, name, seed);
-    payer = payer != NULL ? payer : add(payers, name, seed);
+    struct once_payer *payer = find_payer(payers, name, seed);
+    payer = payer != NULL ? payer : add_payer(payers, name, seed);
     count(&payer->use, 1, (int64_t)memory, (int64_t)disk);
     count(&payers->use, 1, (int64_t)memory, (int64_t)disk);
     return payer;
 }
 
-void once_payers_leave(struct once_payers *payers, struct once_payer *payer) {
+void once_payers_remove_session(struct once_payers *payers, struct once_payer *payer) {
     count(&payer->use, -1, 0, 0);
     count(&payers->use, -1, 0, 0);
     if (payer->use.sessions > 0) {
@@ -369,8 +371,8 @@ void once_payers_leave(struct once_payers *payers, struct once_payer *payer) {
     mem_free(payer);
 }
 
-void once_payers_count(struct once_payers *payers, struct once_payer *payer, int64_t memory,
-                       int64_t disk) {
+void once_payers_add_bytes(struct once_payers *payers, struct once_payer *payer, int64_t memory,
+                           int64_t disk) {
     count(&payer->use, 0, memory, disk);
     count(&payers->use, 0, memory, disk);
 }

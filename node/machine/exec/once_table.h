@@ -1,9 +1,9 @@
 /* Idempotency sessions, which record the results of a shard's idempotent writes.
  *
  * All sessions are in memory. A session stores its results by sequence number, in chunks of
- * ONCE_CHUNK. A chunk is one database row and is written once per transaction, however many of its
- * results are new. Results above ONCE_SMALL_MAX bytes are stored separately, and the chunk holds
- * only a reference.
+ * ONCE_CHUNK_RESULTS. A chunk is one database row and is written once per transaction, however many
+ * of its results are new. Results above ONCE_SMALL_MAX bytes are stored separately, and the chunk
+ * holds only a reference.
  *
  * once_table.c manages the memory, the totals and the digest. once_store.c and
  * persist/once_rows.c handle storage, and once.c implements the commands. */
@@ -24,7 +24,7 @@
  * A payer is identified by name, because a session can be opened before its project exists and can
  * outlive it. */
 
-struct once_use {
+struct once_usage {
     uint64_t sessions;
     uint64_t memory; /* bytes of results in memory */
     uint64_t disk;   /* bytes of large results */
@@ -32,7 +32,7 @@ struct once_use {
 
 struct once_payer {
     struct hash_node node;
-    struct once_use use;
+    struct once_usage use;
     uint64_t seed; /* hash of the name */
     size_t name_size;
     uint8_t name[];
@@ -41,26 +41,26 @@ struct once_payer {
 /* A zeroed struct is valid and empty. */
 struct once_payers {
     struct hash_table by_name;
-    struct once_use use; /* the total of all payers */
+    struct once_usage use; /* the total of all payers */
 };
 
 void once_payers_free(struct once_payers *payers);
 /* Returns the resources that the named payer's sessions use. */
-struct once_use once_payers_use(const struct once_payers *payers, struct slice name);
+struct once_usage once_payers_usage(const struct once_payers *payers, struct slice name);
 /* Charges another session and its current usage to the named payer, which it returns. */
-struct once_payer *once_payers_join(struct once_payers *payers, struct slice name, uint64_t memory,
-                                    uint64_t disk);
+struct once_payer *once_payers_add_session(struct once_payers *payers, struct slice name,
+                                           uint64_t memory, uint64_t disk);
 /* Removes a session whose usage is already zero. The payer is freed with its last session. */
-void once_payers_leave(struct once_payers *payers, struct once_payer *payer);
+void once_payers_remove_session(struct once_payers *payers, struct once_payer *payer);
 /* Adjusts the payer's usage by signed byte counts. */
-void once_payers_count(struct once_payers *payers, struct once_payer *payer, int64_t memory,
-                       int64_t disk);
+void once_payers_add_bytes(struct once_payers *payers, struct once_payer *payer, int64_t memory,
+                           int64_t disk);
 
 enum {
-    ONCE_CHUNK = 128,        /* sequence numbers per chunk */
-    ONCE_INLINE_MAX = 16,    /* the largest result that is stored inline, as most are */
-    ONCE_SMALL_MAX = 256,    /* the largest result that is stored in the chunk's row */
-    ONCE_CHUNK_BYTES = 4096, /* the size at which a chunk counts toward the limits */
+    ONCE_CHUNK_RESULTS = 128, /* sequence numbers per chunk */
+    ONCE_INLINE_MAX = 16,     /* the largest result that is stored inline, as most are */
+    ONCE_SMALL_MAX = 256,     /* the largest result that is stored in the chunk's row */
+    ONCE_CHUNK_BYTES = 4096,  /* the size at which a chunk counts toward the limits */
     /* Sessions from before feature level 2 have no payer, and have a separate allowance. */
     ONCE_SESSIONS_MAX = LIMIT_ONCE_SESSIONS + LIMIT_ONCE_SESSIONS_LEVEL_1
 };
@@ -77,10 +77,10 @@ struct once_result {
 
 struct once_chunk {
     uint64_t row;    /* database row ID, or 0 if not stored yet */
-    uint64_t number; /* holds the sequences from number * ONCE_CHUNK on */
+    uint64_t number; /* holds the sequences from number * ONCE_CHUNK_RESULTS on */
     unsigned count;  /* number of results; empty chunks are removed */
     bool is_changed;
-    struct once_result results[ONCE_CHUNK];
+    struct once_result results[ONCE_CHUNK_RESULTS];
 };
 
 struct once_session {
@@ -115,7 +115,7 @@ struct once {
     uint64_t last_large;      /* the last number assigned to a large result */
     uint64_t bytes;           /* of all sessions */
     uint64_t digest;
-    uint64_t settled_digest; /* the sessions' current contribution to machine_state.digest */
+    uint64_t counted_digest; /* the sessions' current contribution to machine_state.digest */
 };
 
 void once_init(struct once *once);
@@ -127,14 +127,14 @@ struct once_session *once_find(const struct once *once, struct slice id);
 struct once_session *once_add(struct once *once, struct slice id, uint64_t ttl_ms,
                               uint64_t expires_at_ms, uint64_t low);
 /* Charges a session that has no payer yet, and its results, to `payer`. */
-void once_charge(struct once *once, struct once_session *session, struct slice payer);
+void once_assign_payer(struct once *once, struct once_session *session, struct slice payer);
 /* Drops a session without chunks. */
 void once_drop(struct once *once, struct once_session *session);
 /* Updates the session's mutable fields and marks it as changed. */
-void once_set(struct once *once, struct once_session *session, uint64_t expires_at_ms,
-              uint64_t low);
+void once_update_session(struct once *once, struct once_session *session, uint64_t expires_at_ms,
+                         uint64_t low);
 /* The session with the least (expires_at_ms, id); NULL when there is none. */
-struct once_session *once_first(const struct once *once);
+struct once_session *once_earliest_expiring(const struct once *once);
 /* Returns the earliest expiry time of any session, or 0 if there is none. */
 uint64_t once_next_expiry(const struct once *once);
 /* Puts the session on the list of those to write back. */
@@ -153,11 +153,11 @@ const struct once_result *once_find_result(const struct once_session *session, u
 uint64_t once_hash(const struct once_session *session, uint64_t sequence, struct slice encoded);
 /* Stores a result in an empty slot. For a result above ONCE_SMALL_MAX, `large` is its row and
  * `encoded.data` may be NULL. */
-void once_put(struct once *once, struct once_session *session, struct once_chunk *chunk,
-              unsigned slot, uint64_t hash, struct slice encoded, uint64_t large);
+void once_put_result(struct once *once, struct once_session *session, struct once_chunk *chunk,
+                     unsigned slot, uint64_t hash, struct slice encoded, uint64_t large);
 /* Removes the result in slot `slot`. */
-void once_clear(struct once *once, struct once_session *session, struct once_chunk *chunk,
-                unsigned slot);
+void once_clear_result(struct once *once, struct once_session *session, struct once_chunk *chunk,
+                       unsigned slot);
 bool once_is_large(const struct once_result *result);
 /* The bytes of a result that is not large. */
-struct slice once_bytes(const struct once_result *result);
+struct slice once_result_bytes(const struct once_result *result);

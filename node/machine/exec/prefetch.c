@@ -27,7 +27,7 @@ static bool first_key(const struct command *command, struct slice *key) {
 
 void prefetch_rows(const struct keyspace *keyspace, const struct command *commands, unsigned n,
                    bool may_wait) {
-    struct row_place keys[PREFETCH_COMMANDS];
+    struct internal_key keys[PREFETCH_COMMANDS];
     uint64_t seeds[PREFETCH_COMMANDS];
     const struct project *project = NULL;
     unsigned n_keys = 0;
@@ -36,7 +36,7 @@ void prefetch_rows(const struct keyspace *keyspace, const struct command *comman
         project = project_of(keyspace, commands, i, project);
         if (project != NULL && first_key(&commands[i], &key)) {
             seeds[n_keys] = project->seed;
-            keys[n_keys++] = row_key_of(project, key);
+            keys[n_keys++] = internal_key_of(project, key);
         }
     }
     lsm_prefetch(keyspace->lsm, keys, seeds, n_keys, may_wait);
@@ -48,7 +48,7 @@ enum error_code prefetch_next(const struct keyspace *keyspace, struct command_ba
     prefetch->n = 0;
     while (prefetch->n < PREFETCH_COMMANDS && batch->count > 0 && code == ERROR_NONE) {
         unsigned i = prefetch->n++;
-        code = command_batch_next(batch, &prefetch->origins[i], &prefetch->commands[i], error);
+        code = command_batch_next(batch, &prefetch->request_ids[i], &prefetch->commands[i], error);
         batch->count--;
     }
     if (code == ERROR_NONE) {

@@ -8,7 +8,7 @@
 enum { PREFETCH_COMMANDS = 32 };
 struct prefetch {
     unsigned n;
-    struct command_origin origins[PREFETCH_COMMANDS];
+    struct gateway_request_id request_ids[PREFETCH_COMMANDS];
     struct command commands[PREFETCH_COMMANDS];
 };
 

@@ -19,7 +19,7 @@ static void run_effects(struct operation *op, bool messages) {
     struct reader effects = op->args;
     for (size_t n_keys = 0; effects.rest.size > 0 && operation_may_continue(op);) {
         const struct command command = next_effect(op, &effects);
-        if (command_has(command.kind, TRAIT_PUBLISHES) != messages) {
+        if (command_has_trait(command.kind, TRAIT_PUBLISHES) != messages) {
             continue;
         }
         struct result ignored = {0};
@@ -35,7 +35,7 @@ static void run_effects(struct operation *op, bool messages) {
 void apply_script(struct operation *op) {
     struct slice reply = next_arg(op);
     if (!transaction_check_watches(op) || op->context->script_lost) {
-        op->result->kind = RESULT_LOST;
+        op->result->kind = RESULT_SCRIPT_CONFLICT;
         return;
     }
     if (op->args.rest.size > 0) {

@@ -76,7 +76,7 @@ static bool decode_result(struct slice bytes, struct result *result) {
 }
 
 static bool admit(struct operation *op, int64_t growth) {
-    bool uses_reserve = growth > 0 && !keyspace_has_room(op, (uint64_t)growth) &&
+    bool uses_reserve = growth > 0 && !keyspace_has_quota_left(op, (uint64_t)growth) &&
                         keyspace_has_reserve(op, (uint64_t)growth, reserve_of_script(op->command));
     return keyspace_admit(op, uses_reserve ? 0 : growth);
 }
@@ -89,7 +89,7 @@ void apply_script_replay(struct operation *op) {
     if (summary.failed || !decode_result(summary.rest, &result)) {
         OP_REFUSE(op, REFUSAL_SCRIPT_RESULT);
     } else if (op->context->script_lost || time_ms > op->context->now_ms || !check_watches(op)) {
-        op->result->kind = RESULT_LOST;
+        op->result->kind = RESULT_SCRIPT_CONFLICT;
     } else if (op->args.rest.size == 0 || admit(op, growth)) {
         replay(op, time_ms);
         op->context->script_applied = true;

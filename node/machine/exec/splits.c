@@ -20,7 +20,7 @@ static bool check_plan(struct operation *op, uint64_t child, const struct split 
     const struct slot_map *slots = &op->context->catalog->slots;
     unsigned all = slot_map_count(slots, split->parent, 0, SLOT_COUNT - 1);
     unsigned taken = slot_map_count(slots, split->parent, split->first, split->last);
-    if (slot_map_open_split(slots) != NULL || child != slot_map_shards(slots)) {
+    if (slot_map_unsettled_split(slots) != NULL || child != slot_map_shards(slots)) {
         OP_REFUSE(op, REFUSAL_SPLIT_RUNNING);
     } else if (child >= LIMIT_SHARDS) {
         result_set_error(op->result, ERROR_TOOBIG, "a cluster has at most %d shards", LIMIT_SHARDS);
@@ -42,9 +42,9 @@ void apply_plan_split(struct operation *op) {
     split.first = (uint16_t)(next_number(op) % SLOT_COUNT);
     split.last = (uint16_t)(next_number(op) % SLOT_COUNT);
     if (slots->n_splits == 0) {
-        slots->n_founded = founded > 0 && founded <= LIMIT_SHARDS ? (unsigned)founded : 1;
+        slots->n_bootstrap_shards = founded > 0 && founded <= LIMIT_SHARDS ? (unsigned)founded : 1;
     }
-    if (check_plan(op, child, &split) && slot_map_note(slots, (unsigned)child, split)) {
+    if (check_plan(op, child, &split) && slot_map_record_split(slots, (unsigned)child, split)) {
         save(op->context->catalog);
         result_set_integer(op->result, (int64_t)child);
     }
@@ -66,8 +66,9 @@ void apply_note_split(struct operation *op) {
     if (!read_list(op, &splits)) {
         return;
     }
-    slots->n_founded = slots->n_splits == 0 ? splits.n_founded : slots->n_founded;
-    if (slot_map_join(slots, &splits)) {
+    slots->n_bootstrap_shards =
+        slots->n_splits == 0 ? splits.n_bootstrap_shards : slots->n_bootstrap_shards;
+    if (slot_map_merge(slots, &splits)) {
         save(op->context->catalog);
     }
     slot_map_free(&splits);
@@ -75,21 +76,21 @@ void apply_note_split(struct operation *op) {
 
 /* ---- parent and child ---- */
 
-bool splits_is_due(const struct catalog *catalog, const struct slot_map *splits) {
-    const struct split *planned = slot_map_open_split(splits);
+bool splits_would_take_effect(const struct catalog *catalog, const struct slot_map *splits) {
+    const struct split *planned = slot_map_unsettled_split(splits);
     return planned != NULL && planned->index == 0 &&
            slot_map_steps(&catalog->slots) <= slot_map_steps(splits) &&
            (planned->parent == catalog->shard || slot_map_newest(splits) == catalog->shard);
 }
 
 /* The dropped projects continue to exist in the other shard, so no change events are emitted. */
-static void drop_others(struct keyspace *keyspace) {
+static void drop_unowned_projects(struct keyspace *keyspace) {
     struct catalog *catalog = keyspace->catalog;
     struct projects *projects = &catalog->projects;
     struct machine_events *events = keyspace->events;
     bool *is_dropped = mem_zalloc(projects->count, sizeof *is_dropped);
     keyspace->events = NULL;
-    slot_map_index(&catalog->slots);
+    slot_map_build_index(&catalog->slots);
     for (size_t i = 0; i < projects->count; i++) {
         is_dropped[i] = !catalog_owns(catalog, project_name(projects->by_id[i]));
         if (is_dropped[i]) {
@@ -104,7 +105,7 @@ static void drop_others(struct keyspace *keyspace) {
 /* A duplicate entry for the same split, proposed by another leader, has no effect. */
 void apply_split(struct operation *op) {
     struct slot_map splits;
-    if (!read_list(op, &splits) || !splits_is_due(op->context->catalog, &splits)) {
+    if (!read_list(op, &splits) || !splits_would_take_effect(op->context->catalog, &splits)) {
         slot_map_free(&splits);
         return;
     }
@@ -112,7 +113,7 @@ void apply_split(struct operation *op) {
     slot_map_free(&op->context->catalog->slots);
     op->context->catalog->slots = splits;
     save(op->context->catalog);
-    drop_others(op->context->keyspace);
+    drop_unowned_projects(op->context->keyspace);
 }
 
 void splits_catch_up(struct keyspace *keyspace, const struct slot_map *known) {
@@ -122,11 +123,11 @@ void splits_catch_up(struct keyspace *keyspace, const struct slot_map *known) {
     }
     if (slot_map_steps(known) >= slot_map_steps(&catalog->slots)) {
         slot_map_free(&catalog->slots);
-        catalog->slots.n_founded = known->n_founded;
-        (void)slot_map_join(&catalog->slots, known);
+        catalog->slots.n_bootstrap_shards = known->n_bootstrap_shards;
+        (void)slot_map_merge(&catalog->slots, known);
         save(catalog);
     }
-    drop_others(keyspace);
+    drop_unowned_projects(keyspace);
 }
 
 /* ---- where to split ---- */

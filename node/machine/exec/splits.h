@@ -8,6 +8,6 @@
 #include "node/machine/keyspace/rows.h"
 
 /* Whether a SPLIT entry with this list would take effect on this shard. */
-bool splits_is_due(const struct catalog *catalog, const struct slot_map *splits);
+bool splits_would_take_effect(const struct catalog *catalog, const struct slot_map *splits);
 /* Adopts the cluster's list unless the shard knows more, and drops other shards' projects. */
 void splits_catch_up(struct keyspace *keyspace, const struct slot_map *known);

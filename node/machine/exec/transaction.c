@@ -17,21 +17,21 @@ bool transaction_check_watches(struct operation *op) {
 
 /* Returns an upper bound for the data in a write's reply. Integers and statuses count as 0. */
 static uint64_t reply_size(const struct operation *op, const struct command *write) {
-    if (command_has(write->kind, TRAIT_RETURNS_INTEGERS)) {
+    if (command_has_trait(write->kind, TRAIT_RETURNS_INTEGERS)) {
         return write->args.size;
     }
-    if (!command_answers_value(write)) {
-        return command_has(write->kind, TRAIT_RETURNS_FLOAT) ? FLOAT_REPLY_MAX : 0;
+    if (!command_returns_value(write)) {
+        return command_has_trait(write->kind, TRAIT_RETURNS_FLOAT) ? FLOAT_REPLY_MAX : 0;
     }
     if (write->kind != COMMAND_SET && command_rules[write->kind].type != KEY_STRING) {
-        return 0; /* The handler checks keyspace_reply_room(). */
+        return 0; /* The handler checks keyspace_max_reply_size(). */
     }
     struct operation lookup = operation_make(op->context, write, NULL);
     return keyspace_find(&lookup, next_arg(&lookup)).size;
 }
 
 static bool reply_fits(const struct operation *op, uint64_t size) {
-    return size == 0 || op->result->data.size + size <= LIMIT_TRANSACTION_ANSWER;
+    return size == 0 || op->result->data.size + size <= LIMIT_TRANSACTION_REPLY;
 }
 
 /* A write is not executed if its reply would not fit, and a read's reply becomes an error. An error
@@ -45,7 +45,7 @@ static void run_next(struct operation *op) {
     }
     if (!runs || (reply.kind != RESULT_ERROR && !reply_fits(op, reply.data.size))) {
         const struct refusal refusal = {.id = REFUSAL_TRANSACTION_SIZE,
-                                        .numbers = {LIMIT_TRANSACTION_ANSWER}};
+                                        .numbers = {LIMIT_TRANSACTION_REPLY}};
         catalog_refuse(op->context->catalog, refusal, &reply);
     }
     if (!reply_fits(op, reply.data.size)) {

@@ -18,10 +18,10 @@ struct summary {
 };
 
 struct day {
-    uint64_t idle_bytes;         /* the stored size on the idle days before this one */
-    uint64_t all[USAGE_FIGURES]; /* of all projects that have had this name */
-    uint64_t deleted_index;      /* the summary's value when `own` was written */
-    uint64_t own[USAGE_FIGURES]; /* since that deletion; unused if there was none */
+    uint64_t idle_bytes;              /* the stored size on the idle days before this one */
+    uint64_t all[USAGE_METRIC_COUNT]; /* of all projects that have had this name */
+    uint64_t deleted_index;           /* the summary's value when `own` was written */
+    uint64_t own[USAGE_METRIC_COUNT]; /* since that deletion; unused if there was none */
     struct sender {
         uint64_t id;
         uint64_t sequence;  /* of its last report */
@@ -88,12 +88,12 @@ struct report {
     uint64_t day;
     struct sender sender; /* zeros for the shard's own measurement */
     bool is_own;          /* All of it happened after the latest deletion. */
-    uint64_t figures[USAGE_FIGURES];
+    uint64_t figures[USAGE_METRIC_COUNT];
 };
 
 /* Returns false for a report that was added before. A sender waits for each report's result before
  * it sends the next, so one number per sender is enough. */
-static bool note_sender(struct day *day, struct sender sender) {
+static bool record_report_if_new(struct day *day, struct sender sender) {
     unsigned at = 0;
     while (at < SENDERS_MAX - 1 && day->senders[at].id != sender.id) {
         at++;
@@ -127,7 +127,7 @@ static void add_report(const struct operation *op, const struct summary *summary
     struct buffer name = {0};
     struct day day;
     struct key key = load(op, day_key(op->command->project, report->day, &name), &day, sizeof day);
-    if (report->sender.sequence == 0 || note_sender(&day, report->sender)) {
+    if (report->sender.sequence == 0 || record_report_if_new(&day, report->sender)) {
         day.idle_bytes = key.exists ? day.idle_bytes : summary->stored_bytes;
         merge(day.all, report->figures);
         forget_deleted(&day, summary);
@@ -200,7 +200,7 @@ void read_usage_days(struct operation *op) {
     op->result->kind = RESULT_INTEGERS;
     for (unsigned age = 0; age < USAGE_DAYS; age++) {
         struct day day;
-        uint64_t size[USAGE_FIGURES] = {0};
+        uint64_t size[USAGE_METRIC_COUNT] = {0};
         if (load(op, day_key(op->command->project, today - age, &name), &day, sizeof day).exists) {
             bool is_hidden = hides_deleted && (day.deleted_index != summary.deleted_index ||
                                                today - age <= summary.deleted_ms / USAGE_DAY_MS);
@@ -214,7 +214,7 @@ void read_usage_days(struct operation *op) {
         forget_deleted(&day, &summary);
         uint64_t *figures = hides_deleted ? day.own : day.all;
         merge(figures, size);
-        for (unsigned i = 0; i < USAGE_FIGURES; i++) {
+        for (unsigned i = 0; i < USAGE_METRIC_COUNT; i++) {
             buffer_put_u64(&op->result->data, figures[i]);
         }
     }

@@ -5,7 +5,7 @@
 
 /* ---- opening ---- */
 
-static struct write_batch *batch_of(struct operation *op) {
+static struct write_batch *ensure_batch(struct operation *op) {
     if (op->batch == NULL) {
         keyspace_begin(op, BATCH_EXPIRES_AT_ONCE);
         op->batch->is_implicit = true;
@@ -18,7 +18,7 @@ static struct collection *open_head(struct operation *op, struct staged_key *sta
                                     struct buffer value) {
     struct collection *collection = mem_alloc(sizeof *collection);
     struct head head;
-    (void)head_split(buffer_slice(&value), &head);
+    (void)head_decode_prefix(buffer_slice(&value), &head);
     *collection = (struct collection){
         .next = op->batch->collections,
         .staged = staged,
@@ -30,8 +30,8 @@ static struct collection *open_head(struct operation *op, struct staged_key *sta
     return collection;
 }
 
-static struct collection *use(struct write_batch *batch, struct collection *collection,
-                              enum key_type type) {
+static struct collection *mark_used(struct write_batch *batch, struct collection *collection,
+                                    enum key_type type) {
     collection->type = (uint8_t)type;
     if (!collection->is_used) {
         collection->is_used = true;
@@ -42,7 +42,7 @@ static struct collection *use(struct write_batch *batch, struct collection *coll
 }
 
 struct collection *collection_open(struct operation *op, struct slice name, enum key_type type) {
-    struct write_batch *batch = batch_of(op);
+    struct write_batch *batch = ensure_batch(op);
     struct buffer value = {0};
     struct staged_key *staged = batch_find(op, name, &value);
     if (staged->current.exists && staged->current.type != type) {
@@ -58,15 +58,15 @@ struct collection *collection_open(struct operation *op, struct slice name, enum
     if (staged->collection == NULL) {
         staged->collection = open_head(op, staged, value);
     }
-    return use(batch, staged->collection, type);
+    return mark_used(batch, staged->collection, type);
 }
 
 struct collection *collection_replace(struct operation *op, struct slice name, enum key_type type) {
-    struct write_batch *batch = batch_of(op);
+    struct write_batch *batch = ensure_batch(op);
     struct collection *collection = open_head(op, batch_find(op, name, NULL), (struct buffer){0});
     collection->replaces = true;
     collection->is_copy = true;
-    return use(batch, collection, type);
+    return mark_used(batch, collection, type);
 }
 
 /* ---- what handlers use ---- */
@@ -100,12 +100,12 @@ void collection_notify(struct collection *collection, const char *event) {
 }
 
 void keyspace_waive_quota(struct operation *op) {
-    batch_of(op)->waives_quota = true;
+    ensure_batch(op)->waives_quota = true;
 }
 
-bool keyspace_spend(struct operation *op, uint64_t units) {
+bool keyspace_charge_work(struct operation *op, uint64_t units) {
     uint64_t *budget = &op->context->keyspace->budget;
-    const struct collection *latest = batch_of(op)->used;
+    const struct collection *latest = ensure_batch(op)->used;
     *budget -= units < *budget ? units : *budget;
     if (*budget == 0 && operation_may_continue(op)) {
         op->failure = REFUSAL_WORK;
@@ -128,7 +128,7 @@ static void check_forest(struct operation *op, const struct forest *forest) {
     } else if (status == FOREST_KEY_TOO_LARGE) {
         op->failure = REFUSAL_MEMBER_SIZE;
     } else if (status != FOREST_OK && op->context->code == ERROR_NONE) {
-        op->context->code = row_collection_is_corrupt(op->project, op->context->error);
+        op->context->code = collection_corruption_error(op->project, op->context->error);
     }
 }
 
@@ -140,7 +140,7 @@ static void stage_collection(struct operation *op, struct collection *collection
         return;
     }
     const struct forest_totals totals = forest_totals(collection->forest);
-    struct key after = {.size = head_size_of(collection->type, &totals)};
+    struct key after = {.size = head_quota_size(collection->type, &totals)};
     if (after.size > 0) {
         after.exists = true;
         after.type = collection->type;
@@ -155,7 +155,7 @@ static void stage_collection(struct operation *op, struct collection *collection
 }
 
 void keyspace_finish(struct operation *op) {
-    struct write_batch *batch = batch_of(op);
+    struct write_batch *batch = ensure_batch(op);
     bool writes = command_is_write(op->command->kind);
     for (; batch->used != NULL; batch->used = batch->used->next_used) {
         batch->used->is_used = false;

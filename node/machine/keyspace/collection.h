@@ -32,6 +32,6 @@ void keyspace_waive_quota(struct operation *op);
 
 /* Counts work outside the trees toward the work limit, in the units of node/tree/forest.h. Returns
  * false once the command has failed for any reason. */
-bool keyspace_spend(struct operation *op, uint64_t units);
+bool keyspace_charge_work(struct operation *op, uint64_t units);
 /* Returns the cluster time at which the command executes. */
 uint64_t keyspace_now_ms(const struct operation *op);

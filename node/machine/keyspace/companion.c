@@ -3,10 +3,10 @@
 /* The cost of decoding or encoding a page, in the model of rows.h. */
 enum { REPLAY_PAGE_US = 4 };
 
-static bool require(struct operation_context *context, const struct project *project,
-                    bool is_valid) {
+static bool check_not_corrupt(struct operation_context *context, const struct project *project,
+                              bool is_valid) {
     if (!is_valid && context->code == ERROR_NONE) {
-        context->code = row_collection_is_corrupt(project, context->error);
+        context->code = collection_corruption_error(project, context->error);
     }
     return context->code == ERROR_NONE;
 }
@@ -24,7 +24,7 @@ static struct key find_row(struct operation_context *context, const struct proje
 static void remove_row(struct operation_context *context, struct project *companion,
                        struct slice name, struct buffer *value) {
     const struct key old = find_row(context, companion, name, value);
-    if (require(context, companion, old.exists)) {
+    if (check_not_corrupt(context, companion, old.exists)) {
         row_remove(context->keyspace, companion, &old, 0);
     }
 }
@@ -41,7 +41,7 @@ static bool read_page(struct operation_context *context, const struct project *c
     uint64_t bytes = evicts ? lsm_memory(keyspace->lsm).bytes : 0;
     bool exists = find_row(context, companion, name, out).exists;
     if (evicts) {
-        lsm_make_room(keyspace->lsm, bytes);
+        lsm_shrink_in_request(keyspace->lsm, bytes);
     }
     return exists;
 }
@@ -73,7 +73,7 @@ static void put_page(void *data, uint64_t number, bool is_new, struct slice page
     if (!is_new) {
         old = find_row(context, companion, name, NULL);
     }
-    if (require(context, companion, is_new || old.exists)) {
+    if (check_not_corrupt(context, companion, is_new || old.exists)) {
         row_put(context->keyspace, companion, &old,
                 &(struct key){.size = page.size, .version = context->index}, page, 0);
         context->keyspace->expiry.n_new_pages += is_new;
@@ -95,7 +95,8 @@ void companion_copy(struct page_set *from, struct slice forest, struct page_set 
     struct buffer list = {0}, page = {0};
     struct page_ref ref;
     bool is_valid = page_list_of_head(&list, forest);
-    while (require(from->context, from->database, is_valid) && page_list_pop(&list, &ref)) {
+    while (check_not_corrupt(from->context, from->database, is_valid) &&
+           page_list_pop(&list, &ref)) {
         page.size = 0;
         is_valid = get_page(from, ref.number, false, &page) == PAGE_FOUND &&
                    (ref.height == 0 || page_list_expand(&list, &ref, buffer_slice(&page)));
@@ -124,8 +125,9 @@ static void free_subtrees(struct freeing *step, uint64_t id, struct buffer *list
         page.size = 0;
         remove_row(step->context, step->companion, page_key(id, ref.number, bytes),
                    ref.height > 0 ? &page : NULL);
-        (void)require(step->context, step->companion,
-                      ref.height == 0 || page_list_expand(list, &ref, buffer_slice(&page)));
+        (void)check_not_corrupt(step->context, step->companion,
+                                ref.height == 0 ||
+                                    page_list_expand(list, &ref, buffer_slice(&page)));
     }
     buffer_free(&page);
 }
@@ -147,8 +149,8 @@ static void free_garbage(struct freeing *step, struct slice name, uint64_t until
     uint64_t id;
     const struct key old = find_row(step->context, step->companion, name, &value);
     if (expiry_is_due(old.expires_at_ms, until_ms) &&
-        require(step->context, step->companion,
-                garbage_decode(buffer_slice(&value), &id, &subtrees))) {
+        check_not_corrupt(step->context, step->companion,
+                          garbage_decode(buffer_slice(&value), &id, &subtrees))) {
         buffer_assign(&list, subtrees);
         free_subtrees(step, id, &list);
         value.size -= subtrees.size;
@@ -172,8 +174,8 @@ void apply_free_pages(struct operation *op) {
     }
 }
 
-void companion_offset_copy(struct operation_context *context, const struct project *database,
-                           uint64_t size) {
+void companion_reclaim_for_copy(struct operation_context *context, const struct project *database,
+                                uint64_t size) {
     enum { SMALL_BYTES = 16 << 10, BYTES_PER_PAGE = 128, PAGES_PER_PROBE = 8 };
     if (size <= SMALL_BYTES || database->pages == NULL || context->keyspace->is_mirror) {
         return;

@@ -19,5 +19,5 @@ void companion_copy(struct page_set *from, struct slice forest, struct page_set 
 /* Frees the newest garbage in proportion to a copy of `size` bytes. The quota does not count
  * garbage, so one log entry that keeps copying and deleting a collection could otherwise fill the
  * memtable without limit. */
-void companion_offset_copy(struct operation_context *context, const struct project *database,
-                           uint64_t size);
+void companion_reclaim_for_copy(struct operation_context *context, const struct project *database,
+                                uint64_t size);

@@ -71,7 +71,7 @@ static void discard_all(struct machine_events *events) {
 }
 
 /* Returns the maximum size of an event's records. */
-static size_t size_of(const struct project *project, struct slice key) {
+static size_t max_event_size(const struct project *project, struct slice key) {
     return INDEX_SIZE + PROJECT_HEADER_SIZE + project->owner->name_size +
            (project->owner->muted != 0 ? MUTED_SIZE : 0) +
            (project->database != 0 ? DATABASE_SIZE : 0) + EVENT_HEADER_SIZE + key.size;
@@ -82,14 +82,15 @@ static bool fits(const struct machine_events *events, size_t size) {
 }
 
 /* Whether `size` more bytes fit in the project's fair share. */
-static bool has_share(const struct machine_events *events, struct project *project, size_t size) {
+static bool fits_fair_share(const struct machine_events *events, struct project *project,
+                            size_t size) {
     if (project->events_from != events->from) {
         project->events_from = events->from;
         project->events_bytes = 0;
     }
     return fits(events, size) &&
-           fair_share_allows_briefly(events->limit_bytes, events->bytes.size + size,
-                                     project->events_bytes + size);
+           fair_share_allows_transient(events->limit_bytes, events->bytes.size + size,
+                                       project->events_bytes + size);
 }
 
 /* Whether the last record is already a MACHINE_EVENT_UNKNOWN for this entry and project. */
@@ -104,7 +105,8 @@ static void put(struct machine_events *events, struct project *project,
     struct slice name = project_name(project->owner);
     size_t before = events->bytes.size;
     bool same_project = is_last_project(events, name);
-    buffer_reserve(&events->bytes, size_of(project, key) + (before == 0 ? FIRST_CAPACITY : 0));
+    buffer_reserve(&events->bytes,
+                   max_event_size(project, key) + (before == 0 ? FIRST_CAPACITY : 0));
     if (before == 0 || events->last_index != events->index) {
         put_index(events);
     }
@@ -126,11 +128,11 @@ void machine_event_record(struct machine_events *events, struct project *project
     if (events->bytes.size == 0) {
         events->from = events->index;
     }
-    if (has_share(events, project->owner, size_of(project, key))) {
+    if (fits_fair_share(events, project->owner, max_event_size(project, key))) {
         put(events, project, kind, key);
     } else if (ends_with_gap(events, project_name(project->owner))) {
         return;
-    } else if (fits(events, size_of(project, (struct slice){0}))) {
+    } else if (fits(events, max_event_size(project, (struct slice){0}))) {
         put(events, project->owner, MACHINE_EVENT_UNKNOWN, (struct slice){0});
     } else {
         discard_all(events);

@@ -3,7 +3,7 @@
 #include "node/lsm/expiry_index.h"
 #include "node/machine/catalog/tokens.h"
 
-enum error_code expiry_index_is_corrupt(const struct keyspace *keyspace, struct error *error) {
+enum error_code expiry_index_corrupt_error(const struct keyspace *keyspace, struct error *error) {
     return corruption_error(keyspace->path, "the expiry index does not match the stored keys",
                             error);
 }
@@ -13,11 +13,11 @@ static enum error_code remove_indexed(struct keyspace *keyspace, const struct ex
                                       struct error *error) {
     struct project *project = projects_by_id(&keyspace->catalog->projects, row->place.project);
     if (project == NULL || project->epoch != row->place.epoch) {
-        return expiry_index_is_corrupt(keyspace, error);
+        return expiry_index_corrupt_error(keyspace, error);
     }
     uint64_t keys = project->keys;
     enum error_code code = row_purge(keyspace, project, row->place.key, row->expires_at_ms, error);
-    return code == ERROR_NONE && project->keys == keys ? expiry_index_is_corrupt(keyspace, error)
+    return code == ERROR_NONE && project->keys == keys ? expiry_index_corrupt_error(keyspace, error)
                                                        : code;
 }
 
@@ -27,7 +27,8 @@ static enum error_code remove_indexed(struct keyspace *keyspace, const struct ex
  * expired row that remains, or 0. */
 static enum error_code purge_in_order(struct keyspace *keyspace, uint64_t now_ms, uint64_t *left_ms,
                                       struct error *error) {
-    const struct due_range range = {.purged_ms = keyspace->expiry.purged_ms, .until_ms = now_ms};
+    const struct expiry_search_range range = {.purged_ms = keyspace->expiry.purged_ms,
+                                              .until_ms = now_ms};
     uint64_t used_bytes = keyspace->catalog->state.used_bytes;
     enum error_code code = ERROR_NONE;
     for (unsigned n = 0; code == ERROR_NONE; n++) {
@@ -76,7 +77,7 @@ enum error_code expiry_advance(struct keyspace *keyspace, uint64_t now_ms, uint6
     uint64_t clock_ms = left_ms != 0 ? left_ms - 1 : now_ms;
     /* Every remaining key expires after the old clock, so the clock cannot move back. */
     if (clock_ms < keyspace->catalog->state.clock_ms) {
-        return expiry_index_is_corrupt(keyspace, error);
+        return expiry_index_corrupt_error(keyspace, error);
     }
     keyspace->catalog->state.clock_ms = clock_ms;
     keyspace->expiry.purged_ms = clock_ms;
@@ -106,8 +107,8 @@ enum { RECLAIM_KEYS = 256 };
 
 enum error_code expiry_reclaim(struct keyspace *keyspace, const struct project *project,
                                uint64_t growth, bool *fits, struct error *error) {
-    struct due_range range = {.purged_ms = keyspace->expiry.purged_ms,
-                              .until_ms = keyspace->catalog->state.clock_ms};
+    struct expiry_search_range range = {.purged_ms = keyspace->expiry.purged_ms,
+                                        .until_ms = keyspace->catalog->state.clock_ms};
     const struct project *database = project;
     uint64_t used_bytes = project_total_bytes(project);
     uint64_t n_purged = 0;

@@ -37,4 +37,4 @@ enum error_code expiry_reclaim(struct keyspace *keyspace, const struct project *
 enum error_code expiry_plan_purge(struct keyspace *keyspace, uint64_t now_ms, bool restarts,
                                   struct buffer *batch, struct error *error);
 /* Returns ERROR_CORRUPT. */
-enum error_code expiry_index_is_corrupt(const struct keyspace *keyspace, struct error *error);
+enum error_code expiry_index_corrupt_error(const struct keyspace *keyspace, struct error *error);

@@ -5,8 +5,8 @@
 /* The unit of work is one key. */
 enum { PIPELINE_STEP_WORK = 8192, SEEK_WORK = 128, PAGE_TOMBSTONES = 65536 };
 
-static struct row_place end_of(const struct project *project, struct slice end) {
-    struct row_place row_key = row_key_of(project, end);
+static struct internal_key end_of(const struct project *project, struct slice end) {
+    struct internal_key row_key = internal_key_of(project, end);
     row_key.epoch += end.size == 0;
     return row_key;
 }
@@ -59,15 +59,15 @@ struct key_walk key_walk_begin(struct operation *op, struct slice from, struct s
     struct keyspace *keyspace = op->context->keyspace;
     keyspace->walks.work += SEEK_WORK;
     return (struct key_walk){.op = op,
-                             .iterator =
-                                 lsm_iterator_range(keyspace->lsm, row_key_of(op->project, from),
-                                                    end_of(op->project, end))};
+                             .iterator = lsm_iterator_range(keyspace->lsm,
+                                                            internal_key_of(op->project, from),
+                                                            end_of(op->project, end))};
 }
 
 bool key_walk_next(struct key_walk *walk) {
     struct operation_context *context = walk->op->context;
     struct keyspace *keyspace = context->keyspace;
-    struct row_place row_key;
+    struct internal_key row_key;
     struct row row;
     bool found = false;
     keyspace_count_work(keyspace, REPLAY_LOOKUP_US, 0);
@@ -99,11 +99,11 @@ void key_walk_end(struct key_walk *walk) {
 uint64_t key_walk_last(struct operation *op, struct slice from, struct slice end,
                        struct buffer *out) {
     struct operation_context *context = op->context;
-    struct row_place row_key;
+    struct internal_key row_key;
     struct row row;
     bool found = false;
     struct lsm_iterator *iterator = lsm_iterator_range(
-        context->keyspace->lsm, end_of(op->project, end), row_key_of(op->project, from));
+        context->keyspace->lsm, end_of(op->project, end), internal_key_of(op->project, from));
     if (key_walk_admit(op, SEEK_WORK)) {
         context->code = lsm_iterator_previous(iterator, &found, &row_key, &row, context->error);
     }

@@ -12,9 +12,10 @@
 /* One execution of a command. */
 struct operation {
     const struct command *command;
-    struct result *result; /* initially OK */
-    struct reader args;    /* the arguments that have not been read yet */
-    bool is_unmet; /* A write sets this to make an enclosing ATOMIC end like a failed check. */
+    struct result *result;     /* initially OK */
+    struct reader args;        /* the arguments that have not been read yet */
+    bool has_failed_condition; /* A write sets this to make an enclosing ATOMIC end like a failed
+                                  check. */
 
     /* Types do not use the remaining fields. */
     struct operation_context *context;
@@ -51,9 +52,9 @@ bool keyspace_refuse(struct operation *op, struct refusal refusal);
 bool keyspace_check_size(struct operation *op, uint64_t size, uint64_t max_value);
 /* Returns the maximum size of the result's data, which is lower within a transaction. A write that
  * returns elements must check this before it changes anything, or they would be lost. */
-uint64_t keyspace_reply_room(const struct operation *op);
+uint64_t keyspace_max_reply_size(const struct operation *op);
 /* Returns whether the project exists, and has this much of its quota left. */
-bool keyspace_has_room(const struct operation *op, uint64_t bytes);
+bool keyspace_has_quota_left(const struct operation *op, uint64_t bytes);
 /* The same, but with a reserve above the quota: see codec/reserve.h. */
 bool keyspace_has_reserve(const struct operation *op, uint64_t bytes, uint64_t reserve);
 /* Computes the expiry time that the command requests, or 0 for none. If it is out of range, refuses

@@ -16,14 +16,14 @@ bool keyspace_check_size(struct operation *op, uint64_t size, uint64_t max_value
     return size <= limit || OP_REFUSE(op, REFUSAL_VALUE_SIZE, .numbers = {size, limit});
 }
 
-uint64_t keyspace_reply_room(const struct operation *op) {
+uint64_t keyspace_max_reply_size(const struct operation *op) {
     const struct result *earlier = op->context->transaction;
     if (earlier == NULL) {
         /* The largest element must fit together with its key. */
-        return LIMIT_ANSWER_SIZE + 2 * (uint64_t)LIMIT_KEY_SIZE;
+        return LIMIT_REPLY_SIZE + 2 * (uint64_t)LIMIT_KEY_SIZE;
     }
     size_t used = earlier->data.size;
-    return used < LIMIT_TRANSACTION_ANSWER ? LIMIT_TRANSACTION_ANSWER - used : 0;
+    return used < LIMIT_TRANSACTION_REPLY ? LIMIT_TRANSACTION_REPLY - used : 0;
 }
 
 bool keyspace_requested_expiry(struct operation *op, const char *name, uint64_t *expires_at_ms) {
@@ -101,7 +101,7 @@ static bool may_grow(struct operation *op, uint64_t growth) {
     return fits && context->code == ERROR_NONE;
 }
 
-bool keyspace_has_room(const struct operation *op, uint64_t bytes) {
+bool keyspace_has_quota_left(const struct operation *op, uint64_t bytes) {
     return keyspace_has_reserve(op, bytes, 0);
 }
 
@@ -122,12 +122,12 @@ static int64_t growth_of(const struct key *key, bool exists, uint64_t size) {
 }
 
 /* A batch is admitted as a whole when it commits. */
-static inline bool admit(struct operation *op, int64_t growth) {
+static inline bool admit_write(struct operation *op, int64_t growth) {
     return op->batch != NULL || (fits_quota(op, growth) && keyspace_ensure_project(op));
 }
 
 bool keyspace_admit(struct operation *op, int64_t growth) {
-    return admit(op, growth);
+    return admit_write(op, growth);
 }
 
 /* ---- reading ---- */
@@ -316,14 +316,15 @@ static inline bool delete_if_due(struct operation *op, const struct key *key,
 }
 
 void keyspace_update(struct operation *op, const struct key *key, struct slice value) {
-    if (admit(op, growth_of(key, true, value.size))) {
+    if (admit_write(op, growth_of(key, true, value.size))) {
         put(op, key, value, key->expires_at_ms, false);
     }
 }
 
 void keyspace_set(struct operation *op, const struct key *key, struct slice value,
                   uint64_t expires_at_ms) {
-    if (!delete_if_due(op, key, expires_at_ms) && admit(op, growth_of(key, true, value.size))) {
+    if (!delete_if_due(op, key, expires_at_ms) &&
+        admit_write(op, growth_of(key, true, value.size))) {
         put(op, key, value, expires_at_ms, true);
     }
 }
@@ -339,8 +340,8 @@ void keyspace_expire(struct operation *op, const struct key *key, uint64_t expir
         after.expires_at_ms = expires_at_ms;
         batch_stage(op, after.staged, after);
     } else if (context->code == ERROR_NONE) {
-        context->code = row_touch(context->keyspace, op->project, key, expires_at_ms,
-                                  context->index, context->error);
+        context->code = row_set_expiry(context->keyspace, op->project, key, expires_at_ms,
+                                       context->index, context->error);
     }
 }
 
@@ -356,9 +357,9 @@ void keyspace_delete(struct operation *op, const struct key *key) {
 
 /* A copy stays in memory until the next flush, so it costs more than reading the same bytes. */
 static bool afford_copy(struct operation *op, const struct key *key) {
-    enum { BYTES_PER_UNIT = 3 };
+    enum { BYTES_PER_WORK_UNIT = 3 };
     uint64_t *budget = &op->context->keyspace->budget;
-    uint64_t units = key->size * (key->type == KEY_ZSET ? 2 : 1) / BYTES_PER_UNIT;
+    uint64_t units = key->size * (key->type == KEY_ZSET ? 2 : 1) / BYTES_PER_WORK_UNIT;
     if (units > *budget) {
         return OP_REFUSE(op, REFUSAL_WORK);
     }
@@ -371,7 +372,7 @@ static void copy_pages(const struct operation *op, const struct operation *targe
                        struct buffer *value) {
     struct head head;
     struct buffer copy = {0};
-    (void)head_split(buffer_slice(value), &head);
+    (void)head_decode_prefix(buffer_slice(value), &head);
     struct page_set from = {.context = op->context, .database = op->project, .id = head.id};
     struct page_set to = {.context = op->context, .database = target->project};
     companion_copy(&from, head.forest, &to);
@@ -386,8 +387,8 @@ void keyspace_copy(struct operation *op, const struct key *from, struct operatio
     ASSERT(op->batch == NULL);
     bool renames = deletes_source && target->project == op->project;
     bool copies_pages = from->type != KEY_STRING && !renames;
-    if (!admit(op,
-               growth_of(to, true, from->size) + growth_of(from, !deletes_source, from->size)) ||
+    if (!admit_write(op, growth_of(to, true, from->size) +
+                             growth_of(from, !deletes_source, from->size)) ||
         (copies_pages && !afford_copy(op, from))) {
         return;
     }
@@ -410,7 +411,7 @@ void keyspace_copy(struct operation *op, const struct key *from, struct operatio
         keyspace_delete(op, &key);
     }
     if (copies_pages) {
-        companion_offset_copy(op->context, target->project, key.size);
+        companion_reclaim_for_copy(op->context, target->project, key.size);
     }
 }
 
@@ -455,7 +456,7 @@ static void write_collection(struct operation *op, const struct staged_key *stag
     buffer_free(&forest);
     buffer_free(&garbage);
     if (collection->is_copy) {
-        companion_offset_copy(op->context, op->project, staged->current.size);
+        companion_reclaim_for_copy(op->context, op->project, staged->current.size);
     }
 }
 
@@ -489,8 +490,8 @@ static void write_staged(struct operation *op, const struct staged_key *staged) 
 
 /* Lets the scheduler and the router pace a project by what its collections have cost. */
 static void close_collections(struct keyspace *keyspace, const struct write_batch *batch) {
-    enum { UNITS_PER_US = 20, COSTLY_US = 1000 };
-    uint64_t us = (batch->budget - keyspace->budget) / UNITS_PER_US;
+    enum { WORK_UNITS_PER_US = 20, COSTLY_US = 1000 };
+    uint64_t us = (batch->budget - keyspace->budget) / WORK_UNITS_PER_US;
     for (struct collection *each = batch->collections, *next; each != NULL; each = next) {
         next = each->next;
         forest_close(each->forest);

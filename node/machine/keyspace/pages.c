@@ -2,7 +2,7 @@
 
 #include "protocol/commands/operation.h"
 
-bool head_split(struct slice value, struct head *head) {
+bool head_decode_prefix(struct slice value, struct head *head) {
     struct reader reader = reader_make(value);
     uint8_t has_id = reader_u8(&reader);
     *head = (struct head){.id = has_id != 0 ? reader_u64(&reader) : 0};
@@ -12,10 +12,10 @@ bool head_split(struct slice value, struct head *head) {
 
 bool head_decode(uint8_t type, struct slice value, struct head *head) {
     struct forest_totals totals;
-    if (!head_split(value, head) || !forest_head_totals(head->forest, &totals)) {
+    if (!head_decode_prefix(value, head) || !forest_head_totals(head->forest, &totals)) {
         return false;
     }
-    head->size = head_size_of(type, &totals);
+    head->size = head_quota_size(type, &totals);
     head->length = totals.count[0];
     head->has_pages = totals.has_pages;
     return head->id != 0 || !head->has_pages;
@@ -28,7 +28,7 @@ void head_put_id(struct buffer *value, uint64_t id) {
     }
 }
 
-uint64_t head_size_of(uint8_t type, const struct forest_totals *totals) {
+uint64_t head_quota_size(uint8_t type, const struct forest_totals *totals) {
     uint64_t size = 0;
     for (unsigned i = 0; i < (type == KEY_ZSET ? 1 : FOREST_TREES); i++) {
         size += totals->bytes[i] + ELEMENT_OVERHEAD_BYTES * totals->count[i];

@@ -38,11 +38,11 @@ struct head {
 /* Returns false if the value is malformed. */
 bool head_decode(uint8_t type, struct slice value, struct head *head);
 /* The same, but sets only `id` and `forest`. */
-bool head_split(struct slice value, struct head *head);
+bool head_decode_prefix(struct slice value, struct head *head);
 /* Appends the part that precedes the forest's head. */
 void head_put_id(struct buffer *value, uint64_t id);
 /* Returns what the quota counts for these elements, which is 0 only if there are none. */
-uint64_t head_size_of(uint8_t type, const struct forest_totals *totals);
+uint64_t head_quota_size(uint8_t type, const struct forest_totals *totals);
 
 struct slice page_key(uint64_t id, uint64_t number, uint8_t bytes[PAGE_KEY_SIZE]);
 bool page_key_decode(struct slice key, uint64_t *id, uint64_t *number);

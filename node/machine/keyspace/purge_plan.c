@@ -23,7 +23,7 @@ static unsigned step_rows(const struct expiry *expiry) {
 
 /* Returns the number of pages to free from each garbage row. It grows in the same way, with the
  * pages that were added. */
-static uint64_t pages_per_row(const struct keyspace *keyspace, const struct due_sweep *sweep) {
+static uint64_t pages_per_row(const struct keyspace *keyspace, const struct expiry_sweep *sweep) {
     const struct expiry *expiry = &keyspace->expiry;
     bool has_backlog = keyspace->catalog->state.garbage_ms > expiry->searched_ms;
     uint64_t pages = STEP_PAGES_MIN + (has_backlog ? 2 * expiry->n_new_pages : 0);
@@ -52,7 +52,7 @@ static void add_command(struct buffer *batch, const struct command *command,
                         const struct slice *args, uint32_t n_args) {
     struct buffer encoded = {0};
     command_encode(&encoded, command, args, n_args);
-    command_batch_add(batch, (struct command_origin){0}, buffer_slice(&encoded));
+    command_batch_add(batch, (struct gateway_request_id){0}, buffer_slice(&encoded));
     buffer_free(&encoded);
 }
 
@@ -66,7 +66,7 @@ static void add_watermark(const struct keyspace *keyspace, uint64_t complete_ms,
 }
 
 /* Adds one PURGE for each project, or one FREE_PAGES for a companion. */
-static enum error_code add_keys(const struct keyspace *keyspace, struct due_sweep *sweep,
+static enum error_code add_keys(const struct keyspace *keyspace, struct expiry_sweep *sweep,
                                 struct buffer *batch, struct error *error) {
     const struct slice n_pages = SLICE_U64(pages_per_row(keyspace, sweep));
     struct slice *keys = mem_zalloc(1 + sweep->n_rows, sizeof *keys);
@@ -76,7 +76,7 @@ static enum error_code add_keys(const struct keyspace *keyspace, struct due_swee
         const struct project *project =
             projects_by_id(&keyspace->catalog->projects, sweep->rows[i].place.project);
         if (project == NULL) {
-            code = expiry_index_is_corrupt(keyspace, error);
+            code = expiry_index_corrupt_error(keyspace, error);
             break;
         }
         uint32_t n = 0;
@@ -95,7 +95,7 @@ static enum error_code add_keys(const struct keyspace *keyspace, struct due_swee
     return code;
 }
 
-static bool is_worth_an_entry(const struct keyspace *keyspace, const struct due_sweep *sweep) {
+static bool is_worth_an_entry(const struct keyspace *keyspace, const struct expiry_sweep *sweep) {
     const struct expiry *expiry = &keyspace->expiry;
     return sweep->n_rows > 0 || expiry_is_due(expiry->batch_purges_at_ms, sweep->until_ms) ||
            (expiry->unlogged_work >= THRESHOLD(WATERMARK_WORK) &&
@@ -105,14 +105,14 @@ static bool is_worth_an_entry(const struct keyspace *keyspace, const struct due_
 enum error_code expiry_plan_purge(struct keyspace *keyspace, uint64_t now_ms, bool restarts,
                                   struct buffer *batch, struct error *error) {
     struct expiry *expiry = &keyspace->expiry;
-    struct due_sweep sweep = {
+    struct expiry_sweep sweep = {
         .purged_ms = expiry->purged_ms, .until_ms = now_ms, .max_rows = step_rows(expiry)};
     uint64_t work = lsm_expiry_work(keyspace->lsm);
     if (restarts) {
         lsm_rewind_sweep(keyspace->lsm);
         expiry->n_new_pages = 0; /* A new leader has counted them for as long as it followed. */
     }
-    enum error_code code = lsm_sweep(keyspace->lsm, &sweep, error);
+    enum error_code code = lsm_sweep_expired(keyspace->lsm, &sweep, error);
     expiry->unlogged_work += lsm_expiry_work(keyspace->lsm) - work;
     expiry->has_backlog = sweep.complete_ms < now_ms;
     expiry->n_written = 0;
@@ -124,6 +124,6 @@ enum error_code expiry_plan_purge(struct keyspace *keyspace, uint64_t now_ms, bo
     }
     expiry->n_new_pages = 0;
     expiry->searched_ms = now_ms;
-    due_sweep_free(&sweep);
+    expiry_sweep_free(&sweep);
     return code;
 }

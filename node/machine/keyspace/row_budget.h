@@ -14,7 +14,7 @@ struct row_budget {
     atomic_uint_least64_t total_bytes;
     atomic_uint n_machines; /* unless 0, caps each allowance at an equal share of the total */
     atomic_uint_least64_t taken_bytes; /* by all machines */
-    atomic_uint n_wanting;             /* machines that use their whole allowance or more */
+    atomic_uint n_at_allowance;        /* machines that use their whole allowance or more */
 };
 
 /* One machine's share of the budget. */
@@ -22,7 +22,7 @@ struct row_share {
     struct row_budget *budget; /* NULL limits the machine to `own_bytes` */
     uint64_t own_bytes;
     uint64_t taken_bytes; /* as of the last row_share_update() */
-    bool is_wanting;      /* it counts in n_wanting */
+    bool is_at_allowance; /* it counts in n_at_allowance */
 };
 
 /* Records the machine's current usage. */

@@ -6,7 +6,7 @@
 #include "node/machine/codec/project_name.h"
 #include "node/machine/keyspace/pages.h"
 
-enum error_code row_collection_is_corrupt(const struct project *project, struct error *error) {
+enum error_code collection_corruption_error(const struct project *project, struct error *error) {
     return error_set(
         error, ERROR_CORRUPT,
         "project %s: a page of a collection is missing or invalid; see docs/corruption.md",
@@ -16,7 +16,7 @@ enum error_code row_collection_is_corrupt(const struct project *project, struct 
 static enum error_code corrupt_value(const struct project *project, struct slice key,
                                      struct error *error) {
     if (project->holds_pages) {
-        return row_collection_is_corrupt(project, error);
+        return collection_corruption_error(project, error);
     }
     int shown = key.size < 64 ? (int)key.size : 64;
     return error_set(error, ERROR_CORRUPT,
@@ -32,7 +32,7 @@ static bool hash_matches(const struct project *project, struct slice key, const 
 
 /* A miss is not cached while entries are applied, because the key is usually written next. */
 static inline enum error_code find_stored(struct keyspace *keyspace, const struct project *project,
-                                          struct slice key, struct kept_row **cached,
+                                          struct slice key, struct memtable_row **cached,
                                           struct error *error) {
     *cached = NULL;
     if (keyspace->before_lookup != NULL) {
@@ -42,12 +42,12 @@ static inline enum error_code find_stored(struct keyspace *keyspace, const struc
         }
     }
     keyspace_count_work(keyspace, REPLAY_LOOKUP_US, 0);
-    enum error_code code =
-        lsm_get(keyspace->lsm, row_key_of(project, key), !keyspace->is_applying, cached, error);
+    enum error_code code = lsm_get(keyspace->lsm, internal_key_of(project, key),
+                                   !keyspace->is_applying, cached, error);
     if (*cached == NULL || !(*cached)->is_unchecked) {
         return code;
     }
-    if (!hash_matches(project, key, &(*cached)->row, kept_row_value(*cached))) {
+    if (!hash_matches(project, key, &(*cached)->row, memtable_row_value(*cached))) {
         lsm_evict(keyspace->lsm, *cached);
         return corrupt_value(project, key, error);
     }
@@ -55,7 +55,7 @@ static inline enum error_code find_stored(struct keyspace *keyspace, const struc
     return code;
 }
 
-static inline void describe(struct key *key, const struct row *row) {
+static inline void set_key_metadata(struct key *key, const struct row *row) {
     key->exists = row->exists;
     key->type = row->type;
     key->size = row->size;
@@ -65,11 +65,11 @@ static inline void describe(struct key *key, const struct row *row) {
 }
 
 static enum error_code read_value(struct keyspace *keyspace, const struct project *project,
-                                  struct slice name, struct kept_row *cached, struct buffer *value,
-                                  struct error *error) {
+                                  struct slice name, struct memtable_row *cached,
+                                  struct buffer *value, struct error *error) {
     keyspace_count_work(keyspace, 0, cached->row.size);
     if (cached->has_value) {
-        buffer_append_slice(value, kept_row_value(cached));
+        buffer_append_slice(value, memtable_row_value(cached));
         return ERROR_NONE;
     }
     const struct row row = cached->row;
@@ -93,17 +93,17 @@ static bool describe_head(struct key *key, struct slice value) {
 
 /* The size of a collection is in its head, so that is read even if the caller wants no value. */
 static enum error_code read_head(struct keyspace *keyspace, const struct project *project,
-                                 struct key *key, struct kept_row *cached, struct buffer *value,
+                                 struct key *key, struct memtable_row *cached, struct buffer *value,
                                  struct error *error) {
     struct buffer copy = {0};
-    struct slice head = kept_row_value(cached);
+    struct slice head = memtable_row_value(cached);
     enum error_code code = ERROR_NONE;
     if (!cached->has_value) {
         code = read_value(keyspace, project, key->name, cached, &copy, error);
         head = buffer_slice(&copy);
     }
     if (code == ERROR_NONE && !describe_head(key, head)) {
-        code = row_collection_is_corrupt(project, error);
+        code = collection_corruption_error(project, error);
     }
     if (code == ERROR_NONE && value != NULL) {
         buffer_append_slice(value, head);
@@ -113,9 +113,9 @@ static enum error_code read_head(struct keyspace *keyspace, const struct project
 }
 
 static inline enum error_code read_row(struct keyspace *keyspace, const struct project *project,
-                                       struct key *key, struct kept_row *cached,
+                                       struct key *key, struct memtable_row *cached,
                                        struct buffer *value, struct error *error) {
-    describe(key, &cached->row);
+    set_key_metadata(key, &cached->row);
     if (key->type != KEY_STRING) {
         return read_head(keyspace, project, key, cached, value, error);
     }
@@ -125,7 +125,7 @@ static inline enum error_code read_row(struct keyspace *keyspace, const struct p
 
 enum error_code row_find_any(struct keyspace *keyspace, const struct project *project,
                              struct key *key, struct buffer *value, struct error *error) {
-    struct kept_row *cached;
+    struct memtable_row *cached;
     enum error_code code = find_stored(keyspace, project, key->name, &cached, error);
     return code == ERROR_NONE && cached != NULL
                ? read_row(keyspace, project, key, cached, value, error)
@@ -134,7 +134,7 @@ enum error_code row_find_any(struct keyspace *keyspace, const struct project *pr
 
 enum error_code row_find(struct keyspace *keyspace, struct project *project, struct key *key,
                          struct buffer *value, struct error *error) {
-    struct kept_row *cached;
+    struct memtable_row *cached;
     enum error_code code = find_stored(keyspace, project, key->name, &cached, error);
     if (code != ERROR_NONE || cached == NULL) {
         return code;
@@ -193,14 +193,14 @@ void row_put(struct keyspace *keyspace, struct project *project, const struct ke
         .version = key->version,
     };
     keyspace_count_work(keyspace, 0, value.size);
-    lsm_put(keyspace->lsm, row_key_of(project, old->name), old->exists, &row, value);
+    lsm_put(keyspace->lsm, internal_key_of(project, old->name), old->exists, &row, value);
     record_change(keyspace, project, old, &row, key->size, event);
 }
 
 bool row_import(struct keyspace *keyspace, struct project *project, struct slice name,
                 const struct row *row, struct slice value) {
     struct key key;
-    describe(&key, row);
+    set_key_metadata(&key, row);
     key.size = value.size;
     if (key.type != KEY_STRING && !describe_head(&key, value)) {
         return false;
@@ -209,9 +209,10 @@ bool row_import(struct keyspace *keyspace, struct project *project, struct slice
     return true;
 }
 
-enum error_code row_touch(struct keyspace *keyspace, struct project *project, const struct key *old,
-                          uint64_t expires_at_ms, uint64_t version, struct error *error) {
-    struct kept_row *cached;
+enum error_code row_set_expiry(struct keyspace *keyspace, struct project *project,
+                               const struct key *old, uint64_t expires_at_ms, uint64_t version,
+                               struct error *error) {
+    struct memtable_row *cached;
     enum error_code code = find_stored(keyspace, project, old->name, &cached, error);
     if (code != ERROR_NONE) {
         return code;
@@ -220,8 +221,8 @@ enum error_code row_touch(struct keyspace *keyspace, struct project *project, co
     struct row row = cached->row;
     row.expires_at_ms = expires_at_ms;
     row.version = version;
-    row.hash = digest_row_moved(old->hash, old->expires_at_ms, expires_at_ms);
-    lsm_touch(keyspace->lsm, cached, &row);
+    row.hash = digest_row_with_expiry(old->hash, old->expires_at_ms, expires_at_ms);
+    lsm_update_metadata(keyspace->lsm, cached, &row);
     record_change(keyspace, project, old, &row, old->size,
                   expires_at_ms != 0 ? MACHINE_EVENT_EXPIRE : MACHINE_EVENT_PERSIST);
     return ERROR_NONE;
@@ -230,7 +231,7 @@ enum error_code row_touch(struct keyspace *keyspace, struct project *project, co
 void row_remove(struct keyspace *keyspace, struct project *project, const struct key *old,
                 enum machine_event_kind event) {
     ASSERT(old->exists && project->keys > 0);
-    lsm_delete(keyspace->lsm, row_key_of(project, old->name), true);
+    lsm_delete(keyspace->lsm, internal_key_of(project, old->name), true);
     record_change(keyspace, project, old, &(struct row){0}, 0, event);
 }
 
@@ -292,10 +293,10 @@ enum error_code row_discard_pages(struct keyspace *keyspace, const struct projec
     struct head head;
     enum error_code code =
         row_find_any(keyspace, project, &(struct key){.name = old->name}, &value, error);
-    if (head_split(buffer_slice(&value), &head) && page_list_of_head(&list, head.forest)) {
+    if (head_decode_prefix(buffer_slice(&value), &head) && page_list_of_head(&list, head.forest)) {
         row_add_garbage(keyspace, project, head.id, buffer_slice(&list));
     } else if (code == ERROR_NONE) {
-        code = row_collection_is_corrupt(project, error);
+        code = collection_corruption_error(project, error);
     }
     buffer_free(&value);
     buffer_free(&list);

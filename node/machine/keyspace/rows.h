@@ -79,8 +79,8 @@ static inline void keyspace_count_work(struct keyspace *keyspace, uint64_t us, u
     }
 }
 
-static inline struct row_place row_key_of(const struct project *project, struct slice key) {
-    return (struct row_place){.project = project->id, .epoch = project->epoch, .key = key};
+static inline struct internal_key internal_key_of(const struct project *project, struct slice key) {
+    return (struct internal_key){.project = project->id, .epoch = project->epoch, .key = key};
 }
 
 /* Fills in a key that has only its name set, and appends its verified value unless `value` is NULL.
@@ -94,8 +94,9 @@ enum error_code row_find_any(struct keyspace *keyspace, const struct project *pr
  * has the new type, size, expiry time and version. Event 0 is not recorded. */
 void row_put(struct keyspace *keyspace, struct project *project, const struct key *old,
              const struct key *key, struct slice value, enum machine_event_kind event);
-enum error_code row_touch(struct keyspace *keyspace, struct project *project, const struct key *old,
-                          uint64_t expires_at_ms, uint64_t version, struct error *error);
+enum error_code row_set_expiry(struct keyspace *keyspace, struct project *project,
+                               const struct key *old, uint64_t expires_at_ms, uint64_t version,
+                               struct error *error);
 void row_remove(struct keyspace *keyspace, struct project *project, const struct key *old,
                 enum machine_event_kind event);
 /* Adds a missing row of any kind from another machine, with its type, expiry time and version.
@@ -117,7 +118,7 @@ void row_add_garbage(struct keyspace *keyspace, const struct project *project, u
 enum error_code row_discard_pages(struct keyspace *keyspace, const struct project *project,
                                   const struct key *old, struct error *error);
 /* Returns ERROR_CORRUPT. */
-enum error_code row_collection_is_corrupt(const struct project *project, struct error *error);
+enum error_code collection_corruption_error(const struct project *project, struct error *error);
 
 /* Advances the epochs of the project and its companion, which makes their rows unreachable without
  * touching them. */

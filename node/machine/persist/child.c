@@ -22,18 +22,18 @@
 static const char unfinished_suffix[] = ".incoming-split";
 static const char pending_suffix[] = ".born";
 
-bool machine_entry_splits(struct slice payload) {
+bool machine_entry_is_split(struct slice payload) {
     const size_t at = COMMAND_BATCH_HEADER_SIZE + COMMAND_FRAME_SIZE;
     return payload.size > at && payload.data[at] == COMMAND_SPLIT;
 }
 
 bool machine_read_split(struct slice payload, struct slot_map *splits) {
     struct command_batch batch;
-    struct command_origin origin;
+    struct gateway_request_id request_id;
     struct command command;
-    if (!machine_entry_splits(payload) ||
+    if (!machine_entry_is_split(payload) ||
         command_batch_decode(payload, &batch, NULL) != ERROR_NONE ||
-        command_batch_next(&batch, &origin, &command, NULL) != ERROR_NONE) {
+        command_batch_next(&batch, &request_id, &command, NULL) != ERROR_NONE) {
         return false;
     }
     struct reader args = reader_make(command.args);
@@ -90,19 +90,21 @@ static enum error_code record_split(const struct machine_options *child,
     return code;
 }
 
-static enum error_code copy(struct machine *parent, const char *path, struct error *error) {
+static enum error_code copy_parent_files(struct machine *parent, const char *path,
+                                         struct error *error) {
     struct lsm_snapshot *rows = lsm_snapshot_take(parent->keyspace.lsm);
     enum error_code code = lsm_snapshot_share(rows, path, error);
     lsm_snapshot_release(rows);
     return code == ERROR_NONE ? tables_copy_whole(&parent->tables.database, path, error) : code;
 }
 
-static enum error_code make(struct machine *parent, const struct machine_options *child,
-                            const struct machine_entry *entry, const char *pending,
-                            struct error *error) {
+static enum error_code create_child_files(struct machine *parent,
+                                          const struct machine_options *child,
+                                          const struct machine_entry *entry, const char *pending,
+                                          struct error *error) {
     enum error_code code = files_remove_all(child->path, "", error);
     code = code == ERROR_NONE ? files_remove_all(pending, "-", error) : code;
-    code = code == ERROR_NONE ? copy(parent, child->path, error) : code;
+    code = code == ERROR_NONE ? copy_parent_files(parent, child->path, error) : code;
     code = code == ERROR_NONE ? record_split(child, entry, error) : code;
     code = code == ERROR_NONE ? files_sync(child->path, error) : code;
     code = code == ERROR_NONE ? lsm_move_files(child->path, pending, error) : code;
@@ -123,11 +125,11 @@ enum error_code machine_make_child(struct machine *parent, const char *path,
                          "cannot create the new shard: log entry %llu is not a split command",
                          (unsigned long long)entry->index);
     }
-    char *unfinished = files_join(path, unfinished_suffix);
-    char *pending = files_join(path, pending_suffix);
+    char *unfinished = files_path_with_suffix(path, unfinished_suffix);
+    char *pending = files_path_with_suffix(path, pending_suffix);
     const struct machine_options child = {.path = unfinished, .shard = slot_map_newest(&splits)};
-    enum error_code code = splits_is_due(&parent->catalog, &splits)
-                               ? make(parent, &child, entry, pending, error)
+    enum error_code code = splits_would_take_effect(&parent->catalog, &splits)
+                               ? create_child_files(parent, &child, entry, pending, error)
                                : ERROR_NONE;
     mem_free(pending);
     mem_free(unfinished);
@@ -142,11 +144,11 @@ bool machine_has_pending_child(const char *path) {
 }
 
 char *machine_pending_child_path(const char *path) {
-    return files_join(path, pending_suffix);
+    return files_path_with_suffix(path, pending_suffix);
 }
 
 enum error_code machine_remove_pending_child(const char *path, struct error *error) {
-    char *pending = files_join(path, pending_suffix);
+    char *pending = files_path_with_suffix(path, pending_suffix);
     enum error_code code = ERROR_NONE;
     if (files_exists(pending, "")) {
         code = files_remove(pending, "", error);
@@ -158,7 +160,7 @@ enum error_code machine_remove_pending_child(const char *path, struct error *err
 }
 
 enum error_code machine_install_child(const char *path, struct error *error) {
-    char *pending = files_join(path, pending_suffix);
+    char *pending = files_path_with_suffix(path, pending_suffix);
     enum error_code code = files_remove(path, "", error);
     code = code == ERROR_NONE ? files_sync_directory_of(path, error) : code;
     code = code == ERROR_NONE ? files_remove_all(path, "-", error) : code;

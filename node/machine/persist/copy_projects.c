@@ -30,7 +30,7 @@ static enum error_code copy_row(struct machine *machine, struct project *project
                                 const struct row *row, struct slice value, bool is_expired,
                                 struct error *error) {
     if (!row_import(&machine->keyspace, project, key, row, value)) {
-        return row_collection_is_corrupt(project, error);
+        return collection_corruption_error(project, error);
     }
     enum error_code code =
         is_expired ? row_purge(&machine->keyspace, project, key, row->expires_at_ms, error)
@@ -47,12 +47,13 @@ static enum error_code copy_rows(struct machine *machine, struct project *projec
                                  struct error *error) {
     uint64_t expired_digest = 0;
     project->epoch = original->epoch;
-    struct lsm_iterator *walk = lsm_iterator_begin(
-        from->keyspace.lsm, (struct row_place){.project = original->id, .epoch = original->epoch});
+    struct lsm_iterator *walk =
+        lsm_iterator_begin(from->keyspace.lsm, (struct internal_key){.project = original->id,
+                                                                     .epoch = original->epoch});
     struct buffer value = {0};
     enum error_code code = ERROR_NONE;
     while (code == ERROR_NONE) {
-        struct row_place row_key;
+        struct internal_key row_key;
         struct row row;
         bool found;
         code = lsm_iterator_next(walk, &found, &row_key, &row, error);
@@ -121,5 +122,5 @@ enum error_code machine_copy_projects(struct machine *machine, struct machine *f
     }
     code = code == ERROR_NONE ? machine_force_flush(machine, error) : code;
     /* Closing would also checkpoint, but would not report a full disk. */
-    return code == ERROR_NONE ? tables_empty_wal(&machine->tables, error) : code;
+    return code == ERROR_NONE ? tables_checkpoint_wal(&machine->tables, error) : code;
 }

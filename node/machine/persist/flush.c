@@ -77,7 +77,7 @@ static enum error_code save_manifest(struct machine *machine, struct error *erro
     ownership_end_io(machine->ownership);
     machine->is_busy = false;
     lsm_manifest_end(machine->keyspace.lsm, code == ERROR_NONE);
-    machine_share_filters(machine);
+    machine_update_filter_budget(machine);
     if (code != ERROR_NONE) {
         tables_roll_back(&machine->tables, &machine->catalog.statements);
     }
@@ -141,11 +141,12 @@ enum error_code machine_flush_all(struct machine *machine, struct error *error) 
 /* A caller that flushes synchronously has no compaction thread. */
 static enum error_code compact_while_behind(struct machine *machine, struct error *error) {
     enum error_code code = ERROR_NONE;
-    bool did = true;
-    while (lsm_settle(machine->keyspace.lsm)) { /* range tombstones are dropped only after this */
+    bool did_work = true;
+    while (lsm_mark_flushed_clean(
+        machine->keyspace.lsm)) { /* range tombstones are dropped only after this */
     }
-    while (code == ERROR_NONE && did && lsm_compaction_is_behind(machine->keyspace.lsm)) {
-        code = machine_compact(machine, false, &did, error);
+    while (code == ERROR_NONE && did_work && lsm_compaction_is_behind(machine->keyspace.lsm)) {
+        code = machine_compact(machine, false, &did_work, error);
         code = code == ERROR_NONE ? machine_save_manifest(machine, error) : code;
     }
     return code;
@@ -186,9 +187,9 @@ struct slice machine_flushed_config(const struct machine *machine) {
     return buffer_slice(&machine->flushed_config);
 }
 
-enum error_code machine_compact(struct machine *machine, bool is_idle, bool *did,
+enum error_code machine_compact(struct machine *machine, bool is_idle, bool *did_work,
                                 struct error *error) {
-    return lsm_compact(machine->keyspace.lsm, is_idle, did, error);
+    return lsm_compact(machine->keyspace.lsm, is_idle, did_work, error);
 }
 
 void machine_set_compaction_rate(struct machine *machine, uint64_t bytes_per_s) {

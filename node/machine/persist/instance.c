@@ -31,14 +31,15 @@ struct machine *machine_new(const struct machine_options *options) {
 }
 
 enum error_code machine_open_rows(struct machine *machine, const struct machine_options *options,
-                                  enum error_code (*verify_legacy)(void *, struct legacy_step,
+                                  enum error_code (*verify_legacy)(void *,
+                                                                   struct legacy_verify_step,
                                                                    bool *, struct error *),
                                   struct error *error) {
     const struct lsm_options rows = {.path = options->is_in_memory ? NULL : options->path,
                                      .shard = machine->tables.database.handle,
                                      .filter_bytes = row_share_limit(&machine->filters),
                                      .defers_filters = options->defers_filters,
-                                     .spares = options->spares,
+                                     .file_metadata = options->file_metadata,
                                      .throttle = options->throttle,
                                      .files = options->files,
                                      .verify_legacy = verify_legacy,
@@ -47,7 +48,7 @@ enum error_code machine_open_rows(struct machine *machine, const struct machine_
     machine->keyspace.path = machine->tables.database.path;
     enum error_code code = lsm_open(&machine->keyspace.lsm, &rows, error);
     if (code == ERROR_NONE) {
-        machine_share_filters(machine);
+        machine_update_filter_budget(machine);
     }
     return code;
 }
@@ -78,7 +79,7 @@ struct machine_state machine_state(const struct machine *machine) {
     struct lsm_memory memory = lsm_memory(machine->keyspace.lsm);
     uint64_t limit =
         machine->rows_limit > THRESHOLD(ROWS_LEAST) ? machine->rows_limit : THRESHOLD(ROWS_LEAST);
-    state.unwritten = memory.n_changed;
+    state.unflushed_rows = memory.n_changed;
     /* Rows being flushed and new changes need memory at the same time. A throttled flush takes a
      * third of the time in which its rows were written, and speeds up before memory is full. */
     uint64_t both = memory.changed_bytes + memory.frozen_bytes;
@@ -125,12 +126,12 @@ enum error_code machine_apply(struct machine *machine, const struct machine_entr
 
 /* If other machines need memory, the limit falls gradually, because evicting many rows at once
  * would stall the shard. */
-static void follow_share(struct machine *machine, uint64_t bytes) {
-    enum { FALL_BYTES = 64 * KIB };
+static void adjust_rows_limit(struct machine *machine, uint64_t bytes) {
+    enum { LIMIT_DECREASE_BYTES = 64 * KIB };
     row_share_update(&machine->share, bytes);
     uint64_t limit = row_share_limit(&machine->share);
     uint64_t held = bytes < machine->rows_limit ? bytes : machine->rows_limit;
-    uint64_t lowest = held > FALL_BYTES ? held - FALL_BYTES : 0;
+    uint64_t lowest = held > LIMIT_DECREASE_BYTES ? held - LIMIT_DECREASE_BYTES : 0;
     machine->rows_limit = limit > lowest ? limit : lowest;
 }
 
@@ -138,26 +139,26 @@ static void follow_share(struct machine *machine, uint64_t bytes) {
  * of its next commands staying in memory. */
 void machine_enforce_memory_limit(struct machine *machine) {
     if (!machine->is_busy) {
-        (void)lsm_settle(machine->keyspace.lsm);
-        follow_share(machine, lsm_memory(machine->keyspace.lsm).bytes);
+        (void)lsm_mark_flushed_clean(machine->keyspace.lsm);
+        adjust_rows_limit(machine, lsm_memory(machine->keyspace.lsm).bytes);
         lsm_shrink(machine->keyspace.lsm, machine->rows_limit);
     }
 }
 
-void machine_share_filters(struct machine *machine) {
+void machine_update_filter_budget(struct machine *machine) {
     struct lsm_stats stats;
     lsm_stats(machine->keyspace.lsm, &stats);
     row_share_update(&machine->filters, stats.filter_bytes);
-    lsm_allow_filters(machine->keyspace.lsm, row_share_limit(&machine->filters));
+    lsm_set_filter_budget(machine->keyspace.lsm, row_share_limit(&machine->filters));
 }
 
 bool machine_maintain(struct machine *machine) {
     if (lsm_load_filter(machine->keyspace.lsm)) {
-        machine_share_filters(machine);
+        machine_update_filter_budget(machine);
         return true;
     }
     uint64_t before = lsm_memory(machine->keyspace.lsm).bytes;
-    bool settles = lsm_settle(machine->keyspace.lsm);
+    bool settles = lsm_mark_flushed_clean(machine->keyspace.lsm);
     machine_enforce_memory_limit(machine);
     return settles || lsm_memory(machine->keyspace.lsm).bytes < before;
 }

@@ -46,10 +46,11 @@ struct machine *machine_new(const struct machine_options *options);
 void machine_free(struct machine *machine);
 /* Opens the LSM tree for writing. See lsm_options for `verify_legacy`. */
 enum error_code machine_open_rows(struct machine *machine, const struct machine_options *options,
-                                  enum error_code (*verify_legacy)(void *, struct legacy_step,
+                                  enum error_code (*verify_legacy)(void *,
+                                                                   struct legacy_verify_step,
                                                                    bool *, struct error *),
                                   struct error *error);
 /* Evicts cached rows while the rows exceed their memory limit. */
 void machine_enforce_memory_limit(struct machine *machine);
 /* Updates the Bloom filters' memory usage and limit after the set of files has changed. */
-void machine_share_filters(struct machine *machine);
+void machine_update_filter_budget(struct machine *machine);

@@ -22,7 +22,7 @@ static enum error_code begin_recount(struct machine *machine, enum file_kind kin
     return code == ERROR_NONE ? recount_begin(&machine->legacy_recount, legacy, error) : code;
 }
 
-enum error_code legacy_format_verify_step(void *data, struct legacy_step step, bool *is_done,
+enum error_code legacy_format_verify_step(void *data, struct legacy_verify_step step, bool *is_done,
                                           struct error *error) {
     struct machine *machine = data;
     if (step.restarts) {
@@ -50,9 +50,10 @@ static enum error_code copy(const struct machine *machine, const struct database
 }
 
 /* Builds the new database at `unfinished` from the legacy one. */
-static enum error_code fill(struct machine *machine, const struct machine_options *options,
-                            const struct database *old, const char *unfinished,
-                            struct error *error) {
+static enum error_code build_converted_database(struct machine *machine,
+                                                const struct machine_options *options,
+                                                const struct database *old, const char *unfinished,
+                                                struct error *error) {
     const struct tables_options tables = {.path = unfinished,
                                           .cluster = options->cluster,
                                           .shard = options->shard,
@@ -62,11 +63,12 @@ static enum error_code fill(struct machine *machine, const struct machine_option
     code = code == ERROR_NONE
                ? machine_open_rows(machine, options, legacy_format_verify_step, error)
                : code;
-    code = code == ERROR_NONE ? lsm_adopt(machine->keyspace.lsm, options->path, error) : code;
+    code =
+        code == ERROR_NONE ? lsm_adopt_legacy(machine->keyspace.lsm, options->path, error) : code;
     code = code == ERROR_NONE ? machine_save_manifest(machine, error) : code;
     code = code == ERROR_NONE ? machine_load_legacy(machine, old, error) : code;
     code = code == ERROR_NONE ? machine_flush_now(machine, error) : code;
-    return code == ERROR_NONE ? tables_empty_wal(&machine->tables, error) : code;
+    return code == ERROR_NONE ? tables_checkpoint_wal(&machine->tables, error) : code;
 }
 
 /* Makes sure that a closed database has no WAL. SQLite silently leaves it behind if another process
@@ -97,13 +99,15 @@ static enum error_code remove_wal(const char *path, struct error *error) {
 }
 
 enum error_code legacy_format_convert(const struct machine_options *options, struct error *error) {
-    char *unfinished = files_join(options->path, ".converted");
+    char *unfinished = files_path_with_suffix(options->path, ".converted");
     enum error_code code = remove_wal(options->path, error);
     if (code == ERROR_NONE) {
         struct machine *machine = machine_new(options);
         struct database old;
-        code = database_open_as_it_is(&old, options->path, NULL, error);
-        code = code == ERROR_NONE ? fill(machine, options, &old, unfinished, error) : code;
+        code = database_open_immutable(&old, options->path, NULL, error);
+        code = code == ERROR_NONE
+                   ? build_converted_database(machine, options, &old, unfinished, error)
+                   : code;
         machine_free(machine);
         database_close(&old);
     }

@@ -10,5 +10,5 @@
  * complete new one. */
 enum error_code legacy_format_convert(const struct machine_options *options, struct error *error);
 /* Implements lsm_options.verify_legacy for the machine `data`. */
-enum error_code legacy_format_verify_step(void *data, struct legacy_step step, bool *is_done,
+enum error_code legacy_format_verify_step(void *data, struct legacy_verify_step step, bool *is_done,
                                           struct error *error);

@@ -51,7 +51,7 @@ static const char *load_session(void *data) {
     struct once_session *session =
         once_add(loading->once, id, tables_u64(tables, all, SESSION_TTL), expires_at_ms, low);
     if (reader.rest.size > 0) {
-        once_charge(loading->once, session, reader.rest);
+        once_assign_payer(loading->once, session, reader.rest);
     }
     session->row = tables_u64(tables, all, SESSION_NUMBER);
     loading->once->last_row = session->row;
@@ -78,10 +78,11 @@ static bool load_result(struct once *once, struct once_session *session, struct 
     } else {
         encoded = reader_take(reader, size);
     }
-    if (reader->failed || slot >= ONCE_CHUNK || size == 0 || chunk->results[slot].size > 0) {
+    if (reader->failed || slot >= ONCE_CHUNK_RESULTS || size == 0 ||
+        chunk->results[slot].size > 0) {
         return false;
     }
-    uint64_t sequence = chunk->number * ONCE_CHUNK + slot;
+    uint64_t sequence = chunk->number * ONCE_CHUNK_RESULTS + slot;
     bool is_whole =
         size > ONCE_SMALL_MAX ? large != 0 : once_hash(session, sequence, encoded) == hash;
     if (!is_whole || (sequence >= session->low && sequence - session->low >= LIMIT_ONCE_WINDOW)) {
@@ -91,7 +92,7 @@ static bool load_result(struct once *once, struct once_session *session, struct 
         return true;
     }
     once->last_large = large > once->last_large ? large : once->last_large;
-    once_put(once, session, chunk, slot, hash, encoded, large);
+    once_put_result(once, session, chunk, slot, hash, encoded, large);
     return true;
 }
 
@@ -103,7 +104,7 @@ static const char *load_chunk(void *data) {
     struct once_session *session = find_by_row(loading, tables_u64(tables, all, RESULTS_SESSION));
     uint64_t number = tables_u64(tables, all, RESULTS_CHUNK);
     struct reader reader = reader_make(tables_bytes(tables, all, RESULTS_RESULTS));
-    if (session == NULL || number > INT64_MAX / ONCE_CHUNK || reader.rest.size == 0 ||
+    if (session == NULL || number > INT64_MAX / ONCE_CHUNK_RESULTS || reader.rest.size == 0 ||
         once_find_chunk(session, number) != NULL) {
         return "stored ONCE results refer to a missing session";
     }
@@ -136,7 +137,7 @@ enum error_code once_load(struct machine *machine, struct once *once, struct err
         code = tables_each(&machine->tables, STATEMENT_RESULTS_ALL, load_chunk, &loading, error);
     }
     mem_free(loading.by_row);
-    once->settled_digest = once->digest;
+    once->counted_digest = once->digest;
     return code;
 }
 
@@ -161,7 +162,7 @@ static void save_session(struct machine *machine, struct once_session *session) 
 }
 
 static void encode_chunk(struct buffer *out, const struct once_chunk *chunk) {
-    for (unsigned i = 0; i < ONCE_CHUNK; i++) {
+    for (unsigned i = 0; i < ONCE_CHUNK_RESULTS; i++) {
         const struct once_result *result = &chunk->results[i];
         if (result->size == 0) {
             continue;
@@ -172,7 +173,7 @@ static void encode_chunk(struct buffer *out, const struct once_chunk *chunk) {
         if (once_is_large(result)) {
             buffer_put_u64(out, result->at.large);
         } else {
-            buffer_append_slice(out, once_bytes(result));
+            buffer_append_slice(out, once_result_bytes(result));
         }
     }
 }
@@ -211,14 +212,14 @@ static enum error_code check_large(struct machine *machine, const struct once_se
                                    struct error *error) {
     struct buffer encoded = {0};
     enum error_code code = ERROR_NONE;
-    for (unsigned i = 0; i < session->n_chunks * ONCE_CHUNK && code == ERROR_NONE; i++) {
-        const struct once_chunk *chunk = session->chunks[i / ONCE_CHUNK];
-        const struct once_result *result = &chunk->results[i % ONCE_CHUNK];
+    for (unsigned i = 0; i < session->n_chunks * ONCE_CHUNK_RESULTS && code == ERROR_NONE; i++) {
+        const struct once_chunk *chunk = session->chunks[i / ONCE_CHUNK_RESULTS];
+        const struct once_result *result = &chunk->results[i % ONCE_CHUNK_RESULTS];
         if (once_is_large(result)) {
             encoded.size = 0;
             code = once_load_result(&machine->executor, session,
-                                    chunk->number * ONCE_CHUNK + i % ONCE_CHUNK, result, &encoded,
-                                    error);
+                                    chunk->number * ONCE_CHUNK_RESULTS + i % ONCE_CHUNK_RESULTS,
+                                    result, &encoded, error);
         }
     }
     buffer_free(&encoded);
@@ -229,7 +230,7 @@ static enum error_code compare(struct machine *machine, const struct once *count
                                struct error *error) {
     const struct once *stored = &machine->executor.once;
     if (counted->count != stored->count || counted->bytes != stored->bytes ||
-        counted->digest != stored->digest || stored->digest != stored->settled_digest) {
+        counted->digest != stored->digest || stored->digest != stored->counted_digest) {
         return error_set(error, ERROR_CORRUPT,
                          "%s is corrupt: found %zu sessions with %" PRIu64
                          " bytes and digest %" PRIx64 ", expected %zu with %" PRIu64 " and %" PRIx64

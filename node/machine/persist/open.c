@@ -22,7 +22,7 @@ static enum error_code open_tables(struct machine *machine, const struct machine
         code = machine_check_identity(machine, options, error);
     }
     if (code == ERROR_NONE && machine->tables.is_legacy) {
-        code = tables_empty_wal(&machine->tables, error);
+        code = tables_checkpoint_wal(&machine->tables, error);
         tables_close(&machine->tables);
         code = code == ERROR_NONE ? legacy_format_convert(options, error) : code;
         code = code == ERROR_NONE ? tables_open(&machine->tables, &tables, error) : code;
@@ -54,7 +54,7 @@ static enum error_code apply_pending_split(struct machine *machine, struct error
     statement_queue(&machine->catalog.statements, STATEMENT_PENDING_SPLIT_CLEAR, NULL, 0);
     statement_queue(&machine->catalog.statements, STATEMENT_PENDING_SPLIT_DROP, NULL, 0);
     code = entry.index == machine->catalog.state.applied_index + 1 &&
-                   machine_entry_splits(entry.payload)
+                   machine_entry_is_split(entry.payload)
                ? machine_apply(machine, &entry, 1, NULL, NULL, error)
                : error_set(error, ERROR_CORRUPT,
                            "%s is corrupt: the record of the split that created it is missing; "
@@ -155,7 +155,7 @@ static enum error_code install_received(const char *received, const char *path,
 
 enum error_code machine_replace(const struct machine_options *options, const char *staged,
                                 struct error *error) {
-    char *received = files_join(options->path, received_suffix);
+    char *received = files_path_with_suffix(options->path, received_suffix);
     enum error_code code = files_sync(staged, error);
     code = code == ERROR_NONE ? lsm_move_files(staged, received, error) : code;
     if (code == ERROR_NONE) {
@@ -210,7 +210,7 @@ static enum error_code finish_replacement(const struct machine_options *options,
     if (removed != ERROR_NONE) {
         return removed;
     }
-    char *received = files_join(options->path, received_suffix);
+    char *received = files_path_with_suffix(options->path, received_suffix);
     enum error_code code = ERROR_NONE;
     if (files_exists(received, "")) {
         bool ahead = false;

@@ -26,7 +26,7 @@ bool page_check_add_head(struct page_check *check, const struct project *databas
                          struct slice value) {
     struct head head;
     struct buffer list = {0};
-    bool is_valid = head_split(value, &head) && page_list_of_head(&list, head.forest);
+    bool is_valid = head_decode_prefix(value, &head) && page_list_of_head(&list, head.forest);
     add_references(check, head.id, &list);
     return is_valid && (head.id == 0 || is_allocated(database->pages, head.id));
 }

@@ -13,7 +13,7 @@
 
 /* A block holds one database page and SQLite's cache header for it. Other sizes come from
  * malloc(). */
-enum { BLOCK = 4096 + 384, PAGE = 4096 };
+enum { POOL_BLOCK_SIZE = 4096 + 384, DATABASE_PAGE_SIZE = 4096 };
 
 /* The header that precedes each block. */
 struct head {
@@ -21,11 +21,11 @@ struct head {
 };
 
 static pthread_mutex_t lock = PTHREAD_MUTEX_INITIALIZER;
-static struct pool pool = {.size = BLOCK};
+static struct pool pool = {.size = POOL_BLOCK_SIZE};
 
 static struct head *take_pooled(void) {
     pthread_mutex_lock(&lock);
-    struct head *head = pool_take(&pool);
+    struct head *head = pool_alloc(&pool);
     pthread_mutex_unlock(&lock);
     return head;
 }
@@ -40,7 +40,7 @@ static void *block_of(struct head *head) {
 
 static void *block_new(int size) {
     size_t whole = sizeof(struct head) + (size_t)size;
-    bool is_pooled = size >= PAGE && whole <= BLOCK;
+    bool is_pooled = size >= DATABASE_PAGE_SIZE && whole <= POOL_BLOCK_SIZE;
     struct head *head = is_pooled ? take_pooled() : malloc(whole);
     if (head != NULL) {
         head->is_pooled = is_pooled;
@@ -58,7 +58,7 @@ static void block_free(void *block) {
         return;
     }
     pthread_mutex_lock(&lock);
-    pool_give(&pool, head);
+    pool_release(&pool, head);
     pthread_mutex_unlock(&lock);
 }
 
@@ -67,7 +67,7 @@ static int block_size(void *block) {
         return 0;
     }
     struct head *head = head_of(block);
-    size_t whole = head->is_pooled ? BLOCK : malloc_usable_size(head);
+    size_t whole = head->is_pooled ? POOL_BLOCK_SIZE : malloc_usable_size(head);
     return (int)(whole - sizeof *head);
 }
 

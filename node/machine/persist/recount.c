@@ -28,8 +28,8 @@ struct recount {
     uint64_t next_expiry_ms; /* of the keys and tokens */
 };
 
-static enum error_code differs(const struct recount *recount, struct error *error, const char *what,
-                               uint64_t counted, uint64_t kept) {
+static enum error_code mismatch_error(const struct recount *recount, struct error *error,
+                                      const char *what, uint64_t counted, uint64_t kept) {
     return error_set(error, ERROR_CORRUPT,
                      "%s is corrupt: %s: found %" PRIu64 ", expected %" PRIu64
                      "; see docs/corruption.md",
@@ -40,21 +40,22 @@ static enum error_code count_expiry(struct recount *recount, const struct row *r
                                     struct error *error) {
     uint64_t purged_ms = recount->machine->keyspace.expiry.purged_ms;
     if (expiry_is_due(row->expires_at_ms, purged_ms)) {
-        return differs(recount, error, "an expired key was not deleted", row->expires_at_ms,
-                       purged_ms);
+        return mismatch_error(recount, error, "an expired key was not deleted", row->expires_at_ms,
+                              purged_ms);
     }
     recount->next_expiry_ms = expiry_earlier(recount->next_expiry_ms, row->expires_at_ms);
     return ERROR_NONE;
 }
 
 /* Checks that the cached copy of the row, if any, matches the stored one. */
-static enum error_code compare_cached(const struct recount *recount, struct row_place row_key,
+static enum error_code compare_cached(const struct recount *recount, struct internal_key row_key,
                                       const struct row *row, struct error *error) {
-    const struct kept_row *kept = lsm_get_cached(recount->machine->keyspace.lsm, row_key);
+    const struct memtable_row *kept = lsm_get_cached(recount->machine->keyspace.lsm, row_key);
     return kept == NULL || (kept->row.exists && kept->row.hash == row->hash)
                ? ERROR_NONE
-               : differs(recount, error, "checksum of a key on disk compared with its cached copy",
-                         row->hash, kept->row.hash);
+               : mismatch_error(recount, error,
+                                "checksum of a key on disk compared with its cached copy",
+                                row->hash, kept->row.hash);
 }
 
 static struct sums *sums_of(const struct recount *recount, const struct project *project) {
@@ -89,7 +90,7 @@ static bool count_value(struct recount *recount, const struct project *project, 
     return is_valid && page_check_add_head(check, project, value);
 }
 
-static enum error_code count_row(struct recount *recount, struct row_place row_key,
+static enum error_code count_row(struct recount *recount, struct internal_key row_key,
                                  const struct row *row, struct slice value, struct error *error) {
     const struct projects *projects = &recount->machine->catalog.projects;
     const struct project *project = projects_by_id(projects, row_key.project);
@@ -98,14 +99,15 @@ static enum error_code count_row(struct recount *recount, struct row_place row_k
         return ERROR_NONE;
     }
     if (project == NULL || project->epoch != row_key.epoch) {
-        return differs(recount, error, "keys that belong to a deleted or cleared project", 1, 0);
+        return mismatch_error(recount, error, "keys that belong to a deleted or cleared project", 1,
+                              0);
     }
     uint64_t hash = digest_row(project->seed, row_key.key, row->type, value, row->expires_at_ms);
     if (hash != row->hash) {
-        return differs(recount, error, "checksum of a value", hash, row->hash);
+        return mismatch_error(recount, error, "checksum of a value", hash, row->hash);
     }
     if (value.size != row->size) {
-        return differs(recount, error, "size of a value", value.size, row->size);
+        return mismatch_error(recount, error, "size of a value", value.size, row->size);
     }
     uint64_t size;
     if (!count_value(recount, project, row_key.key, row, value, &size)) {
@@ -124,7 +126,7 @@ static enum error_code count_rows(struct recount *recount, uint64_t *bytes, bool
     enum { ROW_OVERHEAD_BYTES = 24 };
     const uint64_t max_bytes = *bytes;
     struct buffer value = {0};
-    struct row_place row_key;
+    struct internal_key row_key;
     struct row row;
     enum error_code code = ERROR_NONE;
     for (*bytes = 0; code == ERROR_NONE && *bytes < max_bytes;) {
@@ -153,31 +155,33 @@ static enum error_code compare_projects(const struct recount *recount, struct er
             return corrupt_collection(recount, project, problem, error);
         }
         if (sums->keys != project->keys) {
-            return differs(recount, error, "number of keys of a project", sums->keys,
-                           project->keys);
+            return mismatch_error(recount, error, "number of keys of a project", sums->keys,
+                                  project->keys);
         }
         if (sums->used_bytes != project->used_bytes) {
-            return differs(recount, error, "size in bytes of a project", sums->used_bytes,
-                           project->used_bytes);
+            return mismatch_error(recount, error, "size in bytes of a project", sums->used_bytes,
+                                  project->used_bytes);
         }
         if (sums->digest != project->digest) {
-            return differs(recount, error, "digest of a project", sums->digest, project->digest);
+            return mismatch_error(recount, error, "digest of a project", sums->digest,
+                                  project->digest);
         }
         total.keys += project->is_internal ? 0 : sums->keys;
         total.used_bytes += project->is_internal ? 0 : sums->used_bytes;
         total.digest += sums->digest + digest_project(project->seed, project->quota);
     }
     if (total.keys != machine->catalog.state.keys) {
-        return differs(recount, error, "keys", total.keys, machine->catalog.state.keys);
+        return mismatch_error(recount, error, "keys", total.keys, machine->catalog.state.keys);
     }
     if (total.used_bytes != machine->catalog.state.used_bytes) {
-        return differs(recount, error, "bytes", total.used_bytes,
-                       machine->catalog.state.used_bytes);
+        return mismatch_error(recount, error, "bytes", total.used_bytes,
+                              machine->catalog.state.used_bytes);
     }
     total.digest += machine->executor.once.digest;
     total.digest += machine->catalog.tokens.digest;
     if (total.digest != machine->catalog.state.digest) {
-        return differs(recount, error, "digest", total.digest, machine->catalog.state.digest);
+        return mismatch_error(recount, error, "digest", total.digest,
+                              machine->catalog.state.digest);
     }
     return ERROR_NONE;
 }
@@ -191,15 +195,15 @@ static enum error_code compare_expiry(const struct recount *recount, struct erro
     return code != ERROR_NONE || next_ms == 0 ||
                    expiry_is_due(machine->catalog.state.next_expiry_ms, next_ms)
                ? code
-               : differs(recount, error, "earliest key expiry time", next_ms,
-                         machine->catalog.state.next_expiry_ms);
+               : mismatch_error(recount, error, "earliest key expiry time", next_ms,
+                                machine->catalog.state.next_expiry_ms);
 }
 
 static enum error_code compare_totals(const struct recount *recount, struct error *error) {
     enum error_code code = compare_projects(recount, error);
     if (code == ERROR_NONE && recount->large_results != recount->expected_large_results) {
-        return differs(recount, error, "number of large stored ONCE results",
-                       recount->large_results, recount->expected_large_results);
+        return mismatch_error(recount, error, "number of large stored ONCE results",
+                              recount->large_results, recount->expected_large_results);
     }
     return code == ERROR_NONE ? compare_expiry(recount, error) : code;
 }
@@ -212,7 +216,7 @@ static enum error_code start(struct recount *recount, struct machine *machine,
         .projects = mem_zalloc(machine->catalog.projects.count, sizeof(struct sums)),
     };
     enum error_code code = once_recount(machine, &recount->expected_large_results, error);
-    recount->rows = lsm_iterator_begin(machine->keyspace.lsm, (struct row_place){0});
+    recount->rows = lsm_iterator_begin(machine->keyspace.lsm, (struct internal_key){0});
     return code == ERROR_NONE ? tokens_recount(machine, &recount->next_expiry_ms, error) : code;
 }
 

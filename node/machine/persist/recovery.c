@@ -12,7 +12,7 @@
 char *machine_staged_path(const char *data_dir, unsigned shard) {
     char name[32];
     snprintf(name, sizeof name, "/recovery-%u.db", shard);
-    return files_join(data_dir, name);
+    return files_path_with_suffix(data_dir, name);
 }
 
 unsigned machine_staged_slot(const struct slot_map *slots, unsigned shard) {
@@ -26,7 +26,7 @@ unsigned machine_staged_slot(const struct slot_map *slots, unsigned shard) {
 enum error_code machine_stage(const struct machine_options *options, bool is_ancestor,
                               const char *data_dir, struct error *error) {
     char *path = machine_staged_path(data_dir, options->shard);
-    enum error_code code = is_ancestor ? machine_adopt(options, slice_of(""), error)
+    enum error_code code = is_ancestor ? machine_set_identity(options, slice_of(""), error)
                                        : files_sync(options->path, error);
     code = code == ERROR_NONE ? files_rename(options->path, path, error) : code;
     code = code == ERROR_NONE ? files_sync_directory_of(path, error) : code;
@@ -59,12 +59,12 @@ enum error_code machine_copy_staged(const struct machine_options *options, const
 
 static enum error_code stage_orphans(struct machine *machine, const struct recovery_point *point,
                                      struct error *error) {
-    char *path = files_join(machine->tables.database.path, ".incoming-orphan");
+    char *path = files_path_with_suffix(machine->tables.database.path, ".incoming-orphan");
     enum error_code code = ERROR_NONE;
     SHARD_SET_EACH (child, &point->orphans) {
         const struct machine_options options = {
             .path = path, .cluster = point->cluster, .shard = child};
-        const struct split *split = slot_map_split(&machine->catalog.slots, child);
+        const struct split *split = slot_map_find_split(&machine->catalog.slots, child);
         /* A split that this machine has applied has created the child in the usual way. */
         if (code == ERROR_NONE && (split == NULL || split->index == 0)) {
             code = machine_export(machine, path, error);
@@ -146,11 +146,11 @@ enum error_code machine_peek_state(const char *path, struct machine_state *state
                         &query);
     rc = rc == SQLITE_OK ? sqlite3_step(query) : rc;
     if (rc == SQLITE_ROW) {
-        *state = (struct machine_state){.applied_index = database_number(query, 0),
-                                        .applied_term = database_number(query, 1),
-                                        .clock_ms = database_number(query, 2),
-                                        .keys = database_number(query, 3),
-                                        .config_index = database_number(query, 4)};
+        *state = (struct machine_state){.applied_index = database_column_u64(query, 0),
+                                        .applied_term = database_column_u64(query, 1),
+                                        .clock_ms = database_column_u64(query, 2),
+                                        .keys = database_column_u64(query, 3),
+                                        .config_index = database_column_u64(query, 4)};
     }
     enum error_code code = rc == SQLITE_ROW ? ERROR_NONE : database_error(&database, rc, error);
     database_close(&database);
@@ -168,7 +168,7 @@ enum error_code machine_peek_projects(const char *path, uint64_t *cursor, struct
     *cursor = 0;
     for (rc = rc == SQLITE_OK ? sqlite3_step(query) : rc; rc == SQLITE_ROW;
          rc = sqlite3_step(query)) {
-        *cursor = database_number(query, 0);
+        *cursor = database_column_u64(query, 0);
         buffer_put_bytes(names, database_column(query, 1));
     }
     enum error_code code = rc == SQLITE_DONE ? ERROR_NONE : database_error(&database, rc, error);

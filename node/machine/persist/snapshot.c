@@ -61,8 +61,8 @@ struct machine_snapshot machine_export_snapshot(const struct machine_export *exp
     return export->snapshot;
 }
 
-static enum error_code fill(struct machine_export *export, const struct database *to,
-                            struct error *error) {
+static enum error_code write_export_tables(struct machine_export *export, const struct database *to,
+                                           struct error *error) {
     char level[64];
     snprintf(level, sizeof level, "PRAGMA user_version = %u", export->state.level + 1);
     enum error_code code = tables_create(to, "", 0, error);
@@ -101,7 +101,7 @@ enum error_code machine_export_write(struct machine_export *export, const char *
     if (code != ERROR_NONE) {
         return code;
     }
-    code = fill(export, &to, error);
+    code = write_export_tables(export, &to, error);
     if (code != ERROR_NONE) {
         immutable_db_abandon(&to);
         return code;
@@ -159,7 +159,7 @@ enum error_code machine_export(struct machine *machine, const char *path, struct
 
 enum error_code machine_close_to_file(struct machine *machine, struct error *error) {
     char *path = mem_strdup(machine->tables.database.path);
-    char *written = files_join(path, ".written");
+    char *written = files_path_with_suffix(path, ".written");
     const struct machine_options options = {.path = path};
     enum error_code code = machine_export(machine, written, error);
     machine_close(machine);
@@ -194,8 +194,8 @@ enum error_code machine_export_open(struct machine_export *export, struct machin
 
 /* ---- bootstrapping a new cluster ---- */
 
-enum error_code machine_adopt(const struct machine_options *options, struct slice config,
-                              struct error *error) {
+enum error_code machine_set_identity(const struct machine_options *options, struct slice config,
+                                     struct error *error) {
     struct database database = {.path = mem_strdup(options->path)};
     struct checksum_transaction transaction = {0};
     sqlite3_stmt *put = NULL;

@@ -10,7 +10,7 @@
 
 enum {
     /* Another process that opens, reads or closes the database has some locks for a moment. */
-    LOCKED_MS = 10000,
+    BUSY_TIMEOUT_MS = 10000,
     APPLICATION_ID = 0x494b5653, /* "IKVS", invoke-kv shard */
     FORMAT_OF_LEVEL_0 = 1,       /* a legacy file's format is this plus its feature level */
     FORMAT_WITHOUT_ROWS = 4,
@@ -151,7 +151,7 @@ static enum error_code open_handle(struct tables *tables, const struct tables_op
     }
     if (rc == SQLITE_OK) {
         (void)sqlite3_db_config(database->handle, SQLITE_DBCONFIG_DEFENSIVE, 1, NULL);
-        rc = sqlite3_busy_timeout(database->handle, LOCKED_MS);
+        rc = sqlite3_busy_timeout(database->handle, BUSY_TIMEOUT_MS);
     }
     return rc == SQLITE_OK ? database_check_header(database, error)
                            : database_error(database, rc, error);
@@ -197,7 +197,7 @@ enum error_code tables_open(struct tables *tables, const struct tables_options *
 enum error_code tables_open_to_read(struct tables *tables, const char *path, unsigned level_max,
                                     struct error *error) {
     *tables = (struct tables){0};
-    enum error_code code = database_open_as_it_is(&tables->database, path, NULL, error);
+    enum error_code code = database_open_immutable(&tables->database, path, NULL, error);
     if (code != ERROR_NONE) {
         return code;
     }
@@ -208,7 +208,7 @@ enum error_code tables_open_to_read(struct tables *tables, const char *path, uns
     return code;
 }
 
-enum error_code tables_empty_wal(const struct tables *tables, struct error *error) {
+enum error_code tables_checkpoint_wal(const struct tables *tables, struct error *error) {
     return database_execute(&tables->database, "PRAGMA wal_checkpoint(TRUNCATE)", error);
 }
 
@@ -304,8 +304,8 @@ void tables_freeze(struct tables *tables, struct buffer *queue) {
     *queue = (struct buffer){0};
 }
 
-static enum error_code prepared(struct tables *tables, enum statement statement,
-                                sqlite3_stmt **found, struct error *error) {
+static enum error_code prepare_cached(struct tables *tables, enum statement statement,
+                                      sqlite3_stmt **found, struct error *error) {
     sqlite3_stmt **slot = &tables->statements[statement];
     int rc = *slot != NULL ? SQLITE_OK
                            : sqlite3_prepare_v3(tables->database.handle, statement_sql[statement],
@@ -334,7 +334,7 @@ enum error_code tables_write(struct tables *tables, struct error *error) {
     enum error_code code = checksum_begin(&tables->database, &tables->transaction, error);
     while (code == ERROR_NONE && queued.rest.size > 0) {
         sqlite3_stmt *statement;
-        code = prepared(tables, reader_u8(&queued), &statement, error);
+        code = prepare_cached(tables, reader_u8(&queued), &statement, error);
         int n_values = reader_u8(&queued);
         for (int i = 1; i <= n_values && code == ERROR_NONE; i++) {
             bind_next(statement, i, &queued);
@@ -385,7 +385,7 @@ enum error_code tables_step(struct tables *tables, enum statement statement, boo
                             struct error *error) {
     sqlite3_stmt *reading;
     *has_row = false;
-    enum error_code code = prepared(tables, statement, &reading, error);
+    enum error_code code = prepare_cached(tables, statement, &reading, error);
     if (code != ERROR_NONE) {
         return code;
     }

@@ -14,14 +14,14 @@ enum {
 };
 
 /* Each frame repeats the salts of the header under which it was written. */
-static bool is_of(const uint8_t *frame, const uint8_t *header) {
+static bool frame_matches_header(const uint8_t *frame, const uint8_t *header) {
     return memcmp(frame + 8, header + 16, 8) == 0;
 }
 
 /* Counts the leading frames that belong to the newest generation. */
-static int count_current(const uint8_t *frames, int n, const uint8_t *header) {
+static int count_current_frames(const uint8_t *frames, int n, const uint8_t *header) {
     int current = 0;
-    while (current < n && is_of(frames + (size_t)current * FRAME_SIZE, header)) {
+    while (current < n && frame_matches_header(frames + (size_t)current * FRAME_SIZE, header)) {
         current++;
     }
     return current;
@@ -35,7 +35,7 @@ static int rewrite_frames(sqlite3_file *wal, sqlite3_int64 size, const uint8_t *
         sqlite3_int64 left = (size - at) / FRAME_SIZE;
         int n = left < FRAMES_AT_ONCE ? (int)left : FRAMES_AT_ONCE;
         rc = wal->pMethods->xRead(wal, frames, n * FRAME_SIZE, at);
-        int current = rc == SQLITE_OK ? count_current(frames, n, header) : 0;
+        int current = rc == SQLITE_OK ? count_current_frames(frames, n, header) : 0;
         if (current > 0) {
             rc = wal->pMethods->xWrite(wal, frames, current * FRAME_SIZE, at);
         }

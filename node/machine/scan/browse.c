@@ -51,7 +51,7 @@ static void set_position(struct browsing *browsing, struct slice position) {
     buffer_assign(&browsing->position, position);
 }
 
-static void pass_folder(struct browsing *browsing, struct slice folder) {
+static void skip_folder(struct browsing *browsing, struct slice folder) {
     key_prefix_end(folder, &browsing->position);
     browsing->is_done = browsing->position.size == 0;
 }
@@ -86,7 +86,7 @@ static void walk(struct browsing *browsing) {
         if (is_live && find_folder(browsing, key, &folder)) {
             browsing->steps += FOLDER_STEPS;
             add(browsing, folder, true);
-            pass_folder(browsing, folder);
+            skip_folder(browsing, folder);
             break;
         }
         browsing->steps++;
@@ -127,8 +127,8 @@ static void walk_back(struct browsing *browsing) {
 /* Adds an entry to the page: [folder], or [key, value size, TTL in milliseconds, version] and
  * optionally the value. A collection has nil as its value, then its type and length. Returns false
  * if the value would exceed the page's limit. */
-static bool describe(const struct browsing *browsing, bool is_folder, struct slice name,
-                     struct result *page) {
+static bool add_page_entry(const struct browsing *browsing, bool is_folder, struct slice name,
+                           struct result *page) {
     if (is_folder) {
         result_add_array(page, 1);
         result_add_bulk(page, name);
@@ -159,13 +159,13 @@ static bool describe(const struct browsing *browsing, bool is_folder, struct sli
 }
 
 /* Adds the collected entries to the page. If it fills up, the next page starts at that entry. */
-static void fill(struct browsing *browsing, struct result *page) {
+static void fill_page(struct browsing *browsing, struct result *page) {
     struct reader found = reader_make(buffer_slice(&browsing->found));
     struct slice last = {0};
     for (uint64_t i = 0; i < browsing->n_found; i++) {
         bool is_folder = reader_u8(&found) != 0;
         struct slice name = reader_bytes(&found);
-        if (!describe(browsing, is_folder, name, page)) {
+        if (!add_page_entry(browsing, is_folder, name, page)) {
             set_position(browsing, browsing->is_reverse ? last : name);
             browsing->is_done = false;
             browsing->n_found = i;
@@ -176,7 +176,7 @@ static void fill(struct browsing *browsing, struct result *page) {
 
 static void reply_page(struct browsing *browsing, struct result *result) {
     struct result page = {0};
-    fill(browsing, &page);
+    fill_page(browsing, &page);
     result_begin_array(result, 2);
     if (browsing->is_done) {
         result_add_nil(result);

@@ -22,7 +22,7 @@ enum {
      * using up the step, the scan takes fewer and longer ones, so that it still completes. */
     STALLS_PER_GROWTH = 16,
     GROWTH_MAX = 16,
-    LATE_SHARE = 16, /* A scan gets this fraction if other requests have used up the step. */
+    MIN_STEP_DIVISOR = 16, /* A scan gets this fraction if other requests have used up the step. */
     /* A paused request reserves its listings for this long, since it may never come back. */
     RESERVED_MS = 2000,
     RESERVED_STEPS = 16,
@@ -201,8 +201,8 @@ static void remove_expired(struct keyspace *keyspace, struct listing *listing) {
 /* ---- limits ---- */
 
 static bool reply_exceeds(const struct listing *listing, uint64_t factor) {
-    return listing->n_matches > factor * LIMIT_KEYS_ANSWERED ||
-           listing->reply_bytes > factor * LIMIT_ANSWER_SIZE + 1;
+    return listing->n_matches > factor * LIMIT_KEYS_RETURNED ||
+           listing->reply_bytes > factor * LIMIT_REPLY_SIZE + 1;
 }
 
 static bool matching_exceeds(const struct listing *listing, uint64_t factor) {
@@ -215,7 +215,7 @@ static bool matching_exceeds(const struct listing *listing, uint64_t factor) {
 static bool refuse_project(const struct project *project, struct slice pattern,
                            struct result *result) {
     bool takes_all = slice_equal(pattern, slice_of("*"));
-    uint64_t limit = takes_all ? LIMIT_KEYS_ANSWERED : LIMIT_KEYS_EXAMINED;
+    uint64_t limit = takes_all ? LIMIT_KEYS_RETURNED : LIMIT_KEYS_EXAMINED;
     if (literal_prefix(pattern).size > 0 || pattern.size == 0 || project->keys <= limit) {
         return false;
     }
@@ -237,7 +237,7 @@ static bool refuse_reply(struct keyspace *keyspace, struct listing *listing,
     result_set_error(result, ERROR_TOOBIG,
                      "the KEYS reply would exceed the limit of %d keys or %" PRIu64
                      " bytes; use SCAN",
-                     LIMIT_KEYS_ANSWERED, LIMIT_ANSWER_SIZE);
+                     LIMIT_KEYS_RETURNED, LIMIT_REPLY_SIZE);
     return true;
 }
 
@@ -266,8 +266,8 @@ static struct listing *take_at(struct listings *listings, unsigned at) {
     return listing;
 }
 
-static struct listing *take(struct listings *listings, const struct project *project,
-                            struct slice pattern) {
+static struct listing *take_listing(struct listings *listings, const struct project *project,
+                                    struct slice pattern) {
     for (unsigned i = 0; i < listings->n; i++) {
         if (is_of_project(listings->items[i], project) &&
             slice_equal(buffer_slice(&listings->items[i]->pattern), pattern)) {
@@ -300,7 +300,7 @@ static bool is_idle(const struct listings *listings, const struct listing *listi
     return catalog_now_ms(listings->keyspace->catalog) > listing->until_ms;
 }
 
-void listings_age(struct listings *listings) {
+void listings_drop_unused(struct listings *listings) {
     listings->step++;
     for (unsigned i = listings->n; i > 0; i--) {
         if (is_idle(listings, listings->items[i - 1])) {
@@ -363,7 +363,7 @@ void listings_free(struct listings *listings) {
 static uint64_t step_work(const struct walk_step *step, const struct listing *listing) {
     unsigned growth = 1 + listing->stalls / STALLS_PER_GROWTH;
     uint64_t work = THRESHOLD(LISTING_STEP_WORK) * (growth < GROWTH_MAX ? growth : GROWTH_MAX);
-    return step->work_before < THRESHOLD(LISTING_STEP_WORK) ? work : work / LATE_SHARE + 1;
+    return step->work_before < THRESHOLD(LISTING_STEP_WORK) ? work : work / MIN_STEP_DIVISOR + 1;
 }
 
 /* Continues until the listing is complete, the result is an error, or the scan pauses. */
@@ -412,7 +412,8 @@ void read_keys(struct operation *op) {
     if (project == NULL || refuse_project(project, pattern, op->result) || !key_walk_admit(op, 0)) {
         return;
     }
-    struct listing *saved = keyspace->walks.may_pause ? take(listings, project, pattern) : NULL;
+    struct listing *saved =
+        keyspace->walks.may_pause ? take_listing(listings, project, pattern) : NULL;
     struct listing *listing = saved != NULL ? saved : listing_new(project, pattern);
     bool may_save = keyspace->walks.may_pause && evict_unreserved(listings);
     /* If the table is full, a scan that needs more than one step keeps starting again until there

@@ -20,7 +20,7 @@ struct scans {
 };
 
 /* Called once for each step of reads. Drops the listings that are no longer in use. */
-void listings_age(struct listings *listings);
+void listings_drop_unused(struct listings *listings);
 /* Called after a request that has used listings. Only a paused request keeps them reserved. */
 void listings_end_request(struct listings *listings, bool has_paused);
 bool listings_have_project(const struct listings *listings, const struct project *project);

@@ -40,7 +40,8 @@ struct page {
 };
 
 /* Searches from the page's position for the cursor's key, and moves the position after it, or to
- * the start if there is no such key. After LIMIT_SEARCH_KEYS keys, the next call must continue. */
+ * the start if there is no such key. After LIMIT_CURSOR_SEARCH_KEYS keys, the next call must
+ * continue. */
 static void search_cursor(struct operation *op, uint64_t cursor, struct page *page) {
     struct buffer from = page->position;
     page->position = (struct buffer){0};
@@ -51,7 +52,7 @@ static void search_cursor(struct operation *op, uint64_t cursor, struct page *pa
         struct slice key = walk.key;
         bool is_match = cursor_of(op->project, key) == cursor;
         bytes += key.size;
-        if (is_match || ++keys == LIMIT_SEARCH_KEYS || bytes >= LIMIT_SEARCH_BYTES ||
+        if (is_match || ++keys == LIMIT_CURSOR_SEARCH_KEYS || bytes >= LIMIT_CURSOR_SEARCH_BYTES ||
             key_walk_should_stop(op)) {
             buffer_append_slice(&page->position, key);
             buffer_put_u8(&page->position, 0); /* no key lies between the two */
@@ -82,7 +83,7 @@ static void find_position(struct operation *op, uint64_t cursor, struct page *pa
 static void end_page(struct operation *op, struct slice last, struct slice next,
                      struct page *page) {
     page->cursor = cursor_of(op->project, last);
-    struct slice position = slice_make(next.data, key_common(last, next) + 1);
+    struct slice position = slice_make(next.data, key_common_prefix_size(last, next) + 1);
     scan_cursors_put(&op->context->scans->cursors, owner_of(op->project), page->cursor, position,
                      true);
 }
@@ -169,11 +170,11 @@ static void fetch_last(struct operation *op, struct slice prefix, struct buffer 
 /* Sets *first to the prefix of a random branch between the two keys. Returns false if *first itself
  * is chosen. */
 static bool choose_branch(struct buffer *first, struct slice last, struct prng *prng) {
-    enum { STOP = 8 }; /* a key that is a prefix of others is chosen 1 in STOP times */
-    size_t fork = key_common(buffer_slice(first), last);
+    enum { STOP_ONE_IN = 8 }; /* a key that is a prefix of others is chosen 1 in STOP times */
+    size_t fork = key_common_prefix_size(buffer_slice(first), last);
     bool is_prefix = first->size == fork;
     ASSERT(fork < last.size && (is_prefix || first->data != NULL));
-    if (is_prefix && prng_below(prng, STOP) == 0) {
+    if (is_prefix && prng_below(prng, STOP_ONE_IN) == 0) {
         return false;
     }
     unsigned low = is_prefix ? 0 : first->data[fork];

@@ -19,7 +19,7 @@ struct prefix {
 struct entry {
     struct list_node link; /* in `fresh` or `used` */
     struct hash_node node; /* in table->cursors */
-    struct scan_share *share;
+    struct project_cursors *share;
     uint64_t epoch;
     bool is_found;
     unsigned scans;        /* scans that received this cursor and have not used it yet */
@@ -30,7 +30,7 @@ struct entry {
 };
 
 /* The cursors of one project. */
-struct scan_share {
+struct project_cursors {
     struct list_node link; /* in table->shares */
     struct hash_node node; /* in table->projects */
     struct scan_table *table;
@@ -53,24 +53,24 @@ static struct scan_table *table_new(void) {
     return table;
 }
 
-static void count(struct scan_share *share, size_t bytes) {
+static void count(struct project_cursors *share, size_t bytes) {
     share->bytes += bytes;
     share->table->bytes += bytes;
 }
 
-static void discount(struct scan_share *share, size_t bytes) {
+static void subtract_bytes(struct project_cursors *share, size_t bytes) {
     ASSERT(share->bytes >= bytes && share->table->bytes >= bytes);
     share->bytes -= bytes;
     share->table->bytes -= bytes;
 }
 
-static struct scan_share *share_find(struct scan_table *table, uint64_t project) {
-    return HASH_FIND(struct scan_share, &table->projects, node, project);
+static struct project_cursors *share_find(struct scan_table *table, uint64_t project) {
+    return HASH_FIND(struct project_cursors, &table->projects, node, project);
 }
 
-static struct scan_share *share_new(struct scan_table *table, uint64_t project) {
-    struct scan_share *share = mem_alloc(sizeof *share);
-    *share = (struct scan_share){.table = table};
+static struct project_cursors *share_new(struct scan_table *table, uint64_t project) {
+    struct project_cursors *share = mem_alloc(sizeof *share);
+    *share = (struct project_cursors){.table = table};
     list_push(&table->shares, &share->link);
     hash_table_insert(&table->projects, &share->node, project);
     list_init(&share->fresh);
@@ -81,42 +81,42 @@ static struct scan_share *share_new(struct scan_table *table, uint64_t project) 
 }
 
 static void entry_free(struct entry *entry) {
-    struct scan_share *share = entry->share;
+    struct project_cursors *share = entry->share;
     struct prefix *prefix = entry->prefix;
     if (prefix != NULL && --prefix->uses == 0) {
-        discount(share, sizeof *prefix + prefix->size);
+        subtract_bytes(share, sizeof *prefix + prefix->size);
         list_remove(&prefix->link);
         mem_free(prefix);
     }
-    discount(share, sizeof *entry + entry->size);
+    subtract_bytes(share, sizeof *entry + entry->size);
     list_remove(&entry->link);
     hash_table_remove(&share->table->cursors, &entry->node);
     mem_free(entry);
 }
 
 /* Returns the next entry to evict, or NULL. */
-static struct entry *oldest(const struct scan_share *share) {
+static struct entry *next_to_evict(const struct project_cursors *share) {
     struct list_node *node = list_first(&share->used);
     node = node != NULL ? node : list_first(&share->fresh);
     return node != NULL ? LIST_ENTRY(node, struct entry, link) : NULL;
 }
 
 /* Evicts one entry, or frees the share if it is empty. */
-static void share_shrink(struct scan_share *share) {
-    struct entry *entry = oldest(share);
+static void share_shrink(struct project_cursors *share) {
+    struct entry *entry = next_to_evict(share);
     if (entry != NULL) {
         entry_free(entry);
         return;
     }
-    discount(share, sizeof *share);
+    subtract_bytes(share, sizeof *share);
     ASSERT(share->bytes == 0);
     list_remove(&share->link);
     hash_table_remove(&share->table->projects, &share->node);
     mem_free(share);
 }
 
-static struct scan_share *first_share(const struct scan_table *table) {
-    return LIST_ENTRY(list_first(&table->shares), struct scan_share, link);
+static struct project_cursors *first_share(const struct scan_table *table) {
+    return LIST_ENTRY(list_first(&table->shares), struct project_cursors, link);
 }
 
 void scan_cursors_free(struct scan_cursors *cursors) {
@@ -134,7 +134,7 @@ void scan_cursors_free(struct scan_cursors *cursors) {
     *cursors = (struct scan_cursors){0};
 }
 
-static struct entry *find(const struct scan_share *share, uint64_t epoch, uint64_t cursor) {
+static struct entry *find(const struct project_cursors *share, uint64_t epoch, uint64_t cursor) {
     HASH_EACH_MATCH(struct entry, entry, &share->table->cursors, node, cursor) {
         if (entry->share == share && entry->epoch == epoch) {
             return entry;
@@ -145,7 +145,7 @@ static struct entry *find(const struct scan_share *share, uint64_t epoch, uint64
 
 /* Finds or creates a prefix that covers all but the last PREFIX_MIN bytes of the position. Returns
  * NULL for a short position. */
-static struct prefix *prefix_for(struct scan_share *share, struct slice position) {
+static struct prefix *prefix_for(struct project_cursors *share, struct slice position) {
     if (position.size <= 2 * PREFIX_MIN) {
         return NULL;
     }
@@ -163,10 +163,11 @@ static struct prefix *prefix_for(struct scan_share *share, struct slice position
     return prefix;
 }
 
-static struct entry *entry_new(struct scan_share *share, struct slice position) {
+static struct entry *entry_new(struct project_cursors *share, struct slice position) {
     struct prefix *prefix = prefix_for(share, position);
     size_t prefix_size =
-        prefix != NULL ? key_common(slice_make(prefix->data, prefix->size), position) : 0;
+        prefix != NULL ? key_common_prefix_size(slice_make(prefix->data, prefix->size), position)
+                       : 0;
     size_t size = position.size - prefix_size;
     struct entry *entry = mem_alloc(sizeof *entry + size);
     *entry =
@@ -197,9 +198,9 @@ static bool is_before(const struct entry *entry, struct slice position) {
 }
 
 /* Finds or creates the project's share, and marks it as recently used. */
-static struct scan_share *share_for(struct scan_cursors *cursors, uint64_t project) {
+static struct project_cursors *share_for(struct scan_cursors *cursors, uint64_t project) {
     cursors->table = cursors->table != NULL ? cursors->table : table_new();
-    struct scan_share *share = share_find(cursors->table, project);
+    struct project_cursors *share = share_find(cursors->table, project);
     if (share == NULL) {
         return share_new(cursors->table, project);
     }
@@ -208,19 +209,19 @@ static struct scan_share *share_for(struct scan_cursors *cursors, uint64_t proje
     return share;
 }
 
-static void enforce_limits(struct scan_share *share, const struct entry *newest) {
+static void enforce_limits(struct project_cursors *share, const struct entry *newest) {
     struct scan_table *table = share->table;
-    while (share->bytes > SCAN_SHARE_BYTES && oldest(share) != newest) {
+    while (share->bytes > SCAN_PROJECT_BYTES_MAX && next_to_evict(share) != newest) {
         share_shrink(share);
     }
-    while (table->bytes > SCAN_BYTES && first_share(table) != share) {
+    while (table->bytes > SCAN_CURSORS_BYTES_MAX && first_share(table) != share) {
         share_shrink(first_share(table));
     }
 }
 
 void scan_cursors_put(struct scan_cursors *cursors, struct scan_owner owner, uint64_t cursor,
                       struct slice position, bool is_found) {
-    struct scan_share *share = share_for(cursors, owner.project);
+    struct project_cursors *share = share_for(cursors, owner.project);
     struct entry *known = find(share, owner.epoch, cursor);
     unsigned scans = known != NULL ? known->scans : 0;
     if (known != NULL && known->is_found && is_before(known, position)) {
@@ -243,7 +244,7 @@ void scan_cursors_put(struct scan_cursors *cursors, struct scan_owner owner, uin
 
 bool scan_cursors_find(struct scan_cursors *cursors, struct scan_owner owner, uint64_t cursor,
                        struct buffer *position, bool *is_found) {
-    struct scan_share *share =
+    struct project_cursors *share =
         cursors->table != NULL ? share_find(cursors->table, owner.project) : NULL;
     struct entry *entry = share != NULL ? find(share, owner.epoch, cursor) : NULL;
     if (entry == NULL) {

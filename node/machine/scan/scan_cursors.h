@@ -3,8 +3,8 @@
  *
  * A position is a string, and the scan resumes at the first key that is not less than it.
  * A project's positions share their common parts, so long keys need little memory. A project that
- * exceeds SCAN_SHARE_BYTES loses its oldest cursors, starting with used ones, whose scans have
- * moved on. A full table evicts the cursors of the project that scanned least recently. */
+ * exceeds SCAN_PROJECT_BYTES_MAX loses its oldest cursors, starting with used ones, whose scans
+ * have moved on. A full table evicts the cursors of the project that scanned least recently. */
 #pragma once
 
 #include <stdbool.h>
@@ -12,7 +12,7 @@
 
 #include "base/bytes.h"
 
-enum { SCAN_BYTES = 4 << 20, SCAN_SHARE_BYTES = SCAN_BYTES / 4 };
+enum { SCAN_CURSORS_BYTES_MAX = 4 << 20, SCAN_PROJECT_BYTES_MAX = SCAN_CURSORS_BYTES_MAX / 4 };
 
 struct scan_table;
 

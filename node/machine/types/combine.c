@@ -39,7 +39,7 @@ static bool has_scores(const struct operation *op) {
     return members_type(op) != KEY_SET;
 }
 
-static const char *remedy_of(const struct operation *op) {
+static const char *suggested_scan_command(const struct operation *op) {
     return has_scores(op) ? "ZSCAN" : "SSCAN";
 }
 
@@ -90,7 +90,7 @@ static bool check_totals(const struct combination *all, uint32_t n) {
         count += tree_count(all->sources[i].tree);
         bytes += tree_bytes(all->sources[i].tree);
     }
-    return range_check_totals(all->op, count, bytes, remedy_of(all->op));
+    return range_check_totals(all->op, count, bytes, suggested_scan_command(all->op));
 }
 
 /* ---- items ---- */
@@ -134,7 +134,7 @@ static int compare_scores(const void *a, const void *b, void *all) {
 
 static bool sort_items(struct combination *all,
                        int (*compare)(const void *, const void *, void *)) {
-    bool may_sort = keyspace_spend(all->op, all->count * UNITS_PER_SORTED_ITEM);
+    bool may_sort = keyspace_charge_work(all->op, all->count * UNITS_PER_SORTED_ITEM);
     if (may_sort && all->count > 1) {
         qsort_r(all->items, all->count, sizeof all->items[0], compare, all);
     }
@@ -143,7 +143,7 @@ static bool sort_items(struct combination *all,
 
 /* ---- operators ---- */
 
-static bool unite(struct combination *all) {
+static bool compute_union(struct combination *all) {
     for (uint32_t i = 0; i < all->n_sources; i++) {
         struct element element;
         for (uint64_t rank = 0; tree_at(all->sources[i].tree, rank, &element); rank++) {
@@ -184,7 +184,7 @@ static uint32_t probe_sources(const struct combination *all, struct item *item) 
 }
 
 /* Keeps up to `limit` members of the first source that are in all other sources, or in none. */
-static bool filter(struct combination *all, uint64_t limit) {
+static bool intersect_or_subtract(struct combination *all, uint64_t limit) {
     const struct source *first = &all->sources[0];
     struct element element;
     for (uint64_t rank = 0; all->count < limit && tree_at(first->tree, rank, &element); rank++) {
@@ -196,8 +196,8 @@ static bool filter(struct combination *all, uint64_t limit) {
             all->count--;
         }
         uint64_t bytes = all->names.size - all->count * sizeof(uint32_t);
-        if (!keyspace_spend(all->op, passed) ||
-            !range_check_totals(all->op, rank + 1, bytes, remedy_of(all->op))) {
+        if (!keyspace_charge_work(all->op, passed) ||
+            !range_check_totals(all->op, rank + 1, bytes, suggested_scan_command(all->op))) {
             return false;
         }
     }
@@ -209,8 +209,9 @@ static bool combine(struct combination *all) {
     if (!open_sources(all)) {
         return false;
     }
-    return has_flag(all->op, COMBINE_OPERATOR) ? check_totals(all, 1) && filter(all, UINT64_MAX)
-                                               : check_totals(all, all->n_sources) && unite(all);
+    return has_flag(all->op, COMBINE_OPERATOR)
+               ? check_totals(all, 1) && intersect_or_subtract(all, UINT64_MAX)
+               : check_totals(all, all->n_sources) && compute_union(all);
 }
 
 /* ---- commands ---- */
@@ -220,7 +221,8 @@ static void reply_with_items(const struct combination *all) {
     bool shows_scores = has_flag(op, REPLY_WITH_VALUES);
     enum result_tag tag = has_scores(op) ? RESULT_TAG_ARRAY : RESULT_TAG_SET;
     range_begin_reply(op->result, shows_scores ? RESULT_TAG_PAIRS : tag, all->count);
-    for (size_t i = 0; range_check_room(op, 0, remedy_of(op)) && i < all->count; i++) {
+    for (size_t i = 0; range_check_reply_size(op, 0, suggested_scan_command(op)) && i < all->count;
+         i++) {
         const struct item *item = &all->items[i];
         const struct element element = {.key = member_of(all, item)};
         range_add_element(op->result, &element, SHOW_KEY | (shows_scores ? SHOW_AS_PAIR : 0));
@@ -252,7 +254,7 @@ static void store_items(const struct combination *all, struct slice name) {
         }
     }
     unsigned kind = has_flag(op, COMBINE_DIFF) ? COMBINE_DIFF : has_flag(op, COMBINE_INTER);
-    members_report(op, to, all->count, events[has_scores(op)][kind]);
+    members_reply_and_notify(op, to, all->count, events[has_scores(op)][kind]);
 }
 
 void apply_combination(struct operation *op) {
@@ -269,7 +271,8 @@ void read_intersection_size(struct operation *op) {
     bool is_valid = number_parse_range(next_arg(op), 0, INT64_MAX, &limit);
     struct combination all = {.op = op};
     if (open_sources(&all) && (is_valid || OP_REFUSE(op, REFUSAL_NEGATIVE_LIMIT)) &&
-        (limit > 0 ? filter(&all, limit) : check_totals(&all, 1) && filter(&all, UINT64_MAX))) {
+        (limit > 0 ? intersect_or_subtract(&all, limit)
+                   : check_totals(&all, 1) && intersect_or_subtract(&all, UINT64_MAX))) {
         result_set_integer(op->result, (int64_t)all.count);
     }
     combination_free(&all);

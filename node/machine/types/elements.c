@@ -57,22 +57,22 @@ static bool peek(struct walk *walk, struct element *element) {
     return false;
 }
 
-static void describe_job(const struct walk *walk, struct buffer *cells) {
+static void export_job(const struct walk *walk, struct buffer *cells) {
     struct queue queue;
     struct queue_job job;
     if (queue_open(walk->op, walk->name, &queue) && queue_at(&queue, walk->rank, &job)) {
-        queue_describe(&queue, &job, cells);
+        queue_export_job(&queue, &job, cells);
     }
 }
 
-static void describe(const struct walk *walk, struct element element, struct buffer *cells) {
+static void export_element(const struct walk *walk, struct element element, struct buffer *cells) {
     char score[NUMBER_TEXT_SIZE];
     if (walk->type == KEY_STREAM) {
-        stream_describe(tree_index(walk), element, cells);
+        stream_export_element(tree_index(walk), element, cells);
         return;
     }
     if (walk->type == KEY_QUEUE) {
-        describe_job(walk, cells);
+        export_job(walk, cells);
         return;
     }
     if (walk->type == KEY_ZSET) {
@@ -105,7 +105,7 @@ static void add_elements(struct walk *walk, uint64_t count) {
     uint64_t n = 0;
     for (; n < count && n < LIMIT_PAGE_ELEMENTS && peek(walk, &element); n++, walk->rank++) {
         cells.size = 0;
-        describe(walk, element, &cells);
+        export_element(walk, element, &cells);
         if (n > 0 && result->data.size + cells.size > PAGE_BYTES) {
             break;
         }

@@ -136,13 +136,14 @@ static const char *collection_encoding(const struct key *key) {
 
 /* Returns the encoding that Redis would use for the value. */
 static const char *encoding_of(struct operation *op, const struct key *key) {
-    enum { INTEGER_MAX = 20, EMBEDDED_MAX = 44 };
+    enum { INTEGER_LENGTH_MAX = 20, EMBSTR_LENGTH_MAX = 44 };
     struct buffer value = {0};
     int64_t number;
-    bool is_integer = key->size <= INTEGER_MAX && keyspace_get(op, key->name, &value).exists &&
+    bool is_integer = key->size <= INTEGER_LENGTH_MAX &&
+                      keyspace_get(op, key->name, &value).exists &&
                       number_parse_integer(buffer_slice(&value), &number);
     buffer_free(&value);
-    return is_integer ? "int" : key->size <= EMBEDDED_MAX ? "embstr" : "raw";
+    return is_integer ? "int" : key->size <= EMBSTR_LENGTH_MAX ? "embstr" : "raw";
 }
 
 void read_inspect(struct operation *op) {

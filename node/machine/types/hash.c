@@ -75,7 +75,7 @@ void apply_hsetnx(struct operation *op) {
     struct field field;
     if (next_field(op, &field)) {
         bool is_added = !field.exists && tree_put(field.hash.tree, field.name, next_arg(op));
-        members_report(op, field.hash.collection, is_added, "hset");
+        members_reply_and_notify(op, field.hash.collection, is_added, "hset");
     }
 }
 

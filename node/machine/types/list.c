@@ -21,7 +21,7 @@ void apply_lpush(struct operation *op) {
     while (pushes && op->args.rest.size > 0) {
         push(op, list.tree, next_arg(op));
     }
-    members_report(op, list.collection, tree_count(list.tree), push_event(op));
+    members_reply_and_notify(op, list.collection, tree_count(list.tree), push_event(op));
 }
 
 void apply_lmove(struct operation *op) {
@@ -83,7 +83,7 @@ void apply_lremat(struct operation *op) {
     if (members_open(op, next_arg(op), &list) && next_rank(op, list.tree, &rank)) {
         bool exists = rank < tree_count(list.tree);
         tree_remove_range(list.tree, exists ? rank : 0, exists);
-        members_report(op, list.collection, exists, "lrem");
+        members_reply_and_notify(op, list.collection, exists, "lrem");
     }
 }
 
@@ -155,7 +155,7 @@ void apply_linsert(struct operation *op) {
     result_set_integer(op->result, search.length > 0 ? -1 : 0);
     if (search_next(op, &search, false)) {
         tree_insert_at(list.tree, search.rank + has_flag(op, PUSH_LAST), next_arg(op));
-        members_report(op, list.collection, tree_count(list.tree), "linsert");
+        members_reply_and_notify(op, list.collection, tree_count(list.tree), "linsert");
     }
 }
 
@@ -173,7 +173,7 @@ void apply_lrem(struct operation *op) {
         removed++;
     }
     if (!search.is_refused) {
-        members_report(op, list.collection, removed, "lrem");
+        members_reply_and_notify(op, list.collection, removed, "lrem");
     }
 }
 

@@ -37,7 +37,8 @@ void read_member_values(struct operation *op) {
         } else {
             result_add_nil(op->result);
         }
-    } while (range_check_room(op, 0, is_hash ? "HMGET" : "ZMSCORE") && op->args.rest.size > 0);
+    } while (range_check_reply_size(op, 0, is_hash ? "HMGET" : "ZMSCORE") &&
+             op->args.rest.size > 0);
 }
 
 static bool remove_member(const struct members *members, enum key_type type, struct slice member) {
@@ -62,10 +63,10 @@ void apply_remove_members(struct operation *op) {
     while (op->args.rest.size > 0) {
         removed += remove_member(&members, type, next_arg(op));
     }
-    members_report(op, members.collection, removed,
-                   type == KEY_HASH  ? "hdel"
-                   : type == KEY_SET ? "srem"
-                                     : "zrem");
+    members_reply_and_notify(op, members.collection, removed,
+                             type == KEY_HASH  ? "hdel"
+                             : type == KEY_SET ? "srem"
+                                               : "zrem");
 }
 
 /* ---- scans ---- */
@@ -84,8 +85,8 @@ static void add_matches(struct operation *op, const struct range *range, struct 
             range_add_element(op->result, &element, SHOW_KEY | value);
             n += value != 0 ? 2 : 1;
         }
-        if (!keyspace_spend(op, steps / MATCH_STEPS_PER_UNIT) ||
-            !range_check_room(op, 0, "COUNT")) {
+        if (!keyspace_charge_work(op, steps / MATCH_STEPS_PER_UNIT) ||
+            !range_check_reply_size(op, 0, "COUNT")) {
             return;
         }
     }

@@ -36,8 +36,8 @@ static inline bool members_open(struct operation *op, struct slice name, struct 
 }
 
 /* Replies with the number of changed members, and records the event if there are any. */
-static inline void members_report(struct operation *op, struct collection *collection,
-                                  uint64_t count, const char *event) {
+static inline void members_reply_and_notify(struct operation *op, struct collection *collection,
+                                            uint64_t count, const char *event) {
     result_set_integer(op->result, (int64_t)count);
     if (count > 0) {
         collection_notify(collection, event);

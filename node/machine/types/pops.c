@@ -23,7 +23,7 @@ static void remove_popped(struct collection *from, const struct range *range) {
 static void pop(struct operation *op, struct collection *from, const struct range *range,
                 unsigned shown) {
     if (range->count > 0 && (!range->is_by_score || range_check_work(op, range, "COUNT")) &&
-        range_add(op, range, shown, "COUNT")) {
+        range_add_to_reply(op, range, shown, "COUNT")) {
         remove_popped(from, range);
     }
 }

@@ -34,8 +34,8 @@ static bool check_new_job(struct operation *op, struct slice id, struct slice pa
 }
 
 static void check_reply(struct operation *op) {
-    if (op->result->data.size > keyspace_reply_room(op)) {
-        OP_REFUSE(op, REFUSAL_TRANSACTION_SIZE, .numbers = {LIMIT_TRANSACTION_ANSWER});
+    if (op->result->data.size > keyspace_max_reply_size(op)) {
+        OP_REFUSE(op, REFUSAL_TRANSACTION_SIZE, .numbers = {LIMIT_TRANSACTION_REPLY});
     }
 }
 
@@ -168,7 +168,7 @@ static bool next_held(struct operation *op, const struct queue *queue, struct qu
     uint64_t receipt = next_number(op);
     bool is_held = receipt != 0 && queue_find(queue, id, job) && job->receipt == receipt &&
                    queue_state_of(queue, job) == QUEUE_ACTIVE;
-    op->is_unmet = op->is_unmet || !is_held;
+    op->has_failed_condition = op->has_failed_condition || !is_held;
     return is_held;
 }
 
@@ -208,7 +208,8 @@ static bool fail_next(struct operation *op, struct queue *queue) {
     /* A full project must be able to record failures, but not to store much data that way. */
     keyspace_waive_quota(op);
     queue_set_error(&job, error,
-                    keyspace_has_room(op, QUEUE_ERROR_MAX) ? QUEUE_ERROR_MAX : SHORT_ERROR_MAX);
+                    keyspace_has_quota_left(op, QUEUE_ERROR_MAX) ? QUEUE_ERROR_MAX
+                                                                 : SHORT_ERROR_MAX);
     if (job.attempt >= job.attempts) {
         queue_save(queue, &job, QUEUE_SECTION_DEAD, queue->now_ms);
     } else {

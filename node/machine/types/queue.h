@@ -72,4 +72,4 @@ void queue_set_error(struct queue_job *job, struct slice error, size_t limit);
 uint64_t queue_add_job(const struct queue *queue, const struct queue_job *job, uint64_t payload_max,
                        struct result *result);
 /* Appends the same fields with buffer_put_bytes(), and the numbers in decimal. */
-void queue_describe(const struct queue *queue, const struct queue_job *job, struct buffer *cells);
+void queue_export_job(const struct queue *queue, const struct queue_job *job, struct buffer *cells);

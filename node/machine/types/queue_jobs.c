@@ -64,7 +64,7 @@ uint64_t queue_next_due(const struct queue *queue, uint64_t *rank) {
 /* ---- reading ---- */
 
 /* Cuts text before a UTF-8 character instead of within it. */
-static struct slice shorten(struct slice text, uint64_t limit) {
+static struct slice truncate_utf8(struct slice text, uint64_t limit) {
     if (text.size > limit) {
         text.size = limit;
         while (text.size > 0 && limit - text.size < 3 && (text.data[text.size] & 0xc0) == 0x80) {
@@ -75,7 +75,7 @@ static struct slice shorten(struct slice text, uint64_t limit) {
 }
 
 void queue_set_error(struct queue_job *job, struct slice error, size_t limit) {
-    job->error_size = shorten(error, limit).size;
+    job->error_size = truncate_utf8(error, limit).size;
     if (job->error_size > 0) {
         memcpy(job->error, error.data, job->error_size);
     }
@@ -181,7 +181,7 @@ static uint64_t get_fields(const struct queue *queue, const struct queue_job *jo
     (void)tree_find(queue->payloads, queue_job_id(job), &payload);
     const struct field fields[QUEUE_FIELDS] = {
         {.text = queue_job_id(job)},
-        {.text = shorten(payload.value, payload_max)},
+        {.text = truncate_utf8(payload.value, payload_max)},
         {.text = slice_of(states[queue_state_of(queue, job)])},
         {.is_number = true, .number = job->time_ms},
         {.is_number = true, .number = job->attempt},
@@ -208,7 +208,8 @@ uint64_t queue_add_job(const struct queue *queue, const struct queue_job *job, u
     return payload_size;
 }
 
-void queue_describe(const struct queue *queue, const struct queue_job *job, struct buffer *cells) {
+void queue_export_job(const struct queue *queue, const struct queue_job *job,
+                      struct buffer *cells) {
     struct field fields[QUEUE_FIELDS];
     get_fields(queue, job, QUEUE_PAYLOAD_MAX, fields);
     for (unsigned i = 0; i < QUEUE_FIELDS; i++) {

@@ -22,7 +22,7 @@ static struct runs runs_of(const struct queue *queue) {
     return runs;
 }
 
-static int64_t count_of(const struct runs *runs, enum queue_state state) {
+static int64_t count_in_state(const struct runs *runs, enum queue_state state) {
     uint64_t count = 0;
     for (unsigned i = 0; i < RUNS; i++) {
         count += run_states[i] == state ? runs->starts[i + 1] - runs->starts[i] : 0;
@@ -45,7 +45,7 @@ void read_qinfo(struct operation *op) {
     result_begin_element(op->result);
     result_add_map(op->result, QUEUE_STATES + 2);
     for (enum queue_state state = QUEUE_DUE; state < QUEUE_STATES; state++) {
-        add_field(op->result, names[state], count_of(&runs, state));
+        add_field(op->result, names[state], count_in_state(&runs, state));
     }
     uint64_t due_ms = queue_next_due(&queue, NULL);
     bool is_due = due_ms <= queue.now_ms;
@@ -62,7 +62,7 @@ void read_qprobe(struct operation *op) {
     uint64_t due_ms = queue_next_due(&queue, NULL);
     if (due_ms <= queue.now_ms) {
         const struct runs runs = runs_of(&queue);
-        result_set_integer(op->result, count_of(&runs, QUEUE_DUE));
+        result_set_integer(op->result, count_in_state(&runs, QUEUE_DUE));
     } else {
         result_set_integer(op->result, due_ms != UINT64_MAX ? (int64_t)(queue.now_ms - due_ms) : 0);
     }

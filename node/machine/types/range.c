@@ -38,8 +38,8 @@ bool range_check_count(struct operation *op, uint64_t count, uint64_t limit, con
            OP_REFUSE(op, REFUSAL_RANGE_COUNT, .numbers = {count, limit}, .name = slice_of(remedy));
 }
 
-bool range_check_room(struct operation *op, uint64_t size, const char *remedy) {
-    uint64_t room = keyspace_reply_room(op);
+bool range_check_reply_size(struct operation *op, uint64_t size, const char *remedy) {
+    uint64_t room = keyspace_max_reply_size(op);
     return op->result->data.size + size <= room ||
            OP_REFUSE(op, REFUSAL_RANGE_REPLY, .numbers = {room}, .name = slice_of(remedy));
 }
@@ -81,13 +81,14 @@ void range_add_element(struct result *result, const struct element *element, uns
     }
 }
 
-bool range_add(struct operation *op, const struct range *range, unsigned shown,
-               const char *remedy) {
+bool range_add_to_reply(struct operation *op, const struct range *range, unsigned shown,
+                        const char *remedy) {
     enum { STRING_HEADER = 5, PAIR_HEADERS = 11, SMALL_REPLY = 512 };
     uint64_t headers = range->count * (shown <= SHOW_VALUE ? STRING_HEADER : PAIR_HEADERS);
-    uint64_t used = op->result->data.size + headers, room = keyspace_reply_room(op);
+    uint64_t used = op->result->data.size + headers, room = keyspace_max_reply_size(op);
     if (!range_check_count(op, range->count, LIMIT_ELEMENTS_READ, remedy) ||
-        !range_check_room(op, headers + size_bound(range, used < room ? room - used : 0), remedy)) {
+        !range_check_reply_size(op, headers + size_bound(range, used < room ? room - used : 0),
+                                remedy)) {
         return false;
     }
     /* One allocation suffices for most replies. */
@@ -109,7 +110,7 @@ void range_begin_reply(struct result *result, enum result_tag tag, uint64_t coun
 bool range_reply(struct operation *op, const struct range *range, enum result_tag tag,
                  unsigned shown, const char *remedy) {
     range_begin_reply(op->result, tag, range->count);
-    return range_add(op, range, shown, remedy);
+    return range_add_to_reply(op, range, shown, remedy);
 }
 
 bool range_reply_one(struct operation *op, bool is_found, const struct slice *string) {
@@ -117,8 +118,8 @@ bool range_reply_one(struct operation *op, bool is_found, const struct slice *st
         op->result->kind = RESULT_NIL;
         return false;
     }
-    if (string->size > keyspace_reply_room(op)) {
-        return OP_REFUSE(op, REFUSAL_TRANSACTION_SIZE, .numbers = {LIMIT_TRANSACTION_ANSWER});
+    if (string->size > keyspace_max_reply_size(op)) {
+        return OP_REFUSE(op, REFUSAL_TRANSACTION_SIZE, .numbers = {LIMIT_TRANSACTION_REPLY});
     }
     result_set_bulk(op->result, *string);
     return true;

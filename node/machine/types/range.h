@@ -39,14 +39,15 @@ bool range_at(const struct range *range, uint64_t i, struct element *element);
 
 bool range_check_count(struct operation *op, uint64_t count, uint64_t limit, const char *remedy);
 /* Checks that the reply still fits if it grows by `size` bytes. */
-bool range_check_room(struct operation *op, uint64_t size, const char *remedy);
+bool range_check_reply_size(struct operation *op, uint64_t size, const char *remedy);
 /* These two check elements that will be changed or combined one by one. */
 bool range_check_totals(struct operation *op, uint64_t count, uint64_t bytes, const char *remedy);
 bool range_check_work(struct operation *op, const struct range *range, const char *remedy);
 
 void range_add_element(struct result *result, const struct element *element, unsigned shown);
 /* Adds the elements to the reply. The limits are checked before any element is read. */
-bool range_add(struct operation *op, const struct range *range, unsigned shown, const char *remedy);
+bool range_add_to_reply(struct operation *op, const struct range *range, unsigned shown,
+                        const char *remedy);
 /* Starts a reply that has `count` elements within `tag`. */
 void range_begin_reply(struct result *result, enum result_tag tag, uint64_t count);
 /* Replies with the elements within `tag`. */

@@ -54,7 +54,7 @@ static bool next_sample(struct operation *op, struct sample *sample) {
     bool may_repeat = count < 0 && length > 0 && !command_is_write(op->command->kind);
     sample->count = may_repeat || wanted < length ? wanted : length;
     if (!range_check_count(op, sample->count, LIMIT_ELEMENTS_CHANGED, "COUNT") ||
-        !keyspace_spend(op, sample->count * UNITS_PER_RANK)) {
+        !keyspace_charge_work(op, sample->count * UNITS_PER_RANK)) {
         return false;
     }
     struct prng prng;
@@ -79,7 +79,7 @@ static bool reply_with_sample(struct operation *op, const struct sample *sample,
     range_begin_reply(op->result, tag, sample->count);
     for (uint64_t i = 0; i < sample->count && tree_at(tree, sample->ranks[i], &element); i++) {
         range_add_element(op->result, &element, shown);
-        if (!range_check_room(op, 0, "COUNT")) {
+        if (!range_check_reply_size(op, 0, "COUNT")) {
             return false;
         }
     }

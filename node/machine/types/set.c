@@ -10,7 +10,7 @@ void apply_sadd(struct operation *op) {
     while (op->args.rest.size > 0) {
         added += tree_put(set.tree, next_arg(op), (struct slice){0});
     }
-    members_report(op, set.collection, added, "sadd");
+    members_reply_and_notify(op, set.collection, added, "sadd");
 }
 
 void apply_smove(struct operation *op) {
@@ -25,7 +25,7 @@ void apply_smove(struct operation *op) {
     if (from.collection == to.collection) {
         result_set_integer(op->result, tree_find(from.tree, member, &element));
     } else if (tree_delete(from.tree, member)) {
-        members_report(op, from.collection, 1, "srem");
+        members_reply_and_notify(op, from.collection, 1, "srem");
         if (tree_put(to.tree, member, (struct slice){0})) {
             collection_notify(to.collection, "sadd");
         }

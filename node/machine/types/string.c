@@ -167,8 +167,8 @@ static void reply_values(struct operation *op, bool with_metadata) {
     result_begin_array(result, op->command->n_args);
     for (uint32_t i = 0; i < op->command->n_args && result->kind != RESULT_ERROR; i++) {
         const struct key key = keyspace_get_any(op, next_arg(op), &value);
-        if (result->data.size + value.size > LIMIT_ANSWER_SIZE) {
-            OP_REFUSE(op, REFUSAL_MGET_SIZE, .numbers = {LIMIT_ANSWER_SIZE});
+        if (result->data.size + value.size > LIMIT_REPLY_SIZE) {
+            OP_REFUSE(op, REFUSAL_MGET_SIZE, .numbers = {LIMIT_REPLY_SIZE});
         } else if (with_metadata && key.type != KEY_STRING) {
             OP_REFUSE(op, REFUSAL_WRONG_TYPE);
         } else if (!key.exists || key.type != KEY_STRING) {

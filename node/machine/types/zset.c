@@ -182,7 +182,7 @@ void apply_zrangestore(struct operation *op) {
     for (uint64_t i = 0; range_at(&range, i, &element); i++) {
         zset_put(destination, element.key, score_decode(element.value));
     }
-    members_report(op, destination, range.count, "zrangestore");
+    members_reply_and_notify(op, destination, range.count, "zrangestore");
 }
 
 void apply_zremrange(struct operation *op) {
@@ -194,8 +194,8 @@ void apply_zremrange(struct operation *op) {
     }
     zset_remove_range(zset.collection, range.is_by_score ? SCORE_TREE : MEMBER_TREE, range.first,
                       range.count);
-    members_report(op, zset.collection, range.count,
-                   has_flag(op, RANGE_BY_SCORE) ? "zremrangebyscore"
-                   : has_flag(op, RANGE_BY_LEX) ? "zremrangebylex"
-                                                : "zremrangebyrank");
+    members_reply_and_notify(op, zset.collection, range.count,
+                             has_flag(op, RANGE_BY_SCORE) ? "zremrangebyscore"
+                             : has_flag(op, RANGE_BY_LEX) ? "zremrangebylex"
+                                                          : "zremrangebyrank");
 }

@@ -32,12 +32,12 @@ static bool is_permitted(enum session_role role, unsigned flags) {
 
 enum permission permission_of(enum session_role role, unsigned flags) {
     if ((flags & VERB_NO_AUTH) != 0) {
-        return PERMISSION_GIVEN;
+        return PERMISSION_GRANTED;
     }
     if (role == ROLE_NONE) {
         return PERMISSION_NOAUTH;
     }
-    return is_permitted(role, flags) ? PERMISSION_GIVEN : PERMISSION_NOPERM;
+    return is_permitted(role, flags) ? PERMISSION_GRANTED : PERMISSION_NOPERM;
 }
 
 void session_access_reset(struct session_access *access, bool required) {
@@ -111,11 +111,11 @@ static struct known_project *append_known(struct session_access *access, struct 
 enum error_code session_access_add(struct session_access *access, struct slice project,
                                    uint64_t token, bool may_write, struct error *error) {
     struct known_project *known = find_known(access, project);
-    if (known == NULL && access->n_known == SESSION_PROJECTS) {
+    if (known == NULL && access->n_known == SESSION_PROJECTS_MAX) {
         return error_set(error, ERROR_TOOBIG,
                          "this connection has authenticated for %d projects, which is the limit; "
                          "use another connection",
-                         SESSION_PROJECTS);
+                         SESSION_PROJECTS_MAX);
     }
     known = known != NULL ? known : append_known(access, project);
     known->token = token;
@@ -128,8 +128,8 @@ enum error_code session_access_add(struct session_access *access, struct slice p
     return ERROR_NONE;
 }
 
-void session_access_become(struct session_access *access, enum session_role role, const char *name,
-                           uint64_t id) {
+void session_access_set_role(struct session_access *access, enum session_role role,
+                             const char *name, uint64_t id) {
     ASSERT(role >= ROLE_SERVICE);
     access->credential_id = id;
     snprintf(access->credential, sizeof access->credential, "%s", name);

@@ -13,7 +13,7 @@
 #include "node/sessions/auth/credentials.h"
 #include "protocol/credential.h"
 
-enum { SESSION_PROJECTS = 1024 }; /* the limit for authenticated projects per connection */
+enum { SESSION_PROJECTS_MAX = 1024 }; /* the limit for authenticated projects per connection */
 
 /* A project and the ID of the token that was presented for it. */
 struct known_project {
@@ -39,7 +39,7 @@ struct session_access {
     char credential[CREDENTIAL_NAME_MAX + 1]; /* its name, "admin", "service" or empty */
 };
 
-enum permission { PERMISSION_GIVEN, PERMISSION_NOAUTH, PERMISSION_NOPERM };
+enum permission { PERMISSION_GRANTED, PERMISSION_NOAUTH, PERMISSION_NOPERM };
 /* Whether a role may run a command with these flags (enum verb_flag). */
 enum permission permission_of(enum session_role role, unsigned flags);
 
@@ -55,12 +55,12 @@ void session_access_select(struct session_access *access, unsigned database);
 /* Selects a project without checking permissions. The database number stays the same. */
 void session_access_set_project(struct session_access *access, struct slice name);
 /* Records a verified token and selects its project. Fails with ERROR_TOOBIG if the connection
- * already has SESSION_PROJECTS others. */
+ * already has SESSION_PROJECTS_MAX others. */
 enum error_code session_access_add(struct session_access *access, struct slice project,
                                    uint64_t token, bool may_write, struct error *error);
 /* Records a verified credential and selects the project `default`. */
-void session_access_become(struct session_access *access, enum session_role role, const char *name,
-                           uint64_t id);
+void session_access_set_role(struct session_access *access, enum session_role role,
+                             const char *name, uint64_t id);
 /* Whether the connection may write to the current project, as far as the gateway knows. */
 bool session_access_may_write(const struct session_access *access);
 /* Looks up the token ID for commands in a project. Returns false if the connection has no access to

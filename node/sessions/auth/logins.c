@@ -10,7 +10,7 @@
 
 enum { SETS = 1024, WAYS = 4, IDENTITY = 0, ADDRESS = 1, NETWORK_SIZE = 64 };
 static_assert((SETS & (SETS - 1)) == 0, "a set is chosen by the low bits of a hash");
-static_assert(LOGINS_WINDOW_MS / LIMIT_LOGIN_FAILURES / LOGINS_PER_ADDRESS > 0,
+static_assert(LOGINS_WINDOW_MS / LIMIT_LOGIN_FAILURES / LOGINS_ADDRESS_BUDGET_FACTOR > 0,
               "every failure costs at least a millisecond");
 
 /* A token bucket, stored as the time at which it is full again. Each failure delays that time. */
@@ -34,7 +34,7 @@ struct logins *logins_new(unsigned failures, uint64_t seed) {
     logins->seed = seed;
     if (failures > 0) {
         logins->cost_ms[IDENTITY] = LOGINS_WINDOW_MS / failures;
-        logins->cost_ms[ADDRESS] = LOGINS_WINDOW_MS / (failures * LOGINS_PER_ADDRESS);
+        logins->cost_ms[ADDRESS] = LOGINS_WINDOW_MS / (failures * LOGINS_ADDRESS_BUDGET_FACTOR);
     }
     return logins;
 }

@@ -2,8 +2,8 @@
  *
  * An identity consists of the address, the user name and the token ID, if any. Each identity has a
  * budget of failures that refills evenly over a minute. Each address also has a budget for all of
- * its identities, which is LOGINS_PER_ADDRESS times as large. While either budget is exhausted,
- * logins are refused without checking their secret.
+ * its identities, which is LOGINS_ADDRESS_BUDGET_FACTOR times as large. While either budget is
+ * exhausted, logins are refused without checking their secret.
  *
  * A client that guesses secrets therefore does not lock out other addresses, nor other projects or
  * tokens at its own address. If it exhausts the budget of the address, identities that have
@@ -28,7 +28,7 @@ enum {
     LOGINS_WINDOW_MS = 60000,
     LOGINS_WAIT_MAX_MS = 600000, /* the longest lockout, however many logins fail at once */
     LOGINS_KNOWN_MS = 3600000, /* how long a success exempts an identity from the address budget */
-    LOGINS_PER_ADDRESS = 10
+    LOGINS_ADDRESS_BUDGET_FACTOR = 10
 };
 
 /* A login in progress. */

@@ -43,7 +43,7 @@ static void join_queues(struct waiter *waiter, const struct slice *args) {
     }
     buffer_free(&encoded);
     waiter->project_key = waiter->session->project_key;
-    session_limits_subscribe(waiter->session, waiter->project_key, (int64_t)waiter->memory);
+    session_limits_charge_pubsub(waiter->session, waiter->project_key, (int64_t)waiter->memory);
 }
 
 static void detach(struct waiter *waiter) {
@@ -56,7 +56,7 @@ static void detach(struct waiter *waiter) {
     list_remove(&waiter->ready);
     timers_stop(&waiter->waiters->timers, &waiter->timer);
     waiter->waiters->n_blocked -= waiter->is_blocked;
-    session_limits_subscribe(waiter->session, waiter->project_key, -(int64_t)waiter->memory);
+    session_limits_charge_pubsub(waiter->session, waiter->project_key, -(int64_t)waiter->memory);
     waiter->session->waiter = NULL;
     waiter->session = NULL;
 }
@@ -349,7 +349,7 @@ void waiter_start(struct call *call, const struct command *attempt, const struct
     struct session *session = call->session;
     ASSERT(session->waiter == NULL && command_rules[blocking->probe].n_letters <= 2);
     struct waiter *waiter = waiter_new(session, blocking);
-    const struct command complete = call_complete(session, attempt);
+    const struct command complete = call_with_project_and_token(session, attempt);
     command_encode(&waiter->attempt, &complete, args, n_args);
     waiter->token = complete.token;
     if (call->once != NULL) {

@@ -20,7 +20,7 @@ struct name {
 };
 
 /* The number of subscribers that one subscriptions_run() lets catch up. */
-enum { RUNS_MAX = 8 };
+enum { CATCH_UPS_PER_RUN = 8 };
 
 /* The memory of a name apart from the tries: its struct name and struct channel. */
 enum { NAME_OVERHEAD = 224 };
@@ -40,7 +40,7 @@ struct subscriber {
     struct trie names[CHANNEL_KINDS];
     struct trie prefixes;          /* the patterns, by their literal prefixes */
     struct feed_interest all_keys; /* see feed_prefix_covers_all_keys() */
-    unsigned n_broad;              /* patterns that need `all_keys` */
+    unsigned n_all_keys_patterns;  /* patterns that need `all_keys` */
     /* Where to resume an event that was delivered in part: the number of its finished messages, and
      * the next pattern to compare if the exact channel is done. */
     unsigned n_delivered;
@@ -63,28 +63,30 @@ struct subscriptions *subscriptions_of(struct session *session) {
 
 /* --- pushes ----------------------------------------------------------------------------------- */
 
-bool subscriptions_have_room(const struct session *session) {
+bool subscriptions_may_push(const struct session *session) {
     size_t limit = session->host->limits.max_output;
-    limit = limit < SUBSCRIPTIONS_OUTPUT ? limit : SUBSCRIPTIONS_OUTPUT;
+    limit = limit < SUBSCRIPTIONS_UNSENT_BYTES ? limit : SUBSCRIPTIONS_UNSENT_BYTES;
     return session->unsent + session->queued < limit;
 }
 
 /* Delivery costs the product of events, subscribers and patterns. Once all sessions together have
- * used TURN_WORK, each gets only SESSION_WORK. The unit is that of glob_match_counted(). */
-enum { BYTES_PER_WORK = 4, TURN_WORK = 4 << 20, SESSION_WORK = 1024 };
+ * used WORK_PER_ITERATION, each gets only BUSY_WORK_PER_SESSION. The unit is that of
+ * glob_match_counted(). */
+enum { BYTES_PER_WORK = 4, WORK_PER_ITERATION = 4 << 20, BUSY_WORK_PER_SESSION = 1024 };
 
 static void count_work(struct session *session, uint64_t work) {
     session->subscriptions->work += work;
-    session->host->turn_feed_work += work;
+    session->host->iteration_feed_work += work;
 }
 
-bool subscriptions_may_work(struct session *session) {
+bool subscriptions_have_budget(struct session *session) {
     struct subscriptions *subscriptions = session->subscriptions;
     if (subscriptions->turn != session->host->turn) {
         subscriptions->turn = session->host->turn;
         subscriptions->work = 0;
     }
-    if (session->host->turn_feed_work >= TURN_WORK && subscriptions->work >= SESSION_WORK) {
+    if (session->host->iteration_feed_work >= WORK_PER_ITERATION &&
+        subscriptions->work >= BUSY_WORK_PER_SESSION) {
         session_notify(session);
         return false;
     }
@@ -144,11 +146,11 @@ static void take_charge(struct session *session, struct charge *charge, uint64_t
                         size_t bytes) {
     ASSERT(charge->bytes == 0);
     *charge = (struct charge){project_key, bytes};
-    session_limits_subscribe(session, project_key, (int64_t)bytes);
+    session_limits_charge_pubsub(session, project_key, (int64_t)bytes);
 }
 
 static void release_charge(struct session *session, struct charge *charge) {
-    session_limits_subscribe(session, charge->project_key, -(int64_t)charge->bytes);
+    session_limits_charge_pubsub(session, charge->project_key, -(int64_t)charge->bytes);
     *charge = (struct charge){0};
 }
 
@@ -156,7 +158,7 @@ static void release_charge(struct session *session, struct charge *charge) {
  * project's share of memory. Such a copy fills the output, so a session has at most one. */
 static bool charge_message(struct subscriber *subscriber, size_t size) {
     struct session *session = subscriber->session;
-    if (size < SUBSCRIPTIONS_OUTPUT || subscriber->project_key == 0) {
+    if (size < SUBSCRIPTIONS_UNSENT_BYTES || subscriber->project_key == 0) {
         return true;
     }
     release_charge(session, &session->subscriptions->message);
@@ -194,7 +196,7 @@ static bool deliver(struct subscriber *subscriber, const struct machine_event *e
     if (is_published && event->index <= name->barrier) {
         return true;
     }
-    if (!subscriptions_have_room(subscriber->session) || !charge_message(subscriber, text.size)) {
+    if (!subscriptions_may_push(subscriber->session) || !charge_message(subscriber, text.size)) {
         return false;
     }
     push_message(subscriber->session, kind, name->by_name.node->name, channel, text);
@@ -229,7 +231,7 @@ static bool deliver_message(struct subscriber *subscriber, const struct machine_
     const struct name *pattern;
     while ((pattern = subscriber->next_pattern) != NULL) {
         uint64_t steps = 0;
-        if (!subscriptions_may_work(session)) {
+        if (!subscriptions_have_budget(session)) {
             return false;
         }
         bool matches = glob_match_counted(pattern->by_name.node->name, channel, &steps);
@@ -254,7 +256,7 @@ static bool subscriber_on_event(void *data, const struct machine_event *event) {
     if (session->closing || event->index <= subscriber->start) {
         return true;
     }
-    if (!subscriptions_may_work(session)) {
+    if (!subscriptions_have_budget(session)) {
         return false;
     }
     struct feed_message messages[FEED_MESSAGES_MAX];
@@ -329,12 +331,12 @@ static bool open_subscriber(struct subscriber *subscriber, uint64_t since) {
 
 static void charge_subscriber(struct subscriber *subscriber, size_t bytes) {
     subscriber->charged_bytes += bytes;
-    session_limits_subscribe(subscriber->session, subscriber->project_key, (int64_t)bytes);
+    session_limits_charge_pubsub(subscriber->session, subscriber->project_key, (int64_t)bytes);
 }
 
 static void refund_subscriber(struct subscriber *subscriber, size_t bytes) {
     subscriber->charged_bytes -= bytes;
-    session_limits_subscribe(subscriber->session, subscriber->project_key, -(int64_t)bytes);
+    session_limits_charge_pubsub(subscriber->session, subscriber->project_key, -(int64_t)bytes);
 }
 
 static struct subscriber *new_subscriber(struct session *session) {
@@ -369,7 +371,7 @@ static void index_pattern(struct subscriber *subscriber, struct name *pattern) {
     struct slice prefix = glob_literal_prefix(pattern->by_name.node->name);
     trie_add(&subscriber->prefixes, prefix, &pattern->by_prefix);
     register_prefix(subscriber, pattern->by_prefix.node);
-    if (feed_prefix_covers_all_keys(prefix) && subscriber->n_broad++ == 0) {
+    if (feed_prefix_covers_all_keys(prefix) && subscriber->n_all_keys_patterns++ == 0) {
         feed_interest_add(&subscriber->reader, &subscriber->all_keys,
                           (struct feed_topic){.space = FEED_KEYS}, true);
     }
@@ -381,7 +383,7 @@ static void unindex_pattern(struct subscriber *subscriber, struct name *pattern)
     if (subscriber->next_pattern == pattern) {
         subscriber->next_pattern = pattern_after(pattern);
     }
-    if (feed_prefix_covers_all_keys(prefix->name) && --subscriber->n_broad == 0) {
+    if (feed_prefix_covers_all_keys(prefix->name) && --subscriber->n_all_keys_patterns == 0) {
         feed_interest_remove(&subscriber->all_keys);
     }
     trie_remove(&subscriber->prefixes, &pattern->by_prefix);
@@ -491,12 +493,12 @@ bool subscriptions_are_served(const struct session *session) {
            port->replica_is_readable(port->data, session_shard(session));
 }
 
-bool subscriptions_are_far(const struct session *session) {
+bool subscriptions_feed_is_remote(const struct session *session) {
     const struct session_port *port = &session->host->port;
     return port->feed_is_remote != NULL && port->feed_is_remote(port->data, session_shard(session));
 }
 
-uint64_t subscriptions_index(const struct session *session) {
+uint64_t subscriptions_feed_index(const struct session *session) {
     const struct feed *feed = session->host->port.feed;
     return feed_is_on(feed) ? feed_index(feed, session_shard(session)) : 0;
 }
@@ -510,7 +512,7 @@ static void on_barrier_read(struct op *op, struct result *result) {
     if (subscriber != NULL) {
         subscriber->barrier_read = NULL;
         if (result->kind == RESULT_ERROR) {
-            list_take(&subscriber->unrequested, &subscriber->requested);
+            list_splice_tail(&subscriber->unrequested, &subscriber->requested);
             subscriber->session->host->subscribers_need_tick = true;
         }
         LIST_DRAIN(struct name, name, &subscriber->requested, waiting) {
@@ -535,7 +537,7 @@ static void request_barrier(struct subscriber *subscriber) {
                     .done = on_barrier_read,
                     .data = subscriber};
     command_encode(&op->command, &command, NULL, 0);
-    list_take(&subscriber->requested, &subscriber->unrequested);
+    list_splice_tail(&subscriber->requested, &subscriber->unrequested);
     subscriber->barrier_read = op;
     session->host->port.submit(session->host->port.data, op);
 }
@@ -573,7 +575,8 @@ void subscriptions_remove(struct session *session, enum channel_kind kind, struc
     }
 }
 
-bool subscriptions_any(const struct session *session, enum channel_kind kind, struct slice *name) {
+bool subscriptions_pick_name(const struct session *session, enum channel_kind kind,
+                             struct slice *name) {
     const struct subscriptions *subscriptions = session->subscriptions;
     *name = (struct slice){0};
     if (subscriptions == NULL) {
@@ -602,7 +605,7 @@ bool subscriptions_exist(const struct session *session) {
 
 bool subscriptions_are_due(const struct session *session) {
     const struct subscriptions *subscriptions = session->subscriptions;
-    if (subscriptions == NULL || session->closing || !subscriptions_have_room(session)) {
+    if (subscriptions == NULL || session->closing || !subscriptions_may_push(session)) {
         return false;
     }
     if (subscriptions->watch != NULL && feed_reader_is_behind(&subscriptions->watch->reader)) {
@@ -623,12 +626,12 @@ void subscriptions_run(struct session *session) {
     }
     struct list_node *node = subscriptions->subscribers.next;
     struct list_node *last = subscriptions->subscribers.prev;
-    for (unsigned runs = 0; runs < RUNS_MAX && node != &subscriptions->subscribers;) {
+    for (unsigned runs = 0; runs < CATCH_UPS_PER_RUN && node != &subscriptions->subscribers;) {
         struct subscriber *subscriber = LIST_ENTRY(node, struct subscriber, link);
         bool is_last = node == last;
         node = node->next;
         if (feed_reader_is_behind(&subscriber->reader)) {
-            feed_reader_run(&subscriber->reader);
+            feed_reader_catch_up(&subscriber->reader);
             list_remove(&subscriber->link); /* round-robin among the subscribers */
             list_push(&subscriptions->subscribers, &subscriber->link);
             runs++;
@@ -638,12 +641,12 @@ void subscriptions_run(struct session *session) {
         }
     }
     if (subscriptions->watch != NULL) {
-        feed_reader_run(&subscriptions->watch->reader);
+        feed_reader_catch_up(&subscriptions->watch->reader);
     }
 }
 
 void subscriptions_on_sent(struct session *session) {
-    if (subscriptions_have_room(session)) {
+    if (subscriptions_may_push(session)) {
         release_charge(session, &session->subscriptions->message);
     }
 }

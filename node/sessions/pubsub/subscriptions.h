@@ -2,8 +2,9 @@
  * notifications, and at most one WATCHKEYS. Pushes go to the session's output between its replies.
  *
  * Each subscription belongs to the project that was current when it was made. While the client does
- * not read, at most SUBSCRIPTIONS_OUTPUT bytes of pushes wait; the rest waits in the feed's history
- * or falls out of it, which ends a WATCHKEYS with -GONE and drops a subscriber's connection.
+ * not read, at most SUBSCRIPTIONS_UNSENT_BYTES bytes of pushes wait; the rest waits in the feed's
+ * history or falls out of it, which ends a WATCHKEYS with -GONE and drops a subscriber's
+ * connection.
  *
  * Threads: the loop thread. */
 #pragma once
@@ -17,24 +18,24 @@ struct session;
 struct session_host;
 
 enum {
-    SUBSCRIPTIONS_MAX = 100000,        /* channels and patterns of a connection */
-    SUBSCRIPTIONS_BYTES = 32 << 20,    /* the total size of their names */
-    SUBSCRIPTIONS_OUTPUT = 128 * 1024, /* pushes wait once this much output is unsent */
-    SUBSCRIPTIONS_GRACE_MS = 4000,     /* a new subscriber outlasts a stale feed for this long */
-    SUBSCRIPTIONS_PAUSE_MS = 2000,     /* a longer gap between ticks is a pause of the node */
-    SUBSCRIPTIONS_PROGRESS_MS = 4000   /* an idle watch reports its progress this often */
+    SUBSCRIPTIONS_MAX = 100000,              /* channels and patterns of a connection */
+    SUBSCRIPTIONS_BYTES = 32 << 20,          /* the total size of their names */
+    SUBSCRIPTIONS_UNSENT_BYTES = 128 * 1024, /* pushes wait once this much output is unsent */
+    SUBSCRIPTIONS_GRACE_MS = 4000,   /* a new subscriber outlasts a stale feed for this long */
+    SUBSCRIPTIONS_PAUSE_MS = 2000,   /* a longer gap between ticks is a pause of the node */
+    SUBSCRIPTIONS_PROGRESS_MS = 4000 /* an idle watch reports its progress this often */
 };
 
 /* A subscription ends when its token is revoked. Once this replica applies the revocation, it
  * delivers no later event, sends -NOAUTH and closes the connection. To avoid missing a concurrent
- * revocation, the caller records subscriptions_index() as `since`, verifies the token, and then
- * subscribes. A caller without a token passes SUBSCRIPTIONS_NOW. */
+ * revocation, the caller records subscriptions_feed_index() as `since`, verifies the token, and
+ * then subscribes. A caller without a token passes SUBSCRIPTIONS_NOW. */
 #define SUBSCRIPTIONS_NOW UINT64_MAX
-uint64_t subscriptions_index(const struct session *session);
+uint64_t subscriptions_feed_index(const struct session *session);
 /* Returns false if this node's replica cannot supply the events of the session's project. */
 bool subscriptions_are_served(const struct session *session);
 /* Returns whether the events come from another node, after an operation with `needs_feed`. */
-bool subscriptions_are_far(const struct session *session);
+bool subscriptions_feed_is_remote(const struct session *session);
 /* See feed_is_stale(). */
 bool subscriptions_are_stale(const struct session *session);
 /* Closes the connection without a reply. Every client library then reconnects and subscribes again,
@@ -60,7 +61,8 @@ bool subscriptions_add(struct session *session, enum channel_kind kind, struct s
 void subscriptions_remove(struct session *session, enum channel_kind kind, struct slice name);
 /* Gets an arbitrary subscribed name, which is valid until names are added or removed. Returns false
  * if there is none. */
-bool subscriptions_any(const struct session *session, enum channel_kind kind, struct slice *name);
+bool subscriptions_pick_name(const struct session *session, enum channel_kind kind,
+                             struct slice *name);
 unsigned subscriptions_count(const struct session *session, enum channel_kind kind);
 
 enum watch_start { WATCH_STARTED, WATCH_OFF, WATCH_GONE };
@@ -71,7 +73,7 @@ enum watch_start subscriptions_watch(struct session *session, struct slice prefi
 bool subscriptions_is_watching(const struct session *session);
 /* These return the watched prefix, and the index up to which the ended watch has delivered
  * events. */
-struct slice subscriptions_prefix(const struct session *session);
+struct slice subscriptions_watched_prefix(const struct session *session);
 uint64_t subscriptions_unwatch(struct session *session);
 
 /* For connections/dispatch.c. */

@@ -34,7 +34,7 @@ struct subscriptions {
     struct watch *watch;
     struct buffer channel;     /* scratch space for the current event's channel */
     uint64_t turn;             /* the loop iteration that `work` refers to */
-    uint64_t work;             /* see subscriptions_may_work() */
+    uint64_t work;             /* see subscriptions_have_budget() */
     struct charge message;     /* a large message in the output */
     struct charge reservation; /* see subscriptions_reserve() */
 };
@@ -44,10 +44,10 @@ struct subscriptions {
 /* Returns the session's subscription state, which is created on first use. */
 struct subscriptions *subscriptions_of(struct session *session);
 /* Whether a push may be added to the session's output. */
-bool subscriptions_have_room(const struct session *session);
+bool subscriptions_may_push(const struct session *session);
 /* Whether the session may compare an event with one more subscription in this turn of the loop.
  * If not, its events wait in the feed's history, and the session is resumed. */
-bool subscriptions_may_work(struct session *session);
+bool subscriptions_have_budget(struct session *session);
 /* Ends the session if the revocation event is for `token`. */
 void subscriptions_revoke(struct session *session, uint64_t token,
                           const struct machine_event *event);

@@ -48,13 +48,13 @@ static bool watch_on_event(void *data, const struct machine_event *event) {
         machine_event_is_message(event)) {
         return true;
     }
-    if (!subscriptions_may_work(watch->session)) {
+    if (!subscriptions_have_budget(watch->session)) {
         return false;
     }
     if (event->database != watch->database || !is_watched(watch, event)) {
         return true;
     }
-    if (!subscriptions_have_room(watch->session)) {
+    if (!subscriptions_may_push(watch->session)) {
         return false;
     }
     push_watched(
@@ -76,7 +76,7 @@ static void watch_on_settled(void *data, uint64_t index) {
 
 /* Charges the watch's memory to its project (sign 1) or releases it (sign -1). */
 static void count_watch(const struct watch *watch, int sign) {
-    session_limits_subscribe(
+    session_limits_charge_pubsub(
         watch->session, watch->project_key,
         sign * (int64_t)(sizeof *watch + watch->prefix.size + trie_cost(watch->prefix.size)));
 }
@@ -150,7 +150,7 @@ enum watch_start subscriptions_watch(struct session *session, struct slice prefi
     watch->token = session_access_token(&session->access);
     watch->checked = since != SUBSCRIPTIONS_NOW ? since : feed_index(feed, session_shard(session));
     if (!open_watch(watch, from_now, index, since)) {
-        *index = feed_oldest(feed, session_shard(session), session_project(session));
+        *index = feed_oldest_index(feed, session_shard(session), session_project(session));
         mem_free(watch);
         return WATCH_GONE;
     }
@@ -171,7 +171,7 @@ bool subscriptions_is_watching(const struct session *session) {
     return session->subscriptions != NULL && session->subscriptions->watch != NULL;
 }
 
-struct slice subscriptions_prefix(const struct session *session) {
+struct slice subscriptions_watched_prefix(const struct session *session) {
     ASSERT(subscriptions_is_watching(session));
     return buffer_slice(&session->subscriptions->watch->prefix);
 }
@@ -197,7 +197,7 @@ void watches_tick(struct session_host *host, uint64_t now_ms) {
                 subscriptions_drop_stale(watch->session);
             }
         } else if (now_ms >= watch->last_push_ms + SUBSCRIPTIONS_PROGRESS_MS &&
-                   subscriptions_have_room(watch->session) && !watch->session->closing &&
+                   subscriptions_may_push(watch->session) && !watch->session->closing &&
                    !feed_reader_is_behind(reader)) {
             push_progress(watch, feed_index(reader->feed, reader->shard));
         }

@@ -12,18 +12,19 @@ static struct node *node;
 
 static void write_values(unsigned n) {
     static const uint8_t value[32 * KIB];
-    struct talk *talk = talk_to(1);
+    struct conn *conn = conn_open(1);
     for (unsigned i = 0; i < n; i++) {
-        talk_send_value(talk, slice_make(value, sizeof value), "SET key");
-        EXPECT_NEXT("OK", talk);
+        conn_send_value(conn, slice_make(value, sizeof value), "SET key");
+        EXPECT_NEXT("OK", conn);
     }
 }
 
 static void bootstrap_node(void) {
-    found_cluster((struct cluster_options){.snapshot_log_bytes = 64 * KIB, .trailing_entries = 1});
+    bootstrap_cluster(
+        (struct cluster_options){.snapshot_log_bytes = 64 * KIB, .trailing_entries = 1});
     settle_levels();
     node = leader_of(0);
-    node->host->disk->faults.survives = 0;
+    node->host->disk->faults.survival_chance = 0;
 }
 
 static void lose_power(void) {
@@ -35,7 +36,7 @@ static void lose_power(void) {
 /* --- backups ---------------------------------------------------------------------------------- */
 
 static unsigned long long request_backup(void) {
-    unsigned long long ticket = strtoull(ask(1, "CLUSTER BACKUP FILES 0"), NULL, 10);
+    unsigned long long ticket = strtoull(call_node(1, "CLUSTER BACKUP FILES 0"), NULL, 10);
     EXPECT(ticket != 0);
     return ticket;
 }
@@ -55,9 +56,9 @@ SCENARIO_SEEDS(an_unfinished_backup_releases_its_files, 2) {
     write_values(1);
 
     /* The disk is full. */
-    fail_jobs(node, 1u << JOB_PIN);
+    fail_jobs(node, 1u << JOB_PIN_SNAPSHOT);
     unsigned long long ticket = request_backup();
-    UNTIL(begins(ask(1, "CLUSTER BACKUP STATE %llu", ticket), "NOSPACE"));
+    UNTIL(text_starts_with(call_node(1, "CLUSTER BACKUP STATE %llu", ticket), "NOSPACE"));
     fail_jobs(node, 0);
     expect_released();
 
@@ -69,7 +70,7 @@ SCENARIO_SEEDS(an_unfinished_backup_releases_its_files, 2) {
 
     /* The client disappears. */
     ticket = request_backup();
-    UNTIL(strstr(ask(1, "CLUSTER BACKUP STATE %llu", ticket), "ready") != NULL);
+    UNTIL(strstr(call_node(1, "CLUSTER BACKUP STATE %llu", ticket), "ready") != NULL);
     EXPECT(has_snapshot());
     expect_released();
 
@@ -144,7 +145,7 @@ SCENARIO_SEEDS(archive_retention_survives_a_power_loss, 4) {
     EXPECT(retains_log());
     report_to(8);
     lose_power();
-    EXPECT(strstr(ask(1, "CLUSTER ARCHIVE STATE"), "place, 8,") != NULL);
+    EXPECT(strstr(call_node(1, "CLUSTER ARCHIVE STATE"), "place, 8,") != NULL);
     EXPECT_ANSWER("OK", 1, "CLUSTER BACKUP FORGET");
     lose_power();
     EXPECT(!retains_log());
@@ -154,13 +155,13 @@ SCENARIO(archive_retention_is_saved_after_a_disk_error) {
     bootstrap_node();
     run_for_ms(15000); /* The node is idle, so the next disk call belongs to the command. */
     for (unsigned forgets = 0; forgets < 2; forgets++) {
-        node->host->disk->fails_after = 1;
+        node->host->disk->calls_until_failure = 1;
         if (forgets) {
             EXPECT_ANSWER("OK", 1, "CLUSTER BACKUP FORGET");
         } else {
             report_to(7);
         }
-        EXPECT(node->host->disk->fails_after == 0);
+        EXPECT(node->host->disk->calls_until_failure == 0);
         run_for_ms(2000);
         lose_power();
         EXPECT(retains_log() == !forgets);

@@ -91,7 +91,7 @@ static void submit_gets(char *name, unsigned from, unsigned to, struct buffer *e
 static void wait_ended(size_t n) {
     while (n_ended < n) {
         (void)uv_run(&loop, UV_RUN_ONCE);
-        workers_flush(workers, true);
+        workers_dispatch(workers, true);
     }
 }
 
@@ -99,7 +99,7 @@ static void run_quietly(enum job_kind kind) {
     unsigned before = n_quiet;
     workers_submit(workers, job_new(kind, 0, note_quiet_end, NULL));
     while (n_quiet == before) {
-        workers_flush(workers, true);
+        workers_dispatch(workers, true);
         (void)uv_run(&loop, UV_RUN_ONCE);
     }
 }
@@ -119,8 +119,8 @@ static void submit_end(void) {
 /* Starts the last step of the flush, in which the worker thread blocks on the disk. */
 static void end_flush(void) {
     submit_end();
-    lone_disk()->faults.holds = true;
-    workers_flush(workers, false);
+    standalone_disk()->faults.holds = true;
+    workers_dispatch(workers, false);
     thread_sleep(100 * SIM_MS);
 }
 
@@ -134,10 +134,10 @@ static void jobs_end_in_their_order(void) {
     submit_sets("a", 0, 1);
     end_flush();
     submit_gets("b", 0, 1, &get);
-    workers_flush(workers, true);
+    workers_dispatch(workers, true);
     wait_ended(2);
     EXPECT(strcmp(ended, "ab") == 0);
-    lone_disk()->faults.holds = false;
+    standalone_disk()->faults.holds = false;
     wait_ended(3);
     EXPECT(strcmp(ended, "abC") == 0);
     buffer_free(&get);
@@ -150,12 +150,12 @@ static void the_last_write_stays(void) {
     end_flush();
     wait_ended(1);
     submit_sets("b", 0, 1);
-    workers_flush(workers, false); /* This job is queued after the flush. */
+    workers_dispatch(workers, false); /* This job is queued after the flush. */
     submit_sets("c", 0, 1);
-    workers_flush(workers, true);
+    workers_dispatch(workers, true);
     wait_ended(3);
     submit_gets("d", 0, 1, &get);
-    workers_flush(workers, true);
+    workers_dispatch(workers, true);
     wait_ended(4);
     EXPECT(strcmp(ended, "abcd") == 0);
     EXPECT(read_last == 'c');
@@ -167,23 +167,23 @@ static void what_was_in_memory_is_read_there(void) {
     enum { READS = 4, OLD = READS * GETS_MAX };
     struct buffer gets[READS] = {0};
     submit_sets("a", 0, OLD);
-    workers_flush(workers, true);
+    workers_dispatch(workers, true);
     wait_ended(1);
     write_flush();
     submit_end();
-    workers_flush(workers, true);
+    workers_dispatch(workers, true);
     wait_ended(2);
     write_flush();
     submit_sets("b", 0, 1);
     end_flush();
     wait_ended(3);
     submit_sets("c", GETS_MAX - 100, GETS_MAX + 100);
-    workers_flush(workers, true);
+    workers_dispatch(workers, true);
     wait_ended(4);
     for (unsigned i = 0; i < READS; i++) {
         submit_gets("r", i * GETS_MAX, (i + 1) * GETS_MAX, &gets[i]);
     }
-    workers_flush(workers, true);
+    workers_dispatch(workers, true);
     EXPECT(strcmp(ended, "aCbcrrrr") == 0);
     EXPECT(read_last == 'a');
     for (unsigned i = 0; i < READS; i++) {
@@ -195,7 +195,7 @@ static void run_with_workers(void *data) {
     void (**work)(void) = data;
     open_workers();
     (*work)();
-    lone_disk()->faults.holds = false;
+    standalone_disk()->faults.holds = false;
     close_workers();
 }
 
@@ -203,9 +203,9 @@ SCENARIO(a_loop_goes_on_beside_a_commit) {
     static void (*all[])(void) = {jobs_end_in_their_order, the_last_write_stays,
                                   what_was_in_memory_is_read_there};
     for (unsigned i = 0; i < sizeof all / sizeof all[0]; i++) {
-        disk_wipe(lone_disk());
+        disk_wipe(standalone_disk());
         applied = 0;
         n_ended = 0;
-        run_whole(run_with_workers, &all[i]);
+        run_to_clean_exit(run_with_workers, &all[i]);
     }
 }

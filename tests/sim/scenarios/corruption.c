@@ -12,7 +12,7 @@
 #include "tests/sim/splits.h"
 #include "tests/sim/upgrades.h"
 
-#define COLD "a-value-that-nobody-reads"
+#define COLD_VALUE "a-value-that-nobody-reads"
 
 static struct shard *replica_of(const struct node *node) {
     return shards_get(node->server->shards, 0);
@@ -30,23 +30,23 @@ static void start(struct node *node) {
 
 static void write_large(unsigned node, const char *command, size_t size) {
     static const uint8_t value[600000];
-    struct talk *talk = talk_to(node);
-    talk_send_value(talk, slice_make(value, size), command);
-    EXPECT_NEXT("OK", talk);
+    struct conn *conn = conn_open(node);
+    conn_send_value(conn, slice_make(value, size), command);
+    EXPECT_NEXT("OK", conn);
 }
 
 /* Leaves the keys `cold` and `other` in different blocks, in no cache, and in no log. */
 static void bootstrap_with_cold_data(struct cluster_options options) {
     options.snapshot_log_bytes = 64 * KIB;
     options.trailing_entries = 2;
-    found_cluster(options);
+    bootstrap_cluster(options);
     settle_levels();
-    EXPECT_ANSWER("OK", 1, "MSET cold " COLD " other intact");
+    EXPECT_ANSWER("OK", 1, "MSET cold " COLD_VALUE " other intact");
     write_large(1, "SET gap1", 3500);
     write_large(1, "SET gap2", 3500);
     write_large(1, "SET large", 70000);
     run_for_ms(1000);
-    for (unsigned id = 1; id <= cluster_options()->n_founders; id++) {
+    for (unsigned id = 1; id <= cluster_options()->n_initial_members; id++) {
         stop(cluster_node(id));
         start(cluster_node(id));
     }
@@ -59,7 +59,7 @@ static struct inode *find_text(const struct node *node, const char *prefix, cons
     const struct disk_names *names = &node->host->disk->names;
     for (size_t i = 0; i < names->n; i++) {
         struct inode *inode = names->items[i].inode;
-        if (begins(names->items[i].path, prefix) && inode->size > 0) {
+        if (text_starts_with(names->items[i].path, prefix) && inode->size > 0) {
             const uint8_t *at = memmem(inode_bytes(inode), inode->size, text, strlen(text));
             if (at != NULL) {
                 *offset = (uint64_t)(at - inode_bytes(inode));
@@ -78,30 +78,30 @@ static bool has_corrupt_file(const struct node *node, const char *prefix) {
 static void corrupt_cold_key(struct node *node) {
     uint64_t offset;
     struct inode *inode;
-    while ((inode = find_text(node, "/data/shard-0.db-rows-", COLD, &offset)) != NULL) {
+    while ((inode = find_text(node, "/data/shard-0.db-rows-", COLD_VALUE, &offset)) != NULL) {
         inode_corrupt(inode, offset, 'a' ^ 'A');
     }
     EXPECT(has_corrupt_file(node, "/data/shard-"));
-    node->is_rotten = true;
+    node->may_have_bit_rot = true;
 }
 
 static void restart_with_corrupt_database(struct node *node) {
     stop(node);
     inode_corrupt(disk_find(node->host->disk, "/data/shard-0.db"), 0, 1);
-    node->is_rotten = true;
+    node->may_have_bit_rot = true;
     start(node);
 }
 
-static struct talk *talk_eventual(const struct node *node) {
-    struct talk *talk = talk_to(node->id);
-    EXPECT_OF("OK", talk, "CONSISTENCY EVENTUAL");
-    return talk;
+static struct conn *connect_eventual(const struct node *node) {
+    struct conn *conn = conn_open(node->id);
+    EXPECT_OF("OK", conn, "CONSISTENCY EVENTUAL");
+    return conn;
 }
 
 static void expect_rebuilt(const struct node *node, const char *value) {
     UNTIL(replica_of(node)->stats.rebuilds == 1);
     settle_cluster();
-    EXPECT_OF(value, talk_eventual(node), "GET cold");
+    EXPECT_OF(value, connect_eventual(node), "GET cold");
     EXPECT(replica_of(node)->stats.corruptions == 1 && !has_corrupt_file(node, "/data/shard-0"));
 }
 
@@ -128,10 +128,10 @@ SCENARIO_SEEDS(a_read_of_a_corrupt_leader_is_answered_by_its_successor, 2) {
     bootstrap_with_cold_data((struct cluster_options){.n_nodes = 3});
     struct node *leader = leader_of(0);
     corrupt_cold_key(leader);
-    EXPECT_ANSWER(COLD, scenario_seed() == 1 ? leader->id : other_node(leader->id, 0)->id,
+    EXPECT_ANSWER(COLD_VALUE, scenario_seed() == 1 ? leader->id : other_node(leader->id, 0)->id,
                   "GET cold");
     EXPECT(leader_of(0) != leader);
-    expect_rebuilt(leader, COLD);
+    expect_rebuilt(leader, COLD_VALUE);
     EXPECT(has_corrupt_file(leader, "/data/quarantine/"));
 }
 
@@ -139,14 +139,15 @@ SCENARIO_SEEDS(a_write_that_halts_a_corrupt_leader_gets_its_result, 2) {
     bootstrap_with_cold_data((struct cluster_options){.n_nodes = 3});
     struct node *leader = leader_of(0);
     corrupt_cold_key(leader);
-    struct talk *talk = talk_to(scenario_seed() == 1 ? leader->id : other_node(leader->id, 0)->id);
-    talk_send(talk, "INCR zounter");
-    talk_send(talk, "APPEND cold !");
-    talk_send(talk, "INCR zounter");
-    EXPECT_NEXT("1", talk);
-    EXPECT_NEXT("26", talk);
-    EXPECT_NEXT("2", talk);
-    expect_rebuilt(leader, COLD "!");
+    struct conn *conn =
+        conn_open(scenario_seed() == 1 ? leader->id : other_node(leader->id, 0)->id);
+    conn_send(conn, "INCR zounter");
+    conn_send(conn, "APPEND cold !");
+    conn_send(conn, "INCR zounter");
+    EXPECT_NEXT("1", conn);
+    EXPECT_NEXT("26", conn);
+    EXPECT_NEXT("2", conn);
+    expect_rebuilt(leader, COLD_VALUE "!");
 }
 
 SCENARIO(a_compaction_of_a_corrupt_file_leads_to_a_rebuild) {
@@ -158,7 +159,7 @@ SCENARIO(a_compaction_of_a_corrupt_file_leads_to_a_rebuild) {
         write_large(node->id, "SET z", 3000);
         run_for_ms(100);
     }
-    expect_rebuilt(node, COLD);
+    expect_rebuilt(node, COLD_VALUE);
 }
 
 SCENARIO(a_corrupt_replica_still_votes_and_forwards_requests) {
@@ -167,10 +168,10 @@ SCENARIO(a_corrupt_replica_still_votes_and_forwards_requests) {
     struct node *node = other_node(leader->id, 0);
     lose_messages(is_snapshot);
     corrupt_cold_key(node);
-    EXPECT_OF(COLD, talk_eventual(node), "GET cold");
+    EXPECT_OF(COLD_VALUE, connect_eventual(node), "GET cold");
     run_for_ms(200);
     expect_readiness(node, true, false);
-    struct talk *subscriber = talk_to(node->id);
+    struct conn *subscriber = conn_open(node->id);
     EXPECT_OF("[subscribe, c, 1]", subscriber, "SUBSCRIBE c");
     run_for_ms(7000); /* The feed comes from another replica, and does not become stale. */
     EXPECT_ANSWER("1", node->id, "PUBLISH c m");
@@ -181,7 +182,7 @@ SCENARIO(a_corrupt_replica_still_votes_and_forwards_requests) {
     EXPECT(shard_is_quarantined(replica_of(node)) && leader_of(0) != node);
     lose_messages(NULL);
     start(leader);
-    expect_rebuilt(node, COLD);
+    expect_rebuilt(node, COLD_VALUE);
 }
 
 SCENARIO(a_corrupt_replica_passes_on_the_entries_that_only_it_has) {
@@ -198,7 +199,7 @@ SCENARIO(a_corrupt_replica_passes_on_the_entries_that_only_it_has) {
     start(behind);
     lose_messages(NULL);
     UNTIL(replica_of(node)->stats.rebuilds == 1);
-    EXPECT_ANSWER(COLD "!", node->id, "GET cold");
+    EXPECT_ANSWER(COLD_VALUE "!", node->id, "GET cold");
 }
 
 /* With the second seed, the rebuild has to restore the quorum. */
@@ -234,11 +235,11 @@ SCENARIO_SEEDS(corrupt_files_stay_and_serve_if_no_healthy_copy_exists, 2) {
     for (unsigned id = 1; id <= n; id++) {
         corrupt_cold_key(cluster_node(id));
     }
-    struct talk *talk = talk_to(1);
-    talk_send(talk, "GET cold");
-    talk_send(talk, "GET other");
-    EXPECT(strstr(talk_answer(talk), "no healthy replica") != NULL);
-    EXPECT_NEXT("intact", talk);
+    struct conn *conn = conn_open(1);
+    conn_send(conn, "GET cold");
+    conn_send(conn, "GET other");
+    EXPECT(strstr(conn_next_reply(conn), "no healthy replica") != NULL);
+    EXPECT_NEXT("intact", conn);
     EXPECT_ANSWER("OK", n, "SET z 1");
     run_for_ms(5000);
     /* The corruption is found again after a restart, without a read. */
@@ -257,11 +258,11 @@ SCENARIO(a_node_with_a_corrupt_database_starts_and_forwards_requests) {
     lose_messages(is_rebuild_request);
     restart_with_corrupt_database(node);
     EXPECT_ANSWER("26", node->id, "APPEND cold !");
-    EXPECT_OF(COLD "!", talk_eventual(node), "GET cold");
+    EXPECT_OF(COLD_VALUE "!", connect_eventual(node), "GET cold");
     EXPECT(shard_is_halted(replica_of(node)));
     expect_readiness(node, false, false);
     lose_messages(NULL);
-    expect_rebuilt(node, COLD "!");
+    expect_rebuilt(node, COLD_VALUE "!");
 }
 
 SCENARIO(a_corrupt_database_is_rebuilt_without_a_quorum) {
@@ -269,7 +270,7 @@ SCENARIO(a_corrupt_database_is_rebuilt_without_a_quorum) {
     stop(cluster_node(1));
     restart_with_corrupt_database(cluster_node(2));
     start(cluster_node(1));
-    expect_rebuilt(cluster_node(2), COLD);
+    expect_rebuilt(cluster_node(2), COLD_VALUE);
 }
 
 static void create_file(void *path) {
@@ -288,13 +289,13 @@ SCENARIO_SEEDS(a_missing_database_counts_as_corrupt_and_its_data_files_stay, 2) 
     if (scenario_seed() == 2) {
         EXPECT(disk_rename(node->host->disk, "/data/empty", "/data/shard-0.db") == 0);
     }
-    node->is_rotten = true;
+    node->may_have_bit_rot = true;
     lose_messages(is_rebuild_request);
     start(node);
     run_for_ms(1000);
     EXPECT(disk_find(node->host->disk, legacy_file) != NULL);
     lose_messages(NULL);
-    expect_rebuilt(node, COLD);
+    expect_rebuilt(node, COLD_VALUE);
 }
 
 SCENARIO(the_rebuild_of_a_corrupt_replica_survives_power_losses) {
@@ -304,7 +305,7 @@ SCENARIO(the_rebuild_of_a_corrupt_replica_survives_power_losses) {
     for (bool has_crashed = true; has_crashed; crashes++) {
         corrupt_cold_key(node);
         UNTIL(replica_of(node)->is_replacing);
-        node->process->die_by_power = true;
+        node->process->crash_is_power_loss = true;
         node->process->die_after_ios = 1 + 9 * crashes;
         UNTIL(node->state == NODE_DOWN || !shard_is_quarantined(replica_of(node)));
         has_crashed = node->state == NODE_DOWN;
@@ -312,7 +313,7 @@ SCENARIO(the_rebuild_of_a_corrupt_replica_survives_power_losses) {
         start(node);
         UNTIL(!has_corrupt_file(node, "/data/shard-") && !shard_is_quarantined(replica_of(node)));
         settle_cluster();
-        EXPECT_OF(COLD, talk_eventual(node), "GET cold");
+        EXPECT_OF(COLD_VALUE, connect_eventual(node), "GET cold");
     }
     const struct status *status = collector_status(node->server->collector);
     run_for_ms(1000);
@@ -331,7 +332,7 @@ SCENARIO(a_corrupt_replica_is_deleted_if_its_replacement_does_not_fit) {
     run_for_ms(12000);
     lose_messages(is_rebuild_request);
     corrupt_cold_key(node);
-    EXPECT_OF(COLD, talk_eventual(node), "GET cold");
+    EXPECT_OF(COLD_VALUE, connect_eventual(node), "GET cold");
     for (unsigned i = 0; i < 4; i++) { /* The log gives up its spare segments. */
         node->host->disk->capacity = node->host->disk->used + 5 * MIB;
         run_for_ms(1000);
@@ -347,45 +348,45 @@ SCENARIO(a_corrupt_replica_is_deleted_if_its_replacement_does_not_fit) {
     EXPECT(!has_corrupt_file(node, "/data/"));
     /* Unpacking punches holes into the received file, which frees no space on a simulated disk. */
     node->host->disk->capacity += 7 * MIB;
-    expect_rebuilt(node, COLD);
+    expect_rebuilt(node, COLD_VALUE);
 }
 
 SCENARIO(both_shards_of_a_split_replace_a_shared_corrupt_file) {
     bootstrap_with_cold_data((struct cluster_options){.n_nodes = 3});
     struct node *node = other_node(leader_of(0)->id, 0);
     delay_compactions_after_splits(600 * SIM_S);
-    UNTIL(strcmp(ask(1, "CLUSTER ISOLATE default"), "1") == 0);
+    UNTIL(strcmp(call_node(1, "CLUSTER ISOLATE default"), "1") == 0);
     UNTIL(splits_are_done());
     settle_cluster();
     corrupt_cold_key(node);
     EXPECT(has_corrupt_file(node, "/data/shard-1"));
-    EXPECT_OF(COLD, talk_eventual(node), "GET cold");
+    EXPECT_OF(COLD_VALUE, connect_eventual(node), "GET cold");
     UNTIL(shards_get(node->server->shards, 1)->stats.rebuilds == 1);
-    expect_rebuilt(node, COLD);
+    expect_rebuilt(node, COLD_VALUE);
 
     /* Only the database of shard 0 knows of this split. */
     restart_with_corrupt_database(node);
-    EXPECT_ANSWER(COLD, node->id, "GET cold");
-    expect_rebuilt(node, COLD);
+    EXPECT_ANSWER(COLD_VALUE, node->id, "GET cold");
+    expect_rebuilt(node, COLD_VALUE);
 }
 
 SCENARIO(a_corrupt_replica_waits_for_a_peer_of_this_release) {
-    found_cluster((struct cluster_options){.n_nodes = 3, .upgrades = true});
-    EXPECT_ANSWER("OK", 1, "SET cold " COLD);
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .upgrades = true});
+    EXPECT_ANSWER("OK", 1, "SET cold " COLD_VALUE);
     struct node *node = cluster_node(1);
     upgrades_heal(); /* Each node now restarts with the new release. */
     restart_with_corrupt_database(node);
-    EXPECT_ANSWER(COLD, node->id, "GET cold");
+    EXPECT_ANSWER(COLD_VALUE, node->id, "GET cold");
     run_for_ms(3000);
     EXPECT(shard_is_quarantined(replica_of(node)));
     stop(cluster_node(2));
     start(cluster_node(2));
-    expect_rebuilt(node, COLD);
+    expect_rebuilt(node, COLD_VALUE);
 }
 
 SCENARIO(a_corrupt_replica_that_votes_does_not_block_the_upgrade_that_repairs_it) {
-    found_cluster((struct cluster_options){.n_nodes = 3, .upgrades = true});
-    EXPECT_ANSWER("OK", 1, "SET cold " COLD);
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .upgrades = true});
+    EXPECT_ANSWER("OK", 1, "SET cold " COLD_VALUE);
     struct node *node = cluster_node(1);
     run_for_ms(500);
     upgrades_heal();
@@ -393,14 +394,14 @@ SCENARIO(a_corrupt_replica_that_votes_does_not_block_the_upgrade_that_repairs_it
     start(node);
     settle_cluster();
     corrupt_cold_key(node);
-    EXPECT_OF(COLD, talk_eventual(node), "GET cold");
+    EXPECT_OF(COLD_VALUE, connect_eventual(node), "GET cold");
     EXPECT_ANSWER("OK", 2, "SET z 1");
     expect_readiness(node, true, true);
     EXPECT(shard_is_quarantined(replica_of(node)));
-    EXPECT(replica_of(node)->state.applied_index == group_commit(group_of(leader_of(0), 0)));
+    EXPECT(replica_of(node)->state.applied_index == group_commit_index(group_of(leader_of(0), 0)));
     stop(cluster_node(2));
     start(cluster_node(2));
-    expect_rebuilt(node, COLD);
+    expect_rebuilt(node, COLD_VALUE);
 }
 
 static bool is_split_list_or_snapshot(unsigned from, unsigned to,
@@ -409,12 +410,12 @@ static bool is_split_list_or_snapshot(unsigned from, unsigned to,
 }
 
 SCENARIO(the_log_may_hold_a_child_that_only_a_corrupt_database_lists) {
-    found_cluster((struct cluster_options){.n_nodes = 3, .snapshot_log_bytes = 64 * MIB});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .snapshot_log_bytes = 64 * MIB});
     settle_levels();
     struct node *node = other_node(leader_of(0)->id, 0);
-    UNTIL(strcmp(ask(1, "CLUSTER ISOLATE default"), "1") == 0);
+    UNTIL(strcmp(call_node(1, "CLUSTER ISOLATE default"), "1") == 0);
     UNTIL(splits_are_done());
-    EXPECT_ANSWER("OK", 1, "SET cold " COLD);
+    EXPECT_ANSWER("OK", 1, "SET cold " COLD_VALUE);
     unsigned pinned = 0;
     for (unsigned i = 0; !log_pinned_by(shards_log(node->server->shards), 1, &pinned); i++) {
         write_large(1, "SET z", i < 30 ? 1 : 200000);
@@ -429,35 +430,35 @@ SCENARIO(the_log_may_hold_a_child_that_only_a_corrupt_database_lists) {
     expect_readiness(node, false, false);
     fill_disks(false);
     lose_messages(NULL);
-    expect_rebuilt(node, COLD);
+    expect_rebuilt(node, COLD_VALUE);
 }
 
 /* With the second seed no snapshot arrives at first, and the leader has to serve again. */
 SCENARIO_SEEDS(a_busy_corrupt_leader_is_rebuilt_from_a_read_replica, 2) {
-    bootstrap_with_cold_data((struct cluster_options){.n_nodes = 2, .n_founders = 1});
+    bootstrap_with_cold_data((struct cluster_options){.n_nodes = 2, .n_initial_members = 1});
     struct node *leader = cluster_node(1);
     struct node *reader = cluster_node(2);
     reader->listed = true;
     reader->reads = true;
     cluster_reread_files();
     start(reader);
-    UNTIL(strcmp(ask(1, "CLUSTER ADD 2"), "OK") == 0);
+    UNTIL(strcmp(call_node(1, "CLUSTER ADD 2"), "OK") == 0);
     UNTIL(replica_of(reader)->stats.snapshots_installed > 0);
-    net_path(2, 1)->distance_ns = 80 * SIM_MS;
+    net_path(2, 1)->propagation_ns = 80 * SIM_MS;
     corrupt_cold_key(leader);
-    EXPECT(strstr(ask(1, "GET cold"), "no healthy replica") != NULL);
+    EXPECT(strstr(call_node(1, "GET cold"), "no healthy replica") != NULL);
     if (scenario_seed() == 2) {
         lose_messages(is_rebuild_request);
         UNTIL(shard_is_bypassed(replica_of(leader)));
-        UNTIL(strcmp(ask(1, "SET z 1"), "OK") == 0);
+        UNTIL(strcmp(call_node(1, "SET z 1"), "OK") == 0);
         lose_messages(NULL);
         run_for_ms(55000);
     }
-    struct talk *talk = talk_to(1);
+    struct conn *conn = conn_open(1);
     for (unsigned i = 1; replica_of(leader)->stats.rebuilds == 0; i++) {
         char count[16];
         snprintf(count, sizeof count, "%u", i);
-        EXPECT_OF(count, talk, "INCR zounter");
+        EXPECT_OF(count, conn, "INCR zounter");
         run_for_ms(50);
         EXPECT(i < 300);
     }
@@ -474,7 +475,7 @@ SCENARIO(a_follower_rebuilds_a_corrupt_replica_if_the_leader_makes_no_offer) {
     lose_messages(is_request_to_leader);
     corrupt_cold_key(node);
     EXPECT_ANSWER("26", node->id, "APPEND cold !");
-    expect_rebuilt(node, COLD "!");
+    expect_rebuilt(node, COLD_VALUE "!");
 }
 
 SCENARIO(a_corrupt_database_is_rebuilt_by_a_peer_that_has_flushed_less) {
@@ -491,7 +492,7 @@ SCENARIO(a_corrupt_database_is_rebuilt_by_a_peer_that_has_flushed_less) {
     node_kill(source, true);
     restart_with_corrupt_database(node);
     start(source);
-    expect_rebuilt(node, COLD);
+    expect_rebuilt(node, COLD_VALUE);
 }
 
 /* With the second seed, two of five replicas survive, and both are corrupt. */
@@ -506,12 +507,12 @@ SCENARIO_SEEDS(a_corrupt_survivor_serves_eventual_reads_of_its_intact_data, 2) {
         }
     }
     run_for_ms(2000);
-    struct talk *talk = talk_eventual(cluster_node(1));
+    struct conn *conn = connect_eventual(cluster_node(1));
     for (unsigned i = 0; i < 2; i++) {
-        talk_send(talk, "GET cold");
-        EXPECT(begins(talk_answer(talk), "STALE"));
+        conn_send(conn, "GET cold");
+        EXPECT(text_starts_with(conn_next_reply(conn), "STALE"));
         run_for_ms(1500);
-        EXPECT_OF("intact", talk, "GET other");
+        EXPECT_OF("intact", conn, "GET other");
     }
 }
 
@@ -520,9 +521,9 @@ SCENARIO(a_corrupt_database_does_not_count_as_a_voter_in_a_replacement) {
     lose_messages(is_rebuild_request);
     restart_with_corrupt_database(cluster_node(1));
     run_for_ms(2000);
-    EXPECT(reason_of(ask(1, "CLUSTER REPLACE 2")) == REASON_REMOVAL_NEEDS_REBUILD);
-    EXPECT(reason_of(ask(3, "CLUSTER REMOVE 2")) == REASON_REMOVAL_NEEDS_REBUILD);
-    EXPECT(reason_of(ask(3, "CLUSTER REPLACE 2")) == REASON_REMOVAL_NEEDS_REBUILD);
+    EXPECT(reason_of(call_node(1, "CLUSTER REPLACE 2")) == REASON_REMOVAL_NEEDS_REBUILD);
+    EXPECT(reason_of(call_node(3, "CLUSTER REMOVE 2")) == REASON_REMOVAL_NEEDS_REBUILD);
+    EXPECT(reason_of(call_node(3, "CLUSTER REPLACE 2")) == REASON_REMOVAL_NEEDS_REBUILD);
     EXPECT_ANSWER("OK", 3, "CLUSTER REPLACE 1");
 }
 

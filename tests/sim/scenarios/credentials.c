@@ -10,27 +10,27 @@ struct auth_command {
     char text[160];
 };
 
-static struct talk *sign_in(unsigned node, const char *command) {
-    struct talk *talk = talk_to(node);
-    EXPECT_OF("OK", talk, "%s", command);
-    return talk;
+static struct conn *sign_in(unsigned node, const char *command) {
+    struct conn *conn = conn_open(node);
+    EXPECT_OF("OK", conn, "%s", command);
+    return conn;
 }
 
-static struct talk *start(void) {
-    found_cluster((struct cluster_options){.n_nodes = 3, .auth = true});
+static struct conn *start(void) {
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .auth = true});
     settle_levels();
     return sign_in(leader_of(0)->id, "AUTH admin " CLUSTER_ADMIN_SECRET);
 }
 
-static struct auth_command create(struct talk *admin, const char *name, const char *options) {
+static struct auth_command create(struct conn *admin, const char *name, const char *options) {
     struct auth_command auth;
-    talk_send(admin, "CREDENTIAL CREATE %s %s", name, options);
-    snprintf(auth.text, sizeof auth.text, "AUTH %s %s", name, talk_answer(admin));
+    conn_send(admin, "CREDENTIAL CREATE %s %s", name, options);
+    snprintf(auth.text, sizeof auth.text, "AUTH %s %s", name, conn_next_reply(admin));
     return auth;
 }
 
 SCENARIO_SEEDS(credentials_survive_a_power_failure_without_a_quorum, 3) {
-    struct talk *admin = start();
+    struct conn *admin = start();
     struct node *leader = leader_of(0);
     struct node *survivor = other_node(leader->id, 0);
     struct auth_command revoked = create(admin, "former", "ADMIN");
@@ -45,30 +45,30 @@ SCENARIO_SEEDS(credentials_survive_a_power_failure_without_a_quorum, 3) {
     run_for_ms(30000);
     node_start(survivor);
     run_for_ms(2000);
-    EXPECT(begins(ask(survivor->id, "%s", expired.text), "NOLEADER"));
-    EXPECT(begins(ask(survivor->id, "%s", revoked.text), "NOLEADER"));
+    EXPECT(text_starts_with(call_node(survivor->id, "%s", expired.text), "NOLEADER"));
+    EXPECT(text_starts_with(call_node(survivor->id, "%s", revoked.text), "NOLEADER"));
     EXPECT_ANSWER("OK", survivor->id, "%s", valid.text);
 }
 
 SCENARIO_SEEDS(credentials_expire_during_a_partition_and_are_revoked_after_it, 3) {
-    struct talk *admin = start();
+    struct conn *admin = start();
     struct node *isolated = other_node(leader_of(0)->id, 0);
     struct auth_command revoked = create(admin, "former", "PLATFORM");
-    struct talk *former = sign_in(isolated->id, revoked.text);
+    struct conn *former = sign_in(isolated->id, revoked.text);
     struct auth_command expiring = create(admin, "guest", "MONITOR EXPIRES 10000");
-    struct talk *guest = sign_in(isolated->id, expiring.text);
-    part_network(bit(isolated));
+    struct conn *guest = sign_in(isolated->id, expiring.text);
+    partition_network(bit(isolated));
     EXPECT_OF("1", admin, "CREDENTIAL REVOKE former");
     run_for_ms(9000);
     EXPECT_OF("PONG", guest, "PING");
     run_for_ms(1500);
     EXPECT_OF("gone", guest, "PING");
     EXPECT_OF("PONG", former, "PING");
-    part_network(0);
+    partition_network(0);
     settle_cluster();
     run_for_ms(100);
     EXPECT_OF("gone", former, "PING");
-    EXPECT(begins(ask(isolated->id, "%s", revoked.text), "WRONGPASS"));
+    EXPECT(text_starts_with(call_node(isolated->id, "%s", revoked.text), "WRONGPASS"));
     EXPECT_OF("[]", admin, "CREDENTIAL LIST");
 }
 
@@ -83,17 +83,17 @@ static void quarantine(void *replica) {
 }
 
 SCENARIO(credentials_are_revoked_on_a_node_whose_shard_0_is_corrupt) {
-    struct talk *admin = start();
+    struct conn *admin = start();
     struct node *node = other_node(leader_of(0)->id, 0);
     struct auth_command revoked = create(admin, "former", "PLATFORM");
-    struct talk *former = sign_in(node->id, revoked.text);
+    struct conn *former = sign_in(node->id, revoked.text);
     lose_messages(is_rebuild_request);
-    node->is_rotten = true;
+    node->may_have_bit_rot = true;
     run_in_node(node, quarantine, shards_get(node->server->shards, 0));
     run_for_ms(1000);
     EXPECT_OF("PONG", former, "PING");
     EXPECT_OF("1", admin, "CREDENTIAL REVOKE former");
     run_for_ms(1000);
     EXPECT_OF("gone", former, "PING");
-    EXPECT(begins(ask(node->id, "%s", revoked.text), "WRONGPASS"));
+    EXPECT(text_starts_with(call_node(node->id, "%s", revoked.text), "WRONGPASS"));
 }

@@ -8,7 +8,7 @@
 enum { IDLE_FLUSH_MS = 30000 };
 
 static void bootstrap_node(void) {
-    found_cluster((struct cluster_options){0});
+    bootstrap_cluster((struct cluster_options){0});
     settle_levels();
 }
 
@@ -36,16 +36,17 @@ SCENARIO_SEEDS(deleted_keys_stay_deleted, 2) {
 SCENARIO_SEEDS(deleted_projects_and_tokens_stay_deleted, 2) {
     char id[17];
     bootstrap_node();
-    EXPECT(begins(ask(1, "PROJECT CREATE deleted TOKEN READWRITE"), "ikv_"));
-    EXPECT(begins(ask(1, "PROJECT CREATE revoked TOKEN READWRITE"), "ikv_"));
-    EXPECT(begins(ask(1, "PROJECT CREATE expired TOKEN READWRITE EXPIRES %d", IDLE_FLUSH_MS - 1000),
-                  "ikv_"));
-    EXPECT(sscanf(ask(1, "PROJECT TOKEN LIST revoked"), "[[id, %16s", id) == 1);
+    EXPECT(text_starts_with(call_node(1, "PROJECT CREATE deleted TOKEN READWRITE"), "ikv_"));
+    EXPECT(text_starts_with(call_node(1, "PROJECT CREATE revoked TOKEN READWRITE"), "ikv_"));
+    EXPECT(text_starts_with(
+        call_node(1, "PROJECT CREATE expired TOKEN READWRITE EXPIRES %d", IDLE_FLUSH_MS - 1000),
+        "ikv_"));
+    EXPECT(sscanf(call_node(1, "PROJECT TOKEN LIST revoked"), "[[id, %16s", id) == 1);
     run_for_ms(IDLE_FLUSH_MS);
     EXPECT_ANSWER("1", 1, "PROJECT TOKEN REVOKE revoked %s", id);
     EXPECT_ANSWER("1", 1, "PROJECT DELETE deleted");
     lose_power();
-    EXPECT(begins(ask(1, "PROJECT TOKEN LIST deleted"), "NOPROJECT"));
+    EXPECT(text_starts_with(call_node(1, "PROJECT TOKEN LIST deleted"), "NOPROJECT"));
     EXPECT_ANSWER("[]", 1, "PROJECT TOKEN LIST revoked");
     EXPECT_ANSWER("[]", 1, "PROJECT TOKEN LIST expired");
 }

@@ -8,36 +8,36 @@
 enum { CLIENTS = 48, SHARDS = 8 };
 
 struct writer {
-    struct talk *talk;
+    struct conn *conn;
     unsigned acknowledged;
 };
 
 static struct writer writers[CLIENTS];
 
 static void start_writers(void) {
-    found_cluster((struct cluster_options){.n_nodes = 3, .n_shards = SHARDS});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .n_shards = SHARDS});
     settle_levels();
     for (unsigned i = 0; i < CLIENTS; i++) {
-        writers[i].talk = talk_to(1 + i % 3);
-        EXPECT_OF("OK", writers[i].talk, "AUTH project-%u any", i);
+        writers[i].conn = conn_open(1 + i % 3);
+        EXPECT_OF("OK", writers[i].conn, "AUTH project-%u any", i);
     }
     for (unsigned i = 0; i < CLIENTS; i++) {
-        talk_send(writers[i].talk, "INCR counter");
+        conn_send(writers[i].conn, "INCR counter");
     }
 }
 
 static void expect_next_count(struct writer *writer) {
     char expected[16];
     snprintf(expected, sizeof expected, "%u", ++writer->acknowledged);
-    EXPECT_NEXT(expected, writer->talk);
+    EXPECT_NEXT(expected, writer->conn);
 }
 
 /* Returns a node that is delaying writes, or NULL. */
 static struct node *continue_writing(void) {
     for (unsigned i = 0; i < CLIENTS; i++) {
-        if (talk_answers(writers[i].talk) > 0) {
+        if (conn_unread_replies(writers[i].conn) > 0) {
             expect_next_count(&writers[i]);
-            talk_send(writers[i].talk, "INCR counter");
+            conn_send(writers[i].conn, "INCR counter");
         }
     }
     for (unsigned id = 1; id <= 3; id++) {
@@ -51,7 +51,7 @@ static struct node *continue_writing(void) {
 static void finish_writing(void) {
     for (unsigned i = 0; i < CLIENTS; i++) {
         expect_next_count(&writers[i]);
-        talk_send(writers[i].talk, "INCR counter");
+        conn_send(writers[i].conn, "INCR counter");
         expect_next_count(&writers[i]);
     }
 }
@@ -60,7 +60,7 @@ SCENARIO_SEEDS(delayed_writes_commit_when_no_more_arrive, 2) {
     struct node *node;
     start_writers();
     UNTIL((node = continue_writing()) != NULL);
-    run_for_ms(2 * ROUTER_GATHER_MS);
+    run_for_ms(2 * ROUTER_BATCH_WAIT_MS);
     EXPECT(node->server->router->commit_delay.held == 0);
     finish_writing();
 }

@@ -10,11 +10,11 @@ static void begin_hold(void *node) {
 
 static void end_hold(void *unused) {
     (void)unused;
-    router_release(&hold);
+    router_release_hold(&hold);
 }
 
 static struct node *leader_with_hold(void) {
-    found_cluster((struct cluster_options){.n_nodes = 3});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3});
     settle_levels();
     struct node *leader = leader_of(0);
     run_in_node(leader, begin_hold, leader);
@@ -23,23 +23,23 @@ static struct node *leader_with_hold(void) {
 }
 
 /* The held writes are larger than the gateway's window, yet another project overtakes them. */
-static struct talk *send_held(const struct node *gateway) {
+static struct conn *send_held(const struct node *gateway) {
     static const uint8_t value[100 << 10];
-    struct talk *held = talk_to(gateway->id);
-    struct talk *other = talk_to(gateway->id);
-    talk_send_value(held, slice_make(value, sizeof value), "SET large");
-    talk_send(held, "APPEND k%u a", gateway->id);
-    talk_send(held, "APPEND k%u b", gateway->id);
-    talk_send(held, "GET k%u", gateway->id);
+    struct conn *held = conn_open(gateway->id);
+    struct conn *other = conn_open(gateway->id);
+    conn_send_value(held, slice_make(value, sizeof value), "SET large");
+    conn_send(held, "APPEND k%u a", gateway->id);
+    conn_send(held, "APPEND k%u b", gateway->id);
+    conn_send(held, "GET k%u", gateway->id);
     run_for_ms(50);
     EXPECT_OF("OK", other, "AUTH other any");
     EXPECT_OF("OK", other, "SET k v");
     EXPECT_ANSWER("nil", gateway->id, "GET large");
-    EXPECT(talk_answers(held) == 0 && hold.route != NULL);
+    EXPECT(conn_unread_replies(held) == 0 && hold.route != NULL);
     return held;
 }
 
-static void expect_applied_in_order(struct talk *held) {
+static void expect_applied_in_order(struct conn *held) {
     EXPECT_NEXT("OK", held);
     EXPECT_NEXT("1", held);
     EXPECT_NEXT("2", held);
@@ -48,8 +48,8 @@ static void expect_applied_in_order(struct talk *held) {
 
 SCENARIO(held_writes_delay_no_other_project) {
     struct node *leader = leader_with_hold();
-    struct talk *local = send_held(leader);
-    struct talk *forwarded = send_held(other_node(leader->id, 0));
+    struct conn *local = send_held(leader);
+    struct conn *forwarded = send_held(other_node(leader->id, 0));
     run_in_node(leader, end_hold, NULL);
     expect_applied_in_order(local);
     expect_applied_in_order(forwarded);
@@ -61,25 +61,25 @@ SCENARIO(held_writes_are_released_before_they_time_out) {
 
 SCENARIO(held_writes_are_resent_when_their_leader_dies) {
     struct node *leader = leader_with_hold();
-    struct talk *forwarded = send_held(other_node(leader->id, 0));
+    struct conn *forwarded = send_held(other_node(leader->id, 0));
     node_kill(leader, true);
     expect_applied_in_order(forwarded);
 }
 
 SCENARIO(held_writes_are_resent_when_their_leader_is_deposed) {
     struct node *leader = leader_with_hold();
-    struct talk *local = send_held(leader);
-    struct talk *forwarded = send_held(other_node(leader->id, 0));
-    part_network(bit(leader));
+    struct conn *local = send_held(leader);
+    struct conn *forwarded = send_held(other_node(leader->id, 0));
+    partition_network(bit(leader));
     expect_applied_in_order(forwarded);
-    part_network(0);
+    partition_network(0);
     expect_applied_in_order(local);
 }
 
 SCENARIO(held_writes_precede_a_fence) {
     struct node *leader = leader_with_hold();
     struct node *gateway = other_node(leader->id, 0);
-    struct talk *forwarded = send_held(gateway);
+    struct conn *forwarded = send_held(gateway);
     while (net_reset_some(leader->id, gateway->id)) {
     }
     expect_applied_in_order(forwarded);
@@ -93,16 +93,16 @@ SCENARIO(held_writes_pause_their_project_at_the_gateway) {
     static const uint8_t value[512 << 10];
     struct node *leader = leader_with_hold();
     const struct node *gateways[] = {leader, other_node(leader->id, 0)};
-    struct talk *writers[CLIENTS];
+    struct conn *writers[CLIENTS];
     for (unsigned i = 0; i < CLIENTS; i++) {
-        writers[i] = talk_to(gateways[i % 2]->id);
+        writers[i] = conn_open(gateways[i % 2]->id);
         for (unsigned n = 0; n < WRITES; n++) {
-            talk_send_value(writers[i], slice_make(value, sizeof value), "SET flood");
+            conn_send_value(writers[i], slice_make(value, sizeof value), "SET flood");
         }
     }
     run_for_ms(1000);
-    struct talk *local = send_held(gateways[0]);
-    struct talk *forwarded = send_held(gateways[1]);
+    struct conn *local = send_held(gateways[0]);
+    struct conn *forwarded = send_held(gateways[1]);
     EXPECT(hold.bytes >= 8 << 20 && hold.bytes < 16 << 20);
     run_in_node(leader, end_hold, NULL);
     expect_applied_in_order(local);

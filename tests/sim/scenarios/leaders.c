@@ -22,7 +22,7 @@ static struct node *next_leader(const struct node *old) {
 }
 
 SCENARIO_SEEDS(a_write_survives_its_leader, 3) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *first = leader_of(0);
     EXPECT_ANSWER("OK", first->id, "SET a 1");
     node_kill(first, true);
@@ -32,7 +32,7 @@ SCENARIO_SEEDS(a_write_survives_its_leader, 3) {
 }
 
 SCENARIO(five_nodes_do_without_two) {
-    found_cluster((struct cluster_options){.n_nodes = 5});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 5});
     struct node *first = leader_of(0);
     EXPECT_ANSWER("OK", first->id, "SET a 1");
     node_kill(first, false);
@@ -48,17 +48,17 @@ static void tick_late(void *data) {
     enum group_role role = group_role(group);
     uint64_t now_ms = clock_monotonic_ms();
     for (unsigned i = 1; i <= 3; i++) {
-        group_heard_until(group, now_ms);
+        group_set_received_until(group, now_ms);
         (void)group_tick(group, now_ms + 10 * ELECTION_MS + i);
         EXPECT(group_role(group) == role);
     }
-    group_heard_until(group, now_ms + 11 * ELECTION_MS);
+    group_set_received_until(group, now_ms + 11 * ELECTION_MS);
     (void)group_tick(group, now_ms + 11 * ELECTION_MS);
     EXPECT(group_role(group) == (role == GROUP_LEADER ? GROUP_FOLLOWER : GROUP_CANDIDATE));
 }
 
 SCENARIO(busy_nodes_do_not_take_others_for_silent) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     settle_levels(); /* A follower does not campaign while it persists entries. */
     struct node *leader = leader_of(0);
     run_for_ms(200);
@@ -68,7 +68,7 @@ SCENARIO(busy_nodes_do_not_take_others_for_silent) {
 
 /* A node grants no vote in a term that is not durable. */
 SCENARIO(nobody_is_elected_without_disks) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *first = leader_of(0);
     node_kill(first, true);
     for (unsigned i = 1; i <= 3; i++) {
@@ -86,7 +86,7 @@ SCENARIO(nobody_is_elected_without_disks) {
 
 /* The reply to a vote request is held back while the vote is being synced. */
 SCENARIO(answers_wait_until_votes_are_durable) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     struct node *voter = other_node(leader->id, 0);
     struct node *candidate = other_node(leader->id, voter->id);
@@ -94,7 +94,7 @@ SCENARIO(answers_wait_until_votes_are_durable) {
     voter->host->disk->faults.holds = true;
     struct raft_wire wire = {.kind = PEER_MESSAGE_VOTE, .term = term_of(leader) + 1};
     wire.vote.candidate = candidate->id;
-    wire.vote.last_index = group_last(group_of(leader, 0));
+    wire.vote.last_index = group_last_index(group_of(leader, 0));
     wire.vote.last_term = term_of(leader);
     wire.vote.disrupt = true;
     EXPECT(receive_wire(voter, candidate, &wire)->kind != PEER_MESSAGE_VOTE_RESULT);
@@ -106,15 +106,15 @@ SCENARIO(answers_wait_until_votes_are_durable) {
 }
 
 SCENARIO_SEEDS(who_was_cut_off_does_not_disrupt, 3) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     uint64_t term = term_of(leader);
     struct node *away = other_node(leader->id, 0);
-    part_network(bit(away));
+    partition_network(bit(away));
     run_for_ms(20 * ELECTION_MS);
     EXPECT(group_role(group_of(away, 0)) == GROUP_CANDIDATE && term_of(away) == term);
     EXPECT_ANSWER("OK", leader->id, "SET a 1");
-    part_network(0);
+    partition_network(0);
     settle_cluster();
     EXPECT(leader_of(0) == leader && term_of(leader) == term);
 }
@@ -122,7 +122,7 @@ SCENARIO_SEEDS(who_was_cut_off_does_not_disrupt, 3) {
 /* A candidate is partitioned after winning its pre-vote. Its term must not grow with each
  * timeout. */
 SCENARIO(a_lost_election_asks_beforehand_again) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *first = leader_of(0);
     uint64_t term = term_of(first);
     struct node *a = other_node(first->id, 0);
@@ -132,7 +132,7 @@ SCENARIO(a_lost_election_asks_beforehand_again) {
     node_kill(first, true);
     UNTIL(term_of(a) > term || term_of(b) > term);
     struct node *candidate = term_of(a) > term ? a : b;
-    part_network(bit(candidate));
+    partition_network(bit(candidate));
     run_for_ms(20 * ELECTION_MS);
     EXPECT(term_of(candidate) == term + 1);
 }
@@ -140,15 +140,15 @@ SCENARIO(a_lost_election_asks_beforehand_again) {
 /* One node has the better log and an old term, the other a newer term: only together they are a
  * majority, so the first one must learn of the second one's term from a refused pre-vote. */
 SCENARIO(an_old_term_with_the_better_log_gets_elected) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *good = leader_of(0);
     struct node *behind = other_node(good->id, 0);
     struct node *gone = other_node(good->id, behind->id);
-    part_network(bit(behind));
+    partition_network(bit(behind));
     EXPECT_ANSWER("OK", good->id, "SET a 1");
     uint64_t term = term_of(good);
     node_kill(good, true);
-    part_network(0);
+    partition_network(0);
     /* The others elect one of them again and again, and its entries are lost. */
     for (unsigned i = 0; i < 3; i++) {
         UNTIL(term_of(behind) > term + i && term_of(gone) > term + i);
@@ -164,7 +164,7 @@ SCENARIO(an_old_term_with_the_better_log_gets_elected) {
 
 /* Killing the process resets its connections, which the followers notice. */
 SCENARIO_SEEDS(a_dead_leader_is_replaced_at_once, 5) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *first = leader_of(0);
     run_for_ms(100);
     uint64_t gone_at = kernel_now();
@@ -176,7 +176,7 @@ SCENARIO_SEEDS(a_dead_leader_is_replaced_at_once, 5) {
 /* On busy machines, votes take as long as the shortened timeouts, so candidates keep splitting the
  * vote. This must end eventually. */
 SCENARIO_SEEDS(fast_elections_end_on_slow_links, 10) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *first = leader_of(0);
     for (unsigned a = 1; a <= 3; a++) {
         for (unsigned b = 1; b <= 3; b++) {
@@ -192,7 +192,7 @@ SCENARIO_SEEDS(fast_elections_end_on_slow_links, 10) {
 
 /* A reset connection wrongly suggests that the leader is dead. */
 SCENARIO(broken_connections_depose_nobody) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     uint64_t term = term_of(leader);
     for (unsigned i = 0; i < 20; i++) {
@@ -205,32 +205,32 @@ SCENARIO(broken_connections_depose_nobody) {
 /* ---- reads ---- */
 
 SCENARIO(a_leader_that_is_cut_off_answers_no_read) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *old = leader_of(0);
     EXPECT_ANSWER("OK", old->id, "SET a 1");
-    part_network(bit(old));
-    struct talk *talk = talk_to(old->id);
-    talk_send(talk, "GET a");
+    partition_network(bit(old));
+    struct conn *conn = conn_open(old->id);
+    conn_send(conn, "GET a");
     EXPECT_ANSWER("OK", next_leader(old)->id, "SET a 2");
-    EXPECT(talk_answers(talk) == 0);
-    part_network(0);
-    expect_text("2", talk_answer(talk), __FILE__, __LINE__);
+    EXPECT(conn_unread_replies(conn) == 0);
+    partition_network(0);
+    expect_text("2", conn_next_reply(conn), __FILE__, __LINE__);
     settle_cluster();
 }
 
 SCENARIO(lost_probes_are_sent_again) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
-    part_network(bit(leader));
-    struct talk *talk = talk_to(leader->id);
-    talk_send(talk, "GET a");
+    partition_network(bit(leader));
+    struct conn *conn = conn_open(leader->id);
+    conn_send(conn, "GET a");
     run_for_ms(20);
     while (net_reset_some(leader->id, other_node(leader->id, 0)->id) ||
            net_reset_some(leader->id, other_node(leader->id, other_node(leader->id, 0)->id)->id)) {
     }
-    part_network(0);
+    partition_network(0);
     run_for_ms(ELECTION_MS / 2);
-    EXPECT(talk_answers(talk) == 1 && leader_of(0) == leader);
+    EXPECT(conn_unread_replies(conn) == 1 && leader_of(0) == leader);
 }
 
 static uint64_t proposed;
@@ -248,7 +248,7 @@ static void propose_nothing(void *data) {
 
 /* A new leader must commit a small entry before it can reply, even with -NOSPACE. */
 SCENARIO(full_disks_take_what_a_leader_begins_with) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     EXPECT_ANSWER("OK", leader->id, "SET a 1");
     run_for_ms(3000);
@@ -259,8 +259,8 @@ SCENARIO(full_disks_take_what_a_leader_begins_with) {
     }
     leader = leader_of(0); /* The first node to fill up has transferred its leadership. */
     run_in_node(leader, propose_nothing, leader);
-    UNTIL(group_commit(group_of(leader, 0)) >= proposed);
-    EXPECT(strncmp(ask(leader->id, "SET a 2"), "NOSPACE", 7) == 0);
+    UNTIL(group_commit_index(group_of(leader, 0)) >= proposed);
+    EXPECT(strncmp(call_node(leader->id, "SET a 2"), "NOSPACE", 7) == 0);
     node_kill(leader, false);
     EXPECT_ANSWER("1", next_leader(leader)->id, "GET a");
 }
@@ -268,7 +268,7 @@ SCENARIO(full_disks_take_what_a_leader_begins_with) {
 /* ---- leadership transfers ---- */
 
 SCENARIO_SEEDS(a_transfer_between_writes, 3) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     struct node *to = other_node(leader->id, 0);
     for (unsigned i = 1; i <= 3; i++) {
@@ -276,22 +276,22 @@ SCENARIO_SEEDS(a_transfer_between_writes, 3) {
             net_path(i, k)->latency_ns = 3 * SIM_MS;
         }
     }
-    struct talk *talk = talk_to(leader->id);
+    struct conn *conn = conn_open(leader->id);
     for (unsigned i = 0; i < 20; i++) {
-        talk_send(talk, "INCR a");
+        conn_send(conn, "INCR a");
         run_for_ms(i % 2);
     }
     uint64_t began_at = kernel_now();
     EXPECT(cluster_transfer(0, to->id));
     UNTIL(cluster_leader(0) == to->id);
     EXPECT(kernel_now() - began_at < 200 * SIM_MS);
-    UNTIL(talk_answers(talk) == 20);
+    UNTIL(conn_unread_replies(conn) == 20);
     EXPECT_ANSWER("20", to->id, "GET a");
     settle_cluster();
 }
 
 SCENARIO_SEEDS(a_leader_that_stops_finds_a_successor_that_answers, 4) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     struct node *first = other_node(leader->id, 0);
     struct node *second = other_node(leader->id, first->id);
@@ -305,7 +305,7 @@ SCENARIO_SEEDS(a_leader_that_stops_finds_a_successor_that_answers, 4) {
 }
 
 SCENARIO(a_transfer_that_fails_is_given_up) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     struct node *to = other_node(leader->id, 0);
     node_kill(to, false);

@@ -3,9 +3,9 @@
 #include "base/assert.h"
 #include "tests/sim/scenarios/log_process.h"
 
-enum { STEPS_MAX = 8192, WINDOW = 8192, LIVES = 8 };
+enum { STEPS_MAX = 8192, WINDOW = 8192, RESTARTS = 8 };
 
-enum step_kind { STEP_APPEND, STEP_VOTE, STEP_RESET, STEP_CUT };
+enum step_kind { STEP_APPEND, STEP_VOTE, STEP_RESET, STEP_TRUNCATE };
 
 /* One change; an append of several entries is several steps. */
 struct step {
@@ -48,7 +48,7 @@ static void model_apply(const struct step *step) {
         state->first = step->index + 1;
         state->base_term = step->term;
         break;
-    case STEP_CUT:
+    case STEP_TRUNCATE:
         state->first = step->index + 1;
         state->base_term = step->term;
         break;
@@ -87,7 +87,7 @@ static bool has_entries(void) {
 }
 
 /* Advances the model until it matches the recovered log, and fails if it never does. */
-static void expect_explained(void) {
+static void expect_log_matches_model(void) {
     unsigned k = 0;
     for (; k < n_acknowledged; k++) {
         model_apply(&steps[k]);
@@ -180,8 +180,8 @@ static void random_operation(void) {
         uint64_t term;
         enum log_entry_kind kind;
         EXPECT(log_lookup(opened, g, to, &term, &kind));
-        add_step((struct step){.kind = STEP_CUT, .group = g, .index = to, .term = term});
-        log_cut(opened, g, to);
+        add_step((struct step){.kind = STEP_TRUNCATE, .group = g, .index = to, .term = term});
+        log_truncate_prefix(opened, g, to);
     } else {
         uint64_t to = state.last + 1 + kernel_random(100);
         add_step((struct step){.kind = STEP_RESET, .group = g, .index = to, .term = 5});
@@ -193,18 +193,18 @@ static void run_until_crash(void *data) {
     struct error error;
     (void)data;
     if (open_log(had_log, &error) != ERROR_NONE) {
-        if (error.code == ERROR_IO && lone_disk()->faults.sync_error > 0) {
+        if (error.code == ERROR_IO && standalone_disk()->faults.sync_error > 0) {
             die();
         }
         sim_fail("RECOVERY %s", error.message);
     }
     had_log = true;
-    expect_explained();
+    expect_log_matches_model();
     while (n_steps + 50 < STEPS_MAX) {
         for (uint64_t n = 1 + kernel_random(8); n > 0; n--) {
             random_operation();
         }
-        log_kick(opened);
+        log_submit_pending(opened);
         (void)uv_run(&loop, UV_RUN_NOWAIT);
         thread_sleep(kernel_random(20) == 0 ? 150 * SIM_MS : SIM_MS);
     }
@@ -215,7 +215,7 @@ static void run_until_crash(void *data) {
 
 static void fill_segments(void *data) {
     (void)data;
-    open_sound_log();
+    open_intact_log();
     for (unsigned i = 0; i < 30; i++) {
         append_batch(0, 1, 60 * KIB);
     }
@@ -230,28 +230,28 @@ static void expect_loss(void *data) {
 }
 
 static void lose_newest_segment(void) {
-    const struct disk_names *names = &lone_disk()->names;
+    const struct disk_names *names = &standalone_disk()->names;
     const char *newest = "";
     for (size_t i = 0; i < names->n; i++) {
         const char *path = names->items[i].path;
         newest = strstr(path, ".seg") != NULL && strcmp(path, newest) > 0 ? path : newest;
     }
-    char path[DISK_PATH];
+    char path[DISK_PATH_SIZE];
     snprintf(path, sizeof path, "%s", newest);
-    EXPECT(disk_unlink(lone_disk(), path) == 0);
+    EXPECT(disk_unlink(standalone_disk(), path) == 0);
 }
 
 SCENARIO_SEEDS(a_log_keeps_every_promise, 30) {
-    struct disk *disk = lone_disk();
+    struct disk *disk = standalone_disk();
     uniform = kernel_random(3) == 0;
     for (unsigned g = 0; g < GROUPS; g++) {
         base[g].state.first = 1;
     }
-    for (unsigned life = 0; life < LIVES; life++) {
+    for (unsigned life = 0; life < RESTARTS; life++) {
         /* Sometimes the process dies of a failed sync, without a power loss. */
         disk->faults.sync_error = kernel_random(4) == 0 ? 0.03 : 0;
         uint64_t soon = kernel_random(2) == 0 ? 30 : 600;
-        enum death death = kernel_random(3) == 0 ? DIES_ALONE : DIES_OF_POWER;
+        enum death death = kernel_random(3) == 0 ? DIES_OF_PROCESS_CRASH : DIES_OF_POWER_LOSS;
         (void)process_run(run_until_crash, NULL, 1 + kernel_random(soon), death);
     }
     disk->faults.sync_error = 0;

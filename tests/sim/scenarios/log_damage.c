@@ -13,22 +13,22 @@
 
 enum { BATCHES_MAX = 64 };
 
-static struct inode *file_called(const char *name) {
-    char path[DISK_PATH];
+static struct inode *find_file_by_name(const char *name) {
+    char path[DISK_PATH_SIZE];
     snprintf(path, sizeof path, LOG_DIR "/%s", name);
-    struct inode *inode = disk_find(lone_disk(), path);
+    struct inode *inode = disk_find(standalone_disk(), path);
     ASSERT(inode != NULL);
     return inode;
 }
 
 static uint8_t *byte_of(const char *name, uint64_t offset) {
-    struct inode *inode = file_called(name);
+    struct inode *inode = find_file_by_name(name);
     ASSERT(offset < inode->size);
     return inode_bytes(inode) + offset;
 }
 
 static uint8_t *segment_byte(uint32_t number, uint64_t offset) {
-    char name[LOG_SEGMENT_NAME];
+    char name[LOG_SEGMENT_NAME_SIZE];
     log_segment_name(number, name);
     return byte_of(name, offset);
 }
@@ -53,7 +53,7 @@ static unsigned find_batches(uint32_t number, uint64_t offsets[BATCHES_MAX + 1])
 
 struct outcome {
     bool must_exist;
-    uint64_t fails_after;
+    uint64_t calls_until_failure;
     enum error_code code;
     struct error error;
     struct log_group_state states[GROUPS];
@@ -69,11 +69,11 @@ static void inspect_log(void *data) {
 }
 
 /* Opens the log and returns the result. The contents of the files are restored afterwards. */
-static struct outcome start_as(bool must_exist) {
+static struct outcome try_open_log(bool must_exist) {
     struct outcome outcome = {.must_exist = must_exist};
-    struct disk *disk = lone_disk();
+    struct disk *disk = standalone_disk();
     struct {
-        char path[DISK_PATH];
+        char path[DISK_PATH_SIZE];
         uint8_t *data;
         uint64_t size;
     } kept[16] = {0};
@@ -81,7 +81,7 @@ static struct outcome start_as(bool must_exist) {
     for (size_t i = 0; i < disk->names.n; i++) {
         const struct disk_name *name = &disk->names.items[i];
         if (!name->inode->is_dir && n < 16) {
-            snprintf(kept[n].path, DISK_PATH, "%s", name->path);
+            snprintf(kept[n].path, DISK_PATH_SIZE, "%s", name->path);
             kept[n].size = name->inode->size;
             kept[n].data = sim_alloc(name->inode->size);
             memcpy(kept[n++].data, inode_bytes(name->inode), name->inode->size);
@@ -99,7 +99,7 @@ static struct outcome start_as(bool must_exist) {
 }
 
 static struct outcome start(void) {
-    return start_as(true);
+    return try_open_log(true);
 }
 
 static void expect_corrupt(const char *words) {
@@ -113,7 +113,7 @@ static void expect_corrupt(const char *words) {
 /* Writes six batches. Only a later batch or a seal proves that a batch was synced. */
 static void write_batches(void *data) {
     const bool *seals = data;
-    open_sound_log();
+    open_intact_log();
     for (unsigned i = 0; i < 5; i++) {
         append_batch(0, 3, 100);
     }
@@ -126,7 +126,7 @@ static void write_batches(void *data) {
 
 static void write_segments(void *data) {
     (void)data;
-    open_sound_log();
+    open_intact_log();
     while (log_stats(opened).segments < 4) {
         append_batch(0, 3, 60 * KIB);
     }
@@ -161,7 +161,7 @@ SCENARIO(damage_of_the_last_batch) {
     uint64_t offsets[BATCHES_MAX + 1] = {0};
     for (unsigned run = 0; run < 2; run++) {
         bool seals = run == 1;
-        disk_wipe(lone_disk());
+        disk_wipe(standalone_disk());
         run_to_death(write_batches, &seals);
         (void)find_batches(1, offsets);
         memset(segment_byte(1, offsets[5]), 0, (size_t)(log_round_up(offsets[5]) - offsets[5]));
@@ -250,7 +250,7 @@ SCENARIO(log_repair_refuses_a_foreign_segment_and_an_impossible_name) {
     header.identity++;
     log_segment_header_encode(&header, segment_byte(2, 0));
     EXPECT(start().code == ERROR_MISMATCH);
-    EXPECT(disk_rename(lone_disk(), LOG_DIR "/0000000000000001.seg",
+    EXPECT(disk_rename(standalone_disk(), LOG_DIR "/0000000000000001.seg",
                        LOG_DIR "/0000000000000000.seg") == 0);
     expect_corrupt("invalid sequence number");
 }
@@ -258,27 +258,27 @@ SCENARIO(log_repair_refuses_a_foreign_segment_and_an_impossible_name) {
 /* ---- missing files ---- */
 
 static struct inode *remove_file(const char *name) {
-    char path[DISK_PATH];
+    char path[DISK_PATH_SIZE];
     snprintf(path, sizeof path, LOG_DIR "/%s", name);
-    struct inode *inode = file_called(name);
+    struct inode *inode = find_file_by_name(name);
     inode_ref(inode);
-    EXPECT(disk_unlink(lone_disk(), path) == 0);
+    EXPECT(disk_unlink(standalone_disk(), path) == 0);
     return inode;
 }
 
 static void put_back(const char *name, struct inode *taken) {
-    char path[DISK_PATH];
+    char path[DISK_PATH_SIZE];
     struct inode *inode;
     snprintf(path, sizeof path, LOG_DIR "/%s", name);
-    EXPECT(disk_create(lone_disk(), path, false, &inode) == 0);
-    EXPECT(disk_resize(lone_disk(), inode, taken->size) == 0);
+    EXPECT(disk_create(standalone_disk(), path, false, &inode) == 0);
+    EXPECT(disk_resize(standalone_disk(), inode, taken->size) == 0);
     memcpy(inode_bytes(inode), inode_bytes(taken), taken->size);
 }
 
 SCENARIO(missing_segments) {
     run_to_death(write_segments, NULL);
     for (uint32_t number = 1; number <= 4; number++) {
-        char name[LOG_SEGMENT_NAME];
+        char name[LOG_SEGMENT_NAME_SIZE];
         log_segment_name(number, name);
         struct inode *taken = remove_file(name);
         expect_corrupt(number == 1 ? "entry 1 of shard 0" : name);
@@ -286,12 +286,12 @@ SCENARIO(missing_segments) {
         EXPECT(start().code == ERROR_NONE);
     }
     for (uint32_t number = 1; number <= 4; number++) {
-        char name[LOG_SEGMENT_NAME];
+        char name[LOG_SEGMENT_NAME_SIZE];
         log_segment_name(number, name);
         (void)remove_file(name);
     }
     EXPECT(start().code == ERROR_CORRUPT);
-    EXPECT(start_as(false).code == ERROR_CORRUPT); /* the boot counter was lost as well */
+    EXPECT(try_open_log(false).code == ERROR_CORRUPT); /* the boot counter was lost as well */
 }
 
 /* Without `newest`, a missing segment would go unnoticed. The file may be absent only after an
@@ -300,14 +300,14 @@ SCENARIO(missing_record_of_the_newest_segment) {
     run_to_death(write_segments, NULL);
     (void)remove_file("newest");
     expect_corrupt("/newest, which names the newest log segment, is missing");
-    EXPECT(start_as(false).code == ERROR_NONE);
+    EXPECT(try_open_log(false).code == ERROR_NONE);
     EXPECT(start().code == ERROR_NONE);
 }
 
 /* A crash can tear one slot, but two invalid slots are corruption. */
 SCENARIO(damaged_record_of_the_newest_segment) {
     run_to_death(write_segments, NULL);
-    for (size_t at = 0; at < LOG_NEWEST_SLOT; at += 5) {
+    for (size_t at = 0; at < LOG_NEWEST_SLOT_SIZE; at += 5) {
         *byte_of("newest", at) ^= 0x10; /* segment 4 */
         EXPECT(start().code == ERROR_NONE);
         *byte_of("newest", at) ^= 0x10;
@@ -317,7 +317,7 @@ SCENARIO(damaged_record_of_the_newest_segment) {
         put_back("0000000000000004.seg", taken);
         *byte_of("newest", LOG_BLOCK + at) ^= 0x10;
     }
-    *byte_of("newest", LOG_NEWEST_SLOT - 1) ^= 1;
+    *byte_of("newest", LOG_NEWEST_SLOT_SIZE - 1) ^= 1;
     *byte_of("newest", LOG_BLOCK) ^= 1;
     expect_corrupt("corrupt");
     struct log_newest other = {.number = 4, .identity = IDENTITY + 1};
@@ -335,7 +335,7 @@ SCENARIO(damaged_record_of_the_newest_segment) {
 
 static void write_torn(void *data) {
     (void)data;
-    open_sound_log();
+    open_intact_log();
     append_batch(0, 1, 472);
     append_batch(0, 20, 472); /* several blocks */
     die();
@@ -343,7 +343,7 @@ static void write_torn(void *data) {
 
 static void write_after_torn(void *data) {
     (void)data;
-    open_sound_log();
+    open_intact_log();
     EXPECT(log_state(opened, 0).last == 1);
     append_batch(1, 2, 472);
     die();
@@ -392,9 +392,9 @@ static void open_with_failure(void *data) {
     struct outcome *outcome = data;
     int before = open("/", O_RDONLY);
     close(before);
-    lone_disk()->fails_after = outcome->fails_after;
+    standalone_disk()->calls_until_failure = outcome->calls_until_failure;
     outcome->code = open_log(false, &outcome->error);
-    lone_disk()->fails_after = 0;
+    standalone_disk()->calls_until_failure = 0;
     if (outcome->code == ERROR_NONE) {
         outcome->states[0] = log_state(opened, 0);
         close_log();
@@ -410,8 +410,8 @@ SCENARIO(each_failing_call_of_a_start) {
     run_to_death(write_segments, NULL);
     uint64_t last = start().states[0].last;
     for (uint64_t call = 1; call <= 60; call++) {
-        struct outcome outcome = {.fails_after = call};
-        EXPECT(process_run(open_with_failure, &outcome, 0, DIES_ALONE));
+        struct outcome outcome = {.calls_until_failure = call};
+        EXPECT(process_run(open_with_failure, &outcome, 0, DIES_OF_PROCESS_CRASH));
         refused += outcome.code != ERROR_NONE;
         EXPECT(outcome.code == ERROR_IO ||
                (outcome.code == ERROR_NONE && outcome.states[0].last == last));
@@ -420,24 +420,24 @@ SCENARIO(each_failing_call_of_a_start) {
 }
 
 static bool has_name(const char *part) {
-    return has_file(lone_disk(), part);
+    return has_file(standalone_disk(), part);
 }
 
 SCENARIO(log_repair_after_each_failing_call_of_its_creation) {
     struct outcome outcome = {.code = ERROR_IO};
     while (outcome.code != ERROR_NONE) {
-        disk_wipe(lone_disk());
-        outcome.fails_after++;
-        EXPECT(process_run(open_with_failure, &outcome, 0, DIES_ALONE));
+        disk_wipe(standalone_disk());
+        outcome.calls_until_failure++;
+        EXPECT(process_run(open_with_failure, &outcome, 0, DIES_OF_PROCESS_CRASH));
         run_to_death(write_batches, &(bool){false});
         EXPECT(start().states[0].last == 16);
     }
-    EXPECT(outcome.fails_after > 10);
+    EXPECT(outcome.calls_until_failure > 10);
 }
 
 static void write_first_batch(void *data) {
     (void)data;
-    open_sound_log();
+    open_intact_log();
     append_batch(0, 20, 400);
     die();
 }
@@ -445,33 +445,34 @@ static void write_first_batch(void *data) {
 /* The replacement must contain the state record with which every segment begins. */
 SCENARIO(log_repair_replaces_a_torn_first_batch) {
     run_to_death(write_first_batch, NULL);
-    memset(segment_byte(1, LOG_BLOCK), 0, DISK_SECTOR);
+    memset(segment_byte(1, LOG_BLOCK), 0, DISK_SECTOR_SIZE);
     run_to_death(write_batches, &(bool){false});
     struct outcome outcome = start();
     EXPECT(outcome.code == ERROR_NONE && outcome.states[0].last == 16);
 }
 
 SCENARIO(log_repair_refuses_misplaced_and_truncated_segments) {
-    char name[LOG_SEGMENT_NAME];
+    char name[LOG_SEGMENT_NAME_SIZE];
     run_to_death(write_segments, NULL);
     memcpy(segment_byte(3, 0), segment_byte(2, 0), LIMIT_SEGMENT_SIZE_MIN);
     expect_corrupt("the file was renamed");
     log_segment_name(2, name);
-    EXPECT(disk_resize(lone_disk(), file_called(name), LIMIT_SEGMENT_SIZE_MIN / 2) == 0);
+    EXPECT(disk_resize(standalone_disk(), find_file_by_name(name), LIMIT_SEGMENT_SIZE_MIN / 2) ==
+           0);
     expect_corrupt("its header says");
 }
 
 static void add_spare(const char *path, uint64_t size) {
     struct inode *inode;
-    EXPECT(disk_create(lone_disk(), path, false, &inode) == 0);
-    EXPECT(disk_resize(lone_disk(), inode, size) == 0);
+    EXPECT(disk_create(standalone_disk(), path, false, &inode) == 0);
+    EXPECT(disk_resize(standalone_disk(), inode, size) == 0);
 }
 
 static void run_low_on_space(void *data) {
     (void)data;
-    open_sound_log();
+    open_intact_log();
     EXPECT(!has_name("spare-00000070") && has_name("spare-00000072"));
-    log_set_short_of_room(opened, true);
+    log_set_disk_low(opened, true);
     RUN_LOOP_UNTIL(!has_name("spare-00000072"));
     die();
 }
@@ -487,14 +488,14 @@ SCENARIO(log_repair_removes_unusable_and_excess_spares) {
 
 SCENARIO(log_repair_creates_the_first_segment_from_a_spare) {
     struct inode *directory;
-    EXPECT(disk_create(lone_disk(), LOG_DIR, true, &directory) == 0);
+    EXPECT(disk_create(standalone_disk(), LOG_DIR, true, &directory) == 0);
     add_spare(LOG_DIR "/spare-00000071", LIMIT_SEGMENT_SIZE_MIN);
     run_to_death(write_first_batch, NULL);
     EXPECT(!has_name("spare-00000071") && start().states[0].last == 20);
 }
 
 SCENARIO(log_repair_refuses_an_only_segment_that_was_zeroed) {
-    char name[LOG_SEGMENT_NAME];
+    char name[LOG_SEGMENT_NAME_SIZE];
     run_to_death(write_segments, NULL);
     for (uint32_t number = 1; number < 4; number++) {
         log_segment_name(number, name);
@@ -509,15 +510,15 @@ static bool is_filling_spare(void) {
 }
 
 static void recycle_while_filling(void *data) {
-    open_sound_log();
-    log_set_short_of_room(opened, true);
+    open_intact_log();
+    log_set_disk_low(opened, true);
     EXPECT(log_stats(opened).segments == 4);
     RUN_LOOP_UNTIL(is_filling_spare());
-    const struct inode *oldest = file_called("0000000000000001.seg");
-    log_cut(opened, 0, *(const uint64_t *)data - 1);
-    log_kick(opened);
+    const struct inode *oldest = find_file_by_name("0000000000000001.seg");
+    log_truncate_prefix(opened, 0, *(const uint64_t *)data - 1);
+    log_submit_pending(opened);
     RUN_LOOP_UNTIL(!has_name("0000000000000002.seg") && !is_filling_spare());
-    EXPECT(disk_count_names(lone_disk(), oldest) == 1);
+    EXPECT(disk_count_names(standalone_disk(), oldest) == 1);
     die();
 }
 
@@ -545,7 +546,7 @@ static void fill_spares(void *data) {
         if (fails == 0) {
             log_file_abandon(LOG_DIR, &spare);
         } else {
-            lone_disk()->fails_after = 1;
+            standalone_disk()->calls_until_failure = 1;
             EXPECT(log_file_prepare_step(LOG_DIR, &spare, size, &filled) == -EIO);
         }
         EXPECT(spare.file == -1 && !has_name(".tmp"));
@@ -564,53 +565,53 @@ SCENARIO(an_unfinished_spare_leaves_nothing) {
 
 static void write_one(void *data) {
     struct disk_faults faults = *(const struct disk_faults *)data;
-    open_sound_log();
+    open_intact_log();
     thread_sleep(SIM_S);
-    lone_disk()->faults = faults;
+    standalone_disk()->faults = faults;
     append_batch(0, 1, 10);
 }
 
 /* The log waits for disk space, except when it is closing. */
 static void run_out_of_space(void *data) {
     (void)data;
-    open_sound_log();
+    open_intact_log();
     thread_sleep(SIM_S);
-    lone_disk()->capacity = lone_disk()->used;
+    standalone_disk()->capacity = standalone_disk()->used;
     for (unsigned i = 1; i <= 300; i++) {
         struct log_entry entry = {
             .term = 1, .kind = LOG_ENTRY_COMMAND, .payload = payload_for(i, 10 * KIB)};
         log_append(opened, 0, i, &entry, 1, NULL);
         payload_unref(entry.payload);
     }
-    log_kick(opened);
+    log_submit_pending(opened);
     thread_sleep(SIM_S);
     close_log();
 }
 
 SCENARIO(failed_writes_are_fatal) {
-    struct disk_faults faults = lone_disk()->faults;
+    struct disk_faults faults = standalone_disk()->faults;
     struct disk_faults writes = faults;
     struct disk_faults syncs = faults;
     writes.write_error = 1;
     syncs.sync_error = 1;
-    EXPECT(!process_run(write_one, &writes, 0, DIES_ALONE));
-    EXPECT(strstr(last_words(), "cannot write to log segment") != NULL);
-    lone_disk()->faults = faults;
-    EXPECT(!process_run(write_one, &syncs, 0, DIES_ALONE));
-    EXPECT(strstr(last_words(), "cannot sync log segment") != NULL);
-    lone_disk()->faults = faults;
-    EXPECT(!process_run(run_out_of_space, NULL, 0, DIES_ALONE));
-    EXPECT(strstr(last_words(), "cannot start log segment") != NULL);
+    EXPECT(!process_run(write_one, &writes, 0, DIES_OF_PROCESS_CRASH));
+    EXPECT(strstr(last_exit_reason(), "cannot write to log segment") != NULL);
+    standalone_disk()->faults = faults;
+    EXPECT(!process_run(write_one, &syncs, 0, DIES_OF_PROCESS_CRASH));
+    EXPECT(strstr(last_exit_reason(), "cannot sync log segment") != NULL);
+    standalone_disk()->faults = faults;
+    EXPECT(!process_run(run_out_of_space, NULL, 0, DIES_OF_PROCESS_CRASH));
+    EXPECT(strstr(last_exit_reason(), "cannot start log segment") != NULL);
 }
 
 /* The log has accepted more entries than fit before it could know that the disk is full. Terms and
  * votes still fit in the rest of the last segment. */
 static void wait_for_space(void *data) {
-    struct disk *disk = lone_disk();
+    struct disk *disk = standalone_disk();
     bool done = false;
     struct log_request request = {.done = on_request_done, .data = &done};
     (void)data;
-    open_sound_log();
+    open_intact_log();
     thread_sleep(SIM_S);
     (void)uv_run(&loop, UV_RUN_NOWAIT);
     disk->capacity = disk->used;
@@ -621,7 +622,7 @@ static void wait_for_space(void *data) {
         bool voted = false;
         struct log_request vote = {.done = on_request_done, .data = &voted};
         log_set_vote(opened, 1, i + 1, 2, &vote);
-        log_kick(opened);
+        log_submit_pending(opened);
         RUN_LOOP_UNTIL(voted);
     }
     uint64_t last = log_state(opened, 0).last;
@@ -631,7 +632,7 @@ static void wait_for_space(void *data) {
         log_append(opened, 0, last + i, &entry, 1, i == 300 ? &request : NULL);
         payload_unref(entry.payload);
     }
-    log_kick(opened);
+    log_submit_pending(opened);
     for (unsigned i = 0; i < 20; i++) {
         thread_sleep(100 * SIM_MS);
         (void)uv_run(&loop, UV_RUN_NOWAIT);
@@ -640,17 +641,17 @@ static void wait_for_space(void *data) {
     disk->capacity = 8 * GIB;
     RUN_LOOP_UNTIL(done && log_has_space(opened));
     close_log();
-    open_sound_log();
+    open_intact_log();
     EXPECT(log_state(opened, 0).last == last + 300 && log_state(opened, 1).term == 200);
     close_log();
 }
 
 SCENARIO(what_was_accepted_waits_for_space) {
-    EXPECT(process_run(wait_for_space, NULL, 0, DIES_ALONE));
+    EXPECT(process_run(wait_for_space, NULL, 0, DIES_OF_PROCESS_CRASH));
 }
 
 static void truncate_first_entry(struct log_request *request) {
-    log_cut(opened, 0, 1);
+    log_truncate_prefix(opened, 0, 1);
     set_true(request->data);
 }
 
@@ -664,31 +665,31 @@ static void truncate_while_written(void *data) {
                                      {0},
                                      {.done = on_request_done, .data = &done}};
     (void)data;
-    open_sound_log();
+    open_intact_log();
     for (unsigned i = 0; i < 3; i++) {
         struct log_entry entry = {
             .term = 1, .kind = LOG_ENTRY_COMMAND, .payload = payload_for(i, sizes[i])};
         log_append(opened, 0, i + 1, &entry, 1, i == 1 ? NULL : &requests[i]);
         payload_unref(entry.payload);
     }
-    log_kick(opened);
+    log_submit_pending(opened);
     thread_sleep(SIM_S); /* All entries are written before the loop runs. */
     RUN_LOOP_UNTIL(cut && done);
     close_log();
-    open_sound_log();
+    open_intact_log();
     EXPECT(log_state(opened, 0).first == 2 && log_state(opened, 0).last == 3);
     close_log();
 }
 
 SCENARIO(a_segment_stays_for_entries_not_yet_told) {
-    EXPECT(process_run(truncate_while_written, NULL, 0, DIES_ALONE));
+    EXPECT(process_run(truncate_while_written, NULL, 0, DIES_OF_PROCESS_CRASH));
 }
 
 static void recycle_with_failures(void *data) {
     const struct log_files files = {.dir = LOG_DIR};
-    struct disk *disk = lone_disk();
+    struct disk *disk = standalone_disk();
     struct log_spare spare = {.file = -1};
-    char name[LOG_SEGMENT_NAME];
+    char name[LOG_SEGMENT_NAME_SIZE];
     unsigned dropped = 0;
     (void)data;
     log_segment_name(1, name);
@@ -698,9 +699,9 @@ static void recycle_with_failures(void *data) {
         EXPECT(mkdir(LOG_DIR, 0700) == 0);
         EXPECT(close(log_file_prepare(LOG_DIR, name, LOG_BLOCK, true)) == 0);
         EXPECT(disk_sync_dir(disk, LOG_DIR) == 0 && has_name(name));
-        disk->fails_after = call;
+        disk->calls_until_failure = call;
         int result = log_file_retire(&files, 1, &spare);
-        disk->fails_after = 0;
+        disk->calls_until_failure = 0;
         EXPECT(result == 0 ? has_name(spare.name) == (spare.file >= 0) : spare.file < 0);
         dropped += result == 0 && spare.file < 0;
         disk_lose_power(disk);
@@ -711,6 +712,6 @@ static void recycle_with_failures(void *data) {
 }
 
 SCENARIO(a_recycled_segment_never_returns_whichever_call_fails) {
-    lone_disk()->faults.survives = 0;
+    standalone_disk()->faults.survival_chance = 0;
     run_to_death(recycle_with_failures, NULL);
 }

@@ -29,7 +29,7 @@ static inline enum error_code open_log(bool must_exist, struct error *error) {
     return log_open(&opened, &loop, &options, error);
 }
 
-static inline void open_sound_log(void) {
+static inline void open_intact_log(void) {
     struct error error;
     if (open_log(false, &error) != ERROR_NONE) {
         sim_fail("EXPECTED a sound log: %s", error.message);
@@ -85,7 +85,7 @@ static inline void append_batch(unsigned group, unsigned n, size_t size) {
     for (unsigned i = 0; i < n; i++) {
         payload_unref(entries[i].payload);
     }
-    log_kick(opened);
+    log_submit_pending(opened);
     RUN_LOOP_UNTIL(done);
 }
 
@@ -121,8 +121,8 @@ _Noreturn static inline void die(void) {
 }
 
 static inline void run_to_death(void (*work)(void *data), void *data) {
-    (void)process_run(work, data, 0, DIES_ALONE);
-    if (strcmp(last_words(), "killed") != 0) {
-        sim_fail("EXPECTED no such end: %s", last_words());
+    (void)process_run(work, data, 0, DIES_OF_PROCESS_CRASH);
+    if (strcmp(last_exit_reason(), "killed") != 0) {
+        sim_fail("EXPECTED no such end: %s", last_exit_reason());
     }
 }

@@ -9,7 +9,7 @@
 #include "tests/sim/scenarios/machine_process.h"
 #include "tests/sim/thresholds.h"
 
-enum { ENTRIES = 3000, LIVES = 300, GROUP_MAX = 6 };
+enum { ENTRIES = 3000, RESTARTS = 300, GROUP_MAX = 6 };
 
 static uint64_t digests[ENTRIES + 1];
 
@@ -36,7 +36,7 @@ static void random_set(struct buffer *batch, struct prng *random) {
               expires ? 1 + prng_below(random, 500) : 0);
 }
 
-static void must_work(enum error_code code) {
+static void expect_no_error(enum error_code code) {
     if (code != ERROR_NONE) {
         sim_fail("EXPECTED no such error: %s", f.error.message);
     }
@@ -116,14 +116,14 @@ static void check(void) {
     fixture_recount(&f);
 }
 
-static void begin_anew(void) {
-    disk_wipe(lone_disk());
+static void reset_disk_and_progress(void) {
+    disk_wipe(standalone_disk());
     memset(&progress, 0, sizeof progress);
 }
 
 static void begin_with_digests(void) {
-    run_whole(record_digests, NULL);
-    begin_anew();
+    run_to_clean_exit(record_digests, NULL);
+    reset_disk_and_progress();
 }
 
 /* ---- crashes at any point ---- */
@@ -158,10 +158,10 @@ static enum error_code try_flush(void) {
 
 static enum error_code try_compact(void) {
     bool is_idle = kernel_random(2) == 0;
-    bool did = true;
+    bool did_work = true;
     enum error_code code = ERROR_NONE;
-    while (did && code == ERROR_NONE) {
-        code = machine_compact(f.machine, is_idle, &did, &f.error);
+    while (did_work && code == ERROR_NONE) {
+        code = machine_compact(f.machine, is_idle, &did_work, &f.error);
         code = code == ERROR_NONE ? machine_save_manifest(f.machine, &f.error) : code;
     }
     return code;
@@ -191,7 +191,7 @@ static enum error_code try_export(void) {
 /* Converts to the legacy format and back, as a downgrade and an upgrade do. */
 static void convert_format(void) {
     uint64_t index = applied_index();
-    must_work(machine_close_to_file(f.machine, &f.error));
+    expect_no_error(machine_close_to_file(f.machine, &f.error));
     progress.flushed = index;
     check_file(f.path, index);
     fixture_open(&f);
@@ -203,13 +203,13 @@ static void stage(void) {
     struct machine_export *export = NULL;
     struct bundle_parts parts = {0};
     bool is_linked = false;
-    must_work(files_remove_all("/staged", "", &f.error));
-    must_work(machine_flush(f.machine, &f.error));
-    must_work(machine_export_begin(f.machine, &export, &f.error));
+    expect_no_error(files_remove_all("/staged", "", &f.error));
+    expect_no_error(machine_flush(f.machine, &f.error));
+    expect_no_error(machine_export_begin(f.machine, &export, &f.error));
     if (kernel_random(3) != 0) {
-        must_work(machine_export_link(export, "/staged", &parts, &is_linked, &f.error));
+        expect_no_error(machine_export_link(export, "/staged", &parts, &is_linked, &f.error));
     }
-    must_work(is_linked ? ERROR_NONE : machine_export_write(export, "/staged", &f.error));
+    expect_no_error(is_linked ? ERROR_NONE : machine_export_write(export, "/staged", &f.error));
     machine_export_end(export);
     bundle_parts_free(&parts);
     check_file("/staged", applied_index());
@@ -221,7 +221,7 @@ static void install(void) {
     struct machine_options peer = f.options;
     uint64_t last = applied_index() + 1 + kernel_random(20);
     peer.path = "/peer";
-    must_work(machine_open(&f.machine, &peer, &f.error));
+    expect_no_error(machine_open(&f.machine, &peer, &f.error));
     last = last > applied_index() ? last : applied_index();
     if (last <= ENTRIES) {
         apply_up_to(last);
@@ -232,7 +232,7 @@ static void install(void) {
     if (last <= ENTRIES && last > applied_index()) {
         machine_close(own);
         progress.applied = last; /* The peer may have reached this index in an earlier process. */
-        must_work(machine_replace(&f.options, "/staged", &f.error));
+        expect_no_error(machine_replace(&f.options, "/staged", &f.error));
         progress.flushed = last;
         fixture_open(&f);
         EXPECT(applied_index() == last);
@@ -242,11 +242,11 @@ static void install(void) {
 static void work_on_files(void) {
     uint64_t pick = kernel_random(60);
     if (pick < 20) {
-        must_work(try_flush());
+        expect_no_error(try_flush());
     } else if (pick < 40) {
-        must_work(try_compact());
+        expect_no_error(try_compact());
     } else if (pick < 42) {
-        must_work(try_export());
+        expect_no_error(try_export());
     } else if (pick < 43) {
         convert_format();
     } else if (pick < 44) {
@@ -256,11 +256,12 @@ static void work_on_files(void) {
 
 /* Works until the process crashes, which happens during or soon after startup. */
 static void run_until_crash(void *data) {
-    struct disk *disk = lone_disk();
+    struct disk *disk = standalone_disk();
     (void)data;
     open_again();
     process_current()->die_after_ios = 1 + kernel_random(kernel_random(2) == 0 ? 100 : 1000);
-    disk->faults.database_sync_error = !disk->forgot_database && kernel_random(3) == 0 ? 0.2 : 0;
+    disk->faults.database_sync_error =
+        !disk->has_failed_database_sync && kernel_random(3) == 0 ? 0.2 : 0;
     while (applied_index() + GROUP_MAX <= ENTRIES) {
         apply_up_to(applied_index() + 1 + kernel_random(GROUP_MAX));
         work_on_files();
@@ -271,29 +272,30 @@ static void run_until_crash(void *data) {
     fixture_end(&f);
 }
 
-static bool died_of(const char *words) {
-    return strstr(last_words(), words) != NULL;
+static bool exit_reason_contains(const char *words) {
+    return strstr(last_exit_reason(), words) != NULL;
 }
 
 /* After a failed sync, the next process finds data in the page cache that the disk lacks. This
  * shows only when the power fails. */
 SCENARIO_SEEDS(a_machine_keeps_every_promise, 2) {
-    struct disk *disk = lone_disk();
+    struct disk *disk = standalone_disk();
     unsigned failed_syncs = 0;
     begin_with_digests();
-    for (unsigned life = 0; life < LIVES; life++) {
+    for (unsigned life = 0; life < RESTARTS; life++) {
         uint64_t calls = kernel_random(3) == 0 ? 1 + kernel_random(200) : 0;
-        bool is_lucky = !disk->forgot_database && kernel_random(3) == 0;
+        bool is_lucky = !disk->has_failed_database_sync && kernel_random(3) == 0;
         if (kernel_random(2) == 0) { /* Otherwise, a start with many syncs might never succeed. */
             disk->faults.database_sync_error = 0;
         }
-        if (process_run(run_until_crash, NULL, calls, is_lucky ? DIES_ALONE : DIES_OF_POWER)) {
-            begin_anew();
+        if (process_run(run_until_crash, NULL, calls,
+                        is_lucky ? DIES_OF_PROCESS_CRASH : DIES_OF_POWER_LOSS)) {
+            reset_disk_and_progress();
         } else {
-            failed_syncs += died_of("fsync") ? 1 : 0;
+            failed_syncs += exit_reason_contains("fsync") ? 1 : 0;
         }
     }
-    EXPECT(kept > 0 && lost > 0 && failed_syncs > LIVES / 20);
+    EXPECT(kept > 0 && lost > 0 && failed_syncs > RESTARTS / 20);
 }
 
 static void create(void *data) {
@@ -325,17 +327,17 @@ SCENARIO_SEEDS(power_fails_while_a_database_is_created, 5) {
     unsigned calls = 0;
     begin_with_digests();
     while (!created) {
-        begin_anew();
-        EXPECT(!process_run(create, &created, ++calls, DIES_OF_POWER));
+        reset_disk_and_progress();
+        EXPECT(!process_run(create, &created, ++calls, DIES_OF_POWER_LOSS));
         if (!created) {
-            run_whole(work_a_little, NULL);
+            run_to_clean_exit(work_a_little, NULL);
         }
     }
     EXPECT(calls > 10);
     for (unsigned i = 0; i < 10; i++) {
-        begin_anew();
-        EXPECT(!process_run(create, &created, 0, DIES_OF_POWER));
-        run_whole(check_new_database, NULL);
+        reset_disk_and_progress();
+        EXPECT(!process_run(create, &created, 0, DIES_OF_POWER_LOSS));
+        run_to_clean_exit(check_new_database, NULL);
     }
 }
 
@@ -350,19 +352,19 @@ static void make_shard_and_snapshot(void *data) {
         fixture_open(&f);
         while (applied_index() < last) {
             apply_up_to(applied_index() + 20);
-            must_work(machine_flush(f.machine, &f.error));
+            expect_no_error(machine_flush(f.machine, &f.error));
         }
         if (last == 120) {
             stage();
         }
         fixture_end(&f);
     }
-    must_work(files_sync_directory_of("/staged", &f.error));
+    expect_no_error(files_sync_directory_of("/staged", &f.error));
 }
 
 static void replace_shard(void *data) {
     begin_machine();
-    must_work(machine_replace(&f.options, "/staged", &f.error));
+    expect_no_error(machine_replace(&f.options, "/staged", &f.error));
     *(bool *)data = true;
     process_kill(process_current(), "power loss");
 }
@@ -378,14 +380,14 @@ static void find_old_or_new(void *data) {
 SCENARIO_SEEDS(power_fails_while_files_are_put_in_place, 6) {
     bool is_replaced = false;
     begin_with_digests();
-    run_whole(make_shard_and_snapshot, NULL);
-    const struct disk *prepared = lone_disk();
+    run_to_clean_exit(make_shard_and_snapshot, NULL);
+    const struct disk *prepared = standalone_disk();
     for (unsigned calls = 1; !is_replaced; calls++) {
         prepared->host->disk = disk_clone(prepared, prepared->host);
-        EXPECT(!process_run(replace_shard, &is_replaced, calls, DIES_OF_POWER));
-        (void)process_run(find_old_or_new, &is_replaced, 1 + kernel_random(30), DIES_OF_POWER);
-        run_whole(find_old_or_new, &is_replaced);
-        disk_wipe(lone_disk());
+        EXPECT(!process_run(replace_shard, &is_replaced, calls, DIES_OF_POWER_LOSS));
+        (void)process_run(find_old_or_new, &is_replaced, 1 + kernel_random(30), DIES_OF_POWER_LOSS);
+        run_to_clean_exit(find_old_or_new, &is_replaced);
+        disk_wipe(standalone_disk());
     }
 }
 
@@ -393,12 +395,12 @@ SCENARIO_SEEDS(power_fails_while_files_are_put_in_place, 6) {
 
 /* Lets `writes` writes succeed and fails the next one, or all later ones with `stays_full`. */
 static void fill_after(uint64_t writes, bool stays_full) {
-    lone_disk()->full_after = writes + 1;
-    lone_disk()->stays_full = stays_full;
+    standalone_disk()->writes_until_full = writes + 1;
+    standalone_disk()->stays_full = stays_full;
 }
 
 static void free_space(void) {
-    lone_disk()->full_after = 0;
+    standalone_disk()->writes_until_full = 0;
 }
 
 /* Fails each disk write of `work` in turn with ENOSPC. The state must not change. */
@@ -438,7 +440,7 @@ static void work_on_full_disk(void *data) {
 /* A flush, compaction or export that runs out of space is complete after a retry. */
 SCENARIO(a_full_disk_loses_nothing) {
     begin_with_digests();
-    run_whole(work_on_full_disk, NULL);
+    run_to_clean_exit(work_on_full_disk, NULL);
 }
 
 static void write_small_files_on_full_disk(void *data) {
@@ -451,7 +453,7 @@ static void write_small_files_on_full_disk(void *data) {
         enum error_code code = machine_flush(f.machine, &f.error);
         EXPECT(code == ERROR_NONE || code == ERROR_NOSPACE);
         free_space();
-        must_work(machine_flush(f.machine, &f.error));
+        expect_no_error(machine_flush(f.machine, &f.error));
         fill_after(writes / 2, true);
         code = try_compact();
         EXPECT(code == ERROR_NONE || code == ERROR_NOSPACE);
@@ -460,9 +462,9 @@ static void write_small_files_on_full_disk(void *data) {
     }
     EXPECT(refused_merges > 0);
     uint64_t digest = machine_state(f.machine).digest;
-    must_work(try_compact());
+    expect_no_error(try_compact());
     fixture_reopen(&f);
-    must_work(machine_check(f.machine, &f.error));
+    expect_no_error(machine_check(f.machine, &f.error));
     EXPECT(machine_state(f.machine).digest == digest);
     fixture_end(&f);
 }
@@ -470,7 +472,7 @@ static void write_small_files_on_full_disk(void *data) {
 /* With production thresholds, only a file of several MiB is written before it is complete. */
 SCENARIO(a_disk_fills_in_the_middle_of_an_sstable_or_blob_file) {
     thresholds_minimize();
-    run_whole(write_small_files_on_full_disk, NULL);
+    run_to_clean_exit(write_small_files_on_full_disk, NULL);
 }
 
 static unsigned open_on_full_disk(void) {
@@ -480,7 +482,7 @@ static unsigned open_on_full_disk(void) {
         fill_after(writes, true);
         enum error_code code = machine_open(&f.machine, &f.options, &f.error);
         free_space();
-        must_work(code == ERROR_NOSPACE ? ERROR_NONE : code);
+        expect_no_error(code == ERROR_NOSPACE ? ERROR_NONE : code);
         refused += code == ERROR_NOSPACE ? 1 : 0;
     }
     return refused;
@@ -518,27 +520,27 @@ static void convert_on_full_disk(void *data) {
 
 SCENARIO(a_disk_is_full_while_a_machine_opens_or_changes_its_form) {
     begin_with_digests();
-    run_whole(convert_on_full_disk, NULL);
+    run_to_clean_exit(convert_on_full_disk, NULL);
 }
 
 static void make_legacy_file(void *data) {
     open_machine();
     apply_up_to(10);
     *(uint64_t *)data = machine_state(f.machine).digest;
-    must_work(machine_close_to_file(f.machine, &f.error));
+    expect_no_error(machine_close_to_file(f.machine, &f.error));
     f.machine = NULL;
     fixture_end(&f);
 }
 
 static void convert_with_failure(void *data) {
     begin_machine();
-    lone_disk()->fails_after = *(const uint64_t *)data;
+    standalone_disk()->calls_until_failure = *(const uint64_t *)data;
     enum error_code code = machine_open(&f.machine, &f.options, &f.error);
     /* A file that cannot be read counts as corrupt, also in SQLite's integrity check. */
     bool is_unreadable =
         code == ERROR_CORRUPT && (strstr(f.error.message, "cannot read") != NULL ||
                                   strstr(f.error.message, "in database main") != NULL);
-    must_work(code == ERROR_IO || is_unreadable ? ERROR_NONE : code);
+    expect_no_error(code == ERROR_IO || is_unreadable ? ERROR_NONE : code);
     fixture_end(&f);
 }
 
@@ -553,13 +555,14 @@ SCENARIO(each_failing_call_of_a_conversion_loses_nothing) {
     uint64_t digest = 0;
     uint64_t call = 0;
     for (bool has_failed = true; has_failed;) {
-        disk_wipe(lone_disk());
-        run_whole(make_legacy_file, &digest);
+        disk_wipe(standalone_disk());
+        run_to_clean_exit(make_legacy_file, &digest);
         call++;
-        EXPECT(process_run(convert_with_failure, &call, 0, DIES_ALONE) || died_of("sync"));
-        has_failed = lone_disk()->fails_after == 0;
-        lone_disk()->fails_after = 0;
-        run_whole(check_converted, &digest);
+        EXPECT(process_run(convert_with_failure, &call, 0, DIES_OF_PROCESS_CRASH) ||
+               exit_reason_contains("sync"));
+        has_failed = standalone_disk()->calls_until_failure == 0;
+        standalone_disk()->calls_until_failure = 0;
+        run_to_clean_exit(check_converted, &digest);
     }
     EXPECT(call > 20);
 }
@@ -567,11 +570,11 @@ SCENARIO(each_failing_call_of_a_conversion_loses_nothing) {
 /* ---- snapshots ---- */
 
 static void flush_and_compact_all(void) {
-    bool did = true;
-    must_work(machine_flush(f.machine, &f.error));
-    while (did) {
-        must_work(machine_compact(f.machine, true, &did, &f.error));
-        must_work(machine_save_manifest(f.machine, &f.error));
+    bool did_work = true;
+    expect_no_error(machine_flush(f.machine, &f.error));
+    while (did_work) {
+        expect_no_error(machine_compact(f.machine, true, &did_work, &f.error));
+        expect_no_error(machine_save_manifest(f.machine, &f.error));
     }
 }
 
@@ -580,16 +583,16 @@ static void read_old_files(void *data) {
     (void)data;
     open_machine();
     apply_up_to(300);
-    must_work(machine_flush(f.machine, &f.error));
+    expect_no_error(machine_flush(f.machine, &f.error));
     apply_up_to(400);
-    must_work(machine_export_begin(f.machine, &export, &f.error));
+    expect_no_error(machine_export_begin(f.machine, &export, &f.error));
     for (uint64_t last = 400; last <= 1200; last += 100) {
         apply_up_to(last);
         flush_and_compact_all();
     }
     EXPECT(machine_export_snapshot(export).index == 300);
     EXPECT(machine_export_snapshot(export).term == term_of(300));
-    must_work(machine_export_write(export, "/exported", &f.error));
+    expect_no_error(machine_export_write(export, "/exported", &f.error));
     machine_export_end(export);
     check_file("/exported", 300);
     check();
@@ -599,7 +602,7 @@ static void read_old_files(void *data) {
 /* This holds however often compaction replaces the snapshot's files. */
 SCENARIO(a_snapshot_stays_as_it_was) {
     begin_with_digests();
-    run_whole(read_old_files, NULL);
+    run_to_clean_exit(read_old_files, NULL);
 }
 
 /* ---- idempotency sessions ---- */
@@ -647,7 +650,7 @@ static void write_idempotent_on_full_disk(void *data) {
 
 /* Each disk write fails in turn, and the stored results must be complete in the end. */
 SCENARIO(sessions_survive_failed_flushes) {
-    run_whole(write_idempotent_on_full_disk, NULL);
+    run_to_clean_exit(write_idempotent_on_full_disk, NULL);
 }
 
 static void expire_sessions_on_full_disk(void *data) {
@@ -661,7 +664,7 @@ static void expire_sessions_on_full_disk(void *data) {
     add_swap(1, 1, "k", 3000, 'a');
     add_swap(1, 2, "k", 3000, 'b');
     fixture_apply_only(&f);
-    must_work(machine_flush(f.machine, &f.error));
+    expect_no_error(machine_flush(f.machine, &f.error));
     now_ms += 2 * (uint64_t)TTL_MS;
     for (unsigned step = 0; step < 2; step++) {
         EXPECT(machine_state(f.machine).sessions > 0);
@@ -681,7 +684,7 @@ static void expire_sessions_on_full_disk(void *data) {
 
 /* More sessions expire than one entry purges, so the shard is reopened with expired ones. */
 SCENARIO(expired_sessions_are_purged_across_failed_flushes_and_restarts) {
-    run_whole(expire_sessions_on_full_disk, NULL);
+    run_to_clean_exit(expire_sessions_on_full_disk, NULL);
 }
 
 enum { RESTORE_BASE = 1000000 };
@@ -697,7 +700,7 @@ static void open_one_session(void *data) {
 static void rebase(void *data) {
     open_machine();
     process_current()->die_after_ios = *(const uint64_t *)data;
-    must_work(machine_rebase(f.machine, RESTORE_BASE, &f.error));
+    expect_no_error(machine_rebase(f.machine, RESTORE_BASE, &f.error));
     process_current()->die_after_ios = 0;
     EXPECT(applied_index() == RESTORE_BASE && machine_state(f.machine).sessions == 0);
     EXPECT(machine_rebase(f.machine, RESTORE_BASE - 1, &f.error) == ERROR_INVALID);
@@ -709,11 +712,11 @@ static void rebase(void *data) {
 SCENARIO(a_power_loss_at_each_call_of_a_rebase_revives_no_session) {
     uint64_t call = 0;
     for (bool has_finished = false; !has_finished;) {
-        disk_wipe(lone_disk());
-        run_whole(open_one_session, NULL);
+        disk_wipe(standalone_disk());
+        run_to_clean_exit(open_one_session, NULL);
         call++;
-        has_finished = process_run(rebase, &call, 0, DIES_OF_POWER);
-        run_whole(rebase, &(uint64_t){0});
+        has_finished = process_run(rebase, &call, 0, DIES_OF_POWER_LOSS);
+        run_to_clean_exit(rebase, &(uint64_t){0});
     }
     EXPECT(call > 2);
 }
@@ -721,9 +724,9 @@ SCENARIO(a_power_loss_at_each_call_of_a_rebase_revives_no_session) {
 static void flush_with_failure(void *data) {
     open_machine();
     expect_number(1, 2, 0, 2);
-    lone_disk()->fails_after = *(const uint64_t *)data;
+    standalone_disk()->calls_until_failure = *(const uint64_t *)data;
     enum error_code code = machine_flush(f.machine, &f.error);
-    must_work(code == ERROR_IO ? ERROR_NONE : code);
+    expect_no_error(code == ERROR_IO ? ERROR_NONE : code);
     machine_abandon(f.machine);
     f.machine = NULL;
     fixture_end(&f);
@@ -741,20 +744,21 @@ static void repeat_write(void *data) {
 SCENARIO(each_failing_call_of_a_flush_keeps_a_write_with_its_session) {
     uint64_t call = 0;
     for (bool has_failed = true; has_failed;) {
-        disk_wipe(lone_disk());
-        run_whole(open_one_session, NULL);
+        disk_wipe(standalone_disk());
+        run_to_clean_exit(open_one_session, NULL);
         call++;
-        EXPECT(process_run(flush_with_failure, &call, 0, DIES_ALONE) || died_of("sync"));
-        has_failed = lone_disk()->fails_after == 0;
-        lone_disk()->fails_after = 0;
-        run_whole(repeat_write, NULL);
+        EXPECT(process_run(flush_with_failure, &call, 0, DIES_OF_PROCESS_CRASH) ||
+               exit_reason_contains("sync"));
+        has_failed = standalone_disk()->calls_until_failure == 0;
+        standalone_disk()->calls_until_failure = 0;
+        run_to_clean_exit(repeat_write, NULL);
     }
     EXPECT(call > 5);
 }
 
 static void compact_one_overwritten_key(void *data) {
     enum { VERSIONS = 12, STEPS_MAX = 200 };
-    bool did = true;
+    bool did_work = true;
     (void)data;
     open_machine();
     for (unsigned i = 0; i < VERSIONS; i++) {
@@ -763,13 +767,13 @@ static void compact_one_overwritten_key(void *data) {
                   COMMAND_EXPIRY_NONE, 0);
         fixture_apply_only(&f);
         machine_begin_flush(f.machine);
-        must_work(machine_write_flush(f.machine, &f.error));
-        must_work(machine_end_flush(f.machine, true, &f.error));
+        expect_no_error(machine_write_flush(f.machine, &f.error));
+        expect_no_error(machine_end_flush(f.machine, true, &f.error));
     }
-    for (unsigned steps = 0; did; steps++) {
+    for (unsigned steps = 0; did_work; steps++) {
         EXPECT(steps < STEPS_MAX);
-        must_work(machine_compact(f.machine, true, &did, &f.error));
-        must_work(machine_save_manifest(f.machine, &f.error));
+        expect_no_error(machine_compact(f.machine, true, &did_work, &f.error));
+        expect_no_error(machine_save_manifest(f.machine, &f.error));
     }
     fixture_recount(&f);
     fixture_end(&f);
@@ -777,5 +781,5 @@ static void compact_one_overwritten_key(void *data) {
 
 SCENARIO(compaction_ends_when_one_key_has_more_dead_values_than_a_step_allows) {
     thresholds_minimize();
-    run_whole(compact_one_overwritten_key, NULL);
+    run_to_clean_exit(compact_one_overwritten_key, NULL);
 }

@@ -24,8 +24,8 @@ static inline void open_machine(void) {
 }
 
 /* Runs `work` in a process that must exit normally. */
-static inline void run_whole(void (*work)(void *data), void *data) {
-    if (!process_run(work, data, 0, DIES_ALONE)) {
-        sim_fail("EXPECTED no such end: %s", last_words());
+static inline void run_to_clean_exit(void (*work)(void *data), void *data) {
+    if (!process_run(work, data, 0, DIES_OF_PROCESS_CRASH)) {
+        sim_fail("EXPECTED no such end: %s", last_exit_reason());
     }
 }

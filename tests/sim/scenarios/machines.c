@@ -19,18 +19,18 @@ static uint64_t first_of(const struct node *node) {
     return log_state(shards_log(node->server->shards), 0).first;
 }
 
-static void send_fill(struct talk *talk, unsigned i) {
+static void send_fill(struct conn *conn, unsigned i) {
     static const uint8_t value[1024];
     char text[32];
     snprintf(text, sizeof text, "SET fill-%u", i);
-    talk_send_value(talk, slice_make(value, sizeof value), text);
+    conn_send_value(conn, slice_make(value, sizeof value), text);
 }
 
 static void fill(unsigned n) {
-    struct talk *talk = talk_to(leader_of(0)->id);
+    struct conn *conn = conn_open(leader_of(0)->id);
     for (unsigned i = 0; i < n; i++) {
-        send_fill(talk, i);
-        EXPECT_NEXT("OK", talk);
+        send_fill(conn, i);
+        EXPECT_NEXT("OK", conn);
     }
 }
 
@@ -38,7 +38,7 @@ static void fill(unsigned n) {
 
 /* A new leader is not ready before it has applied what it found in its log. */
 SCENARIO(a_leader_catches_up_before_it_is_ready) {
-    found_cluster((struct cluster_options){.n_nodes = 3});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3});
     struct node *leader = leader_of(0);
     struct node *next = other_node(leader->id, 0);
     hold_jobs(next, true);
@@ -53,7 +53,7 @@ SCENARIO(a_leader_catches_up_before_it_is_ready) {
 
 /* It also applies entries that are no longer in the log's cache. */
 SCENARIO(a_follower_that_pauses_catches_up) {
-    found_cluster((struct cluster_options){.n_nodes = 3, .log_cache = 64 * KIB});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .log_cache = 64 * KIB});
     struct node *follower = other_node(leader_of(0)->id, 0);
     uint64_t applied = shard_of(follower)->state.applied_index;
     shard_of(follower)->paced_until_ms = host_monotonic_ns(follower->host) / SIM_MS + 2000;
@@ -71,7 +71,7 @@ static uint64_t durable_of(const struct node *node) {
 
 /* Enough writes trigger a flush, which truncates the log except for the trailing entries. */
 SCENARIO(a_commit_cuts_the_log) {
-    found_cluster(small);
+    bootstrap_cluster(small);
     fill(200);
     run_for_ms(200);
     for (unsigned id = 1; id <= 3; id++) {
@@ -83,7 +83,7 @@ SCENARIO(a_commit_cuts_the_log) {
 }
 
 SCENARIO(an_idle_shard_is_committed) {
-    found_cluster((struct cluster_options){.n_nodes = 3});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3});
     settle_levels();
     struct node *leader = leader_of(0);
     EXPECT_ANSWER("OK", leader->id, "SET key value");
@@ -97,7 +97,7 @@ SCENARIO(an_idle_shard_is_committed) {
 /* If a flush runs out of space, its changes stay in memory and in the log for the next one.
  * Meanwhile the leader refuses writes that need space. */
 SCENARIO(a_commit_without_room_comes_again) {
-    found_cluster(small);
+    bootstrap_cluster(small);
     struct node *node = leader_of(0);
     run_for_ms(12000); /* Earlier entries are flushed. */
     uint64_t durable = durable_of(node);
@@ -105,7 +105,7 @@ SCENARIO(a_commit_without_room_comes_again) {
     fill(40);
     run_for_ms(12000);
     EXPECT(durable_of(node) == durable && first_of(node) <= durable + 1);
-    EXPECT(begins(ask(node->id, "SET key value"), "NOSPACE"));
+    EXPECT(text_starts_with(call_node(node->id, "SET key value"), "NOSPACE"));
     EXPECT_ANSWER("1", node->id, "DEL fill-1");
     fail_jobs(node, 0);
     UNTIL(durable_of(node) > durable + 40);
@@ -115,7 +115,7 @@ SCENARIO(a_commit_without_room_comes_again) {
 /* A flush counts only when its rows are written and in the manifest. It excludes the entries that
  * are applied meanwhile. */
 SCENARIO(the_log_waits_for_a_commit) {
-    found_cluster(small);
+    bootstrap_cluster(small);
     struct node *node = leader_of(0);
     run_for_ms(12000); /* Earlier entries are flushed. */
     uint64_t durable = durable_of(node);
@@ -136,14 +136,14 @@ SCENARIO(the_log_waits_for_a_commit) {
 /* A follower that needs truncated entries gets a snapshot. Until it has installed the snapshot, the
  * leader retains the entries after it. */
 SCENARIO(a_snapshot_to_a_follower) {
-    found_cluster(small);
+    bootstrap_cluster(small);
     struct node *leader = leader_of(0);
     struct node *lagging = other_node(leader->id, 0);
-    part_network((uint64_t)1 << lagging->id);
+    partition_network((uint64_t)1 << lagging->id);
     run_for_ms(6000); /* The leader stops retaining entries for the follower. */
     fill(300);
     EXPECT(first_of(leader) > 10);
-    part_network(0);
+    partition_network(0);
     UNTIL(shard_of(lagging)->stats.snapshots_installed == 1);
     settle_cluster();
     EXPECT(shard_snapshot_pins(shard_of(leader)) == 0);
@@ -160,14 +160,14 @@ SCENARIO(a_snapshot_to_a_follower) {
 /* Installing a large snapshot takes long. Meanwhile libraft requests another, which the follower
  * declines. The log must retain the entries after the first. */
 SCENARIO(one_snapshot_does_for_a_follower_that_takes_its_time) {
-    found_cluster(small);
+    bootstrap_cluster(small);
     struct node *leader = leader_of(0);
     struct node *lagging = other_node(leader->id, 0);
-    part_network((uint64_t)1 << lagging->id);
+    partition_network((uint64_t)1 << lagging->id);
     run_for_ms(6000);
     fill(300);
     hold_jobs(lagging, true);
-    part_network(0);
+    partition_network(0);
     UNTIL(shard_of(leader)->stats.snapshots_sent == 1);
     uint64_t got = shard_snapshot_hold(shard_of(leader)).index;
     run_for_ms(900);
@@ -204,7 +204,7 @@ static void begin_backup(void *data) {
 static void need_snapshot(void *data) {
     struct node *node = data;
     struct group_event needed = {.kind = GROUP_SNAPSHOT_NEEDED, .node = node->id % 3 + 1};
-    shard_on_group(shard_of(node), &needed);
+    shard_on_group_event(shard_of(node), &needed);
 }
 
 static void end_backup(void *data) {
@@ -214,7 +214,7 @@ static void end_backup(void *data) {
 /* The flush in progress lacks entries that the snapshot needs, so the snapshot waits for
  * another. */
 SCENARIO(a_snapshot_has_what_was_applied_before) {
-    found_cluster((struct cluster_options){.n_nodes = 3});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3});
     struct backup backup = {.node = leader_of(0)};
     struct shard *shard = shard_of(backup.node);
     (void)hold_flush(backup.node, true);
@@ -243,10 +243,10 @@ static void expect_log_truncation(const struct node *node) {
 
 /* A snapshot that is not released would block all later ones. */
 SCENARIO(a_snapshot_that_comes_to_nothing_is_let_go) {
-    found_cluster(small);
+    bootstrap_cluster(small);
     struct backup backup = {.node = leader_of(0)};
     fill(5);
-    fail_jobs(backup.node, 1u << JOB_PIN);
+    fail_jobs(backup.node, 1u << JOB_PIN_SNAPSHOT);
     run_in_node(backup.node, begin_backup, &backup);
     UNTIL(backup.code == ERROR_NOSPACE);
     fail_jobs(backup.node, 0);
@@ -254,12 +254,12 @@ SCENARIO(a_snapshot_that_comes_to_nothing_is_let_go) {
     hold_jobs(backup.node, true);
     run_in_node(backup.node, need_snapshot, backup.node);
     /* The node is deposed before the snapshot exists. */
-    part_network((uint64_t)1 << backup.node->id);
+    partition_network((uint64_t)1 << backup.node->id);
     UNTIL(!shards_is_leader(backup.node->server->shards, 0));
     hold_jobs(backup.node, false);
     run_for_ms(100);
     EXPECT(shard_snapshot_pins(shard_of(backup.node)) == 0);
-    part_network(0);
+    partition_network(0);
     settle_cluster();
     expect_log_truncation(backup.node);
 }
@@ -272,7 +272,7 @@ static bool accepts(const struct node *node, struct snapshot_info info, int64_t 
 /* A replica declines a snapshot that is outdated or from a deposed leader. It also declines any
  * snapshot while it leads or sends its own. */
 SCENARIO(snapshots_that_are_not_wanted) {
-    found_cluster(small);
+    bootstrap_cluster(small);
     struct node *leader = leader_of(0);
     struct node *node = other_node(leader->id, 0);
     struct group_server servers[LIMIT_NODES];
@@ -302,18 +302,18 @@ SCENARIO(snapshots_that_are_not_wanted) {
 
 /* Returns as soon as the follower has begun to receive a snapshot. */
 static void begin_transfer(struct node *follower) {
-    part_network(bit(follower));
+    partition_network(bit(follower));
     run_for_ms(6000);
     fill(160);
     follower->host->disk->faults.holds = true;
-    part_network(0);
+    partition_network(0);
     UNTIL(has_file(follower->host->disk, ".incoming"));
     follower->host->disk->faults.holds = false;
     EXPECT(!shard_of(follower)->is_replacing);
 }
 
 static struct node *bootstrap_with_follower(void) {
-    found_cluster(small);
+    bootstrap_cluster(small);
     settle_levels();
     return other_node(leader_of(0)->id, 0);
 }
@@ -409,7 +409,7 @@ SCENARIO(a_received_snapshot_that_is_corrupt_on_disk_is_discarded) {
 /* --- flush triggers --------------------------------------------------------------------------- */
 
 /* One command with many keys, or one that makes a value a little longer. */
-static void send_costly_write(struct talk *talk, unsigned kind) {
+static void send_costly_write(struct conn *conn, unsigned kind) {
     static const char *const names[] = {"MSET", "DEL", "APPEND long"};
     static const uint8_t added[1024];
     char text[4000];
@@ -418,50 +418,51 @@ static void send_costly_write(struct talk *talk, unsigned kind) {
         n += snprintf(text + n, sizeof text - (size_t)n, kind == 0 ? " a%u v" : " b%u", i);
     }
     if (kind == 2) {
-        talk_send_value(talk, slice_make(added, sizeof added), text);
+        conn_send_value(conn, slice_make(added, sizeof added), text);
     } else {
-        talk_send(talk, "%s", text);
+        conn_send(conn, "%s", text);
     }
-    (void)talk_answer(talk);
+    (void)conn_next_reply(conn);
 }
 
 /* Multi-key writes, deletions of missing keys and changes to a long value are small entries that
  * are expensive to replay. The replay time must still stay within its limit, apart from entries
  * that are applied during a flush. */
 SCENARIO(what_a_crash_repeats_is_bounded) {
-    enum { MOST_US = 20000, ROUNDS = 300 };
-    found_cluster((struct cluster_options){.snapshot_log_bytes = 64 * MIB});
+    enum { REPLAY_LIMIT_US = 20000, ROUNDS = 300 };
+    bootstrap_cluster((struct cluster_options){.snapshot_log_bytes = 64 * MIB});
     struct node *node = leader_of(0);
     const uint64_t *replay_us = &shard_of(node)->state.replay_us;
-    struct talk *talk = talk_to(node->id);
-    shards_replay(node->server->shards)->max_us = MOST_US;
+    struct conn *conn = conn_open(node->id);
+    shards_replay(node->server->shards)->max_us = REPLAY_LIMIT_US;
     for (unsigned kind = 0; kind < 3; kind++) {
         uint64_t largest_us = 0;
         unsigned commits = 0;
         for (unsigned i = 0; i < ROUNDS; i++) {
             uint64_t before_us = *replay_us;
-            send_costly_write(talk, kind);
+            send_costly_write(conn, kind);
             largest_us = *replay_us > largest_us ? *replay_us : largest_us;
             commits += *replay_us < before_us ? 1 : 0;
         }
-        EXPECT(largest_us >= MOST_US / 3 && largest_us <= MOST_US + MOST_US / 2);
+        EXPECT(largest_us >= REPLAY_LIMIT_US / 3 &&
+               largest_us <= REPLAY_LIMIT_US + REPLAY_LIMIT_US / 2);
         EXPECT(commits >= 3);
     }
 }
 
 /* Changes that exceed the state machine's cache are flushed early. */
 SCENARIO(a_full_cache_is_committed_early) {
-    enum { TOGETHER = 50 };
-    found_cluster((struct cluster_options){.shard_cache = MIB, .snapshot_log_bytes = 64 * MIB});
+    enum { PIPELINE_DEPTH = 50 };
+    bootstrap_cluster((struct cluster_options){.shard_cache = MIB, .snapshot_log_bytes = 64 * MIB});
     const struct shard *shard = shard_of(leader_of(0));
-    struct talk *talk = talk_to(leader_of(0)->id);
+    struct conn *conn = conn_open(leader_of(0)->id);
     run_for_ms(12000); /* Earlier entries are flushed. */
     uint64_t committed = shard->state.flushed_index;
     uint64_t began = kernel_now();
     for (unsigned i = 0; i < 3000; i++) {
-        send_fill(talk, i);
-        if (i >= TOGETHER) {
-            EXPECT_NEXT("OK", talk);
+        send_fill(conn, i);
+        if (i >= PIPELINE_DEPTH) {
+            EXPECT_NEXT("OK", conn);
         }
         kernel_run_until(kernel_now() + 100 * SIM_US);
     }
@@ -471,17 +472,17 @@ SCENARIO(a_full_cache_is_committed_early) {
 
 /* Overwrites the same keys repeatedly, pausing for `rest_ms` after each batch. Returns the longest
  * compaction step. */
-static uint64_t longest_compaction_ms(struct talk *talk, unsigned together, uint64_t rest_ms) {
+static uint64_t longest_compaction_ms(struct conn *conn, unsigned together, uint64_t rest_ms) {
     enum { KEYS = 2000 };
     const struct shard *shard = shard_of(leader_of(0));
     uint64_t longest = 0;
     uint64_t since = kernel_now();
     for (unsigned i = 0; i < 8 * KEYS; i += together) {
         for (unsigned k = 0; k < together; k++) {
-            send_fill(talk, (i + k) % KEYS);
+            send_fill(conn, (i + k) % KEYS);
         }
         for (unsigned k = 0; k < together; k++) {
-            EXPECT_NEXT("OK", talk);
+            EXPECT_NEXT("OK", conn);
         }
         run_for_ms(rest_ms);
         since = shard_is_compacting(shard) && !shard->room.is_behind ? since : kernel_now();
@@ -491,31 +492,32 @@ static uint64_t longest_compaction_ms(struct talk *talk, unsigned together, uint
 }
 
 SCENARIO(merges_take_their_time_while_little_is_written) {
-    found_cluster((struct cluster_options){.snapshot_log_bytes = 2 * MIB, .shard_cache = 32 * MIB});
-    struct talk *talk = talk_to(leader_of(0)->id);
-    uint64_t calm_ms = longest_compaction_ms(talk, 10, 10);
-    (void)longest_compaction_ms(talk, 50, 5); /* The throttle adapts to the new rate. */
-    uint64_t busy_ms = longest_compaction_ms(talk, 50, 5);
+    bootstrap_cluster(
+        (struct cluster_options){.snapshot_log_bytes = 2 * MIB, .shard_cache = 32 * MIB});
+    struct conn *conn = conn_open(leader_of(0)->id);
+    uint64_t calm_ms = longest_compaction_ms(conn, 10, 10);
+    (void)longest_compaction_ms(conn, 50, 5); /* The throttle adapts to the new rate. */
+    uint64_t busy_ms = longest_compaction_ms(conn, 50, 5);
     EXPECT(busy_ms > 0 && 2 * calm_ms > 3 * busy_ms);
 }
 
 /* No write follows the deletes, so only a timer can make the shard try again. */
 SCENARIO(garbage_is_collected_once_its_copy_fits) {
     static const uint8_t value[100 * KIB];
-    found_cluster(
+    bootstrap_cluster(
         (struct cluster_options){.snapshot_log_bytes = 16 * MIB, .shard_cache = 32 * MIB});
     const struct node *node = leader_of(0);
     const struct machine_disk_usage *room = &shards_get(node->server->shards, 0)->room;
     struct disk *disk = node->host->disk;
-    struct talk *talk = talk_to(node->id);
+    struct conn *conn = conn_open(node->id);
     for (unsigned i = 0; i < 20; i++) {
         char command[32];
         snprintf(command, sizeof command, "SET %u", i);
-        talk_send_value(talk, slice_make(value, sizeof value), command);
-        EXPECT_NEXT("OK", talk);
+        conn_send_value(conn, slice_make(value, sizeof value), command);
+        EXPECT_NEXT("OK", conn);
     }
     UNTIL(room->file_bytes >= 20 * sizeof value);
-    EXPECT_OF("10", talk, "DEL 0 2 4 6 8 10 12 14 16 18");
+    EXPECT_OF("10", conn, "DEL 0 2 4 6 8 10 12 14 16 18");
     for (unsigned ms = 0; ms < 20000; ms += 10) {
         disk->capacity = disk->used + 5 * sizeof value;
         run_for_ms(10);

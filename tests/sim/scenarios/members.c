@@ -50,7 +50,7 @@ static struct node *add_node(unsigned id) {
 /* The only voter promotes a learner, and dies before the learner hears of it. To lead again, it
  * needs the vote of a node that considers itself a learner and the old leader alive. */
 SCENARIO(a_promoted_standby_votes) {
-    found_cluster((struct cluster_options){.n_nodes = 2, .n_founders = 1});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 2, .n_initial_members = 1});
     struct node *leader = leader_of(0);
     EXPECT_ANSWER("OK", leader->id, "SET a 1");
     struct node *other = add_node(2);
@@ -58,12 +58,12 @@ SCENARIO(a_promoted_standby_votes) {
           has_presence(other, other, STANDBY));
     net_path(leader->id, other->id)->latency_ns = 200 * SIM_MS;
     UNTIL(has_presence(leader, other, VOTER));
-    part_network(bit(other));
+    partition_network(bit(other));
     run_for_ms(HEARTBEAT_MS);
     EXPECT(has_presence(other, other, STANDBY));
     node_kill(leader, true);
     node_start(leader);
-    part_network(0);
+    partition_network(0);
     net_path(leader->id, other->id)->latency_ns = SIM_MS;
     UNTIL(cluster_leader(0) == leader->id && has_presence(other, other, VOTER));
     EXPECT_ANSWER("1", leader->id, "GET a");
@@ -81,19 +81,19 @@ static void remove_unless_adding(void *data) {
 /* A leader of four voters proposes a fifth, which the other three never learn. The next leader
  * tries to remove the old one. The two configurations would have disjoint quorums. */
 SCENARIO_SEEDS(a_change_waits_for_an_entry_of_its_term, 4) {
-    found_cluster((struct cluster_options){.n_nodes = 5, .n_founders = 4});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 5, .n_initial_members = 4});
     struct node *first = leader_of(0);
     struct node *fifth = add_node(5);
     UNTIL(has_presence(first, fifth, STANDBY));
     UNTIL(has_presence(first, fifth, VOTER));
-    part_network(bit(first) | bit(fifth));
+    partition_network(bit(first) | bit(fifth));
     UNTIL(cluster_leader(0) != 0 && cluster_leader(0) != first->id);
     struct node *next = cluster_node(cluster_leader(0));
     struct node *between = other_node(first->id, next->id);
-    part_network(bit(first) | bit(fifth) | bit(between));
+    partition_network(bit(first) | bit(fifth) | bit(between));
     run_in_node(next, remove_unless_adding, &(struct request){.at = next, .subject = first->id});
     run_for_ms(10 * ELECTION_MS);
-    part_network(0);
+    partition_network(0);
     UNTIL(cluster_leader(0) != 0);
     EXPECT_ANSWER("OK", leader_of(0)->id, "SET a 1");
 }
@@ -105,19 +105,20 @@ static void transfer_leadership(void *data) {
 
 /* The learner has the longest log among the followers, but cannot lead. */
 SCENARIO(a_transfer_goes_to_a_voter) {
-    found_cluster((struct cluster_options){.n_nodes = 3, .n_founders = 2});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .n_initial_members = 2});
     struct node *leader = leader_of(0);
     struct node *other = other_node(leader->id, 0);
     struct node *learner = add_node(3);
     UNTIL(has_presence(leader, learner, STANDBY) &&
-          group_match(group_of(leader, 0), 3) == group_last(group_of(leader, 0)));
+          group_match_index(group_of(leader, 0), 3) == group_last_index(group_of(leader, 0)));
     other->host->disk->faults.holds = true;
-    struct talk *talk = talk_to(leader->id);
+    struct conn *conn = conn_open(leader->id);
     for (unsigned i = 0; i < 5; i++) {
-        talk_send(talk, "SET a %u", i);
+        conn_send(conn, "SET a %u", i);
         run_for_ms(2);
     }
-    EXPECT(group_match(group_of(leader, 0), 3) > group_match(group_of(leader, 0), other->id));
+    EXPECT(group_match_index(group_of(leader, 0), 3) >
+           group_match_index(group_of(leader, 0), other->id));
     EXPECT(has_presence(leader, learner, STANDBY));
     run_in_node(leader, transfer_leadership, leader);
     other->host->disk->faults.holds = false;
@@ -131,14 +132,14 @@ static void truncate_first_entry(void *data) {
     struct group_server servers[LIMIT_NODES];
     struct payload *config =
         group_encode_config(servers, group_servers(shards_group(server->shards, 0), servers));
-    group_cut(shards_group(server->shards, 0), clock_monotonic_ms(), 1, 1, payload_slice(config),
-              0);
+    group_compact_log(shards_group(server->shards, 0), clock_monotonic_ms(), 1, 1,
+                      payload_slice(config), 0);
     payload_unref(config);
     EXPECT(log_state(shards_log(server->shards), 0).first == 1);
 }
 
 SCENARIO(a_joining_node_needs_the_first_entry) {
-    found_cluster((struct cluster_options){.n_nodes = 3, .n_founders = 2});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .n_initial_members = 2});
     struct node *leader = leader_of(0);
     run_in_node(leader, truncate_first_entry, leader);
     struct node *added = add_node(3);
@@ -175,7 +176,8 @@ static void propose(void *data) {
         n = at == n ? n + 1 : n;
     }
     struct payload *config = group_encode_config(servers, n);
-    proposal->taken = group_change(shards_group(server->shards, 0), clock_monotonic_ms(), config);
+    proposal->taken =
+        group_propose_config(shards_group(server->shards, 0), clock_monotonic_ms(), config);
     payload_unref(config);
 }
 
@@ -186,7 +188,7 @@ static bool is_accepted(struct node *leader, unsigned id, enum presence presence
 }
 
 SCENARIO(one_change_at_a_time) {
-    found_cluster((struct cluster_options){.n_nodes = 5, .n_founders = 3});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 5, .n_initial_members = 3});
     struct node *first = leader_of(0);
     struct node *other = other_node(first->id, 0);
     cluster_node(4)->listed = true;
@@ -199,12 +201,12 @@ SCENARIO(one_change_at_a_time) {
     }
     EXPECT(is_accepted(first, 4, STANDBY));
     EXPECT(!is_accepted(first, 5, STANDBY));
-    UNTIL(!group_is_changing(group_of(first, 0)));
+    UNTIL(!group_has_pending_config(group_of(first, 0)));
     EXPECT(is_accepted(first, 5, STANDBY));
 }
 
 SCENARIO(a_new_leader_commits_before_it_changes_members) {
-    found_cluster((struct cluster_options){.n_nodes = 4, .n_founders = 3});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 4, .n_initial_members = 3});
     struct node *first = leader_of(0);
     struct node *next = other_node(first->id, 0);
     cluster_node(4)->listed = true;
@@ -221,7 +223,7 @@ SCENARIO(a_new_leader_commits_before_it_changes_members) {
 /* A learner that hears its leader rejects a pre-vote, even from a node that considers it a
  * voter. */
 SCENARIO(a_standby_keeps_its_leader) {
-    found_cluster((struct cluster_options){.n_nodes = 3, .n_founders = 2});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .n_initial_members = 2});
     struct node *leader = leader_of(0);
     struct node *other = other_node(leader->id, 0);
     struct node *learner = add_node(3);
@@ -231,7 +233,7 @@ SCENARIO(a_standby_keeps_its_leader) {
     struct raft_wire wire = {.kind = PEER_MESSAGE_VOTE,
                              .term = group_term(group_of(leader, 0)) + 1};
     wire.vote.candidate = other->id;
-    wire.vote.last_index = group_last(group_of(other, 0));
+    wire.vote.last_index = group_last_index(group_of(other, 0));
     wire.vote.last_term = group_term(group_of(other, 0));
     wire.vote.pre_vote = true;
     const struct raft_wire *answer = receive_wire(learner, other, &wire);
@@ -242,7 +244,7 @@ SCENARIO(a_standby_keeps_its_leader) {
 
 /* The copied log names the node as the only voter, because an earlier node had its ID. */
 SCENARIO(a_replaced_node_does_not_take_itself_for_another) {
-    found_cluster((struct cluster_options){.n_nodes = 2, .n_founders = 1});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 2, .n_initial_members = 1});
     struct node *first = leader_of(0);
     EXPECT_ANSWER("OK", first->id, "SET a 1");
     struct node *second = add_node(2);
@@ -265,10 +267,10 @@ SCENARIO(a_replaced_node_does_not_take_itself_for_another) {
     net_path(second->id, first->id)->latency_ns = 30 * SIM_MS;
     UNTIL(first->server != NULL && first->server->local.is_started &&
           has_presence(first, first, VOTER));
-    part_network(bit(first));
+    partition_network(bit(first));
     run_for_ms(10 * ELECTION_MS);
     EXPECT(group_role(group_of(first, 0)) != GROUP_LEADER);
-    part_network(0);
+    partition_network(0);
     UNTIL(has_presence(second, first, VOTER));
     first->member = true;
     settle_cluster();

@@ -14,17 +14,17 @@ enum { MANY = 40, TIMEOUT_MS = 5000 };
 
 static const struct cluster_options three = {.n_nodes = 3};
 
-static struct talk *send_sets(const struct node *node, const char *name, unsigned n) {
-    struct talk *talk = talk_to(node->id);
+static struct conn *send_sets(const struct node *node, const char *name, unsigned n) {
+    struct conn *conn = conn_open(node->id);
     for (unsigned i = 0; i < n; i++) {
-        talk_send(talk, "SET %s-%u value NX", name, i);
+        conn_send(conn, "SET %s-%u value NX", name, i);
     }
-    return talk;
+    return conn;
 }
 
-static void expect_all_ok(struct talk *talk, unsigned n) {
+static void expect_all_ok(struct conn *conn, unsigned n) {
     for (unsigned i = 0; i < n; i++) {
-        EXPECT_NEXT("OK", talk);
+        EXPECT_NEXT("OK", conn);
     }
 }
 
@@ -34,7 +34,7 @@ static struct node *next_leader(const struct node *old) {
 }
 
 static uint64_t last_of(const struct node *node) {
-    return group_last(shards_group(node->server->shards, 0));
+    return group_last_index(shards_group(node->server->shards, 0));
 }
 
 static struct router_stats stats_of(const struct node *node) {
@@ -47,17 +47,17 @@ static void refuse_growth(struct node *leader, bool refuses) {
 }
 
 SCENARIO(every_node_serves) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     for (unsigned id = 1; id <= 3; id++) {
-        struct talk *talk = talk_to(id);
-        talk_send(talk, "SET key by-%u", id);
-        talk_send(talk, "GET key"); /* pipelined after the write */
-        talk_send(talk, "GET missing");
+        struct conn *conn = conn_open(id);
+        conn_send(conn, "SET key by-%u", id);
+        conn_send(conn, "GET key"); /* pipelined after the write */
+        conn_send(conn, "GET missing");
         char value[16];
         snprintf(value, sizeof value, "by-%u", id);
-        EXPECT_NEXT("OK", talk);
-        EXPECT_NEXT(value, talk);
-        EXPECT_NEXT("nil", talk);
+        EXPECT_NEXT("OK", conn);
+        EXPECT_NEXT(value, conn);
+        EXPECT_NEXT("nil", conn);
         for (unsigned reader = 1; reader <= 3; reader++) {
             EXPECT_ANSWER(value, reader, "GET key");
         }
@@ -67,20 +67,20 @@ SCENARIO(every_node_serves) {
 /* While writes are in flight, later ones are batched until they are as many or a short delay
  * ends. */
 SCENARIO(writes_gather_behind_others) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
-    struct talk *talk = talk_to(leader->id);
+    struct conn *conn = conn_open(leader->id);
     uint64_t before = last_of(leader);
-    part_network(bit(leader));
+    partition_network(bit(leader));
     for (unsigned i = 0; i < MANY; i++) {
-        talk_send(talk, "SET key-%u value NX", i);
+        conn_send(conn, "SET key-%u value NX", i);
         kernel_run_until(kernel_now() + 100 * SIM_US);
     }
-    run_for_ms(2 * ROUTER_GATHER_MS);
+    run_for_ms(2 * ROUTER_BATCH_WAIT_MS);
     EXPECT(last_of(leader) > before + 1 && last_of(leader) < before + MANY / 3);
     EXPECT(leader->server->router->routes[0].batch.size == 0);
-    part_network(0);
-    expect_all_ok(talk, MANY);
+    partition_network(0);
+    expect_all_ok(conn, MANY);
 }
 
 /* --- leaders die ------------------------------------------------------------------------------ */
@@ -88,7 +88,7 @@ SCENARIO(writes_gather_behind_others) {
 /* A forwarded write waits in the leader's batch. The leader serves another client's later read and
  * then dies. The write is resent to the next leader. */
 SCENARIO(a_leader_dies_with_a_gathering_write) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     struct node *gateway = other_node(leader->id, 0);
     struct node *third = other_node(leader->id, gateway->id);
@@ -97,10 +97,10 @@ SCENARIO(a_leader_dies_with_a_gathering_write) {
     third->host->disk->faults.holds = true;
     (void)send_sets(leader, "key", MANY);
     run_for_ms(5);
-    struct talk *write = talk_to(gateway->id);
-    struct talk *read = talk_to(gateway->id);
-    talk_send(write, "SET key after");
-    talk_send(read, "GET key");
+    struct conn *write = conn_open(gateway->id);
+    struct conn *read = conn_open(gateway->id);
+    conn_send(write, "SET key after");
+    conn_send(read, "GET key");
     EXPECT_NEXT("before", read);
     node_kill(leader, false);
     gateway->host->disk->faults.holds = false;
@@ -111,13 +111,13 @@ SCENARIO(a_leader_dies_with_a_gathering_write) {
 
 /* Each write is applied and answered exactly once, however far it had been replicated. */
 SCENARIO_SEEDS(a_leader_dies_with_writes_in_flight, 6) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     struct node *gateway = other_node(leader->id, 0);
-    struct talk *talk = send_sets(gateway, "key", MANY);
+    struct conn *conn = send_sets(gateway, "key", MANY);
     kernel_run_until(kernel_now() + kernel_random(4 * SIM_MS));
     node_kill(leader, kernel_random(2) == 0);
-    expect_all_ok(talk, MANY);
+    expect_all_ok(conn, MANY);
     node_start(leader);
     settle_cluster();
     EXPECT_ANSWER("40", gateway->id, "DBSIZE");
@@ -125,63 +125,63 @@ SCENARIO_SEEDS(a_leader_dies_with_writes_in_flight, 6) {
 
 /* The old leader returns as a follower, learns that its writes were lost, and forwards them. */
 SCENARIO(a_deposed_leader_settles_its_own) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
-    struct talk *talk = talk_to(leader->id);
-    part_network(bit(leader));
+    struct conn *conn = conn_open(leader->id);
+    partition_network(bit(leader));
     for (unsigned i = 0; i < MANY; i++) {
-        talk_send(talk, "SET key-%u value NX", i);
+        conn_send(conn, "SET key-%u value NX", i);
     }
     EXPECT_ANSWER("OK", next_leader(leader)->id, "SET other value");
-    EXPECT(talk_answers(talk) == 0);
-    part_network(0);
-    expect_all_ok(talk, MANY);
+    EXPECT(conn_unread_replies(conn) == 0);
+    partition_network(0);
+    expect_all_ok(conn, MANY);
     settle_cluster();
 }
 
 /* The leader's log keeps its writes of the older term. The newer term commits them, so they are not
  * resent. */
 SCENARIO(leadership_lost_and_regained) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     struct group *group = shards_group(leader->server->shards, 0);
     uint64_t term = group_term(group);
-    struct talk *talk = talk_to(leader->id);
+    struct conn *conn = conn_open(leader->id);
     for (unsigned id = 1; id <= 3; id++) {
         if (id != leader->id) {
             process_pause(cluster_node(id)->process, 2 * SIM_S);
         }
     }
     for (unsigned i = 0; i < MANY; i++) {
-        talk_send(talk, "SET key-%u value NX", i);
+        conn_send(conn, "SET key-%u value NX", i);
     }
     UNTIL(group_role(group) != GROUP_LEADER);
-    expect_all_ok(talk, MANY);
+    expect_all_ok(conn, MANY);
     EXPECT(group_term(group) > term);
     settle_cluster();
 }
 
 /* The outcome is uncertain only if the gateway stays partitioned until the deadline. */
 SCENARIO(uncertain_only_at_the_deadline) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     struct node *gateway = other_node(leader->id, 0);
-    struct talk *write = talk_to(gateway->id);
-    struct talk *read = talk_to(gateway->id);
-    struct talk *late = talk_to(gateway->id);
+    struct conn *write = conn_open(gateway->id);
+    struct conn *read = conn_open(gateway->id);
+    struct conn *late = conn_open(gateway->id);
     net_path(leader->id, gateway->id)->cut = true;
-    talk_send(write, "SET key value");
-    talk_send(read, "GET key");
+    conn_send(write, "SET key value");
+    conn_send(read, "GET key");
     run_for_ms(5);
-    part_network(bit(gateway));
+    partition_network(bit(gateway));
     run_for_ms(1500);
-    talk_send(late, "SET late value");
+    conn_send(late, "SET late value");
     run_for_ms(TIMEOUT_MS - 1600);
-    EXPECT(talk_answers(write) + talk_answers(read) + talk_answers(late) == 0);
-    EXPECT(begins(talk_answer(write), "UNCERTAIN"));
-    EXPECT(begins(talk_answer(read), "NOLEADER"));
-    EXPECT(begins(talk_answer(late), "NOLEADER"));
-    part_network(0);
+    EXPECT(conn_unread_replies(write) + conn_unread_replies(read) + conn_unread_replies(late) == 0);
+    EXPECT(text_starts_with(conn_next_reply(write), "UNCERTAIN"));
+    EXPECT(text_starts_with(conn_next_reply(read), "NOLEADER"));
+    EXPECT(text_starts_with(conn_next_reply(late), "NOLEADER"));
+    partition_network(0);
     settle_cluster();
     /* -NOLEADER means that the write had no effect. */
     EXPECT_ANSWER("nil", gateway->id, "GET late");
@@ -192,19 +192,19 @@ SCENARIO(uncertain_only_at_the_deadline) {
 /* The connection between two live nodes breaks, and a fence reveals which writes arrived. Few seeds
  * apply a fence while a later write is in flight, so this needs many. */
 SCENARIO_SEEDS(a_link_breaks_under_writes, 100) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     struct node *gateway = other_node(leader->id, 0);
     uint64_t term = group_term(shards_group(leader->server->shards, 0));
-    struct talk *talk = talk_to(gateway->id);
+    struct conn *conn = conn_open(gateway->id);
     for (unsigned i = 0; i < MANY; i++) {
-        talk_send(talk, "SET key-%u value NX", i);
+        conn_send(conn, "SET key-%u value NX", i);
         kernel_run_until(kernel_now() + kernel_random(200 * SIM_US));
         if (i % 10 == 5) {
             (void)net_reset_some(leader->id, gateway->id);
         }
     }
-    expect_all_ok(talk, MANY);
+    expect_all_ok(conn, MANY);
     EXPECT(group_term(shards_group(leader->server->shards, 0)) == term);
     settle_cluster();
 }
@@ -218,23 +218,23 @@ static bool is_reply(unsigned from, unsigned to, const struct peer_message *mess
 /* The connection stays up. The log provides the results of writes, and a fence reveals lost
  * rejections and reads long before the deadline. */
 SCENARIO(replies_are_lost) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     struct node *gateway = other_node(leader->id, 0);
-    struct talk *refused = talk_to(gateway->id);
-    struct talk *read = talk_to(gateway->id);
+    struct conn *refused = conn_open(gateway->id);
+    struct conn *read = conn_open(gateway->id);
     lose_messages(is_reply);
     EXPECT_ANSWER("OK", gateway->id, "SET key value NX");
     refuse_growth(leader, true);
-    talk_send(refused, "SET other value NX");
-    talk_send(read, "GET key");
+    conn_send(refused, "SET other value NX");
+    conn_send(read, "GET key");
     run_for_ms(20);
     refuse_growth(leader, false);
-    EXPECT(talk_answers(refused) + talk_answers(read) == 0);
+    EXPECT(conn_unread_replies(refused) + conn_unread_replies(read) == 0);
     run_for_ms(ROUTER_SILENCE_MS / 2);
     lose_messages(NULL);
     run_for_ms(2 * ROUTER_SILENCE_MS);
-    EXPECT(talk_answers(refused) == 1 && talk_answers(read) == 1);
+    EXPECT(conn_unread_replies(refused) == 1 && conn_unread_replies(read) == 1);
     EXPECT_NEXT("OK", refused);
     EXPECT_NEXT("value", read);
 }
@@ -242,19 +242,19 @@ SCENARIO(replies_are_lost) {
 /* The first write's -NOSPACE is lost and the second write is applied. The first must not be resent
  * after the second. */
 SCENARIO(a_lost_refusal_keeps_the_order) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     struct node *gateway = other_node(leader->id, 0);
-    struct talk *talk = talk_to(gateway->id);
+    struct conn *conn = conn_open(gateway->id);
     refuse_growth(leader, true);
     lose_messages(is_reply);
-    talk_send(talk, "SET key first");
+    conn_send(conn, "SET key first");
     run_for_ms(5);
     refuse_growth(leader, false);
-    talk_send(talk, "SET key second");
-    EXPECT(begins(talk_answer(talk), "NOSPACE") || talk_answers(talk) == 1);
+    conn_send(conn, "SET key second");
+    EXPECT(text_starts_with(conn_next_reply(conn), "NOSPACE") || conn_unread_replies(conn) == 1);
     lose_messages(NULL);
-    EXPECT_NEXT("OK", talk);
+    EXPECT_NEXT("OK", conn);
     EXPECT_ANSWER("second", gateway->id, "GET key");
 }
 
@@ -266,21 +266,21 @@ static bool is_forward(unsigned from, unsigned to, const struct peer_message *me
 
 /* A rejection arrives after the operation was resent to the next leader, and must be ignored. */
 SCENARIO(a_late_refusal_of_an_earlier_attempt) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     struct node *gateway = other_node(leader->id, 0);
     struct node *next = other_node(leader->id, gateway->id);
-    struct talk *talk = talk_to(gateway->id);
+    struct conn *conn = conn_open(gateway->id);
     refuse_growth(leader, true);
     net_path(leader->id, gateway->id)->latency_ns = 400 * SIM_MS;
-    talk_send(talk, "SET key value NX");
+    conn_send(conn, "SET key value NX");
     run_for_ms(5);
     lose_messages(is_forward); /* the next attempt */
     EXPECT(cluster_transfer(0, next->id));
     run_for_ms(1000);
     EXPECT(cluster_leader(0) == next->id && stats_of(gateway).resent > 0);
     lose_messages(NULL);
-    EXPECT_NEXT("OK", talk);
+    EXPECT_NEXT("OK", conn);
     EXPECT_ANSWER("value", next->id, "GET key");
 }
 
@@ -289,23 +289,23 @@ SCENARIO(a_late_refusal_of_an_earlier_attempt) {
 /* Pipelines GETSET on one key, so that each reply reveals the previous write. Large writes use a
  * slower priority class than small ones. */
 static void expect_order(void (*inject_fault)(unsigned i)) {
-    found_cluster(three);
-    struct talk *talk = talk_to(other_node(leader_of(0)->id, 0)->id);
+    bootstrap_cluster(three);
+    struct conn *conn = conn_open(other_node(leader_of(0)->id, 0)->id);
     uint8_t *value = sim_alloc(FORWARD_NORMAL_MAX + 1);
-    talk_send(talk, "SET key 99");
+    conn_send(conn, "SET key 99");
     for (unsigned i = 0; i < MANY; i++) {
         bool is_large = inject_fault == NULL && i % 3 == 1;
         value[0] = (uint8_t)('0' + i / 10);
         value[1] = (uint8_t)('0' + i % 10);
-        talk_send_value(talk, slice_make(value, is_large ? FORWARD_NORMAL_MAX + 1 : 2),
+        conn_send_value(conn, slice_make(value, is_large ? FORWARD_NORMAL_MAX + 1 : 2),
                         "GETSET key");
         if (inject_fault != NULL) {
             inject_fault(i);
         }
     }
-    EXPECT_NEXT("OK", talk);
+    EXPECT_NEXT("OK", conn);
     for (int i = -1; i < MANY - 1; i++) {
-        EXPECT(strtol(talk_answer(talk), NULL, 10) == (i < 0 ? 99 : i));
+        EXPECT(strtol(conn_next_reply(conn), NULL, 10) == (i < 0 ? 99 : i));
     }
 }
 
@@ -358,13 +358,13 @@ SCENARIO_SEEDS(the_order_survives_a_transfer_that_aborts, 6) {
 
 SCENARIO_SEEDS(transfers_under_load, 2) {
     enum { CLIENTS = 12, MOVES = 30 };
-    struct talk *talks[CLIENTS];
+    struct conn *conns[CLIENTS];
     unsigned moves = 0;
     uint64_t answers = 0;
-    found_cluster(three);
+    bootstrap_cluster(three);
     for (unsigned i = 0; i < CLIENTS; i++) {
-        talks[i] = talk_to(1 + i % 3);
-        talk_send(talks[i], "SET key-%u value", i);
+        conns[i] = conn_open(1 + i % 3);
+        conn_send(conns[i], "SET key-%u value", i);
     }
     for (unsigned ms = 0; ms < MOVES * 40; ms++) {
         unsigned leader = cluster_leader(0);
@@ -372,10 +372,10 @@ SCENARIO_SEEDS(transfers_under_load, 2) {
             moves += cluster_transfer(0, 1 + leader % 3) ? 1 : 0;
         }
         for (unsigned i = 0; i < CLIENTS; i++) {
-            while (talk_answers(talks[i]) > 0) {
-                const char *answer = talk_answer(talks[i]);
+            while (conn_unread_replies(conns[i]) > 0) {
+                const char *answer = conn_next_reply(conns[i]);
                 EXPECT(strcmp(answer, "OK") == 0 || strcmp(answer, "value") == 0);
-                talk_send(talks[i], ++answers % 2 == 0 ? "SET key-%u value" : "GET key-%u", i);
+                conn_send(conns[i], ++answers % 2 == 0 ? "SET key-%u value" : "GET key-%u", i);
             }
         }
         run_for_ms(1);
@@ -390,63 +390,63 @@ SCENARIO_SEEDS(transfers_under_load, 2) {
 
 /* The target does not respond, so the transfer times out and writes resume. */
 SCENARIO(a_transfer_that_aborts) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     struct node *to = other_node(leader->id, 0);
     uint64_t term = group_term(shards_group(leader->server->shards, 0));
-    struct talk *talk = talk_to(other_node(leader->id, to->id)->id);
+    struct conn *conn = conn_open(other_node(leader->id, to->id)->id);
     process_pause(to->process, SIM_S);
     EXPECT_ANSWER("OK", leader->id, "SET before value"); /* so that `to` has to catch up first */
     EXPECT(cluster_transfer(0, to->id));
-    talk_send(talk, "SET key value");
+    conn_send(conn, "SET key value");
     run_for_ms(20);
-    EXPECT(talk_answers(talk) == 0);
-    EXPECT_NEXT("OK", talk);
+    EXPECT(conn_unread_replies(conn) == 0);
+    EXPECT_NEXT("OK", conn);
     EXPECT(group_term(shards_group(leader->server->shards, 0)) == term);
 }
 
 /* A write times out while it waits in a batch. It may still be proposed, so it must not be reported
  * as having no effect. */
 SCENARIO(a_gathering_write_is_late) {
-    found_cluster((struct cluster_options){.n_nodes = 1});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 1});
     struct node *leader = leader_of(0);
     leader->host->disk->faults.holds = true;
     (void)send_sets(leader, "key", MANY);
-    run_for_ms(2 * ROUTER_GATHER_MS);
-    struct talk *talk = talk_to(leader->id);
-    talk_send(talk, "SET late value");
+    run_for_ms(2 * ROUTER_BATCH_WAIT_MS);
+    struct conn *conn = conn_open(leader->id);
+    conn_send(conn, "SET late value");
     run_for_ms(2);
     EXPECT(leader->server->router->routes[0].batch_commands == 1);
     process_pause(leader->process, (TIMEOUT_MS + 1000) * SIM_MS);
-    EXPECT(begins(talk_answer(talk), "UNCERTAIN"));
+    EXPECT(text_starts_with(conn_next_reply(conn), "UNCERTAIN"));
 }
 
 /* --- snapshots -------------------------------------------------------------------------------- */
 
 /* The gateway catches up from a snapshot, which may or may not contain its write. */
 SCENARIO(a_snapshot_hides_the_outcome) {
-    found_cluster((struct cluster_options){.n_nodes = 3,
-                                           .snapshot_log_bytes = 64 * KIB,
-                                           .trailing_entries = 8,
-                                           .request_timeout_ms = 30000});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3,
+                                               .snapshot_log_bytes = 64 * KIB,
+                                               .trailing_entries = 8,
+                                               .request_timeout_ms = 30000});
     struct node *leader = leader_of(0);
     struct node *gateway = other_node(leader->id, 0);
-    struct talk *talk = talk_to(gateway->id);
+    struct conn *conn = conn_open(gateway->id);
     uint8_t value[8192] = {0};
-    struct talk *filler = talk_to(leader->id);
+    struct conn *filler = conn_open(leader->id);
     net_path(leader->id, gateway->id)->cut = true;
-    talk_send(talk, "SET hidden value NX");
+    conn_send(conn, "SET hidden value NX");
     run_for_ms(5);
-    part_network(bit(gateway));
+    partition_network(bit(gateway));
     run_for_ms(6000); /* The leader stops retaining entries for the gateway. */
     for (unsigned i = 0; i < 100; i++) {
-        talk_send_value(filler, slice_make(value, sizeof value), "SET fill");
+        conn_send_value(filler, slice_make(value, sizeof value), "SET fill");
         EXPECT_NEXT("OK", filler);
         run_for_ms(20);
     }
-    EXPECT(talk_answers(talk) == 0);
-    part_network(0);
-    EXPECT(begins(talk_answer(talk), "UNCERTAIN"));
+    EXPECT(conn_unread_replies(conn) == 0);
+    partition_network(0);
+    EXPECT(text_starts_with(conn_next_reply(conn), "UNCERTAIN"));
     EXPECT_ANSWER("value", gateway->id, "GET hidden");
     settle_cluster();
 }
@@ -455,20 +455,20 @@ SCENARIO(a_snapshot_hides_the_outcome) {
  * script is not in the log, so it is resent. The first attempt must have no effect. */
 SCENARIO(a_script_before_a_fence_has_no_effect) {
     static const char counts[] = "EVAL add 1 n 1";
-    found_cluster((struct cluster_options){.n_nodes = 3});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3});
     struct node *leader = leader_of(0);
     struct node *gateway = other_node(leader->id, 0);
-    struct talk *talk = talk_to(gateway->id);
-    talk_send(talk, "%s", counts);
-    EXPECT_NEXT("1", talk);
+    struct conn *conn = conn_open(gateway->id);
+    conn_send(conn, "%s", counts);
+    EXPECT_NEXT("1", conn);
     hold_jobs(leader, true);
-    talk_send(talk, "%s", counts);
+    conn_send(conn, "%s", counts);
     run_for_ms(20);
     while (net_reset_some(leader->id, gateway->id)) {
     }
     run_for_ms(400);
     hold_jobs(leader, false);
-    (void)talk_answer(talk);
+    (void)conn_next_reply(conn);
     settle_cluster();
     EXPECT_ANSWER("2", leader->id, "GET n");
 }

@@ -11,18 +11,18 @@ static void note_committed(void *replica) {
 }
 
 SCENARIO(a_commit_of_another_term_does_not_apply_a_deposed_leaders_entry) {
-    found_cluster((struct cluster_options){.n_nodes = 3});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3});
     settle_levels();
     struct node *deposed = leader_of(0);
     struct shard *replica = shards_get(deposed->server->shards, 0);
-    part_network(bit(deposed));
-    talk_send(talk_to(deposed->id), "SET uncommitted 1");
+    partition_network(bit(deposed));
+    conn_send(conn_open(deposed->id), "SET uncommitted 1");
     UNTIL(group_leader(replica->group) == 0);
     struct node *leader = leader_of(0);
     uint64_t applied = replica->state.applied_index;
     committed.index = log_state(shards_log(deposed->server->shards), 0).last;
     EXPECT(committed.index > applied);
-    while (group_commit(group_of(leader, 0)) < committed.index) {
+    while (group_commit_index(group_of(leader, 0)) < committed.index) {
         EXPECT_ANSWER("OK", leader->id, "SET other 1");
     }
     enum log_entry_kind kind;
@@ -43,40 +43,41 @@ static void deliver_empty_table(void *keyring) {
 }
 
 SCENARIO(an_older_table_of_credentials_does_not_replace_a_newer_one) {
-    found_cluster((struct cluster_options){.n_nodes = 1, .auth = true});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 1, .auth = true});
     settle_levels();
-    struct talk *admin = talk_to(1);
-    struct talk *user = talk_to(1);
+    struct conn *admin = conn_open(1);
+    struct conn *user = conn_open(1);
     EXPECT_OF("OK", admin, "AUTH admin " CLUSTER_ADMIN_SECRET);
-    talk_send(admin, "CREDENTIAL CREATE user MONITOR");
-    EXPECT_OF("OK", user, "AUTH user %s", talk_answer(admin));
+    conn_send(admin, "CREDENTIAL CREATE user MONITOR");
+    EXPECT_OF("OK", user, "AUTH user %s", conn_next_reply(admin));
     run_in_node(cluster_node(1), deliver_empty_table, cluster_node(1)->server->sessions.keyring);
     run_for_ms(100);
     EXPECT_OF("PONG", user, "PING");
 }
 
 static void send_splits(void *to) {
-    splitter_send(process_current()->node->server->splitter, ((const struct node *)to)->id);
+    splitter_send_split_list(process_current()->node->server->splitter,
+                             ((const struct node *)to)->id);
 }
 
 SCENARIO_SEEDS(a_lagging_parent_delivers_its_messages_before_subscribers_move, 2) {
-    found_cluster((struct cluster_options){.n_nodes = 3});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3});
     settle_levels();
     struct node *leader = leader_of(0);
     struct node *lagging = other_node(leader->id, 0);
-    struct talk *talk = talk_to(lagging->id);
-    EXPECT_OF("[subscribe, c, 1]", talk, "SUBSCRIBE c");
+    struct conn *conn = conn_open(lagging->id);
+    EXPECT_OF("[subscribe, c, 1]", conn, "SUBSCRIBE c");
     hold_entries(lagging, true);
-    talk_send(talk_to(leader->id), "PUBLISH c before");
+    conn_send(conn_open(leader->id), "PUBLISH c before");
     run_for_ms(50);
     EXPECT_ANSWER("1", leader->id, "CLUSTER ISOLATE default");
     UNTIL(shards_count(leader->server->shards) == 2);
     run_in_node(leader, send_splits, lagging);
     UNTIL(shards_count(lagging->server->shards) == 2);
     run_for_ms(300);
-    EXPECT(talk_answers(talk) == 0);
+    EXPECT(conn_unread_replies(conn) == 0);
     hold_entries(lagging, false);
-    EXPECT_NEXT("[message, c, before]", talk);
-    talk_send(talk_to(leader->id), "PUBLISH c after");
-    EXPECT_NEXT("[message, c, after]", talk);
+    EXPECT_NEXT("[message, c, before]", conn);
+    conn_send(conn_open(leader->id), "PUBLISH c after");
+    EXPECT_NEXT("[message, c, after]", conn);
 }

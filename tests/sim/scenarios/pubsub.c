@@ -6,14 +6,14 @@
 #include "tests/sim/scenario.h"
 
 static void start(struct cluster_options options) {
-    found_cluster(options);
+    bootstrap_cluster(options);
     settle_levels();
 }
 
-static struct talk *subscribe(unsigned node) {
-    struct talk *talk = talk_to(node);
-    EXPECT_OF("[subscribe, c, 1]", talk, "SUBSCRIBE c");
-    return talk;
+static struct conn *subscribe(unsigned node) {
+    struct conn *conn = conn_open(node);
+    EXPECT_OF("[subscribe, c, 1]", conn, "SUBSCRIBE c");
+    return conn;
 }
 
 SCENARIO_SEEDS(pubsub_a_lagging_replica_does_not_repeat_messages, 4) {
@@ -21,14 +21,14 @@ SCENARIO_SEEDS(pubsub_a_lagging_replica_does_not_repeat_messages, 4) {
     start((struct cluster_options){.n_nodes = 3, .election_ms = 3000, .request_timeout_ms = 1500});
     struct node *leader = leader_of(0);
     struct node *lagging = other_node(leader->id, 0);
-    struct talk *earlier = subscribe(lagging->id);
-    part_network(bit(lagging));
+    struct conn *earlier = subscribe(lagging->id);
+    partition_network(bit(lagging));
     EXPECT_ANSWER("0", leader->id, "PUBLISH c old");
-    struct talk *later = talk_to(lagging->id);
-    talk_send(later, "SUBSCRIBE c");
+    struct conn *later = conn_open(lagging->id);
+    conn_send(later, "SUBSCRIBE c");
     /* A long partition makes the first barrier fail, and also its first retry. */
     run_for_ms(scenario_seed() % 2 == 0 ? 100 : 3 * cluster_options()->request_timeout_ms);
-    part_network(0);
+    partition_network(0);
     EXPECT_NEXT("[subscribe, c, 1]", later);
     EXPECT_NEXT("[message, c, old]", earlier);
     run_for_ms(2000);
@@ -45,12 +45,12 @@ SCENARIO_SEEDS(pubsub_log_replay_does_not_repeat_messages, 2) {
     }
     node_start(cluster_node(1));
     run_for_ms(1000);
-    struct talk *talk = subscribe(1);
+    struct conn *conn = subscribe(1);
     node_start(cluster_node(2));
     (void)leader_of(0);
     run_for_ms(2000);
     EXPECT_ANSWER("0", 2, "PUBLISH c new");
-    EXPECT_NEXT("[message, c, new]", talk);
+    EXPECT_NEXT("[message, c, new]", conn);
 }
 
 SCENARIO(pubsub_a_snapshot_disconnects_the_subscriber) {
@@ -59,22 +59,22 @@ SCENARIO(pubsub_a_snapshot_disconnects_the_subscriber) {
     start((struct cluster_options){
         .n_nodes = 3, .election_ms = 5000, .snapshot_log_bytes = 64 * KIB, .trailing_entries = 1});
     struct node *lagging = other_node(leader_of(0)->id, 0);
-    struct talk *publisher = talk_to(leader_of(0)->id);
-    struct talk *talk = subscribe(lagging->id);
+    struct conn *publisher = conn_open(leader_of(0)->id);
+    struct conn *conn = subscribe(lagging->id);
     EXPECT_OF("0", publisher, "PUBLISH c first");
-    EXPECT_NEXT("[message, c, first]", talk);
-    part_network(bit(lagging));
+    EXPECT_NEXT("[message, c, first]", conn);
+    partition_network(bit(lagging));
     run_for_ms(15000);
     for (unsigned i = 0; i < 20; i++) { /* Messages alone must get the log truncated. */
-        talk_send_value(publisher, slice_make(value, sizeof value), "PUBLISH other");
+        conn_send_value(publisher, slice_make(value, sizeof value), "PUBLISH other");
         EXPECT_NEXT("0", publisher);
         run_for_ms(100);
     }
-    EXPECT_OF("[pong, ]", talk, "PING");
-    part_network(0);
+    EXPECT_OF("[pong, ]", conn, "PING");
+    partition_network(0);
     settle_cluster();
     run_for_ms(100);
-    EXPECT_OF("gone", talk, "PING");
+    EXPECT_OF("gone", conn, "PING");
 }
 
 SCENARIO(pubsub_counts_leave_out_unreachable_nodes) {
@@ -85,12 +85,12 @@ SCENARIO(pubsub_counts_leave_out_unreachable_nodes) {
     EXPECT_ANSWER("[c, 3]", 1, "PUBSUB NUMSUB c");
     node_kill(cluster_node(3), false);
     EXPECT_ANSWER("[c, 2]", 1, "PUBSUB NUMSUB c");
-    part_network(bit(cluster_node(2)));
+    partition_network(bit(cluster_node(2)));
     for (unsigned i = 0; i < 8; i++) {
-        talk_send(talk_to(1), "PUBSUB CHANNELS");
+        conn_send(conn_open(1), "PUBSUB CHANNELS");
     }
     run_for_ms(50);
-    EXPECT(begins(ask(1, "PUBSUB NUMPAT"), "BUSY"));
+    EXPECT(text_starts_with(call_node(1, "PUBSUB NUMPAT"), "BUSY"));
     EXPECT_ANSWER("[c, 1]", 1, "PUBSUB NUMSUB c");
     EXPECT_ANSWER("[c]", 1, "PUBSUB CHANNELS");
 }
@@ -98,13 +98,13 @@ SCENARIO(pubsub_counts_leave_out_unreachable_nodes) {
 SCENARIO(pubsub_a_silent_node_delays_only_the_first_count) {
     start((struct cluster_options){.n_nodes = 3, .request_timeout_ms = 2000});
     (void)subscribe(3);
-    part_network(bit(cluster_node(3)));
+    partition_network(bit(cluster_node(3)));
     uint64_t began = kernel_now();
     for (unsigned i = 0; i < 5; i++) {
         EXPECT_ANSWER("[c, 0]", 1, "PUBSUB NUMSUB c");
     }
     EXPECT(kernel_now() - began < 3 * SIM_S / 2);
-    part_network(0);
+    partition_network(0);
     run_for_ms(2000);
     EXPECT_ANSWER("[c, 1]", 1, "PUBSUB NUMSUB c");
 }
@@ -114,17 +114,17 @@ SCENARIO(pubsub_a_full_disk_refuses_messages) {
     struct disk *disk = cluster_node(1)->host->disk;
     disk->capacity = disk->used;
     run_for_ms(1000);
-    struct talk *talk = subscribe(1);
-    EXPECT(begins(ask(1, "PUBLISH c refused"), "NOSPACE"));
+    struct conn *conn = subscribe(1);
+    EXPECT(text_starts_with(call_node(1, "PUBLISH c refused"), "NOSPACE"));
     disk->capacity = 8 * GIB;
     run_for_ms(2000);
     EXPECT_ANSWER("1", 1, "PUBLISH c accepted");
-    EXPECT_NEXT("[message, c, accepted]", talk);
+    EXPECT_NEXT("[message, c, accepted]", conn);
 }
 
 enum { PLACED_NODES = 5 };
-static struct talk *publishers[PLACED_NODES];
-static struct talk *subscribers[PLACED_NODES];
+static struct conn *publishers[PLACED_NODES];
+static struct conn *subscribers[PLACED_NODES];
 
 /* Every node publishes a message, and every node must deliver it. */
 static bool exchange_messages(void) {
@@ -143,56 +143,56 @@ static bool exchange_messages(void) {
 
 SCENARIO_SEEDS(pubsub_loses_nothing_in_a_split_and_a_move, 2) {
     enum { CHILD = 2 };
-    found_cluster(
+    bootstrap_cluster(
         (struct cluster_options){.n_nodes = PLACED_NODES, .n_shards = CHILD, .replicas = 3});
-    UNTIL(places_are_done());
+    UNTIL(sim_placement_is_optimal());
     for (unsigned i = 0; i < PLACED_NODES; i++) {
         UNTIL(locator_level(cluster_node(i + 1)->server->locator) == MACHINE_LEVEL_MAX);
-        publishers[i] = talk_to(i + 1);
+        publishers[i] = conn_open(i + 1);
         subscribers[i] = subscribe(i + 1);
     }
     EXPECT_ANSWER("2", 1, "CLUSTER ISOLATE default");
     UNTIL(exchange_messages() && cluster_shards() > CHILD && cluster_leader(CHILD) != 0 &&
-          places_are_done());
+          sim_placement_is_optimal());
     const struct node *drained = leader_of(CHILD);
     EXPECT_ANSWER("OK", other_node(drained->id, 0)->id, "CLUSTER DRAIN %u", drained->id);
     UNTIL(exchange_messages() && locator_is_remote(drained->server->locator, CHILD) &&
-          places_are_done());
+          sim_placement_is_optimal());
     EXPECT(exchange_messages());
     EXPECT_ANSWER("[c, 5]", drained->id, "PUBSUB NUMSUB c");
 }
 
 /* Puts the default project into shard 1, of which two nodes have no replica. */
 static void start_placed(const char *flags) {
-    found_cluster((struct cluster_options){.n_nodes = PLACED_NODES, .replicas = 3});
-    UNTIL(places_are_done());
+    bootstrap_cluster((struct cluster_options){.n_nodes = PLACED_NODES, .replicas = 3});
+    UNTIL(sim_placement_is_optimal());
     for (unsigned id = 1; id <= PLACED_NODES; id++) {
         UNTIL(locator_level(cluster_node(id)->server->locator) == MACHINE_LEVEL_MAX);
     }
     EXPECT_ANSWER("OK", 1, "CONFIG SET notify-keyspace-events %s", flags);
     EXPECT_ANSWER("1", 1, "CLUSTER ISOLATE default");
-    UNTIL(cluster_shards() > 1 && cluster_leader(1) != 0 && places_are_done());
+    UNTIL(cluster_shards() > 1 && cluster_leader(1) != 0 && sim_placement_is_optimal());
 }
 
-static struct talk *watch(unsigned node) {
-    struct talk *talk = talk_to(node);
-    talk_send(talk, "WATCHKEYS k");
-    EXPECT(begins(talk_answer(talk), "[watchkeys"));
-    return talk;
+static struct conn *watch(unsigned node) {
+    struct conn *conn = conn_open(node);
+    conn_send(conn, "WATCHKEYS k");
+    EXPECT(text_starts_with(conn_next_reply(conn), "[watchkeys"));
+    return conn;
 }
 
-static bool is_connected(struct talk *talk) {
+static bool is_connected(struct conn *conn) {
     const char *answer;
-    talk_send(talk, "PING");
+    conn_send(conn, "PING");
     do {
-        answer = talk_answer(talk);
-    } while (begins(answer, "[event"));
-    return begins(answer, "[pong");
+        answer = conn_next_reply(conn);
+    } while (text_starts_with(answer, "[event"));
+    return text_starts_with(answer, "[pong");
 }
 
 /* The seeds isolate the leader, each follower, and each node without a replica. */
 SCENARIO_SEEDS(pubsub_a_partition_disconnects_only_the_isolated_node, PLACED_NODES) {
-    struct talk *watchers[PLACED_NODES];
+    struct conn *watchers[PLACED_NODES];
     unsigned isolated = scenario_seed();
     start_placed("KEA");
     for (unsigned i = 0; i < PLACED_NODES; i++) {
@@ -201,31 +201,31 @@ SCENARIO_SEEDS(pubsub_a_partition_disconnects_only_the_isolated_node, PLACED_NOD
     }
     run_for_ms(12000); /* An idle shard is not stale. */
     EXPECT(is_connected(watchers[isolated - 1]));
-    part_network(bit(cluster_node(isolated)));
+    partition_network(bit(cluster_node(isolated)));
     run_for_ms(6500);
     for (unsigned i = 0; i < PLACED_NODES; i++) {
         EXPECT(is_connected(subscribers[i]) == (i + 1 != isolated));
         EXPECT(is_connected(watchers[i]) == (i + 1 != isolated));
     }
-    EXPECT(begins(ask(isolated, "WATCHKEYS k"), "STALE"));
-    part_network(0);
-    UNTIL(begins(ask(isolated, "WATCHKEYS k"), "[watchkeys"));
+    EXPECT(text_starts_with(call_node(isolated, "WATCHKEYS k"), "STALE"));
+    partition_network(0);
+    UNTIL(text_starts_with(call_node(isolated, "WATCHKEYS k"), "[watchkeys"));
 }
 
 SCENARIO(pubsub_a_replica_with_a_full_disk_disconnects_its_subscribers) {
     static const uint8_t value[200000];
     start((struct cluster_options){.n_nodes = 3});
     struct node *full = other_node(leader_of(0)->id, 0);
-    struct talk *writer = talk_to(leader_of(0)->id);
-    struct talk *talk = subscribe(full->id);
+    struct conn *writer = conn_open(leader_of(0)->id);
+    struct conn *conn = subscribe(full->id);
     full->host->disk->capacity = full->host->disk->used;
     while (feed_index(full->server->feed, 0) + 3 > feed_index(leader_of(0)->server->feed, 0)) {
-        talk_send_value(writer, slice_make(value, sizeof value), "SET k");
+        conn_send_value(writer, slice_make(value, sizeof value), "SET k");
         EXPECT_NEXT("OK", writer);
         run_for_ms(100);
     }
     run_for_ms(6500);
-    EXPECT(!is_connected(talk));
+    EXPECT(!is_connected(conn));
 }
 
 SCENARIO_SEEDS(pubsub_notification_flags_survive_a_split_and_restarts, 2) {
@@ -237,14 +237,14 @@ SCENARIO_SEEDS(pubsub_notification_flags_survive_a_split_and_restarts, 2) {
         run_for_ms(3000);
     }
     for (unsigned id = 1; id <= PLACED_NODES; id++) {
-        struct talk *talk = talk_to(id);
+        struct conn *conn = conn_open(id);
         run_for_ms(500);
-        EXPECT_OF("[notify-keyspace-events, gE]", talk, "CONFIG GET notify-*");
-        EXPECT_OF("[psubscribe, *, 1]", talk, "PSUBSCRIBE *");
-        EXPECT_OF("[ssubscribe, c, 1]", talk, "SSUBSCRIBE c");
+        EXPECT_OF("[notify-keyspace-events, gE]", conn, "CONFIG GET notify-*");
+        EXPECT_OF("[psubscribe, *, 1]", conn, "PSUBSCRIBE *");
+        EXPECT_OF("[ssubscribe, c, 1]", conn, "SSUBSCRIBE c");
         EXPECT_ANSWER("OK", id, "SET k v EX 100");
         EXPECT_ANSWER("1", id, "SPUBLISH c m");
-        EXPECT_NEXT("[pmessage, *, __keyevent@0__:expire, k]", talk);
-        EXPECT_NEXT("[smessage, c, m]", talk);
+        EXPECT_NEXT("[pmessage, *, __keyevent@0__:expire, k]", conn);
+        EXPECT_NEXT("[smessage, c, m]", conn);
     }
 }

@@ -17,7 +17,7 @@ static bool has(const char *text, const char *part) {
 static void recover_and_replace(unsigned crashes) {
     loss_recover(crashes);
     loss_check_counters();
-    loss_bring_back();
+    loss_restart_lost_nodes();
     loss_replace();
 }
 
@@ -47,7 +47,7 @@ SCENARIO_SEEDS(quorum_loss_nodes_are_replaced_through_a_follower, 2) {
         lost->joins = true;
         node_start(lost);
     }
-    UNTIL(!change_is_retiring(changes_current(follower->server->changes), lost->id));
+    UNTIL(!change_is_removing_old_dir(changes_current(follower->server->changes), lost->id));
     EXPECT(member_marks(group_of(leader, 0), lost->id).directory != directory);
 }
 
@@ -70,10 +70,10 @@ SCENARIO(quorum_loss_plan_is_void_once_a_node_returns) {
     EXPECT(has(loss_plan(1), "[quorum_intact]"));
     node_kill(cluster_node(2), false);
     snprintf(plan, sizeof plan, "%s", loss_plan(1));
-    EXPECT(has(ask(1, "CLUSTER RECOVER CONFIRM 1234"), "[recovery_plan_changed]"));
+    EXPECT(has(call_node(1, "CLUSTER RECOVER CONFIRM 1234"), "[recovery_plan_changed]"));
     node_start(cluster_node(2));
     (void)leader_of(0);
-    EXPECT(begins(loss_confirm(1, plan), "OK"));
+    EXPECT(text_starts_with(loss_confirm(1, plan), "OK"));
     EXPECT(has(loss_outcome(1), "[quorum_intact]"));
     node_start(cluster_node(3));
     UNTIL(cluster_node(3)->server != NULL);
@@ -85,12 +85,12 @@ SCENARIO(quorum_loss_is_not_assumed_while_a_survivor_reaches_the_others) {
     for (unsigned id = 3; id <= 4; id++) {
         net_path(1, id)->cut = net_path(id, 1)->cut = true;
     }
-    UNTIL((run_for_ms(100), has(ask(1, "CLUSTER RECOVER PLAN"), "[recovery_partitioned")));
+    UNTIL((run_for_ms(100), has(call_node(1, "CLUSTER RECOVER PLAN"), "[recovery_partitioned")));
 }
 
 SCENARIO(quorum_loss_recovery_needs_level_4) {
-    found_cluster((struct cluster_options){.n_nodes = 3, .upgrades = true});
-    EXPECT(has(ask(1, "CLUSTER RECOVER PLAN"), "[recovery_needs_level"));
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .upgrades = true});
+    EXPECT(has(call_node(1, "CLUSTER RECOVER PLAN"), "[recovery_needs_level"));
 }
 
 static bool loses_entries_for_node_1(unsigned from, unsigned to,
@@ -100,16 +100,16 @@ static bool loses_entries_for_node_1(unsigned from, unsigned to,
 }
 
 SCENARIO_SEEDS(quorum_loss_prefers_a_read_replica_that_is_ahead, 2) {
-    loss_start((struct cluster_options){.n_nodes = 4, .n_founders = 3});
+    loss_start((struct cluster_options){.n_nodes = 4, .n_initial_members = 3});
     lead_from(2, 0);
     lose_messages(loses_entries_for_node_1);
-    EXPECT(begins(loss_ask(2, 0, "SET late kept"), "OK"));
+    EXPECT(text_starts_with(loss_ask(2, 0, "SET late kept"), "OK"));
     run_for_ms(100);
     loss_kill(NODES_2_3);
     lose_messages(NULL);
     EXPECT(has(loss_plan(1), "source, replica, node, 4, leader, 1"));
     recover_and_replace(2 * (scenario_seed() - 1));
-    EXPECT(begins(loss_ask(3, 0, "GET late"), "kept"));
+    EXPECT(text_starts_with(loss_ask(3, 0, "GET late"), "kept"));
 }
 
 /* The old majority has time to elect a leader before the survivor's refusal arrives. */
@@ -121,11 +121,11 @@ SCENARIO(quorum_loss_fences_an_old_majority_behind_a_slow_link) {
     node_start(cluster_node(1));
     run_for_ms(500);
     for (unsigned id = 2; id <= 3; id++) {
-        net_path(1, id)->distance_ns = net_path(id, 1)->distance_ns = 350 * SIM_MS;
+        net_path(1, id)->propagation_ns = net_path(id, 1)->propagation_ns = 350 * SIM_MS;
     }
-    loss_bring_back();
-    part_network(NODE_1); /* Now they know it themselves. */
-    loss_bring_back();
+    loss_restart_lost_nodes();
+    partition_network(NODE_1); /* Now they know it themselves. */
+    loss_restart_lost_nodes();
     EXPECT(cluster_node(2)->refused && cluster_node(3)->refused);
 }
 
@@ -137,15 +137,15 @@ static void check_nothing(struct process *process) {
 SCENARIO(quorum_loss_stops_a_partitioned_majority_at_first_contact) {
     loss_start((struct cluster_options){.n_nodes = 3});
     uv_loop_observer = check_nothing;
-    part_network(NODE_1);
-    EXPECT(begins(loss_confirm(1, loss_plan(1)), "OK"));
-    EXPECT(begins(loss_outcome(1), "[state, done"));
-    EXPECT(begins(loss_ask(1, 0, "SET side new"), "OK"));
-    EXPECT(begins(loss_ask(2, 0, "SET side old"), "OK"));
+    partition_network(NODE_1);
+    EXPECT(text_starts_with(loss_confirm(1, loss_plan(1)), "OK"));
+    EXPECT(text_starts_with(loss_outcome(1), "[state, done"));
+    EXPECT(text_starts_with(loss_ask(1, 0, "SET side new"), "OK"));
+    EXPECT(text_starts_with(loss_ask(2, 0, "SET side old"), "OK"));
     cluster_node(2)->damaged = cluster_node(3)->damaged = true;
-    part_network(0);
+    partition_network(0);
     UNTIL(cluster_node(2)->state == NODE_DOWN && cluster_node(3)->state == NODE_DOWN);
-    EXPECT(begins(loss_ask(1, 0, "GET side"), "new"));
+    EXPECT(text_starts_with(loss_ask(1, 0, "GET side"), "new"));
 }
 
 static unsigned n_old_appends;
@@ -170,7 +170,7 @@ SCENARIO(quorum_loss_ignores_unlisted_nodes_that_have_not_seen_the_list) {
     node_start(cluster_node(2));
     node_start(cluster_node(3));
     UNTIL(n_old_appends > 10);
-    EXPECT(begins(loss_ask(1, 0, "SET side new"), "OK"));
+    EXPECT(text_starts_with(loss_ask(1, 0, "SET side new"), "OK"));
 }
 
 SCENARIO(quorum_loss_replacements_can_lead) {
@@ -179,11 +179,11 @@ SCENARIO(quorum_loss_replacements_can_lead) {
     recover_and_replace(0);
     lead_from(2, 0);
     node_kill(cluster_node(1), false);
-    EXPECT(begins(loss_ask(2, 0, "SET key first"), "OK"));
+    EXPECT(text_starts_with(loss_ask(2, 0, "SET key first"), "OK"));
     node_start(cluster_node(1));
     run_for_ms(1000);
     node_kill(cluster_node(3), false);
-    EXPECT(begins(loss_ask(2, 0, "SET key second"), "OK"));
+    EXPECT(text_starts_with(loss_ask(2, 0, "SET key second"), "OK"));
 }
 
 static unsigned starved_from;
@@ -230,7 +230,8 @@ SCENARIO(quorum_loss_completes_a_split_at_the_end_of_the_log) {
     lose_messages(hides_commit);
     EXPECT_ANSWER("2", 2, "CLUSTER SPLIT 1");
     UNTIL(shard_has_proposed_split(shards_get(cluster_node(2)->server->shards, 1)));
-    UNTIL(group_last(group_of(cluster_node(1), 1)) == group_last(group_of(cluster_node(2), 1)));
+    UNTIL(group_last_index(group_of(cluster_node(1), 1)) ==
+          group_last_index(group_of(cluster_node(2), 1)));
     loss_kill(NODES_2_3);
     lose_messages(NULL);
     recover_and_replace(0);
@@ -240,7 +241,7 @@ SCENARIO(quorum_loss_completes_a_split_at_the_end_of_the_log) {
 SCENARIO(quorum_loss_recovery_waits_for_disk_space) {
     loss_start((struct cluster_options){.n_nodes = 3});
     loss_kill(NODES_2_3);
-    EXPECT(begins(loss_confirm(1, loss_plan(1)), "OK"));
+    EXPECT(text_starts_with(loss_confirm(1, loss_plan(1)), "OK"));
     const struct shard *shard = shards_get(cluster_node(1)->server->shards, 0);
     UNTIL(shard->recovery.step != RECOVERY_NONE);
     struct disk *disk = cluster_node(1)->host->disk;
@@ -248,9 +249,9 @@ SCENARIO(quorum_loss_recovery_waits_for_disk_space) {
     disk->capacity = 0;
     run_for_ms(3000);
     EXPECT(shard->recovery.step == RECOVERY_REBASING);
-    EXPECT(has(ask(1, "CLUSTER RECOVER STATUS"), "[recovery_needs_space"));
+    EXPECT(has(call_node(1, "CLUSTER RECOVER STATUS"), "[recovery_needs_space"));
     disk->capacity = capacity;
-    EXPECT(begins(loss_outcome(1), "[state, done"));
+    EXPECT(text_starts_with(loss_outcome(1), "[state, done"));
     loss_check_counters();
 }
 
@@ -261,7 +262,7 @@ SCENARIO_SEEDS(quorum_loss_recovery_names_a_full_disk, 2) {
     struct disk *disk = cluster_node(1)->host->disk;
     uint64_t capacity = disk->capacity;
     if (scenario_seed() == 2) {
-        EXPECT(begins(loss_confirm(1, loss_plan(1)), "OK"));
+        EXPECT(text_starts_with(loss_confirm(1, loss_plan(1)), "OK"));
         UNTIL(!fences_are_enforced(cluster_node(1)->server->fences));
     }
     disk->capacity = 64 * KIB;
@@ -273,7 +274,7 @@ SCENARIO_SEEDS(quorum_loss_recovery_names_a_full_disk, 2) {
     recover_and_replace(0);
 }
 
-#define COLD "a-value-that-nobody-reads"
+#define COLD_VALUE "a-value-that-nobody-reads"
 
 static void restart(unsigned id) {
     node_stop(cluster_node(id));
@@ -287,7 +288,7 @@ static void start_with_cold_key(void) {
     loss_start((struct cluster_options){.n_nodes = 4, .trailing_entries = 4096});
     restart(1);
     restart(4);
-    UNTIL(begins(loss_ask(2, 0, "SET cold " COLD), "OK"));
+    UNTIL(text_starts_with(loss_ask(2, 0, "SET cold " COLD_VALUE), "OK"));
     settle_cluster();
     restart(1);
     restart(4);
@@ -300,15 +301,15 @@ static void corrupt_cold_key(struct node *node) {
     for (size_t i = 0; i < names->n; i++) {
         struct inode *inode = names->items[i].inode;
         const uint8_t *at =
-            begins(names->items[i].path, "/data/shard-0.db-rows-") && inode->size > 0
-                ? memmem(inode_bytes(inode), inode->size, COLD, strlen(COLD))
+            text_starts_with(names->items[i].path, "/data/shard-0.db-rows-") && inode->size > 0
+                ? memmem(inode_bytes(inode), inode->size, COLD_VALUE, strlen(COLD_VALUE))
                 : NULL;
         if (at != NULL) {
             inode_corrupt(inode, (uint64_t)(at - inode_bytes(inode)), 1);
-            node->is_rotten = true;
+            node->may_have_bit_rot = true;
         }
     }
-    EXPECT(node->is_rotten);
+    EXPECT(node->may_have_bit_rot);
 }
 
 /* With seed 2, the damage happens between the plan and its confirmation. */
@@ -323,9 +324,9 @@ SCENARIO_SEEDS(quorum_loss_avoids_a_damaged_candidate, 2) {
     if (scenario_seed() == 2) {
         corrupt_cold_key(cluster_node(1));
     }
-    EXPECT(begins(loss_confirm(4, plan), "OK"));
-    EXPECT(begins(loss_outcome(4), "[state, done"));
-    EXPECT(begins(loss_ask(1, 0, "GET cold"), COLD));
+    EXPECT(text_starts_with(loss_confirm(4, plan), "OK"));
+    EXPECT(text_starts_with(loss_outcome(4), "[state, done"));
+    EXPECT(text_starts_with(loss_ask(1, 0, "GET cold"), COLD_VALUE));
     loss_replace();
 }
 
@@ -348,7 +349,7 @@ SCENARIO_SEEDS(quorum_loss_replays_the_log_of_a_damaged_replica_on_an_older_one,
     corrupt_cold_key(cluster_node(1));
     EXPECT(has(loss_plan(1), "source, replayed, node, 1"));
     recover_and_replace((scenario_seed() - 1) % 4);
-    EXPECT(begins(loss_ask(3, 0, "MGET late cold"), "[20, " COLD));
+    EXPECT(text_starts_with(loss_ask(3, 0, "MGET late cold"), "[20, " COLD_VALUE));
 }
 
 SCENARIO_SEEDS(quorum_loss_recovery_is_repeated_if_its_only_copy_is_damaged, 2) {
@@ -362,33 +363,33 @@ SCENARIO_SEEDS(quorum_loss_recovery_is_repeated_if_its_only_copy_is_damaged, 2) 
     lose_messages(NULL);
     EXPECT(has(loss_plan(1), "source, replica, node, 4"));
     recover_and_replace(0);
-    EXPECT(begins(loss_ask(1, 0, "GET cold"), COLD));
+    EXPECT(text_starts_with(loss_ask(1, 0, "GET cold"), COLD_VALUE));
 }
 
 static void halt_shard_1(void *data) {
     struct node *node = data;
-    node->is_rotten = true;
+    node->may_have_bit_rot = true;
     shard_quarantine(shards_get(node->server->shards, 1), GROUP_HALTED, "testing", "injected");
 }
 
 SCENARIO(quorum_loss_includes_a_shard_whose_replicas_have_all_halted) {
     loss_start((struct cluster_options){.n_nodes = 3, .n_shards = 2});
-    part_network(NODE_1);
+    partition_network(NODE_1);
     for (unsigned id = 1; id <= 3; id++) {
         uv_loop_signal(cluster_node(id)->process, halt_shard_1, cluster_node(id));
     }
     run_for_ms(10);
-    part_network(0);
+    partition_network(0);
     const char *plan = loss_plan(1);
     EXPECT(has(plan, "lost, [], shards, [[shard, 1, source, empty"));
-    EXPECT(begins(loss_confirm(1, plan), "OK"));
-    EXPECT(begins(loss_outcome(1), "[state, done"));
+    EXPECT(text_starts_with(loss_confirm(1, plan), "OK"));
+    EXPECT(text_starts_with(loss_outcome(1), "[state, done"));
     settle_cluster();
 }
 
 static void quarantine_shard_0(void *data) {
     struct node *node = data;
-    node->is_rotten = true;
+    node->may_have_bit_rot = true;
     shard_quarantine(shards_get(node->server->shards, 0), GROUP_CORRUPT, "testing", "injected");
 }
 
@@ -408,11 +409,11 @@ SCENARIO_SEEDS(quorum_loss_is_recovered_once_by_two_coordinators, 2) {
     (void)loss_plan(4);
     char plan[64];
     snprintf(plan, sizeof plan, "%s", loss_plan(1));
-    EXPECT(begins(loss_confirm(1, plan), "OK"));
+    EXPECT(text_starts_with(loss_confirm(1, plan), "OK"));
     run_for_ms(kernel_random(300));
-    EXPECT(begins(loss_confirm(4, plan), "OK"));
-    bool first_is_done = begins(loss_outcome(1), "[state, done");
-    EXPECT(!begins(loss_outcome(4), "[state, done") || !first_is_done);
+    EXPECT(text_starts_with(loss_confirm(4, plan), "OK"));
+    bool first_is_done = text_starts_with(loss_outcome(1), "[state, done");
+    EXPECT(!text_starts_with(loss_outcome(4), "[state, done") || !first_is_done);
     recover_and_replace(0);
 }
 

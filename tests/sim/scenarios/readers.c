@@ -37,8 +37,8 @@ static enum presence presence_of(const struct node *seen_by, unsigned id) {
 static void set_distance(const struct node *reader, uint64_t ms) {
     for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
         if (i != reader->id) {
-            net_path(i, reader->id)->distance_ns = ms * SIM_MS;
-            net_path(reader->id, i)->distance_ns = ms * SIM_MS;
+            net_path(i, reader->id)->propagation_ns = ms * SIM_MS;
+            net_path(reader->id, i)->propagation_ns = ms * SIM_MS;
         }
     }
 }
@@ -47,7 +47,7 @@ static bool is_caught_up(const struct node *reader) {
     const struct node *leader = leader_of(0);
     return reader->server != NULL && reader->server->local.is_started &&
            shards_get(reader->server->shards, 0)->state.applied_index >=
-               group_commit(group_of(leader, 0));
+               group_commit_index(group_of(leader, 0));
 }
 
 static struct node *add_reader(unsigned id) {
@@ -74,32 +74,32 @@ static struct node *add_voter(unsigned id, struct node *leader) {
     return node;
 }
 
-static struct talk *read_at(const struct node *reader, const char *consistency) {
-    struct talk *talk = talk_to(reader->id);
-    talk_send(talk, "CONSISTENCY %s", consistency);
-    EXPECT_NEXT("OK", talk);
-    return talk;
+static struct conn *read_at(const struct node *reader, const char *consistency) {
+    struct conn *conn = conn_open(reader->id);
+    conn_send(conn, "CONSISTENCY %s", consistency);
+    EXPECT_NEXT("OK", conn);
+    return conn;
 }
 
 SCENARIO_SEEDS(a_reader_reads_and_never_votes, 3) {
-    found_cluster((struct cluster_options){.n_nodes = 4, .n_founders = 3});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 4, .n_initial_members = 3});
     EXPECT_ANSWER("OK", leader_of(0)->id, "SET a 1");
     struct node *reader = add_reader(4);
     run_for_ms(5000);
     EXPECT(presence_of(leader_of(0), reader->id) == STANDBY);
     EXPECT(registry_is_reader(leader_of(0)->server->registry, reader->id));
 
-    struct talk *near = read_at(reader, "EVENTUAL");
+    struct conn *near = read_at(reader, "EVENTUAL");
     uint64_t began_ns = kernel_now();
-    talk_send(near, "GET a");
+    conn_send(near, "GET a");
     EXPECT_NEXT("1", near);
     EXPECT(kernel_now() < began_ns + FAR_MS * SIM_MS);
 
     /* A session read waits for the connection's own write. */
-    struct talk *own = read_at(reader, "SESSION");
-    talk_send(own, "SET a 2");
+    struct conn *own = read_at(reader, "SESSION");
+    conn_send(own, "SET a 2");
     EXPECT_NEXT("OK", own);
-    talk_send(own, "GET a");
+    conn_send(own, "GET a");
     EXPECT_NEXT("2", own);
 
     /* With two of three voters down, the read replica provides no quorum but still serves reads. */
@@ -108,21 +108,21 @@ SCENARIO_SEEDS(a_reader_reads_and_never_votes, 3) {
     node_kill(other_node(leader->id, reader->id), false);
     run_for_ms(10 * ELECTION_MS);
     EXPECT(cluster_leader(0) == 0);
-    talk_send(near, "GET a");
+    conn_send(near, "GET a");
     EXPECT_NEXT("2", near);
 }
 
 /* The candidate may remember an earlier voter with the same ID. */
 SCENARIO(a_reader_never_votes) {
-    found_cluster((struct cluster_options){.n_nodes = 4, .n_founders = 3});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 4, .n_initial_members = 3});
     struct node *reader = add_reader(4);
     struct node *other = other_node(leader_of(0)->id, reader->id);
-    part_network(bit(reader));
+    partition_network(bit(reader));
     run_for_ms(3 * ELECTION_MS);
     struct raft_wire wire = {.kind = PEER_MESSAGE_VOTE,
                              .term = group_term(group_of(reader, 0)) + 1};
     wire.vote.candidate = other->id;
-    wire.vote.last_index = group_last(group_of(reader, 0)) + 1;
+    wire.vote.last_index = group_last_index(group_of(reader, 0)) + 1;
     wire.vote.last_term = group_term(group_of(reader, 0));
     const struct raft_wire *said = receive_wire(reader, other, &wire);
     EXPECT(said->kind != PEER_MESSAGE_VOTE_RESULT);
@@ -139,39 +139,39 @@ static void report_leader_dead(void *data) {
 
 /* Messages from a leader that was unknowingly deposed do not make a read replica fresh. */
 SCENARIO_SEEDS(a_reader_knows_how_old_it_is, 5) {
-    found_cluster((struct cluster_options){.n_nodes = 4, .n_founders = 3});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 4, .n_initial_members = 3});
     EXPECT_ANSWER("OK", leader_of(0)->id, "SET a 1");
     struct node *reader = add_reader(4);
     struct node *first = leader_of(0);
-    struct talk *near = read_at(reader, "EVENTUAL MAXSTALE 600");
+    struct conn *near = read_at(reader, "EVENTUAL MAXSTALE 600");
     UNTIL(router_fresh_ms(reader->server->router, 0) > 0);
     run_for_ms(1000);
-    talk_send(near, "GET a");
+    conn_send(near, "GET a");
     EXPECT_NEXT("1", near);
     struct node *second = other_node(first->id, reader->id);
     struct node *third = cluster_node(1 + 2 + 3 - first->id - second->id);
-    part_network(bit(first) | bit(reader));
+    partition_network(bit(first) | bit(reader));
     run_in_node(second, report_leader_dead, second);
     run_in_node(third, report_leader_dead, third);
     UNTIL(cluster_leader(0) != 0 && cluster_leader(0) != first->id);
     EXPECT_ANSWER("OK", leader_of(0)->id, "SET a 2");
     run_for_ms(601);
-    talk_send(near, "GET a");
-    EXPECT(begins(talk_answer(near), "STALE"));
-    part_network(0);
+    conn_send(near, "GET a");
+    EXPECT(text_starts_with(conn_next_reply(near), "STALE"));
+    partition_network(0);
     uint64_t healed_ms = host_monotonic_ns(reader->host) / SIM_MS;
     UNTIL(router_fresh_ms(reader->server->router, 0) > healed_ms);
-    talk_send(near, "GET a");
+    conn_send(near, "GET a");
     EXPECT_NEXT("2", near);
 
     /* After a restart, the age is unknown until a leader has replied. */
-    part_network(bit(reader));
+    partition_network(bit(reader));
     node_kill(reader, false);
     node_start(reader);
     UNTIL(reader->server != NULL && reader->server->local.is_started);
     near = read_at(reader, "EVENTUAL MAXSTALE 3600000");
-    talk_send(near, "GET a");
-    EXPECT(begins(talk_answer(near), "STALE"));
+    conn_send(near, "GET a");
+    EXPECT(text_starts_with(conn_next_reply(near), "STALE"));
 }
 
 struct level_wait {
@@ -194,7 +194,7 @@ static bool level_waits_for(struct node *leader, unsigned node) {
 
 /* Writes, membership changes and eventually finalization proceed without the read replica. */
 SCENARIO_SEEDS(nobody_waits_for_a_reader, 3) {
-    found_cluster((struct cluster_options){.n_nodes = 5, .n_founders = 3});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 5, .n_initial_members = 3});
     struct node *reader = add_reader(5);
     node_kill(reader, true);
     struct node *leader = leader_of(0);
@@ -222,7 +222,7 @@ SCENARIO_SEEDS(nobody_waits_for_a_reader, 3) {
 }
 
 static void write_much(const struct node *to, unsigned n) {
-    struct talk *talk = talk_to(to->id);
+    struct conn *conn = conn_open(to->id);
     for (unsigned i = 0; i < n; i++) {
         struct buffer value = {0};
         char text[40];
@@ -230,51 +230,53 @@ static void write_much(const struct node *to, unsigned n) {
             buffer_put_u64(&value, (uint64_t)i * 2000 + k);
         }
         snprintf(text, sizeof text, "SET key-%u", i % 100);
-        talk_send_value(talk, buffer_slice(&value), text);
+        conn_send_value(conn, buffer_slice(&value), text);
         buffer_free(&value);
-        EXPECT_NEXT("OK", talk);
+        EXPECT_NEXT("OK", conn);
     }
 }
 
 /* A read replica loses acknowledged entries, because its disk ignored syncs or was reverted. It
  * catches up again, and the leader does not step down. */
 SCENARIO_SEEDS(a_reader_comes_back_with_old_data, 3) {
-    found_cluster((struct cluster_options){.n_nodes = 4, .n_founders = 3});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 4, .n_initial_members = 3});
     struct node *leader = leader_of(0);
     struct node *reader = add_reader(4);
     run_for_ms(1000);
-    reader->host->disk->faults.survives = 0;
-    reader->host->disk->faults.lies = true;
+    reader->host->disk->faults.survival_chance = 0;
+    reader->host->disk->faults.ignores_syncs = true;
     for (unsigned i = 0; i < 5; i++) {
         EXPECT_ANSWER("OK", leader->id, "SET a %u", i);
     }
     UNTIL(is_caught_up(reader));
     run_for_ms(300);
     node_kill(reader, true);
-    reader->host->disk->faults.lies = false;
+    reader->host->disk->faults.ignores_syncs = false;
     uint64_t term = group_term(group_of(leader, 0));
     node_start(reader);
     UNTIL(is_caught_up(reader));
     EXPECT(group_term(group_of(leader, 0)) == term);
-    struct talk *near = read_at(reader, "EVENTUAL");
-    talk_send(near, "GET a");
+    struct conn *near = read_at(reader, "EVENTUAL");
+    conn_send(near, "GET a");
     EXPECT_NEXT("4", near);
 }
 
 /* The read replica's snapshot would take minutes. Writes and log truncation continue, and a future
  * voter gets its snapshot first. */
 SCENARIO_SEEDS(a_slow_reader_gives_way, 2) {
-    found_cluster((struct cluster_options){
-        .n_nodes = 5, .n_founders = 3, .trailing_entries = 16, .snapshot_log_bytes = 256 * KIB});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 5,
+                                               .n_initial_members = 3,
+                                               .trailing_entries = 16,
+                                               .snapshot_log_bytes = 256 * KIB});
     struct node *reader = add_reader(5);
     struct node *leader = leader_of(0);
-    part_network(bit(reader));
+    partition_network(bit(reader));
     write_much(leader, 300);
     UNTIL(log_state(shards_log(leader->server->shards), 0).first > 100);
     for (unsigned i = 1; i < 5; i++) {
         net_path(i, reader->id)->bytes_per_s = 20000;
     }
-    part_network(0);
+    partition_network(0);
     UNTIL(collector_status(leader->server->collector)->shards[0].snapshot.sending);
 
     (void)add_voter(4, leader);

@@ -13,62 +13,62 @@ enum { TIMEOUT_MS = 5000 };
 static const struct cluster_options three = {.n_nodes = 3};
 
 /* A connection whose reads have this consistency. */
-static struct talk *reader_at(const struct node *node, const char *consistency) {
-    struct talk *talk = talk_to(node->id);
-    talk_send(talk, "CONSISTENCY %s", consistency);
-    EXPECT_NEXT("OK", talk);
-    return talk;
+static struct conn *reader_at(const struct node *node, const char *consistency) {
+    struct conn *conn = conn_open(node->id);
+    conn_send(conn, "CONSISTENCY %s", consistency);
+    EXPECT_NEXT("OK", conn);
+    return conn;
 }
 
 static void expect_eventual(const struct node *node, unsigned most_ms, const char *answer) {
     char consistency[40];
     snprintf(consistency, sizeof consistency, "EVENTUAL MAXSTALE %u", most_ms);
-    struct talk *talk = reader_at(node, most_ms > 0 ? consistency : "EVENTUAL");
-    talk_send(talk, "GET key");
+    struct conn *conn = reader_at(node, most_ms > 0 ? consistency : "EVENTUAL");
+    conn_send(conn, "GET key");
     run_for_ms(5);
-    EXPECT(talk_answers(talk) == 1);
-    EXPECT(begins(talk_answer(talk), answer));
+    EXPECT(conn_unread_replies(conn) == 1);
+    EXPECT(text_starts_with(conn_next_reply(conn), answer));
 }
 
 /* Formats the CONSISTENCY arguments that continue this session on another connection. */
-static void get_session_token(struct talk *talk, char consistency[200]) {
-    talk_send(talk, "TOKEN");
-    snprintf(consistency, 200, "SESSION %s", talk_answer(talk));
+static void get_session_token(struct conn *conn, char consistency[200]) {
+    conn_send(conn, "TOKEN");
+    snprintf(consistency, 200, "SESSION %s", conn_next_reply(conn));
 }
 
 /* --- eventual --------------------------------------------------------------------------------- */
 
 SCENARIO(a_follower_that_is_cut_off_says_how_old_it_is) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     struct node *follower = other_node(leader->id, 0);
     EXPECT_ANSWER("OK", leader->id, "SET key old");
     run_for_ms(200);
     expect_eventual(follower, 100, "old");
-    part_network(bit(follower));
+    partition_network(bit(follower));
     EXPECT_ANSWER("OK", leader->id, "SET key new");
-    struct talk *linearizable = talk_to(follower->id);
-    talk_send(linearizable, "GET key");
+    struct conn *linearizable = conn_open(follower->id);
+    conn_send(linearizable, "GET key");
     run_for_ms(300);
     expect_eventual(follower, 1000, "old");
     expect_eventual(follower, 200, "STALE");
     run_for_ms(1000);
     expect_eventual(follower, 1000, "STALE");
     expect_eventual(follower, 0, "old");
-    EXPECT(begins(talk_answer(linearizable), "NOLEADER"));
-    part_network(0);
+    EXPECT(text_starts_with(conn_next_reply(linearizable), "NOLEADER"));
+    partition_network(0);
     run_for_ms(5000);
     expect_eventual(follower, 200, "new"); /* The age spans two heartbeats, which may be late. */
 }
 
 /* A leader's age is the time since a quorum last responded. */
 SCENARIO(a_leader_that_is_cut_off_says_how_old_it_is) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     EXPECT_ANSWER("OK", leader->id, "SET key old");
     run_for_ms(200);
     expect_eventual(leader, 100, "old");
-    part_network(bit(leader));
+    partition_network(bit(leader));
     run_for_ms(200);
     EXPECT(shards_is_leader(leader->server->shards, 0));
     expect_eventual(leader, 100, "STALE");
@@ -77,7 +77,7 @@ SCENARIO(a_leader_that_is_cut_off_says_how_old_it_is) {
 
 /* A replica that hears its leader and does not apply is as old as what it has applied. */
 SCENARIO(contact_without_progress_is_stale) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     struct node *follower = other_node(leader->id, 0);
     EXPECT_ANSWER("OK", leader->id, "SET key old");
@@ -94,14 +94,14 @@ SCENARIO(contact_without_progress_is_stale) {
 
 /* A restart does not count as contact with a leader. */
 SCENARIO(a_start_is_no_contact) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     struct node *follower = other_node(leader->id, 0);
     EXPECT_ANSWER("OK", leader->id, "SET key old");
     settle_cluster();
     node_stop(follower);
     UNTIL(follower->state == NODE_DOWN);
-    part_network(bit(follower));
+    partition_network(bit(follower));
     node_start(follower);
     UNTIL(follower->server != NULL && follower->server->local.is_started);
     expect_eventual(follower, 100000, "STALE");
@@ -110,14 +110,14 @@ SCENARIO(a_start_is_no_contact) {
 
 /* A replica without state must not report keys as missing. */
 SCENARIO(a_node_without_state_does_not_answer) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     uint64_t *applied = &shards_get(leader->server->shards, 0)->state.applied_index;
     uint64_t before = *applied;
-    struct talk *talk = reader_at(leader, "EVENTUAL");
+    struct conn *conn = reader_at(leader, "EVENTUAL");
     *applied = 0;
-    talk_send(talk, "GET key");
-    EXPECT(begins(talk_answer(talk), "STALE"));
+    conn_send(conn, "GET key");
+    EXPECT(text_starts_with(conn_next_reply(conn), "STALE"));
     *applied = before;
 }
 
@@ -126,63 +126,63 @@ SCENARIO(a_node_without_state_does_not_answer) {
 /* This holds regardless of the node that took the write. */
 SCENARIO(a_session_waits_for_what_it_has_seen) {
     char consistency[200];
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *behind = other_node(leader_of(0)->id, 0);
     for (unsigned id = 1; id <= 3; id++) {
-        struct talk *writer = talk_to(id);
-        part_network(id != behind->id ? bit(behind) : 0);
-        talk_send(writer, "SET key by-%u", id);
+        struct conn *writer = conn_open(id);
+        partition_network(id != behind->id ? bit(behind) : 0);
+        conn_send(writer, "SET key by-%u", id);
         EXPECT_NEXT("OK", writer);
         get_session_token(writer, consistency);
-        struct talk *reader = reader_at(behind, consistency);
-        talk_send(reader, "GET key");
+        struct conn *reader = reader_at(behind, consistency);
+        conn_send(reader, "GET key");
         run_for_ms(300);
-        EXPECT(talk_answers(reader) == (id == behind->id ? 1 : 0));
-        part_network(0);
-        EXPECT(talk_answer(reader)[3] == (char)('0' + id));
+        EXPECT(conn_unread_replies(reader) == (id == behind->id ? 1 : 0));
+        partition_network(0);
+        EXPECT(conn_next_reply(reader)[3] == (char)('0' + id));
     }
 }
 
 SCENARIO(a_session_never_goes_back) {
     char consistency[200];
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     struct node *behind = other_node(leader->id, 0);
     struct node *ahead = other_node(leader->id, behind->id);
     EXPECT_ANSWER("OK", leader->id, "SET key old");
     run_for_ms(200);
-    struct talk *before = reader_at(behind, "SESSION");
-    part_network(bit(behind));
+    struct conn *before = reader_at(behind, "SESSION");
+    partition_network(bit(behind));
     EXPECT_ANSWER("OK", leader->id, "SET key new");
     run_for_ms(100);
-    struct talk *reader = reader_at(ahead, "SESSION");
-    talk_send(reader, "GET key");
+    struct conn *reader = reader_at(ahead, "SESSION");
+    conn_send(reader, "GET key");
     EXPECT_NEXT("new", reader);
     get_session_token(reader, consistency);
-    struct talk *late = reader_at(behind, consistency);
-    talk_send(late, "GET key");
+    struct conn *late = reader_at(behind, consistency);
+    conn_send(late, "GET key");
     run_for_ms(TIMEOUT_MS - 100);
-    EXPECT(talk_answers(late) == 0);
-    EXPECT(begins(talk_answer(late), "STALE"));
-    talk_send(before, "GET key"); /* A session does not wait for writes that it has not seen. */
+    EXPECT(conn_unread_replies(late) == 0);
+    EXPECT(text_starts_with(conn_next_reply(late), "STALE"));
+    conn_send(before, "GET key"); /* A session does not wait for writes that it has not seen. */
     EXPECT_NEXT("old", before);
 }
 
 /* Pipelined reads are monotonic during concurrent writes. */
 SCENARIO_SEEDS(pipelined_reads_only_go_forward, 3) {
     enum { READS = 60 };
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
-    struct talk *writer = talk_to(leader->id);
-    struct talk *reader = reader_at(other_node(leader->id, 0), "SESSION");
+    struct conn *writer = conn_open(leader->id);
+    struct conn *reader = reader_at(other_node(leader->id, 0), "SESSION");
     long seen = 0;
     for (unsigned i = 0; i < READS; i++) {
-        talk_send(writer, "INCR key");
-        talk_send(reader, "GET key");
+        conn_send(writer, "INCR key");
+        conn_send(reader, "GET key");
         run_for_ms(1);
     }
     for (unsigned i = 0; i < READS; i++) {
-        long next = strtol(talk_answer(reader), NULL, 10);
+        long next = strtol(conn_next_reply(reader), NULL, 10);
         EXPECT(next >= seen);
         seen = next;
     }
@@ -194,53 +194,53 @@ SCENARIO_SEEDS(pipelined_reads_only_go_forward, 3) {
 /* Reads still end at their deadline. MAXSTALE applies when the reply is made, not when the request
  * arrives. */
 SCENARIO(reads_of_a_hanging_machine) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     struct node *follower = other_node(leader->id, 0);
     EXPECT_ANSWER("OK", leader->id, "SET key value");
     run_for_ms(200);
-    struct talk *eventual = reader_at(leader, "EVENTUAL");
-    struct talk *behind = reader_at(leader, "EVENTUAL");
-    struct talk *linearizable = talk_to(leader->id);
+    struct conn *eventual = reader_at(leader, "EVENTUAL");
+    struct conn *behind = reader_at(leader, "EVENTUAL");
+    struct conn *linearizable = conn_open(leader->id);
     hold_jobs(leader, true);
-    talk_send(eventual, "GET key");
-    talk_send(linearizable, "GET key");
+    conn_send(eventual, "GET key");
+    conn_send(linearizable, "GET key");
     run_for_ms(5);
-    talk_send(behind, "GET key");
-    EXPECT(begins(talk_answer(eventual), "BUSY"));
-    EXPECT(begins(talk_answer(behind), "BUSY"));
-    EXPECT(begins(talk_answer(linearizable), "BUSY"));
+    conn_send(behind, "GET key");
+    EXPECT(text_starts_with(conn_next_reply(eventual), "BUSY"));
+    EXPECT(text_starts_with(conn_next_reply(behind), "BUSY"));
+    EXPECT(text_starts_with(conn_next_reply(linearizable), "BUSY"));
     hold_jobs(leader, false);
     run_for_ms(100);
     expect_eventual(leader, 0, "value");
     EXPECT(router_stats(leader->server->router).inflight_bytes == 0);
 
-    struct talk *bounded = reader_at(follower, "EVENTUAL MAXSTALE 200");
-    part_network(bit(follower));
+    struct conn *bounded = reader_at(follower, "EVENTUAL MAXSTALE 200");
+    partition_network(bit(follower));
     hold_jobs(follower, true);
-    talk_send(bounded, "GET key");
+    conn_send(bounded, "GET key");
     run_for_ms(300);
-    EXPECT(talk_answers(bounded) == 0);
+    EXPECT(conn_unread_replies(bounded) == 0);
     hold_jobs(follower, false);
-    EXPECT(begins(talk_answer(bounded), "STALE"));
+    EXPECT(text_starts_with(conn_next_reply(bounded), "STALE"));
 }
 
 /* The leader must not miss a write that another node has acknowledged, so its reads wait until the
  * state machine resumes. */
 SCENARIO(reads_behind_a_stalled_machine) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     struct node *gateway = other_node(leader->id, 0);
     EXPECT_ANSWER("OK", leader->id, "SET key old");
     hold_jobs(leader, true);
     EXPECT_ANSWER("OK", gateway->id, "SET key new"); /* The gateway applies it. */
-    struct talk *read = talk_to(leader->id);
-    talk_send(read, "GET key");
+    struct conn *read = conn_open(leader->id);
+    conn_send(read, "GET key");
     run_for_ms(5);
     hold_entries(leader, true);
     hold_jobs(leader, false);
     run_for_ms(100);
-    EXPECT(talk_answers(read) == 0);
+    EXPECT(conn_unread_replies(read) == 0);
     hold_entries(leader, false);
     EXPECT_NEXT("new", read);
 }

@@ -64,9 +64,9 @@ static void await_problem(enum reason_code code) {
 }
 
 static void start(struct cluster_options options) {
-    found_cluster(options);
+    bootstrap_cluster(options);
     settle_levels();
-    UNTIL(places_are_done());
+    UNTIL(sim_placement_is_optimal());
 }
 
 static struct {
@@ -89,7 +89,7 @@ static void drop(unsigned type, unsigned node) {
 static void set_latency_ms(uint64_t ms) {
     for (unsigned from = 1; from <= cluster_options()->n_nodes; from++) {
         for (unsigned to = 1; to <= cluster_options()->n_nodes; to++) {
-            net_path(from, to)->distance_ns = ms * SIM_MS;
+            net_path(from, to)->propagation_ns = ms * SIM_MS;
         }
     }
 }
@@ -99,7 +99,7 @@ static void refresh_status(void *data) {
 }
 
 REMEDY(a_start_and_a_restart) {
-    found_cluster((struct cluster_options){.n_nodes = 3});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3});
     await_problem(REASON_STARTING);
     await_problem(REASON_NONE);
     struct node *leader = leader_of(0);
@@ -123,11 +123,11 @@ REMEDY(a_leadership_transfer) {
 
 REMEDY(a_partition) {
     start((struct cluster_options){.n_nodes = 2});
-    part_network(bit(cluster_node(1)));
+    partition_network(bit(cluster_node(1)));
     await_problem(REASON_SHARDS_LEADERLESS);
     await_problem(REASON_NO_LEADER);
     await_problem(REASON_PEERS_DISCONNECTED);
-    part_network(0);
+    partition_network(0);
 }
 
 static void write_entries(unsigned node) {
@@ -149,7 +149,7 @@ REMEDY(a_slow_follower) {
 
 static void quarantine(void *data) {
     struct node *node = data;
-    node->is_rotten = true;
+    node->may_have_bit_rot = true;
     shard_quarantine(shards_get(node->server->shards, 0), GROUP_CORRUPT, "testing", "injected");
 }
 
@@ -164,7 +164,7 @@ REMEDY(a_corrupt_replica) {
 
 REMEDY(a_new_node) {
     start((struct cluster_options){
-        .n_nodes = 4, .n_founders = 3, .n_shards = 2, .trailing_entries = 1});
+        .n_nodes = 4, .n_initial_members = 3, .n_shards = 2, .trailing_entries = 1});
     struct node *node = cluster_node(4);
     write_entries(1);
     node->listed = node->joins = true;
@@ -196,7 +196,7 @@ REMEDY(a_drain) {
 REMEDY(a_lost_disk) {
     start((struct cluster_options){.n_nodes = 3, .n_shards = 2, .replicas = 3});
     struct node *node = cluster_node(3);
-    places_on_sent_away(node);
+    sim_placement_note_removal(node);
     node_kill(node, false);
     disk_wipe(node->host->disk);
     invariants_forget_node(node);

@@ -9,7 +9,7 @@
 #include "tests/sim/thresholds.h"
 
 static bool file_contains(const char *text) {
-    struct inode *file = disk_find(lone_disk(), "/file");
+    struct inode *file = disk_find(standalone_disk(), "/file");
     return file != NULL && file->size == strlen(text) &&
            memcmp(inode_bytes(file), text, file->size) == 0;
 }
@@ -19,17 +19,17 @@ static void replace_with_failures(void *data) {
     (void)data;
     for (int result = -1; result != 0;) {
         EXPECT(fs_replace("/file", slice_of("old")) == 0);
-        lone_disk()->fails_after = ++call;
+        standalone_disk()->calls_until_failure = ++call;
         result = fs_replace("/file", slice_of("newer"));
-        EXPECT(disk_find(lone_disk(), "/file.tmp") == NULL);
-        disk_lose_power(lone_disk());
+        EXPECT(disk_find(standalone_disk(), "/file.tmp") == NULL);
+        disk_lose_power(standalone_disk());
         EXPECT(file_contains("newer") || (result != 0 && file_contains("old")));
     }
     EXPECT(call > 5);
 }
 
 SCENARIO(replacing_a_file_is_atomic_whichever_call_fails) {
-    EXPECT(process_run(replace_with_failures, NULL, 0, DIES_ALONE));
+    EXPECT(process_run(replace_with_failures, NULL, 0, DIES_OF_PROCESS_CRASH));
 }
 
 static void write_keys(void) {
@@ -40,10 +40,10 @@ static void write_keys(void) {
 }
 
 SCENARIO(replacing_a_replica_is_retried_after_a_rejected_snapshot) {
-    found_cluster((struct cluster_options){.n_nodes = 3, .trailing_entries = 1});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .trailing_entries = 1});
     settle_levels();
     struct node *node = other_node(leader_of(0)->id, 0);
-    node->host->disk->has_holes = true;
+    node->host->disk->can_punch_holes = true;
     node_kill(node, true);
     run_for_ms(11 * cluster_options()->election_ms); /* The leader stops retaining its log. */
     write_keys();
@@ -58,7 +58,7 @@ SCENARIO(replacing_a_replica_is_retried_after_a_rejected_snapshot) {
 
 SCENARIO_SEEDS(replacing_a_lost_cluster_survives_crashes, 3) {
     thresholds_minimize();
-    found_cluster((struct cluster_options){.n_nodes = 3, .trailing_entries = 1});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .trailing_entries = 1});
     settle_levels();
     write_keys();
     disaster_prepare(1);
@@ -75,7 +75,7 @@ SCENARIO_SEEDS(replacing_a_lost_cluster_survives_crashes, 3) {
 
 /* The seed is the new number of shards, so the second one redistributes the projects. */
 SCENARIO_SEEDS(an_interrupted_restore_does_not_start_with_missing_keys, 2) {
-    found_cluster((struct cluster_options){.trailing_entries = 1});
+    bootstrap_cluster((struct cluster_options){.trailing_entries = 1});
     settle_levels();
     write_keys();
     disaster_prepare(1);

@@ -45,14 +45,14 @@ static void remove_replica(void *data) {
     EXPECT(uv_loop_init(&loop) == 0);
     EXPECT(workers_open(&workers, &loop, 1, &f.options, 1, &with_files, &f.error) == ERROR_NONE);
     process_current()->die_after_ios = *(const uint64_t *)data;
-    struct job *job = job_new(JOB_VACATE, 0, note_done, &is_done);
+    struct job *job = job_new(JOB_REMOVE_REPLICA, 0, note_done, &is_done);
     workers_submit(workers, job);
     while (!is_done) {
-        workers_flush(workers, true);
+        workers_dispatch(workers, true);
         (void)uv_run(&loop, UV_RUN_ONCE);
     }
     EXPECT(job->code == ERROR_NONE);
-    removal_of_shard(&loop, job->path);
+    remove_shard_async(&loop, job->path);
     job_free(job);
     workers_close(workers, on_closed, NULL);
     (void)uv_run(&loop, UV_RUN_DEFAULT);
@@ -61,17 +61,17 @@ static void remove_replica(void *data) {
 }
 
 SCENARIO_SEEDS(a_crash_at_each_call_of_deleting_one_of_many_replicas, 2) {
-    enum death death = scenario_seed() == 1 ? DIES_OF_POWER : DIES_ALONE;
+    enum death death = scenario_seed() == 1 ? DIES_OF_POWER_LOSS : DIES_OF_PROCESS_CRASH;
     bool has_finished = false;
     bool was_empty = false;
     uint64_t call = 0;
     while (!has_finished) {
-        disk_wipe(lone_disk());
-        run_whole(check_and_fill, &was_empty);
-        EXPECT(++call < 1000 && has_file(lone_disk(), "-rows-"));
+        disk_wipe(standalone_disk());
+        run_to_clean_exit(check_and_fill, &was_empty);
+        EXPECT(++call < 1000 && has_file(standalone_disk(), "-rows-"));
         has_finished = process_run(remove_replica, &call, 0, death);
-        EXPECT(!has_finished || !has_file(lone_disk(), "/shard"));
-        run_whole(check_and_fill, &was_empty);
+        EXPECT(!has_finished || !has_file(standalone_disk(), "/shard"));
+        run_to_clean_exit(check_and_fill, &was_empty);
     }
     EXPECT(was_empty && call > 10);
 }

@@ -29,14 +29,14 @@ static void process_has_ended(struct process *process) {
 static void *merge_on(void *unused) {
     (void)unused;
     while (!must_stop) {
-        bool did = false;
+        bool did_work = false;
         struct error error = {0};
-        enum error_code code = lsm_compact(test.rows, kernel_random(2) == 0, &did, &error);
+        enum error_code code = lsm_compact(test.rows, kernel_random(2) == 0, &did_work, &error);
         CHECK(code == ERROR_NONE || code == ERROR_NOSPACE);
         if (code == ERROR_NOSPACE) {
             cover("rows: a full disk stops a merge");
         }
-        if (!did) {
+        if (!did_work) {
             (void)usleep(1000);
         }
     }
@@ -124,11 +124,11 @@ SCENARIO_SEEDS(rows_survive_any_crash, 3) {
     for (unsigned i = 0; i < CRASHES; i++) {
         struct process *process = process_start(host, NULL, run_process, NULL);
         process->die_after_ios = 1 + kernel_random((uint64_t)100 << kernel_random(10));
-        process->die_by_power = kernel_random(4) != 0;
+        process->crash_is_power_loss = kernel_random(4) != 0;
         while (host->process != NULL) {
             run_for_ms(10);
         }
-        if (process->die_by_power) {
+        if (process->crash_is_power_loss) {
             disk_lose_power(host->disk);
         }
         host->disk->capacity = (uint64_t)8 << 30;
@@ -154,6 +154,6 @@ static void copy_often(void *data) {
 
 /* The disk has space, but accepts only part of some writes. */
 SCENARIO(a_short_write_is_no_full_disk) {
-    (void)lone_disk();
-    EXPECT(process_run(copy_often, NULL, 0, DIES_ALONE));
+    (void)standalone_disk();
+    EXPECT(process_run(copy_often, NULL, 0, DIES_OF_PROCESS_CRASH));
 }

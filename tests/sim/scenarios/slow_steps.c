@@ -18,7 +18,7 @@ static void flush(void *shard) {
 }
 
 SCENARIO(slow_steps_are_counted) {
-    found_cluster((struct cluster_options){0});
+    bootstrap_cluster((struct cluster_options){0});
     struct node *node = leader_of(0);
     run_for_ms(2000);
     uint64_t on_loop = slow_steps_count(SLOW_STEP_LOOP);

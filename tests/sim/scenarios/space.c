@@ -19,7 +19,7 @@ static bool may_lead(const struct node *seen_by, const struct node *node) {
 /* Even an idle leader transfers its leadership. A node leads again only after it has had enough
  * space for a while. */
 SCENARIO_SEEDS(a_full_leader_hands_over, 3) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *first = leader_of(0);
     run_for_ms(1000);
     uint64_t term = group_term(group_of(first, 0));
@@ -39,7 +39,7 @@ SCENARIO_SEEDS(a_full_leader_hands_over, 3) {
 }
 
 SCENARIO_SEEDS(a_node_with_a_full_disk_is_not_chosen, 3) {
-    found_cluster((struct cluster_options){.n_nodes = 5});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 5});
     struct node *leader = leader_of(0);
     struct node *full = other_node(leader->id, 0);
     set_full(full, true);
@@ -52,7 +52,7 @@ SCENARIO_SEEDS(a_node_with_a_full_disk_is_not_chosen, 3) {
 }
 
 SCENARIO(a_leader_stays_when_most_disks_are_full) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     uint64_t term = group_term(group_of(leader, 0));
     set_full(other_node(leader->id, 0), true);
@@ -64,7 +64,7 @@ SCENARIO(a_leader_stays_when_most_disks_are_full) {
 
 /* Disks that hover around their limits cause only occasional leadership transfers. */
 SCENARIO(leadership_does_not_go_to_and_fro) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *never = other_node(leader_of(0)->id, 0);
     uint64_t term = group_term(group_of(never, 0));
     for (unsigned i = 0; i < 60; i++) {
@@ -91,11 +91,11 @@ static void fail_transfer(void *data) {
         EXPECT(try_at(node, now_ms + ms) == 0);
     }
     EXPECT(node->server->space.shards[0].retry_at_ms >= now_ms + SPACE_RETRY_MS);
-    part_network((uint64_t)1 << first);
+    partition_network((uint64_t)1 << first);
 }
 
 SCENARIO(another_successor_is_tried) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     run_for_ms(1000);
     set_full(leader, true);
@@ -104,7 +104,7 @@ SCENARIO(another_successor_is_tried) {
 }
 
 SCENARIO(a_node_deletes_its_reserve_to_start_on_a_full_disk) {
-    found_cluster((struct cluster_options){0});
+    bootstrap_cluster((struct cluster_options){0});
     struct node *node = leader_of(0);
     struct disk *disk = node->host->disk;
     EXPECT_ANSWER("OK", 1, "SET a 1");
@@ -127,7 +127,7 @@ static void restart(struct node *node) {
 }
 
 SCENARIO_SEEDS(a_dead_and_a_full_voter_refuse_writes_and_serve_reads, 3) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     settle_levels();
     struct node *leader = leader_of(0);
     struct node *full = other_node(leader->id, 0);
@@ -136,8 +136,8 @@ SCENARIO_SEEDS(a_dead_and_a_full_voter_refuse_writes_and_serve_reads, 3) {
     set_full(full, true);
     run_for_ms(2000);
     for (unsigned round = 0; round < 2; round++) {
-        EXPECT(begins(ask(leader->id, "SET a 2"), "NOSPACE"));
-        EXPECT(begins(ask(full->id, "DEL a"), "NOSPACE"));
+        EXPECT(text_starts_with(call_node(leader->id, "SET a 2"), "NOSPACE"));
+        EXPECT(text_starts_with(call_node(full->id, "DEL a"), "NOSPACE"));
         restart(leader);
         EXPECT_ANSWER("1", leader->id, "GET a");
         EXPECT_ANSWER("1", full->id, "GET a");
@@ -149,7 +149,7 @@ SCENARIO_SEEDS(a_dead_and_a_full_voter_refuse_writes_and_serve_reads, 3) {
 
 /* The full voter has discarded entries, and one write is accepted before the death is noticed. */
 SCENARIO_SEEDS(a_full_voter_catches_up_once_the_quorum_needs_it, 4) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     settle_levels();
     struct node *leader = leader_of(0);
     struct node *full = other_node(leader->id, 0);
@@ -158,7 +158,7 @@ SCENARIO_SEEDS(a_full_voter_catches_up_once_the_quorum_needs_it, 4) {
     for (unsigned i = 0; i < 20; i++) {
         EXPECT_ANSWER("OK", leader->id, "SET a %u", i);
     }
-    EXPECT(group_last(group_of(full, 0)) + 20 <= group_last(group_of(leader, 0)));
+    EXPECT(group_last_index(group_of(full, 0)) + 20 <= group_last_index(group_of(leader, 0)));
     node_kill(other_node(leader->id, full->id), false);
     if (scenario_seed() % 2 == 0) {
         EXPECT_ANSWER("OK", leader->id, "SET b 1");
@@ -170,7 +170,7 @@ SCENARIO_SEEDS(a_full_voter_catches_up_once_the_quorum_needs_it, 4) {
 /* --- leadership must not travel in a circle --------------------------------------------------- */
 
 SCENARIO_SEEDS(no_circle_of_stopping_nodes, 4) {
-    found_cluster((struct cluster_options){.n_nodes = 3, .n_shards = 8, .rebalance = true});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .n_shards = 8, .rebalance = true});
     run_for_ms(10000);
     uint64_t terms[8];
     for (unsigned shard = 0; shard < 8; shard++) {
@@ -192,7 +192,7 @@ SCENARIO_SEEDS(no_circle_of_stopping_nodes, 4) {
 
 /* Each of the two nodes has a reason to give the leadership to the other. */
 SCENARIO_SEEDS(no_circle_of_a_full_and_a_leaving_node, 6) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     settle_levels();
     struct node *leaving = leader_of(0);
     struct node *full = other_node(leaving->id, 0);

@@ -27,23 +27,23 @@ static void name_project(char name[16], const char *word) {
     } while (slot_shard(slot_of(slice_of(name)), child) != parent);
 }
 
-static struct talk *talk_in(const struct node *node, const char *project) {
-    struct talk *talk = talk_to(node->id);
-    EXPECT_OF("OK", talk, "AUTH %s x", project);
-    return talk;
+static struct conn *connect_to_project(const struct node *node, const char *project) {
+    struct conn *conn = conn_open(node->id);
+    EXPECT_OF("OK", conn, "AUTH %s x", project);
+    return conn;
 }
 
-static void send_large(struct talk *talk, const char *command) {
+static void send_large(struct conn *conn, const char *command) {
     static const uint8_t value[40000];
-    talk_send_value(talk, slice_make(value, sizeof value), command);
+    conn_send_value(conn, slice_make(value, sizeof value), command);
 }
 
 /* Writes enough to cause a flush and a log truncation. */
 static void write_much(const struct node *node, const char *project) {
-    struct talk *talk = talk_in(node, project);
+    struct conn *conn = connect_to_project(node, project);
     for (unsigned i = 0; i < 6; i++) {
-        send_large(talk, "SET large");
-        EXPECT_NEXT("OK", talk);
+        send_large(conn, "SET large");
+        EXPECT_NEXT("OK", conn);
     }
     run_for_ms(200);
 }
@@ -57,7 +57,7 @@ static bool voters_are_identified(const struct group *group) {
             return false;
         }
     }
-    return !group_is_changing(group);
+    return !group_has_pending_config(group);
 }
 
 /* Unless `trailing_entries` is set, the log is truncated constantly. */
@@ -66,32 +66,32 @@ static void bootstrap_parent(struct cluster_options options) {
         options.snapshot_log_bytes = 64 * KIB;
         options.trailing_entries = 1;
     }
-    found_cluster(options);
+    bootstrap_cluster(options);
     child = cluster_shards();
     parent = child - 1;
     name_project(stays, "stays");
     name_project(goes, "goes");
     UNTIL(locator_level(cluster_node(1)->server->locator) == MACHINE_LEVEL_MAX &&
-          places_are_done());
+          sim_placement_is_optimal());
     UNTIL(voters_are_identified(group_of(leader_of(parent), parent)));
     write_much(cluster_node(1), goes);
-    EXPECT_OF("OK", talk_in(cluster_node(1), stays), "SET a stays");
-    EXPECT_OF("OK", talk_in(cluster_node(1), goes), "SET a goes");
+    EXPECT_OF("OK", connect_to_project(cluster_node(1), stays), "SET a stays");
+    EXPECT_OF("OK", connect_to_project(cluster_node(1), goes), "SET a goes");
     settle_cluster();
 }
 
 static void plan_split(const struct node *node) {
-    UNTIL(strtoul(ask(node->id, "CLUSTER ISOLATE %s", goes), NULL, 10) == child);
+    UNTIL(strtoul(call_node(node->id, "CLUSTER ISOLATE %s", goes), NULL, 10) == child);
 }
 
 static void expect_keys(const struct node *node) {
     (void)leader_of(parent);
     (void)leader_of(child);
-    EXPECT_OF("stays", talk_in(node, stays), "GET a");
-    struct talk *talk = talk_in(node, goes);
-    EXPECT_OF("goes", talk, "GET a");
-    EXPECT_OF("40000", talk, "STRLEN large");
-    EXPECT_OF("OK", talk, "SET b 1");
+    EXPECT_OF("stays", connect_to_project(node, stays), "GET a");
+    struct conn *conn = connect_to_project(node, goes);
+    EXPECT_OF("goes", conn, "GET a");
+    EXPECT_OF("40000", conn, "STRLEN large");
+    EXPECT_OF("OK", conn, "SET b 1");
 }
 
 static bool has_leftovers(const struct node *node) {
@@ -99,7 +99,7 @@ static bool has_leftovers(const struct node *node) {
 }
 
 static void expect_done(void) {
-    UNTIL(splits_are_done() && places_are_done());
+    UNTIL(splits_are_done() && sim_placement_is_optimal());
     settle_cluster();
     EXPECT(cluster_shards() == child + 1);
     for (unsigned id = 1; id <= cluster_options()->n_nodes; id++) {
@@ -142,13 +142,14 @@ static void lose_disk(struct node *node) {
     node_kill(node, true);
     disk_wipe(node->host->disk);
     invariants_forget_node(node);
-    places_on_sent_away(node);
+    sim_placement_note_removal(node);
     node->joins = true;
 }
 
 static void replace(struct node *node) {
     restart(node);
-    UNTIL(strcmp(ask(other_node(node->id, 0)->id, "CLUSTER REPLACE %u", node->id), "OK") == 0);
+    UNTIL(strcmp(call_node(other_node(node->id, 0)->id, "CLUSTER REPLACE %u", node->id), "OK") ==
+          0);
 }
 
 /* --- without faults --------------------------------------------------------------------------- */
@@ -168,22 +169,23 @@ SCENARIO_SEEDS(a_split_needs_no_snapshot_and_the_child_is_led_where_its_parent_i
 
 /* Each node has its own connection and key, and always has writes in flight. */
 static void count_across_split(void) {
-    enum { AHEAD = 60 };
+    enum { PIPELINE_DEPTH = 60 };
     unsigned n_nodes = cluster_options()->n_nodes;
-    struct talk *talks[SIM_NODES + 1];
+    struct conn *conns[SIM_NODES + 1];
     unsigned n_sent[SIM_NODES + 1] = {0};
     unsigned n_answered[SIM_NODES + 1] = {0};
     for (unsigned id = 1; id <= n_nodes; id++) {
-        talks[id] = talk_in(cluster_node(id), goes);
+        conns[id] = connect_to_project(cluster_node(id), goes);
     }
     plan_split(cluster_node(1));
     for (unsigned left = 100; left > 0; left -= splits_are_done() ? 1 : 0) {
         for (unsigned id = 1; id <= n_nodes; id++) {
-            while (talk_answers(talks[id]) > 0) {
-                EXPECT(strtoul(talk_answer(talks[id]), NULL, 10) == ++n_answered[id]);
+            while (conn_unread_replies(conns[id]) > 0) {
+                EXPECT(strtoul(conn_next_reply(conns[id]), NULL, 10) == ++n_answered[id]);
             }
-            if (n_sent[id] < n_answered[id] + AHEAD && (id == 1 || kernel_random(2) == 0)) {
-                talk_send(talks[id], "INCR n%u", id);
+            if (n_sent[id] < n_answered[id] + PIPELINE_DEPTH &&
+                (id == 1 || kernel_random(2) == 0)) {
+                conn_send(conns[id], "INCR n%u", id);
                 n_sent[id]++;
             }
         }
@@ -192,7 +194,7 @@ static void count_across_split(void) {
     }
     for (unsigned id = 1; id <= n_nodes; id++) {
         while (n_answered[id] < n_sent[id]) {
-            EXPECT(strtoul(talk_answer(talks[id]), NULL, 10) == ++n_answered[id]);
+            EXPECT(strtoul(conn_next_reply(conns[id]), NULL, 10) == ++n_answered[id]);
         }
     }
 }
@@ -212,7 +214,7 @@ SCENARIO_SEEDS(pipelined_writes_of_far_nodes_keep_their_order_across_a_split, 3)
     bootstrap_parent((struct cluster_options){
         .n_nodes = 5, .n_shards = 2, .replicas = 3, .trailing_entries = LONG_LOG});
     for (unsigned id = 1; id <= 5; id++) {
-        net_path(id, leader_of(parent)->id)->distance_ns =
+        net_path(id, leader_of(parent)->id)->propagation_ns =
             locator_is_remote(cluster_node(id)->server->locator, parent) ? 80 * SIM_MS : 0;
     }
     count_across_split();
@@ -221,21 +223,21 @@ SCENARIO_SEEDS(pipelined_writes_of_far_nodes_keep_their_order_across_a_split, 3)
 SCENARIO(numbered_writes_and_versions_go_on_across_a_split) {
     char session[64];
     bootstrap_parent((struct cluster_options){.n_nodes = 3});
-    struct talk *talk = talk_in(cluster_node(2), goes);
-    talk_send(talk, "ONCE OPEN");
-    snprintf(session, sizeof session, "%s", talk_answer(talk));
-    EXPECT_OF("1", talk, "ONCE %s 1 INCR n", session);
-    talk_send(talk, "GETVER n");
-    uint64_t version = strtoull(talk_answer(talk) + strlen("[1, "), NULL, 10);
+    struct conn *conn = connect_to_project(cluster_node(2), goes);
+    conn_send(conn, "ONCE OPEN");
+    snprintf(session, sizeof session, "%s", conn_next_reply(conn));
+    EXPECT_OF("1", conn, "ONCE %s 1 INCR n", session);
+    conn_send(conn, "GETVER n");
+    uint64_t version = strtoull(conn_next_reply(conn) + strlen("[1, "), NULL, 10);
     plan_split(cluster_node(1));
     expect_done();
-    EXPECT_OF("1", talk, "ONCE %s 1 INCR n", session);
-    talk_send(talk, "GETVER n");
-    EXPECT(version > 0 && strtoull(talk_answer(talk) + strlen("[1, "), NULL, 10) == version);
-    EXPECT_OF("2", talk, "ONCE %s 2 INCR n", session);
-    talk_send(talk, "GETVER n");
-    EXPECT(strtoull(talk_answer(talk) + strlen("[2, "), NULL, 10) > version);
-    EXPECT_OF("1", talk_in(cluster_node(3), stays), "ONCE %s 3 INCR n", session);
+    EXPECT_OF("1", conn, "ONCE %s 1 INCR n", session);
+    conn_send(conn, "GETVER n");
+    EXPECT(version > 0 && strtoull(conn_next_reply(conn) + strlen("[1, "), NULL, 10) == version);
+    EXPECT_OF("2", conn, "ONCE %s 2 INCR n", session);
+    conn_send(conn, "GETVER n");
+    EXPECT(strtoull(conn_next_reply(conn) + strlen("[2, "), NULL, 10) > version);
+    EXPECT_OF("1", connect_to_project(cluster_node(3), stays), "ONCE %s 3 INCR n", session);
 }
 
 /* Libraries without split support read once from the leader, and assume that this covers the whole
@@ -245,17 +247,17 @@ SCENARIO(a_session_that_has_seen_the_parent_does_not_go_back_in_the_child) {
     plan_split(cluster_node(1));
     expect_done();
     struct node *behind = other_node(leader_of(child)->id, leader_of(parent)->id);
-    struct talk *talk = talk_in(behind, stays);
-    EXPECT_OF("stays", talk, "GET a");
-    EXPECT_OF("OK", talk, "CONSISTENCY SESSION");
-    EXPECT_OF("OK", talk, "PROJECT USE %s", goes);
-    part_network((uint64_t)1 << behind->id);
-    talk_send(talk, "GET a");
-    EXPECT(begins(talk_answer(talk), "NOLEADER"));
+    struct conn *conn = connect_to_project(behind, stays);
+    EXPECT_OF("stays", conn, "GET a");
+    EXPECT_OF("OK", conn, "CONSISTENCY SESSION");
+    EXPECT_OF("OK", conn, "PROJECT USE %s", goes);
+    partition_network((uint64_t)1 << behind->id);
+    conn_send(conn, "GET a");
+    EXPECT(text_starts_with(conn_next_reply(conn), "NOLEADER"));
 }
 
 static bool reports_split_done(const struct node *node) {
-    const struct split *split = slot_map_split(shards_slots(node->server->shards), child);
+    const struct split *split = slot_map_find_split(shards_slots(node->server->shards), child);
     return split != NULL && split->is_settled;
 }
 
@@ -263,10 +265,10 @@ static bool reports_split_done(const struct node *node) {
 SCENARIO_SEEDS(the_next_split_is_accepted_once_a_split_is_reported_done, 8) {
     bootstrap_parent((struct cluster_options){.n_nodes = 3, .n_shards = 2});
     struct node *node = cluster_node(1 + scenario_seed() % 3);
-    struct talk *talk = talk_in(node, stays);
+    struct conn *conn = connect_to_project(node, stays);
     plan_split(node);
     UNTIL(reports_split_done(node));
-    EXPECT_OF("3", talk, "CLUSTER ISOLATE %s", stays);
+    EXPECT_OF("3", conn, "CLUSTER ISOLATE %s", stays);
     UNTIL(cluster_shards() == 4 && splits_are_done());
 }
 
@@ -276,7 +278,7 @@ enum { SPLIT_CALLS = 300 }; /* more disk calls than a node makes during a split 
 
 /* Returns false if the split completed before the power loss. */
 static bool lose_power_at(struct node *node, unsigned call) {
-    node->process->die_by_power = true;
+    node->process->crash_is_power_loss = true;
     node->process->die_after_ios = call;
     UNTIL(node->state == NODE_DOWN || splits_are_done());
     bool has_struck = node->state == NODE_DOWN;
@@ -361,11 +363,11 @@ SCENARIO_SEEDS(the_leader_changes_at_the_entry_of_a_split, 4) {
     plan_split(cut_off);
     UNTIL(shard_has_proposed_split(shards_get(cut_off->server->shards, parent)));
     run_for_ms(20);
-    part_network((uint64_t)1 << cut_off->id);
+    partition_network((uint64_t)1 << cut_off->id);
     EXPECT(cluster_shards() == child);
     expect_keys(other_node(cut_off->id, 0));
     lose_messages(NULL);
-    part_network(0);
+    partition_network(0);
     expect_done();
 }
 
@@ -432,7 +434,7 @@ SCENARIO_SEEDS(power_fails_while_a_late_split_replaces_an_empty_child, 6) {
     silent_shards = 1U << child;
     UNTIL(shard_is_opening_child(shards_get(late->server->shards, child)));
     if (scenario_seed() > 1) {
-        late->process->die_by_power = true;
+        late->process->crash_is_power_loss = true;
         late->process->die_after_ios = 4 * scenario_seed() - 7;
         UNTIL(late->state == NODE_DOWN);
         restart(late);
@@ -482,9 +484,9 @@ SCENARIO_SEEDS(the_only_node_with_the_child_of_a_split_loses_its_disk, 4) {
     struct node *offline = other_node(leader->id, acked->id);
     split_with_one_child(leader, acked, offline);
     restart(offline);
-    struct talk *talk = talk_in(leader, stays);
+    struct conn *conn = connect_to_project(leader, stays);
     for (unsigned i = 0; i < 12; i++) {
-        send_large(talk, "SET large");
+        send_large(conn, "SET large");
         run_for_ms(500);
     }
     restart(acked);
@@ -518,13 +520,14 @@ SCENARIO(a_node_that_has_not_heard_of_a_split_lists_no_part_of_the_projects) {
     hold_entries(late, true);
     plan_split(leader);
     (void)leader_of(child);
-    EXPECT(begins(ask(late->id, "PROJECT LIST"), "BUSY"));
-    uint64_t cursor = strtoull(ask(leader->id, "PROJECT LIST COUNT 1") + 1, NULL, 10);
-    EXPECT(begins(ask(late->id, "PROJECT LIST CURSOR %llu", (unsigned long long)cursor), "BUSY"));
+    EXPECT(text_starts_with(call_node(late->id, "PROJECT LIST"), "BUSY"));
+    uint64_t cursor = strtoull(call_node(leader->id, "PROJECT LIST COUNT 1") + 1, NULL, 10);
+    EXPECT(text_starts_with(
+        call_node(late->id, "PROJECT LIST CURSOR %llu", (unsigned long long)cursor), "BUSY"));
     hold_entries(late, false);
     expect_done();
-    EXPECT(strstr(ask(late->id, "PROJECT LIST CURSOR %llu", (unsigned long long)cursor), goes) !=
-           NULL);
+    EXPECT(strstr(call_node(late->id, "PROJECT LIST CURSOR %llu", (unsigned long long)cursor),
+                  goes) != NULL);
 }
 
 /* After a restart, the node is unaware of its child until the parent has replayed the entry. */
@@ -534,16 +537,16 @@ SCENARIO(a_watch_follows_its_project_to_the_child_of_a_split_that_is_replayed) {
     plan_split(node);
     UNTIL(has_child(node));
     node_kill(node, true);
-    part_network((uint64_t)1 << node->id);
+    partition_network((uint64_t)1 << node->id);
     restart(node);
     EXPECT(shards_count(node->server->shards) == child);
-    struct talk *watch = talk_in(node, goes);
+    struct conn *watch = connect_to_project(node, goes);
     EXPECT_OF("OK", watch, "CONSISTENCY EVENTUAL");
-    talk_send(watch, "WATCHKEYS b");
-    EXPECT(begins(talk_answer(watch), "[watchkeys"));
-    part_network(0);
+    conn_send(watch, "WATCHKEYS b");
+    EXPECT(text_starts_with(conn_next_reply(watch), "[watchkeys"));
+    partition_network(0);
     expect_done();
-    UNTIL(talk_answers(watch) > 0 && strstr(talk_answer(watch), "set, b") != NULL);
+    UNTIL(conn_unread_replies(watch) > 0 && strstr(conn_next_reply(watch), "set, b") != NULL);
 }
 
 /* --- replaced nodes --------------------------------------------------------------------------- */
@@ -589,10 +592,10 @@ SCENARIO_SEEDS(the_disk_is_full_from_some_write_of_a_split_on, SPLIT_CALLS / 10)
     struct disk *disk = node->host->disk;
     plan_split(node);
     node->process->io_failed = true; /* The process exits if its log runs out of space. */
-    disk->full_after = 4 * scenario_seed();
+    disk->writes_until_full = 4 * scenario_seed();
     disk->stays_full = true;
     run_for_ms(2000);
-    disk->full_after = 0;
+    disk->writes_until_full = 0;
     if (node->state == NODE_DOWN) {
         restart(node);
     }
@@ -631,12 +634,12 @@ SCENARIO(files_are_opened_for_the_child_beside_a_merge) {
         .trailing_entries = LONG_LOG, .snapshot_log_bytes = 4 * MIB, .shard_cache = 32 * MIB});
     const struct node *leader = leader_of(parent);
     const struct shard *shard = shards_get(leader->server->shards, parent);
-    struct talk *talk = talk_in(leader, stays);
+    struct conn *conn = connect_to_project(leader, stays);
     for (unsigned i = 0; !shard_is_compacting(shard) || shard->room.file_bytes < 12 * MIB; i++) {
         char command[32];
         snprintf(command, sizeof command, "SET fill-%u", i * 7919 % 100000);
-        talk_send_value(talk, slice_make(value, sizeof value), command);
-        EXPECT_NEXT("OK", talk);
+        conn_send_value(conn, slice_make(value, sizeof value), command);
+        EXPECT_NEXT("OK", conn);
     }
     plan_split(leader);
     UNTIL(shard_has_child_metadata(shard));

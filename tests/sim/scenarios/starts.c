@@ -24,9 +24,9 @@ static void get_clock(void *data, unsigned number, struct group_clock *clock) {
 }
 
 static struct group *new_group(void) {
-    static struct shard_set stirred;
+    static struct shard_set active_groups;
     const struct group_options options = {
-        .stirred = &stirred,
+        .active_groups = &active_groups,
         .self = 1,
         .log = opened,
         .heartbeat_ms = 50,
@@ -59,7 +59,7 @@ static void expect_refusal(uint64_t applied_index) {
 }
 
 static void begin_log(uint64_t term) {
-    open_sound_log();
+    open_intact_log();
     log_set_vote(opened, 0, term, 0, NULL);
 }
 
@@ -69,7 +69,7 @@ static void start_behind(void *data) {
     begin_log(1);
     append(LOG_ENTRY_CHANGE, 1, config_of(1));
     append_batch(0, 9, 100);
-    log_cut(opened, 0, 5);
+    log_truncate_prefix(opened, 0, 5);
     expect_refusal(3);
 }
 
@@ -109,7 +109,7 @@ SCENARIO(logs_that_do_not_fit_are_refused) {
                                                  start_with_bad_config, start_with_falling_terms,
                                                  start_with_late_term};
     for (unsigned i = 0; i < 5; i++) {
-        disk_wipe(lone_disk());
+        disk_wipe(standalone_disk());
         run_to_death(starts[i], NULL);
     }
 }
@@ -139,7 +139,7 @@ static void start_joining(void *data) {
         }
         EXPECT(group_start(group, 1000, 0, 0, 0, (struct slice){0}, &error) == ERROR_NONE);
         for (uint64_t now_ms = 1000; now_ms < 20000; now_ms += 10) {
-            group_heard_until(group, now_ms);
+            group_set_received_until(group, now_ms);
             (void)group_tick(group, now_ms);
         }
         EXPECT((group_role(group) == GROUP_LEADER) != joins);
@@ -186,8 +186,8 @@ static void start_joining_others(void *data) {
 
 SCENARIO(what_a_replica_is_when_it_starts) {
     run_to_death(start_half_bootstrapped, NULL);
-    disk_wipe(lone_disk());
+    disk_wipe(standalone_disk());
     run_to_death(start_joining, NULL);
-    disk_wipe(lone_disk());
+    disk_wipe(standalone_disk());
     run_to_death(start_joining_others, NULL);
 }

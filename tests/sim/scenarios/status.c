@@ -182,8 +182,8 @@ static void compare_planned_node(const char *plan, unsigned id) {
     if (row == NULL) {
         return;
     }
-    AGREE(begins(row + strlen(text), real_state(id)), id);
-    AGREE(begins(strstr(row, "votes, "), lists[votes(0, id) + 2 * votes(1, id)]), id);
+    AGREE(text_starts_with(row + strlen(text), real_state(id)), id);
+    AGREE(text_starts_with(strstr(row, "votes, "), lists[votes(0, id) + 2 * votes(1, id)]), id);
     snprintf(text, sizeof text, "node %u is down", id);
     AGREE(strstr(plan, text) == NULL || !is_running(id), id);
     bool must_move = is_draining(id) || (is_lost(id) && (votes(0, id) || votes(1, id)));
@@ -192,7 +192,7 @@ static void compare_planned_node(const char *plan, unsigned id) {
 }
 
 static void compare_plan(void) {
-    const char *plan = ask(observer, "CLUSTER PLAN");
+    const char *plan = call_node(observer, "CLUSTER PLAN");
     buffer_printf(&shown, "%s\n", plan);
     if (!is_placed()) {
         AGREE(strcmp(plan, "[replicas, 0, waits, , nodes, [], moves, []]") == 0, 0);
@@ -214,25 +214,26 @@ static bool try_write(unsigned shard) {
     while (slot_shard(slot_of(slice_of(project)), SHARDS) != shard) {
         project[0]++;
     }
-    struct talk *talk = talk_to(observer);
-    talk_send(talk, "AUTH %s x", project);
-    talk_send(talk, "SET k v");
+    struct conn *conn = conn_open(observer);
+    conn_send(conn, "AUTH %s x", project);
+    conn_send(conn, "SET k v");
     run_for_ms(500);
-    return talk_answers(talk) == 2 && begins(talk_answer(talk), "OK") &&
-           begins(talk_answer(talk), "OK");
+    return conn_unread_replies(conn) == 2 && text_starts_with(conn_next_reply(conn), "OK") &&
+           text_starts_with(conn_next_reply(conn), "OK");
 }
 
 static void request(const char *change, unsigned id) {
-    for (unsigned i = 0; i < 10 && begins(ask(observer, "CLUSTER %s %u", change, id), "BUSY");
+    for (unsigned i = 0;
+         i < 10 && text_starts_with(call_node(observer, "CLUSTER %s %u", change, id), "BUSY");
          i++) {
         run_for_ms(200);
     }
 }
 
-static void afflict(struct node *node) {
+static void apply_condition(struct node *node) {
     enum condition condition = conditions[node->id];
     if (condition == LEAVING || condition == WIPED) {
-        places_on_sent_away(node);
+        sim_placement_note_removal(node);
     }
     if (condition == DRAINING || condition == LEAVING) {
         request(condition == DRAINING ? "DRAIN" : "REMOVE", node->id);
@@ -253,10 +254,10 @@ static void afflict(struct node *node) {
     }
 }
 
-static void afflict_all(enum condition condition) {
+static void apply_all_conditions(enum condition condition) {
     EACH_NODE(id) {
         if (conditions[id] == condition) {
-            afflict(cluster_node(id));
+            apply_condition(cluster_node(id));
         }
     }
 }
@@ -270,12 +271,12 @@ static void run_combination(unsigned replicas) {
     char label[NODES + 1] = "";
     unsigned first = read_setting("IKV_TEST_SEED", 1) % COMBINATIONS;
     unsigned combination = (first + scenario_seed() - 1) * STRIDE % COMBINATIONS;
-    found_cluster((struct cluster_options){.n_nodes = NODES,
-                                           .n_shards = SHARDS,
-                                           .heartbeat_ms = 100,
-                                           .replicas = replicas,
-                                           .repair_after_ms = REPAIR_MS});
-    UNTIL(places_are_done());
+    bootstrap_cluster((struct cluster_options){.n_nodes = NODES,
+                                               .n_shards = SHARDS,
+                                               .heartbeat_ms = 100,
+                                               .replicas = replicas,
+                                               .repair_after_ms = REPAIR_MS});
+    UNTIL(sim_placement_is_optimal());
     settle_levels();
     observer = leader_of(1)->id;
     EXPECT(try_write(0) && try_write(1));
@@ -286,15 +287,15 @@ static void run_combination(unsigned replicas) {
         }
         label[id - 1] = "HDLWFdl"[conditions[id]];
     }
-    afflict_all(FULL);
+    apply_all_conditions(FULL);
     run_for_ms(1500);
-    afflict_all(DRAINING);
-    afflict_all(LEAVING);
+    apply_all_conditions(DRAINING);
+    apply_all_conditions(LEAVING);
     run_for_ms(600);
-    afflict_all(LOST);
+    apply_all_conditions(LOST);
     run_for_ms(strchr(label, 'L') != NULL ? REPAIR_MS - REPORT_OLD_MS : 0);
-    afflict_all(DEAD);
-    afflict_all(WIPED);
+    apply_all_conditions(DEAD);
+    apply_all_conditions(WIPED);
     run_for_ms(REPORT_OLD_MS);
     /* Reports trail the state by a second, and replicas may still be moving. */
     for (unsigned i = 0; i < 6; i++) {

@@ -3,7 +3,7 @@
 
 /* Returns a follower. */
 static unsigned start_with_group(void) {
-    found_cluster((struct cluster_options){.n_nodes = 3});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3});
     settle_levels();
     unsigned gateway = other_node(leader_of(0)->id, 0)->id;
     EXPECT_ANSWER("1-0", gateway, "XADD s 1 a 1");
@@ -11,22 +11,22 @@ static unsigned start_with_group(void) {
     return gateway;
 }
 
-static struct talk *start_waiting(unsigned gateway, const char *command) {
-    struct talk *talk = talk_to(gateway);
-    talk_send(talk, "%s", command);
+static struct conn *start_waiting(unsigned gateway, const char *command) {
+    struct conn *conn = conn_open(gateway);
+    conn_send(conn, "%s", command);
     run_for_ms(100);
-    return talk;
+    return conn;
 }
 
 SCENARIO_SEEDS(stream_waiters_write_nothing_and_survive_their_leader, 3) {
     unsigned gateway = start_with_group();
-    struct talk *reader = start_waiting(gateway, "XREAD BLOCK 0 STREAMS none s $ $");
-    struct talk *first = start_waiting(gateway, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >");
-    struct talk *second = start_waiting(gateway, "XREADGROUP GROUP g d BLOCK 0 STREAMS s >");
+    struct conn *reader = start_waiting(gateway, "XREAD BLOCK 0 STREAMS none s $ $");
+    struct conn *first = start_waiting(gateway, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >");
+    struct conn *second = start_waiting(gateway, "XREADGROUP GROUP g d BLOCK 0 STREAMS s >");
     run_for_ms(3000);
-    uint64_t last = group_last(group_of(leader_of(0), 0));
+    uint64_t last = group_last_index(group_of(leader_of(0), 0));
     run_for_ms(5000);
-    EXPECT(group_last(group_of(leader_of(0), 0)) == last);
+    EXPECT(group_last_index(group_of(leader_of(0), 0)) == last);
 
     node_kill(leader_of(0), true);
     EXPECT_ANSWER("2-0", leader_of(0)->id, "XADD s 2 b 2");
@@ -39,10 +39,10 @@ SCENARIO_SEEDS(stream_waiters_write_nothing_and_survive_their_leader, 3) {
 
 SCENARIO(stream_waiters_end_only_if_their_group_is_gone) {
     unsigned gateway = start_with_group();
-    struct talk *reader = start_waiting(gateway, "XREAD BLOCK 0 STREAMS s $");
-    struct talk *consumer = start_waiting(gateway, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >");
+    struct conn *reader = start_waiting(gateway, "XREAD BLOCK 0 STREAMS s $");
+    struct conn *consumer = start_waiting(gateway, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >");
     EXPECT_ANSWER("OK", gateway, "SET s text");
-    EXPECT(begins(talk_answer(consumer), "WRONGTYPE"));
+    EXPECT(text_starts_with(conn_next_reply(consumer), "WRONGTYPE"));
     EXPECT_ANSWER("1", gateway, "DEL s");
     EXPECT_ANSWER("2-0", gateway, "XADD s 2 b 2");
     EXPECT_NEXT("[[s, [[2-0, [b, 2]]]]]", reader);

@@ -11,9 +11,9 @@ SCENARIO_SEEDS(nodes_start_with_long_terms_and_indexes, 2) {
     loss_write_everywhere();
     loss_kill(NODES_2_3);
     loss_recover(0);
-    EXPECT(begins(loss_ask(1, 0, "SET a 1"), "OK"));
+    EXPECT(text_starts_with(loss_ask(1, 0, "SET a 1"), "OK"));
     node_kill(cluster_node(1), false);
     node_start(cluster_node(1));
     EXPECT(group_term(group_of(leader_of(0), 0)) > wire.term);
-    EXPECT(begins(loss_ask(1, 0, "GET a"), "1"));
+    EXPECT(text_starts_with(loss_ask(1, 0, "GET a"), "1"));
 }

@@ -39,7 +39,7 @@ static uint64_t time_ms_of(struct node *node) {
 }
 
 static long ttl_of(const struct node *node, const char *key) {
-    return strtol(ask(node->id, "PTTL %s", key), NULL, 10);
+    return strtol(call_node(node->id, "PTTL %s", key), NULL, 10);
 }
 
 static void step_wall_clocks(uint64_t ms) {
@@ -64,7 +64,7 @@ static void start_all(void) {
 SCENARIO(the_first_clock_is_the_median_wall) {
     host_get(2)->wall_offset_ms += 5000;
     host_get(3)->wall_offset_ms += 250 * HOUR_MS;
-    found_cluster(three);
+    bootstrap_cluster(three);
     EXPECT_ANSWER("OK", leader_of(0)->id, "SET key value");
     uint64_t clock_ms = shard_of(leader_of(0))->state.clock_ms;
     uint64_t least_ms = wall_ms_of(cluster_node(1));
@@ -74,7 +74,7 @@ SCENARIO(the_first_clock_is_the_median_wall) {
 /* The new leader continues the cluster time although its wall clock is a year off, so TTLs are
  * unaffected. */
 SCENARIO(a_new_leader_with_a_skewed_wall) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     EXPECT_ANSWER("OK", leader->id, "SET key value PX 60000");
     long before_ms = ttl_of(leader, "key");
@@ -92,7 +92,7 @@ SCENARIO(a_new_leader_with_a_skewed_wall) {
 
 /* A follower corrects its clock if it is ahead by more than any message delay can explain. */
 SCENARIO(a_follower_that_is_ahead_falls_back) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     struct node *ahead = other_node(leader->id, 0);
     run_for_ms(1000);
@@ -125,13 +125,13 @@ static bool is_early_batch(unsigned from, unsigned to, const struct peer_message
 
 /* Reads a key through all nodes before there is a leader. None may return it. */
 static void expect_gone(const char *key) {
-    struct talk *talks[4] = {NULL};
+    struct conn *talks[4] = {NULL};
     lose_messages(is_early_batch);
     for (unsigned id = 1; id <= 3; id++) {
         if (cluster_node(id)->state == NODE_UP) {
             UNTIL(cluster_node(id)->server != NULL && cluster_node(id)->server->local.is_started);
-            talks[id] = talk_to(id);
-            talk_send(talks[id], "GET %s", key);
+            talks[id] = conn_open(id);
+            conn_send(talks[id], "GET %s", key);
         }
     }
     for (unsigned id = 1; id <= 3; id++) {
@@ -145,7 +145,7 @@ static void expect_gone(const char *key) {
 
 /* The wall clocks measure the hour of downtime. */
 SCENARIO(the_whole_cluster_was_down) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     EXPECT_ANSWER("OK", leader->id, "SET short value PX 60000");
     EXPECT_ANSWER("OK", leader->id, "SET long value PX 7200000");
@@ -161,7 +161,7 @@ SCENARIO(the_whole_cluster_was_down) {
 /* A full restart counts only the downtime, and not earlier steps of the wall clocks. Their offset
  * is stored durably, so it survives a power loss. */
 SCENARIO(walls_that_were_stepped_before_all_were_down) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     EXPECT_ANSWER("OK", leader_of(0)->id, "SET key value PX 600000");
     step_wall_clocks(HOUR_MS);
     EXPECT_ANSWER("OK", leader_of(0)->id, "SET other value");
@@ -177,7 +177,7 @@ SCENARIO(walls_that_were_stepped_before_all_were_down) {
 
 /* The surviving node measures the outage without a wall clock, but no tick was logged meanwhile. */
 SCENARIO(no_majority_for_longer_than_a_key_lives) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     EXPECT_ANSWER("OK", leader->id, "SET key value PX 2000");
     run_for_ms(100);
@@ -188,19 +188,19 @@ SCENARIO(no_majority_for_longer_than_a_key_lives) {
     expect_gone("key");
 }
 
-enum { HERD = 3 * MACHINE_PURGE_STEP + 100 };
+enum { MASS_EXPIRY_KEYS = 3 * MACHINE_PURGE_STEP + 100 };
 
 /* Sets many keys that expire at the same time. */
-static void set_herd(const struct node *node, uint64_t due_ms) {
-    struct talk *talk = talk_to(node->id);
-    for (unsigned i = 0; i < HERD; i++) {
-        talk_send(talk, "SET herd-%u value PXAT %llu", i, (unsigned long long)due_ms);
-        while (talk_answers(talk) > 0) {
-            EXPECT_NEXT("OK", talk);
+static void set_mass_expiry_keys(const struct node *node, uint64_t due_ms) {
+    struct conn *conn = conn_open(node->id);
+    for (unsigned i = 0; i < MASS_EXPIRY_KEYS; i++) {
+        conn_send(conn, "SET herd-%u value PXAT %llu", i, (unsigned long long)due_ms);
+        while (conn_unread_replies(conn) > 0) {
+            EXPECT_NEXT("OK", conn);
         }
-        if (i % 32 == 31 || i + 1 == HERD) {
+        if (i % 32 == 31 || i + 1 == MASS_EXPIRY_KEYS) {
             for (unsigned k = 0; k <= i % 32; k++) {
-                EXPECT_NEXT("OK", talk);
+                EXPECT_NEXT("OK", conn);
             }
         }
     }
@@ -209,25 +209,25 @@ static void set_herd(const struct node *node, uint64_t due_ms) {
 /* One step does not purge that many, but no read sees any of them. */
 SCENARIO(a_herd_is_gone_after_all_were_down) {
     char last[16];
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     EXPECT_ANSWER("OK", leader->id, "SET first value PX 60000");
-    set_herd(leader, time_ms_of(leader) + 120000);
+    set_mass_expiry_keys(leader, time_ms_of(leader) + 120000);
     kill_all();
     step_wall_clocks(HOUR_MS);
     start_all();
-    snprintf(last, sizeof last, "herd-%d", HERD - 1);
+    snprintf(last, sizeof last, "herd-%d", MASS_EXPIRY_KEYS - 1);
     expect_gone(last);
     UNTIL(shard_of(leader_of(0))->state.keys == 0);
 }
 
 /* Steps follow each other as fast as they are applied. One for each heartbeat would take 1.2 s. */
 SCENARIO(a_herd_expires_at_once) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     struct node *leader = leader_of(0);
     uint64_t due_ms = time_ms_of(leader) + 20000;
-    set_herd(leader, due_ms);
-    EXPECT(shard_of(leader)->state.keys == HERD);
+    set_mass_expiry_keys(leader, due_ms);
+    EXPECT(shard_of(leader)->state.keys == MASS_EXPIRY_KEYS);
     UNTIL(time_ms_of(leader) >= due_ms);
     run_for_ms(400);
     EXPECT(shard_of(leader)->state.keys == 0);
@@ -237,7 +237,7 @@ SCENARIO(a_herd_expires_at_once) {
 /* An idle shard logs no entries, but TTLs still count down. At the expiry, an entry removes the key
  * from every replica. */
 SCENARIO(time_passes_while_nothing_happens) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     settle_levels();
     struct node *leader = leader_of(0);
     EXPECT_ANSWER("OK", leader->id, "SET key value PX 60000");
@@ -263,11 +263,11 @@ SCENARIO(time_passes_while_nothing_happens) {
 /* The node learns the new time long before it has the entries. The time that it reports to an
  * archiver must not jump too, which covered.c checks. */
 SCENARIO(time_leaps_while_a_node_is_away) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     EXPECT_ANSWER("OK", 1, "SET a 1");
     settle_cluster();
     run_for_ms(500);
-    part_network(1 << 3);
+    partition_network(1 << 3);
     UNTIL(cluster_leader(0) != 0 && cluster_leader(0) != 3);
     EXPECT_ANSWER("OK", leader_of(0)->id, "SET a 2");
     uint64_t before_ms = time_ms_of(cluster_node(3));
@@ -279,13 +279,13 @@ SCENARIO(time_leaps_while_a_node_is_away) {
     struct node *leader = leader_of(0);
     EXPECT_ANSWER("OK", leader->id, "SET a 3");
     struct raft_wire wire = {.kind = PEER_MESSAGE_APPEND, .term = group_term(group_of(leader, 0))};
-    wire.append.prev_index = wire.append.commit = group_commit(group_of(leader, 0));
+    wire.append.prev_index = wire.append.commit = group_commit_index(group_of(leader, 0));
     wire.append.prev_term = wire.term;
     wire.append.time_ms = time_ms_of(leader);
     (void)receive_wire(cluster_node(3), leader, &wire);
     run_for_ms(200);
     EXPECT(time_ms_of(cluster_node(3)) > before_ms + HOUR_MS);
-    part_network(0);
+    partition_network(0);
     settle_cluster();
 }
 
@@ -299,7 +299,7 @@ static long lag_ms_of(struct node *node) {
 /* The seed selects the direction. A full restart of the idle shard must not undo the correction. */
 SCENARIO_SEEDS(slew_returns_to_corrected_wall_clocks, 2) {
     long sign = scenario_seed() == 1 ? 1 : -1;
-    found_cluster(three);
+    bootstrap_cluster(three);
     settle_levels();
     struct node *leader = leader_of(0);
     step_wall_clocks((uint64_t)(sign * 300));
@@ -323,7 +323,7 @@ SCENARIO_SEEDS(slew_returns_to_corrected_wall_clocks, 2) {
 
 /* The bits of the seed select the wrong clock, its direction, and whether a voter is down. */
 SCENARIO_SEEDS(slew_ignores_one_wrong_clock, 8) {
-    found_cluster(three);
+    bootstrap_cluster(three);
     settle_levels();
     struct node *leader = leader_of(0);
     struct node *follower = other_node(leader->id, 0);
@@ -340,7 +340,7 @@ SCENARIO_SEEDS(slew_ignores_one_wrong_clock, 8) {
 /* The previous release can read neither the wall clocks in probe replies nor those in entries. */
 SCENARIO(slew_waits_for_its_feature_level) {
     upgrades_set_level(MACHINE_LEVEL_5);
-    found_cluster((struct cluster_options){.n_nodes = 3, .upgrades = true});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .upgrades = true});
     step_wall_clocks(1000);
     run_for_ms(30000);
     EXPECT(lag_ms_of(leader_of(0)) >= 990);

@@ -11,16 +11,16 @@
 
 enum { MANY = 40 };
 
-static struct talk *talk_as(unsigned node, const char *project) {
-    struct talk *talk = talk_to(node);
-    talk_send(talk, "AUTH %s any", project);
-    EXPECT_NEXT("OK", talk);
-    return talk;
+static struct conn *connect_as(unsigned node, const char *project) {
+    struct conn *conn = conn_open(node);
+    conn_send(conn, "AUTH %s any", project);
+    EXPECT_NEXT("OK", conn);
+    return conn;
 }
 
-static void flood(struct talk *talk) {
+static void flood(struct conn *conn) {
     for (unsigned i = 0; i < MANY; i++) {
-        talk_send(talk, "SET key-%u value", i);
+        conn_send(conn, "SET key-%u value", i);
     }
 }
 
@@ -37,18 +37,18 @@ static unsigned count_inflight(const struct node *node, unsigned shard) {
 static void note_use(void *data) {
     struct router *router = ((struct node *)data)->server->router;
     for (unsigned shard = 0; shard < 2; shard++) {
-        router_note_use(router, shard, router_now(router));
+        router_note_shard_use(router, shard, router_now(router));
     }
 }
 
 /* Deletions are accepted, because they free space. */
 SCENARIO(a_full_disk_refuses_what_grows) {
-    found_cluster((struct cluster_options){.n_nodes = 3});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3});
     struct node *leader = leader_of(0);
     EXPECT_ANSWER("OK", leader->id, "SET key value");
     fill_disks(true);
     for (unsigned id = 1; id <= 3; id++) {
-        EXPECT(begins(ask(id, "SET other value"), "NOSPACE"));
+        EXPECT(text_starts_with(call_node(id, "SET other value"), "NOSPACE"));
         EXPECT_ANSWER(id == 1 ? "1" : "0", id, "DEL key");
     }
     fill_disks(false);
@@ -58,37 +58,37 @@ SCENARIO(a_full_disk_refuses_what_grows) {
 
 /* Operations beyond the in-flight limit are refused instead of queued. */
 SCENARIO(too_much_under_way_is_refused) {
-    found_cluster((struct cluster_options){.n_nodes = 3});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3});
     struct node *leader = leader_of(0);
-    struct talk *first = talk_to(leader->id);
-    struct talk *second = talk_to(leader->id);
+    struct conn *first = conn_open(leader->id);
+    struct conn *second = conn_open(leader->id);
     uint8_t value[3000] = {0};
     leader->server->router->options.inflight_bytes_max = 5000;
-    part_network((uint64_t)1 << leader->id);
-    talk_send_value(first, slice_make(value, sizeof value), "SET first");
+    partition_network((uint64_t)1 << leader->id);
+    conn_send_value(first, slice_make(value, sizeof value), "SET first");
     run_for_ms(5);
-    talk_send_value(second, slice_make(value, sizeof value), "SET second");
-    EXPECT(begins(talk_answer(second), "BUSY"));
-    part_network(0);
+    conn_send_value(second, slice_make(value, sizeof value), "SET second");
+    EXPECT(text_starts_with(conn_next_reply(second), "BUSY"));
+    partition_network(0);
     EXPECT_NEXT("OK", first);
 }
 
 /* While another shard is active, most of a flood waits at its gateway, wherever the leader is.
  * Otherwise nothing waits. */
 SCENARIO(a_flood_beside_another_shard) {
-    found_cluster((struct cluster_options){.n_nodes = 3, .n_shards = 2, .shard_window = 128});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .n_shards = 2, .shard_window = 128});
     settle_levels();
     for (unsigned id = 1; id <= 3; id++) {
         for (unsigned is_alone = 0; is_alone < 2; is_alone++) {
             struct router *router = cluster_node(id)->server->router;
-            struct talk *writes = talk_to(id);
+            struct conn *writes = conn_open(id);
             unsigned most = 0;
-            run_for_ms(2 * ROUTER_WINDOW_HOLD_MS);
+            run_for_ms(2 * ROUTER_RECENT_USE_MS);
             if (is_alone == 0) {
                 run_in_node(cluster_node(id), note_use, cluster_node(id));
             }
             flood(writes);
-            while (talk_answers(writes) < MANY) {
+            while (conn_unread_replies(writes) < MANY) {
                 unsigned a = count_inflight(cluster_node(id), 0);
                 unsigned b = count_inflight(cluster_node(id), 1);
                 most = a + b > most ? a + b : most;
@@ -106,12 +106,12 @@ SCENARIO(a_flood_beside_another_shard) {
 /* A quiet project waits for only a few writes of a project that floods its shard, through any
  * node. */
 SCENARIO(a_flood_beside_another_project) {
-    found_cluster((struct cluster_options){.n_nodes = 3, .shard_window = 128});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .shard_window = 128});
     for (unsigned id = 1; id <= 3; id++) {
-        struct talk *writes = talk_as(id, "loud");
-        struct talk *quiet = talk_as(id, "quiet");
-        struct talk *elsewhere = talk_as(1 + id % 3, "quiet");
-        talk_send(elsewhere, "SET key before");
+        struct conn *writes = connect_as(id, "loud");
+        struct conn *quiet = connect_as(id, "quiet");
+        struct conn *elsewhere = connect_as(1 + id % 3, "quiet");
+        conn_send(elsewhere, "SET key before");
         EXPECT_NEXT("OK", elsewhere);
         run_for_ms(20);
         flood(writes);
@@ -119,11 +119,12 @@ SCENARIO(a_flood_beside_another_project) {
             kernel_run_until(kernel_now() + 20 * SIM_US);
             EXPECT(count_inflight(cluster_node(id), 0) <= 6);
         }
-        unsigned before = talk_answers(writes);
-        talk_send(quiet, "SET key value");
-        talk_send(quiet, "GET key");
-        UNTIL(talk_answers(quiet) > 0);
-        EXPECT(talk_answers(writes) <= before + MANY / 3 && talk_answers(writes) < MANY);
+        unsigned before = conn_unread_replies(writes);
+        conn_send(quiet, "SET key value");
+        conn_send(quiet, "GET key");
+        UNTIL(conn_unread_replies(quiet) > 0);
+        EXPECT(conn_unread_replies(writes) <= before + MANY / 3 &&
+               conn_unread_replies(writes) < MANY);
         EXPECT_NEXT("OK", quiet);
         EXPECT_NEXT("value", quiet);
     }
@@ -133,17 +134,17 @@ SCENARIO(a_flood_beside_another_project) {
  * of new reads must not starve it. */
 SCENARIO(a_large_write_between_reads) {
     static uint8_t value[FORWARD_NORMAL_MAX + 1];
-    found_cluster((struct cluster_options){.n_nodes = 3});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3});
     struct node *origin = other_node(leader_of(0)->id, 0);
-    struct talk *write = talk_to(origin->id);
-    struct talk *reads = talk_to(origin->id);
-    for (unsigned i = 0; i < 1000 && talk_answers(write) == 0; i++) {
+    struct conn *write = conn_open(origin->id);
+    struct conn *reads = conn_open(origin->id);
+    for (unsigned i = 0; i < 1000 && conn_unread_replies(write) == 0; i++) {
         if (i == 10) {
-            talk_send_value(write, slice_make(value, sizeof value), "SET large");
+            conn_send_value(write, slice_make(value, sizeof value), "SET large");
         }
-        talk_send(reads, "GET key");
+        conn_send(reads, "GET key");
         kernel_run_until(kernel_now() + 100 * SIM_US);
-        while (talk_answers(reads) > 0) {
+        while (conn_unread_replies(reads) > 0) {
             EXPECT_NEXT("nil", reads);
         }
     }
@@ -152,61 +153,61 @@ SCENARIO(a_large_write_between_reads) {
 
 /* Writes that time out before they enter the window are reported as having no effect. */
 SCENARIO(the_deadline_behind_the_window) {
-    found_cluster((struct cluster_options){.n_nodes = 3, .n_shards = 2, .shard_window = 64});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .n_shards = 2, .shard_window = 64});
     struct node *leader = leader_of(0);
-    struct talk *writes = talk_to(leader->id);
+    struct conn *writes = conn_open(leader->id);
     unsigned n_uncertain = 0;
     hold_jobs(leader, true);
     run_in_node(leader, note_use, leader);
     flood(writes);
-    while (talk_answers(writes) < MANY) {
+    while (conn_unread_replies(writes) < MANY) {
         uv_loop_signal(leader->process, note_use, leader);
         run_for_ms(10);
     }
     for (unsigned i = 0; i < MANY; i++) {
-        const char *answer = talk_answer(writes);
-        n_uncertain += begins(answer, "UNCERTAIN") ? 1 : 0;
-        EXPECT(i < ROUTER_WINDOW_OPS || begins(answer, "BUSY"));
+        const char *answer = conn_next_reply(writes);
+        n_uncertain += text_starts_with(answer, "UNCERTAIN") ? 1 : 0;
+        EXPECT(i < ROUTER_WINDOW_MIN_OPS || text_starts_with(answer, "BUSY"));
     }
-    EXPECT(n_uncertain == ROUTER_WINDOW_OPS);
+    EXPECT(n_uncertain == ROUTER_WINDOW_MIN_OPS);
     hold_jobs(leader, false);
     run_for_ms(100);
     EXPECT_ANSWER("nil", leader->id, "GET key-5");
 }
 
-static void expect_cheap_copies(struct talk *talk, const struct route *route) {
+static void expect_cheap_copies(struct conn *conn, const struct route *route) {
     for (unsigned i = 0; i < MANY; i++) {
-        talk_send(talk, "SETRANGE small 0 value");
+        conn_send(conn, "SETRANGE small 0 value");
     }
     UNTIL(route->window_ops > 0);
     EXPECT(route->window_bytes / route->window_ops < FAIR_QUEUE_OP_BYTES + 256);
     for (unsigned i = 0; i < MANY; i++) {
-        EXPECT_NEXT("5", talk);
+        EXPECT_NEXT("5", conn);
     }
 }
 
 /* The commands are short, so their size alone would admit about 30 of them at a time. */
 SCENARIO(renames_of_large_values_fill_the_window) {
     static uint8_t value[512 << 10];
-    found_cluster((struct cluster_options){.n_nodes = 3, .shard_window = 64 << 10});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .shard_window = 64 << 10});
     settle_levels();
     for (unsigned id = 1; id <= 2; id++) {
         struct node *gateway = id == 1 ? leader_of(0) : other_node(leader_of(0)->id, 0);
         const struct route *route = &gateway->server->router->routes[0];
-        struct talk *loud = talk_as(gateway->id, "loud");
-        struct talk *quiet = talk_as(gateway->id, "quiet");
-        talk_send_value(loud, slice_make(value, sizeof value), "SET a");
+        struct conn *loud = connect_as(gateway->id, "loud");
+        struct conn *quiet = connect_as(gateway->id, "quiet");
+        conn_send_value(loud, slice_make(value, sizeof value), "SET a");
         EXPECT_NEXT("OK", loud);
-        run_for_ms(2 * ROUTER_WINDOW_HOLD_MS); /* The burst begins while the project is alone. */
+        run_for_ms(2 * ROUTER_RECENT_USE_MS); /* The burst begins while the project is alone. */
         for (unsigned i = 0; i < MANY; i++) {
-            talk_send(loud, "RENAME %s", i % 2 == 0 ? "a b" : "b a");
+            conn_send(loud, "RENAME %s", i % 2 == 0 ? "a b" : "b a");
         }
         UNTIL(route->window_ops > 0);
         /* The estimate from the SET is half the cost of a RENAME, which also reads the value. */
         const unsigned window = (8 << 20) / sizeof value;
         EXPECT(route->window_ops <= window);
         EXPECT_OF("OK", quiet, "SET key value");
-        EXPECT(talk_answers(loud) <= window + ROUTER_WINDOW_OPS);
+        EXPECT(conn_unread_replies(loud) <= window + ROUTER_WINDOW_MIN_OPS);
         for (unsigned i = 0; i < MANY; i++) {
             EXPECT_NEXT("OK", loud);
         }
@@ -220,17 +221,17 @@ SCENARIO(renames_of_large_values_fill_the_window) {
 
 SCENARIO(storing_large_values_does_not_throttle_copies_of_small_ones) {
     static uint8_t value[512 << 10];
-    found_cluster((struct cluster_options){.n_nodes = 3, .shard_window = 64 << 10});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .shard_window = 64 << 10});
     settle_levels();
-    struct talk *talk = talk_to(leader_of(0)->id);
-    talk_send_value(talk, slice_make(value, sizeof value), "SET large");
-    EXPECT_NEXT("OK", talk);
+    struct conn *conn = conn_open(leader_of(0)->id);
+    conn_send_value(conn, slice_make(value, sizeof value), "SET large");
+    EXPECT_NEXT("OK", conn);
     for (unsigned i = 0; i < MANY; i++) {
-        EXPECT_OF("5", talk, "SETRANGE small 0 value");
+        EXPECT_OF("5", conn, "SETRANGE small 0 value");
     }
-    talk_send_value(talk, slice_make(value, sizeof value), "SET large");
-    EXPECT_NEXT("OK", talk);
-    expect_cheap_copies(talk, &leader_of(0)->server->router->routes[0]);
+    conn_send_value(conn, slice_make(value, sizeof value), "SET large");
+    EXPECT_NEXT("OK", conn);
+    expect_cheap_copies(conn, &leader_of(0)->server->router->routes[0]);
 }
 
 enum { SHORT_JOBS = 3 };
@@ -257,7 +258,7 @@ static void start_race(void *data) {
     for (unsigned i = 0; i < SHORT_JOBS; i++) {
         workers_submit(workers, job_new(JOB_READ, 1 - shard, race_job_done, race));
     }
-    workers_flush(workers, false);
+    workers_dispatch(workers, false);
 }
 
 /* Round-robin between whole jobs would let only one of the short jobs finish first. */
@@ -266,10 +267,10 @@ SCENARIO(a_long_job_yields_to_the_other_shards_of_its_thread) {
     const struct command get_range = {.kind = COMMAND_GETRANGE, .project = slice_of("loud")};
     const struct slice args[] = {slice_of("a"), slice_make(value, 8), slice_make(value, 8)};
     struct race race = {0};
-    found_cluster((struct cluster_options){.n_shards = 2, .workers = 1});
+    bootstrap_cluster((struct cluster_options){.n_shards = 2, .workers = 1});
     settle_levels();
-    struct talk *loud = talk_as(1, "loud");
-    talk_send_value(loud, slice_make(value, sizeof value), "SET a");
+    struct conn *loud = connect_as(1, "loud");
+    conn_send_value(loud, slice_make(value, sizeof value), "SET a");
     EXPECT_NEXT("OK", loud);
     run_for_ms(500);
     const struct command transaction = {.kind = COMMAND_READ_TRANSACTION,

@@ -10,21 +10,21 @@
 enum { KEYS = 30000, PER_COMMAND = 400 };
 
 static void send_for_all_keys(const char *command, const char *value) {
-    struct talk *talk = talk_to(leader_of(0)->id);
+    struct conn *conn = conn_open(leader_of(0)->id);
     for (unsigned i = 0; i < KEYS; i += PER_COMMAND) {
         struct buffer words = {0};
         for (unsigned k = i; k < i + PER_COMMAND; k++) {
             buffer_printf(&words, " k%05u%s", k, value);
         }
-        talk_send(talk, "%s%.*s", command, (int)words.size, (const char *)words.data);
+        conn_send(conn, "%s%.*s", command, (int)words.size, (const char *)words.data);
         buffer_free(&words);
-        EXPECT_NEXT(value[0] != '\0' ? "OK" : "400", talk);
+        EXPECT_NEXT(value[0] != '\0' ? "OK" : "400", conn);
     }
 }
 
 /* The seed selects the path: the leader, a forwarded read, or a follower's own replica. */
 SCENARIO_SEEDS(a_paused_walk_completes_and_keeps_its_pipeline_in_order, 3) {
-    found_cluster((struct cluster_options){.n_nodes = 3});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3});
     settle_levels();
     unsigned leader = leader_of(0)->id;
     unsigned node = scenario_seed() == 1 ? leader : other_node(leader, 0)->id;
@@ -34,23 +34,23 @@ SCENARIO_SEEDS(a_paused_walk_completes_and_keeps_its_pipeline_in_order, 3) {
     send_for_all_keys("DEL", "");
     EXPECT_ANSWER("OK", leader, "SET z 0");
     run_for_ms(200);
-    struct talk *walker = talk_to(node);
-    struct talk *writer = talk_to(leader);
+    struct conn *walker = conn_open(node);
+    struct conn *writer = conn_open(leader);
     EXPECT_OF("OK", walker, "CONSISTENCY %s", consistency);
     EXPECT_OF("1", writer, "INCR z");
-    talk_send(writer, "INCR z");
-    talk_send(walker, "MULTI");
-    talk_send(walker, "KEYS *");
-    talk_send(walker, "GET z");
-    talk_send(walker, "EXEC");
-    talk_send(walker, "GET z");
+    conn_send(writer, "INCR z");
+    conn_send(walker, "MULTI");
+    conn_send(walker, "KEYS *");
+    conn_send(walker, "GET z");
+    conn_send(walker, "EXEC");
+    conn_send(walker, "GET z");
     EXPECT_NEXT("OK", walker);
     EXPECT_NEXT("QUEUED", walker);
     EXPECT_NEXT("QUEUED", walker);
-    const char *answer = talk_answer(walker);
-    EXPECT(begins(answer, "[[z], "));
+    const char *answer = conn_next_reply(walker);
+    EXPECT(text_starts_with(answer, "[[z], "));
     long first = strtol(answer + strlen("[[z], "), NULL, 10);
-    EXPECT(strtol(talk_answer(walker), NULL, 10) >= first);
+    EXPECT(strtol(conn_next_reply(walker), NULL, 10) >= first);
     EXPECT_OF("z", walker, "RANDOMKEY");
     EXPECT_OF("[0, [z]]", walker, "SCAN 0");
     EXPECT_OF("[nil, []]", walker, "BROWSE k COUNT 1 REVERSE");
@@ -61,49 +61,49 @@ SCENARIO_SEEDS(a_paused_walk_completes_and_keeps_its_pipeline_in_order, 3) {
 /* One key keeps moving between the two ends of the project, so a scan that was not atomic would see
  * it twice or miss it. The seed selects the path, as above. */
 SCENARIO_SEEDS(keys_is_atomic_across_its_pauses, 3) {
-    found_cluster((struct cluster_options){.n_nodes = 3});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3});
     settle_levels();
     unsigned leader = leader_of(0)->id;
-    struct talk *walker = talk_to(scenario_seed() == 1 ? leader : other_node(leader, 0)->id);
-    struct talk *writer = talk_to(leader);
+    struct conn *walker = conn_open(scenario_seed() == 1 ? leader : other_node(leader, 0)->id);
+    struct conn *writer = conn_open(leader);
     send_for_all_keys("MSET", " v");
     EXPECT_OF("OK", walker, "CONSISTENCY %s", scenario_seed() == 3 ? "SESSION" : "LINEARIZABLE");
     EXPECT_OF("OK", walker, "SET a! v");
-    talk_send(walker, "KEYS *!");
-    for (unsigned i = 0; talk_answers(walker) == 0 || i % 2 == 0; i++) {
-        talk_send(writer, "RENAME %s", i % 2 == 0 ? "a! z!" : "z! a!");
+    conn_send(walker, "KEYS *!");
+    for (unsigned i = 0; conn_unread_replies(walker) == 0 || i % 2 == 0; i++) {
+        conn_send(writer, "RENAME %s", i % 2 == 0 ? "a! z!" : "z! a!");
         kernel_run_until(kernel_now() + 100 * SIM_US);
     }
-    const char *answer = talk_answer(walker);
+    const char *answer = conn_next_reply(walker);
     EXPECT(strcmp(answer, "[a!]") == 0 || strcmp(answer, "[z!]") == 0);
     run_for_ms(500);
     EXPECT_OF("[z!]", walker, "KEYS *!");
     /* A later write of the same pipeline must not overtake the scan. */
-    talk_send(walker, "KEYS ?!");
-    talk_send(walker, "DEL z!");
+    conn_send(walker, "KEYS ?!");
+    conn_send(walker, "DEL z!");
     EXPECT_NEXT("[z!]", walker);
     EXPECT_NEXT("1", walker);
 }
 
 /* The router lists a project as soon as one of its writes has visited a few hundred rows. */
 SCENARIO(randomkey_skips_tombstones_before_its_transaction_is_logged) {
-    found_cluster((struct cluster_options){.n_nodes = 3});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3});
     settle_levels();
     struct route_costs *costs = &leader_of(0)->server->router->routes[0].costs;
-    struct talk *talk = talk_to(other_node(leader_of(0)->id, 0)->id);
+    struct conn *conn = conn_open(other_node(leader_of(0)->id, 0)->id);
     send_for_all_keys("MSET", " v");
     run_for_ms(11000);
     send_for_all_keys("DEL", "");
-    EXPECT_OF("OK", talk, "SET z 0");
+    EXPECT_OF("OK", conn, "SET z 0");
     costs->n = 0;
-    talk_send(talk, "MULTI");
-    talk_send(talk, "RANDOMKEY");
-    talk_send(talk, "INCR z");
-    talk_send(talk, "EXEC");
-    EXPECT_NEXT("OK", talk);
-    EXPECT_NEXT("QUEUED", talk);
-    EXPECT_NEXT("QUEUED", talk);
-    EXPECT_NEXT("[z, 1]", talk);
+    conn_send(conn, "MULTI");
+    conn_send(conn, "RANDOMKEY");
+    conn_send(conn, "INCR z");
+    conn_send(conn, "EXEC");
+    EXPECT_NEXT("OK", conn);
+    EXPECT_NEXT("QUEUED", conn);
+    EXPECT_NEXT("QUEUED", conn);
+    EXPECT_NEXT("[z, 1]", conn);
     run_for_ms(100);
     EXPECT(costs->n == 0);
 }
@@ -111,24 +111,24 @@ SCENARIO(randomkey_skips_tombstones_before_its_transaction_is_logged) {
 /* A read before each transaction would make the pipeline wait for two round trips per EXEC. */
 SCENARIO(randomkey_does_not_serialize_pipelined_transactions) {
     enum { TRANSACTIONS = 20 };
-    found_cluster((struct cluster_options){.n_nodes = 3});
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3});
     settle_levels();
     const struct node *gateway = other_node(leader_of(0)->id, 0);
-    struct talk *talk = talk_to(gateway->id);
-    EXPECT_OF("OK", talk, "SET z 0");
+    struct conn *conn = conn_open(gateway->id);
+    EXPECT_OF("OK", conn, "SET z 0");
     for (unsigned round = 0; round < 2; round++) {
         uint64_t before = gateway->server->router->stats.forwarded;
         for (unsigned i = 0; i < TRANSACTIONS; i++) {
-            talk_send(talk, "MULTI");
-            talk_send(talk, "RANDOMKEY");
-            talk_send(talk, "SET z 1");
-            talk_send(talk, "EXEC");
+            conn_send(conn, "MULTI");
+            conn_send(conn, "RANDOMKEY");
+            conn_send(conn, "SET z 1");
+            conn_send(conn, "EXEC");
         }
         for (unsigned i = 0; i < TRANSACTIONS; i++) {
-            EXPECT_NEXT("OK", talk);
-            EXPECT_NEXT("QUEUED", talk);
-            EXPECT_NEXT("QUEUED", talk);
-            EXPECT_NEXT("[z, OK]", talk);
+            EXPECT_NEXT("OK", conn);
+            EXPECT_NEXT("QUEUED", conn);
+            EXPECT_NEXT("QUEUED", conn);
+            EXPECT_NEXT("[z, OK]", conn);
         }
         /* The network delivers the pipeline in pieces, so the connection can become idle. */
         uint64_t reads = gateway->server->router->stats.forwarded - before - TRANSACTIONS;
@@ -158,7 +158,7 @@ static void submit_crowd(void *data) {
         job_add_read(job, buffer_slice(&crowd->command), 0, crowd);
     }
     workers_submit(workers, job);
-    workers_flush(workers, false);
+    workers_dispatch(workers, false);
 }
 
 /* Every step retries all paused reads, so a fixed number of replies would cost quadratic time. */
@@ -166,10 +166,10 @@ SCENARIO(a_step_answers_a_constant_share_of_many_pipelines) {
     static uint8_t value[100 << 10];
     const struct command get_range = {.kind = COMMAND_GETRANGE, .project = slice_of("default")};
     const struct slice args[] = {slice_of("a"), slice_make(value, 8), slice_make(value, 8)};
-    found_cluster((struct cluster_options){.n_nodes = 1});
-    struct talk *talk = talk_to(1);
-    talk_send_value(talk, slice_make(value, sizeof value), "SET a");
-    EXPECT_NEXT("OK", talk);
+    bootstrap_cluster((struct cluster_options){.n_nodes = 1});
+    struct conn *conn = conn_open(1);
+    conn_send_value(conn, slice_make(value, sizeof value), "SET a");
+    EXPECT_NEXT("OK", conn);
     for (unsigned n = 128; n <= ROUTER_READ_JOB; n *= 2) {
         struct crowd crowd = {.n_reads = n};
         command_encode(&crowd.command, &get_range, args, 3);

@@ -23,9 +23,10 @@ static struct buffer make_file(void) {
     file->cluster_id = 0xc1;
     file->number = 12;
     file->n_shards = SHARDS;
-    file->parts[0] = (struct archive_part){.since = 2, .first = 5, .last = 7, .covered_ms = 99};
-    file->parts[1] = (struct archive_part){.since = 1, .first = 10, .last = 9};
-    file->parts[2] = (struct archive_part){.since = 1, .first = 1, .last = 1};
+    file->parts[0] =
+        (struct archive_part){.contiguous_from = 2, .first = 5, .last = 7, .covered_ms = 99};
+    file->parts[1] = (struct archive_part){.contiguous_from = 1, .first = 10, .last = 9};
+    file->parts[2] = (struct archive_part){.contiguous_from = 1, .first = 1, .last = 1};
     for (unsigned i = 0; i < SHARDS; i++) {
         file->parts[i].entries = buffer_slice(&entries[i]);
     }
@@ -61,7 +62,7 @@ TEST(reads_back) {
     assert_int_equal(file->cluster_id, 0xc1);
     assert_int_equal(file->number, 12);
     assert_int_equal(file->n_shards, SHARDS);
-    assert_int_equal(file->parts[0].since, 2);
+    assert_int_equal(file->parts[0].contiguous_from, 2);
     assert_int_equal(file->parts[0].covered_ms, 99);
     assert_int_equal(file->parts[1].entries.size, 0);
     struct reader reader = reader_make(file->parts[0].entries);
@@ -74,7 +75,7 @@ TEST(reads_back) {
     assert_true(slice_equal(entry.payload, slice_of("three nodes")));
     assert_true(reader_done(&reader));
     /* The head alone, from a longer beginning of the file. */
-    assert_int_equal(archive_read_head(slice_make(bytes.data, 200), file, &error), ERROR_NONE);
+    assert_int_equal(archive_read_header(slice_make(bytes.data, 200), file, &error), ERROR_NONE);
     assert_int_equal(file->parts[0].last, 7);
     mem_free(file);
     buffer_free(&bytes);

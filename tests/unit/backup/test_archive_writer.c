@@ -176,7 +176,8 @@ static void start(struct archiver *archiver) {
     if (list.n == 0) {
         assert_int_equal(code, ERROR_MISSING);
         archiver->file = (struct archive_file){.cluster_id = CLUSTER, .n_shards = SHARDS};
-        archiver->file.parts[0] = archiver->file.parts[1] = (struct archive_part){.since = 1};
+        archiver->file.parts[0] = archiver->file.parts[1] =
+            (struct archive_part){.contiguous_from = 1};
     } else {
         assert_int_equal(code, ERROR_NONE);
     }
@@ -241,7 +242,7 @@ ARCHIVE_TEST(files_stay_few) {
     start(&archiver);
     for (unsigned i = 0; i < 2 * TURNS; i++) {
         assert_true(turn(&archiver, 2, 20));
-        assert_true(count_files() <= 3 * ARCHIVE_JOINED + 2);
+        assert_true(count_files() <= 3 * ARCHIVE_JOIN_INPUTS_MAX + 2);
     }
     assert_true(renames < 2 * TURNS * 1.1);
     check();
@@ -260,7 +261,8 @@ ARCHIVE_TEST(large_files_are_done) {
     for (unsigned i = 0; i < SHARDS; i++) {
         bytes += archived_to[i] * ENTRY_MAX;
     }
-    assert_true(count_files() < 2 * bytes / ARCHIVE_FULL + 3 * ARCHIVE_JOINED);
+    assert_true(count_files() <
+                2 * bytes / ARCHIVE_JOIN_TARGET_BYTES + 3 * ARCHIVE_JOIN_INPUTS_MAX);
     check();
     end(&archiver);
 }
@@ -276,9 +278,9 @@ ARCHIVE_TEST(files_from_before_and_after_a_split_are_joined) {
         assert_true(turn(&archiver, 0, 20));
     }
     archiver.file.n_shards = SHARDS;
-    archiver.file.parts[1] = (struct archive_part){.since = SPLIT + 1, .last = SPLIT};
+    archiver.file.parts[1] = (struct archive_part){.contiguous_from = SPLIT + 1, .last = SPLIT};
     backup_at[1] = SPLIT;
-    for (unsigned i = BEFORE; i <= ARCHIVE_JOINED; i++) {
+    for (unsigned i = BEFORE; i <= ARCHIVE_JOIN_INPUTS_MAX; i++) {
         assert_true(turn(&archiver, 3, 20));
     }
     assert_int_equal(count_files(), 2);
@@ -300,7 +302,7 @@ static void write_unmerged(struct archiver *archiver) {
     steps_left = UINT32_MAX;
     check_one_in = 0;
     start(archiver);
-    for (unsigned n = 0; n <= ARCHIVE_JOINED; n++) {
+    for (unsigned n = 0; n <= ARCHIVE_JOIN_INPUTS_MAX; n++) {
         struct buffer entries[SHARDS] = {{0}};
         archiver->file.number++;
         for (unsigned i = 0; i < SHARDS; i++) {
@@ -335,9 +337,9 @@ ARCHIVE_TEST(a_merge_keeps_its_inputs_if_any_byte_of_its_output_is_damaged) {
     write_unmerged(&archiver);
     for (damage_at = 0; archive_writer_join(&archiver.writer, &error) != ERROR_NONE; damage_at++) {
         assert_int_equal(error.code, ERROR_CORRUPT);
-        assert_int_equal(count_files(), ARCHIVE_JOINED + 1);
+        assert_int_equal(count_files(), ARCHIVE_JOIN_INPUTS_MAX + 1);
     }
-    assert_true(damage_at > ARCHIVE_JOINED * SHARDS * ARCHIVE_ENTRY_HEAD);
+    assert_true(damage_at > ARCHIVE_JOIN_INPUTS_MAX * SHARDS * ARCHIVE_ENTRY_HEADER_SIZE);
     damage_at = -1;
     assert_int_equal(count_files(), 2);
     check();
@@ -361,7 +363,7 @@ ARCHIVE_TEST(a_file_with_any_damaged_byte_is_not_merged) {
     static struct archiver archiver;
     write_unmerged(&archiver);
     end(&archiver);
-    sweep_files(0, ARCHIVE_JOINED, merge_nothing);
+    sweep_files(0, ARCHIVE_JOIN_INPUTS_MAX, merge_nothing);
     start(&archiver);
     assert_int_equal(archive_writer_join(&archiver.writer, &error), ERROR_NONE);
     assert_int_equal(count_files(), 2);

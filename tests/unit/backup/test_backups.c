@@ -91,12 +91,12 @@ TEST_WITH(backups_are_listed_and_removed, make_root, remove_root) {
     assert_int_equal(backups_list(store, NULL, &backups, &error), ERROR_NONE);
     assert_int_equal(backups.n, 4);
     assert_string_equal(backups.entries[0].path, "backups/b/20260101T000000Z-ffffffff");
-    assert_false(backups.entries[0].whole);
+    assert_false(backups.entries[0].is_complete);
     assert_string_equal(backups.entries[1].path, "backups/a/20260101T120000Z-00000000");
-    assert_true(backups.entries[1].whole && !backups.entries[1].proved);
-    assert_true(backups.entries[2].whole && backups.entries[2].proved);
+    assert_true(backups.entries[1].is_complete && !backups.entries[1].restore_verified);
+    assert_true(backups.entries[2].is_complete && backups.entries[2].restore_verified);
     assert_int_equal(backups.entries[2].size, 15);
-    assert_false(backups.entries[3].whole || backups.entries[3].proved);
+    assert_false(backups.entries[3].is_complete || backups.entries[3].restore_verified);
     backups_free(&backups);
 
     assert_int_equal(backups_remove(store, "backups/b/20260102T000000Z-00000001", &error),

@@ -31,9 +31,10 @@ static void start(void) {
 
 static void add(int64_t begun_s, enum kind kind) {
     assert_true(f.backups.n < 2000);
-    f.details[f.backups.n] = (struct retention_backup){.ready_s = begun_s + 60, .level = 3};
+    f.details[f.backups.n] =
+        (struct retention_backup){.restorable_from_s = begun_s + 60, .level = 3};
     f.entries[f.backups.n++] = (struct backups_entry){
-        .begun_s = begun_s, .whole = kind >= WHOLE, .proved = kind == PROVED};
+        .begun_s = begun_s, .is_complete = kind >= WHOLE, .restore_verified = kind == PROVED};
 }
 
 /* One a day at three, as the timer makes them. */
@@ -44,7 +45,7 @@ static void add_days(int64_t from_s, int64_t to_s) {
 }
 
 /* "2026-01-31 ..." of what stays. */
-static void assert_kept(const struct schedule_keep *keep, int64_t now_s, const char *expected) {
+static void assert_kept(const struct retention_counts *keep, int64_t now_s, const char *expected) {
     struct buffer text = {0};
     schedule_retain(&f.backups, keep, now_s, f.keeps);
     for (size_t i = 0; i < f.backups.n; i++) {
@@ -63,16 +64,16 @@ static void assert_kept(const struct schedule_keep *keep, int64_t now_s, const c
 TEST(days_weeks_and_months_stay) {
     start();
     add_days(at(2023, 11, 1, 3), at(2024, 3, 4, 3)); /* a Monday of a leap year */
-    assert_kept(&(struct schedule_keep){3, 3, 4}, at(2024, 3, 4, 5),
+    assert_kept(&(struct retention_counts){3, 3, 4}, at(2024, 3, 4, 5),
                 "2023-12-31 2024-01-31 2024-02-25 2024-02-29 2024-03-02 2024-03-03 2024-03-04 ");
-    assert_kept(&(struct schedule_keep){0, 0, 5}, at(2024, 3, 4, 5),
+    assert_kept(&(struct retention_counts){0, 0, 5}, at(2024, 3, 4, 5),
                 "2023-11-30 2023-12-31 2024-01-31 2024-02-29 2024-03-04 ");
-    assert_kept(&(struct schedule_keep){0, 0, 0}, at(2024, 3, 4, 5), "2024-03-04 ");
+    assert_kept(&(struct retention_counts){0, 0, 0}, at(2024, 3, 4, 5), "2024-03-04 ");
 }
 
 /* Day by day, what was removed is gone: a month's backup must survive until it is the month's. */
 TEST(what_stays_today_is_enough_for_tomorrow) {
-    const struct schedule_keep keep = {7, 4, 12};
+    const struct retention_counts keep = {7, 4, 12};
     start();
     int64_t now_s = at(2023, 1, 1, 4);
     for (int day = 0; day < 800; day++, now_s += DAY) {
@@ -96,7 +97,7 @@ TEST(gaps_cost_nothing) {
     add_days(at(2020, 5, 1, 3), at(2020, 5, 2, 3));
     add(at(2022, 7, 1, 3), PROVED);
     add(at(2022, 7, 1, 9), PROVED); /* of the same day: the newer one stays */
-    assert_kept(&(struct schedule_keep){3, 0, 0}, at(2026, 1, 1, 0),
+    assert_kept(&(struct retention_counts){3, 0, 0}, at(2026, 1, 1, 0),
                 "2020-05-01 2020-05-02 2022-07-01 ");
     assert_false(f.keeps[2]);
     assert_true(f.keeps[3]);
@@ -106,8 +107,8 @@ TEST(gaps_cost_nothing) {
 static int64_t plan(unsigned daily, unsigned archive_days, int64_t now_s) {
     const struct retention_input input = {
         .backups = &f.backups, .details = f.details, .has_archive = true};
-    const struct backups_entry *base =
-        retention_plan(&input, &(struct schedule_keep){daily, 0, 0}, archive_days, now_s, f.keeps);
+    const struct backups_entry *base = retention_plan(
+        &input, &(struct retention_counts){daily, 0, 0}, archive_days, now_s, f.keeps);
     return base != NULL ? base->begun_s : 0;
 }
 
@@ -128,7 +129,7 @@ TEST(the_window_starts_at_a_verified_backup_that_finished_before_it) {
     assert_int_equal(plan(3, 0, now_s), at(2026, 1, 29, 3));
     assert_int_equal(plan(3, 300, now_s), at(2026, 1, 1, 3));
     assert_int_equal(plan(3, 4, now_s), at(2026, 1, 26, 3));
-    f.entries[25].proved = false;
+    f.entries[25].restore_verified = false;
     assert_int_equal(plan(3, 4, now_s), at(2026, 1, 25, 3));
     now_s = at(2031, 1, 1, 5); /* the clock jumps ahead */
     add(now_s - HOUR, PROVED);
@@ -170,9 +171,9 @@ TEST(every_stretch_keeps_its_first_backup_and_its_first_verified_one) {
     start();
     add_days(at(2026, 1, 1, 3), at(2026, 1, 9, 3));
     for (size_t i = 0; i < f.backups.n; i++) {
-        f.details[i].stretch = i / 3;
+        f.details[i].gapless_range = i / 3;
     }
-    f.entries[3].proved = false;
+    f.entries[3].restore_verified = false;
     (void)plan(1, 30, at(2026, 1, 9, 5));
     assert_plan("K--KK-K-K");
 }
@@ -186,7 +187,7 @@ TEST(the_last_backup_of_each_level_is_kept_without_its_archive) {
     }
     assert_int_equal(plan(1, 0, at(2026, 2, 1, 5)), at(2026, 1, 7, 3));
     assert_plan("-K--K-K");
-    f.entries[4].proved = false;
+    f.entries[4].restore_verified = false;
     (void)plan(1, 0, at(2026, 2, 1, 5));
     assert_plan("-K-KK-K");
 }
@@ -196,8 +197,8 @@ TEST(corrupt_backups_do_not_count_and_expire_after_a_week) {
     start();
     add_days(at(2026, 1, 1, 3), at(2026, 1, 5, 3));
     for (size_t i = 2; i < 4; i++) {
-        f.entries[i].proved = false;
-        f.entries[i].corrupt_s = now_s;
+        f.entries[i].restore_verified = false;
+        f.entries[i].corruption_found_s = now_s;
     }
     assert_int_equal(plan(2, 0, now_s), at(2026, 1, 2, 3));
     assert_plan("-KKKK");
@@ -210,7 +211,7 @@ TEST(corrupt_backups_do_not_count_and_expire_after_a_week) {
 }
 
 TEST(a_clock_that_was_wrong_removes_nothing_good) {
-    const struct schedule_keep keep = {1, 0, 0};
+    const struct retention_counts keep = {1, 0, 0};
     start();
     add_days(at(2026, 1, 1, 3), at(2026, 1, 3, 3));
     add(at(2031, 1, 1, 3), PROVED); /* the clock ran ahead */
@@ -222,7 +223,7 @@ TEST(a_clock_that_was_wrong_removes_nothing_good) {
 }
 
 TEST(what_is_not_proved_stays_until_something_newer_is) {
-    const struct schedule_keep keep = {1, 0, 0};
+    const struct retention_counts keep = {1, 0, 0};
     int64_t now_s = at(2026, 1, 10, 5);
     start();
     add(at(2026, 1, 1, 3), PROVED);
@@ -236,7 +237,7 @@ TEST(what_is_not_proved_stays_until_something_newer_is) {
     for (int day = 11; day < 20; day++) {
         add(at(2026, 1, day, 3), WHOLE);
     }
-    assert_kept(&(struct schedule_keep){3, 0, 0}, at(2026, 1, 19, 5),
+    assert_kept(&(struct retention_counts){3, 0, 0}, at(2026, 1, 19, 5),
                 "2026-01-01 2026-01-10 2026-01-16 2026-01-17 2026-01-18 2026-01-19 ");
 }
 
@@ -248,20 +249,20 @@ TEST(one_host_makes_what_is_due) {
     size_t which = 99;
     start();
     int64_t due_s = at(2026, 1, 10, 3);
-    assert_int_equal(next(due_s, &which), SCHEDULE_MAKE);
+    assert_int_equal(next(due_s, &which), SCHEDULE_CREATE);
     add(due_s - DAY, PROVED);
     add(due_s + 4 * 365 * (int64_t)DAY, PROVED); /* a clock that ran ahead keeps nobody from it */
-    assert_int_equal(next(due_s, &which), SCHEDULE_MAKE);
+    assert_int_equal(next(due_s, &which), SCHEDULE_CREATE);
     f.backups.n = 1;
     add(due_s + 60, UNFINISHED);
-    assert_int_equal(next(due_s + HOUR, &which), SCHEDULE_REST);
-    assert_int_equal(next(due_s + 7 * HOUR, &which), SCHEDULE_MAKE); /* its host died */
-    f.entries[1].whole = true;
-    assert_int_equal(next(due_s + HOUR / 2, &which), SCHEDULE_REST);
-    assert_int_equal(next(due_s + 2 * HOUR, &which), SCHEDULE_PROVE);
+    assert_int_equal(next(due_s + HOUR, &which), SCHEDULE_IDLE);
+    assert_int_equal(next(due_s + 7 * HOUR, &which), SCHEDULE_CREATE); /* its host died */
+    f.entries[1].is_complete = true;
+    assert_int_equal(next(due_s + HOUR / 2, &which), SCHEDULE_IDLE);
+    assert_int_equal(next(due_s + 2 * HOUR, &which), SCHEDULE_VERIFY);
     assert_int_equal(which, 1);
-    f.entries[1].proved = true;
-    assert_int_equal(next(due_s + 2 * HOUR, &which), SCHEDULE_REST);
+    f.entries[1].restore_verified = true;
+    assert_int_equal(next(due_s + 2 * HOUR, &which), SCHEDULE_IDLE);
 }
 
 /* It may be encrypted with a key that was changed since. */
@@ -270,23 +271,23 @@ TEST(one_that_nobody_could_prove_keeps_nobody_from_the_next) {
     int64_t due_s = at(2026, 1, 10, 3);
     start();
     add(due_s - DAY, WHOLE);
-    assert_int_equal(next(due_s, &which), SCHEDULE_MAKE);
+    assert_int_equal(next(due_s, &which), SCHEDULE_CREATE);
     f.entries[0].begun_s = due_s - 60;
-    assert_int_equal(next(due_s, &which), SCHEDULE_MAKE);
+    assert_int_equal(next(due_s, &which), SCHEDULE_CREATE);
     add(due_s + 60, WHOLE);
-    assert_int_equal(next(due_s + 2 * HOUR, &which), SCHEDULE_PROVE);
+    assert_int_equal(next(due_s + 2 * HOUR, &which), SCHEDULE_VERIFY);
     assert_int_equal(which, 1);
 }
 
 TEST(due_times_follow_the_hosts_clock) {
     assert_int_equal(setenv("TZ", "CET-1CEST,M3.5.0,M10.5.0/3", 1), 0);
     tzset();
-    assert_int_equal(schedule_due(at(2026, 1, 10, 2), 180), at(2026, 1, 10, 2));
-    assert_int_equal(schedule_due(at(2026, 1, 10, 2) - 1, 180), at(2026, 1, 9, 2));
-    assert_int_equal(schedule_due(at(2026, 7, 1, 0), 180), at(2026, 6, 30, 1));
-    assert_int_equal(schedule_due(at(2026, 1, 1, 0), 0), at(2025, 12, 31, 23));
+    assert_int_equal(schedule_last_due_time(at(2026, 1, 10, 2), 180), at(2026, 1, 10, 2));
+    assert_int_equal(schedule_last_due_time(at(2026, 1, 10, 2) - 1, 180), at(2026, 1, 9, 2));
+    assert_int_equal(schedule_last_due_time(at(2026, 7, 1, 0), 180), at(2026, 6, 30, 1));
+    assert_int_equal(schedule_last_due_time(at(2026, 1, 1, 0), 0), at(2025, 12, 31, 23));
     /* 02:30 does not exist on this day. */
-    int64_t due_s = schedule_due(at(2026, 3, 29, 12), 150);
+    int64_t due_s = schedule_last_due_time(at(2026, 3, 29, 12), 150);
     assert_true(due_s >= at(2026, 3, 29, 0) && due_s <= at(2026, 3, 29, 2));
     assert_int_equal(unsetenv("TZ"), 0);
     tzset();
@@ -302,10 +303,10 @@ TEST(partial_backups_displace_nothing_and_are_limited) {
         add(at(2026, 1, day, 3), UNFINISHED);
         f.entries[f.backups.n - 1].partial = true;
     }
-    assert_kept(&(struct schedule_keep){2, 0, 0}, now_s,
+    assert_kept(&(struct retention_counts){2, 0, 0}, now_s,
                 "2026-01-01 2026-01-02 2026-01-18 2026-01-19 2026-01-20 ");
     assert_int_equal(plan(1, 1, now_s), at(2026, 1, 1, 3));
-    assert_int_equal(schedule_next(&f.backups, now_s, now_s - HOUR, &which), SCHEDULE_MAKE);
+    assert_int_equal(schedule_next(&f.backups, now_s, now_s - HOUR, &which), SCHEDULE_CREATE);
     add(now_s, PROVED);
-    assert_kept(&(struct schedule_keep){2, 0, 0}, now_s + 3 * DAY, "2026-01-01 2026-01-20 ");
+    assert_kept(&(struct retention_counts){2, 0, 0}, now_s + 3 * DAY, "2026-01-01 2026-01-20 ");
 }

@@ -262,8 +262,13 @@ static struct store *open_sealed(const char *secret) {
 }
 
 STORE_TEST(files_are_encrypted) {
-    static const size_t sizes[] = {
-        0, 1, SEAL_CHUNK - 1, SEAL_CHUNK, SEAL_CHUNK + 1, 2 * SEAL_CHUNK, 5 * SEAL_CHUNK + 77};
+    static const size_t sizes[] = {0,
+                                   1,
+                                   SEAL_CHUNK_SIZE - 1,
+                                   SEAL_CHUNK_SIZE,
+                                   SEAL_CHUNK_SIZE + 1,
+                                   2 * SEAL_CHUNK_SIZE,
+                                   5 * SEAL_CHUNK_SIZE + 77};
     struct store *store = open_sealed(SECRET_A "\r\n");
     struct store *plain = open_store(path_in("place"));
     for (unsigned i = 0; i < sizeof sizes / sizeof sizes[0]; i++) {
@@ -281,20 +286,20 @@ STORE_TEST(files_are_encrypted) {
 }
 
 STORE_TEST(the_beginning_of_a_file_is_enough) {
-    enum { SIZE = 3 * SEAL_CHUNK, FIRST = 100 };
+    enum { SIZE = 3 * SEAL_CHUNK_SIZE, FIRST = 100 };
     struct store *stores[] = {open_store(path_in("plain")), open_sealed(SECRET_A)};
     uint8_t *data = mem_zalloc(SIZE, 1);
     data[FIRST - 1] = 'x';
     for (unsigned i = 0; i < 2; i++) {
         struct buffer got = {0};
         assert_int_equal(store_put(stores[i], "f", slice_make(data, SIZE), &error), ERROR_NONE);
-        assert_int_equal(store_get_first(stores[i], "f", FIRST, &got, &error), ERROR_NONE);
+        assert_int_equal(store_get_first_bytes(stores[i], "f", FIRST, &got, &error), ERROR_NONE);
         assert_true(slice_equal(buffer_slice(&got), slice_make(data, FIRST)));
         assert_int_equal(store_put(stores[i], "g", slice_of("less"), &error), ERROR_NONE);
         got.size = 0;
-        assert_int_equal(store_get_first(stores[i], "g", FIRST, &got, &error), ERROR_NONE);
+        assert_int_equal(store_get_first_bytes(stores[i], "g", FIRST, &got, &error), ERROR_NONE);
         assert_true(slice_equal(buffer_slice(&got), slice_of("less")));
-        assert_int_equal(store_get_first(stores[i], "h", FIRST, &got, &error), ERROR_MISSING);
+        assert_int_equal(store_get_first_bytes(stores[i], "h", FIRST, &got, &error), ERROR_MISSING);
         buffer_free(&got);
         store_close(stores[i]);
     }
@@ -333,7 +338,7 @@ static void assert_noticed(struct store *store, struct store *plain, const char 
 }
 
 STORE_TEST(altered_files_are_noticed) {
-    enum { SIZE = 2 * SEAL_CHUNK + 100, SEALED_CHUNK = SEAL_CHUNK + SEAL_TAG };
+    enum { SIZE = 2 * SEAL_CHUNK_SIZE + 100, SEALED_CHUNK = SEAL_CHUNK_SIZE + SEAL_AUTH_TAG_SIZE };
     struct store *store = open_sealed(SECRET_A);
     struct store *plain = open_store(path_in("place"));
     struct buffer sealed = {0};
@@ -342,26 +347,26 @@ STORE_TEST(altered_files_are_noticed) {
     char path[128];
     snprintf(path, sizeof path, "%s/place/f", root);
     assert_int_equal(stream_read_file(path, 1 << 30, &sealed, &error), ERROR_NONE);
-    assert_int_equal(sealed.size, SEAL_HEADER + SIZE + 3 * SEAL_TAG);
+    assert_int_equal(sealed.size, SEAL_HEADER_SIZE + SIZE + 3 * SEAL_AUTH_TAG_SIZE);
 
     assert_noticed(store, plain, "g", sealed.data, sealed.size); /* under another name */
-    for (size_t at = 0; at < sealed.size; at += at < SEAL_HEADER + 4 ? 1 : 9973) {
+    for (size_t at = 0; at < sealed.size; at += at < SEAL_HEADER_SIZE + 4 ? 1 : 9973) {
         sealed.data[at] ^= 1;
         assert_noticed(store, plain, "f", sealed.data, sealed.size);
         sealed.data[at] ^= 1;
     }
     const size_t cuts[] = {0,
                            7,
-                           SEAL_HEADER - 1,
-                           SEAL_HEADER,
-                           SEAL_HEADER + 3,
-                           SEAL_HEADER + SEALED_CHUNK,
-                           SEAL_HEADER + 2 * SEALED_CHUNK,
+                           SEAL_HEADER_SIZE - 1,
+                           SEAL_HEADER_SIZE,
+                           SEAL_HEADER_SIZE + 3,
+                           SEAL_HEADER_SIZE + SEALED_CHUNK,
+                           SEAL_HEADER_SIZE + 2 * SEALED_CHUNK,
                            sealed.size - 1};
     for (unsigned i = 0; i < sizeof cuts / sizeof cuts[0]; i++) {
         assert_noticed(store, plain, "f", sealed.data, cuts[i]);
     }
-    uint8_t *first = sealed.data + SEAL_HEADER;
+    uint8_t *first = sealed.data + SEAL_HEADER_SIZE;
     uint8_t *swapped = mem_dup(first, SEALED_CHUNK);
     memcpy(first, first + SEALED_CHUNK, SEALED_CHUNK);
     memcpy(first + SEALED_CHUNK, swapped, SEALED_CHUNK);

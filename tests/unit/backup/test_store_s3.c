@@ -53,10 +53,11 @@ TEST(names_are_encoded_for_urls) {
 
 static void assert_list(const char *xml, size_t skipped, const char *names, const char *next) {
     struct store_list list = {0};
-    struct s3_more more = {.is_cut = false};
+    struct s3_page_cursor more = {.is_cut = false};
     struct buffer got = {0};
     struct error error;
-    assert_int_equal(s3_answer_list(slice_of(xml), skipped, &list, &more, &error), ERROR_NONE);
+    assert_int_equal(s3_parse_object_list(slice_of(xml), skipped, &list, &more, &error),
+                     ERROR_NONE);
     for (size_t i = 0; i < list.n; i++) {
         buffer_printf(&got, "%s:%d ", list.entries[i].name, (int)list.entries[i].size);
     }
@@ -102,9 +103,10 @@ TEST(lists_that_are_none_are_refused) {
         "ListBucketResult>"};
     for (unsigned i = 0; i < sizeof wrong / sizeof wrong[0]; i++) {
         struct store_list list = {0};
-        struct s3_more more = {.is_cut = false};
+        struct s3_page_cursor more = {.is_cut = false};
         struct error error;
-        assert_int_equal(s3_answer_list(slice_of(wrong[i]), 0, &list, &more, &error), ERROR_IO);
+        assert_int_equal(s3_parse_object_list(slice_of(wrong[i]), 0, &list, &more, &error),
+                         ERROR_IO);
         buffer_free(&more.token);
         buffer_free(&more.last);
         store_list_free(&list);
@@ -136,7 +138,7 @@ TEST(only_uploads_of_before_are_abandoned) {
                  "<Initiated>2026-12-19T23:59:59.000Z</Initiated></Upload>"
                  "<Upload><Key>all/dateless.db</Key><UploadId>3</UploadId></Upload></Result>");
     struct s3_ids uploads = {0};
-    assert_int_equal(s3_answer_uploads(xml, 4, "2026-12-20T00:00:00", &uploads), 1);
+    assert_int_equal(s3_parse_upload_list(xml, 4, "2026-12-20T00:00:00", &uploads), 1);
     assert_only(&uploads, "a&b.db", "2");
 }
 
@@ -165,7 +167,7 @@ TEST(answers_tell_whether_to_try_again) {
         {501, "<Error><Code>NotImplemented</Code></Error>", S3_PERMANENT},
         {503, "<Error><Code>SlowDown</Code></Error>", S3_TRANSIENT}};
     for (unsigned i = 0; i < sizeof answers / sizeof answers[0]; i++) {
-        assert_int_equal(s3_answer_judge(answers[i].status, slice_of(answers[i].text)),
+        assert_int_equal(s3_classify_response(answers[i].status, slice_of(answers[i].text)),
                          answers[i].verdict);
     }
 }
@@ -180,7 +182,7 @@ TEST(versions_are_listed_by_kind) {
         "</Result>");
     struct s3_ids noncurrent = {0};
     struct s3_ids markers = {0};
-    assert_int_equal(s3_answer_versions(xml, &noncurrent, &markers), 2);
+    assert_int_equal(s3_parse_version_list(xml, &noncurrent, &markers), 2);
     assert_only(&noncurrent, "all/c", "1");
     assert_only(&markers, "all/c", "2");
 }

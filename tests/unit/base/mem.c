@@ -6,7 +6,7 @@
 
 TEST(large_blocks_are_used_again) {
     enum { SIZE = 4 * MEM_LARGE };
-    mem_keep_large();
+    mem_enable_large_cache();
     void *first = mem_alloc(SIZE);
     memset(first, 1, SIZE);
     mem_free(first);

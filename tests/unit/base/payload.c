@@ -24,26 +24,26 @@ TEST(large_payload_is_widened_in_place) {
     struct payload *payload = payload_new(PAYLOAD_LARGE);
     const uint8_t *data = payload->data;
     memset(payload->data, 'v', payload->size);
-    assert_true(payload_is(payload, slice_make(data, PAYLOAD_LARGE)));
-    assert_true(payload_widen(payload, 40));
+    assert_true(payload_is_same_memory(payload, slice_make(data, PAYLOAD_LARGE)));
+    assert_true(payload_extend_front(payload, 40));
     assert_ptr_equal(payload->data + 40, data);
     assert_int_equal(payload->size, PAYLOAD_LARGE + 40);
     memset(payload->data, 'h', 40);
     assert_int_equal(data[0], 'v');
     assert_int_equal(data[PAYLOAD_LARGE - 1], 'v');
-    assert_false(payload_is(payload, slice_make(data, PAYLOAD_LARGE)));
-    assert_false(payload_widen(payload, PAYLOAD_ROOM - 39)); /* not so much is left */
+    assert_false(payload_is_same_memory(payload, slice_make(data, PAYLOAD_LARGE)));
+    assert_false(payload_extend_front(payload, PAYLOAD_HEADROOM - 39)); /* not so much is left */
     payload_unref(payload);
 }
 
 TEST(shared_or_small_payload_is_not_widened) {
     struct payload *small = payload_copy(slice_of("entry"));
     struct payload *shared = payload_ref(payload_new(PAYLOAD_LARGE));
-    assert_false(payload_widen(small, 1));
-    assert_false(payload_widen(shared, 1));
+    assert_false(payload_extend_front(small, 1));
+    assert_false(payload_extend_front(shared, 1));
     assert_int_equal(shared->size, PAYLOAD_LARGE);
     payload_unref(shared);
-    assert_true(payload_widen(shared, 1));
+    assert_true(payload_extend_front(shared, 1));
     payload_unref(shared);
     payload_unref(small);
 }

@@ -59,8 +59,8 @@ static struct tls_keys *node_keys(const char *names) {
 
 /* Moves what one end has to send to the other, in pieces; false when there was nothing to do. */
 static bool carry(struct tls_stream *from, struct tls_stream *to, size_t piece) {
-    struct buffer *wire = tls_stream_wire(from);
-    if (wire->size == 0 || !tls_stream_is_starved(to)) {
+    struct buffer *wire = tls_stream_output(from);
+    if (wire->size == 0 || !tls_stream_needs_input(to)) {
         return false;
     }
     size_t size = wire->size < piece ? wire->size : piece;
@@ -72,8 +72,8 @@ static bool carry(struct tls_stream *from, struct tls_stream *to, size_t piece) 
 /* Until neither end has anything left to do. */
 static void shake(struct tls_stream *a, struct tls_stream *b, size_t piece) {
     for (bool moved = true; moved;) {
-        (void)tls_stream_shake(a);
-        (void)tls_stream_shake(b);
+        (void)tls_stream_handshake(a);
+        (void)tls_stream_handshake(b);
         moved = carry(a, b, piece);
         moved = carry(b, a, piece) || moved;
     }
@@ -158,8 +158,8 @@ TEST(large_data) {
     fill(&sent, 3 * 1000 * 1000 + 17);
     assert_true(tls_stream_write(ends.server, buffer_slice(&sent)));
     size_t records = sent.size / TLS_RECORD_SIZE + 1;
-    size_t encrypted = tls_stream_wire(ends.server)->size;
-    assert_true(encrypted > sent.size && encrypted <= sent.size + records * TLS_RECORD_EXTRA);
+    size_t encrypted = tls_stream_output(ends.server)->size;
+    assert_true(encrypted > sent.size && encrypted <= sent.size + records * TLS_RECORD_OVERHEAD);
     receive(ends.server, ends.client, 33333, &got);
     assert_true(slice_equal(buffer_slice(&got), buffer_slice(&sent)));
     buffer_free(&sent);
@@ -169,16 +169,16 @@ TEST(large_data) {
 
 TEST(data_right_behind_the_handshake) {
     struct ends ends = ends_new(node_keys(NODE_1), node_keys(NODE_2));
-    while (tls_stream_shake(ends.client) == TLS_STREAM_SHAKING) {
+    while (tls_stream_handshake(ends.client) == TLS_STREAM_HANDSHAKING) {
         carry(ends.client, ends.server, TLS_FEED_MAX);
-        (void)tls_stream_shake(ends.server);
+        (void)tls_stream_handshake(ends.server);
         carry(ends.server, ends.client, TLS_FEED_MAX);
     }
-    assert_int_equal(tls_stream_state(ends.server), TLS_STREAM_SHAKING);
+    assert_int_equal(tls_stream_state(ends.server), TLS_STREAM_HANDSHAKING);
     assert_true(tls_stream_write(ends.client, slice_of("early")));
     carry(ends.client, ends.server, TLS_FEED_MAX); /* with the last of the handshake */
-    assert_int_equal(tls_stream_shake(ends.server), TLS_STREAM_UP);
-    assert_false(tls_stream_is_starved(ends.server));
+    assert_int_equal(tls_stream_handshake(ends.server), TLS_STREAM_UP);
+    assert_false(tls_stream_needs_input(ends.server));
     char plain[16];
     assert_int_equal(tls_stream_read(ends.server, plain, sizeof plain), 5);
     assert_memory_equal(plain, "early", 5);
@@ -207,11 +207,11 @@ TEST(truncation_delivers_whole_records_only) {
     struct buffer got = {0};
     assert_true(tls_stream_write(ends.client, slice_of("first")));
     assert_true(tls_stream_write(ends.client, slice_of("second")));
-    tls_stream_wire(ends.client)->size -= 1;
+    tls_stream_output(ends.client)->size -= 1;
     receive(ends.client, ends.server, TLS_FEED_MAX, &got);
     assert_true(slice_equal(buffer_slice(&got), slice_of("first")));
     assert_int_equal(tls_stream_state(ends.server), TLS_STREAM_UP);
-    assert_true(tls_stream_is_starved(ends.server));
+    assert_true(tls_stream_needs_input(ends.server));
     buffer_free(&got);
     ends_free(&ends);
 }
@@ -220,7 +220,7 @@ TEST(damage_breaks_it) {
     struct ends ends = ends_up(TLS_FEED_MAX);
     struct buffer got = {0};
     assert_true(tls_stream_write(ends.client, slice_of("first")));
-    tls_stream_wire(ends.client)->data[9] ^= 1;
+    tls_stream_output(ends.client)->data[9] ^= 1;
     receive(ends.client, ends.server, TLS_FEED_MAX, &got);
     assert_int_equal(got.size, 0);
     assert_int_equal(tls_stream_state(ends.server), TLS_STREAM_BROKEN);
@@ -234,7 +234,7 @@ static void expect_broken(const char *input, size_t size, const char *reason) {
     struct tls_stream *stream = tls_stream_accept(keys);
     tls_keys_free(keys);
     tls_stream_feed(stream, slice_make(input, size));
-    assert_int_equal(tls_stream_shake(stream), TLS_STREAM_BROKEN);
+    assert_int_equal(tls_stream_handshake(stream), TLS_STREAM_BROKEN);
     if (reason != NULL) {
         assert_string_equal(tls_stream_error(stream), reason);
     }
@@ -332,11 +332,11 @@ static enum tls_stream_state meet(struct tls_keys *keys, int version, bool *resu
         (void)SSL_do_handshake(client);
         (void)SSL_read(client, bytes, 1);
         int size = BIO_read(out, bytes, sizeof bytes);
-        if (size > 0 && tls_stream_state(server) == TLS_STREAM_SHAKING) {
+        if (size > 0 && tls_stream_state(server) == TLS_STREAM_HANDSHAKING) {
             tls_stream_feed(server, slice_make(bytes, (size_t)size));
         }
-        (void)tls_stream_shake(server);
-        struct buffer *wire = tls_stream_wire(server);
+        (void)tls_stream_handshake(server);
+        struct buffer *wire = tls_stream_output(server);
         BIO_write(in, wire->data, (int)wire->size);
         wire->size = 0;
     }
@@ -469,17 +469,17 @@ TEST(answers_that_nobody_takes) {
         if (size > 0) {
             tls_stream_feed(server, slice_make(bytes, (size_t)size));
         }
-        struct buffer *wire = tls_stream_wire(server);
-        if (tls_stream_shake(server) == TLS_STREAM_SHAKING || i < 10) {
+        struct buffer *wire = tls_stream_output(server);
+        if (tls_stream_handshake(server) == TLS_STREAM_HANDSHAKING || i < 10) {
             BIO_write(in, wire->data, (int)wire->size);
             wire->size = 0;
         }
-        while (tls_stream_state(server) != TLS_STREAM_SHAKING &&
+        while (tls_stream_state(server) != TLS_STREAM_HANDSHAKING &&
                tls_stream_read(server, bytes, sizeof bytes) > 0) {
         }
         most = wire->size > most ? wire->size : most;
     }
-    assert_in_range(most, 1, TLS_OWN_WIRE_MAX);
+    assert_in_range(most, 1, TLS_PROTOCOL_OUTPUT_MAX);
     SSL_free(client);
     SSL_CTX_free(context);
     tls_stream_free(server);

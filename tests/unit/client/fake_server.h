@@ -216,7 +216,7 @@ static inline void fake_handle(struct fake_server *server, struct fake_connectio
 static inline void fake_read(struct fake_server *server, struct fake_connection *connection) {
     uint8_t *space;
     size_t size;
-    resp_parser_space(connection->parser, &space, &size);
+    resp_parser_read_buffer(connection->parser, &space, &size);
     ssize_t got = recv(connection->fd, space, size, 0);
     if (got <= 0) {
         fake_close(connection);

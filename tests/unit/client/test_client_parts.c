@@ -159,7 +159,7 @@ static bool parses(const char *text, struct topology *topology, struct topology_
 
 TEST(topology) {
     struct topology topology;
-    struct topology_node nodes[CLIENT_NODES];
+    struct topology_node nodes[CLIENT_NODES_MAX];
     unsigned n = 0;
     assert_true(
         parses(HEAD NODES "$7\r\nleaders\r\n*3\r\n:2\r\n:0\r\n:1\r\n", &topology, nodes, &n));
@@ -195,7 +195,7 @@ TEST(topology) {
 
 TEST(topology_with_splits) {
     struct topology topology;
-    struct topology_node nodes[CLIENT_NODES];
+    struct topology_node nodes[CLIENT_NODES_MAX];
     unsigned n = 0;
     assert_true(parses(WITH_SPLITS "*2\r\n*4\r\n:0\r\n:100\r\n:16383\r\n:1\r\n"
                                    "*4\r\n:1\r\n:0\r\n:200\r\n:0\r\n",
@@ -235,19 +235,19 @@ static bool parses_many(unsigned n, struct topology_node *nodes, unsigned *n_nod
 }
 
 TEST(topology_of_many_nodes) {
-    struct topology_node nodes[CLIENT_NODES];
+    struct topology_node nodes[CLIENT_NODES_MAX];
     unsigned n = 0;
     assert_true(parses_many(132, nodes, &n));
     assert_int_equal(n, 132);
     assert_int_equal(nodes[63].id, 64);
     assert_int_equal(nodes[131].address.port, 7132);
-    assert_false(parses_many(CLIENT_NODES + 1, nodes, &n));
+    assert_false(parses_many(CLIENT_NODES_MAX + 1, nodes, &n));
 }
 
 TEST(values) {
     struct parsed parsed;
     parse(&parsed, "*4\r\n$3\r\na\0b\r\n:-5\r\n*2\r\n$-1\r\n-ERR no\r\n*0\r\n");
-    assert_int_equal(parsed.status, VALUE_MORE); /* strlen() ended at the NUL */
+    assert_int_equal(parsed.status, VALUE_INCOMPLETE); /* strlen() ended at the NUL */
     release(&parsed);
     parse(&parsed, "*4\r\n$3\r\na.b\r\n:-5\r\n*2\r\n$-1\r\n-ERR no\r\n*0\r\n$2\r\nxy\r\n$1");
     assert_int_equal(parsed.status, VALUE_READY);
@@ -265,7 +265,7 @@ TEST(values) {
     assert_int_equal(value_next(parsed.reader, &parsed.builder), VALUE_READY);
     assert_true(value_is_text(&parsed.builder.root, "xy"));
     assert_true(value_is_text(&reply.value.elements[0], "a.b"));
-    assert_int_equal(value_next(parsed.reader, &parsed.builder), VALUE_MORE);
+    assert_int_equal(value_next(parsed.reader, &parsed.builder), VALUE_INCOMPLETE);
     reply_clear(&reply);
     release(&parsed);
 }

@@ -92,7 +92,7 @@ static void talk(SSL *ssl) {
     for (;;) {
         uint8_t *space;
         size_t size;
-        resp_parser_space(parser, &space, &size);
+        resp_parser_read_buffer(parser, &space, &size);
         int got = SSL_read(ssl, space, (int)(size < 16384 ? size : 16384));
         if (got <= 0) {
             break;

@@ -38,18 +38,18 @@ static size_t count_rows(struct slice dump, size_t step) {
     size_t rows = 0;
     size_t seen = 0;
     for (size_t at = 0; at < dump.size;) {
-        enum sql_names names;
+        enum sql_row_kind names;
         size_t used = 0;
         bool is_whole = seen == dump.size;
         enum row_status status = sql_dump_read(&sql, slice_make(dump.data + at, seen - at),
                                                is_whole, &row, &names, &used);
         assert_int_not_equal(status, ROW_BAD);
-        if (status == ROW_MORE) {
+        if (status == ROW_INCOMPLETE) {
             assert_false(is_whole);
             seen = seen + step < dump.size ? seen + step : dump.size;
             continue;
         }
-        rows += status == ROW_OK && names == SQL_IS_ROW;
+        rows += status == ROW_OK && names == SQL_DATA_ROW;
         at += used;
     }
     row_free(&row);

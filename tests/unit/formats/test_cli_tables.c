@@ -102,12 +102,12 @@ TEST(rows_do_not_depend_on_what_is_read) {
     size_t used = 0;
     for (size_t size = 1; size < sizeof csv; size++) {
         enum row_status status = csv_read(slice_make(csv, size), false, ',', &row, &used);
-        assert_int_equal(status, size < sizeof csv - 1 ? ROW_MORE : ROW_OK);
+        assert_int_equal(status, size < sizeof csv - 1 ? ROW_INCOMPLETE : ROW_OK);
     }
     assert_int_equal(used, sizeof csv - 1);
     for (size_t size = 1; size < sizeof copy; size++) {
         enum row_status status = copy_text_read(slice_make(copy, size), false, &row, &used);
-        assert_int_equal(status, size < sizeof copy - 1 ? ROW_MORE : ROW_OK);
+        assert_int_equal(status, size < sizeof copy - 1 ? ROW_INCOMPLETE : ROW_OK);
     }
     row_free(&row);
 }
@@ -147,14 +147,14 @@ TEST(other_files_are_named) {
 static void check_keyv(enum keyv_kind kind, const char *key, const char *value,
                        const char *expected) {
     static const char *const results[] = {"", "expired", "foreign", "bad"};
-    struct keyv keyv = {.kind = kind, .project = "shop"};
+    struct keyv_converter keyv_converter = {.kind = kind, .project = "shop"};
     struct entry entry = {.key = slice_of(key), .value = slice_of(value)};
     char out[OUT];
-    enum keyv_result result = keyv_convert(&keyv, &entry, 1000);
+    enum keyv_result result = keyv_convert(&keyv_converter, &entry, 1000);
     snprintf(out, sizeof out, "%.*s=%.*s@%d", (int)entry.key.size, (const char *)entry.key.data,
              (int)entry.value.size, (const char *)entry.value.data, (int)entry.ttl_ms);
     assert_string_equal(result == KEYV_CONVERTED ? out : results[result], expected);
-    keyv_free(&keyv);
+    keyv_free(&keyv_converter);
 }
 
 TEST(entries_of_keyv) {
@@ -189,11 +189,11 @@ TEST(names_of_keyv_in_redis) {
                                            {"sets:namespace:shop:shop:a", "shop:a"},
                                            {"sets:namespace:shop:a", "shop:a"},
                                            {"a", "a"}};
-    struct keyv keyv = {.kind = KEYV_PREFIXES};
+    struct keyv_converter keyv_converter = {.kind = KEYV_PREFIXES};
     for (size_t i = 0; i < COUNT(names); i++) {
         struct slice key = slice_of(names[i][0]);
-        keyv_from_redis(&keyv, &key);
+        keyv_from_redis(&keyv_converter, &key);
         assert_true(slice_equal(key, slice_of(names[i][1])));
     }
-    keyv_free(&keyv);
+    keyv_free(&keyv_converter);
 }

@@ -53,7 +53,7 @@ static void with_shared_file(void (*operation)(void)) {
     static void run_##name(void)
 
 SHARED_FILE_TEST(sharing_a_file_twice_keeps_its_contents) {
-    assert_int_equal(files_share("theirs", "ours", NULL), ERROR_NONE);
+    assert_int_equal(files_link_or_copy("theirs", "ours", NULL), ERROR_NONE);
     assert_file("ours", "kept", SIZE);
 }
 

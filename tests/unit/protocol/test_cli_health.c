@@ -382,9 +382,9 @@ TEST_WITH(nobody_misses_what_is_placed_elsewhere, setup_placed, NULL) {
     assert_health(HEALTH_GOOD, &health_for_maintenance, "");
     assert_string_equal(nodes[3].zone, "7");
     assert_int_equal(cluster_replicas(&cluster), 3);
-    assert_false(cluster_holds(&cluster, &nodes[0], 1));
+    assert_false(cluster_node_has_shard(&cluster, &nodes[0], 1));
     assert_false(cluster_lag(&cluster, &nodes[0], 1, &lag));
-    assert_true(cluster_holds(&cluster, &nodes[3], 0));
+    assert_true(cluster_node_has_shard(&cluster, &nodes[3], 0));
     assert_true(cluster_lag(&cluster, &nodes[3], 0, &lag));
     assert_int_equal(lag, 2);
     /* It has left, and does not know yet. */
@@ -398,8 +398,8 @@ TEST_WITH(nobody_misses_what_is_placed_elsewhere, setup_placed, NULL) {
 
 TEST_WITH(without_a_leader_nodes_say_what_they_hold, setup_placed, NULL) {
     says(2, "shard1:role=candidate\r\n");
-    assert_false(cluster_holds(&cluster, &nodes[0], 1));
-    assert_true(cluster_holds(&cluster, &nodes[3], 1));
+    assert_false(cluster_node_has_shard(&cluster, &nodes[0], 1));
+    assert_true(cluster_node_has_shard(&cluster, &nodes[3], 1));
 }
 
 TEST_WITH(a_zone_with_a_majority_is_a_warning, setup_placed, NULL) {

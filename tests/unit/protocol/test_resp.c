@@ -79,7 +79,7 @@ static void feed_drain(struct feed *feed) {
         if (status == RESP_MORE) {
             return;
         }
-        if (status == RESP_BROKEN || status == RESP_FOREIGN) {
+        if (status == RESP_BROKEN || status == RESP_WRONG_PROTOCOL) {
             feed->broken = true;
             trace_text(&feed->trace, status == RESP_BROKEN ? "broken: " : "foreign: ");
             trace_text(&feed->trace, resp_parser_error(feed->parser));
@@ -94,7 +94,7 @@ static void feed_drain(struct feed *feed) {
 static size_t feed_read(struct feed *feed, struct slice bytes, size_t piece) {
     uint8_t *data = NULL;
     size_t size = 0;
-    resp_parser_space(feed->parser, &data, &size);
+    resp_parser_read_buffer(feed->parser, &data, &size);
     assert_true(size > 0);
     if (size > bytes.size) {
         size = bytes.size;
@@ -465,7 +465,7 @@ TEST(large_argument_is_read_in_place) {
     feed_bytes(&feed, slice_of("*1\r\n$100000\r\n0123456789"), SIZE_MAX);
     uint8_t *place = NULL;
     size_t size = 0;
-    resp_parser_space(feed.parser, &place, &size);
+    resp_parser_read_buffer(feed.parser, &place, &size);
     assert_int_equal(size, 100000 - 10);
     memset(place, 'x', size);
     resp_parser_filled(feed.parser, size);

@@ -101,14 +101,14 @@ TEST_WITH(joining_replica_becomes_a_member, setup, teardown) {
     shard_set_add(&last, 700);
     assert_int_equal(identity_open(f->dir, "blue", 2, 1000, &identity, &f->error), ERROR_NONE);
     assert_int_equal(identity_join(f->dir, &identity, 77, IDENTITY_JOINING, &f->error), ERROR_NONE);
-    assert_int_equal(identity_arrive(f->dir, &identity, &most, &f->error), ERROR_NONE);
+    assert_int_equal(identity_mark_joined(f->dir, &identity, &most, &f->error), ERROR_NONE);
     assert_int_equal(identity_open(f->dir, "blue", 2, 1000, &again, &f->error), ERROR_NONE);
-    assert_int_equal(again.standing, IDENTITY_JOINING);
+    assert_int_equal(again.membership_state, IDENTITY_JOINING);
     assert_true(shard_set_equal(&again.arrived, &most));
     assert_int_equal(again.cluster_id, 77);
-    assert_int_equal(identity_arrive(f->dir, &again, &last, &f->error), ERROR_NONE);
+    assert_int_equal(identity_mark_joined(f->dir, &again, &last, &f->error), ERROR_NONE);
     assert_int_equal(identity_open(f->dir, "blue", 2, 1000, &again, &f->error), ERROR_NONE);
-    assert_int_equal(again.standing, IDENTITY_MEMBER);
+    assert_int_equal(again.membership_state, IDENTITY_MEMBER);
     assert_true(shard_set_is_empty(&again.arrived));
 }
 
@@ -196,7 +196,7 @@ TEST_WITH(boot_counts, setup, teardown) {
     for (uint64_t k = 0; k < 5; k++) {
         assert_int_equal(identity_open(f->dir, "blue", 2, 8, &identity, &f->error), ERROR_NONE);
         assert_int_equal(identity.boot, k);
-        assert_int_equal(identity_boot(f->dir, &identity, &f->error), ERROR_NONE);
+        assert_int_equal(identity_increment_boot(f->dir, &identity, &f->error), ERROR_NONE);
         assert_int_equal(identity.boot, k + 1);
     }
     change_byte(f, "boot", 20, false);

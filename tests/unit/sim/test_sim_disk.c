@@ -68,7 +68,7 @@ static struct inode *file;
 static int set_up(void **state) {
     (void)state;
     disk = disk_new(NULL);
-    disk->faults.survives = 0; /* what is not synced is lost */
+    disk->faults.survival_chance = 0; /* what is not synced is lost */
     assert_int_equal(disk_create(disk, "/file", false, &file), 0);
     assert_int_equal(disk_sync_dir(disk, "/"), 0);
     return 0;
@@ -204,7 +204,7 @@ TEST_WITH(truncation_affects_every_link, set_up, tear_down) {
 }
 
 TEST_WITH(a_hole_is_not_durable_before_a_sync, set_up, tear_down) {
-    disk->has_holes = true;
+    disk->can_punch_holes = true;
     write_at(0, "first");
     sync_file();
     assert_int_equal(disk_punch_hole(disk, file, 3, 100), 0);

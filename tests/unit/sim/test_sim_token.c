@@ -8,7 +8,7 @@ static struct token_clocks clocks;
 static struct token token_since(uint64_t asked_ms, uint64_t shown_ms) {
     return (struct token){.asked = asked_ms * SIM_MS,
                           .shown = shown_ms * SIM_MS,
-                          .ends_from = TOKEN_NEVER,
+                          .revoke_sent_ns = TOKEN_NEVER,
                           .ended = TOKEN_NEVER};
 }
 
@@ -18,7 +18,7 @@ static bool is_right(const struct token *token, bool writes, uint64_t called_ms,
                                   .called = called_ms * SIM_MS,
                                   .returned = returned_ms * SIM_MS,
                                   .answer = answer};
-    return token_judge(token, &use, &clocks) == NULL;
+    return token_find_violation(token, &use, &clocks) == NULL;
 }
 
 static int setup(void **state) {
@@ -47,7 +47,7 @@ TEST_WITH(token_that_only_reads_never_writes, setup, NULL) {
 /* Between the order and its acknowledgement both answers are right. */
 TEST_WITH(ended_token_stops_with_the_acknowledgement, setup, NULL) {
     struct token token = token_since(10, 20);
-    token.ends_from = 100 * SIM_MS;
+    token.revoke_sent_ns = 100 * SIM_MS;
     token.ended = 200 * SIM_MS;
     assert_false(is_right(&token, false, 80, 90, TOKEN_REFUSED));
     assert_true(is_right(&token, false, 80, 110, TOKEN_REFUSED));

@@ -80,7 +80,7 @@ static void end_claim(struct operation *op, const struct claim *claim) {
 }
 
 void apply_xclaim(struct operation *op) {
-    enum { SHOWN = 128 };
+    enum { EXCERPT_MAX = 128 };
     struct claim claim;
     struct stream_id id;
     next_claim(op, &claim);
@@ -100,7 +100,7 @@ void apply_xclaim(struct operation *op) {
     while (op->args.rest.size > 0 && stream_reply_fits(op)) {
         struct slice word = next_arg(op);
         if (!id_parse(word, &id)) {
-            word.size = word.size < SHOWN ? word.size : SHOWN;
+            word.size = word.size < EXCERPT_MAX ? word.size : EXCERPT_MAX;
             OP_REFUSE(op, REFUSAL_XCLAIM_OPTION, .name = word);
             return;
         }

@@ -65,12 +65,12 @@ bool stream_check_name(struct operation *op, struct slice name) {
 
 /* Without a bound, many groups could multiply a project's size. */
 bool stream_may_exceed_quota(const struct stream *stream) {
-    enum { FACTOR = 8, SLACK = 1024 };
+    enum { OVERHEAD_FACTOR = 8, OVERHEAD_SLACK = 1024 };
     uint64_t bytes = 0;
-    for (enum stream_tree tree = STREAM_CONSUMERS; tree <= STREAM_OWNED; tree++) {
+    for (enum stream_tree tree = STREAM_CONSUMERS; tree <= STREAM_PENDING_BY_CONSUMER; tree++) {
         bytes += tree_bytes(stream_tree(stream, tree));
     }
-    return bytes <= FACTOR * tree_bytes(stream->entries) + SLACK;
+    return bytes <= OVERHEAD_FACTOR * tree_bytes(stream->entries) + OVERHEAD_SLACK;
 }
 
 static struct tree *tree_of(const struct consumer_group *group, enum stream_tree tree) {
@@ -95,8 +95,8 @@ bool consumer_group_find(const struct stream *stream, struct slice name,
 }
 
 static struct slice excerpt(struct slice name) {
-    enum { SHOWN = 200 };
-    return slice_make(name.data, name.size < SHOWN ? name.size : SHOWN);
+    enum { EXCERPT_MAX = 200 };
+    return slice_make(name.data, name.size < EXCERPT_MAX ? name.size : EXCERPT_MAX);
 }
 
 bool consumer_group_require(const struct stream *stream, struct slice name, enum refusal_id refusal,
@@ -197,7 +197,7 @@ void consumer_touch(const struct consumer_group *group, struct slice name) {
 }
 
 uint64_t consumer_remove(const struct consumer_group *group, struct slice name) {
-    struct tree *owned = tree_of(group, STREAM_OWNED);
+    struct tree *owned = tree_of(group, STREAM_PENDING_BY_CONSUMER);
     struct span span = pending_range(group, &name, STREAM_ID_MIN, STREAM_ID_MAX).span;
     struct record key;
     struct element element;
@@ -222,7 +222,8 @@ struct pending_entry pending_decode(struct element element) {
 
 struct pending_range pending_range(const struct consumer_group *group, const struct slice *consumer,
                                    struct stream_id start, struct stream_id end) {
-    struct pending_range range = {group, .tree = consumer != NULL ? STREAM_OWNED : STREAM_PENDING};
+    struct pending_range range = {group, .tree = consumer != NULL ? STREAM_PENDING_BY_CONSUMER
+                                                                  : STREAM_PENDING};
     struct tree *tree = tree_of(group, range.tree);
     struct record key;
     range.span.end = stream_rank_after(tree, pending_key(&key, group, consumer, end));
@@ -250,9 +251,10 @@ bool pending_find(const struct consumer_group *group, struct stream_id id,
     return exists;
 }
 
-static void disown(const struct consumer_group *group, const struct pending_entry *pending) {
+static void remove_from_consumer_index(const struct consumer_group *group,
+                                       const struct pending_entry *pending) {
     struct record key;
-    (void)tree_delete(tree_of(group, STREAM_OWNED),
+    (void)tree_delete(tree_of(group, STREAM_PENDING_BY_CONSUMER),
                       pending_key(&key, group, &pending->consumer, pending->id));
 }
 
@@ -260,9 +262,9 @@ void pending_put(const struct consumer_group *group, struct pending_entry pendin
     struct record key, value;
     struct pending_entry old;
     if (pending_find(group, pending.id, &old) && !slice_equal(old.consumer, pending.consumer)) {
-        disown(group, &old);
+        remove_from_consumer_index(group, &old);
     }
-    (void)tree_put(tree_of(group, STREAM_OWNED),
+    (void)tree_put(tree_of(group, STREAM_PENDING_BY_CONSUMER),
                    pending_key(&key, group, &pending.consumer, pending.id), slice_of(""));
     value.size = 0;
     (void)append(&value, SLICE_U64(pending.delivered_ms));
@@ -277,6 +279,6 @@ bool pending_remove(const struct consumer_group *group, struct stream_id id) {
     if (!pending_find(group, id, &pending)) {
         return false;
     }
-    disown(group, &pending);
+    remove_from_consumer_index(group, &pending);
     return tree_delete(tree_of(group, STREAM_PENDING), pending_key(&key, group, NULL, id));
 }

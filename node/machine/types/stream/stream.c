@@ -126,11 +126,11 @@ bool stream_reply_batched(struct operation *op, uint64_t n, struct stream_id id,
 }
 
 bool stream_reply_fits(const struct operation *op) {
-    return op->result->data.size <= keyspace_reply_room(op);
+    return op->result->data.size <= keyspace_max_reply_size(op);
 }
 
 void stream_reply_end(struct operation *op) {
     if (!stream_reply_fits(op)) {
-        OP_REFUSE(op, REFUSAL_STREAM_REPLY_SIZE, .numbers = {keyspace_reply_room(op)});
+        OP_REFUSE(op, REFUSAL_STREAM_REPLY_SIZE, .numbers = {keyspace_max_reply_size(op)});
     }
 }

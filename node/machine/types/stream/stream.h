@@ -21,7 +21,7 @@ enum stream_tree {
     STREAM_GROUPS,
     STREAM_CONSUMERS,
     STREAM_PENDING,
-    STREAM_OWNED
+    STREAM_PENDING_BY_CONSUMER
 };
 
 struct stream_state {
@@ -98,4 +98,4 @@ void stream_reply_end(struct operation *op);
 #define STREAM_EXPORT_TREES                                                                        \
     STREAM_STATE, STREAM_ENTRIES, STREAM_GROUPS, STREAM_CONSUMERS, STREAM_PENDING
 /* Appends the cells that XRESTORE takes for this element, each with buffer_put_bytes(). */
-void stream_describe(unsigned tree, struct element element, struct buffer *cells);
+void stream_export_element(unsigned tree, struct element element, struct buffer *cells);

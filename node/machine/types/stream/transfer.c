@@ -26,7 +26,7 @@ static bool next_name(struct operation *op, struct slice *name) {
     return stream_check_name(op, *name);
 }
 
-static void describe_state(struct element element, struct buffer *cells) {
+static void export_state(struct element element, struct buffer *cells) {
     const struct stream_state state = stream_decode_state(element.value);
     buffer_put_bytes(cells, ID_TEXT(state.last_id));
     put_integer(cells, state.entries_added);
@@ -40,7 +40,7 @@ static bool restore_state(struct operation *op, struct stream *stream, uint64_t 
            id_parse(next_arg(op), &state->max_deleted_id);
 }
 
-static void describe_entry(struct element element, struct buffer *cells) {
+static void export_entry(struct element element, struct buffer *cells) {
     struct reader fields = reader_make(element.value);
     buffer_put_bytes(cells, ID_TEXT(id_decode(element.key)));
     for (struct slice field; stream_next_field(&fields, &field);) {
@@ -54,7 +54,7 @@ static bool restore_entry(struct operation *op, struct stream *stream, uint64_t 
            stream_put_entry(stream, id, n - 1);
 }
 
-static void describe_group(struct element element, struct buffer *cells) {
+static void export_group(struct element element, struct buffer *cells) {
     const struct consumer_group group = consumer_group_decode(NULL, element);
     buffer_put_bytes(cells, group.name);
     buffer_put_bytes(cells, ID_TEXT(group.last_id));
@@ -71,7 +71,7 @@ static bool restore_group(struct operation *op, struct stream *stream, uint64_t 
     return true;
 }
 
-static void describe_consumer(struct element element, struct buffer *cells) {
+static void export_consumer(struct element element, struct buffer *cells) {
     const struct consumer consumer = consumer_decode(element);
     buffer_put_bytes(cells, stream_cut_name(&element.key));
     buffer_put_bytes(cells, consumer.name);
@@ -90,7 +90,7 @@ static bool restore_consumer(struct operation *op, struct stream *stream, uint64
     return true;
 }
 
-static void describe_pending(struct element element, struct buffer *cells) {
+static void export_pending(struct element element, struct buffer *cells) {
     const struct pending_entry pending = pending_decode(element);
     buffer_put_bytes(cells, stream_cut_name(&element.key));
     buffer_put_bytes(cells, ID_TEXT(pending.id));
@@ -123,15 +123,15 @@ static const struct {
     /* Reads the `n` cells that follow the name. Returns false if they are invalid. */
     bool (*restore)(struct operation *op, struct stream *stream, uint64_t n);
 } kinds[] = {
-    [STREAM_ENTRIES] = {"entry", describe_entry, restore_entry},
-    [STREAM_STATE] = {"stream", describe_state, restore_state},
-    [STREAM_GROUPS] = {"group", describe_group, restore_group},
-    [STREAM_CONSUMERS] = {"consumer", describe_consumer, restore_consumer},
-    [STREAM_PENDING] = {"pending", describe_pending, restore_pending},
+    [STREAM_ENTRIES] = {"entry", export_entry, restore_entry},
+    [STREAM_STATE] = {"stream", export_state, restore_state},
+    [STREAM_GROUPS] = {"group", export_group, restore_group},
+    [STREAM_CONSUMERS] = {"consumer", export_consumer, restore_consumer},
+    [STREAM_PENDING] = {"pending", export_pending, restore_pending},
 };
 enum { N_KINDS = sizeof kinds / sizeof kinds[0] };
 
-void stream_describe(unsigned tree, struct element element, struct buffer *cells) {
+void stream_export_element(unsigned tree, struct element element, struct buffer *cells) {
     ASSERT(tree < N_KINDS);
     buffer_put_bytes(cells, slice_of(kinds[tree].name));
     kinds[tree].describe(element, cells);

@@ -62,7 +62,7 @@ void apply_xgroup_destroy(struct operation *op) {
     if (!next_stream(op, &stream) || !consumer_group_find(&stream, next_arg(op), &group)) {
         return;
     }
-    for (enum stream_tree tree = STREAM_CONSUMERS; tree <= STREAM_OWNED; tree++) {
+    for (enum stream_tree tree = STREAM_CONSUMERS; tree <= STREAM_PENDING_BY_CONSUMER; tree++) {
         struct span span = consumer_group_span(&group, tree);
         tree_remove_range(stream_tree(&stream, tree), span.first, span_count(span));
     }

@@ -57,7 +57,7 @@ static struct span reply_after(struct reading *reading, const struct stream *str
 
 /* ---- XREAD ---- */
 
-static bool resolve(const struct stream *stream, struct slice text, struct stream_id *id) {
+static bool resolve_start_id(const struct stream *stream, struct slice text, struct stream_id *id) {
     *id = stream->state.last_id;
     if (slice_equal_nocase(text, ">")) {
         return OP_REFUSE(stream->op, REFUSAL_XREAD_NEW);
@@ -67,7 +67,7 @@ static bool resolve(const struct stream *stream, struct slice text, struct strea
 
 static bool serve_reader(struct reading *reading, const struct stream *stream, struct slice text) {
     struct stream_id id;
-    if (!resolve(stream, text, &id)) {
+    if (!resolve_start_id(stream, text, &id)) {
         return false;
     }
     (void)reply_after(reading, stream, id);
@@ -84,7 +84,8 @@ void read_xread_resolve(struct operation *op) {
     result_begin_array(op->result, op->command->n_args);
     result_add_bulk(op->result, next_arg(op));
     while (op->args.rest.size > 0) {
-        if (!stream_open(op, next_arg(op), &stream) || !resolve(&stream, next_arg(op), &id)) {
+        if (!stream_open(op, next_arg(op), &stream) ||
+            !resolve_start_id(&stream, next_arg(op), &id)) {
             return;
         }
         result_add_bulk(op->result, stream.name);

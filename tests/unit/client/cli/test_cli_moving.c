@@ -59,18 +59,18 @@ TEST(urls) {
         {"unix:///run/redis.sock?x=1", ""}};
     char out[8192];
     for (size_t i = 0; i < COUNT(cases); i++) {
-        assert_true(redis_url_is(cases[i][0]));
+        assert_true(is_redis_url(cases[i][0]));
         assert_string_equal(read_url(cases[i][0], out, sizeof out), cases[i][1]);
     }
-    assert_false(redis_url_is("redis.json"));
-    assert_false(redis_url_is("-"));
+    assert_false(is_redis_url("redis.json"));
+    assert_false(is_redis_url("-"));
 }
 
 TEST(urls_have_a_bound) {
-    char text[3 * REDIS_URL_TEXT] = "redis://";
+    char text[3 * REDIS_URL_FIELD_SIZE] = "redis://";
     char out[8192];
-    memset(text + strlen(text), 'h', REDIS_URL_TEXT - 1);
-    assert_true(strlen(read_url(text, out, sizeof out)) > REDIS_URL_TEXT);
+    memset(text + strlen(text), 'h', REDIS_URL_FIELD_SIZE - 1);
+    assert_true(strlen(read_url(text, out, sizeof out)) > REDIS_URL_FIELD_SIZE);
     text[strlen(text)] = 'h';
     assert_string_equal(read_url(text, out, sizeof out), "");
 }

@@ -207,10 +207,10 @@ TEST(json_depth) {
     struct buffer text = {0};
     for (int extra = 0; extra <= 1; extra++) {
         text.size = 0;
-        for (int i = 0; i < JSON_DEPTH + extra; i++) {
+        for (int i = 0; i < JSON_DEPTH_MAX + extra; i++) {
             buffer_put_u8(&text, '[');
         }
-        for (int i = 0; i < JSON_DEPTH + extra; i++) {
+        for (int i = 0; i < JSON_DEPTH_MAX + extra; i++) {
             buffer_put_u8(&text, ']');
         }
         assert_int_equal(json_is_value(buffer_slice(&text)), extra == 0);
@@ -625,7 +625,7 @@ TEST(histogram) {
 }
 
 TEST(progress_lines) {
-    char line[PROGRESS_LINE];
+    char line[PROGRESS_LINE_SIZE];
     struct progress progress = {.is_bar = true, .verb = "imported", .noun = "keys"};
     struct progress_state now = {.done = 25, .total = 100, .count = 5000, .bytes = 2048};
     progress_format(line, &progress, &now, 2000);

@@ -130,7 +130,7 @@ static bool set_up(unsigned combination) {
     config.rebalance = true;
     config.shard_split_size = MIB;
     config.shard_split_after = 1000;
-    slots = (struct slot_map){.n_founded = SHARDS};
+    slots = (struct slot_map){.n_bootstrap_shards = SHARDS};
     view = (struct cluster_view){.now_ms = NOW_MS,
                                  .self = 1,
                                  .config = &config,
@@ -138,7 +138,7 @@ static bool set_up(unsigned combination) {
                                  .map = &map,
                                  .level = LEVEL,
                                  .is_started = true,
-                                 .hears_root = true,
+                                 .has_root_leader_contact = true,
                                  .n_shards = SHARDS};
     for (unsigned i = 0; i < SHARDS; i++) {
         states[i] = (struct machine_state){.level = LEVEL};
@@ -171,7 +171,7 @@ static bool store_next_map(void) {
     }
     VIEW_EACH_MEMBER(member, &view, 0) {
         char address[MARKS_ADDRESS_SIZE];
-        has_changed |= membership_mark(&view, 0, next, member, address);
+        has_changed |= membership_wanted_marks(&view, 0, next, member, address);
         memcpy(addresses[0][member->id], address, sizeof address);
     }
     mem_free(next);
@@ -228,13 +228,13 @@ TEST(the_map_classifies_each_node) {
         for (uint64_t id = 1; id <= NODES; id++) {
             const struct placement_node *node = placement_find(&map, id);
             CHECK((node->health == PLACEMENT_LOST) == is(id, LOST));
-            CHECK((node->health == PLACEMENT_AWAY) == is(id, DEAD | WIPED));
+            CHECK((node->health == PLACEMENT_UNREACHABLE) == is(id, DEAD | WIPED));
             CHECK((node->fate == PLACEMENT_DRAINED) == is(id, DRAINING));
             CHECK((node->fate == PLACEMENT_LEAVES) == is(id, LEAVING));
         }
         members[0][1].is_leaving = true;
         announce();
-        CHECK((placement_find(&map, 2)->fate == PLACEMENT_VOID) == is(2, UNAVAILABLE));
+        CHECK((placement_find(&map, 2)->fate == PLACEMENT_LEAVES_UNUSABLE) == is(2, UNAVAILABLE));
     }
 }
 
@@ -272,7 +272,7 @@ TEST(only_a_recognized_directory_is_recorded) {
     EACH_COMBINATION {
         char address[MARKS_ADDRESS_SIZE];
         members[0][1].address = "host:1";
-        (void)membership_mark(&view, 0, NULL, &members[0][1], address);
+        (void)membership_wanted_marks(&view, 0, NULL, &members[0][1], address);
         CHECK(marks_directory(address) == (is(2, UNAVAILABLE) ? 0 : 2));
     }
 }
@@ -307,7 +307,7 @@ TEST(only_an_unassigned_replica_is_deleted) {
             CHECK(placement_may_delete(&view, 1) == (view.self == 5));
         }
         view.self = 5;
-        view.hears_root = false;
+        view.has_root_leader_contact = false;
         CHECK(!placement_may_delete(&view, 1));
         view.is_disk_tight = true; /* the leader's announcement is then enough */
         for (view.self = 1; view.self <= NODES; view.self++) {
@@ -341,7 +341,7 @@ TEST(a_split_needs_space_and_freezes_the_members) {
     static struct split split;
     EACH_COMBINATION {
         split = (struct split){.parent = 1};
-        slots = (struct slot_map){.n_founded = SHARDS, .n_splits = 1, .splits = &split};
+        slots = (struct slot_map){.n_bootstrap_shards = SHARDS, .n_splits = 1, .splits = &split};
         view.shards[1].quorum_has_space = count(1, 3, FULL) <= 1;
         members[1][1].directory = is(2, WIPED) ? 0 : 2;
         bool may_split = count(1, 3, FULL) <= 1 && !is(2, WIPED);

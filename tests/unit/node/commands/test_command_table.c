@@ -25,7 +25,7 @@ static const bool submits[] = {
 };
 
 static bool needs_subcommand(const struct verb *verb) {
-    return verb->n_subcommands > 0 && !verb_accepts(verb, 1);
+    return verb->n_subcommands > 0 && !verb_accepts_argc(verb, 1);
 }
 
 /* Whether its words are those that its operation takes; they are taken without a look at argc. */
@@ -77,10 +77,10 @@ TEST(lookup) {
     assert_null(verb_find(slice_make("get\0", 4)));
     assert_null(verb_find(slice_of("zzz")));
     assert_null(verb_find_subcommand(verb_find(slice_of("client")), slice_of("kill")));
-    assert_true(verb_accepts(verb_find(slice_of("get")), 2));
-    assert_false(verb_accepts(verb_find(slice_of("get")), 3));
-    assert_true(verb_accepts(verb_find(slice_of("del")), 9));
-    assert_false(verb_accepts(verb_find(slice_of("del")), 1));
+    assert_true(verb_accepts_argc(verb_find(slice_of("get")), 2));
+    assert_false(verb_accepts_argc(verb_find(slice_of("get")), 3));
+    assert_true(verb_accepts_argc(verb_find(slice_of("del")), 9));
+    assert_false(verb_accepts_argc(verb_find(slice_of("del")), 1));
 }
 
 /* Returns the keys in a command line, joined, and "!" at the end if the line is malformed. */
@@ -142,7 +142,7 @@ enum { ROLES = sizeof roles / sizeof roles[0] };
 static bool may(unsigned role, const struct verb *verb) {
     enum permission permission = permission_of(roles[role].role, verb->flags);
     assert_int_not_equal(permission, role == 1 ? PERMISSION_NOPERM : PERMISSION_NOAUTH);
-    return permission == PERMISSION_GIVEN &&
+    return permission == PERMISSION_GRANTED &&
            !(roles[role].only_reads && (verb->flags & VERB_WRITE) != 0);
 }
 
@@ -229,8 +229,8 @@ static void put_allowed(struct buffer *out, enum session_role role, enum session
     const char *separator = " ";
     buffer_printf(out, "| `%s` |", session_role_name(role, false));
     for (unsigned i = 0; i < VERB_COUNT; i++) {
-        if (permission_of(role, verbs[i].flags) == PERMISSION_GIVEN &&
-            permission_of(lesser, verbs[i].flags) != PERMISSION_GIVEN) {
+        if (permission_of(role, verbs[i].flags) == PERMISSION_GRANTED &&
+            permission_of(lesser, verbs[i].flags) != PERMISSION_GRANTED) {
             assert_int_equal(verbs[i].flags & (VERB_READONLY | VERB_WRITE), 0);
             buffer_printf(out, "%s`", separator);
             put_name(out, &verbs[i]);

@@ -244,7 +244,7 @@ TEST_WITH(large_write_lies_in_its_payload, setup, session_fixture_end) {
         struct command command = i == 0 ? command_of(0) : nested_of(1, 1, 0);
         assert_int_equal(arg_of(&command, 1).size, SIZE);
         assert_memory_equal(arg_of(&command, 1).data, value, SIZE);
-        assert_true(payload_is(t.ops[i]->holder, buffer_slice(&t.ops[i]->command)));
+        assert_true(payload_is_same_memory(t.ops[i]->holder, buffer_slice(&t.ops[i]->command)));
     }
     assert_null(t.ops[2]->holder);
     complete_ok(0);
@@ -276,7 +276,7 @@ TEST_WITH(large_value_stays_where_it_was_read, setup, session_fixture_end) {
         struct command command = i == 0 ? command_of(0) : nested_of(1, 1, 0);
         assert_int_equal(arg_of(&command, 1).size, SIZE);
         assert_ptr_equal(arg_of(&command, 1).data, data);
-        assert_true(payload_is(t.ops[i]->holder, buffer_slice(&t.ops[i]->command)));
+        assert_true(payload_is_same_memory(t.ops[i]->holder, buffer_slice(&t.ops[i]->command)));
         complete_ok(i);
     }
     assert_string_equal(sent(), "+OK\r\n+OK\r\n");

@@ -180,14 +180,14 @@ TEST(info) {
 TEST(map) {
     struct status status = three_nodes();
     status.nodes[0].connected = false;
-    topology_write_map(&text, &status, &(struct slot_map){.n_founded = 2}, 3);
+    topology_write_map(&text, &status, &(struct slot_map){.n_bootstrap_shards = 2}, 3);
     assert_string_equal(taken(), "%5\r\n$7\r\ncluster\r\n$4\r\ntest\r\n$4\r\nself\r\n:2\r\n"
                                  "$6\r\nshards\r\n:2\r\n$5\r\nnodes\r\n*3\r\n"
                                  "*4\r\n:1\r\n$8\r\n10.0.0.1\r\n:7101\r\n:0\r\n"
                                  "*4\r\n:2\r\n$11\r\nkv2.example\r\n:7102\r\n:1\r\n"
                                  "*4\r\n:3\r\n$3\r\n::1\r\n:7103\r\n:1\r\n"
                                  "$7\r\nleaders\r\n*2\r\n:0\r\n:3\r\n");
-    topology_write_map(&text, &status, &(struct slot_map){.n_founded = 2}, 2);
+    topology_write_map(&text, &status, &(struct slot_map){.n_bootstrap_shards = 2}, 2);
     assert_memory_equal(taken(), "*10\r\n", 5);
 }
 
@@ -201,7 +201,7 @@ TEST(map_of_more_nodes_than_released_clients_take) {
     status.shards[0].leader = 100;
     status.shards[1].leader = 5;
     status.n_nodes = LIMIT_NODES;
-    topology_write_map(&text, &status, &(struct slot_map){.n_founded = 2}, 3);
+    topology_write_map(&text, &status, &(struct slot_map){.n_bootstrap_shards = 2}, 3);
     const char *words = taken();
     assert_memory_equal(words, "%6\r\n", 4);
 #define LISTED(id) "*4\r\n:" id "\r\n$1\r\nh\r\n:1\r\n:0\r\n"
@@ -210,7 +210,7 @@ TEST(map_of_more_nodes_than_released_clients_take) {
     assert_non_null(strstr(words, LISTED("62") "$7\r\nleaders\r\n"));
     assert_non_null(strstr(words, "\nmore_nodes\r\n*68\r\n" LISTED("63")));
     status.n_nodes = TOPOLOGY_NODES;
-    topology_write_map(&text, &status, &(struct slot_map){.n_founded = 2}, 3);
+    topology_write_map(&text, &status, &(struct slot_map){.n_bootstrap_shards = 2}, 3);
     words = taken();
     assert_non_null(strstr(words, "\nnodes\r\n*64\r\n" LISTED("1") LISTED("2")));
     assert_null(strstr(words, "more_nodes"));

@@ -215,7 +215,7 @@ TEST(as_many_nodes_as_there_may_be) {
     text[strlen(text) - 2] = '3';
     assert_int_equal(parse(text), ERROR_NONE);
     assert_int_equal(config.n_nodes, LIMIT_NODES);
-    assert_int_equal(config_count_nodes(&config, CONFIG_ROLE_READER), LIMIT_READERS);
+    assert_int_equal(config_count_nodes(&config, CONFIG_ROLE_READER), LIMIT_READ_REPLICAS);
     assert_int_equal(config.role, CONFIG_ROLE_VOTER);
     assert_false(config.join);
 }

@@ -339,7 +339,7 @@ TEST_WITH(half_a_command_that_drips, setup, teardown) {
         ssize_t sent = send(drips, "x", 1, MSG_NOSIGNAL);
         is_closed = sent < 0 || client_is_closed(drips);
     }
-    assert_int_equal(t.host.bounds.reached[BOUND_RECEIVE], 1);
+    assert_int_equal(t.host.bounds.reached[CLIENT_LIMIT_RECEIVE], 1);
     close(drips);
 }
 
@@ -369,7 +369,7 @@ TEST_WITH(idle_connections, setup, teardown) {
     client_expect(idle, "+PONG\r\n");
     AWAIT(t.n_ops == 1);
     AWAIT(client_is_closed(idle));
-    assert_int_equal(t.host.bounds.reached[BOUND_IDLE], 1);
+    assert_int_equal(t.host.bounds.reached[CLIENT_LIMIT_IDLE], 1);
     assert_int_equal(t.host.stats.stalled, 0);
     /* Its answer is not there yet. */
     uint64_t later = clock_ms() + 2500;
@@ -418,7 +418,7 @@ TEST_WITH(no_descriptors, setup, teardown) {
     }
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &before), 0);
     assert_int_equal(listener_connections(t.listener), 0);
-    assert_true(t.host.bounds.reached[BOUND_DESCRIPTORS] > 0);
+    assert_true(t.host.bounds.reached[CLIENT_LIMIT_DESCRIPTORS] > 0);
     assert_true(turns < 1000); /* the test's own timer fires every 5 ms */
     client_expect(second, "+PONG\r\n");
     close(first);

@@ -23,12 +23,12 @@ TEST(the_name_goes_at_once_and_the_blocks_follow) {
     assert_true(fd >= 0);
     assert_int_equal(ftruncate(fd, 2 * FS_TRUNCATE_STEP_BYTES + MIB), 0);
     assert_int_equal(uv_loop_init(&loop), 0);
-    removal_of_file(&loop, path);
+    remove_file_async(&loop, path);
     assert_int_equal(access(path, F_OK), -1);
     assert_int_equal(uv_run(&loop, UV_RUN_DEFAULT), 0);
     assert_int_equal(size_of(fd), MIB); /* the last piece goes with the last descriptor */
 
-    removal_of_file(&loop, path); /* there is none any more */
+    remove_file_async(&loop, path); /* there is none any more */
     assert_int_equal(uv_run(&loop, UV_RUN_DEFAULT), 0);
     assert_int_equal(uv_loop_close(&loop), 0);
     close(fd);
@@ -40,11 +40,11 @@ TEST(a_file_with_a_second_name_is_not_truncated) {
     uv_loop_t loop;
     int fd = mkstemp(path);
     assert_true(fd >= 0);
-    char *second = files_join(path, "-second");
+    char *second = files_path_with_suffix(path, "-second");
     assert_int_equal(ftruncate(fd, 2 * FS_TRUNCATE_STEP_BYTES + MIB), 0);
     assert_int_equal(link(path, second), 0);
     assert_int_equal(uv_loop_init(&loop), 0);
-    removal_of_file(&loop, path);
+    remove_file_async(&loop, path);
     assert_int_equal(uv_run(&loop, UV_RUN_DEFAULT), 0);
     assert_int_equal(access(path, F_OK), -1);
     assert_int_equal(unlink(second), 0);
@@ -68,7 +68,7 @@ TEST(discarding_a_snapshot_keeps_the_files_of_a_split_in_progress) {
         assert_int_equal(close(fs_create(kept[i], 0600)), 0);
     }
     assert_int_equal(uv_loop_init(&loop), 0);
-    removal_of_shard(&loop, "db.incoming");
+    remove_shard_async(&loop, "db.incoming");
     assert_int_equal(uv_run(&loop, UV_RUN_DEFAULT), 0);
     assert_int_equal(uv_loop_close(&loop), 0);
     for (unsigned i = 0; i < 3; i++) {

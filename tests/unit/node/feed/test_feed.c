@@ -120,7 +120,7 @@ static void record(const char *project, const char *key) {
 }
 
 static void hand_over(void) {
-    feed_applied(t.feed, 0, &t.events, t.index, t.now_ms);
+    feed_add_applied_events(t.feed, 0, &t.events, t.index, t.now_ms);
     machine_events_free(&t.events);
     t.events = (struct machine_events){.limit_bytes = HISTORY};
 }
@@ -143,22 +143,22 @@ static void happen_much(size_t bytes) {
 
 TEST_WITH(readers_and_history_follow_a_split, setup, teardown) {
     struct witness *all[] = {witness_new(), witness_new(), witness_new()};
-    struct slot_map slots = {.n_founded = 1};
+    struct slot_map slots = {.n_bootstrap_shards = 1};
     uint16_t slot = (uint16_t)project_slot(slice_of("goes"));
     witness_open(all[0], 0, slice_of("goes"));
     witness_open(all[1], 0, slice_of("stays"));
     happen("goes", "a");
     happen("stays", "b");
-    assert_true(slot_map_note(&slots, 1, (struct split){0, slot, slot, false, t.index}));
-    feed_hand_over(t.feed, &slots, 1);
+    assert_true(slot_map_record_split(&slots, 1, (struct split){0, slot, slot, false, t.index}));
+    feed_move_to_child(t.feed, &slots, 1);
     t.events.index = t.index + 1;
     record("goes", "c");
-    feed_applied(t.feed, 1, &t.events, t.index + 1, t.now_ms);
+    feed_add_applied_events(t.feed, 1, &t.events, t.index + 1, t.now_ms);
     machine_events_free(&t.events);
     t.events = (struct machine_events){.limit_bytes = HISTORY};
     happen("stays", "d");
     assert_true(witness_open_from(all[2], 1, slice_of("goes"), 0));
-    feed_reader_run(&all[2]->reader);
+    feed_reader_catch_up(&all[2]->reader);
     for (unsigned i = 0; i < 3; i++) {
         expect(all[i], i == 1 ? "2:b 3:d " : "1:a 3:c ");
         witness_free(all[i]);
@@ -190,7 +190,7 @@ TEST_WITH(at_the_end, setup, teardown) {
     assert_int_equal(w->settled, 5);
     assert_int_equal(other->settled, 5);
     /* An entry without events moves the index on. */
-    feed_applied(t.feed, 0, &t.events, ++t.index, t.now_ms);
+    feed_add_applied_events(t.feed, 0, &t.events, ++t.index, t.now_ms);
     assert_int_equal(feed_index(t.feed, 0), 6);
     assert_int_equal(feed_index(t.feed, 1), 0);
     feed_reader_close(&w->reader);
@@ -225,7 +225,7 @@ TEST_WITH(events_of_another_node_come_once, setup, teardown) {
     assert_int_equal(w->lost, 0);
     assert_int_equal(feed_index(t.feed, 1), 3);
     witness_free(w);
-    feed_forget(t.feed, 1);
+    feed_drop_history(t.feed, 1);
     assert_int_equal(feed_index(t.feed, 1), 0);
 }
 
@@ -251,13 +251,13 @@ TEST_WITH(from_the_history, setup, teardown) {
     hand_over();
     assert_false(witness_open_from(w, 0, slice_of("p"), 9));
     assert_false(feed_reader_is_open(&w->reader));
-    assert_int_equal(feed_oldest(t.feed, 0, slice_of("p")), 10);
+    assert_int_equal(feed_oldest_index(t.feed, 0, slice_of("p")), 10);
 
     assert_true(witness_open_from(w, 0, slice_of("p"), 10));
     assert_true(feed_reader_is_behind(&w->reader));
     happen("p", "e"); /* not yet, since it is behind */
     expect(w, "");
-    feed_reader_run(&w->reader);
+    feed_reader_catch_up(&w->reader);
     assert_false(feed_reader_is_behind(&w->reader));
     expect(w, "11:a 13:c 13:d 14:e ");
     assert_int_equal(w->settled, 14);
@@ -266,7 +266,7 @@ TEST_WITH(from_the_history, setup, teardown) {
     feed_reader_close(&w->reader);
 
     assert_true(witness_open_from(w, 0, slice_of("p"), 12));
-    feed_reader_run(&w->reader);
+    feed_reader_catch_up(&w->reader);
     expect(w, "13:c 13:d 14:e 15:f ");
     feed_reader_close(&w->reader);
 
@@ -298,7 +298,7 @@ TEST_WITH(from_ahead, setup, teardown) {
     assert_true(witness_open_from(w, 0, slice_of("p"), 30));
     feed_restart(t.feed, 0, 31);
     assert_int_equal(w->lost, 1);
-    assert_int_equal(w->loss, FEED_UNKNOWN);
+    assert_int_equal(w->loss, FEED_GAP);
     assert_int_equal(w->lost_at, 31);
     assert_false(feed_reader_is_open(&w->reader));
     witness_free(w);
@@ -322,13 +322,13 @@ TEST_WITH(refusals, setup, teardown) {
     happen("p", "d");
     expect(quick, "1:a 1:b 1:c 2:d ");
     w->patience = 2;
-    feed_reader_run(&w->reader);
+    feed_reader_catch_up(&w->reader);
     expect(w, "1:b 1:c ");
     assert_int_equal(w->settled, 0);
-    feed_reader_run(&w->reader);
+    feed_reader_catch_up(&w->reader);
     expect(w, "");
     w->patience = 9;
-    feed_reader_run(&w->reader);
+    feed_reader_catch_up(&w->reader);
     expect(w, "2:d ");
     assert_int_equal(w->settled, 2);
     assert_false(feed_reader_is_behind(&w->reader));
@@ -358,7 +358,7 @@ TEST_WITH(the_history_is_bounded, setup, teardown) {
         assert_int_equal(both[i]->loss, FEED_TOO_SLOW);
         assert_false(feed_reader_is_open(&both[i]->reader));
     }
-    uint64_t oldest = feed_oldest(t.feed, 0, slice_of("noise"));
+    uint64_t oldest = feed_oldest_index(t.feed, 0, slice_of("noise"));
     assert_int_equal(oldest, feed_oldest_of_all(t.feed, 0));
     assert_true(oldest >= slow->lost_at && oldest < t.index);
     expect(live, "1:a ");
@@ -367,7 +367,7 @@ TEST_WITH(the_history_is_bounded, setup, teardown) {
     assert_false(witness_open_from(slow, 0, slice_of("noise"), oldest - 1));
     assert_true(witness_open_from(slow, 0, slice_of("noise"), oldest));
     slow->patience = 1;
-    feed_reader_run(&slow->reader);
+    feed_reader_catch_up(&slow->reader);
     assert_int_equal(strtoull(slow->text, NULL, 10), oldest + 1);
     witness_free(slow);
     witness_free(skipping);
@@ -389,13 +389,13 @@ TEST_WITH(a_flood_keeps_others, setup, teardown) {
     happen("quiet", "c");
     assert_false(witness_open_from(quiet, 0, slice_of("noise"), 1));
     assert_true(witness_open_from(quiet, 0, slice_of("quiet"), 1));
-    feed_reader_run(&quiet->reader);
+    feed_reader_catch_up(&quiet->reader);
     assert_non_null(strstr(quiet->text, ":b "));
     assert_non_null(strstr(quiet->text, ":c "));
     assert_null(strstr(quiet->text, ":a "));
     assert_int_equal(slow->lost, 0);
     slow->patience = 9;
-    feed_reader_run(&slow->reader);
+    feed_reader_catch_up(&slow->reader);
     assert_memory_equal(slow->text, "1:a ", 4);
     assert_non_null(strstr(slow->text, ":c "));
     /* Nothing happened there, so nothing is lost. */
@@ -409,18 +409,18 @@ TEST_WITH(a_flood_keeps_others, setup, teardown) {
 TEST_WITH(old_events_go_first, setup, teardown) {
     struct witness *w = witness_new();
     happen("quiet", "a");
-    t.now_ms += FEED_KEPT_MS;
+    t.now_ms += FEED_EVICT_FIRST_AGE_MS;
     happen("quiet", "b");
     assert_true(witness_open_from(w, 0, slice_of("quiet"), 0));
     feed_reader_close(&w->reader);
     happen("other", "c");
-    t.now_ms += FEED_KEPT_MS - 1;
+    t.now_ms += FEED_EVICT_FIRST_AGE_MS - 1;
     happen_much(2 * HISTORY);
-    assert_int_equal(feed_oldest(t.feed, 0, slice_of("quiet")), 0);
+    assert_int_equal(feed_oldest_index(t.feed, 0, slice_of("quiet")), 0);
     t.now_ms++;
     happen_much(HISTORY / 8);
-    assert_int_equal(feed_oldest(t.feed, 0, slice_of("quiet")), 2);
-    assert_int_equal(feed_oldest(t.feed, 0, slice_of("other")), 3);
+    assert_int_equal(feed_oldest_index(t.feed, 0, slice_of("quiet")), 2);
+    assert_int_equal(feed_oldest_index(t.feed, 0, slice_of("other")), 3);
     assert_false(witness_open_from(w, 0, slice_of("quiet"), 1));
     witness_free(w);
 }
@@ -437,9 +437,9 @@ TEST_WITH(floods_share, setup, teardown) {
     }
     /* The last 37 events of the slow ones, and then some. */
     for (unsigned i = 1; i < 3; i++) {
-        assert_true(feed_oldest(t.feed, 0, slice_of(names[i])) <= began);
+        assert_true(feed_oldest_index(t.feed, 0, slice_of(names[i])) <= began);
     }
-    assert_true(feed_oldest(t.feed, 0, slice_of("one")) > began - 600);
+    assert_true(feed_oldest_index(t.feed, 0, slice_of("one")) > began - 600);
 }
 
 /* As many projects as a shard may have, with an event each: memory stays bounded, and each is told
@@ -457,14 +457,14 @@ TEST_WITH(many_projects, setup, teardown) {
     for (unsigned i = 0; i < MANY; i++) {
         snprintf(name, sizeof name, "p%u", i);
         if (witness_open_from(w, 0, slice_of(name), i)) {
-            feed_reader_run(&w->reader);
+            feed_reader_catch_up(&w->reader);
             assert_int_equal(strtoull(w->text, NULL, 10), i + 1);
             w->size = 0;
             w->text[0] = '\0';
             feed_reader_close(&w->reader);
             kept++;
         } else {
-            assert_true(feed_oldest(t.feed, 0, slice_of(name)) > i);
+            assert_true(feed_oldest_index(t.feed, 0, slice_of(name)) > i);
         }
     }
     assert_true(kept > HISTORY / 400);
@@ -494,12 +494,12 @@ TEST_WITH(gaps, setup, teardown) {
             hand_over();
         }
         assert_int_equal(strict->lost, 1);
-        assert_int_equal(strict->loss, FEED_UNKNOWN);
+        assert_int_equal(strict->loss, FEED_GAP);
         assert_int_equal(strict->lost_at, t.index);
         assert_false(feed_reader_is_open(&strict->reader));
         assert_int_equal(skipping->lost, 1);
         assert_int_equal(elsewhere->lost, 0);
-        assert_int_equal(feed_oldest(t.feed, 0, slice_of("p")), t.index);
+        assert_int_equal(feed_oldest_index(t.feed, 0, slice_of("p")), t.index);
         assert_int_equal(feed_oldest_of_all(t.feed, 0), t.index);
         assert_int_equal(feed_bytes(t.feed), 0);
         behind->patience = 9;
@@ -544,12 +544,12 @@ TEST_WITH(gap_of_one_project, setup, teardown) {
     struct witness *gone[] = {strict, behind};
     for (unsigned i = 0; i < 2; i++) {
         assert_int_equal(gone[i]->lost, 1);
-        assert_int_equal(gone[i]->loss, FEED_UNKNOWN);
+        assert_int_equal(gone[i]->loss, FEED_GAP);
         assert_int_equal(gone[i]->lost_at, 3);
         assert_false(feed_reader_is_open(&gone[i]->reader));
     }
-    assert_int_equal(feed_oldest(t.feed, 0, slice_of("loud")), 3);
-    assert_int_equal(feed_oldest(t.feed, 0, slice_of("p")), 0);
+    assert_int_equal(feed_oldest_index(t.feed, 0, slice_of("loud")), 3);
+    assert_int_equal(feed_oldest_index(t.feed, 0, slice_of("p")), 0);
     skipping->patience = 9;
     skipping->size = 0;
     happen("loud", "d");
@@ -566,11 +566,11 @@ TEST_WITH(no_gap, setup, teardown) {
     happen("p", "a");
     happen("p", "b");
     assert_true(witness_open_from(w, 0, slice_of("p"), 0));
-    feed_reader_run(&w->reader);
+    feed_reader_catch_up(&w->reader);
     feed_restart(t.feed, 0, 1);
     feed_restart(t.feed, 0, 2);
     assert_int_equal(w->lost, 0);
-    assert_int_equal(feed_oldest(t.feed, 0, slice_of("p")), 0);
+    assert_int_equal(feed_oldest_index(t.feed, 0, slice_of("p")), 0);
     assert_int_equal(feed_index(t.feed, 0), 2);
     happen("p", "c");
     expect(w, "1:a 2:b 3:c ");
@@ -587,7 +587,7 @@ TEST_WITH(runs_are_bounded, setup, teardown) {
     assert_true(witness_open_from(w, 0, slice_of("noise"), 0));
     unsigned runs = 0;
     while (feed_reader_is_behind(&w->reader)) {
-        feed_reader_run(&w->reader);
+        feed_reader_catch_up(&w->reader);
         runs++;
     }
     assert_in_range(runs, 4, 6);
@@ -602,7 +602,7 @@ TEST_WITH(off, setup, teardown) {
     feed_restart(off, 0, 5);
     t.events.index = 6;
     record("p", "a");
-    feed_applied(off, 0, &t.events, 6, 0);
+    feed_add_applied_events(off, 0, &t.events, 6, 0);
     assert_int_equal(feed_bytes(off), 0);
     feed_free(off);
 }
@@ -701,7 +701,7 @@ static void model_check_loss(unsigned project, uint64_t index) {
 
 static void model_open(struct prng *prng, struct model_reader *reader) {
     *reader = (struct model_reader){.project = (unsigned)prng_below(prng, MODEL_PROJECTS)};
-    uint64_t oldest = feed_oldest(t.feed, 0, slice_of(model_names[reader->project]));
+    uint64_t oldest = feed_oldest_index(t.feed, 0, slice_of(model_names[reader->project]));
     model_check_loss(reader->project, oldest);
     reader->reader.listener = &model_listener;
     reader->reader.data = reader;
@@ -735,7 +735,7 @@ TEST_WITH(random_readers, setup, teardown) {
             switch (prng_below(&prng, 5)) {
             case 0:
             case 1:
-                t.now_ms += prng_below(&prng, FEED_KEPT_MS / 100);
+                t.now_ms += prng_below(&prng, FEED_EVICT_FIRST_AGE_MS / 100);
                 model_portion(&prng);
                 break;
             case 2:
@@ -750,7 +750,7 @@ TEST_WITH(random_readers, setup, teardown) {
                 break;
             default:
                 reader->patience += (unsigned)prng_below(&prng, 100);
-                feed_reader_run(&reader->reader);
+                feed_reader_catch_up(&reader->reader);
                 break;
             }
             assert_true(feed_bytes(t.feed) <= HISTORY);
@@ -759,7 +759,7 @@ TEST_WITH(random_readers, setup, teardown) {
             struct model_reader *reader = &model.readers[i];
             reader->patience = UINT32_MAX;
             while (feed_reader_is_behind(&reader->reader)) {
-                feed_reader_run(&reader->reader);
+                feed_reader_catch_up(&reader->reader);
             }
             if (feed_reader_is_open(&reader->reader)) {
                 assert_int_equal(model_next(reader->project, reader->next), model.n);

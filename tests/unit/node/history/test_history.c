@@ -49,7 +49,7 @@ static void hear(struct fixture *f, uint64_t node, unsigned rate, const char *mo
              "shards:2\r\nuptime_in_seconds:%u\r\nrequests_per_1000s:%u000\r\n"
              "latency_p99_us:%u\r\ndisk_free_bytes:123456789\r\ndisk_has_space:1\r\n%s",
              f->uptime_s, rate, rate, more);
-    history_hear(f->history, node, slice_of(report), f->time);
+    history_record_report(f->history, node, slice_of(report), f->time);
 }
 
 /* So many seconds, in which the node serves so many requests in each. */
@@ -69,7 +69,7 @@ static void save(struct fixture *f) {
         uint64_t place = reader_u64(&reader);
         struct slice bytes = reader_bytes(&reader);
         size_t end = (size_t)place + bytes.size;
-        assert_true(!reader.failed && end <= HISTORY_FILE);
+        assert_true(!reader.failed && end <= HISTORY_FILE_SIZE);
         if (end > f->file.size) {
             buffer_reserve(&f->file, end - f->file.size);
             memset(f->file.data + f->file.size, 0, end - f->file.size);
@@ -88,10 +88,10 @@ static void restart(struct fixture *f) {
 
 /* The answer as text, a line for each value. */
 static const char *ask(struct fixture *f, uint64_t node, uint64_t back_ms, uint64_t step_ms) {
-    struct history_question question = {.node = node,
-                                        .from_ms = f->time.wall_ms - back_ms,
-                                        .to_ms = f->time.wall_ms,
-                                        .step_ms = step_ms};
+    struct history_query question = {.node = node,
+                                     .from_ms = f->time.wall_ms - back_ms,
+                                     .to_ms = f->time.wall_ms,
+                                     .step_ms = step_ms};
     f->answer.size = 0;
     history_write(f->history, &question, f->time.wall_ms, &f->answer, 2);
     assert_int_equal(reply_size(buffer_slice(&f->answer)), f->answer.size);
@@ -307,7 +307,7 @@ TEST_WITH(nodes_that_left_make_room, setup, teardown) {
         live(f, node, 10, node);
     }
     save(f);
-    assert_true(f->file.size <= HISTORY_FILE);
+    assert_true(f->file.size <= HISTORY_FILE_SIZE);
     restart(f);
     char newest[40];
     snprintf(newest, sizeof newest, "requests_per_second\n%d\n", LIMIT_NODES + 3);

@@ -9,7 +9,7 @@ struct fixture {
     struct slow_log *log;
     struct slow_log *other; /* of another node */
     struct buffer news;
-    struct slow_operation found[SLOW_PROJECTS * SLOW_KEPT];
+    struct slow_operation found[SLOW_LOG_PROJECTS_MAX * SLOW_LOG_PER_PROJECT];
 };
 
 static int setup(void **state) {
@@ -31,8 +31,8 @@ static int teardown(void **state) {
 
 static void add(struct fixture *f, const char *project, const char *key, uint64_t duration_us) {
     struct buffer words = {0};
-    slow_log_put_word(&words, slice_of("get"));
-    slow_log_put_word(&words, slice_of(key));
+    slow_log_put_arg(&words, slice_of("get"));
+    slow_log_put_arg(&words, slice_of(key));
     slow_log_add(f->log, &(struct slow_operation){.at_ms = 7000,
                                                   .duration_us = duration_us,
                                                   .project = slice_of(project),
@@ -44,7 +44,8 @@ static void add(struct fixture *f, const char *project, const char *key, uint64_
 }
 
 static unsigned list(struct fixture *f, const struct slow_log *log, const char *project) {
-    return slow_log_list(log, slice_of(project), f->found, SLOW_PROJECTS * SLOW_KEPT);
+    return slow_log_list(log, slice_of(project), f->found,
+                         SLOW_LOG_PROJECTS_MAX * SLOW_LOG_PER_PROJECT);
 }
 
 static void check_word(const struct slow_operation *operation, unsigned at, const char *text) {
@@ -73,13 +74,13 @@ TEST_WITH(projects_see_their_own, setup, teardown) {
 
 TEST_WITH(long_words_are_cut, setup, teardown) {
     struct fixture *f = *state;
-    char key[SLOW_WORD_SIZE + 11];
-    char shown[SLOW_WORD_SIZE + 32];
+    char key[SLOW_LOG_ARG_BYTES + 11];
+    char shown[SLOW_LOG_ARG_BYTES + 32];
     memset(key, 'k', sizeof key - 1);
     key[sizeof key - 1] = '\0';
     add(f, "a", key, 1);
     assert_int_equal(list(f, f->log, "a"), 1);
-    snprintf(shown, sizeof shown, "%.*s... (10 more bytes)", SLOW_WORD_SIZE, key);
+    snprintf(shown, sizeof shown, "%.*s... (10 more bytes)", SLOW_LOG_ARG_BYTES, key);
     check_word(&f->found[0], 1, shown);
 }
 
@@ -92,34 +93,34 @@ TEST_WITH(memory_is_bounded_for_each, setup, teardown) {
         add(f, "loud", "key", i);
     }
     assert_int_equal(list(f, f->log, "quiet"), 1);
-    assert_int_equal(list(f, f->log, "loud"), SLOW_KEPT);
+    assert_int_equal(list(f, f->log, "loud"), SLOW_LOG_PER_PROJECT);
     assert_int_equal(f->found[0].duration_us, 9999);
-    for (unsigned i = 0; i < SLOW_PROJECTS; i++) {
+    for (unsigned i = 0; i < SLOW_LOG_PROJECTS_MAX; i++) {
         snprintf(name, sizeof name, "p%u", i);
         add(f, name, "key", 1);
     }
     assert_int_equal(list(f, f->log, "quiet"), 0);
     assert_int_equal(list(f, f->log, "p0"), 1);
-    slow_log_take_news(f->log, &f->news);
-    assert_true(f->news.size < SLOW_NEWS + 1024);
+    slow_log_take_unsent(f->log, &f->news);
+    assert_true(f->news.size < SLOW_LOG_UPDATE_BYTES + 1024);
 }
 
 TEST_WITH(others_hear_of_it, setup, teardown) {
     struct fixture *f = *state;
     add(f, "a", "one", 100);
-    slow_log_take_news(f->log, &f->news);
-    assert_true(slow_log_hear(f->other, 1, buffer_slice(&f->news)));
+    slow_log_take_unsent(f->log, &f->news);
+    assert_true(slow_log_receive(f->other, 1, buffer_slice(&f->news)));
     assert_int_equal(list(f, f->other, "a"), 1);
     assert_int_equal(f->found[0].node, 1);
     assert_int_equal(f->found[0].at_ms, 7000);
     assert_memory_equal(f->found[0].client.data, "10.0.0.1:5", 10);
     check_word(&f->found[0], 1, "one");
     f->news.size = 0;
-    slow_log_take_news(f->log, &f->news);
+    slow_log_take_unsent(f->log, &f->news);
     assert_int_equal(f->news.size, 0);
     slow_log_reset(f->log, slice_of("a"));
-    slow_log_take_news(f->log, &f->news);
-    assert_true(slow_log_hear(f->other, 1, buffer_slice(&f->news)));
+    slow_log_take_unsent(f->log, &f->news);
+    assert_true(slow_log_receive(f->other, 1, buffer_slice(&f->news)));
     assert_int_equal(list(f, f->other, "a"), 0);
     assert_int_equal(list(f, f->log, "a"), 0);
 }
@@ -130,32 +131,32 @@ TEST_WITH(a_loud_project_silences_no_other, setup, teardown) {
         add(f, "loud", "key", i);
     }
     add(f, "quiet", "key", 1);
-    slow_log_take_news(f->log, &f->news);
-    assert_true(slow_log_hear(f->other, 1, buffer_slice(&f->news)));
+    slow_log_take_unsent(f->log, &f->news);
+    assert_true(slow_log_receive(f->other, 1, buffer_slice(&f->news)));
     assert_int_equal(list(f, f->other, "quiet"), 1);
-    assert_int_equal(list(f, f->other, "loud"), SLOW_KEPT);
+    assert_int_equal(list(f, f->other, "loud"), SLOW_LOG_PER_PROJECT);
     assert_int_equal(f->found[0].duration_us, 9999);
     /* What was heard is not told on. */
     f->news.size = 0;
-    slow_log_take_news(f->other, &f->news);
+    slow_log_take_unsent(f->other, &f->news);
     assert_int_equal(f->news.size, 0);
 }
 
 TEST_WITH(what_does_not_fit_is_told_later, setup, teardown) {
     struct fixture *f = *state;
     char name[16];
-    for (unsigned i = 0; i < SLOW_PROJECTS * SLOW_KEPT; i++) {
-        snprintf(name, sizeof name, "p%u", i / SLOW_KEPT);
+    for (unsigned i = 0; i < SLOW_LOG_PROJECTS_MAX * SLOW_LOG_PER_PROJECT; i++) {
+        snprintf(name, sizeof name, "p%u", i / SLOW_LOG_PER_PROJECT);
         add(f, name, "key", i);
     }
     do {
         f->news.size = 0;
-        slow_log_take_news(f->log, &f->news);
-        assert_true(f->news.size < SLOW_NEWS + 1024);
-        assert_true(slow_log_hear(f->other, 1, buffer_slice(&f->news)));
+        slow_log_take_unsent(f->log, &f->news);
+        assert_true(f->news.size < SLOW_LOG_UPDATE_BYTES + 1024);
+        assert_true(slow_log_receive(f->other, 1, buffer_slice(&f->news)));
         assert_true(list(f, f->other, name) > 0);
     } while (f->news.size > 0);
-    assert_int_equal(list(f, f->other, ""), SLOW_PROJECTS * SLOW_KEPT);
+    assert_int_equal(list(f, f->other, ""), SLOW_LOG_PROJECTS_MAX * SLOW_LOG_PER_PROJECT);
 }
 
 /* A node that has started since knows of nothing, but others do. */
@@ -163,27 +164,27 @@ TEST_WITH(others_forget_what_this_one_does_not_know, setup, teardown) {
     struct fixture *f = *state;
     add(f, "a", "one", 100);
     slow_log_reset(f->other, slice_of("a"));
-    slow_log_take_news(f->other, &f->news);
-    assert_true(slow_log_hear(f->log, 2, buffer_slice(&f->news)));
+    slow_log_take_unsent(f->other, &f->news);
+    assert_true(slow_log_receive(f->log, 2, buffer_slice(&f->news)));
     assert_int_equal(list(f, f->log, "a"), 0);
-    for (unsigned i = 0; i < SLOW_NEWS; i++) {
+    for (unsigned i = 0; i < SLOW_LOG_UPDATE_BYTES; i++) {
         slow_log_reset(f->other, slice_of("a"));
     }
     f->news.size = 0;
-    slow_log_take_news(f->other, &f->news);
-    assert_true(f->news.size < SLOW_NEWS + 1024);
+    slow_log_take_unsent(f->other, &f->news);
+    assert_true(f->news.size < SLOW_LOG_UPDATE_BYTES + 1024);
 }
 
 TEST_WITH(malformed_news_are_refused, setup, teardown) {
     struct fixture *f = *state;
     add(f, "a", "one", 100);
-    slow_log_take_news(f->log, &f->news);
+    slow_log_take_unsent(f->log, &f->news);
     for (size_t size = 1; size < f->news.size; size++) {
-        assert_false(slow_log_hear(f->other, 1, slice_make(f->news.data, size)));
+        assert_false(slow_log_receive(f->other, 1, slice_make(f->news.data, size)));
     }
     for (size_t i = 0; i < f->news.size; i++) {
         f->news.data[i] ^= 0xFF;
-        (void)slow_log_hear(f->other, 1, buffer_slice(&f->news));
+        (void)slow_log_receive(f->other, 1, buffer_slice(&f->news));
         f->news.data[i] ^= 0xFF;
     }
     (void)list(f, f->other, "");

@@ -65,10 +65,10 @@ TEST(heads_of_simple_clients_are_read) {
     assert_int_equal(parse("GET /readyz HTTP/1.0\nHost: x\n\n", &request), 0);
     assert_slice(request.path, "/readyz");
     assert_slice(request.host, "x");
-    assert_true(request.is_http_1_0 && request.is_bare);
+    assert_true(request.is_http_1_0 && request.has_bare_lf);
     assert_int_equal(parse("\r\nGET /readyz HTTP/1.1\r\n\r\n", &request), 0);
     assert_slice(request.path, "/readyz");
-    assert_false(request.is_bare);
+    assert_false(request.has_bare_lf);
     assert_int_equal(
         parse("GET / HTTP/1.1\r\nAccept-Encoding: gzip\r\nAccept-Encoding: br\r\n\r\n", &request),
         0);
@@ -164,16 +164,16 @@ TEST(clients_say_whether_they_take_gzip) {
 }
 
 TEST(compression_has_its_share_of_time) {
-    struct gzip_time time;
-    gzip_time_init(&time);
+    struct gzip_budget time;
+    gzip_budget_init(&time);
     uint64_t now_ms = time.since_ms;
-    gzip_time_use(&time, 2 * GZIP_BURST_US);
-    assert_false(gzip_time_is_left(&time, now_ms));
-    assert_false(gzip_time_is_left(&time, now_ms + GZIP_BURST_US / GZIP_US_PER_MS));
-    assert_true(gzip_time_is_left(&time, now_ms + GZIP_BURST_US / GZIP_US_PER_MS + 1));
-    assert_true(gzip_time_is_left(&time, now_ms + 1000000000)); /* does not gather for ever */
-    gzip_time_use(&time, GZIP_BURST_US);
-    assert_false(gzip_time_is_left(&time, now_ms + 1000000000));
+    gzip_budget_spend(&time, 2 * GZIP_BURST_US);
+    assert_false(gzip_budget_is_left(&time, now_ms));
+    assert_false(gzip_budget_is_left(&time, now_ms + GZIP_BURST_US / GZIP_US_PER_MS));
+    assert_true(gzip_budget_is_left(&time, now_ms + GZIP_BURST_US / GZIP_US_PER_MS + 1));
+    assert_true(gzip_budget_is_left(&time, now_ms + 1000000000)); /* does not gather for ever */
+    gzip_budget_spend(&time, GZIP_BURST_US);
+    assert_false(gzip_budget_is_left(&time, now_ms + 1000000000));
 }
 
 static void inflate_all(struct slice bytes, struct buffer *out) {
@@ -193,11 +193,11 @@ static void inflate_all(struct slice bytes, struct buffer *out) {
 
 /* Time that ends and comes back within an answer leaves no mark in what the client reads. */
 TEST(a_stream_stays_whole_without_time) {
-    struct gzip_time time;
+    struct gzip_budget time;
     struct buffer text = {0}, sent = {0}, read = {0};
-    gzip_time_init(&time);
-    assert_null((gzip_time_use(&time, INT32_MAX), gzip_open(&time)));
-    gzip_time_init(&time);
+    gzip_budget_init(&time);
+    assert_null((gzip_budget_spend(&time, INT32_MAX), gzip_open(&time)));
+    gzip_budget_init(&time);
     struct gzip *gzip = gzip_open(&time);
     for (unsigned i = 0; i < 40; i++) {
         size_t before = text.size;
@@ -234,17 +234,17 @@ TEST(tags_name_versions) {
                  {"12", false}};
     for (size_t i = 0; i < sizeof cases / sizeof cases[0]; i++) {
         struct slice list = slice_of(cases[i].list);
-        assert_int_equal(tags_match(list, 12), cases[i].matches);
+        assert_int_equal(etags_match(list, 12), cases[i].matches);
     }
 }
 
 TEST(lists_of_tags_are_checked) {
     static const char *const bad[] = {"",       "12",       "\"12", "'12'",     "\"1\" \"2\"",
                                       "\"1\"2", "w/\"12\"", ",",    "\"1\", *", "W/"};
-    assert_int_equal(tags_parse(slice_of("*")), TAGS_ANY);
-    assert_int_equal(tags_parse(slice_of("\"1\", W/\"2\" , \"\"")), TAGS_LIST);
+    assert_int_equal(etags_parse(slice_of("*")), TAGS_ANY);
+    assert_int_equal(etags_parse(slice_of("\"1\", W/\"2\" , \"\"")), TAGS_LIST);
     for (size_t i = 0; i < sizeof bad / sizeof bad[0]; i++) {
-        if (tags_parse(slice_of(bad[i])) != TAGS_BAD) {
+        if (etags_parse(slice_of(bad[i])) != TAGS_BAD) {
             fail_msg("'%s' was taken", bad[i]);
         }
     }
@@ -254,13 +254,13 @@ TEST(lists_of_tags_are_checked) {
 
 /* Bodies that grow together until nothing fits: one of them gives way, and the others get on. */
 TEST(who_finds_no_room_makes_some) {
-    struct http http = {.held_max = 100, .share_held_max = 100};
+    struct http http = {.reserved_bytes_max = 100, .project_reserved_max = 100};
     struct http_connection one = {.http = &http};
     struct http_connection other = {.http = &http};
-    assert_true(http_hold(&one, 50));
-    assert_true(http_hold(&other, 50));
-    assert_false(http_hold(&one, 1));
-    assert_true(http_hold(&other, 50));
+    assert_true(http_reserve_memory(&one, 50));
+    assert_true(http_reserve_memory(&other, 50));
+    assert_false(http_reserve_memory(&one, 1));
+    assert_true(http_reserve_memory(&other, 50));
     http_release(&one);
     assert_int_equal(http.held, 100);
     http_release(&other);
@@ -500,8 +500,8 @@ TEST(a_pass_is_good_on_every_node_until_it_ends) {
     struct pass read;
     pass.who.project_size = 4;
     memcpy(pass.who.project, "shop", 4);
-    pass_make_key(&credentials, "prod", key);
-    pass_make_key(&credentials, "prod", other); /* another node's */
+    pass_derive_signing_key(&credentials, "prod", key);
+    pass_derive_signing_key(&credentials, "prod", other); /* another node's */
     pass_write(key, &pass, &text);
     assert_true(pass_read(other, buffer_slice(&text), NOW_S, &read));
     assert_int_equal(read.who.role, ROLE_TOKEN);
@@ -519,7 +519,7 @@ TEST(a_pass_is_worth_nothing_when_changed_or_elsewhere) {
     uint8_t key[PASS_KEY_SIZE], other[PASS_KEY_SIZE];
     struct buffer text = {0};
     struct pass read;
-    pass_make_key(&credentials, "prod", key);
+    pass_derive_signing_key(&credentials, "prod", key);
     pass_write(key, &pass, &text);
     assert_true(pass_read(key, buffer_slice(&text), NOW_S, &read));
     for (size_t i = 0; i < text.size; i++) {
@@ -529,9 +529,9 @@ TEST(a_pass_is_worth_nothing_when_changed_or_elsewhere) {
         assert_false(pass_read(key, slice_make(text.data, i), NOW_S, &read));
         text.data[i] = before;
     }
-    pass_make_key(&changed, "prod", other);
+    pass_derive_signing_key(&changed, "prod", other);
     assert_false(pass_read(other, buffer_slice(&text), NOW_S, &read));
-    pass_make_key(&credentials, "test", other);
+    pass_derive_signing_key(&credentials, "test", other);
     assert_false(pass_read(other, buffer_slice(&text), NOW_S, &read));
     buffer_free(&text);
 }
@@ -584,7 +584,7 @@ TEST(more_sign_outs_than_have_room_revive_none) {
     struct pass first = pass_made(1, NOW_S);
     struct pass newer = pass_made(2, NOW_S + 100);
     sign_outs_add(&outs, first.id, NOW_S + 1);
-    for (unsigned i = 0; i < SIGN_OUTS; i++) {
+    for (unsigned i = 0; i < SIGN_OUTS_MAX; i++) {
         const uint8_t id[PASS_ID_SIZE] = {(uint8_t)i, 8};
         assert_int_equal(sign_outs_check(&outs, &first), SESSION_HAS_ENDED);
         sign_outs_add(&outs, id, NOW_S + 2);
@@ -668,8 +668,8 @@ TEST(routes_stand_in_the_documentation) {
     const struct api_route *route;
     for (size_t i = 0; (route = api_route_at(i)) != NULL; i++) {
         /* Lists end within the room that they have. */
-        assert_null(route->query[API_FIELDS - 1].name);
-        assert_null(route->members[API_FIELDS - 1].name);
+        assert_null(route->query[API_FIELDS_MAX - 1].name);
+        assert_null(route->members[API_FIELDS_MAX - 1].name);
         put_route(&rows, route);
     }
     docs_check_table("api.md", "| Request | Required role | Description |\n|---|---|---|\n",

@@ -98,15 +98,15 @@ static inline void model_flush(struct model_test *test) {
     lsm_flush_begin(test->rows);
     CHECK(lsm_flush_write(test->rows, NULL) == ERROR_NONE);
     CHECK(model_end_flush(test, test->now.entry));
-    while (lsm_settle(test->rows)) {
+    while (lsm_mark_flushed_clean(test->rows)) {
     }
     lsm_shrink(test->rows, 0);
 }
 
 /* Runs all compactions that are due. */
 static inline void model_compact(struct model_test *test, bool is_idle) {
-    for (bool did = true; did;) {
-        CHECK(lsm_compact(test->rows, is_idle, &did, NULL) == ERROR_NONE);
+    for (bool did_work = true; did_work;) {
+        CHECK(lsm_compact(test->rows, is_idle, &did_work, NULL) == ERROR_NONE);
         CHECK(!lsm_manifest_is_stale(test->rows) || model_end_flush(test, 0));
     }
 }
@@ -117,9 +117,9 @@ static inline struct slice model_key(unsigned i, char text[MODEL_KEY_SIZE]) {
     return slice_make(text, i == 0 ? 0 : (size_t)size); /* The empty key is valid too. */
 }
 
-static inline struct row_place model_place(const struct model *model, unsigned project, unsigned i,
-                                           char text[MODEL_KEY_SIZE]) {
-    return (struct row_place){
+static inline struct internal_key model_place(const struct model *model, unsigned project,
+                                              unsigned i, char text[MODEL_KEY_SIZE]) {
+    return (struct internal_key){
         .project = project + 1, .epoch = model->epochs[project], .key = model_key(i, text)};
 }
 
@@ -164,9 +164,9 @@ static inline uint64_t model_random_expiry(struct model_test *test) {
 
 /* Usually reads a row before it changes, and always if it is large enough to affect space
  * accounting. */
-static inline void model_look(struct model_test *test, struct row_place place,
+static inline void model_look(struct model_test *test, struct internal_key place,
                               const struct model_row *row) {
-    struct kept_row *kept;
+    struct memtable_row *kept;
     if (row->size > 200 || prng_below(&test->prng, 4) > 0) {
         CHECK(lsm_get(test->rows, place, false, &kept, NULL) == ERROR_NONE);
     }
@@ -186,7 +186,7 @@ static inline void model_change(struct model_test *test) {
     unsigned project = (unsigned)prng_below(&test->prng, MODEL_PROJECTS);
     unsigned i = (unsigned)prng_below(&test->prng, MODEL_KEYS);
     struct model_row *row = &test->now.rows[project][i];
-    struct row_place place = model_place(&test->now, project, i, text);
+    struct internal_key place = model_place(&test->now, project, i, text);
     uint64_t pick = prng_below(&test->prng, 1000);
     uint64_t version = ++test->now.entry;
     model_look(test, place, row);
@@ -203,9 +203,9 @@ static inline void model_change(struct model_test *test) {
         row->hash =
             digest_row(project, place.key, row->type, model_value(test, row), row->expires_at_ms);
         struct row changed = model_row_as_stored(row);
-        struct kept_row *kept;
+        struct memtable_row *kept;
         CHECK(lsm_get(rows, place, false, &kept, NULL) == ERROR_NONE && kept != NULL);
-        lsm_touch(rows, kept, &changed);
+        lsm_update_metadata(rows, kept, &changed);
     } else {
         *row = (struct model_row){.exists = true,
                                   .type = (uint8_t)(version % (ROW_TYPE_MAX + 1)),
@@ -224,7 +224,7 @@ static inline void model_change(struct model_test *test) {
 static inline void model_fetch(struct model_test *test, unsigned project, unsigned i) {
     enum { FETCHED = 6 };
     char texts[FETCHED][MODEL_KEY_SIZE];
-    struct row_place places[FETCHED];
+    struct internal_key places[FETCHED];
     uint64_t seeds[FETCHED];
     for (unsigned k = 0; k < FETCHED; k++) {
         places[k] =
@@ -237,19 +237,19 @@ static inline void model_fetch(struct model_test *test, unsigned project, unsign
 static inline void model_check_one(struct model_test *test, unsigned project, unsigned i) {
     char text[MODEL_KEY_SIZE];
     struct buffer value = {0};
-    struct kept_row *kept;
+    struct memtable_row *kept;
     struct error error = {0};
     const struct model_row *wanted = &test->now.rows[project][i];
-    struct row_place place = model_place(&test->now, project, i, text);
-    bool keeps_absence = prng_below(&test->prng, 2) == 0;
+    struct internal_key place = model_place(&test->now, project, i, text);
+    bool caches_absence = prng_below(&test->prng, 2) == 0;
     if (prng_below(&test->prng, 16) == 0) { /* This forces reads from files. */
-        (void)lsm_settle(test->rows);
+        (void)lsm_mark_flushed_clean(test->rows);
         lsm_shrink(test->rows, prng_below(&test->prng, 2) * 64 * KIB);
     }
     if (prng_below(&test->prng, 8) == 0) {
         model_fetch(test, project, i);
     }
-    model_check_code(lsm_get(test->rows, place, keeps_absence, &kept, &error), &error);
+    model_check_code(lsm_get(test->rows, place, caches_absence, &kept, &error), &error);
     model_assert_row(wanted, kept != NULL ? &kept->row : &(struct row){0});
     if (wanted->exists) {
         model_check_code(lsm_get_value(test->rows, &kept, &value, &error), &error);
@@ -271,21 +271,22 @@ static inline void model_check_walk(struct model_test *test) {
     char text[MODEL_KEY_SIZE];
     unsigned project = (unsigned)prng_below(&test->prng, MODEL_PROJECTS);
     int i = (int)prng_below(&test->prng, MODEL_KEYS);
-    bool goes_back = prng_below(&test->prng, 2) == 0;
-    struct row_place from = model_place(&test->now, project, (unsigned)i, text);
-    struct row_place limit = {.project = from.project, .epoch = from.epoch + !goes_back};
+    bool is_descending = prng_below(&test->prng, 2) == 0;
+    struct internal_key from = model_place(&test->now, project, (unsigned)i, text);
+    struct internal_key limit = {.project = from.project, .epoch = from.epoch + !is_descending};
     struct lsm_iterator *walk = i % 4 == 0 ? lsm_iterator_begin(test->rows, from)
                                            : lsm_iterator_range(test->rows, from, limit);
-    i -= goes_back;
+    i -= is_descending;
     for (uint64_t n = prng_below(&test->prng, 30); n > 0; n--) {
         bool found;
-        struct row_place place;
+        struct internal_key place;
         struct row row;
         while (i >= 0 && i < MODEL_KEYS && !test->now.rows[project][i].exists) {
-            i += goes_back ? -1 : 1;
+            i += is_descending ? -1 : 1;
         }
-        enum error_code code = goes_back ? lsm_iterator_previous(walk, &found, &place, &row, NULL)
-                                         : lsm_iterator_next(walk, &found, &place, &row, NULL);
+        enum error_code code = is_descending
+                                   ? lsm_iterator_previous(walk, &found, &place, &row, NULL)
+                                   : lsm_iterator_next(walk, &found, &place, &row, NULL);
         CHECK(code == ERROR_NONE);
         if (i < 0 || i >= MODEL_KEYS) {
             CHECK(!found || place.project != project + 1);
@@ -296,7 +297,7 @@ static inline void model_check_walk(struct model_test *test) {
         CHECK(place.epoch == test->now.epochs[project]);
         CHECK(slice_equal(place.key, model_key((unsigned)i, text)));
         model_assert_row(&test->now.rows[project][i], &row);
-        i += goes_back ? -1 : 1;
+        i += is_descending ? -1 : 1;
     }
     lsm_iterator_end(walk);
 }
@@ -317,7 +318,8 @@ static inline void model_expire(struct model_test *test) {
                 first_key = i % MODEL_KEYS;
             }
         }
-        const struct due_range range = {.purged_ms = test->now.clock_ms, .until_ms = until_ms};
+        const struct expiry_search_range range = {.purged_ms = test->now.clock_ms,
+                                                  .until_ms = until_ms};
         struct expired_row due;
         uint64_t next_ms;
         char text[MODEL_KEY_SIZE];
@@ -331,7 +333,7 @@ static inline void model_expire(struct model_test *test) {
         CHECK(due.expires_at_ms == first->expires_at_ms);
         CHECK(due.place.project == first_project + 1);
         CHECK(slice_equal(due.place.key, model_key(first_key, text)));
-        struct row_place place = model_place(&test->now, first_project, first_key, text);
+        struct internal_key place = model_place(&test->now, first_project, first_key, text);
         model_look(test, place, first);
         lsm_delete(test->rows, place, true);
         test->now.rows[first_project][first_key] = (struct model_row){0};

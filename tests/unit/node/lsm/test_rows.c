@@ -34,9 +34,9 @@ static void remove_dir(void) {
 
 static void merge_some(void) {
     for (uint64_t n = prng_below(&test.prng, 6); n > 0; n--) {
-        bool did;
+        bool did_work;
         struct error error = {0};
-        model_check_code(lsm_compact(test.rows, prng_below(&test.prng, 2) == 0, &did, &error),
+        model_check_code(lsm_compact(test.rows, prng_below(&test.prng, 2) == 0, &did_work, &error),
                          &error);
         if (lsm_manifest_is_stale(test.rows) && prng_below(&test.prng, 3) > 0) {
             CHECK(model_end_flush(&test, 0));
@@ -49,10 +49,10 @@ static void compact_if_full(void) {
     struct lsm_stats stats;
     lsm_stats(test.rows, &stats);
     while (stats.runs >= 64 && lsm_compaction_is_behind(test.rows)) {
-        bool did;
+        bool did_work;
         CHECK(model_end_flush(&test, 0));
-        assert_int_equal(lsm_compact(test.rows, false, &did, NULL), ERROR_NONE);
-        assert_true(did || !lsm_compaction_is_behind(test.rows));
+        assert_int_equal(lsm_compact(test.rows, false, &did_work, NULL), ERROR_NONE);
+        assert_true(did_work || !lsm_compaction_is_behind(test.rows));
     }
 }
 
@@ -170,10 +170,10 @@ static void flush_all(void) {
 static void check_room(void) {
     uint64_t bytes = 0;
     struct lsm_stats figures;
-    bool did = true;
+    bool did_work = true;
     flush_all();
-    while (did || lsm_manifest_is_stale(test.rows)) {
-        CHECK(lsm_compact(test.rows, true, &did, NULL) == ERROR_NONE);
+    while (did_work || lsm_manifest_is_stale(test.rows)) {
+        CHECK(lsm_compact(test.rows, true, &did_work, NULL) == ERROR_NONE);
         CHECK(!lsm_manifest_is_stale(test.rows) || model_end_flush(&test, 0));
     }
     for (unsigned i = 0; i < MODEL_PROJECTS * MODEL_KEYS; i++) {
@@ -258,7 +258,7 @@ static void go_through_old_form(void) {
     model_close(&test);
     assert_int_equal(unlink(path), 0);
     model_open(&test, path);
-    model_check_code(lsm_adopt(test.rows, old_path, &error), &error);
+    model_check_code(lsm_adopt_legacy(test.rows, old_path, &error), &error);
     CHECK(model_end_flush(&test, test.now.entry));
     assert_int_equal(unlink(old_path), 0);
     flushed = test.now;

@@ -63,8 +63,8 @@ static int64_t query(const char *sql) {
 
 struct target {
     struct model_row *row;
-    struct row_place place;
-    struct kept_row *kept;
+    struct internal_key place;
+    struct memtable_row *kept;
 };
 
 static struct target find(unsigned at) {
@@ -87,7 +87,7 @@ static void renew(unsigned at) {
     struct target target = find(at);
     target.row->expires_at_ms = ++test.now.entry;
     struct row stored = model_row_as_stored(target.row);
-    lsm_touch(test.rows, target.kept, &stored);
+    lsm_update_metadata(test.rows, target.kept, &stored);
 }
 
 static void erase(unsigned at) {
@@ -116,19 +116,19 @@ static void begin_flush(void) {
 static void flush(void) {
     begin_flush();
     CHECK(model_end_flush(&test, test.now.entry));
-    while (lsm_settle(test.rows)) {
+    while (lsm_mark_flushed_clean(test.rows)) {
     }
 }
 
 static bool step(bool is_idle) {
-    bool did;
+    bool did_work;
     struct error error = {0};
-    model_check_code(lsm_compact(test.rows, is_idle, &did, &error), &error);
+    model_check_code(lsm_compact(test.rows, is_idle, &did_work, &error), &error);
     if (lsm_manifest_is_stale(test.rows)) {
         (void)used_bytes();
         CHECK(model_end_flush(&test, 0));
     }
-    return did;
+    return did_work;
 }
 
 static void compact(bool is_idle) {
@@ -200,7 +200,7 @@ TEST_WITH(renewing_a_value_during_its_flush_does_not_rewrite_it, setup, teardown
     put(1, SIZE);
     renew(1);
     CHECK(model_end_flush(&test, test.now.entry));
-    CHECK(lsm_settle(test.rows));
+    CHECK(lsm_mark_flushed_clean(test.rows));
     for_every(3, renew);
     assert_flush_writes_no_values();
 }
@@ -269,7 +269,8 @@ TEST_WITH(pages_waste_little_space_at_any_value_size, setup, teardown) {
         flush();
         uint64_t bytes =
             used_bytes() - before - test.rows->current->parts[0].file->sstable.meta.bytes;
-        assert_in_range(bytes, N * size, N * (size + size / VALUE_OVERHEAD_SHARE) + 3 * PAGE_BYTES);
+        assert_in_range(bytes, N * size,
+                        N * (size + size / BLOB_OVERHEAD_DIVISOR) + 3 * PAGE_BYTES);
     }
 }
 
@@ -349,8 +350,8 @@ TEST_WITH(a_step_changes_a_bounded_part_of_the_manifest, setup, teardown) {
     const uint32_t n = STEP_DEAD_VALUES + 2000;
     test.rows->options.file_bytes = 4 * MIB;
     for (uint32_t i = 0; i < n; i++) {
-        lsm_put(test.rows, (struct row_place){.project = 9, .key = slice_make(&i, sizeof i)}, false,
-                &(struct row){0}, slice_make(value, sizeof value));
+        lsm_put(test.rows, (struct internal_key){.project = 9, .key = slice_make(&i, sizeof i)},
+                false, &(struct row){0}, slice_make(value, sizeof value));
     }
     flush();
     lsm_clear(test.rows, 9, 0, n * sizeof value);
@@ -381,14 +382,14 @@ static void export_to(const char *file) {
 }
 
 static void restore_legacy_file(void) {
-    char *legacy = files_join(path, ".legacy");
+    char *legacy = files_path_with_suffix(path, ".legacy");
     put_all(SIZE);
     flush();
     export_to(legacy);
     model_close(&test);
     CHECK(lsm_remove_files(path, NULL) == ERROR_NONE && unlink(path) == 0);
     open_rows(path);
-    CHECK(lsm_adopt(test.rows, legacy, NULL) == ERROR_NONE);
+    CHECK(lsm_adopt_legacy(test.rows, legacy, NULL) == ERROR_NONE);
     CHECK(model_end_flush(&test, test.now.entry) && unlink(legacy) == 0);
     mem_free(legacy);
 }

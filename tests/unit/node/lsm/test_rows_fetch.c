@@ -18,11 +18,11 @@ static struct model_test test;
 static unsigned n_keys; /* of each project */
 
 /* As people name them: long stretches are the same in neighbours, and where they differ moves. */
-static struct row_place place_of(unsigned at, char text[KEY_SIZE]) {
+static struct internal_key place_of(unsigned at, char text[KEY_SIZE]) {
     unsigned key = at % n_keys;
     int size =
         snprintf(text, KEY_SIZE, "customer:%05u:shopping-cart:article:%03u", key / 70, key % 70);
-    return (struct row_place){
+    return (struct internal_key){
         .project = 1 + at / n_keys, .epoch = 1, .key = slice_make(text, (size_t)size)};
 }
 
@@ -52,7 +52,7 @@ static void store(unsigned keys) {
     lsm_flush_begin(test.rows);
     assert_int_equal(lsm_flush_write(test.rows, NULL), ERROR_NONE);
     assert_true(model_end_flush(&test, 1));
-    while (lsm_settle(test.rows)) {
+    while (lsm_mark_flushed_clean(test.rows)) {
     }
     lsm_shrink(test.rows, 0);
     assert_int_equal(test.rows->current->n_parts, 1);
@@ -69,13 +69,13 @@ static void discard(void) {
 /* False: it was left out. What is known then is the truth. */
 static bool fetch(unsigned at) {
     char text[KEY_SIZE];
-    struct row_place place = place_of(at, text);
+    struct internal_key place = place_of(at, text);
     struct model_row wanted = model_of(at);
     lsm_prefetch(test.rows, &place, &(uint64_t){7}, 1, true);
-    const struct kept_row *kept = lsm_get_cached(test.rows, place);
+    const struct memtable_row *kept = lsm_get_cached(test.rows, place);
     if (kept != NULL) {
         model_assert_row(&wanted, &kept->row);
-        assert_true(slice_equal(kept_row_value(kept), model_value(&test, &wanted)));
+        assert_true(slice_equal(memtable_row_value(kept), model_value(&test, &wanted)));
     }
     return kept != NULL;
 }
@@ -95,7 +95,7 @@ TEST(keys_that_begin_alike_are_found_by_the_index) {
 TEST(a_row_that_is_wanted_twice_is_kept_once) {
     enum { N = MEMTABLE_PREFETCH_MAX, DIFFERENT = 20 };
     char texts[N][KEY_SIZE];
-    struct row_place places[N];
+    struct internal_key places[N];
     uint64_t seeds[N];
     store(100);
     for (unsigned i = 0; i < N; i++) {
@@ -111,7 +111,7 @@ TEST(a_row_that_is_wanted_twice_is_kept_once) {
  * Several pairs of them, since what is known of the kernel's cache ends every few seconds. */
 static bool is_ready_beside_neighbours(void) {
     struct block_index *index = &test.rows->current->parts[0].file->sstable.index;
-    uint8_t page[BLOCK_PAGE];
+    uint8_t page[BLOCK_PAGE_SIZE];
     struct slice block;
     bool is_ready = false;
     for (uint64_t number = 1; number <= 4 && !is_ready; number++) {
@@ -123,21 +123,21 @@ static bool is_ready_beside_neighbours(void) {
 
 TEST(one_question_tells_of_pages_that_the_kernel_has) {
     store(4000);
-    if (sysconf(_SC_PAGESIZE) == BLOCK_PAGE) {
+    if (sysconf(_SC_PAGESIZE) == BLOCK_PAGE_SIZE) {
         assert_true(is_ready_beside_neighbours());
     }
     discard();
 }
 
 TEST(a_page_that_the_kernel_lacks_is_not_taken_for_its_neighbours) {
-    static uint8_t first[12 * BLOCK_PAGE];
+    static uint8_t first[12 * BLOCK_PAGE_SIZE];
     unsigned char has = 0;
     store(4000);
     const struct block_index *index = &test.rows->current->parts[0].file->sstable.index;
     assert_int_equal(posix_fadvise(index->fd, 0, 0, POSIX_FADV_RANDOM), 0);
     assert_int_equal(posix_fadvise(index->fd, 0, 0, POSIX_FADV_DONTNEED), 0);
     assert_int_equal(pread(index->fd, first, sizeof first, 0), sizeof first);
-    assert_int_equal(mincore((void *)(uintptr_t)(index->map + 24 * BLOCK_PAGE), 1, &has), 0);
+    assert_int_equal(mincore((void *)(uintptr_t)(index->map + 24 * BLOCK_PAGE_SIZE), 1, &has), 0);
     if ((has & 1) == 0) { /* a file system in memory keeps all */
         assert_false(is_ready_beside_neighbours());
     }

@@ -37,7 +37,7 @@ int statvfs(const char *file, struct statvfs *disk) {
 static void put(unsigned at, uint32_t size) {
     char text[MODEL_KEY_SIZE];
     struct model_row *row = &test.now.rows[at / MODEL_KEYS][at % MODEL_KEYS];
-    struct row_place place = model_place(&test.now, at / MODEL_KEYS, at % MODEL_KEYS, text);
+    struct internal_key place = model_place(&test.now, at / MODEL_KEYS, at % MODEL_KEYS, text);
     model_look(&test, place, row);
     test.now.entry++;
     *row = (struct model_row){
@@ -93,8 +93,8 @@ static void flush(void) {
 /* Returns the most room that files took. */
 static uint64_t merge(bool is_idle) {
     uint64_t most = room();
-    for (bool did = true; did;) {
-        CHECK(lsm_compact(test.rows, is_idle, &did, NULL) == ERROR_NONE);
+    for (bool did_work = true; did_work;) {
+        CHECK(lsm_compact(test.rows, is_idle, &did_work, NULL) == ERROR_NONE);
         uint64_t now = room();
         most = now > most ? now : most;
         CHECK(!lsm_manifest_is_stale(test.rows) || model_end_flush(&test, 0));
@@ -242,8 +242,8 @@ TEST_WITH(writes_that_heed_only_the_brake_leave_less_than_twice_the_room, setup,
         flush();
         most = listed_bytes() > most ? listed_bytes() : most;
         while (lsm_compaction_is_behind(test.rows)) {
-            bool did;
-            CHECK(lsm_compact(test.rows, false, &did, NULL) == ERROR_NONE && did);
+            bool did_work;
+            CHECK(lsm_compact(test.rows, false, &did_work, NULL) == ERROR_NONE && did_work);
             CHECK(!lsm_manifest_is_stale(test.rows) || model_end_flush(&test, 0));
         }
     }

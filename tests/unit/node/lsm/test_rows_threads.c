@@ -41,10 +41,10 @@ static void remove_dir(void) {
 
 static void *merge_on(void *unused) {
     while (!must_stop) {
-        bool did;
+        bool did_work;
         struct error error = {0};
-        model_check_code(lsm_compact(test.rows, false, &did, &error), &error);
-        if (!did) {
+        model_check_code(lsm_compact(test.rows, false, &did_work, &error), &error);
+        if (!did_work) {
             (void)usleep(100);
         }
     }

@@ -22,9 +22,9 @@ static struct {
     uint64_t longest_step;
 } listed;
 
-static struct row_place place_of(unsigned project, unsigned key, char text[KEY_SIZE]) {
+static struct internal_key place_of(unsigned project, unsigned key, char text[KEY_SIZE]) {
     snprintf(text, KEY_SIZE, "%07u", key);
-    return (struct row_place){.project = project, .key = slice_of(text)};
+    return (struct internal_key){.project = project, .key = slice_of(text)};
 }
 
 static void put(unsigned project, unsigned from, unsigned to) {
@@ -45,7 +45,7 @@ static void erase(unsigned from, unsigned to) {
 /* Walks backwards if `to` is below `from`. Returns false if the walk paused. */
 static bool try_list(unsigned project, unsigned from, unsigned to, unsigned most) {
     char texts[2][KEY_SIZE];
-    struct row_place place;
+    struct internal_key place;
     struct row row = {0};
     enum error_code code = ERROR_NONE;
     bool found = true;
@@ -219,10 +219,10 @@ TEST_WITH(dense_tombstones_are_compacted_however_little_they_weigh, setup, teard
 }
 
 TEST_WITH(tombstones_do_not_stay_in_the_oldest_run, setup, teardown) {
-    bool did;
+    bool did_work;
     erase(0, KEYS);
     model_flush(&test);
-    assert_int_equal(lsm_compact(test.rows, true, &did, NULL), ERROR_NONE);
+    assert_int_equal(lsm_compact(test.rows, true, &did_work, NULL), ERROR_NONE);
     erase(0, KEYS);
     model_flush(&test);
     assert_int_equal(test.rows->current->n_runs, 1);
@@ -237,7 +237,7 @@ TEST_WITH(a_flush_finds_no_backlog_of_unsettled_rows, setup, teardown) {
     assert_true(model_end_flush(&test, 0));
     for (unsigned i = 0; i < KEYS; i += 1000) {
         put(AFTER, i, i + 1000);
-        (void)lsm_settle(test.rows);
+        (void)lsm_mark_flushed_clean(test.rows);
     }
     assert_int_equal(test.rows->memtable.frozen.count, 0);
 }

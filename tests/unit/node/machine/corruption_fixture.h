@@ -112,7 +112,8 @@ static void ask(enum command_kind kind, const char *project, const struct slice 
     enum error_code code = machine_read(f.machine, &command, 1, &result, &n_done, &f.error);
     unsigned child;
     uint64_t index;
-    bool has_failed = result.kind == RESULT_ERROR && !result_is_elsewhere(&result, &child, &index);
+    bool has_failed =
+        result.kind == RESULT_ERROR && !result_is_project_moved(&result, &child, &index);
     compare(has_failed ? result.code : code, hash_of(&result));
     result_free(&result);
     buffer_free(&encoded);
@@ -198,9 +199,9 @@ static void leave_only_values_in_a_legacy_file(void) {
     make_old_form(&f);
     fixture_open(&f);
     while (files_exists(f.path, "-rows-0")) {
-        bool did;
-        assert_int_equal(machine_compact(f.machine, true, &did, NULL), ERROR_NONE);
-        assert_true(did);
+        bool did_work;
+        assert_int_equal(machine_compact(f.machine, true, &did_work, NULL), ERROR_NONE);
+        assert_true(did_work);
         assert_int_equal(machine_save_manifest(f.machine, NULL), ERROR_NONE);
     }
 }

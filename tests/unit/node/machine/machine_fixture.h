@@ -126,10 +126,10 @@ static inline void fixture_crash(struct fixture *fixture) {
 
 /* Compacts until nothing is left to do, and fails if that does not happen. */
 static inline void fixture_merge_all(struct fixture *fixture) {
-    bool did = true;
-    for (unsigned steps = 0; did; steps++) {
+    bool did_work = true;
+    for (unsigned steps = 0; did_work; steps++) {
         assert_true(steps < 1000);
-        enum error_code code = machine_compact(fixture->machine, true, &did, &fixture->error);
+        enum error_code code = machine_compact(fixture->machine, true, &did_work, &fixture->error);
         if (code == ERROR_NONE) {
             code = machine_save_manifest(fixture->machine, &fixture->error);
         }
@@ -150,8 +150,8 @@ static inline void batch_add(struct buffer *batch, const struct command *command
                              const struct slice *args, uint32_t n_args) {
     struct buffer encoded = {0};
     command_encode(&encoded, command, args, n_args);
-    struct command_origin origin = {1, 2, bytes_get_u16(batch->data + 17)};
-    command_batch_add(batch, origin, buffer_slice(&encoded));
+    struct gateway_request_id request_id = {1, 2, bytes_get_u16(batch->data + 17)};
+    command_batch_add(batch, request_id, buffer_slice(&encoded));
     buffer_free(&encoded);
 }
 
@@ -178,15 +178,15 @@ static inline void batch_plain(struct buffer *batch, enum command_kind kind, con
     batch_add(batch, &command, NULL, 0);
 }
 
-static inline void fixture_collect(void *data, uint64_t index, struct command_origin origin,
+static inline void fixture_collect(void *data, uint64_t index, struct gateway_request_id request_id,
                                    struct result *result) {
     (void)index;
     struct fixture *fixture = data;
-    if (origin.node == 0) {
+    if (request_id.node == 0) {
         return; /* a command of a purge entry */
     }
-    assert_int_equal(origin.node, 1);
-    assert_int_equal(origin.boot, 2);
+    assert_int_equal(request_id.node, 1);
+    assert_int_equal(request_id.boot, 2);
     if (fixture->n_results == fixture->results_capacity) {
         fixture->results_capacity = 2 * fixture->results_capacity + 16;
         fixture->results =

@@ -97,7 +97,7 @@ TEST_WITH(a_corrupt_database_yields_no_snapshot, setup_filled, teardown) {
     struct machine_export *export = NULL;
     struct bundle_parts parts = {0};
     bool is_linked = false;
-    char *path = files_join(f.path, ".snapshot1");
+    char *path = files_path_with_suffix(f.path, ".snapshot1");
     run_sql(f.path, corruption);
     assert_int_equal(machine_export(f.machine, path, NULL), ERROR_CORRUPT);
     assert_int_equal(machine_export_begin(f.machine, &export, NULL), ERROR_NONE);
@@ -115,7 +115,7 @@ TEST(the_receiver_refuses_a_corrupt_database_of_either_format) {
         }
         machine_close(f.machine);
         f.machine = NULL;
-        assert_int_equal(machine_adopt(&f.options, slice_of("members"), NULL), ERROR_NONE);
+        assert_int_equal(machine_set_identity(&f.options, slice_of("members"), NULL), ERROR_NONE);
         assert_int_equal(machine_verify(&f.options, &found, NULL), ERROR_NONE);
         run_sql(f.path, corruption);
         assert_int_equal(machine_verify(&f.options, &found, NULL), ERROR_CORRUPT);

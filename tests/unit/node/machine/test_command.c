@@ -111,7 +111,8 @@ TEST(each_kind_takes_its_arguments) {
         bool repeats = kinds[i].args[round] == '*';
         assert_int_equal(command_is_write(kinds[i].kind), kinds[i].is_write);
         uint8_t kind = (uint8_t)kinds[i].kind;
-        assert_int_equal(command_includes(slice_make(&kind, 1), TRAIT_GROWS), kinds[i].may_grow);
+        assert_int_equal(command_includes_trait(slice_make(&kind, 1), TRAIT_GROWS),
+                         kinds[i].may_grow);
         struct slice args[8];
         for (uint32_t n = 0; n <= 6; n++) {
             args[n] = round > 0 && kinds[i].args[n % round] == 'n' ? slice_of("8 bytes.")
@@ -125,7 +126,7 @@ TEST(each_kind_takes_its_arguments) {
             }
         }
     }
-    assert_false(command_includes((struct slice){0}, TRAIT_GROWS));
+    assert_false(command_includes_trait((struct slice){0}, TRAIT_GROWS));
     assert_true(command_is_write(COMMAND_ONCE));
     assert_false(command_is_write((enum command_kind)255));
 }
@@ -143,8 +144,8 @@ TEST(once_holds_a_write) {
     assert_int_equal(decode_once(&once, args, 4), ERROR_NONE);
     assert_int_equal(decode_once(&once, args, 3), ERROR_INVALID);
     struct buffer whole = encode(&once, args, 4);
-    assert_true(command_includes(buffer_slice(&whole), TRAIT_GROWS));
-    assert_false(command_includes(slice_make(whole.data, whole.size - 1), TRAIT_GROWS));
+    assert_true(command_includes_trait(buffer_slice(&whole), TRAIT_GROWS));
+    assert_false(command_includes_trait(slice_make(whole.data, whole.size - 1), TRAIT_GROWS));
     for (size_t size = 0; size < nested.size; size++) {
         args[3].size = size;
         assert_int_equal(decode_once(&once, args, 4), ERROR_INVALID);
@@ -169,7 +170,7 @@ TEST(once_holds_a_write) {
     assert_int_equal(decode_once(&once, args, 4), ERROR_NONE);
     buffer_free(&whole);
     whole = encode(&once, args, 4);
-    assert_false(command_includes(buffer_slice(&whole), TRAIT_GROWS));
+    assert_false(command_includes_trait(buffer_slice(&whole), TRAIT_GROWS));
     /* Nothing else goes into it: no read, no fence, nothing of sessions, nothing unknown. */
     static const enum command_kind others[] = {COMMAND_GET,       COMMAND_FENCE,
                                                COMMAND_ONCE_OPEN, COMMAND_ONCE_CLOSE,
@@ -231,16 +232,18 @@ TEST(atomic_holds_parts) {
                                    slice_of("8 bytes."), buffer_slice(&whole)};
         assert_int_equal(decode_once(&once, numbered, 4), parts[i].code);
         struct buffer outer = encode(&once, numbered, 4);
-        assert_int_equal(command_includes(buffer_slice(&whole), TRAIT_GROWS), parts[i].may_grow);
-        assert_int_equal(command_includes(buffer_slice(&outer), TRAIT_GROWS), parts[i].may_grow);
-        assert_true(command_includes(buffer_slice(&whole), TRAIT_RETURNS_VERSIONS));
-        assert_true(command_includes(buffer_slice(&outer), TRAIT_RETURNS_VERSIONS));
+        assert_int_equal(command_includes_trait(buffer_slice(&whole), TRAIT_GROWS),
+                         parts[i].may_grow);
+        assert_int_equal(command_includes_trait(buffer_slice(&outer), TRAIT_GROWS),
+                         parts[i].may_grow);
+        assert_true(command_includes_trait(buffer_slice(&whole), TRAIT_RETURNS_VERSIONS));
+        assert_true(command_includes_trait(buffer_slice(&outer), TRAIT_RETURNS_VERSIONS));
         assert_false(
-            command_includes(slice_make(outer.data, outer.size - 1), TRAIT_RETURNS_VERSIONS));
+            command_includes_trait(slice_make(outer.data, outer.size - 1), TRAIT_RETURNS_VERSIONS));
         numbered[3] = buffer_slice(&nested);
         buffer_free(&outer);
         outer = encode(&once, numbered, 4);
-        assert_int_equal(command_includes(buffer_slice(&outer), TRAIT_RETURNS_VERSIONS),
+        assert_int_equal(command_includes_trait(buffer_slice(&outer), TRAIT_RETURNS_VERSIONS),
                          part.kind == COMMAND_ATOMIC);
         atomic.token = 8;
         assert_int_equal(decode_once(&atomic, args, 2), ERROR_INVALID);
@@ -356,9 +359,9 @@ TEST(tokens_are_checked) {
     assert_int_equal(decode_once(&authenticate, args, 2), ERROR_NONE);
     args[1].size++;
     assert_int_equal(decode_once(&authenticate, args, 2), ERROR_INVALID);
-    assert_true(command_has(COMMAND_AUTHENTICATE, TRAIT_ADMINISTERS));
-    assert_false(command_has(COMMAND_SET, TRAIT_ADMINISTERS));
-    assert_true(command_includes(slice_make("\x14", 1), TRAIT_GROWS));
+    assert_true(command_has_trait(COMMAND_AUTHENTICATE, TRAIT_ADMINISTERS));
+    assert_false(command_has_trait(COMMAND_SET, TRAIT_ADMINISTERS));
+    assert_true(command_includes_trait(slice_make("\x14", 1), TRAIT_GROWS));
 }
 
 TEST(sizes_are_limited) {
@@ -415,7 +418,7 @@ static struct buffer make_batch(void) {
     struct slice key = slice_of("key");
     for (uint64_t i = 0; i < 3; i++) {
         struct buffer bytes = encode(&command, &key, 1);
-        command_batch_add(&batch, (struct command_origin){(uint32_t)i, 10 + i, 20 + i},
+        command_batch_add(&batch, (struct gateway_request_id){(uint32_t)i, 10 + i, 20 + i},
                           buffer_slice(&bytes));
         buffer_free(&bytes);
     }
@@ -427,15 +430,16 @@ TEST(batch_survives_the_round_trip) {
     struct command_batch batch;
     assert_int_equal(command_batch_decode(buffer_slice(&bytes), &batch, &error), ERROR_NONE);
     assert_true(batch.time_ms == 1234 && batch.default_quota == 5678 && batch.count == 3);
-    struct command_origin origin;
+    struct gateway_request_id request_id;
     struct command command;
     for (uint64_t i = 0; i < 3; i++) {
-        assert_int_equal(command_batch_next(&batch, &origin, &command, &error), ERROR_NONE);
-        assert_true(origin.node == i && origin.boot == 10 + i && origin.sequence == 20 + i);
+        assert_int_equal(command_batch_next(&batch, &request_id, &command, &error), ERROR_NONE);
+        assert_true(request_id.node == i && request_id.boot == 10 + i &&
+                    request_id.sequence == 20 + i);
         assert_int_equal(command.kind, COMMAND_DELETE);
     }
     assert_true(reader_done(&batch.rest));
-    assert_int_equal(command_batch_next(&batch, &origin, &command, &error), ERROR_CORRUPT);
+    assert_int_equal(command_batch_next(&batch, &request_id, &command, &error), ERROR_CORRUPT);
     buffer_free(&bytes);
 }
 
@@ -484,9 +488,9 @@ TEST(a_damaged_batch_does_not_decode) {
     bytes.data[COMMAND_BATCH_HEADER_SIZE + COMMAND_FRAME_SIZE] =
         200; /* kind of the first command */
     assert_int_equal(command_batch_decode(buffer_slice(&bytes), &batch, &error), ERROR_NONE);
-    struct command_origin origin;
+    struct gateway_request_id request_id;
     struct command command;
-    assert_int_equal(command_batch_next(&batch, &origin, &command, &error), ERROR_CORRUPT);
+    assert_int_equal(command_batch_next(&batch, &request_id, &command, &error), ERROR_CORRUPT);
     buffer_free(&bytes);
 }
 
@@ -595,11 +599,11 @@ TEST(a_transaction_that_is_cut_does_not_decode) {
     struct buffer bytes = builder_encode(&builder, &outer);
     struct command decoded;
     assert_int_equal(command_decode(buffer_slice(&bytes), &decoded, &error), ERROR_NONE);
-    assert_true(command_includes(buffer_slice(&bytes), TRAIT_GROWS));
+    assert_true(command_includes_trait(buffer_slice(&bytes), TRAIT_GROWS));
     for (size_t size = 0; size < bytes.size; size++) {
         uint8_t *cut = mem_dup(bytes.data, size);
         assert_int_equal(command_decode(slice_make(cut, size), &decoded, &error), ERROR_INVALID);
-        (void)command_includes(slice_make(cut, size), TRAIT_GROWS);
+        (void)command_includes_trait(slice_make(cut, size), TRAIT_GROWS);
         mem_free(cut);
     }
     /* Numbers of watched keys that the arguments do not hold, or that leave no command. */
@@ -609,7 +613,7 @@ TEST(a_transaction_that_is_cut_does_not_decode) {
     for (size_t i = 0; i < sizeof(counts) / sizeof(counts[0]); i++) {
         bytes_put_u64(bytes.data + count_at, counts[i]);
         assert_int_equal(command_decode(buffer_slice(&bytes), &decoded, &error), ERROR_INVALID);
-        (void)command_includes(buffer_slice(&bytes), TRAIT_GROWS);
+        (void)command_includes_trait(buffer_slice(&bytes), TRAIT_GROWS);
     }
     buffer_free(&bytes);
 }
@@ -628,7 +632,7 @@ TEST(a_transaction_grows_as_its_commands_do) {
             builder_add(&builder, &set, args, 2);
         }
         struct buffer bytes = builder_encode(&builder, &outer);
-        assert_int_equal(command_includes(buffer_slice(&bytes), TRAIT_GROWS), grows);
+        assert_int_equal(command_includes_trait(buffer_slice(&bytes), TRAIT_GROWS), grows);
         buffer_free(&bytes);
     }
 }
@@ -724,8 +728,8 @@ TEST(malformed_results_do_not_decode) {
         {.kind = RESULT_ARRAY, .data = {(uint8_t *)"\1\0\0\0\4", 5, 5}},
         {.kind = RESULT_ARRAY, .data = {(uint8_t *)"\377\377\377\377\0", 5, 5}},
         {.kind = RESULT_ARRAY, .data = {(uint8_t *)"\1\0\0\0\3\377\377\377\377", 9, 9}},
-        {.kind = (enum result_kind)(RESULT_LOST + 1)},
-        {.kind = RESULT_LOST, .data = {(uint8_t *)"1", 1, 1}},
+        {.kind = (enum result_kind)(RESULT_SCRIPT_CONFLICT + 1)},
+        {.kind = RESULT_SCRIPT_CONFLICT, .data = {(uint8_t *)"1", 1, 1}},
         {.kind = RESULT_OK, .code = ERROR_IO},
         {.kind = RESULT_ERROR},
         {.kind = RESULT_ERROR, .code = (enum error_code)200},

@@ -35,7 +35,7 @@ static void open_with_keys(void) {
     begin();
     set_keys(0, KEYS);
     fixture_apply_only(&f);
-    assert_int_equal(machine_state(f.machine).unwritten, KEYS);
+    assert_int_equal(machine_state(f.machine).unflushed_rows, KEYS);
 }
 
 static void write_part(void) {
@@ -52,7 +52,7 @@ TEST_WITH(a_flush_does_not_wait_for_changes, setup, teardown) {
     uint64_t began_at = machine_state(f.machine).applied_index;
     uint64_t digest = machine_state(f.machine).digest;
     machine_begin_flush(f.machine);
-    assert_int_equal(machine_state(f.machine).unwritten, 0);
+    assert_int_equal(machine_state(f.machine).unflushed_rows, 0);
     for (unsigned i = 0; i < 2; i++) {
         begin();
         set_keys(i * 7919, CHANGES);
@@ -63,7 +63,7 @@ TEST_WITH(a_flush_does_not_wait_for_changes, setup, teardown) {
     }
     end_part(true);
     assert_int_equal(machine_flushed(f.machine).applied_index, began_at);
-    assert_in_range(machine_state(f.machine).unwritten, CHANGES, 2 * CHANGES);
+    assert_in_range(machine_state(f.machine).unflushed_rows, CHANGES, 2 * CHANGES);
     fixture_crash(&f);
     assert_int_equal(machine_state(f.machine).applied_index, began_at);
     assert_true(machine_state(f.machine).digest == digest);
@@ -84,7 +84,7 @@ TEST_WITH(a_flush_that_failed_loses_nothing, setup, teardown) {
         }
         end_part(false);
         assert_int_equal(machine_flushed(f.machine).applied_index, flushed);
-        assert_int_equal(machine_state(f.machine).unwritten, KEYS);
+        assert_int_equal(machine_state(f.machine).unflushed_rows, KEYS);
     }
     uint64_t digest = machine_state(f.machine).digest;
     assert_int_equal(machine_flush(f.machine, &f.error), ERROR_NONE);
@@ -189,10 +189,10 @@ static void check(enum error_code code, const struct error *error) {
 static void *merge_on(void *data) {
     while (!must_stop) {
         struct error error = {0};
-        bool did = false;
-        check(machine_compact(f.machine, true, &did, &error), &error);
-        merges += did;
-        (void)usleep(did ? 0 : 1000);
+        bool did_work = false;
+        check(machine_compact(f.machine, true, &did_work, &error), &error);
+        merges += did_work;
+        (void)usleep(did_work ? 0 : 1000);
     }
     return data;
 }

@@ -226,7 +226,7 @@ KEYSPACE_TEST(a_deletion_refunds_the_quota_at_once_and_frees_pages_in_steps) {
     fixture_reopen(&f);
     run(IN(0, RENAME, ), ARGS(slice_of("l"), slice_of("m")));
     run(IN(0, DELETE, ), ARGS(slice_of("m")));
-    assert_in_range(machine_state(f.machine).unwritten, 1, 4);
+    assert_in_range(machine_state(f.machine).unflushed_rows, 1, 4);
     assert_int_equal(machine_state(f.machine).used_bytes, 0);
     for (uint64_t before; (before = page_bytes()) > 0;) {
         purge_step();

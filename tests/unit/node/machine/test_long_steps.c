@@ -137,7 +137,7 @@ STEP_TEST(keys_takes_bounded_steps_and_returns_the_final_state) {
 }
 
 STEP_TEST(a_saved_listing_follows_the_limit_and_reports_overdue_keys) {
-    load(LIMIT_KEYS_ANSWERED + 1, 50);
+    load(LIMIT_KEYS_RETURNED + 1, 50);
     assert_int_equal(read_in_steps(keys_command("k*"), STEP_ROWS_MAX, NULL), RESULT_ERROR);
     at(2);
     delete_numbered(5);
@@ -303,7 +303,7 @@ STEP_TEST(randomkey_in_a_write_yields_while_it_sorts_and_skips_tombstones) {
     queue(&builder, COMMAND_RANDOM_KEY, slice_make(seed, sizeof seed));
     struct buffer encoded = builder_encode(&builder, &outer);
     at(1);
-    command_batch_add(&f.batch, (struct command_origin){1, 2, 0}, buffer_slice(&encoded));
+    command_batch_add(&f.batch, (struct gateway_request_id){1, 2, 0}, buffer_slice(&encoded));
     buffer_free(&encoded);
     apply_in_slices(rows_visited, 2 * MANY, 6 * SLICE_US);
     assert_non_null(memmem(f.results[0].data.data, f.results[0].data.size, "key-030000", 10));

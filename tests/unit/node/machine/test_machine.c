@@ -424,7 +424,7 @@ static void put_transaction(uint64_t token, const char *key, uint64_t version) {
     builder_add(&builder, &command, args, 2);
     command.kind = COMMAND_TRANSACTION;
     struct buffer bytes = builder_encode(&builder, &command);
-    command_batch_add(&f.batch, (struct command_origin){1, 2, 3}, buffer_slice(&bytes));
+    command_batch_add(&f.batch, (struct gateway_request_id){1, 2, 3}, buffer_slice(&bytes));
     buffer_free(&bytes);
 }
 

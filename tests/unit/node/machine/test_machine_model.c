@@ -113,14 +113,14 @@ static void fail_result(const struct result *actual, const struct result *wanted
 static void describe_command(size_t at, char *text, size_t size) {
     struct command_batch batch = {0};
     struct command command = {0};
-    struct command_origin origin;
+    struct gateway_request_id request_id;
     unsigned next = 0;
     for (size_t i = 0; i <= at; i++) {
         while (batch.count == 0) {
             assert_int_equal(command_batch_decode(entries[next++].payload, &batch, NULL),
                              ERROR_NONE);
         }
-        assert_int_equal(command_batch_next(&batch, &origin, &command, NULL), ERROR_NONE);
+        assert_int_equal(command_batch_next(&batch, &request_id, &command, NULL), ERROR_NONE);
         batch.count--;
     }
     struct reader args = reader_make(command.args);

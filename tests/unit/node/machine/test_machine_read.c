@@ -317,7 +317,7 @@ TEST_WITH(a_waiting_scan_is_not_forgotten_for_busy_ones, setup, teardown) {
 }
 
 TEST_WITH(many_keys_are_refused_and_searched_in_parts, setup, teardown) {
-    enum { KEYS = LIMIT_KEYS_ANSWERED + LIMIT_SEARCH_KEYS + 5000 };
+    enum { KEYS = LIMIT_KEYS_RETURNED + LIMIT_CURSOR_SEARCH_KEYS + 5000 };
     for (unsigned i = 0; i < KEYS; i += 5000) {
         make_long_keys(0, i, i + 5000);
     }
@@ -343,6 +343,6 @@ TEST_WITH(many_keys_are_refused_and_searched_in_parts, setup, teardown) {
         assert_true(next == cursor);
         empty++;
     }
-    assert_int_equal(empty, KEYS / LIMIT_SEARCH_KEYS - 1);
+    assert_int_equal(empty, KEYS / LIMIT_CURSOR_SEARCH_KEYS - 1);
     assert_int_equal(last, KEYS - 5000 + 9);
 }

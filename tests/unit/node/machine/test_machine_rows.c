@@ -187,7 +187,7 @@ TEST_WITH(rows_take_memory_that_others_leave, setup, teardown) {
         apply_only();
     }
     assert_int_equal(machine_flush(f.machine, &f.error), ERROR_NONE);
-    while (lsm_settle(f.machine->keyspace.lsm)) {
+    while (lsm_mark_flushed_clean(f.machine->keyspace.lsm)) {
     }
     assert_in_range(lsm_memory(f.machine->keyspace.lsm).bytes, 2 * OWN + OWN / 4, 4 * OWN);
     row_share_update(&other, OWN);

@@ -62,10 +62,10 @@ static int teardown_both(void **state) {
 
 /* The next entry of the parent; it is in f.batch. */
 static struct machine_entry split_entry(void) {
-    struct slot_map map = {.n_founded = FOUNDED};
+    struct slot_map map = {.n_bootstrap_shards = FOUNDED};
     struct buffer list = {0};
     uint16_t slot = (uint16_t)project_slot(slice_of(goes));
-    assert_true(slot_map_note(&map, CHILD, (struct split){PARENT, slot, slot, false, 0}));
+    assert_true(slot_map_record_split(&map, CHILD, (struct split){PARENT, slot, slot, false, 0}));
     slot_map_encode(&map, &list);
     const struct slice arg = buffer_slice(&list);
     begin();
@@ -100,7 +100,7 @@ static void split(void) {
 static void expect_elsewhere(const struct result *result, uint64_t index) {
     unsigned told_child;
     uint64_t told_index;
-    assert_true(result_is_elsewhere(result, &told_child, &told_index));
+    assert_true(result_is_project_moved(result, &told_child, &told_index));
     assert_int_equal(told_child, CHILD);
     assert_int_equal(told_index, index);
 }
@@ -179,7 +179,7 @@ static unsigned count_descriptors(void) {
 }
 
 static enum error_code make_a_copy(void *data, const char *path, struct error *error) {
-    char *copy = files_join(f.path, ".copy");
+    char *copy = files_path_with_suffix(f.path, ".copy");
     (void)data;
     enum error_code code = files_copy(path, copy, error);
     code = code == ERROR_NONE ? files_rename(copy, path, error) : code;
@@ -188,14 +188,14 @@ static enum error_code make_a_copy(void *data, const char *path, struct error *e
 }
 
 /* Returns how many files with rows it has opened by itself. */
-static unsigned open_child_with(struct lsm_metadata *spares) {
+static unsigned open_child_with(struct lsm_metadata *file_metadata) {
     enum { OF_DATABASE = 3 };
     unsigned before = count_descriptors();
-    child.options.spares = spares;
+    child.options.file_metadata = file_metadata;
     child.options.defers_filters = true;
     open_child();
     unsigned opened = count_descriptors() - before - OF_DATABASE;
-    lsm_metadata_free(spares);
+    lsm_metadata_free(file_metadata);
     fixture_expect(&child, goes, "key-1", "ggggggg");
     return opened;
 }
@@ -211,11 +211,11 @@ TEST_WITH(the_child_opens_no_files_whose_metadata_was_copied, setup_parent, tear
 
 TEST_WITH(the_child_reads_files_that_were_replaced_by_copies, setup_parent, teardown_both) {
     assert_int_equal(machine_flush_all(f.machine, &f.error), ERROR_NONE);
-    struct lsm_metadata *spares = machine_copy_metadata(f.machine);
+    struct lsm_metadata *file_metadata = machine_copy_metadata(f.machine);
     assert_int_equal(files_visit(f.path, "-rows-", make_a_copy, NULL, NULL), ERROR_NONE);
     fixture_crash(&f);
     make_child();
-    assert_int_equal(open_child_with(spares), 0);
+    assert_int_equal(open_child_with(file_metadata), 0);
 }
 
 TEST_WITH(after_a_crash_the_child_is_made_again, setup_parent, teardown_both) {
@@ -250,15 +250,15 @@ TEST_WITH(a_second_entry_for_the_same_split_does_nothing, setup_parent, teardown
     assert_false(machine_has_pending_child(child.path));
     fixture_apply(&f);
     fixture_reopen(&f);
-    assert_int_equal(slot_map_split(machine_slots(f.machine), CHILD)->index, index);
+    assert_int_equal(slot_map_find_split(machine_slots(f.machine), CHILD)->index, index);
     assert_int_equal(machine_state(f.machine).keys, KEYS);
 }
 
 TEST_WITH(the_list_takes_splits_whose_plans_it_lacks, setup_parent, teardown_both) {
-    struct slot_map map = {.n_founded = FOUNDED};
+    struct slot_map map = {.n_bootstrap_shards = FOUNDED};
     struct buffer list = {0};
-    assert_true(slot_map_note(&map, CHILD, (struct split){1, 0, 5000, true, 17}));
-    assert_true(slot_map_note(&map, CHILD + 1, (struct split){2, 0, 9000, false, 23}));
+    assert_true(slot_map_record_split(&map, CHILD, (struct split){1, 0, 5000, true, 17}));
+    assert_true(slot_map_record_split(&map, CHILD + 1, (struct split){2, 0, 9000, false, 23}));
     slot_map_encode(&map, &list);
     const struct slice arg = buffer_slice(&list);
     begin();
@@ -266,7 +266,7 @@ TEST_WITH(the_list_takes_splits_whose_plans_it_lacks, setup_parent, teardown_bot
     fixture_apply(&f);
     fixture_reopen(&f);
     assert_int_equal(slot_map_steps(machine_slots(f.machine)), slot_map_steps(&map));
-    assert_int_equal(slot_map_split(machine_slots(f.machine), CHILD + 1)->index, 23);
+    assert_int_equal(slot_map_find_split(machine_slots(f.machine), CHILD + 1)->index, 23);
     buffer_free(&list);
     slot_map_free(&map);
 }

@@ -197,8 +197,8 @@ static void run_sweep(struct sweep sweep) {
 /* ---- compaction, collection and conversion ---- */
 
 static bool compact(void) {
-    for (bool did = true; did;) {
-        if (!succeeds(machine_compact(f.machine, true, &did, &f.error)) ||
+    for (bool did_work = true; did_work;) {
+        if (!succeeds(machine_compact(f.machine, true, &did_work, &f.error)) ||
             !succeeds(machine_save_manifest(f.machine, &f.error))) {
             return false;
         }
@@ -302,10 +302,10 @@ static bool receive_snapshot(void) {
 }
 
 static bool split(void) {
-    struct slot_map map = {.n_founded = CHILD};
+    struct slot_map map = {.n_bootstrap_shards = CHILD};
     struct buffer list = {0};
     uint16_t slot = (uint16_t)project_slot(slice_of("p"));
-    assert_true(slot_map_note(&map, CHILD, (struct split){PARENT, slot, slot, false, 0}));
+    assert_true(slot_map_record_split(&map, CHILD, (struct split){PARENT, slot, slot, false, 0}));
     slot_map_encode(&map, &list);
     const struct slice arg = buffer_slice(&list);
     begin();

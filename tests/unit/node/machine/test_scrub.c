@@ -50,7 +50,7 @@ static void expect_every_check_to_fail(void) {
     struct machine_state state;
     struct bundle_parts parts = {0};
     bool is_linked;
-    char *path = files_join(f.path, ".snapshot");
+    char *path = files_path_with_suffix(f.path, ".snapshot");
     assert_int_equal(machine_force_flush(f.machine, NULL), ERROR_NONE);
     fixture_reopen(&f);
     assert_int_equal(machine_check(f.machine, NULL), ERROR_CORRUPT);
@@ -66,10 +66,10 @@ static void expect_every_check_to_fail(void) {
     mem_free(path);
 }
 
-static struct row_place place_of_last_key(void) {
+static struct internal_key place_of_last_key(void) {
     static const unsigned key = VALUES - 1;
     const struct project *project = projects_find(&f.machine->catalog.projects, slice_of("p"));
-    return (struct row_place){project->id, project->epoch, slice_make(&key, sizeof key)};
+    return (struct internal_key){project->id, project->epoch, slice_make(&key, sizeof key)};
 }
 
 TEST_WITH(a_missing_row_is_found, setup_values, teardown) {

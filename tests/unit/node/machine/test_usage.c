@@ -38,12 +38,12 @@ static void report(const char *project, uint64_t sender, uint64_t sequence, uint
     expect_result(0, RESULT_OK);
 }
 
-static uint64_t figure(unsigned age, enum usage_figure which, uint64_t is_tenant) {
+static uint64_t figure(unsigned age, enum usage_metric which, uint64_t is_tenant) {
     const struct slice args[] = {SLICE_U64(today), SLICE_U64(is_tenant)};
     struct result result = fixture_read(&f, COMMAND_USAGE_DAYS, 0, "p", args, 2);
     assert_int_equal(result.kind, RESULT_INTEGERS);
     uint64_t number =
-        bytes_get_u64(result.data.data + sizeof number * (age * USAGE_FIGURES + which));
+        bytes_get_u64(result.data.data + sizeof number * (age * USAGE_METRIC_COUNT + which));
     result_free(&result);
     return number;
 }

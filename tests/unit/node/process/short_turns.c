@@ -41,7 +41,7 @@ TEST(only_the_length_of_turns_changes) {
     int policy = sched_getscheduler(0);
     uint64_t usual_ns = turn_ns();
     int nice_before = getpriority(PRIO_PROCESS, 0);
-    assert_true(short_turns_ask());
+    assert_true(request_short_time_slices());
     assert_int_equal(sched_getscheduler(0) & ~SCHED_RESET_ON_FORK, policy);
     assert_int_equal(getpriority(PRIO_PROCESS, 0), nice_before);
     if (kernel_has_turns()) {

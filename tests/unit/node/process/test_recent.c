@@ -7,13 +7,13 @@
 static void note(const char *level, const char *event, unsigned number) {
     char line[128];
     snprintf(line, sizeof line, "time=0 level=%s event=\"%s\" n=%u\n", level, event, number);
-    recent_note(1, slice_of(line));
+    recent_log_add(1, slice_of(line));
 }
 
 static unsigned count(const char *text) {
     struct buffer out = {0};
     unsigned n = 0;
-    recent_write(&out);
+    recent_log_write(&out);
     for (struct slice rest = buffer_slice(&out); rest.size > 0;) {
         n += slice_contains(slice_cut(&rest, '\n'), text);
     }

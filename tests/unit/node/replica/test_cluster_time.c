@@ -46,9 +46,9 @@ TEST(drift_does_not_add_up) {
         cluster_time_follow(&clock, T0 + passed_ms, 150, now_ms);
         assert_in_range(cluster_time_estimate(&clock, now_ms), T0 + passed_ms, T0 + passed_ms + 2);
     }
-    cluster_time_open(&clock, now_ms);
+    cluster_time_begin_opening(&clock, now_ms);
     answer(&clock, 1, cluster_time_estimate(&clock, now_ms), 0, true);
-    assert_true(cluster_time_settle(&clock, 1, now_ms));
+    assert_true(cluster_time_try_open(&clock, 1, now_ms));
     assert_in_range(cluster_time_estimate(&clock, now_ms), T0 + passed_ms - 50, T0 + passed_ms);
 }
 
@@ -103,25 +103,25 @@ TEST(silence_does_not_leak) {
 TEST(opening_needs_a_majority) {
     struct cluster_time clock;
     cluster_time_init(&clock, T0, 1000);
-    cluster_time_open(&clock, 1000);
+    cluster_time_begin_opening(&clock, 1000);
     answer(&clock, 1, T0, T0, true);
-    assert_false(cluster_time_settle(&clock, 3, 1000 + 10 * CLUSTER_TIME_WAIT_MS));
+    assert_false(cluster_time_try_open(&clock, 3, 1000 + 10 * CLUSTER_TIME_WAIT_MS));
     answer(&clock, 1, T0, T0, true); /* the same voter again does not count twice */
-    assert_false(cluster_time_settle(&clock, 3, 1000 + 10 * CLUSTER_TIME_WAIT_MS));
+    assert_false(cluster_time_try_open(&clock, 3, 1000 + 10 * CLUSTER_TIME_WAIT_MS));
     answer(&clock, 2, T0 + 70, T0, false);
-    assert_true(cluster_time_settle(&clock, 3, 1000));
+    assert_true(cluster_time_try_open(&clock, 3, 1000));
     assert_int_equal(cluster_time_estimate(&clock, 1000), T0 + 70);
-    assert_true(cluster_time_settle(&clock, 3, 1000)); /* stays open */
+    assert_true(cluster_time_try_open(&clock, 3, 1000)); /* stays open */
 }
 
 /* Somebody has followed a leader: time goes on from there, whatever the walls say. */
 TEST(walls_do_not_count_while_anybody_is_anchored) {
     struct cluster_time clock;
     cluster_time_init(&clock, T0, 1000);
-    cluster_time_open(&clock, 1000);
+    cluster_time_begin_opening(&clock, 1000);
     answer(&clock, 1, T0, T0 + 86400000, false);
     answer(&clock, 2, T0 + 30, T0 + 86400000, true);
-    assert_true(cluster_time_settle(&clock, 3, 1001));
+    assert_true(cluster_time_try_open(&clock, 3, 1001));
     assert_int_equal(cluster_time_estimate(&clock, 1001), T0 + 30);
 }
 
@@ -129,11 +129,11 @@ TEST(walls_do_not_count_while_anybody_is_anchored) {
 TEST(own_anchor_counts) {
     struct cluster_time clock;
     cluster_time_init(&clock, T0, 1000);
-    cluster_time_open(&clock, 1000);
+    cluster_time_begin_opening(&clock, 1000);
     answer(&clock, 1, T0, T0 + 86400000, false);
     answer(&clock, 2, T0, T0 + 86400000, false);
     cluster_time_follow(&clock, T0 + 400, 5, 1010);
-    assert_true(cluster_time_settle(&clock, 3, 1010));
+    assert_true(cluster_time_try_open(&clock, 3, 1010));
     assert_int_equal(cluster_time_estimate(&clock, 1010), T0 + 400);
 }
 
@@ -142,15 +142,15 @@ TEST(own_anchor_counts) {
 TEST(walls_after_the_whole_cluster_was_down) {
     struct cluster_time clock;
     cluster_time_init(&clock, T0, 1000);
-    cluster_time_open(&clock, 1000);
+    cluster_time_begin_opening(&clock, 1000);
     answer(&clock, 1, T0, T0 + 3600000, false);
     answer(&clock, 2, T0, T0 + 99999999, false);
-    assert_false(cluster_time_settle(&clock, 3, 1000 + CLUSTER_TIME_WAIT_MS - 1));
+    assert_false(cluster_time_try_open(&clock, 3, 1000 + CLUSTER_TIME_WAIT_MS - 1));
     struct cluster_time two = clock;
-    assert_true(cluster_time_settle(&two, 3, 1000 + CLUSTER_TIME_WAIT_MS));
+    assert_true(cluster_time_try_open(&two, 3, 1000 + CLUSTER_TIME_WAIT_MS));
     assert_int_equal(two.base_ms, T0 + 3600000);
     answer(&clock, 3, T0, T0 + 3600500, false);
-    assert_true(cluster_time_settle(&clock, 3, 1001));
+    assert_true(cluster_time_try_open(&clock, 3, 1001));
     assert_int_equal(clock.base_ms, T0 + 3600500);
     assert_true(clock.anchored);
 }
@@ -173,11 +173,11 @@ TEST(the_time_by_a_wall) {
 TEST(walls_never_turn_time_back) {
     struct cluster_time clock;
     cluster_time_init(&clock, T0, 1000);
-    cluster_time_open(&clock, 1000);
+    cluster_time_begin_opening(&clock, 1000);
     answer(&clock, 1, T0, 5, false);
     answer(&clock, 2, T0 + 9, 6, false);
     answer(&clock, 3, T0, 7, false);
-    assert_true(cluster_time_settle(&clock, 3, 1000));
+    assert_true(cluster_time_try_open(&clock, 3, 1000));
     assert_int_equal(cluster_time_estimate(&clock, 1000), T0 + 9);
 }
 
@@ -186,7 +186,7 @@ TEST(answers_outside_an_opening_are_ignored) {
     cluster_time_init(&clock, T0, 1000);
     answer(&clock, 2, T0 + 500, T0, true);
     assert_int_equal(clock.n_samples, 0);
-    cluster_time_open(&clock, 1000);
+    cluster_time_begin_opening(&clock, 1000);
     answer(&clock, 2, T0 + 500, T0, true);
     cluster_time_abandon(&clock);
     assert_int_equal(clock.n_samples, 0);
@@ -196,7 +196,7 @@ TEST(answers_outside_an_opening_are_ignored) {
 TEST(more_answers_than_nodes) {
     struct cluster_time clock;
     cluster_time_init(&clock, T0, 1000);
-    cluster_time_open(&clock, 1000);
+    cluster_time_begin_opening(&clock, 1000);
     for (uint64_t node = 1; node <= LIMIT_NODES + 5; node++) {
         answer(&clock, node, T0, T0, false);
     }
@@ -228,14 +228,14 @@ TEST(never_backwards) {
                 last_ms = 0;
                 break;
             case 1:
-                cluster_time_open(&clock, now_ms);
+                cluster_time_begin_opening(&clock, now_ms);
                 break;
             case 2:
                 answer(&clock, 1 + prng_below(&prng, 3), time_ms, prng_below(&prng, 2 * T0),
                        prng_below(&prng, 2) == 0);
                 break;
             case 3:
-                (void)cluster_time_settle(&clock, 3, now_ms);
+                (void)cluster_time_try_open(&clock, 3, now_ms);
                 break;
             default:
                 cluster_time_abandon(&clock);

@@ -250,7 +250,7 @@ TEST(large_command_is_not_copied) {
     struct payload *holder = payload_copy(buffer_slice(&encoded));
     struct forward forward = {
         .flags = FORWARD_WRITE, .command = payload_slice(holder), .holder = holder};
-    struct command_origin origin = {.node = 2, .boot = 3, .sequence = 4};
+    struct gateway_request_id request_id = {.node = 2, .boot = 3, .sequence = 4};
     struct sent sent;
     send_forward(&sent, &forward);
     assert_ptr_equal(sent.attachment, holder);
@@ -258,12 +258,12 @@ TEST(large_command_is_not_copied) {
 
     struct forward received;
     assert_true(forward_decode(&sent.message, &received));
-    struct payload *batch = command_batch_of_one(9, origin, received.command, received.holder);
+    struct payload *batch = command_batch_of_one(9, request_id, received.command, received.holder);
     assert_ptr_equal(batch, sent.attachment);
-    struct payload *copy = command_batch_of_one(9, origin, received.command, received.holder);
+    struct payload *copy = command_batch_of_one(9, request_id, received.command, received.holder);
     assert_ptr_not_equal(copy, batch);
     assert_true(slice_equal(payload_slice(copy), payload_slice(batch)));
-    struct payload *plain = command_batch_of_one(9, origin, buffer_slice(&encoded), NULL);
+    struct payload *plain = command_batch_of_one(9, request_id, buffer_slice(&encoded), NULL);
     assert_true(slice_equal(payload_slice(plain), payload_slice(batch)));
 
     /* Sent on to another leader: what is attached is the command alone. */

@@ -28,7 +28,7 @@ static int teardown(void **state) {
 /* One entry with a write of that node, whose result has `size` bytes. */
 static void apply(uint32_t node, uint64_t sequence, size_t size) {
     struct job_result result = {.index = ++t.index,
-                                .origin = {.node = node, .boot = BOOT, .sequence = sequence},
+                                .request_id = {.node = node, .boot = BOOT, .sequence = sequence},
                                 .result.kind = RESULT_BULK,
                                 .is_kept = !job_voters_have(&t.voters, node)};
     for (size_t i = 0; i < size; i++) {
@@ -39,7 +39,7 @@ static void apply(uint32_t node, uint64_t sequence, size_t size) {
                             .results = &result,
                             .n_results = 1,
                             .state = {.applied_index = t.index, .applied_term = TERM}};
-    outcomes_note(t.outcomes, &job, t.now_ms);
+    outcomes_cache_results(t.outcomes, &job, t.now_ms);
     result_free(&result.result);
 }
 
@@ -51,7 +51,7 @@ struct recalled {
 };
 
 static struct recalled recall(unsigned shard, uint32_t node, uint64_t boot, uint64_t lowest) {
-    const struct command_origin from = {.node = node, .boot = boot, .sequence = lowest};
+    const struct gateway_request_id from = {.node = node, .boot = boot, .sequence = lowest};
     struct buffer records = {0};
     struct recalled all = {.since = outcomes_recall(t.outcomes, shard, from, &records).since};
     struct reader reader = reader_make(buffer_slice(&records));

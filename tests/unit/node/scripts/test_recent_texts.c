@@ -13,7 +13,7 @@ static struct recent_texts *texts;
 static void keep(const char *project, const char *text) {
     char sha[SCRIPT_SHA_SIZE];
     script_hash(slice_of(text), sha);
-    recent_texts_keep(texts, slice_of(project), slice_make(sha, sizeof sha), slice_of(text));
+    recent_texts_add(texts, slice_of(project), slice_make(sha, sizeof sha), slice_of(text));
 }
 
 static bool knows(const char *project, const char *text) {

@@ -127,8 +127,8 @@ TEST_WITH(a_script_is_lost_when_a_key_has_changed, setup, teardown) {
     watch("b", 1); /* it was there, and is missing */
     done("+OK\r\n");
     fixture_apply(&f);
-    expect_result(0, RESULT_LOST);
-    expect_result(1, RESULT_LOST);
+    expect_result(0, RESULT_SCRIPT_CONFLICT);
+    expect_result(1, RESULT_SCRIPT_CONFLICT);
     expect_stored("a", "1");
 }
 
@@ -146,8 +146,8 @@ TEST_WITH(scripts_behind_a_lost_one_are_lost, setup, teardown) {
     fixture_apply(&f);
     expect_reply(0, "+first\r\n");
     expect_reply(1, "+second\r\n");
-    expect_result(2, RESULT_LOST);
-    expect_result(3, RESULT_LOST);
+    expect_result(2, RESULT_SCRIPT_CONFLICT);
+    expect_result(3, RESULT_SCRIPT_CONFLICT);
     expect_stored("a", "2");
     at(1001); /* the next entry is not concerned */
     write_value("a", "5");
@@ -243,7 +243,7 @@ TEST_WITH(a_replay_runs_at_the_time_of_its_script, setup, teardown) {
     fixture_apply(&f);
     expect_result(0, RESULT_NIL);
     expect_result(1, RESULT_NIL);
-    expect_result(2, RESULT_LOST);
+    expect_result(2, RESULT_SCRIPT_CONFLICT);
     assert_int_equal(pttl("long"), 400);
     expect_stored("saved", "1");
     assert_int_equal(machine_state(f.machine).keys, 2);
@@ -262,7 +262,7 @@ TEST_WITH(a_replay_checks_the_quota_once, setup, teardown) {
     fixture_apply(&f);
     expect_result(0, RESULT_NIL);
     assert_int_equal(f.results[1].code, ERROR_QUOTA);
-    expect_result(2, RESULT_LOST);
+    expect_result(2, RESULT_SCRIPT_CONFLICT);
     expect_stored("b", "1");
     expect_stored("c", NULL);
 }
@@ -325,13 +325,13 @@ TEST(calls_travel) {
     struct buffer bytes = {0};
     struct buffer copy = {0};
     struct script_call call;
-    script_call_encode(&bytes, SCRIPT_CALL_TEXT, slice_of(sha), slice_of("return 1"), keys, 2, args,
-                       1);
+    script_call_encode(&bytes, SCRIPT_CALL_HAS_SOURCE, slice_of(sha), slice_of("return 1"), keys, 2,
+                       args, 1);
     assert_true(script_call_decode(buffer_slice(&bytes), &call));
     assert_int_equal(call.n_keys, 2);
     assert_int_equal(call.n_args, 1);
     assert_true(slice_equal(call.text, slice_of("return 1")));
-    script_call_copy(&copy, &call);
+    script_call_reencode(&copy, &call);
     assert_true(script_call_decode(buffer_slice(&copy), &call));
     assert_true(slice_equal(buffer_slice(&copy), buffer_slice(&bytes)));
     assert_true(slice_equal(call.sha, slice_of(sha)));

@@ -18,7 +18,7 @@ static struct {
     unsigned n_calls;
     uint64_t fenced; /* scripts of this node are void */
     uint64_t applied;
-    struct command_origin lost; /* node 0: none */
+    struct gateway_request_id lost; /* node 0: none */
     unsigned n_proposed;
     const char *answer; /* that is to come, NULL: none */
     bool is_gone;       /* the router, before the scripts */
@@ -49,7 +49,7 @@ bool router_take_script(struct router *router, struct router_script *script) {
 
 bool router_wants_script(const struct router *router, const struct router_script *script) {
     (void)router;
-    return script->origin.node != w.fenced;
+    return script->request_id.node != w.fenced;
 }
 
 bool router_refuses_script(const struct router *router, unsigned shard, bool grows,
@@ -73,11 +73,11 @@ bool router_propose_scripts(struct router *router, unsigned shard, struct payloa
     return true;
 }
 
-bool router_take_lost(struct router *router, struct command_origin *origin) {
+bool router_take_lost_script(struct router *router, struct gateway_request_id *request_id) {
     (void)router;
-    *origin = w.lost;
+    *request_id = w.lost;
     w.lost.node = 0;
-    return origin->node != 0;
+    return request_id->node != 0;
 }
 
 uint64_t router_committed(const struct router *router, unsigned shard) {
@@ -109,7 +109,7 @@ void router_hold(struct router *router, unsigned shard, struct slice project,
     (void)hold;
 }
 
-void router_release(struct router_hold *hold) {
+void router_release_hold(struct router_hold *hold) {
     (void)hold;
 }
 
@@ -143,7 +143,7 @@ void router_submit(struct router *router, struct op *op) {
     result_free(&usage);
 }
 
-bool router_has_scripts(const struct router *router, unsigned shard) {
+bool router_supports_scripts(const struct router *router, unsigned shard) {
     (void)router;
     (void)shard;
     return true;
@@ -157,12 +157,13 @@ uint64_t router_time_ms(const struct router *router, unsigned shard) {
 
 /* ---- the sandboxes ---- */
 
-unsigned sandboxes_free(const struct sandboxes *all) {
+unsigned sandboxes_available(const struct sandboxes *all) {
     (void)all;
     return w.free;
 }
 
-void sandboxes_begin(struct sandboxes *all, struct slice tenant, void *work, struct buffer *frame) {
+void sandboxes_begin_batch(struct sandboxes *all, struct slice tenant, void *work,
+                           struct buffer *frame) {
     (void)all;
     (void)tenant;
     assert_true(w.free > 0);
@@ -172,19 +173,19 @@ void sandboxes_begin(struct sandboxes *all, struct slice tenant, void *work, str
     buffer_free(frame);
 }
 
-void sandboxes_tell(struct sandboxes *all, void *work, struct buffer *frame) {
+void sandboxes_reply(struct sandboxes *all, void *work, struct buffer *frame) {
     (void)all;
     (void)work;
     buffer_free(frame);
 }
 
-void sandboxes_end(struct sandboxes *all, void *work) {
+void sandboxes_end_batch(struct sandboxes *all, void *work) {
     (void)all;
     assert_ptr_equal(work, w.work);
     w.free++;
 }
 
-bool sandboxes_has_begun(const struct sandboxes *all, const void *work) {
+bool sandboxes_is_ready(const struct sandboxes *all, const void *work) {
     (void)all;
     (void)work;
     return w.is_ready;
@@ -196,12 +197,13 @@ void sandboxes_kill(struct sandboxes *all, void *work, bool hard) {
     *(hard ? &w.killed : &w.told) += 1;
 }
 
-bool sandboxes_take(struct sandboxes *all, struct sandbox_event *event) {
+bool sandboxes_take_event(struct sandboxes *all, struct sandbox_event *event) {
     (void)all;
     if (w.says.size > 0) {
         buffer_put_u8(&w.says, true); /* The batch's only source has compiled. */
     }
-    *event = (struct sandbox_event){.kind = SANDBOX_SAYS, .work = w.work, .frame = w.says};
+    *event =
+        (struct sandbox_event){.kind = SANDBOX_FRAME_RECEIVED, .work = w.work, .frame = w.says};
     w.says = (struct buffer){0};
     return event->frame.size > 0;
 }
@@ -215,13 +217,13 @@ static void call_with(uint32_t node, uint8_t flags) {
     struct buffer call = {0};
     script_call_encode(&call, flags, slice_of(sha), slice_of("return 1"), NULL, 0, NULL, 0);
     struct slice arg = buffer_slice(&call);
-    *script = (struct router_script){.origin = {.node = node, .sequence = 7}};
+    *script = (struct router_script){.request_id = {.node = node, .sequence = 7}};
     command_encode(&script->command, &command, &arg, 1);
     buffer_free(&call);
 }
 
 static void call_from(uint32_t node) {
-    call_with(node, SCRIPT_CALL_TEXT);
+    call_with(node, SCRIPT_CALL_HAS_SOURCE);
 }
 
 /* The next of the scripts saw a key that is missing, or none but what those before it wrote. */
@@ -287,7 +289,7 @@ TEST_WITH(a_fence_ends_no_batch_with_scripts_of_others, setup, teardown) {
     assert_int_equal(w.n_proposed, 1);
     w.fenced = 2; /* the first of the batch */
     run(2);
-    w.lost = (struct command_origin){.node = 1, .sequence = 7};
+    w.lost = (struct gateway_request_id){.node = 1, .sequence = 7};
     w.applied = ENTRY;
     run(3);
     assert_int_equal(w.begun, 2); /* the other's runs again */

@@ -36,7 +36,7 @@ static inline enum error_code fake_random(void *data, void *bytes, size_t size,
     return ERROR_NONE;
 }
 
-static inline void fake_refused(void *data, const struct session_login *login) {
+static inline void fake_refused(void *data, const struct session_refused_login *login) {
     (void)data;
     extra.refusals++;
     extra.wait_ms = login->wait_ms;

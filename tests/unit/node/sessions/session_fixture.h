@@ -189,7 +189,7 @@ static inline void feed_bytes(struct session *session, const void *bytes, size_t
 
 /* Feeds input to the session in a new loop iteration. */
 static inline void feed(const char *text) {
-    session_host_begin_turn(&t.host);
+    session_host_begin_iteration(&t.host);
     feed_bytes(t.session, text, strlen(text));
 }
 

@@ -30,15 +30,16 @@ TEST(connections_of_a_project) {
     struct project_limits *limits = project_limits_new(7);
     uint64_t a = key_of(limits, 1), b = key_of(limits, 2);
     assert_true(a != b && a != 0);
-    assert_true(project_limits_move(limits, 0, a, 2, 0) && project_limits_move(limits, 0, a, 2, 0));
-    assert_false(project_limits_move(limits, 0, a, 2, 0));
-    assert_true(project_limits_move(limits, 0, b, 2, 0));
+    assert_true(project_limits_move_connection(limits, 0, a, 2, 0) &&
+                project_limits_move_connection(limits, 0, a, 2, 0));
+    assert_false(project_limits_move_connection(limits, 0, a, 2, 0));
+    assert_true(project_limits_move_connection(limits, 0, b, 2, 0));
     assert_int_equal(project_limits_connections(limits, a), 2);
-    project_limits_leave(limits, a);
-    assert_true(project_limits_move(limits, 0, a, 2, 0));
+    project_limits_disconnect(limits, a);
+    assert_true(project_limits_move_connection(limits, 0, a, 2, 0));
     uint64_t wait_us = 0;
     for (int i = 0; i < 100000; i++) {
-        assert_true(project_limits_take(limits, a, 0, 0, &wait_us)); /* no rate */
+        assert_true(project_limits_take_request(limits, a, 0, 0, &wait_us)); /* no rate */
     }
     project_limits_free(limits);
 }
@@ -47,25 +48,25 @@ TEST(a_bucket_holds_a_second) {
     struct project_limits *limits = project_limits_new(7);
     uint64_t key = key_of(limits, 1), wait_us = 0, now_us = 5 * (uint64_t)SECOND_US;
     for (int i = 0; i < 100; i++) {
-        assert_true(project_limits_take(limits, key, 100, now_us, &wait_us));
+        assert_true(project_limits_take_request(limits, key, 100, now_us, &wait_us));
     }
-    assert_false(project_limits_take(limits, key, 100, now_us, &wait_us));
+    assert_false(project_limits_take_request(limits, key, 100, now_us, &wait_us));
     assert_int_equal(wait_us, SECOND_US / 100);
     /* It comes back bit by bit, and no more than a second's worth. */
-    assert_false(project_limits_take(limits, key, 100, now_us + wait_us - 1, &wait_us));
-    assert_true(project_limits_take(limits, key, 100, now_us + SECOND_US / 100, &wait_us));
-    assert_false(project_limits_take(limits, key, 100, now_us + SECOND_US / 100, &wait_us));
+    assert_false(project_limits_take_request(limits, key, 100, now_us + wait_us - 1, &wait_us));
+    assert_true(project_limits_take_request(limits, key, 100, now_us + SECOND_US / 100, &wait_us));
+    assert_false(project_limits_take_request(limits, key, 100, now_us + SECOND_US / 100, &wait_us));
     now_us += 100 * (uint64_t)SECOND_US;
     unsigned taken = 0;
-    while (project_limits_take(limits, key, 100, now_us, &wait_us)) {
+    while (project_limits_take_request(limits, key, 100, now_us, &wait_us)) {
         taken++;
     }
     assert_int_equal(taken, 100);
     /* Another project has its own; in the long run the rate is kept. */
-    assert_true(project_limits_take(limits, key_of(limits, 2), 100, now_us, &wait_us));
+    assert_true(project_limits_take_request(limits, key_of(limits, 2), 100, now_us, &wait_us));
     for (int ms = 0; ms < 10000; ms++) {
         now_us += 1000;
-        taken += project_limits_take(limits, key, 100, now_us, &wait_us) ? 1 : 0;
+        taken += project_limits_take_request(limits, key, 100, now_us, &wait_us) ? 1 : 0;
     }
     assert_int_equal(taken, 1100);
     project_limits_free(limits);
@@ -75,7 +76,7 @@ TEST(the_highest_rate) {
     struct project_limits *limits = project_limits_new(7);
     uint64_t key = key_of(limits, 1), wait_us = 0;
     unsigned taken = 0;
-    while (project_limits_take(limits, key, LIMIT_PROJECT_RATE, SECOND_US, &wait_us)) {
+    while (project_limits_take_request(limits, key, LIMIT_PROJECT_RATE, SECOND_US, &wait_us)) {
         taken++;
     }
     assert_int_equal(taken, LIMIT_PROJECT_RATE);
@@ -85,21 +86,21 @@ TEST(the_highest_rate) {
 TEST(projects_share_the_connections) {
     struct project_limits *limits = project_limits_new(7);
     uint64_t greedy = key_of(limits, 1), other = key_of(limits, 2);
-    project_limits_share(limits, &(struct project_shares){.connections = 1000});
+    project_limits_set_totals(limits, &(struct project_shares){.connections = 1000});
     unsigned taken = 0;
-    while (project_limits_move(limits, 0, greedy, 0, 0)) {
+    while (project_limits_move_connection(limits, 0, greedy, 0, 0)) {
         taken++;
     }
     assert_int_equal(taken, 875);
     /* Nor by way of another project. */
-    assert_true(project_limits_move(limits, 0, other, 0, 0));
-    assert_false(project_limits_move(limits, other, greedy, 0, 0));
+    assert_true(project_limits_move_connection(limits, 0, other, 0, 0));
+    assert_false(project_limits_move_connection(limits, other, greedy, 0, 0));
     assert_int_equal(project_limits_connections(limits, other), 1);
     for (unsigned i = 3; i < 30; i++) {
-        assert_true(project_limits_move(limits, 0, key_of(limits, i), 0, 0));
-        assert_true(project_limits_move(limits, 0, key_of(limits, i), 0, 0));
+        assert_true(project_limits_move_connection(limits, 0, key_of(limits, i), 0, 0));
+        assert_true(project_limits_move_connection(limits, 0, key_of(limits, i), 0, 0));
     }
-    assert_true(project_limits_move(limits, greedy, other, 0, 0));
+    assert_true(project_limits_move_connection(limits, greedy, other, 0, 0));
     assert_int_equal(project_limits_connections(limits, greedy), taken - 1);
     project_limits_free(limits);
 }
@@ -107,19 +108,19 @@ TEST(projects_share_the_connections) {
 TEST(projects_share_what_is_under_way) {
     struct project_limits *limits = project_limits_new(7);
     uint64_t greedy = key_of(limits, 1), other = key_of(limits, 2);
-    project_limits_share(limits,
-                         &(struct project_shares){.ops = 100, .op_bytes = UINT64_C(16) * GIB});
+    project_limits_set_totals(limits,
+                              &(struct project_shares){.ops = 100, .op_bytes = UINT64_C(16) * GIB});
     for (unsigned i = 0; i < 12; i++) {
         assert_true(project_limits_may_begin(limits, greedy, 1));
-        project_limits_begin(limits, greedy, GIB, 0);
+        project_limits_begin_op(limits, greedy, GIB, 0);
     }
     assert_false(project_limits_may_begin(limits, greedy, 1));
     assert_true(project_limits_may_begin(limits, other, 1));
     for (unsigned i = 0; i < 12; i++) {
-        project_limits_end(limits, greedy, GIB);
+        project_limits_end_op(limits, greedy, GIB);
     }
     while (project_limits_may_begin(limits, greedy, 1)) {
-        project_limits_begin(limits, greedy, 1, 0);
+        project_limits_begin_op(limits, greedy, 1, 0);
     }
     assert_int_equal(project_limits_ops(limits, greedy), 88);
     assert_true(project_limits_may_begin(limits, other, 1));
@@ -130,15 +131,15 @@ TEST(projects_share_what_is_under_way) {
 TEST(large_operations_leave_room) {
     struct project_limits *limits = project_limits_new(7);
     uint64_t greedy = key_of(limits, 1), other = key_of(limits, 2);
-    project_limits_share(limits, &(struct project_shares){.op_bytes = 2 * MIB});
+    project_limits_set_totals(limits, &(struct project_shares){.op_bytes = 2 * MIB});
     unsigned n = 0;
     while (project_limits_may_begin(limits, greedy, 300000)) {
-        project_limits_begin(limits, greedy, 300000, 0);
+        project_limits_begin_op(limits, greedy, 300000, 0);
         n++;
     }
     assert_int_equal(n, 5);
     assert_true(project_limits_may_begin(limits, other, MIB / 2));
-    project_limits_begin(limits, other, 100000, 0);
+    project_limits_begin_op(limits, other, 100000, 0);
     assert_true(project_limits_may_begin(limits, other, 100000));
     project_limits_free(limits);
 }
@@ -146,14 +147,14 @@ TEST(large_operations_leave_room) {
 TEST(an_oversized_operation_neither_blocks_others_nor_starves) {
     struct project_limits *limits = project_limits_new(7);
     uint64_t greedy = key_of(limits, 1), other = key_of(limits, 2);
-    project_limits_share(limits, &(struct project_shares){.ops = 100, .op_bytes = MIB});
-    project_limits_begin(limits, other, 100, 0);
+    project_limits_set_totals(limits, &(struct project_shares){.ops = 100, .op_bytes = MIB});
+    project_limits_begin_op(limits, other, 100, 0);
     for (size_t size = MIB - 200; size < 16 * MIB; size *= 2) {
         assert_true(project_limits_may_begin(limits, greedy, size));
-        project_limits_begin(limits, greedy, size, 0);
+        project_limits_begin_op(limits, greedy, size, 0);
         assert_false(project_limits_may_begin(limits, greedy, size));
         assert_true(project_limits_may_begin(limits, other, MIB / 2));
-        project_limits_end(limits, greedy, size);
+        project_limits_end_op(limits, greedy, size);
     }
     project_limits_free(limits);
 }
@@ -164,18 +165,18 @@ TEST(memory_of_many_projects) {
     struct project_limits *limits = project_limits_new(42);
     uint64_t wait_us = 0, now_us = SECOND_US;
     for (unsigned i = 0; i < PROJECTS; i++) {
-        assert_true(project_limits_take(limits, key_of(limits, i), 1, now_us, &wait_us));
+        assert_true(project_limits_take_request(limits, key_of(limits, i), 1, now_us, &wait_us));
     }
     for (unsigned i = 0; i < PROJECTS; i += 1000) {
-        assert_false(project_limits_take(limits, key_of(limits, i), 1, now_us, &wait_us));
-        assert_true(project_limits_move(limits, 0, key_of(limits, i), 10, now_us));
+        assert_false(project_limits_take_request(limits, key_of(limits, i), 1, now_us, &wait_us));
+        assert_true(project_limits_move_connection(limits, 0, key_of(limits, i), 10, now_us));
     }
     assert_true(project_limits_memory(limits) <= 7 * MIB);
     for (unsigned second = 2; second < 200; second++) {
         now_us += 2 * SECOND_US;
         for (unsigned i = 0; i < 5000; i++) {
-            assert_true(project_limits_take(limits, key_of(limits, second * 5000 + i), 1, now_us,
-                                            &wait_us));
+            assert_true(project_limits_take_request(limits, key_of(limits, second * 5000 + i), 1,
+                                                    now_us, &wait_us));
         }
     }
     assert_true(project_limits_memory(limits) <= 896 * KIB);
@@ -189,13 +190,15 @@ TEST(memory_of_many_projects) {
 
 TEST(a_line_is_due_now_and_then) {
     struct bounds bounds = {0};
-    assert_true(bounds_note(&bounds, BOUND_IDLE, 1, 0));
-    assert_false(bounds_note(&bounds, BOUND_IDLE, 5, BOUNDS_LOG_INTERVAL_MS));
-    assert_true(bounds_note(&bounds, BOUND_MEMORY, 1, 10));
-    assert_true(bounds_note(&bounds, BOUND_IDLE, 1, BOUNDS_LOG_INTERVAL_MS + 1));
-    assert_int_equal(bounds.reached[BOUND_IDLE], 7);
-    for (int i = 0; i < BOUNDS; i++) {
-        assert_non_null(bound_name((enum bound)i));
+    assert_true(client_limit_count_hit(&bounds, CLIENT_LIMIT_IDLE, 1, 0));
+    assert_false(
+        client_limit_count_hit(&bounds, CLIENT_LIMIT_IDLE, 5, CLIENT_LIMIT_LOG_INTERVAL_MS));
+    assert_true(client_limit_count_hit(&bounds, CLIENT_LIMIT_MEMORY, 1, 10));
+    assert_true(
+        client_limit_count_hit(&bounds, CLIENT_LIMIT_IDLE, 1, CLIENT_LIMIT_LOG_INTERVAL_MS + 1));
+    assert_int_equal(bounds.reached[CLIENT_LIMIT_IDLE], 7);
+    for (int i = 0; i < CLIENT_LIMIT_KINDS; i++) {
+        assert_non_null(client_limit_name((enum client_limit)i));
     }
 }
 
@@ -215,9 +218,9 @@ TEST(levels_of_memory) {
     assert_int_equal(memory_ceiling_level(&ceiling, 0, 0), MEMORY_NO_WRITES);
     memory_ceiling_measure(&ceiling, 1099, 0, 0);
     assert_int_equal(ceiling.level, MEMORY_ENOUGH);
-    assert_int_equal(memory_ceiling_level(&ceiling, 301, 0), MEMORY_NO_DATA);
+    assert_int_equal(memory_ceiling_level(&ceiling, 301, 0), MEMORY_NO_READS_OR_WRITES);
     memory_ceiling_measure(&ceiling, 1300, 0, 0);
-    assert_int_equal(ceiling.level, MEMORY_NO_DATA);
+    assert_int_equal(ceiling.level, MEMORY_NO_READS_OR_WRITES);
     memory_ceiling_measure(&ceiling, 1299, 0, 0);
     assert_int_equal(ceiling.level, MEMORY_NO_WRITES);
     memory_ceiling_measure(&ceiling, 1000, 99, 99);
@@ -229,20 +232,20 @@ TEST(descriptors) {
     struct error error;
     config_init(&config);
     config.n_nodes = 3;
-    assert_true(descriptors_reserve(&config) < 1000);
+    assert_true(descriptors_reserved_count(&config) < 1000);
     config.max_connections = 10;
     /* Enough for now, and not for the files of large shards. */
     struct rlimit limit;
     assert_int_equal(getrlimit(RLIMIT_NOFILE, &limit), 0);
     limit.rlim_cur = 1000;
     assert_int_equal(setrlimit(RLIMIT_NOFILE, &limit), 0);
-    assert_int_equal(descriptors_provide(&config, &error), ERROR_NONE);
+    assert_int_equal(descriptors_ensure_limit(&config, &error), ERROR_NONE);
     assert_int_equal(getrlimit(RLIMIT_NOFILE, &limit), 0);
     assert_int_equal(limit.rlim_cur, limit.rlim_max);
     /* More than any system gives. */
     config.max_connections = UINT32_MAX;
     config.is_set[CONFIG_KEY_max_connections] = true;
-    assert_int_equal(descriptors_provide(&config, &error), ERROR_INVALID);
+    assert_int_equal(descriptors_ensure_limit(&config, &error), ERROR_INVALID);
     assert_non_null(strstr(error.message, "max_connections = '4294967295': needs 42949"));
     assert_non_null(strstr(error.message, "LimitNOFILE="));
 }
@@ -301,10 +304,10 @@ static enum memory_level fake_memory(void *data, uint64_t *used, uint64_t *max) 
     return t.memory;
 }
 
-static void fake_on_bound(void *data, enum bound bound, const char *peer, struct slice project,
-                          const char *text) {
+static void fake_on_bound(void *data, enum client_limit client_limit, const char *peer,
+                          struct slice project, const char *text) {
     (void)data;
-    assert_non_null(bound_name(bound));
+    assert_non_null(client_limit_name(client_limit));
     assert_non_null(peer);
     assert_non_null(text);
     snprintf(t.said_project, sizeof t.said_project, "%.*s", (int)project.size,
@@ -330,7 +333,7 @@ static void begin(bool required, unsigned connections, unsigned rate) {
                                       .now_ms = fake_now_ms,
                                       .status = fake_status,
                                       .memory = fake_memory,
-                                      .on_bound = fake_on_bound};
+                                      .on_limit_reached = fake_on_bound};
     session_host_init(&t.host, &limits, &port);
     t.credentials =
         (struct credentials){.required = required, .has_service = true, .has_admin = true};
@@ -402,7 +405,7 @@ TEST(a_connection_counts_where_it_works) {
     assert_string_equal(ask(s[2], "SUBSCRIBE x\r\n"), FULL("default", "2"));
     assert_int_equal(t.said, 1);
     assert_string_equal(t.said_project, "default");
-    assert_int_equal(t.host.bounds.reached[BOUND_PROJECT_CONNECTIONS], 2);
+    assert_int_equal(t.host.bounds.reached[CLIENT_LIMIT_PROJECT_CONNECTIONS], 2);
     /* It may still look, and work elsewhere; two leave the project, by two ways. */
     assert_string_equal(ask(s[2], "ECHO a\r\nAUTH other x\r\n"), "$1\r\na\r\n+OK\r\n");
     complete_all();
@@ -429,8 +432,8 @@ TEST(a_connection_counts_where_it_works) {
 
 TEST(one_project_leaves_room_for_others) {
     begin(false, 0, 0);
-    project_limits_share(t.host.projects,
-                         &(struct project_shares){.connections = 9, .ops = 40, .op_bytes = MIB});
+    project_limits_set_totals(
+        t.host.projects, &(struct project_shares){.connections = 9, .ops = 40, .op_bytes = MIB});
     struct session *greedy[9], *other = dial();
     for (unsigned i = 0; i < 9; i++) {
         greedy[i] = dial();
@@ -462,7 +465,7 @@ TEST(one_project_leaves_room_for_others) {
 
 TEST(transactions_leave_room_for_others) {
     begin(false, 0, 0);
-    project_limits_share(t.host.projects, &(struct project_shares){.op_bytes = 32 * KIB});
+    project_limits_set_totals(t.host.projects, &(struct project_shares){.op_bytes = 32 * KIB});
     struct session *greedy[3], *other = dial();
     char command[11000];
     snprintf(command, sizeof command, "MULTI\r\nSET k %010000d\r\n", 0);
@@ -487,15 +490,15 @@ TEST(transactions_leave_room_for_others) {
 }
 
 static uint64_t names_of(const char *project) {
-    return project_limits_names(t.host.projects,
-                                project_limits_key(t.host.projects, slice_of(project)));
+    return project_limits_pubsub_bytes(t.host.projects,
+                                       project_limits_key(t.host.projects, slice_of(project)));
 }
 
 /* Names of subscriptions stay as long as their connections. */
 TEST(subscriptions_leave_room_for_others) {
     enum { ALL = 64 * 1024, NAME = 1000, MANY = 80 };
     begin(false, 0, 0);
-    project_limits_share(t.host.projects, &(struct project_shares){.names = ALL});
+    project_limits_set_totals(t.host.projects, &(struct project_shares){.names = ALL});
     struct session *greedy = dial(), *other = dial();
     char command[2 * NAME];
     unsigned taken = 0;
@@ -510,7 +513,7 @@ TEST(subscriptions_leave_room_for_others) {
     snprintf(command, sizeof command, "AUTH other x\r\nSUBSCRIBE %0*u\r\n", NAME, 0);
     assert_null(strstr(ask(other, command), "BUSY"));
     /* Subscriptions stop short of the share, so the project exceeds it only once it shrinks. */
-    project_limits_share(t.host.projects, &(struct project_shares){.names = ALL / 2});
+    project_limits_set_totals(t.host.projects, &(struct project_shares){.names = ALL / 2});
     assert_non_null(strstr(ask(greedy, "WATCHKEYS x\r\n"), "BUSY"));
     /* What ends makes room. */
     assert_non_null(strstr(ask(greedy, "UNSUBSCRIBE\r\n"), "unsubscribe"));
@@ -584,7 +587,8 @@ TEST(uploads_of_any_size_leave_room_for_other_projects) {
                 session_free(loud);
             }
         }
-        assert_int_equal(t.host.bounds.reached[BOUND_INPUT] > 0, sizes[i] > SESSION_INPUT_SLACK);
+        assert_int_equal(t.host.bounds.reached[CLIENT_LIMIT_INPUT] > 0,
+                         sizes[i] > SESSION_INPUT_SLACK);
         const struct session *first = begin_upload("quiet", 100000);
         const struct session *second = begin_upload("quiet", 100000);
         assert_false(first->closing || second->closing || oldest->closing);
@@ -643,7 +647,7 @@ TEST(requests_per_second) {
     assert_string_equal(ask(a, "GET k\r\n"), "");
     assert_string_equal(ask(a, "ECHO a\r\n"), "");
     complete_all();
-    assert_int_equal(t.host.bounds.reached[BOUND_REQUEST_RATE], 2);
+    assert_int_equal(t.host.bounds.reached[CLIENT_LIMIT_REQUEST_RATE], 2);
     assert_int_equal(t.said, 1);
     session_free(a);
     session_free(b);
@@ -689,7 +693,7 @@ static void complete_large(unsigned i) {
 
 static void run_turns(struct session *session) {
     for (unsigned i = 0; i < 4; i++) {
-        session_host_begin_turn(&t.host);
+        session_host_begin_iteration(&t.host);
         if (session_needs_resume(session)) {
             session_resume(session);
         }
@@ -809,7 +813,7 @@ TEST(refusals_under_pressure) {
     (void)ask(session, "ECHO flush\r\n");
     assert_string_equal(ask(session, "MULTI\r\nSET k v\r\nDISCARD\r\n"),
                         "+OK\r\n" PRESSED "+OK\r\n");
-    t.memory = MEMORY_NO_DATA;
+    t.memory = MEMORY_NO_READS_OR_WRITES;
     assert_string_equal(ask(session, "SET k v\r\nGET k\r\n"), PRESSED PRESSED);
     /* Somebody can still look and administer. */
     assert_string_equal(ask(session, "PING\r\n"), "+PONG\r\n");
@@ -823,7 +827,7 @@ TEST(refusals_under_pressure) {
     memset(part + size, 'x', sizeof part - 1 - (size_t)size);
     assert_string_equal(ask(large, part), PRESSED);
     assert_true(session_is_finished(large));
-    assert_int_equal(t.host.bounds.reached[BOUND_MEMORY], 6);
+    assert_int_equal(t.host.bounds.reached[CLIENT_LIMIT_MEMORY], 6);
     session_free(large);
     session_free(session);
     end();

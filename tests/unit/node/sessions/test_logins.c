@@ -102,10 +102,10 @@ TEST_WITH(spraying, setup, teardown) {
         snprintf(name, sizeof name, "p%u", i);
         wrong += try("10.0.0.1:1", name, LOGIN_WRONG) == 0;
     }
-    assert_int_equal(wrong, FAILURES * LOGINS_PER_ADDRESS);
+    assert_int_equal(wrong, FAILURES * LOGINS_ADDRESS_BUDGET_FACTOR);
     assert_int_not_equal(try("10.0.0.1:1", "anything", LOGIN_GOOD), 0);
     assert_int_equal(try("10.0.0.2:1", "anything", LOGIN_GOOD), 0);
-    now_ms += COST_MS / LOGINS_PER_ADDRESS;
+    now_ms += COST_MS / LOGINS_ADDRESS_BUDGET_FACTOR;
     assert_int_equal(try("10.0.0.1:1", "anything", LOGIN_GOOD), 0);
 }
 

@@ -119,10 +119,10 @@ TEST_WITH(lag_is_told_by_the_leader_of_the_others, setup, teardown) {
 
 TEST_WITH(requests, setup, teardown) {
     struct requests *requests = &status->requests;
-    unsigned get = requests_number(verb_find(slice_of("GET")));
-    requests_count(requests, get, requests_result(slice_of("OK")), 80);
-    requests_count(requests, get, requests_result(slice_of("NOLEADER")), 3000000);
-    requests_count(requests, get, requests_result(slice_of("NOLEADER")), 60000000);
+    unsigned get = requests_verb_index(verb_find(slice_of("GET")));
+    requests_count(requests, get, requests_result_index(slice_of("OK")), 80);
+    requests_count(requests, get, requests_result_index(slice_of("NOLEADER")), 3000000);
+    requests_count(requests, get, requests_result_index(slice_of("NOLEADER")), 60000000);
     expect_line("invokekv_requests_total{command=\"get\",result=\"OK\"} 1");
     expect_line("invokekv_requests_total{command=\"get\",result=\"NOLEADER\"} 2");
     expect_line("invokekv_request_duration_seconds_bucket{command=\"get\",le=\"5e-05\"} 0");
@@ -181,18 +181,18 @@ TEST_WITH(words_of_replies, setup, teardown) {
 /* Every error that a result can carry is counted under a word of its own. */
 TEST_WITH(every_error_has_its_word, setup, teardown) {
 #define CHECK(symbol, number, prefix, description)                                                 \
-    assert_string_equal(requests_result_name(requests_result(slice_of(prefix))), prefix);
+    assert_string_equal(requests_result_name(requests_result_index(slice_of(prefix))), prefix);
     ERROR_LIST(CHECK)
 #undef CHECK
 }
 
 TEST_WITH(every_verb_has_its_number, setup, teardown) {
     const struct verb *verbs = verb_table();
-    assert_string_equal(requests_name(requests_number(NULL)), "unknown");
+    assert_string_equal(requests_verb_name(requests_verb_index(NULL)), "unknown");
     for (unsigned i = 0; i < VERB_COUNT; i++) {
-        unsigned number = requests_number(&verbs[i]);
+        unsigned number = requests_verb_index(&verbs[i]);
         assert_int_equal(number, i + 1);
-        assert_string_equal(requests_name(number), verbs[i].name);
+        assert_string_equal(requests_verb_name(number), verbs[i].name);
     }
     assert_int_equal(REQUESTS_VERBS, VERB_COUNT + 1);
 }

@@ -21,7 +21,7 @@ static void expect_json(const struct status *status, const char *text) {
 
 TEST(ready) {
     struct status status = {
-        .taken_ms = 1, .n_shards = 2, .shards = (struct status_shard[2]){{.fault = SHARD_FINE}}};
+        .taken_ms = 1, .n_shards = 2, .shards = (struct status_shard[2]){{.fault = SHARD_HEALTHY}}};
     assert_true(readiness_is_ready(&status));
     expect_text(&status, "ok\n");
     expect_json(&status, "{\"ready\":true,\"reasons\":[],\"shards\":[{\"shard\":0,\"ready\":true},"
@@ -63,7 +63,7 @@ TEST(a_node_can_serve_during_a_partial_outage) {
     assert_true(readiness_can_serve(&status));
     shards[1].fault = SHARD_BEHIND;
     assert_false(readiness_can_serve(&status));
-    shards[1].fault = SHARD_FINE;
+    shards[1].fault = SHARD_HEALTHY;
     status.nodes[1].connected = false;
     assert_false(readiness_can_serve(&status));
 }
@@ -76,7 +76,7 @@ TEST(reasons_in_words) {
         .disk_free_bytes = 77,
         .n_shards = 4,
         .shards = (struct status_shard[]){{.fault = SHARD_NO_LEADER},
-                                          {.fault = SHARD_FINE},
+                                          {.fault = SHARD_HEALTHY},
                                           {.fault = SHARD_BEHIND, .staleness_ms = 12999},
                                           {.fault = SHARD_INSTALLING}}};
     expect_text(&status, "draining: this node is shutting down\n"

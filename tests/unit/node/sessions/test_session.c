@@ -287,25 +287,27 @@ static void feed_pings(struct session *session, unsigned n) {
 /* A long pipeline leaves the rest of a turn to others, and many of them leave it to the last. */
 TEST_WITH(sessions_take_turns, setup, session_fixture_end) {
     const size_t pong = strlen("+PONG\r\n");
-    struct session *others[SESSION_TURN_ALL / SESSION_RUN];
-    feed_pings(t.session, 3 * SESSION_RUN);
-    assert_int_equal(strlen(sent_by(t.session)), SESSION_RUN * pong);
+    struct session *others[BUSY_ITERATION_COMMANDS / SESSION_COMMAND_BUDGET];
+    feed_pings(t.session, 3 * SESSION_COMMAND_BUDGET);
+    assert_int_equal(strlen(sent_by(t.session)), SESSION_COMMAND_BUDGET * pong);
     assert_true(session_needs_resume(t.session));
     assert_false(session_wants_read(t.session));
-    for (unsigned i = 0; i < SESSION_TURN_ALL / SESSION_RUN; i++) {
+    for (unsigned i = 0; i < BUSY_ITERATION_COMMANDS / SESSION_COMMAND_BUDGET; i++) {
         others[i] = open_session();
-        feed_pings(others[i], 2 * SESSION_RUN);
-        size_t begun = i + 1 < SESSION_TURN_ALL / SESSION_RUN ? SESSION_RUN : SESSION_RUN_BUSY;
+        feed_pings(others[i], 2 * SESSION_COMMAND_BUDGET);
+        size_t begun = i + 1 < BUSY_ITERATION_COMMANDS / SESSION_COMMAND_BUDGET
+                           ? SESSION_COMMAND_BUDGET
+                           : SESSION_COMMAND_BUDGET_BUSY;
         assert_int_equal(strlen(sent_by(others[i])), begun * pong);
     }
-    session_host_begin_turn(&t.host);
+    session_host_begin_iteration(&t.host);
     session_resume(t.session);
-    assert_int_equal(strlen(sent_by(t.session)), SESSION_RUN * pong);
+    assert_int_equal(strlen(sent_by(t.session)), SESSION_COMMAND_BUDGET * pong);
     session_resume(t.session);
-    assert_int_equal(strlen(sent_by(t.session)), SESSION_RUN * pong);
+    assert_int_equal(strlen(sent_by(t.session)), SESSION_COMMAND_BUDGET * pong);
     assert_false(session_needs_resume(t.session));
     assert_true(session_wants_read(t.session));
-    for (unsigned i = 0; i < SESSION_TURN_ALL / SESSION_RUN; i++) {
+    for (unsigned i = 0; i < BUSY_ITERATION_COMMANDS / SESSION_COMMAND_BUDGET; i++) {
         session_free(others[i]);
     }
 }

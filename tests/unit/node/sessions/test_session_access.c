@@ -228,13 +228,13 @@ static void check_verb(const struct verb *verb) {
     bool service = (verb->flags & VERB_SERVICE) != 0;
     bool anybody = (verb->flags & VERB_NO_AUTH) != 0;
     assert_int_equal(permission_of(ROLE_NONE, verb->flags),
-                     anybody ? PERMISSION_GIVEN : PERMISSION_NOAUTH);
-    assert_int_equal(permission_of(ROLE_OPEN, verb->flags), PERMISSION_GIVEN);
-    assert_int_equal(permission_of(ROLE_ADMIN, verb->flags), PERMISSION_GIVEN);
+                     anybody ? PERMISSION_GRANTED : PERMISSION_NOAUTH);
+    assert_int_equal(permission_of(ROLE_OPEN, verb->flags), PERMISSION_GRANTED);
+    assert_int_equal(permission_of(ROLE_ADMIN, verb->flags), PERMISSION_GRANTED);
     assert_int_equal(permission_of(ROLE_SERVICE, verb->flags),
-                     admin ? PERMISSION_NOPERM : PERMISSION_GIVEN);
+                     admin ? PERMISSION_NOPERM : PERMISSION_GRANTED);
     assert_int_equal(permission_of(ROLE_TOKEN, verb->flags),
-                     admin || service ? PERMISSION_NOPERM : PERMISSION_GIVEN);
+                     admin || service ? PERMISSION_NOPERM : PERMISSION_GRANTED);
     /* What has keys is for everybody: the token decides. */
     assert_false((admin || service || anybody) && verb_has_keys(verb));
 }
@@ -305,7 +305,7 @@ TEST_WITH(what_info_tells_of_projects, setup_required, teardown) {
 
 TEST_WITH(a_connection_knows_so_many_projects, setup_required, teardown) {
     char name[16];
-    for (unsigned i = 0; i < SESSION_PROJECTS; i++) {
+    for (unsigned i = 0; i < SESSION_PROJECTS_MAX; i++) {
         snprintf(name, sizeof name, "p%u", i);
         authenticate(name, 1 + i);
     }

@@ -24,7 +24,7 @@ static uint64_t fake_now_ms(void *data) {
     return fake_now_us(data) / 1000;
 }
 
-static void fake_slow(void *data, const struct session_slow *slow) {
+static void fake_slow(void *data, const struct session_slow_op *slow) {
     (void)data;
     extra.n_slow++;
     snprintf(extra.slow, sizeof extra.slow, "%s %.*s %llu %d", slow->command,
@@ -47,8 +47,8 @@ static int setup(void **state) {
 
 static uint64_t count_of(const char *command, const char *result) {
     for (unsigned i = 0; i < REQUESTS_VERBS; i++) {
-        if (strcmp(requests_name(i), command) == 0) {
-            return extra.requests.verbs[i].results[requests_result(slice_of(result))];
+        if (strcmp(requests_verb_name(i), command) == 0) {
+            return extra.requests.verbs[i].results[requests_result_index(slice_of(result))];
         }
     }
     fail_msg("no command %s", command);
@@ -56,7 +56,7 @@ static uint64_t count_of(const char *command, const char *result) {
 }
 
 static uint64_t sum_of(const char *command) {
-    unsigned number = requests_number(verb_find(slice_of(command)));
+    unsigned number = requests_verb_index(verb_find(slice_of(command)));
     return extra.requests.verbs[number].duration.sum_us;
 }
 

@@ -159,7 +159,7 @@ static void record(const char *name, enum machine_event_kind kind, const char *k
 }
 
 static void hand_over(void) {
-    feed_applied(t.feed, 0, &t.events, t.index, t.now_ms);
+    feed_add_applied_events(t.feed, 0, &t.events, t.index, t.now_ms);
     machine_events_free(&t.events);
     t.events = (struct machine_events){.limit_bytes = HISTORY};
 }
@@ -399,7 +399,7 @@ TEST_WITH(slow_watcher, setup, teardown) {
     sent();
     happen_much(HISTORY / 2);
     size_t waiting = output_size(session_output(t.session));
-    assert_in_range(waiting, SUBSCRIPTIONS_OUTPUT / 2, SUBSCRIPTIONS_OUTPUT + 2000);
+    assert_in_range(waiting, SUBSCRIPTIONS_UNSENT_BYTES / 2, SUBSCRIPTIONS_UNSENT_BYTES + 2000);
     /* It reads in time: nothing is missing. */
     uint64_t seen = 0;
     for (unsigned i = 0; i < 100 && seen < t.index; i++) {
@@ -416,18 +416,18 @@ TEST_WITH(slow_watcher, setup, teardown) {
     assert_int_equal(seen, t.index);
     /* It does not: bounded, and told. */
     happen_much(4 * HISTORY);
-    assert_true(output_size(session_output(t.session)) < SUBSCRIPTIONS_OUTPUT + 2000);
+    assert_true(output_size(session_output(t.session)) < SUBSCRIPTIONS_UNSENT_BYTES + 2000);
     const char *gone = strstr(sent(), "-GONE ");
     assert_non_null(gone);
-    assert_true(strtoull(gone + 6, NULL, 10) <= feed_oldest(t.feed, 0, slice_of("default")));
+    assert_true(strtoull(gone + 6, NULL, 10) <= feed_oldest_index(t.feed, 0, slice_of("default")));
     assert_null(strstr(gone, "event"));
     assert_false(session_is_finished(t.session));
     assert_reply("PING\r\n", "+PONG ");
     char input[64], expected[64];
     snprintf(input, sizeof input, "WATCHKEYS x FROM %llu\r\n",
-             (unsigned long long)feed_oldest(t.feed, 0, slice_of("default")) - 1);
+             (unsigned long long)feed_oldest_index(t.feed, 0, slice_of("default")) - 1);
     snprintf(expected, sizeof expected, "-GONE %llu is the oldest index",
-             (unsigned long long)feed_oldest(t.feed, 0, slice_of("default")));
+             (unsigned long long)feed_oldest_index(t.feed, 0, slice_of("default")));
     feed_text(input);
     assert_memory_equal(sent(), expected, strlen(expected));
 }
@@ -435,24 +435,24 @@ TEST_WITH(slow_watcher, setup, teardown) {
 TEST_WITH(slow_subscriber, setup, teardown) {
     feed_text("PSUBSCRIBE *x*\r\n");
     happen_much(HISTORY / 2);
-    assert_null(session_dropped(t.session));
+    assert_null(session_drop_reason(t.session));
     happen_much(4 * HISTORY);
-    assert_true(output_size(session_output(t.session)) < SUBSCRIPTIONS_OUTPUT + 3000);
-    assert_non_null(strstr(session_dropped(t.session), "feed_history"));
+    assert_true(output_size(session_output(t.session)) < SUBSCRIPTIONS_UNSENT_BYTES + 3000);
+    assert_non_null(strstr(session_drop_reason(t.session), "feed_history"));
     assert_true(session_is_finished(t.session));
     assert_false(session_needs_resume(t.session));
     sent();
 }
 
 TEST_WITH(copies_of_a_large_message_wait_for_memory, setup, teardown) {
-    static const uint8_t text[SUBSCRIPTIONS_OUTPUT];
+    static const uint8_t text[SUBSCRIPTIONS_UNSENT_BYTES];
     struct session *sessions[2];
     struct buffer key = {0};
     session_free(t.session);
     feed_free(t.feed);
     t.host.port.feed = t.feed = feed_new(1, MIB);
     t.host.projects = project_limits_new(7);
-    project_limits_share(t.host.projects, &(struct project_shares){.names = 2 * sizeof text});
+    project_limits_set_totals(t.host.projects, &(struct project_shares){.names = 2 * sizeof text});
     for (unsigned i = 0; i < 2; i++) {
         t.session = sessions[i] = session_new(&t.host, "client", "node", on_wake, NULL);
         assert_reply("SUBSCRIBE c\r\n", "*3 $9 subscribe $1 c :1 ");
@@ -508,7 +508,7 @@ TEST_WITH(an_event_in_parts, setup, teardown) {
     }
     sent();
     happen(MACHINE_EVENT_SET, key);
-    assert_true(output_size(session_output(t.session)) < SUBSCRIPTIONS_OUTPUT + 2 * KEY);
+    assert_true(output_size(session_output(t.session)) < SUBSCRIPTIONS_UNSENT_BYTES + 2 * KEY);
     /* The longest pattern is the first in their order, and has been told. */
     snprintf(text, sizeof text, "PUNSUBSCRIBE %sx\r\n", stars);
     feed_text(text);
@@ -730,7 +730,7 @@ TEST_WITH(many_patterns_are_matched_over_several_turns, setup, teardown) {
     char command[64];
     for (unsigned i = 0; i < 500; i++) {
         snprintf(command, sizeof command, "PSUBSCRIBE *:%u\r\n", i);
-        session_host_begin_turn(&t.host);
+        session_host_begin_iteration(&t.host);
         feed_text(command);
         sent();
     }
@@ -744,7 +744,7 @@ TEST_WITH(many_patterns_are_matched_over_several_turns, setup, teardown) {
     assert_true(t.wakes > 0);
     unsigned turns = 0;
     for (; session_needs_resume(t.session) && turns < 100; turns++) {
-        session_host_begin_turn(&t.host);
+        session_host_begin_iteration(&t.host);
         session_resume(t.session);
     }
     assert_in_range(turns, 4, 20);
@@ -756,7 +756,7 @@ TEST_WITH(unrelated_events_cost_no_work, setup, teardown) {
               "PSUBSCRIBE a* __keyspace@0__:abc* __keyevent@0__:p*\r\nWATCHKEYS abc\r\n");
     sent();
     happen(MACHINE_EVENT_SET_TIMED, "ab");
-    assert_int_equal(t.host.turn_feed_work, 0);
+    assert_int_equal(t.host.iteration_feed_work, 0);
     happen(MACHINE_EVENT_PERSIST, "ab");
     assert_string_equal(sent(),
                         "*4 $8 pmessage $17 __keyevent@0__:p* $22 __keyevent@0__:persist $2 ab ");

@@ -31,10 +31,10 @@ static struct payload *batch_of(uint64_t time_ms, uint32_t node, uint64_t boot, 
     struct buffer batch = {0};
     struct command command = {.kind = COMMAND_SET, .project = slice_of("p")};
     struct slice args[2] = {slice_of(key), slice_of(value)};
-    struct command_origin origin = {.node = node, .boot = boot, .sequence = sequence};
+    struct gateway_request_id request_id = {.node = node, .boot = boot, .sequence = sequence};
     command_encode(&encoded, &command, args, 2);
     command_batch_begin(&batch, time_ms, FIXTURE_QUOTA);
-    command_batch_add(&batch, origin, buffer_slice(&encoded));
+    command_batch_add(&batch, request_id, buffer_slice(&encoded));
     struct payload *payload = payload_copy(buffer_slice(&batch));
     buffer_free(&encoded);
     buffer_free(&batch);
@@ -45,12 +45,12 @@ static void never_done(struct job *job) {
     (void)job;
 }
 
-static struct job *apply_job(unsigned capacity, uint64_t answer_term) {
+static struct job *apply_job(unsigned capacity, uint64_t reply_term) {
     struct job *job = job_new(JOB_APPLY, 0, never_done, NULL);
     job->entries = mem_zalloc(capacity, sizeof *job->entries);
     job->self = SELF;
     job->boot = BOOT;
-    job->answer_term = answer_term;
+    job->reply_term = reply_term;
     return job;
 }
 
@@ -85,7 +85,7 @@ TEST_WITH(results_that_somebody_waits_for, setup, teardown) {
     const uint64_t sequences[] = {10, 13, 14};
     const uint64_t terms[] = {4, 5, 5};
     for (unsigned i = 0; i < 3; i++) {
-        assert_int_equal(job->results[i].origin.sequence, sequences[i]);
+        assert_int_equal(job->results[i].request_id.sequence, sequences[i]);
         assert_int_equal(job->results[i].term, terms[i]);
         assert_int_equal(job->results[i].result.kind, RESULT_OK);
     }
@@ -105,7 +105,7 @@ TEST_WITH(large_results_are_limited_per_project, setup, teardown) {
             .kind = COMMAND_SET, .flags = COMMAND_FLAG_GET, .project = slice_make(&projects[i], 1)};
         struct buffer encoded = {0};
         command_encode(&encoded, &swap, args, 2);
-        command_batch_add(&batch, (struct command_origin){SELF, BOOT, i + 1},
+        command_batch_add(&batch, (struct gateway_request_id){SELF, BOOT, i + 1},
                           buffer_slice(&encoded));
         buffer_free(&encoded);
     }
@@ -289,7 +289,7 @@ TEST_WITH(an_older_state_is_described_as_it_is, setup, teardown) {
     assert_true(end->room.file_bytes > 0);
     job_free(end);
 
-    struct job *pin = run_simple(f, JOB_PIN);
+    struct job *pin = run_simple(f, JOB_PIN_SNAPSHOT);
     assert_int_equal(pin->flushed.applied_index, 2);
     assert_true(pin->flushed.digest == digest);
     assert_true(slice_equal(buffer_slice(&pin->config), slice_of("servers")));
@@ -322,7 +322,7 @@ TEST_WITH(a_flush_that_was_not_written_says_so, setup, teardown) {
     assert_int_equal(end->flushed.applied_index, 0);
     assert_int_equal(end->config.size, 0);
     assert_int_equal(end->state.flushed_index, 0);
-    assert_int_equal(end->state.unwritten, 1);
+    assert_int_equal(end->state.unflushed_rows, 1);
     job_free(end);
     flush(f);
     assert_int_equal(machine_flushed(f->machine).applied_index, 2);
@@ -330,18 +330,18 @@ TEST_WITH(a_flush_that_was_not_written_says_so, setup, teardown) {
 
 TEST_WITH(merges_end_when_all_is_merged, setup, teardown) {
     struct fixture *f = *state;
-    bool did = true;
+    bool did_work = true;
     unsigned steps = 0;
     for (uint64_t index = 1; index <= 20; index++) {
         apply_one(f, index, index % 2 == 0 ? "a" : "b", "value");
         flush(f);
     }
-    for (; did; steps++) {
+    for (; did_work; steps++) {
         struct job *merge = job_new(JOB_COMPACT, 0, never_done, NULL);
         merge->is_idle = true;
         run(f, merge);
         assert_int_equal(merge->code, ERROR_NONE);
-        did = merge->did;
+        did_work = merge->did_work;
         job_free(merge);
         job_free(run_simple(f, JOB_SAVE_MANIFEST));
     }

@@ -107,7 +107,7 @@ static void damage_table(const char *path, const char *table) {
     int64_t page = 0;
     snprintf(sql, sizeof sql,
              "SELECT max(pageno) FROM dbstat WHERE name = '%s' AND pagetype = 'leaf'", table);
-    assert_int_equal(database_open_as_it_is(&database, path, NULL, &f.error), ERROR_NONE);
+    assert_int_equal(database_open_immutable(&database, path, NULL, &f.error), ERROR_NONE);
     assert_int_equal(database_query(&database, sql, &page, &f.error), ERROR_NONE);
     database_close(&database);
     flip_bit(path, page * 4096 - 7);
@@ -168,8 +168,8 @@ TEST_WITH(a_corrupt_value_of_a_legacy_file_is_not_converted_or_exported, setup, 
     damage_table(path, "large");
     mem_free(path);
     enum error_code code = ERROR_NONE;
-    for (bool did = true; did && code == ERROR_NONE;) {
-        code = machine_compact(f.machine, true, &did, &f.error);
+    for (bool did_work = true; did_work && code == ERROR_NONE;) {
+        code = machine_compact(f.machine, true, &did_work, &f.error);
         assert_int_equal(machine_save_manifest(f.machine, &f.error), ERROR_NONE);
     }
     assert_int_equal(code, ERROR_CORRUPT);
@@ -181,7 +181,7 @@ TEST_WITH(what_is_no_bundle_is_refused, setup, teardown) {
     struct bundle_parts parts = {0};
     struct buffer bytes = {0};
     bundle_parts_add(&parts, (struct bundle_part){.number = 1, .size = 1 << 30});
-    bundle_put_end(&parts, &bytes);
+    bundle_put_trailer(&parts, &bytes);
     for (size_t from = 0; from < bytes.size; from++) {
         FILE *out = fopen(staged(), "wb");
         assert_int_equal(fwrite(bytes.data + from, 1, bytes.size - from, out), bytes.size - from);

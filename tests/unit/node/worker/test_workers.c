@@ -74,7 +74,7 @@ static bool loop_reads(struct reading *reading, uint32_t n) {
     job_add_read(job, buffer_slice(&reading->command), 0, reading);
     reading->is_done = false;
     workers_submit(reading->workers, job);
-    workers_flush(reading->workers, true);
+    workers_dispatch(reading->workers, true);
     bool is_done = reading->is_done;
     while (!reading->is_done) {
         (void)uv_run(&reading->loop, UV_RUN_ONCE);
@@ -92,7 +92,7 @@ TEST_WITH(reads_of_many_keys_leave_the_loop, setup, teardown) {
 
 static void turn(struct reading *reading) {
     (void)uv_run(&reading->loop, UV_RUN_ONCE);
-    workers_flush(reading->workers, true);
+    workers_dispatch(reading->workers, true);
 }
 
 static void apply_done(struct job *job) {
@@ -151,7 +151,7 @@ TEST_WITH(entries_do_not_wait_for_a_flush, setup, teardown) {
         workers_submit(reading->workers, job_new(JOB_BEGIN_FLUSH, 0, flush_done, reading));
         submit_entry(reading, ++index, 2);
         reading->has_flushed = false;
-        workers_flush(reading->workers, true);
+        workers_dispatch(reading->workers, true);
         while (reading->applied < index) {
             turn(reading);
         }
@@ -199,7 +199,7 @@ TEST_WITH(an_install_holds_back_only_its_own_shard, setup, teardown) {
     workers_submit(reading->workers, install);
     submit_entry(reading, index + 1, 1);
     workers_submit(reading->workers, job_new(JOB_READ, 1, other_shard_done, reading));
-    workers_flush(reading->workers, false);
+    workers_dispatch(reading->workers, false);
     while (!reading->is_done) {
         turn(reading);
     }

@@ -50,7 +50,7 @@ TEST(read_during_a_round_waits_for_the_next) {
 static unsigned asked_first(const struct read_index *reads) {
     unsigned asked = 0;
     for (unsigned i = 0; i < 5; i++) {
-        if (voters[i] != 1 && read_index_is_first(reads, voters[i], voters, 5, 1)) {
+        if (voters[i] != 1 && read_index_is_probed_first(reads, voters[i], voters, 5, 1)) {
             asked |= 1U << voters[i];
         }
     }

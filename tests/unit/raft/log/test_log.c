@@ -102,7 +102,7 @@ static struct log_request *waiter_start(struct waiter *waiter) {
 }
 
 static void waiter_wait(struct fixture *f, struct waiter *waiter) {
-    log_kick(f->log);
+    log_submit_pending(f->log);
     while (!waiter->done) {
         uv_run(&f->loop, UV_RUN_ONCE);
     }
@@ -319,9 +319,9 @@ TEST_WITH(replaced_while_in_flight, setup, teardown) {
     struct waiter waiter;
     for (unsigned round = 1; round <= 20; round++) {
         append_one(f, 0, 1, round, 30, NULL);
-        log_kick(f->log);
+        log_submit_pending(f->log);
         append_one(f, 0, 2, round, 30, NULL);
-        log_kick(f->log);
+        log_submit_pending(f->log);
     }
     append_one(f, 0, 2, 99, 30, waiter_start(&waiter));
     waiter_wait(f, &waiter);
@@ -335,8 +335,8 @@ TEST_WITH(reset_and_cut, setup, teardown) {
     open_log(f);
     append_range(f, 0, 1, 10, 1, 50);
     append_range(f, 1, 1, 10, 1, 50);
-    log_cut(f->log, 0, 4);
-    log_cut(f->log, 0, 2); /* behind it already */
+    log_truncate_prefix(f->log, 0, 4);
+    log_truncate_prefix(f->log, 0, 2); /* behind it already */
     struct waiter waiter;
     log_reset(f->log, 1, 1000, 8, waiter_start(&waiter));
     waiter_wait(f, &waiter);
@@ -377,11 +377,11 @@ TEST_WITH(completions_keep_their_order, setup, teardown) {
             append_one(f, 0, log_state(f->log, 0).last + 1, 1, k * 10, &requests[k]);
         }
         if (k % 7 == 0) {
-            log_kick(f->log);
+            log_submit_pending(f->log);
             uv_run(&f->loop, UV_RUN_NOWAIT);
         }
     }
-    log_kick(f->log);
+    log_submit_pending(f->log);
     while (order_next < N) {
         uv_run(&f->loop, UV_RUN_ONCE);
     }
@@ -426,7 +426,7 @@ TEST_WITH(configurations_stay_cached, setup, teardown) {
         payload_unref(entry.payload);
         reopen_log(f);
     }
-    log_cut(f->log, 0, 1);
+    log_truncate_prefix(f->log, 0, 1);
     assert_false(log_cached(f->log, 0, 1, &entry));
     assert_int_equal(log_stats(f->log).cache_bytes, 0);
 }
@@ -451,7 +451,7 @@ TEST_WITH(cut_segments_are_recycled, setup, teardown) {
     for (unsigned round = 0; round < 20; round++) {
         append_range(f, 0, last + 1, last + 600, 1, 1000);
         last += 600;
-        log_cut(f->log, 0, last - 10);
+        log_truncate_prefix(f->log, 0, last - 10);
         run_for(f, 20);
     }
     RUN_UNTIL(f, has_few_files(f));
@@ -472,7 +472,7 @@ TEST_WITH(quiet_group_pins_nothing, setup, teardown) {
     for (unsigned round = 0; round < 20; round++) {
         append_range(f, 0, last + 1, last + 600, 4, 1000);
         last += 600;
-        log_cut(f->log, 0, last);
+        log_truncate_prefix(f->log, 0, last);
         if (!pinned && log_pinned_by(f->log, 3, &group)) {
             pinned = true;
             assert_int_equal(group, 1);
@@ -496,7 +496,7 @@ TEST_WITH(full_segments_of_a_stalled_group_are_relocated, setup, teardown) {
     append_range(f, 1, 1, 120, 3, 10000);
     append_range(f, 0, 1, 800, 4, 10000);
     assert_true(log_stats(f->log).segments > 6);
-    log_cut(f->log, 0, 800);
+    log_truncate_prefix(f->log, 0, 800);
     RUN_UNTIL(f, log_stats(f->log).segments <= 5);
     reopen_log(f);
     assert_readable(f, 1, 1, 120, 3, 10000);
@@ -508,10 +508,10 @@ TEST_WITH(gives_back_what_is_for_later, setup, teardown) {
     open_log(f);
     append_range(f, 1, 1, 5, 3, 100);
     append_range(f, 0, 1, 3000, 4, 1000);
-    log_cut(f->log, 0, 2990);
+    log_truncate_prefix(f->log, 0, 2990);
     RUN_UNTIL(f, has_spare(f));
     assert_true(log_stats(f->log).segments > 2);
-    log_set_short_of_room(f->log, true);
+    log_set_disk_low(f->log, true);
     RUN_UNTIL(f, log_stats(f->log).segments == 1 && count_files(f, ".seg") == 1 &&
                      count_files(f, "spare-") == 1);
     assert_readable(f, 1, 1, 5, 3, 100);
@@ -533,7 +533,7 @@ TEST_WITH(finishes_a_spare_beside_a_recycled_one, setup, teardown) {
         append_range(f, 0, last, last, 1, MIB);
     }
     RUN_UNTIL(f, count_files(f, "spare-") > 0);
-    log_cut(f->log, 0, last);
+    log_truncate_prefix(f->log, 0, last);
     RUN_UNTIL(f, count_files(f, ".seg") == 1 && has_spare(f));
     assert_int_equal(count_files(f, "spare-"), 2);
 }
@@ -544,7 +544,7 @@ TEST_WITH(read_of_cut_range_is_invalid, setup, teardown) {
     append_range(f, 0, 1, 100, 1, 5000);
     struct reading reading = {.done = false};
     log_read(f->log, 0, 1, 10, MIB, on_read, &reading);
-    log_cut(f->log, 0, 50);
+    log_truncate_prefix(f->log, 0, 50);
     while (!reading.done) {
         uv_run(&f->loop, UV_RUN_ONCE);
     }

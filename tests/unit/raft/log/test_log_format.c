@@ -75,7 +75,7 @@ TEST_WITH(a_copy_is_no_record, setup, NULL) {
     assert_false(log_record_decode(segment, 8192, seed, &record));
     assert_false(log_record_decode(segment, 4096, log_record_seed(1, 3), &record));
     assert_false(log_record_decode(segment, 4096, log_record_seed(2, 2), &record));
-    assert_false(log_remains_find(segment, 4152, seed, 1).later);
+    assert_false(log_find_trailing_records(segment, 4152, seed, 1).later);
 }
 
 TEST_WITH(senseless_records_are_refused, setup, NULL) {
@@ -124,17 +124,17 @@ TEST_WITH(batch_is_whole_or_not_there, setup, NULL) {
 
 TEST_WITH(remains, setup, NULL) {
     uint32_t seed = log_record_seed(1, 2);
-    assert_false(log_remains_find(segment, 4096, seed, 5).same);
+    assert_false(log_find_trailing_records(segment, 4096, seed, 5).same);
     put(5000, seed, entry_record(4, 1, true), 0); /* stale */
-    struct log_remains remains = log_remains_find(segment, 4096, seed, 5);
+    struct log_trailing_records remains = log_find_trailing_records(segment, 4096, seed, 5);
     assert_false(remains.same);
     assert_false(remains.later);
     put(6000, seed, entry_record(5, 1, true), 10);
-    remains = log_remains_find(segment, 4096, seed, 5);
+    remains = log_find_trailing_records(segment, 4096, seed, 5);
     assert_true(remains.same);
     assert_false(remains.later);
     put(SIZE - 40, seed, entry_record(6, 1, true), 0); /* at the very end */
-    remains = log_remains_find(segment, 4096, seed, 5);
+    remains = log_find_trailing_records(segment, 4096, seed, 5);
     assert_true(remains.later);
     assert_int_equal(remains.later_offset, SIZE - 40);
 }
@@ -181,7 +181,7 @@ TEST_WITH(states_come_back, setup, NULL) {
 }
 
 TEST_WITH(names, setup, NULL) {
-    char name[LOG_SEGMENT_NAME];
+    char name[LOG_SEGMENT_NAME_SIZE];
     uint64_t number;
     log_segment_name(0x1a2b, name);
     assert_string_equal(name, "0000000000001a2b.seg");

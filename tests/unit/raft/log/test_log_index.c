@@ -95,7 +95,7 @@ TEST(eviction_takes_the_oldest) {
 TEST(eviction_spares_what_is_expected) {
     enum { SIZE = 16 << 20, N = 12 };
     struct log_index *index = index_new(SIZE);
-    log_index_expect(index, 0, 2);
+    log_index_keep_cached_from(index, 0, 2);
     for (uint64_t i = 1; i <= 4; i++) {
         append(index, 0, i, 1, 1, SIZE, i);
         log_index_mark_durable(index, 0, i, i, at(1, (uint32_t)i));
@@ -111,7 +111,7 @@ TEST(eviction_spares_what_is_expected) {
         log_index_evict(index);
         assert_true(log_index_cache_bytes(index) <= SIZE + LOG_AHEAD_SIZE);
     }
-    log_index_expect(index, 0, N + 1);
+    log_index_keep_cached_from(index, 0, N + 1);
     log_index_evict(index);
     assert_true(log_index_cache_bytes(index) <= SIZE);
     log_index_free(index);
@@ -123,12 +123,12 @@ TEST(cut_and_reset) {
     for (uint64_t i = 1; i <= 5000; i++) {
         log_index_mark_durable(index, 0, i, 1, at(1, (uint32_t)i));
     }
-    assert_int_equal(log_index_cut(index, 0, 3000), 3);
+    assert_int_equal(log_index_truncate_prefix(index, 0, 3000), 3);
     assert_null(log_index_get(index, 0, 3000));
     assert_non_null(log_index_get(index, 0, 3001));
     assert_int_equal(log_index_oldest_live_total(index), 2000);
     assert_int_equal(log_index_state(index, 0).base_term, 3);
-    log_index_cut(index, 0, 5000);
+    log_index_truncate_prefix(index, 0, 5000);
     assert_int_equal(log_index_state(index, 0).first, 5001);
     assert_int_equal(log_index_state(index, 0).last, 5000);
     append(index, 0, 5001, 2, 4, 1, 2);
@@ -163,22 +163,22 @@ TEST(restored_entries_have_to_be_placed) {
     struct log_index *index = index_new(0);
     struct log_group_state restored = {.term = 4, .voted_for = 1, .first = 10, .last = 5000};
     assert_true(log_index_restore(index, 0, &restored));
-    assert_int_equal(log_index_unplaced(index, 0), 10);
-    assert_int_equal(log_index_unplaced(index, 1), 0);
+    assert_int_equal(log_index_first_missing(index, 0), 10);
+    assert_int_equal(log_index_first_missing(index, 1), 0);
     assert_true(log_index_replay_relocation(index, 0, 11, 2, LOG_ENTRY_COMMAND, 5, at(1, 1)));
     assert_false(log_index_replay_relocation(index, 0, 11, 3, LOG_ENTRY_COMMAND, 5, at(1, 1)));
     assert_false(log_index_replay_relocation(index, 0, 9, 2, LOG_ENTRY_COMMAND, 5, at(1, 1)));
     assert_false(log_index_replay_relocation(index, 0, 5001, 2, LOG_ENTRY_COMMAND, 5, at(1, 1)));
     assert_true(log_index_replay_relocation(index, 0, 10, 2, LOG_ENTRY_COMMAND, 5, at(1, 2)));
-    assert_int_equal(log_index_unplaced(index, 0), 12);
+    assert_int_equal(log_index_first_missing(index, 0), 12);
     assert_false(log_index_replay_append(index, 0, 5002, 3, LOG_ENTRY_COMMAND, 5, at(1, 3)));
     assert_false(log_index_replay_append(index, 0, 9, 3, LOG_ENTRY_COMMAND, 5, at(1, 3)));
     assert_true(log_index_replay_append(index, 0, 12, 3, LOG_ENTRY_COMMAND, 5, at(1, 3)));
     assert_int_equal(log_index_state(index, 0).last, 12);
-    assert_int_equal(log_index_unplaced(index, 0), 0);
+    assert_int_equal(log_index_first_missing(index, 0), 0);
     assert_int_equal(log_index_oldest_live_total(index), 3);
-    assert_false(log_index_replay_cut(index, 0, 13, 3));
-    assert_true(log_index_replay_cut(index, 0, 12, 3));
+    assert_false(log_index_replay_truncation(index, 0, 13, 3));
+    assert_true(log_index_replay_truncation(index, 0, 12, 3));
     assert_int_equal(log_index_oldest_live_total(index), 0);
     restored.last = restored.first + LOG_INDEX_RESTORE_MAX;
     assert_false(log_index_restore(index, 1, &restored));
@@ -195,7 +195,7 @@ TEST(cache_queue_stays_small) {
     for (uint64_t i = 1; i <= 100000; i++) {
         append(index, 0, i, 1, 1, 10, i + 1);
         log_index_mark_durable(index, 0, i, i + 1, at(1, 2));
-        log_index_cut(index, 0, i);
+        log_index_truncate_prefix(index, 0, i);
         log_index_evict(index);
     }
     assert_non_null(log_index_get(index, 1, 1)->payload);
@@ -236,7 +236,7 @@ TEST(random_changes_against_a_model) {
             last = from + n - 1;
         } else if (die < 98 && last >= first) {
             uint64_t to = first + prng_below(&prng, last - first + 1) / 4;
-            assert_int_equal(log_index_cut(index, 0, to), model[to].term);
+            assert_int_equal(log_index_truncate_prefix(index, 0, to), model[to].term);
             first = to + 1;
         } else if (last >= MAX) {
             last = prng_below(&prng, 3000);

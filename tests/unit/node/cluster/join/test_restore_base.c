@@ -44,7 +44,7 @@ enum { NODES = 5, MESSAGES = 32 };
 
 struct network {
     unsigned n;
-    struct restore_poll polls[NODES];
+    struct restore_paxos polls[NODES];
     uint64_t candidates[NODES];
     uint64_t now_ms;
     uint64_t chosen;
@@ -52,8 +52,8 @@ struct network {
 
 /* Only the node's own vote survives. */
 static void restart(struct network *network, unsigned node) {
-    struct restore_poll *poll = &network->polls[node];
-    *poll = (struct restore_poll){.self = node + 1, .own = poll->own, .n_voters = network->n};
+    struct restore_paxos *poll = &network->polls[node];
+    *poll = (struct restore_paxos){.self = node + 1, .own = poll->own, .n_voters = network->n};
     for (unsigned i = 0; i < network->n; i++) {
         poll->voters[i].id = i + 1;
     }
@@ -73,11 +73,11 @@ static struct restore_voter message_of(const struct network *network, unsigned n
 }
 
 static void deliver(struct network *network, struct restore_voter message, unsigned to) {
-    struct restore_poll *poll = &network->polls[to];
+    struct restore_paxos *poll = &network->polls[to];
     if (message.id != poll->self) {
-        restore_poll_receive(poll, &message);
+        restore_paxos_receive(poll, &message);
     }
-    restore_poll_step(poll, network->candidates[to], network->now_ms);
+    restore_paxos_step(poll, network->candidates[to], network->now_ms);
     if (poll->own.chosen != 0) {
         network->chosen = network->chosen != 0 ? network->chosen : poll->own.chosen;
         assert_int_equal(poll->own.chosen, network->chosen);

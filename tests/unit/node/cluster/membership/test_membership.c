@@ -32,7 +32,7 @@ static const struct situation situations[] = {
     {"13", "2", "13", "", "", MEMBERSHIP_REMOVE, 2},
     {"13", "2", "13", "2", "2", MEMBERSHIP_REMOVE, 2},
     {"1", "2", "2", "", "", MEMBERSHIP_UNSAFE, 1}, /* the last voter */
-    {"123", "", "23", "23", "23", MEMBERSHIP_HAND_OVER, 1},
+    {"123", "", "23", "23", "23", MEMBERSHIP_TRANSFER_LEADER, 1},
     /* 2 is dead and to be taken out, 4 takes its place: with 4 as a voter 3 can be spared, too. */
     {"123", "4", "134", "4", "4", MEMBERSHIP_PROMOTE, 4},
     /* While it is not known who is wanted nobody comes or goes, but who was added gets its vote. */
@@ -59,11 +59,11 @@ static const struct situation situations[] = {
     {"12345", "", "1235", "234", "234", MEMBERSHIP_UNSAFE, 4},
     {"1234", "", "+134", "24", "24", MEMBERSHIP_REMOVE, 2},
     /* A leader whose replica moves transfers its leadership before the promotion, if it can. */
-    {"123", "4", "+234", "234", "234", MEMBERSHIP_HAND_OVER, 1},
+    {"123", "4", "+234", "234", "234", MEMBERSHIP_TRANSFER_LEADER, 1},
     {"123", "4", "+345", "24", "24", MEMBERSHIP_PROMOTE, 4},
     /* A spare keeps its copy, and gets no vote. */
     {"1234", "", "+134/2", "234", "234", MEMBERSHIP_DEMOTE, 2},
-    {"1234", "", "+234/1", "234", "234", MEMBERSHIP_HAND_OVER, 1},
+    {"1234", "", "+234/1", "234", "234", MEMBERSHIP_TRANSFER_LEADER, 1},
     {"134", "2", "+134/2", "234", "234", MEMBERSHIP_NONE, 0},
 };
 

@@ -150,7 +150,7 @@ TEST(shards_that_move_change_few_leaders) {
 TEST(a_node_that_is_drained_away_or_full_gets_no_leadership) {
     begin(5, 8, 0);
     map.nodes[0].fate = PLACEMENT_DRAINED;
-    map.nodes[1].health = PLACEMENT_AWAY;
+    map.nodes[1].health = PLACEMENT_UNREACHABLE;
     map.nodes[2].free_bytes = 0;
     assert_int_equal(balance(), 8);
     assert_true(led_by(4) == 4 && led_by(5) == 4);
@@ -160,18 +160,18 @@ TEST(where_all_have_every_shard_a_drained_node_is_not_missed) {
     begin(5, 4, 0);
     map.replicas = 0;
     map.nodes[0].fate = PLACEMENT_DRAINED;
-    assert_int_equal(placement_wanted(&map), 4);
+    assert_int_equal(placement_wanted_replicas(&map), 4);
     map.nodes[1].fate = map.nodes[2].fate = PLACEMENT_DRAINED;
-    assert_int_equal(placement_wanted(&map), 3);
+    assert_int_equal(placement_wanted_replicas(&map), 3);
 }
 
 TEST(a_hundred_nodes_share_what_there_is) {
     begin(3, 64, 0);
-    while (map.n_nodes < LIMIT_HOLDERS) {
+    while (map.n_nodes < LIMIT_VOTING_NODES) {
         add_node(0, false);
     }
     (void)settle();
-    for (unsigned id = 1; id <= LIMIT_HOLDERS; id++) {
+    for (unsigned id = 1; id <= LIMIT_VOTING_NODES; id++) {
         assert_in_range(held_by(id), 1, 2);
     }
 }
@@ -208,7 +208,7 @@ TEST(sizes_that_sway_move_nothing) {
 TEST(a_node_that_is_away_keeps_its_shards_and_a_lost_zone_is_made_up_for) {
     begin(6, 9, 3);
     (void)settle();
-    map.nodes[0].health = map.nodes[3].health = PLACEMENT_AWAY;
+    map.nodes[0].health = map.nodes[3].health = PLACEMENT_UNREACHABLE;
     assert_int_equal(settle(), 0);
     map.nodes[0].health = map.nodes[3].health = PLACEMENT_LOST;
     assert_in_range(begin_moves(), 2, 4); /* side by side, one for each node */
@@ -249,18 +249,18 @@ static void begin_in_state(unsigned state) {
 }
 
 static void assert_at_rest(void) {
-    unsigned nodes[PLACEMENT_VOID + 1] = {0};
-    unsigned holders[PLACEMENT_VOID + 1] = {0};
+    unsigned nodes[PLACEMENT_LEAVES_UNUSABLE + 1] = {0};
+    unsigned holders[PLACEMENT_LEAVES_UNUSABLE + 1] = {0};
     for (unsigned i = 0; i < map.n_nodes; i++) {
         nodes[map.nodes[i].fate]++;
         holders[map.nodes[i].fate] += shard_set_has(&map.nodes[i].shards, 0);
     }
-    unsigned wanted = placement_wanted(&map);
+    unsigned wanted = placement_wanted_replicas(&map);
     unsigned staying = nodes[PLACEMENT_STAYS];
     assert_int_equal(holders[PLACEMENT_STAYS], staying < wanted ? staying : wanted);
     assert_true(holders[PLACEMENT_STAYS] + holders[PLACEMENT_DRAINED] <= wanted);
     assert_true(holders[PLACEMENT_LEAVES] == 0 || staying == 0);
-    assert_int_equal(holders[PLACEMENT_VOID], 0);
+    assert_int_equal(holders[PLACEMENT_LEAVES_UNUSABLE], 0);
 }
 
 TEST(any_mix_of_drains_and_removals_comes_to_rest_once_all_nodes_are_up) {
@@ -326,7 +326,7 @@ TEST(small_ones_of_many_shards_move_together) {
     assert_int_equal(held_by(4), 0);
     map.nodes[3].fate = PLACEMENT_STAYS;
     assert_int_equal(begin_moves(), 16);
-    const struct shard_set moving = placement_moving(&map);
+    const struct shard_set moving = placement_moving_shards(&map);
     assert_int_equal(shard_set_count(&moving), 16);
 }
 

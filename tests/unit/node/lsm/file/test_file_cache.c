@@ -52,7 +52,7 @@ static void fill(struct model_test *shard) {
     shard->rows->options.file_bytes = MIB;
     for (unsigned i = 0; i < KEYS; i++) {
         char text[MODEL_KEY_SIZE];
-        struct row_place place = model_place(&shard->now, 0, i, text);
+        struct internal_key place = model_place(&shard->now, 0, i, text);
         struct model_row *row = &shard->now.rows[0][i];
         *row = (struct model_row){
             .exists = true, .size = i % 2 == 1 ? 5000 : 900, .seed = ++shard->now.entry};
@@ -131,7 +131,7 @@ TEST_WITH(threads_evict_the_files_of_other_threads, setup, teardown) {
 
 TEST_WITH(the_event_loop_does_not_reopen_a_file, setup, teardown) {
     char text[MODEL_KEY_SIZE];
-    struct kept_row *kept;
+    struct memtable_row *kept;
     const struct lsm_version *list = shards[0].rows->current;
     assert_false(lsm_try_get(shards[0].rows, model_place(&shards[0].now, 0, 2, text), &kept));
     assert_int_equal(list->parts[list->n_parts - 1].file->sstable.index.fd, -1);
@@ -160,7 +160,7 @@ TEST_WITH(a_shared_file_reopens_after_the_other_shard_has_compacted_it, setup, t
 static enum error_code read_key(unsigned i) {
     char text[MODEL_KEY_SIZE];
     struct buffer value = {0};
-    struct kept_row *kept;
+    struct memtable_row *kept;
     struct lsm *rows = shards[0].rows;
     enum error_code code =
         lsm_get(rows, model_place(&shards[0].now, 0, i, text), false, &kept, NULL);
@@ -175,7 +175,7 @@ static const char *sstable_of(unsigned flush) {
 
 TEST_WITH(a_file_that_was_damaged_while_closed_is_reported_as_corrupt, setup, teardown) {
     assert_int_equal(rename(sstable_of(0), sstable_of(1)), 0);
-    assert_int_equal(truncate(sstable_of(2), BLOCK_PAGE), 0);
+    assert_int_equal(truncate(sstable_of(2), BLOCK_PAGE_SIZE), 0);
     assert_int_equal(unlink(shards[0].rows->current->values[3]->blob_file.file.path), 0);
     for (unsigned flush = 0; flush < 4; flush++) {
         assert_int_equal(read_key(flush * KEYS_PER_FLUSH + 1), ERROR_CORRUPT);
@@ -190,9 +190,9 @@ TEST_WITH(a_flush_does_not_rewrite_the_manifest_rows_of_other_files, setup, tear
     assert_in_range(sqlite3_total_changes(shards[0].shard) - before, 1, 3 * FLUSHES);
 }
 
-static struct row_place numbered_place(unsigned i, char text[MODEL_KEY_SIZE]) {
+static struct internal_key numbered_place(unsigned i, char text[MODEL_KEY_SIZE]) {
     snprintf(text, MODEL_KEY_SIZE, "%08u", i);
-    return (struct row_place){.project = 9, .key = slice_of(text)};
+    return (struct internal_key){.project = 9, .key = slice_of(text)};
 }
 
 /* The shards are hard links of one, as after splits. 512 files per shard correspond to 2 TiB. */
@@ -227,7 +227,7 @@ TEST_WITH(many_shards_have_more_files_than_the_process_has_descriptors, setup, t
     }
     for (unsigned i = 0; i < n_files * MANY; i++) {
         unsigned key = i / MANY * ROWS_PER_FILE;
-        struct kept_row *kept;
+        struct memtable_row *kept;
         assert_int_equal(
             lsm_get(many[i % MANY].rows, numbered_place(key, text), false, &kept, NULL),
             ERROR_NONE);

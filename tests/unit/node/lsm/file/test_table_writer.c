@@ -97,7 +97,7 @@ static void write_and_check(struct table table) {
     assert_int_equal(btree_writer_begin(&writer, path, NULL), ERROR_NONE);
     add(table);
     assert_int_equal(btree_writer_end(&writer, &bytes, NULL), ERROR_NONE);
-    assert_int_equal(database_open_as_it_is(&file, path, NULL, NULL), ERROR_NONE);
+    assert_int_equal(database_open_immutable(&file, path, NULL, NULL), ERROR_NONE);
     assert_int_equal(database_file_bytes(&file), bytes);
     if (database_check_pages(&file, &error) != ERROR_NONE) {
         fail_msg("%u rows: %s", table.n, error.message);
@@ -133,7 +133,7 @@ TEST_WITH(the_page_of_locks_is_left_out, setup, teardown) {
     writer.pages.at = GIB - PAGE_PIECE_BYTES;
     add(table);
     assert_int_equal(btree_writer_end(&writer, &bytes, NULL), ERROR_NONE);
-    assert_int_equal(database_open_as_it_is(&file, path, NULL, NULL), ERROR_NONE);
+    assert_int_equal(database_open_immutable(&file, path, NULL, NULL), ERROR_NONE);
     assert_int_equal(database_execute(&file, "PRAGMA mmap_size = 0", NULL), ERROR_NONE);
     expect_rows(&file, table);
     database_close(&file);

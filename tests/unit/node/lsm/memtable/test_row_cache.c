@@ -28,16 +28,16 @@ static struct expected rows[PLACES];
 
 /* Places count in the order that rows are written in. Ten keys differ late, and one of them is the
  * beginning of the others. */
-static struct row_place place_of(unsigned at, char key[16]) {
+static struct internal_key place_of(unsigned at, char key[16]) {
     unsigned number = at % KEYS;
     int size = snprintf(key, 16, number % 10 > 0 ? "key-%03u------%u" : "key-%03u", number / 10,
                         number % 10);
-    return (struct row_place){.project = 1 + at / KEYS / EPOCHS,
-                              .epoch = at / KEYS % EPOCHS,
-                              .key = slice_make(key, (size_t)size)};
+    return (struct internal_key){.project = 1 + at / KEYS / EPOCHS,
+                                 .epoch = at / KEYS % EPOCHS,
+                                 .key = slice_make(key, (size_t)size)};
 }
 
-static unsigned number_of(const struct kept_row *kept) {
+static unsigned number_of(const struct memtable_row *kept) {
     char digits[5] = {0};
     memcpy(digits, kept->data + 4, 3);
     digits[3] = kept->key_size > 7 ? (char)kept->data[kept->key_size - 1] : '0';
@@ -64,12 +64,12 @@ static bool is_same(const struct version *a, const struct version *b) {
            (a->row.size == 0 || a->fill == b->fill);
 }
 
-static void check_row(const struct kept_row *kept, const struct expected *expected) {
+static void check_row(const struct memtable_row *kept, const struct expected *expected) {
     const struct version *now = &expected->now;
     const struct version found = {kept->row, now->fill};
     assert_true(is_same(&found, now));
     if (kept->has_value) {
-        assert_true(slice_equal(kept_row_value(kept), value_of(&now->row, now->fill)));
+        assert_true(slice_equal(memtable_row_value(kept), value_of(&now->row, now->fill)));
     } else {
         assert_int_equal(kept->row.large, now->row.large);
         assert_int_not_equal(kept->row.large, 0);
@@ -85,11 +85,11 @@ static void check_row(const struct kept_row *kept, const struct expected *expect
 }
 
 /* Finds the row, or reads it from a file; a value that stands apart only sometimes. */
-static struct kept_row *look_up(unsigned at) {
+static struct memtable_row *look_up(unsigned at) {
     char key[16];
-    struct row_place place = place_of(at, key);
+    struct internal_key place = place_of(at, key);
     const struct version *stored = &rows[at].stored;
-    struct kept_row *kept = memtable_find(&cache, place);
+    struct memtable_row *kept = memtable_find(&cache, place);
     struct slice value = value_of(&stored->row, stored->fill);
     bool wants_value = prng_below(&prng, 2) == 0;
     if (kept == NULL) {
@@ -114,12 +114,12 @@ static void change(unsigned at, const struct row *row) {
 }
 
 static void touch(unsigned at) {
-    struct kept_row *kept = look_up(at);
+    struct memtable_row *kept = look_up(at);
     struct row row = random_row();
     if (kept->row.exists) {
         rows[at].now.row.expires_at_ms = row.expires_at_ms;
         rows[at].now.row.version = row.version;
-        kept = memtable_touch(&cache, kept, &rows[at].now.row);
+        kept = memtable_update_metadata(&cache, kept, &rows[at].now.row);
         check_row(kept, &rows[at]);
     }
 }
@@ -133,7 +133,7 @@ static void leave(void) {
     char key[16];
     size_t n = 0;
     for (unsigned at = 0; at < PLACES; at++) {
-        const struct kept_row *kept = memtable_find(&cache, place_of(at, key));
+        const struct memtable_row *kept = memtable_find(&cache, place_of(at, key));
         rows[at].leaves = kept != NULL && kept->is_changed;
         rows[at].frozen = rows[at].now;
         n += rows[at].leaves;
@@ -147,14 +147,14 @@ static void leave(void) {
 /* What leaves stays as it was, for the thread that writes it. */
 static void write_leaving(void) {
     static uint64_t last_large;
-    row_order_tidy(&cache.frozen, NULL);
-    struct row_cursor next = row_order_from(&cache.frozen, (struct row_place){0});
+    row_order_sort(&cache.frozen, NULL);
+    struct row_cursor next = row_order_seek(&cache.frozen, (struct internal_key){0});
     for (unsigned at = 0; at < PLACES; at++) {
         struct version *frozen = &rows[at].frozen;
         if (!rows[at].leaves) {
             continue;
         }
-        const struct kept_row *kept = next.row;
+        const struct memtable_row *kept = next.row;
         assert_non_null(kept);
         row_cursor_next(&next);
         const struct version written = {kept->row, frozen->fill};
@@ -162,7 +162,8 @@ static void write_leaving(void) {
         assert_true(is_same(&written, frozen));
         assert_true(kept->is_replaced || is_same(frozen, &rows[at].now));
         if (kept->has_value) {
-            assert_true(slice_equal(kept_row_value(kept), value_of(&frozen->row, frozen->fill)));
+            assert_true(
+                slice_equal(memtable_row_value(kept), value_of(&frozen->row, frozen->fill)));
             frozen->row.large = frozen->row.size >= LARGE_MIN ? ++last_large : 0;
         } else {
             assert_int_equal(kept->row.large, frozen->row.large);
@@ -188,9 +189,9 @@ static void go_on_with_flush(void) {
     if (phase == AT_REST) {
         leave();
     } else if (phase == SETTLING) {
-        phase = memtable_settle(&cache, true) ? SETTLING : AT_REST;
+        phase = memtable_unfreeze_some(&cache, true) ? SETTLING : AT_REST;
     } else if (prng_below(&prng, 4) == 0) {
-        while (memtable_settle(&cache, false)) {
+        while (memtable_unfreeze_some(&cache, false)) {
         }
         for (unsigned at = 0; at < PLACES; at++) {
             rows[at].leaves = false;
@@ -241,18 +242,18 @@ static void random_step(void) {
 /* The changed rows, and no others, stand in their order, and the first to expire on top. */
 static void check_orders(void) {
     char key[16];
-    row_order_tidy(&cache.changed, NULL);
-    row_order_tidy(&cache.frozen, NULL);
-    struct row_cursor next = row_order_from(&cache.changed, (struct row_place){0});
-    const struct kept_row *previous = NULL;
-    const struct kept_row *due = NULL;
+    row_order_sort(&cache.changed, NULL);
+    row_order_sort(&cache.frozen, NULL);
+    struct row_cursor next = row_order_seek(&cache.changed, (struct internal_key){0});
+    const struct memtable_row *previous = NULL;
+    const struct memtable_row *due = NULL;
     uint64_t changed_bytes = 0;
     size_t n = 0;
     for (unsigned at = 0; at < PLACES; at++) {
-        struct row_place place = place_of(at, key);
-        const struct kept_row *found = memtable_find(&cache, place);
+        struct internal_key place = place_of(at, key);
+        const struct memtable_row *found = memtable_find(&cache, place);
         assert_ptr_equal(row_order_before(&cache.changed, place).row, previous);
-        assert_ptr_equal(row_order_from(&cache.changed, place).row, next.row);
+        assert_ptr_equal(row_order_seek(&cache.changed, place).row, next.row);
         if (found == NULL || !found->is_changed) {
             continue;
         }
@@ -262,7 +263,7 @@ static void check_orders(void) {
             due = found;
         }
         if (row_is_frozen(&cache, found)) {
-            assert_ptr_equal(row_order_from(&cache.frozen, place).row, found);
+            assert_ptr_equal(row_order_seek(&cache.frozen, place).row, found);
             continue;
         }
         assert_ptr_equal(found, next.row);
@@ -274,7 +275,7 @@ static void check_orders(void) {
     assert_null(next.row);
     assert_int_equal(n, cache.n_changed);
     assert_true(cache.changed_bytes >= changed_bytes && cache.bytes >= cache.changed_bytes);
-    const struct kept_row *first = expiry_heap_first(&cache.due);
+    const struct memtable_row *first = expiry_heap_first(&cache.due);
     assert_int_equal(due != NULL, first != NULL);
     assert_true(due == NULL || first->row.expires_at_ms == due->row.expires_at_ms);
 }
@@ -321,8 +322,8 @@ TEST(rows_go_while_others_leave) {
 /* Files have it, and it would take the place of a thousand others. */
 TEST(a_large_value_goes_once_it_is_written) {
     static uint8_t value[ROW_KEPT_MAX + 1];
-    const struct row_place kept = {.project = 1, .key = slice_of("kept")};
-    const struct row_place gone = {.project = 1, .key = slice_of("gone")};
+    const struct internal_key kept = {.project = 1, .key = slice_of("kept")};
+    const struct internal_key gone = {.project = 1, .key = slice_of("gone")};
     struct row row = {.exists = true, .expires_at_ms = 5};
     memtable_init(&cache);
     row.size = ROW_KEPT_MAX;
@@ -331,7 +332,7 @@ TEST(a_large_value_goes_once_it_is_written) {
     (void)memtable_put(&cache, gone, false, &row, slice_make(value, row.size));
     memtable_freeze(&cache);
     assert_non_null(memtable_find(&cache, gone));
-    while (memtable_settle(&cache, true)) {
+    while (memtable_unfreeze_some(&cache, true)) {
     }
     assert_null(memtable_find(&cache, gone));
     assert_non_null(memtable_find(&cache, kept));
@@ -351,13 +352,14 @@ TEST(rows_fall_due_in_order) {
         }
     }
     uint64_t last = 0;
-    struct kept_row *kept;
+    struct memtable_row *kept;
     unsigned n = 0;
     while ((kept = expiry_heap_first(&cache.due)) != NULL) {
         uint64_t order = kept->row.expires_at_ms * PLACES + number_of(kept);
         assert_true(order > last);
         last = order;
-        (void)memtable_put(&cache, kept_row_place(kept), true, &(struct row){0}, (struct slice){0});
+        (void)memtable_put(&cache, memtable_row_internal_key(kept), true, &(struct row){0},
+                           (struct slice){0});
         n++;
     }
     assert_int_equal(n, PLACES / EPOCHS);
@@ -370,13 +372,13 @@ TEST(a_walk_begins_before_all_keys) {
     struct row row = {.exists = true};
     memtable_init(&cache);
     for (unsigned i = 0; i < 3; i++) {
-        struct row_place place = {.project = 1, .key = slice_of(keys[i])};
+        struct internal_key place = {.project = 1, .key = slice_of(keys[i])};
         (void)memtable_put(&cache, place, false, &row, (struct slice){0});
     }
-    row_order_tidy(&cache.changed, NULL);
-    struct row_cursor at = row_order_from(&cache.changed, (struct row_place){.project = 1});
+    row_order_sort(&cache.changed, NULL);
+    struct row_cursor at = row_order_seek(&cache.changed, (struct internal_key){.project = 1});
     for (unsigned i = 0; i < 3; i++) {
-        assert_true(slice_equal(kept_row_key(at.row), slice_of(keys[i])));
+        assert_true(slice_equal(memtable_row_key(at.row), slice_of(keys[i])));
         row_cursor_next(&at);
     }
     assert_null(at.row);

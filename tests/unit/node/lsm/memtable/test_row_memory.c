@@ -28,7 +28,7 @@ static void check_and_give(struct block *block) {
         assert_true(block->bytes[0] == block->mark &&
                     block->bytes[block->size / 2] == block->mark &&
                     block->bytes[block->size - 1] == block->mark);
-        row_memory_give(block->bytes, block->size);
+        row_memory_free(block->bytes, block->size);
     }
     block->bytes = NULL;
 }
@@ -42,7 +42,7 @@ TEST(blocks_keep_their_bytes) {
         check_and_give(block);
         block->size =
             row_memory_size(1 + prng_below(&prng, prng_below(&prng, 4) > 0 ? 300 : SIZE_MAX_TRIED));
-        block->bytes = row_memory_take(block->size);
+        block->bytes = row_memory_alloc(block->size);
         block->mark = (uint8_t)prng_next(&prng);
         memset(block->bytes, block->mark, block->size);
     }
@@ -58,11 +58,11 @@ TEST(chunks_come_and_go) {
     struct pool pool = {.size = SIZE};
     for (unsigned round = 0; round < 3; round++) {
         for (unsigned i = 0; i < BLOCKS; i++) {
-            taken[i] = pool_take(&pool);
+            taken[i] = pool_alloc(&pool);
         }
         assert_int_equal(pool.chunks, BLOCKS / PER_CHUNK + 1);
         for (unsigned i = 0; i < BLOCKS; i++) {
-            pool_give(&pool, taken[(i * 7919) % BLOCKS]);
+            pool_release(&pool, taken[(i * 7919) % BLOCKS]);
         }
         assert_int_equal(pool.chunks, 1);
     }

@@ -34,16 +34,16 @@ static size_t mostly_zeros(uint8_t *key) {
 
 static void expect_order(struct memtable *cache) {
     struct buffer keys[2] = {{0}};
-    const struct kept_row *before = NULL;
+    const struct memtable_row *before = NULL;
     size_t n = 0;
-    row_order_tidy(&cache->changed, NULL);
-    struct row_cursor at = row_order_from(&cache->changed, (struct row_place){0});
+    row_order_sort(&cache->changed, NULL);
+    struct row_cursor at = row_order_seek(&cache->changed, (struct internal_key){0});
     for (; at.row != NULL; row_cursor_next(&at), n++) {
-        struct row_place place = kept_row_place(at.row);
-        place_encode(&keys[n % 2], place);
+        struct internal_key place = memtable_row_internal_key(at.row);
+        internal_key_encode(&keys[n % 2], place);
         assert_true(slice_compare(buffer_slice(&keys[1 - n % 2]), buffer_slice(&keys[n % 2])) < 0);
         assert_ptr_equal(memtable_find(cache, place), at.row);
-        assert_ptr_equal(row_order_from(&cache->changed, place).row, at.row);
+        assert_ptr_equal(row_order_seek(&cache->changed, place).row, at.row);
         assert_ptr_equal(row_order_before(&cache->changed, place).row, before);
         before = at.row;
     }
@@ -58,12 +58,12 @@ static void come_and_go(size_t (*make_key)(uint8_t *), unsigned projects, unsign
     for (unsigned i = 1; i <= STEPS; i++) {
         uint8_t key[KEY_MAX] = {0};
         const struct row row = {.exists = prng_below(&prng, 4) > 0};
-        struct row_place place = {.project = prng_below(&prng, projects) * 255};
+        struct internal_key place = {.project = prng_below(&prng, projects) * 255};
         place.epoch = prng_below(&prng, projects);
         place.key = slice_make(key, make_key(key));
         (void)memtable_put(&cache, place, false, &row, (struct slice){0});
         if (i % tidy_every == 0) {
-            row_order_tidy(&cache.changed, NULL);
+            row_order_sort(&cache.changed, NULL);
         }
     }
     expect_order(&cache);

@@ -23,7 +23,7 @@ TEST(keys_of_any_size_differ_at_any_place) {
         uint8_t b[KEY_MOST] = {0};
         b[at] = 1;
         for (size_t size = 0; size <= KEY_MOST; size++) {
-            assert_int_equal(key_common(slice_make(a, size), slice_make(b, KEY_MOST)),
+            assert_int_equal(key_common_prefix_size(slice_make(a, size), slice_make(b, KEY_MOST)),
                              at < size ? at : size);
         }
     }
@@ -31,10 +31,10 @@ TEST(keys_of_any_size_differ_at_any_place) {
 
 static void check_stretch(const struct lsm_version *list, struct slice key) {
     struct lsm_file *const *wanted = NULL;
-    for (unsigned i = 0; i < FILES && slice_compare(list->stretches[i].from, key) <= 0; i++) {
-        wanted = list->stretches[i].files;
+    for (unsigned i = 0; i < FILES && slice_compare(list->intervals[i].from, key) <= 0; i++) {
+        wanted = list->intervals[i].files;
     }
-    assert_ptr_equal(version_stretch(list, key).files, wanted);
+    assert_ptr_equal(version_find_interval(list, key).files, wanted);
 }
 
 TEST(a_key_is_in_the_last_stretch_that_begins_at_or_before_it) {

@@ -13,7 +13,7 @@ enum { ROWS = 3000, KEY_MAX = 3000 };
 static char path[64];
 static struct prng prng;
 static struct buffer keys[ROWS]; /* encoded, sorted */
-static struct packed_row rows[ROWS];
+static struct sstable_row rows[ROWS];
 static struct buffer values[ROWS];
 static unsigned n_rows;
 
@@ -27,14 +27,14 @@ static void random_key(struct buffer *key) {
     for (size_t i = 0; i < size; i++) {
         text[i] = (uint8_t)(prng_below(&prng, 4) == 0 ? prng_below(&prng, 256) : 'a');
     }
-    place_encode(key, (struct row_place){.project = 1 + prng_below(&prng, 3),
-                                         .epoch = prng_below(&prng, 300),
-                                         .key = slice_make(text, size)});
+    internal_key_encode(key, (struct internal_key){.project = 1 + prng_below(&prng, 3),
+                                                   .epoch = prng_below(&prng, 300),
+                                                   .key = slice_make(text, size)});
 }
 
 static void random_row(unsigned i) {
     struct row *row = &rows[i].row;
-    rows[i] = (struct packed_row){.key = buffer_slice(&keys[i])};
+    rows[i] = (struct sstable_row){.key = buffer_slice(&keys[i])};
     if (prng_below(&prng, 8) == 0) {
         return;
     }
@@ -83,7 +83,7 @@ static uint64_t write_file(uint64_t seed) {
 }
 
 static void assert_row(const struct sstable_cursor *cursor, unsigned i) {
-    const struct packed_row *row = &cursor->row;
+    const struct sstable_row *row = &cursor->row;
     assert_true(cursor->has_row);
     assert_true(slice_equal(row->key, rows[i].key));
     assert_memory_equal(&row->row, &rows[i].row, sizeof row->row);
@@ -100,7 +100,7 @@ TEST(rows_are_found_from_every_side) {
         struct sstable_cursor cursor = {.file = &file};
         struct buffer key = {0};
         for (unsigned i = 0; i < n_rows; i++) {
-            assert_true(bloom_may_have(&file.filter, bloom_hash(place_decode(rows[i].key))));
+            assert_true(bloom_may_have(&file.filter, bloom_hash(internal_key_decode(rows[i].key))));
             assert_int_equal(sstable_find(&cursor, rows[i].key, NULL), ERROR_NONE);
             assert_row(&cursor, i);
             key.size = 0;
@@ -139,13 +139,16 @@ TEST(expiries_stand_in_their_order) {
     unsigned found = 0;
     uint64_t salt = write_file(7);
     assert_int_equal(sstable_open(&file, path, salt, (struct sstable_budget){0}, NULL), ERROR_NONE);
-    for (uint64_t i = 0; i < file.meta.n_due; i++) {
-        struct due_piece piece;
-        assert_int_equal(sstable_due(&file, i / DUE_PIECE, &piece, NULL), ERROR_NONE);
-        const uint64_t entry[2] = {piece.expires_at_ms[i % DUE_PIECE], piece.blocks[i % DUE_PIECE]};
+    for (uint64_t i = 0; i < file.meta.n_expiry_entries; i++) {
+        struct expiry_page piece;
+        assert_int_equal(sstable_read_expiry_page(&file, i / EXPIRY_PAGE_ENTRIES, &piece, NULL),
+                         ERROR_NONE);
+        const uint64_t entry[2] = {piece.expires_at_ms[i % EXPIRY_PAGE_ENTRIES],
+                                   piece.blocks[i % EXPIRY_PAGE_ENTRIES]};
         assert_true(entry[0] > last[0] || (entry[0] == last[0] && entry[1] > last[1]));
         memcpy(last, entry, sizeof last);
-        for (unsigned at = 0; sstable_go(&cursor, entry[1], at, NULL), cursor.has_row; at++) {
+        for (unsigned at = 0; sstable_seek_position(&cursor, entry[1], at, NULL), cursor.has_row;
+             at++) {
             found += cursor.row.row.expires_at_ms == entry[0];
         }
     }
@@ -170,7 +173,7 @@ static bool is_found_damaged(uint64_t salt) {
     }
     struct sstable_cursor cursor = {.file = &file};
     for (unsigned i = 0; i < n_rows && code == ERROR_NONE; i++) {
-        if (!bloom_may_have(&file.filter, bloom_hash(place_decode(rows[i].key)))) {
+        if (!bloom_may_have(&file.filter, bloom_hash(internal_key_decode(rows[i].key)))) {
             assert_true(false);
         }
         code = sstable_find(&cursor, rows[i].key, &error);

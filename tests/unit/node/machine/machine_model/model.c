@@ -149,7 +149,7 @@ static uint64_t sessions_digest(void) {
         struct once_session *copy =
             once_add(&once, session_id(s), session->ttl_ms, session->expires_at_ms, session->low);
         if (session->payer != NULL) {
-            once_charge(&once, copy, slice_of(session->payer));
+            once_assign_payer(&once, copy, slice_of(session->payer));
         }
         for (unsigned i = 0; i < SEQUENCES; i++) {
             uint64_t sequence = session->kept[i].sequence;
@@ -159,8 +159,10 @@ static uint64_t sessions_digest(void) {
             encoded.size = 0;
             result_encode(&encoded, &session->kept[i].result);
             struct slice bytes = buffer_slice(&encoded);
-            once_put(&once, copy, once_make_chunk(&once, copy, sequence / ONCE_CHUNK),
-                     (unsigned)(sequence % ONCE_CHUNK), once_hash(copy, sequence, bytes), bytes, 1);
+            once_put_result(&once, copy,
+                            once_make_chunk(&once, copy, sequence / ONCE_CHUNK_RESULTS),
+                            (unsigned)(sequence % ONCE_CHUNK_RESULTS),
+                            once_hash(copy, sequence, bytes), bytes, 1);
         }
     }
     uint64_t digest = once.digest;

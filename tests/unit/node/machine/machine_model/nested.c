@@ -93,8 +93,8 @@ void random_transaction(struct buffer *batch, uint64_t now_ms, uint64_t quota) {
         reached.transactions_refused++;
     }
     struct buffer bytes = builder_encode(&builder, &command);
-    struct command_origin origin = {1, 2, bytes_get_u16(batch->data + 17)};
-    command_batch_add(batch, origin, buffer_slice(&bytes));
+    struct gateway_request_id request_id = {1, 2, bytes_get_u16(batch->data + 17)};
+    command_batch_add(batch, request_id, buffer_slice(&bytes));
     buffer_free(&bytes);
 }
 

@@ -100,10 +100,10 @@ static void continue_flush(struct storage *storage) {
 
 static void compact(struct storage *storage) {
     struct fixture *fixture = storage->fixture;
-    bool did = false;
-    check(storage, machine_compact(fixture->machine, below(2) == 0, &did, &fixture->error),
+    bool did_work = false;
+    check(storage, machine_compact(fixture->machine, below(2) == 0, &did_work, &fixture->error),
           "merge");
-    storage_reached.merges += did;
+    storage_reached.merges += did_work;
     if (below(2) == 0) {
         check(storage, machine_save_manifest(fixture->machine, &fixture->error),
               "list what merged");
