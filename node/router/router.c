@@ -38,7 +38,7 @@ void router_assign_sequence(struct router *router, struct op *op) {
     router->slots[op->sequence % ROUTER_INFLIGHT_OPS_MAX] = op;
 }
 
-/* The operation has either finished or never been sent. */
+/* Frees the in-flight slot of a finished or unsent operation. */
 static void release_sequence(struct router *router, struct op *op) {
     ASSERT(router_find(router, op->sequence) == op);
     router->slots[op->sequence % ROUTER_INFLIGHT_OPS_MAX] = NULL;

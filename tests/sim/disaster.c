@@ -45,7 +45,7 @@ void disaster_prepare(uint64_t within_ns) {
     kernel_at(kernel_now() + kernel_random(within_ns), NULL, take_image, NULL);
 }
 
-/* A version is the index of the entry that wrote the key. */
+/* Records the highest applied index, which bounds all key versions. */
 void disaster_note_versions(void) {
     for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
         const struct server *server = cluster_node(i)->server;

@@ -66,7 +66,7 @@ bool credentials_is_reserved(struct slice user);
 enum session_role credentials_check(const struct credentials *credentials, struct slice user,
                                     const uint8_t digest[SECRET_DIGEST_SIZE]);
 
-/* Whether the digest matches either credential, regardless of the user name. */
+/* Whether the digest matches the admin or service secret, regardless of the user name. */
 bool credentials_match_any(const struct credentials *credentials,
                            const uint8_t digest[SECRET_DIGEST_SIZE]);
 
