@@ -158,6 +158,7 @@ static bool serve(struct session *session, struct pollfd *polled) {
         if (sent > 0) {
             output_consume(output, (size_t)sent);
             session_sent(session, (size_t)sent);
+            execute_all(); /* A blocking pop waits until earlier replies are sent. */
         }
     }
     bool wants_write = output_peek(output, &part, 1) > 0;

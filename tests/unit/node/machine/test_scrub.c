@@ -180,6 +180,7 @@ static void expect_commands_to_fail(void) {
     assert_int_equal(command_decode(buffer_slice(&encoded), &command, NULL), ERROR_NONE);
     assert_int_equal(machine_read(f.machine, &command, 1, &result, &n_done, &f.error),
                      ERROR_CORRUPT);
+    result_free(&result);
     buffer_free(&encoded);
     begin();
     batch_add(&f.batch, &(struct command){.kind = COMMAND_LREM, .project = slice_of("p")}, range,
