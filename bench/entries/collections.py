@@ -7,12 +7,13 @@
     memory   one sorted set of --huge members on one node with max_memory = 512MiB
 
 Kvrocks takes part if `kvrocks` is on the PATH. Rates are medians over the rounds. Bytes per
-operation are what one node wrote for a fixed number of requests, including their flush.
+operation are what the disk wrote per node for a fixed number of requests, including their flush.
 """
 
 import argparse
 import contextlib
 import json
+import os
 import shutil
 import statistics
 import subprocess
@@ -21,7 +22,7 @@ from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from common import ROOT, Cluster, give_up, lift_quota, resp, say, serving, verdict, written_bytes
+from common import ROOT, Cluster, give_up, lift_quota, resp, say, serving, verdict
 from compare import contestants
 from compare.contestants import Contestant
 from compare.works import VALKEY
@@ -54,8 +55,8 @@ MIB = 1 << 20
 def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--only", nargs="+", choices=PARTS, default=list(PARTS))
     parser.add_argument("--peers", nargs="*", choices=PEERS, default=list(PEERS))
-    parser.add_argument("--rounds", type=int, default=3)
-    parser.add_argument("--milliseconds", type=int, default=500, help="of one turn")
+    parser.add_argument("--rounds", type=int, default=11)
+    parser.add_argument("--milliseconds", type=int, default=400, help="of one turn")
     parser.add_argument("--requests", type=int, default=50_000, help="for the bytes; 0 skips them")
     parser.add_argument("--members", type=int, default=1_000_000)
     parser.add_argument("--passed", type=int, default=10_000_000)
@@ -101,29 +102,28 @@ def medians(turns: list[tuple[Contestant, list[str]]], options: argparse.Namespa
     return [statistics.median(rates) for rates in zip(*rounds)]
 
 
-def written_after_flush(cluster: Cluster) -> int:
-    """A shutdown flushes, and Linux adds the I/O of a child that has exited to its parent's."""
-
-    def own_bytes() -> int:
-        with open("/proc/self/io", encoding="ascii") as file:
-            return int(file.read().partition("\nwrite_bytes: ")[2].split()[0])
-
-    before = own_bytes()
+def written_after_flush(cluster: Cluster, statistics_path: str) -> int:
+    """A shutdown flushes. The counters of a process would be too high, because Linux charges a
+    whole folio of the page cache for each small write."""
     for node in cluster.nodes:
         node.stop()
-    written = own_bytes() - before
     cluster.start()
-    return written
+    os.sync()
+    with open(statistics_path, encoding="ascii") as file:
+        return 512 * int(file.read().split()[6])
 
 
 def report_bytes(server: contestants.InvokeKv, works: dict[str, list[str]], requests: int) -> None:
-    if requests == 0:
+    device = os.stat(server.cluster[1].data).st_dev
+    path = f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat"
+    if requests == 0 or not os.path.exists(path):
+        say("Bytes written are not measured: that needs --requests and data on a block device")
         return
-    written_after_flush(server.cluster)
+    total = written_after_flush(server.cluster, path)
     for name, work in works.items():
-        before = sum(written_bytes(server.cluster))
         rate_of(server, work, f"--requests={requests}")
-        written = (written_after_flush(server.cluster) - before) / len(server.cluster.nodes)
+        before, total = total, written_after_flush(server.cluster, path)
+        written = (total - before) / len(server.cluster.nodes)
         say(f"{name:<13}{written / requests:>10,.0f} bytes written per operation")
 
 

@@ -27,6 +27,7 @@ Rates = dict[str, float]
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--only", choices=["bullmq", "queue"])
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--jobs", type=int, default=20000, help="per round")
     parser.add_argument("--backlog", type=int, default=1000000, help="delayed jobs of kv.queue")
@@ -96,11 +97,12 @@ def measure(directory: str, options: argparse.Namespace) -> bool:
     with serving(directory) as cluster, durable_redis(f"{directory}/redis") as redis_port:
         lift_quota(cluster)
         port = cluster.others(cluster.leader_of())[0].port
-        for ids in ("random", "generated"):
+        for ids in ("random", "generated") if options.only != "queue" else ():
             own, redis = [], []
             for _ in range(options.rounds):
                 own.append(run_node("nodejs/bullmq.mjs", port, options.jobs, ids))
                 redis.append(run_node("nodejs/bullmq.mjs", redis_port, options.jobs, ids))
             is_met &= compare(f"BullMQ, {ids} IDs", own, redis, BULLMQ_GOAL)
-        is_met &= measure_queue(port, redis_port, options)
+        if options.only != "bullmq":
+            is_met &= measure_queue(port, redis_port, options)
     return is_met

@@ -329,7 +329,7 @@ static void on_connected(struct connection *connection) {
 static void fail_with_reply(struct connection *connection, int error, const char *what) {
     char text[CLIENT_TEXT_SIZE];
     const ikv_value *value = &connection->builder.root;
-    snprintf(text, sizeof text, "%.70s: %s: %.120s", connection->node->name, what,
+    snprintf(text, sizeof text, "%.70s: %s: %.110s", connection->node->name, what,
              value->data != NULL ? value->data : "unexpected reply");
     if (error == IKV_ERR_AUTH) {
         connection_fail_permanently(connection, error, text);
