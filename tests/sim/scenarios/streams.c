@@ -42,7 +42,7 @@ SCENARIO(stream_waiters_end_only_if_their_group_is_gone) {
     struct conn *reader = start_waiting(gateway, "XREAD BLOCK 0 STREAMS s $");
     struct conn *consumer = start_waiting(gateway, "XREADGROUP GROUP g c BLOCK 0 STREAMS s >");
     EXPECT_ANSWER("OK", gateway, "SET s text");
-    EXPECT(text_starts_with(conn_next_reply(consumer), "WRONGTYPE"));
+    EXPECT(text_starts_with(conn_next_reply(consumer), "UNBLOCKED"));
     EXPECT_ANSWER("1", gateway, "DEL s");
     EXPECT_ANSWER("2-0", gateway, "XADD s 2 b 2");
     EXPECT_NEXT("[[s, [[2-0, [b, 2]]]]]", reader);
