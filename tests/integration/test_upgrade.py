@@ -242,6 +242,8 @@ class UpgradeTest(ClusterTest):
             node.start()
         cluster.wait_ready(60)
         cluster[1].call("SET", "key", "value")
+        # The reply can come from the leader, but a node learns the level from its own replica.
+        cluster.wait_caught_up()
         # The third node may return with a release that cannot apply these commands.
         script = ("EVAL", "redis.call('TIME') return redis.call('PUBLISH', 'c', 'm')", 0)
         for command in (("PUBLISH", "c", "m"), script):

@@ -114,6 +114,9 @@ static struct copies find_copies(const struct healer *healer, unsigned shard) {
     for (unsigned i = 0; i < config->n_nodes; i++) {
         uint64_t id = config->nodes[i].id;
         const struct node_info *report = registry_report(healer->registry, id);
+        if (registry_awaits_report(healer->registry, id)) {
+            copies.repair = REPAIR_POSSIBLE; /* The peer may have a healthy copy. */
+        }
         if (report == NULL || node_info_shard(report, shard)->corrupt != 0 ||
             is_rejected(&healer->rebuilds[shard], id)) {
             continue;

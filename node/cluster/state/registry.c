@@ -80,11 +80,18 @@ void peer_record_set_report(struct peer_record *peer, struct slice report) {
 }
 
 /* Reports are parsed on demand, because a healthy node has no use for them here. */
-const struct node_info *registry_report(struct registry *registry, uint64_t node) {
+static bool is_recently_heard(const struct registry *registry, uint64_t node) {
     enum { REPORT_MAX_AGE_MS = 5000 };
-    const struct peer_record *known = registry_get(registry, node);
-    if (known->report.size == 0 || clock_monotonic_ms() > known->heard_ms + REPORT_MAX_AGE_MS ||
-        !registry_is_connected(registry, node)) {
+    return clock_monotonic_ms() <= registry_get(registry, node)->heard_ms + REPORT_MAX_AGE_MS &&
+           registry_is_connected(registry, node);
+}
+
+bool registry_awaits_report(const struct registry *registry, uint64_t node) {
+    return registry_get(registry, node)->report.size == 0 && is_recently_heard(registry, node);
+}
+
+const struct node_info *registry_report(struct registry *registry, uint64_t node) {
+    if (registry_get(registry, node)->report.size == 0 || !is_recently_heard(registry, node)) {
         return NULL;
     }
     struct peer_record *peer = registry_get_or_create(registry, node);

@@ -50,6 +50,8 @@ struct peer_record *registry_get_or_create(struct registry *registry, uint64_t n
 void peer_record_set_report(struct peer_record *peer, struct slice report);
 /* Returns the recent health report of a connected peer, or NULL. Valid until the next report. */
 const struct node_info *registry_report(struct registry *registry, uint64_t node);
+/* Whether a peer has connected so recently that its first report can still be in transit. */
+bool registry_awaits_report(const struct registry *registry, uint64_t node);
 /* Applies a changed node list. */
 void registry_reload(struct registry *registry);
 void peer_refusal_set(struct peer_refusal *refusal, const char *reason);

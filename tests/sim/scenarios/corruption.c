@@ -495,6 +495,28 @@ SCENARIO(a_corrupt_database_is_rebuilt_by_a_peer_that_has_flushed_less) {
     expect_rebuilt(node, COLD_VALUE);
 }
 
+static bool is_health_report(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    (void)to;
+    return message->type == PEER_MESSAGE_HEALTH;
+}
+
+SCENARIO(a_corrupt_replica_forwards_reads_before_its_peers_have_reported) {
+    bootstrap_with_cold_data((struct cluster_options){.n_nodes = 3});
+    struct node *node = other_node(leader_of(0)->id, 0);
+    stop(node);
+    corrupt_cold_key(node);
+    lose_messages(is_health_report);
+    start(node);
+    settle_cluster();
+    struct conn *conn = connect_eventual(node);
+    EXPECT_OF(COLD_VALUE, conn, "GET cold");
+    run_for_ms(500);
+    EXPECT_OF(COLD_VALUE, conn, "GET cold");
+    lose_messages(NULL);
+    expect_rebuilt(node, COLD_VALUE);
+}
+
 /* With the second seed, two of five replicas survive, and both are corrupt. */
 SCENARIO_SEEDS(a_corrupt_survivor_serves_eventual_reads_of_its_intact_data, 2) {
     unsigned survivors = scenario_seed();
