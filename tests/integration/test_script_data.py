@@ -5,7 +5,7 @@ import os
 import signal
 
 from harness.case import ClusterTest, asan, quick
-from harness.resp import ReplyError
+from harness.resp import ReplyError, info_of
 from harness.sandboxes import children, sandboxes, times_waited
 from harness.wait import wait_for
 
@@ -219,6 +219,33 @@ class ScriptDataTest(ClusterTest):
     def test_the_cache_holds_several_megabytes(self):
         hashes = [self.call("SCRIPT", "LOAD", f"--{i}" + "x" * 400000) for i in range(8)]
         self.assertEqual(self.call("SCRIPT", "EXISTS", *hashes), [1] * 8)
+
+    @quick
+    @asan
+    def test_info_counts_scripts_and_expired_keys_by_project(self):
+        cluster = self.make_cluster(1, shards=1)
+        cluster.require_authentication()
+        admin = self.enterContext(cluster.start()[1].client())
+        cluster.wait_newest_level()
+        tokens = [
+            (name, admin.call("PROJECT", "CREATE", name, "TOKEN", "READWRITE"))
+            for name in ("shop", "blog")
+        ]
+        shop, blog = (self.enterContext(cluster[1].client(credentials=each)) for each in tokens)
+
+        def counts(client):
+            names = ("number_of_cached_scripts", "used_memory_scripts", "expired_keys")
+            return list(map(info_of(client, "memory", "stats").get, names))
+
+        for database in (0, 3):
+            shop.call("SELECT", database)
+            shop.call("EVAL", f"return {database}", 0)
+            shop.call("RPUSH", "k", *range(5000))
+            shop.call("PEXPIRE", "k", 1)
+        wait_for(lambda: counts(shop) == ["2", "96", "2"], "both keys to expire")
+        self.assertEqual([counts(blog), counts(admin)], [["0", "0", "0"], [None, None, "2"]])
+        shop.call("SCRIPT", "FLUSH")
+        self.assertEqual(counts(shop), ["0", "0", "2"])
 
     @quick
     def test_a_change_to_a_library_ends_with_its_script(self):

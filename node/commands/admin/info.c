@@ -79,37 +79,55 @@ static void write_shards(struct buffer *out, const struct status *status) {
     }
 }
 
-static void write_keys(struct buffer *out, uint64_t database, uint64_t keys) {
-    if (keys > 0) {
-        buffer_printf(out, "db%" PRIu64 ":keys=%" PRIu64 ",expires=0,avg_ttl=0\r\n", database,
-                      keys);
+/* The figures that describe stored data. They cover the connection's project or the whole node. */
+struct counts {
+    bool has_scripts;
+    bool has_expired_keys;
+    uint64_t scripts;
+    uint64_t script_bytes;
+    uint64_t expired_keys;
+    uint64_t keys[LIMIT_DATABASES];
+};
+
+static void write_script_cache(struct buffer *out, const struct counts *counts) {
+    if (counts->has_scripts) {
+        buffer_printf(out, "number_of_cached_scripts:%" PRIu64 "\r\n", counts->scripts);
+        buffer_printf(out, "used_memory_scripts:%" PRIu64 "\r\n", counts->script_bytes);
+        write_size(out, "used_memory_scripts", counts->script_bytes);
     }
 }
 
-static void write_keyspace(struct buffer *out, const struct status *status) {
-    uint64_t keys = 0;
-    for (unsigned i = 0; i < status->n_shards; i++) {
-        keys += status->shards[i].state.keys;
+static void write_expired_keys(struct buffer *out, const struct counts *counts) {
+    if (counts->has_expired_keys) {
+        buffer_printf(out, "expired_keys:%" PRIu64 "\r\n", counts->expired_keys);
     }
-    write_keys(out, 0, keys);
 }
 
-/* `write` adds the fields that the metrics table does not define. */
+static void write_keyspace(struct buffer *out, const struct counts *counts) {
+    for (unsigned i = 0; i < LIMIT_DATABASES; i++) {
+        if (counts->keys[i] > 0) {
+            buffer_printf(out, "db%u:keys=%" PRIu64 ",expires=0,avg_ttl=0\r\n", i, counts->keys[i]);
+        }
+    }
+}
+
+/* The functions add the fields that the metrics table does not define. */
 static const struct {
     const char *name; /* as in the heading */
     enum info_section number;
     void (*write)(struct buffer *out, const struct status *status);
+    void (*write_counts)(struct buffer *out, const struct counts *counts);
 } sections[] = {
-    {"Server", SECTION_SERVER, write_server},
-    {"Clients", SECTION_CLIENTS, NULL},
-    {"Memory", SECTION_MEMORY, write_memory},
-    {"Persistence", SECTION_PERSISTENCE, write_persistence},
-    {"Stats", SECTION_STATS, write_stats},
-    {"Replication", SECTION_NONE, write_replication},
-    {"Cluster", SECTION_CLUSTER, write_cluster},
-    {"Figures", SECTION_FIGURES, NULL},
-    {"Shards", SECTION_SHARDS, write_shards},
-    {"Keyspace", SECTION_NONE, write_keyspace},
+    {"Server", SECTION_SERVER, write_server, NULL},
+    {"Clients", SECTION_CLIENTS, NULL, NULL},
+    {"Memory", SECTION_MEMORY, write_memory, write_script_cache},
+    {"Persistence", SECTION_PERSISTENCE, write_persistence, NULL},
+    {"Stats", SECTION_STATS, write_stats, write_expired_keys},
+    {"Replication", SECTION_NONE, write_replication, NULL},
+    {"Cluster", SECTION_CLUSTER, write_cluster, NULL},
+    {"Figures", SECTION_FIGURES, NULL, NULL},
+    {"Shards", SECTION_SHARDS, write_shards, NULL},
+    {"Keyspace", SECTION_NONE, NULL, write_keyspace},
 };
 enum { SECTIONS = sizeof sections / sizeof sections[0] };
 
@@ -128,17 +146,14 @@ void info_write(struct buffer *out, const struct status *status, const char *sec
     }
 }
 
-/* Services and administrators see the key count of all projects, and others that of their own. */
-static bool has_own_keys(const struct call *call) {
+/* Services and administrators see the counts of all projects, and others those of their own. */
+static bool has_own_counts(const struct call *call) {
     enum session_role role = call->session->access.role;
     return role == ROLE_TOKEN || role == ROLE_OPEN;
 }
 
 /* A project token must not see totals that include other projects. */
 static bool is_allowed(const struct call *call, const char *section) {
-    if (strcmp(section, "Keyspace") == 0) {
-        return !has_own_keys(call);
-    }
     bool covers_all_projects = strcmp(section, "Shards") == 0 || strcmp(section, "Figures") == 0;
     return !covers_all_projects || call->session->access.role != ROLE_TOKEN;
 }
@@ -161,46 +176,86 @@ static void write_heading(struct buffer *text, const char *section) {
     buffer_printf(text, "%s# %s\r\n", text->size > 0 ? "\r\n" : "", section);
 }
 
-/* Reads the key count of the connection's project. */
-struct own_keys {
-    struct call_step base;
-    struct buffer text; /* the preceding sections */
+/* A reply that lacks only the counts. */
+struct draft {
+    struct buffer text;
+    size_t counts_at[SECTIONS]; /* where each section's counts belong, or 0 */
 };
 
-static void release_own_keys(struct call_step *base) {
-    buffer_free(&((struct own_keys *)base)->text);
+static void write_reply(struct buffer *out, const struct draft *draft,
+                        const struct counts *counts) {
+    struct buffer text = {0};
+    struct reader rest = reader_make(buffer_slice(&draft->text));
+    size_t copied = 0;
+    for (unsigned i = 0; i < SECTIONS; i++) {
+        if (draft->counts_at[i] != 0) {
+            buffer_append_slice(&text, reader_take(&rest, draft->counts_at[i] - copied));
+            copied = draft->counts_at[i];
+            sections[i].write_counts(&text, counts);
+        }
+    }
+    buffer_append_slice(&text, rest.rest);
+    resp_write_bulk(out, buffer_slice(&text));
+    buffer_free(&text);
 }
 
-/* Clients use INFO as a health check, so an unavailable shard only causes the count to be
- * omitted. */
-static bool write_own_keys(struct call_step *base, struct session *session,
-                           const struct result *result, struct buffer *out) {
-    struct buffer *text = &((struct own_keys *)base)->text;
+static struct counts counts_of_node(const struct status *status) {
+    struct counts counts = {.has_expired_keys = true};
+    for (unsigned i = 0; i < status->n_shards; i++) {
+        counts.keys[0] += status->shards[i].state.keys;
+        counts.expired_keys += status->shards[i].state.expired_keys;
+    }
+    return counts;
+}
+
+/* Clients use INFO as a health check, so an error only causes the counts to be omitted. */
+static struct counts counts_of_result(const struct result *result) {
+    struct counts counts = {0};
+    if (result->kind != RESULT_INTEGERS) {
+        counts.keys[0] = result->kind == RESULT_INTEGER ? (uint64_t)result->integer : 0;
+        return counts;
+    }
+    struct reader reader = reader_make(buffer_slice(&result->data));
+    counts.has_scripts = counts.has_expired_keys = true;
+    counts.scripts = reader_u64(&reader);
+    counts.script_bytes = reader_u64(&reader);
+    counts.expired_keys = reader_u64(&reader);
+    while (reader.rest.size > 0 && !reader.failed) {
+        uint64_t database = reader_u64(&reader);
+        counts.keys[database % LIMIT_DATABASES] = reader_u64(&reader);
+    }
+    return counts;
+}
+
+/* Reads the counts of the connection's project. */
+struct counts_step {
+    struct call_step base;
+    struct draft draft;
+};
+
+static void release_counts_step(struct call_step *base) {
+    buffer_free(&((struct counts_step *)base)->draft.text);
+}
+
+static bool finish_counts_step(struct call_step *base, struct session *session,
+                               const struct result *result, struct buffer *out) {
+    const struct counts counts = counts_of_result(result);
     (void)session;
-    write_heading(text, "Keyspace");
-    if (result->kind == RESULT_INTEGER) {
-        write_keys(text, 0, (uint64_t)result->integer);
-    }
-    struct reader counts = reader_make(buffer_slice(&result->data));
-    while (result->kind == RESULT_INTEGERS && counts.rest.size > 0 && !counts.failed) {
-        uint64_t database = reader_u64(&counts);
-        write_keys(text, database, reader_u64(&counts));
-    }
-    resp_write_bulk(out, buffer_slice(text));
+    write_reply(out, &((struct counts_step *)base)->draft, &counts);
     return true;
 }
 
-/* Takes ownership of `text`. */
-static void add_own_keys(struct call *call, struct buffer *text) {
+/* Takes ownership of the draft's text. */
+static void submit_counts_step(struct call *call, const struct draft *draft) {
     const struct session *session = call->session;
     const struct command command = {
-        .kind = session_has_level(session, MACHINE_LEVEL_5) ? COMMAND_DATABASES : COMMAND_DBSIZE,
+        .kind = session_has_level(session, MACHINE_LEVEL_5) ? COMMAND_INFO_COUNTS : COMMAND_DBSIZE,
         .project = session_project(session),
         .token = session_access_token(&session->access)};
-    struct own_keys *step = mem_zalloc(1, sizeof *step);
-    step->text = *text;
-    step->base.done = write_own_keys;
-    step->base.release = release_own_keys;
+    struct counts_step *step = mem_zalloc(1, sizeof *step);
+    step->draft = *draft;
+    step->base.done = finish_counts_step;
+    step->base.release = release_counts_step;
     step->base.is_local = true;
     call_step_prepare(&step->base, session, &command, NULL, 0);
     call_submit_step(call, &step->base);
@@ -229,18 +284,22 @@ static void write_request_sections(const struct call *call, struct buffer *text)
 
 void verb_info(struct call *call) {
     const struct status *status = session_status(call->session);
-    struct buffer text = {0};
+    struct draft draft = {0};
+    bool needs_counts = false;
     for (unsigned i = 0; i < SECTIONS; i++) {
         if (is_wanted(call, sections[i].name) && is_allowed(call, sections[i].name)) {
-            write_heading(&text, sections[i].name);
-            write_section(&text, status, i);
+            write_heading(&draft.text, sections[i].name);
+            write_section(&draft.text, status, i);
+            draft.counts_at[i] = sections[i].write_counts != NULL ? draft.text.size : 0;
+            needs_counts |= sections[i].write_counts != NULL;
         }
     }
-    write_request_sections(call, &text);
-    if (has_own_keys(call) && is_wanted(call, "Keyspace")) {
-        add_own_keys(call, &text);
+    write_request_sections(call, &draft.text);
+    if (needs_counts && has_own_counts(call)) {
+        submit_counts_step(call, &draft);
         return;
     }
-    resp_write_bulk(call_reply(call), buffer_slice(&text));
-    buffer_free(&text);
+    const struct counts counts = counts_of_node(status);
+    write_reply(call_reply(call), &draft, &counts);
+    buffer_free(&draft.text);
 }

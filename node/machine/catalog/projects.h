@@ -74,6 +74,7 @@ struct project {
     uint64_t events_from;
     size_t events_bytes;
     struct request_rate rate;
+    uint64_t expired_keys;     /* in all databases since this replica was opened; not replicated */
     uint64_t no_jobs_until_ms; /* a local cache; see exec/due_queues.c */
     size_t name_size;
     uint8_t name[];

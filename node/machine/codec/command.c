@@ -152,7 +152,7 @@ struct slice command_unwrap_once(const struct command *once) {
 bool command_may_join_script(enum command_kind kind) {
     return !command_has_trait(kind,
                               TRAIT_PROJECTLESS | TRAIT_ADMINISTERS | TRAIT_CLEARS | TRAIT_SEEKS) &&
-           kind != COMMAND_COPY_TO_DATABASE && kind != COMMAND_USAGE && kind != COMMAND_DATABASES;
+           kind != COMMAND_COPY_TO_DATABASE && kind != COMMAND_USAGE && kind != COMMAND_INFO_COUNTS;
 }
 
 bool command_may_nest(enum command_kind outer, enum command_kind kind) {

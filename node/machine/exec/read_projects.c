@@ -117,10 +117,17 @@ void read_usage(struct operation *op) {
     buffer_put_u64(&op->result->data, owner != NULL ? owner->quota : 0);
 }
 
-void read_databases(struct operation *op) {
+void read_info_counts(struct operation *op) {
+    const struct project *owner = operation_owner(op);
+    struct buffer name = project_of_scripts(op->command->project);
+    const struct project *scripts =
+        projects_find(&op->context->catalog->projects, buffer_slice(&name));
+    buffer_free(&name);
     op->result->kind = RESULT_INTEGERS;
-    for (const struct project *each = operation_owner(op); each != NULL;
-         each = each->next_database) {
+    buffer_put_u64(&op->result->data, scripts != NULL ? scripts->keys : 0);
+    buffer_put_u64(&op->result->data, scripts != NULL ? scripts->used_bytes : 0);
+    buffer_put_u64(&op->result->data, owner != NULL ? owner->expired_keys : 0);
+    for (const struct project *each = owner; each != NULL; each = each->next_database) {
         buffer_put_u64(&op->result->data, each->database);
         buffer_put_u64(&op->result->data, each->keys);
     }

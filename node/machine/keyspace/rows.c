@@ -243,10 +243,15 @@ enum error_code row_purge(struct keyspace *keyspace, struct project *project, st
         return code;
     }
     code = row_discard_pages(keyspace, project, &old, error);
-    if (code == ERROR_NONE) {
-        row_remove(keyspace, project, &old, project->is_internal ? 0 : MACHINE_EVENT_EXPIRED);
+    if (code != ERROR_NONE) {
+        return code;
     }
-    return code;
+    row_remove(keyspace, project, &old, project->is_internal ? 0 : MACHINE_EVENT_EXPIRED);
+    if (!project->is_internal) {
+        project->owner->expired_keys++;
+        keyspace->catalog->state.expired_keys++;
+    }
+    return ERROR_NONE;
 }
 
 /* ---- companions ---- */
