@@ -474,6 +474,7 @@ struct router *router_new(const struct router_options *options) {
      * before the request. */
     router->outcomes = outcomes_new(LIMIT_SHARDS, (uint64_t)2 * options->request_timeout_ms +
                                                       2 * ROUTER_SILENCE_MS);
+    router->recent_pops = recent_pops_new();
     list_init(&router->finished);
     list_init(&router->ops);
     list_init(&router->gate);
@@ -515,6 +516,7 @@ void router_free(struct router *router) {
     }
     router_deliver_results(router);
     outcomes_free(router->outcomes);
+    recent_pops_free(router->recent_pops);
     buffer_free(&router->header);
     mem_free(router->routes);
     mem_free(router->slots);

@@ -5,6 +5,7 @@
 #include "node/router/fair_queue.h"
 #include "node/router/forward.h"
 #include "node/router/outcomes.h"
+#include "node/router/recent_pops.h"
 #include "node/router/router.h"
 
 enum {
@@ -171,6 +172,7 @@ struct router {
     uint64_t next_sequence;
     unsigned forwarded_reads;
     struct outcomes *outcomes;
+    struct recent_pops *recent_pops;
     struct router_stats stats;
     struct buffer header; /* Forwarded operations and their replies are encoded here. */
 

@@ -100,7 +100,8 @@ static void keep_result(void *data, uint64_t index, struct gateway_request_id re
     bool is_awaited = own || (remote && term == job->reply_term);
     bool is_kept = remote && result->kind != RESULT_SCRIPT_CONFLICT &&
                    !job_voters_have(&job->voters, request_id.node);
-    if ((!is_awaited && !is_kept) || index <= job->settled) {
+    bool is_remote_pop = remote && job->work.is_pop;
+    if ((!is_awaited && !is_kept && !is_remote_pop) || index <= job->settled) {
         return;
     }
     ARRAY_GROW(job->results, job->n_results, job->results_capacity, FIRST_CAPACITY);
@@ -113,6 +114,7 @@ static void keep_result(void *data, uint64_t index, struct gateway_request_id re
     kept->copies = job->work.copies;
     kept->is_awaited = is_awaited;
     kept->is_kept = is_kept;
+    kept->is_remote_pop = is_remote_pop;
     kept->result = *result;
     memset(&result->data, 0, sizeof result->data);
     limit_result(job, kept);

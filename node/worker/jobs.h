@@ -54,6 +54,7 @@ struct job_result {
     bool copies;            /* see TRAIT_COPIES */
     bool is_awaited;        /* this node replies, as the gateway or as the leader */
     bool is_kept;           /* see job.voters */
+    bool is_remote_pop;     /* see node/router/recent_pops.h */
 };
 
 /* The node IDs of a shard's voters, up to LIMIT_VOTERS. */

@@ -525,6 +525,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "scenario/died_with_its_leader", "node/worker/jobs.c",
         "bool is_kept =",
         "    bool is_kept = is_awaited &&\n"),
+    "pops-not-resent": (
+        "a gateway does not learn the outcome of a pop after a long partition",
+        "scenario/after_a_long_partition", "node/router/router_settle.c",
+        "resend_recent_pops(router, node);", "(void)resend_recent_pops;"),
     "far-read-overtakes": (
         "a far node answers a session's read while the one before it may be sent again",
         "scenario/not_overtaken", "node/router/router_remote.c",

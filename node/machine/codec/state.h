@@ -71,6 +71,7 @@ struct machine_work {
     struct slice project;
     uint64_t began_us; /* meter.total_us before it */
     bool copies;       /* see TRAIT_COPIES */
+    bool is_pop;       /* It is the operation that blocking pops use. */
 };
 
 static inline bool expiry_is_exact(const struct machine_state *state) {

@@ -57,6 +57,7 @@ static void apply_next(struct operation_context *context, struct gateway_request
         work->project = project_owner(command->project);
         work->began_us = work->meter.total_us;
         work->copies = false;
+        work->is_pop = command->kind == COMMAND_LMPOP || command->kind == COMMAND_ZMPOP;
     }
     context->keyspace->budget = LIMIT_COMMAND_WORK;
     operation_run(context, command, &result);

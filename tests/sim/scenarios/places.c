@@ -1,5 +1,6 @@
 /* Replica placement: how shards move, and how nodes without a replica serve them. */
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/threshold.h"
@@ -683,6 +684,59 @@ SCENARIO(a_far_write_that_no_replica_remembers_is_uncertain) {
     EXPECT(text_starts_with(conn_next_reply(conn), "UNCERTAIN") &&
            kernel_now() < since_ns + 15 * SIM_S);
     EXPECT_OF("2", conn, "GET a");
+}
+
+static bool is_for_starved(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    (void)message;
+    return to == starved;
+}
+
+static int64_t length_of_jobs(struct conn *conn) {
+    conn_send(conn, "LLEN jobs");
+    return strtoll(conn_next_reply(conn), NULL, 10);
+}
+
+/* The gateway is the leader, a follower or a node without a replica. During its partition, the log
+ * is truncated, the cached outcomes expire, and another gateway pops several megabytes. */
+SCENARIO_SEEDS(a_pop_in_flight_is_put_back_after_a_long_partition, 6) {
+    static const uint8_t value[8 * KIB];
+    bootstrap_placed((struct cluster_options){
+        .n_nodes = 4, .snapshot_log_bytes = 64 * KIB, .trailing_entries = 64});
+    settle_levels();
+    struct node *const gateways[] = {leader_of(SHARD), follower(), node_without_replica()};
+    struct node *gateway = gateways[scenario_seed() % 3];
+    bool has_replica = votes(gateway);
+    struct conn *worker = connect_to_shard(gateway, SHARD);
+    struct conn *other = connect_to_shard(find_node(true, gateway->id, gateways[0]->id), SHARD);
+    EXPECT_OF("3", worker, "RPUSH jobs a b c");
+    EXPECT_OF("[jobs, a]", worker, "BLPOP jobs 0"); /* The next pop needs no probe. */
+    starved = gateway->id;
+    lose_messages(is_for_starved);
+    conn_send(worker, "BLPOP jobs 0");
+    run_for_ms(100);
+    partition_network(bit(gateway));
+    lose_messages(NULL);
+    EXPECT(text_starts_with(conn_next_reply(worker), "UNCERTAIN"));
+    EXPECT_OF("[c]", other, "LRANGE jobs 0 -1");
+    for (unsigned i = 0; i < 300; i++) {
+        conn_send_value(other, slice_make(value, sizeof value), "RPUSH busy");
+        EXPECT_NEXT("1", other);
+        conn_send(other, "BLPOP busy 0");
+        EXPECT(text_starts_with(conn_next_reply(other), "[busy"));
+    }
+    run_for_ms(45000);
+    partition_network(0);
+    UNTIL(length_of_jobs(other) == 2);
+    UNTIL(!has_replica ||
+          shards_get(gateway->server->shards, SHARD)->stats.snapshots_installed > 0);
+
+    /* Results that arrive again must not be put back again. */
+    partition_network(bit(gateway));
+    run_for_ms(10000);
+    partition_network(0);
+    run_for_ms(10000);
+    EXPECT_OF("[b, c]", other, "LRANGE jobs 0 -1");
 }
 
 /* --- reads and the change feed on a node without a replica ------------------------------------ */
