@@ -3,13 +3,17 @@
 import contextlib
 import csv
 import io
+import json
 import os
+import secrets
 import signal
 import socket
+import ssl
 import statistics
 import subprocess
 import sys
 import time
+import urllib.request
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from types import TracebackType
@@ -186,6 +190,18 @@ def written_bytes(cluster: Cluster) -> list[int]:
     return written
 
 
+class Credentials:
+    """Certificates and a password for a server other than invoke-kv."""
+
+    def __init__(self, directory: str) -> None:
+        command = [os.path.join(ROOT, "scripts/make-certs"), directory, "bench", "1"]
+        subprocess.run(command, check=True, capture_output=True)
+        self.ca = f"{directory}/ca.pem"
+        self.cert = f"{directory}/node-1.pem"
+        self.key = f"{directory}/node-1.key"
+        self.password = secrets.token_hex(16)
+
+
 def etcdctl(
     endpoints: str, *arguments: str, timeout_s: float = 30
 ) -> subprocess.CompletedProcess[str]:
@@ -200,13 +216,16 @@ def etcdctl(
 
 
 class ThreeMembers:
-    """An etcd cluster of three members that serves, with its default configuration."""
+    """An etcd cluster of three members that serves, with its default configuration. Credentials
+    enable TLS for clients and peers."""
 
-    def __init__(self, directory: str) -> None:
+    def __init__(self, directory: str, credentials: Credentials | None = None) -> None:
         self.directory = directory
+        self.credentials = credentials
+        self.host = "http://127.0.0.1" if credentials is None else "https://127.0.0.1"
         ports = free_ports(6)
         self.clients, self.peers = ports[:3], ports[3:]
-        self.endpoints = ",".join(f"http://127.0.0.1:{port}" for port in self.clients)
+        self.endpoints = ",".join(f"{self.host}:{port}" for port in self.clients)
         self.processes = Processes(directory)
 
     def __enter__(self) -> "ThreeMembers":
@@ -227,16 +246,37 @@ class ThreeMembers:
     ) -> None:
         self.processes.stop()
 
+    def require_authentication(self) -> str:
+        """Returns a token."""
+        assert self.credentials is not None
+        password = self.credentials.password
+        for words in (f"user add root:{password}", "user grant-role root root", "auth enable"):
+            self._control(words).check_returncode()
+        login = json.dumps({"name": "root", "password": password}).encode()
+        url = f"{self.host}:{self.clients[0]}/v3/auth/authenticate"
+        context = ssl.create_default_context(cafile=self.credentials.ca)
+        with urllib.request.urlopen(url, login, timeout=30, context=context) as response:
+            return str(json.load(response)["token"])
+
+    def _control(self, words: str) -> subprocess.CompletedProcess[str]:
+        trust = [] if self.credentials is None else [f"--cacert={self.credentials.ca}"]
+        return etcdctl(self.endpoints, *trust, *words.split())
+
     def _serves(self) -> bool:
-        return etcdctl(self.endpoints, "put", "ready", "1").stdout.strip() == "OK"
+        return self._control("put ready 1").stdout.strip() == "OK"
 
     def _command(self, n: int) -> list[str]:
-        url = f"http://127.0.0.1:{self.clients[n]}"
-        peer_url = f"http://127.0.0.1:{self.peers[n]}"
-        members = ",".join(f"n{m}=http://127.0.0.1:{self.peers[m]}" for m in range(3))
+        url = f"{self.host}:{self.clients[n]}"
+        peer_url = f"{self.host}:{self.peers[n]}"
+        members = ",".join(f"n{m}={self.host}:{self.peers[m]}" for m in range(3))
         command = ["etcd", "--name", f"n{n}", "--data-dir", f"{self.directory}/n{n}"]
         command += ["--listen-client-urls", url, "--advertise-client-urls", url]
         command += ["--listen-peer-urls", peer_url, "--initial-advertise-peer-urls", peer_url]
+        if self.credentials is not None:
+            for prefix in ("--", "--peer-"):
+                command += [f"{prefix}cert-file", self.credentials.cert]
+                command += [f"{prefix}key-file", self.credentials.key]
+            command += ["--peer-trusted-ca-file", self.credentials.ca, "--peer-client-cert-auth"]
         return command + ["--initial-cluster", members, "--initial-cluster-state", "new"]
 
 

@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import socket
 import subprocess
 import time
@@ -10,6 +11,7 @@ from typing import Iterator, Sequence
 from common import (
     ROOT,
     Cluster,
+    Credentials,
     Processes,
     ThreeMembers,
     etcdctl,
@@ -103,19 +105,38 @@ def invoke_kv(name: str, directory: str, binary: str | None = None) -> Iterator[
         yield InvokeKv(name, cluster)
 
 
-def _redis_cli(port: int, *arguments: str) -> str:
-    command = ["redis-cli", "-p", str(port), *arguments]
+def _redis_cli(port: int, *arguments: str, credentials: Credentials | None = None) -> str:
+    command = ["redis-cli", "-p", str(port)]
+    if credentials is not None:
+        command += ["--tls", "--cacert", credentials.ca, "--pass", credentials.password]
+    command += arguments
     result = subprocess.run(command, capture_output=True, text=True, timeout=20, check=False)
     return result.stdout.strip()
 
 
-def _redis_like(server: str, port: int, directory: str) -> list[str]:
+def _redis_like(
+    server: str, port: int, directory: str, credentials: Credentials | None
+) -> list[str]:
     os.makedirs(directory)
-    return [
-        server, "--port", str(port), "--bind", "127.0.0.1", "--dir", directory,
+    command = [
+        server, "--bind", "127.0.0.1", "--dir", directory,
         "--appendonly", "yes", "--appendfsync", "always", "--save", "",
         "--repl-diskless-sync-delay", "0", "--shutdown-timeout", "0",
     ]  # fmt: skip
+    if credentials is None:
+        return [*command, "--port", str(port)]
+    return [
+        *command, "--port", "0", "--tls-port", str(port),
+        "--tls-cert-file", credentials.cert, "--tls-key-file", credentials.key,
+        "--tls-ca-cert-file", credentials.ca, "--tls-auth-clients", "no",
+        "--tls-replication", "yes",
+        "--requirepass", credentials.password, "--masterauth", credentials.password,
+    ]  # fmt: skip
+
+
+def _redis_arguments(port: int, credentials: Credentials | None) -> list[str]:
+    login = [] if credentials is None else ["--tls", "--token", credentials.password]
+    return [*login, "--port", str(port)]
 
 
 def _pids(processes: Processes) -> list[int]:
@@ -123,31 +144,34 @@ def _pids(processes: Processes) -> list[int]:
 
 
 @contextlib.contextmanager
-def redis(directory: str) -> Iterator[Contestant]:
+def redis(directory: str, credentials: Credentials | None = None) -> Iterator[Contestant]:
     """One process that syncs before it answers."""
     (port,) = free_ports(1)
     processes = Processes(directory)
     try:
-        processes.start("redis", _redis_like("redis-server", port, f"{directory}/data"))
-        wait_until(lambda: _redis_cli(port, "PING") == "PONG", "Redis to serve")
-        yield Contestant(REDIS, _pids(processes), "--port", str(port))
+        command = _redis_like("redis-server", port, f"{directory}/data", credentials)
+        processes.start("redis", command)
+        wait_until(
+            lambda: _redis_cli(port, "PING", credentials=credentials) == "PONG", "Redis to serve"
+        )
+        yield Contestant(REDIS, _pids(processes), *_redis_arguments(port, credentials))
     finally:
         processes.stop()
 
 
 @contextlib.contextmanager
-def valkey(directory: str) -> Iterator[Contestant]:
+def valkey(directory: str, credentials: Credentials | None = None) -> Iterator[Contestant]:
     """With two replicas; each batch of writes waits until it is on disk here and on one of them."""
     ports = free_ports(3)
     processes = Processes(directory)
     try:
         for n, port in enumerate(ports):
             follow = ["--replicaof", f"127.0.0.1 {ports[0]}"] if n else []
-            command = _redis_like("valkey-server", port, f"{directory}/{n}")
+            command = _redis_like("valkey-server", port, f"{directory}/{n}", credentials)
             processes.start(f"valkey-{n}", command + follow)
-        wait_until(lambda: _redis_cli(ports[0], "PING") == "PONG", "Valkey to serve")
-        wait_until(lambda: _replicas_sync(ports[0]), "Valkey's replicas to follow")
-        yield Contestant(VALKEY, _pids(processes), "--port", str(ports[0]), "--waitaof")
+        wait_until(lambda: _replicas_sync(ports[0], credentials), "Valkey's replicas to follow")
+        arguments = _redis_arguments(ports[0], credentials)
+        yield Contestant(VALKEY, _pids(processes), *arguments, "--waitaof")
     finally:
         processes.stop()
 
@@ -166,9 +190,10 @@ def kvrocks(directory: str) -> Iterator[Contestant]:
         processes.stop()
 
 
-def _replicas_sync(port: int) -> bool:
-    _redis_cli(port, "SET", "ready", "1")
-    return _redis_cli(port, "INFO", "replication").count("state=online") == 2
+def _replicas_sync(port: int, credentials: Credentials | None) -> bool:
+    _redis_cli(port, "SET", "ready", "1", credentials=credentials)
+    info = _redis_cli(port, "INFO", "replication", credentials=credentials)
+    return info.count("state=online") == 2
 
 
 def is_etcd_leader(port: int) -> bool:
@@ -178,10 +203,25 @@ def is_etcd_leader(port: int) -> bool:
 
 
 @contextlib.contextmanager
-def etcd(directory: str, any_member: bool = False) -> Iterator[Contestant]:
-    with ThreeMembers(directory) as members:
+def etcd(
+    directory: str, any_member: bool = False, credentials: Credentials | None = None
+) -> Iterator[Contestant]:
+    assert any_member or credentials is None, "is_etcd_leader() does not use TLS"
+    with ThreeMembers(directory, credentials) as members:
         ports = [f"--port={port}" for port in members.clients if any_member or is_etcd_leader(port)]
-        yield Contestant(ETCD, _pids(members.processes), *ports, "--etcd")
+        login = [] if credentials is None else ["--tls", "--token", members.require_authentication()]
+        yield Contestant(ETCD, _pids(members.processes), *ports, *login, "--etcd")
+
+
+def describe_versions() -> str:
+    """Names the releases on the PATH. Some Valkey packages install their own `redis-server`, so the
+    names are those that the programs report."""
+    names = []
+    for program in ("redis-server", "valkey-server", "etcd"):
+        output = subprocess.check_output([program, "--version"], text=True)
+        version = re.findall(r"\d+\.\d+\.\d+", output)[0]
+        names.append(f"{program} is {output.split()[0]} {version}")
+    return ", ".join(names)
 
 
 def _serves(port: int) -> bool:

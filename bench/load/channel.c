@@ -9,11 +9,13 @@
 
 enum { READ_SIZE = 64 * 1024, TIMEOUT_S = 20 };
 
-static bool start_tls(struct channel *channel) {
+static bool start_tls(struct channel *channel, const char *protocol) {
     static SSL_CTX *context;
     context = context != NULL ? context : SSL_CTX_new(TLS_client_method());
     channel->tls = SSL_new(context);
     if (channel->tls == NULL || SSL_set_fd(channel->tls, channel->fd) != 1 ||
+        (protocol != NULL && SSL_set_alpn_protos(channel->tls, (const uint8_t *)protocol,
+                                                 (unsigned)strlen(protocol)) != 0) ||
         SSL_connect(channel->tls) != 1) {
         return false;
     }
@@ -24,7 +26,7 @@ static bool start_tls(struct channel *channel) {
 }
 
 enum error_code channel_open(struct channel *channel, uint16_t port, bool has_tls,
-                             struct error *error) {
+                             const char *tls_protocol, struct error *error) {
     struct sockaddr_in address = {
         .sin_family = AF_INET, .sin_port = htons(port), .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
     const struct timeval timeout = {.tv_sec = TIMEOUT_S};
@@ -35,7 +37,7 @@ enum error_code channel_open(struct channel *channel, uint16_t port, bool has_tl
         setsockopt(channel->fd, SOL_SOCKET, SO_RCVTIMEO, &timeout, sizeof timeout) != 0) {
         return error_set_errno(error, errno, "connecting to port %u", port);
     }
-    return !has_tls || start_tls(channel)
+    return !has_tls || start_tls(channel, tls_protocol)
                ? ERROR_NONE
                : error_set(error, ERROR_IO, "the TLS handshake with port %u failed", port);
 }

@@ -12,7 +12,7 @@ struct channel {
 };
 
 enum error_code channel_open(struct channel *channel, uint16_t port, bool has_tls,
-                             struct error *error);
+                             const char *tls_protocol, struct error *error);
 /* Sends the whole buffer and empties it. A batch fits in the socket's buffer, so this does not wait
  * for the server. */
 enum error_code channel_send(const struct channel *channel, struct buffer *out,

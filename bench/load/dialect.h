@@ -12,7 +12,7 @@
 enum { KEY_SIZE = 16 };
 
 struct request {
-    const char *token; /* token of the project `default`, or empty */
+    const char *token; /* token of the project `default` or of an etcd user, or empty */
     bool is_get;
     const char *key; /* KEY_SIZE characters */
     struct slice value;
@@ -21,6 +21,7 @@ struct request {
 };
 
 struct dialect {
+    const char *tls_protocol; /* for ALPN, preceded by its length, or NULL */
     /* Writes what a new connection sends first. Returns the number of replies to wait for. */
     unsigned (*greet)(struct buffer *out, const char *token);
     void (*ask)(struct buffer *out, const struct request *request);

@@ -62,13 +62,17 @@ static void put_field(struct buffer *out, const char *index, const char *value) 
     buffer_append_slice(out, slice_of(value));
 }
 
-static void put_call(struct buffer *out, bool is_get) {
+static void put_call(struct buffer *out, const struct request *request) {
     buffer_append_slice(out, slice_of("\x83\x86")); /* :method POST, :scheme http */
-    put_field(out, "\x04", is_get ? "/etcdserverpb.KV/Range" : "/etcdserverpb.KV/Put");
+    put_field(out, "\x04", request->is_get ? "/etcdserverpb.KV/Range" : "/etcdserverpb.KV/Put");
     put_field(out, "\x01", "localhost");
     put_field(out, "\x0f\x10", "application/grpc");
     buffer_put_u8(out, 0); /* a field with a literal name */
     put_field(out, "\x02te", "trailers");
+    if (request->token[0] != '\0') {
+        buffer_put_u8(out, 0);
+        put_field(out, "\x05token", request->token);
+    }
 }
 
 static void put_varint(struct buffer *out, size_t value) {
@@ -97,7 +101,7 @@ static void ask(struct buffer *out, const struct request *request) {
     uint32_t stream = 4 * request->number + 1 + (request->is_get ? STREAM_IS_READ : 0);
     size_t at = out->size;
     put_frame_head(out, 0, FRAME_HEADERS, FLAG_END_HEADERS, stream);
-    put_call(out, request->is_get);
+    put_call(out, request);
     patch_length(out, at, 3, at + FRAME_HEAD);
 
     at = out->size;
@@ -186,4 +190,5 @@ static enum error_code take(struct slice in, size_t *used, uint64_t *n, struct b
     return ERROR_NONE;
 }
 
-const struct dialect dialect_etcd = {.greet = greet, .ask = ask, .take = take};
+const struct dialect dialect_etcd = {
+    .tls_protocol = "\x02h2", .greet = greet, .ask = ask, .take = take};

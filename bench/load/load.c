@@ -1,6 +1,7 @@
 #include "bench/load/load.h"
 
 #include <errno.h>
+#include <math.h>
 #include <sys/epoll.h>
 #include <unistd.h>
 
@@ -33,7 +34,7 @@ struct load {
     uint32_t n_busy;
     struct prng prng;
     uint8_t *value;
-    uint64_t n_started; /* batches */
+    double next_batch_ns; /* with a rate, the scheduled start, relative to started_ns */
     uint64_t n_keys_used;
     uint64_t serial; /* starts at the time, so that it also grows from one run to the next */
     uint64_t started_ns;
@@ -173,8 +174,9 @@ static enum error_code connect_one(struct load *load, struct connection *connect
                                    struct error *error) {
     const struct load_options *options = load->options;
     size_t number = (size_t)(connection - load->connections);
-    enum error_code code = channel_open(
-        &connection->channel, options->ports[number % options->n_ports], options->has_tls, error);
+    enum error_code code =
+        channel_open(&connection->channel, options->ports[number % options->n_ports],
+                     options->has_tls, options->dialect->tls_protocol, error);
     if (code == ERROR_NONE && options->n_logins > 0) {
         code =
             log_in(connection, buffer_slice(&options->logins[number % options->n_logins]), error);
@@ -227,10 +229,24 @@ static enum error_code receive(struct load *load, struct connection *connection,
 
 /* Returns the scheduled start of the next batch. */
 static uint64_t next_start_ns(const struct load *load) {
-    double batches = (double)load->n_started * load->options->pipeline;
-    return load->options->rate > 0
-               ? load->started_ns + (uint64_t)(batches * 1e9 / load->options->rate)
-               : 0;
+    return load->options->rate > 0 ? load->started_ns + (uint64_t)load->next_batch_ns : 0;
+}
+
+static void schedule_next(struct load *load) {
+    const struct load_options *options = load->options;
+    double gap_ns = options->rate > 0 ? options->pipeline * 1e9 / options->rate : 0;
+    if (options->has_random_arrivals) {
+        gap_ns *= -log((double)(1 + prng_below(&load->prng, UINT32_MAX)) / UINT32_MAX);
+    }
+    load->next_batch_ns += gap_ns;
+}
+
+static struct connection *take_idle(struct load *load) {
+    uint64_t chosen = load->options->has_random_arrivals ? prng_below(&load->prng, load->n_idle)
+                                                         : load->n_idle - 1;
+    struct connection *connection = load->idle[chosen];
+    load->idle[chosen] = load->idle[--load->n_idle];
+    return connection;
 }
 
 static bool is_over(const struct load *load, uint64_t now) {
@@ -240,9 +256,9 @@ static bool is_over(const struct load *load, uint64_t now) {
 static enum error_code start_batches(struct load *load, struct error *error) {
     uint64_t now = now_ns();
     while (load->n_idle > 0 && next_start_ns(load) <= now && !is_over(load, now)) {
-        struct connection *connection = load->idle[--load->n_idle];
+        struct connection *connection = take_idle(load);
         connection->started_ns = load->options->rate > 0 ? next_start_ns(load) : now;
-        load->n_started++;
+        schedule_next(load);
         load->n_busy++;
         put_batch(load, connection);
         if (send_all(connection, error) != ERROR_NONE) {

@@ -40,6 +40,7 @@ struct load_options {
     /* Requests per second, or 0 for unlimited. With a rate, the time that a batch waits for a free
      * connection counts towards its latency. */
     double rate;
+    bool has_random_arrivals; /* a Poisson process over random connections, at the same rate */
     uint64_t seed;
 };
 

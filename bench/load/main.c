@@ -21,7 +21,7 @@ static const char usage[] =
     "  --etcd            speaks gRPC to etcd, not RESP\n"
     "  --rest            uses the Upstash REST protocol\n"
     "  --api             uses /api/v1/value\n"
-    "  --token TOKEN     authenticates for the project `default`\n"
+    "  --token TOKEN     authenticates for the project `default`, or to etcd\n"
     "  --connections N   (50)\n"
     "  --pipeline N      requests that a connection sends at once (1)\n"
     "  --get             GETs; else SETs\n"
@@ -40,6 +40,7 @@ static const char usage[] =
     "  --milliseconds N  how long (1000); --fill ends with the last key\n"
     "  --requests N      so many, however long it takes\n"
     "  --rate N          requests a second; else as many as it can\n"
+    "  --random          makes the arrivals of --rate random, on random connections\n"
     "  --disk DIRECTORY  tells how long a sync took there meanwhile\n";
 
 static _Noreturn void complain(const char *what, const char *value) {
@@ -191,6 +192,9 @@ static void set_option(struct load_options *options, struct buffer *behind, int 
     case 'r':
         options->rate = (double)parse_number("--rate", optarg, 100000000);
         break;
+    case 'a':
+        options->has_random_arrivals = true;
+        break;
     case 'd':
         disk = optarg;
         break;
@@ -226,6 +230,7 @@ static const struct option options_known[] = {
     {"milliseconds", required_argument, NULL, 'm'},
     {"requests", required_argument, NULL, 'N'},
     {"rate", required_argument, NULL, 'r'},
+    {"random", no_argument, NULL, 'a'},
     {"disk", required_argument, NULL, 'd'},
     {"help", no_argument, NULL, 'h'},
     {0},
@@ -273,6 +278,9 @@ int main(int argc, char **argv) {
     if (options.n_logins + options.n_commands > 0 && options.dialect != &dialect_redis) {
         complain("only the Redis protocol supports",
                  options.n_logins > 0 ? "--logins" : "--command");
+    }
+    if (options.has_random_arrivals && options.rate <= 0) {
+        complain("--rate is required by", "--random");
     }
     if (getrandom(&options.seed, sizeof options.seed, 0) != (ssize_t)sizeof options.seed) {
         complain("there are no random numbers for", "keys");

@@ -3,7 +3,7 @@
  * It forwards frames between the interfaces in order, after DELAY_MS plus up to JITTER_MS, and at
  * no more than RATE_KBIT (0 for unlimited). Frames that are not IPv4, or are from or to
  * FAST_ADDRESS, pass at once. Like a switch, it drops frames that overflow its queue, which holds
- * 300 ms of traffic.
+ * 300 ms of traffic. The times may have fractions.
  *
  * Frames keep their PACKET_VNET_HDR, so checksum and segmentation offloading can stay enabled.
  * SIGTERM ends the program. */
@@ -194,9 +194,10 @@ static void run(struct wire *wire) {
 
 static bool parse(const char *text, uint64_t factor, uint64_t *value) {
     char *end;
-    unsigned long number = strtoul(text, &end, 10);
-    *value = number * factor;
-    return *text != '\0' && *end == '\0' && number <= 10000000;
+    double number = strtod(text, &end);
+    bool is_valid = *text != '\0' && *end == '\0' && number >= 0 && number <= 10000000;
+    *value = is_valid ? (uint64_t)(number * (double)factor) : 0;
+    return is_valid;
 }
 
 int main(int argc, char **argv) {

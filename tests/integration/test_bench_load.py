@@ -65,6 +65,14 @@ class BenchLoadTest(ClusterTest):
         self.assertEqual(figures["requests"], 100)
         self.assertGreaterEqual(figures["seconds"], 98 / 300)
 
+    @quick
+    def test_random_arrivals_keep_the_rate_and_use_all_connections(self):
+        self.node = self.start_cluster(1, shards=1)[1]
+        options = ["--random", "--own-keys", "--keys", 1, "--connections", 20, "--requests", 1000]
+        self.assertGreater(self._load(*options, "--rate", 2000)["seconds"], 0.4)
+        self.assertEqual(self.node.call("DBSIZE"), 20)
+        self.assertIn("--rate is required", self._run(*options).stderr)
+
     @big
     def test_a_rate_is_kept(self):
         self.node = self.start_cluster(1, shards=1)[1]
