@@ -51,7 +51,7 @@ def _route_loopback_through_detour() -> None:
         run_ip(f"link set {device} arp off up")
         run_ip(f"link set wire-{device} up")
     run_ip("link set lo up")
-    run_ip("route add 127.0.0.1 dev out table 100")
+    run_ip("route add 127.0.0.1 dev out src 127.0.0.1 table 100")
     run_ip("rule add priority 1 iif lo lookup 100")
     run_ip("rule add priority 2 lookup local")
     run_ip("rule delete priority 0")

@@ -209,7 +209,7 @@ def etcd(
     assert any_member or credentials is None, "is_etcd_leader() does not use TLS"
     with ThreeMembers(directory, credentials) as members:
         ports = [f"--port={port}" for port in members.clients if any_member or is_etcd_leader(port)]
-        login = [] if credentials is None else ["--tls", "--token", members.require_authentication()]
+        login = ["--tls", "--token", members.require_authentication()] if credentials else []
         yield Contestant(ETCD, _pids(members.processes), *ports, *login, "--etcd")
 
 

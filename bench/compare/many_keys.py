@@ -227,7 +227,7 @@ class Trial:
 
 
 def rate_of(figures: Sample) -> float:
-    return figures["requests"] / figures["seconds"]
+    return figures["rate"]
 
 
 def tell(what: str, value: float, unit: str, least: float = 0, most: float = 0) -> bool:

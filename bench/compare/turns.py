@@ -120,7 +120,7 @@ def measure(
         stops["longest_sync_ms"] = figures["longest_sync_ms"]
     return stops | {
         "requests": figures["requests"],
-        "rate": figures["requests"] / figures["seconds"],
+        "rate": figures["rate"],
         "p50_ms": figures["p50_ms"],
         "p99_ms": figures["p99_ms"],
         "max_ms": figures["max_ms"],

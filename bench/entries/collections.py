@@ -18,7 +18,7 @@ import shutil
 import statistics
 import subprocess
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
@@ -46,7 +46,11 @@ LARGE_ROWS["ZRANGE of 10"] = ["ZRANGE {}z@ # ^"]
 # The command that adds to a queue, the arguments for one element, and the pop.
 QUEUES = {"l": ("LPUSH l0", " !", "RPOP l0"), "z": ("ZADD z0", " ! !", "ZPOPMIN z0")}
 FILLS = {"h": "HSET", "l": "RPUSH", "s": "SADD", "z": "ZADD"}
-PEERS = {"redis": contestants.redis, "valkey": contestants.valkey, "kvrocks": contestants.kvrocks}
+PEERS: dict[str, Callable[[str], contextlib.AbstractContextManager[Contestant]]] = {
+    "redis": contestants.redis,
+    "valkey": contestants.valkey,
+    "kvrocks": contestants.kvrocks,
+}
 SMALL_KEYS = 1000
 BACKLOG = 10_000
 MIB = 1 << 20
@@ -85,7 +89,7 @@ def port_of(server: Contestant) -> int:
 def rate_of(server: Contestant, work: Sequence[str], *length: str) -> float:
     command = [f"{ROOT}/build/bench/load/bench-load", *server.arguments(False), *work, *length]
     figures = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
-    return float(figures["requests"] / figures["seconds"])
+    return float(figures["rate"])
 
 
 def work_of(name: str, prefix: str, keys: int, members: int) -> list[str]:

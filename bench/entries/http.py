@@ -40,7 +40,7 @@ def run_load(node: Node, token: str, protocol: str, *words: str) -> float:
     if result.returncode != 0:
         give_up(result.stderr)
     figures = json.loads(result.stdout)
-    return float(figures["requests"] / figures["seconds"])
+    return float(figures["rate"])
 
 
 def compare(cluster: Cluster, token: str, command: str, options: argparse.Namespace) -> bool:

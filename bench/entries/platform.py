@@ -241,7 +241,7 @@ def verify_delays(started: list[Contestant], directory: str, is_secured: bool) -
         copies = 1 if server.name == REDIS else 2
         least_ms = delays.SYNC_MS + (copies * delays.ROUND_TRIP_MS if is_secured else 0)
         before = delays.count_delayed_syncs()
-        figures = load(server, *DATA.split(), "--connections=1", "--requests=200")
+        figures = load(server, *DATA.split(), "--connections=1")
         syncs = (delays.count_delayed_syncs() - before) / figures["requests"]
         say(f"  {server.name:34}{figures['p50_ms']:10.2f}{least_ms:10}{syncs:8.1f}{copies:10}")
         if figures["p50_ms"] < least_ms or syncs < copies:

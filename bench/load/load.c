@@ -21,6 +21,7 @@ struct connection {
     struct buffer out;
     uint64_t n_outstanding; /* outstanding replies */
     uint32_t n_sent;        /* requests since the connection was made */
+    uint32_t n_completed;   /* those of them that precede the batch in flight */
     uint64_t started_ns;    /* start of the batch in flight */
     struct template_values values;
 };
@@ -154,19 +155,19 @@ static enum error_code send_all(struct connection *connection, struct error *err
     return channel_send(&connection->channel, &connection->out, error);
 }
 
-static enum error_code log_in(struct connection *connection, struct slice login,
+/* Sends the connection's output, and waits for `n_replies` replies in RESP. */
+static enum error_code log_in(struct connection *connection, unsigned n_replies,
                               struct error *error) {
     uint64_t replies = 0;
-    size_t used = 0;
-    buffer_append_slice(&connection->out, login);
     enum error_code code = send_all(connection, error);
-    while (code == ERROR_NONE && replies == 0) {
+    while (code == ERROR_NONE && replies < n_replies) {
+        size_t used = 0;
         code = channel_receive(&connection->channel, &connection->in, error);
         if (code == ERROR_NONE) {
             code = dialect_redis.take(buffer_slice(&connection->in), &used, &replies, NULL, error);
         }
+        buffer_consume(&connection->in, used);
     }
-    buffer_consume(&connection->in, used);
     return code;
 }
 
@@ -177,9 +178,14 @@ static enum error_code connect_one(struct load *load, struct connection *connect
     enum error_code code =
         channel_open(&connection->channel, options->ports[number % options->n_ports],
                      options->has_tls, options->dialect->tls_protocol, error);
-    if (code == ERROR_NONE && options->n_logins > 0) {
-        code =
-            log_in(connection, buffer_slice(&options->logins[number % options->n_logins]), error);
+    unsigned n_replies = options->dialect->greet(&connection->out, options->token);
+    if (options->n_logins > 0) {
+        buffer_append_slice(&connection->out,
+                            buffer_slice(&options->logins[number % options->n_logins]));
+        n_replies++;
+    }
+    if (code == ERROR_NONE) {
+        code = log_in(connection, n_replies, error);
     }
     if (code != ERROR_NONE) {
         return code;
@@ -188,10 +194,8 @@ static enum error_code connect_one(struct load *load, struct connection *connect
     if (epoll_ctl(load->epoll, EPOLL_CTL_ADD, connection->channel.fd, &event) != 0) {
         return error_set_errno(error, errno, "epoll_ctl");
     }
-    connection->n_outstanding =
-        load->options->dialect->greet(&connection->out, load->options->token);
     load->idle[load->n_idle++] = connection;
-    return send_all(connection, error);
+    return ERROR_NONE;
 }
 
 /* Reads the available replies. After the last one of its batch, the connection is idle. */
@@ -217,6 +221,10 @@ static enum error_code receive(struct load *load, struct connection *connection,
         load->last_reply_ns = now_ns();
         histogram_add(&load->figures->batch_ns, load->last_reply_ns - connection->started_ns);
         longest_note(&load->figures->longest, connection->started_ns, load->last_reply_ns);
+        if (load->last_reply_ns - load->started_ns <= load->options->duration_ns) {
+            load->figures->requests_in_time += connection->n_sent - connection->n_completed;
+        }
+        connection->n_completed = connection->n_sent;
         load->n_busy--;
         if (!has_filled(load->options, connection)) {
             load->idle[load->n_idle++] = connection;

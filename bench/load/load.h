@@ -47,6 +47,7 @@ struct load_options {
 struct load_figures {
     uint64_t requests;
     uint64_t elapsed_ns;       /* from the first request to the last reply */
+    uint64_t requests_in_time; /* those whose batch was answered within duration_ns */
     struct histogram batch_ns; /* latency of each batch, until its last reply */
     struct longest longest;    /* the slowest batch */
 };

@@ -240,6 +240,14 @@ static double ms(const struct histogram *histogram, double share) {
     return (double)histogram_percentile(histogram, share) / 1e6;
 }
 
+/* The wait for the last replies does not count. It can take Valkey a second, because a replica
+ * reports its last sync only with the next write or periodic acknowledgment. */
+static double rate_per_s(const struct load_options *options, const struct load_figures *figures) {
+    uint64_t ns =
+        figures->elapsed_ns < options->duration_ns ? figures->elapsed_ns : options->duration_ns;
+    return ns > 0 ? (double)figures->requests_in_time * 1e9 / (double)ns : 0;
+}
+
 static double began_s(struct longest longest, uint64_t since_ns) {
     return longest.ns > 0 ? (double)(longest.began_ns - since_ns) / 1e9 : 0;
 }
@@ -306,6 +314,7 @@ int main(int argc, char **argv) {
            "\"max_ms\": %.4f",
            figures.requests, (double)figures.elapsed_ns / 1e9, ms(&figures.batch_ns, 0.5),
            ms(&figures.batch_ns, 0.99), ms(&figures.batch_ns, 1));
+    printf(", \"rate\": %.3f", rate_per_s(&options, &figures));
     if (knows_stops) {
         printf(", \"stopped_ms\": %.4f, \"longest_stop_ms\": %.4f", (double)stops.total_ns / 1e6,
                (double)stops.longest_ns / 1e6);

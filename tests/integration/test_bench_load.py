@@ -2,8 +2,10 @@
 
 import json
 import os
+import socket
 import subprocess
 import tempfile
+import time
 import urllib.request
 
 from harness.case import ClusterTest, big, quick
@@ -71,7 +73,22 @@ class BenchLoadTest(ClusterTest):
         options = ["--random", "--own-keys", "--keys", 1, "--connections", 20, "--requests", 1000]
         self.assertGreater(self._load(*options, "--rate", 2000)["seconds"], 0.4)
         self.assertEqual(self.node.call("DBSIZE"), 20)
+        self.assertEqual(self._load(*options, "--rate", 2000, "--token", "-")["requests"], 1000)
         self.assertIn("--rate is required", self._run(*options).stderr)
+
+    def test_a_reply_after_the_end_does_not_count_for_the_rate(self):
+        with socket.create_server(("127.0.0.1", 0)) as listener:
+            port = listener.getsockname()[1]
+            command = [PROGRAM, f"--port={port}", "--connections=1", "--milliseconds=3000"]
+            process = self.enterContext(subprocess.Popen(command, stdout=subprocess.PIPE))
+            with listener.accept()[0] as connection:
+                for delay_s in (0, 3):
+                    connection.recv(1000)
+                    time.sleep(delay_s)
+                    connection.sendall(b"+OK\r\n")
+                figures = json.load(process.stdout)
+        self.assertEqual(figures["requests"], 2)
+        self.assertAlmostEqual(figures["rate"], 1 / 3, places=2)
 
     @big
     def test_a_rate_is_kept(self):
