@@ -10,7 +10,7 @@
 #include "base/crc32c.h"
 #include "os/fs.h"
 
-enum { VERSION = 1, MAGIC_SIZE = 8, FILE_SIZE_MAX = 64 * 1024 };
+enum { VERSION = 1, MAGIC_SIZE = 8, FILE_SIZE_MAX = 1024 * 1024 * 1024 };
 
 enum error_code whole_file_path(char *out, const char *dir, const char *name, struct error *error) {
     int size = snprintf(out, PATH_MAX, "%s/%s", dir, name);
@@ -55,13 +55,12 @@ enum error_code whole_file_load(const char *dir, const char *name, const char *m
     if (file < 0) {
         return error_set_errno(error, -file, "cannot open %s", path);
     }
-    buffer_reserve(bytes, FILE_SIZE_MAX);
-    int size = fs_status((int)fs_read_at(file, 0, bytes->data, FILE_SIZE_MAX));
+    bytes->size = 0;
+    int status = fs_status(fs_read_all(file, FILE_SIZE_MAX, bytes));
     close(file);
-    if (size < 0) {
-        return error_set_errno(error, -size, "cannot read %s", path);
+    if (status < 0) {
+        return error_set_errno(error, -status, "cannot read %s", path);
     }
-    bytes->size = (size_t)size;
     *found = true;
     struct slice all = buffer_slice(bytes);
     if (all.size < MAGIC_SIZE + 8 || memcmp(all.data, magic, MAGIC_SIZE) != 0 ||

@@ -1,5 +1,5 @@
-/* Small, checksummed files that are replaced atomically, so that a crash leaves either the old or
- * the new version. The format is little-endian:
+/* Checksummed files that are replaced atomically, so that a crash leaves either the old or the new
+ * version. The format is little-endian:
  *
  *   magic (8 bytes) | version (u32) | body | CRC-32C of all preceding bytes (u32)
  *

@@ -114,6 +114,10 @@ static uint64_t limits_version(void *data, unsigned shard) {
     return state != NULL ? state->limits : LIMITS_VERSION_UNKNOWN;
 }
 
+static void offload(void *data, void (*work)(void *), void (*done)(void *), void *job) {
+    local_offload(&((struct server *)data)->local, work, done, job);
+}
+
 static enum memory_level memory(void *data, uint64_t *used, uint64_t *max) {
     return memory_monitor_level(((struct server *)data)->memory_monitor, used, max);
 }
@@ -158,6 +162,7 @@ struct session_port server_session_port(struct server *server) {
                                  .replica_is_readable = replica_is_readable,
                                  .feed_is_remote = feed_is_remote,
                                  .limits_version = limits_version,
+                                 .offload = offload,
                                  .memory = memory,
                                  .on_slow = on_slow,
                                  .on_login_refused = on_login_refused,

@@ -217,6 +217,9 @@ struct session_port {
     /* Returns machine_state.limits, which is 0 if no project has limits of its own, or
      * LIMITS_VERSION_UNKNOWN without a local replica. Required only with session_host.meters. */
     uint64_t (*limits_version)(void *data, unsigned shard);
+    /* Calls `work` on another thread, and then `done` on the event loop. Required only with
+     * session_host.meters. */
+    void (*offload)(void *data, void (*work)(void *), void (*done)(void *), void *job);
     /* The clock of now_ms in microseconds. Required only with session_host.requests. */
     uint64_t (*now_us)(void *data);
     /* Slices are valid during the call. */

@@ -2,6 +2,7 @@
 
 #include <limits.h>
 
+#include "base/assert.h"
 #include "base/mem.h"
 #include "node/machine/catalog/settings.h"
 #include "node/process/logging.h"
@@ -12,6 +13,7 @@
 
 enum {
     VISIT_MS = 1000,
+    SAVE_MS = 5000, /* The longest interval, two visits and this add up to less than a minute. */
     VISITS_PER_TICK = 8192,
     REPORTS_PER_SHARD = 256, /* in flight, so that a shard without a leader delays no other */
     READS_MAX = 4096,        /* in flight */
@@ -32,7 +34,12 @@ struct meters {
     /* Whether the feature level allows reports. ERROR_NOLEADER means that it is unknown. */
     enum error_code level;
     uint64_t level_check_ms;
-    size_t n_saved; /* unconfirmed reports from the file */
+    bool needs_save; /* A report is overdue, or the file may exist. */
+    bool is_saving;
+    uint64_t save_ms;
+    struct buffer saved; /* These two belong to the thread pool while is_saving is set. */
+    struct error save_error;
+    bool has_save_failed;
     bool is_full;
     struct hash_table by_key;
     struct list_node visits; /* all meters, by visit_ms */
@@ -123,36 +130,36 @@ static bool has_counts(const struct meter *meter) {
     return memcmp(meter->counts, zeros, sizeof zeros) != 0;
 }
 
+static bool has_overdue_counts(const struct meter *meter, uint64_t now_ms) {
+    return now_ms >= meter->report_ms && has_counts(meter);
+}
+
+/* Appends a report of the counts, unless the feature level forbids it. The counts keep their number
+ * until they are reset, so the shard adds either a saved copy or the final report, but not both. */
+static void encode_counts(struct meters *meters, struct meter *meter, struct buffer *out) {
+    enum { HEADER = 4 };
+    if (!has_counts(meter) || meters->level != ERROR_NONE) {
+        return;
+    }
+    if (meter->sequence == 0) {
+        meter->sequence = ++meters->sequence;
+    }
+    const struct command command = command_for(meter, COMMAND_USAGE_ADD);
+    uint64_t numbers[HEADER + USAGE_COUNTERS] = {meters->day, meters->sender, meter->sequence,
+                                                 meter->first_index};
+    struct buffer report = {0};
+    memcpy(numbers + HEADER, meter->counts, sizeof meter->counts);
+    command_encode_numbers(&report, &command, numbers, HEADER + USAGE_COUNTERS);
+    buffer_put_bytes(out, buffer_slice(&report));
+    buffer_free(&report);
+}
+
 /* Turns the counts into a report, or discards them below the required feature level. */
 static void make_usage_report(struct meters *meters, struct meter *meter) {
-    enum { HEADER = 4 };
-    if (has_counts(meter) && meters->level == ERROR_NONE) {
-        const struct command command = command_for(meter, COMMAND_USAGE_ADD);
-        uint64_t numbers[HEADER + USAGE_COUNTERS] = {meters->day, meters->sender,
-                                                     ++meters->sequence, meter->first_index};
-        struct buffer report = {0};
-        memcpy(numbers + HEADER, meter->counts, sizeof meter->counts);
-        command_encode_numbers(&report, &command, numbers, HEADER + USAGE_COUNTERS);
-        buffer_put_bytes(&meter->reports, buffer_slice(&report));
-        buffer_free(&report);
-    }
+    encode_counts(meters, meter, &meter->reports);
     memset(meter->counts, 0, sizeof meter->counts);
     meter->first_index = 0;
-}
-
-static uint64_t sender_of(struct slice report) {
-    struct reader args = reader_make(command_view(report).args);
-    (void)command_next_arg(&args);
-    return bytes_get_u64(command_next_arg(&args).data);
-}
-
-/* The removal need not be durable, because the shards would ignore the file's reports. */
-static void remove_file(const struct meters *meters) {
-    char path[PATH_MAX];
-    struct error error;
-    if (whole_file_path(path, meters->dir, file_name, &error) == ERROR_NONE) {
-        (void)fs_unlink(path);
-    }
+    meter->sequence = 0;
 }
 
 static void on_reported(struct op *op, struct result *result) {
@@ -162,9 +169,7 @@ static void on_reported(struct op *op, struct result *result) {
     if (result->kind == RESULT_OK) {
         struct reader reports = reader_make(buffer_slice(&meter->reports));
         struct buffer rest = {0};
-        if (sender_of(reader_bytes(&reports)) != meters->sender && --meters->n_saved == 0) {
-            remove_file(meters);
-        }
+        (void)reader_bytes(&reports);
         buffer_append_slice(&rest, reports.rest);
         buffer_free(&meter->reports);
         meter->reports = rest;
@@ -193,6 +198,53 @@ static void report(struct meters *meters, struct meter *meter, uint64_t now_ms) 
         meters->n_reports[request->shard]++;
         meters->host->port.submit(meters->host->port.data, &request->op);
     }
+}
+
+/* ---- the file ---- */
+
+/* Replaces the file with `saved`, or removes it if there are no reports. A removal need not be
+ * durable, because the shards would ignore the old reports. */
+static void write_file(void *data) {
+    struct meters *meters = data;
+    struct buffer file = {0};
+    char path[PATH_MAX];
+    meters->save_error.code = ERROR_NONE;
+    if (meters->saved.size > 0) {
+        whole_file_begin(&file, magic);
+        buffer_append_slice(&file, buffer_slice(&meters->saved));
+        (void)whole_file_replace(meters->dir, file_name, &file, &meters->save_error);
+    } else if (whole_file_path(path, meters->dir, file_name, &meters->save_error) == ERROR_NONE) {
+        (void)fs_unlink(path);
+    }
+    buffer_free(&file);
+}
+
+static void on_file_written(void *data) {
+    struct meters *meters = data;
+    bool has_failed = meters->save_error.code != ERROR_NONE;
+    if (has_failed && !meters->has_save_failed) {
+        say_warn("cannot save usage counts", "reason=%s", meters->save_error.message);
+    }
+    meters->has_save_failed = has_failed;
+    meters->is_saving = false;
+    buffer_free(&meters->saved);
+}
+
+static void add_to_file(struct meters *meters, struct meter *meter) {
+    buffer_append_slice(&meters->saved, buffer_slice(&meter->reports));
+    encode_counts(meters, meter, &meters->saved);
+}
+
+static void save_overdue(struct meters *meters, uint64_t now_ms) {
+    LIST_EACH(struct meter, meter, &meters->visits, link) {
+        if (meter->reports.size > 0 || has_overdue_counts(meter, now_ms)) {
+            add_to_file(meters, meter);
+        }
+    }
+    meters->needs_save = meters->saved.size > 0;
+    meters->save_ms = now_ms + (meters->interval_ms < SAVE_MS ? meters->interval_ms : SAVE_MS);
+    meters->is_saving = true;
+    meters->host->port.offload(meters->host->port.data, write_file, on_file_written, meters);
 }
 
 /* ---- meters ---- */
@@ -252,9 +304,10 @@ static void remove_meter(struct meters *meters, struct meter *meter) {
 }
 
 static void visit(struct meters *meters, struct meter *meter, uint64_t now_ms) {
-    bool is_due = now_ms >= meter->report_ms || meters->host->is_departing ||
+    bool is_unconfirmed = meter->reports.size > 0;
+    bool is_due = is_unconfirmed || now_ms >= meter->report_ms || meters->host->is_departing ||
                   (meters->by_key.count > EARLY_REPORT_METER_COUNT && meter->references == 0);
-    bool is_idle = !has_counts(meter) && meter->reports.size == 0;
+    bool is_idle = !has_counts(meter) && !is_unconfirmed;
     if (is_due && is_idle && meter->references == 0 && !meter->is_reading) {
         remove_meter(meters, meter);
         return;
@@ -262,6 +315,7 @@ static void visit(struct meters *meters, struct meter *meter, uint64_t now_ms) {
     if (is_due) {
         report(meters, meter, now_ms);
     }
+    meters->needs_save |= is_unconfirmed || has_overdue_counts(meter, now_ms);
     refresh_limits(meters, meter);
     schedule_visit(meters, meter, now_ms);
 }
@@ -296,9 +350,12 @@ void meters_tick(struct meters *meters, uint64_t now_ms) {
         }
         visit(meters, meter, now_ms);
     }
+    if (meters->needs_save && !meters->is_saving && now_ms >= meters->save_ms) {
+        save_overdue(meters, now_ms);
+    }
 }
 
-/* ---- the file ---- */
+/* ---- opening and closing ---- */
 
 static void load_report(struct meters *meters, struct slice bytes) {
     struct command command;
@@ -308,7 +365,6 @@ static void load_report(struct meters *meters, struct slice bytes) {
     struct meter *meter = find_or_add(meters, command.project);
     if (meter != NULL) {
         buffer_put_bytes(&meter->reports, bytes);
-        meters->n_saved++;
     }
 }
 
@@ -326,12 +382,12 @@ struct meters *meters_open(struct session_host *host, const char *dir, uint64_t 
     struct reader body;
     struct error error;
     bool found = false;
-    if (whole_file_load(dir, file_name, magic, &bytes, &body, &found, &error) != ERROR_NONE) {
+    enum error_code code = whole_file_load(dir, file_name, magic, &bytes, &body, &found, &error);
+    if (code != ERROR_NONE) {
         say_warn("saved usage counts are lost", "reason=%s", error.message);
-        remove_file(meters);
-        found = false;
     }
-    while (found && body.rest.size > 0 && !body.failed) {
+    meters->needs_save = found;
+    while (code == ERROR_NONE && body.rest.size > 0 && !body.failed) {
         load_report(meters, reader_bytes(&body));
     }
     buffer_free(&bytes);
@@ -343,20 +399,16 @@ void meters_prepare_close(struct meters *meters) {
 }
 
 void meters_close(struct meters *meters) {
-    struct buffer bytes = {0};
-    struct error error;
-    whole_file_begin(&bytes, magic);
-    size_t empty_size = bytes.size;
+    ASSERT(!meters->is_saving);
     LIST_EACH_SAFE(struct meter, meter, &meters->visits, link) {
-        make_usage_report(meters, meter);
-        buffer_append_slice(&bytes, buffer_slice(&meter->reports));
+        add_to_file(meters, meter);
         remove_meter(meters, meter);
     }
-    if (bytes.size > empty_size &&
-        whole_file_replace(meters->dir, file_name, &bytes, &error) != ERROR_NONE) {
-        say_warn("cannot save usage counts", "reason=%s", error.message);
+    if (meters->saved.size > 0 || meters->needs_save) {
+        meters->has_save_failed = false; /* This failure is final, so it is always logged. */
+        write_file(meters);
+        on_file_written(meters);
     }
-    buffer_free(&bytes);
     hash_table_free(&meters->by_key);
     mem_free(meters);
 }

@@ -1,8 +1,10 @@
 /* Counts the usage of the projects that are active on this node, and caches their limits.
  *
  * A meter periodically turns its counts into a numbered report, and resends that report until the
- * project's shard confirms it. The shard ignores duplicates. A stopping node saves its reports in a
- * file instead of waiting for a quorum, and sends them after its next start. Event loop only. */
+ * project's shard confirms it. The shard ignores duplicates. A node saves its reports in a file
+ * while they are overdue and when it stops, and sends them after its next start.
+ *
+ * Event loop only. */
 #pragma once
 
 #include "node/machine/codec/usage.h"
@@ -26,6 +28,7 @@ struct meter {
     struct list_node link;
     uint64_t visit_ms;
     uint64_t report_ms;
+    uint64_t sequence; /* reserved for the report of `counts`, or 0 */
     uint64_t limits_version;
     struct buffer reports; /* unconfirmed operations, oldest first, each with its u32 size */
     uint8_t name[];
@@ -36,7 +39,7 @@ struct meters *meters_open(struct session_host *host, const char *dir, uint64_t 
                            uint64_t interval_ms);
 /* Call this when a shutdown begins. */
 void meters_prepare_close(struct meters *meters);
-/* Saves the unconfirmed counts. No operation may be in flight. */
+/* Saves the unconfirmed counts. No operation or offloaded work may be in flight. */
 void meters_close(struct meters *meters);
 void meters_tick(struct meters *meters, uint64_t now_ms);
 

@@ -10,12 +10,13 @@ from harness.audit import audit_records
 from harness.case import big
 from harness.cli import NO, REFUSED, CliTest
 from harness.cluster import Options, run_server
+from harness.disk import SmallDisk
 from harness.resp import ReplyError, projects_of_shards
 from harness.wait import require, wait_for
 from harness.walls import Walls
 from test_api import Api
 from test_nodejs import TESTS, build
-from test_placement import SHARDS, Placed
+from test_placement import PROJECTS, SHARDS, Placed, shards_of
 from test_splits import shard_of
 
 DAY_S = 86400
@@ -50,6 +51,20 @@ def errors(client, *commands):
 
 def set_limits(node, project, *words):
     node.call("PROJECT", "SET-LIMITS", project, *words)
+
+
+def wait_saved(node):
+    """Waits until the node's file has all its counts. The first write may have begun earlier."""
+    path = os.path.join(node.data, "usage")
+
+    def written_ns():
+        require(os.path.exists(path), path)
+        return os.stat(path).st_mtime_ns
+
+    for _ in range(3):
+        last_ns = wait_for(written_ns, "the saved counts")
+        wait_for(lambda last_ns=last_ns: written_ns() != last_ns, "another save")
+    return path
 
 
 class UsageTest(CliTest):
@@ -204,8 +219,112 @@ class UsageTest(CliTest):
             node.stop()
             os.link(os.path.join(node.directory, "saved"), path)
 
+    def test_a_clean_stop_keeps_the_counts_of_many_projects(self):
+        cluster = self.start_cluster(1, shards=1, usage_interval_ms=50000)
+        cluster.wait_newest_level()
+        node, projects = cluster[1], [f"project-{i}" for i in range(1000)]
+        with node.client() as client:
+            commands = [c for p in projects for c in (("PROJECT", "USE", p), ("SET", "k", "v"))]
+            self.assertEqual(errors(client, *commands), [])
+        node.stop()
+        node.start()
+        wait_for(lambda: not os.path.exists(f"{node.data}/usage"), "the counts to be stored")
+        with node.client() as client:
+            self.assertEqual({total(client, project, "writes") for project in projects[::10]}, {1})
+
+    def test_crashes_without_a_quorum_keep_the_counts(self):
+        cluster = self.start_cluster(shards=1, usage_interval_ms=50)
+        cluster.wait_newest_level()
+        node = cluster.others(cluster.leader_of())[0]
+        node.call("SET", "k", "v")
+        wait_totals(node, "default", writes=1)
+        cluster.wait_caught_up()
+
+        def read(times):
+            with node.client() as client:
+                client.call("CONSISTENCY", "EVENTUAL")
+                self.assertEqual(errors(client, *[("GET", "k")] * times), [])
+            return wait_saved(node)
+
+        for other in cluster.others(node):
+            other.kill()
+        for _ in range(2):
+            read(10)
+            read(20)
+            node.kill()
+            node.start()
+        read(10)
+        path, copy = read(20), os.path.join(node.directory, "saved")
+        os.link(path, copy)
+        read(10)
+        cluster.start()
+        wait_totals(node, "default", reads=100, writes=1)
+        wait_for(lambda: not os.path.exists(path), "the file to be removed")
+
+        # A crash can leave an older copy of counts that have been stored since.
+        node.kill()
+        os.rename(copy, path)
+        cluster.start()
+        wait_for(lambda: not os.path.exists(path), "the older copy to be sent")
+        self.assertEqual(total(node, "default", "reads"), 100)
+
+    def test_full_disks_delay_the_counts(self):
+        if reason := SmallDisk.why_not():
+            self.skipTest(reason)
+        settings = {"segment_size": "2MiB", "min_free_disk": "16MiB", "usage_interval_ms": 50}
+        cluster = self.make_cluster(1, shards=1, **settings)
+        node, disk = cluster[1], SmallDisk(cluster[1].data, 96)
+        cluster.disks.append(disk)
+        cluster.start().wait_newest_level()
+        node.call("SET", "k", "v")
+
+        def read():
+            with node.client() as client:
+                self.assertEqual(errors(client, *[("GET", "k")] * 10), [])
+
+        disk.fill(leave_bytes=4 << 20)
+        with node.client("probe") as probe:
+            wait_for(lambda: "NOSPACE" in str(errors(probe, ("SET", "k", "v"))), "a refusal")
+        read()
+        wait_saved(node)
+        node.kill()
+        cluster.start()
+        read()
+
+        def fails_to_save():
+            disk.fill()  # The node frees its reserve and its previous file.
+            return "cannot save usage counts" in node.log()
+
+        wait_for(fails_to_save, "a full disk")
+        read()
+        disk.release()
+        wait_totals(node, "default", reads=30, writes=1)
+
 
 class UsageClusterTest(Placed):
+    def test_totals_are_exact_while_replicas_move(self):
+        cluster = self.make_placed("abcd", usage_interval_ms=50, trailing_entries=16).start()
+        cluster.wait_newest_level()
+        voters, rounds = self.settle(cluster), 0
+        drained = max(cluster.nodes, key=lambda node: len(shards_of(voters, node)))
+
+        def load():
+            nonlocal rounds
+            rounds += 1
+            for node in cluster.nodes:
+                for project in PROJECTS:
+                    with node.client(project) as client:
+                        self.assertEqual(errors(client, ("INCR", "n"), ("GET", "n")), [])
+            return {shard["role"] for shard in drained.shards().values()} <= {"standby", "none"}
+
+        load()
+        drained.call("CLUSTER", "DRAIN", drained.id)
+        wait_for(load, "the replicas to move", 60 * Options.slowdown())
+        self.assertEqual(shards_of(self.settle(cluster), drained), set())
+        load()
+        for project in PROJECTS:
+            wait_totals(drained, project, reads=4 * rounds, writes=4 * rounds, refused=0)
+
     def test_limits_reach_open_connections_with_and_without_a_replica(self):
         cluster = self.make_placed("abcd", usage_interval_ms=50).start()
         cluster.wait_newest_level()
