@@ -163,7 +163,9 @@ static void set_project(struct session *session, uint64_t key) {
 
 void session_limits_leave(struct session *session) {
     if (session->project_key != 0) {
-        project_limits_disconnect(session->host->projects, session->project_key);
+        if (!session->is_connection_exempt) {
+            project_limits_disconnect(session->host->projects, session->project_key);
+        }
         set_project(session, 0);
     }
 }
@@ -202,7 +204,8 @@ enum error_code session_limits_enter(struct session *session, struct slice proje
     unsigned limit = meter != NULL && meter->connections >= 0
                          ? (unsigned)meter->connections
                          : host->limits.max_project_connections;
-    if (!project_limits_move_connection(host->projects, session->project_key, key, limit,
+    if (!session->is_connection_exempt &&
+        !project_limits_move_connection(host->projects, session->project_key, key, limit,
                                         now_us(session))) {
         refuse_connection(session, project, project_limits_connections(host->projects, key), limit,
                           error);

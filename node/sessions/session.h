@@ -39,11 +39,12 @@ struct session {
     uint64_t id;
     char peer[SESSION_ADDRESS_SIZE];
     char local[SESSION_ADDRESS_SIZE];
-    bool is_http;          /* serves a request of the HTTP API */
-    bool is_one_request;   /* requests_per_second admits all of its commands or none */
-    unsigned rate_charged; /* commands of that request that were charged */
-    bool has_read_archive; /* the first archive read has been audited */
-    int version;           /* RESP 2 or 3 */
+    bool is_http;              /* serves a request of the HTTP API */
+    bool is_one_request;       /* requests_per_second admits all of its commands or none */
+    unsigned rate_charged;     /* commands of that request that were charged */
+    bool has_read_archive;     /* the first archive read has been audited */
+    int version;               /* RESP 2 or 3 */
+    bool is_connection_exempt; /* does not count as one of its project's connections */
     struct session_access access;
     uint64_t project_key; /* the project that is charged in host->projects, or 0 */
     struct meter *meter;  /* of the project that was last used, or NULL */

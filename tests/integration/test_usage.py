@@ -167,6 +167,21 @@ class UsageTest(CliTest):
         self.assertEqual(client.call("CONFIG", "GET", "notify-keyspace-events")[1], b"gK")
         self.assertEqual(len(audit_records(node.log(), action="project.set-limits")), 4)
 
+    def test_a_project_at_its_connection_limit_can_see_why(self):
+        node = self.start(1)[1]
+        login = self.create(node, "shop")
+        set_limits(node, "shop", "CONNECTIONS", 1)
+        client, api = self.connect(node, *login), Api(node, login=login)
+        wait_for(lambda: api("GET", "key", key="k")[0] == 429, "the limit")
+        self.assertEqual(api.get("project/limits")["max_connections"], 1)
+        for path in ("project", "project/usage", "session"):
+            self.assertEqual(api("GET", path)[0], 200, path)
+        self.assertEqual(api("POST", "session", {"user": "shop", "secret": login[1]})[0], 200)
+        self.assertEqual(api("GET", "key", key="k")[0], 429)
+        self.assertEqual(errors(client, ("GET", "k")), [])
+        set_limits(node, "shop", "RATE", 1)
+        wait_for(lambda: api("GET", "project/usage")[0] == 429, "the rate limit")
+
     def test_command_line(self):
         cluster = self.start_cluster(1, shards=1, usage_interval_ms=50, requests_per_second=900)
         cluster.wait_newest_level()

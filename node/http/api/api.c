@@ -566,6 +566,7 @@ void api_handle_request(struct exchange *exchange) {
             api_fail(exchange, 401, "NOAUTH",
                      "authentication required: sign in first, or send an Authorization header");
         exchange->may_cache_login = route->is_data_path;
+        exchange->is_connection_exempt = route->is_connection_exempt;
         if (is_allowed && api_check_login_early(exchange) && join_share_of_query(exchange) &&
             api_parse_params(exchange) &&
             (route->is_data_path || http_take_bulk_permit(exchange))) {

@@ -82,6 +82,8 @@ struct api_route {
     /* The route always runs an operation on a few keys. It uses the login cache, and is exempt from
      * the limit on bulk requests. */
     bool is_data_path;
+    /* The route touches no keys, and lets a project at its connection limit see that limit. */
+    bool is_connection_exempt;
     unsigned status;                  /* on success; 0 means 200 */
     const struct api_field *response; /* the response's members, or NULL if it is not JSON */
     const char *response_type;        /* the content type otherwise, or NULL for no body */

@@ -457,7 +457,7 @@ static const struct api_route routes[] = {
      .query = {API_FIELD("shard", NUMBER, "shard number", .max = LIMIT_SHARDS - 1),
                API_FIELD("limit", NUMBER, "maximum number of names", .min = 1, .max = LIST_COUNT,
                          .default_value = 100)}},
-    {"GET", "/project", get_project, API_READER,
+    {"GET", "/project", get_project, API_READER, .is_connection_exempt = true,
      .help = "Returns a project's size, quota and request rate", .response = project_response,
      .query = {API_FIELD("name", TEXT, "project name; optional with a project token")}},
     {"PATCH", "/project", patch_project, API_PLATFORM, .help = "Changes a project's quota",

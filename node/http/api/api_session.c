@@ -183,20 +183,20 @@ static const struct api_field session_response[] = {
     {.name = NULL}};
 
 static const struct api_route routes[] = {
-    {"GET", "/session", get_session, API_ANYBODY,
+    {"GET", "/session", get_session, API_ANYBODY, .is_connection_exempt = true,
      .help = "Returns the caller's identity and role, and the API addresses of the other nodes",
      .response = session_response},
-    {"POST", "/session", begin_session, API_ANYBODY,
+    {"POST", "/session", begin_session, API_ANYBODY, .is_connection_exempt = true,
      .help = "Signs in and returns a session that every node accepts for ten minutes",
      .members = {API_FIELD("user", TEXT, "admin, service, a named credential or a project",
                            .is_required = true, .min = 1, .missing_message = login_missing),
                  API_FIELD("secret", TEXT, "the user's secret, or a token of the project",
                            .is_required = true, .missing_message = login_missing)},
      .has_secrets = true, .response = session_response},
-    {"DELETE", "/session", end_session, API_AUTHENTICATED,
+    {"DELETE", "/session", end_session, API_AUTHENTICATED, .is_connection_exempt = true,
      .help = "Ends the session immediately on this node, and within a second on the others",
      .status = 204},
-    {"POST", "/session/renew", renew_session, API_AUTHENTICATED,
+    {"POST", "/session/renew", renew_session, API_AUTHENTICATED, .is_connection_exempt = true,
      .help = "Renews the session, for up to 12 hours after sign-in", .response = session_response},
 };
 

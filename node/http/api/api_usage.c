@@ -111,12 +111,12 @@ static const struct api_field limits_response[] = {
     {.name = NULL}};
 
 static const struct api_route routes[] = {
-    {"GET", "/project/usage", get_usage, API_READER,
+    {"GET", "/project/usage", get_usage, API_READER, .is_connection_exempt = true,
      .help = "Returns a project's usage for each of the last 62 UTC days",
      .response = usage_response,
      .query = {OPTIONAL_NAME, API_FIELD("from", TEXT, "first day, as YYYY-MM-DD"),
                API_FIELD("to", TEXT, "last day, as YYYY-MM-DD")}},
-    {"GET", "/project/limits", get_limits, API_READER,
+    {"GET", "/project/limits", get_limits, API_READER, .is_connection_exempt = true,
      .help = "Returns a project's limits and state", .response = limits_response,
      .query = {OPTIONAL_NAME}},
     {"PATCH", "/project/limits", patch_limits, API_PLATFORM,

@@ -157,8 +157,8 @@ bool http_open_link(struct exchange *exchange) {
         !acquire(exchange, &http->callers[queue], &exchange->caller_permit)) {
         return false;
     }
-    exchange->link.tunnel =
-        tunnel_open(http->bridge, &exchange->pass.who, exchange->peer, !exchange->is_rest);
+    exchange->link.tunnel = tunnel_open(http->bridge, &exchange->pass.who, exchange->peer,
+                                        !exchange->is_rest, exchange->is_connection_exempt);
     return true;
 }
 

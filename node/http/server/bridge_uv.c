@@ -47,6 +47,7 @@ struct tunnel {
     struct identity who;
     char peer[SESSION_ADDRESS_SIZE];
     bool is_one_request;
+    bool is_connection_exempt;
 
     size_t received; /* HTTP thread: bytes to acknowledge */
 
@@ -123,6 +124,7 @@ static void start_session(struct tunnel *tunnel) {
     tunnel->session = session_new(bridge->sessions, tunnel->peer, "http", mark, tunnel);
     tunnel->session->is_http = true;
     tunnel->session->is_one_request = tunnel->is_one_request;
+    tunnel->session->is_connection_exempt = tunnel->is_connection_exempt;
     tunnel->session->redirect = false; /* HTTP clients cannot follow -MOVED */
     apply_identity(tunnel->session, &tunnel->who);
 }
@@ -348,10 +350,13 @@ void bridge_deliver(struct bridge *bridge) {
 }
 
 struct tunnel *tunnel_open(struct bridge *bridge, const struct identity *who, const char *peer,
-                           bool is_one_request) {
+                           bool is_one_request, bool is_connection_exempt) {
     struct tunnel *tunnel = mem_alloc(sizeof *tunnel);
-    *tunnel = (struct tunnel){
-        .bridge = bridge, .fiber = fiber_current(), .who = *who, .is_one_request = is_one_request};
+    *tunnel = (struct tunnel){.bridge = bridge,
+                              .fiber = fiber_current(),
+                              .who = *who,
+                              .is_one_request = is_one_request,
+                              .is_connection_exempt = is_connection_exempt};
     slice_to_text(slice_of(peer), tunnel->peer, sizeof tunnel->peer);
     list_init(&tunnel->to_main);
     list_init(&tunnel->to_http);

@@ -38,9 +38,9 @@ enum tunnel_state {
 };
 
 /* Opens a tunnel for the current fiber. The session starts authenticated as `who`. See
- * struct session for `is_one_request`. */
+ * struct session for the two flags. */
 struct tunnel *tunnel_open(struct bridge *bridge, const struct identity *who, const char *peer,
-                           bool is_one_request);
+                           bool is_one_request, bool is_connection_exempt);
 /* Takes the commands, and acknowledges the replies received so far. Until then they count as unsent
  * output of the session, which passes the backpressure of a slow client on. */
 void tunnel_send(struct tunnel *tunnel, struct buffer *commands);

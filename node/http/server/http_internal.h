@@ -146,6 +146,7 @@ struct exchange {
     size_t user_size;
     bool may_cache_login;
     bool is_login_cached;
+    bool is_connection_exempt; /* see struct session */
     struct link link;
 };
 
