@@ -73,30 +73,29 @@ static void slot_attach_meter(struct reply_slot *slot, bool is_write) {
     }
 }
 
-/* Returns true if the request counts as served despite its error. */
-__attribute__((cold, noinline)) static bool count_error(struct reply_slot *slot, unsigned result) {
-    enum request_outcome outcome = requests_outcome(result);
+/* Counts a served request, and releases its meter. */
+static inline void count_usage(const struct reply_slot *slot, size_t reply_bytes) {
+    struct meter *meter = slot->meter;
+    meter_note_index(meter, slot->op.seen_index);
+    meter->counts[slot->figure]++;
+    meter->counts[USAGE_BYTES_RECEIVED] += slot->request_bytes;
+    meter->counts[USAGE_BYTES_SENT] += reply_bytes;
+    meter->references--;
+}
+
+/* Most requests are counted when their slot is freed. This handles the others: those that were not
+ * served, and local replies, to which the replies of later commands may be appended. */
+__attribute__((noinline)) static void count_usage_early(struct reply_slot *slot, unsigned result) {
+    enum request_outcome outcome = result == 0 ? REQUEST_SERVED : requests_outcome(result);
     if (outcome == REQUEST_REFUSED) {
         meter_note_index(slot->meter, slot->op.seen_index);
         slot->meter->counts[USAGE_REFUSED]++;
     }
-    return outcome == REQUEST_SERVED;
-}
-
-/* The slot keeps its meter if the size of its reply remains to be counted. */
-__attribute__((always_inline)) static inline void count_usage(struct reply_slot *slot,
-                                                              unsigned result) {
-    struct meter *meter = slot->meter;
-    if (result != 0 && !count_error(slot, result)) {
+    if (outcome != REQUEST_SERVED) {
         meter_release(&slot->meter);
-        return;
-    }
-    meter_note_index(meter, slot->op.seen_index);
-    meter->counts[slot->figure]++;
-    meter->counts[USAGE_BYTES_RECEIVED] += slot->request_bytes;
-    if (!slot->is_op) { /* The replies of later commands may be appended to this one. */
-        meter->counts[USAGE_BYTES_SENT] += slot->local.size;
-        meter_release(&slot->meter);
+    } else if (!slot->is_op) {
+        count_usage(slot, slot->local.size);
+        slot->meter = NULL;
     }
 }
 
@@ -260,11 +259,14 @@ static void slot_audit(struct reply_slot *slot, const struct result *result, con
     slot->audit = NULL;
 }
 
-static void slot_free(struct reply_slot *slot) {
+/* `reply_bytes` is the size of the reply that the client receives. */
+static void slot_free(struct reply_slot *slot, size_t reply_bytes) {
+    if (slot->meter != NULL) {
+        count_usage(slot, reply_bytes);
+    }
     if (slot->audit != NULL) { /* The client left before the command reached its write. */
         slot_audit(slot, &slot->result, "DISCONNECTED");
     }
-    meter_release(&slot->meter);
     step_free(slot->step);
     buffer_free(&slot->local);
     buffer_free(&slot->plan.parts);
@@ -290,10 +292,7 @@ static void session_flush_slots(struct session *session) {
         session->queued -= slot->counted;
         size_t unsent = session->unsent;
         slot_render(session, slot);
-        if (slot->meter != NULL) {
-            slot->meter->counts[USAGE_BYTES_SENT] += session->unsent - unsent;
-        }
-        slot_free(slot);
+        slot_free(slot, session->unsent - unsent);
     }
 }
 
@@ -449,8 +448,8 @@ static unsigned slot_result_number(const struct reply_slot *slot) {
 
 __attribute__((always_inline)) static inline void count_op(struct reply_slot *slot, unsigned result,
                                                            uint64_t took_us) {
-    if (slot->meter != NULL) {
-        count_usage(slot, result);
+    if ((result != 0 || !slot->is_op) && slot->meter != NULL) {
+        count_usage_early(slot, result);
     }
     if (slot->host->requests != NULL) {
         requests_count(slot->host->requests, slot->verb, result, took_us);
@@ -527,7 +526,7 @@ static void slot_finish(struct reply_slot *slot, struct result *result) {
             slot->step->on_late_result(slot->step, result);
         }
         count_op(slot, result_number(result), took_us);
-        slot_free(slot); /* the router frees what it still holds of the result */
+        slot_free(slot, 0); /* the router frees what it still holds of the result */
         return;
     }
     session->deferred -= slot->is_deferred;
@@ -1017,8 +1016,11 @@ void session_send_again(struct session *session) {
 void session_abandon_operations(struct session *session) {
     LIST_DRAIN(struct reply_slot, slot, &session->reply_slots, link) {
         list_remove(&slot->link);
-        if (slot->done || slot == session->again || slot == session->suspended) {
-            slot_free(slot);
+        if (slot->done) {
+            slot_free(slot, 0);
+        } else if (slot == session->again || slot == session->suspended) {
+            meter_release(&slot->meter);
+            slot_free(slot, 0);
         } else {
             slot_abandon(slot);
             if (slot == session->waiting_write || (slot->is_deferred && slot != session->rerun)) {

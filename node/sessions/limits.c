@@ -54,16 +54,15 @@ static void meter_command(struct session *session, const struct verb *verb, size
     session->meter->is_used = true;
     if (session->transaction.is_open) {
         session->transaction.request_bytes += bytes;
-    } else {
+    } else if ((verb->flags & VERB_UNMETERED) == 0) {
         session->request_bytes = bytes;
-        session->is_metered = (verb->flags & VERB_UNMETERED) == 0;
+        session->is_metered = true;
     }
 }
 
 static unsigned rate_limit(const struct session *session) {
     const struct meter *meter = session->meter;
-    return meter != NULL && meter->rate >= 0 ? (unsigned)meter->rate
-                                             : session->host->limits.requests_per_second;
+    return meter != NULL ? meter->rate : session->host->limits.requests_per_second;
 }
 
 /* ---- projects ---- */

@@ -93,7 +93,9 @@ static void on_limits(struct op *op, struct result *result) {
     bool exists = result->kind == RESULT_INTEGERS;
     if (exists || result->code == ERROR_NOPROJECT) {
         struct reader numbers = reader_make(buffer_slice(&result->data));
-        meter->rate = exists ? (int32_t)reader_u64(&numbers) : SETTING_DEFAULT;
+        int32_t rate = exists ? (int32_t)reader_u64(&numbers) : SETTING_DEFAULT;
+        meter->rate =
+            rate >= 0 ? (unsigned)rate : request->meters->host->limits.requests_per_second;
         meter->connections = exists ? (int32_t)reader_u64(&numbers) : SETTING_DEFAULT;
         meter->limits_version = request->limits_version;
     }
@@ -263,7 +265,7 @@ static struct meter *find_or_add(struct meters *meters, struct slice project) {
     uint64_t now_ms = session_host_now_ms(meters->host);
     meter = mem_zalloc(1, sizeof *meter + project.size);
     meter->is_used = true;
-    meter->rate = SETTING_DEFAULT;
+    meter->rate = meters->host->limits.requests_per_second;
     meter->connections = SETTING_DEFAULT;
     meter->slot = (uint16_t)slot_of(project);
     meter->report_ms = now_ms + meters->interval_ms;

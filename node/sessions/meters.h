@@ -16,9 +16,8 @@ struct meter {
     uint64_t first_index; /* the first log index that a counted request saw, or 0 */
     unsigned references;  /* The meter is not freed while this is above 0. */
     bool is_used;         /* since the limits were last read */
-    /* The project's own limits, or SETTING_DEFAULT. */
-    int32_t rate;
-    int32_t connections;
+    unsigned rate;        /* the project's own limit, or else the node's */
+    int32_t connections;  /* the project's own limit, or SETTING_DEFAULT */
 
     /* The remaining fields are private. */
     bool is_reporting;
