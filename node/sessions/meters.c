@@ -85,6 +85,10 @@ static void check_level(struct meters *meters) {
     meters->level = session_host_require_level(meters->host, MACHINE_LEVEL_5, "", &error);
 }
 
+static bool is_level_too_low(const struct meters *meters) {
+    return meters->level != ERROR_NONE && meters->level != ERROR_NOLEADER;
+}
+
 /* ---- limits ---- */
 
 static void on_limits(struct op *op, struct result *result) {
@@ -140,7 +144,7 @@ static bool has_overdue_counts(const struct meter *meter, uint64_t now_ms) {
  * until they are reset, so the shard adds either a saved copy or the final report, but not both. */
 static void encode_counts(struct meters *meters, struct meter *meter, struct buffer *out) {
     enum { HEADER = 4 };
-    if (!has_counts(meter) || meters->level != ERROR_NONE) {
+    if (!has_counts(meter) || is_level_too_low(meters)) {
         return;
     }
     if (meter->sequence == 0) {
@@ -305,12 +309,18 @@ static void remove_meter(struct meters *meters, struct meter *meter) {
     mem_free(meter);
 }
 
+/* An open connection keeps its project's limits in force, even before its first request. */
+static bool is_needed(const struct meters *meters, const struct meter *meter) {
+    return meter->references > 0 || meter->is_reading ||
+           project_limits_connections(meters->host->projects, meter->node.hash) > 0;
+}
+
 static void visit(struct meters *meters, struct meter *meter, uint64_t now_ms) {
     bool is_unconfirmed = meter->reports.size > 0;
     bool is_due = is_unconfirmed || now_ms >= meter->report_ms || meters->host->is_departing ||
                   (meters->by_key.count > EARLY_REPORT_METER_COUNT && meter->references == 0);
     bool is_idle = !has_counts(meter) && !is_unconfirmed;
-    if (is_due && is_idle && meter->references == 0 && !meter->is_reading) {
+    if (is_due && is_idle && !is_needed(meters, meter)) {
         remove_meter(meters, meter);
         return;
     }
@@ -352,7 +362,8 @@ void meters_tick(struct meters *meters, uint64_t now_ms) {
         }
         visit(meters, meter, now_ms);
     }
-    if (meters->needs_save && !meters->is_saving && now_ms >= meters->save_ms) {
+    if (meters->needs_save && !meters->is_saving && now_ms >= meters->save_ms &&
+        !is_level_too_low(meters)) {
         save_overdue(meters, now_ms);
     }
 }

@@ -177,6 +177,7 @@ class UsageTest(CliTest):
         for path in ("project", "project/usage", "session"):
             self.assertEqual(api("GET", path)[0], 200, path)
         self.assertEqual(api("POST", "session", {"user": "shop", "secret": login[1]})[0], 200)
+        time.sleep(0.3)  # An idle connection must keep the limit in force for several intervals.
         self.assertEqual(api("GET", "key", key="k")[0], 429)
         self.assertEqual(errors(client, ("GET", "k")), [])
         set_limits(node, "shop", "RATE", 1)
@@ -268,6 +269,7 @@ class UsageTest(CliTest):
             read(20)
             node.kill()
             node.start()
+            wait_for(lambda: node.call("PING"), "the node to listen")
         read(10)
         path, copy = read(20), os.path.join(node.directory, "saved")
         os.link(path, copy)
@@ -283,7 +285,7 @@ class UsageTest(CliTest):
         wait_for(lambda: not os.path.exists(path), "the older copy to be sent")
         self.assertEqual(total(node, "default", "reads"), 100)
 
-    def test_full_disks_delay_the_counts(self):
+    def test_a_full_disk_only_delays_the_counts(self):
         if reason := SmallDisk.why_not():
             self.skipTest(reason)
         settings = {"segment_size": "2MiB", "min_free_disk": "16MiB", "usage_interval_ms": 50}
@@ -297,23 +299,23 @@ class UsageTest(CliTest):
             with node.client() as client:
                 self.assertEqual(errors(client, *[("GET", "k")] * 10), [])
 
+        def refuses(*command):
+            with node.client("probe") as probe:
+                return "NOSPACE" in str(errors(probe, command))
+
         disk.fill(leave_bytes=4 << 20)
-        with node.client("probe") as probe:
-            wait_for(lambda: "NOSPACE" in str(errors(probe, ("SET", "k", "v"))), "a refusal")
+        wait_for(lambda: refuses("SET", "k", "v"), "a nearly full disk")
         read()
-        wait_saved(node)
-        node.kill()
-        cluster.start()
-        read()
+        wait_totals(node, "default", reads=10, writes=1)
 
-        def fails_to_save():
-            disk.fill()  # The node frees its reserve and its previous file.
-            return "cannot save usage counts" in node.log()
+        def is_full():
+            disk.fill()  # The node frees its reserve, and deletions use up its log.
+            return refuses("DEL", *["k" * 60000] * 8) and "cannot save usage counts" in node.log()
 
-        wait_for(fails_to_save, "a full disk")
+        wait_for(is_full, "a full disk")
         read()
         disk.release()
-        wait_totals(node, "default", reads=30, writes=1)
+        wait_totals(node, "default", reads=20, writes=1)
 
 
 class UsageClusterTest(Placed):
@@ -333,7 +335,7 @@ class UsageClusterTest(Placed):
             return {shard["role"] for shard in drained.shards().values()} <= {"standby", "none"}
 
         load()
-        drained.call("CLUSTER", "DRAIN", drained.id)
+        cluster.others(drained)[0].call("CLUSTER", "DRAIN", drained.id)
         wait_for(load, "the replicas to move", 60 * Options.slowdown())
         self.assertEqual(shards_of(self.settle(cluster), drained), set())
         load()
