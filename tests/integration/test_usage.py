@@ -407,3 +407,21 @@ class UsageClusterTest(Placed):
     @big
     def test_totals_stay_exact_over_many_rounds(self):
         self.check_known_load(int(os.environ.get("USAGE_ROUNDS", 6)), 500)
+
+    @big
+    def test_100_000_projects_are_counted_within_the_memory_goal(self):
+        cluster = self.start_cluster()
+        cluster.wait_newest_level()
+        node, projects = cluster[1], [f"project-{i}" for i in range(100000)]
+        with node.client(timeout_s=60) as client:
+            for at in range(0, len(projects), 1000):
+                uses = [(("PROJECT", "USE", p), ("SET", "k", "v")) for p in projects[at:][:1000]]
+                self.assertEqual(errors(client, *(c for use in uses for c in use)), [])
+            wait_for(lambda: total(client, projects[-1], "writes"), "the last report", 120)
+            for project in projects[::1000]:
+                wait_totals(client, project, writes=1)
+        cluster.wait_caught_up()
+        resident_mib = [round(each.rss_mib()) for each in cluster.nodes]
+        self.report(f"resident MiB: {resident_mib}")
+        if not Options.sanitizer():
+            self.assertLess(max(resident_mib), 200)
