@@ -408,13 +408,17 @@ static bool delays_round(struct router *router, uint64_t now_ms) {
                                     group_commit_index(group) >= router->round_index, now_ms);
 }
 
+/* Batches wait only while syncs are fast. A slow log groups the entries that arrive during a sync
+ * anyway, and a batch that waits would miss the next sync of some replicas. */
 uint64_t router_flush(struct router *router, uint64_t now_ms) {
-    uint64_t delay_until_ms = delays_round(router, now_ms) ? router->commit_delay.until_ms : 0;
+    bool may_wait = !log_syncs_slowly(router->options.shards[0].options.log);
+    uint64_t delay_until_ms =
+        may_wait && delays_round(router, now_ms) ? router->commit_delay.until_ms : 0;
     uint64_t due_ms = UINT64_MAX;
     struct commit_round round = {0};
     SHARD_SET_EACH (i, &router->gathering) {
         struct route *route = &router->routes[i];
-        uint64_t until_ms = lead_batch_deadline_ms(route, delay_until_ms);
+        uint64_t until_ms = may_wait ? lead_batch_deadline_ms(route, delay_until_ms) : 0;
         unsigned writes = route->batch_commands;
         if (now_ms < until_ms) {
             due_ms = until_ms < due_ms ? until_ms : due_ms;

@@ -223,7 +223,7 @@ static void mark_proposed(struct route *route) {
 
 /* Writes that arrive while others are in flight would wait for the same disks anyway. They are
  * batched until they are as large as those in flight, which saves messages, syncs and wakeups. The
- * deadline limits the delay with slow disks or distant peers. */
+ * deadline limits the delay with slow or distant peers. */
 uint64_t lead_batch_deadline_ms(const struct route *route, uint64_t delay_until_ms) {
     const struct group *group = route->shard->group;
     if (route->batch_commands == 0 || route->gathered.n_closed > 0 ||

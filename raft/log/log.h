@@ -133,6 +133,9 @@ void log_run_completions(struct log *log);
  * progress. */
 void log_submit_pending(struct log *log);
 
+/* Returns true if recent syncs took a millisecond or more on average. */
+bool log_syncs_slowly(const struct log *log);
+
 /* Returns a cached entry with a new payload reference, or false on a cache miss. Never reads the
  * disk. LOG_ENTRY_CHANGE entries are always cached. */
 bool log_cached(const struct log *log, unsigned group, uint64_t index, struct log_entry *entry);

@@ -59,6 +59,7 @@ struct log {
     struct segment_list segments; /* in use, oldest first */
     uint64_t segment_bytes;
     uint64_t next_ticket;
+    uint64_t recent_sync_us; /* as last seen in `shared` */
 
     struct log_op_list pending; /* not yet submitted to the log thread */
     bool pending_urgent;

@@ -16,6 +16,7 @@
 
 enum {
     SEAL_AFTER_MS = 100,
+    SLOW_SYNC_US = 1000,
     DISK_FULL_RETRY_MS = 50,   /* retry interval for a new segment on a full disk */
     DISK_FULL_WAIT_MAX_S = 60, /* time after which those retries stop */
 };
@@ -305,6 +306,10 @@ bool log_pinned_by(const struct log *log, unsigned max_segments, unsigned *group
     return most > 0;
 }
 
+bool log_syncs_slowly(const struct log *log) {
+    return log->recent_sync_us >= SLOW_SYNC_US;
+}
+
 struct log_stats log_stats(struct log *log) {
     struct shared *shared = &log->shared;
     uv_mutex_lock(&shared->mutex);
@@ -363,6 +368,7 @@ static void log_completions(void *data) {
         log_segment_list_push(&started, log_segment_list_pop(&shared->started));
     }
     log->free_bytes = shared->free_bytes;
+    log->recent_sync_us = shared->stats.recent_sync_us;
     log->n_spares = shared->n_spares;
     log->starved = shared->disk_full_since_ns != 0;
     bool exited = shared->exited;

@@ -207,9 +207,10 @@ static void batch_add_state(struct log_writer *writer) {
 }
 
 static void count_sync(struct log_writer *writer, uint64_t started_ns) {
-    uint64_t took_ns = clock_monotonic_ns() - started_ns;
+    uint64_t took_us = (clock_monotonic_ns() - started_ns) / 1000;
     writer->stats.syncs++;
-    histogram_add(&writer->stats.sync, took_ns / 1000);
+    histogram_add(&writer->stats.sync, took_us);
+    writer->stats.recent_sync_us = (7 * writer->stats.recent_sync_us + took_us) / 8;
 }
 
 static int batch_vectors(struct log_writer *writer) {

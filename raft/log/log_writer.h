@@ -67,7 +67,8 @@ void log_op_list_move(struct log_op_list *to, struct log_op_list *from);
 struct log_writer_stats {
     uint64_t syncs;
     uint64_t batches;
-    struct histogram sync; /* sync durations in microseconds */
+    struct histogram sync;   /* sync durations in microseconds */
+    uint64_t recent_sync_us; /* their exponential moving average */
 };
 
 /* Callbacks to the writer's owner. They run on the log thread. */

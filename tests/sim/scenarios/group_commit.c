@@ -65,6 +65,31 @@ SCENARIO_SEEDS(delayed_writes_commit_when_no_more_arrive, 2) {
     finish_writing();
 }
 
+/* Keeps writing with this sync time, and counts the writes that wait in a batch once the nodes have
+ * adapted to it. */
+static unsigned count_batched(uint64_t sync_ns) {
+    unsigned writes = 0;
+    for (unsigned id = 1; id <= 3; id++) {
+        cluster_node(id)->host->disk->faults.sync_ns = sync_ns;
+    }
+    for (unsigned ms = 0; ms < 300; ms++) {
+        (void)continue_writing();
+        run_for_ms(1);
+        for (unsigned i = 0; i < 3 * SHARDS && ms >= 200; i++) {
+            writes +=
+                cluster_node(1 + i / SHARDS)->server->router->routes[i % SHARDS].batch_commands;
+        }
+    }
+    return writes;
+}
+
+SCENARIO_SEEDS(batches_wait_only_while_syncs_are_fast, 2) {
+    start_writers();
+    EXPECT(count_batched(5 * SIM_MS) == 0);
+    EXPECT(count_batched(300 * SIM_US) > 0);
+    finish_writing();
+}
+
 static void transfer_all(void *data) {
     const struct node *node = data;
     for (unsigned shard = 0; shard < SHARDS; shard++) {
