@@ -132,6 +132,12 @@ bool mirror_has_pages(const struct script_row *row) {
     return row->type != KEY_STRING && head_decode(row->type, row->value, &head) && head.has_pages;
 }
 
+bool mirror_has_own_id(const struct script_row *row) {
+    struct head head;
+    return row->type != KEY_STRING && head_decode_prefix(row->value, &head) &&
+           (head.id & MIRROR_ID_BIT) != 0;
+}
+
 void mirror_begin_script(struct mirror *mirror) {
     mirror->machine->keyspace.budget = LIMIT_COMMAND_WORK;
     mirror->database->used_bytes = TOTAL_BASE;

@@ -27,6 +27,8 @@ void mirror_put(struct mirror *mirror, struct row_name name, const struct script
 struct script_row mirror_get(const struct mirror *mirror, struct row_name name);
 /* Whether the row is the head of a collection that has pages. */
 bool mirror_has_pages(const struct script_row *row);
+/* Whether the row is a head whose collection ID comes from a mirror, and not from the shard. */
+bool mirror_has_own_id(const struct script_row *row);
 
 /* Renews the limit on work, and restarts mirror_growth(). */
 void mirror_begin_script(struct mirror *mirror);

@@ -68,8 +68,8 @@ static bool has_expired(const struct working_set *set, const struct script_row *
 
 /* ---- guesses ---- */
 
-/* Records what the mirror has for a wanted row, and uses that if the site is trusted. The mirror
- * may have its own ID in the head of a paged collection, and a page that a command needs always
+/* Records what the mirror has for a wanted row, and uses that if the site is trusted. A head with
+ * an ID that the mirror has invented is always wrong, and a page that a command needs always
  * exists. */
 static void guess(struct working_set *set, struct batch_row *row, uint32_t argument) {
     struct script_row kept = mirror_get(set->mirror, row->name);
@@ -77,7 +77,7 @@ static void guess(struct working_set *set, struct batch_row *row, uint32_t argum
         kept = (struct script_row){0};
         mirror_put(set->mirror, row->name, &kept);
     }
-    if (kept.value.size > GUESS_BYTES || mirror_has_pages(&kept) ||
+    if (kept.value.size > GUESS_BYTES || mirror_has_own_id(&kept) ||
         (row->name.space == ROW_OF_PAGE && !kept.exists)) {
         return;
     }
@@ -135,20 +135,37 @@ static void load(struct working_set *set, struct batch_row *row, struct reader *
     row->type = actual.type;
 }
 
-/* Makes one round trip, which loads at least the most recently wanted row. */
-static void fetch(struct working_set *set) {
+/* The rows are those of the first names. */
+static void load_all(struct working_set *set, struct slice names, struct reader *rows,
+                     uint64_t index) {
+    struct reader list = reader_make(names);
+    for (struct row_name name; rows->rest.size > 0 && row_name_next(&list, &name);) {
+        load(set, find_or_add(set, name), rows, index);
+    }
+}
+
+/* Makes one round trip, which loads at least the most recently wanted row. It also loads as many of
+ * the `extra` names as fit. */
+static void fetch(struct working_set *set, struct slice extra) {
     struct buffer names = {0}, answer = {0};
     bool takes_many = (set->flags & SCRIPT_BATCH_LEVEL_5) != 0;
     for (const struct batch_row *row = set->wanted; row != NULL && names.size < SCRIPT_NAMES_BYTES;
          row = takes_many ? row->next_wanted : NULL) {
         row_name_encode(&names, row->name);
     }
+    struct reader list = reader_make(extra);
+    for (struct row_name name; names.size < SCRIPT_NAMES_BYTES && row_name_next(&list, &name);) {
+        if (find(set, name, hash_of(name)) == NULL) {
+            row_name_encode(&names, name);
+        }
+    }
     struct reader rows =
         reader_make(node_link_request(SCRIPT_REQUEST_ROWS, buffer_slice(&names), &answer));
     uint64_t index = reader_u64(&rows);
     ASSERT(rows.rest.size > 0);
-    for (; rows.rest.size > 0 && set->wanted != NULL; set->wanted = set->wanted->next_wanted) {
-        load(set, set->wanted, &rows, index);
+    load_all(set, buffer_slice(&names), &rows, index);
+    while (set->wanted != NULL && set->wanted->state == ROW_LOADED) {
+        set->wanted = set->wanted->next_wanted;
     }
     buffer_free(&names);
     buffer_free(&answer);
@@ -156,7 +173,7 @@ static void fetch(struct working_set *set) {
 
 void working_set_verify(struct working_set *set) {
     while (set->n_guesses > 0) {
-        fetch(set);
+        fetch(set, (struct slice){0});
     }
 }
 
@@ -216,7 +233,8 @@ static bool before_lookup(void *data, struct row_name name) {
         read_ahead(set, row);
     }
     while (row->state == ROW_WANTED) {
-        fetch(set);
+        fetch(set, set->unread_names);
+        set->unread_names = (struct slice){0};
     }
     if (name.space == ROW_OF_KEY && !row->is_touched) {
         touch(set, row);
@@ -279,16 +297,15 @@ void working_set_init(struct working_set *set) {
 
 void working_set_begin_batch(struct working_set *set, struct slice database, uint64_t time_ms,
                              unsigned flags, struct slice names, struct slice rows) {
-    struct reader name_list = reader_make(names);
     struct reader row_list = reader_make(rows);
     mirror_select(set->mirror, database, time_ms);
     set->time_ms = time_ms;
     set->flags = flags;
     set->index = reader_u64(&row_list);
     set->n_valid = UINT32_MAX;
-    for (struct row_name name; row_list.rest.size > 0 && row_name_next(&name_list, &name);) {
-        load(set, find_or_add(set, name), &row_list, set->index);
-    }
+    bool is_unread = row_list.rest.size == 0 && (flags & SCRIPT_BATCH_LEVEL_5) != 0;
+    set->unread_names = is_unread ? names : (struct slice){0};
+    load_all(set, names, &row_list, set->index);
 }
 
 void working_set_begin_script(struct working_set *set, uint32_t position) {

@@ -6,7 +6,10 @@
  * lookup may therefore *guess* that the shard has what the mirror still has from earlier batches.
  * Each call site in a script guesses only while that has been reliable. The next round trip
  * compares all guesses with the shard's rows, and one is made before the batch ends. A wrong guess
- * discards the script that made it and all later ones, which the node sends again. */
+ * discards the script that made it and all later ones, which the node sends again.
+ *
+ * A batch that overlaps the commit of the previous one comes without rows, and guesses its declared
+ * keys too. Its first round trip waits until the previous batch is applied. */
 #pragma once
 
 #include "base/hash_table.h"
@@ -58,8 +61,9 @@ struct working_set {
 
     /* The batch. */
     uint64_t time_ms;
-    unsigned flags; /* enum script_batch_flags */
-    uint64_t index; /* of its first read */
+    unsigned flags;            /* enum script_batch_flags */
+    uint64_t index;            /* of its first read, or of the entry that it overlaps */
+    struct slice unread_names; /* If it came without rows, the first miss fetches these too. */
     struct hash_table rows;
     struct batch_row *all;
     struct batch_row *wanted;

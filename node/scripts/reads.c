@@ -126,9 +126,11 @@ void reads_begin(struct lane *lane) {
     lane->has_read = false;
     lane->is_torn = false;
     lane->has_scanned = false;
-    lane->read_index = 0;
+    lane->read_index = lane->index;
     gather_names(lane);
-    read_rows(lane, buffer_slice(&lane->names), LIMIT_RESP_ARGS);
+    if (lane->index == 0) {
+        read_rows(lane, buffer_slice(&lane->names), LIMIT_RESP_ARGS);
+    }
 }
 
 /* ---- requests from the sandbox ---- */

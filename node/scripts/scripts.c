@@ -46,6 +46,7 @@ static struct lane *get_lane(struct scripts *scripts, unsigned shard, struct sli
     memcpy(lane->name, project.data, project.size);
     list_init(&lane->queued);
     list_init(&lane->waiting);
+    list_init(&lane->proposed);
     list_init(&lane->batch);
     list_init(&lane->finished);
     hash_table_insert(&scripts->lanes, &lane->link, lane_hash(project, is_read_only));
@@ -68,7 +69,8 @@ static void release_finished(struct lane *lane) {
 }
 
 static void free_lane(struct lane *lane) {
-    ASSERT(list_empty(&lane->waiting) && list_empty(&lane->batch) && lane->n_reads == 0);
+    ASSERT(list_empty(&lane->waiting) && list_empty(&lane->proposed) && list_empty(&lane->batch) &&
+           lane->n_reads == 0);
     release_finished(lane);
     router_release_hold(&lane->hold);
     hash_table_remove(&lane->scripts->lanes, &lane->link);
@@ -93,10 +95,14 @@ static void set_state(struct lane *lane, enum lane_state state) {
 
 /* ---- scripts ---- */
 
+static uint64_t run_bytes(const struct run *run) {
+    return SCRIPTS_CALL_OVERHEAD_BYTES + run->script.command.size;
+}
+
 /* A run that belongs to a batch stays allocated until the batch ends, because the batch's shared
  * sources point into it. */
 static void free_run(struct lane *lane, struct run *run) {
-    uint64_t bytes = SCRIPTS_CALL_OVERHEAD_BYTES + run->script.command.size;
+    uint64_t bytes = run_bytes(run);
     lane->bytes -= bytes;
     lane->scripts->waiting_bytes -= bytes;
     if (run->was_batched && lane->state != LANE_WAITING) {
@@ -152,7 +158,7 @@ static void answer_kill(struct lane *lane, struct run *run) {
 
 static void add_run(struct lane *lane, struct run *run) {
     struct scripts *scripts = lane->scripts;
-    uint64_t bytes = SCRIPTS_CALL_OVERHEAD_BYTES + run->script.command.size;
+    uint64_t bytes = run_bytes(run);
     bool fits = fair_share_allows(SCRIPTS_WAITING_BYTES, scripts->waiting_bytes, lane->bytes);
     run->since_ms = now(scripts);
     lane->bytes += bytes;
@@ -271,6 +277,7 @@ static void begin_batch(struct lane *lane) {
     lane->is_retry = first->was_batched;
     lane->ahead_ms = lane->is_retry ? lane->ahead_ms : 0;
     lane->is_killed = false;
+    lane->stores_sources = false;
     fill_batch(lane, first);
     if (lane->has_level_5 || lane->admitted_level >= MACHINE_LEVEL_5 ||
         router_level(router, lane->shard) >= MACHINE_LEVEL_5) {
@@ -285,6 +292,9 @@ static void begin_batch(struct lane *lane) {
     set_state(lane, LANE_READING);
     reads_begin(lane);
     sources_read(lane);
+    if (lane->index > lane->min_index) {
+        lane->min_index = lane->index; /* Rows must include the effects of the proposed batch. */
+    }
 }
 
 void requeue_runs(struct lane *lane, struct list_node *from) {
@@ -298,9 +308,7 @@ void requeue_runs(struct lane *lane, struct list_node *from) {
 }
 
 static void end_batch(struct lane *lane) {
-    if (lane->state != LANE_PROPOSED) {
-        router_release_hold(&lane->hold);
-    }
+    router_release_hold(&lane->hold);
     payload_unref(lane->effects);
     lane->effects = NULL;
     requeue_runs(lane, lane->batch.next);
@@ -308,9 +316,10 @@ static void end_batch(struct lane *lane) {
     set_state(lane, LANE_WAITING);
 }
 
-/* Returns true if is_wanted() equals `wanted` for any script in the batch. */
-static bool has_run_with_status(const struct lane *lane, bool wanted) {
-    LIST_EACH(struct run, run, &lane->batch, link) {
+/* Returns true if is_wanted() equals `wanted` for any of the runs. */
+static bool has_run_with_status(const struct lane *lane, const struct list_node *runs,
+                                bool wanted) {
+    LIST_EACH(const struct run, run, runs, link) {
         if (is_wanted(lane, run) == wanted) {
             return true;
         }
@@ -359,7 +368,7 @@ static void append_if_due(struct lane *lane) {
 /* Any other entry would move the shard's clock past the time of a batch that ran ahead. */
 static void before_other_entry(struct router_hold *hold) {
     struct lane *lane = LIST_ENTRY(hold, struct lane, hold);
-    if (lane->effects != NULL && !has_run_with_status(lane, false)) {
+    if (lane->effects != NULL && !has_run_with_status(lane, &lane->batch, false)) {
         append_if_due(lane);
     }
 }
@@ -367,7 +376,7 @@ static void before_other_entry(struct router_hold *hold) {
 static void check_and_append(struct lane *lane) {
     struct scripts *scripts = lane->scripts;
     struct router *router = scripts->options.router;
-    if (has_run_with_status(lane, false)) {
+    if (has_run_with_status(lane, &lane->batch, false)) {
         drop_unwanted(lane, &lane->batch);
         end_batch(lane); /* the other effects may depend on the dropped scripts */
         return;
@@ -389,13 +398,40 @@ static void check_and_append(struct lane *lane) {
     lane->hold.before_proposal = lane->ahead_ms > 0 ? before_other_entry : NULL;
 }
 
+/* The next batch can run while this one commits, because its sandbox still has the rows that this
+ * one wrote, and verifies them later. That pays only if the next batch is about as large. It is not
+ * possible if the next batch needs new sources or a new sandbox, or if other writes come between.
+ */
+static uint64_t overlap_threshold(const struct lane *lane) {
+    uint64_t bytes = 0;
+    if (lane->project_id == 0 || lane->stores_sources || lane->was_held ||
+        lane->hold.route != NULL || lane->ahead_ms > 0) {
+        return UINT64_MAX;
+    }
+    LIST_EACH(const struct run, run, &lane->proposed, link) {
+        bytes += run_bytes(run);
+    }
+    return bytes + bytes / 4 * 3;
+}
+
+/* Scripts take effect in order, so a batch waits for the outcome of the previous one, and runs
+ * again if part of that has to. */
 static void propose(struct lane *lane) {
+    if (!list_empty(&lane->proposed)) {
+        if (lane->index == 0) {
+            end_batch(lane);
+        }
+        return;
+    }
     if (lane->effects != NULL) {
         check_and_append(lane);
     }
     if (lane->state == LANE_READY_TO_PROPOSE && lane->effects == NULL) {
         let_writes_pass(lane);
-        set_state(lane, LANE_PROPOSED);
+        list_splice_tail(&lane->proposed, &lane->batch);
+        lane->overlap_bytes = overlap_threshold(lane);
+        release_finished(lane);
+        set_state(lane, LANE_WAITING);
     }
 }
 
@@ -404,26 +440,40 @@ static void propose(struct lane *lane) {
  * should have finished, and its entry waits for that time and carries it. */
 static uint64_t next_ahead_ms(const struct lane *lane) {
     enum { MARGIN_MS = 5, AHEAD_MAX_MS = 1500 };
-    if (!lane->has_level_5 || !lane->was_held || !lane_first(lane)->has_conflict) {
+    const struct run *first = LIST_ENTRY(lane->proposed.next, const struct run, link);
+    if (!lane->has_level_5 || !lane->was_held || !first->has_conflict) {
         return 0;
     }
     uint64_t ahead_ms = lane->duration_ms + lane->duration_ms / 2 + MARGIN_MS;
     return ahead_ms < AHEAD_MAX_MS ? ahead_ms : AHEAD_MAX_MS;
 }
 
-/* Ends a proposed batch and retries the scripts that had a conflict; the router has answered the
- * others. Called when the entry is applied, or when no script is wanted any more, since after a
- * leader change the entry may never be applied. */
-static void finish_proposal(struct lane *lane) {
+/* Keeps the proposed scripts that had a conflict; the router has answered the others. The outcome
+ * is known when the entry is applied, or when no script is wanted any more, since after a leader
+ * change the entry may never be applied. */
+static void settle_proposal(struct lane *lane) {
+    if (list_empty(&lane->proposed) || lane->index == 0 ||
+        (router_applied(lane->scripts->options.router, lane->shard) < lane->index &&
+         has_run_with_status(lane, &lane->proposed, true))) {
+        return;
+    }
+    lane->index = 0;
     lane->ahead_ms = next_ahead_ms(lane);
-    LIST_EACH_SAFE(struct run, run, &lane->batch, link) {
+    if (lane->state == LANE_RUNNING && lane->request != 0 && !lane->is_signaled) {
+        lane->until_ms = now(lane->scripts) + LIMIT_SCRIPT_WALL_MS; /* It has waited for this. */
+    }
+    LIST_EACH_SAFE(struct run, run, &lane->proposed, link) {
         if (!run->has_conflict || !is_wanted(lane, run)) {
             free_run(lane, run);
         } else {
             note_conflict(lane, run);
         }
     }
-    end_batch(lane);
+}
+
+static void requeue_proposed(struct lane *lane) {
+    list_splice_tail(&lane->proposed, &lane->waiting);
+    list_splice_tail(&lane->waiting, &lane->proposed);
 }
 
 static void answer_delegated(struct lane *lane) {
@@ -477,18 +527,23 @@ static void start_sandbox(struct lane *lane) {
     buffer_free(&tenant);
 }
 
-/* A script gets the error of a scan that is too large. Any other error fails the batch. */
+static void abort_batch(struct lane *lane) {
+    sandboxes_kill(lane->scripts->options.sandboxes, lane, true);
+    sandboxes_end_batch(lane->scripts->options.sandboxes, lane);
+    finish_batch(lane);
+}
+
+/* A script gets the error of a scan that is too large. Any other error fails the batch. If the
+ * project was created or deleted meanwhile, the batch runs again in another sandbox. */
 static void answer_request(struct lane *lane) {
-    struct sandboxes *sandboxes = lane->scripts->options.sandboxes;
     const struct result *result = &lane->rows_read;
+    uint64_t project_id = lane->project_id;
     struct buffer frame = {0};
     bool is_scan = lane->request == SCRIPT_REQUEST_SCAN;
     lane->request = 0;
     if (result->kind == RESULT_ERROR && !(is_scan && result->code == ERROR_TOOBIG)) {
         batch_read_failed(lane, result);
-        sandboxes_kill(sandboxes, lane, true);
-        sandboxes_end_batch(sandboxes, lane);
-        finish_batch(lane);
+        abort_batch(lane);
         return;
     }
     script_frame_begin(&frame);
@@ -498,7 +553,12 @@ static void answer_request(struct lane *lane) {
         reads_put_rows(lane, &frame);
     }
     script_frame_end(&frame);
-    sandboxes_reply(sandboxes, lane, &frame);
+    if (lane->project_id != project_id) {
+        buffer_free(&frame);
+        abort_batch(lane);
+    } else {
+        sandboxes_reply(lane->scripts->options.sandboxes, lane, &frame);
+    }
 }
 
 /* Sends SIGTERM at the first timeout. Sends SIGKILL at the second, or if the process never became
@@ -526,6 +586,7 @@ static void watch_running(struct lane *lane) {
 
 static void advance(struct lane *lane) {
     struct scripts *scripts = lane->scripts;
+    settle_proposal(lane);
     if (lane->n_reads > 0) {
         return;
     }
@@ -540,11 +601,6 @@ static void advance(struct lane *lane) {
         finish_batch(lane);
     } else if (lane->state == LANE_READY_TO_PROPOSE) {
         propose(lane);
-    } else if (lane->state == LANE_PROPOSED) {
-        bool is_applied = router_applied(scripts->options.router, lane->shard) >= lane->index;
-        if (is_applied || !has_run_with_status(lane, true)) {
-            finish_proposal(lane);
-        }
     }
 }
 
@@ -693,14 +749,27 @@ static void reject_timed_out(struct lane *lane, uint64_t now_ms) {
     }
 }
 
+/* A batch that overlaps another occupies its sandbox while it waits, so it takes only a spare one.
+ */
+static bool may_overlap(const struct lane *lane, unsigned free) {
+    return lane->bytes >= lane->overlap_bytes &&
+           free > lane->scripts->n_reading + LIMIT_SCRIPTS_RUNNING / 2;
+}
+
 /* Starts a batch for each waiting lane in queue order, while sandboxes are available. */
 static void start_lanes(struct scripts *scripts) {
     uint64_t now_ms = now(scripts);
     unsigned free = sandboxes_available(scripts->options.sandboxes);
     LIST_EACH_SAFE(struct lane, lane, &scripts->queue, queued) {
+        settle_proposal(lane);
+        if (lane->index == 0) {
+            requeue_proposed(lane);
+        } else if (!may_overlap(lane, free)) {
+            continue;
+        }
         drop_unwanted(lane, &lane->waiting);
         reject_timed_out(lane, now_ms);
-        if (list_empty(&lane->waiting) && lane->contended_until_ms <= now_ms) {
+        if (lane->bytes == 0 && lane->contended_until_ms <= now_ms) {
             free_lane(lane);
         } else if (!list_empty(&lane->waiting) && scripts->n_reading < free &&
                    lane->not_before_ms <= now_ms && cluster_supports_scripts(lane)) {
@@ -711,8 +780,8 @@ static void start_lanes(struct scripts *scripts) {
     }
 }
 
-static void mark_conflict(struct lane *lane, struct gateway_request_id request_id) {
-    LIST_EACH(struct run, run, &lane->batch, link) {
+static void mark_conflict(struct list_node *runs, struct gateway_request_id request_id) {
+    LIST_EACH(struct run, run, runs, link) {
         const struct gateway_request_id *own = &run->script.request_id;
         run->has_conflict =
             run->has_conflict || (own->sequence == request_id.sequence &&
@@ -723,8 +792,9 @@ static void mark_conflict(struct lane *lane, struct gateway_request_id request_i
 static void collect_conflicts(struct scripts *scripts) {
     struct gateway_request_id request_id;
     while (router_take_lost_script(scripts->options.router, &request_id)) {
-        LIST_EACH(struct lane, lane, &scripts->busy, queued) {
-            mark_conflict(lane, request_id);
+        HASH_EACH(struct lane, lane, &scripts->lanes, link) {
+            mark_conflict(&lane->proposed, request_id);
+            mark_conflict(&lane->batch, request_id); /* See before_other_entry(). */
         }
     }
 }
@@ -760,6 +830,7 @@ static const char closing[] = "this node is shutting down";
 /* Fails read-only scripts. The router notifies the gateways of the other scripts. */
 static void close_lane(struct lane *lane) {
     requeue_runs(lane, lane->batch.next);
+    requeue_proposed(lane);
     LIST_DRAIN(struct run, run, &lane->waiting, link) {
         if (run->op != NULL) {
             run_refuse(lane, run, ERROR_NOLEADER, closing);

@@ -54,11 +54,10 @@ struct run {
 };
 
 enum lane_state {
-    LANE_WAITING,         /* waiting for scripts or a sandbox */
+    LANE_WAITING,         /* waiting for scripts, a sandbox or the proposed batch */
     LANE_READING,         /* reading the batch's keys and sources */
     LANE_RUNNING,         /* running in a sandbox */
     LANE_FINISHING,       /* the sandbox is done, but a read may be outstanding */
-    LANE_PROPOSED,        /* the batch's effects are in the log */
     LANE_READY_TO_PROPOSE /* waiting for the router to accept the proposal */
 };
 
@@ -79,6 +78,13 @@ struct lane {
     struct router_hold hold;
     uint64_t ahead_ms; /* how far in the future the batch runs: see next_ahead_ms() */
 
+    /* The previous batch, whose effects are in the log. Once its outcome is known, only the runs
+     * that had a conflict remain, until they can return to the queue. */
+    struct list_node proposed;
+    uint64_t index;         /* of its entry, or 0 once its outcome is known */
+    uint64_t overlap_bytes; /* the next batch starts early once `bytes` has reached this */
+    bool was_held;          /* until it was proposed */
+
     /* The current batch. */
     struct list_node batch;
     struct list_node finished; /* finished runs, which `batch_sources` still points into */
@@ -95,7 +101,7 @@ struct lane {
     unsigned read_shard;
     bool is_torn;     /* the reads saw different positions */
     bool has_scanned; /* a script has read the whole keyspace */
-    bool was_held;    /* until it was proposed */
+    bool stores_sources;
     uint64_t time_ms; /* the cluster time that its scripts see */
     uint64_t started_ms;
     uint64_t duration_ms; /* of the run in the sandbox */
@@ -114,7 +120,6 @@ struct lane {
     uint32_t texts_capacity;
     uint64_t stored_source_bytes; /* total size of the project's stored sources */
     struct payload *effects;
-    uint64_t index; /* log index of the proposed effects */
 
     size_t name_size;
     uint8_t name[]; /* the project's name */
@@ -149,7 +154,8 @@ static inline bool run_is_nested(const struct run *run) {
 
 /* Submits a command as lane->rows or lane->texts. */
 void reads_submit(struct lane *lane, struct op *op, const struct command *command);
-/* Starts reading the rows that the batch is known to need. */
+/* Starts reading the rows that the batch is known to need. A batch that overlaps the proposed one
+ * gets only their names. */
 void reads_begin(struct lane *lane);
 /* These start a read that the sandbox has requested, or return false if the request is invalid. */
 bool reads_fetch(struct lane *lane, struct slice names);

@@ -154,6 +154,7 @@ static void store(struct lane *lane, struct batch_source *text, struct buffer *e
     }
     add_to_entry(entry, &set, args, 2);
     lane->stored_source_bytes += size;
+    lane->stores_sources = true;
     text->is_stored = true;
     buffer_free(&name);
 }

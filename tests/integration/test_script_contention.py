@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 from harness.case import ClusterTest, asan, quick
+from harness.wait import wait_for
 
 SLOW = "for i = 1, 2000 do redis.call('GET', KEYS[1]) end return redis.call('INCR', KEYS[1])"
 
@@ -48,6 +49,31 @@ class ScriptContentionTest(ClusterTest):
         with self.writers(write):
             for node in self.cluster.nodes * 3:
                 numbers.append(node.call("EVAL", SLOW, 1, "n"))
+        self.assertEqual(sorted(numbers), list(range(1, len(numbers) + 1)))
+
+    @quick
+    @asan
+    def test_pipelines_of_scripts_keep_their_order_beside_a_rare_write(self):
+        """Their batches overlap, until the write changes a key that the sandbox has guessed."""
+        script = "return {redis.call('RPUSH', KEYS[1], ARGV[1]), redis.call('INCR', KEYS[2])}"
+        values = [b"%0100d" % i for i in range(1500)]
+        sha = self.cluster[1].call("SCRIPT", "LOAD", script)
+
+        def push(node):
+            calls = [("EVALSHA", sha, 2, node.id, "n", value) for value in values]
+            with node.client() as client:
+                return [reply for at in range(0, len(calls), 50) for reply in client.pipeline(calls[at : at + 50])]
+
+        with ThreadPoolExecutor() as pool:
+            running = [pool.submit(push, node) for node in self.cluster.nodes]
+            wait_for(lambda: int(self.cluster[1].call("GET", "n") or 0) >= 3000, "most scripts to run")
+            numbers = [self.cluster[1].call("INCR", "n")]
+        for node, replies in zip(self.cluster.nodes, running):
+            self.assertEqual([reply for reply in replies.result() if not isinstance(reply, list)], [])
+            lengths, counts = zip(*replies.result())
+            self.assertEqual(lengths, tuple(range(1, len(values) + 1)))
+            self.assertEqual(node.call("LRANGE", node.id, 0, -1), values)
+            numbers.extend(counts)
         self.assertEqual(sorted(numbers), list(range(1, len(numbers) + 1)))
 
     @quick

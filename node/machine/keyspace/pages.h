@@ -26,6 +26,8 @@
  * the second tree of a sorted set, which only repeats the first in another order. */
 enum { ELEMENT_OVERHEAD_BYTES = 8 };
 enum { PAGE_KEY_SIZE = 16, GARBAGE_ID = 0 };
+/* Keeps the IDs that a mirror assigns apart from those that it has fetched. */
+#define MIRROR_ID_BIT (UINT64_C(1) << 63)
 
 struct head {
     uint64_t id; /* 0: none */

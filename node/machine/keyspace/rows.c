@@ -269,7 +269,7 @@ struct project *keyspace_companion(struct keyspace *keyspace, const struct proje
 uint64_t keyspace_next_id(struct keyspace *keyspace, const struct project *project) {
     struct project *companion = keyspace_companion(keyspace, project);
     catalog_set_quota(keyspace->catalog, companion, companion->quota + 1);
-    return companion->quota | (uint64_t)keyspace->is_mirror << 63;
+    return companion->quota | (keyspace->is_mirror ? MIRROR_ID_BIT : 0);
 }
 
 void row_add_garbage(struct keyspace *keyspace, const struct project *project, uint64_t id,

@@ -24,6 +24,9 @@ static struct {
     bool is_gone;       /* the router, before the scripts */
     bool is_full;       /* no space is left */
     bool has_text;      /* the shard has the text of every script */
+    unsigned level;
+    uint64_t project_id;
+    struct op *waiting_read; /* needs the proposed entry */
 
     /* The sandboxes. */
     unsigned free;
@@ -33,6 +36,8 @@ static struct {
     unsigned killed; /* at once */
     void *work;
     struct buffer says;
+    struct buffer batch; /* the latest BATCH frame */
+    unsigned n_replies;
 } w;
 
 /* ---- the router ---- */
@@ -116,13 +121,27 @@ void router_release_hold(struct router_hold *hold) {
 unsigned router_level(const struct router *router, unsigned shard) {
     (void)router;
     (void)shard;
-    return MACHINE_LEVEL_4;
+    return w.level;
+}
+
+static void answer_rows(struct op *op) {
+    struct result rows = {.kind = RESULT_BULK};
+    buffer_put_u64(&rows.data, w.project_id);
+    op->done(op, &rows);
 }
 
 /* Nothing has been written but texts. */
 void router_submit(struct router *router, struct op *op) {
     struct result texts = {0}, usage = {.kind = RESULT_INTEGERS}, both = {0};
     (void)router;
+    if (op->command.data[0] == COMMAND_SCRIPT_ROWS) {
+        if (op->min_index == ENTRY) {
+            w.waiting_read = op;
+        } else {
+            answer_rows(op);
+        }
+        return;
+    }
     /* A text that was acknowledged is found, though another node may have seen it first. */
     assert_int_equal(op->level, READ_SESSION);
     assert_int_equal(op->min_index, COMMITTED);
@@ -170,12 +189,14 @@ void sandboxes_begin_batch(struct sandboxes *all, struct slice tenant, void *wor
     w.free--;
     w.begun++;
     w.work = work;
+    buffer_assign(&w.batch, buffer_slice(frame));
     buffer_free(frame);
 }
 
 void sandboxes_reply(struct sandboxes *all, void *work, struct buffer *frame) {
     (void)all;
     (void)work;
+    w.n_replies++;
     buffer_free(frame);
 }
 
@@ -199,7 +220,7 @@ void sandboxes_kill(struct sandboxes *all, void *work, bool hard) {
 
 bool sandboxes_take_event(struct sandboxes *all, struct sandbox_event *event) {
     (void)all;
-    if (w.says.size > 0) {
+    if (w.says.size > 0 && w.says.data[0] == SCRIPT_DONE) {
         buffer_put_u8(&w.says, true); /* The batch's only source has compiled. */
     }
     *event =
@@ -267,6 +288,7 @@ static int setup(void **state) {
     memset(&w, 0, sizeof w);
     w.now_ms = 1000;
     w.free = 1;
+    w.level = MACHINE_LEVEL_4;
     const struct scripts_options options = {.now_ms = now_ms};
     w.scripts = scripts_new(&options);
     return 0;
@@ -276,6 +298,7 @@ static int teardown(void **state) {
     (void)state;
     w.is_gone = true;
     scripts_free(w.scripts);
+    buffer_free(&w.batch);
     return 0;
 }
 
@@ -392,6 +415,99 @@ TEST_WITH(nothing_is_written_when_space_ran_out_meanwhile, setup, teardown) {
     run(2);
     assert_null(w.answer);
     assert_int_equal(w.n_proposed, 0);
+}
+
+/* ---- overlapping batches ---- */
+
+static int setup_overlap(void **state) {
+    setup(state);
+    w.level = MACHINE_LEVEL_5;
+    w.project_id = 1;
+    w.has_text = true;
+    w.free = LIMIT_SCRIPTS_RUNNING;
+    w.is_ready = true;
+    return 0;
+}
+
+/* The second script differs from the first in its flags. */
+static void call_behind_a_proposed_script(void) {
+    call_from(1);
+    run(2);
+    say_done(1);
+    run(2);
+    assert_int_equal(w.n_proposed, 1);
+    call_with(2, SCRIPT_CALL_HAS_SOURCE | SCRIPT_CALL_RESP3);
+    run(2);
+}
+
+static void request_a_row(void) {
+    buffer_put_u8(&w.says, SCRIPT_REQUEST_ROWS);
+    row_name_encode(&w.says, (struct row_name){ROW_OF_KEY, slice_of("key")});
+    run(2);
+    assert_non_null(w.waiting_read);
+}
+
+TEST_WITH(a_batch_runs_while_the_previous_one_commits, setup_overlap, teardown) {
+    call_behind_a_proposed_script();
+    assert_int_equal(w.begun, 2);
+    say_done(1);
+    run(3);
+    assert_int_equal(w.n_proposed, 1);
+    w.applied = ENTRY;
+    run(1);
+    assert_int_equal(w.n_proposed, 2);
+}
+
+TEST_WITH(a_batch_does_not_overtake_a_script_that_had_a_conflict, setup_overlap, teardown) {
+    enum { CALL_SIZE = 1 + SCRIPT_SHA_SIZE + 4 + sizeof "return 1" - 1 + 4 + 4 };
+    call_behind_a_proposed_script();
+    size_t size_with_one = w.batch.size;
+    say_done(1);
+    run(2);
+    w.lost = (struct gateway_request_id){.node = 1, .sequence = 7};
+    w.applied = ENTRY;
+    run(3);
+    assert_int_equal(w.n_proposed, 1);
+    assert_int_equal(w.begun, 3);
+    assert_true(w.batch.size > size_with_one);
+    assert_int_equal(w.batch.data[w.batch.size - CALL_SIZE],
+                     SCRIPT_CALL_HAS_SOURCE | SCRIPT_CALL_RESP3);
+}
+
+TEST_WITH(waiting_for_the_previous_batch_does_not_count_as_run_time, setup_overlap, teardown) {
+    call_behind_a_proposed_script();
+    request_a_row();
+    w.now_ms += LIMIT_SCRIPT_WALL_MS + 1;
+    run(1);
+    w.applied = ENTRY;
+    answer_rows(w.waiting_read);
+    run(2);
+    assert_int_equal(w.n_replies, 1);
+    assert_int_equal(w.told + w.killed, 0);
+}
+
+TEST_WITH(a_sandbox_gets_no_rows_of_a_project_that_was_created_again, setup_overlap, teardown) {
+    call_behind_a_proposed_script();
+    request_a_row();
+    w.applied = ENTRY;
+    w.project_id++;
+    answer_rows(w.waiting_read);
+    run(3);
+    assert_int_equal(w.n_replies, 0);
+    assert_int_equal(w.killed, 1);
+    assert_int_equal(w.begun, 3);
+}
+
+TEST_WITH(a_batch_waits_for_a_source_that_is_being_stored, setup_overlap, teardown) {
+    w.has_text = false;
+    call_behind_a_proposed_script();
+    assert_int_equal(w.begun, 1);
+}
+
+TEST_WITH(overlapping_batches_leave_sandboxes_to_other_projects, setup_overlap, teardown) {
+    w.free = LIMIT_SCRIPTS_RUNNING / 2;
+    call_behind_a_proposed_script();
+    assert_int_equal(w.begun, 1);
 }
 
 static void count_refused(struct op *op, struct result *result) {
