@@ -183,6 +183,15 @@ class UsageTest(CliTest):
         set_limits(node, "shop", "RATE", 1)
         wait_for(lambda: api("GET", "project/usage")[0] == 429, "the rate limit")
 
+    def test_an_idle_project_writes_nothing(self):
+        node = self.start(1)[1]
+        client = self.connect(node, *self.create(node, "shop"))
+        client.call("SET", "k", "v")
+        wait_totals(node, "shop", writes=1)
+        last = node.shards()[0]["last"]
+        time.sleep(2.5)  # The node visits each project once a second.
+        self.assertEqual(node.shards()[0]["last"], last)
+
     def test_command_line(self):
         cluster = self.start_cluster(1, shards=1, usage_interval_ms=50, requests_per_second=900)
         cluster.wait_newest_level()
