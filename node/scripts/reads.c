@@ -126,11 +126,10 @@ void reads_begin(struct lane *lane) {
     lane->has_read = false;
     lane->is_torn = false;
     lane->has_scanned = false;
-    lane->read_index = lane->index;
+    lane->read_index = 0;
     gather_names(lane);
-    if (lane->index == 0) {
-        read_rows(lane, buffer_slice(&lane->names), LIMIT_RESP_ARGS);
-    }
+    read_rows(lane, lane->index == 0 ? buffer_slice(&lane->names) : (struct slice){0},
+              LIMIT_RESP_ARGS);
 }
 
 /* ---- requests from the sandbox ---- */
@@ -183,7 +182,9 @@ static struct script_row next_string(struct reader *rows) {
 
 void reads_put_rows(struct lane *lane, struct buffer *frame) {
     struct reader rows = reader_make(buffer_slice(&lane->rows_read.data));
-    buffer_put_u64(frame, lane->read_index);
+    /* An overlapping batch has read no rows yet, and will read them at min_index or later. */
+    bool is_early = !lane->is_read_only && lane->read_index < lane->min_index;
+    buffer_put_u64(frame, is_early ? lane->min_index : lane->read_index);
     if (lane->rows_read.kind == RESULT_BULK) {
         lane->project_id = reader_u64(&rows);
         buffer_append_slice(frame, rows.rest);

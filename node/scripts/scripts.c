@@ -264,7 +264,6 @@ static void fill_batch(struct lane *lane, const struct run *first) {
         }
         /* Its gateway has checked the level, and may have learned of it before this replica. */
         lane->has_level_5 = lane->has_level_5 || run_is_nested(run);
-        run->has_conflict = false;
         run->was_batched = true;
         list_move(&lane->batch, &run->link);
     }
@@ -357,12 +356,20 @@ static void append_if_due(struct lane *lane) {
     if (is_ahead && router_time_ms(router, lane->shard) < lane->time_ms) {
         return;
     }
-    if (router_propose_scripts(router, lane->shard, lane->effects,
-                               is_ahead ? lane->time_ms : UINT64_MAX, &lane->index)) {
-        lane->was_held = lane->hold.route != NULL;
-        payload_unref(lane->effects);
-        lane->effects = NULL;
+    uint64_t index;
+    if (!router_propose_scripts(router, lane->shard, lane->effects,
+                                is_ahead ? lane->time_ms : UINT64_MAX, &index)) {
+        return;
     }
+    /* A resent script has the request ID of its earlier attempt, whose conflict may have marked
+     * it. */
+    LIST_EACH(struct run, run, &lane->batch, link) {
+        run->has_conflict = false;
+    }
+    lane->index = index;
+    lane->was_held = lane->hold.route != NULL;
+    payload_unref(lane->effects);
+    lane->effects = NULL;
 }
 
 /* Any other entry would move the shard's clock past the time of a batch that ran ahead. */
@@ -411,7 +418,7 @@ static uint64_t overlap_threshold(const struct lane *lane) {
     LIST_EACH(const struct run, run, &lane->proposed, link) {
         bytes += run_bytes(run);
     }
-    return bytes + bytes / 4 * 3;
+    return bytes + bytes / 4 * 3; /* lane->bytes includes the proposed batch. */
 }
 
 /* Scripts take effect in order, so a batch waits for the outcome of the previous one, and runs
@@ -528,6 +535,7 @@ static void start_sandbox(struct lane *lane) {
 }
 
 static void abort_batch(struct lane *lane) {
+    lane->request = 0;
     sandboxes_kill(lane->scripts->options.sandboxes, lane, true);
     sandboxes_end_batch(lane->scripts->options.sandboxes, lane);
     finish_batch(lane);
@@ -577,7 +585,9 @@ static void watch_running(struct lane *lane) {
         lane->has_begun = true;
         lane->until_ms = now_ms + LIMIT_SCRIPT_WALL_MS;
     }
-    if (now_ms > lane->until_ms) {
+    if (lane->request != 0 && lane->index != 0 && lane->rows_read.kind == RESULT_ERROR) {
+        abort_batch(lane); /* The read has timed out behind the proposed batch. */
+    } else if (now_ms > lane->until_ms) {
         kill_timed_out(lane); /* checked first, since a script can request keys forever */
     } else if (lane->request != 0) {
         answer_request(lane);

@@ -87,7 +87,7 @@ struct lane {
 
     /* The current batch. */
     struct list_node batch;
-    struct list_node finished; /* finished runs, which `batch_sources` still points into */
+    struct list_node finished; /* finished runs, which `batch_sources` may point into */
     struct buffer names;       /* of the rows that are sent with the batch */
     struct op rows;            /* reads those rows, and then what the sandbox requests */
     struct op texts;           /* reads the script sources and their total size */
@@ -155,7 +155,7 @@ static inline bool run_is_nested(const struct run *run) {
 /* Submits a command as lane->rows or lane->texts. */
 void reads_submit(struct lane *lane, struct op *op, const struct command *command);
 /* Starts reading the rows that the batch is known to need. A batch that overlaps the proposed one
- * gets only their names. */
+ * reads only the project's ID. */
 void reads_begin(struct lane *lane);
 /* These start a read that the sandbox has requested, or return false if the request is invalid. */
 bool reads_fetch(struct lane *lane, struct slice names);

@@ -24,6 +24,7 @@ static struct {
     bool is_gone;       /* the router, before the scripts */
     bool is_full;       /* no space is left */
     bool has_text;      /* the shard has the text of every script */
+    bool refuses_entries;
     unsigned level;
     uint64_t project_id;
     struct op *waiting_read; /* needs the proposed entry */
@@ -36,7 +37,8 @@ static struct {
     unsigned killed; /* at once */
     void *work;
     struct buffer says;
-    struct buffer batch; /* the latest BATCH frame */
+    struct buffer batch;  /* the latest BATCH frame */
+    struct buffer tenant; /* of that batch */
     unsigned n_replies;
 } w;
 
@@ -73,9 +75,9 @@ bool router_propose_scripts(struct router *router, unsigned shard, struct payloa
     (void)shard;
     (void)batch;
     (void)time_ms;
-    w.n_proposed++;
+    w.n_proposed += !w.refuses_entries;
     *index = ENTRY;
-    return true;
+    return !w.refuses_entries;
 }
 
 bool router_take_lost_script(struct router *router, struct gateway_request_id *request_id) {
@@ -184,7 +186,7 @@ unsigned sandboxes_available(const struct sandboxes *all) {
 void sandboxes_begin_batch(struct sandboxes *all, struct slice tenant, void *work,
                            struct buffer *frame) {
     (void)all;
-    (void)tenant;
+    buffer_assign(&w.tenant, tenant);
     assert_true(w.free > 0);
     w.free--;
     w.begun++;
@@ -299,6 +301,7 @@ static int teardown(void **state) {
     w.is_gone = true;
     scripts_free(w.scripts);
     buffer_free(&w.batch);
+    buffer_free(&w.tenant);
     return 0;
 }
 
@@ -417,6 +420,33 @@ TEST_WITH(nothing_is_written_when_space_ran_out_meanwhile, setup, teardown) {
     assert_int_equal(w.n_proposed, 0);
 }
 
+TEST_WITH(a_resent_script_does_not_inherit_the_conflict_of_its_first_attempt, setup, teardown) {
+    call_from(1);
+    run(2);
+    w.lost = (struct gateway_request_id){.node = 1, .sequence = 7};
+    say_done(1);
+    run(2);
+    assert_int_equal(w.n_proposed, 1);
+    w.applied = ENTRY;
+    run(3);
+    assert_int_equal(w.begun, 1);
+}
+
+TEST_WITH(scripts_go_on_after_raft_has_refused_an_entry, setup, teardown) {
+    w.refuses_entries = true;
+    call_from(1);
+    run(2);
+    say_done(1);
+    run(2);
+    w.fenced = 1;
+    call_from(2);
+    run(3);
+    w.refuses_entries = false;
+    say_done(1);
+    run(2);
+    assert_int_equal(w.n_proposed, 1);
+}
+
 /* ---- overlapping batches ---- */
 
 static int setup_overlap(void **state) {
@@ -496,6 +526,32 @@ TEST_WITH(a_sandbox_gets_no_rows_of_a_project_that_was_created_again, setup_over
     assert_int_equal(w.n_replies, 0);
     assert_int_equal(w.killed, 1);
     assert_int_equal(w.begun, 3);
+}
+
+TEST_WITH(a_batch_of_a_project_that_was_created_again_gets_a_new_sandbox, setup_overlap, teardown) {
+    call_from(1);
+    run(2);
+    say_done(1);
+    run(2);
+    w.project_id++;
+    call_from(2);
+    run(2);
+    assert_int_equal(w.begun, 2);
+    assert_int_equal(bytes_get_u64(w.tenant.data), w.project_id);
+}
+
+TEST_WITH(a_script_behind_a_stalled_commit_times_out_unharmed, setup_overlap, teardown) {
+    struct result timeout = {0};
+    call_behind_a_proposed_script();
+    request_a_row();
+    w.now_ms += 5000;
+    result_set_error(&timeout, ERROR_STALE, "the replica did not catch up");
+    w.waiting_read->done(w.waiting_read, &timeout);
+    w.answer = "the script timed out behind earlier scripts of this project and did not run; try "
+               "again";
+    run(2);
+    assert_null(w.answer);
+    assert_int_equal(w.told, 0);
 }
 
 TEST_WITH(a_batch_waits_for_a_source_that_is_being_stored, setup_overlap, teardown) {
