@@ -114,6 +114,8 @@ class HealthTest(ClusterTest):
         info = cluster[2].info()
         names = {name for name, value in info.items() if str(value).isdigit()}
         names -= {"connected_slaves"}  # for Redis clients alone
+        # These describe the connection's project, not the node.
+        names -= {"number_of_cached_scripts", "used_memory_scripts", "expired_keys"}
         self.assertIn("requests_forwarded_total", names)
         api = Api(cluster[1])
         wait_for(lambda: api.get("cluster")["nodes"][1]["up"], "the report of node 2", 10)

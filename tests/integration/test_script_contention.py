@@ -62,14 +62,15 @@ class ScriptContentionTest(ClusterTest):
         def push(node):
             calls = [("EVALSHA", sha, 2, node.id, "n", value) for value in values]
             with node.client() as client:
-                return [reply for at in range(0, len(calls), 50) for reply in client.pipeline(calls[at : at + 50])]
+                starts = range(0, len(calls), 50)
+                return [reply for at in starts for reply in client.pipeline(calls[at : at + 50])]
 
         with ThreadPoolExecutor() as pool:
             running = [pool.submit(push, node) for node in self.cluster.nodes]
-            wait_for(lambda: int(self.cluster[1].call("GET", "n") or 0) >= 3000, "most scripts to run")
+            wait_for(lambda: int(self.cluster[1].call("GET", "n") or 0) >= 3000, "most scripts")
             numbers = [self.cluster[1].call("INCR", "n")]
         for node, replies in zip(self.cluster.nodes, running):
-            self.assertEqual([reply for reply in replies.result() if not isinstance(reply, list)], [])
+            self.assertEqual([each for each in replies.result() if not isinstance(each, list)], [])
             lengths, counts = zip(*replies.result())
             self.assertEqual(lengths, tuple(range(1, len(values) + 1)))
             self.assertEqual(node.call("LRANGE", node.id, 0, -1), values)
