@@ -80,8 +80,9 @@ function Figures({ node, cluster }: { node: ClusterNode; cluster: Cluster }): JS
                     {has_many
                         ? `${number(node.connections)} of ${plural(node.connections_max ?? 0, "connection")}`
                         : plural(node.connections ?? 0, "connection")}
-                </span>{" "}
-                · uptime {duration(node.uptime_s === null ? null : node.uptime_s * 1000)}
+                </span>
+                <br />
+                uptime {duration(node.uptime_s === null ? null : node.uptime_s * 1000)}
             </p>
             <Certificates all={node.certificates ?? []} now_ms={cluster.time_ms} />
         </>

@@ -37,7 +37,7 @@ export function ProjectHead(props: {
             {project !== null && (
                 <div class="project-facts">
                     <p>
-                        <strong>{number(project.keys)}</strong> keys
+                        <strong>{number(project.keys)}</strong> {project.keys === 1 ? "key" : "keys"}
                     </p>
                     {typeof project.requests_per_second === "number" && (
                         <p>
