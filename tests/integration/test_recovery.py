@@ -282,7 +282,8 @@ class RecoveryTest(Recoveries):
 
 
 class Writer(threading.Thread):
-    """Increments a counter through random nodes, and records each result with its version."""
+    """Increments a counter through all nodes in a random order, and records each result with its
+    version. A wiped node takes 5 s to fail, so independent choices could starve a writer."""
 
     def __init__(self, cluster, project):
         super().__init__(daemon=True)
@@ -292,8 +293,10 @@ class Writer(threading.Thread):
 
     def run(self):
         commands = [("INCR", "count"), ("GETVER", "count")]
+        remaining = []
         while not self.stopping.wait(0.1):
-            node = random.choice(self.cluster.nodes)
+            remaining = remaining or random.sample(self.cluster.nodes, len(self.cluster.nodes))
+            node = remaining.pop()
             with contextlib.suppress(ConnectionLost, ReplyError):
                 with node.client(self.project) as client:
                     count, read = client.pipeline(commands)
