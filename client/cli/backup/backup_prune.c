@@ -2,6 +2,7 @@
 
 #include "backup/archive_check.h"
 #include "backup/retention.h"
+#include "base/assert.h"
 #include "base/mem.h"
 #include "client/cli/backup/archive_source.h"
 #include "client/cli/backup/backup_verify.h"
@@ -101,6 +102,7 @@ static enum error_code verify_replacements(struct pruning *pruning,
     const struct backups_entry *previous = NULL;
     bool follows_deleted = false;
     enum error_code code = ERROR_NONE;
+    ASSERT(input->backups->n == 0 || input->backups->entries != NULL);
     for (size_t i = 0; i < input->backups->n && code == ERROR_NONE; i++) {
         const struct backups_entry *backup = &input->backups->entries[i];
         if (!backups_is_usable(backup)) {

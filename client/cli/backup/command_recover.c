@@ -114,8 +114,8 @@ static int find_coordinator(struct recovery *recovery) {
         newest = cluster->nodes[i].level_newest > newest ? cluster->nodes[i].level_newest : newest;
     }
     for (unsigned i = 0; i < 2 * cluster->n_nodes; i++) {
-        const struct node_info *node = &cluster->nodes[i % cluster->n_nodes];
         bool is_first_pass = i < cluster->n_nodes;
+        const struct node_info *node = &cluster->nodes[is_first_pass ? i : i - cluster->n_nodes];
         if (node->is_reached && (node->level_newest == newest) == is_first_pass) {
             recovery->coordinator = node->address;
             error = request_plan(recovery);
