@@ -19,7 +19,7 @@
 #include "node/sessions/sign_in.h"
 
 enum {
-    STOP_TRANSFER_MS = 3000, /* how long a shutdown waits for leadership transfers */
+    STOP_TRANSFER_MS = 3000, /* how long a shutdown waits for leadership transfers and pops */
     STOP_GRACE_MS = 1000     /* how long it waits for replies to be sent */
 };
 
@@ -434,12 +434,14 @@ static void begin_closing(struct server *server) {
     listener_close(server->listener, STOP_GRACE_MS, listener_closed, server);
 }
 
-static void transfer_leaderships(struct server *server, uint64_t now_ms) {
+/* Transfers the leaderships and ends the pops while the node still serves its clients. */
+static void prepare_stop(struct server *server, uint64_t now_ms) {
+    bool is_late = now_ms >= server->stop_deadline_ms;
     bool is_done = true;
     for (unsigned i = 0; i < shards_count(server->shards); i++) {
         is_done = group_prepare_stop(shards_group(server->shards, i), now_ms) && is_done;
     }
-    if (is_done || now_ms >= server->stop_deadline_ms) {
+    if (waiters_prepare_stop(server->sessions.waiters, is_late) && (is_done || is_late)) {
         begin_closing(server);
     }
 }
@@ -447,7 +449,7 @@ static void transfer_leaderships(struct server *server, uint64_t now_ms) {
 static void run_tick(struct server *server) {
     server_on_tick(server);
     if (server->local.is_stopping && !server->local.is_closing) {
-        transfer_leaderships(server, clock_monotonic_ms());
+        prepare_stop(server, clock_monotonic_ms());
     }
 }
 

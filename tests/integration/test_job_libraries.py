@@ -39,9 +39,11 @@ def spawn(function, *arguments):
 
 
 class Balancer:
-    """Forwards each connection to the next node that accepts it."""
+    """Forwards each connection to the next node that accepts it. A sticky balancer stays with
+    that node until it refuses a connection."""
 
-    def __init__(self, nodes):
+    def __init__(self, nodes, is_sticky):
+        self.is_sticky, self.latest = is_sticky, nodes[0]
         self.listener = socket.create_server(("127.0.0.1", 0))
         self.port = self.listener.getsockname()[1]
         spawn(self.accept, nodes)
@@ -57,9 +59,10 @@ class Balancer:
 
     def serve(self, client, nodes):
         with client:
-            for node in nodes:
+            for node in [self.latest, *nodes] if self.is_sticky else nodes:
                 address = (node.host, node.port)
                 with contextlib.suppress(OSError), socket.create_connection(address) as server:
+                    self.latest = node
                     replies = spawn(self.copy, server, client)
                     self.copy(client, server)
                     replies.join()
@@ -145,7 +148,8 @@ class JobLibrariesTest(ClusterTest):
     def start_application(self, name):
         token = self.cluster[1].call("PROJECT", "CREATE", name, "TOKEN", "READWRITE").decode()
         self.cluster[1].call("PROJECT", "SET-QUOTA", name, 1 << 30)
-        balancer = Balancer(self.cluster.nodes if name == "bullmq" else self.gateways)
+        nodes = self.cluster.nodes if name == "bullmq" else self.gateways
+        balancer = Balancer(nodes, is_sticky=name == "celery")  # See docs/job-queues.md.
         self.addCleanup(balancer.close)
         application = Application(name, f"redis://{name}:{token}@127.0.0.1:{balancer.port}/0")
         self.addCleanup(application.close)

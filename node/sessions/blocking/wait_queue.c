@@ -258,7 +258,8 @@ bool wait_queue_grant(struct wait_entry *entry) {
 static void serve(struct wait_queue *queue) {
     LIST_EACH(struct wait_entry, entry, &queue->entries, link) {
         struct waiter *waiter = entry->waiter;
-        if (waiter->grant != NULL || waiter->state == WAITER_ATTEMPTING) {
+        if (waiter->grant != NULL || waiter->state == WAITER_ATTEMPTING ||
+            waiter_is_paused(waiter)) {
             continue;
         }
         if (wait_queue_grant(entry)) {

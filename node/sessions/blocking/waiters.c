@@ -6,14 +6,12 @@
 /* An idle waiter probes at this interval to detect a partition, or a revocation that the feed has
  * missed. The times are rounded, so that the probes share their leadership checks. */
 enum { RECHECK_MS = 5000, RECHECK_ROUNDING_MS = 250 };
+/* A stopping node keeps its connections open for this long after a pop. Celery records a job over
+ * another connection once it has received it, and loses the job if that fails. */
+enum { FOLLOW_UP_MS = 500 };
 
 static bool is_idempotent(const struct waiter *waiter) {
     return waiter->once.sequence != 0;
-}
-
-/* ONCE keeps the result for the client's retry, so its elements must not be put back as well. */
-static bool can_undo(const struct waiter *waiter) {
-    return waiter->blocking.encode_undo != NULL && !is_idempotent(waiter);
 }
 
 /* Returns a command with the attempt's project and token. */
@@ -76,7 +74,7 @@ static void begin(struct waiter *waiter, enum waiter_state state) {
     step->shard = session_shard(waiter->session);
     step->is_write = command_is_write(command_view(buffer_slice(&step->command)).kind);
     step->returns_values = step->is_write;
-    step->outlasts_timeout = step->is_write && can_undo(waiter);
+    step->outlasts_timeout = step->is_write && waiter_can_undo(waiter);
 }
 
 static void encode_probe(struct wait_entry *entry, struct buffer *out) {
@@ -136,7 +134,7 @@ static void prepare_attempt(struct waiter *waiter) {
 static void prepare_first(struct waiter *waiter, bool is_write) {
     bool attempts =
         is_idempotent(waiter) || (is_write && !session_access_may_write(&waiter->session->access));
-    for (unsigned i = 0; i < waiter->n_entries && !attempts; i++) {
+    for (unsigned i = 0; i < waiter->n_entries && !attempts && !waiter_is_paused(waiter); i++) {
         attempts = wait_queue_grant(&waiter->entries[i]);
     }
     if (attempts) {
@@ -197,6 +195,13 @@ static void suspend(struct waiter *waiter) {
     waiter_schedule(waiter);
 }
 
+/* A stopping node that is already closing its connections leaves no time for a follow-up. */
+static bool must_put_back(const struct waiter *waiter) {
+    const struct session *session = waiter->session;
+    return waiter_can_undo(waiter) &&
+           (session->input_ended || (session->closing && waiter->waiters->is_stopping));
+}
+
 static void on_attempted(struct waiter *waiter, const struct result *result) {
     waiter->has_stored_timeout = is_idempotent(waiter) && result_is_empty(result);
     if (result_is_empty(result) || (is_idempotent(waiter) && result->kind == RESULT_OK)) {
@@ -205,10 +210,14 @@ static void on_attempted(struct waiter *waiter, const struct result *result) {
         }
         mark_blocked(waiter);
         suspend(waiter);
-    } else if (waiter->session->input_ended && can_undo(waiter)) {
+    } else if (must_put_back(waiter)) {
         undo_start(waiter, result);
         suspend(waiter);
     } else {
+        if (waiter_can_undo(waiter)) {
+            waiter->waiters->follow_up_until_ms =
+                session_host_now_ms(waiter->waiters->host) + FOLLOW_UP_MS;
+        }
         detach(waiter);
     }
 }
@@ -268,6 +277,8 @@ static void end_empty(struct waiter *waiter) {
     struct buffer reply = {0};
     if (waiter->fails_at_deadline) {
         resp_write_error(&reply, "UNBLOCKED", "client unblocked via CLIENT UNBLOCK");
+    } else if (session->is_http && waiter_is_paused(waiter)) {
+        resp_write_error(&reply, "NOLEADER", "this node is shutting down");
     } else if (!session->closing || session->is_http) {
         resp_write_null_array(&reply, session->version);
     }
@@ -290,8 +301,22 @@ static void recheck(struct waiter *waiter, uint64_t now_ms) {
     }
 }
 
+/* The client waits until its connection is closed, even beyond its timeout, because the key may not
+ * be empty. Another waiter takes over its reserved element, or its turn to probe. */
+static void hold_until_closed(struct waiter *waiter) {
+    bool has_turn = waiter->grant != NULL || waiter->must_probe;
+    mark_blocked(waiter);
+    for (unsigned i = 0; i < waiter->n_entries && has_turn; i++) {
+        wait_queue_on_empty(&waiter->entries[i]);
+    }
+}
+
 /* Under ONCE, the last attempt stores the timeout, so that no other try can pop after it. */
 static void advance(struct waiter *waiter, uint64_t now_ms) {
+    if (waiter_is_paused(waiter) && !waiter->session->closing) {
+        hold_until_closed(waiter);
+        return;
+    }
     if (now_ms >= waiter->recheck_ms) {
         recheck(waiter, now_ms);
     }
@@ -428,6 +453,22 @@ uint64_t waiters_run(struct waiters *waiters) {
 
 unsigned waiters_count(const struct waiters *waiters) {
     return waiters->n_blocked;
+}
+
+static bool has_pop_in_flight(const struct waiters *waiters) {
+    LIST_EACH(const struct session, session, &waiters->host->sessions, link) {
+        if (session->waiter != NULL && session->waiter->state == WAITER_ATTEMPTING &&
+            waiter_can_undo(session->waiter)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool waiters_prepare_stop(struct waiters *waiters, bool is_late) {
+    waiters->is_stopping = true;
+    return (is_late || !has_pop_in_flight(waiters)) &&
+           session_host_now_ms(waiters->host) >= waiters->follow_up_until_ms;
 }
 
 bool waiters_hold_elements(const struct waiters *waiters) {

@@ -19,6 +19,10 @@ void waiters_free(struct waiters *waiters);
 uint64_t waiters_run(struct waiters *waiters);
 /* Returns the number of clients that have found nothing and are waiting. */
 unsigned waiters_count(const struct waiters *waiters);
+/* Starts no further pops. Returns true once no pop is in flight and the clients have had time to
+ * act on the last one, so that their connections can be closed. With `is_late`, it ignores the pops
+ * in flight, which are put back if they succeed after that. */
+bool waiters_prepare_stop(struct waiters *waiters, bool is_late);
 /* Whether stopping the node now could lose an element that was popped for a departed client. */
 bool waiters_hold_elements(const struct waiters *waiters);
 

@@ -17,6 +17,8 @@ struct waiters {
     unsigned n_lingering; /* queues without waiters */
     unsigned n_blocked;
     unsigned n_abandoned; /* attempts in flight that have to be undone if they succeed */
+    bool is_stopping;
+    uint64_t follow_up_until_ms; /* A client may still be recording the last popped element. */
 };
 
 /* A waiter's membership in the queue of one key. */
@@ -61,6 +63,16 @@ struct waiter {
 /* Waiters take their next steps in the order of these calls. */
 static inline void waiter_schedule(struct waiter *waiter) {
     list_move(&waiter->waiters->ready, &waiter->ready);
+}
+
+/* ONCE keeps the result for the client's retry, so its elements must not be put back as well. */
+static inline bool waiter_can_undo(const struct waiter *waiter) {
+    return waiter->blocking.encode_undo != NULL && waiter->once.sequence == 0;
+}
+
+/* A stopping node starts no pop that it would have to put back if the client left. */
+static inline bool waiter_is_paused(const struct waiter *waiter) {
+    return waiter->waiters->is_stopping && waiter_can_undo(waiter);
 }
 
 /* wait_queue.c */

@@ -96,14 +96,53 @@ TEST_WITH(a_probe_sets_the_time_of_the_next_one, setup, teardown) {
     assert_int_equal(t.n_ops, 2);
 }
 
-TEST_WITH(a_shutdown_delivers_the_pop_in_flight, setup, teardown) {
+TEST_WITH(a_shutdown_delivers_the_pop_in_flight_and_awaits_the_follow_up, setup, teardown) {
     begin_pop("BLPOP q 0\r\n");
+    assert_false(waiters_prepare_stop(t.host.waiters, false));
+    complete_pop(1);
+    assert_string_equal(sent(), POPPED);
+    run_after(499);
+    assert_false(waiters_prepare_stop(t.host.waiters, true));
+    run_after(1);
+    assert_true(waiters_prepare_stop(t.host.waiters, false));
+}
+
+TEST_WITH(a_shutdown_puts_back_a_pop_that_ends_too_late, setup, teardown) {
+    begin_pop("BLPOP q 0\r\n");
+    assert_true(waiters_prepare_stop(t.host.waiters, true));
     session_drain(t.session);
     run_after(0);
     assert_false(session_is_finished(t.session));
     complete_pop(1);
-    assert_string_equal(sent(), POPPED);
+    assert_put_back(2);
+    assert_string_equal(sent(), "");
     assert_true(session_is_finished(t.session));
+}
+
+TEST_WITH(a_paused_pop_does_not_keep_an_element_from_a_move, setup, teardown) {
+    static const char move[] = "BLMOVE q other LEFT LEFT 0\r\n";
+    struct session *mover = open_session();
+    feed("BLPOP q 0\r\n");
+    feed_bytes(mover, move, sizeof move - 1);
+    assert_true(waiters_prepare_stop(t.host.waiters, false));
+    complete_probe(0, 1);
+    complete_probe(1, 1);
+    run_after(0);
+    assert_int_equal(t.n_ops, 3);
+    assert_int_equal(command_of(2).kind, COMMAND_LMOVE);
+    session_free(mover);
+}
+
+TEST_WITH(a_paused_pop_over_http_fails_instead_of_timing_out, setup, teardown) {
+    t.session->is_http = true;
+    assert_true(waiters_prepare_stop(t.host.waiters, false));
+    feed("BLPOP q 0.01\r\n");
+    complete_probe(0, 1);
+    run_after(100);
+    assert_string_equal(sent(), "");
+    session_drain(t.session);
+    run_after(0);
+    assert_string_equal(sent(), "-NOLEADER this node is shutting down\r\n");
 }
 
 TEST_WITH(a_pop_is_undone_after_a_reset_until_that_succeeds, setup, teardown) {
