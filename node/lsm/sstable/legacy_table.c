@@ -137,6 +137,14 @@ struct expiring_key {
     struct buffer key;
 };
 
+/* A search in a corrupt tree can end before its key, and a corrupt column can sort higher than the
+ * number that it converts to. Either would make a scan repeat forever, so the searches below check
+ * that they have advanced. */
+static bool is_later_epoch(struct internal_key a, struct internal_key b) {
+    return a.project != b.project ? (int64_t)a.project > (int64_t)b.project
+                                  : (int64_t)a.epoch > (int64_t)b.epoch;
+}
+
 /* Updates `first` if this epoch has an earlier row that expires after `after`. */
 static enum error_code look_in_epoch(struct sstable *file, struct internal_key epoch,
                                      const struct expiring_key *after, struct expiring_key *first,
@@ -152,14 +160,19 @@ static enum error_code look_in_epoch(struct sstable *file, struct internal_key e
     }
     epoch.key = buffer_slice(&from);
     bind_internal_key(file->get_expiry_page, epoch);
-    (void)sqlite3_bind_int64(file->get_expiry_page, 4, (int64_t)(after->ms + is_before));
+    const int64_t from_ms = (int64_t)(after->ms + is_before);
+    (void)sqlite3_bind_int64(file->get_expiry_page, 4, from_ms);
     int rc = sqlite3_step(file->get_expiry_page);
     if (rc == SQLITE_ROW) {
         uint64_t ms = database_column_u64(file->get_expiry_page, 0);
         epoch.key = database_column(file->get_expiry_page, 1);
         internal_key_encode(&key, epoch);
-        if (ms < first->ms ||
-            (ms == first->ms && slice_compare(buffer_slice(&key), buffer_slice(&first->key)) < 0)) {
+        if ((int64_t)ms <= 0 || (int64_t)ms < from_ms ||
+            ((int64_t)ms == from_ms && slice_compare(epoch.key, buffer_slice(&from)) < 0)) {
+            rc = SQLITE_CORRUPT;
+        } else if (ms < first->ms ||
+                   (ms == first->ms &&
+                    slice_compare(buffer_slice(&key), buffer_slice(&first->key)) < 0)) {
             first->ms = ms;
             buffer_assign(&first->key, buffer_slice(&key));
         }
@@ -184,12 +197,14 @@ enum error_code legacy_table_next_expiring(struct sstable *file, struct internal
         code = look_in_epoch(file, only, &after, &first, error);
     }
     while (code == ERROR_NONE && rc == SQLITE_ROW) {
+        const struct internal_key previous = epoch;
         ++*lookups;
         bind_internal_key(file->next_epoch, epoch);
         rc = sqlite3_step(file->next_epoch);
         epoch = (struct internal_key){.project = database_column_u64(file->next_epoch, 0),
                                       .epoch = database_column_u64(file->next_epoch, 1)};
         (void)sqlite3_reset(file->next_epoch);
+        rc = rc == SQLITE_ROW && !is_later_epoch(epoch, previous) ? SQLITE_CORRUPT : rc;
         if (rc == SQLITE_ROW) {
             code = look_in_epoch(file, epoch, &after, &first, error);
         }

@@ -165,9 +165,14 @@ enum error_code machine_peek_projects(const char *path, uint64_t *cursor, struct
         open_query(&database, path,
                    "SELECT id, name FROM projects WHERE id > ?1 ORDER BY id LIMIT 1000", &query);
     rc = rc == SQLITE_OK ? sqlite3_bind_int64(query, 1, (int64_t)*cursor) : rc;
+    const uint64_t after = *cursor;
     *cursor = 0;
     for (rc = rc == SQLITE_OK ? sqlite3_step(query) : rc; rc == SQLITE_ROW;
          rc = sqlite3_step(query)) {
+        if (sqlite3_column_int64(query, 0) <= (int64_t)after) {
+            rc = SQLITE_CORRUPT; /* The caller would request the same pages forever. */
+            break;
+        }
         *cursor = database_column_u64(query, 0);
         buffer_put_bytes(names, database_column(query, 1));
     }

@@ -266,6 +266,23 @@ TEST_WITH(a_legacy_file_that_lost_a_row_before_its_adoption_is_kept, setup_shard
     assert_true(files_exists(f.path, "-rows-0"));
 }
 
+/* A flipped bit can turn an integer into a blob, which sorts after all integers but reads as 0. */
+static void assert_expiry_search_fails_after(const char *sql) {
+    make_old_form(&f);
+    run_sql(f.path, sql);
+    assert_int_equal(machine_open(&f.machine, &f.options, &f.error), ERROR_CORRUPT);
+    assert_int_equal(files_remove(f.path, ".converted", &f.error), ERROR_NONE);
+}
+
+TEST_WITH(a_corrupt_project_id_ends_the_search_of_a_legacy_file, setup_shard, teardown) {
+    assert_expiry_search_fails_after(
+        "UPDATE kv SET project = x'00' WHERE key = CAST('key:0002' AS BLOB)");
+}
+
+TEST_WITH(a_corrupt_expiry_ends_the_search_of_a_legacy_file, setup_shard, teardown) {
+    assert_expiry_search_fails_after("UPDATE kv SET expires_at = x'00' WHERE expires_at > 0");
+}
+
 /* ---- snapshots, splits and startup ---- */
 
 static const char *output_path(const char *suffix) {
