@@ -149,6 +149,12 @@ static struct once_stamp unexpired_stamp(const struct operation_context *context
     return is_in_force ? stamp : (struct once_stamp){0};
 }
 
+static struct slice next_session_id(struct operation *op) {
+    struct slice id = next_arg(op);
+    ASSERT(id.size == COMMAND_SESSION_SIZE);
+    return id;
+}
+
 /* Finds the open session with this ID, or adopts it. Otherwise returns NULL with an error
  * result. */
 static struct once_session *find_open(const struct operation_context *context,
@@ -171,7 +177,7 @@ static struct once_session *find_open(const struct operation_context *context,
 void apply_once_open(struct operation *op) {
     uint8_t bytes[COMMAND_SESSION_SIZE] = {0};
     struct slice id = slice_make(bytes, sizeof bytes);
-    memcpy(bytes, next_arg(op).data, sizeof bytes);
+    memcpy(bytes, next_session_id(op).data, sizeof bytes);
     uint64_t ttl_ms = next_number(op);
     if (ttl_ms < LIMIT_ONCE_TTL_MIN_MS || ttl_ms > LIMIT_ONCE_TTL_MAX_MS) {
         result_set_error(op->result, ERROR_INVALID,
@@ -198,7 +204,7 @@ void apply_once_open(struct operation *op) {
 }
 
 void apply_once_close(struct operation *op) {
-    struct slice id = next_arg(op);
+    struct slice id = next_session_id(op);
     struct result refusal = {0};
     struct once_session *session = find_open(op->context, op->command, id, &refusal);
     result_free(&refusal);
@@ -297,7 +303,8 @@ static void run_and_store(struct operation *op, struct once_session *session, ui
 }
 
 void apply_once(struct operation *op) {
-    struct once_session *session = find_open(op->context, op->command, next_arg(op), op->result);
+    struct once_session *session =
+        find_open(op->context, op->command, next_session_id(op), op->result);
     uint64_t sequence = next_number(op);
     uint64_t low = next_number(op);
     if (session == NULL) {

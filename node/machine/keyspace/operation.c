@@ -507,6 +507,7 @@ static void close_collections(struct keyspace *keyspace, const struct write_batc
 
 static void end_batch(struct operation *op, bool commits) {
     struct write_batch *batch = op->batch;
+    ASSERT(batch != NULL);
     op->batch = NULL;
     for (struct staged_key *staged = &batch->first, *next; staged != NULL; staged = next) {
         if (commits && operation_may_continue(op)) {
