@@ -28,6 +28,7 @@ class VerdictTest(unittest.TestCase):
         for output, status, outcome in (
             ("FAILED at 1.000 s: LOST a write\nseed 7 failed: LOST", 1, CAUGHT),
             ("seed 7 failed: signal11", 1, CAUGHT),
+            ("*** buffer overflow detected ***: terminated", 1, CAUGHT),
             ("Failed:\n    test_a\n        AssertionError: 1 != 2", 1, CAUGHT),
             ("1 scenarios, 0 failed", 0, SURVIVED),
             ("0 scenarios, 0 failed", 64, INCONCLUSIVE),

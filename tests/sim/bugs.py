@@ -589,7 +589,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    without_term.start.term = 0;\n", ""),
     "space-forgets-backoff": (
         "a full node and a leaving node pass the leadership back and forth",
-        "scenario/no_circle_of_a_full", "node/replica/space.c",
+        "scenario/keeps_its_backoff", "node/replica/space.c",
         "    if (group_role(group) != GROUP_LEADER) {\n",
         "    if (group_role(group) != GROUP_LEADER) {\n"
         "        space->shards[shard].retry_at_ms = space->shards[shard].tried = 0;\n"),
@@ -674,7 +674,8 @@ def command_of(name: str, root: str, build: str) -> list[str]:
 # What found it, in the output of the simulator, of a unit test, of integration tests.
 FOUND = re.compile(
     r"^FAILED at [0-9.]+ s: (.*)$|^seed \d+ failed: (\S+)|^(assertion failed: .*)$"
-    r"|^\[  FAILED  \] (\w+)$|^Failed:\n\s*(\S+)",
+    r"|^\[  FAILED  \] (\w+)$|^Failed:\n\s*(\S+)"
+    r"|^\*\*\* (.* detected) \*\*\*: terminated$",
     re.M,
 )
 # Failures that an overloaded machine can cause. SIGKILL comes from a CPU or memory limit.

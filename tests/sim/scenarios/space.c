@@ -203,3 +203,38 @@ SCENARIO_SEEDS(no_circle_of_a_full_and_a_leaving_node, 6) {
     UNTIL(member_presence(group_of(full, 0), leaving->id) == ABSENT);
     EXPECT(group_term(group_of(full, 0)) <= term + 4);
 }
+
+/* The state of a node whose peers have not yet learned that its disk is full. */
+static struct space unreported;
+static uint64_t successor;
+
+static void update_unreported(void *data) {
+    successor = space_update(&unreported, group_of(data, 0), 0, true, clock_monotonic_ms());
+}
+
+static void hand_back(void *data) {
+    const struct node *to = data;
+    EXPECT(
+        group_transfer(group_of(cluster_node(cluster_leader(0)), 0), clock_monotonic_ms(), to->id));
+}
+
+SCENARIO(a_full_node_that_leads_again_keeps_its_backoff) {
+    bootstrap_cluster(three);
+    settle_levels();
+    unreported = (struct space){0};
+    struct node *full = leader_of(0);
+    run_in_node(full, update_unreported, full);
+    EXPECT(successor != 0);
+    run_for_ms(SPACE_RETRY_MS / 4);
+    struct node *next = leader_of(0);
+    EXPECT(next->id == successor);
+    run_in_node(full, update_unreported, full);
+    run_in_node(next, hand_back, full);
+    run_for_ms(SPACE_RETRY_MS / 4);
+    EXPECT(leader_of(0) == full);
+    run_in_node(full, update_unreported, full);
+    EXPECT(successor == 0);
+    run_for_ms(SPACE_RETRY_MS / 2 + 50);
+    run_in_node(full, update_unreported, full);
+    EXPECT(successor != 0);
+}
