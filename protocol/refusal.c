@@ -45,9 +45,12 @@ static bool parse(struct reader text, const char *format, struct refusal *refusa
                 return false;
             }
         } else if (*++format == 's') {
-            refusal->name = slice_make(text.rest.data, 0);
-            for (; !text.failed && !parse(text, format + 1, refusal); refusal->name.size++) {
+            const struct slice rest = text.rest;
+            while (!text.failed && !parse(text, format + 1, refusal)) {
                 (void)reader_u8(&text);
+            }
+            if (!text.failed) {
+                refusal->name = slice_make(rest.data, rest.size - text.rest.size);
             }
             return !text.failed;
         } else {

@@ -23,6 +23,7 @@ static struct slice take_line(struct reader *reply) {
     ASSERT(end != NULL);
     struct slice line = reader_take(reply, (size_t)(end - reply->rest.data));
     (void)reader_take(reply, 2);
+    ASSERT(line.data != NULL);
     return line;
 }
 

@@ -313,6 +313,7 @@ static void hold_until_closed(struct waiter *waiter) {
 
 /* Under ONCE, the last attempt stores the timeout, so that no other try can pop after it. */
 static void advance(struct waiter *waiter, uint64_t now_ms) {
+    ASSERT(waiter->session != NULL); /* detach() removes a waiter from the ready list. */
     if (waiter_is_paused(waiter) && !waiter->session->closing) {
         hold_until_closed(waiter);
         return;
