@@ -305,6 +305,13 @@ static void authenticate(struct call *call, struct slice user, struct slice secr
         reply_success(session, hello, call_reply(call));
         return;
     }
+    /* A secret that was entered as the name must neither stay in memory nor travel to the shard's
+     * leader. The substitute is refused like any wrong name, and is not logged either. */
+    if (redaction_is_file_secret(credentials, user)) {
+        OPENSSL_cleanse((void *)(uintptr_t)user.data, user.size);
+        user = slice_of("ikv_");
+        token = 0;
+    }
     struct auth_step *step = new_step(session, user, token, digest, &login, hello);
     if (is_reserved) {
         /* The correct secret is accepted at once, so the client learns the result even if it

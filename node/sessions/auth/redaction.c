@@ -12,7 +12,7 @@ enum {
     SEARCHED_SIZE = LIMIT_PROJECT_NAME + CREDENTIAL_SIZE_MAX
 };
 
-static bool is_file_secret(const struct credentials *credentials, struct slice text) {
+bool redaction_is_file_secret(const struct credentials *credentials, struct slice text) {
     uint8_t digest[SECRET_DIGEST_SIZE];
     if (text.size < CREDENTIAL_SIZE_MIN) {
         return false;
@@ -28,7 +28,7 @@ static bool has_file_secret(const struct credentials *credentials, struct slice 
     size_t start = 0;
     for (size_t i = 0; i <= word.size && i <= SEARCHED_SIZE; i++) {
         if (i == word.size || word.data[i] <= ' ' || strchr(separators, word.data[i]) != NULL) {
-            if (is_file_secret(credentials, slice_make(word.data + start, i - start))) {
+            if (redaction_is_file_secret(credentials, slice_make(word.data + start, i - start))) {
                 return true;
             }
             start = i + 1;

@@ -7,3 +7,6 @@
 /* Returns the part of the word that can be logged: all of it, or a prefix if it contains a secret.
  * `credentials` can be NULL. */
 struct slice redaction_public_part(const struct credentials *credentials, struct slice word);
+
+/* Whether the text is exactly one of the secrets in this node's files. */
+bool redaction_is_file_secret(const struct credentials *credentials, struct slice text);

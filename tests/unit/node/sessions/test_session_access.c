@@ -49,6 +49,15 @@ TEST_WITH(credentials_belong_to_their_user, setup_required, teardown) {
 
 /* --- AUTH ------------------------------------------------------------------------------------ */
 
+TEST_WITH(a_secret_in_place_of_the_name_is_not_sent_to_a_shard, setup_required, teardown) {
+    feed("AUTH " ADMIN_SECRET " admin\r\n");
+    const struct slice encoded = buffer_slice(&t.ops[0]->command);
+    assert_int_equal(command_of(0).kind, COMMAND_AUTHENTICATE);
+    assert_null(memmem(encoded.data, encoded.size, ADMIN_SECRET, strlen(ADMIN_SECRET)));
+    complete_error(0, ERROR_WRONGPASS, "wrong");
+    assert_memory_equal(sent(), "-WRONGPASS", 10);
+}
+
 TEST_WITH(a_token_is_asked_for_at_its_shard, setup_required, teardown) {
     char line[256];
     snprintf(line, sizeof line, "AUTH shop %s\r\nGET k\r\nPING\r\n", token_text(42));
