@@ -430,7 +430,11 @@ class FeedTest(ClusterTest):
             plain.call("SUBSCRIBE", "__keyspace@0__:after")
             one.pause()
             # More than what is on the way to it, so that the log behind that is cut.
-            fill(leader, "default", 24 / 1024)
+            fill(leader, "default", 16 / 1024)
+            unsent = leader.segments()[-1]
+            fill(leader, "default", 12 / 1024)
+            # Truncation follows a flush, which writes do not wait for.
+            wait_for(lambda: unsent not in leader.segments(), "the log to be truncated")
             one.resume()
             one.wait_for_log("snapshot installed", 60 * Options.slowdown())
             with self.assertRaises(ReplyError) as raised:
