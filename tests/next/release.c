@@ -2,7 +2,7 @@
 #include "node/process/release.h"
 
 #ifndef RELEASE_LEVEL
-#define RELEASE_LEVEL 6
+#define RELEASE_LEVEL 7
 #endif
 
 const char *release_name(void) {
