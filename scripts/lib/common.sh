@@ -46,6 +46,8 @@ use_ccache() {
     if command -v ccache >/dev/null; then
         export CMAKE_C_COMPILER_LAUNCHER="${CMAKE_C_COMPILER_LAUNCHER-ccache}"
         export CCACHE_BASEDIR="${CCACHE_BASEDIR-$ROOT}" CCACHE_NOHASHDIR="${CCACHE_NOHASHDIR-1}"
+        # Without this, every cache miss runs the preprocessor twice.
+        export CCACHE_DEPEND="${CCACHE_DEPEND-1}"
     fi
 }
 
