@@ -17,7 +17,7 @@ from test_archive import Archiver, clocks_apart, text_of
 from test_corruption import lose_large_value
 from test_recovery import Recoveries
 from test_splits import ask_for_split, shard_of, splits_of
-from test_upgrade import RELEASES, build_release
+from test_upgrade import RELEASES, build_release, release_before
 
 MIB = 1 << 20
 PROJECTS = [project_in_shard(shard, 2) for shard in range(2)]
@@ -223,18 +223,26 @@ class CollectionStorageTest(Collections):
         self.stop_and_verify(cluster)
 
     def test_level_4_refuses_collections_and_allows_a_rollback(self):
-        old = build_release(RELEASES[4])
-        cluster = self.make_cluster(1, shards=1)
+        """The cluster stays at level 4 for as long as its third member is down."""
+        old, previous = build_release(RELEASES[4]), release_before()
+        cluster = self.make_cluster(3, shards=1)
         node = cluster[1]
 
-        def restart(binary):
-            node.stop()
-            if binary == old:
-                self.tool("downgrade", "--config", node.config_path)
-            node.binary = binary
-            cluster.start()
+        def restart(binary, count=2):
+            for each in cluster.running():
+                each.stop()
+            for each in cluster.nodes[:count]:
+                if binary == previous:
+                    self.tool("downgrade", "--config", each.config_path)
+                each.binary = binary
+                each.start()
+            cluster.wait_ready(60)
+            # A node is sure of the level once it has applied an entry of the current leader.
+            node.call("DEL", "k")
+            cluster.wait_caught_up()
 
-        node.binary = old
+        for each in cluster.nodes:
+            each.binary = old
         cluster.start().wait_newest_level()
         restart(None)
         commands = "RPUSH k v; HSET k f v; SADD k m; ZADD k 1 m; XADD k * f v; QADD k job; HLEN k"
@@ -261,12 +269,11 @@ class CollectionStorageTest(Collections):
         tools = ("--node-config", node.config_path, "--program", Options.binary)
         self.succeeds(cluster, "project", "restore", backup, "default", "copy", *tools)
         self.assertEqual(node.call("GET", "kept", project="copy"), b"1")
-        restart(old)
+        restart(previous)
         self.assertEqual((node.call("GET", "kept"), node.call("DBSIZE")), (b"1", 1))
 
-        restart(None)
-        node.call("CLUSTER", "LEVEL", "RAISE", 5)
-        cluster.wait_newest_level()
+        restart(None, count=3)
+        wait_for(lambda: node.info()["feature_level"] == "5", "feature level 5")
         collection_data.write(node, "default", "tag")
         node.stop()
         node.binary = old

@@ -15,7 +15,7 @@ from harness.segments import flip_bit
 from harness.wait import wait_for
 from test_api import Api
 from test_splits import ask_for_split
-from test_upgrade import build_release
+from test_upgrade import release_before
 
 VALUES = {f"key:{i:04}": b"value-%d-end" % i * 10 for i in range(500)}
 VALUES["large"] = b"large-value" * 3000
@@ -141,10 +141,11 @@ class CorruptionTest(ClusterTest):
         for node in cluster.nodes:
             self.assertNotIn("corrupt replica rebuilt", node.log())
 
-    def test_corrupt_snapshots_of_an_earlier_release_are_refused(self):
+    def test_corrupt_peers_of_the_previous_release_cause_no_rebuild(self):
         cluster = self.make_cluster(3, shards=1, scrub_interval="200ms")
         for node in cluster.nodes[1:]:
-            node.binary = build_release("74194130")
+            node.binary = release_before()
+            node.write_config(scrub_interval=0)  # The peers must not know that they are corrupt.
         cluster.start()
         self.write_cold_data(cluster)
         for node in cluster.nodes:
@@ -152,7 +153,9 @@ class CorruptionTest(ClusterTest):
             lose_large_value(node)
         for node in cluster.nodes:
             node.start()
-        cluster[1].wait_for_log("no peer has an intact copy")
+        for node in cluster.nodes[1:]:
+            node.wait_for_log("corrupt replica quarantined.*writing a snapshot")
+        wait_for(lambda: "shards_corrupt" in problems(cluster), "the report")
         self.assertNotIn("corrupt replica rebuilt", cluster[1].log())
 
     def test_the_scrub_finds_cold_corruption_and_reports_the_disk(self):

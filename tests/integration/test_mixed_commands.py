@@ -44,9 +44,23 @@ class Generator:
     def set(self):
         return ["SET", self.key(), self.value(), *random.choice([[], ["KEEPTTL"], self.expiry()])]
 
+    def collection_write(self):
+        key, other, member = self.key(), self.key(), random.choice("mno")
+        return random.choice([
+            ["HSET", key, member, self.value()],
+            ["HINCRBY", key, member, 1],
+            ["ZADD", key, random.choice([1, 2.5]), member],
+            [random.choice(["RPUSH", "SADD"]), key, member, self.value()],
+            [random.choice(["HDEL", "SREM", "ZREM"]), key, member],
+            [random.choice(["LPOP", "ZPOPMIN"]), key],
+            [random.choice(["RPOPLPUSH", "SUNIONSTORE"]), key, other],
+            ["XADD", key, "1-*", member, self.value()],
+        ])
+
     def write(self):
         key, other, value = self.key(), self.key(), self.value()
         return random.choice([
+            *(self.collection_write() for _ in range(4)),
             self.set(),
             self.set(),
             self.set() + random.choice([["NX"], ["XX"], ["GET"], ["IFEQ", value], ["IFVER", 0]]),
@@ -70,6 +84,7 @@ class Generator:
             ["GETRANGE", key, random.randint(-40, 40), random.randint(-40, 40)],
             ["OBJECT", random.choice(["ENCODING", "FREQ", "REFCOUNT"]), key],
             ["MEMORY", "USAGE", key],
+            [random.choice(["HGETALL", "SMEMBERS", "LLEN", "ZCARD", "XLEN"]), key],
         ])
 
     def part(self):

@@ -15,12 +15,11 @@ from harness.resp import project_in_shard
 from harness.segments import flip_bit
 from harness.wait import require, wait_for
 from test_recovery import Recoveries, Writer
-from test_upgrade import build_release
+from test_upgrade import LEVEL, release_before
 
 COLD = b"cold-value" * 3000
 COUNT = 300
 MOVED = project_in_shard(3, 4)  # A split of shard 1 moves this project.
-LEVEL_4_RELEASE = "74194130"
 
 
 class Damaged(Recoveries):
@@ -141,19 +140,19 @@ class QuorumLossTest(Damaged):
         self.confirm(plan)
         self.assert_data(node, 0)
 
-    def test_at_level_4_with_a_survivor_of_the_previous_release(self):
-        cluster = self.prepare(4, binary=build_release(LEVEL_4_RELEASE))
+    def test_with_a_survivor_of_the_previous_release(self):
+        cluster = self.prepare(4, binary=release_before())
         old, new = cluster[1], cluster[2]
         new.binary = None
         for node in (old, new):
             self.damage_sstables(node)
         self.start(old, new)
         plan = self.plan(*self.source(new, self.backup))
-        self.assertEqual([shard["verified"] for shard in plan["shards"]], [False, True])
+        self.assertEqual([shard["verified"] for shard in plan["shards"]], [True, True])
         self.confirm(plan)
         self.assert_data(old)
         old.wait_for_log("corrupt replica rebuilt")
-        self.assertEqual(new.info()["feature_level"], "4")
+        self.assertEqual(new.info()["feature_level"], str(LEVEL - 1))
 
 
 class CorruptEverywhereTest(Damaged):

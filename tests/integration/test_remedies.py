@@ -21,7 +21,7 @@ from test_backup_places import Places
 from test_corruption import files_of
 from test_recovery import Recoveries
 from test_tls_protocol import make_certificate
-from test_upgrade import build_release
+from test_upgrade import LEVEL, RELEASES, build_release, release_before
 
 # The status never shows this reason, because a node does not start with the wrong certificate.
 # test_the_certificate_of_another_node() checks that, and follows the advice.
@@ -117,11 +117,11 @@ class NodeRemedies(Recoveries):
     def test_older_releases(self):
         node = self.begin()[3]
         self.replace(node)
-        node.binary = build_release("31ed8035")
+        node.binary = build_release(RELEASES[LEVEL - 2])
         node.start()
         expect_remedy(self, self.cluster, "release_incompatible")
         node.stop()
-        node.binary = build_release("74194130")
+        node.binary = release_before()
         node.start()
         expect_remedy(self, self.cluster, "release_too_old")
         node.stop()

@@ -12,7 +12,7 @@ from harness.resp import project_in_shard
 from harness.wait import wait_for
 from test_many_shards import page
 from test_splits import ask_for_split, shard_of
-from test_upgrade import level_2_release, level_3_release, release_before
+from test_upgrade import RELEASES, build_release, level_2_release, level_3_release, release_before
 
 PUBLISHED_S = 0.6  # /metrics is no older
 
@@ -209,6 +209,9 @@ class LibrariesTest(SplitsCli):
 
     def test_the_release_before(self):
         self.split_under_load(release_before())
+
+    def test_the_level_4_release(self):
+        self.split_under_load(build_release(RELEASES[4]))
 
     def test_the_level_3_release(self):
         self.split_under_load(level_3_release())

@@ -19,7 +19,7 @@ from harness.cluster import ROOT, run_server
 from harness.disk import DiskFaults
 
 N_FAULTS = int(os.environ.get("TOOL_FAULTS", 3))
-LEVEL_2, LEVEL_3, LEVEL_4 = "4cc8fe9", "31ed8035", "74194130"
+LEVEL_2, LEVEL_3, LEVEL_5 = "4cc8fe9", "31ed8035", "ef068b1d"
 
 
 class ToolFaultsTest(ClusterTest):
@@ -108,7 +108,7 @@ class ToolFaultsTest(ClusterTest):
         self.check_faults(words, self.contents, after_failure)
 
     def test_restore_of_a_backup(self):
-        self.unpack(LEVEL_4, "backup")
+        self.unpack(LEVEL_5, "backup")
         self.check_restore(self.folder / "backup")
 
     def test_point_in_time_recovery_into_fewer_shards(self):

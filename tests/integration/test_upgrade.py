@@ -20,8 +20,8 @@ from harness.wait import wait_for
 from test_members import as_map
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-LEVEL = 5  # The highest feature level of this release.
-RELEASES = {2: "4cc8fe9", 3: "31ed8035", 4: "74194130"}
+LEVEL = 6  # The highest feature level of this release.
+RELEASES = {2: "4cc8fe9", 3: "31ed8035", 4: "74194130", 5: "ef068b1d"}
 
 
 def next_release(name="next"):
@@ -121,6 +121,9 @@ class UpgradeTest(ClusterTest):
         client.call("APPEND", "a", "x")
         client.call("DEL", "b")
         self.assertEqual(len(client.call("EXEC")), 2)
+        for command in ("HSET h f v", "RPUSH l a b", "BLPOP l 1", "SADD s m", "ZADD z 0.1 m", "XADD x * f v",
+                        "XGROUP CREATE x g 0", "XREADGROUP GROUP g c STREAMS x >", "QADD q job", "SETBIT bits 9 1", "MOVE s 1"):
+            client.call(*command.split())
         node.call("PROJECT", "CREATE", f"{name}-made", "QUOTA", "1000000", "TOKEN", "READONLY")
 
     def test_from_the_release_before(self):
@@ -229,7 +232,7 @@ class UpgradeTest(ClusterTest):
         status, _, err = run_server("downgrade", "--config", node.config_path)
         self.assertEqual((status, f"uses feature level {LEVEL}" in err), (1, True), err)
 
-    def test_level_4_commands_wait_for_a_member_that_is_down(self):
+    def test_newer_commands_wait_for_a_member_that_is_down(self):
         cluster = self.make_cluster(shards=1)
         for node in cluster.nodes:
             node.binary = level_3_release()
@@ -251,17 +254,13 @@ class UpgradeTest(ClusterTest):
                 cluster[1].call(*command)
         with self.assertRaisesRegex(ReplyError, "feature level 4"):
             cluster[1].call("CREDENTIAL", "CREATE", "early", "admin")
-        cluster[3].start()
-        self.wait_for_level(cluster, LEVEL - 1)
-        self.assertEqual(cluster[1].call(*script), 0)
         bits = [("SETBIT", "bits", 1, 1), ("EVAL", "return redis.call('GETBIT', 'bits', 0)", 0)]
         for command in bits:
             with self.assertRaisesRegex(ReplyError, "bit' needs feature level 5, see CLUSTER"):
                 cluster[1].call(*command)
-        wait_for(lambda: all(map(self.sees_all, cluster.nodes)), "all links to be up")
-        for node in cluster.nodes:
-            node.call("CLUSTER", "LEVEL", "RAISE", LEVEL)
-        self.wait_for_level(cluster, LEVEL)
+        cluster[3].start()
+        self.wait_for_level(cluster, LEVEL - 1)
+        self.assertEqual(cluster[1].call(*script), 0)
         self.assertEqual([cluster[1].call(*command) for command in bits], [0, 0])
 
     def test_going_back_is_killed(self):
