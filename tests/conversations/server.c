@@ -4,7 +4,9 @@
  *     conversation_server [secured]    with `secured` clients must authenticate
  *
  * It prints its port. A number on standard input advances the clock by that many milliseconds, and
- * is acknowledged with a line. At the end of the input, it recounts all data and exits. */
+ * is acknowledged with a line. At the end of the input, it recounts all data and exits.
+ *
+ * If IKV_RECORDING names a file, it writes its entries there for tests/arm64/replay.c. */
 #include <arpa/inet.h>
 #include <netinet/tcp.h>
 #include <poll.h>
@@ -20,6 +22,7 @@ enum { CONNECTIONS = 16 };
 #define MAX_VALUE (16 * MIB) /* the server's default */
 
 static struct fixture f;
+static FILE *recording;
 static uint64_t now_ms = UINT64_C(1700000000000);
 static struct credentials credentials = {.required = true, .has_service = true, .has_admin = true};
 
@@ -28,6 +31,23 @@ static enum error_code fill_random(void *data, void *bytes, size_t size, struct 
     (void)error;
     assert_int_equal(getrandom(bytes, size, 0), size);
     return ERROR_NONE;
+}
+
+static void apply_batch(void) {
+    fixture_apply_only(&f);
+    if (recording == NULL) {
+        return;
+    }
+    struct buffer record = {0}, results = {0};
+    for (size_t i = 0; i < f.n_results; i++) {
+        result_encode(&results, &f.results[i]);
+    }
+    buffer_put_bytes(&record, buffer_slice(&f.batch));
+    buffer_put_u64(&record, machine_state(f.machine).digest);
+    buffer_put_bytes(&record, buffer_slice(&results));
+    assert_int_equal(fwrite(record.data, 1, record.size, recording), record.size);
+    buffer_free(&record);
+    buffer_free(&results);
 }
 
 static void begin(bool is_secured) {
@@ -43,7 +63,7 @@ static void begin(bool is_secured) {
     fixture_open(&f);
     batch_begin(&f.batch, now_ms, LIMIT_QUOTA_DEFAULT);
     fixture_add_levels(&f.batch);
-    fixture_apply_only(&f);
+    apply_batch();
     session_fixture_prepare(limits, (struct session_port){.random = fill_random});
     t.host.waiters = waiters_new(&t.host, 1);
     t.status.n_shards = 1;
@@ -60,7 +80,7 @@ static struct result execute(struct op *op) {
         batch_begin(&f.batch, now_ms, LIMIT_QUOTA_DEFAULT);
         command_batch_add(&f.batch, (struct gateway_request_id){1, 2, 3},
                           buffer_slice(&op->command));
-        fixture_apply_only(&f);
+        apply_batch();
         result = f.results[0];
         f.results[0] = (struct result){0};
     } else {
@@ -102,7 +122,7 @@ static void advance_clock(uint64_t ms) {
     t.now_ms += ms;
     batch_begin(&f.batch, now_ms, LIMIT_QUOTA_DEFAULT);
     do {
-        fixture_apply_only(&f);
+        apply_batch();
         f.batch.size = 0;
         assert_int_equal(machine_plan_purge(f.machine, now_ms, false, &f.batch, NULL), ERROR_NONE);
     } while (f.batch.size > 0);
@@ -173,6 +193,8 @@ int main(int argc, char **argv) {
     for (unsigned i = 2; i < 2 + CONNECTIONS; i++) {
         sockets[i].fd = -1;
     }
+    const char *path = getenv("IKV_RECORDING");
+    recording = path != NULL ? fopen(path, "we") : NULL;
     begin(argc > 1);
     listen_somewhere();
     for (;;) {

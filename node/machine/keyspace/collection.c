@@ -174,3 +174,7 @@ void keyspace_finish(struct operation *op) {
         keyspace_abort(op);
     }
 }
+
+bool keyspace_has_level(const struct operation *op, unsigned level) {
+    return op->context->catalog->state.level >= level;
+}

@@ -35,3 +35,5 @@ void keyspace_waive_quota(struct operation *op);
 bool keyspace_charge_work(struct operation *op, uint64_t units);
 /* Returns the cluster time at which the command executes. */
 uint64_t keyspace_now_ms(const struct operation *op);
+/* Whether the shard has reached this feature level. */
+bool keyspace_has_level(const struct operation *op, unsigned level);

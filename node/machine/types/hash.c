@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/number.h"
+#include "node/machine/types/float80.h"
 #include "node/machine/types/range.h"
 
 void apply_hset(struct operation *op) {
@@ -106,14 +107,13 @@ void apply_hincrby(struct operation *op) {
     }
 }
 
-/* Like INCRBYFLOAT, this requires that all replicas have the same `long double`. */
 void apply_hincrbyfloat(struct operation *op) {
     struct operation ahead = *op; /* Redis checks the increment before the key's type. */
     struct field field;
     long double old = 0, added;
     (void)next_arg(&ahead);
     (void)next_arg(&ahead);
-    if (!number_parse_float(next_arg(&ahead), &added) || !isfinite(added)) {
+    if (!float80_parse(op, next_arg(&ahead), &added) || !isfinite(added)) {
         OP_REFUSE(op, REFUSAL_INFINITE_INCREMENT);
         return;
     }
@@ -121,13 +121,15 @@ void apply_hincrbyfloat(struct operation *op) {
         return;
     }
     op->args = ahead.args;
-    if (field.exists && !number_parse_float(field.value, &old)) {
+    bool is_valid = !field.exists || float80_parse(op, field.value, &old);
+    long double sum = float80_add(op, old, added);
+    if (!is_valid) {
         OP_REFUSE(op, REFUSAL_FIELD_NOT_FLOAT);
-    } else if (!isfinite(old + added)) {
+    } else if (!isfinite(sum)) {
         OP_REFUSE(op, REFUSAL_NOT_FINITE);
     } else {
         char text[NUMBER_FLOAT_SIZE];
-        number_format_float(old + added, text);
+        number_format_float(sum, text);
         result_set_bulk(op->result, slice_of(text));
         store_sum(op, &field, text, "hincrbyfloat");
     }

@@ -1,15 +1,11 @@
-/* Values that are numbers: INCR and its family.
- *
- * Sums of floating-point numbers are part of the replicated state, so that every replica must round
- * alike: all machines of a cluster need the same `long double`. */
-#include <float.h>
+/* Values that are numbers: INCR and its family. */
 #include <inttypes.h>
 #include <math.h>
 #include <stdio.h>
 
 #include "base/assert.h"
 #include "base/number.h"
-#include "node/machine/keyspace/keyspace.h"
+#include "node/machine/types/float80.h"
 
 /* The next argument is the limit on the value's size. */
 static void store_text(struct operation *op, const struct key *key, const char *text) {
@@ -41,14 +37,16 @@ void apply_increment_float(struct operation *op) {
     const struct key key = keyspace_get(op, next_arg(op), &value);
     long double old = 0;
     long double added = 0;
-    if ((key.exists && !number_parse_float(buffer_slice(&value), &old)) ||
-        !number_parse_float(next_arg(op), &added)) {
+    bool is_valid = (!key.exists || float80_parse(op, buffer_slice(&value), &old)) &&
+                    float80_parse(op, next_arg(op), &added);
+    long double sum = float80_add(op, old, added);
+    if (!is_valid) {
         OP_REFUSE(op, REFUSAL_NOT_FLOAT);
-    } else if (!isfinite(old + added)) {
+    } else if (!isfinite(sum)) {
         OP_REFUSE(op, REFUSAL_NOT_FINITE);
     } else {
         char text[NUMBER_FLOAT_SIZE];
-        number_format_float(old + added, text);
+        number_format_float(sum, text);
         op->result->kind = RESULT_BULK;
         buffer_put_text(&op->result->data, text);
         store_text(op, &key, text);
