@@ -1,5 +1,7 @@
 #include "node/machine/types/stream/consumer_group.h"
 
+#include "node/machine/codec/state.h"
+
 #include "base/limits.h"
 
 /* ---- keys ---- */
@@ -149,23 +151,46 @@ static int64_t entries_until(const struct stream *stream, struct stream_id id,
     return state->entries_added - length + id_equal(id, first_id);
 }
 
-static bool is_counting(const struct consumer_group *group, struct stream_id first_id) {
-    return group->entries_read >= 0 && !has_gap(group->stream, group->last_id, first_id);
+/* Below this level, as in Redis 7.0, the counter misses entries that were removed unread. */
+static bool counts_removed(const struct stream *stream) {
+    return keyspace_has_level(stream->op, MACHINE_LEVEL_6);
 }
 
+/* Whether the group's counter is known, and no entry after `id` has been removed. */
+static bool is_counting(const struct consumer_group *group, struct stream_id id,
+                        struct stream_id first_id) {
+    return group->entries_read >= 0 && !has_gap(group->stream, id, first_id) &&
+           !(counts_removed(group->stream) && id_less(id, first_id));
+}
+
+/* The newest entry resets the counter, which corrects one that an earlier level left too low. */
 void consumer_group_advance(struct consumer_group *group, struct stream_id id,
                             struct stream_id first_id) {
+    const struct stream *stream = group->stream;
+    bool counts = counts_removed(stream) ? is_counting(group, group->last_id, first_id) &&
+                                               !id_equal(id, stream->state.last_id)
+                                         : is_counting(group, id, first_id);
+    group->entries_read =
+        counts ? counter_next(group->entries_read) : entries_until(stream, id, first_id);
     group->last_id = id;
-    group->entries_read = is_counting(group, first_id) ? counter_next(group->entries_read)
-                                                       : entries_until(group->stream, id, first_id);
+}
+
+static bool has_unread(const struct consumer_group *group) {
+    uint64_t length = tree_count(group->stream->entries);
+    return length > 0 && id_less(group->last_id, stream_id_at(group->stream->entries, length - 1));
 }
 
 bool consumer_group_lag(const struct consumer_group *group, int64_t *lag) {
     const struct stream *stream = group->stream;
     struct stream_id first_id = stream_id_at(stream->entries, 0);
     int64_t added = stream->state.entries_added;
-    int64_t read = is_counting(group, first_id) ? group->entries_read
-                                                : entries_until(stream, group->last_id, first_id);
+    int64_t read = is_counting(group, group->last_id, first_id)
+                       ? group->entries_read
+                       : entries_until(stream, group->last_id, first_id);
+    if (counts_removed(stream) && (read < 0 || tree_count(stream->entries) == 0) &&
+        !has_unread(group)) {
+        read = added;
+    }
     *lag = added > 0 && read >= 0 ? added - read : 0;
     return added == 0 || read >= 0;
 }
