@@ -4,6 +4,7 @@
 #include <math.h>
 
 #include "node/sandbox/interpreter_internal.h"
+#include "node/sandbox/library_struct.h"
 
 #include <lua-bitop.h>
 #include <lua-cjson.h>
@@ -398,6 +399,8 @@ static void push_libraries(lua_State *lua) {
     add_library(lua, "cjson");
     library_push_msgpack(lua);
     add_library(lua, "cmsgpack");
+    library_push_struct(lua);
+    add_library(lua, "struct");
     library_push_redis(lua);
     add_library(lua, "redis");
 }

@@ -100,6 +100,17 @@ return cmsgpack.unpack(string.char(0x92, 1))
 return cmsgpack.unpack(string.char(0xc1))
 return cmsgpack.unpack_one('a', 2)
 return cmsgpack.pack()
+return {struct.unpack('dLc0', struct.pack('dLc0', 1500, 5, 'value'))}
+return {struct.unpack('Bc0I', struct.pack('xBc0I', 2, 'id', 7), 2)}
+return struct.pack('lLi16', -1e30, 1e30, -2)
+return struct.pack('i33', 1)
+return struct.pack('c99999999999', '')
+return struct.pack('!3')
+return struct.pack('q')
+return struct.pack('i')
+return struct.unpack('b', 'a', 0)
+return struct.unpack('b', 'a', -1)
+return struct.unpack('bc0', string.char(255))
 redis.x = 1
 rawset(_G, 'x', 1) return 1
 rawset(string, 'x', 1) return 1
@@ -108,7 +119,7 @@ return {type(string), type(redis), type(cjson), type(_G)}
 local t = {} for name in pairs(math) do t[#t + 1] = name end table.sort(t) return t
 local t = {} for name, value in pairs(redis) do t[#t + 1] = name .. type(value) end \
 table.sort(t) return t
-local t, missing = {}, {struct = 1, __redis__err__handler = 1} \
+local t, missing = {}, {__redis__err__handler = 1} \
 for name in pairs(_G) do if not missing[name] then t[#t + 1] = name end end table.sort(t) return t
 local n = 0 for key, value in next, {5, 6, a = 7} do n = n + value end return n
 return {next({}), next({'a'}), next({'a'}, 1)}
@@ -204,6 +215,15 @@ def generate(rng):
     return " ".join(lines)
 
 
+def generate_struct(rng):
+    """Calls of the `struct` library with a random format."""
+    fields = rng.choices([*"bBhHiIlLTfdxsc<> !", "!2", "!4", "i3", "I7", "I12", "c3"], k=5)
+    values = [rng.randint(-(1 << 40), 1 << 40) / 8 ** rng.randrange(14) for _ in fields]
+    calls = ("pack(ARGV[1], unpack(ARGV, 3))", "unpack(ARGV[1], ARGV[2])", "size(ARGV[1])")
+    words = ("".join(fields), rng.randbytes(12) + b"\0" + rng.randbytes(12), *map(str, values))
+    return [("EVAL", f"return table.concat({{struct.{call}}}, ' ')", 0, *words) for call in calls]
+
+
 class ScriptTest(ClusterTest):
     @quick
     @asan
@@ -250,6 +270,9 @@ class ScriptTest(ClusterTest):
         theirs, ours = redis.client(), cluster[2].client()
         for client in (theirs, ours):
             client.call("FLUSHALL")
+        calls = [call for _ in range(200) for call in generate_struct(rng)]
+        for call, got, wanted in zip(calls, ours.pipeline(calls), theirs.pipeline(calls)):
+            self.assertEqual(plain(got), plain(wanted), call)
         for number in range(150):
             script = generate(rng)
             words = (script, 2, rng.choice("abc"), rng.choice("abc"), rng.choice(["1", "3.5", "x"]))
