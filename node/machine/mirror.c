@@ -66,6 +66,10 @@ void mirror_select(struct mirror *mirror, struct slice database, uint64_t time_m
     catalog->state.clock_ms = time_ms;
 }
 
+void mirror_set_level(struct mirror *mirror, unsigned level) {
+    mirror->machine->catalog.state.level = level > MACHINE_LEVEL_5 ? level : MACHINE_LEVEL_5;
+}
+
 static struct internal_key internal_key_for(const struct mirror *mirror, struct row_name name) {
     return internal_key_of(name.space == ROW_OF_PAGE ? mirror->database->pages : mirror->database,
                            name.key);

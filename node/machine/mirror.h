@@ -22,6 +22,8 @@ void mirror_trim(struct mirror *mirror, uint64_t max_bytes);
 
 /* Sets the database and the time for the following calls. Rows never expire by themselves. */
 void mirror_select(struct mirror *mirror, struct slice database, uint64_t time_ms);
+/* Commands must have the results that they will have on the replicas. */
+void mirror_set_level(struct mirror *mirror, unsigned level);
 void mirror_put(struct mirror *mirror, struct row_name name, const struct script_row *row);
 /* The value is valid until the next change. */
 struct script_row mirror_get(const struct mirror *mirror, struct row_name name);

@@ -98,7 +98,7 @@ static bool refuses_for_space(const struct route *route, struct slice command) {
 static void set_no_space(struct result *result) {
     result_set_error(result, ERROR_NOSPACE,
                      "the disk of this shard's leader or of a replica that its quorum needs is "
-                     "nearly full; nothing was written");
+                     "nearly full; this attempt had no effect");
 }
 
 bool lead_refuses_script(const struct route *route, bool grows, struct result *result) {

@@ -29,7 +29,7 @@ static void fail_lost(struct route *route, struct op *op) {
     } else {
         router_fail(route->router, op, ERROR_NOSPACE,
                     "this shard's leader is out of memory, or most of its replicas are out of disk "
-                    "space; nothing was written");
+                    "space; this attempt had no effect");
     }
 }
 

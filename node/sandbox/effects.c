@@ -24,15 +24,27 @@ void effects_begin_batch(struct effects *effects) {
     buffer_put_u32(&effects->frame, 0);
 }
 
-void effects_begin_script(struct effects *effects, const struct command *request) {
-    effects->project = request->project;
-    effects->token = request->token;
+static void clear_writes(struct effects *effects) {
     effects->writes.size = 0;
     effects->n_writes = 0;
     effects->messages.size = 0;
     effects->n_messages = 0;
     effects->may_grow = false;
     effects->needs_space = false;
+}
+
+void effects_begin_script(struct effects *effects, const struct command *request) {
+    effects->project = request->project;
+    effects->token = request->token;
+    clear_writes(effects);
+}
+
+void effects_discard_writes(struct effects *effects, struct working_set *set) {
+    clear_writes(effects);
+    for (struct batch_row *row = set->touched; row != NULL; row = row->next_touched) {
+        row->is_set = false;
+        row->is_expiry_changed = false;
+    }
 }
 
 void effects_add(struct effects *effects, struct command command) {
@@ -106,7 +118,7 @@ static uint32_t put_replay(struct effects *effects, const struct working_set *se
     struct buffer *out = &effects->frame;
     size_t start = begin_sized(out);
     buffer_put_u64(out, set->time_ms);
-    buffer_put_u64(out, (uint64_t)mirror_growth(set->mirror));
+    buffer_put_u64(out, effects->n_writes > 0 ? (uint64_t)mirror_growth(set->mirror) : 0);
     result_encode(out, result);
     end_sized(out, start);
     uint32_t n = 1 + put_watches(out, set, true);

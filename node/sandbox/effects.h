@@ -26,6 +26,8 @@ void effects_begin_batch(struct effects *effects);
 void effects_begin_script(struct effects *effects, const struct command *request);
 /* Records a write that has changed something, or a message. */
 void effects_add(struct effects *effects, struct command command);
+/* Drops the current script's writes and messages. Its reply still depends on the keys it read. */
+void effects_discard_writes(struct effects *effects, struct working_set *set);
 /* `is_nested` means that the script is in MULTI or ONCE. */
 void effects_end_script(struct effects *effects, struct working_set *set,
                         const struct result *result, bool is_nested);

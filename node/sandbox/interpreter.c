@@ -18,17 +18,18 @@ static const char chunk_name[] = "@user_script";
 
 static void *allocate(void *data, void *old, size_t old_size, size_t size) {
     struct interpreter *interpreter = data;
-    if (size > old_size && size - old_size > interpreter->memory_max - interpreter->memory) {
-        return NULL;
-    }
     if (size == 0) {
         free(old);
         interpreter->memory -= old_size;
         return NULL;
     }
-    void *fresh = realloc(old, size);
+    bool fits =
+        size <= old_size || size - old_size <= interpreter->memory_max - interpreter->memory;
+    void *fresh = fits ? realloc(old, size) : NULL;
     if (fresh != NULL) {
         interpreter->memory += size - old_size;
+    } else {
+        stage_note_limit(interpreter->stage);
     }
     return fresh;
 }

@@ -20,6 +20,7 @@ static msgpack_unpacked unpacked;
 static int append(void *data, const char *bytes, size_t size) {
     if (packed.size + size > interpreter_of(data)->memory_max) {
         buffer_free(&packed);
+        stage_note_limit(interpreter_of(data)->stage);
         return luaL_error(data, "not enough memory");
     }
     buffer_append(&packed, bytes, size);
@@ -161,6 +162,9 @@ static int push_values(lua_State *lua, lua_Integer limit, size_t *offset) {
     int n = 0;
     for (; n < limit && *offset < size; n++) {
         msgpack_unpack_return status = msgpack_unpack_next(&unpacked, bytes, size, offset);
+        if (status == MSGPACK_UNPACK_NOMEM_ERROR) { /* This includes the limit on the depth. */
+            stage_note_limit(interpreter_of(lua)->stage);
+        }
         if (status != MSGPACK_UNPACK_SUCCESS) {
             luaL_error(lua,
                        status == MSGPACK_UNPACK_CONTINUE ? "Missing bytes in input." : bad_format);

@@ -49,6 +49,7 @@ static void run_script(struct runner *runner, const struct command *eval, struct
     runner->effects.needs_space = (call.flags & SCRIPT_CALL_LOAD) != 0;
     stage_begin_script(runner->stage, &call);
     source->has_compiled = interpreter_run(runner->interpreter, &call, &result->data);
+    runner->is_aborted = result->data.data[0] == '-' && stage_has_met_limit(runner->stage);
 }
 
 /* ---- transactions ---- */
@@ -93,6 +94,11 @@ static void run_transaction(struct runner *runner, const struct command *transac
         } else {
             stage_execute(runner->stage, command, &reply);
         }
+        if (runner->is_aborted) {
+            result_free(result);
+            *result = reply;
+            return;
+        }
         result_add_result(result, &reply);
         result_free(&reply);
     }
@@ -105,10 +111,12 @@ uint32_t runner_begin_batch(struct runner *runner, struct reader *batch) {
     uint64_t time_ms = reader_u64(batch);
     uint64_t max_value = reader_u64(batch);
     uint8_t flags = reader_u8(batch);
+    mirror_set_level(runner->set.mirror, reader_u8(batch));
     struct slice database = reader_bytes(batch);
     struct slice names = reader_bytes(batch);
     working_set_begin_batch(&runner->set, database, time_ms, flags, names, reader_bytes(batch));
     stage_begin_batch(runner->stage, database, max_value);
+    runner->is_aborted = false;
     effects_begin_batch(&runner->effects);
     runner->n_sources = reader_u32(batch);
     runner->sources = mem_zalloc(runner->n_sources, sizeof runner->sources[0]);
@@ -128,6 +136,9 @@ void runner_run(struct runner *runner, struct reader *batch, uint32_t position) 
     working_set_begin_script(&runner->set, position);
     effects_begin_script(&runner->effects, &command);
     (is_transaction ? run_transaction : run_script)(runner, &command, &result);
+    if (runner->is_aborted) {
+        effects_discard_writes(&runner->effects, &runner->set);
+    }
     if (working_set_is_valid(&runner->set)) {
         effects_end_script(&runner->effects, &runner->set, &result, is_in_once || is_transaction);
     }

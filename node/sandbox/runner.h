@@ -11,6 +11,8 @@ struct runner {
     struct interpreter *interpreter;
     struct source *sources; /* of the batch, in order of their SHA-1 */
     uint32_t n_sources;
+    /* A limit has ended the latest run. The mirror keeps its writes, so no other run may follow. */
+    bool is_aborted;
 };
 
 /* The runner must be zeroed, and must not move afterward. */

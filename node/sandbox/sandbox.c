@@ -161,8 +161,9 @@ static void start_clock(void) {
 
 /* A batch stops early rather than delay the replies of its finished scripts. */
 static bool batch_may_continue(int began) {
-    return ticks - began < BATCH_TICKS && runner.effects.frame.size < ANSWER_BYTES &&
-           working_set_is_valid(&runner.set) && mirror_memory(runner.set.mirror) < BATCH_MEMORY;
+    return !runner.is_aborted && ticks - began < BATCH_TICKS &&
+           runner.effects.frame.size < ANSWER_BYTES && working_set_is_valid(&runner.set) &&
+           mirror_memory(runner.set.mirror) < BATCH_MEMORY;
 }
 
 static void run_batch(struct reader batch) {

@@ -21,6 +21,7 @@ struct stage {
     struct prng prng;
     uint32_t script; /* a hash of the script's SHA-1 */
     bool is_read_only;
+    bool has_met_limit;
     uint64_t published_bytes;
 
     struct session_host host;
@@ -53,6 +54,7 @@ static bool check_level(struct stage *stage, const struct verb *verb, enum comma
         (command_rules[kind].level < MACHINE_LEVEL_5 && !script_is_scan(kind))) {
         return true;
     }
+    stage_note_limit(stage);
     admit(COMMAND_SCRIPT_ROWS, slice_of(verb->name), 0, result);
     if (result->kind != RESULT_ERROR) {
         working_set_discard_script(stage->set);
@@ -73,16 +75,20 @@ static bool may_read_version(struct stage *stage, const struct command *command)
 
 static void execute(struct stage *stage, const struct command *command, uint64_t site,
                     struct result *result) {
-    bool returns_version = command_has_trait(command->kind, TRAIT_RETURNS_VERSIONS);
+    bool returns_version = command_has_trait(command->kind, TRAIT_RETURNS_VERSIONS) ||
+                           command->kind == COMMAND_ELEMENTS;
     if (script_is_scan(command->kind)) {
         key_scan_run(stage->set, command, result);
     } else if (command_is_write(command->kind) &&
                !command_may_nest(COMMAND_SCRIPT_REPLAY, command->kind)) {
+        stage_note_limit(stage);
         result_set_error(result, ERROR_GENERIC, "This Redis command is not allowed from script");
     } else if (returns_version && !may_read_version(stage, command)) {
+        stage_note_limit(stage);
         result_set_error(result, ERROR_GENERIC,
-                         "GETVER is not allowed on a key that the script has written: its new "
-                         "version is not known yet");
+                         "%s is not allowed on a key that the script has written: its new "
+                         "version is not known yet",
+                         command->kind == COMMAND_ELEMENTS ? "ELEMENTS" : "GETVER");
     } else {
         bool uses_version = returns_version || (command->flags & COMMAND_FLAG_IFVER) != 0;
         working_set_execute(stage->set, command, uses_version ? 0 : site, result);
@@ -169,6 +175,11 @@ static struct slice refuse(struct stage *stage, const char *text) {
     return buffer_slice(&stage->reply);
 }
 
+static struct slice refuse_at_limit(struct stage *stage, const char *text) {
+    stage_note_limit(stage);
+    return refuse(stage, text);
+}
+
 /* Returns true for the commands without keys that scripts may use. */
 static bool is_keyless(const struct verb *verb) {
     return (verb->flags & VERB_IN_SCRIPT) != 0;
@@ -232,32 +243,65 @@ bool stage_allows(const struct stage *stage, const struct slice *argv, unsigned 
     return leaf != NULL && refusal_of(stage, leaf) == NULL;
 }
 
-struct slice stage_call(struct stage *stage, const struct slice *argv, unsigned argc, int version,
-                        int line) {
+static struct slice call_command(struct stage *stage, const struct slice *argv, unsigned argc,
+                                 int version, int line) {
     const struct verb *verb = verb_find(argv[0]);
     const struct verb *leaf = verb_resolve_subcommand(verb, argc, argv);
     if (verb == NULL) {
         struct error error;
-        return refuse(stage, other_types_refuse(argv[0], &error)
-                                 ? error.message
-                                 : "Unknown Redis command called from script");
+        return other_types_refuse(argv[0], &error)
+                   ? refuse_at_limit(stage, error.message)
+                   : refuse(stage, "Unknown Redis command called from script");
     }
     if (!verb_accepts_argc(verb, argc) || !verb_accepts_argc(leaf, argc)) {
         return refuse(stage, "Wrong number of args calling Redis command from script");
     }
     const char *refusal = refusal_of(stage, leaf);
     if (refusal != NULL) {
-        return refuse(stage, refusal);
+        return (scans_keyspace(leaf) ? refuse_at_limit : refuse)(stage, refusal);
     }
     if (command_has_trait(leaf->operation, TRAIT_PUBLISHES)) {
         return publish(stage, leaf->operation, argv[1], argv[2]);
     }
     if (mirror_memory(stage->set->mirror) > BATCH_MEMORY_MAX) {
-        return refuse(stage, "the keys accessed by this script and by others in the same batch "
-                             "exceed the memory limit");
+        return refuse_at_limit(stage,
+                               "the keys accessed by this script and by others in the same batch "
+                               "exceed the memory limit");
     }
     run_verb(stage, verb, argv, argc, version, line);
     return buffer_slice(&stage->reply);
+}
+
+/* The data commands of Redis have only these error codes, so any other one reports a limit. */
+static bool is_limit_error(struct slice reply) {
+    static const char *const codes[] = {"-ERR", "-WRONGTYPE", "-NOGROUP", "-BUSYGROUP"};
+    if (reply.data[0] != '-') {
+        return false;
+    }
+    struct slice code = slice_cut(&reply, ' ');
+    for (size_t i = 0; i < sizeof codes / sizeof codes[0]; i++) {
+        if (slice_equal(code, slice_of(codes[i]))) {
+            return slice_equal(reply, slice_of(SCRIPT_OTHER_DATABASE "\r\n"));
+        }
+    }
+    return true;
+}
+
+struct slice stage_call(struct stage *stage, const struct slice *argv, unsigned argc, int version,
+                        int line) {
+    struct slice reply = call_command(stage, argv, argc, version, line);
+    if (is_limit_error(reply)) {
+        stage_note_limit(stage);
+    }
+    return reply;
+}
+
+void stage_note_limit(struct stage *stage) {
+    stage->has_met_limit = true;
+}
+
+bool stage_has_met_limit(const struct stage *stage) {
+    return stage->has_met_limit;
 }
 
 /* ---- lifecycle ---- */
@@ -266,6 +310,7 @@ void stage_begin_script(struct stage *stage, const struct script_call *call) {
     stage->script = crc32c(0, call->sha.data, call->sha.size);
     stage->is_read_only = (call->flags & SCRIPT_CALL_READ_ONLY) != 0;
     stage->published_bytes = 0;
+    stage->has_met_limit = false;
 }
 
 bool stage_is_read_only(const struct stage *stage) {

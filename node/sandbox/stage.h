@@ -16,6 +16,10 @@ void stage_begin_script(struct stage *stage, const struct script_call *call);
 bool stage_is_read_only(const struct stage *stage);
 /* Makes the current script read-only, for the `no-writes` shebang flag. */
 void stage_forbid_writes(struct stage *stage);
+/* Records that the current script has met a limit or restriction that Redis does not have. Scripts
+ * do not expect such an error, so one that then fails must not keep its writes. */
+void stage_note_limit(struct stage *stage);
+bool stage_has_met_limit(const struct stage *stage);
 /* Executes a command from this line of the script. The reply uses RESP `version` and is valid until
  * the next call. */
 struct slice stage_call(struct stage *stage, const struct slice *argv, unsigned argc, int version,

@@ -234,14 +234,13 @@ static int64_t integer_of(lua_Number number) {
     return number >= -end && number < end ? (int64_t)number : INT64_MIN;
 }
 
-/* Lua's memory limit does not bound the reply, because a table can reference one string many
+/* Lua's memory limit does not bound the reply, because a table can reference one value many
  * times. */
-static void write_text(lua_State *lua, struct buffer *out) {
-    struct slice text = string_at(lua, -1);
-    if (out->size + text.size > LIMIT_REPLY_SIZE) {
+static void check_reply_size(lua_State *lua, const struct buffer *out) {
+    if (out->size > LIMIT_REPLY_SIZE) {
+        stage_note_limit(interpreter_of(lua)->stage);
         luaL_error(lua, "this script's reply has more than %d bytes", (int)LIMIT_REPLY_SIZE);
     }
-    resp_write_bulk(out, text);
 }
 
 void values_write(lua_State *lua, struct buffer *out, int version) {
@@ -253,7 +252,7 @@ void values_write(lua_State *lua, struct buffer *out, int version) {
     }
     switch (lua_type(lua, -1)) {
     case LUA_TSTRING:
-        write_text(lua, out);
+        resp_write_bulk(out, string_at(lua, -1));
         break;
     case LUA_TNUMBER:
         resp_write_integer(out, integer_of(lua_tonumber(lua, -1)));
@@ -267,5 +266,6 @@ void values_write(lua_State *lua, struct buffer *out, int version) {
     default:
         resp_write_null(out, version);
     }
+    check_reply_size(lua, out);
     lua_settop(lua, top - 1);
 }

@@ -50,6 +50,7 @@ bool batch_encode(struct lane *lane, struct buffer *frame) {
     buffer_put_u8(frame, (uint8_t)((lane->has_level_5 ? SCRIPT_BATCH_LEVEL_5 : 0) |
                                    (lane->is_read_only ? SCRIPT_BATCH_UNLOGGED : 0) |
                                    (lane->is_retry ? SCRIPT_BATCH_RETRY : 0)));
+    buffer_put_u8(frame, (uint8_t)router_level(options->router, lane->shard));
     buffer_put_bytes(frame, lane_first(lane)->command.project);
     buffer_put_bytes(frame, buffer_slice(&lane->names));
     buffer_free(&lane->names);
@@ -136,7 +137,9 @@ static void finish_read_only(struct lane *lane, bool has_run) {
     struct run *run = lane_first(lane);
     const struct script_call *call = &run->calls[0];
     if (sources_is_new(lane, call)) {
-        recent_texts_add(lane->scripts->recent, lane_project(lane), call->sha, call->text);
+        struct buffer owner = lane_identity(lane);
+        recent_texts_add(lane->scripts->recent, buffer_slice(&owner), call->sha, call->text);
+        buffer_free(&owner);
     }
     if (has_run && !lane->is_torn) {
         answer(lane, run);
@@ -173,7 +176,7 @@ static void add_effects(struct lane *lane, const struct run *run, struct buffer 
  * it, so that it is stored if and only if that script takes effect. */
 static bool take_run(struct lane *lane, struct run *run, bool is_disk_low, struct buffer *entry) {
     if (run->effects.size > EFFECTS_MAX) {
-        run_refuse(
+        run_fail(
             lane, run, ERROR_TOOBIG,
             "this script's writes exceed the size limit of a Raft log entry; nothing was written");
         return false;
@@ -255,5 +258,52 @@ bool batch_handle_results(struct lane *lane, struct slice bytes) {
     } else {
         build_entry(lane, count);
     }
+    return true;
+}
+
+/* ---- scripts that do not run ---- */
+
+static bool must_run(const struct run *run) {
+    return !run->is_decided && run->failure.size == 0;
+}
+
+/* Adds effects without writes. Those of a decided script have a time that never comes, so they
+ * would conflict and return it to the queue if its token and ONCE let them pass after all. */
+static void add_empty_effects(struct lane *lane, struct run *run, struct buffer *entry) {
+    const struct command replay = {.kind = COMMAND_SCRIPT_REPLAY,
+                                   .project = run->command.project,
+                                   .token = run->command.token};
+    bool has_failed = run->failure.size > 0;
+    const struct result result = {.kind = has_failed ? RESULT_REPLY : RESULT_NIL,
+                                  .data = run->failure};
+    struct buffer summary = {0}, effects = {0};
+    buffer_put_u64(&summary, has_failed ? 0 : UINT64_MAX);
+    buffer_put_u64(&summary, 0);
+    result_encode(&summary, &result);
+    command_encode(&effects, &replay, (struct slice[]){buffer_slice(&summary), SLICE_U64(0)}, 2);
+    run->effects = buffer_slice(&effects);
+    add_effects(lane, run, entry);
+    buffer_free(&summary);
+    buffer_free(&effects);
+}
+
+bool batch_skip_decided(struct lane *lane) {
+    bool runs = must_run(lane_first(lane));
+    struct list_node *rest = lane->batch.next;
+    while (rest != &lane->batch && must_run(LIST_ENTRY(rest, struct run, link)) == runs) {
+        rest = rest->next;
+    }
+    requeue_runs(lane, rest);
+    if (runs) {
+        return false;
+    }
+    struct buffer entry = {0};
+    LIST_EACH(struct run, run, &lane->batch, link) {
+        add_empty_effects(lane, run, &entry);
+    }
+    lane->grows = false;
+    lane->ahead_ms = 0;
+    lane->effects = payload_copy(buffer_slice(&entry));
+    buffer_free(&entry);
     return true;
 }

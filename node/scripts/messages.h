@@ -8,8 +8,8 @@
  *
  * Each frame of the sandbox protocol starts with its u32 size. The node sends:
  *
- *   BATCH    u64 cluster time, u64 max_value, u8 enum script_batch_flags, u32+ database,
- *            u32+ NAMEs, u32+ their ROWS,
+ *   BATCH    u64 cluster time, u64 max_value, u8 enum script_batch_flags, u8 feature level,
+ *            u32+ database, u32+ NAMEs, u32+ their ROWS,
  *            u32 source count, each with 40 bytes SHA-1, u8 whether it is known and u32+ source,
  *                in order of their SHA-1,
  *            u32 run count, each with u8 whether it is in ONCE, and u32+ a command, which is an
@@ -40,6 +40,9 @@ enum {
     SCRIPT_SHA_SIZE = 40,
     SCRIPT_NAMES_BYTES = 1 << 20 /* A list of names ends once it has reached this size. */
 };
+
+/* The handlers report this restriction with ERR, so the sandbox recognizes it by its text. */
+#define SCRIPT_OTHER_DATABASE "a script cannot use another database"
 
 enum script_batch_flags {
     SCRIPT_BATCH_LEVEL_5 = 1,  /* the cluster has feature level 5 */

@@ -5,21 +5,67 @@
 #include "base/mem.h"
 #include "node/scripts/scripts_internal.h"
 
+/* Removes the parts that precede the rows. */
+static void take_preamble(struct lane *lane, enum command_kind kind, struct buffer *data) {
+    struct reader reader = reader_make(buffer_slice(data));
+    uint64_t project_id = reader_u64(&reader);
+    lane->is_replaced = lane->has_read && project_id != lane->project_id;
+    lane->project_id = project_id;
+    if (kind == COMMAND_SCRIPT_BEGIN) {
+        LIST_EACH(struct run, run, &lane->batch, link) {
+            run->is_decided = reader_u8(&reader) != 0;
+        }
+    }
+    buffer_consume(data, data->size - reader.rest.size);
+}
+
+static void check_project(struct lane *lane) {
+    const uint8_t no_names[sizeof(uint32_t)] = {0};
+    const struct command command = {.kind = COMMAND_SCRIPT_ROWS,
+                                    .project = lane_project(lane),
+                                    .n_args = 1,
+                                    .args = slice_make(no_names, sizeof no_names)};
+    reads_submit(lane, &lane->check, &command);
+}
+
+static void on_rows(struct lane *lane, const struct op *op) {
+    if (lane->has_level_5 && lane->rows_read.kind == RESULT_BULK) {
+        take_preamble(lane, lane->rows_kind, &lane->rows_read.data);
+    } else if (lane->has_level_5 && lane->rows_read.kind != RESULT_ERROR) {
+        lane->needs_check = true;
+    }
+    lane->is_torn =
+        lane->is_torn ||
+        (lane->has_read && (op->seen_index != lane->read_index || op->shard != lane->read_shard));
+    lane->has_read = true;
+    lane->read_index = op->seen_index;
+    lane->read_shard = op->shard;
+}
+
 static void on_read(struct op *op, struct result *result) {
     struct lane *lane = op->data;
-    struct result *read = op == &lane->rows ? &lane->rows_read : &lane->sources_result;
+    struct result *read = op == &lane->texts ? &lane->sources_result : &lane->rows_read;
     buffer_free(&op->command);
+    lane->n_reads--;
+    if (op == &lane->check && result->kind != RESULT_ERROR) {
+        take_preamble(lane, COMMAND_SCRIPT_ROWS, &result->data);
+        return;
+    }
     result_free(read);
     *read = *result;
     *result = (struct result){0};
-    lane->n_reads--;
     if (op == &lane->rows) {
-        lane->is_torn = lane->is_torn || (lane->has_read && (op->seen_index != lane->read_index ||
-                                                             op->shard != lane->read_shard));
-        lane->has_read = true;
-        lane->read_index = op->seen_index;
-        lane->read_shard = op->shard;
+        on_rows(lane, op);
     }
+}
+
+/* IDs are never reused, so the same ID before and after a read proves whose data it returned. */
+bool reads_are_done(struct lane *lane) {
+    if (lane->needs_check) {
+        lane->needs_check = false;
+        check_project(lane);
+    }
+    return lane->n_reads == 0;
 }
 
 /* On the leader, a read must see every source whose storage was acknowledged, and every write that
@@ -31,13 +77,16 @@ void reads_submit(struct lane *lane, struct op *op, const struct command *comman
                       .is_write = command_is_write(command->kind),
                       .level = READ_SESSION,
                       .min_index = lane->min_index,
-                      .client = (uintptr_t)op,
+                      .client = (uintptr_t)lane,
                       .done = on_read,
                       .data = lane};
     if (run->op != NULL) {
-        op->level = run->op->level;
+        op->level = lane->is_delegated ? READ_LINEARIZABLE : run->op->level;
         op->min_index = run->op->min_index;
         op->max_stale_ms = run->op->max_stale_ms;
+    }
+    if (op == &lane->rows) {
+        lane->rows_kind = command->kind;
     }
     command_copy(&op->command, command);
     lane->n_reads++;
@@ -121,15 +170,36 @@ static void gather_names(struct lane *lane) {
     mem_free(list.keys);
 }
 
+/* Only the leader's own replica gets this operation, so it does not wait for its feature level. */
+static void read_with_callers(struct lane *lane, struct slice names) {
+    struct buffer callers = {0}, args = {0};
+    LIST_EACH(const struct run, run, &lane->batch, link) {
+        buffer_put_u64(&callers, run->command.token);
+        buffer_put_bytes(&callers, run->once.size > 0 ? command_view(run->once).args : run->once);
+    }
+    buffer_put_bytes(&args, names);
+    buffer_put_bytes(&args, buffer_slice(&callers));
+    struct command command = {
+        .kind = COMMAND_SCRIPT_BEGIN, .n_args = 2, .args = buffer_slice(&args)};
+    read_database(lane, &command);
+    buffer_free(&callers);
+    buffer_free(&args);
+}
+
 void reads_begin(struct lane *lane) {
     result_free(&lane->rows_read);
     lane->has_read = false;
     lane->is_torn = false;
+    lane->is_replaced = false;
     lane->has_scanned = false;
     lane->read_index = 0;
     gather_names(lane);
-    read_rows(lane, lane->index == 0 ? buffer_slice(&lane->names) : (struct slice){0},
-              LIMIT_RESP_ARGS);
+    struct slice names = lane->index == 0 ? buffer_slice(&lane->names) : (struct slice){0};
+    if (lane->has_level_5 && !lane->is_read_only) {
+        read_with_callers(lane, names);
+    } else {
+        read_rows(lane, names, LIMIT_RESP_ARGS);
+    }
 }
 
 /* ---- requests from the sandbox ---- */
@@ -186,7 +256,6 @@ void reads_put_rows(struct lane *lane, struct buffer *frame) {
     bool is_early = !lane->is_read_only && lane->read_index < lane->min_index;
     buffer_put_u64(frame, is_early ? lane->min_index : lane->read_index);
     if (lane->rows_read.kind == RESULT_BULK) {
-        lane->project_id = reader_u64(&rows);
         buffer_append_slice(frame, rows.rest);
     } else if (lane->rows_read.kind == RESULT_ARRAY) {
         for (uint32_t left = reader_u32(&rows); left > 0; left--) {

@@ -13,7 +13,8 @@ struct recent_texts;
 struct recent_texts *recent_texts_new(size_t bytes);
 void recent_texts_free(struct recent_texts *texts);
 
-/* Adds a copy of the source. `sha` has SCRIPT_SHA_SIZE bytes. */
+/* Adds a copy of the source. `project` must differ from that of a deleted project with the same
+ * name. `sha` has SCRIPT_SHA_SIZE bytes. */
 void recent_texts_add(struct recent_texts *texts, struct slice project, struct slice sha,
                       struct slice text);
 /* Returns false on a cache miss. *text is valid until the next recent_texts_add(). */

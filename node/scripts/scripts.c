@@ -9,6 +9,7 @@
 #include "base/mem.h"
 #include "node/machine/codec/project_name.h"
 #include "node/scripts/scripts_internal.h"
+#include "protocol/resp.h"
 
 static uint64_t now(const struct scripts *scripts) {
     return scripts->options.now_ms(scripts->options.data);
@@ -58,6 +59,7 @@ static void release_run(struct run *run) {
     list_remove(&run->link);
     buffer_free(&run->script.command);
     buffer_free(&run->requested);
+    buffer_free(&run->failure);
     mem_free(run->calls);
     mem_free(run);
 }
@@ -112,15 +114,29 @@ static void free_run(struct lane *lane, struct run *run) {
     }
 }
 
+static void send_result(struct scripts *scripts, const struct run *run, struct result *result) {
+    if (run->op != NULL) {
+        run->op->done(run->op, result);
+    } else {
+        router_answer_script(scripts->options.router, &run->script, result);
+    }
+    result_free(result);
+}
+
+static void refuse_unqueued(struct scripts *scripts, struct run *run, enum error_code code,
+                            const char *text) {
+    struct result result = {0};
+    result_set_error(&result, code, "%s", text);
+    send_result(scripts, run, &result);
+    release_run(run);
+}
+
 void run_answer(struct lane *lane, struct run *run, struct result *result) {
     if (run->op != NULL) {
         run->op->seen_index = lane->read_index;
         run->op->shard = lane->read_index > 0 ? lane->read_shard : run->op->shard;
-        run->op->done(run->op, result);
-    } else {
-        router_answer_script(lane->scripts->options.router, &run->script, result);
     }
-    result_free(result);
+    send_result(lane->scripts, run, result);
     free_run(lane, run);
 }
 
@@ -128,6 +144,14 @@ void run_refuse(struct lane *lane, struct run *run, enum error_code code, const 
     struct result result = {0};
     result_set_error(&result, code, "%s", text);
     run_answer(lane, run, &result);
+}
+
+void run_fail(struct lane *lane, struct run *run, enum error_code code, const char *text) {
+    if (run->once.size > 0) {
+        resp_write_error(&run->failure, error_prefix(code), text);
+    } else {
+        run_refuse(lane, run, code, text);
+    }
 }
 
 static bool is_wanted(const struct lane *lane, const struct run *run) {
@@ -179,7 +203,6 @@ static bool add_call(struct run *run, const struct command *eval, uint32_t *capa
     return script_call_decode(command_next_arg(&args), &run->calls[run->n_calls++]);
 }
 
-/* The gateway node encodes the command, so decoding fails only if that node is faulty. */
 static bool decode_run(struct run *run, struct slice bytes) {
     uint32_t capacity = 0;
     if (command_decode(bytes, &run->command, NULL) != ERROR_NONE) {
@@ -206,26 +229,28 @@ static bool decode_run(struct run *run, struct slice bytes) {
     return run->n_calls > 0;
 }
 
+static void accept_run(struct scripts *scripts, struct run *run) {
+    const struct op *op = run->op;
+    if (!decode_run(run, buffer_slice(op != NULL ? &op->command : &run->script.command))) {
+        refuse_unqueued(scripts, run, ERROR_INVALID,
+                        "the script request is malformed or too large; it was not executed");
+        return;
+    }
+    unsigned shard = op != NULL ? op->shard : run->script.shard;
+    add_run(get_lane(scripts, shard, project_owner(run->command.project), op != NULL), run);
+}
+
 static void take_calls(struct scripts *scripts) {
     struct router_script script;
     while (router_take_script(scripts->options.router, &script)) {
         struct run *run = mem_zalloc(1, sizeof *run);
         run->script = script;
         list_init(&run->link);
-        if (!decode_run(run, buffer_slice(&run->script.command))) {
-            struct result result = {0};
-            result_set_error(&result, ERROR_INVALID,
-                             "internal error: the shard's leader cannot decode the script request");
-            router_answer_script(scripts->options.router, &run->script, &result);
-            result_free(&result);
-            release_run(run);
-            continue;
-        }
-        add_run(get_lane(scripts, script.shard, project_owner(run->command.project), false), run);
+        accept_run(scripts, run);
     }
     LIST_DRAIN(struct run, run, &scripts->submitted, link) {
         list_remove(&run->link);
-        add_run(get_lane(scripts, run->op->shard, project_owner(run->command.project), true), run);
+        accept_run(scripts, run);
     }
 }
 
@@ -233,8 +258,6 @@ void scripts_submit(struct scripts *scripts, struct op *op) {
     struct run *run = mem_zalloc(1, sizeof *run);
     list_init(&run->link);
     run->op = op;
-    bool is_decoded = decode_run(run, buffer_slice(&op->command));
-    ASSERT(is_decoded); /* this node encoded it */
     list_push(&scripts->submitted, &run->link);
 }
 
@@ -276,7 +299,7 @@ static void begin_batch(struct lane *lane) {
     lane->is_retry = first->was_batched;
     lane->ahead_ms = lane->is_retry ? lane->ahead_ms : 0;
     lane->is_killed = false;
-    lane->stores_sources = false;
+    lane->n_stored = 0;
     fill_batch(lane, first);
     if (lane->has_level_5 || lane->admitted_level >= MACHINE_LEVEL_5 ||
         router_level(router, lane->shard) >= MACHINE_LEVEL_5) {
@@ -289,8 +312,9 @@ static void begin_batch(struct lane *lane) {
         lane->min_index = lane->hold.index;
     }
     set_state(lane, LANE_READING);
-    reads_begin(lane);
+    /* In this order, the sources cannot belong to a later project than the one whose ID is read. */
     sources_read(lane);
+    reads_begin(lane);
     if (lane->index > lane->min_index) {
         lane->min_index = lane->index; /* Rows must include the effects of the proposed batch. */
     }
@@ -411,8 +435,8 @@ static void check_and_append(struct lane *lane) {
  */
 static uint64_t overlap_threshold(const struct lane *lane) {
     uint64_t bytes = 0;
-    if (lane->project_id == 0 || lane->stores_sources || lane->was_held ||
-        lane->hold.route != NULL || lane->ahead_ms > 0) {
+    if (lane->project_id == 0 || lane->n_stored > 0 || lane->was_held || lane->hold.route != NULL ||
+        lane->ahead_ms > 0) {
         return UINT64_MAX;
     }
     LIST_EACH(const struct run, run, &lane->proposed, link) {
@@ -485,6 +509,9 @@ static void requeue_proposed(struct lane *lane) {
 
 static void answer_delegated(struct lane *lane) {
     lane->is_delegated = false;
+    if (lane->is_replaced) {
+        return; /* The next batch checks the token against the new project. */
+    }
     if (lane->rows_read.code == ERROR_UNCERTAIN) {
         result_set_error(&lane->rows_read, ERROR_NOLEADER,
                          "the leader did not answer this read-only script in time; try again");
@@ -505,31 +532,20 @@ static void finish_batch(struct lane *lane) {
     }
 }
 
-/* The ID distinguishes a project from a deleted one of the same name. Read-only scripts have their
- * own sandbox, so that they never take the one that remembers the project's latest writes. */
-static struct buffer tenant_of(const struct lane *lane) {
-    struct buffer tenant = {0};
-    if (!lane->scripts->options.shares_sandboxes) {
-        buffer_put_u64(&tenant, lane->project_id);
-        buffer_put_u8(&tenant, lane->is_read_only);
-        buffer_append_slice(&tenant, lane_project(lane));
-    }
-    return tenant;
-}
-
 static void start_sandbox(struct lane *lane) {
     struct buffer frame = {0};
+    lane->started_ms = now(lane->scripts);
     drop_unwanted(lane, &lane->batch);
-    if (list_empty(&lane->batch) || !batch_encode(lane, &frame)) {
+    if (list_empty(&lane->batch) || batch_skip_decided(lane) || !batch_encode(lane, &frame)) {
         finish_batch(lane);
         return;
     }
     set_state(lane, LANE_RUNNING);
     lane->is_signaled = false;
     lane->has_begun = false;
-    lane->started_ms = now(lane->scripts);
     lane->until_ms = lane->started_ms + LIMIT_SCRIPT_START_MS;
-    struct buffer tenant = tenant_of(lane);
+    struct buffer tenant =
+        lane->scripts->options.shares_sandboxes ? (struct buffer){0} : lane_identity(lane);
     sandboxes_begin_batch(lane->scripts->options.sandboxes, buffer_slice(&tenant), lane, &frame);
     buffer_free(&tenant);
 }
@@ -545,7 +561,6 @@ static void abort_batch(struct lane *lane) {
  * project was created or deleted meanwhile, the batch runs again in another sandbox. */
 static void answer_request(struct lane *lane) {
     const struct result *result = &lane->rows_read;
-    uint64_t project_id = lane->project_id;
     struct buffer frame = {0};
     bool is_scan = lane->request == SCRIPT_REQUEST_SCAN;
     lane->request = 0;
@@ -561,7 +576,7 @@ static void answer_request(struct lane *lane) {
         reads_put_rows(lane, &frame);
     }
     script_frame_end(&frame);
-    if (lane->project_id != project_id) {
+    if (lane->is_replaced) {
         buffer_free(&frame);
         abort_batch(lane);
     } else {
@@ -597,7 +612,7 @@ static void watch_running(struct lane *lane) {
 static void advance(struct lane *lane) {
     struct scripts *scripts = lane->scripts;
     settle_proposal(lane);
-    if (lane->n_reads > 0) {
+    if (!reads_are_done(lane)) {
         return;
     }
     if (lane->state == LANE_READING) {
@@ -639,7 +654,7 @@ static void fail_killed_script(struct lane *lane, struct reader *report) {
                  LIMIT_SCRIPT_CPU_MS, LIMIT_SCRIPT_WALL_MS);
     }
     lane->not_before_ms = now(lane->scripts) + LIMIT_SCRIPT_CPU_MS;
-    run_refuse(lane, LIST_ENTRY(at, struct run, link), ERROR_GENERIC, text);
+    run_fail(lane, LIST_ENTRY(at, struct run, link), ERROR_GENERIC, text);
 }
 
 /* Fails the script if it was alone in its batch. Otherwise retries the scripts individually to find
@@ -649,14 +664,14 @@ static void on_died(struct lane *lane, const char *text) {
     if (lane->batch.next->next == &lane->batch &&
         (!may_have_guessed || lane->is_signaled || lane->is_killed)) {
         lane->not_before_ms = now(lane->scripts) + LIMIT_SCRIPT_CPU_MS;
-        run_refuse(lane, LIST_ENTRY(lane->batch.next, struct run, link), ERROR_GENERIC, text);
+        run_fail(lane, lane_first(lane), ERROR_GENERIC, text);
     }
     lane->n_unbatched += list_count(&lane->batch);
 }
 
 static void refuse_batch(struct lane *lane, const char *text) {
-    while (!list_empty(&lane->batch)) {
-        run_refuse(lane, LIST_ENTRY(lane->batch.next, struct run, link), ERROR_GENERIC, text);
+    LIST_EACH_SAFE(struct run, run, &lane->batch, link) {
+        run_fail(lane, run, ERROR_GENERIC, text);
     }
 }
 
@@ -752,10 +767,10 @@ static void reject_timed_out(struct lane *lane, uint64_t now_ms) {
             continue;
         }
         run_refuse(lane, run, ERROR_BUSY,
-                   run->tries > 0 ? "concurrent writes changed this script's keys on every "
-                                    "attempt; nothing was written; try again"
-                                  : "the script timed out behind earlier scripts of this project "
-                                    "and did not run; try again");
+                   run->tries > 0 ? "concurrent writes changed this script's keys on every run; "
+                                    "this attempt had no effect; try again"
+                                  : "the script timed out behind earlier scripts of this project; "
+                                    "this attempt had no effect; try again");
     }
 }
 
@@ -851,18 +866,10 @@ static void close_lane(struct lane *lane) {
     free_lane(lane);
 }
 
-/* Fails a read-only script that has not been added to a lane yet. */
-static void close_submitted(struct run *run) {
-    struct result result = {0};
-    result_set_error(&result, ERROR_NOLEADER, closing);
-    run->op->done(run->op, &result);
-    result_free(&result);
-    release_run(run);
-}
-
 void scripts_free(struct scripts *scripts) {
     while (!list_empty(&scripts->submitted)) {
-        close_submitted(LIST_ENTRY(scripts->submitted.next, struct run, link));
+        refuse_unqueued(scripts, LIST_ENTRY(scripts->submitted.next, struct run, link),
+                        ERROR_NOLEADER, closing);
     }
     HASH_EACH(struct lane, lane, &scripts->lanes, link) {
         close_lane(lane);

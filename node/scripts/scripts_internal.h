@@ -41,6 +41,8 @@ struct run {
     uint32_t n_calls;
     uint64_t since_ms;
     struct buffer requested; /* the NAMEs that batches starting with this run have fetched */
+    struct buffer failure;   /* the error reply that run_fail() has left for the log, or empty */
+    bool is_decided;         /* Its token is gone or ONCE has its reply, so it must not run. */
     unsigned tries;
     bool has_conflict; /* a version check failed when its entry was applied */
     bool was_batched;  /* has been part of a batch */
@@ -91,18 +93,22 @@ struct lane {
     struct buffer names;       /* of the rows that are sent with the batch */
     struct op rows;            /* reads those rows, and then what the sandbox requests */
     struct op texts;           /* reads the script sources and their total size */
-    unsigned n_reads;          /* how many of these two reads are outstanding */
+    struct op check;           /* reads the project's ID */
+    unsigned n_reads;          /* how many of these reads are outstanding */
+    enum command_kind rows_kind;
+    bool needs_check; /* `rows_read` does not say which project it is from. */
     struct result rows_read;
     struct result sources_result;
     uint64_t min_index;  /* that the reads must see */
     uint64_t project_id; /* 0 if it is unknown or the project does not exist */
+    bool is_replaced;    /* A later read of the batch has found another ID. */
     bool has_read;       /* `rows` has finished at least once, most recently at this position: */
     uint64_t read_index;
     unsigned read_shard;
-    bool is_torn;     /* the reads saw different positions */
-    bool has_scanned; /* a script has read the whole keyspace */
-    bool stores_sources;
-    uint64_t time_ms; /* the cluster time that its scripts see */
+    bool is_torn;      /* the reads saw different positions */
+    bool has_scanned;  /* a script has read the whole keyspace */
+    unsigned n_stored; /* new sources in its entry */
+    uint64_t time_ms;  /* the cluster time that its scripts see */
     uint64_t started_ms;
     uint64_t duration_ms; /* of the run in the sandbox */
     bool has_level_5;
@@ -141,6 +147,17 @@ static inline struct slice lane_project(const struct lane *lane) {
     return slice_make(lane->name, lane->name_size);
 }
 
+/* Identifies the owner of a sandbox or a cached source. The ID distinguishes a project from a
+ * deleted one of the same name. Read-only scripts have their own sandbox, so that they never take
+ * the one that remembers the project's latest writes. The caller frees the result. */
+static inline struct buffer lane_identity(const struct lane *lane) {
+    struct buffer identity = {0};
+    buffer_put_u64(&identity, lane->project_id);
+    buffer_put_u8(&identity, lane->is_read_only);
+    buffer_append_slice(&identity, lane_project(lane));
+    return identity;
+}
+
 static inline struct run *lane_first(const struct lane *lane) {
     return LIST_ENTRY(lane->batch.next, struct run, link);
 }
@@ -160,6 +177,8 @@ void reads_begin(struct lane *lane);
 /* These start a read that the sandbox has requested, or return false if the request is invalid. */
 bool reads_fetch(struct lane *lane, struct slice names);
 bool reads_scan(struct lane *lane, struct slice command);
+/* Returns true once the results may be used. May start a read that checks the project's ID. */
+bool reads_are_done(struct lane *lane);
 /* Appends the rows that were read, as ROWS. */
 void reads_put_rows(struct lane *lane, struct buffer *frame);
 
@@ -182,6 +201,9 @@ void sources_store(struct lane *lane, const struct run *run, struct buffer *entr
 void batch_refuse(struct lane *lane, const struct result *why);
 /* Does the same, unless another attempt can avoid the error. */
 void batch_read_failed(struct lane *lane, const struct result *why);
+/* Shortens the batch until either all or none of its scripts have to run. In the latter case, sets
+ * lane->effects to an entry that yields their replies, and returns true. */
+bool batch_skip_decided(struct lane *lane);
 /* Encodes the BATCH frame once the reads have finished. If one has failed, fails the batch and
  * returns false. */
 bool batch_encode(struct lane *lane, struct buffer *frame);
@@ -195,5 +217,8 @@ bool batch_handle_results(struct lane *lane, struct slice done);
 /* Replies to a script and frees its run. Takes ownership of `result`. */
 void run_answer(struct lane *lane, struct run *run, struct result *result);
 void run_refuse(struct lane *lane, struct run *run, enum error_code code, const char *text);
+/* Fails a script for good. In ONCE, another attempt may take effect or have done so. The run then
+ * stays in its batch, and its error goes through the log, where the first outcome wins. */
+void run_fail(struct lane *lane, struct run *run, enum error_code code, const char *text);
 /* Moves `from` and all later runs of the batch to the front of the queue. */
 void requeue_runs(struct lane *lane, struct list_node *from);

@@ -87,12 +87,20 @@ static struct reader take_result(struct lane *lane) {
         struct reader results = reader_make(texts.data);
         (void)reader_u32(&results);
         texts = result_next(&results);
-        lane->stored_source_bytes =
-            bytes_get_u64(result_next(&results).data.data + sizeof(uint64_t));
+        struct reader usage = reader_make(result_next(&results).data);
+        (void)reader_u64(&usage);
+        lane->stored_source_bytes = reader_u64(&usage);
     }
     struct reader stored = reader_make(texts.kind == RESULT_ARRAY ? texts.data : (struct slice){0});
     (void)reader_u32(&stored);
     return stored;
+}
+
+static bool find_recent(const struct lane *lane, struct slice sha, struct slice *text) {
+    struct buffer owner = lane_identity(lane);
+    bool is_found = recent_texts_find(lane->scripts->recent, buffer_slice(&owner), sha, text);
+    buffer_free(&owner);
+    return is_found;
 }
 
 void sources_put(struct lane *lane, struct buffer *frame) {
@@ -106,8 +114,7 @@ void sources_put(struct lane *lane, struct buffer *frame) {
             text->is_known = true;
         }
         struct slice source = text->text;
-        if (!text->is_known && lane->is_read_only &&
-            recent_texts_find(lane->scripts->recent, lane_project(lane), text->sha, &source)) {
+        if (!text->is_known && lane->is_read_only && find_recent(lane, text->sha, &source)) {
             /* Another lane may evict the source while this one runs. */
             buffer_assign(&lane->sources_result.data, source);
             text->text = buffer_slice(&lane->sources_result.data);
@@ -154,9 +161,15 @@ static void store(struct lane *lane, struct batch_source *text, struct buffer *e
     }
     add_to_entry(entry, &set, args, 2);
     lane->stored_source_bytes += size;
-    lane->stores_sources = true;
+    lane->n_stored++;
     text->is_stored = true;
     buffer_free(&name);
+}
+
+/* An entry counts its commands in 16 bits, and a source takes up to two. */
+static bool has_room(const struct lane *lane, const struct buffer *entry) {
+    return lane->n_stored < (UINT16_MAX - SCRIPTS_PER_BATCH) / 2 &&
+           entry->size < LIMIT_ENTRY_SIZE - 2 * LIMIT_SCRIPT_TEXT;
 }
 
 void sources_store(struct lane *lane, const struct run *run, struct buffer *entry) {
@@ -164,8 +177,7 @@ void sources_store(struct lane *lane, const struct run *run, struct buffer *entr
     if (run->command.kind == COMMAND_EVAL && (run->calls[0].flags & SCRIPT_CALL_READ_ONLY) != 0) {
         return;
     }
-    for (uint32_t i = 0; i < run->n_calls && entry->size < LIMIT_ENTRY_SIZE - 2 * LIMIT_SCRIPT_TEXT;
-         i++) {
+    for (uint32_t i = 0; i < run->n_calls && has_room(lane, entry); i++) {
         struct batch_source *text = new_text(lane, &run->calls[i]);
         if (text != NULL) {
             store(lane, text, entry);

@@ -318,6 +318,7 @@ static void session_adapt_window(struct session *session, size_t reply_size) {
 static void check_exec(const struct reply_slot *slot, struct result *result) {
     bool fits =
         result->kind == RESULT_ERROR || result->kind == RESULT_NIL ||
+        (result->kind == RESULT_REPLY && result->data.data[0] == '-') || /* from a script */
         (result->kind == RESULT_RESULTS && bytes_get_u32(result->data.data) == slot->plan.results);
     if (!fits) {
         result_set_error(result, ERROR_INVALID,

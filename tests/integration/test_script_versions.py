@@ -43,3 +43,14 @@ class ScriptVersionTest(ClusterTest):
             [int(value) for value, _ in sorted(replies, key=lambda reply: reply[1])],
             list(range(81)),
         )
+
+    @quick
+    def test_elements_reports_the_stored_version(self):
+        self.node.cluster.wait_newest_level()
+        read = "return redis.call('ELEMENTS', 's')[2]"
+        write = "redis.call('SET', 's', 1) "
+        for _ in range(20):  # The process begins to guess the row that it has written.
+            self.node.call("EVAL", write, 0)
+            self.assertEqual(self.node.call("EVAL", read, 0), self.node.call("GETVER", "s")[1])
+        with self.assertRaisesRegex(ReplyError, "new version is not known yet"):
+            self.node.call("EVAL", write + read, 0)

@@ -215,6 +215,7 @@ static void read_batch(struct slice frame, struct batch *batch) {
     batch->time_ms = reader_u64(&reader);
     (void)reader_u64(&reader);
     batch->flags = reader_u8(&reader);
+    (void)reader_u8(&reader);
     batch->project = reader_bytes(&reader);
     struct reader names = reader_make(reader_bytes(&reader));
     struct reader rows = reader_make(reader_bytes(&reader));

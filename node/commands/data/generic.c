@@ -2,6 +2,7 @@
 #include "base/number.h"
 #include "node/commands/handlers.h"
 #include "node/machine/codec/state.h"
+#include "node/scripts/messages.h"
 
 /* Finds out whether collections and other databases can exist. Returns false after an error reply
  * if the node cannot tell yet. */
@@ -43,8 +44,7 @@ static bool parse_database(struct call *call, struct slice text, int64_t *databa
 
 /* Only the session of a script has no access to the node's status. */
 static bool may_leave_database(struct call *call) {
-    return call->session->host->port.status != NULL ||
-           REJECT(call, "a script cannot use another database");
+    return call->session->host->port.status != NULL || REJECT(call, SCRIPT_OTHER_DATABASE);
 }
 
 /* Some clients ignore an error from SELECT, and would go on to use the wrong database. If the error

@@ -55,7 +55,14 @@ static void submit_call(struct call *call, unsigned flags, const char sha[SCRIPT
     struct command command = {.kind =
                                   call->queueing != NULL ? COMMAND_EVAL : call->verb->operation};
     struct slice arg = buffer_slice(&bytes);
-    call_submit(call, &command, &arg, 1);
+    if (arg.size <= LIMIT_VALUE_SIZE_MAX) {
+        call_submit(call, &command, &arg, 1);
+    } else {
+        call_error(call, "TOOBIG",
+                   "a script call of %zu bytes, including its keys and arguments, exceeds the "
+                   "limit of %llu bytes",
+                   arg.size, (unsigned long long)LIMIT_VALUE_SIZE_MAX);
+    }
     buffer_free(&bytes);
 }
 

@@ -1,7 +1,8 @@
 /* The rows that a script's process reads from its shard.
  *
  *   NAME   u8 enum row_space, u32+ key
- *   ROW    u8 whether it exists, and if so u8 type, u32+ value, u64 version, u64 expiry */
+ *   ROW    u8 whether it exists, and if so u8 type, u32+ value, u64 version, u64 expiry
+ *   CALLER u64 token, u32+ the arguments of ONCE that precede its command, or nothing */
 #pragma once
 
 #include "base/bytes.h"

@@ -1,5 +1,6 @@
 /* Reads the heads and pages that a script's process needs. */
 #include "node/machine/codec/script_rows.h"
+#include "node/machine/exec/executor.h"
 #include "node/machine/keyspace/context.h"
 
 /* The result ends before the row that would exceed this size, unless that is the first one. */
@@ -21,6 +22,26 @@ static struct script_row find(struct operation *op, struct row_name name, struct
                                .expires_at_ms = key.expires_at_ms};
 }
 
+static bool has_stored_result(const struct operation *op, struct slice once_args) {
+    struct reader args = reader_make(once_args);
+    struct slice id = reader_bytes(&args);
+    struct reader sequence = reader_make(reader_bytes(&args));
+    const struct once_session *session =
+        id.size == COMMAND_SESSION_SIZE ? once_find(&op->context->executor->once, id) : NULL;
+    return session != NULL && once_find_result(session, reader_u64(&sequence)) != NULL;
+}
+
+static void check_callers(struct operation *op, const struct project *owner) {
+    for (struct reader callers = reader_make(next_arg(op));
+         callers.rest.size > 0 && !callers.failed;) {
+        uint64_t token = reader_u64(&callers);
+        bool is_known = token == COMMAND_TOKEN_OPEN || token == COMMAND_TOKEN_SERVICE ||
+                        token_find(owner, token) != NULL;
+        buffer_put_u8(&op->result->data,
+                      has_stored_result(op, reader_bytes(&callers)) || !is_known);
+    }
+}
+
 void read_script_rows(struct operation *op) {
     const struct project *owner = operation_owner(op);
     struct reader names = reader_make(next_arg(op));
@@ -28,9 +49,13 @@ void read_script_rows(struct operation *op) {
     struct buffer value = {0};
     op->result->kind = RESULT_BULK;
     buffer_put_u64(out, owner != NULL ? owner->id : 0);
+    if (op->command->kind == COMMAND_SCRIPT_BEGIN) {
+        check_callers(op, owner);
+    }
+    size_t rows_at = out->size;
     for (struct row_name name; operation_may_continue(op) && row_name_next(&names, &name);) {
         const struct script_row row = find(op, name, &value);
-        if (out->size > sizeof(uint64_t) && out->size + value.size > ROWS_BYTES) {
+        if (out->size > rows_at && out->size + value.size > ROWS_BYTES) {
             break;
         }
         script_row_encode(out, &row);

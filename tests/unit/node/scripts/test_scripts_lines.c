@@ -25,6 +25,7 @@ static struct {
     bool is_full;       /* no space is left */
     bool has_text;      /* the shard has the text of every script */
     bool refuses_entries;
+    bool is_decided; /* the first script of each batch */
     unsigned level;
     uint64_t project_id;
     struct op *waiting_read; /* needs the proposed entry */
@@ -129,19 +130,27 @@ unsigned router_level(const struct router *router, unsigned shard) {
 static void answer_rows(struct op *op) {
     struct result rows = {.kind = RESULT_BULK};
     buffer_put_u64(&rows.data, w.project_id);
+    if (op->command.data[0] == COMMAND_SCRIPT_BEGIN) {
+        buffer_put_u8(&rows.data, w.is_decided);
+    }
     op->done(op, &rows);
+    result_free(&rows);
 }
 
 /* Nothing has been written but texts. */
 void router_submit(struct router *router, struct op *op) {
     struct result texts = {0}, usage = {.kind = RESULT_INTEGERS}, both = {0};
     (void)router;
-    if (op->command.data[0] == COMMAND_SCRIPT_ROWS) {
+    if (op->command.data[0] == COMMAND_SCRIPT_ROWS || op->command.data[0] == COMMAND_SCRIPT_BEGIN) {
         if (op->min_index == ENTRY) {
             w.waiting_read = op;
         } else {
             answer_rows(op);
         }
+        return;
+    }
+    if (op->command.data[0] == COMMAND_DBSIZE) {
+        op->done(op, &(struct result){.kind = RESULT_INTEGER});
         return;
     }
     /* A text that was acknowledged is found, though another node may have seen it first. */
@@ -547,8 +556,8 @@ TEST_WITH(a_script_behind_a_stalled_commit_times_out_unharmed, setup_overlap, te
     w.now_ms += 5000;
     result_set_error(&timeout, ERROR_STALE, "the replica did not catch up");
     w.waiting_read->done(w.waiting_read, &timeout);
-    w.answer = "the script timed out behind earlier scripts of this project and did not run; try "
-               "again";
+    w.answer = "the script timed out behind earlier scripts of this project; this attempt had no "
+               "effect; try again";
     run(2);
     assert_null(w.answer);
     assert_int_equal(w.told, 0);
@@ -564,6 +573,28 @@ TEST_WITH(overlapping_batches_leave_sandboxes_to_other_projects, setup_overlap, 
     w.free = LIMIT_SCRIPTS_RUNNING / 2;
     call_behind_a_proposed_script();
     assert_int_equal(w.begun, 1);
+}
+
+TEST_WITH(a_sandbox_gets_no_scan_of_a_project_that_was_created_again, setup_overlap, teardown) {
+    const struct command scan = {.kind = COMMAND_DBSIZE, .project = slice_of("p")};
+    call_from(1);
+    run(2);
+    for (unsigned deletions = 0; deletions < 2; deletions++) {
+        w.project_id += deletions;
+        buffer_put_u8(&w.says, SCRIPT_REQUEST_SCAN);
+        command_encode(&w.says, &scan, NULL, 0);
+        run(2);
+        assert_int_equal(w.n_replies, 1);
+        assert_int_equal(w.killed, deletions);
+    }
+}
+
+TEST_WITH(a_script_whose_token_is_gone_reaches_no_sandbox, setup_overlap, teardown) {
+    w.is_decided = true;
+    call_from(1);
+    run(3);
+    assert_int_equal(w.n_proposed, 1);
+    assert_int_equal(w.begun, 0);
 }
 
 static void count_refused(struct op *op, struct result *result) {
