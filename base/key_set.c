@@ -48,6 +48,10 @@ bool key_set_add(struct key_set *set, struct slice key) {
     return true;
 }
 
+bool key_set_has(const struct key_set *set, struct slice key) {
+    return set->count > 0 && *find_slot(set, key) != 0;
+}
+
 bool key_set_next(const struct key_set *set, size_t *at, struct slice *key) {
     if (*at == set->names.size) {
         return false;

@@ -15,6 +15,7 @@ struct key_set {
 
 /* Returns false if the key was already in the set. */
 bool key_set_add(struct key_set *set, struct slice key);
+bool key_set_has(const struct key_set *set, struct slice key);
 /* Returns the key at *at, which starts at 0, and advances *at. Returns false at the end. The key is
  * valid until the set changes. */
 bool key_set_next(const struct key_set *set, size_t *at, struct slice *key);

@@ -7,7 +7,7 @@
 
 #include "client/cli/cli.h"
 
-enum { COMMAND_OPTIONS_MAX = 16, COMMAND_WORDS_MAX = 3 };
+enum { COMMAND_OPTIONS_MAX = 20, COMMAND_WORDS_MAX = 3 };
 
 struct option {
     const char *name;    /* without the dashes; NULL ends a list */
@@ -117,6 +117,7 @@ int run_archive(struct cli *cli, const struct arguments *arguments);
 int run_backup(struct cli *cli, const struct arguments *arguments);
 int run_restore(struct cli *cli, const struct arguments *arguments);
 int run_export(struct cli *cli, const struct arguments *arguments);
+int run_compare(struct cli *cli, const struct arguments *arguments);
 int run_import(struct cli *cli, const struct arguments *arguments);
 int run_project_create(struct cli *cli, const struct arguments *arguments);
 int run_project_list(struct cli *cli, const struct arguments *arguments);

@@ -68,7 +68,8 @@ static int charge_quota(struct importer *importer, const struct import_row *row,
                         uint64_t old_size) {
     struct import_target *target = row->target;
     bool is_last = chunk_completes_key(&row->chunk);
-    if (target->quota_bytes != UINT64_MAX && !(is_last && is_repeated(importer, row))) {
+    if (!importer->is_staged && target->quota_bytes != UINT64_MAX &&
+        !(is_last && is_repeated(importer, row))) {
         uint64_t size =
             (row->chunk.number > 0 ? importer->unfinished_bytes : 0) + row->charged_bytes;
         uint64_t before = target->used_bytes;
@@ -87,7 +88,7 @@ static int charge_quota(struct importer *importer, const struct import_row *row,
 
 static int check_batch(struct importer *importer, const struct import_row *rows, size_t count) {
     struct runner *runner = importer->runner;
-    bool has_keys = rows->target->has_keys;
+    bool has_keys = rows->target->has_keys && !importer->is_staged;
     for (size_t i = 0; has_keys && i < count; i++) {
         const struct slice argv[] = {slice_of("MEMORY"), slice_of("USAGE"),
                                      import_row_key(&rows[i])};
@@ -151,7 +152,7 @@ static int compare_targets(const void *a, const void *b) {
 }
 
 int importer_flush(struct importer *importer) {
-    if (importer->replaces || importer->n_rows == 0) {
+    if ((importer->replaces && !importer->is_staged) || importer->n_rows == 0) {
         return 0;
     }
     int code = 0;
@@ -298,6 +299,30 @@ enum import_open importer_open(struct importer *importer, const char *path, cons
     }
     sql_dialect_init(&importer->entries.table.sql.dialect, format != NULL ? format : "");
     return IMPORT_OPENED;
+}
+
+void importer_use_stage(struct importer *importer, bool overdraws) {
+    stage_init(&importer->stage, importer->runner);
+    importer->stage.overdraws = overdraws;
+    importer->is_staged = true;
+    importer->runner = &importer->stage.base;
+    importer->loader = (struct loader){.runner = importer->runner, .has_level_6 = true};
+}
+
+bool importer_replacement_fits(const struct importer *importer, uint64_t used_bytes,
+                               uint64_t quota_bytes, uint64_t *bytes) {
+    *bytes = importer->is_staged ? importer->bytes : importer->queued_bytes;
+    return *bytes <= quota_bytes ||
+           (importer->is_staged &&
+            (!importer->is_dry || importer->stage.overdraws || *bytes <= used_bytes));
+}
+
+int importer_commit(struct importer *importer) {
+    struct slice refusal = {0};
+    int code =
+        importer->is_dry ? 0 : stage_commit(&importer->stage, importer->has_one_database, &refusal);
+    return refusal.size > 0 ? importer->callbacks->refuse(importer->data, IMPORT_REPLY, 0, refusal)
+                            : code;
 }
 
 void importer_free(struct importer *importer) {

@@ -1,13 +1,15 @@
 /* Imports a file in any supported format and encoding. Results are described in runner.h.
  *
  * A merge queues rows and writes them in batches. Its dry run forms the same batches and checks
- * them against the quota. A replacement queues the whole file for importer_replace(). The caller
- * supplies the limits and words the errors. */
+ * them against the quota. A replacement is a merge into a stage (stage.h). Below feature level 6,
+ * it queues the whole file for importer_replace() instead. The caller supplies the limits and words
+ * the errors. */
 #pragma once
 
 #include "formats/input/text_input.h"
 #include "formats/keyv.h"
 #include "formats/transfer/loader.h"
+#include "formats/transfer/stage.h"
 
 enum {
     IMPORT_BATCH_ROWS = 1000,
@@ -110,6 +112,8 @@ struct importer {
     bool has_unique_keys;
     bool needs_trial_write; /* the file has collections or several databases */
     bool skips_pieces;      /* a piece of the current collection was not admitted */
+    bool is_staged;
+    struct stage stage;
     struct loader loader;
     uint64_t unfinished_bytes; /* of the accepted pieces of the current collection */
     struct key_set seen;
@@ -123,9 +127,19 @@ enum import_open importer_open(struct importer *importer, const char *path, cons
                                const char *encoding, const char *table);
 void importer_free(struct importer *importer);
 
+/* Makes an opened replacement use a stage, after the caller has found that the server has them. */
+void importer_use_stage(struct importer *importer, bool overdraws);
+/* Whether the file can replace the keys of a project with this usage. Only the server knows the
+ * exact size of staged keys, so those pass unless this is a dry run. Sets *bytes to their size. */
+bool importer_replacement_fits(const struct importer *importer, uint64_t used_bytes,
+                               uint64_t quota_bytes, uint64_t *bytes);
+/* Completes a staged replacement after the last step. */
+int importer_commit(struct importer *importer);
+
 /* Processes one entry. At the end of the file, it flushes the queue and sets is_done. */
 int importer_step(struct importer *importer);
-/* Writes or checks the queued rows of a merge. It does nothing for a replacement. */
+/* Writes or checks the queued rows of a merge. It does nothing for a replacement without a stage.
+ */
 int importer_flush(struct importer *importer);
 /* Keeps only the last queued entry of each key, so that queued_bytes is the project's future usage.
  */

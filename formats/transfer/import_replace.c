@@ -1,5 +1,6 @@
-/* Replaces the keys of a project in one transaction. A transaction cannot switch databases, so the
- * keys of other databases are written first and moved there. */
+/* Replaces the keys of a project in one transaction, for clusters below feature level 6. A
+ * transaction cannot switch databases, so the keys of other databases are written first and moved
+ * there. */
 #include <stdio.h>
 #include <stdlib.h>
 

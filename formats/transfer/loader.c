@@ -9,14 +9,56 @@
 #include "os/clock.h"
 
 enum { STAGING_TTL_MS = 5 * 60 * 1000, COMMAND_BYTES = 96, CELL_BYTES = 12, NUMBER_SIZE = 24 };
+/* This exceeds any batch of several elements, and holds fewer cells than a transaction allows. */
+enum { PART_BYTES = 192 * 1024 };
 
 /* --- pieces ----------------------------------------------------------------------------------- */
+
+/* Whether a batch is one stream entry that may not fit in a transaction. Older feature levels
+ * cannot continue an entry, so it is cut only if it has to be, unless the level is known. */
+static bool is_long_entry(const struct loader *loader, const struct chunk *chunk,
+                          struct slice batch) {
+    enum { OTHER_ARGUMENTS = 10 };
+    struct reader reader = reader_make(batch);
+    uint32_t n_cells = reader_u32(&reader);
+    return chunk->type->n_cells == 0 && n_cells > 4 && n_cells % 2 == 0 &&
+           slice_equal(reader_bytes(&reader), slice_of("entry")) &&
+           (n_cells > LIMIT_RESP_ARGS - OTHER_ARGUMENTS ||
+            (loader->has_level_6 && batch.size > PART_BYTES));
+}
+
+/* Passes an entry on as its first fields, followed by "fields" elements with the others. */
+static int split_entry(struct loader *loader, struct entry piece,
+                       int (*each)(void *data, const struct entry *piece), void *data) {
+    struct reader cells = reader_make(piece.value);
+    struct buffer part = {0};
+    struct slice head[2];
+    int code = 0;
+    (void)reader_u32(&cells);
+    head[0] = reader_bytes(&cells);
+    head[1] = reader_bytes(&cells);
+    for (; code == 0 && cells.rest.size > 0; head[0] = slice_of("fields")) {
+        part.size = 0;
+        elements_append(&part, 2, head);
+        for (uint32_t n = 4; cells.rest.size > 0 && part.size < PART_BYTES; n += 2) {
+            buffer_put_bytes(&part, reader_bytes(&cells));
+            buffer_put_bytes(&part, reader_bytes(&cells));
+            bytes_put_u32(part.data, n);
+        }
+        piece.value = buffer_slice(&part);
+        piece.chunk.number = loader->n_pieces++;
+        code = each(data, &piece);
+    }
+    buffer_free(&part);
+    return code;
+}
 
 int loader_split(struct loader *loader, const struct entry *entry,
                  int (*each)(void *data, const struct entry *piece), void *data) {
     struct slice rest = entry->value;
     if (entry->chunk.type == NULL ||
-        (chunk_is_whole(&entry->chunk) && elements_take_batch(&rest).size == entry->value.size)) {
+        (chunk_is_whole(&entry->chunk) && elements_take_batch(&rest).size == entry->value.size &&
+         !is_long_entry(loader, &entry->chunk, entry->value))) {
         return each(data, entry);
     }
     struct entry piece = *entry;
@@ -26,9 +68,13 @@ int loader_split(struct loader *loader, const struct entry *entry,
     piece.chunk.has_more = true;
     while (code == 0 && piece.chunk.has_more && (rest.size > 0 || !entry->chunk.has_more)) {
         piece.value = elements_take_batch(&rest);
-        piece.chunk.number = loader->n_pieces++;
         piece.chunk.has_more = piece.value.size > 0;
-        code = each(data, &piece);
+        if (is_long_entry(loader, &piece.chunk, piece.value)) {
+            code = split_entry(loader, piece, each, data);
+        } else {
+            piece.chunk.number = loader->n_pieces++;
+            code = each(data, &piece);
+        }
     }
     return code;
 }

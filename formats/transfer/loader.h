@@ -9,10 +9,11 @@
 #include "formats/entries.h"
 #include "formats/transfer/runner.h"
 
-/* The caller sets `runner` and zeroes the other members. */
+/* The caller sets the first two members and zeroes the others. */
 struct loader {
     struct runner *runner;
-    char name[32]; /* of the temporary key; chosen on first use */
+    bool has_level_6; /* false if the feature level is unknown */
+    char name[32];    /* of the temporary key; chosen on first use */
     size_t name_size;
     uint64_t n_pieces;         /* that loader_split() has cut from the current collection */
     uint64_t next_piece;       /* the one that may be written next; 0 after a failure */

@@ -70,6 +70,7 @@ static const struct form {
     {"project|token", "ADD", "token.create"},
     {"project|token", "REVOKE", "token.revoke"},
     {"project|token", NULL, NULL},
+    {"stage|overdraw", NULL, NULL}, /* Its commit is recorded as project.clear. */
 };
 
 static const struct form *form_of(const struct session *session) {

@@ -11,6 +11,9 @@ enum command_kind {
 #include "protocol/commands/all.def"
 };
 
+/* The log stores these numbers. */
+enum stage_action { STAGE_BEGIN = 0, STAGE_USE = 1, STAGE_OVERDRAW = 2, STAGE_ABORT = 3 };
+
 /* Rows store these numbers. */
 enum key_type {
     KEY_STRING = 0,

@@ -31,6 +31,7 @@ EXAMPLES = {
     "client unblock": ("999999",), "blmove": ("l", "l", "LEFT", "LEFT", "0.001"), "brpoplpush": ("l", "l", "0.001"),
     "blmpop": ("0.001", "1", "l", "LEFT"), "bzmpop": ("0.001", "1", "z", "MIN"),
     **dict.fromkeys(("blpop", "brpop", "bzpopmin", "bzpopmax"), ("missing", "0.001")),
+    **{f"stage {action}": (str(n),) for n, action in enumerate(("abort", "begin", "commit", "overdraw", "use"), 1)},
     "command getkeys": ("GET", "s"),
 }  # fmt: skip
 # `x` is a stream with the group `g`.
@@ -67,7 +68,7 @@ OWN_ERRORS = {
     "cluster drain": "no node", "cluster transfer": "no shard", "config set": "settings cannot be changed", "discard": "without MULTI",
     "exec": "without MULTI", "evalsha": "NOSCRIPT", "evalsha_ro": "NOSCRIPT", "object freq": "LFU", "script kill": "NOTBUSY", "unwatchkeys": "",
     "cluster split": "not a number from", "cluster isolate": "project", "cluster recover": "nothing to recover",
-    "lset": "no such key",
+    "lset": "no such key", "stage commit": "not in progress", "stage use": "not in progress",
 }  # fmt: skip
 
 

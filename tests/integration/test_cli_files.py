@@ -267,6 +267,7 @@ class FilesTest(CliTest):
     @asan
     def test_replace_refuses_before_it_touches_anything(self):
         cluster = self.start_cluster()
+        cluster.wait_newest_level()
         self.use(cluster)
         self.run_cli("project", "create", "p", "--quota", "100KiB")
         mine = ("-p", "p", "--strategy", "replace", "--yes")
@@ -276,14 +277,9 @@ class FilesTest(CliTest):
         result = self.run_cli("import", *mine, stdin=json.dumps(large).encode(), expect=REFUSED)
         self.assertIn("quota of project p is 102400; nothing was changed", result.err)
         self.run_cli("project", "quota", "p", "1GiB")
-        for entries in (
-            {"k": "x" * (16 << 20)}, {f"k{i}": "x" * (1 << 20) for i in range(18)},
-            {f"k{i}": 1 for i in range(40000)},
-        ):
-            result = self.run_cli("import", *mine, stdin=json.dumps(entries).encode(), expect=REFUSED)
-            self.assertIn("nothing was changed", result.err)
+        result = self.run_cli("import", *mine, stdin=json.dumps({"k": "x" * (16 << 20)}).encode(), expect=REFUSED)
+        self.assertIn("nothing was changed", result.err)
         lines = "".join(json.dumps({"key": f"k{i}", "value": "", "ttl_ms": 10**9}) + "\n" for i in range(9001))
-        self.run_cli("import", *mine, "--format", "lines", stdin=lines.encode(), expect=REFUSED)
         after = self.json("usage", "-p", "p")
         changing = {"quota_bytes": 0, "used_percent": 0, "leader": 0}
         self.assertEqual({**after, **changing}, {**before, **changing})
@@ -294,11 +290,11 @@ class FilesTest(CliTest):
         self.run_cli("import", *mine, stdin=json.dumps({"j": "x" * 998}).encode(), expect=REFUSED)
         self.assertEqual(self.run_cli("list", "-p", "p").text, "k\n")
         self.run_cli("import", *mine, stdin=json.dumps({"j": "x" * 997}).encode())
-        # As many as are promised.
+        # More than one transaction holds.
         self.run_cli("project", "quota", "p", "1GiB")
-        self.run_cli("import", *mine, stdin=json.dumps({f"k{i}": 1 for i in range(32000)}).encode())
-        self.run_cli("import", *mine, "--format", "lines", stdin="".join(lines.splitlines(True)[:9000]).encode())
-        self.assertEqual(self.json("usage", "-p", "p")["keys"], 9000)
+        self.run_cli("import", *mine, stdin=json.dumps({f"k{i}": 1 for i in range(40000)}).encode())
+        self.run_cli("import", *mine, "--format", "lines", stdin=lines.encode())
+        self.assertEqual(self.json("usage", "-p", "p")["keys"], 9001)
         self.run_cli("import", "-p", "p", "--strategy", "replace", stdin=b"{}", expect=USAGE)
 
     @quick

@@ -186,7 +186,6 @@ class ImportChecksTest(CliTest):
         for body, query, expected in (
             (table(good[:1] + [("", "x")] * 1001), "", (400, 1000)),
             (b'{"": 1,\n"a": ', "&format=object", (400, 2)),
-            (table(good), "&strategy=replace", (413, 1)),
         ):
             status, answer = http_import(node, body, "dry_run=1" + query)
             self.assertEqual((status, len(answer["refused"])), expected)

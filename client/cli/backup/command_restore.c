@@ -12,9 +12,14 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "client/cli/backup/key_selection.h"
 #include "client/cli/commands.h"
+#include "client/cli/transfer/import_file.h"
 #include "client/cli/units.h"
+#include "os/clock.h"
 #include "os/fs.h"
+
+enum { FIRST_KEY = 3 }; /* among the arguments of `project restore` */
 
 static const char program_default[] = "invoke-kvd";
 static const char config_default[] = "/etc/invoke-kv/invoke-kvd.conf";
@@ -107,15 +112,32 @@ static int open_project(struct cli *cli, const char *project) {
 }
 
 /* Runs the equivalent of `import -`. */
-static int import(struct cli *cli) {
+static int import(struct cli *cli, const struct import_mode *mode) {
     char *words[] = {"-"};
     struct arguments arguments = {.words = words, .n_words = 1};
-    return run_import(cli, &arguments);
+    return import_file_run(cli, &arguments, mode);
+}
+
+/* A project can hold more than its quota, so only a quota that the user has chosen for this restore
+ * limits it. Below feature level 6, the mode is a merge. */
+static int choose_mode(struct cli *cli, const struct arguments *arguments,
+                       struct import_mode *mode) {
+    enum staging staging;
+    int code =
+        import_limits_get_staging(&(struct import_limits){.cli = cli}, OVERDRAFT_NEVER, &staging);
+    *mode = (struct import_mode){.replaces = staging != STAGING_UNAVAILABLE,
+                                 .is_dry = argument_option(arguments, "dry-run") != NULL,
+                                 .is_confirmed = true,
+                                 .overdraft = argument_option(arguments, "quota") != NULL
+                                                  ? OVERDRAFT_NEVER
+                                                  : OVERDRAFT_IF_PERMITTED};
+    return code;
 }
 
 /* --- into a new project ----------------------------------------------------------------------- */
 
-static int pipe_restore_into_import(struct cli *cli, const struct arguments *arguments) {
+static int pipe_restore_into_import(struct cli *cli, const struct arguments *arguments,
+                                    const struct import_mode *mode) {
     int ends[2];
     pid_t child = -1;
     if (pipe2(ends, O_CLOEXEC) != 0) {
@@ -126,7 +148,7 @@ static int pipe_restore_into_import(struct cli *cli, const struct arguments *arg
     close(ends[0]);
     close(ends[1]);
     if (code == EXIT_OK) {
-        code = import(cli);
+        code = import(cli, mode);
         close(STDIN_FILENO); /* ends the child, if the import ended before it */
         int ended = wait_for(child);
         code = code == EXIT_OK ? ended : code;
@@ -146,20 +168,17 @@ static int restore_into_new_project(struct cli *cli, const struct arguments *arg
         }
         return code;
     }
+    struct import_mode mode;
     code = open_project(cli, project);
-    code = code == EXIT_OK ? pipe_restore_into_import(cli, arguments) : code;
+    code = code == EXIT_OK ? choose_mode(cli, arguments, &mode) : code;
+    code = code == EXIT_OK ? pipe_restore_into_import(cli, arguments, &mode) : code;
     if (code != EXIT_OK) {
         remove_project(cli, project);
     }
     return code;
 }
 
-/* --- replacing an existing project ------------------------------------------------------------ */
-
-static int clear(struct cli *cli) {
-    ikv_bytes words[] = {ikv_text("FLUSHALL")};
-    return cli_call(cli, 1, words, NULL);
-}
+/* --- into an existing project ----------------------------------------------------------------- */
 
 /* Opens an unlinked temporary file. /var/tmp is the default because the file can be large. */
 static int open_temporary(const struct cli *cli) {
@@ -175,43 +194,125 @@ static int open_temporary(const struct cli *cli) {
     return file;
 }
 
-/* Fetches all keys into a temporary file before it clears the project. */
-static int replace(struct cli *cli, const struct arguments *arguments) {
-    const char *project = arguments->words[2];
+/* Fetches all keys into a temporary file, which becomes the standard input. */
+static int fetch_keys(struct cli *cli, const struct arguments *arguments) {
     pid_t child = -1;
     int lines = open_temporary(cli);
-    int code = lines >= 0 ? start(cli, arguments, lines, &child) : EXIT_LOCAL_ERROR;
-    code = code == EXIT_OK ? wait_for(child) : code;
-    if (code == EXIT_OK) {
-        (void)lseek(lines, 0, SEEK_SET);
-        (void)dup2(lines, STDIN_FILENO);
-        code = clear(cli);
-        code = code == EXIT_OK ? import(cli) : code;
-        if (code != EXIT_OK) {
-            cli_note(cli, "invoke-kv: project %s may be incomplete: run the command again",
-                     project);
-        }
+    if (lines < 0) {
+        return EXIT_LOCAL_ERROR;
     }
-    if (lines >= 0) {
-        close(lines);
+    int code = start(cli, arguments, lines, &child);
+    code = code == EXIT_OK ? wait_for(child) : code;
+    (void)lseek(lines, 0, SEEK_SET);
+    (void)dup2(lines, STDIN_FILENO);
+    close(lines);
+    return code;
+}
+
+/* Imports the keys into a temporary project with the same quota. */
+static int rehearse(struct cli *cli, const char *project, const struct import_mode *mode) {
+    struct import_usage usage;
+    char trial[64], quota[24];
+    int code = import_limits_get_usage(&(struct import_limits){.cli = cli}, cli->project,
+                                       cli->connection.user == NULL, &usage);
+    snprintf(trial, sizeof trial, "restore-trial-%" PRIu64 "-%ld", clock_wall_ms(), (long)getpid());
+    snprintf(quota, sizeof quota, "%" PRIu64, usage.quota_bytes);
+    code = code == EXIT_OK ? create(cli, trial, quota) : code;
+    if (code != EXIT_OK) {
+        return code;
+    }
+    size_t printed = cli->out.size;
+    code = open_project(cli, trial);
+    code = code == EXIT_OK ? import(cli, mode) : code;
+    cli->out.size = mode->is_dry ? cli->out.size : printed;
+    remove_project(cli, trial);
+    (void)lseek(STDIN_FILENO, 0, SEEK_SET);
+    return code == EXIT_OK ? open_project(cli, project) : code;
+}
+
+/* Below feature level 6, the project has to be cleared first. */
+static int replace_without_stage(struct cli *cli, const char *project,
+                                 const struct import_mode *mode) {
+    ikv_bytes flush = ikv_text("FLUSHALL");
+    /* A token cannot create a project, and the service cannot delete one. */
+    const char *user = cli->connection.user;
+    bool may_rehearse =
+        cli->connection.token == NULL && (user == NULL || strcmp(user, "service") != 0);
+    if (!may_rehearse) {
+        return import(cli, &(struct import_mode){
+                               .replaces = true, .is_dry = mode->is_dry, .is_confirmed = true});
+    }
+    int code = rehearse(cli, project, mode);
+    if (code != EXIT_OK || mode->is_dry) {
+        cli_note(cli, "invoke-kv: project %s was not changed", project);
+        return code;
+    }
+    code = cli_call(cli, 1, &flush, NULL);
+    code = code == EXIT_OK ? import(cli, mode) : code;
+    if (code != EXIT_OK) {
+        cli_note(cli, "invoke-kv: project %s may be incomplete: run the command again", project);
     }
     return code;
 }
 
+static int replace(struct cli *cli, const struct arguments *arguments) {
+    const char *project = arguments->words[2];
+    struct import_mode mode;
+    int code = cli_confirm(cli,
+                           argument_option(arguments, "yes") != NULL ||
+                               argument_option(arguments, "dry-run") != NULL,
+                           "Replace all keys of project %s with the restored keys of %s?", project,
+                           arguments->words[1]);
+    code = code == EXIT_OK ? fetch_keys(cli, arguments) : code;
+    code = code == EXIT_OK ? choose_mode(cli, arguments, &mode) : code;
+    if (code != EXIT_OK) {
+        return code;
+    }
+    return mode.replaces ? import(cli, &mode) : replace_without_stage(cli, project, &mode);
+}
+
+static int merge(struct cli *cli, const struct arguments *arguments) {
+    struct key_selection selection;
+    const struct import_mode mode = {.is_dry = argument_option(arguments, "dry-run") != NULL,
+                                     .selects = key_selection_accepts,
+                                     .data = &selection};
+    int code = key_selection_parse(&selection, cli, arguments, FIRST_KEY);
+    if (code == EXIT_OK && selection.pattern != NULL) {
+        code = cli_confirm(cli, mode.is_dry || argument_option(arguments, "yes") != NULL,
+                           "Overwrite the keys of project %s that match %s?", arguments->words[2],
+                           selection.pattern);
+    }
+    code = code == EXIT_OK ? fetch_keys(cli, arguments) : code;
+    code = code == EXIT_OK ? import(cli, &mode) : code;
+    code = code == EXIT_OK ? key_selection_report_missing(&selection) : code;
+    key_selection_free(&selection);
+    return code;
+}
+
 int run_project_restore(struct cli *cli, const struct arguments *arguments) {
-    if (argument_option(arguments, "replace") == NULL) {
-        return restore_into_new_project(cli, arguments);
+    bool replaces = argument_option(arguments, "replace") != NULL;
+    bool merges = arguments->n_words > FIRST_KEY || argument_option(arguments, "match") != NULL;
+    if (replaces && merges) {
+        return cli_fail(cli, EXIT_USAGE, "--replace cannot be used with keys or --match");
+    }
+    if (!merges && argument_option(arguments, "only-db") != NULL) {
+        return cli_fail(cli, EXIT_USAGE, "--only-db requires keys or --match");
+    }
+    if (!replaces && !merges) {
+        return argument_option(arguments, "dry-run") != NULL
+                   ? cli_fail(cli, EXIT_USAGE, "--dry-run requires keys, --match or --replace")
+                   : restore_into_new_project(cli, arguments);
     }
     if (argument_option(arguments, "quota") != NULL) {
         return cli_fail(
             cli, EXIT_USAGE,
             "--quota applies only to a new project; an existing project keeps its quota");
     }
-    int code = cli_confirm(cli, argument_option(arguments, "yes") != NULL,
-                           "Replace all keys of project %s with the restored keys of %s?",
-                           arguments->words[2], arguments->words[1]);
-    code = code == EXIT_OK ? open_project(cli, arguments->words[2]) : code;
-    return code == EXIT_OK ? replace(cli, arguments) : code;
+    int code = open_project(cli, arguments->words[2]);
+    if (code != EXIT_OK) {
+        return code;
+    }
+    return merges ? merge(cli, arguments) : replace(cli, arguments);
 }
 
 /* --- a node ----------------------------------------------------------------------------------- */

@@ -250,9 +250,8 @@ const struct command command_table[] = {
      "depends on the largest value, not on the file size.\n\n"
      "The merge strategy (the default) adds and overwrites keys in file order, in batches of up to "
      "1000. If it is interrupted, earlier batches remain stored, and it is safe to run again.\n\n"
-     "The replace strategy atomically replaces all keys of the project with those in the file. It "
-     "checks the file and the quota first. Because it uses one transaction, it is limited to 16 "
-     "MiB and about 32,000 keys, of which 9,000 may have an expiry.\n\n"
+     "The replace strategy atomically replaces all keys of the project with those in the file. If "
+     "it fails, the project keeps its old keys.\n\n"
      "Tables can be CSV with any separator (csv), the output of PostgreSQL's COPY (copy), or a "
      "dump from sqlite3, pg_dump, mysqldump or phpMyAdmin (sql; use mysql for a MySQL dump that "
      "does not identify itself). A table has either two columns, or columns named key, value and "
@@ -287,6 +286,8 @@ const struct command command_table[] = {
        "the values, so that kv.get() can read them"},
       {"db", 0, "NUMBER", NULL, "import into this database; default: the databases of the source"},
       {"dry-run", 0, NULL, NULL, "list the rows that would be refused, and store nothing"},
+      {"ignore-quota", 0, NULL, NULL,
+       "let a replacement exceed the quota; requires the admin or platform role"},
       {"all-projects", 0, NULL, NULL,
        "with --keyv kv or projects: import each namespace into the project of the same name, and "
        "create missing projects"},
@@ -438,17 +439,20 @@ const struct command command_table[] = {
      NULL,
      {{NULL, 0, NULL, NULL, NULL}}},
     {"project restore",
-     "TARGET PROJECT NEW",
+     "TARGET PROJECT NEW [KEY...]",
      "restore a project to a point in time",
      "Restores PROJECT from the backup target TARGET into a new project NEW while the cluster is "
      "running. NEW may equal PROJECT if that project was deleted. Tokens are not restored. With "
      "--replace, NEW must exist and keeps its tokens and quota. Keys get the time to live that "
-     "they had at the restored time.\n\n"
+     "they had at the restored time. A failed replacement leaves the old keys.\n\n"
+     "With KEY arguments or --match, only those keys are restored. They overwrite the same keys of "
+     "the existing project NEW, whose other keys stay as they are. The command lists the keys, and "
+     "exits with status 1 if a KEY or the pattern was not found.\n\n"
      "Run this command on a node's host, as a user who can read the node's configuration. It needs "
      "space for the project's shard in TMPDIR (default /var/tmp). If it fails, it deletes the "
      "project that it created.",
      3,
-     3,
+     -1,
      run_project_restore,
      "@file",
      {{"until", 0, "TIME", NULL,
@@ -456,6 +460,10 @@ const struct command command_table[] = {
        "archive"},
       {"quota", 0, "SIZE", NULL, "storage quota of NEW; default: the server's default_quota"},
       {"replace", 0, NULL, NULL, "overwrite the keys of the existing project NEW"},
+      {"match", 0, "PATTERN", NULL, "merge the keys that match this glob pattern into NEW"},
+      {"only-db", 0, "NUMBER", NULL, "merge keys of this database only; default: of all databases"},
+      {"key-base64", 0, NULL, NULL, "the KEY arguments are in base64"},
+      {"dry-run", 0, NULL, NULL, "check a merge or a replacement, and store nothing"},
       {"yes", 'y', NULL, NULL, "do not ask for confirmation before replacing the project's keys"},
       {"cluster", 0, "NAME", NULL,
        "name of the cluster whose backups to restore from; needed if the target has no backups of "

@@ -1,4 +1,4 @@
-/* The `import` command merges in batches, or replaces all keys in one transaction. */
+/* The `import` command merges in batches, or replaces all keys atomically. */
 #include <inttypes.h>
 #include <string.h>
 
@@ -19,7 +19,8 @@ enum { REPLACE_TTL_KEYS_MAX = 9000 };
 
 static int fail_size(const struct import_file *file, const char *what) {
     return cli_fail(file->cli, EXIT_REFUSED,
-                    "%s: %s: too large to replace in one transaction; nothing was changed. Use "
+                    "%s: %s: too large to replace in one transaction; nothing was changed. Finish "
+                    "the upgrade to feature level 6, or use "
                     "--strategy merge, and clear the project first if no other keys may remain",
                     file->name, what);
 }
@@ -58,7 +59,7 @@ static int check_key_count(const struct import_file *file) {
 /* A failed export leaves an empty pipe, which must not delete every key. The export of an empty
  * project differs, because it is marked as complete. */
 static int check_not_empty(const struct import_file *file) {
-    if (file->importer.n_rows > 0 || file->n_refused > 0 || file->importer.entries.is_whole) {
+    if (file->importer.n_admitted > 0 || file->n_refused > 0 || file->importer.entries.is_whole) {
         return EXIT_OK;
     }
     return cli_fail(file->cli, EXIT_LOCAL_ERROR,
@@ -107,20 +108,33 @@ static int check_quota(struct import_file *file) {
     if (code != EXIT_OK) {
         return code;
     }
-    if (file->importer.queued_bytes > quota) {
-        return cli_fail(
-            cli, EXIT_REFUSED,
-            "%s has %" PRIu64 " bytes of keys and values, but the quota of project %s is %" PRIu64
-            "; nothing was changed. %s",
-            file->name, file->importer.queued_bytes, ikv_project_name(cli->project), quota,
-            usage.is_missing && file->importer.is_dry
-                ? "Create it with a larger quota: invoke-kv project create"
-                : "Raise the quota: invoke-kv project quota");
+    uint64_t bytes;
+    if (!importer_replacement_fits(&file->importer, usage.used_bytes, quota, &bytes)) {
+        return cli_fail(cli, EXIT_REFUSED,
+                        "%s has %" PRIu64
+                        " bytes of keys and values, but the quota of project %s is %" PRIu64
+                        "; nothing was changed. %s",
+                        file->name, bytes, ikv_project_name(cli->project), quota,
+                        usage.is_missing && file->importer.is_dry
+                            ? "Create it with a larger quota: invoke-kv project create"
+                            : "Raise the quota: invoke-kv project quota");
     }
     return EXIT_OK;
 }
 
-static int replace(struct import_file *file, bool is_dry, bool is_confirmed) {
+static int confirm(const struct import_file *file, uint64_t n_keys) {
+    return cli_confirm(file->cli, file->mode.is_confirmed || file->mode.is_dry,
+                       "Replace all keys of %sproject %s with the %" PRIu64 " keys in the file?",
+                       file->cli->has_database ? "this database of " : "",
+                       ikv_project_name(file->cli->project), n_keys);
+}
+
+static const char *size_refusal(const struct import_file *file) {
+    return file->runner.reply != NULL ? ikv_reply_message(file->runner.reply) : "too large";
+}
+
+static int replace_in_one_transaction(struct import_file *file) {
+    bool is_dry = file->mode.is_dry;
     int code = read_all(file);
     code = code == EXIT_OK ? check_key_count(file) : code;
     code = code == EXIT_OK ? check_not_empty(file) : code;
@@ -129,19 +143,53 @@ static int replace(struct import_file *file, bool is_dry, bool is_confirmed) {
     if (code == EXIT_OK) {
         code = is_dry ? check_transaction_size(file) : check_values(file);
     }
-    if (code == EXIT_OK && !is_dry) {
-        code = cli_confirm(
-            file->cli, is_confirmed,
-            "Replace all keys of %sproject %s with the %" PRIu64 " keys in the file?",
-            file->cli->has_database ? "this database of " : "",
-            ikv_project_name(file->cli->project), importer_queued_keys(&file->importer));
-    }
+    code = code == EXIT_OK ? confirm(file, importer_queued_keys(&file->importer)) : code;
     code = code == EXIT_OK ? importer_replace(&file->importer) : code;
-    if (code == CLI_RUNNER_TOO_BIG) {
-        const ikv_reply *reply = file->runner.reply;
-        return fail_size(file, reply != NULL ? ikv_reply_message(reply) : "too large");
+    return code == CLI_RUNNER_TOO_BIG ? fail_size(file, size_refusal(file)) : code;
+}
+
+static void warn_about_overdraft(const struct cli *cli) {
+    ikv_usage usage;
+    if (ikv_get_usage(cli->project, 0, &usage) == IKV_OK && usage.used_bytes > usage.quota_bytes) {
+        cli_note(cli,
+                 "warning: project %s has %" PRIu64
+                 " bytes, and cannot grow until you raise its quota of %" PRIu64
+                 ": invoke-kv project quota",
+                 ikv_project_name(cli->project), usage.used_bytes, usage.quota_bytes);
     }
+}
+
+static int replace_with_stage(struct import_file *file) {
+    struct importer *importer = &file->importer;
+    int code = EXIT_OK;
+    while (code == EXIT_OK && !importer->is_done) {
+        code = import_file_step(file);
+    }
+    code = code == EXIT_OK ? check_not_empty(file) : code;
+    code = code == EXIT_OK && importer->is_dry ? check_quota(file) : code;
+    code = code == EXIT_OK ? confirm(file, importer->n_keys) : code;
+    code = code == EXIT_OK ? importer_commit(importer) : code;
+    if (code == CLI_RUNNER_TOO_BIG) {
+        code = cli_fail(file->cli, EXIT_REFUSED, "%s: %s; nothing was changed", file->batch_label,
+                        size_refusal(file));
+    } else if (code == EXIT_OK && !importer->is_dry) {
+        warn_about_overdraft(file->cli);
+    }
+    stage_abort(&importer->stage);
     return code;
+}
+
+static int replace(struct import_file *file) {
+    enum staging staging;
+    int code = import_limits_get_staging(&file->limits, file->mode.overdraft, &staging);
+    if (code != EXIT_OK) {
+        return code;
+    }
+    if (staging == STAGING_UNAVAILABLE && !file->limits.is_unavailable) {
+        return replace_in_one_transaction(file);
+    }
+    importer_use_stage(&file->importer, staging == STAGING_OVERDRAWS);
+    return replace_with_stage(file);
 }
 
 /* --- the command ------------------------------------------------------------------------------ */
@@ -212,10 +260,8 @@ static int report_refused(const struct import_file *file) {
                     file->n_refused);
 }
 
-static int import(struct import_file *file, const struct arguments *arguments, bool replaces) {
-    bool is_dry = argument_option(arguments, "dry-run") != NULL;
-    bool is_confirmed = argument_option(arguments, "yes") != NULL;
-    int code = replaces ? replace(file, is_dry, is_confirmed) : merge(file);
+static int import(struct import_file *file) {
+    int code = file->mode.replaces ? replace(file) : merge(file);
     file->state.count = file->importer.n_keys;
     file->state.bytes = file->importer.bytes;
     file->state.done = file->state.total;
@@ -223,7 +269,7 @@ static int import(struct import_file *file, const struct arguments *arguments, b
     if (code == EXIT_OK) {
         import_file_print_notes(file);
         report_projects(file);
-        report(file, replaces, is_dry);
+        report(file, file->mode.replaces, file->mode.is_dry);
         code = report_refused(file);
     }
     return code;
@@ -234,9 +280,9 @@ static int check_options(const struct cli *cli, const struct arguments *argument
     static const struct {
         const char *name;
         bool for_server;
-    } options[] = {{"match", true},        {"until-caught-up", true}, {"format", false},
-                   {"encoding", false},    {"table", false},          {"all-projects", false},
-                   {"skip-refused", false}};
+    } options[] = {{"match", true},         {"until-caught-up", true}, {"format", false},
+                   {"encoding", false},     {"table", false},          {"all-projects", false},
+                   {"skip-refused", false}, {"ignore-quota", false}};
     for (size_t i = 0; i < sizeof options / sizeof options[0]; i++) {
         if (options[i].for_server != is_server &&
             argument_option(arguments, options[i].name) != NULL) {
@@ -255,6 +301,9 @@ static int check_merge_options(const struct cli *cli, const struct arguments *ar
         return cli_fail(cli, EXIT_USAGE,
                         "--all-projects and --skip-refused cannot be used with --strategy replace");
     }
+    if (!replaces && argument_option(arguments, "ignore-quota") != NULL) {
+        return cli_fail(cli, EXIT_USAGE, "--ignore-quota requires --strategy replace");
+    }
     if (has_all_projects && (keyv == NULL || strcmp(keyv, "prefixes") == 0)) {
         return cli_fail(cli, EXIT_USAGE, "--all-projects requires --keyv kv or --keyv projects");
     }
@@ -269,22 +318,29 @@ static int check_merge_options(const struct cli *cli, const struct arguments *ar
     return EXIT_OK;
 }
 
+int import_file_run(struct cli *cli, const struct arguments *arguments,
+                    const struct import_mode *mode) {
+    struct import_file file;
+    cli_catch_signals();
+    int code = import_file_open(&file, cli, arguments, mode);
+    code = code == EXIT_OK ? import(&file) : code;
+    import_file_close(&file);
+    return code;
+}
+
 int run_import(struct cli *cli, const struct arguments *arguments) {
     const char *path = arguments->n_words > 0 ? arguments->words[0] : "";
-    bool replaces = false;
-    struct import_file file;
+    struct import_mode mode = {.is_dry = argument_option(arguments, "dry-run") != NULL,
+                               .is_confirmed = argument_option(arguments, "yes") != NULL,
+                               .overdraft = argument_option(arguments, "ignore-quota") != NULL
+                                                ? OVERDRAFT_REQUIRED
+                                                : OVERDRAFT_NEVER};
     int code = check_options(cli, arguments, is_redis_url(path));
-    code = code == EXIT_OK ? choose_strategy(cli, arguments, &replaces) : code;
-    code = code == EXIT_OK ? check_merge_options(cli, arguments, replaces) : code;
-    if (code == EXIT_OK && is_redis_url(path)) {
-        return import_redis(cli, arguments, path, replaces);
-    }
+    code = code == EXIT_OK ? choose_strategy(cli, arguments, &mode.replaces) : code;
+    code = code == EXIT_OK ? check_merge_options(cli, arguments, mode.replaces) : code;
     if (code != EXIT_OK) {
         return code;
     }
-    cli_catch_signals();
-    code = import_file_open(&file, cli, arguments, replaces);
-    code = code == EXIT_OK ? import(&file, arguments, replaces) : code;
-    import_file_close(&file);
-    return code;
+    return is_redis_url(path) ? import_redis(cli, arguments, path, mode.replaces)
+                              : import_file_run(cli, arguments, &mode);
 }

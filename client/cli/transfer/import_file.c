@@ -89,6 +89,14 @@ static int report_refusal(void *data, enum import_refusal cause, uint64_t line,
         return refuse_row(file, EXIT_REFUSED, line, "%.*s; nothing was changed", (int)message.size,
                           (const char *)message.data);
     }
+    if (file->importer.is_staged) {
+        const char *advice =
+            slice_has_prefix(message, "QUOTA") ? ". Raise the quota: invoke-kv project quota" : "";
+        return line > 0 ? refuse_row(file, EXIT_REFUSED, line, "%.*s; nothing was changed%s",
+                                     (int)message.size, (const char *)message.data, advice)
+                        : cli_fail(file->cli, EXIT_REFUSED, "%.*s; nothing was changed%s",
+                                   (int)message.size, (const char *)message.data, advice);
+    }
     if (file->importer.replaces) {
         return cli_fail(file->cli, EXIT_REFUSED,
                         "the project was cleared, but part of the file was refused because the "
@@ -160,6 +168,9 @@ static struct import_target *find_target(struct import_file *file, const char *n
 
 static int admit_entry(void *data, const struct entry *entry, struct import_target **target) {
     struct import_file *file = data;
+    if (file->mode.selects != NULL && !file->mode.selects(file->mode.data, entry)) {
+        return EXIT_OK;
+    }
     bool fits;
     int code = check_sizes(file, entry, &fits);
     if (code != EXIT_OK || !fits) {
@@ -264,10 +275,10 @@ static int open_input(struct import_file *file, const struct arguments *argument
 }
 
 int import_file_open(struct import_file *file, struct cli *cli, const struct arguments *arguments,
-                     bool replaces) {
+                     const struct import_mode *mode) {
     const char *path = arguments->n_words > 0 ? arguments->words[0] : NULL;
-    bool is_dry = argument_option(arguments, "dry-run") != NULL;
-    *file = (struct import_file){.cli = cli, .handle = -1};
+    bool is_dry = mode->is_dry, replaces = mode->replaces;
+    *file = (struct import_file){.mode = *mode, .cli = cli, .handle = -1};
     file->name = path != NULL && strcmp(path, "-") != 0 ? path : "standard input";
     file->skips_refused = argument_option(arguments, "skip-refused") != NULL;
     file->has_all_projects = argument_option(arguments, "all-projects") != NULL;

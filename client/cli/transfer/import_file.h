@@ -8,7 +8,19 @@
 #include "client/cli/transfer/import_limits.h"
 #include "formats/transfer/import.h"
 
+/* What `import` takes from its options, and `project restore` chooses. */
+struct import_mode {
+    bool replaces;
+    bool is_dry;
+    bool is_confirmed;
+    enum overdraft overdraft;
+    /* Optional. Returns false for an entry that must be left out. */
+    bool (*selects)(void *data, const struct entry *entry);
+    void *data;
+};
+
 struct import_file {
+    struct import_mode mode;
     struct cli *cli;
     const char *name; /* for messages */
     int handle;
@@ -34,8 +46,11 @@ struct import_file {
  * Returns 0, or prints the error and returns an exit code. Call import_file_close() in either case.
  */
 int import_file_open(struct import_file *file, struct cli *cli, const struct arguments *arguments,
-                     bool replaces);
+                     const struct import_mode *mode);
 void import_file_close(struct import_file *file);
+/* Opens, imports and closes the file. It is defined in command_import.c. */
+int import_file_run(struct cli *cli, const struct arguments *arguments,
+                    const struct import_mode *mode);
 
 /* Like importer_step(), but also stops for a signal while entries are being skipped. */
 int import_file_step(struct import_file *file);

@@ -4,6 +4,7 @@
 
 #include "base/limits.h"
 #include "base/mem.h"
+#include "formats/transfer/stage.h"
 
 enum { FIRST_PROBE_BYTES = 4096 };
 
@@ -125,6 +126,30 @@ int import_limits_get_usage(struct import_limits *limits, ikv_project *project, 
     } else if (cli_reason(reply) == REASON_NO_PROJECT && may_create) {
         code = create_project(limits, project, usage);
     } else {
+        code = fail_request(limits, error, reply);
+    }
+    ikv_reply_free(reply);
+    return code;
+}
+
+int import_limits_get_staging(struct import_limits *limits, enum overdraft overdraft,
+                              enum staging *staging) {
+    ikv_reply *reply = NULL;
+    bool overdraws = overdraft != OVERDRAFT_NEVER;
+    ikv_bytes argv[] = {ikv_text("STAGE"), ikv_text(overdraws ? "OVERDRAW" : "ABORT"),
+                        ikv_text(STAGE_PROBE_ID)};
+    int error = ikv_command(limits->cli->project, 3, argv, 0, &reply);
+    enum reason_code reason = cli_reason(reply);
+    bool is_old = reason == REASON_UNKNOWN_COMMAND || reason == REASON_LEVEL_REQUIRED;
+    int code = EXIT_OK;
+    *staging = STAGING_UNAVAILABLE;
+    if (error == IKV_OK || reason == REASON_NO_PROJECT) {
+        *staging = overdraws ? STAGING_OVERDRAWS : STAGING_WITHIN_QUOTA;
+    } else if (overdraft == OVERDRAFT_IF_PERMITTED && cli_exit_code(error) == EXIT_REFUSED) {
+        code = import_limits_get_staging(limits, OVERDRAFT_NEVER, staging);
+    } else if (overdraft == OVERDRAFT_REQUIRED) {
+        code = cli_fail_reply(limits->cli, error, reply, "--ignore-quota");
+    } else if (!is_old) {
         code = fail_request(limits, error, reply);
     }
     ikv_reply_free(reply);

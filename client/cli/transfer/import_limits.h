@@ -25,3 +25,9 @@ struct import_usage {
 int import_limits_check_value(struct import_limits *limits, size_t size, bool *fits);
 int import_limits_get_usage(struct import_limits *limits, ikv_project *project, bool may_create,
                             struct import_usage *usage);
+
+enum overdraft { OVERDRAFT_NEVER, OVERDRAFT_IF_PERMITTED, OVERDRAFT_REQUIRED };
+enum staging { STAGING_UNAVAILABLE, STAGING_WITHIN_QUOTA, STAGING_OVERDRAWS };
+/* Finds out how the cluster can stage a replacement for this user. */
+int import_limits_get_staging(struct import_limits *limits, enum overdraft overdraft,
+                              enum staging *staging);

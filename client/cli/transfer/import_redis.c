@@ -41,7 +41,7 @@ static bool is_used(const struct migration *migration, unsigned database) {
 
 static int select_database(struct migration *migration, unsigned database) {
     struct error error = {0};
-    migration->runner.base.database = database;
+    migration->loader.runner->database = database;
     return redis_source_select(&migration->source, database, &error) == ERROR_NONE
                ? EXIT_OK
                : migration_fail(migration, &error);
@@ -269,11 +269,24 @@ static int report(struct migration *migration, bool is_still_written) {
     return EXIT_OK;
 }
 
+static int commit_replacement(struct migration *migration) {
+    struct slice refusal;
+    if (migration->loader.runner != &migration->stage.base) {
+        return EXIT_OK;
+    }
+    migration->loader.runner = &migration->runner.base;
+    int code = stage_commit(&migration->stage, !migration->copies_all_databases, &refusal);
+    return refusal.size > 0 ? cli_fail(migration->cli, EXIT_REFUSED, "%.*s; nothing was changed",
+                                       (int)refusal.size, (const char *)refusal.data)
+                            : code;
+}
+
 static int migrate(struct migration *migration) {
     bool is_still_written = false;
     int code = copy_all(migration);
     code = code == EXIT_OK && !migration->is_dry ? catch_up(migration) : code;
     code = code == EXIT_OK ? check_flushed(migration) : code;
+    code = code == EXIT_OK ? commit_replacement(migration) : code;
     migration->state.done = migration->state.total;
     progress_end(&migration->progress, &migration->state, code != EXIT_OK);
     if (code == EXIT_INTERRUPTED) {
@@ -311,13 +324,20 @@ static int start_following(struct migration *migration) {
     return EXIT_OK;
 }
 
-static int clear_project(const struct migration *migration, bool is_confirmed) {
+static int begin_replacement(struct migration *migration, bool is_confirmed) {
     struct cli *cli = migration->cli;
     int code =
         cli_confirm(cli, is_confirmed, "Delete all keys of %sproject %s, and copy those of %s?",
                     cli->has_database ? "this database of " : "", ikv_project_name(cli->project),
                     migration->url.label);
-    if (code == EXIT_OK) {
+    enum staging staging = STAGING_UNAVAILABLE;
+    code = code == EXIT_OK ? import_limits_get_staging(&(struct import_limits){.cli = cli},
+                                                       OVERDRAFT_NEVER, &staging)
+                           : code;
+    if (staging != STAGING_UNAVAILABLE) {
+        stage_init(&migration->stage, &migration->runner.base);
+        migration->loader = (struct loader){.runner = &migration->stage.base, .has_level_6 = true};
+    } else if (code == EXIT_OK) {
         ikv_bytes flush = ikv_text(migration->copies_all_databases ? "FLUSHALL" : "FLUSHDB");
         int error = ikv_command(cli->project, 1, &flush, migration->runner.timeout_ms, NULL);
         code = error == IKV_OK ? EXIT_OK : cli_fail_reply(cli, error, NULL, "clear");
@@ -339,7 +359,7 @@ static int start(struct migration *migration, const struct arguments *arguments)
     int code = migration->is_dry ? EXIT_OK : start_following(migration);
     migration->is_untracked = migration->is_untracked || migration->is_dry;
     if (code == EXIT_OK && migration->replaces && !migration->is_dry) {
-        code = clear_project(migration, argument_option(arguments, "yes") != NULL);
+        code = begin_replacement(migration, argument_option(arguments, "yes") != NULL);
     }
     return code;
 }
@@ -378,6 +398,7 @@ int import_redis(struct cli *cli, const struct arguments *arguments, const char 
     cli_catch_signals();
     code = code == EXIT_OK ? start(&migration, arguments) : code;
     code = code == EXIT_OK ? migrate(&migration) : code;
+    stage_abort(&migration.stage);
     redis_source_close(&migration.source);
     skipped_keys_free(&migration.skipped_keys);
     cli_runner_free(&migration.runner);

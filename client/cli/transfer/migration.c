@@ -64,7 +64,7 @@ static void add_item(struct migration *migration, struct redis_item *item) {
     if (is_copied(item)) {
         loader_add(&migration->loader, &entry);
     } else {
-        runner_add_key(&migration->runner.base, "DEL", name_of(migration, item));
+        runner_add_key(migration->loader.runner, "DEL", name_of(migration, item));
     }
 }
 
@@ -97,14 +97,14 @@ static int finish_item(struct migration *migration, struct redis_item *item, int
 }
 
 static int delete_item(struct migration *migration, const struct redis_item *item) {
-    struct runner *runner = &migration->runner.base;
+    struct runner *runner = migration->loader.runner;
     runner_add_key(runner, "DEL", name_of(migration, item));
     int code = runner->exec(runner);
     return code == EXIT_OK ? check_result(migration, runner->next(runner)) : code;
 }
 
 static int write_group(struct migration *migration, struct redis_item *items, size_t count) {
-    struct runner *runner = &migration->runner.base;
+    struct runner *runner = migration->loader.runner;
     for (size_t i = 0; i < count; i++) {
         if (items[i].kind != REDIS_BAD_KEY) {
             add_item(migration, &items[i]);
@@ -133,7 +133,7 @@ struct large_copy {
 
 static int write_piece(void *data, const struct entry *piece) {
     struct migration *migration = data;
-    struct runner *runner = &migration->runner.base;
+    struct runner *runner = migration->loader.runner;
     migration->state.bytes += entry_charged_bytes(piece);
     progress_update(&migration->progress, &migration->state);
     if (cli_interrupted && !migration->is_scan_complete) {

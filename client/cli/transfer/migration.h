@@ -14,7 +14,8 @@ struct migration {
     struct skipped_keys skipped_keys;
     struct keyv_converter keyv_converter;
     struct cli_runner runner;
-    struct loader loader;
+    struct stage stage;
+    struct loader loader; /* its runner is the stage until a replacement is committed */
     enum { TARGET_UNKNOWN, TARGET_HAS_COLLECTIONS, TARGET_HAS_ONLY_STRINGS } target;
     bool copies_all_databases;
     unsigned databases;            /* a bit for each database that has had keys during the import */

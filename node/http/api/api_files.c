@@ -7,6 +7,7 @@
 #include "formats/transfer/import.h"
 #include "node/http/api/keys.h"
 #include "node/http/api/session_runner.h"
+#include "protocol/health/reason.h"
 
 enum {
     DRY_RUN_ROWS = 500, /* per transaction */
@@ -258,12 +259,13 @@ static int admit_entry(void *data, const struct entry *entry, struct import_targ
                  entry_largest_value(entry));
         return to_code(refuse_row(import, entry->line, "TOOBIG", message));
     }
-    /* A replacement is one transaction, in which each SET counts as one more argument. */
+    /* Without a stage, a replacement is one transaction, in which each SET counts as one more
+     * argument. */
     uint64_t bytes = import->importer.queued_bytes + entry_charged_bytes(entry);
     import->n_arguments += entry->ttl_ms > 0 ? 6 : 4;
     import->n_arguments += entry->database > 0 ? 4 : 0;
     import->n_arguments += entry->chunk.type != NULL ? elements_measure(entry->value).n_cells : 0;
-    if (import->importer.replaces &&
+    if (import->importer.replaces && !import->importer.is_staged &&
         (import->n_arguments > IMPORT_REPLACE_ARGUMENTS || bytes > max_value)) {
         return to_code(fail_replacement_size(import, entry->line));
     }
@@ -299,16 +301,51 @@ static bool read_usage(struct import *import) {
 /* A failed export leaves an empty file, which must not delete every key. The quota is checked in
  * advance, because the transaction deletes the old keys even if it refuses new ones. */
 static bool check_replacement(struct import *import) {
-    if (import->importer.queued_bytes == 0 && !import->importer.entries.is_whole) {
+    uint64_t bytes;
+    if (import->importer.n_admitted == 0 && !import->importer.entries.is_whole) {
         return api_fail(import->exchange, 400, "ERR",
                         "the file is empty: did the export fail? Nothing was changed");
     }
-    return import->importer.queued_bytes <= import->target.quota_bytes ||
+    return importer_replacement_fits(&import->importer, import->target.used_bytes,
+                                     import->target.quota_bytes, &bytes) ||
            api_fail(import->exchange, 507, "QUOTA",
                     "the file has %" PRIu64
                     " bytes of keys and values, but the project's quota is %" PRIu64
                     "; nothing was changed",
-                    import->importer.queued_bytes, import->target.quota_bytes);
+                    bytes, import->target.quota_bytes);
+}
+
+static bool choose_stage(struct import *import) {
+    struct exchange *exchange = import->exchange;
+    bool overdraws = api_param(exchange, "ignore_quota")->number == 1;
+    struct slice reply;
+    if (!import->importer.replaces) {
+        return !overdraws ||
+               api_fail(exchange, 400, "ERR", "ignore_quota requires strategy=replace");
+    }
+    link_send_strings(&exchange->link, "STAGE", overdraws ? "OVERDRAW" : "ABORT", STAGE_PROBE_ID);
+    if (!link_receive(&exchange->link, LINK_WAIT_MS, &reply)) {
+        return api_fail_link(exchange);
+    }
+    struct reply result = reply_next(&reply);
+    if (result.kind != REPLY_ERROR) {
+        importer_use_stage(&import->importer, overdraws);
+        return true;
+    }
+    char message[ERROR_MESSAGE_SIZE];
+    slice_to_text(result.text, message, sizeof message);
+    return (!overdraws &&
+            (import->importer.is_dry || reason_of(message) == REASON_LEVEL_REQUIRED)) ||
+           api_fail_reply(exchange, result.text);
+}
+
+static bool finish_replacement(struct import *import) {
+    struct importer *importer = &import->importer;
+    if (importer->is_staged) {
+        return check_replacement(import) && importer_commit(importer) == 0;
+    }
+    return importer_try_replacement(importer) == 0 && check_replacement(import) &&
+           importer_replace(importer) == 0;
 }
 
 /* Lists the table columns that the import ignored. */
@@ -342,15 +379,16 @@ static bool run_import(struct import *import) {
     struct importer *importer = &import->importer;
     importer->entries.window.text_max = ESCAPED_MAX * import->exchange->http->max_value + MIB;
     importer->entries.window.yield = fiber_yield_if_due;
-    bool ok = !(importer->is_dry || importer->replaces) || read_usage(import);
+    bool ok =
+        (!(importer->is_dry || importer->replaces) || read_usage(import)) && choose_stage(import);
     while (ok && !importer->is_done) {
         fiber_yield_if_due();
         ok = importer_step(importer) == 0;
     }
     ok = loader_clean_up(&importer->loader) == 0 && ok;
     ok = ok && (import->n_refused == 0 || fail_dry_run(import, true)) &&
-         (!importer->replaces || (importer_try_replacement(importer) == 0 &&
-                                  check_replacement(import) && importer_replace(importer) == 0));
+         (!importer->replaces || finish_replacement(import));
+    stage_abort(&importer->stage);
     if (ok) {
         put_totals(importer, api_json(import->exchange));
     }
@@ -435,6 +473,8 @@ static const struct api_route routes[] = {
                API_FIELD("table", TEXT, "the table to read from an SQL dump"),
                API_FIELD("encoding", TEXT, "character encoding, such as latin1"),
                API_FIELD("dry_run", FLAG, "validate the file without changing anything"),
+               API_FIELD("ignore_quota", FLAG,
+                         "let a replacement exceed the quota; requires the admin or platform role"),
                API_DATABASE},
      .has_raw_body = true},
 };

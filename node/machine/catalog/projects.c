@@ -55,7 +55,7 @@ struct project *projects_find(const struct projects *projects, struct slice name
 bool projects_have_duplicates(const struct projects *projects) {
     for (size_t i = 0; i < projects->count; i++) {
         const struct project *project = projects->by_id[i];
-        if (find(projects, project->seed, project_name(project)) != project) {
+        if (projects_find(projects, project_name(project)) != project) {
             return true;
         }
     }
@@ -67,6 +67,13 @@ struct project *projects_by_id(const struct projects *projects, uint64_t id) {
     return at < projects->count && projects->by_id[at]->id == id ? projects->by_id[at] : NULL;
 }
 
+struct project *projects_by_rows_id(const struct projects *projects, uint64_t rows_id) {
+    struct project *project = projects_by_id(projects, rows_id);
+    return project == NULL || project->rows_id == rows_id
+               ? project
+               : projects_by_id(projects, project->rows_id);
+}
+
 size_t projects_index_after(const struct projects *projects, uint64_t id) {
     size_t low = 0;
     LOWER_BOUND(low, projects->count, i, projects->by_id[i]->id <= id);
@@ -75,7 +82,8 @@ size_t projects_index_after(const struct projects *projects, uint64_t id) {
 
 uint64_t project_total_keys(const struct project *project) {
     uint64_t keys = 0;
-    for (const struct project *each = project->owner; each != NULL; each = each->next_database) {
+    for (const struct project *each = project->owner; each != NULL;
+         each = project_next_live(each)) {
         keys += each->keys;
     }
     return keys;
@@ -110,6 +118,8 @@ static void link_to_owner(struct projects *projects, struct project *project) {
     struct project *parent = owning_project_or_database(projects, name);
     project->holds_pages = project_is_of_pages(name);
     project->database = (uint8_t)project_database(name);
+    project->is_staged = project->database >= DATABASE_STAGED;
+    project->is_internal |= project->is_staged;
     project->owner = project->holds_pages ? project : parent;
     struct project **link = link_to(parent, project);
     project->next_database = *link;
@@ -128,7 +138,7 @@ static void unlink_from_owner(struct projects *projects, const struct project *p
 /* Hidden projects are counted separately, so that using scripts does not halve the limit. */
 bool projects_can_add(const struct projects *projects, struct slice name) {
     if (is_database_or_companion(name)) {
-        return project_database(name) < LIMIT_DATABASES &&
+        return project_database(name) < DATABASE_NUMBERS &&
                owning_project_or_database(projects, name) != NULL;
     }
     size_t n_visible =
@@ -145,8 +155,9 @@ struct project *projects_add(struct projects *projects, struct slice name, uint6
     ARRAY_GROW(projects->by_id, projects->count, projects->capacity, 16);
     struct project *project = mem_zalloc(1, sizeof(*project) + name.size);
     project->id = id;
+    project->rows_id = id;
     projects->last_id = id > projects->last_id ? id : projects->last_id;
-    project->seed = digest_seed(name);
+    project->seed = digest_seed(project_replaced_by(name, (uint8_t[PROJECT_NAME_MAX]){0}));
     project->name_size = name.size;
     if (name.size > 0) {
         memcpy(project->name, name.data, name.size);
@@ -161,7 +172,7 @@ struct project *projects_add(struct projects *projects, struct slice name, uint6
     } else {
         projects->n_hidden += project_is_hidden(name);
     }
-    hash_table_insert(&projects->by_name, &project->node, project->seed);
+    hash_table_insert(&projects->by_name, &project->node, digest_seed(name));
     return project;
 }
 

@@ -55,18 +55,23 @@ struct project {
     bool holds_pages; /* It is a companion. */
     bool is_internal; /* Its rows are pages or usage, which the shard's totals omit. */
     uint8_t state;    /* enum project_state */
+    bool is_staged;   /* It belongs to a replacement, and is internal. */
     uint8_t database; /* see project_database() */
     /* The project that has the tokens, quota and settings. Only a database points to another. */
     struct project *owner;
     struct project *next_database; /* a list that starts at the owner, by ascending number */
     struct project *pages;         /* the companion, or NULL */
     uint64_t id; /* 1, 2, ... in order of creation, hence the same on every replica */
+    /* The ID in the keys of its rows. A replacement exchanges it with that of the staged project.
+     */
+    uint64_t rows_id;
+    uint64_t min_version; /* the log index of that exchange; no row reports a lower version */
     uint64_t epoch;
     uint64_t quota;
     uint64_t used_bytes;
     uint64_t keys;
     uint64_t digest;      /* sum of digest_row() over the live rows */
-    uint64_t seed;        /* digest_seed() of the name */
+    uint64_t seed;        /* digest_seed() of project_replaced_by() */
     struct token *tokens; /* in order of their numbers; see tokens.h */
     unsigned n_tokens;
     uint16_t muted; /* the disabled flags of notifications.h */
@@ -101,14 +106,26 @@ struct project *projects_find(const struct projects *projects, struct slice name
  * addition. */
 bool projects_have_duplicates(const struct projects *projects);
 struct project *projects_by_id(const struct projects *projects, uint64_t id);
+struct project *projects_by_rows_id(const struct projects *projects, uint64_t rows_id);
 /* Returns the position in by_id of the first project with a greater ID, or `count`. */
 size_t projects_index_after(const struct projects *projects, uint64_t id);
 struct slice project_name(const struct project *project);
 
+/* Follows next_database, but omits the staged databases at the end of the list. */
+static inline struct project *project_next_live(const struct project *database) {
+    struct project *next = database->next_database;
+    return next != NULL && !next->is_staged ? next : NULL;
+}
+
+static inline uint64_t project_row_version(const struct project *project, uint64_t stored) {
+    return stored > project->min_version ? stored : project->min_version;
+}
+
 /* Returns the bytes of all databases of the project's owner, which is what the quota limits. */
 static inline uint64_t project_total_bytes(const struct project *project) {
     uint64_t bytes = 0;
-    for (const struct project *each = project->owner; each != NULL; each = each->next_database) {
+    for (const struct project *each = project->owner; each != NULL;
+         each = project_next_live(each)) {
         bytes += each->used_bytes;
     }
     return bytes;

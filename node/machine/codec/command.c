@@ -152,7 +152,8 @@ struct slice command_unwrap_once(const struct command *once) {
 bool command_may_join_script(enum command_kind kind) {
     return !command_has_trait(kind,
                               TRAIT_PROJECTLESS | TRAIT_ADMINISTERS | TRAIT_CLEARS | TRAIT_SEEKS) &&
-           kind != COMMAND_COPY_TO_DATABASE && kind != COMMAND_USAGE && kind != COMMAND_INFO_COUNTS;
+           kind != COMMAND_COPY_TO_DATABASE && kind != COMMAND_USAGE &&
+           kind != COMMAND_INFO_COUNTS && kind != COMMAND_STAGE;
 }
 
 bool command_may_nest(enum command_kind outer, enum command_kind kind) {
@@ -268,7 +269,8 @@ static enum error_code check_options(const struct command *command, const struct
 }
 
 static bool may_use_hidden(struct slice name, const struct command_rule *rule) {
-    if (project_database(name) >= LIMIT_DATABASES) {
+    bool purges = rule->kind == COMMAND_PURGE || rule->kind == COMMAND_FREE_PAGES;
+    if (project_database(name) >= (purges ? DATABASE_NUMBERS : DATABASE_STAGED)) {
         return false;
     }
     if (project_is_database(name)) {

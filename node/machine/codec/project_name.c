@@ -52,7 +52,7 @@ struct buffer project_of_scripts(struct slice project) {
 
 static struct slice numbered_name(uint8_t kind, unsigned database, struct slice owner,
                                   uint8_t bytes[PROJECT_NAME_MAX]) {
-    ASSERT(database < LIMIT_DATABASES && owner.size > 0 && owner.size <= LIMIT_PROJECT_NAME);
+    ASSERT(database < DATABASE_NUMBERS && owner.size > 0 && owner.size <= LIMIT_PROJECT_NAME);
     memmove(bytes + 2, owner.data, owner.size);
     bytes[0] = kind;
     bytes[1] = (uint8_t)database;
@@ -68,6 +68,15 @@ struct slice project_of_database(struct slice project, unsigned database,
 struct slice project_of_pages(struct slice database, uint8_t bytes[PROJECT_NAME_MAX]) {
     return numbered_name(PROJECT_OF_PAGES, project_database(database), project_owner(database),
                          bytes);
+}
+
+struct slice project_replaced_by(struct slice name, uint8_t bytes[PROJECT_NAME_MAX]) {
+    unsigned number = project_database(name);
+    if (number < DATABASE_STAGED || number >= DATABASE_OF_LEASE) {
+        return name;
+    }
+    struct slice database = project_of_database(name, number - DATABASE_STAGED, bytes);
+    return name.data[0] == PROJECT_OF_PAGES ? project_of_pages(database, bytes) : database;
 }
 
 struct slice project_of_usage(struct slice project, uint8_t bytes[PROJECT_OF_USAGE_SIZE]) {

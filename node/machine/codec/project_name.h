@@ -49,6 +49,13 @@ static inline bool project_is_hidden(struct slice name) {
 static inline unsigned project_database(struct slice name) {
     return project_is_database(name) || project_is_of_pages(name) ? name.data[1] : 0;
 }
+/* A replacement (node/machine/exec/stage.h) uses databases that clients cannot select. It stages
+ * the keys of database n in DATABASE_STAGED + n, and keeps its lease in DATABASE_OF_LEASE. */
+enum {
+    DATABASE_STAGED = LIMIT_DATABASES,
+    DATABASE_OF_LEASE = 2 * LIMIT_DATABASES,
+    DATABASE_NUMBERS
+};
 /* Returns the project whose scripts, settings, database or pages this project holds, or else the
  * name itself. */
 static inline struct slice project_owner(struct slice name) {
@@ -71,6 +78,8 @@ struct buffer project_of_scripts(struct slice project);
 struct slice project_of_database(struct slice project, unsigned database,
                                  uint8_t bytes[PROJECT_NAME_MAX]);
 struct slice project_of_pages(struct slice database, uint8_t bytes[PROJECT_NAME_MAX]);
+/* Returns the database or companion that a staged one replaces, or else the name itself. */
+struct slice project_replaced_by(struct slice name, uint8_t bytes[PROJECT_NAME_MAX]);
 struct slice project_of_usage(struct slice project, uint8_t bytes[PROJECT_OF_USAGE_SIZE]);
 
 /* ERROR_TOOBIG: too long; ERROR_INVALID: empty, not UTF-8, or with a control character. */

@@ -30,6 +30,12 @@
                              "(id, name, epoch, quota, used_bytes, keys, digest) "                 \
                              "VALUES (?1, ?2, ?3, ?4, ?5, ?6, ?7)")                                \
     X(STATEMENT_PROJECT_REMOVE, "DELETE FROM projects WHERE id = ?1")                              \
+    X(STATEMENT_REPLACED_MAKE,                                                                     \
+      "CREATE TABLE IF NOT EXISTS replaced (project INTEGER PRIMARY KEY, "                         \
+      "rows_id INTEGER NOT NULL, min_version INTEGER NOT NULL)")                                   \
+    X(STATEMENT_REPLACED_ALL, "SELECT project, rows_id, min_version FROM replaced")                \
+    X(STATEMENT_REPLACED_PUT, "INSERT OR REPLACE INTO replaced VALUES (?1, ?2, ?3)")               \
+    X(STATEMENT_REPLACED_REMOVE, "DELETE FROM replaced WHERE project = ?1")                        \
     X(STATEMENT_TOKEN_ALL, "SELECT project, id, access, created, expires_at, salt, hash "          \
                            "FROM tokens ORDER BY project, id")                                     \
     X(STATEMENT_TOKEN_ADD, "INSERT INTO tokens "                                                   \

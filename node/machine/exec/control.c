@@ -32,6 +32,7 @@ void apply_raise_level(struct operation *op) {
 /* A key may have been renewed, deleted or moved to another shard since the leader listed it. */
 void apply_purge(struct operation *op) {
     struct operation_context *context = op->context;
+    operation_follow_staged_rows(op, apply_purge);
     while (op->project != NULL && op->args.rest.size > 0 && context->code == ERROR_NONE) {
         struct internal_key keys[PREFETCH_COMMANDS];
         uint64_t seeds[PREFETCH_COMMANDS];

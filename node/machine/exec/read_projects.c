@@ -49,7 +49,7 @@ void read_project_info(struct operation *op) {
         buffer_put_u64(&op->result->data,
                        request_rate_of(op->project->rate, catalog_now_ms(op->context->catalog)));
     }
-    for (const struct project *each = op->project; each != NULL; each = each->next_database) {
+    for (const struct project *each = op->project; each != NULL; each = project_next_live(each)) {
         if (each->database > 0 && each->keys > 0) {
             buffer_put_u64(&op->result->data, each->database);
         }
@@ -127,7 +127,7 @@ void read_info_counts(struct operation *op) {
     buffer_put_u64(&op->result->data, scripts != NULL ? scripts->keys : 0);
     buffer_put_u64(&op->result->data, scripts != NULL ? scripts->used_bytes : 0);
     buffer_put_u64(&op->result->data, owner != NULL ? owner->expired_keys : 0);
-    for (const struct project *each = owner; each != NULL; each = each->next_database) {
+    for (const struct project *each = owner; each != NULL; each = project_next_live(each)) {
         buffer_put_u64(&op->result->data, each->database);
         buffer_put_u64(&op->result->data, each->keys);
     }

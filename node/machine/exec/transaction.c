@@ -2,6 +2,8 @@
  * error in one command does not undo the others. */
 #include "node/machine/exec/transaction.h"
 
+#include "node/machine/exec/stage.h"
+
 /* The maximum size of a reply to INCRBYFLOAT. */
 enum { FLOAT_REPLY_MAX = 8 * 1024 };
 
@@ -36,13 +38,14 @@ static bool reply_fits(const struct operation *op, uint64_t size) {
 
 /* A write is not executed if its reply would not fit, and a read's reply becomes an error. An error
  * that does not fit is reduced to its code, for which the front end supplies a message. */
-static void run_next(struct operation *op) {
+static void run_next(struct operation *op, uint64_t *stage) {
     const struct command command = command_view(next_arg(op));
     struct result reply = {0};
     bool runs = !command_is_write(command.kind) || reply_fits(op, reply_size(op, &command));
     if (runs) {
-        operation_run(op->context, &command, &reply);
+        stage_run(op->context, *stage, &command, &reply);
     }
+    *stage = stage_after(*stage, &command);
     if (!runs || (reply.kind != RESULT_ERROR && !reply_fits(op, reply.data.size))) {
         const struct refusal refusal = {.id = REFUSAL_TRANSACTION_SIZE,
                                         .numbers = {LIMIT_TRANSACTION_REPLY}};
@@ -62,10 +65,11 @@ void apply_transaction(struct operation *op) {
         return;
     }
     uint32_t n = 0;
+    uint64_t stage = 0;
     result_begin_results(op->result, 0);
     op->context->transaction = op->result;
     for (; op->args.rest.size > 0 && operation_may_continue(op); n++) {
-        run_next(op);
+        run_next(op, &stage);
     }
     op->context->transaction = NULL;
     bytes_put_u32(op->result->data.data, n);

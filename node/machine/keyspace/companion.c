@@ -167,6 +167,7 @@ static void free_garbage(struct freeing *step, struct slice name, uint64_t until
 
 /* The leader may list a row twice, or one that has been removed since. */
 void apply_free_pages(struct operation *op) {
+    operation_follow_staged_rows(op, apply_free_pages);
     uint64_t n_pages = next_number(op);
     while (op->project != NULL && op->project->holds_pages && op->args.rest.size > 0) {
         struct freeing step = {op->context, op->project, n_pages};

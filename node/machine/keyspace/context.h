@@ -43,6 +43,17 @@ static inline struct project *operation_owner(const struct operation *op) {
                : NULL;
 }
 
+/* A replacement can commit after the leader has listed staged rows for a purge. The watermark
+ * assumes that those rows are purged, so the purge must follow them to the live project. */
+static inline void operation_follow_staged_rows(const struct operation *op,
+                                                operation_handler purge) {
+    struct operation live = *op;
+    live.project = keyspace_replaced_by(op->context->keyspace, op->project);
+    if (live.project != NULL) {
+        purge(&live);
+    }
+}
+
 /* Must follow a handler that leaves a failure or a batch. Stores or stages its collections. */
 void keyspace_finish(struct operation *op);
 

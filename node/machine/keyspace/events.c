@@ -122,7 +122,7 @@ static void put(struct machine_events *events, struct project *project,
 
 void machine_event_record(struct machine_events *events, struct project *project,
                           enum machine_event_kind kind, struct slice key) {
-    if (events == NULL || events->lost || events->index <= events->after) {
+    if (events == NULL || events->lost || events->index <= events->after || project->is_staged) {
         return;
     }
     if (events->bytes.size == 0) {

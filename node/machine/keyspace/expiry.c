@@ -11,7 +11,7 @@ enum error_code expiry_index_corrupt_error(const struct keyspace *keyspace, stru
 /* Removes a row that the expiry index has returned. */
 static enum error_code remove_indexed(struct keyspace *keyspace, const struct expired_row *row,
                                       struct error *error) {
-    struct project *project = projects_by_id(&keyspace->catalog->projects, row->place.project);
+    struct project *project = projects_by_rows_id(&keyspace->catalog->projects, row->place.project);
     if (project == NULL || project->epoch != row->place.epoch) {
         return expiry_index_corrupt_error(keyspace, error);
     }
@@ -116,11 +116,11 @@ enum error_code expiry_reclaim(struct keyspace *keyspace, const struct project *
     *fits = false;
     while (database != NULL && code == ERROR_NONE && range.purged_ms < range.until_ms && !*fits) {
         struct expired_row first;
-        range.project = database->id;
+        range.project = database->rows_id;
         range.epoch = database->epoch;
         code = lsm_first_expired(keyspace->lsm, range, &first, error);
         if (first.expires_at_ms == 0) {
-            database = database->next_database;
+            database = project_next_live(database);
             continue;
         }
         code = remove_indexed(keyspace, &first, error);

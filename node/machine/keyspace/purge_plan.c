@@ -30,7 +30,7 @@ static uint64_t pages_per_row(const struct keyspace *keyspace, const struct expi
     unsigned n_rows = 0;
     for (unsigned i = 0; i < sweep->n_rows; i++) {
         const struct project *project =
-            projects_by_id(&keyspace->catalog->projects, sweep->rows[i].place.project);
+            projects_by_rows_id(&keyspace->catalog->projects, sweep->rows[i].place.project);
         n_rows += project != NULL && project->holds_pages;
     }
     return n_rows > 0 ? 1 + pages / n_rows : 0;
@@ -74,7 +74,7 @@ static enum error_code add_keys(const struct keyspace *keyspace, struct expiry_s
     qsort(sweep->rows, sweep->n_rows, sizeof sweep->rows[0], compare_rows);
     for (unsigned i = 0; i < sweep->n_rows;) {
         const struct project *project =
-            projects_by_id(&keyspace->catalog->projects, sweep->rows[i].place.project);
+            projects_by_rows_id(&keyspace->catalog->projects, sweep->rows[i].place.project);
         if (project == NULL) {
             code = expiry_index_corrupt_error(keyspace, error);
             break;
@@ -83,7 +83,7 @@ static enum error_code add_keys(const struct keyspace *keyspace, struct expiry_s
         if (project->holds_pages) {
             keys[n++] = n_pages;
         }
-        while (i < sweep->n_rows && sweep->rows[i].place.project == project->id) {
+        while (i < sweep->n_rows && sweep->rows[i].place.project == project->rows_id) {
             keys[n++] = sweep->rows[i++].place.key;
         }
         const struct command purge = {.kind =

@@ -116,6 +116,7 @@ static inline enum error_code read_row(struct keyspace *keyspace, const struct p
                                        struct key *key, struct memtable_row *cached,
                                        struct buffer *value, struct error *error) {
     set_key_metadata(key, &cached->row);
+    key->version = project_row_version(project, key->version);
     if (key->type != KEY_STRING) {
         return read_head(keyspace, project, key, cached, value, error);
     }
@@ -250,6 +251,8 @@ enum error_code row_purge(struct keyspace *keyspace, struct project *project, st
     if (!project->is_internal) {
         project->owner->expired_keys++;
         keyspace->catalog->state.expired_keys++;
+    } else if (project->database == DATABASE_OF_LEASE) {
+        keyspace_clear_staged(keyspace, project->owner);
     }
     return ERROR_NONE;
 }
@@ -312,7 +315,7 @@ enum error_code row_discard_pages(struct keyspace *keyspace, const struct projec
 
 static void clear_rows(struct keyspace *keyspace, struct project *project) {
     if (project->keys > 0) {
-        lsm_clear(keyspace->lsm, project->id, project->epoch++, project->used_bytes);
+        lsm_clear(keyspace->lsm, project->rows_id, project->epoch++, project->used_bytes);
         add_totals(keyspace->catalog, project, -project->keys, -project->used_bytes,
                    -project->digest);
     }
@@ -327,6 +330,55 @@ void keyspace_clear(struct keyspace *keyspace, struct project *project) {
     if (has_keys) {
         machine_event_record(keyspace->events, project, MACHINE_EVENT_CLEAR, (struct slice){0});
     }
+}
+
+void keyspace_clear_staged(struct keyspace *keyspace, struct project *owner) {
+    for (struct project *each = owner; each != NULL; each = each->next_database) {
+        if (each->is_staged) {
+            keyspace_clear(keyspace, each);
+        }
+    }
+}
+
+static void assign_rows(struct catalog *catalog, struct project *project, struct internal_key rows,
+                        uint64_t version) {
+    project->rows_id = rows.project;
+    project->epoch = rows.epoch;
+    project->min_version = version;
+    statement_queue(&catalog->statements, STATEMENT_REPLACED_MAKE, NULL, 0);
+    STATEMENT_QUEUE(&catalog->statements, STATEMENT_REPLACED_PUT, SQL_NUMBER(project->id),
+                    SQL_NUMBER(project->rows_id), SQL_NUMBER(version));
+}
+
+static void move_rows(struct catalog *catalog, struct project *from, struct project *to,
+                      uint64_t version) {
+    ASSERT(to->keys == 0 && to->seed == from->seed);
+    const struct internal_key empty = internal_key_of(to, (struct slice){0});
+    assign_rows(catalog, to, internal_key_of(from, (struct slice){0}), version);
+    assign_rows(catalog, from, empty, version);
+    add_totals(catalog, to, from->keys, from->used_bytes, from->digest);
+    add_totals(catalog, from, -from->keys, -from->used_bytes, -from->digest);
+}
+
+void keyspace_adopt_staged(struct keyspace *keyspace, struct project *database,
+                           struct project *staged, uint64_t version) {
+    struct project *pages = keyspace_companion(keyspace, database);
+    struct project *staged_pages = keyspace_companion(keyspace, staged);
+    move_rows(keyspace->catalog, staged, database, version);
+    move_rows(keyspace->catalog, staged_pages, pages, version);
+    if (staged_pages->quota > pages->quota) {
+        catalog_set_quota(keyspace->catalog, pages, staged_pages->quota);
+    }
+    database->no_jobs_until_ms = 0;
+}
+
+struct project *keyspace_replaced_by(const struct keyspace *keyspace,
+                                     const struct project *staged) {
+    uint8_t bytes[PROJECT_NAME_MAX];
+    return staged != NULL && staged->is_staged && staged->min_version != 0
+               ? projects_find(&keyspace->catalog->projects,
+                               project_replaced_by(project_name(staged), bytes))
+               : NULL;
 }
 
 void keyspace_revoke_token(struct keyspace *keyspace, struct project *project, uint64_t id) {
@@ -344,6 +396,9 @@ void keyspace_revoke_tokens(struct keyspace *keyspace, struct project *project) 
 void keyspace_retire_project(struct keyspace *keyspace, struct project *project) {
     struct catalog *catalog = keyspace->catalog;
     keyspace_clear(keyspace, project);
+    if (project->min_version != 0) {
+        STATEMENT_QUEUE(&catalog->statements, STATEMENT_REPLACED_REMOVE, SQL_NUMBER(project->id));
+    }
     keyspace_revoke_tokens(keyspace, project);
     STATEMENT_QUEUE(&catalog->statements, STATEMENT_PROJECT_REMOVE, SQL_NUMBER(project->id));
     catalog->state.digest -= digest_project(project->seed, project->quota);

@@ -80,7 +80,7 @@ static inline void keyspace_count_work(struct keyspace *keyspace, uint64_t us, u
 }
 
 static inline struct internal_key internal_key_of(const struct project *project, struct slice key) {
-    return (struct internal_key){.project = project->id, .epoch = project->epoch, .key = key};
+    return (struct internal_key){.project = project->rows_id, .epoch = project->epoch, .key = key};
 }
 
 /* Fills in a key that has only its name set, and appends its verified value unless `value` is NULL.
@@ -123,6 +123,13 @@ enum error_code collection_corruption_error(const struct project *project, struc
 /* Advances the epochs of the project and its companion, which makes their rows unreachable without
  * touching them. */
 void keyspace_clear(struct keyspace *keyspace, struct project *project);
+/* Discards the staged keys and the lease of a replacement. `owner` may be NULL. */
+void keyspace_clear_staged(struct keyspace *keyspace, struct project *owner);
+/* Moves all staged rows into a cleared database in constant time, and gives them this version. */
+void keyspace_adopt_staged(struct keyspace *keyspace, struct project *database,
+                           struct project *staged, uint64_t version);
+/* Returns the project that has adopted rows of `staged` at some time, or NULL. */
+struct project *keyspace_replaced_by(const struct keyspace *keyspace, const struct project *staged);
 void keyspace_revoke_token(struct keyspace *keyspace, struct project *project, uint64_t id);
 void keyspace_revoke_tokens(struct keyspace *keyspace, struct project *project);
 /* Performs every step of removing a project except projects_remove(). */

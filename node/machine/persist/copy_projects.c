@@ -48,7 +48,7 @@ static enum error_code copy_rows(struct machine *machine, struct project *projec
     uint64_t expired_digest = 0;
     project->epoch = original->epoch;
     struct lsm_iterator *walk =
-        lsm_iterator_begin(from->keyspace.lsm, (struct internal_key){.project = original->id,
+        lsm_iterator_begin(from->keyspace.lsm, (struct internal_key){.project = original->rows_id,
                                                                      .epoch = original->epoch});
     struct buffer value = {0};
     enum error_code code = ERROR_NONE;
@@ -57,7 +57,7 @@ static enum error_code copy_rows(struct machine *machine, struct project *projec
         struct row row;
         bool found;
         code = lsm_iterator_next(walk, &found, &row_key, &row, error);
-        if (code != ERROR_NONE || !found || row_key.project != original->id) {
+        if (code != ERROR_NONE || !found || row_key.project != original->rows_id) {
             break;
         }
         /* The expiry of a garbage row only schedules the purge of its pages. */
@@ -67,6 +67,7 @@ static enum error_code copy_rows(struct machine *machine, struct project *projec
         if (is_expired && row.type == KEY_STRING) {
             continue;
         }
+        row.version = project_row_version(original, row.version);
         value.size = 0;
         code = lsm_iterator_value(walk, &value, error);
         code = code == ERROR_NONE ? copy_row(machine, project, row_key.key, &row,
@@ -116,7 +117,7 @@ enum error_code machine_copy_projects(struct machine *machine, struct machine *f
         struct slice name = project_name(project);
         unsigned owner =
             project_is_of_credentials(name) ? 0 : slot_shard(project_slot(name), n_shards);
-        if (owner == shard && !project->holds_pages) {
+        if (owner == shard && !project->holds_pages && !project->is_staged) {
             code = copy_project(machine, from, project, error);
         }
     }

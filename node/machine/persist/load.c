@@ -119,6 +119,33 @@ static enum error_code load_projects(struct machine *machine, struct error *erro
                : code;
 }
 
+static const char *load_replaced_project(void *data) {
+    enum { REPLACED_PROJECT, REPLACED_ROWS_ID, REPLACED_MIN_VERSION };
+    struct machine *machine = data;
+    const struct projects *projects = &machine->catalog.projects;
+    const enum statement all = STATEMENT_REPLACED_ALL;
+    struct project *project =
+        projects_by_id(projects, tables_u64(&machine->tables, all, REPLACED_PROJECT));
+    const struct project *partner =
+        projects_by_id(projects, tables_u64(&machine->tables, all, REPLACED_ROWS_ID));
+    if (project == NULL || partner == NULL || partner->seed != project->seed) {
+        return invalid_projects;
+    }
+    project->rows_id = partner->id;
+    project->min_version = tables_u64(&machine->tables, all, REPLACED_MIN_VERSION);
+    return NULL;
+}
+
+/* The first replacement in a shard creates the table. */
+static enum error_code load_replaced(struct machine *machine, struct error *error) {
+    bool exists = false;
+    enum error_code code =
+        database_has_table(&machine->tables.database, "replaced", &exists, error);
+    return code == ERROR_NONE && exists ? tables_each(&machine->tables, STATEMENT_REPLACED_ALL,
+                                                      load_replaced_project, machine, error)
+                                        : code;
+}
+
 /* ---- tokens ---- */
 
 enum { TOKEN_PROJECT, TOKEN_ID, TOKEN_ACCESS, TOKEN_CREATED, TOKEN_EXPIRY, TOKEN_SALT, TOKEN_HASH };
@@ -268,6 +295,7 @@ enum error_code machine_load(struct machine *machine, struct error *error) {
     if (code == ERROR_NONE) {
         code = tables_each(&machine->tables, STATEMENT_TOKEN_ALL, load_token, machine, error);
     }
+    code = code == ERROR_NONE ? load_replaced(machine, error) : code;
     code = code == ERROR_NONE ? load_splits(machine, error) : code;
     code = code == ERROR_NONE ? check_totals(machine, error) : code;
     code = code == ERROR_NONE ? load_watermark(machine, error) : code;

@@ -93,7 +93,7 @@ static bool count_value(struct recount *recount, const struct project *project, 
 static enum error_code count_row(struct recount *recount, struct internal_key row_key,
                                  const struct row *row, struct slice value, struct error *error) {
     const struct projects *projects = &recount->machine->catalog.projects;
-    const struct project *project = projects_by_id(projects, row_key.project);
+    const struct project *project = projects_by_rows_id(projects, row_key.project);
     if (row_key.project == 0) {
         recount->large_results++;
         return ERROR_NONE;

@@ -245,15 +245,16 @@ static enum error_code copy_table(const struct database *from, const struct data
                : database_error(rc != SQLITE_OK ? to : from, rc != SQLITE_OK ? rc : got, error);
 }
 
-static enum error_code copy_splits(const struct database *from, const struct database *to,
-                                   struct error *error) {
+static enum error_code copy_optional(const struct database *from, const struct database *to,
+                                     const char *name, enum statement make,
+                                     const char *placeholders, struct error *error) {
     bool have;
-    enum error_code code = database_has_table(from, "splits", &have, error);
+    enum error_code code = database_has_table(from, name, &have, error);
     if (code != ERROR_NONE || !have) {
         return code;
     }
-    code = database_execute(to, statement_sql[STATEMENT_SPLITS_MAKE], error);
-    return code == ERROR_NONE ? copy_table(from, to, "splits", "?1, ?2", error) : code;
+    code = database_execute(to, statement_sql[make], error);
+    return code == ERROR_NONE ? copy_table(from, to, name, placeholders, error) : code;
 }
 
 enum error_code tables_copy(const struct database *from, const struct database *to,
@@ -270,7 +271,12 @@ enum error_code tables_copy(const struct database *from, const struct database *
     for (size_t i = 0; i < sizeof tables / sizeof tables[0] && code == ERROR_NONE; i++) {
         code = copy_table(from, to, tables[i].name, tables[i].placeholders, error);
     }
-    return code == ERROR_NONE ? copy_splits(from, to, error) : code;
+    code = code == ERROR_NONE
+               ? copy_optional(from, to, "replaced", STATEMENT_REPLACED_MAKE, "?1, ?2, ?3", error)
+               : code;
+    return code == ERROR_NONE
+               ? copy_optional(from, to, "splits", STATEMENT_SPLITS_MAKE, "?1, ?2", error)
+               : code;
 }
 
 enum error_code tables_copy_whole(const struct database *from, const char *path,

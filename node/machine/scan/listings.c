@@ -79,7 +79,7 @@ static struct slice literal_prefix(struct slice pattern) {
 static struct listing *listing_new(const struct project *project, struct slice pattern) {
     struct listing *listing = mem_zalloc(1, sizeof *listing);
     struct slice prefix = literal_prefix(pattern);
-    listing->project = project->id;
+    listing->project = project->rows_id;
     listing->epoch = project->epoch;
     listing->prefix_size = prefix.size;
     buffer_append_slice(&listing->pattern, pattern);
@@ -105,7 +105,7 @@ static void listing_free(struct listing *listing) {
 }
 
 static bool is_of_project(const struct listing *listing, const struct project *project) {
-    return listing->project == project->id && listing->epoch == project->epoch;
+    return listing->project == project->rows_id && listing->epoch == project->epoch;
 }
 
 static bool covers(const struct listing *listing, struct slice key) {

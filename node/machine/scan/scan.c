@@ -28,7 +28,7 @@ static uint64_t cursor_of(const struct project *project, struct slice key) {
 }
 
 static struct scan_owner owner_of(const struct project *project) {
-    return (struct scan_owner){.project = project->id, .epoch = project->epoch};
+    return (struct scan_owner){.project = project->rows_id, .epoch = project->epoch};
 }
 
 struct page {

@@ -56,8 +56,14 @@ struct span stream_entries_after(const struct stream *stream, struct stream_id i
 }
 
 bool stream_put_entry(const struct stream *stream, struct stream_id id, uint64_t n) {
+    return stream_extend_entry(stream, id, (struct slice){0}, n);
+}
+
+bool stream_extend_entry(const struct stream *stream, struct stream_id id, struct slice old,
+                         uint64_t n) {
     struct operation *op = stream->op;
     struct buffer value = {0};
+    buffer_append_slice(&value, old);
     for (; n > 0; n--) {
         struct slice field = next_arg(op);
         buffer_put_varint(&value, field.size);

@@ -73,6 +73,9 @@ uint64_t stream_rank_after(struct tree *tree, struct slice key);
 struct span stream_entries_after(const struct stream *stream, struct stream_id id);
 /* Stores the operation's next `n` arguments as the fields and values of an entry. */
 bool stream_put_entry(const struct stream *stream, struct stream_id id, uint64_t n);
+/* The same, but the arguments follow the encoded fields in `old`. */
+bool stream_extend_entry(const struct stream *stream, struct stream_id id, struct slice old,
+                         uint64_t n);
 /* Reads the next field or value of a stored entry. Returns false at the end. */
 bool stream_next_field(struct reader *fields, struct slice *field);
 

@@ -4,11 +4,16 @@
  *     entry     ID, field, value ...
  *     group     name, last delivered ID, entries read or -1
  *     consumer  group, name, time at which it was last seen
- *     pending   group, ID, consumer, delivery time, deliveries */
+ *     pending   group, ID, consumer, delivery time, deliveries
+ *
+ * From feature level 6 on, an import can continue an entry that is too large for one command:
+ *
+ *     fields    ID, field, value ... */
 #include <inttypes.h>
 #include <stdio.h>
 
 #include "base/number.h"
+#include "node/machine/codec/state.h"
 #include "node/machine/types/stream/consumer_group.h"
 
 static void put_integer(struct buffer *cells, int64_t number) {
@@ -52,6 +57,14 @@ static bool restore_entry(struct operation *op, struct stream *stream, uint64_t 
     struct stream_id id;
     return n >= 3 && n % 2 == 1 && id_parse(next_arg(op), &id) && !id_equal(id, STREAM_ID_MIN) &&
            stream_put_entry(stream, id, n - 1);
+}
+
+static bool restore_fields(struct operation *op, struct stream *stream, uint64_t n) {
+    struct stream_id id;
+    struct element entry;
+    return n >= 3 && n % 2 == 1 && id_parse(next_arg(op), &id) &&
+           tree_find(stream->entries, ID_BYTES(id), &entry) &&
+           stream_extend_entry(stream, id, entry.value, n - 1);
 }
 
 static void export_group(struct element element, struct buffer *cells) {
@@ -149,7 +162,8 @@ static bool restore_element(struct operation *op, struct stream *stream, uint64_
             return kinds[i].restore(op, stream, n - 1);
         }
     }
-    return false;
+    return slice_equal_nocase(name, "fields") && keyspace_has_level(op, MACHINE_LEVEL_6) &&
+           restore_fields(op, stream, n - 1);
 }
 
 void apply_xrestore(struct operation *op) {

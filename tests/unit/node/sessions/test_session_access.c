@@ -263,7 +263,7 @@ TEST_WITH(who_may_give_what, setup_required, teardown) {
         "cluster|transfer",   "config|resetstat", "project|delete",    "project|set-quota",
         "project|set-limits", "project|token",    "cluster|level",     "cluster|drain",
         "cluster|split",      "cluster|isolate",  "credential|create", "credential|list",
-        "credential|revoke",
+        "credential|revoke",  "stage|overdraw",
     };
     static const char *const of_services[] = {"cluster|health",  "cluster|history", "cluster|plan",
                                               "cluster|slowlog", "project|create",  "project|list",
