@@ -2,7 +2,6 @@
 
 #include "base/assert.h"
 #include "node/commands/dispatch/run.h"
-#include "node/connections/level_wait.h"
 #include "node/sessions/blocking/waiters.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
@@ -49,6 +48,7 @@ static bool session_skips_reply(struct session *session) {
 static void session_dispatch(struct session *session) {
     struct call call = {
         .session = session, .argc = session->pending.argc, .argv = session->pending.argv};
+    enum reply_mode reply_mode = session->reply_mode;
     session->has_pending = false;
     session->is_metered = false;
     session->answered = false;
@@ -66,6 +66,13 @@ static void session_dispatch(struct session *session) {
     } else {
         session->last_verb = session->pending_verb;
         verb_run(&call, session->pending_verb);
+    }
+    if (session->awaited_level != 0) { /* The command will be dispatched again. */
+        ASSERT(!session->answered);
+        session->has_pending = true;
+        session->reply_mode = reply_mode;
+        session->host->stats.commands--;
+        return;
     }
     call_end(session);
 }
@@ -129,6 +136,7 @@ static bool session_parse(struct session *session) {
     for (;;) {
         switch (resp_parser_next(session->parser, &session->pending)) {
         case RESP_MORE:
+            session->level_deadline_ms = 0;
             return false;
         case RESP_BROKEN:
             session_close_with_error(session, "ERR", resp_parser_error(session->parser));
@@ -197,7 +205,7 @@ static bool session_may_dispatch(const struct session *session) {
         session->unsent + session->queued >= limits->max_output) {
         return false;
     }
-    if (session->op_bytes >= SESSION_OP_BYTES || level_wait_is_needed(session)) {
+    if (session->op_bytes >= SESSION_OP_BYTES || session->awaited_level != 0) {
         return false;
     }
     if (!keeps_script_order(session, flags) ||

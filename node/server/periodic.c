@@ -2,10 +2,10 @@
 #include <inttypes.h>
 
 #include "node/cluster/relay/census.h"
-#include "node/connections/level_wait.h"
 #include "node/process/audit_log.h"
 #include "node/server/server_internal.h"
 #include "node/sessions/auth/keyring.h"
+#include "node/sessions/level_wait.h"
 #include "node/sessions/meters.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "os/clock.h"
@@ -87,9 +87,7 @@ static void run_period(struct server *server, uint64_t now_ms) {
     shards_reclaim_memory(server->shards);
     disk_update_reserve(server->disk);
     subscriptions_tick(&server->sessions, now_ms);
-    if (!server->has_config_level) {
-        server->has_config_level = level_wait_wake_all(&server->sessions);
-    }
+    level_wait_update(&server->sessions);
     if (!server->local.is_started) {
         join_retry(server->join); /* a write may have failed the last time */
     } else {

@@ -86,7 +86,6 @@ struct server {
     uv_timer_t tick;
     bool is_idle;           /* as of the last tick */
     bool was_bootstrapping; /* likewise */
-    bool has_config_level;  /* see level_wait_wake_all() */
     uint64_t activity;      /* changes with traffic from clients and peers */
     uint64_t heard_ms;      /* see group_set_received_until() */
     uint64_t last_period_ms;

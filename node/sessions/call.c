@@ -12,6 +12,7 @@
 #include "node/router/op.h"
 #include "node/sessions/audit.h"
 #include "node/sessions/auth/redaction.h"
+#include "node/sessions/level_wait.h"
 #include "node/sessions/meters.h"
 #include "node/sessions/project_limits.h"
 #include "node/sessions/reply_memory.h"
@@ -938,7 +939,9 @@ bool call_check_level(struct call *call, unsigned level) {
                                                  &error) == ERROR_NONE) {
         return true;
     }
-    call_error(call, error_prefix(error.code), "%s", error.message);
+    if (!level_wait_begin(call->session, level)) {
+        call_error(call, error_prefix(error.code), "%s", error.message);
+    }
     return false;
 }
 

@@ -21,7 +21,8 @@ void call_ok(struct call *call);
 void call_syntax_error(struct call *call);
 /* Returns false, and replies with an error, if the project name is invalid. */
 bool call_check_project(struct call *call, struct slice name);
-/* Returns false, and replies with an error, if the cluster has not reached this feature level. */
+/* Returns false if the cluster is not known to have this feature level. The call has then replied
+ * with an error or will run again (see level_wait.h), so the handler must only clean up. */
 bool call_check_level(struct call *call, unsigned level);
 /* An operation whose result needs processing before it becomes a reply, or that targets a project
  * other than the connection's. Allocate it with mem_zalloc(), optionally as the first member of a

@@ -67,7 +67,7 @@ struct session {
     unsigned n_seen;
 
     /* CLIENT REPLY. */
-    enum { REPLIES_ON, REPLIES_OFF, REPLIES_SKIP_NEXT } reply_mode;
+    enum reply_mode { REPLIES_ON, REPLIES_OFF, REPLIES_SKIP_NEXT } reply_mode;
     bool is_silent; /* the current command's reply is discarded */
     struct buffer discarded;
 
@@ -90,6 +90,10 @@ struct session {
     uint64_t run_us;     /* when its latest call began */
     uint64_t input_key;  /* the project that is charged for input_memory, or 0 */
     size_t input_memory; /* counted in host->input_bytes */
+
+    /* See level_wait.h. */
+    unsigned awaited_level;     /* of the pending command, or 0 */
+    uint64_t level_deadline_ms; /* shared by the commands of a pipeline; 0 before the first wait */
 
     /* Operations in flight. */
     struct list_node reply_slots; /* replies not yet in `output`, in order of the commands */

@@ -12,6 +12,7 @@
 #include "node/history/slow_log.h"
 #include "node/machine/catalog/notifications.h"
 #include "node/metrics/requests.h"
+#include "node/sessions/level_wait.h"
 #include "node/sessions/limits.h"
 #include "protocol/resp.h"
 
@@ -151,10 +152,12 @@ void verb_config_get(struct call *call) {
         read_flags(call, (struct config_step){.base.done = finish_get, .wanted = wanted});
     } else if (error.code != ERROR_NOLEADER) {
         write_settings(session, wanted, NOTIFY_DEFAULT & ~NOTIFY_COLLECTIONS, call_reply(call));
+    } else if (level_wait_begin(call->session, MACHINE_LEVEL_5)) {
+        return;
     } else if (wanted != events) {
         write_settings(session, wanted & ~events, 0, call_reply(call));
     } else {
-        call_error(call, error_prefix(error.code), "%s", error.message);
+        (void)call_check_level(call, MACHINE_LEVEL_5);
     }
 }
 
@@ -228,7 +231,7 @@ void verb_config_set(struct call *call) {
     if (check_level(call->session->host, &error) == ERROR_NONE) {
         read_flags(call, (struct config_step){.base.done = continue_set, .wanted = flags});
     } else if (error.code == ERROR_NOLEADER) {
-        call_error(call, error_prefix(error.code), "%s", error.message);
+        (void)call_check_level(call, MACHINE_LEVEL_5);
     } else {
         call_ok(call); /* During an upgrade, all events are delivered, as by the older nodes. */
     }

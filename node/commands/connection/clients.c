@@ -4,6 +4,7 @@
 #include "node/commands/handlers.h"
 #include "node/commands/node_query.h"
 #include "node/sessions/blocking/waiters.h"
+#include "node/sessions/level_wait.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "protocol/resp.h"
 

@@ -4,7 +4,7 @@
 #include "node/machine/codec/state.h"
 #include "node/scripts/messages.h"
 
-/* Finds out whether collections and other databases can exist. Returns false after an error reply
+/* Finds out whether collections and other databases can exist. Fails like call_check_level()
  * if the node cannot tell yet. */
 static bool check_level_5(struct call *call, bool *has_level) {
     struct error error;
@@ -52,7 +52,7 @@ static bool may_leave_database(struct call *call) {
 static bool check_select_level(struct call *call) {
     bool has_level;
     if (!check_level_5(call, &has_level)) {
-        call->session->closing = true;
+        call->session->closing = call->session->awaited_level == 0;
         return false;
     }
     return has_level || call_check_level(call, MACHINE_LEVEL_5);

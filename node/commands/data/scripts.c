@@ -8,6 +8,7 @@
 #include "node/machine/machine.h"
 #include "node/metrics/status.h"
 #include "node/scripts/messages.h"
+#include "node/sessions/level_wait.h"
 #include "protocol/resp.h"
 
 /* ---- running scripts ---- */
@@ -40,7 +41,8 @@ static bool check_nesting(struct call *call) {
 
 static void submit_call(struct call *call, unsigned flags, const char sha[SCRIPT_SHA_SIZE],
                         struct slice text, uint32_t n_keys) {
-    if (!check_nesting(call)) {
+    /* The commands within a script cannot wait for the level. */
+    if (level_wait_begin(call->session, MACHINE_LEVEL_5) || !check_nesting(call)) {
         return;
     }
     bool has_words = call->argc > 3;

@@ -122,6 +122,9 @@ static void queue(struct call *call, const struct verb *leaf) {
     call->queueing = &queueing;
     handlers[leaf->row](call);
     call->queueing = NULL;
+    if (session->awaited_level != 0) {
+        return;
+    }
     ASSERT(queueing.answered);
     if (!queueing.is_command) {
         call_queue_reply(session, &queueing);

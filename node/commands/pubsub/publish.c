@@ -2,6 +2,7 @@
 #include "node/sessions/pubsub/publish.h"
 #include "node/commands/handlers.h"
 #include "node/commands/node_query.h"
+#include "node/sessions/level_wait.h"
 #include "protocol/resp.h"
 
 enum { NUMSUB_CHANNELS = 1024, NUMSUB_BYTES = 256 * 1024 };
@@ -11,6 +12,9 @@ void verb_publish(struct call *call) {
     struct slice channel = call->argv[1];
     struct slice message = call->argv[2];
     struct result admitted = {0};
+    if (level_wait_begin(call->session, command_rules[operation].level)) {
+        return;
+    }
     publish_admit(call->session->host, operation, session_project(call->session), channel,
                   channel.size + message.size, &admitted);
     if (admitted.kind == RESULT_ERROR) {

@@ -1,6 +1,7 @@
 /* Commands that nodes of the release before do not know, while those may still lead: a new cluster
  * is past that in a moment, so what can be answered in another way is. */
 #include "node/machine/machine.h"
+#include "node/sessions/level_wait.h"
 #include "tests/unit/node/sessions/session_fixture.h"
 #include "tests/unit/test.h"
 
@@ -57,11 +58,28 @@ TEST_WITH(what_has_no_older_words_is_refused, setup, session_fixture_end) {
 }
 
 TEST_WITH(a_node_that_catches_up_refuses_nothing_for_good, setup, session_fixture_end) {
+#define UNKNOWN "-NOLEADER this node does not know the cluster's feature level yet; try again\r\n"
     t.status.is_level_unsure = true;
-    feed("ATOMIC SUM n 1\r\n");
-    assert_string_equal(
-        sent(), "-NOLEADER this node does not know the cluster's feature level yet; try again\r\n");
+    feed("PING\r\nATOMIC SUM n 1\r\nHGET h f\r\n");
+    assert_string_equal(sent(), "+PONG\r\n");
+    t.now_ms += 5000;
+    level_wait_update(&t.host);
+    resume();
+    assert_string_equal(sent(), UNKNOWN UNKNOWN);
     assert_int_equal(t.n_ops, 0);
+}
+
+TEST_WITH(a_queued_command_waits_for_the_level, setup, session_fixture_end) {
+    t.status.is_level_unsure = true;
+    feed("MULTI\r\nHSET h f v\r\nEXEC\r\n");
+    level_wait_update(&t.host);
+    resume();
+    assert_string_equal(sent(), "+OK\r\n");
+    t.status.level = MACHINE_LEVEL_5;
+    level_wait_update(&t.host);
+    resume();
+    assert_string_equal(sent(), "+QUEUED\r\n");
+    assert_int_equal(command_of(0).kind, COMMAND_TRANSACTION);
 }
 
 TEST_WITH(script_flush_waits, setup, session_fixture_end) {
