@@ -1,8 +1,10 @@
 #include <openssl/crypto.h>
 
 #include "base/mem.h"
+#include "base/number.h"
 #include "node/commands/connection/auth.h"
 #include "node/commands/handlers.h"
+#include "node/machine/codec/project_name.h"
 #include "node/metrics/status.h"
 #include "node/sessions/auth/logins.h"
 #include "node/sessions/auth/redaction.h"
@@ -261,6 +263,10 @@ static bool would_escape_revocation(const struct session *session, struct slice 
     return id != 0 && id != credential_text_id(secret) && subscriptions_exist(session);
 }
 
+static bool is_required(const struct credentials *credentials) {
+    return credentials != NULL && credentials->required;
+}
+
 static void authenticate(struct call *call, struct slice user, struct slice secret,
                          const struct hello_options *hello) {
     struct session *session = call->session;
@@ -268,7 +274,7 @@ static void authenticate(struct call *call, struct slice user, struct slice secr
     if (!call_check_project(call, user)) {
         return;
     }
-    if (credentials == NULL || !credentials->required) {
+    if (!is_required(credentials)) {
         /* Authentication is off, so any token is accepted. */
         struct error error;
         if (session_limits_enter(session, user, &error) != ERROR_NONE) {
@@ -305,13 +311,6 @@ static void authenticate(struct call *call, struct slice user, struct slice secr
         reply_success(session, hello, call_reply(call));
         return;
     }
-    /* A secret that was entered as the name must neither stay in memory nor travel to the shard's
-     * leader. The substitute is refused like any wrong name, and is not logged either. */
-    if (redaction_is_file_secret(credentials, user)) {
-        OPENSSL_cleanse((void *)(uintptr_t)user.data, user.size);
-        user = slice_of("ikv_");
-        token = 0;
-    }
     struct auth_step *step = new_step(session, user, token, digest, &login, hello);
     if (is_reserved) {
         /* The correct secret is accepted at once, so the client learns the result even if it
@@ -325,13 +324,52 @@ static void authenticate(struct call *call, struct slice user, struct slice secr
     }
 }
 
+/* Splits a password of the form USER:SECRET, whose user is percent-encoded as in a REST token.
+ * Returns false for any other password, so that no part of it is logged as a name. */
+static bool split_password(const struct credentials *credentials, struct slice *password,
+                           char user[LIMIT_PROJECT_NAME + 1]) {
+    struct slice secret = *password, encoded;
+    struct error error;
+    if (!slice_try_cut(&secret, ':', &encoded) ||
+        !percent_decode(encoded, user, LIMIT_PROJECT_NAME + 1) ||
+        project_name_check(slice_of(user), &error) != ERROR_NONE) {
+        return false;
+    }
+    if (is_required(credentials) && token_text_id(secret) == 0 && credential_text_id(secret) == 0 &&
+        !credentials_is_reserved(slice_of(user))) {
+        return false;
+    }
+    *password = secret;
+    return true;
+}
+
+/* A secret would otherwise stay in the parser's buffer until that is reused. */
+static void wipe(struct slice word) {
+    if (word.size > 0) {
+        OPENSSL_cleanse((void *)(uintptr_t)word.data, word.size);
+    }
+}
+
 void call_authenticate(struct call *call, struct slice user, struct slice secret,
                        const struct hello_options *hello) {
-    authenticate(call, user, secret, hello);
-    /* The secret would otherwise stay in the parser's buffer until that is reused. */
-    if (secret.size > 0) {
-        OPENSSL_cleanse((void *)(uintptr_t)secret.data, secret.size);
+    const struct credentials *credentials = call->session->host->credentials;
+    const struct slice password = secret;
+    char name[LIMIT_PROJECT_NAME + 1];
+    /* The HTTP server splits its own tokens, and takes the user that it sent as the identity. */
+    if (!call->session->is_http && slice_equal(user, slice_of("default")) &&
+        split_password(credentials, &secret, name)) {
+        user = slice_of(name);
     }
+    /* A secret that was entered as the name must neither stay in memory nor travel to the shard's
+     * leader. The substitute is refused like any wrong name, and is not logged either. */
+    if (is_required(credentials) && (redaction_is_file_secret(credentials, user) ||
+                                     redaction_public_part(credentials, user).size < user.size)) {
+        wipe(user);
+        user = secret = slice_of("ikv_");
+    }
+    authenticate(call, user, secret, hello);
+    wipe(password);
+    OPENSSL_cleanse(name, sizeof name);
 }
 
 void verb_auth(struct call *call) {
@@ -339,7 +377,6 @@ void verb_auth(struct call *call) {
         call_syntax_error(call);
         return;
     }
-    /* A token without a name belongs to the project `default`. */
     struct slice user = call->argc == 3 ? call->argv[1] : slice_of("default");
     call_authenticate(call, user, call->argv[call->argc - 1], NULL);
 }

@@ -58,6 +58,18 @@ TEST_WITH(a_secret_in_place_of_the_name_is_not_sent_to_a_shard, setup_required, 
     assert_memory_equal(sent(), "-WRONGPASS", 10);
 }
 
+TEST_WITH(a_token_in_place_of_the_name_is_wiped, setup_required, teardown) {
+    static const char *const prefixes[] = {"", "shop:"};
+    for (unsigned i = 0; i < 2; i++) {
+        char line[256];
+        snprintf(line, sizeof line, "AUTH %s%s shop\r\n", prefixes[i], token_text(42));
+        feed(line);
+        assert_true(slice_equal(command_of(i).project, slice_of("ikv_")));
+        complete_error(i, ERROR_WRONGPASS, "wrong");
+        assert_memory_equal(sent(), "-WRONGPASS", 10);
+    }
+}
+
 TEST_WITH(a_token_is_asked_for_at_its_shard, setup_required, teardown) {
     char line[256];
     snprintf(line, sizeof line, "AUTH shop %s\r\nGET k\r\nPING\r\n", token_text(42));
