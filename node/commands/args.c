@@ -2,6 +2,7 @@
 
 #include "base/limits.h"
 #include "base/number.h"
+#include "node/commands/empty_key.h"
 
 /* Clients that use doubles cannot represent times beyond 2^53 ms. The leader adds a relative expiry
  * to the cluster time, so its limit leaves room for any time up to the year 2200. */
@@ -83,7 +84,8 @@ bool args_expiry(struct call *call, unsigned flags, struct slice time, int64_t m
 
 bool args_key(struct call *call, struct slice key) {
     if (key.size >= 1 && key.size <= LIMIT_KEY_SIZE) {
-        return true;
+        return key.size != EMPTY_KEY_SUBSTITUTE_SIZE || !empty_key_is_reserved(key) ||
+               REJECT(call, "this key name is reserved");
     }
     call_error(call, "TOOBIG", "key of %zu bytes is outside the limits of 1 to %d bytes", key.size,
                LIMIT_KEY_SIZE);

@@ -79,6 +79,39 @@ void call_queue_reply(struct session *session, struct queueing *queueing) {
     }
 }
 
+static bool queue_query_reply(struct call_step *step, struct session *session,
+                              const struct result *result, struct buffer *out) {
+    struct queueing queueing = {0};
+    bool has_reply = step->queued_done(step, session, result, &queueing.reply);
+    if (step->again) {
+        return false;
+    }
+    if (has_reply) {
+        call_queue_reply(session, &queueing);
+    }
+    buffer_free(&queueing.reply);
+    if (!has_reply || queueing.code != ERROR_NONE) {
+        transaction_mark_failed(&session->transaction);
+    }
+    if (queueing.code != ERROR_NONE) {
+        resp_write_error(out, error_prefix(queueing.code), queueing.error.message);
+    } else if (has_reply) {
+        resp_write_simple(out, "QUEUED");
+    }
+    return has_reply;
+}
+
+void call_submit_query(struct call *call, struct call_step *step) {
+    if (call->queueing == NULL) {
+        call_submit_step(call, step);
+        return;
+    }
+    step->queued_done = step->done;
+    step->done = queue_query_reply;
+    step->blocks = true;
+    *call->queueing = (struct queueing){.answered = true, .is_command = true, .dry_run = step};
+}
+
 /* The leader of an initial shard proxies for all shards that were split from it. A client that
  * is unaware of splits assumes one leader for all of them, and would be redirected in a
  * loop. */
@@ -89,7 +122,8 @@ bool call_redirect(struct call *call, bool needs_leader) {
     uint16_t number;
     /* A cluster-mode client refreshes its slot map after -MOVED, but a standalone one fails. */
     bool is_evicted = session->host->is_departing && session->has_slot_map;
-    if (!(session->redirect || is_evicted) || !needs_leader) {
+    if (!(session->redirect || is_evicted) || !needs_leader ||
+        (!session->has_chosen_redirect && session_is_standalone(session))) {
         return false;
     }
     unsigned shard = session_shard(session);

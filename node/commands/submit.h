@@ -15,6 +15,10 @@ void call_submit_words(struct call *call, const struct command *command, const s
 void call_submit_blocking(struct call *call, const struct command *command,
                           const struct slice *args, unsigned n_args,
                           const struct blocking *blocking);
+/* Like call_submit_step(), for a step with a `done` that only reads. In MULTI, the step runs at
+ * once and EXEC returns its reply, because a result that differs between replicas must not be part
+ * of a logged transaction. */
+void call_submit_query(struct call *call, struct call_step *step);
 /* The handler of all commands that the table binds with SUBMITS. */
 void verb_submit(struct call *call);
 

@@ -46,7 +46,7 @@ static void run_script(struct runner *runner, const struct command *eval, struct
         return;
     }
     call.text = source->text;
-    runner->effects.needs_space = (call.flags & SCRIPT_CALL_LOAD) != 0;
+    runner->effects.needs_space |= (call.flags & SCRIPT_CALL_LOAD) != 0;
     stage_begin_script(runner->stage, &call);
     source->has_compiled = interpreter_run(runner->interpreter, &call, &result->data);
     runner->is_aborted = result->data.data[0] == '-' && stage_has_met_limit(runner->stage);

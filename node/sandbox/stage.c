@@ -187,7 +187,8 @@ static bool is_keyless(const struct verb *verb) {
 
 /* Returns true for commands on the whole keyspace, other than those of key_scan.h. */
 static bool scans_keyspace(const struct verb *verb) {
-    return !verb_has_keys(verb) && (verb->flags & VERB_QUEUED) != 0 && !is_keyless(verb);
+    return !verb_has_keys(verb) && (verb->flags & VERB_QUEUED) != 0 &&
+           (verb->flags & (VERB_READONLY | VERB_WRITE)) != 0 && !is_keyless(verb);
 }
 
 /* The message takes effect together with the script's writes, so a discarded run sends nothing. */

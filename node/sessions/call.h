@@ -55,6 +55,10 @@ struct call_step {
     uint64_t seen_index; /* for `done`: see op.seen_index */
     uint64_t new_id;     /* of the token or credential that it creates, for the audit log */
 
+    /* The handler's `done`, if call_submit_query() has replaced it. */
+    bool (*queued_done)(struct call_step *step, struct session *session,
+                        const struct result *result, struct buffer *out);
+
     /* Set by call_step_prepare(). */
     struct buffer command;
     unsigned shard;

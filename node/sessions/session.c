@@ -107,6 +107,15 @@ void session_note_seen(struct session *session, unsigned shard, uint64_t index, 
     session->seen[shard] = index;
 }
 
+bool session_is_standalone(const struct session *session) {
+    return client_quirks_hide_cluster(&session->quirks);
+}
+
+void session_set_name(struct session *session, struct slice name) {
+    slice_to_text(name, session->name, sizeof session->name);
+    client_quirks_note_name(&session->quirks, session->name);
+}
+
 unsigned session_shard(const struct session *session) {
     return slot_map_owner(session_slots(session), slot_of(session_project(session)));
 }
@@ -120,8 +129,9 @@ void session_set_defaults(struct session *session) {
     session->name[0] = '\0';
     session->reset_ms = session_host_now_ms(session->host);
     session->redirect = session->host->limits.redirect;
+    session->has_chosen_redirect = false;
     session->has_slot_map = false;
-    session->has_sent_readonly = false;
+    session->quirks.has_sent_readonly = false;
     const struct credentials *credentials = session->host->credentials;
     session_access_reset(&session->access, credentials != NULL && credentials->required);
 }

@@ -3,6 +3,7 @@
 
 #include "node/router/op.h"
 #include "node/sessions/auth/access.h"
+#include "node/sessions/client_quirks.h"
 #include "node/sessions/host.h"
 #include "node/sessions/output.h"
 #include "node/sessions/transaction.h"
@@ -51,6 +52,7 @@ struct session {
     bool is_metered;      /* The current command counts as a request. */
     size_t request_bytes; /* the size of its arguments */
     char name[SESSION_CLIENT_NAME_MAX + 1];
+    char queued_name[SESSION_CLIENT_NAME_MAX + 1]; /* see transaction.sets_name */
     uint64_t since_ms;
     uint64_t reset_ms;  /* when the connection was opened or last reset */
     uint64_t active_ms; /* of the last command */
@@ -71,9 +73,9 @@ struct session {
     bool is_silent; /* the current command's reply is discarded */
     struct buffer discarded;
 
-    bool redirect;   /* reply with -MOVED instead of forwarding to the leader */
-    bool is_ioredis; /* according to CLIENT SETINFO */
-    bool has_sent_readonly;
+    bool redirect;            /* reply with -MOVED instead of forwarding to the leader */
+    bool has_chosen_redirect; /* `redirect` is from CLUSTER REDIRECT, not the configuration */
+    struct client_quirks quirks;
     bool has_slot_map;              /* the client has sent CLUSTER SLOTS or CLUSTER SHARDS */
     struct transaction transaction; /* MULTI and WATCH */
     struct incomplete_reports incomplete_reports; /* CLUSTER ARCHIVE */
@@ -142,6 +144,9 @@ bool session_has_level(const struct session *session, unsigned level);
 /* Fails unless the cluster uses the feature level that the command `name` requires. */
 enum error_code session_host_require_level(struct session_host *host, unsigned level,
                                            const char *name, struct error *error);
+/* Whether replies must describe one standalone Redis server instead of a cluster. */
+bool session_is_standalone(const struct session *session);
+void session_set_name(struct session *session, struct slice name);
 /* The shard of the connection's project. */
 unsigned session_shard(const struct session *session);
 const struct slot_map *session_host_slots(const struct session_host *host);

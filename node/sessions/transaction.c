@@ -18,6 +18,7 @@ static void drop_queue(struct transaction *transaction) {
     transaction->words = 0;
     transaction->writes = false;
     transaction->clears = false;
+    transaction->sets_name = false;
     transaction->has_script = false;
     transaction->excludes_scripts = false;
     transaction->read_only = false;

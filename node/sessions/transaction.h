@@ -31,6 +31,7 @@ struct transaction {
     bool read_only;        /* holds a read that cannot be combined with writes */
     bool has_dry_run;      /* in this or an earlier transaction of the pipeline: see call_queue() */
     bool clears;           /* holds a FLUSHDB */
+    bool sets_name;        /* holds a CLIENT SETNAME, whose argument is session.queued_name */
     bool has_script;       /* holds an EVAL */
     bool excludes_scripts; /* holds a command that a script's process cannot run */
     struct buffer commands; /* encoded: u32+ each */

@@ -26,8 +26,8 @@ enum verb_flag {
 
     /* Contexts. A command with keys is allowed in MULTI and in scripts without these flags. */
     VERB_CONTROL = 1 << 13, /* runs immediately, even between MULTI and EXEC */
-    /* Allowed in MULTI, and in ONCE if it writes. The handler may only reply or call call_submit().
-     */
+    /* Allowed in MULTI, and in ONCE if it writes. The handler may only reply, or call
+     * call_submit() or call_submit_query(). */
     VERB_QUEUED = 1 << 14,
     VERB_IN_SCRIPT = 1 << 15,
     VERB_SUBSCRIBED = 1 << 16, /* allowed on a RESP2 connection that has subscriptions */
@@ -37,6 +37,8 @@ enum verb_flag {
     VERB_CONTAINER = 1 << 18, /* has subcommands */
 
     VERB_UNMETERED = 1 << 23, /* does not count toward the project's usage */
+
+    VERB_CLUSTER_MODE = 1 << 28, /* refused if the session sees a standalone server */
 
     /* Hints for clients. */
     VERB_FAST = 1 << 19,

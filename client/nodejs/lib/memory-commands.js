@@ -14,6 +14,7 @@ const { Refusal, stringOf, stringOrNull } = require('./memory-rows.js');
 const {
   bytesOfKey, checkSize, EXPIRIES, expiryOf, integer, integerOf, INTEGER_MAX, keyOf, keysOf, notInteger, patternOf, refuse,
   syntaxError, upper,
+  withMissingKeys,
 } = require('./memory-words.js');
 
 /** @typedef {import('./memory-rows.js').Rows} Rows */
@@ -706,7 +707,7 @@ function run(rows, words) {
   if (words.length !== count && (count > 0 || words.length < -count)) {
     throw refuse(`wrong number of arguments for '${name}' command`);
   }
-  return handler(rows, words);
+  return handler(rows, withMissingKeys(name, words));
 }
 
 module.exports = { run };

@@ -39,9 +39,26 @@ function integer(word) {
   return number;
 }
 
+// Redis commands that cannot create the empty key treat it as missing. keyOf() recognizes this buffer by its identity.
+const MISSING_KEY = Buffer.alloc(0);
+const CREATE_NO_KEY = new Set([
+  'copy', 'del', 'exists', 'expire', 'expireat', 'expiretime', 'get', 'getdel', 'getex', 'getrange', 'memory', 'mget', 'object',
+  'persist', 'pexpire', 'pexpireat', 'pexpiretime', 'pttl', 'rename', 'renamenx', 'strlen', 'substr', 'touch', 'ttl', 'type', 'unlink',
+]);
+const EXCEPT_DESTINATION = new Set(['copy', 'rename', 'renamenx']);
+
+/**
+ * @param {string} name
+ * @param {Buffer[]} words
+ */
+function withMissingKeys(name, words) {
+  const end = EXCEPT_DESTINATION.has(name) ? 2 : words.length;
+  return CREATE_NO_KEY.has(name) ? words.map((word, i) => (word.length === 0 && i < end ? MISSING_KEY : word)) : words;
+}
+
 /** @param {Buffer} word */
 function keyOf(word) {
-  if (word.length < 1 || word.length > KEY_MAX) {
+  if ((word.length < 1 && word !== MISSING_KEY) || word.length > KEY_MAX) {
     throw new Refusal('TOOBIG', `key of ${word.length} bytes is outside the limits of 1 to ${KEY_MAX} bytes`);
   }
   return word.toString('latin1');
@@ -113,5 +130,5 @@ function expiryOf(rows, option, word, command) {
 
 module.exports = {
   bytesOfKey, checkSize, checkWords, EXPIRIES, expiryOf, integer, integerOf, INTEGER_MAX, keyOf, keysOf, KEY_MAX, notInteger,
-  patternOf, refuse, syntaxError, upper,
+  patternOf, refuse, syntaxError, upper, withMissingKeys,
 };

@@ -61,6 +61,7 @@ void verb_cluster_redirect(struct call *call) {
         return;
     }
     call->session->redirect = on;
+    call->session->has_chosen_redirect = true;
     call->session->has_slot_map = false;
     call_ok(call);
 }

@@ -62,7 +62,7 @@ static void read_flags(struct call *call, struct config_step request) {
     *step = request;
     step->base.blocks = true;
     call_step_prepare(&step->base, call->session, &read, NULL, 0);
-    call_submit_step(call, &step->base);
+    call_submit_query(call, &step->base);
 }
 
 static unsigned flags_of(const struct result *result) {
@@ -210,7 +210,19 @@ static bool continue_set(struct call_step *base, struct session *session,
     return false;
 }
 
+/* Applications set what they require when they start, which succeeds if nothing has to change. */
+static bool has_value(const struct session *session, struct slice name, struct slice value) {
+    for (unsigned i = 0; i < COUNT(settings); i++) {
+        if (slice_equal_nocase(name, settings[i].name)) {
+            char text[24];
+            return slice_equal_nocase(value, value_of(&session->host->limits, i, 0, text));
+        }
+    }
+    return false;
+}
+
 void verb_config_set(struct call *call) {
+    bool sets_flags = false;
     unsigned flags = 0;
     struct error error;
     if (call->argc % 2 != 0) {
@@ -219,6 +231,9 @@ void verb_config_set(struct call *call) {
     }
     for (unsigned i = 2; i < call->argc; i += 2) {
         if (!slice_equal_nocase(call->argv[i], EVENTS)) {
+            if (has_value(call->session, call->argv[i], call->argv[i + 1])) {
+                continue;
+            }
             call_error(call, "ERR",
                        "settings cannot be changed over a connection; change the configuration "
                        "file and restart the node");
@@ -227,6 +242,11 @@ void verb_config_set(struct call *call) {
         if (!parse_flags(call, call->argv[i + 1], &flags)) {
             return;
         }
+        sets_flags = true;
+    }
+    if (!sets_flags) {
+        call_ok(call);
+        return;
     }
     if (check_level(call->session->host, &error) == ERROR_NONE) {
         read_flags(call, (struct config_step){.base.done = continue_set, .wanted = flags});

@@ -57,7 +57,7 @@ static void write_replication(struct buffer *out, const struct status *status) {
 
 static void write_cluster(struct buffer *out, const struct status *status) {
     char address[CONFIG_HOST_SIZE + 8];
-    buffer_printf(out, "cluster_enabled:1\r\ncluster_name:%s\r\n", status->cluster);
+    buffer_printf(out, "cluster_name:%s\r\n", status->cluster);
     if (status->zone[0] != '\0') {
         buffer_printf(out, "zone:%s\r\n", status->zone);
     }
@@ -131,7 +131,11 @@ static const struct {
 };
 enum { SECTIONS = sizeof sections / sizeof sections[0] };
 
-static void write_section(struct buffer *out, const struct status *status, unsigned i) {
+static void write_section(struct buffer *out, const struct status *status, unsigned i,
+                          bool is_standalone) {
+    if (sections[i].number == SECTION_CLUSTER) {
+        buffer_printf(out, "cluster_enabled:%d\r\n", !is_standalone);
+    }
     if (sections[i].write != NULL) {
         sections[i].write(out, status);
     }
@@ -141,7 +145,7 @@ static void write_section(struct buffer *out, const struct status *status, unsig
 void info_write(struct buffer *out, const struct status *status, const char *section) {
     for (unsigned i = 0; i < SECTIONS; i++) {
         if (strcmp(sections[i].name, section) == 0) {
-            write_section(out, status, i);
+            write_section(out, status, i, false);
         }
     }
 }
@@ -258,7 +262,7 @@ static void submit_counts_step(struct call *call, const struct draft *draft) {
     step->base.release = release_counts_step;
     step->base.is_local = true;
     call_step_prepare(&step->base, session, &command, NULL, 0);
-    call_submit_step(call, &step->base);
+    call_submit_query(call, &step->base);
 }
 
 /* These sections cover all projects, and appear only if they are requested by name. */
@@ -289,7 +293,7 @@ void verb_info(struct call *call) {
     for (unsigned i = 0; i < SECTIONS; i++) {
         if (is_wanted(call, sections[i].name) && is_allowed(call, sections[i].name)) {
             write_heading(&draft.text, sections[i].name);
-            write_section(&draft.text, status, i);
+            write_section(&draft.text, status, i, session_is_standalone(call->session));
             draft.counts_at[i] = sections[i].write_counts != NULL ? draft.text.size : 0;
             needs_counts |= sections[i].write_counts != NULL;
         }
@@ -302,4 +306,13 @@ void verb_info(struct call *call) {
     const struct counts counts = counts_of_node(status);
     write_reply(call_reply(call), &draft, &counts);
     buffer_free(&draft.text);
+}
+
+/* The reply agrees with write_replication(): a master without replicas or an offset. */
+void verb_role(struct call *call) {
+    struct buffer *out = call_reply(call);
+    resp_write_array(out, 3);
+    resp_write_bulk(out, slice_of("master"));
+    resp_write_integer(out, 0);
+    resp_write_array(out, 0);
 }

@@ -108,7 +108,7 @@ static void release(struct call_step *base) {
 
 void hello_greet(struct session *session, const struct hello_options *hello, struct buffer *out) {
     if (hello->has_name) {
-        memcpy(session->name, hello->name, sizeof session->name);
+        session_set_name(session, slice_of(hello->name));
     }
     session->version = hello->version;
     resp_write_map(out, 7, session->version);

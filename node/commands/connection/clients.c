@@ -3,6 +3,7 @@
 #include "base/number.h"
 #include "node/commands/handlers.h"
 #include "node/commands/node_query.h"
+#include "node/metrics/status.h"
 #include "node/sessions/blocking/waiters.h"
 #include "node/sessions/level_wait.h"
 #include "node/sessions/pubsub/subscriptions.h"
@@ -215,14 +216,25 @@ static void list_this_node(struct call *call, const struct selection *selection)
     buffer_free(&text);
 }
 
-/* Administrators inspect one node, which must work even if it is isolated. */
+/* Administrators inspect one node, which must work even if it is isolated. Without authentication,
+ * the caller is usually an application that looks for its workers on all nodes. */
+static void list_all_projects(struct call *call, const struct selection *selection) {
+    struct session *session = call->session;
+    bool wants_peers = session->access.role == ROLE_OPEN && session_status(session)->n_nodes > 1;
+    if (wants_peers && session_has_level(session, MACHINE_LEVEL_5)) {
+        ask_all_nodes(call, CHANNEL_QUERY_CLIENTS, selection);
+    } else if (!wants_peers || !level_wait_begin(session, MACHINE_LEVEL_5)) {
+        list_this_node(call, selection);
+    }
+}
+
 void verb_client_list(struct call *call) {
     struct selection selection = {.scope = (uint8_t)scope_of(call->session)};
     struct buffer ids = {0};
     if (parse_list(call, &selection.type, &ids)) {
         selection.ids = buffer_slice(&ids);
         if (selection.scope == SCOPE_ALL) {
-            list_this_node(call, &selection);
+            list_all_projects(call, &selection);
         } else {
             ask_all_nodes(call, CHANNEL_QUERY_CLIENTS, &selection);
         }

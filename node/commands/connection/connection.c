@@ -103,17 +103,26 @@ void verb_hello(struct call *call) {
 }
 
 void verb_client_setname(struct call *call) {
-    if (check_name(call, call->argv[2])) {
-        slice_to_text(call->argv[2], call->session->name, sizeof call->session->name);
-        call_ok(call);
+    struct session *session = call->session;
+    if (!check_name(call, call->argv[2])) {
+        return;
     }
+    if (call->queueing != NULL) {
+        slice_to_text(call->argv[2], session->queued_name, sizeof session->queued_name);
+        session->transaction.sets_name = true;
+    } else {
+        session_set_name(session, call->argv[2]);
+    }
+    call_ok(call);
 }
 
 void verb_client_getname(struct call *call) {
-    if (call->session->name[0] == '\0') {
+    const struct session *session = call->session;
+    const char *name = session->transaction.sets_name ? session->queued_name : session->name;
+    if (name[0] == '\0') {
         resp_write_null(call_reply(call), call_resp_version(call));
     } else {
-        resp_write_bulk(call_reply(call), slice_of(call->session->name));
+        resp_write_bulk(call_reply(call), slice_of(name));
     }
 }
 
@@ -124,7 +133,7 @@ void verb_client_id(struct call *call) {
 void verb_client_setinfo(struct call *call) {
     bool is_name = slice_equal_nocase(call->argv[2], "LIB-NAME");
     if (is_name) {
-        call->session->is_ioredis = slice_has_prefix(call->argv[3], "ioredis");
+        client_quirks_note_library(&call->session->quirks, call->argv[3]);
     }
     if (is_name || slice_equal_nocase(call->argv[2], "LIB-VER")) {
         call_ok(call);

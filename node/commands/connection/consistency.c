@@ -103,12 +103,12 @@ void verb_consistency(struct call *call) {
 }
 
 void verb_readonly(struct call *call) {
-    call->session->has_sent_readonly = true;
+    call->session->quirks.has_sent_readonly = true;
     set_level(call, READ_EVENTUAL, 0);
 }
 
 void verb_readwrite(struct call *call) {
-    call->session->has_sent_readonly = false;
+    call->session->quirks.has_sent_readonly = false;
     set_level(call, READ_LINEARIZABLE, 0);
 }
 

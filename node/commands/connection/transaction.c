@@ -53,6 +53,13 @@ static void reply_immediately(struct call *call) {
     }
 }
 
+static void set_queued_name(struct session *session, uint32_t number, struct result *result) {
+    (void)number;
+    if (result->kind == RESULT_RESULTS) {
+        session_set_name(session, slice_of(session->queued_name));
+    }
+}
+
 static void submit_transaction(struct call *call) {
     struct session *session = call->session;
     struct transaction *transaction = &session->transaction;
@@ -64,6 +71,7 @@ static void submit_transaction(struct call *call) {
         /* A lagging replica cannot validate the watched versions. */
         .level = transaction->n_watched > 0 ? READ_LINEARIZABLE : session->consistency,
         .is_exec = true,
+        .settle = transaction->sets_name ? set_queued_name : NULL,
         .plan = transaction->plan,
     };
     struct slice *args = transaction_args(transaction, number, &submission.n_args);
@@ -95,6 +103,9 @@ void verb_exec(struct call *call) {
         return;
     }
     if (transaction->plan.results == 0 && transaction->n_watched == 0) {
+        if (transaction->sets_name) {
+            session_set_name(session, slice_of(session->queued_name));
+        }
         reply_immediately(call);
     } else {
         submit_transaction(call);

@@ -5,6 +5,7 @@
 #include "node/commands/connection/once.h"
 #include "node/commands/connection/transaction.h"
 #include "node/commands/data/other_types.h"
+#include "node/commands/empty_key.h"
 #include "node/commands/handlers.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/pubsub/subscriptions.h"
@@ -106,10 +107,25 @@ static const struct verb *resolve(struct call *call, const struct verb *verb) {
     return check_arity(call, subcommand) && check_permission(call, subcommand) ? subcommand : NULL;
 }
 
+static bool check_mode(struct call *call, const struct verb *leaf) {
+    return (leaf->flags & VERB_CLUSTER_MODE) == 0 || !session_is_standalone(call->session) ||
+           REJECT(call, "This instance has cluster support disabled");
+}
+
+static inline void run_handler(struct call *call, const struct verb *leaf) {
+    for (unsigned i = 1; i < call->argc; i++) {
+        if (call->argv[i].size == 0) {
+            empty_key_run(call, handlers[leaf->row]);
+            return;
+        }
+    }
+    handlers[leaf->row](call);
+}
+
 void verb_run(struct call *call, const struct verb *verb) {
     const struct verb *leaf = resolve(call, verb);
-    if (leaf != NULL && session_limits_admit(call, leaf)) {
-        handlers[leaf->row](call);
+    if (leaf != NULL && check_mode(call, leaf) && session_limits_admit(call, leaf)) {
+        run_handler(call, leaf);
     }
 }
 
@@ -120,7 +136,7 @@ static void queue(struct call *call, const struct verb *leaf) {
     struct session *session = call->session;
     struct queueing queueing = {0};
     call->queueing = &queueing;
-    handlers[leaf->row](call);
+    run_handler(call, leaf);
     call->queueing = NULL;
     if (session->awaited_level != 0) {
         return;
@@ -165,7 +181,7 @@ void transaction_run(struct call *call, const struct verb *verb) {
         if (!is_exec(verb) || session_limits_admit(call, leaf)) {
             handlers[leaf->row](call);
         }
-    } else if (!verb_may_be_queued(verb)) {
+    } else if (!verb_may_be_queued(verb) && !verb_may_be_queued(leaf)) {
         transaction_mark_failed(transaction);
         call_error(call, "ERR", "Command not allowed inside a transaction");
     } else if (transaction->is_broken) {
@@ -190,7 +206,7 @@ unsigned transaction_flags(const struct transaction *transaction, const struct v
         return waits ? verb->flags | settled : verb->flags;
     }
     if ((verb->flags & VERB_CONTROL) == 0) {
-        return 0; /* The command will be queued or refused. */
+        return verb->flags & VERB_SETTLED; /* The command will be queued or refused. */
     }
     if (!is_exec(verb)) {
         return verb->flags | settled;

@@ -51,13 +51,6 @@ void verb_pubsub_numpat(struct call *call) {
     submit_query(call, CHANNEL_QUERY_NUMPAT);
 }
 
-/* Users of ioredis Cluster add up the counts of all nodes. It sends READONLY to every node except
- * the one that it considers the master, so exactly one connection reports the total, even if its
- * slot map is outdated. Other libraries also send READONLY to the master and must get the total. */
-static bool is_counted_elsewhere(const struct session *session) {
-    return session->is_ioredis && session->has_sent_readonly;
-}
-
 static void reply_zero_counts(struct call *call) {
     struct buffer *out = call_reply(call);
     resp_write_array(out, 2 * (size_t)(call->argc - 2));
@@ -76,7 +69,7 @@ static void count_subscribers(struct call *call, enum channel_query_kind kind) {
         call_error(call, "TOOBIG",
                    "PUBSUB NUMSUB accepts at most %d channels with %d bytes in total",
                    NUMSUB_CHANNELS, NUMSUB_BYTES);
-    } else if (is_counted_elsewhere(call->session)) {
+    } else if (client_quirks_hide_subscribers(&call->session->quirks)) {
         reply_zero_counts(call);
     } else {
         submit_query(call, kind);
