@@ -29,6 +29,7 @@ static void clear_writes(struct effects *effects) {
     effects->n_writes = 0;
     effects->messages.size = 0;
     effects->n_messages = 0;
+    effects->renames = false;
     effects->may_grow = false;
     effects->needs_space = false;
 }
@@ -50,6 +51,7 @@ void effects_discard_writes(struct effects *effects, struct working_set *set) {
 void effects_add(struct effects *effects, struct command command) {
     command.project = effects->project;
     command.token = effects->token;
+    effects->renames = effects->renames || command.kind == COMMAND_RENAME;
     effects->may_grow = effects->may_grow || command_has_trait(command.kind, TRAIT_GROWS);
     if (command_has_trait(command.kind, TRAIT_PUBLISHES)) {
         command_put_nested(&effects->messages, &command);
@@ -129,9 +131,10 @@ static uint32_t put_replay(struct effects *effects, const struct working_set *se
 void effects_end_script(struct effects *effects, struct working_set *set,
                         const struct result *result, bool is_nested) {
     struct buffer *out = &effects->frame;
-    bool has_many_keys = set->n_touched > SCRIPT_KEYS_MAX &&
-                         (set->flags & ~(unsigned)SCRIPT_BATCH_RETRY) == SCRIPT_BATCH_LEVEL_5;
-    bool is_replay = is_nested || set->changes_collections || has_many_keys;
+    /* The final state after a RENAME would send subscribers a false `del`. */
+    bool prefers_replay = (set->n_touched > SCRIPT_KEYS_MAX || effects->renames) &&
+                          (set->flags & ~(unsigned)SCRIPT_BATCH_RETRY) == SCRIPT_BATCH_LEVEL_5;
+    bool is_replay = is_nested || set->changes_collections || prefers_replay;
     const struct command command = {.kind = is_replay ? COMMAND_SCRIPT_REPLAY : COMMAND_SCRIPT,
                                     .project = effects->project,
                                     .token = effects->token};

@@ -18,6 +18,7 @@ struct effects {
     uint32_t n_writes;
     struct buffer messages; /* u32+ each */
     uint32_t n_messages;
+    bool renames;
     bool may_grow;    /* A write has TRAIT_GROWS. */
     bool needs_space; /* whatever the writes free */
 };

@@ -2,7 +2,7 @@
 #pragma once
 
 enum machine_event_kind {
-    MACHINE_EVENT_SET = 1,     /* a new value, also that of an INCR, APPEND, RENAME ... */
+    MACHINE_EVENT_SET = 1,     /* a new string value */
     MACHINE_EVENT_DELETE = 2,  /* removed by a command, also by an expiry in the past */
     MACHINE_EVENT_EXPIRED = 3, /* removed because it expired */
     MACHINE_EVENT_EXPIRE = 4,  /* only its expiry time was set or changed */
@@ -22,5 +22,10 @@ enum machine_event_kind {
     MACHINE_EVENT_CHANGE = 12,
 #define CHANGE(kind, number, name, class) MACHINE_EVENT_##kind = (number),
 #include "node/machine/codec/changes.def"
-    MACHINE_EVENT_END
+    MACHINE_EVENT_END,
+
+    /* From feature level 6 on, a kind can be recorded with one of these flags if watches and
+     * keyspace notifications describe a command differently. */
+    MACHINE_EVENT_FOR_WATCHES = 0x100,
+    MACHINE_EVENT_FOR_SUBSCRIBERS = 0x200
 };

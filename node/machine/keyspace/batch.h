@@ -41,7 +41,8 @@ struct write_batch {
     struct hash_table others;
     struct collection *collections;
     struct collection *used;
-    int64_t growth; /* of the project's usage */
+    const struct staged_key *notified_first; /* see collection_notify_first(); may be NULL */
+    int64_t growth;                          /* of the project's usage */
     /* The growth has passed the quota check. Another check could purge further keys. */
     bool is_checked;
     bool is_implicit;

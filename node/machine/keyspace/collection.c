@@ -99,6 +99,12 @@ void collection_notify(struct collection *collection, const char *event) {
     }
 }
 
+void collection_notify_first(struct operation *op, const struct collection *collection) {
+    if (op->context->catalog->state.level >= MACHINE_LEVEL_6) {
+        op->batch->notified_first = collection->staged;
+    }
+}
+
 void keyspace_waive_quota(struct operation *op) {
     ensure_batch(op)->waives_quota = true;
 }

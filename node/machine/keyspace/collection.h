@@ -26,6 +26,8 @@ struct tree *collection_tree(struct collection *collection, unsigned index);
  * written even if its trees are unchanged. A changed collection without a notification still
  * produces a change event. */
 void collection_notify(struct collection *collection, const char *event);
+/* Sends this collection's notifications before those of the keys that were opened earlier. */
+void collection_notify_first(struct operation *op, const struct collection *collection);
 /* Exempts this command's growth from the quota. This is for bounded bookkeeping without which a
  * full project could not be drained, and for returning an element that was just removed. */
 void keyspace_waive_quota(struct operation *op);

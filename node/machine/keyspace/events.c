@@ -3,7 +3,7 @@
 #include "base/assert.h"
 #include "base/fair_share.h"
 #include "base/limits.h"
-#include "node/machine/catalog/projects.h"
+#include "node/machine/catalog/notifications.h"
 
 enum { RECORD_INDEX = 0x80, RECORD_PROJECT = 0x81, RECORD_MUTED = 0x82, RECORD_DATABASE = 0x83 };
 enum {
@@ -70,10 +70,17 @@ static void discard_all(struct machine_events *events) {
     events->lost = true;
 }
 
+static uint16_t muted_of(const struct project *project, enum machine_event_kind kind) {
+    return (uint16_t)(project->owner->muted |
+                      ((kind & MACHINE_EVENT_FOR_WATCHES) != 0 ? NOTIFY_ALL : 0) |
+                      ((kind & MACHINE_EVENT_FOR_SUBSCRIBERS) != 0 ? MUTED_FOR_WATCHES : 0));
+}
+
 /* Returns the maximum size of an event's records. */
-static size_t max_event_size(const struct project *project, struct slice key) {
+static size_t max_event_size(const struct project *project, enum machine_event_kind kind,
+                             struct slice key) {
     return INDEX_SIZE + PROJECT_HEADER_SIZE + project->owner->name_size +
-           (project->owner->muted != 0 ? MUTED_SIZE : 0) +
+           (muted_of(project, kind) != 0 ? MUTED_SIZE : 0) +
            (project->database != 0 ? DATABASE_SIZE : 0) + EVENT_HEADER_SIZE + key.size;
 }
 
@@ -106,14 +113,14 @@ static void put(struct machine_events *events, struct project *project,
     size_t before = events->bytes.size;
     bool same_project = is_last_project(events, name);
     buffer_reserve(&events->bytes,
-                   max_event_size(project, key) + (before == 0 ? FIRST_CAPACITY : 0));
+                   max_event_size(project, kind, key) + (before == 0 ? FIRST_CAPACITY : 0));
     if (before == 0 || events->last_index != events->index) {
         put_index(events);
     }
     if (!same_project) {
         put_project(events, name);
     }
-    put_muted(&events->bytes, project->owner->muted);
+    put_muted(&events->bytes, muted_of(project, kind));
     put_database(&events->bytes, project->database);
     events->last_at = events->bytes.size;
     put_event(&events->bytes, kind, key);
@@ -128,11 +135,11 @@ void machine_event_record(struct machine_events *events, struct project *project
     if (events->bytes.size == 0) {
         events->from = events->index;
     }
-    if (fits_fair_share(events, project->owner, max_event_size(project, key))) {
+    if (fits_fair_share(events, project->owner, max_event_size(project, kind, key))) {
         put(events, project, kind, key);
     } else if (ends_with_gap(events, project_name(project->owner))) {
         return;
-    } else if (fits(events, max_event_size(project, (struct slice){0}))) {
+    } else if (fits(events, max_event_size(project, MACHINE_EVENT_UNKNOWN, (struct slice){0}))) {
         put(events, project->owner, MACHINE_EVENT_UNKNOWN, (struct slice){0});
     } else {
         discard_all(events);

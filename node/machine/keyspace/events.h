@@ -1,6 +1,6 @@
 /* The changes that applied entries made to keys, in log order. The change feed (node/feed/feed.h)
- * delivers them to subscribers. Every replica records the same events in the same order. Events
- * describe effects rather than commands: a rename is a set and a delete.
+ * delivers them to subscribers. Every replica records the same events in the same order. Watches
+ * get effects, so a rename is a set and a delete. Subscribers get the notifications of Redis.
  *
  * The bytes are a sequence of records:
  *
@@ -55,9 +55,18 @@ struct machine_event {
     uint8_t database; /* `project` is always the owner */
 };
 
-/* Whether a collection was created or changed. If it became empty, a deletion follows. */
-static inline bool machine_event_is_change(const struct machine_event *event) {
-    return event->kind >= MACHINE_EVENT_CHANGE;
+/* A bit of `muted` that hides the event from watches. */
+enum { MUTED_FOR_WATCHES = 1 << 15 };
+
+static inline bool machine_event_edits_string(enum machine_event_kind kind) {
+    return kind >= MACHINE_EVENT_INCRBY && kind <= MACHINE_EVENT_SETBIT;
+}
+
+/* Returns the kind that watches report. */
+static inline enum machine_event_kind machine_event_effect(const struct machine_event *event) {
+    return machine_event_edits_string(event->kind) ? MACHINE_EVENT_SET
+           : event->kind >= MACHINE_EVENT_CHANGE   ? MACHINE_EVENT_CHANGE
+                                                   : event->kind;
 }
 
 static inline bool machine_event_is_suspension(const struct machine_event *event) {

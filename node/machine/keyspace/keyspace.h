@@ -22,7 +22,8 @@ struct operation {
     struct project *project;   /* NULL while the project does not exist */
     struct write_batch *batch; /* NULL if writes take effect immediately */
     uint32_t part;             /* the one-based position within ATOMIC, or 0 */
-    uint8_t failure; /* a refusal that replaces the result when the handler returns, or 0 */
+    uint16_t audience; /* MACHINE_EVENT_FOR_WATCHES after keyspace_take_notifications(), else 0 */
+    uint8_t failure;   /* a refusal that replaces the result when the handler returns, or 0 */
 };
 
 /* Declares the handler of each operation. */
@@ -99,6 +100,16 @@ void keyspace_copy(struct operation *op, const struct key *from, struct operatio
 /* Returns an operation on another database, which is created if necessary. The database of `op`
  * must exist. */
 struct operation keyspace_in_database(struct operation *op, unsigned database);
+
+/* ---- keyspace notifications ----
+ *
+ * A write records one event for both watches and subscribers. These functions serve the commands
+ * for which Redis has other notifications or another order. They do nothing below level 6. */
+
+/* Makes the command's further writes and deletions send no notifications of their own. */
+void keyspace_take_notifications(struct operation *op);
+/* Sends a notification that watches do not get. The write must have succeeded. */
+void keyspace_notify(struct operation *op, enum machine_event_kind kind, struct slice name);
 
 /* ---- batches ----
  *

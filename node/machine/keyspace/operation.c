@@ -237,6 +237,30 @@ int64_t keyspace_ttl_ms(const struct operation *op, const struct key *key) {
     return key->expires_at_ms > now_ms ? (int64_t)(key->expires_at_ms - now_ms) : 0;
 }
 
+/* ---- keyspace notifications ---- */
+
+/* Nodes exchange events, and older releases reject the kinds of level 6. */
+static bool has_redis_notifications(const struct operation *op) {
+    return op->context->catalog->state.level >= MACHINE_LEVEL_6;
+}
+
+void keyspace_take_notifications(struct operation *op) {
+    op->audience = has_redis_notifications(op) ? MACHINE_EVENT_FOR_WATCHES : 0;
+}
+
+void keyspace_notify(struct operation *op, enum machine_event_kind kind, struct slice name) {
+    if (has_redis_notifications(op)) {
+        machine_event_record(op->context->keyspace->events, op->project,
+                             kind | MACHINE_EVENT_FOR_SUBSCRIBERS, name);
+    }
+}
+
+static inline enum machine_event_kind string_event(const struct operation *op) {
+    enum machine_event_kind kind = command_rules[op->command->kind].event;
+    return machine_event_edits_string(kind) && has_redis_notifications(op) ? kind
+                                                                           : MACHINE_EVENT_SET;
+}
+
 /* ---- writing ---- */
 
 static bool is_changed(const struct staged_key *staged) {
@@ -297,7 +321,8 @@ static inline void put(struct operation *op, const struct key *key, struct slice
         const struct key after = {
             .size = value.size, .expires_at_ms = expires_at_ms, .version = op->context->index};
         row_put(op->context->keyspace, op->project, key, &after, value,
-                sets_expiry && expires_at_ms != 0 ? MACHINE_EVENT_SET_TIMED : MACHINE_EVENT_SET);
+                op->audience | (sets_expiry && expires_at_ms != 0 ? MACHINE_EVENT_SET_TIMED
+                                                                  : string_event(op)));
     }
 }
 
@@ -331,8 +356,13 @@ void keyspace_set(struct operation *op, const struct key *key, struct slice valu
 
 void keyspace_expire(struct operation *op, const struct key *key, uint64_t expires_at_ms) {
     struct operation_context *context = op->context;
-    if (!key->exists || delete_if_due(op, key, expires_at_ms) ||
-        expires_at_ms == key->expires_at_ms) {
+    if (!key->exists || delete_if_due(op, key, expires_at_ms)) {
+        return;
+    }
+    if (expires_at_ms == key->expires_at_ms) {
+        if (expires_at_ms != 0 && op->batch == NULL) {
+            keyspace_notify(op, MACHINE_EVENT_EXPIRE, key->name);
+        }
         return;
     }
     if (op->batch != NULL) {
@@ -349,7 +379,7 @@ void keyspace_delete(struct operation *op, const struct key *key) {
     if (op->batch != NULL) {
         batch_stage(op, staged_of(op, key), (struct key){0});
     } else if (key->exists && op->failure == 0 && discard_pages(op, key)) {
-        row_remove(op->context->keyspace, op->project, key, MACHINE_EVENT_DELETE);
+        row_remove(op->context->keyspace, op->project, key, op->audience | MACHINE_EVENT_DELETE);
     }
 }
 
@@ -398,12 +428,18 @@ void keyspace_copy(struct operation *op, const struct key *from, struct operatio
         copy_pages(op, target, &value);
     }
     key.version = op->context->index;
+    enum machine_event_kind arrival = renames          ? MACHINE_EVENT_RENAME_TO
+                                      : deletes_source ? MACHINE_EVENT_MOVE_TO
+                                                       : MACHINE_EVENT_COPY_TO;
+    keyspace_take_notifications(op);
+    if (deletes_source) {
+        keyspace_notify(op, renames ? MACHINE_EVENT_RENAME_FROM : MACHINE_EVENT_MOVE_FROM,
+                        from->name);
+    }
+    keyspace_notify(target, arrival, to->name);
     if (discard_pages(target, to)) {
         row_put(op->context->keyspace, target->project, to, &key, buffer_slice(&value),
-                key.type == KEY_STRING ? MACHINE_EVENT_SET
-                : renames              ? MACHINE_EVENT_RENAME_TO
-                : deletes_source       ? MACHINE_EVENT_MOVE_TO
-                                       : MACHINE_EVENT_COPY_TO);
+                op->audience | (key.type == KEY_STRING ? MACHINE_EVENT_SET : arrival));
     }
     buffer_free(&value);
     if (deletes_source) {
@@ -462,8 +498,8 @@ static void write_collection(struct operation *op, const struct staged_key *stag
 
 static void record_events(const struct operation *op, const struct staged_key *staged) {
     for (unsigned i = 0; i < staged->n_events; i++) {
-        machine_event_record(op->context->keyspace->events, op->project, staged->events[i],
-                             staged->stored.name);
+        machine_event_record(op->context->keyspace->events, op->project,
+                             op->audience | staged->events[i], staged->stored.name);
     }
 }
 
@@ -509,7 +545,14 @@ static void end_batch(struct operation *op, bool commits) {
     struct write_batch *batch = op->batch;
     ASSERT(batch != NULL);
     op->batch = NULL;
+    const struct staged_key *early = commits ? batch->notified_first : NULL;
+    for (unsigned i = 0; early != NULL && i < early->n_events; i++) {
+        keyspace_notify(op, early->events[i], early->stored.name);
+    }
     for (struct staged_key *staged = &batch->first, *next; staged != NULL; staged = next) {
+        if (early != NULL) {
+            op->audience = staged == early ? MACHINE_EVENT_FOR_WATCHES : 0;
+        }
         if (commits && operation_may_continue(op)) {
             write_staged(op, staged);
         }

@@ -39,6 +39,7 @@ void apply_lmove(struct operation *op) {
         }
         tree_remove_range(from.tree, rank, 1);
         push(op, to.tree, buffer_slice(&op->result->data));
+        collection_notify_first(op, to.collection);
         collection_notify(to.collection, push_event(op));
         collection_notify(from.collection, has_flag(op, POP_LAST) ? "rpop" : "lpop");
     }

@@ -206,13 +206,35 @@ static int compare_pairs(const void *a, const void *b) {
     return order != 0 ? order : (x.data > y.data) - (x.data < y.data);
 }
 
-/* Every release emits the events in key order. For a repeated key, the last value wins. */
+/* Redis notifies in the order of the arguments. That takes a second event per key, which could
+ * overflow the change feed if the command is large. */
+static bool needs_own_notifications(const struct pair *pairs, uint32_t n) {
+    enum { PAIRS_MAX = 100 };
+    for (uint32_t i = 1; i < n && n <= PAIRS_MAX; i++) {
+        if (slice_compare(pairs[i - 1].key, pairs[i].key) >= 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static void notify_pairs(struct operation *op) {
+    for (op->args = reader_make(op->command->args); op->args.rest.size > 0; (void)next_arg(op)) {
+        keyspace_notify(op, MACHINE_EVENT_SET, next_arg(op));
+    }
+}
+
+/* Watches get the events in key order. For a repeated key, the last value wins. */
 void apply_set_many(struct operation *op) {
     uint32_t n = op->command->n_args / 2;
     struct pair *pairs = mem_zalloc(n, sizeof *pairs);
     for (uint32_t i = 0; i < n; i++) {
         pairs[i].key = next_arg(op);
         pairs[i].value = next_arg(op);
+    }
+    bool notifies = needs_own_notifications(pairs, n);
+    if (notifies) {
+        keyspace_take_notifications(op);
     }
     qsort(pairs, n, sizeof *pairs, compare_pairs);
     bool is_blocked = false;
@@ -230,7 +252,7 @@ void apply_set_many(struct operation *op) {
     }
     if (is_blocked) {
         keyspace_abort(op);
-    } else {
-        (void)keyspace_commit(op);
+    } else if (keyspace_commit(op) && notifies) {
+        notify_pairs(op);
     }
 }

@@ -45,7 +45,7 @@ static bool watch_on_event(void *data, const struct machine_event *event) {
         return true;
     }
     if (watch->session->closing || event->index <= watch->start ||
-        machine_event_is_message(event)) {
+        machine_event_is_message(event) || (event->muted & MUTED_FOR_WATCHES) != 0) {
         return true;
     }
     if (!subscriptions_have_budget(watch->session)) {
@@ -57,10 +57,7 @@ static bool watch_on_event(void *data, const struct machine_event *event) {
     if (!subscriptions_may_push(watch->session)) {
         return false;
     }
-    push_watched(
-        watch, event->index,
-        feed_event_name(machine_event_is_change(event) ? MACHINE_EVENT_CHANGE : event->kind),
-        event->key);
+    push_watched(watch, event->index, feed_event_name(machine_event_effect(event)), event->key);
     meters_add(watch->session->host->meters, event->project, event->index, USAGE_BYTES_SENT,
                event->key.size);
     watch->needs_progress = true;
