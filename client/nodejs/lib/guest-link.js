@@ -54,6 +54,8 @@ class GuestLink extends CommandLink {
   /** @type {{ resolve: (welcome: any) => void, reject: (error: KvError) => void } | undefined} */
   #greeting;
   #isHostListening = false;
+  /** @type {Map<number, Promise<unknown>>} */
+  #unsettled = new Map();
   #stopTicks = () => {};
   closed = false;
   timeout = 0;
@@ -187,9 +189,11 @@ class GuestLink extends CommandLink {
       const request = op === Op.TRANSACTION
         ? { type: 'transaction', commands: toWire(commands) }
         : { type: 'command', words: toWire(commands[0]) };
-      this.#call(id, { ...request, linearizable: project === LINEARIZABLE }, timeout || this.timeout, READS.has(op))
+      const settled = this.#call(id, { ...request, linearizable: project === LINEARIZABLE }, timeout || this.timeout, READS.has(op))
         .then((value) => decode(fromWire(value, asBytes)))
-        .then(resolve, reject);
+        .then(resolve, reject)
+        .finally(() => this.#unsettled.delete(id));
+      this.#unsettled.set(id, settled);
     } catch (error) {
       reject(error);
     }
@@ -202,8 +206,13 @@ class GuestLink extends CommandLink {
    */
   abandon(id) {
     if (this.#queued.has(id)) {
-      this.#remove(id);
+      this.#remove(id)?.reject(new KvError('CLOSED', 'the call was aborted before it was sent'));
     }
+  }
+
+  /** Waits for the calls made so far. Later ones do not count, or a loop in the background could delay it forever. */
+  async drain() {
+    await Promise.all(this.#unsettled.values());
   }
 
   /**

@@ -13,9 +13,11 @@ export interface GuestOptions {
 export interface GuestKv extends Kv {
   /** Ends the session: pending calls fail, and the host releases the guest's locks and watches. */
   close(): void;
+  /** Resolves when every call made so far has succeeded or failed, including those that wait for `maxCalls`. */
+  drain(): Promise<void>;
 }
 
 /** Resolves to the `kv` that a host serves on the other end of the channel. */
 export function connectGuest(channel: Port, options?: GuestOptions & { values?: 'json' }): Promise<GuestKv>;
-export function connectGuest(channel: Channel, options: GuestOptions & { values: 'rich' }): Promise<RichKv & Pick<GuestKv, 'close'>>;
+export function connectGuest(channel: Channel, options: GuestOptions & { values: 'rich' }): Promise<RichKv & Pick<GuestKv, 'close' | 'drain'>>;
 export function connectGuest(channel: Channel, options?: GuestOptions): Promise<GuestKv>;

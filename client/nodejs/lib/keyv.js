@@ -6,6 +6,7 @@
 'use strict';
 
 require('./bundle.js');
+const { isUtf8 } = require('node:buffer');
 const { EventEmitter } = require('node:events');
 const check = require('./check.js');
 const { nearest, refuseUnknown } = require('./options.js');
@@ -273,8 +274,22 @@ class KeyvInvoke extends EventEmitter {
     yield* this.#entries(kv, names, prefix, shown);
   }
 
+  // A project can also hold collections, queues and raw bytes. They are not entries of Keyv, so they read as missing.
+  async #getListed(kv, name) {
+    try {
+      const stored = await kv[this.#format.get](name);
+      const mayBeBytes = typeof stored === 'string' && stored.includes('\ufffd');
+      return mayBeBytes && !isUtf8((await kv.getBytes(name)) ?? Buffer.alloc(0)) ? null : stored;
+    } catch (error) {
+      if (error.code === 'WRONG_TYPE' || error.code === 'NOT_JSON') {
+        return null;
+      }
+      throw error;
+    }
+  }
+
   async *#entries(kv, names, prefix, shown) {
-    const values = await Promise.all(names.map((name) => kv[this.#format.get](name)));
+    const values = await Promise.all(names.map((name) => this.#getListed(kv, name)));
     for (const [i, name] of names.entries()) {
       const value = this.#format.decode(values[i]);
       if (value !== undefined) {

@@ -6,6 +6,7 @@ import vm from 'node:vm';
 import * as esbuild from 'esbuild';
 import { suite } from './core/all.mjs';
 import { overStore } from './core/store.mjs';
+import { checkListings } from './lib/every-type.mjs';
 import { AsyncFunction, examplesOf } from './lib/examples.mjs';
 import { open, prefix, urls } from './lib/over-fetch.mjs';
 
@@ -22,6 +23,8 @@ async function lossy(url, init) {
 }
 
 suite(overStore(open({ fetch: lossy })), { withLargeValues: 'IKV_LARGE_VALUES' in process.env });
+
+test('listings of a project with every type', () => checkListings(open().project('every-type')));
 
 test('a bundle runs with only the globals of the web', async () => {
   const entryPoints = [path.join(import.meta.dirname, 'lib/edge-program.mjs')];

@@ -5,6 +5,8 @@ import { test } from 'node:test';
 import { createKeyv, KeyvInvoke } from 'invoke-kv/keyv';
 import { Keyv as Keyv5 } from 'keyv';
 import { Keyv as Keyv6 } from 'keyv6';
+import { collect } from './core/eventually.mjs';
+import { addEveryType } from './lib/every-type.mjs';
 import { counts, open, projectName, seeds, sleep, until } from './lib/store.mjs';
 
 const store = await open({ timeout: 30000 });
@@ -18,6 +20,16 @@ for (const [version, Keyv] of [['5', Keyv5], ['6', Keyv6]]) {
   };
   for (const [how, make] of Object.entries(makers)) {
     const title = (text) => `keyv ${version}, ${how}: ${text}`;
+
+    test(title('the iterator skips what is not a value'), async () => {
+      const name = projectName();
+      const keyv = make(name);
+      await keyv.set('value', 'a \ufffd');
+      await addEveryType(store.project(name));
+      assert.deepEqual(await collect(keyv.iterator()), [['value', 'a \ufffd']]);
+      await keyv.clear();
+      assert.deepEqual(await collect(store.project(name).list()), []);
+    });
 
     test(title('values'), async () => {
       const keyv = make(projectName());
