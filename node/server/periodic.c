@@ -87,7 +87,6 @@ static void run_period(struct server *server, uint64_t now_ms) {
     shards_reclaim_memory(server->shards);
     disk_update_reserve(server->disk);
     subscriptions_tick(&server->sessions, now_ms);
-    level_wait_update(&server->sessions);
     if (!server->local.is_started) {
         join_retry(server->join); /* a write may have failed the last time */
     } else {
@@ -119,6 +118,8 @@ void server_on_tick(struct server *server) {
         is_bootstrapping != server->was_bootstrapping ||
         now_ms >= server->last_period_ms + (is_bootstrapping ? BOOTSTRAP_PERIOD_MS : PERIOD_MS);
     server->was_bootstrapping = is_bootstrapping;
+    server->sessions.is_level_rising |= is_bootstrapping;
+    level_wait_update(&server->sessions);
     server->is_idle = is_idle(server);
     fences_update(server->fences);
     server_update_restored_id(server);

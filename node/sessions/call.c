@@ -935,13 +935,14 @@ bool call_check_project(struct call *call, struct slice name) {
 
 bool call_check_level(struct call *call, unsigned level) {
     struct error error;
+    if (level != 0 && level_wait_begin(call->session, level)) {
+        return false;
+    }
     if (level == 0 || session_host_require_level(call->session->host, level, call->verb->name,
                                                  &error) == ERROR_NONE) {
         return true;
     }
-    if (!level_wait_begin(call->session, level)) {
-        call_error(call, error_prefix(error.code), "%s", error.message);
-    }
+    call_error(call, error_prefix(error.code), "%s", error.message);
     return false;
 }
 

@@ -260,6 +260,7 @@ struct session_host {
                                        sampling */
     uint32_t sample_weight;         /* the number of requests that this sample represents */
     unsigned level;                 /* see session_has_level() */
+    bool is_level_rising;           /* a new cluster is passing through the older levels */
     bool has_level_waiters;         /* see level_wait.h */
     struct list_node sessions;      /* of struct session */
     struct list_node watches;       /* for node/sessions/pubsub/subscriptions.c */

@@ -9,7 +9,9 @@ import { close, inspectLayouts, open, sees, signInAs, tabTo } from "./browser.mj
 import { ADMIN, ask, nodes } from "./nodes.mjs";
 
 const PROJECT = "<b>Zoë's</b> \"shop\": $HOME `x` \\";
-const CLIENTS = [["kv", "invoke-kv"], ["ioredis", "ioredis"], ["@upstash/redis", "@upstash/redis"], ["BullMQ", "bullmq"], ["redis-cli", ""]];
+const CLIENTS = [
+    ["kv", "invoke-kv"], ["ioredis", "ioredis"], ["@upstash/redis", "@upstash/redis"], ["BullMQ", "bullmq"], ["redis-cli", ""], ["password", ""],
+];
 
 /** Follows the page's steps, with links to installed packages in place of npm. */
 function follow(steps, code, token, cwd) {

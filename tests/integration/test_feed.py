@@ -183,12 +183,13 @@ class FeedTest(ClusterTest):
             self.assertGreater(indexes[0], first[2])
             messages = read_until(plain, lambda push: push[3] == b"clear")
             told = [(push[2][len(CHANNEL) :], push[3]) for push in messages]
-            self.assertIn((b"other", b"set"), told)
+            self.assertIn((b"other", b"rename_to"), told)
             self.assertIn((b"z", b"set"), told)
             told = [(kind, key) for key, kind in told if key.startswith(b"k") and kind != b"expired"]
             # A value that comes with an expiry is two messages, as in Redis.
             self.assertEqual(told[:2], [(b"set", b"k1"), (b"expire", b"k1")])
-            self.assertEqual([told[0], *told[2:]], events[:-1])
+            renamed = [(b"rename_from", b"k2") if event == (b"del", b"k2") else event for event in events[:-1]]
+            self.assertEqual([told[0], *told[2:]], renamed)
             self.assertEqual(plain.call("RESET"), "RESET")
             read_until(watcher, lambda push: push[2] == b"progress")
             self.assertIsNone(watcher.call("GET", "k3"))

@@ -49,7 +49,6 @@ def notifications(writer, subscriber, batch):
 
 
 class NotificationsTest(ClusterTest):
-    @quick
     def test_every_write_command_notifies_as_in_redis(self):
         self.folder = self.enterContext(tempfile.TemporaryDirectory())
         servers = Redis(self), self.start_cluster(1, shards=1)[1]

@@ -213,6 +213,7 @@ module.exports = {
   rename: [3, 'write', 'guest'],
   renamenx: [3, 'write', 'guest'],
   reset: [1, 'connection'],
+  role: [1, 'read'],
   rpop: [-2, 'write', 'guest'],
   rpoplpush: [3, 'write', 'guest'],
   rpush: [-3, 'write', 'guest'],

@@ -20,7 +20,8 @@ interface Example {
 }
 
 const NEEDS_LINUX = "On macOS and Windows, list the HTTP URLs of the nodes instead.";
-const ONE_ADDRESS = "This client uses one address. Any node works, so use a load balancer in production.";
+const NO_USER_NAME = "If an application has no setting for a user name, use PROJECT:TOKEN as its password.";
+const ONE_ADDRESS = "This client uses one address. In production, use a DNS name that lists all nodes, or a load balancer.";
 
 function literal(text: string): string {
     return JSON.stringify(text);
@@ -45,6 +46,8 @@ function redisOptions(target: Target): string {
   port: ${target.first.port},
   username: ${literal(target.project)},
   password: ${tokenOf(target)},${target.tls ? "\n  tls: {}," : ""}
+  connectTimeout: 2000,
+  socketTimeout: 15000, // This must exceed the longest blocking command.
 }`;
 }
 
@@ -108,6 +111,14 @@ GET example:greeting
 END`;
 }
 
+function passwordOnly({ first, tls, project, has_auth }: Target): string {
+    return `password=${shellWord(`${encodeURIComponent(project)}:`)}${has_auth ? '"$KV_TOKEN"' : "unused"}
+REDISCLI_AUTH="$password" redis-cli -h ${shellWord(first.host)} -p ${first.port}${tls ? " --tls" : ""} <<'END'
+SET example:greeting hello
+GET example:greeting
+END`;
+}
+
 const NODE_CLIENT = { ca_variable: "NODE_EXTRA_CA_CERTS", note: ONE_ADDRESS };
 
 export const EXAMPLES: [Example, ...Example[]] = [
@@ -116,4 +127,5 @@ export const EXAMPLES: [Example, ...Example[]] = [
     { name: "@upstash/redis", packages: "@upstash/redis", ...NODE_CLIENT, code: upstash },
     { name: "BullMQ", packages: "bullmq ioredis", ...NODE_CLIENT, code: bullmq },
     { name: "redis-cli", ca_variable: "SSL_CERT_FILE", note: "For an interactive session, omit everything from <<'END'.", code: redisCli },
+    { name: "Password only", ca_variable: "SSL_CERT_FILE", note: NO_USER_NAME, code: passwordOnly },
 ];

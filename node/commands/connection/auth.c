@@ -267,8 +267,8 @@ static bool is_required(const struct credentials *credentials) {
     return credentials != NULL && credentials->required;
 }
 
-static void authenticate(struct call *call, struct slice user, struct slice secret,
-                         const struct hello_options *hello) {
+static void authenticate(struct call *call, struct slice user, bool is_user_secret,
+                         struct slice secret, const struct hello_options *hello) {
     struct session *session = call->session;
     const struct credentials *credentials = session->host->credentials;
     if (!call_check_project(call, user)) {
@@ -310,6 +310,12 @@ static void authenticate(struct call *call, struct slice user, struct slice secr
         session_access_set_role(&session->access, role, session_role_name(role, false), 0);
         reply_success(session, hello, call_reply(call));
         return;
+    }
+    /* A secret that was entered as the name must neither stay in memory nor travel to the shard's
+     * leader. The substitute is refused like any wrong name, and is not logged either. */
+    if (is_user_secret) {
+        user = slice_of("ikv_");
+        token = 0;
     }
     struct auth_step *step = new_step(session, user, token, digest, &login, hello);
     if (is_reserved) {
@@ -360,14 +366,13 @@ void call_authenticate(struct call *call, struct slice user, struct slice secret
         split_password(credentials, &secret, name)) {
         user = slice_of(name);
     }
-    /* A secret that was entered as the name must neither stay in memory nor travel to the shard's
-     * leader. The substitute is refused like any wrong name, and is not logged either. */
-    if (is_required(credentials) && (redaction_is_file_secret(credentials, user) ||
-                                     redaction_public_part(credentials, user).size < user.size)) {
+    bool is_user_secret =
+        is_required(credentials) && (redaction_is_file_secret(credentials, user) ||
+                                     redaction_public_part(credentials, user).size < user.size);
+    authenticate(call, user, is_user_secret, secret, hello);
+    if (is_user_secret) {
         wipe(user);
-        user = secret = slice_of("ikv_");
     }
-    authenticate(call, user, secret, hello);
     wipe(password);
     OPENSSL_cleanse(name, sizeof name);
 }

@@ -3,11 +3,16 @@
 #include "node/commands/handlers.h"
 #include "node/machine/codec/state.h"
 #include "node/scripts/messages.h"
+#include "node/sessions/level_wait.h"
 
 /* Finds out whether collections and other databases can exist. Fails like call_check_level()
  * if the node cannot tell yet. */
 static bool check_level_5(struct call *call, bool *has_level) {
     struct error error;
+    *has_level = false;
+    if (level_wait_begin(call->session, MACHINE_LEVEL_5)) {
+        return false;
+    }
     enum error_code code =
         session_host_require_level(call->session->host, MACHINE_LEVEL_5, call->verb->name, &error);
     *has_level = code == ERROR_NONE;

@@ -100,7 +100,7 @@ void collection_notify(struct collection *collection, const char *event) {
 }
 
 void collection_notify_first(struct operation *op, const struct collection *collection) {
-    if (op->context->catalog->state.level >= MACHINE_LEVEL_6) {
+    if (keyspace_has_level(op, MACHINE_LEVEL_6)) {
         op->batch->notified_first = collection->staged;
     }
 }

@@ -82,6 +82,18 @@ TEST_WITH(a_queued_command_waits_for_the_level, setup, session_fixture_end) {
     assert_int_equal(command_of(0).kind, COMMAND_TRANSACTION);
 }
 
+TEST_WITH(a_new_cluster_runs_commands_at_its_final_level, setup, session_fixture_end) {
+    t.status.is_level_unsure = t.host.is_level_rising = true;
+    t.status.level_newest = MACHINE_LEVEL_6;
+    feed("HSET h f v\r\n");
+    for (t.status.level = MACHINE_LEVEL_5; t.status.level <= MACHINE_LEVEL_6; t.status.level++) {
+        assert_int_equal(t.n_ops, 0);
+        level_wait_update(&t.host);
+        resume();
+    }
+    assert_int_equal(t.n_ops, 1);
+}
+
 TEST_WITH(script_flush_waits, setup, session_fixture_end) {
     feed("SCRIPT FLUSH\r\n");
     assert_int_equal(command_of(0).kind, COMMAND_DELETE_MATCHING);

@@ -1,0 +1,59 @@
+"""What unmodified Redis applications need when they connect."""
+
+import http.client
+
+from harness.case import ClusterTest, big, quick
+from harness.resp import Client, ReplyError
+from harness.wait import wait_for
+
+
+class ApplicationsTest(ClusterTest):
+    def connect(self, node, *commands):
+        client = self.enterContext(Client(node.port))
+        for command in commands:
+            client.call(*command)
+        return client
+
+    @quick
+    def test_a_password_selects_its_project(self):
+        cluster = self.make_cluster(1, shards=1, login_failures=0)
+        cluster.require_authentication()
+        cluster.start()
+        node = cluster[1]
+        token = node.call("PROJECT", "CREATE", "shop:eu", "TOKEN", "READWRITE").decode()
+        password = f"shop%3Aeu:{token}"
+        self.connect(node, ("AUTH", "shop:eu", token), ("SET", "owner", "shop"))
+        for words in ["AUTH"], ["AUTH", "default"], ["HELLO", 2, "AUTH", "default"]:
+            self.assertEqual(self.connect(node, (*words, password)).call("GET", "owner"), b"shop")
+        for wrong in [token], [f"other:{token}"], [f"%:{token}"], ["other", password], [password, "x"], ["hunter2:x"]:
+            with self.assertRaisesRegex(ReplyError, "WRONGPASS"):
+                self.connect(node, ("AUTH", *wrong))
+        self.assertNotRegex(node.log(), f"{token}|hunter2")
+
+        # HTTP must not take such a login for one of the project `default`.
+        web = http.client.HTTPConnection(node.host, node.http_port, timeout=30)
+        self.addCleanup(web.close)
+        web.request("GET", "/get/owner", headers={"Authorization": f"Bearer default:{password}"})
+        self.assertEqual(web.getresponse().status, 401)
+
+    @quick
+    def test_client_list_covers_all_nodes_without_authentication(self):
+        cluster = self.start_cluster(shards=1)
+        workers = [self.connect(node, ("AUTH", "shop:any"), ("CLIENT", "SETNAME", "worker")) for node in cluster.running()]
+        self.assertIn(b"user=shop", workers[0].call("CLIENT", "INFO"))
+        wait_for(lambda: workers[0].call("CLIENT", "LIST").count(b"name=worker") == 3, "all nodes to answer")
+
+    @big
+    def test_commands_wait_for_the_level_of_a_new_cluster(self):
+        cluster = self.make_cluster(shards=1)
+        cluster[1].start()
+        wait_for(cluster[1].client, "the node to listen").close()
+        commands = [
+            ("HSET", "h", "f", 1), ("PUBLISH", "c", "m"), ("EVAL", "return redis.call('SADD', 's', 1)", 0),
+            ("BLPOP", "l", 0.01), ("PUBSUB", "NUMPAT"), ("CONFIG", "SET", "notify-keyspace-events", "Ex"),
+        ]  # fmt: skip
+        clients = [self.connect(cluster[1]) for _ in commands]
+        for client, command in zip(clients, commands, strict=True):
+            client.send(*command)
+        cluster.start()
+        self.assertEqual([client.read() for client in clients], [1, 0, 1, None, 0, "OK"])
