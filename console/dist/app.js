@@ -18,8 +18,10 @@ ${t}]`}return e.text}function uf(e){return e.replace(/\r\n?/g,`
   username: ${t1(e.project)},
   password: ${i1(e)},${e.tls?`
   tls: {},`:``}
+  connectTimeout: 2000,
+  socketTimeout: 15000, // This must exceed the longest blocking command.
 }`}function o1(e){return`await ${e}.set("example:greeting", "hello");
-console.log(await ${e}.get("example:greeting"));`}var s1={ca_variable:`NODE_EXTRA_CA_CERTS`,note:`This client uses one address. Any node works, so use a load balancer in production.`},c1=[{name:`kv`,packages:`invoke-kv`,ca_variable:`SSL_CERT_FILE`,note:`On macOS and Windows, list the HTTP URLs of the nodes instead.`,code:function(e){return`import { connect } from "invoke-kv";
+console.log(await ${e}.get("example:greeting"));`}var s1={ca_variable:`NODE_EXTRA_CA_CERTS`,note:`This client uses one address. In production, use a DNS name that lists all nodes, or a load balancer.`},c1=[{name:`kv`,packages:`invoke-kv`,ca_variable:`SSL_CERT_FILE`,note:`On macOS and Windows, list the HTTP URLs of the nodes instead.`,code:function(e){return`import { connect } from "invoke-kv";
 
 const store = await connect({
   nodes: [${e.nodes.map(r1).map(t1).join(`, `)}],${e.tls?`
@@ -53,6 +55,10 @@ const handle = async (job) => console.log(job.data.text);
 const worker = new Worker("example", handle, { connection });
 worker.once("completed", () => worker.close());`}},{name:`redis-cli`,ca_variable:`SSL_CERT_FILE`,note:`For an interactive session, omit everything from <<'END'.`,code:function({first:e,tls:t,project:n,has_auth:r}){return`export REDISCLI_AUTH=${r?`"$KV_TOKEN"`:`unused`}
 redis-cli -h ${n1(e.host)} -p ${e.port}${t?` --tls`:``} --user ${n1(n)} <<'END'
+SET example:greeting hello
+GET example:greeting
+END`}},{name:`Password only`,ca_variable:`SSL_CERT_FILE`,note:`If an application has no setting for a user name, use PROJECT:TOKEN as its password.`,code:function({first:e,tls:t,project:n,has_auth:r}){return`password=${n1(`${encodeURIComponent(n)}:`)}${r?`"$KV_TOKEN"`:`unused`}
+REDISCLI_AUTH="$password" redis-cli -h ${n1(e.host)} -p ${e.port}${t?` --tls`:``} <<'END'
 SET example:greeting hello
 GET example:greeting
 END`}}];function l1(e){let{name:t,session:n,page:r}=e;ia(`${t}, ${r}`);let{data:i,error:a}=U(t,e=>R(`project`,{name:t},{signal:e}),5e3);return G(`div`,{class:`settings`,children:[G(td,{name:t,project:i,session:n,page:r}),a!==null&&G(J,{error:a}),a?.code!==`NOPROJECT`&&e.children(i)]})}function u1({name:e,session:t}){let{data:n,error:r,reload:i}=U(`addresses`,e=>R(`addresses`,{},{signal:e}),1e4),[a,o]=k(c1[0]),s=n?.nodes[0];if(n===null||s===void 0)return r===null?G(Y,{}):G(J,{error:r,retry:i});let c=t.auth===`required`,l=a.code({...n,first:s,project:e,has_auth:c,rest_url:ir()});return G(`section`,{class:`card`,"aria-label":`Connect`,children:[G(`fieldset`,{class:`choice`,children:[G(`legend`,{children:`Client`}),c1.map(e=>G(`label`,{children:[G(`input`,{type:`radio`,name:`client`,checked:e===a,onChange:()=>o(e)}),G(`span`,{children:e.name})]},e.name))]}),G(`ol`,{class:`steps`,children:[a.packages!==void 0&&G(`li`,{children:[`Run `,G(`code`,{children:[`npm install `,a.packages]}),`.`]}),c&&G(`li`,{children:[`Set the environment variable `,G(`code`,{children:`KV_TOKEN`}),` to a read-write token of this project.`,` `,t.may.tokens&&G(`a`,{href:Q({name:`settings`,project:e}),children:`Create a token`})]}),n.tls&&G(`li`,{children:[`If the cluster has a private certificate authority, set `,G(`code`,{children:a.ca_variable}),` to the path of its certificate.`]}),a.packages===void 0?G(`li`,{children:`Paste these lines into a shell.`}):G(`li`,{children:[`Save this program, and run it with `,G(`code`,{children:`node example.mjs`}),`.`]})]}),G(`div`,{class:`shown`,children:G(`pre`,{children:l})}),G(`div`,{class:`spread`,children:[G(`p`,{class:`hint`,children:a.note}),G(da,{text:`${l}

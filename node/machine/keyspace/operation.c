@@ -3,7 +3,6 @@
 #include "node/machine/keyspace/batch.h"
 #include "node/machine/keyspace/expiry.h"
 #include "node/machine/keyspace/key_walk.h"
-#include "node/machine/keyspace/collection.h"
 
 /* ---- checks ---- */
 
@@ -242,7 +241,7 @@ int64_t keyspace_ttl_ms(const struct operation *op, const struct key *key) {
 
 /* Nodes exchange events, and older releases reject the kinds of level 6. */
 static bool has_redis_notifications(const struct operation *op) {
-    return keyspace_has_level(op, MACHINE_LEVEL_6);
+    return op->context->catalog->state.level >= MACHINE_LEVEL_6;
 }
 
 void keyspace_take_notifications(struct operation *op) {
