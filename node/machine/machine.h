@@ -148,7 +148,7 @@ void machine_allow_pauses(struct machine *machine, bool is_allowed);
 void machine_expect_reads(struct machine *machine, unsigned n_reads);
 bool machine_read_has_paused(const struct machine *machine);
 
-/* Whether machine_read() can answer these encoded commands, or machine_apply() can apply this
+/* Whether machine_read() can answer these valid commands, or machine_apply() can apply this
  * batch, without file access, which might block. False negatives are possible. */
 bool machine_reads_memory_only(const struct machine *machine, const struct slice *commands,
                                unsigned n);

@@ -2,6 +2,8 @@
  * entries. A leader assigns no time before it has applied every entry of earlier leaders. */
 #include <stdlib.h>
 
+#include "node/machine/codec/admission.h"
+#include "node/process/logging.h"
 #include "node/replica/shard_internal.h"
 #include "node/replica/wall_time.h"
 
@@ -147,10 +149,21 @@ bool shard_propose(struct shard *shard, struct payload *const *batches, unsigned
     return proposed;
 }
 
+bool shard_propose_own(struct shard *shard, struct payload *batch, uint64_t time_ms,
+                       uint64_t *index) {
+    struct error error;
+    if (admission_check_batch(payload_slice(batch), &error) != ERROR_NONE) {
+        say_error("refused to propose an invalid entry", "shard=%u reason=%s",
+                  shard->options.number, error.message);
+        return false;
+    }
+    return shard_propose(shard, &batch, 1, time_ms, index);
+}
+
 bool shard_propose_batch(struct shard *shard, struct buffer *batch, uint64_t *index) {
     struct payload *payload = payload_copy(buffer_slice(batch));
     buffer_free(batch);
-    bool proposed = shard_propose(shard, &payload, 1, UINT64_MAX, index);
+    bool proposed = shard_propose_own(shard, payload, UINT64_MAX, index);
     payload_unref(payload);
     return proposed;
 }

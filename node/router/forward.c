@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/threshold.h"
+#include "node/machine/codec/admission.h"
 
 enum { KIND_WITH_INDEX = 0x80, KIND_WITH_AGE = 0x40 };
 enum { FOR_REPLICA = FORWARD_SESSION | FORWARD_EVENTUAL };
@@ -70,16 +71,15 @@ bool forward_decode(const struct peer_message *message, struct forward *forward)
     }
     forward->holder = message->n_attachments > 0 ? message->attachments[0] : NULL;
     struct command command;
-    if (command_decode(forward->command, &command, NULL) != ERROR_NONE) {
+    bool is_write = (forward->flags & FORWARD_WRITE) != 0;
+    if (admission_check(forward->command, is_write, &command, NULL) != ERROR_NONE) {
         return false;
     }
-    bool is_write = (forward->flags & FORWARD_WRITE) != 0;
     bool is_fence = (forward->flags & FORWARD_FENCE) != 0;
     bool after_writes = (forward->flags & FORWARD_AFTER_WRITES) != 0;
     bool is_script = (forward->flags & FORWARD_SCRIPT) != 0;
     const unsigned known = FORWARD_WRITE | FORWARD_AFTER_WRITES | FORWARD_FENCE | FORWARD_SCRIPT;
-    return command_is_write(command.kind) == is_write && !(is_write && after_writes) &&
-           (command.kind == COMMAND_FENCE) == is_fence &&
+    return !(is_write && after_writes) && (command.kind == COMMAND_FENCE) == is_fence &&
            command_runs_script(forward->command) == (is_script && !is_fence) &&
            ((forward->flags & ~known) == 0 || forward->flags == FORWARD_SESSION ||
             forward->flags == FORWARD_EVENTUAL);

@@ -3,6 +3,8 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/threshold.h"
+#include "node/machine/codec/admission.h"
+#include "node/machine/codec/project_name.h"
 #include "node/router/router_internal.h"
 
 uint64_t router_now(const struct router *router) {
@@ -341,7 +343,15 @@ void router_submit(struct router *router, struct op *op) {
     reset_routing(op);
     uint64_t now_ms = router_now(router);
     op->deadline_ms = now_ms + router->options.request_timeout_ms;
-    op->project = router_project_hash(router, command_project(buffer_slice(&op->command)));
+    struct command command;
+    struct error error;
+    if (admission_check(buffer_slice(&op->command), op->is_write, &command, &error) != ERROR_NONE) {
+        struct result result = {0};
+        result_set_error(&result, error.code, "%s", error.message);
+        keep_result(router, op, &result);
+        return;
+    }
+    op->project = router_project_hash(router, project_owner(command.project));
     uint64_t max = router->options.inflight_bytes_max;
     bool fits =
         router->stats.inflight == 0 || router->stats.inflight_bytes + op->command.size <= max;

@@ -268,7 +268,7 @@ bool lead_propose(struct route *route, struct payload *batch, uint64_t time_ms, 
     if (!shard_is_ready(route->shard) || group_is_transferring(group) || !can_batch_more(route)) {
         return false;
     }
-    if (!shard_propose(route->shard, &batch, 1, time_ms, index)) {
+    if (!shard_propose_own(route->shard, batch, time_ms, index)) {
         return false;
     }
     set_uncommitted(route, route->uncommitted_bytes + batch->size);

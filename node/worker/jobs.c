@@ -122,7 +122,7 @@ static void keep_result(void *data, uint64_t index, struct gateway_request_id re
 
 static void note_projects(struct job *job, struct command_batch *batch) {
     for (unsigned i = 0; i < batch->count && !job->several_projects; i++) {
-        struct slice project = command_batch_next_project(batch);
+        struct slice project = command_project(command_batch_next_bytes(batch));
         if (job->project.data == NULL) {
             job->project = project;
         }

@@ -684,11 +684,11 @@ enum error_code command_batch_next(struct command_batch *batch,
     return ERROR_NONE;
 }
 
-struct slice command_batch_next_project(struct command_batch *batch) {
+struct slice command_batch_next_bytes(struct command_batch *batch) {
     struct slice frame = reader_bytes(&batch->rest);
     size_t request_id = COMMAND_FRAME_SIZE - sizeof(uint32_t);
     if (frame.size < request_id) {
         return (struct slice){0};
     }
-    return command_project(slice_make(frame.data + request_id, frame.size - request_id));
+    return slice_make(frame.data + request_id, frame.size - request_id);
 }

@@ -30,7 +30,7 @@
  * with the one that holds it.
  *
  * All decoding checks lengths first; a batch that does not decode is corrupt, because
- * leaders check what they propose. */
+ * leaders check what they propose (admission.h). */
 #pragma once
 
 #include "base/bytes.h"
@@ -226,8 +226,8 @@ void command_batch_add(struct buffer *out, struct gateway_request_id request_id,
  * If it can be extended in place, it becomes the batch and the command is not copied. */
 struct payload *command_batch_of_one(uint64_t default_quota, struct gateway_request_id request_id,
                                      struct slice command, struct payload *holder);
-/* The project of the next of batch->count commands, whose other parts are not checked. */
-struct slice command_batch_next_project(struct command_batch *batch);
+/* Returns the next of batch->count commands without checking it. */
+struct slice command_batch_next_bytes(struct command_batch *batch);
 /* Sets the time, which is known only at proposal. The batch must not be shared yet. */
 void command_batch_set_time(struct payload *batch, uint64_t time_ms);
 /* Returns a copy of a finished batch that also records the wall time. */

@@ -82,12 +82,10 @@ bool executor_reads_memory_only(const struct executor *executor, const struct sl
     bool in_memory = true;
     for (unsigned from = 0; from < n && in_memory; from += PREFETCH_COMMANDS) {
         unsigned n_next = n - from < PREFETCH_COMMANDS ? n - from : PREFETCH_COMMANDS;
-        for (unsigned i = 0; i < n_next && in_memory; i++) {
-            in_memory = command_decode(commands[from + i], &next[i], NULL) == ERROR_NONE;
+        for (unsigned i = 0; i < n_next; i++) {
+            next[i] = command_view(commands[from + i]);
         }
-        if (in_memory) {
-            prefetch_rows(executor->keyspace, next, n_next, false);
-        }
+        prefetch_rows(executor->keyspace, next, n_next, false);
         for (unsigned i = 0; i < n_next && in_memory; i++) {
             in_memory = command_reads_memory_only(executor, &next[i], &budget);
         }
