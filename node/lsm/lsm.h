@@ -123,6 +123,8 @@ void lsm_update_metadata(struct lsm *lsm, struct memtable_row *kept, const struc
 /* Lets compaction drop the project's rows up to `epoch`, which the caller must no longer read.
  * `bytes` is their approximate size. */
 void lsm_clear(struct lsm *lsm, uint64_t project, uint64_t epoch, uint64_t bytes);
+/* Frees the unflushed rows that have been cleared. This sorts the memtable. */
+void lsm_drop_cleared(struct lsm *lsm);
 
 /* Iterates in the order of project, epoch and key. Any write invalidates the iterator. */
 struct lsm_iterator;

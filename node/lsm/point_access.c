@@ -122,6 +122,13 @@ void lsm_clear(struct lsm *lsm, uint64_t project, uint64_t epoch, uint64_t bytes
 
 /* ---- memory ---- */
 
+void lsm_drop_cleared(struct lsm *lsm) {
+    for (size_t i = 0; i < lsm->cleared.n; i++) {
+        const struct clear *clear = &lsm->cleared.items[i];
+        memtable_drop_changed(&lsm->memtable, clear->project, clear->epoch);
+    }
+}
+
 struct lsm_memory lsm_memory(const struct lsm *lsm) {
     const struct memtable *cache = &lsm->memtable;
     return (struct lsm_memory){.bytes = cache->bytes,

@@ -38,6 +38,7 @@ static const struct {
     {"DENSE_TOMBSTONES_MIN", 16},
     /* The state machine. */
     {"ROWS_LEAST", 32768},
+    {"CLEARED_BYTES_MAX", 0},
     {"STEP_ROWS_MIN", 4},
     {"STEP_ROWS_MAX", 16},
     {"WATERMARK_WORK", 4},

@@ -382,6 +382,18 @@ struct memtable_row *memtable_update_metadata(struct memtable *memtable, struct 
     return kept;
 }
 
+void memtable_drop_changed(struct memtable *memtable, uint64_t project, uint64_t epoch) {
+    const struct internal_key first = {.project = project, .key = slice_of("")};
+    row_order_sort(&memtable->changed, NULL);
+    for (struct memtable_row *kept;
+         (kept = row_order_seek(&memtable->changed, first).row) != NULL &&
+         kept->project == project && kept->epoch <= epoch;) {
+        remove_from_row_lists(memtable, kept);
+        unlink_row(memtable, kept);
+        drop_row(memtable, kept);
+    }
+}
+
 /* --- frozen rows ------------------------------------------------------------------------------ */
 
 void memtable_freeze(struct memtable *memtable) {

@@ -69,6 +69,8 @@ struct memtable_row *memtable_put(struct memtable *memtable, struct internal_key
 /* Like memtable_put(), but keeps the value. The row may move. */
 struct memtable_row *memtable_update_metadata(struct memtable *memtable, struct memtable_row *kept,
                                               const struct row *row);
+/* Frees a project's changed rows up to `epoch`. */
+void memtable_drop_changed(struct memtable *memtable, uint64_t project, uint64_t epoch);
 
 static inline bool row_is_frozen(const struct memtable *memtable, const struct memtable_row *kept) {
     return kept->is_changed && kept->flush_generation != memtable->flush_generation;

@@ -81,6 +81,7 @@ static enum error_code apply_batch(struct executor *executor, const struct machi
     struct operation_context context = context_of(executor, error);
     context.index = entry->index;
     context.default_quota = batch.default_quota;
+    executor->keyspace->earlier_bytes = lsm_memory(executor->keyspace->lsm).changed_bytes;
     advance_clock(&context, batch.time_ms);
     while (batch.count > 0 && context.code == ERROR_NONE) {
         struct prefetch next;

@@ -1,6 +1,7 @@
 #include "node/machine/keyspace/rows.h"
 
 #include "base/assert.h"
+#include "base/threshold.h"
 #include "node/lsm/row/digest.h"
 #include "node/machine/catalog/tokens.h"
 #include "node/machine/codec/project_name.h"
@@ -321,12 +322,24 @@ static void clear_rows(struct keyspace *keyspace, struct project *project) {
     }
 }
 
+/* The next flush drops cleared rows, but none can run within an entry. A clear returns the quota at
+ * once, so an entry that keeps writing and clearing has to free the memory itself. */
+static void free_cleared_rows(struct keyspace *keyspace) {
+    enum { CLEARED_BYTES_MAX = 32 << 20 };
+    if (lsm_memory(keyspace->lsm).changed_bytes >
+        keyspace->earlier_bytes + THRESHOLD(CLEARED_BYTES_MAX)) {
+        lsm_drop_cleared(keyspace->lsm);
+        keyspace->earlier_bytes = lsm_memory(keyspace->lsm).changed_bytes;
+    }
+}
+
 void keyspace_clear(struct keyspace *keyspace, struct project *project) {
     bool has_keys = project->keys > 0 && !project->is_internal;
     clear_rows(keyspace, project);
     if (project->pages != NULL) {
         clear_rows(keyspace, project->pages);
     }
+    free_cleared_rows(keyspace);
     if (has_keys) {
         machine_event_record(keyspace->events, project, MACHINE_EVENT_CLEAR, (struct slice){0});
     }

@@ -43,10 +43,11 @@ struct keyspace {
     /* A mirror holds copies of some rows of another machine. Its new collections get IDs that the
      * other machine never uses, it frees no pages, and its user resets `budget`. */
     bool is_mirror;
-    bool keeps_expired;            /* Lookups treat expired keys as present. */
-    uint64_t budget;               /* what remains of LIMIT_COMMAND_WORK */
-    uint64_t replay_us;            /* see machine_apply() */
-    struct machine_work *work;     /* see machine_count_work() */
+    bool keeps_expired;        /* Lookups treat expired keys as present. */
+    uint64_t budget;           /* what remains of LIMIT_COMMAND_WORK */
+    uint64_t earlier_bytes;    /* of the changed rows, before the entry or its last large clear */
+    uint64_t replay_us;        /* see machine_apply() */
+    struct machine_work *work; /* see machine_count_work() */
     struct machine_events *events; /* NULL if events are not recorded */
     /* Unless NULL, this is called after each change. `old` or `row` may be missing. */
     void (*on_change)(void *data, const struct project *project, const struct key *old,
