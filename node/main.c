@@ -568,6 +568,10 @@ int main(int argc, char **argv) {
     }
     if (status < 0 && arguments.check_only) {
         puts("the configuration is valid");
+        printf("the largest request needs about %llu MiB in addition to the caches, including its "
+               "memory budget of %llu MiB\n",
+               (unsigned long long)(config_largest_request_bytes(config) / MIB),
+               (unsigned long long)(config_budget_bytes(config) / MIB));
         status = EXIT_SUCCESS;
     }
     if (status < 0) {

@@ -152,6 +152,11 @@ void config_warn_loopback_names(const struct config *config);
  * is invalid. */
 bool config_parse_name(struct slice value, char *field);
 
+/* Returns the memory budget of one request: see node/machine/keyspace/budget.h. */
+uint64_t config_budget_bytes(const struct config *config);
+/* Returns the memory that the largest request needs, including its arguments and its reply. */
+uint64_t config_largest_request_bytes(const struct config *config);
+
 /* Counts the `node` lines with this role. */
 unsigned config_count_nodes(const struct config *config, enum config_role role);
 /* The node of that id, or NULL. */

@@ -146,6 +146,21 @@ static uint64_t minimum_memory(const struct config *config) {
     return baseline / 2 * 3;
 }
 
+/* The budget is a multiple of the unit in which log entries record it. It always suffices to copy
+ * the largest value. */
+uint64_t config_budget_bytes(const struct config *config) {
+    const uint64_t unit = 16 * MIB, most = UINT8_MAX * unit;
+    uint64_t bytes = config->max_memory > 0 ? config->max_memory / 8 * 3 : most;
+    uint64_t least = 3 * config->max_value + unit;
+    bytes = bytes > least ? bytes : least;
+    return bytes < most ? bytes / unit * unit : most;
+}
+
+/* A node holds the arguments in the log and in the memtable, and the reply in two encodings. */
+uint64_t config_largest_request_bytes(const struct config *config) {
+    return config_budget_bytes(config) + 2 * config->max_value + 2 * LIMIT_REPLY_SIZE;
+}
+
 static bool fits_memory(const struct config *config) {
     return config->max_memory == 0 || config->max_memory >= minimum_memory(config);
 }

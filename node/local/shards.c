@@ -200,6 +200,7 @@ static struct machine_options prepare_machine(struct shards *shards, unsigned sh
         .must_exist = shard < log_groups(shards->log) && log_state(shards->log, shard).first > 1,
         .filter_bytes = own / 4,
         .rows_bytes = own,
+        .budget_bytes = config_budget_bytes(shards->local->config),
         .filters_budget = &shards->filters_budget,
         .rows_budget = &shards->rows_budget,
         .files = shards->file_cache,
@@ -264,6 +265,7 @@ static void open_shard(struct shards *shards, unsigned i) {
     shard.max_result_bytes = config->max_memory_inflight > LIMIT_REPLY_SIZE
                                  ? config->max_memory_inflight
                                  : LIMIT_REPLY_SIZE;
+    shard.budget_bytes = config_budget_bytes(config);
     shard.feed_bytes = (size_t)config->feed_history;
     struct machine_state state = workers_initial_state(shards->workers, i);
     shard_init(&shards->replicas[i], &shard, state);

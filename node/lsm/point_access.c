@@ -115,6 +115,10 @@ void lsm_update_metadata(struct lsm *lsm, struct memtable_row *kept, const struc
     (void)memtable_update_metadata(&lsm->memtable, kept, &changed);
 }
 
+bool lsm_extend(struct lsm *lsm, struct memtable_row *kept, size_t size) {
+    return memtable_extend(&lsm->memtable, kept, size);
+}
+
 void lsm_clear(struct lsm *lsm, uint64_t project, uint64_t epoch, uint64_t bytes) {
     clears_add(&lsm->cleared, (struct clear){.project = project, .epoch = epoch, .bytes = bytes});
     expiry_heap_clear(&lsm->memtable.due, project, epoch);

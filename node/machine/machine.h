@@ -41,6 +41,7 @@ struct machine_options {
     unsigned shard;        /* number of the shard, checked against the file */
     uint64_t rows_bytes;   /* memory limit for rows, enforced between calls */
     uint64_t filter_bytes; /* memory limit for Bloom filters */
+    uint64_t budget_bytes; /* of each read from feature level 6 on; see keyspace/budget.h */
     unsigned level_max;    /* highest feature level that may be applied, 0: MACHINE_LEVEL_MAX */
     bool defers_filters;   /* machine_maintain() loads the filters, so large shards open quickly */
     bool must_exist;       /* machine_open() reports a missing or empty database as corrupt */

@@ -11,6 +11,7 @@ struct mirror {
     struct mirror_port port;
     struct machine *machine;
     struct project *database;
+    uint64_t budget_bytes;
 };
 
 static struct row_name name_of(const struct project *project, struct slice key) {
@@ -142,8 +143,16 @@ bool mirror_has_own_id(const struct script_row *row) {
            (head.id & MIRROR_ID_BIT) != 0;
 }
 
+void mirror_set_budget(struct mirror *mirror, uint64_t bytes) {
+    mirror->budget_bytes = bytes;
+}
+
 void mirror_begin_script(struct mirror *mirror) {
-    mirror->machine->keyspace.budget = LIMIT_COMMAND_WORK;
+    struct machine *machine = mirror->machine;
+    keyspace_end_request(&machine->keyspace);
+    keyspace_begin_request(
+        &machine->keyspace,
+        machine->catalog.state.level >= MACHINE_LEVEL_6 ? mirror->budget_bytes : 0, 0);
     mirror->database->used_bytes = TOTAL_BASE;
 }
 

@@ -32,7 +32,9 @@ bool mirror_has_pages(const struct script_row *row);
 /* Whether the row is a head whose collection ID comes from a mirror, and not from the shard. */
 bool mirror_has_own_id(const struct script_row *row);
 
-/* Renews the limit on work, and restarts mirror_growth(). */
+/* Sets the memory budget of each script. */
+void mirror_set_budget(struct mirror *mirror, uint64_t bytes);
+/* Renews the budget, and restarts mirror_growth(). */
 void mirror_begin_script(struct mirror *mirror);
 /* Changed keys get VERSION_PENDING. Returns false if the command was aborted or lacked a page. The
  * rows that it has used are then invalid. */

@@ -101,6 +101,7 @@ struct shard_options {
     uint64_t quarantine_size;  /* The files of a larger replica are not kept after a rebuild. */
     unsigned tick_ms;          /* the minimum interval between expiry ticks */
     size_t feed_bytes;         /* the limit for one job's change events; 0 disables them */
+    uint64_t budget_bytes;     /* for the entries that this node proposes */
     uint64_t max_result_bytes; /* see struct job */
 };
 

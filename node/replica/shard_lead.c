@@ -139,6 +139,9 @@ bool shard_propose(struct shard *shard, struct payload *const *batches, unsigned
     int64_t lag_ms = lag_at(shard, now_ms);
     for (unsigned i = 0; i < n; i++) {
         command_batch_set_time(batches[i], time_ms);
+        if (shard->state.level >= MACHINE_LEVEL_6) {
+            command_batch_set_budget(batches[i]->data, shard->options.budget_bytes);
+        }
     }
     bool proposed = lag_ms != 0 ? propose_with_wall(shard, batches, n, now_ms, first)
                                 : group_propose(shard->group, now_ms, batches, n, first);

@@ -13,7 +13,11 @@ enum merge_policy {
 
 static void splice(struct tree *tree, struct tree_node *node, size_t first, size_t end,
                    struct slice entries, size_t n_new) {
+    size_t size =
+        node->page.encoded.size - page_entries(&node->page, first, end).size + entries.size;
     tree_mark_dirty(tree, node);
+    forest_spend_bytes(tree->forest, size);
+    forest_charge_node(tree->forest, node, size);
     page_splice(&node->page, first, end, entries, n_new);
 }
 
@@ -148,8 +152,11 @@ static bool try_merge(struct tree *tree, struct tree_node *parent, size_t positi
 
 static void swap_pages(struct tree_node *a, struct tree_node *b) {
     struct page page = a->page;
+    uint32_t charged_bytes = a->charged_bytes;
     a->page = b->page;
+    a->charged_bytes = b->charged_bytes;
     b->page = page;
+    b->charged_bytes = charged_bytes;
 }
 
 /* Every change rewrites the head, so even a single oversized element moves out of the root. */

@@ -39,12 +39,22 @@ enum {
     FOREST_BYTES_PER_COST = 32 /* of pages that are read, and of elements that are written */
 };
 
+/* The work and memory that a request's forests may use together. */
+struct forest_budget {
+    uint64_t work; /* the units that remain */
+    /* The memory is estimated from encoded sizes, so that it is the same on every host. The owner
+     * of the budget takes it back when the forests are closed. */
+    int64_t used_bytes;
+    int64_t max_bytes; /* 0 selects the rules of feature level 5, which limit only the work */
+    bool lacks_memory; /* An allocation has been refused. */
+};
+
 struct forest;
 
 /* Opens a head, or a new forest if `head` is empty. All arguments must outlive the forest. Several
  * forests may share a budget. */
 struct forest *forest_open(struct slice head, const struct page_store *store, void *data,
-                           uint64_t *budget);
+                           struct forest_budget *budget);
 /* Discards any changes that were not committed. */
 void forest_close(struct forest *forest);
 /* `index` is below FOREST_TREES. A tree that was never used is empty, and takes no space. */

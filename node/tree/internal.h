@@ -9,6 +9,7 @@ struct tree_node {
     struct page page;
     struct hash_node cached; /* Its hash is the page number, or 0 for a root. */
     struct tree_node *next_dirty;
+    uint32_t charged_bytes; /* see forest_charge_node() */
     bool is_dirty;
     bool is_removed;
 
@@ -30,7 +31,7 @@ struct tree {
 struct forest {
     const struct page_store *store;
     void *data;
-    uint64_t *budget;
+    struct forest_budget *budget;
     enum forest_status status;
     bool is_changed;
     uint64_t first_new_page;
@@ -52,13 +53,24 @@ static inline bool forest_fail(struct forest *forest, enum forest_status status)
 
 /* Returns false if the forest has failed, now or earlier. */
 static inline bool forest_spend(struct forest *forest, uint64_t cost) {
-    if (cost > *forest->budget) {
-        *forest->budget = 0;
+    if (cost > forest->budget->work) {
+        forest->budget->work = 0;
         return forest_fail(forest, FOREST_OVER_BUDGET);
     }
-    *forest->budget -= cost;
+    forest->budget->work -= cost;
     return forest->status == FOREST_OK;
 }
+
+/* Charges for comparing or moving bytes, which matters only with very large keys or pages. */
+static inline void forest_spend_bytes(struct forest *forest, size_t size) {
+    enum { BYTES_PER_COST = 256 };
+    if (size > (size_t)2 * PAGE_TARGET_SIZE && forest->budget->max_bytes != 0) {
+        (void)forest_spend(forest, size / BYTES_PER_COST);
+    }
+}
+
+/* Charges for a page that is about to have this encoded size, or refunds it if the size is 0. */
+void forest_charge_node(struct forest *forest, struct tree_node *node, size_t size);
 
 static inline void tree_free_node(struct tree_node *node) {
     page_free(&node->page);

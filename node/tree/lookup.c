@@ -11,6 +11,7 @@ uint64_t tree_bytes(const struct tree *tree) {
 
 struct tree_position tree_seek_key(struct tree *tree, struct slice key) {
     struct tree_position at = {0};
+    forest_spend_bytes(tree->forest, key.size);
     for (struct tree_node *node = tree_root(tree); node != NULL;) {
         bool is_equal;
         size_t index = page_search(&node->page, key, &is_equal);

@@ -8,6 +8,23 @@ enum { UNPACKED_PAGES = 512 };
 /* This much space lets a root take a typical element without a reallocation. */
 enum { ROOT_SPARE_BYTES = 64 };
 
+/* An interior page is never packed, so it keeps its index and the buffer of its largest size. */
+void forest_charge_node(struct forest *forest, struct tree_node *node, size_t size) {
+    enum { LEAF_OVERHEAD = 512, INTERIOR_OVERHEAD = 1280 };
+    struct forest_budget *budget = forest->budget;
+    size_t bytes = size > 0 ? size + LEAF_OVERHEAD : 0;
+    if (size > 0 && node->page.height > 0) {
+        bytes = size + size / 2 + INTERIOR_OVERHEAD;
+        bytes = bytes > node->charged_bytes ? bytes : node->charged_bytes;
+    }
+    budget->used_bytes += (int64_t)bytes - node->charged_bytes;
+    node->charged_bytes = (uint32_t)bytes;
+    if (budget->used_bytes > budget->max_bytes && budget->max_bytes != 0) {
+        budget->lacks_memory = true;
+        (void)forest_fail(forest, FOREST_OVER_BUDGET);
+    }
+}
+
 /* ---- reading pages ---- */
 
 bool forest_read_page(struct forest *forest, uint64_t number, bool is_probe, struct page *page) {
@@ -59,6 +76,7 @@ struct tree_node *tree_child(struct tree *tree, struct tree_node *parent, size_t
         node = add_node(forest, ref.number);
         (void)forest_read_page(forest, ref.number, false, &node->page);
         forest->loaded_bytes += node->page.encoded.size;
+        forest_charge_node(forest, node, node->page.encoded.size);
     } else if (forest->status == FOREST_OK && node->page.slots == NULL && !node->is_removed) {
         (void)page_decode(&node->page);
     }
@@ -79,6 +97,7 @@ void tree_hold_leaf(struct tree *tree, struct tree_node *leaf) {
     if (forest->loaded_bytes > CACHED_BYTES && old != NULL && old != leaf && old != &tree->root &&
         !old->is_dirty) {
         forest->loaded_bytes -= old->page.encoded.size;
+        forest_charge_node(forest, old, 0);
         hash_table_remove(&forest->nodes, &old->cached);
         tree_free_node(old);
     }
@@ -116,6 +135,7 @@ struct tree_node *tree_new_node(struct tree *tree, uint8_t height) {
 void tree_remove_node(struct tree *tree, struct tree_node *node) {
     tree_mark_dirty(tree, node);
     node->is_removed = true;
+    forest_charge_node(tree->forest, node, 0);
     page_free(&node->page);
 }
 

@@ -11,7 +11,7 @@ struct tree *forest_tree(struct forest *forest, unsigned index) {
 }
 
 struct forest *forest_open(struct slice head, const struct page_store *store, void *data,
-                           uint64_t *budget) {
+                           struct forest_budget *budget) {
     struct head_reader trees =
         head.size > 0 ? head_read(head) : (struct head_reader){.next_page = 1};
     struct forest *forest = mem_alloc(sizeof *forest);

@@ -74,7 +74,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         ASSERT(decodes || !is_valid);
     }
     (void)page_list_of_head(&list, pages[0]);
-    uint64_t budget = 100000;
+    struct forest_budget budget = {.work = 100000, .max_bytes = 1 << 16};
     struct forest *forest = forest_open(pages[0], &store, pages, &budget);
     while (operations.rest.size >= 3) {
         run_operation(forest, reader_take(&operations, 3));

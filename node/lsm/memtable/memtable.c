@@ -190,6 +190,8 @@ static void set_value(struct memtable_row *kept, const struct row *row, struct s
     kept->row = *row;
     kept->has_value = value.size == row->size;
     kept->is_unchecked = false;
+    kept->is_edited = false;
+    kept->has_older_value = false;
     kept->shares_value = false;
     if (value.size > 0) {
         memcpy(kept->data + kept->key_size, value.data, value.size);
@@ -365,6 +367,7 @@ struct memtable_row *memtable_update_metadata(struct memtable *memtable, struct 
         kept = replace_row(memtable, old, value.size);
         set_value(kept, &touched, value);
         kept->has_value = old->has_value;
+        kept->has_older_value = true;
         kept->shares_value = true;
         mark_changed(memtable, kept);
         return kept;
@@ -373,6 +376,7 @@ struct memtable_row *memtable_update_metadata(struct memtable *memtable, struct 
     if (!was_changed) {
         remove_from_row_lists(memtable, kept);
     }
+    kept->has_older_value = kept->has_older_value || touched.version != kept->row.version;
     kept->row = touched;
     if (was_changed) {
         expiry_heap_update(&memtable->due, kept);
@@ -380,6 +384,20 @@ struct memtable_row *memtable_update_metadata(struct memtable *memtable, struct 
         mark_changed(memtable, kept);
     }
     return kept;
+}
+
+bool memtable_extend(struct memtable *memtable, struct memtable_row *kept, size_t size) {
+    if (!kept->is_changed || row_is_frozen(memtable, kept) || !kept->has_value ||
+        kept->shares_value || kept->row.large != 0 || !fits_in_place(kept, size)) {
+        return false;
+    }
+    struct row row = kept->row;
+    ASSERT(size >= row.size);
+    memset(kept->data + kept->key_size + row.size, 0, size - row.size);
+    row.size = size;
+    note_shrinking(memtable, kept, &row);
+    kept->row = row;
+    return true;
 }
 
 void memtable_drop_changed(struct memtable *memtable, uint64_t project, uint64_t epoch) {

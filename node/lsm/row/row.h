@@ -42,11 +42,13 @@ struct memtable_row {
     bool is_replaced;              /* frozen, and superseded by a newer entry */
     bool is_stored;                /* an SSTable has, or is about to have, a row with this key */
     bool has_value;                /* in memory; if not, it is in a blob file */
-    bool is_unchecked; /* the value was read from a file, and not yet verified by row.hash */
-    bool shares_value; /* It replaced a row that was being flushed, and has the same value. */
-    bool is_used;      /* since it was last looked at for eviction */
-    uint8_t age;       /* memtable.age when the row was read from a file */
-    uint8_t data[];    /* the key, then the value if it is in memory */
+    bool is_unchecked;        /* the value was read from a file, and not yet verified by row.hash */
+    bool is_edited : 1;       /* The value has changed in place, and row.hash is not current yet. */
+    bool has_older_value : 1; /* The value was written before row.version. */
+    bool shares_value : 1; /* It replaced a row that was being flushed, and has the same value. */
+    bool is_used;          /* since it was last looked at for eviction */
+    uint8_t age;           /* memtable.age when the row was read from a file */
+    uint8_t data[];        /* the key, then the value if it is in memory */
 };
 
 static inline struct slice memtable_row_key(const struct memtable_row *kept) {

@@ -8,8 +8,11 @@
 
 enum { BATCH_VERSION = 1, BATCH_VERSION_WALL = 2, BATCH_WALL_SIZE = 8 };
 enum { BATCH_TIME_AT = 1, BATCH_COUNT_AT = 1 + 8 + 8, REQUEST_ID_SIZE = 4 + 8 + 8 };
+enum { BATCH_BUDGET_AT = BATCH_COUNT_AT - 1 };
+#define BATCH_QUOTA_MASK (UINT64_MAX >> 8)
 
 static_assert(COMMAND_FRAME_SIZE == 4 + REQUEST_ID_SIZE, "a frame is its size and its request ID");
+static_assert(LIMIT_QUOTA_MAX <= BATCH_QUOTA_MASK, "no release has used the byte of the budget");
 static_assert(LIMIT_BATCH_COMMANDS <= UINT16_MAX, "the header counts commands in 16 bits");
 
 #define TOKEN_ARGS "nnth"
@@ -556,7 +559,7 @@ void command_batch_begin(struct buffer *out, uint64_t time_ms, uint64_t default_
     ASSERT(time_ms <= INT64_MAX);
     buffer_put_u8(out, BATCH_VERSION);
     buffer_put_u64(out, time_ms);
-    buffer_put_u64(out, default_quota);
+    buffer_put_u64(out, default_quota & BATCH_QUOTA_MASK);
     buffer_put_u16(out, 0);
 }
 
@@ -602,6 +605,11 @@ void command_batch_set_time(struct payload *batch, uint64_t time_ms) {
     bytes_put_u64(batch->data + BATCH_TIME_AT, time_ms);
 }
 
+void command_batch_set_budget(uint8_t *batch, uint64_t bytes) {
+    uint64_t units = (bytes + COMMAND_BUDGET_UNIT - 1) / COMMAND_BUDGET_UNIT;
+    batch[BATCH_BUDGET_AT] = units < UINT8_MAX ? (uint8_t)units : UINT8_MAX;
+}
+
 struct payload *command_batch_with_wall(struct slice batch, uint64_t wall_ms) {
     ASSERT(batch.size >= COMMAND_BATCH_HEADER_SIZE && batch.data[0] == BATCH_VERSION);
     struct payload *copy = payload_new(batch.size + BATCH_WALL_SIZE);
@@ -642,7 +650,7 @@ enum error_code command_batch_decode(struct slice bytes, struct command_batch *b
     struct reader reader = reader_make(slice_make(bytes.data, size));
     unsigned version = reader_u8(&reader);
     uint64_t time_ms = reader_u64(&reader);
-    uint64_t default_quota = reader_u64(&reader);
+    uint64_t default_quota = reader_u64(&reader) & BATCH_QUOTA_MASK;
     uint16_t count = reader_u16(&reader);
     if (reader.failed) {
         return error_set(error, ERROR_CORRUPT,
@@ -660,8 +668,13 @@ enum error_code command_batch_decode(struct slice bytes, struct command_batch *b
     }
     enum error_code code = check_frames(reader, count, error);
     if (code == ERROR_NONE) {
-        *batch = (struct command_batch){time_ms, default_quota, count, reader,
-                                        (int64_t)(wall_ms - time_ms)};
+        *batch =
+            (struct command_batch){time_ms,
+                                   default_quota,
+                                   count,
+                                   reader,
+                                   (int64_t)(wall_ms - time_ms),
+                                   (uint64_t)bytes.data[BATCH_BUDGET_AT] * COMMAND_BUDGET_UNIT};
     }
     return code;
 }

@@ -4,7 +4,8 @@
  *
  *     u8   version (1, or 2 from feature level 5 on)
  *     u64  cluster time of the leader, milliseconds since the Unix epoch
- *     u64  default quota in bytes for projects that this batch creates
+ *     u56  default quota in bytes for projects that this batch creates
+ *     u8   memory budget of each command, in units of COMMAND_BUDGET_UNIT; 0 below feature level 6
  *     u16  number of commands (0: a tick that only moves the clock)
  *     then for each command:
  *       u32  size of the rest of this command
@@ -209,13 +210,15 @@ struct slice command_next_arg(struct reader *args);
 
 /* Batches. */
 enum { COMMAND_BATCH_HEADER_SIZE = 1 + 8 + 8 + 2, COMMAND_FRAME_SIZE = 4 + 4 + 8 + 8 };
+enum { COMMAND_BUDGET_UNIT = 16 << 20 };
 
 struct command_batch {
     uint64_t time_ms;
     uint64_t default_quota;
     uint16_t count;
     struct reader rest;
-    int64_t lag_ms; /* wall time minus time_ms */
+    int64_t lag_ms;        /* wall time minus time_ms */
+    uint64_t budget_bytes; /* see node/machine/keyspace/budget.h */
 };
 
 void command_batch_begin(struct buffer *out, uint64_t time_ms, uint64_t default_quota);
@@ -230,6 +233,8 @@ struct payload *command_batch_of_one(uint64_t default_quota, struct gateway_requ
 struct slice command_batch_next_bytes(struct command_batch *batch);
 /* Sets the time, which is known only at proposal. The batch must not be shared yet. */
 void command_batch_set_time(struct payload *batch, uint64_t time_ms);
+/* Sets the memory budget in the same way, rounded up to the unit. */
+void command_batch_set_budget(uint8_t *batch, uint64_t bytes);
 /* Returns a copy of a finished batch that also records the wall time. */
 struct payload *command_batch_with_wall(struct slice batch, uint64_t wall_ms);
 size_t command_batch_size_without_wall(struct slice batch);

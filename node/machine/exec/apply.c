@@ -39,6 +39,21 @@ static bool has_script_effects(const struct command *command) {
             command_is(command_unwrap_once(command), COMMAND_SCRIPT_REPLAY));
 }
 
+/* The script was charged when it ran, and a refusal now would apply only some of its writes. The
+ * replay may cost somewhat more, because it frees pages and has loaded other values. */
+static void run_script_effects(struct operation_context *context, const struct command *command,
+                               struct result *result) {
+    enum { WORK_MARGIN = 4 };
+    struct budget *budget = &context->keyspace->budget;
+    if (budget_covers_all_types(budget)) {
+        budget->total.work *= WORK_MARGIN;
+        budget->total.max_bytes = INT64_MAX;
+    }
+    operation_run(context, command, result);
+    context->script_lost = !context->script_applied;
+    context->script_applied = false;
+}
+
 static void apply_next(struct operation_context *context, struct gateway_request_id request_id,
                        const struct command *command, const struct apply_options *options) {
     if (context->script_lost && project_is_of_scripts(command->project)) {
@@ -59,12 +74,13 @@ static void apply_next(struct operation_context *context, struct gateway_request
         work->copies = false;
         work->is_pop = command->kind == COMMAND_LMPOP || command->kind == COMMAND_ZMPOP;
     }
-    context->keyspace->budget = LIMIT_COMMAND_WORK;
-    operation_run(context, command, &result);
+    keyspace_begin_request(context->keyspace, context->budget_bytes, command->args.size);
     if (has_script_effects(command)) {
-        context->script_lost = !context->script_applied;
-        context->script_applied = false;
+        run_script_effects(context, command, &result);
+    } else {
+        operation_run(context, command, &result);
     }
+    keyspace_end_request(context->keyspace);
     if (context->code == ERROR_NONE && options->on_result != NULL) {
         options->on_result(options->data, context->index, request_id, &result);
     }
@@ -81,6 +97,9 @@ static enum error_code apply_batch(struct executor *executor, const struct machi
     struct operation_context context = context_of(executor, error);
     context.index = entry->index;
     context.default_quota = batch.default_quota;
+    context.budget_bytes = batch.budget_bytes;
+    executor->keyspace->version = entry->index;
+    executor->keyspace->n_lookups = 0;
     executor->keyspace->earlier_bytes = lsm_memory(executor->keyspace->lsm).changed_bytes;
     advance_clock(&context, batch.time_ms);
     while (batch.count > 0 && context.code == ERROR_NONE) {
@@ -93,6 +112,8 @@ static enum error_code apply_batch(struct executor *executor, const struct machi
             lsm_shrink_in_request(executor->keyspace->lsm, options->rows_limit);
         }
     }
+    rows_finish_edits(executor->keyspace);
+    executor->keyspace->version = 0;
     return context.code;
 }
 
@@ -152,6 +173,7 @@ enum error_code executor_execute(struct executor *executor, const struct command
                                  uint64_t version, struct result *result, struct error *error) {
     struct operation_context context = context_of(executor, error);
     context.index = version;
+    executor->keyspace->version = version;
     context.now_ms = executor->catalog->state.clock_ms;
     context.ignores_quota = true;
     struct operation op = operation_make(&context, command, result);
@@ -178,7 +200,7 @@ static bool fits_step(struct keyspace *keyspace, const struct command *command) 
 static void read_next(struct operation_context *context, const struct command *command,
                       struct result *result) {
     context->keyspace->walks.is_admitted = false;
-    context->keyspace->budget = LIMIT_COMMAND_WORK;
+    keyspace_begin_request(context->keyspace, context->budget_bytes, 0);
     if (command_is_write(command->kind)) {
         result_set_error(result, ERROR_INVALID,
                          "internal error: command %u of a read batch is not read-only",
@@ -188,6 +210,7 @@ static void read_next(struct operation_context *context, const struct command *c
     } else {
         context->code = ERROR_BUSY;
     }
+    keyspace_end_request(context->keyspace);
     if (context->scans->listings.used != 0) {
         listings_end_request(&context->scans->listings, context->code == ERROR_BUSY);
     }
@@ -202,6 +225,9 @@ enum error_code executor_read(struct executor *executor, const struct command *c
     unsigned i = 0;
     memset(results, 0, n * sizeof results[0]);
     context.catalog->overdue_ms = 0;
+    if (context.catalog->state.level >= MACHINE_LEVEL_6) {
+        context.budget_bytes = executor->read_budget_bytes;
+    }
     while (i < n && context.code == ERROR_NONE && bytes < THRESHOLD(MACHINE_READ_BYTES) &&
            context.catalog->overdue_ms == 0) {
         if (i % PREFETCH_COMMANDS == 0) {

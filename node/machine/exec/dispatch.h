@@ -28,7 +28,12 @@ static inline struct operation operation_in_batch(const struct operation *outer,
 
 /* Calls the handler of an operation that is already authorized. */
 static inline void operation_call(struct operation *op) {
-    op->context->handlers[op->command->kind](op);
+    const struct budget *budget = &op->context->keyspace->budget;
+    if (budget_is_spent(budget)) {
+        op->failure = budget_refusal(budget);
+    } else {
+        op->context->handlers[op->command->kind](op);
+    }
     if (op->batch != NULL || op->failure != 0) {
         keyspace_finish(op);
     }

@@ -9,6 +9,7 @@ struct executor {
     struct keyspace *keyspace;
     struct scans *scans;
     struct once once;
+    uint64_t read_budget_bytes;
     unsigned level_max; /* see machine_options */
 };
 

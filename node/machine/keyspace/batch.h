@@ -47,7 +47,7 @@ struct write_batch {
     bool is_checked;
     bool is_implicit;
     bool waives_quota; /* for the running handler */
-    uint64_t budget;   /* the keyspace's, when the batch began */
+    uint64_t work;     /* what remained of the budget when the batch began */
     enum batch_expiry expiry;
 };
 

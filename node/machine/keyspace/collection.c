@@ -16,6 +16,9 @@ static struct write_batch *ensure_batch(struct operation *op) {
 /* Takes ownership of `value`. */
 static struct collection *open_head(struct operation *op, struct staged_key *staged,
                                     struct buffer value) {
+    enum { OPEN_COLLECTION_BYTES = 2048 };
+    struct budget *budget = &op->context->keyspace->budget;
+    budget_charge_temporary(budget, OPEN_COLLECTION_BYTES + 2 * value.size);
     struct collection *collection = mem_alloc(sizeof *collection);
     struct head head;
     (void)head_decode_prefix(buffer_slice(&value), &head);
@@ -24,8 +27,8 @@ static struct collection *open_head(struct operation *op, struct staged_key *sta
         .staged = staged,
         .value = value,
         .pages = {.context = op->context, .database = op->project, .id = head.id}};
-    collection->forest = forest_open(head.forest, &companion_store, &collection->pages,
-                                     &op->context->keyspace->budget);
+    collection->forest =
+        forest_open(head.forest, &companion_store, &collection->pages, &budget->total);
     op->batch->collections = collection;
     return collection;
 }
@@ -43,6 +46,12 @@ static struct collection *mark_used(struct write_batch *batch, struct collection
 
 struct collection *collection_open(struct operation *op, struct slice name, enum key_type type) {
     struct write_batch *batch = ensure_batch(op);
+    const struct budget *budget = &op->context->keyspace->budget;
+    if (budget_is_spent(budget)) {
+        op->failure = budget_refusal(budget);
+        OP_REFUSE(op, op->failure);
+        return NULL;
+    }
     struct buffer value = {0};
     struct staged_key *staged = batch_find(op, name, &value);
     if (staged->current.exists && staged->current.type != type) {
@@ -110,14 +119,25 @@ void keyspace_waive_quota(struct operation *op) {
 }
 
 bool keyspace_charge_work(struct operation *op, uint64_t units) {
-    uint64_t *budget = &op->context->keyspace->budget;
+    struct budget *budget = &op->context->keyspace->budget;
     const struct collection *latest = ensure_batch(op)->used;
-    *budget -= units < *budget ? units : *budget;
-    if (*budget == 0 && operation_may_continue(op)) {
+    budget_charge_work(budget, units);
+    if (budget->total.work == 0 && operation_may_continue(op)) {
         op->failure = REFUSAL_WORK;
     }
     return operation_may_continue(op) &&
            (latest == NULL || forest_status(latest->forest) == FOREST_OK);
+}
+
+bool keyspace_charge_memory(struct operation *op, uint64_t bytes) {
+    struct budget *budget = &op->context->keyspace->budget;
+    (void)ensure_batch(op);
+    if (!budget_has_memory(budget, (int64_t)bytes)) {
+        op->failure = REFUSAL_MEMORY;
+        return false;
+    }
+    budget_charge_temporary(budget, bytes);
+    return true;
 }
 
 uint64_t keyspace_now_ms(const struct operation *op) {
@@ -130,7 +150,7 @@ uint64_t keyspace_now_ms(const struct operation *op) {
 static void check_forest(struct operation *op, const struct forest *forest) {
     enum forest_status status = forest_status(forest);
     if (status == FOREST_OVER_BUDGET) {
-        op->failure = REFUSAL_WORK;
+        op->failure = budget_refusal(&op->context->keyspace->budget);
     } else if (status == FOREST_KEY_TOO_LARGE) {
         op->failure = REFUSAL_MEMBER_SIZE;
     } else if (status != FOREST_OK && op->context->code == ERROR_NONE) {
@@ -160,9 +180,20 @@ static void stage_collection(struct operation *op, struct collection *collection
     batch_stage(op, staged, after);
 }
 
+/* Handlers stop early with a better message. This check ensures that no write is stored if its
+ * reply cannot be delivered. */
+static void check_reply(struct operation *op) {
+    uint64_t limit = keyspace_max_reply_size(op);
+    if (op->result->data.size > limit && operation_may_continue(op) &&
+        budget_covers_all_types(&op->context->keyspace->budget)) {
+        OP_REFUSE(op, REFUSAL_RANGE_REPLY, .numbers = {limit}, .name = slice_of("COUNT"));
+    }
+}
+
 void keyspace_finish(struct operation *op) {
     struct write_batch *batch = ensure_batch(op);
     bool writes = command_is_write(op->command->kind);
+    check_reply(op);
     for (; batch->used != NULL; batch->used = batch->used->next_used) {
         batch->used->is_used = false;
         check_forest(op, batch->used->forest);

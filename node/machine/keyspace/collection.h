@@ -4,7 +4,7 @@
  * Changes to the trees are buffered. When the handler returns, or its batch commits, the keyspace
  * checks the quota and stores all changed collections together. If the result is an error by then,
  * nothing is stored, so a handler may refuse its command at any point. The keyspace itself refuses
- * a command that exceeds the work limit or TREE_KEY_MAX. A collection whose trees are all empty is
+ * a command that exceeds the budget or TREE_KEY_MAX. A collection whose trees are all empty is
  * deleted. */
 #pragma once
 
@@ -13,9 +13,9 @@
 
 struct collection;
 
-/* Opens a key, which reads as an empty collection if it is missing. If the key has another type,
- * refuses the command and returns NULL. Opening a name again returns the same collection. The
- * keyspace closes it. */
+/* Opens a key, which reads as an empty collection if it is missing. If the key has another type or
+ * the budget is spent, refuses the command and returns NULL. Opening a name again returns the same
+ * collection. The keyspace closes it. */
 struct collection *collection_open(struct operation *op, struct slice name, enum key_type type);
 /* Returns a new, empty collection that will replace the key, whatever its type, and remove its
  * expiry. collection_open() still returns the old contents, which must not be changed. */
@@ -35,6 +35,9 @@ void keyspace_waive_quota(struct operation *op);
 /* Counts work outside the trees toward the work limit, in the units of node/tree/forest.h. Returns
  * false once the command has failed for any reason. */
 bool keyspace_charge_work(struct operation *op, uint64_t units);
+/* Charges for memory that the handler is about to allocate, and frees before it returns. Returns
+ * false if the command has been refused instead. */
+bool keyspace_charge_memory(struct operation *op, uint64_t bytes);
 /* Returns the cluster time at which the command executes. */
 uint64_t keyspace_now_ms(const struct operation *op);
 /* Whether the shard has reached this feature level. */

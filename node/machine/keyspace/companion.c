@@ -31,21 +31,6 @@ static void remove_row(struct operation_context *context, struct project *compan
 
 /* ---- the page store ---- */
 
-/* The memory limit is enforced only between commands. Once a command has read about 16 MiB, each
- * further page therefore evicts other cached rows. */
-static bool read_page(struct operation_context *context, const struct project *companion,
-                      struct slice name, struct buffer *out) {
-    enum { CACHED_WORK = 1 << 20 };
-    struct keyspace *keyspace = context->keyspace;
-    bool evicts = keyspace->budget < LIMIT_COMMAND_WORK - CACHED_WORK && !keyspace->is_mirror;
-    uint64_t bytes = evicts ? lsm_memory(keyspace->lsm).bytes : 0;
-    bool exists = find_row(context, companion, name, out).exists;
-    if (evicts) {
-        lsm_shrink_in_request(keyspace->lsm, bytes);
-    }
-    return exists;
-}
-
 static enum page_lookup get_page(void *data, uint64_t number, bool is_probe, struct buffer *out) {
     const struct page_set *set = data;
     struct keyspace *keyspace = set->context->keyspace;
@@ -56,7 +41,7 @@ static enum page_lookup get_page(void *data, uint64_t number, bool is_probe, str
     }
     const struct project *companion =
         keyspace->is_mirror ? keyspace_companion(keyspace, set->database) : set->database->pages;
-    bool exists = read_page(set->context, companion, page_key(set->id, number, bytes), out);
+    bool exists = find_row(set->context, companion, page_key(set->id, number, bytes), out).exists;
     return set->context->code != ERROR_NONE ? PAGE_UNREADABLE : exists ? PAGE_FOUND : PAGE_MISSING;
 }
 

@@ -13,6 +13,7 @@ struct operation_context {
     uint64_t index;  /* the entry's log index, and the version of the keys that it writes */
     uint64_t now_ms; /* the time for computing and checking new expiry times */
     uint64_t default_quota;
+    uint64_t budget_bytes; /* of each request */
     bool ignores_quota;
     const struct result *transaction; /* the results so far of the running transaction, or NULL */
     /* The first storage error, or ERROR_BUSY if a read has paused. It ends all the operations. */
@@ -63,3 +64,5 @@ struct project *keyspace_open_project(struct operation *op, struct slice name);
 bool keyspace_ensure_project(struct operation *op);
 /* Also refuses the command unless the quota allows this change in usage. */
 bool keyspace_admit(struct operation *op, int64_t growth);
+/* Does the same for storing a string of this size, which must also fit the budget. */
+bool keyspace_admit_value(struct operation *op, const struct key *key, uint64_t size);

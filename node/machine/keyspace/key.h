@@ -8,9 +8,10 @@
 struct key {
     struct slice name;
     bool exists;
-    uint8_t type;           /* enum key_type; a missing key reads as a string */
-    bool has_pages;         /* It is a collection that does not fit in its own row. */
-    uint64_t size;          /* of a string, or what the quota counts for a collection's elements */
+    uint8_t type;         /* enum key_type; a missing key reads as a string */
+    bool has_pages;       /* It is a collection that does not fit in its own row. */
+    uint32_t fresh_bytes; /* the memory of a row whose value the running entry has written, or 0 */
+    uint64_t size;        /* of a string, or what the quota counts for a collection's elements */
     uint64_t expires_at_ms; /* 0: never */
     uint64_t version;
 

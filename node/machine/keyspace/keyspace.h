@@ -1,5 +1,6 @@
 /* The interface through which commands read and change keys, and the only one that types/ uses. It
- * enforces the quota, and maintains the digest, versions, expiry and change events.
+ * enforces the quota and the budget (budget.h), and maintains the digest, versions, expiry and
+ * change events.
  *
  * A handler behaves the same whether its command arrives directly, in MULTI, as a part of ATOMIC or
  * from a script. It need not check for storage errors: after one, every key reads as missing,
@@ -71,9 +72,10 @@ struct key keyspace_get_any(struct operation *op, struct slice name, struct buff
 /* Looks up a string, and replaces the contents of `value` with it unless that is NULL. A collection
  * reads as missing, and the command then writes nothing and fails with WRONGTYPE. */
 struct key keyspace_get(struct operation *op, struct slice name, struct buffer *value);
-/* Like keyspace_get(), for a read whose reply can be far smaller than the value. The limit on
- * replies does not bound a pipeline of such reads, so this may postpone the command. */
-struct key keyspace_get_paced(struct operation *op, struct slice name, struct buffer *value);
+/* Returns the string of a key from keyspace_get(), outside a batch, for a command that examines
+ * only `examined_bytes` of it. The slice is valid until the next lookup, and empty after a failure.
+ */
+struct slice keyspace_view(struct operation *op, const struct key *key, uint64_t examined_bytes);
 /* Returns the number of members of a stored collection. */
 uint64_t keyspace_length(struct operation *op, const struct key *key);
 /* Returns the TTL in milliseconds, -1 if the key never expires, or -2 if it is missing. */
@@ -90,6 +92,9 @@ void keyspace_update(struct operation *op, const struct key *key, struct slice v
 /* Stores a string with a new expiry time. */
 void keyspace_set(struct operation *op, const struct key *key, struct slice value,
                   uint64_t expires_at_ms);
+/* Pads a string with zeros to `size` bytes, outside a batch, and returns them for the handler to
+ * change before its next lookup. Returns NULL if the write is refused. */
+uint8_t *keyspace_edit(struct operation *op, const struct key *key, uint64_t size);
 /* These two ignore a missing key, and are never refused. */
 void keyspace_expire(struct operation *op, const struct key *key, uint64_t expires_at_ms);
 void keyspace_delete(struct operation *op, const struct key *key);

@@ -2,11 +2,12 @@
 #include "node/lsm/row/digest.h"
 #include "node/machine/keyspace/batch.h"
 #include "node/machine/keyspace/expiry.h"
-#include "node/machine/keyspace/key_walk.h"
 
 /* ---- checks ---- */
 
 bool keyspace_refuse(struct operation *op, struct refusal refusal) {
+    /* A transaction could otherwise keep building large replies that it discards. */
+    budget_charge_bytes(&op->context->keyspace->budget, op->result->data.size);
     refusal.part = op->part;
     return catalog_refuse(op->context->catalog, refusal, op->result);
 }
@@ -18,12 +19,7 @@ bool keyspace_check_size(struct operation *op, uint64_t size, uint64_t max_value
 
 uint64_t keyspace_max_reply_size(const struct operation *op) {
     const struct result *earlier = op->context->transaction;
-    if (earlier == NULL) {
-        /* The largest element must fit together with its key. */
-        return LIMIT_REPLY_SIZE + 2 * (uint64_t)LIMIT_KEY_SIZE;
-    }
-    size_t used = earlier->data.size;
-    return used < LIMIT_TRANSACTION_REPLY ? LIMIT_TRANSACTION_REPLY - used : 0;
+    return budget_reply_bytes(earlier != NULL ? &earlier->data : NULL);
 }
 
 bool keyspace_requested_expiry(struct operation *op, const char *name, uint64_t *expires_at_ms) {
@@ -130,6 +126,20 @@ bool keyspace_admit(struct operation *op, int64_t growth) {
     return admit_write(op, growth);
 }
 
+static inline bool afford_memory(struct operation *op, int64_t bytes) {
+    return budget_has_memory(&op->context->keyspace->budget, bytes) ||
+           OP_REFUSE(op, REFUSAL_MEMORY);
+}
+
+static inline bool admit_value(struct operation *op, const struct key *key, uint64_t size) {
+    return admit_write(op, growth_of(key, true, size)) &&
+           afford_memory(op, (int64_t)size - key->fresh_bytes);
+}
+
+bool keyspace_admit_value(struct operation *op, const struct key *key, uint64_t size) {
+    return admit_value(op, key, size);
+}
+
 /* ---- reading ---- */
 
 static inline struct key find_stored(struct operation *op, struct slice name,
@@ -171,6 +181,7 @@ struct staged_key *batch_find(struct operation *op, struct slice name, struct bu
                 return find_again(op, known, value);
             }
         }
+        budget_charge_temporary(&op->context->keyspace->budget, BUDGET_ROW_BYTES);
         staged = mem_alloc(sizeof *staged);
         *staged = (struct staged_key){0};
         hash_table_insert(&batch->others, &staged->node, hash);
@@ -219,14 +230,6 @@ uint64_t keyspace_length(struct operation *op, const struct key *key) {
     (void)head_decode(key->type, buffer_slice(&value), &head);
     buffer_free(&value);
     return head.length;
-}
-
-struct key keyspace_get_paced(struct operation *op, struct slice name, struct buffer *value) {
-    uint64_t size = keyspace_get(op, name, NULL).size;
-    if (size > ROW_PACKED_MAX && op->batch == NULL) {
-        (void)key_walk_admit(op, (unsigned)(size / REPLAY_BYTES_PER_US));
-    }
-    return keyspace_get(op, name, value);
 }
 
 int64_t keyspace_ttl_ms(const struct operation *op, const struct key *key) {
@@ -341,15 +344,14 @@ static inline bool delete_if_due(struct operation *op, const struct key *key,
 }
 
 void keyspace_update(struct operation *op, const struct key *key, struct slice value) {
-    if (admit_write(op, growth_of(key, true, value.size))) {
+    if (admit_value(op, key, value.size)) {
         put(op, key, value, key->expires_at_ms, false);
     }
 }
 
 void keyspace_set(struct operation *op, const struct key *key, struct slice value,
                   uint64_t expires_at_ms) {
-    if (!delete_if_due(op, key, expires_at_ms) &&
-        admit_write(op, growth_of(key, true, value.size))) {
+    if (!delete_if_due(op, key, expires_at_ms) && admit_value(op, key, value.size)) {
         put(op, key, value, expires_at_ms, true);
     }
 }
@@ -386,15 +388,15 @@ void keyspace_delete(struct operation *op, const struct key *key) {
 /* ---- copying ---- */
 
 /* A copy stays in memory until the next flush, so it costs more than reading the same bytes. */
-static bool afford_copy(struct operation *op, const struct key *key) {
+static bool afford_pages(struct operation *op, const struct key *key) {
     enum { BYTES_PER_WORK_UNIT = 3 };
-    uint64_t *budget = &op->context->keyspace->budget;
-    uint64_t units = key->size * (key->type == KEY_ZSET ? 2 : 1) / BYTES_PER_WORK_UNIT;
-    if (units > *budget) {
+    struct budget *budget = &op->context->keyspace->budget;
+    uint64_t bytes = key->size * (key->type == KEY_ZSET ? 2 : 1);
+    if (bytes / BYTES_PER_WORK_UNIT > budget->total.work) {
         return OP_REFUSE(op, REFUSAL_WORK);
     }
-    *budget -= units;
-    return true;
+    budget_charge_work(budget, bytes / BYTES_PER_WORK_UNIT);
+    return afford_memory(op, (int64_t)bytes);
 }
 
 /* Gives the head in `value` its own pages in the target's database. */
@@ -419,7 +421,8 @@ void keyspace_copy(struct operation *op, const struct key *from, struct operatio
     bool copies_pages = from->type != KEY_STRING && !renames;
     if (!admit_write(op, growth_of(to, true, from->size) +
                              growth_of(from, !deletes_source, from->size)) ||
-        (copies_pages && !afford_copy(op, from))) {
+        (copies_pages && !afford_pages(op, from)) ||
+        (from->type == KEY_STRING && !afford_memory(op, (int64_t)from->size - to->fresh_bytes))) {
         return;
     }
     struct buffer value = {0};
@@ -456,7 +459,8 @@ void keyspace_copy(struct operation *op, const struct key *from, struct operatio
 void keyspace_begin(struct operation *op, enum batch_expiry expiry) {
     ASSERT(op->batch == NULL);
     op->batch = mem_alloc(sizeof *op->batch);
-    *op->batch = (struct write_batch){.budget = op->context->keyspace->budget, .expiry = expiry};
+    *op->batch =
+        (struct write_batch){.work = op->context->keyspace->budget.total.work, .expiry = expiry};
 }
 
 size_t keyspace_batch_size(const struct operation *op) {
@@ -527,7 +531,7 @@ static void write_staged(struct operation *op, const struct staged_key *staged) 
 /* Lets the scheduler and the router pace a project by what its collections have cost. */
 static void close_collections(struct keyspace *keyspace, const struct write_batch *batch) {
     enum { WORK_UNITS_PER_US = 20, COSTLY_US = 1000 };
-    uint64_t us = (batch->budget - keyspace->budget) / WORK_UNITS_PER_US;
+    uint64_t us = (batch->work - keyspace->budget.total.work) / WORK_UNITS_PER_US;
     for (struct collection *each = batch->collections, *next; each != NULL; each = next) {
         next = each->next;
         forest_close(each->forest);
@@ -563,6 +567,7 @@ static void end_batch(struct operation *op, bool commits) {
         }
     }
     close_collections(op->context->keyspace, batch);
+    budget_refund_temporary(&op->context->keyspace->budget);
     hash_table_free(&batch->others);
     mem_free(batch);
 }

@@ -31,6 +31,18 @@ static bool hash_matches(const struct project *project, struct slice key, const 
     return digest_row(project->seed, key, row->type, value, row->expires_at_ms) == row->hash;
 }
 
+/* The memory limit of the row cache is enforced between requests. A request with this many lookups
+ * could fill the memory before then, so it evicts rows as it goes. */
+enum { MANY_LOOKUPS = 256, REQUEST_CACHE_BYTES = 16 << 20 };
+
+__attribute__((noinline)) static void limit_cache(struct keyspace *keyspace) {
+    if (keyspace->n_lookups == MANY_LOOKUPS) {
+        keyspace->cache_limit = lsm_memory(keyspace->lsm).bytes + REQUEST_CACHE_BYTES;
+    } else if (!keyspace->is_mirror) {
+        lsm_shrink_in_request(keyspace->lsm, keyspace->cache_limit);
+    }
+}
+
 /* A miss is not cached while entries are applied, because the key is usually written next. */
 static inline enum error_code find_stored(struct keyspace *keyspace, const struct project *project,
                                           struct slice key, struct memtable_row **cached,
@@ -41,6 +53,9 @@ static inline enum error_code find_stored(struct keyspace *keyspace, const struc
         if (code != ERROR_NONE) {
             return error_set(error, code, "cannot fetch a row");
         }
+    }
+    if (++keyspace->n_lookups >= MANY_LOOKUPS) {
+        limit_cache(keyspace);
     }
     keyspace_count_work(keyspace, REPLAY_LOOKUP_US, 0);
     enum error_code code = lsm_get(keyspace->lsm, internal_key_of(project, key),
@@ -54,6 +69,15 @@ static inline enum error_code find_stored(struct keyspace *keyspace, const struc
     }
     (*cached)->is_unchecked = false;
     return code;
+}
+
+static inline uint32_t row_bytes(struct slice name, uint64_t size) {
+    return (uint32_t)(BUDGET_ROW_BYTES + name.size + size);
+}
+
+/* No flush runs within an entry, so a row that it has written frees its memory when replaced. */
+static inline void charge_row(struct keyspace *keyspace, const struct key *old, uint64_t size) {
+    budget_charge_rows(&keyspace->budget, (int64_t)row_bytes(old->name, size) - old->fresh_bytes);
 }
 
 static inline void set_key_metadata(struct key *key, const struct row *row) {
@@ -118,6 +142,13 @@ static inline enum error_code read_row(struct keyspace *keyspace, const struct p
                                        struct buffer *value, struct error *error) {
     set_key_metadata(key, &cached->row);
     key->version = project_row_version(project, key->version);
+    if (cached->row.version == keyspace->version && cached->is_changed && cached->has_value &&
+        !cached->has_older_value) {
+        key->fresh_bytes = row_bytes(key->name, cached->row.size);
+    }
+    if ((value != NULL || key->type != KEY_STRING) && !project->holds_pages) {
+        budget_charge_bytes(&keyspace->budget, cached->row.size); /* The trees charge for pages. */
+    }
     if (key->type != KEY_STRING) {
         return read_head(keyspace, project, key, cached, value, error);
     }
@@ -148,6 +179,25 @@ enum error_code row_find(struct keyspace *keyspace, struct project *project, str
                                      : ERROR_NONE;
     }
     return read_row(keyspace, project, key, cached, value, error);
+}
+
+enum error_code row_view(struct keyspace *keyspace, const struct project *project,
+                         struct slice name, struct buffer *copy, struct slice *value,
+                         struct error *error) {
+    struct memtable_row *cached;
+    enum error_code code = find_stored(keyspace, project, name, &cached, error);
+    *value = (struct slice){0};
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    ASSERT(cached != NULL && (cached->has_value || copy != NULL));
+    if (cached->has_value) {
+        *value = memtable_row_value(cached);
+        return ERROR_NONE;
+    }
+    code = read_value(keyspace, project, name, cached, copy, error);
+    *value = buffer_slice(copy);
+    return code;
 }
 
 /* A negative difference is added by unsigned wraparound. */
@@ -195,8 +245,61 @@ void row_put(struct keyspace *keyspace, struct project *project, const struct ke
         .version = key->version,
     };
     keyspace_count_work(keyspace, 0, value.size);
+    budget_charge_bytes(&keyspace->budget, project->holds_pages ? 0 : value.size);
+    charge_row(keyspace, old, value.size);
     lsm_put(keyspace->lsm, internal_key_of(project, old->name), old->exists, &row, value);
     record_change(keyspace, project, old, &row, key->size, event);
+}
+
+uint8_t *row_edit(struct keyspace *keyspace, struct project *project, const struct key *old,
+                  struct slice value, size_t size) {
+    const struct internal_key place = internal_key_of(project, old->name);
+    const struct row row = {.exists = true,
+                            .expires_at_ms = old->expires_at_ms,
+                            .hash = old->hash,
+                            .size = size,
+                            .version = keyspace->version};
+    /* The memtable rounds sizes up, so a growing value moves rarely enough to charge only growth.
+     */
+    uint64_t copied = old->fresh_bytes > 0 ? size - old->size : size;
+    keyspace_count_work(keyspace, 0, copied);
+    budget_charge_bytes(&keyspace->budget, copied);
+    charge_row(keyspace, old, size);
+    struct memtable_row *cached = lsm_get_cached(keyspace->lsm, place);
+    if (old->fresh_bytes == 0 || !lsm_extend(keyspace->lsm, cached, size)) {
+        struct buffer padded = {0};
+        buffer_reserve(&padded, size + 1);
+        buffer_append_slice(&padded, value);
+        memset(padded.data + value.size, 0, size - value.size);
+        lsm_put(keyspace->lsm, place, old->exists, &row, slice_make(padded.data, size));
+        buffer_free(&padded);
+        cached = lsm_get_cached(keyspace->lsm, place);
+    }
+    if (!cached->is_edited && !keyspace->is_mirror) {
+        cached->is_edited = true;
+        buffer_put_u64(&keyspace->edited, project->id);
+        buffer_put_bytes(&keyspace->edited, old->name);
+    }
+    record_change(keyspace, project, old, &row, size, MACHINE_EVENT_SET);
+    return cached->data + cached->key_size;
+}
+
+/* A later command of the entry may have replaced, deleted or cleared an edited row. */
+void rows_finish_edits(struct keyspace *keyspace) {
+    for (struct reader rows = reader_make(buffer_slice(&keyspace->edited)); rows.rest.size > 0;) {
+        struct project *project = projects_by_id(&keyspace->catalog->projects, reader_u64(&rows));
+        struct slice name = reader_bytes(&rows);
+        struct memtable_row *cached =
+            project != NULL ? lsm_get_cached(keyspace->lsm, internal_key_of(project, name)) : NULL;
+        if (cached != NULL && cached->is_edited) {
+            uint64_t hash = digest_row(project->seed, name, KEY_STRING, memtable_row_value(cached),
+                                       cached->row.expires_at_ms);
+            add_totals(keyspace->catalog, project, 0, 0, hash - cached->row.hash);
+            cached->row.hash = hash;
+            cached->is_edited = false;
+        }
+    }
+    buffer_free(&keyspace->edited);
 }
 
 bool row_import(struct keyspace *keyspace, struct project *project, struct slice name,
@@ -216,11 +319,20 @@ enum error_code row_set_expiry(struct keyspace *keyspace, struct project *projec
                                struct error *error) {
     struct memtable_row *cached;
     enum error_code code = find_stored(keyspace, project, old->name, &cached, error);
+    /* A changed row cannot be evicted, and the budget does not count a cached copy of its blob. */
+    if (code == ERROR_NONE && keyspace->n_lookups >= MANY_LOOKUPS && cached != NULL &&
+        !cached->is_changed && cached->has_value && cached->row.large != 0) {
+        lsm_evict(keyspace->lsm, cached);
+        code = find_stored(keyspace, project, old->name, &cached, error);
+    }
     if (code != ERROR_NONE) {
         return code;
     }
     ASSERT(old->exists && cached != NULL);
     struct row row = cached->row;
+    if (row.version != version) {
+        charge_row(keyspace, old, row.size <= ROW_PACKED_MAX ? row.size : 0);
+    }
     row.expires_at_ms = expires_at_ms;
     row.version = version;
     row.hash = digest_row_with_expiry(old->hash, old->expires_at_ms, expires_at_ms);
@@ -233,6 +345,7 @@ enum error_code row_set_expiry(struct keyspace *keyspace, struct project *projec
 void row_remove(struct keyspace *keyspace, struct project *project, const struct key *old,
                 enum machine_event_kind event) {
     ASSERT(old->exists && project->keys > 0);
+    charge_row(keyspace, old, 0);
     lsm_delete(keyspace->lsm, internal_key_of(project, old->name), true);
     record_change(keyspace, project, old, &(struct row){0}, 0, event);
 }
@@ -375,6 +488,7 @@ static void move_rows(struct catalog *catalog, struct project *from, struct proj
 
 void keyspace_adopt_staged(struct keyspace *keyspace, struct project *database,
                            struct project *staged, uint64_t version) {
+    rows_finish_edits(keyspace);
     struct project *pages = keyspace_companion(keyspace, database);
     struct project *staged_pages = keyspace_companion(keyspace, staged);
     move_rows(keyspace->catalog, staged, database, version);

@@ -4,6 +4,7 @@
 
 #include "node/lsm/lsm.h"
 #include "node/machine/catalog/catalog.h"
+#include "node/machine/keyspace/budget.h"
 #include "node/machine/keyspace/events.h"
 #include "node/machine/keyspace/key.h"
 
@@ -43,8 +44,13 @@ struct keyspace {
     /* A mirror holds copies of some rows of another machine. Its new collections get IDs that the
      * other machine never uses, it frees no pages, and its user resets `budget`. */
     bool is_mirror;
-    bool keeps_expired;        /* Lookups treat expired keys as present. */
-    uint64_t budget;           /* what remains of LIMIT_COMMAND_WORK */
+    bool keeps_expired;           /* Lookups treat expired keys as present. */
+    uint64_t version;             /* of the rows that are being written, or 0 during a read */
+    struct budget budget;         /* of the running request */
+    uint64_t n_lookups;           /* by that request */
+    uint64_t cache_limit;         /* see limit_cache() */
+    struct loaded_values *loaded; /* NULL until the request needs it; see strings.c */
+    struct buffer edited;         /* u64 project ID and u32+ name; see row_edit() */
     uint64_t earlier_bytes;    /* of the changed rows, before the entry or its last large clear */
     uint64_t replay_us;        /* see machine_apply() */
     struct machine_work *work; /* see machine_count_work() */
@@ -66,6 +72,20 @@ enum {
     REPLAY_STORED_US = 1,
     REPLAY_NEW_US = 2
 };
+
+void keyspace_free_loaded(struct keyspace *keyspace);
+
+/* These enclose a request. See budget_make() for the sizes. */
+static inline void keyspace_begin_request(struct keyspace *keyspace, uint64_t max_bytes,
+                                          size_t request_bytes) {
+    keyspace->budget = budget_make(max_bytes, request_bytes);
+    keyspace->n_lookups = 0;
+}
+static inline void keyspace_end_request(struct keyspace *keyspace) {
+    if (keyspace->loaded != NULL) {
+        keyspace_free_loaded(keyspace);
+    }
+}
 
 /* Counts work toward the current job. Other shards may run before this returns. */
 static inline void keyspace_meter_work(struct keyspace *keyspace, uint64_t us) {
@@ -91,6 +111,11 @@ enum error_code row_find(struct keyspace *keyspace, struct project *project, str
 /* The same, but ignores the expiry time. */
 enum error_code row_find_any(struct keyspace *keyspace, const struct project *project,
                              struct key *key, struct buffer *value, struct error *error);
+/* Returns an existing value without charging for it. It points into the memtable until the next
+ * lookup, or else into the empty buffer `copy`. */
+enum error_code row_view(struct keyspace *keyspace, const struct project *project,
+                         struct slice name, struct buffer *copy, struct slice *value,
+                         struct error *error);
 /* These three change the key `old`, which row_find() returned. They do not free its pages. `key`
  * has the new type, size, expiry time and version. Event 0 is not recorded. */
 void row_put(struct keyspace *keyspace, struct project *project, const struct key *old,
@@ -100,6 +125,12 @@ enum error_code row_set_expiry(struct keyspace *keyspace, struct project *projec
                                struct error *error);
 void row_remove(struct keyspace *keyspace, struct project *project, const struct key *old,
                 enum machine_event_kind event);
+/* Pads a string with zeros to `size` bytes, and returns them for the caller to change before the
+ * next lookup. `value` is the current string. Repeated edits in one entry neither copy nor hash it,
+ * so the digest is not valid until rows_finish_edits(). */
+uint8_t *row_edit(struct keyspace *keyspace, struct project *project, const struct key *old,
+                  struct slice value, size_t size);
+void rows_finish_edits(struct keyspace *keyspace);
 /* Adds a missing row of any kind from another machine, with its type, expiry time and version.
  * Returns false if it is a malformed head. */
 bool row_import(struct keyspace *keyspace, struct project *project, struct slice name,

@@ -18,6 +18,7 @@ struct machine *machine_new(const struct machine_options *options) {
     machine->executor = (struct executor){
         .catalog = &machine->catalog, .keyspace = &machine->keyspace, .scans = &machine->scans};
     machine->executor.level_max = options->level_max != 0 ? options->level_max : MACHINE_LEVEL_MAX;
+    machine->executor.read_budget_bytes = options->budget_bytes;
     machine->share =
         (struct row_share){.budget = options->rows_bytes > 0 ? options->rows_budget : NULL,
                            .own_bytes = options->rows_bytes};
@@ -54,6 +55,7 @@ enum error_code machine_open_rows(struct machine *machine, const struct machine_
 }
 
 void machine_free(struct machine *machine) {
+    keyspace_end_request(&machine->keyspace);
     if (machine->keyspace.lsm != NULL) {
         lsm_close(machine->keyspace.lsm);
     }

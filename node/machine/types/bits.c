@@ -5,15 +5,13 @@
 
 enum { WORD_BITS = 64, WORD_BYTES = 8 };
 
-static bool get_bit(const struct buffer *value, uint64_t offset) {
-    return offset / 8 < value->size && (value->data[offset / 8] & 0x80 >> offset % 8) != 0;
+static bool get_bit(struct slice value, uint64_t offset) {
+    return offset / 8 < value.size && (value.data[offset / 8] & 0x80 >> offset % 8) != 0;
 }
 
-static void set_bit(struct buffer *value, uint64_t offset, bool bit) {
-    ASSERT(offset / 8 < value->size);
-    if (get_bit(value, offset) != bit) {
-        value->data[offset / 8] ^= (uint8_t)(0x80 >> offset % 8);
-    }
+static void set_bit(uint8_t *value, uint64_t offset, bool bit) {
+    unsigned mask = 0x80U >> offset % 8;
+    value[offset / 8] = (uint8_t)(bit ? value[offset / 8] | mask : value[offset / 8] & ~mask);
 }
 
 /* Appends zeros until the value has at least `size` bytes. */
@@ -28,10 +26,8 @@ static void pad(struct buffer *value, size_t size) {
 /* ---- single bits ---- */
 
 void read_getbit(struct operation *op) {
-    struct buffer value = {0};
-    (void)keyspace_get_paced(op, next_arg(op), &value);
-    result_set_integer(op->result, get_bit(&value, next_number(op)));
-    buffer_free(&value);
+    const struct key key = keyspace_get(op, next_arg(op), NULL);
+    result_set_integer(op->result, get_bit(keyspace_view(op, &key, 1), next_number(op)));
 }
 
 /* As in Redis, a write that changes nothing sends no event and does not affect WATCH. */
@@ -42,16 +38,14 @@ void apply_setbit(struct operation *op) {
     if (!keyspace_check_size(op, offset / 8 + 1, next_number(op))) {
         return;
     }
-    struct buffer value = {0};
-    const struct key key = keyspace_get(op, name, &value);
-    bool old = get_bit(&value, offset);
-    pad(&value, (size_t)(offset / 8 + 1));
-    set_bit(&value, offset, bit);
+    const struct key key = keyspace_get(op, name, NULL);
+    bool old = get_bit(keyspace_view(op, &key, 1), offset);
+    uint64_t size = offset / 8 < key.size ? key.size : offset / 8 + 1;
     result_set_integer(op->result, old);
-    if (old != bit || value.size != key.size) {
-        keyspace_update(op, &key, buffer_slice(&value));
+    uint8_t *value = old != bit || size != key.size ? keyspace_edit(op, &key, size) : NULL;
+    if (value != NULL) {
+        set_bit(value, offset, bit);
     }
-    buffer_free(&value);
 }
 
 /* ---- ranges ---- */
@@ -76,42 +70,49 @@ static struct bit_range next_range(struct operation *op, size_t size) {
                               .is_reversed = is_reversed};
 }
 
+/* Returns the key's string, and empties the range if that cannot be read. */
+static struct slice view_range(struct operation *op, const struct key *key,
+                               struct bit_range *range) {
+    struct slice value =
+        keyspace_view(op, key, range->end > range->from ? (range->end - range->from) / 8 : 0);
+    range->end = value.size == key->size ? range->end : range->from;
+    return value;
+}
+
 static bool starts_word(uint64_t at, uint64_t end) {
     return at % 8 == 0 && end - at >= WORD_BITS;
 }
 
 void read_bitcount(struct operation *op) {
-    struct buffer value = {0};
-    (void)keyspace_get_paced(op, next_arg(op), &value);
-    const struct bit_range range = next_range(op, value.size);
+    const struct key key = keyspace_get(op, next_arg(op), NULL);
+    struct bit_range range = next_range(op, key.size);
+    struct slice value = view_range(op, &key, &range);
     int64_t count = 0;
     for (uint64_t at = range.from; at < range.end && !range.is_reversed;) {
         if (starts_word(at, range.end)) {
             count += __builtin_popcountll(bytes_get_u64(value.data + at / 8));
             at += WORD_BITS;
         } else {
-            count += get_bit(&value, at++);
+            count += get_bit(value, at++);
         }
     }
     result_set_integer(op->result, count);
-    buffer_free(&value);
 }
 
 void read_bitpos(struct operation *op) {
-    struct buffer value = {0};
-    bool exists = keyspace_get_paced(op, next_arg(op), &value).exists;
+    const struct key key = keyspace_get(op, next_arg(op), NULL);
     bool bit = next_number(op) != 0;
-    const struct bit_range range = next_range(op, value.size);
+    struct bit_range range = next_range(op, key.size);
+    struct slice value = view_range(op, &key, &range);
     uint64_t skipped_word = bit ? 0 : UINT64_MAX;
     uint64_t at = range.from;
-    while (at < range.end && get_bit(&value, at) != bit) {
+    while (at < range.end && get_bit(value, at) != bit) {
         bool skips =
             starts_word(at, range.end) && bytes_get_u64(value.data + at / 8) == skipped_word;
         at += skips ? WORD_BITS : 1;
     }
-    bool is_padded = !exists || (has_flag(op, BIT_RANGE_OPEN) && range.from < range.end);
+    bool is_padded = !key.exists || (has_flag(op, BIT_RANGE_OPEN) && range.from < range.end);
     result_set_integer(op->result, at < range.end || (!bit && is_padded) ? (int64_t)at : -1);
-    buffer_free(&value);
 }
 
 /* ---- BITOP ---- */
@@ -202,7 +203,7 @@ static struct field next_field(struct operation *op) {
     return field;
 }
 
-static int64_t get_field(const struct buffer *value, const struct field *field) {
+static int64_t get_field(struct slice value, const struct field *field) {
     uint64_t bits = field->min < 0 && get_bit(value, field->offset) ? UINT64_MAX : 0;
     for (unsigned i = 0; i < field->width; i++) {
         bits = bits << 1 | get_bit(value, field->offset + i);
@@ -210,9 +211,14 @@ static int64_t get_field(const struct buffer *value, const struct field *field) 
     return (int64_t)bits;
 }
 
-/* Applies SET or INCRBY. Returns false if the field overflows with OVERFLOW FAIL. Wrapping needs no
- * code, because only the low bits are stored. */
-static bool write_field(struct buffer *value, const struct field *field, int64_t old) {
+static void set_field(uint8_t *value, const struct field *field, int64_t number) {
+    for (unsigned i = 0; i < field->width; i++) {
+        set_bit(value, field->offset + i, ((uint64_t)number >> (field->width - 1 - i) & 1) != 0);
+    }
+}
+
+/* Computes the field after SET or INCRBY. Returns false if it overflows with OVERFLOW FAIL. */
+static bool compute_field(const struct field *field, int64_t old, int64_t *stored) {
     bool adds = (field->mode & BITFIELD_INCRBY) != 0;
     int64_t number;
     bool overflows = __builtin_add_overflow(adds ? old : 0, field->operand, &number) ||
@@ -224,9 +230,8 @@ static bool write_field(struct buffer *value, const struct field *field, int64_t
         /* Redis reads a negative value for an unsigned field as a very large one. */
         number = field->operand < 0 && (adds || field->min < 0) ? field->min : field->max;
     }
-    for (unsigned i = 0; i < field->width; i++) {
-        set_bit(value, field->offset + i, ((uint64_t)number >> (field->width - 1 - i) & 1) != 0);
-    }
+    uint64_t min = (uint64_t)field->min, mask = (uint64_t)field->max - min;
+    *stored = (int64_t)(min + (((uint64_t)number - min) & mask)); /* wraps around */
     return true;
 }
 
@@ -244,44 +249,41 @@ static uint64_t measure_fields(struct operation *op, uint32_t *count) {
     return size;
 }
 
-/* Runs the fields on `value`, and returns whether it has changed. As in Redis, the value grows to
- * hold every written field, even one that overflows with FAIL. */
-static bool run_fields(struct operation *op, struct buffer *value) {
+/* As in Redis, the value grows to hold every written field, even one that overflows with FAIL. */
+void apply_bitfield(struct operation *op) {
+    const struct key key = keyspace_get(op, next_arg(op), NULL);
     uint64_t max_value = next_number(op);
     uint32_t count;
     uint64_t size = measure_fields(op, &count);
     if (!keyspace_check_size(op, size, max_value)) {
-        return false;
+        return;
     }
-    bool is_changed = size > value->size;
-    pad(value, (size_t)size);
+    size = size > key.size ? size : key.size;
+    struct slice value = keyspace_view(op, &key, (uint64_t)count * WORD_BYTES);
+    uint8_t *edited = NULL;
     result_begin_array(op->result, count);
     for (uint32_t i = 0; i < count; i++) {
         const struct field field = next_field(op);
-        int64_t old = get_field(value, &field);
-        if ((field.mode & BITFIELD_WRITES) != 0 && !write_field(value, &field, old)) {
+        int64_t old = get_field(value, &field), stored = old;
+        if ((field.mode & BITFIELD_WRITES) != 0 && !compute_field(&field, old, &stored)) {
             result_add_nil(op->result);
+        } else {
+            result_add_integer(op->result, (field.mode & BITFIELD_SET) != 0 ? old : stored);
+        }
+        if (!command_is_write(op->command->kind) || (stored == old && size == value.size)) {
             continue;
         }
-        int64_t stored = get_field(value, &field);
-        result_add_integer(op->result, (field.mode & BITFIELD_SET) != 0 ? old : stored);
-        is_changed = is_changed || stored != old;
+        edited = edited != NULL ? edited : keyspace_edit(op, &key, size);
+        if (edited == NULL) {
+            return;
+        }
+        value = slice_make(edited, (size_t)size);
+        if (stored != old) {
+            set_field(edited, &field, stored);
+        }
     }
-    return is_changed;
-}
-
-void apply_bitfield(struct operation *op) {
-    struct buffer value = {0};
-    const struct key key = keyspace_get(op, next_arg(op), &value);
-    if (run_fields(op, &value)) {
-        keyspace_update(op, &key, buffer_slice(&value));
-    }
-    buffer_free(&value);
 }
 
 void read_bitfield(struct operation *op) {
-    struct buffer value = {0};
-    (void)keyspace_get_paced(op, next_arg(op), &value);
-    (void)run_fields(op, &value);
-    buffer_free(&value);
+    apply_bitfield(op);
 }

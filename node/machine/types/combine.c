@@ -143,9 +143,19 @@ static bool sort_items(struct combination *all,
 
 /* ---- operators ---- */
 
+/* Sorting needs a second array of items. */
+static bool afford_items(const struct combination *all, uint64_t count, uint64_t bytes) {
+    return keyspace_charge_memory(all->op,
+                                  bytes + count * (sizeof(uint32_t) + 2 * sizeof(struct item)));
+}
+
 static bool compute_union(struct combination *all) {
     for (uint32_t i = 0; i < all->n_sources; i++) {
         struct element element;
+        const struct tree *tree = all->sources[i].tree;
+        if (!afford_items(all, tree_count(tree), tree_bytes(tree))) {
+            return false;
+        }
         for (uint64_t rank = 0; tree_at(all->sources[i].tree, rank, &element); rank++) {
             (void)add_item(all, &all->sources[i], &element);
         }
@@ -194,6 +204,8 @@ static bool intersect_or_subtract(struct combination *all, uint64_t limit) {
         if (passed < all->n_sources) {
             all->names.size = item->offset;
             all->count--;
+        } else if (!afford_items(all, 1, member_of(all, item).size)) {
+            return false;
         }
         uint64_t bytes = all->names.size - all->count * sizeof(uint32_t);
         if (!keyspace_charge_work(all->op, passed) ||

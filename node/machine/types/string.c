@@ -107,8 +107,8 @@ static int64_t position_of(int64_t index, int64_t size) {
 }
 
 void read_getrange(struct operation *op) {
-    struct buffer value = {0};
-    int64_t size = (int64_t)keyspace_get_paced(op, next_arg(op), &value).size;
+    const struct key key = keyspace_get(op, next_arg(op), NULL);
+    int64_t size = (int64_t)key.size;
     int64_t first = (int64_t)next_number(op);
     int64_t last = (int64_t)next_number(op);
     /* As in Redis, a reversed range of negative indexes is empty before any clamping. */
@@ -118,9 +118,12 @@ void read_getrange(struct operation *op) {
     to = to < size ? to : size - 1;
     op->result->kind = RESULT_BULK;
     if (!is_reversed && from <= to) {
-        buffer_append(&op->result->data, value.data + from, (size_t)(to - from) + 1);
+        size_t length = (size_t)(to - from) + 1;
+        struct slice value = keyspace_view(op, &key, length);
+        if (value.size > 0) {
+            buffer_append(&op->result->data, value.data + from, length);
+        }
     }
-    buffer_free(&value);
 }
 
 /* Writes `patch` at `offset`, and pads a shorter value with zeros. The next argument is the limit
@@ -132,16 +135,11 @@ static void write_range(struct operation *op, const struct key *key, uint64_t of
     if (!keyspace_check_size(op, size, next_number(op))) {
         return;
     }
-    struct buffer value = {0};
-    buffer_reserve(&value, (size_t)size);
-    (void)keyspace_get(op, key->name, &value);
-    if (size > 0) {
-        memset(value.data + value.size, 0, (size_t)size - value.size);
-        memcpy(value.data + offset, patch.data, patch.size);
-    }
     result_set_integer(op->result, (int64_t)size);
-    keyspace_update(op, key, slice_make(value.data, (size_t)size));
-    buffer_free(&value);
+    uint8_t *value = keyspace_edit(op, key, size);
+    if (value != NULL && patch.size > 0) {
+        memcpy(value + offset, patch.data, patch.size);
+    }
 }
 
 void apply_append(struct operation *op) {

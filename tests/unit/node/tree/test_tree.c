@@ -12,7 +12,7 @@ static struct fixture {
     struct buffer *pages;
     size_t n_pages, n_read, n_written;
     struct buffer head, garbage;
-    uint64_t budget;
+    struct forest_budget budget;
     struct forest *forest;
     struct tree *tree;
     struct prng prng;
@@ -50,7 +50,7 @@ static void reopen(void) {
     if (f.forest != NULL) {
         forest_close(f.forest);
     }
-    f.budget = UINT64_MAX;
+    f.budget = (struct forest_budget){.work = UINT64_MAX};
     f.forest = forest_open(buffer_slice(&f.head), &store, NULL, &f.budget);
     f.tree = forest_tree(f.forest, TREE);
 }
@@ -365,7 +365,7 @@ TREE_TEST(the_budget_can_run_out_at_any_point) {
     for (uint64_t budget = 0; status != FOREST_OK; budget += 5) {
         assert_int_equal(status, FOREST_OVER_BUDGET);
         reopen();
-        f.budget = budget;
+        f.budget.work = budget;
         (void)tree_put(f.tree, key_of(70), buffer_slice(&f.pages[2]));
         tree_remove_range(f.tree, 3, 4990);
         status = forest_status(f.forest);

@@ -1,0 +1,91 @@
+/* The work, memory and reply bytes that one request may use. A request is a command, a transaction
+ * or a script.
+ *
+ * The keyspace and the trees charge the budget whenever they read, allocate or store something, so
+ * a handler charges only what it does on its own. Once the budget is spent, the running command and
+ * the rest of its request are refused.
+ *
+ * The charges decide results. They depend only on the replicated state, never on what a replica has
+ * cached, and can change only with a feature level. The memory limit comes from the log entry. An
+ * entry without one has the rules of level 5, which limit only the work on collections. */
+#pragma once
+
+#include "base/limits.h"
+#include "node/tree/forest.h"
+#include "protocol/refusal.h"
+
+/* The memory of a row in the memtable or of a key in a batch, besides its name and value. */
+enum { BUDGET_ROW_BYTES = 192 };
+
+struct budget {
+    struct forest_budget total;
+    int64_t row_bytes; /* the part of total.used_bytes that remains until the next flush */
+};
+
+/* A request may always store its own arguments, which have `request_bytes`. */
+static inline struct budget budget_make(uint64_t max_bytes, size_t request_bytes) {
+    return (struct budget){
+        .total = {.work = LIMIT_COMMAND_WORK,
+                  .max_bytes = max_bytes != 0 ? (int64_t)(max_bytes + request_bytes) : 0}};
+}
+
+static inline bool budget_covers_all_types(const struct budget *budget) {
+    return budget->total.max_bytes != 0;
+}
+
+static inline bool budget_is_spent(const struct budget *budget) {
+    const struct forest_budget *total = &budget->total;
+    return budget_covers_all_types(budget) &&
+           (total->work == 0 || total->lacks_memory || total->used_bytes > total->max_bytes);
+}
+
+/* Returns the error for a budget that is spent. */
+static inline uint8_t budget_refusal(const struct budget *budget) {
+    return budget->total.work == 0 || !budget_covers_all_types(budget) ? REFUSAL_WORK
+                                                                       : REFUSAL_MEMORY;
+}
+
+static inline void budget_charge_work(struct budget *budget, uint64_t units) {
+    budget->total.work -= units < budget->total.work ? units : budget->total.work;
+}
+
+/* Charges for copying, hashing or scanning bytes outside the trees. */
+static inline void budget_charge_bytes(struct budget *budget, uint64_t size) {
+    if (size >= FOREST_BYTES_PER_COST && budget_covers_all_types(budget)) {
+        budget_charge_work(budget, size / FOREST_BYTES_PER_COST);
+    }
+}
+
+/* Returns whether this much more memory may be allocated. If not, the budget is spent. */
+static inline bool budget_has_memory(struct budget *budget, int64_t bytes) {
+    struct forest_budget *total = &budget->total;
+    if (total->used_bytes + bytes > total->max_bytes && budget_covers_all_types(budget)) {
+        total->lacks_memory = true;
+    }
+    return !total->lacks_memory;
+}
+
+/* Charges for the growth of the memtable, which may be negative. */
+static inline void budget_charge_rows(struct budget *budget, int64_t bytes) {
+    budget->row_bytes += bytes;
+    budget->total.used_bytes += bytes;
+}
+
+/* These charge for memory that is freed with the open batch, and refund all of it. */
+static inline void budget_charge_temporary(struct budget *budget, uint64_t bytes) {
+    budget->total.used_bytes += (int64_t)bytes;
+}
+static inline void budget_refund_temporary(struct budget *budget) {
+    budget->total.used_bytes = budget->row_bytes;
+}
+
+/* Returns how many bytes a command may return. `transaction` has the earlier results, or is NULL.
+ */
+static inline uint64_t budget_reply_bytes(const struct buffer *transaction) {
+    if (transaction == NULL) {
+        /* The largest element must fit together with its key. */
+        return LIMIT_REPLY_SIZE + 2 * (uint64_t)LIMIT_KEY_SIZE;
+    }
+    return transaction->size < LIMIT_TRANSACTION_REPLY ? LIMIT_TRANSACTION_REPLY - transaction->size
+                                                       : 0;
+}
