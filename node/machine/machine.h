@@ -83,6 +83,14 @@ struct slice machine_config(const struct machine *machine);
 enum error_code machine_apply(struct machine *machine, const struct machine_entry *entries,
                               unsigned n, machine_result_cb on_result, void *data,
                               struct error *error);
+/* Does the same, but may stop before any entry while state.is_full holds. */
+enum error_code machine_apply_until_full(struct machine *machine,
+                                         const struct machine_entry *entries, unsigned n,
+                                         machine_result_cb on_result, void *data,
+                                         struct error *error);
+uint64_t machine_applied_index(const struct machine *machine);
+/* Whether a gateway's latest writes to a project were postponed: see exec/credits.h. */
+bool machine_is_paused(const struct machine *machine, uint32_t gateway, struct slice project);
 
 /* Searches for keys that expire up to `now_ms`, with bounded work, and puts a purge entry into the
  * empty buffer. The buffer stays empty if there is nothing to log. Changes no replicated state.

@@ -20,6 +20,14 @@ bool machine_changes_memory_only(const struct machine *machine, struct slice bat
     return executor_changes_memory_only(&machine->executor, batch);
 }
 
+uint64_t machine_applied_index(const struct machine *machine) {
+    return machine->catalog.state.applied_index;
+}
+
+bool machine_is_paused(const struct machine *machine, uint32_t gateway, struct slice project) {
+    return credits_are_paused(&machine->executor.credits, gateway, project);
+}
+
 void machine_set_read_time(struct machine *machine, uint64_t now_ms) {
     machine->catalog.read_time_ms = now_ms;
 }

@@ -13,7 +13,9 @@ enum {
 enum { TRACKED_GATEWAYS_MAX = 4, GATEWAY_RETENTION_MS = 10000 };
 
 struct shard_applier {
-    uint64_t next; /* the index of the next entry to submit */
+    uint64_t next;     /* the index of the next entry to submit */
+    uint64_t counted;  /* the last index that shard_count_entry() has seen */
+    bool is_rewinding; /* The jobs in flight will apply nothing: see rewind_if_stopped(). */
     unsigned jobs_in_flight;
     uint64_t bytes_in_flight;
     bool is_fetching;     /* Entries are being read from the log's files. */
@@ -31,6 +33,7 @@ void shard_applier_init(struct shard *shard) {
 
 void shard_apply_after(struct shard *shard, uint64_t index) {
     shard->applier->next = index + 1;
+    shard->applier->counted = index;
     shard->known_commit = 0;
 }
 
@@ -59,6 +62,16 @@ static enum machine_entry_kind machine_kind(enum log_entry_kind kind) {
     assert_fatal("the Raft log contains an entry of unknown type %d", (int)kind);
 }
 
+/* A small entry can write many megabytes, so only the job can tell when the memtable is full. The
+ * entries that it has left are submitted again after a flush. */
+static void rewind_if_stopped(struct shard *shard, const struct job *job) {
+    if (job->state.applied_index < job->entries[job->n_entries - 1].index) {
+        shard->applier->next = job->state.applied_index + 1;
+        shard->applier->is_rewinding = true;
+        shard_cancel_fetch(shard);
+    }
+}
+
 static void apply_done(struct job *job) {
     struct shard *shard = job->data;
     uint64_t bytes = 0;
@@ -76,6 +89,7 @@ static void apply_done(struct job *job) {
         assert_fatal("shard %u: cannot apply entry %llu: %s", shard->options.number,
                      (unsigned long long)job->entries[0].index, job->error.message);
     }
+    rewind_if_stopped(shard, job);
     /* Compaction has to keep up with the changed pages, in addition to the entries' own bytes. */
     uint64_t counted = shard->state.unflushed_bytes + bytes;
     if (job->state.unflushed_bytes > counted) {
@@ -145,7 +159,8 @@ static struct job *new_apply(struct shard *shard, unsigned capacity) {
     job->entries = mem_alloc(capacity * sizeof *job->entries);
     job->self = (uint32_t)shard->options.self;
     job->boot = shard->options.boot;
-    job->max_result_bytes = shard->options.max_result_bytes;
+    job->max_result_bytes =
+        shard->state.level < MACHINE_LEVEL_6 ? shard->options.max_result_bytes : 0;
     job->events.limit_bytes = shard->options.feed_bytes;
     job->events.after = shard->settled;
     job->settled = shard->settled;
@@ -164,10 +179,14 @@ static void add_entry(struct shard *shard, struct job *job, const struct log_ent
     added->kind = machine_kind(entry->kind);
     added->payload = entry->payload;
     shard->applier->bytes_in_flight += entry->payload->size;
-    shard_count_entry(shard, entry->payload->size);
+    if (added->index > shard->applier->counted) {
+        shard->applier->counted = added->index;
+        shard_count_entry(shard, entry->payload->size);
+    }
 }
 
 static void submit_apply(struct shard *shard, struct job *job) {
+    shard->applier->is_rewinding = false;
     shard->applier->jobs_in_flight++;
     workers_submit(shard->options.workers, job);
 }
@@ -237,21 +256,13 @@ static void fetch_entries(struct shard *shard, uint64_t last) {
              on_entries_fetched, fetch);
 }
 
-/* A full memtable stops only jobs that have not been submitted yet. Each member in an entry can
- * change a whole page, so a shard with many pages keeps fewer entries in flight. */
-static uint64_t max_bytes_in_flight(const struct shard *shard) {
-    enum { PAGE_AMPLIFICATION = 128 };
-    uint64_t bytes = THRESHOLD(APPLY_BYTES_OUT);
-    return shard->state.page_bytes > bytes ? bytes / PAGE_AMPLIFICATION : bytes;
-}
-
 static bool can_apply(const struct shard *shard, uint64_t commit) {
     return !shard_is_halted(shard) && !shard->stopped && shard->applier->next <= commit &&
            !shard->applier->is_fetching && !shard->is_replacing && !shard_awaits_child(shard) &&
-           !shard->state.is_full &&
+           !shard->state.is_full && !(shard->applier->is_rewinding && shard_is_applying(shard)) &&
            (shard->paced_until_ms == 0 || shard->applier->jobs_in_flight == 0) &&
            shard_now_ms(shard) >= shard->paced_until_ms && !group_is_installing(shard->group) &&
-           shard->applier->bytes_in_flight < max_bytes_in_flight(shard);
+           shard->applier->bytes_in_flight < THRESHOLD(APPLY_BYTES_OUT);
 }
 
 /* Keeps entries cached until they are applied here and stored by all responsive followers. */

@@ -98,13 +98,6 @@ static struct project_queue *first_with_credit(struct fair_queue *queue) {
     }
 }
 
-struct op *fair_queue_peek(struct fair_queue *queue) {
-    if (fair_queue_is_empty(queue)) {
-        return NULL;
-    }
-    return LIST_ENTRY(list_first(&first_with_credit(queue)->ops), struct op, link);
-}
-
 struct op *fair_queue_pop(struct fair_queue *queue) {
     if (fair_queue_is_empty(queue)) {
         return NULL;

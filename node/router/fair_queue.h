@@ -27,7 +27,7 @@ void fair_queue_init(struct fair_queue *queue);
 
 /* Returns the bytes that an operation is charged, both here and in the router's window. */
 static inline uint64_t fair_queue_weight(const struct op *op) {
-    return FAIR_QUEUE_OP_BYTES + op->bytes + op->extra_bytes;
+    return FAIR_QUEUE_OP_BYTES + op->bytes;
 }
 
 /* Paused projects do not count. */
@@ -37,8 +37,6 @@ static inline bool fair_queue_is_empty(const struct fair_queue *queue) {
 bool fair_queue_has_project(const struct fair_queue *queue, uint64_t project);
 
 void fair_queue_push(struct fair_queue *queue, struct op *op);
-/* Returns the operation that fair_queue_pop() takes next, or NULL. */
-struct op *fair_queue_peek(struct fair_queue *queue);
 /* Removes and returns the next operation, or NULL if the queue is empty. */
 struct op *fair_queue_pop(struct fair_queue *queue);
 /* Returns the operation that was just taken to the front of the queue. */

@@ -18,6 +18,10 @@ struct job_read;
  * again, and may take the result's data. */
 typedef void (*op_done)(struct op *op, struct result *result);
 
+/* The results that a project's writes may add before op.must_wait is asked, besides the last one.
+ */
+enum { OP_GRANT_BYTES_MAX = 16 << 20 };
+
 enum op_state {
     OP_NEW,
     OP_PARKED,    /* waits for its turn, for a leader, or for earlier operations to be settled */
@@ -26,7 +30,8 @@ enum op_state {
     OP_FORWARDED, /* sent to the leader */
     OP_READING,   /* read: waits for the leadership check or for the state machine */
     OP_ANSWERED, /* read: has a remote replica's result, and waits for its client's earlier reads */
-    OP_MOVING    /* waits for the child of a split; see router_moves.c */
+    OP_POSTPONED, /* waits in a backlog */
+    OP_MOVING     /* waits for the child of a split; see router_moves.c */
 };
 
 /* Where a read may be answered; see docs/guarantees.md. */
@@ -61,6 +66,9 @@ struct op {
      * with -UNCERTAIN, and keeps waiting for the outcome until a leader has been reachable for a
      * while. It may be called repeatedly, and must not submit operations. */
     void (*on_overdue)(struct op *op);
+    /* Optional. Returns whether postponed operations must wait until earlier replies have been
+     * read. The answer must be the same for all operations of a client. */
+    bool (*must_wait)(const struct op *op);
     void *data;
 
     /* The index of the write's entry, or the last index that the read saw, or 0 if that is unknown.
@@ -70,21 +78,22 @@ struct op {
     /* Private to the router. */
     struct list_node link;
     struct list_node all_link;
+    struct backlog *backlog; /* or NULL; see backlog.c */
+    struct list_node backlog_link;
     uint64_t arrival;  /* increases in order of submission */
     bool is_misrouted; /* OP_MOVING: `shard` has replied that the project has moved */
     bool is_script;    /* write: has an EVAL, which the leader runs before it proposes anything */
     bool is_held;      /* The leader has queued it behind scripts of its project. */
     enum op_state state;
-    uint64_t sequence;    /* 0 until the operation is first sent */
-    uint64_t project;     /* see router_project_hash() */
-    uint64_t bytes;       /* the size that is charged while the operation is in flight */
-    uint64_t extra_bytes; /* write: the expected work of applying it, in bytes of the window */
-    bool in_window;       /* write: charged to its route's window */
-    uint64_t term;        /* in which it was proposed or forwarded */
-    uint64_t link_epoch;  /* of the peer link it was forwarded over */
-    uint64_t stream;      /* in which it was forwarded; no two attempts share one */
-    uint64_t fence;       /* newest fence that was sent before it was forwarded */
-    uint64_t sent_ms;     /* when it was forwarded */
+    uint64_t sequence;   /* 0 until the operation is first sent */
+    uint64_t project;    /* see router_project_hash() */
+    uint64_t bytes;      /* the size that is charged while the operation is in flight */
+    bool in_window;      /* write: charged to its route's window */
+    uint64_t term;       /* in which it was proposed or forwarded */
+    uint64_t link_epoch; /* of the peer link it was forwarded over */
+    uint64_t stream;     /* in which it was forwarded; no two attempts share one */
+    uint64_t fence;      /* newest fence that was sent before it was forwarded */
+    uint64_t sent_ms;    /* when it was forwarded */
     uint64_t index;  /* a read waits for this index to be applied; a write's entry comes after it */
     uint64_t age_ms; /* READ_EVENTUAL: the age of the state that the read saw */
     unsigned tries;  /* the failed attempts of a read at remote replicas */

@@ -61,6 +61,16 @@ static void keep_result(struct router *router, struct op *op, struct result *res
     list_push(&router->finished, &op->link);
 }
 
+void router_detach_job(struct op *op) {
+    if (op->job != NULL) {
+        struct buffer copy = {0};
+        buffer_append_slice(&copy, buffer_slice(&op->command));
+        job_read_abandon(op->job, &op->command);
+        op->command = copy;
+        op->job = NULL;
+    }
+}
+
 void router_finish(struct router *router, struct op *op, struct result *result) {
     list_remove(&op->link);
     if (!op->is_forwarded) {
@@ -69,7 +79,8 @@ void router_finish(struct router *router, struct op *op, struct result *result) 
         if (op->sequence != 0) {
             release_sequence(router, op);
         }
-        if (moves_requeue_if_moved(router, op, result)) {
+        if ((op->backlog != NULL || result->kind == RESULT_ERROR) &&
+            (backlog_on_result(router, op, result) || moves_requeue_if_moved(router, op, result))) {
             result_free(result);
             return;
         }
@@ -86,12 +97,15 @@ void router_finish(struct router *router, struct op *op, struct result *result) 
 
 void router_deliver_results(struct router *router) {
     moves_resume(router);
-    LIST_DRAIN(struct op, op, &router->finished, link) {
-        struct result result = op->result;
-        list_remove(&op->link);
-        op->done(op, &result);
-        result_free(&result);
-    }
+    do {
+        LIST_DRAIN(struct op, op, &router->finished, link) {
+            struct result result = op->result;
+            list_remove(&op->link);
+            op->done(op, &result);
+            result_free(&result);
+        }
+        backlogs_run(router, false); /* Sessions have counted the replies of the previous round. */
+    } while (!list_empty(&router->finished));
 }
 
 void router_fail(struct router *router, struct op *op, enum error_code code, const char *text) {
@@ -227,6 +241,9 @@ static bool fail_if_halted(struct route *route, struct op *op) {
 /* Passes the operation to the leader. Returns false if it has to wait. */
 static bool dispatch(struct route *route, struct op *op) {
     struct router_port *port = &route->router->options.port;
+    if (op->backlog != NULL && backlog_take_back(route->router, op)) {
+        return true;
+    }
     uint64_t leader = route_leader(route);
     if (leader == 0) {
         return fail_if_halted(route, op);
@@ -267,9 +284,7 @@ static bool send_parked(struct route *route) {
 
 static bool send_waiting(struct route *route) {
     struct op *op;
-    while (list_empty(&route->parked) && (op = fair_queue_peek(&route->queue)) != NULL) {
-        router_estimate_apply_cost(route, op);
-        (void)fair_queue_pop(&route->queue);
+    while (list_empty(&route->parked) && (op = fair_queue_pop(&route->queue)) != NULL) {
         if (!dispatch_new(route, op)) {
             fair_queue_put_back(&route->queue, op);
             return false;
@@ -320,7 +335,9 @@ static void route_op(struct router *router, struct op *op, uint64_t now_ms) {
     shard_set_add(&router->ticking, op->shard);
     router_note_shard_use(router, op->shard, now_ms);
     router_note_project(route, op->project, now_ms);
-    router_estimate_apply_cost(route, op);
+    if (!list_empty(&router->backlogs) && backlog_hold(router, op)) {
+        return;
+    }
     if (!op->is_write && op->level != READ_LINEARIZABLE) {
         local_submit(route, op);
     } else if (must_queue(route, op) || !dispatch_new(route, op)) {
@@ -340,6 +357,7 @@ void router_submit(struct router *router, struct op *op) {
     ASSERT(op->shard < router->options.n_shards);
     op->is_script = command_runs_script(buffer_slice(&op->command));
     op->is_forwarded = false;
+    op->backlog = NULL;
     reset_routing(op);
     uint64_t now_ms = router_now(router);
     op->deadline_ms = now_ms + router->options.request_timeout_ms;
@@ -353,8 +371,8 @@ void router_submit(struct router *router, struct op *op) {
     }
     op->project = router_project_hash(router, project_owner(command.project));
     uint64_t max = router->options.inflight_bytes_max;
-    bool fits =
-        router->stats.inflight == 0 || router->stats.inflight_bytes + op->command.size <= max;
+    bool fits = router->stats.inflight == 0 || command.kind == COMMAND_GRANT_CREDIT ||
+                router->stats.inflight_bytes + op->command.size <= max;
     if (!fits || !admit_op(router, op)) {
         struct result result = {0};
         router->stats.busy++;
@@ -396,6 +414,7 @@ static bool is_idle(const struct route *route) {
 
 void router_tick(struct router *router, uint64_t now_ms) {
     outcomes_tick(router->outcomes, now_ms);
+    backlogs_run(router, true);
     SHARD_SET_EACH (i, &router->ticking) {
         struct route *route = router_route(router, i, false);
         struct route *script_route = router_route(router, i, true);
@@ -492,6 +511,7 @@ struct router *router_new(const struct router_options *options) {
     list_init(&router->finished);
     list_init(&router->ops);
     list_init(&router->gate);
+    list_init(&router->backlogs);
     for (unsigned i = 0; i < options->n_shards; i++) {
         init_shard(router, i);
     }
@@ -507,6 +527,7 @@ void router_add_shard(struct router *router) {
 
 void router_free(struct router *router) {
     moves_close(router);
+    backlogs_close(router);
     for (unsigned i = 0; i < 2 * router->options.n_shards; i++) {
         struct route *route = router_route(router, i / 2, i % 2 != 0);
         lead_abandon(route);

@@ -75,19 +75,6 @@ struct route_deferred {
     uint64_t streams[ROUTER_STREAM_WORDS]; /* see deferred_stream_of() */
 };
 
-/* The projects that have recently written large values: see router_window.c. */
-enum { ROUTER_COSTLY_PROJECTS = 16 };
-struct project_cost {
-    uint64_t project;
-    uint64_t extra_bytes;       /* the estimate for a write that copies a value */
-    uint64_t measured_until_ms; /* Before this time, only copies change the estimate. */
-};
-struct route_costs {
-    struct project_cost items[ROUTER_COSTLY_PROJECTS];
-    unsigned n;
-    unsigned evictions;
-};
-
 /* One shard, as the router sees it. */
 struct route {
     struct router *router;
@@ -110,7 +97,6 @@ struct route {
     uint64_t window_bytes;      /* the weight of the writes in flight */
     unsigned window_ops;        /* their number */
     struct recent_use projects; /* includes other gateways' clients, as far as known */
-    struct route_costs costs;
 
     /* Forwarding. */
     uint64_t stream;
@@ -187,6 +173,7 @@ struct router {
     struct recent_use shards;           /* includes other gateways' clients, as far as known */
     struct list_node ops;               /* all unfinished operations of local clients */
     uint64_t arrivals;
+    struct list_node backlogs; /* see backlog.c */
     struct list_node gate;     /* the OP_MOVING operations, in order of arrival */
     struct shard_set gated;    /* New operations for these shards also wait in `gate`. */
     struct list_node finished; /* operations with their result, see router_deliver_results() */
@@ -244,10 +231,27 @@ void router_assign_sequence(struct router *router, struct op *op);
 bool router_send(struct route *route, uint64_t to, enum peer_priority priority,
                  const struct forward *forward);
 
-/* Routes an operation that has waited at the gate to op->shard. */
+/* Routes an operation that has waited at the gate or in a backlog to op->shard. */
 void router_resubmit(struct router *router, struct op *op);
 
+/* Lets a running read job keep the command of an operation that will be sent again. */
+void router_detach_job(struct op *op);
+
+/* backlog.c */
+/* Returns true if a new operation now waits in its project's backlog. */
+bool backlog_hold(struct router *router, struct op *op);
+/* Returns true if an operation that was about to be sent has returned to its backlog instead. */
+bool backlog_take_back(struct router *router, struct op *op);
+/* Call this with each result. Returns true if the operation was postponed, and now waits. */
+bool backlog_on_result(struct router *router, struct op *op, const struct result *result);
+/* Begins the rounds that are due. A tick also handles timeouts. */
+void backlogs_run(struct router *router, bool is_tick);
+/* Fails the waiting operations during a shutdown. */
+void backlogs_close(struct router *router);
+
 /* router_moves.c */
+/* Queues an unsent operation at the gate, and returns true, if its project has moved. */
+bool moves_hold_if_moved(struct router *router, struct op *op);
 /* Assigns a new operation to its shard. Returns true if it now waits at the gate. */
 bool moves_assign_or_hold(struct router *router, struct op *op);
 /* If the result says that the project has moved, queues the operation at the gate and returns
@@ -300,10 +304,8 @@ void router_note_shard_use(struct router *router, unsigned shard, uint64_t now_m
 void router_note_project(struct route *route, uint64_t project, uint64_t now_ms);
 /* Returns the hash that identifies a project in op.project. */
 uint64_t router_project_hash(const struct router *router, struct slice project);
-/* Learns from a write that this node's replica has applied. */
-void router_note_cost(struct route *route, const struct job_result *result);
-/* Sets op->extra_bytes. The operation must not be in the window. */
-void router_estimate_apply_cost(const struct route *route, struct op *op);
+/* Whether no other project or shard has been active recently. */
+bool router_is_sole_project(const struct route *route, uint64_t project);
 /* Whether the window has space for the operation. */
 bool router_window_admits(const struct route *route, const struct op *op);
 /* Charges a write that is being proposed or forwarded to the window. */

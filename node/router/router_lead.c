@@ -138,7 +138,9 @@ static void add_to_batch(struct route *route, struct gateway_request_id request_
                          command_batch_of_one(quota, request_id, command, holder));
         return;
     }
-    if (route->batch_commands > 0 && (route->batch.size + added > THRESHOLD(LIMIT_BATCH_SIZE) ||
+    /* Postponed writes begin an entry, so that other projects cannot fill it before them again. */
+    if (route->batch_commands > 0 && (command_is(command, COMMAND_GRANT_CREDIT) ||
+                                      route->batch.size + added > THRESHOLD(LIMIT_BATCH_SIZE) ||
                                       route->batch_commands >= THRESHOLD(LIMIT_BATCH_COMMANDS))) {
         close_batch(route);
     }
@@ -148,7 +150,10 @@ static void add_to_batch(struct route *route, struct gateway_request_id request_
     }
     command_batch_add(&route->batch, request_id, command);
     route->batch_commands++;
-    if (command_includes_trait(command, TRAIT_RETURNS_VERSIONS)) {
+    /* Below feature level 6, replicas can stop at a full memtable only between entries. */
+    unsigned ends_entry =
+        TRAIT_RETURNS_VERSIONS | (route->shard->state.level < MACHINE_LEVEL_6 ? TRAIT_COPIES : 0);
+    if (command_includes_trait(command, ends_entry)) {
         close_batch(route);
     }
 }
@@ -643,6 +648,11 @@ static void submit_reads(struct route *route, struct job *job) {
     for (unsigned i = 0; i < job->n_reads; i++) {
         struct op *op = job->reads[i].data;
         op->job = &job->reads[i];
+        if (op->after_writes) {
+            const struct forwarded_read *read = op->data;
+            op->job->gateway =
+                (uint32_t)(op->is_forwarded ? read->node : route->router->options.self);
+        }
     }
     route->read_jobs++;
     job->is_last_resort = route->shard->is_last_resort;

@@ -269,7 +269,8 @@ static void submit_runnable(struct route *route) {
             job = job_new(JOB_READ, route->number, local_done, route);
             job->time_ms = shard_time_ms(route->shard);
         }
-        job_add_read(job, buffer_slice(&op->command), op->index, op);
+        bool needs_floor = op->level == READ_SESSION && route->floor > op->index;
+        job_add_read(job, buffer_slice(&op->command), needs_floor ? route->floor : op->index, op);
         list_move(&route->executing, &op->link);
     }
     if (job == NULL) {

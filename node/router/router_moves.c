@@ -58,6 +58,14 @@ bool moves_assign_or_hold(struct router *router, struct op *op) {
     return true;
 }
 
+bool moves_hold_if_moved(struct router *router, struct op *op) {
+    bool has_moved = router->options.slots->n_splits > 0 && owner_of(router, op) != op->shard;
+    if (has_moved) {
+        wait_at_gate(router, op);
+    }
+    return has_moved;
+}
+
 bool moves_requeue_if_moved(struct router *router, struct op *op, const struct result *result) {
     const struct router_port *port = &router->options.port;
     unsigned child;
@@ -65,13 +73,7 @@ bool moves_requeue_if_moved(struct router *router, struct op *op, const struct r
     if (op->is_forwarded || op->stays || !result_is_project_moved(result, &child, &index)) {
         return false;
     }
-    if (op->job != NULL) { /* A later attempt is running, and its job takes over the command. */
-        struct buffer copy = {0};
-        buffer_append_slice(&copy, buffer_slice(&op->command));
-        job_read_abandon(op->job, &op->command);
-        op->command = copy;
-        op->job = NULL;
-    }
+    router_detach_job(op);
     op->is_misrouted = true;
     wait_at_gate(router, op);
     port->on_split(port->data, child, index);

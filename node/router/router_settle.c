@@ -113,7 +113,6 @@ static void settle_results(struct route *route, struct job *job) {
         if (!result->is_awaited) {
             continue;
         }
-        router_note_cost(route, result);
         if (result->result.kind == RESULT_SCRIPT_CONFLICT) {
             lead_record_lost_script(route, result->request_id);
         } else if (result->request_id.node != router->options.self) {

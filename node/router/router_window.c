@@ -5,12 +5,6 @@
 #include "node/lsm/row/digest.h"
 #include "node/router/router_internal.h"
 
-/* A byte of op.extra_bytes stands for this many copied bytes, which skip the log and the network.
- */
-enum { COPY_DISCOUNT = 16 };
-/* Lower estimates are not charged. */
-enum { COSTLY_BYTES = 4096 };
-
 static void note_use(struct recent_use *use, uint64_t who, uint64_t now_ms) {
     if (who != use->who) {
         use->other_ms = use->at_ms;
@@ -37,65 +31,18 @@ void router_note_project(struct route *route, uint64_t project, uint64_t now_ms)
     note_use(&route->projects, project, now_ms);
 }
 
-/* Returns costs->n if the project is not listed. */
-static unsigned find_cost(const struct route_costs *costs, uint64_t project) {
-    unsigned at = 0;
-    while (at < costs->n && costs->items[at].project != project) {
-        at++;
-    }
-    return at;
-}
-
-/* A RENAME of a few bytes can copy megabytes, which only the state machine can tell. The gateway
- * therefore charges the moving average of the project's copies. Without recent copies, it starts
- * from the most expensive write, which is often the one that stored the value. */
-void router_note_cost(struct route *route, const struct job_result *result) {
-    enum { COPIED_BYTES_PER_US = 128, SAMPLE_BYTES_MAX = 2 << 20, DECAY = 8, MEASURED_MS = 1000 };
-    struct route_costs *costs = &route->costs;
-    uint64_t sample = result->work_us * COPIED_BYTES_PER_US / COPY_DISCOUNT;
-    sample = sample < SAMPLE_BYTES_MAX ? sample : SAMPLE_BYTES_MAX;
-    if (sample < COSTLY_BYTES && !result->copies) {
-        return;
-    }
-    uint64_t project = router_project_hash(route->router, result->project);
-    unsigned at = find_cost(costs, project);
-    if (at == costs->n) {
-        if (sample < COSTLY_BYTES) {
-            return;
-        }
-        at = at < ROUTER_COSTLY_PROJECTS ? costs->n++ : costs->evictions++ % ROUTER_COSTLY_PROJECTS;
-        costs->items[at] = (struct project_cost){.project = project};
-    }
-    struct project_cost *cost = &costs->items[at];
+bool router_is_sole_project(const struct route *route, uint64_t project) {
     uint64_t now_ms = router_now(route->router);
-    if (now_ms >= cost->measured_until_ms && sample > cost->extra_bytes) {
-        cost->extra_bytes = sample;
-    }
-    if (result->copies) {
-        cost->extra_bytes = (cost->extra_bytes * (DECAY - 1) + sample) / DECAY;
-        cost->measured_until_ms = now_ms + MEASURED_MS;
-    }
-}
-
-void router_estimate_apply_cost(const struct route *route, struct op *op) {
-    ASSERT(!op->in_window);
-    const struct route_costs *costs = &route->costs;
-    /* Without a local replica, nothing would correct an old estimate. */
-    unsigned at =
-        op->is_write && !route->location.is_remote ? find_cost(costs, op->project) : costs->n;
-    bool is_costly = at < costs->n && costs->items[at].extra_bytes >= COSTLY_BYTES &&
-                     command_includes_trait(buffer_slice(&op->command), TRAIT_COPIES);
-    op->extra_bytes = is_costly ? costs->items[at].extra_bytes : 0;
+    return is_sole_recent_user(&route->router->shards, route->number, now_ms) &&
+           is_sole_recent_user(&route->projects, project, now_ms);
 }
 
 /* Even the only active project has a limit, because the next project's first write has to wait for
  * everything that is in flight. */
 static bool fits_sole_project_window(const struct route *route, const struct op *op) {
     uint64_t bytes = route->window_bytes - (uint64_t)route->window_ops * FAIR_QUEUE_OP_BYTES;
-    uint64_t most =
-        THRESHOLD(ROUTER_WINDOW_ALONE_BYTES) / (op->extra_bytes > 0 ? COPY_DISCOUNT : 1);
     return route->window_ops < ROUTER_WINDOW_ALONE_OPS &&
-           bytes + op->bytes + op->extra_bytes <= most;
+           bytes + op->bytes <= THRESHOLD(ROUTER_WINDOW_ALONE_BYTES);
 }
 
 /* Shards share the log, the links, the workers and the CPU, and the projects of a shard also share
@@ -107,10 +54,7 @@ bool router_window_admits(const struct route *route, const struct op *op) {
         route->window_bytes + fair_queue_weight(op) <= router->options.window_bytes) {
         return true;
     }
-    uint64_t now_ms = router_now(router);
-    return is_sole_recent_user(&router->shards, route->number, now_ms) &&
-           is_sole_recent_user(&route->projects, op->project, now_ms) &&
-           fits_sole_project_window(route, op);
+    return router_is_sole_project(route, op->project) && fits_sole_project_window(route, op);
 }
 
 void router_enter_window(struct route *route, struct op *op) {

@@ -504,6 +504,9 @@ static void audit_result(struct reply_slot *slot, const struct result *result) {
 
 static void slot_leave_window(struct reply_slot *slot, size_t result_size) {
     if (slot->window != NULL) {
+        if (slot->session != NULL) {
+            slot->session->reply_memory.n_writes--;
+        }
         write_window_leave(slot->host, slot->window, result_size);
         slot->window = NULL;
     }
@@ -626,8 +629,14 @@ static void session_op_done(struct op *op, struct result *result) {
     }
 }
 
+static bool slot_must_wait(const struct op *op) {
+    const struct reply_slot *slot = op->data;
+    return slot->session != NULL && reply_memory_holds_writes(slot->session);
+}
+
 /* Makes the operation see everything that its session has seen, and hands it to the node. */
 static void slot_route(struct reply_slot *slot) {
+    slot->op.must_wait = slot_must_wait;
     slot->op.min_index = session_seen_index(slot->session, slot->op.shard);
     if (slot->op.min_index == SESSION_SEEN_UNKNOWN && slot->op.level == READ_SESSION) {
         slot->op.level = READ_LINEARIZABLE;

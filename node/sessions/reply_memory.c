@@ -1,6 +1,7 @@
 #include "node/sessions/reply_memory.h"
 
 #include "base/fair_share.h"
+#include "node/machine/codec/state.h"
 #include "node/sessions/project_limits.h"
 #include "node/sessions/write_window.h"
 
@@ -79,7 +80,7 @@ static void evict_excess(struct session_host *host, uint64_t key) {
     static const char reason[] = "closed: its project has too many unsent replies";
     uint64_t one_reply = host->largest_reply_bytes;
     one_reply = one_reply > LIMIT_REPLY_SIZE ? one_reply : LIMIT_REPLY_SIZE;
-    uint64_t limit = host->limits.max_replies / 2 + one_reply;
+    uint64_t limit = host->limits.max_replies / 2 + 2 * (uint64_t)OP_GRANT_BYTES_MAX + one_reply;
     limit = limit > host->limits.max_replies ? limit : host->limits.max_replies;
     struct list_node *at = host->backlogged.next;
     while (project_limits_reply_bytes(host->projects, key) > limit) {
@@ -152,13 +153,19 @@ static bool has_room_for_write(const struct session *session) {
            host->limits.max_replies / 2;
 }
 
+bool reply_memory_holds_writes(const struct session *session) {
+    return session->reply_memory.n_writes > 0 &&
+           (session->unsent >= session->host->limits.max_output || !has_room_for_write(session));
+}
+
 static bool try_enter_window(struct session *session, struct write_window *window,
                              uint64_t now_ms) {
-    bool may_enter = window->n_in_flight == 0
+    bool may_enter = window->n_in_flight == 0 || session_has_level(session, MACHINE_LEVEL_6)
                          ? has_room_for_write(session)
                          : window->n_in_flight < window->size && is_within_share(session);
     if (may_enter) {
         write_window_enter(window, now_ms);
+        session->reply_memory.n_writes++;
         session->reply_memory.until_ms = 0;
     }
     return may_enter;

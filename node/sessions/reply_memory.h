@@ -7,8 +7,8 @@
  * - Its backlogged sessions start no commands.
  * - The large result of a read is discarded, because its size was not known in advance. The read
  *   runs again once memory has been reserved for it (see call.c).
- * - Writes that return values run one at a time (see write_window.h). They wait once the project
- *   holds half of max_replies, which stalled reads alone do not normally reach.
+ * - Writes that return values wait once the project holds half of max_replies, which stalled reads
+ *   alone do not normally reach. The shard postpones those in flight (node/router/backlog.c).
  * - Pushes and the results of writes have to be kept. If they exceed anything that reads can cause,
  *   the project's connections are closed, starting with the one that has been backlogged longest.
  *
@@ -35,6 +35,8 @@ enum reservation reply_memory_reserve(struct session *session, size_t size);
 /* The same for a write that returns values. RESERVATION_GRANTED sets *window, which the caller
  * passes to write_window_leave() when the write has ended. */
 enum reservation reply_memory_admit_write(struct session *session, struct write_window **window);
+/* Whether the postponed writes of the session must wait until replies have been read. */
+bool reply_memory_holds_writes(const struct session *session);
 /* Ends the reservation, if there is one, and returns its size. */
 size_t reply_memory_release(struct session *session);
 /* Serves the waiting sessions in their order of arrival. Call it once per loop iteration. */

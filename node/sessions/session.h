@@ -24,6 +24,7 @@ struct reply_memory {
 
     struct list_node waiting;    /* in host->reply_waiters, or unlinked */
     struct write_window *window; /* that the session waits for, or has just been admitted to */
+    unsigned n_writes;           /* in flight that return values */
     bool is_wait_reported;
     size_t wanted;
     size_t reserved;

@@ -1,5 +1,6 @@
 /*
  * Limits how many value-returning writes, such as GETEX, a project has in flight on this node.
+ * From feature level 6 on, the shard bounds their results, and the size of the window is ignored.
  *
  * The size of such a result is unknown in advance, and the write cannot be repeated like a read.
  * The window therefore starts small enough for results of max_value bytes. It grows while writes

@@ -66,9 +66,9 @@ static uint64_t term_of(const struct job *job, uint64_t index) {
     return job->entries[index - job->entries[0].index].term;
 }
 
-/* A few kilobytes of GETEX can return gigabytes before the event loop sees the first result. The
- * gateway's write window prevents that, unless the results suddenly become much larger. The excess
- * is then discarded, which does not affect the replicated state. */
+/* A few kilobytes of GETEX can return gigabytes before the event loop sees the first result. Below
+ * feature level 6, only the gateway's write window prevents that, unless the results suddenly
+ * become much larger. The excess is then discarded, which does not affect the replicated state. */
 static void limit_result(const struct job *job, struct job_result *last) {
     enum { SMALL_RESULT_BYTES = 4096 };
     last->running_bytes = 0;
@@ -110,8 +110,6 @@ static void keep_result(void *data, uint64_t index, struct gateway_request_id re
     kept->term = term;
     kept->request_id = request_id;
     kept->project = job->work.project;
-    kept->work_us = job->work.meter.total_us - job->work.began_us;
-    kept->copies = job->work.copies;
     kept->is_awaited = is_awaited;
     kept->is_kept = is_kept;
     kept->is_remote_pop = is_remote_pop;
@@ -152,7 +150,7 @@ static void note_batches(struct job *job) {
     }
 }
 
-/* Applies entries [from, from + n). */
+/* Applies entries [from, from + n). Returns false after an error, or if the memtable is full. */
 static bool apply_range(struct job *job, struct machine *machine, unsigned from, unsigned n) {
     struct machine_entry *entries = mem_zalloc(n, sizeof *entries);
     for (unsigned i = 0; i < n; i++) {
@@ -162,14 +160,18 @@ static bool apply_range(struct job *job, struct machine *machine, unsigned from,
                                             .kind = entry->kind,
                                             .payload = payload_slice(entry->payload)};
     }
-    job->code = machine_apply(machine, entries, n, keep_result, job, &job->error);
+    job->code = machine_apply_until_full(machine, entries, n, keep_result, job, &job->error);
     mem_free(entries);
-    return job->code == ERROR_NONE;
+    return job->code == ERROR_NONE &&
+           machine_applied_index(machine) == job->entries[from + n - 1].index;
 }
 
 /* Ranges end where a digest is due, so that every replica takes it at the same index. */
 static void run_apply(struct job *job, struct machine *machine) {
     unsigned from = 0;
+    if (job->entries[0].index > machine_applied_index(machine) + 1) {
+        return; /* An earlier job has stopped at a full memtable. */
+    }
     note_batches(job);
     if (job->knows_time) {
         machine_set_wall_offset(machine, job->wall_offset_ms);
@@ -223,6 +225,11 @@ static uint64_t read_some(struct job *job, struct machine *machine) {
             job->shard);
     }
     for (unsigned i = 0; i < n_done; i++) {
+        if (reads[i].gateway != 0 &&
+            machine_is_paused(machine, reads[i].gateway, commands[i].project)) {
+            bytes += results[i].data.size;
+            result_set_refusal(&results[i], &(struct refusal){.id = REFUSAL_POSTPONED}, false);
+        }
         reads[i].result = results[i];
         bytes += results[i].data.size;
     }

@@ -13,7 +13,7 @@
 #include "node/worker/snapshot_file.h"
 
 enum job_kind {
-    JOB_APPLY,       /* applies committed entries */
+    JOB_APPLY,       /* applies committed entries until the memtable is full */
     JOB_READ,        /* executes read commands */
     JOB_PLAN_PURGE,  /* see machine_plan_purge() */
     JOB_BEGIN_FLUSH, /* first of the three flush steps; see machine_begin_flush() */
@@ -49,9 +49,7 @@ struct job_result {
     struct gateway_request_id request_id;
     struct result result;
     struct slice project;   /* in the payload of the entry */
-    uint64_t work_us;       /* see struct work_meter */
     uint64_t running_bytes; /* see limit_result(); 0 for a small result */
-    bool copies;            /* see TRAIT_COPIES */
     bool is_awaited;        /* this node replies, as the gateway or as the leader */
     bool is_kept;           /* see job.voters */
     bool is_remote_pop;     /* see node/router/recent_pops.h */
@@ -76,6 +74,7 @@ struct job_read {
     void *data;           /* the submitter's; NULL once abandoned */
     struct result result;
     uint64_t overdue_ms; /* see machine_read_overdue_ms() */
+    uint32_t gateway;    /* whose earlier writes the read must see, or 0 */
     bool has_paused;     /* see machine_allow_pauses() */
     struct buffer kept;  /* command of an abandoned read */
 };

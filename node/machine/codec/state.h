@@ -70,9 +70,7 @@ struct machine_work {
     struct work_meter meter;
     /* During a machine_result_cb, these describe the command. */
     struct slice project;
-    uint64_t began_us; /* meter.total_us before it */
-    bool copies;       /* see TRAIT_COPIES */
-    bool is_pop;       /* It is the operation that blocking pops use. */
+    bool is_pop; /* It is the operation that blocking pops use. */
 };
 
 static inline bool expiry_is_exact(const struct machine_state *state) {

@@ -17,6 +17,10 @@
       "CREATE TABLE IF NOT EXISTS splits (id INTEGER PRIMARY KEY, list BLOB NOT NULL)")            \
     X(STATEMENT_SPLITS_GET, "SELECT list FROM splits")                                             \
     X(STATEMENT_SPLITS_PUT, "INSERT OR REPLACE INTO splits VALUES (1, ?1)")                        \
+    X(STATEMENT_CREDITS_MAKE,                                                                      \
+      "CREATE TABLE IF NOT EXISTS credits (id INTEGER PRIMARY KEY, list BLOB NOT NULL)")           \
+    X(STATEMENT_CREDITS_GET, "SELECT list FROM credits")                                           \
+    X(STATEMENT_CREDITS_PUT, "INSERT OR REPLACE INTO credits VALUES (1, ?1)")                      \
     X(STATEMENT_PURGED_MAKE,                                                                       \
       "CREATE TABLE IF NOT EXISTS purged (id INTEGER PRIMARY KEY, until INTEGER NOT NULL)")        \
     X(STATEMENT_PURGED_GET, "SELECT until FROM purged")                                            \

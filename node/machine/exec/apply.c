@@ -28,6 +28,7 @@ static struct operation_context context_of(struct executor *executor, struct err
 static void advance_clock(struct operation_context *context, uint64_t time_ms) {
     uint64_t clock_ms = context->catalog->state.clock_ms;
     context->now_ms = time_ms > clock_ms ? time_ms : clock_ms;
+    credits_renew(&context->executor->credits, clock_ms, context->now_ms);
     uint64_t session_left_ms = once_purge(context->executor, context->now_ms);
     context->code =
         expiry_advance(context->keyspace, context->now_ms, session_left_ms, context->error);
@@ -39,6 +40,26 @@ static bool has_script_effects(const struct command *command) {
             command_is(command_unwrap_once(command), COMMAND_SCRIPT_REPLAY));
 }
 
+/* An entry's rows and results stay in memory until it ends, whichever projects they belong to. */
+static bool is_entry_full(const struct operation_context *context) {
+    enum { ENTRY_BYTES_MAX = 32 << 20 };
+    return context->entry_bytes > (int64_t)THRESHOLD(ENTRY_BYTES_MAX);
+}
+
+static void run_with_credit(struct operation_context *context, uint32_t gateway,
+                            const struct command *command, struct result *result) {
+    struct credits *credits = &context->executor->credits;
+    bool is_full = is_entry_full(context);
+    if (command->kind == COMMAND_GRANT_CREDIT) {
+        credits_grant(credits, gateway, command);
+    } else if ((credits->n == 0 && !is_full) || credits_admit(credits, gateway, command, is_full)) {
+        operation_run(context, command, result);
+        credits_charge(credits, gateway, command, &context->keyspace->budget, result->data.size);
+    } else {
+        result_set_refusal(result, &(struct refusal){.id = REFUSAL_POSTPONED}, false);
+    }
+}
+
 /* The script was charged when it ran, and a refusal now would apply only some of its writes. The
  * replay may cost somewhat more, because it frees pages and has loaded other values. */
 static void run_script_effects(struct operation_context *context, const struct command *command,
@@ -48,6 +69,7 @@ static void run_script_effects(struct operation_context *context, const struct c
     if (budget_covers_all_types(budget)) {
         budget->total.work *= WORK_MARGIN;
         budget->total.max_bytes = INT64_MAX;
+        context->script_lost = context->script_lost || is_entry_full(context); /* It runs again. */
     }
     operation_run(context, command, result);
     context->script_lost = !context->script_applied;
@@ -70,16 +92,18 @@ static void apply_next(struct operation_context *context, struct gateway_request
     struct machine_work *work = context->keyspace->work;
     if (work != NULL) {
         work->project = project_owner(command->project);
-        work->began_us = work->meter.total_us;
-        work->copies = false;
         work->is_pop = command->kind == COMMAND_LMPOP || command->kind == COMMAND_ZMPOP;
     }
     keyspace_begin_request(context->keyspace, context->budget_bytes, command->args.size);
     if (has_script_effects(command)) {
         run_script_effects(context, command, &result);
+    } else if (context->budget_bytes != 0 && request_id.node != 0) {
+        run_with_credit(context, request_id.node, command, &result);
     } else {
         operation_run(context, command, &result);
     }
+    context->entry_bytes += context->keyspace->budget.row_bytes + (int64_t)result.data.size -
+                            (int64_t)command->args.size;
     keyspace_end_request(context->keyspace);
     if (context->code == ERROR_NONE && options->on_result != NULL) {
         options->on_result(options->data, context->index, request_id, &result);
@@ -122,6 +146,9 @@ static enum error_code apply_entry(struct executor *executor, const struct machi
     struct machine_state *state = &executor->catalog->state;
     uint64_t clock_before_ms = state->clock_ms;
     ASSERT(entry->index == state->applied_index + 1);
+    if (entry->term != state->applied_term) {
+        credits_begin_term(&executor->credits);
+    }
     if (executor->keyspace->events != NULL) {
         executor->keyspace->events->index = entry->index;
     }
@@ -159,6 +186,10 @@ enum error_code executor_apply(struct executor *executor, const struct machine_e
     enum error_code code = ERROR_NONE;
     executor->keyspace->is_applying = true;
     for (unsigned i = 0; i < n && code == ERROR_NONE; i++) {
+        const struct lsm_memory memory = lsm_memory(executor->keyspace->lsm);
+        if (memory.changed_bytes + memory.frozen_bytes > options->unflushed_limit) {
+            break;
+        }
         code = apply_entry(executor, &entries[i], options, error);
     }
     code = code == ERROR_NONE ? executor_update_state(executor, error) : code;

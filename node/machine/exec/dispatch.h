@@ -58,8 +58,5 @@ static inline void operation_run(struct operation_context *context, const struct
     if (is_counted) { /* The write may delete the project. */
         request_rate_add(&owner->rate, context->catalog->state.clock_ms);
     }
-    if (command_has_trait(command->kind, TRAIT_COPIES) && context->keyspace->work != NULL) {
-        context->keyspace->work->copies = true;
-    }
     operation_call(&op);
 }

@@ -1,6 +1,7 @@
 /* Executes log entries and reads on the layers below it. */
 #pragma once
 
+#include "node/machine/exec/credits.h"
 #include "node/machine/exec/once_table.h"
 #include "node/machine/scan/listings.h"
 
@@ -9,6 +10,7 @@ struct executor {
     struct keyspace *keyspace;
     struct scans *scans;
     struct once once;
+    struct credits credits;
     uint64_t read_budget_bytes;
     unsigned level_max; /* see machine_options */
 };
@@ -19,6 +21,7 @@ struct apply_options {
     /* Cached rows beyond this size are evicted between commands, so that the freed memory is reused
      * while it is in the CPU cache. UINT64_MAX disables that. */
     uint64_t rows_limit;
+    uint64_t unflushed_limit; /* No further entry begins while the unflushed rows exceed this. */
 };
 
 /* These implement the functions of machine.h and mirror.h with the corresponding names. */

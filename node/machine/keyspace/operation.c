@@ -528,9 +528,9 @@ static void write_staged(struct operation *op, const struct staged_key *staged) 
     }
 }
 
-/* Lets the scheduler and the router pace a project by what its collections have cost. */
+/* Lets the scheduler pace a project by what its collections have cost. */
 static void close_collections(struct keyspace *keyspace, const struct write_batch *batch) {
-    enum { WORK_UNITS_PER_US = 20, COSTLY_US = 1000 };
+    enum { WORK_UNITS_PER_US = 20 };
     uint64_t us = (batch->work - keyspace->budget.total.work) / WORK_UNITS_PER_US;
     for (struct collection *each = batch->collections, *next; each != NULL; each = next) {
         next = each->next;
@@ -540,9 +540,6 @@ static void close_collections(struct keyspace *keyspace, const struct write_batc
     }
     keyspace->walks.work += us;
     keyspace_count_work(keyspace, us, 0);
-    if (us >= COSTLY_US && keyspace->work != NULL) {
-        keyspace->work->copies = true;
-    }
 }
 
 static void end_batch(struct operation *op, bool commits) {

@@ -25,6 +25,19 @@ static void save_watermark(struct machine *machine) {
     }
 }
 
+static void save_credits(struct machine *machine) {
+    struct credits *credits = &machine->executor.credits;
+    if (credits->is_changed) {
+        struct buffer list = {0};
+        credits_encode(credits, &list);
+        statement_queue(&machine->catalog.statements, STATEMENT_CREDITS_MAKE, NULL, 0);
+        STATEMENT_QUEUE(&machine->catalog.statements, STATEMENT_CREDITS_PUT,
+                        SQL_BYTES(buffer_slice(&list)));
+        buffer_free(&list);
+        credits->is_changed = false;
+    }
+}
+
 static void save_meta(struct machine *machine) {
     const struct machine_state *state = &machine->catalog.state;
     STATEMENT_QUEUE(&machine->catalog.statements, STATEMENT_META_PUT,
@@ -47,6 +60,7 @@ static void freeze_tables(struct machine *machine) {
     }
     once_save(machine);
     save_watermark(machine);
+    save_credits(machine);
     save_meta(machine);
     tables_freeze(&machine->tables, &machine->catalog.statements);
 }

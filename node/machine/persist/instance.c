@@ -66,6 +66,7 @@ void machine_free(struct machine *machine) {
     row_share_update(&machine->share, 0);
     row_share_update(&machine->filters, 0);
     catalog_free(&machine->catalog);
+    credits_free(&machine->executor.credits);
     once_free(&machine->executor.once);
     scan_cursors_free(&machine->scans.cursors);
     listings_free(&machine->scans.listings);
@@ -76,17 +77,25 @@ void machine_free(struct machine *machine) {
 
 /* ---- state ---- */
 
+static uint64_t unflushed_target(const struct machine *machine) {
+    return machine->rows_limit > THRESHOLD(ROWS_LEAST) ? machine->rows_limit
+                                                       : THRESHOLD(ROWS_LEAST);
+}
+
+static uint64_t unflushed_limit(const struct machine *machine) {
+    return unflushed_target(machine) + unflushed_target(machine) / 4;
+}
+
 struct machine_state machine_state(const struct machine *machine) {
     struct machine_state state = machine->catalog.state;
     struct lsm_memory memory = lsm_memory(machine->keyspace.lsm);
-    uint64_t limit =
-        machine->rows_limit > THRESHOLD(ROWS_LEAST) ? machine->rows_limit : THRESHOLD(ROWS_LEAST);
+    uint64_t limit = unflushed_target(machine);
     state.unflushed_rows = memory.n_changed;
     /* Rows being flushed and new changes need memory at the same time. A throttled flush takes a
      * third of the time in which its rows were written, and speeds up before memory is full. */
     uint64_t both = memory.changed_bytes + memory.frozen_bytes;
     state.has_many_rows = memory.changed_bytes > limit - limit / 4 || both > limit;
-    state.is_full = both > limit + limit / 4;
+    state.is_full = both > unflushed_limit(machine);
     state.flushed_index = machine->flushed.applied_index;
     state.replay_us = machine->keyspace.replay_us;
     state.change_us = executor_change_us(&machine->executor);
@@ -103,25 +112,41 @@ struct slice machine_config(const struct machine *machine) {
     return buffer_slice(&machine->catalog.config);
 }
 
-enum error_code machine_apply(struct machine *machine, const struct machine_entry *entries,
-                              unsigned n, machine_result_cb on_result, void *data,
-                              struct error *error) {
+static enum error_code apply(struct machine *machine, const struct machine_entry *entries,
+                             unsigned n, struct apply_options options, struct error *error) {
     if (n == 0) {
         return ERROR_NONE;
     }
     /* The event loop relies on the rows of its commands staying in memory. */
     bool evicts = !machine->is_busy && !ownership_is_lent(machine->ownership);
-    const struct apply_options options = {on_result, data,
-                                          evicts ? machine->rows_limit : UINT64_MAX};
+    options.rows_limit = evicts ? machine->rows_limit : UINT64_MAX;
     enum error_code code = executor_apply(&machine->executor, entries, n, &options, error);
     if (code != ERROR_NONE) {
         return code;
     }
-    for (unsigned i = 0; i < n; i++) {
+    for (unsigned i = 0; i < n && entries[i].index <= machine->catalog.state.applied_index; i++) {
         machine->unflushed_bytes += entries[i].payload.size;
     }
     machine_enforce_memory_limit(machine);
     return ERROR_NONE;
+}
+
+enum error_code machine_apply(struct machine *machine, const struct machine_entry *entries,
+                              unsigned n, machine_result_cb on_result, void *data,
+                              struct error *error) {
+    return apply(machine, entries, n,
+                 (struct apply_options){on_result, data, .unflushed_limit = UINT64_MAX}, error);
+}
+
+/* The slack lets ordinary entries finish that were submitted before the memtable became full. */
+enum error_code machine_apply_until_full(struct machine *machine,
+                                         const struct machine_entry *entries, unsigned n,
+                                         machine_result_cb on_result, void *data,
+                                         struct error *error) {
+    enum { MEMTABLE_SLACK_BYTES = 8 << 20 };
+    uint64_t limit = unflushed_limit(machine) + THRESHOLD(MEMTABLE_SLACK_BYTES);
+    return apply(machine, entries, n,
+                 (struct apply_options){on_result, data, .unflushed_limit = limit}, error);
 }
 
 /* ---- memory ---- */

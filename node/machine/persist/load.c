@@ -245,6 +245,22 @@ static enum error_code load_splits(struct machine *machine, struct error *error)
     return code;
 }
 
+/* The table exists only in shards that have applied a costly write. */
+static enum error_code load_credits(struct machine *machine, struct error *error) {
+    struct tables *tables = &machine->tables;
+    bool found;
+    enum error_code code =
+        tables_step_optional(tables, "credits", STATEMENT_CREDITS_GET, &found, error);
+    if (code == ERROR_NONE && found) {
+        if (!credits_decode(&machine->executor.credits,
+                            tables_bytes(tables, STATEMENT_CREDITS_GET, 0))) {
+            code = corruption_error(tables->database.path, "its list of credits is invalid", error);
+        }
+        tables_reset(tables, STATEMENT_CREDITS_GET);
+    }
+    return code;
+}
+
 /* An export or a resharded restore has no table, and needs none: it has no stale index entries. */
 static enum error_code load_watermark(struct machine *machine, struct error *error) {
     struct tables *tables = &machine->tables;
@@ -297,6 +313,7 @@ enum error_code machine_load(struct machine *machine, struct error *error) {
     }
     code = code == ERROR_NONE ? load_replaced(machine, error) : code;
     code = code == ERROR_NONE ? load_splits(machine, error) : code;
+    code = code == ERROR_NONE ? load_credits(machine, error) : code;
     code = code == ERROR_NONE ? check_totals(machine, error) : code;
     code = code == ERROR_NONE ? load_watermark(machine, error) : code;
     if (code == ERROR_NONE && !expiry_is_exact(&machine->catalog.state) &&

@@ -274,6 +274,9 @@ enum error_code tables_copy(const struct database *from, const struct database *
     code = code == ERROR_NONE
                ? copy_optional(from, to, "replaced", STATEMENT_REPLACED_MAKE, "?1, ?2, ?3", error)
                : code;
+    code = code == ERROR_NONE
+               ? copy_optional(from, to, "credits", STATEMENT_CREDITS_MAKE, "?1, ?2", error)
+               : code;
     return code == ERROR_NONE
                ? copy_optional(from, to, "splits", STATEMENT_SPLITS_MAKE, "?1, ?2", error)
                : code;

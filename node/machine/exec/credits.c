@@ -1,0 +1,156 @@
+#include "node/machine/exec/credits.h"
+
+#include "base/mem.h"
+#include "base/search.h"
+#include "base/threshold.h"
+#include "node/lsm/row/digest.h"
+#include "node/machine/codec/project_name.h"
+
+/* Replicas must agree on these numbers, so a change needs a feature level. */
+enum {
+    CREDIT_INITIAL = 4 << 20,
+    CREDIT_PER_WORK_UNIT = 8,
+    CREDIT_RENEWAL_MS = 4096,
+    /* The router's window bounds the number and size of writes. This much of each is free, and so
+     * is a cost in proportion to its arguments. */
+    CREDIT_FREE_REPLY = 4096,
+    CREDIT_FREE_MEMORY = 32 << 10,
+    CREDIT_FREE_WORK = 4096,
+    CREDIT_FREE_PER_BYTE = 2,
+    ACCOUNTS_BEFORE_RENEWAL = 4096
+};
+
+void credits_free(struct credits *credits) {
+    mem_free(credits->accounts);
+    *credits = (struct credits){0};
+}
+
+/* ---- accounts ---- */
+
+static struct credit_account new_account(uint32_t gateway, struct slice project) {
+    return (struct credit_account){.project = digest_seed(project_owner(project)),
+                                   .gateway = gateway,
+                                   .credit = THRESHOLD(CREDIT_INITIAL)};
+}
+
+static bool precedes(const struct credit_account *a, const struct credit_account *b) {
+    return a->project != b->project ? a->project < b->project : a->gateway < b->gateway;
+}
+
+/* Sets *at to the position that the account has, or would have. */
+static bool find(const struct credits *credits, const struct credit_account *wanted, size_t *at) {
+    size_t low = 0;
+    LOWER_BOUND(low, credits->n, i, precedes(&credits->accounts[i], wanted));
+    *at = low;
+    return low < credits->n && !precedes(wanted, &credits->accounts[low]);
+}
+
+static struct credit_account *open_account(struct credits *credits, struct credit_account account) {
+    size_t at;
+    if (!find(credits, &account, &at)) {
+        ARRAY_GROW(credits->accounts, credits->n, credits->capacity, 8);
+        memmove(&credits->accounts[at + 1], &credits->accounts[at],
+                (credits->n++ - at) * sizeof account);
+        credits->accounts[at] = account;
+    }
+    credits->is_changed = true;
+    return &credits->accounts[at];
+}
+
+void credits_begin_term(struct credits *credits) {
+    credits->is_changed = credits->is_changed || credits->n > 0;
+    credits->n = 0;
+}
+
+void credits_renew(struct credits *credits, uint64_t before_ms, uint64_t now_ms) {
+    if (before_ms / CREDIT_RENEWAL_MS == now_ms / CREDIT_RENEWAL_MS &&
+        credits->n < ACCOUNTS_BEFORE_RENEWAL) {
+        return;
+    }
+    size_t kept = 0;
+    for (size_t i = 0; i < credits->n; i++) {
+        if (credits->accounts[i].is_paused) {
+            credits->accounts[kept++] = credits->accounts[i];
+        }
+    }
+    credits->is_changed = credits->is_changed || kept < credits->n;
+    credits->n = kept;
+}
+
+/* ---- writes ---- */
+
+bool credits_admit(struct credits *credits, uint32_t gateway, const struct command *command,
+                   bool is_entry_full) {
+    if (command->kind == COMMAND_FENCE || command->project.size == 0) {
+        return true;
+    }
+    const struct credit_account account = new_account(gateway, command->project);
+    size_t at;
+    if (!is_entry_full && (!find(credits, &account, &at) || credits->accounts[at].credit > 0)) {
+        return true;
+    }
+    struct credit_account *paused = open_account(credits, account);
+    paused->credit = 0;
+    paused->is_paused = true;
+    return false;
+}
+
+void credits_grant(struct credits *credits, uint32_t gateway, const struct command *command) {
+    struct reader args = reader_make(command->args);
+    struct credit_account *account = open_account(credits, new_account(gateway, command->project));
+    account->credit = bytes_get_u64(command_next_arg(&args).data);
+    account->is_paused = false;
+}
+
+static uint64_t excess(int64_t used, uint64_t free) {
+    return used > (int64_t)free ? (uint64_t)used - free : 0;
+}
+
+void credits_charge(struct credits *credits, uint32_t gateway, const struct command *command,
+                    const struct budget *budget, size_t reply_bytes) {
+    uint64_t free = CREDIT_FREE_PER_BYTE * command->args.size;
+    uint64_t cost =
+        excess((int64_t)reply_bytes, THRESHOLD(CREDIT_FREE_REPLY)) +
+        excess(budget->row_bytes, THRESHOLD(CREDIT_FREE_MEMORY) + free) +
+        excess((int64_t)(LIMIT_COMMAND_WORK - budget->total.work), CREDIT_FREE_WORK + free) *
+            CREDIT_PER_WORK_UNIT;
+    if (cost > 0) {
+        struct credit_account *account =
+            open_account(credits, new_account(gateway, command->project));
+        account->credit -= cost < account->credit ? cost : account->credit;
+    }
+}
+
+bool credits_are_paused(const struct credits *credits, uint32_t gateway, struct slice project) {
+    if (credits->n == 0) {
+        return false;
+    }
+    const struct credit_account account = new_account(gateway, project);
+    size_t at;
+    return find(credits, &account, &at) && credits->accounts[at].is_paused;
+}
+
+/* ---- storage ---- */
+
+void credits_encode(const struct credits *credits, struct buffer *out) {
+    buffer_put_u32(out, (uint32_t)credits->n);
+    for (size_t i = 0; i < credits->n; i++) {
+        buffer_put_u64(out, credits->accounts[i].project);
+        buffer_put_u32(out, credits->accounts[i].gateway);
+        buffer_put_u64(out, credits->accounts[i].credit);
+        buffer_put_u8(out, credits->accounts[i].is_paused);
+    }
+}
+
+bool credits_decode(struct credits *credits, struct slice bytes) {
+    struct reader reader = reader_make(bytes);
+    for (uint32_t n = reader_u32(&reader); n > 0 && !reader.failed; n--) {
+        struct credit_account account = {.project = reader_u64(&reader)};
+        account.gateway = reader_u32(&reader);
+        account.credit = reader_u64(&reader);
+        account.is_paused = reader_u8(&reader) != 0;
+        (void)open_account(credits, account);
+    }
+    credits->is_changed = false;
+    return reader_done(&reader);
+}

@@ -1,0 +1,54 @@
+/* Flow control for pipelines of costly writes.
+ *
+ * The budget bounds one request, but a gateway has thousands in flight, and only the state machine
+ * knows what they cost. Each project therefore has a credit at each gateway. Ordinary writes are
+ * free, and a costly one uses the credit up. The project is then *paused*: its further writes from
+ * that gateway are *postponed*, which means that they have no effect. The pause extends across
+ * entries, so no write overtakes an earlier one. It ends when the gateway logs GRANT_CREDIT and
+ * resends the writes (node/router/backlog.c).
+ *
+ * A new term ends all pauses, because a gateway sends nothing in it until it knows the outcome of
+ * its earlier writes.
+ *
+ * Credits are replicated state. They are stored as a u32 count and the accounts, each as u64 hash
+ * of the project's name, u32 gateway, u64 credit and u8 is_paused. */
+#pragma once
+
+#include "node/machine/codec/command.h"
+#include "node/machine/keyspace/budget.h"
+
+struct credit_account {
+    uint64_t project;
+    uint32_t gateway;
+    bool is_paused;
+    uint64_t credit; /* in bytes */
+};
+
+/* A zeroed struct is valid. A project without an account has its initial credit. */
+struct credits {
+    struct credit_account *accounts; /* by project and gateway */
+    size_t n;
+    size_t capacity;
+    bool is_changed; /* since the last flush began */
+};
+
+void credits_free(struct credits *credits);
+void credits_encode(const struct credits *credits, struct buffer *out);
+/* Returns false if the bytes are malformed. */
+bool credits_decode(struct credits *credits, struct slice bytes);
+
+void credits_begin_term(struct credits *credits);
+/* Restores the credit of the projects that are not paused, every few seconds of the shard's clock.
+ */
+void credits_renew(struct credits *credits, uint64_t before_ms, uint64_t now_ms);
+
+/* Returns false if the write must be postponed. A full entry pauses the project whatever its
+ * credit. */
+bool credits_admit(struct credits *credits, uint32_t gateway, const struct command *command,
+                   bool is_entry_full);
+/* Applies GRANT_CREDIT. */
+void credits_grant(struct credits *credits, uint32_t gateway, const struct command *command);
+/* Charges for a write that has used `budget`. */
+void credits_charge(struct credits *credits, uint32_t gateway, const struct command *command,
+                    const struct budget *budget, size_t reply_bytes);
+bool credits_are_paused(const struct credits *credits, uint32_t gateway, struct slice project);

@@ -1,0 +1,246 @@
+/* Resends the operations that a shard has postponed (node/machine/exec/credits.h).
+ *
+ * The first postponed operation creates a backlog of its project's unfinished writes, and of the
+ * reads that must see them. New ones join it. The backlog is sent in rounds. A round begins with a
+ * grant of credit, and only when no earlier operation is in flight, so each client's order is kept.
+ * Clients take turns to go first, and a client whose replies are piling up sits out. The backlog
+ * ends once the shard executes whole rounds again.
+ *
+ * A resent operation gets a new sequence number, so a late result of the postponed attempt is
+ * ignored. */
+#include <limits.h>
+
+#include "base/mem.h"
+#include "base/threshold.h"
+#include "node/router/router_internal.h"
+
+/* Other projects wait for at most one grant, whereas a larger one saves round trips. */
+enum { GRANT_SHARED = 2 << 20, GRANT_ALONE = OP_GRANT_BYTES_MAX, ROUND_OPS_MIN = 4 };
+
+struct backlog {
+    struct list_node link;
+    unsigned shard;
+    uint64_t project;
+    struct list_node ops;  /* waiting and in flight */
+    unsigned n_in_flight;  /* includes the grant */
+    unsigned n_finished;   /* in this round */
+    uint64_t first_client; /* of this round */
+    bool is_paused;        /* The shard has postponed an operation of this round. */
+    bool is_changed;       /* Another round may have become possible. */
+    uint64_t
+        deadline_ms; /* Each result from the shard extends the time that the others may wait. */
+    struct op grant;
+};
+
+/* ---- membership ---- */
+
+static bool belongs_to(const struct backlog *backlog, const struct op *op) {
+    bool is_ordered =
+        op->is_write ? !op->is_script : op->after_writes && op->level == READ_LINEARIZABLE;
+    return is_ordered && op->project == backlog->project && op->shard == backlog->shard &&
+           op != &backlog->grant;
+}
+
+static void join(struct backlog *backlog, struct op *op) {
+    op->backlog = backlog;
+    list_push(&backlog->ops, &op->backlog_link);
+}
+
+static void leave(struct op *op) {
+    list_remove(&op->backlog_link);
+    op->backlog = NULL;
+}
+
+static void on_granted(struct op *grant, struct result *result) {
+    struct backlog *backlog = grant->data;
+    (void)result; /* If the grant has failed, the round is postponed and repeated. */
+    op_free_command(grant);
+    backlog->n_in_flight--;
+    backlog->is_changed = true;
+}
+
+static struct backlog *backlog_new(struct router *router, const struct op *first) {
+    struct backlog *backlog = mem_zalloc(1, sizeof *backlog);
+    backlog->shard = first->shard;
+    backlog->project = first->project;
+    backlog->deadline_ms = router_now(router) + router->options.request_timeout_ms;
+    list_init(&backlog->ops);
+    list_push(&router->backlogs, &backlog->link);
+    LIST_EACH(struct op, op, &router->ops, all_link) {
+        if (op == first || (belongs_to(backlog, op) && op->state != OP_MOVING)) {
+            join(backlog, op);
+            backlog->n_in_flight++;
+        }
+    }
+    return backlog;
+}
+
+bool backlog_hold(struct router *router, struct op *op) {
+    LIST_EACH(struct backlog, backlog, &router->backlogs, link) {
+        if (op->backlog == NULL && belongs_to(backlog, op)) {
+            join(backlog, op);
+            op->state = OP_POSTPONED;
+            backlog->is_changed = true;
+            return true;
+        }
+    }
+    return false;
+}
+
+/* In a new term, the shard would execute the operation before those that it has postponed. */
+bool backlog_take_back(struct router *router, struct op *op) {
+    if (!op->backlog->is_paused) {
+        return false;
+    }
+    struct result result = {0};
+    result_set_refusal(&result, &(struct refusal){.id = REFUSAL_POSTPONED}, false);
+    router_finish(router, op, &result);
+    return true;
+}
+
+bool backlog_on_result(struct router *router, struct op *op, const struct result *result) {
+    bool is_postponed = result->kind == RESULT_ERROR && result->integer == REFUSAL_POSTPONED;
+    if (op->backlog == NULL && !is_postponed) {
+        return false;
+    }
+    struct backlog *backlog = op->backlog != NULL ? op->backlog : backlog_new(router, op);
+    backlog->n_in_flight -= op->state != OP_POSTPONED;
+    backlog->is_changed = true;
+    if (is_postponed) {
+        router_detach_job(op);
+        op->state = OP_POSTPONED;
+        op->seen_index = 0;
+        backlog->is_paused = true;
+        return true;
+    }
+    if (op->seen_index != 0) {
+        backlog->n_finished++;
+        backlog->deadline_ms = router_now(router) + router->options.request_timeout_ms;
+    }
+    leave(op);
+    return false;
+}
+
+/* ---- rounds ---- */
+
+static bool must_wait(const struct op *op) {
+    return op->must_wait != NULL && op->must_wait(op);
+}
+
+static void extend_deadline(struct op *op, uint64_t deadline_ms) {
+    op->deadline_ms = deadline_ms > op->deadline_ms ? deadline_ms : op->deadline_ms;
+}
+
+static void send_grant(struct router *router, struct backlog *backlog, const struct op *first) {
+    const struct command command = {.kind = COMMAND_GRANT_CREDIT,
+                                    .project = command_project(buffer_slice(&first->command))};
+    bool is_alone = router_is_sole_project(router_route_of(router, first), backlog->project);
+    uint64_t credit = is_alone ? THRESHOLD(GRANT_ALONE) : THRESHOLD(GRANT_SHARED);
+    backlog->grant = (struct op){.shard = backlog->shard,
+                                 .stays = true,
+                                 .is_write = true,
+                                 .done = on_granted,
+                                 .data = backlog};
+    command_encode_numbers(&backlog->grant.command, &command, &credit, 1);
+    backlog->first_client = first->client;
+    backlog->is_paused = false;
+    backlog->n_finished = 0;
+    backlog->n_in_flight++;
+    router_submit(router, &backlog->grant);
+}
+
+/* Moves the client that went first to the back, and passes operations on after a split. Returns the
+ * number that remain, or UINT_MAX if some of them have to wait for their client. */
+static unsigned prepare_round(struct router *router, struct backlog *backlog) {
+    struct list_node last;
+    unsigned n = 0;
+    bool waits = false;
+    list_init(&last);
+    LIST_EACH_SAFE(struct op, op, &backlog->ops, backlog_link) {
+        extend_deadline(op, backlog->deadline_ms);
+        if (moves_hold_if_moved(router, op)) {
+            leave(op);
+            continue;
+        }
+        n++;
+        waits = waits || must_wait(op);
+        if (op->client == backlog->first_client) {
+            list_move(&last, &op->backlog_link);
+        }
+    }
+    list_splice_tail(&backlog->ops, &last);
+    return waits ? UINT_MAX : n;
+}
+
+static void backlog_end(struct router *router, struct backlog *backlog) {
+    list_remove(&backlog->link);
+    LIST_DRAIN(struct op, op, &backlog->ops, backlog_link) {
+        leave(op);
+        router_resubmit(router, op);
+    }
+    mem_free(backlog);
+}
+
+/* What a round does not execute is logged again, so its size follows that of the previous one. */
+static void run_round(struct router *router, struct backlog *backlog) {
+    unsigned size = ROUND_OPS_MIN + backlog->n_finished * (backlog->is_paused ? 1 : 4);
+    unsigned n_waiting = prepare_round(router, backlog), n_sent = 0;
+    if (n_waiting == 0 || (!backlog->is_paused && n_waiting <= size)) {
+        backlog_end(router, backlog);
+        return;
+    }
+    backlog->is_changed = false;
+    LIST_EACH_SAFE(struct op, op, &backlog->ops, backlog_link) {
+        if (n_sent == size) {
+            break;
+        }
+        if (!must_wait(op)) {
+            if (n_sent++ == 0) {
+                send_grant(router, backlog, op);
+            }
+            backlog->n_in_flight++;
+            router->stats.resent++;
+            router_resubmit(router, op);
+        }
+    }
+}
+
+/* The time that a client takes to read its replies does not count. */
+static void expire(struct router *router, struct backlog *backlog) {
+    uint64_t now_ms = router_now(router);
+    LIST_EACH_SAFE(struct op, op, &backlog->ops, backlog_link) {
+        if (op->state != OP_POSTPONED) {
+            continue;
+        }
+        extend_deadline(op, must_wait(op) ? now_ms + router->options.request_timeout_ms
+                                          : backlog->deadline_ms);
+        if (op->deadline_ms <= now_ms) {
+            router_fail(router, op, ERROR_BUSY,
+                        "timed out behind earlier writes of this project; the request was not "
+                        "executed; try again");
+        }
+    }
+}
+
+void backlogs_run(struct router *router, bool is_tick) {
+    LIST_EACH_SAFE(struct backlog, backlog, &router->backlogs, link) {
+        if (is_tick) {
+            expire(router, backlog);
+            backlog->is_changed = true;
+        } else if (backlog->n_in_flight == 0 &&
+                   (backlog->is_changed ||
+                    !must_wait(LIST_ENTRY(backlog->ops.next, struct op, backlog_link)))) {
+            run_round(router, backlog);
+        }
+    }
+}
+
+void backlogs_close(struct router *router) {
+    LIST_EACH(struct backlog, backlog, &router->backlogs, link) {
+        LIST_EACH_SAFE(struct op, op, &backlog->ops, backlog_link) {
+            if (op->state == OP_POSTPONED) {
+                router_fail(router, op, ERROR_NOLEADER, "this node is shutting down");
+            }
+        }
+    }
+}
