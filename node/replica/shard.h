@@ -227,7 +227,7 @@ int64_t shard_applied_lag_ms(const struct shard *shard);
  * `time_ms` between the previous batch's time and the current one, so UINT64_MAX means now. */
 bool shard_propose(struct shard *shard, struct payload *const *batches, unsigned n,
                    uint64_t time_ms, uint64_t *first);
-/* Does the same for a batch whose operations have not passed admission_check() yet. */
+/* Does the same for a batch whose operations have not passed admission_check_operation() yet. */
 bool shard_propose_own(struct shard *shard, struct payload *batch, uint64_t time_ms,
                        uint64_t *index);
 /* Makes the leader advance state.clock_ms to `time_ms`, which must not be in the future, even if no

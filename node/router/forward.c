@@ -72,7 +72,7 @@ bool forward_decode(const struct peer_message *message, struct forward *forward)
     forward->holder = message->n_attachments > 0 ? message->attachments[0] : NULL;
     struct command command;
     bool is_write = (forward->flags & FORWARD_WRITE) != 0;
-    if (admission_check(forward->command, is_write, &command, NULL) != ERROR_NONE) {
+    if (admission_check_operation(forward->command, is_write, &command, NULL) != ERROR_NONE) {
         return false;
     }
     bool is_fence = (forward->flags & FORWARD_FENCE) != 0;

@@ -363,7 +363,8 @@ void router_submit(struct router *router, struct op *op) {
     op->deadline_ms = now_ms + router->options.request_timeout_ms;
     struct command command;
     struct error error;
-    if (admission_check(buffer_slice(&op->command), op->is_write, &command, &error) != ERROR_NONE) {
+    if (admission_check_operation(buffer_slice(&op->command), op->is_write, &command, &error) !=
+        ERROR_NONE) {
         struct result result = {0};
         result_set_error(&result, error.code, "%s", error.message);
         keep_result(router, op, &result);

@@ -6,8 +6,8 @@
 #define OPERATION_SIZE_MAX                                                                         \
     (LIMIT_ENTRY_SIZE - COMMAND_BATCH_HEADER_SIZE - COMMAND_FRAME_SIZE - sizeof(uint64_t))
 
-enum error_code admission_check(struct slice bytes, bool is_write, struct command *command,
-                                struct error *error) {
+enum error_code admission_check_operation(struct slice bytes, bool is_write,
+                                          struct command *command, struct error *error) {
     enum error_code code = command_decode(bytes, command, error);
     if (code != ERROR_NONE) {
         return code;
@@ -29,7 +29,7 @@ enum error_code admission_check_batch(struct slice bytes, struct error *error) {
     enum error_code code = command_batch_decode(bytes, &batch, error);
     for (unsigned i = 0; code == ERROR_NONE && i < batch.count; i++) {
         struct command command;
-        code = admission_check(command_batch_next_bytes(&batch), true, &command, error);
+        code = admission_check_operation(command_batch_next_bytes(&batch), true, &command, error);
     }
     return code;
 }

@@ -1,0 +1,78 @@
+/* Pipelines that the shard postpones: see node/router/backlog.c. */
+#include <stdio.h>
+
+#include "node/server/server_internal.h"
+#include "tests/sim/scenario.h"
+
+enum { COPIES = 24 };
+
+static uint64_t resent_by(const struct node *gateway) {
+    return router_stats(gateway->server->router).resent;
+}
+
+static struct node *leader_with_large_value(void) {
+    static const uint8_t value[1 << 20];
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3});
+    settle_levels();
+    struct conn *conn = conn_open(leader_of(0)->id);
+    conn_send_value(conn, slice_make(value, sizeof value), "SET large");
+    EXPECT_NEXT("OK", conn);
+    return leader_of(0);
+}
+
+/* Returns once the gateway has begun to resend. The counter shows the order of the writes. */
+static struct conn *send_copies(const struct node *gateway) {
+    struct conn *conn = conn_open(gateway->id);
+    uint64_t resent = resent_by(gateway);
+    for (unsigned i = 0; i < COPIES; i++) {
+        conn_send(conn, "COPY large copy%u REPLACE", i % 8);
+        conn_send(conn, "INCR n%u", gateway->id);
+    }
+    conn_send(conn, "GET n%u", gateway->id);
+    UNTIL(resent_by(gateway) > resent);
+    run_for_ms(scenario_seed() - 1);
+    return conn;
+}
+
+static void expect_applied_once_in_order(struct conn *conn) {
+    char number[16];
+    for (unsigned i = 1; i <= COPIES; i++) {
+        snprintf(number, sizeof number, "%u", i);
+        EXPECT_NEXT("1", conn);
+        EXPECT_NEXT(number, conn);
+    }
+    EXPECT_NEXT(number, conn);
+}
+
+SCENARIO(postponed_writes_keep_their_order_and_a_later_read_sees_them) {
+    struct node *leader = leader_with_large_value();
+    struct conn *local = send_copies(leader);
+    struct conn *forwarded = send_copies(other_node(leader->id, 0));
+    expect_applied_once_in_order(local);
+    expect_applied_once_in_order(forwarded);
+}
+
+SCENARIO_SEEDS(postponed_writes_survive_their_leader, 3) {
+    struct node *leader = leader_with_large_value();
+    struct conn *forwarded = send_copies(other_node(leader->id, 0));
+    node_kill(leader, true);
+    expect_applied_once_in_order(forwarded);
+}
+
+SCENARIO_SEEDS(postponed_writes_survive_a_broken_link, 3) {
+    struct node *leader = leader_with_large_value();
+    struct node *gateway = other_node(leader->id, 0);
+    struct conn *forwarded = send_copies(gateway);
+    while (net_reset_some(leader->id, gateway->id)) {
+    }
+    expect_applied_once_in_order(forwarded);
+}
+
+SCENARIO(postponed_writes_of_a_dead_gateway_do_not_block_its_next_run) {
+    struct node *gateway = other_node(leader_with_large_value()->id, 0);
+    (void)send_copies(gateway);
+    node_kill(gateway, true);
+    verify_and_start(gateway);
+    settle_cluster();
+    EXPECT_OF("OK", conn_open(gateway->id), "SET k v");
+}
