@@ -78,7 +78,7 @@ struct op {
     /* Private to the router. */
     struct list_node link;
     struct list_node all_link;
-    struct backlog *backlog; /* or NULL; see backlog.c */
+    struct backlog *backlog; /* or NULL; see router_backlog.c */
     struct list_node backlog_link;
     uint64_t arrival;  /* increases in order of submission */
     bool is_misrouted; /* OP_MOVING: `shard` has replied that the project has moved */

@@ -5,7 +5,7 @@
  * client's writes to one project take effect in order of submission, and a read with
  * `after_writes` sees the writes before it. Reads that are in flight together are concurrent.
  * Projects take turns when a shard is overloaded (fair_queue.h), and costly pipelines are
- * slowed down (backlog.c).
+ * slowed down (router_backlog.c).
  *
  * A gateway can determine the outcome of a write even if the leader fails. The write carries (node,
  * boot, sequence) into the log, so the gateway recognizes it when its own replica applies it. The

@@ -173,7 +173,7 @@ struct router {
     struct recent_use shards;           /* includes other gateways' clients, as far as known */
     struct list_node ops;               /* all unfinished operations of local clients */
     uint64_t arrivals;
-    struct list_node backlogs; /* see backlog.c */
+    struct list_node backlogs; /* see router_backlog.c */
     struct list_node gate;     /* the OP_MOVING operations, in order of arrival */
     struct shard_set gated;    /* New operations for these shards also wait in `gate`. */
     struct list_node finished; /* operations with their result, see router_deliver_results() */
@@ -237,7 +237,7 @@ void router_resubmit(struct router *router, struct op *op);
 /* Lets a running read job keep the command of an operation that will be sent again. */
 void router_detach_job(struct op *op);
 
-/* backlog.c */
+/* router_backlog.c */
 /* Returns true if a new operation now waits in its project's backlog. */
 bool backlog_hold(struct router *router, struct op *op);
 /* Returns true if an operation that was about to be sent has returned to its backlog instead. */

@@ -26,6 +26,7 @@ struct scripts_options {
     struct sandboxes *sandboxes; /* outlives the scripts */
     bool shares_sandboxes;       /* between projects */
     uint64_t max_value;
+    uint64_t budget_bytes; /* see node/machine/keyspace/budget.h */
     uint64_t default_quota;
     /* For a message, `name` is the channel; see publish_admit(). For any other operation, it is the
      * command's name, and the result is an error if the feature level is too low. */

@@ -109,6 +109,7 @@ static void make_scripts(struct server *server) {
                                             .count_time = count_script_time,
                                             .shares_sandboxes = !config->script_isolation,
                                             .max_value = config->max_value,
+                                            .budget_bytes = config_budget_bytes(config),
                                             .default_quota = config->default_quota,
                                             .now_ms = server_now,
                                             .data = server};

@@ -214,6 +214,7 @@ static void read_batch(struct slice frame, struct batch *batch) {
     batch->n_rows = 0;
     batch->time_ms = reader_u64(&reader);
     (void)reader_u64(&reader);
+    (void)reader_u64(&reader);
     batch->flags = reader_u8(&reader);
     (void)reader_u8(&reader);
     batch->project = reader_bytes(&reader);
