@@ -104,7 +104,7 @@ void router_deliver_results(struct router *router) {
             op->done(op, &result);
             result_free(&result);
         }
-        backlogs_run(router, false); /* Sessions have counted the replies of the previous round. */
+        backlogs_run(router); /* Sessions have counted the replies of the previous round. */
     } while (!list_empty(&router->finished));
 }
 
@@ -415,7 +415,7 @@ static bool is_idle(const struct route *route) {
 
 void router_tick(struct router *router, uint64_t now_ms) {
     outcomes_tick(router->outcomes, now_ms);
-    backlogs_run(router, true);
+    backlogs_tick(router);
     SHARD_SET_EACH (i, &router->ticking) {
         struct route *route = router_route(router, i, false);
         struct route *script_route = router_route(router, i, true);
@@ -551,6 +551,7 @@ void router_free(struct router *router) {
         buffer_free(&route->lost);
     }
     router_deliver_results(router);
+    backlogs_free(router);
     outcomes_free(router->outcomes);
     recent_pops_free(router->recent_pops);
     buffer_free(&router->header);

@@ -6,6 +6,9 @@
  * Clients take turns to go first, and a client whose replies are piling up sits out. The backlog
  * ends once the shard executes whole rounds again.
  *
+ * Scripts have their own route, credit and backlog. They could overtake a grant, so their round
+ * waits for its result.
+ *
  * A resent operation gets a new sequence number, so a late result of the postponed attempt is
  * ignored. */
 #include <limits.h>
@@ -21,12 +24,16 @@ struct backlog {
     struct list_node link;
     unsigned shard;
     uint64_t project;
-    struct list_node ops;  /* waiting and in flight */
-    unsigned n_in_flight;  /* includes the grant */
-    unsigned n_finished;   /* in this round */
-    uint64_t first_client; /* of this round */
-    bool is_paused;        /* The shard has postponed an operation of this round. */
-    bool is_changed;       /* Another round may have become possible. */
+    bool is_scripts;
+    bool is_granted;         /* The next round needs no further grant. */
+    bool is_grant_uncertain; /* It might still end a pause between two scripts. */
+    struct list_node ops;    /* waiting and in flight */
+    unsigned n_in_flight;    /* includes the grant */
+    unsigned n_finished;     /* in this round */
+    uint64_t first_client;   /* of this round */
+    bool is_paused;          /* The shard has postponed an operation of this round. */
+    bool awaits_tick;        /* The grant has failed, and an immediate retry would fail too. */
+    bool is_changed;         /* Another round may have become possible. */
     uint64_t
         deadline_ms; /* Each result from the shard extends the time that the others may wait. */
     struct op grant;
@@ -35,10 +42,10 @@ struct backlog {
 /* ---- membership ---- */
 
 static bool belongs_to(const struct backlog *backlog, const struct op *op) {
-    bool is_ordered =
-        op->is_write ? !op->is_script : op->after_writes && op->level == READ_LINEARIZABLE;
+    bool is_ordered = op->is_write || (op->after_writes && op->level == READ_LINEARIZABLE);
     return is_ordered && op->project == backlog->project && op->shard == backlog->shard &&
-           op != &backlog->grant;
+           op->is_script == backlog->is_scripts &&
+           !command_is(buffer_slice(&op->command), COMMAND_GRANT_CREDIT);
 }
 
 static void join(struct backlog *backlog, struct op *op) {
@@ -53,16 +60,22 @@ static void leave(struct op *op) {
 
 static void on_granted(struct op *grant, struct result *result) {
     struct backlog *backlog = grant->data;
-    (void)result; /* If the grant has failed, the round is postponed and repeated. */
+    if (backlog->is_scripts) { /* After a failed grant, other writes are simply postponed again. */
+        backlog->is_granted = result->kind == RESULT_OK;
+        backlog->is_grant_uncertain = !backlog->is_granted && (backlog->is_grant_uncertain ||
+                                                               result->code == ERROR_UNCERTAIN);
+    }
     op_free_command(grant);
     backlog->n_in_flight--;
     backlog->is_changed = true;
+    backlog->awaits_tick = result->kind != RESULT_OK;
 }
 
 static struct backlog *backlog_new(struct router *router, const struct op *first) {
     struct backlog *backlog = mem_zalloc(1, sizeof *backlog);
     backlog->shard = first->shard;
     backlog->project = first->project;
+    backlog->is_scripts = first->is_script;
     backlog->deadline_ms = router_now(router) + router->options.request_timeout_ms;
     list_init(&backlog->ops);
     list_push(&router->backlogs, &backlog->link);
@@ -133,6 +146,7 @@ static void extend_deadline(struct op *op, uint64_t deadline_ms) {
 
 static void send_grant(struct router *router, struct backlog *backlog, const struct op *first) {
     const struct command command = {.kind = COMMAND_GRANT_CREDIT,
+                                    .flags = backlog->is_scripts ? COMMAND_FLAG_SCRIPTS : 0,
                                     .project = command_project(buffer_slice(&first->command))};
     bool is_alone = router_is_sole_project(router_route_of(router, first), backlog->project);
     uint64_t credit = is_alone ? THRESHOLD(GRANT_ALONE) : THRESHOLD(GRANT_SHARED);
@@ -142,11 +156,23 @@ static void send_grant(struct router *router, struct backlog *backlog, const str
                                  .done = on_granted,
                                  .data = backlog};
     command_encode_numbers(&backlog->grant.command, &command, &credit, 1);
-    backlog->first_client = first->client;
-    backlog->is_paused = false;
-    backlog->n_finished = 0;
     backlog->n_in_flight++;
     router_submit(router, &backlog->grant);
+}
+
+/* Returns false if the round has to wait for its grant. */
+static bool begin_round(struct router *router, struct backlog *backlog, const struct op *first) {
+    if (!backlog->is_granted) {
+        send_grant(router, backlog, first);
+        if (backlog->is_scripts) {
+            return false;
+        }
+    }
+    backlog->first_client = first->client;
+    backlog->is_granted = false;
+    backlog->is_paused = false;
+    backlog->n_finished = 0;
+    return true;
 }
 
 /* Moves the client that went first to the back, and passes operations on after a split. Returns the
@@ -185,7 +211,8 @@ static void backlog_end(struct router *router, struct backlog *backlog) {
 static void run_round(struct router *router, struct backlog *backlog) {
     unsigned size = ROUND_OPS_MIN + backlog->n_finished * (backlog->is_paused ? 1 : 4);
     unsigned n_waiting = prepare_round(router, backlog), n_sent = 0;
-    if (n_waiting == 0 || (!backlog->is_paused && n_waiting <= size)) {
+    if (!backlog->is_grant_uncertain &&
+        (n_waiting == 0 || (!backlog->is_paused && n_waiting <= size))) {
         backlog_end(router, backlog);
         return;
     }
@@ -195,8 +222,8 @@ static void run_round(struct router *router, struct backlog *backlog) {
             break;
         }
         if (!must_wait(op)) {
-            if (n_sent++ == 0) {
-                send_grant(router, backlog, op);
+            if (n_sent++ == 0 && !begin_round(router, backlog, op)) {
+                return;
             }
             backlog->n_in_flight++;
             router->stats.resent++;
@@ -222,16 +249,26 @@ static void expire(struct router *router, struct backlog *backlog) {
     }
 }
 
-void backlogs_run(struct router *router, bool is_tick) {
+static bool is_round_due(const struct backlog *backlog) {
+    const struct list_node *first = list_first(&backlog->ops);
+    return backlog->n_in_flight == 0 && !backlog->awaits_tick &&
+           (backlog->is_changed ||
+            (first != NULL && !must_wait(LIST_ENTRY(first, const struct op, backlog_link))));
+}
+
+void backlogs_run(struct router *router) {
     LIST_EACH_SAFE(struct backlog, backlog, &router->backlogs, link) {
-        if (is_tick) {
-            expire(router, backlog);
-            backlog->is_changed = true;
-        } else if (backlog->n_in_flight == 0 &&
-                   (backlog->is_changed ||
-                    !must_wait(LIST_ENTRY(backlog->ops.next, struct op, backlog_link)))) {
+        if (is_round_due(backlog)) {
             run_round(router, backlog);
         }
+    }
+}
+
+void backlogs_tick(struct router *router) {
+    LIST_EACH(struct backlog, backlog, &router->backlogs, link) {
+        expire(router, backlog);
+        backlog->is_changed = true;
+        backlog->awaits_tick = false;
     }
 }
 
@@ -242,5 +279,11 @@ void backlogs_close(struct router *router) {
                 router_fail(router, op, ERROR_NOLEADER, "this node is shutting down");
             }
         }
+    }
+}
+
+void backlogs_free(struct router *router) {
+    LIST_DRAIN(struct backlog, backlog, &router->backlogs, link) {
+        backlog_end(router, backlog);
     }
 }

@@ -244,10 +244,12 @@ bool backlog_hold(struct router *router, struct op *op);
 bool backlog_take_back(struct router *router, struct op *op);
 /* Call this with each result. Returns true if the operation was postponed, and now waits. */
 bool backlog_on_result(struct router *router, struct op *op, const struct result *result);
-/* Begins the rounds that are due. A tick also handles timeouts. */
-void backlogs_run(struct router *router, bool is_tick);
+/* Begins the rounds that are due. */
+void backlogs_run(struct router *router);
+void backlogs_tick(struct router *router);
 /* Fails the waiting operations during a shutdown. */
 void backlogs_close(struct router *router);
+void backlogs_free(struct router *router);
 
 /* router_moves.c */
 /* Queues an unsent operation at the gate, and returns true, if its project has moved. */

@@ -154,7 +154,7 @@ static bool has_room_for_write(const struct session *session) {
 }
 
 bool reply_memory_holds_writes(const struct session *session) {
-    return session->reply_memory.n_writes > 0 &&
+    return session->reply_memory.n_writes + session->scripts > 0 &&
            (session->unsent >= session->host->limits.max_output || !has_room_for_write(session));
 }
 

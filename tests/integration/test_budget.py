@@ -101,3 +101,7 @@ class BudgetTest(ClusterTest):
     @asan
     def test_large_pops_wait_for_their_client_and_lose_nothing(self):
         self.pop_without_reading(["LPOP"])
+
+    @asan
+    def test_scripts_that_pop_wait_for_their_client_too(self):
+        self.pop_without_reading(["EVAL", "return redis.call('LPOP', KEYS[1])", 1])

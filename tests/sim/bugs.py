@@ -499,9 +499,16 @@ BUGS: dict[str, tuple[str, ...]] = {
     "one-project-floods": (
         "a project's flood goes on its way at once although others use the shard",
         "scenario/a_flood_beside_another_project", "node/router/router_window.c",
-        "is_sole_recent_user(&route->projects, op->project, now_ms) &&\n"
-        "           fits_sole_project_window(route, op);",
-        "           fits_sole_project_window(route, op);"),
+        "is_sole_recent_user(&route->projects, project, now_ms);", "project != 0;"),
+    "read-overtakes-postponed": (
+        "a pipelined read runs although the writes before it were postponed",
+        "scenario/postponed_writes", "node/router/router_lead.c",
+        "        if (op->after_writes) {\n            const struct forwarded_read",
+        "        if (op->is_write) {\n            const struct forwarded_read"),
+    "pause-not-flushed": (
+        "a restarted replica executes writes that the others postpone",
+        "unit/budget", "node/machine/persist/flush.c",
+        "    if (credits->is_changed) {", "    if (credits->is_changed && credits->n == 0) {"),
     "floor-ignored": (
         "a replica that was given up votes for a candidate that lacks what it had",
         "scenario/an_emptied_replica", "raft/core/group_receive.c",

@@ -62,16 +62,23 @@ static void run_with_credit(struct operation_context *context, uint32_t gateway,
 
 /* The script was charged when it ran, and a refusal now would apply only some of its writes. The
  * replay may cost somewhat more, because it frees pages and has loaded other values. */
-static void run_script_effects(struct operation_context *context, const struct command *command,
-                               struct result *result) {
+static void run_script_effects(struct operation_context *context, uint32_t gateway,
+                               const struct command *command, struct result *result) {
     enum { WORK_MARGIN = 4 };
     struct budget *budget = &context->keyspace->budget;
-    if (budget_covers_all_types(budget)) {
+    struct credits *credits = &context->executor->credits;
+    if (!budget_covers_all_types(budget)) {
+        operation_run(context, command, result);
+    } else if (credits_admit(credits, gateway + CREDIT_OF_SCRIPTS, command, false)) {
+        const struct budget unused = *budget; /* The leader paces the work of scripts. */
         budget->total.work *= WORK_MARGIN;
         budget->total.max_bytes = INT64_MAX;
         context->script_lost = context->script_lost || is_entry_full(context); /* It runs again. */
+        operation_run(context, command, result);
+        credits_charge(credits, gateway + CREDIT_OF_SCRIPTS, command, &unused, result->data.size);
+    } else {
+        result_set_refusal(result, &(struct refusal){.id = REFUSAL_POSTPONED}, false);
     }
-    operation_run(context, command, result);
     context->script_lost = !context->script_applied;
     context->script_applied = false;
 }
@@ -96,7 +103,7 @@ static void apply_next(struct operation_context *context, struct gateway_request
     }
     keyspace_begin_request(context->keyspace, context->budget_bytes, command->args.size);
     if (has_script_effects(command)) {
-        run_script_effects(context, command, &result);
+        run_script_effects(context, request_id.node, command, &result);
     } else if (context->budget_bytes != 0 && request_id.node != 0) {
         run_with_credit(context, request_id.node, command, &result);
     } else {

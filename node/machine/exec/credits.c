@@ -27,7 +27,7 @@ void credits_free(struct credits *credits) {
 
 /* ---- accounts ---- */
 
-static struct credit_account new_account(uint32_t gateway, struct slice project) {
+static struct credit_account new_account(uint64_t gateway, struct slice project) {
     return (struct credit_account){.project = digest_seed(project_owner(project)),
                                    .gateway = gateway,
                                    .credit = THRESHOLD(CREDIT_INITIAL)};
@@ -79,7 +79,7 @@ void credits_renew(struct credits *credits, uint64_t before_ms, uint64_t now_ms)
 
 /* ---- writes ---- */
 
-bool credits_admit(struct credits *credits, uint32_t gateway, const struct command *command,
+bool credits_admit(struct credits *credits, uint64_t gateway, const struct command *command,
                    bool is_entry_full) {
     if (command->kind == COMMAND_FENCE || command->project.size == 0) {
         return true;
@@ -95,8 +95,9 @@ bool credits_admit(struct credits *credits, uint32_t gateway, const struct comma
     return false;
 }
 
-void credits_grant(struct credits *credits, uint32_t gateway, const struct command *command) {
+void credits_grant(struct credits *credits, uint64_t gateway, const struct command *command) {
     struct reader args = reader_make(command->args);
+    gateway += (command->flags & COMMAND_FLAG_SCRIPTS) != 0 ? CREDIT_OF_SCRIPTS : 0;
     struct credit_account *account = open_account(credits, new_account(gateway, command->project));
     account->credit = bytes_get_u64(command_next_arg(&args).data);
     account->is_paused = false;
@@ -106,7 +107,7 @@ static uint64_t excess(int64_t used, uint64_t free) {
     return used > (int64_t)free ? (uint64_t)used - free : 0;
 }
 
-void credits_charge(struct credits *credits, uint32_t gateway, const struct command *command,
+void credits_charge(struct credits *credits, uint64_t gateway, const struct command *command,
                     const struct budget *budget, size_t reply_bytes) {
     uint64_t free = CREDIT_FREE_PER_BYTE * command->args.size;
     uint64_t cost =
@@ -121,7 +122,7 @@ void credits_charge(struct credits *credits, uint32_t gateway, const struct comm
     }
 }
 
-bool credits_are_paused(const struct credits *credits, uint32_t gateway, struct slice project) {
+bool credits_are_paused(const struct credits *credits, uint64_t gateway, struct slice project) {
     if (credits->n == 0) {
         return false;
     }
@@ -136,7 +137,7 @@ void credits_encode(const struct credits *credits, struct buffer *out) {
     buffer_put_u32(out, (uint32_t)credits->n);
     for (size_t i = 0; i < credits->n; i++) {
         buffer_put_u64(out, credits->accounts[i].project);
-        buffer_put_u32(out, credits->accounts[i].gateway);
+        buffer_put_u64(out, credits->accounts[i].gateway);
         buffer_put_u64(out, credits->accounts[i].credit);
         buffer_put_u8(out, credits->accounts[i].is_paused);
     }
@@ -146,7 +147,7 @@ bool credits_decode(struct credits *credits, struct slice bytes) {
     struct reader reader = reader_make(bytes);
     for (uint32_t n = reader_u32(&reader); n > 0 && !reader.failed; n--) {
         struct credit_account account = {.project = reader_u64(&reader)};
-        account.gateway = reader_u32(&reader);
+        account.gateway = reader_u64(&reader);
         account.credit = reader_u64(&reader);
         account.is_paused = reader_u8(&reader) != 0;
         (void)open_account(credits, account);

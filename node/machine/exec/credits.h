@@ -11,15 +11,18 @@
  * its earlier writes.
  *
  * Credits are replicated state. They are stored as a u32 count and the accounts, each as u64 hash
- * of the project's name, u32 gateway, u64 credit and u8 is_paused. */
+ * of the project's name, u64 gateway, u64 credit and u8 is_paused. */
 #pragma once
 
 #include "node/machine/codec/command.h"
 #include "node/machine/keyspace/budget.h"
 
+/* Added to a gateway's ID, this selects the separate credit for the replies of its scripts. */
+#define CREDIT_OF_SCRIPTS (UINT64_C(1) << 32)
+
 struct credit_account {
     uint64_t project;
-    uint32_t gateway;
+    uint64_t gateway;
     bool is_paused;
     uint64_t credit; /* in bytes */
 };
@@ -44,11 +47,11 @@ void credits_renew(struct credits *credits, uint64_t before_ms, uint64_t now_ms)
 
 /* Returns false if the write must be postponed. A full entry pauses the project whatever its
  * credit. */
-bool credits_admit(struct credits *credits, uint32_t gateway, const struct command *command,
+bool credits_admit(struct credits *credits, uint64_t gateway, const struct command *command,
                    bool is_entry_full);
 /* Applies GRANT_CREDIT. */
-void credits_grant(struct credits *credits, uint32_t gateway, const struct command *command);
+void credits_grant(struct credits *credits, uint64_t gateway, const struct command *command);
 /* Charges for a write that has used `budget`. */
-void credits_charge(struct credits *credits, uint32_t gateway, const struct command *command,
+void credits_charge(struct credits *credits, uint64_t gateway, const struct command *command,
                     const struct budget *budget, size_t reply_bytes);
-bool credits_are_paused(const struct credits *credits, uint32_t gateway, struct slice project);
+bool credits_are_paused(const struct credits *credits, uint64_t gateway, struct slice project);
