@@ -46,8 +46,8 @@
       failed_when: invoke_kv_status.rc not in [0, 1]
       when: invoke_kv_is_running and not invoke_kv_is_blank
 
-    # Where every node of the cluster that votes runs, hosts without data, and those that do not answer, are to be added
-    # later. Readers may be down: the others keep their lines.
+    # If all voters are running, any host that is empty or unreachable has not been added yet. Read replicas may be
+    # down, and remain in the configuration of the other nodes.
     - name: Check that all nodes are running
       ansible.builtin.assert:
         that: node in ansible_play_hosts_all and running | difference(readers) | length >= voters | int > 0
@@ -71,7 +71,8 @@
           | map(attribute='inventory_hostname') | list }}
         told: "{{ running | map('extract', hostvars) | map(attribute='invoke_kv_status.stdout') | map('from_json') | list }}"
         of_a_shard: "{{ ([0] + told | map(attribute='shards') | sum(start=[]) | map(attribute='voters', default=0) | list) | max }}"
-        # With replicas no shard has all nodes for voters: then those count that the nodes know, but for the new one.
+        # With replica placement, no shard lists all nodes as voters. Count the configured nodes instead, except the new
+        # one.
         known: >-
           {{ told | map(attribute='nodes') | sum(start=[]) | selectattr('role', 'equalto', 'voter') | map(attribute='id')
           | unique | reject('equalto', hostvars[node].invoke_kv_node_id | int) | list | length }}

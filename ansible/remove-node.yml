@@ -33,7 +33,7 @@
           | selectattr('invoke_kv_role', 'equalto', 'reader') | map(attribute='inventory_hostname') | list }}
         left: "{{ groups.invoke_kv | difference(readers + [node]) }}"
 
-    # With -e dead=true the cluster itself tells who else is down.
+    # With -e dead=true, the cluster itself reports which other nodes are down.
     - name: Inspect the other nodes
       ansible.builtin.include_role:
         name: invoke_kv
@@ -76,7 +76,8 @@
     invoke_kv_is_placed: "{{ invoke_kv_replicas | default(0) | int > 0 }}"
     invoke_kv_within: "{{ ['--within', invoke_kv_drain_s ~ 's'] if invoke_kv_is_placed else [] }}"
   tasks:
-    # Those of a dead one are copied from other nodes while it is removed; a reader's go with it.
+    # A dead node needs no drain, because its replicas are rebuilt from other nodes. Those of a read replica are
+    # dropped.
     - name: Drain the node
       ansible.builtin.import_role:
         name: invoke_kv

@@ -171,7 +171,7 @@
         tasks_from: recover_node.yml
       when: inventory_hostname == survivor
 
-    # Only now: a survivor that lacks shards is refused, and the others may have the last copies of those.
+    # This must follow the recovery. If the survivor lacks a shard, the other nodes may have its last copies.
     - name: Move the other nodes' data aside
       ansible.builtin.include_role:
         name: invoke_kv

@@ -34,7 +34,8 @@
   become: true
   gather_facts: false
   vars:
-    # Until the founding is over, see founded.yml. With any other playbook a blank node joins the cluster that is there.
+    # This holds until founded.yml completes the bootstrap. In all other playbooks, a blank node joins the existing
+    # cluster.
     invoke_kv_founds: &founds "{{ invoke_kv_is_blank or invoke_kv_there.is_founding }}"
   roles:
     - role: invoke_kv
@@ -66,7 +67,7 @@
         tasks_from: "{{ 'wait_serving.yml' if groups.invoke_kv_down is defined else 'wait_healthy.yml' }}"
       run_once: true # noqa run-once
 
-    # Up to here a run that is cut off goes on with the founding when it is started again.
+    # If the run is interrupted before this task, the next run resumes the bootstrap.
     - name: Finish the bootstrap
       ansible.builtin.include_role:
         name: invoke_kv

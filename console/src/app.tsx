@@ -1,4 +1,4 @@
-/** What stands around every page: who is signed in, where the pages are. */
+/** The application shell, which handles the session and navigation. */
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 
@@ -94,7 +94,7 @@ function Header(props: { session: Session; page: Page; tone: Tone; leave: () => 
     );
 }
 
-/** Says that a node does not answer, and once that another one does. */
+/** Shows a notice while a node is not responding, and once after a failover. */
 function Answering(): JSX.Element {
     const [n_slow, setSlow] = useState(0);
     const [has_moved, setMoved] = useState(false);
@@ -142,14 +142,14 @@ function Pages(props: { session: Session; page: Page; cluster: Loaded<Cluster | 
     if (page.name === "projects" && session.may.projects) {
         return <ProjectsPage session={session} />;
     }
-    // A token opens one project, which is all that there is to see.
+    // A project token gives access only to the pages of its project.
     if (session.project !== null) {
         return <KeysPage name={session.project} shown={undefined} session={session} />;
     }
     return <ClusterPage loaded={props.cluster} may_list={session.may.projects} />;
 }
 
-/** Around every page, also around the sign-in. */
+/** The layout that all pages share, including the sign-in page. */
 function Frame(props: { session: Session; leave: () => void; signIn: JSX.Element }): JSX.Element {
     const { session } = props;
     const page = usePage();

@@ -1,4 +1,4 @@
-/** Figures as people read them. */
+/** Formats and parses sizes, durations and other numbers. */
 
 const UNITS = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
 
@@ -15,7 +15,7 @@ export function bytes(count: number | null | undefined): string {
     return `${value >= 100 ? Math.round(value) : Number(value.toFixed(1))} ${UNITS[unit] ?? ""}`;
 }
 
-/** "512 MiB", "1.5g" or "4096"; null when it is none of these. */
+/** Parses a size such as "512 MiB", "1.5g" or "4096". Returns null for invalid text. */
 export function parseBytes(text: string): number | null {
     const parts = /^\s*(\d+(?:\.\d+)?)\s*([kmgtp]?)i?b?\s*$/i.exec(text);
     if (parts === null) {
@@ -27,7 +27,7 @@ export function parseBytes(text: string): number | null {
 
 const SECONDS: Record<string, number> = { ms: 0.001, s: 1, m: 60, h: 3600, d: 86400, w: 604800 };
 
-/** "30s", "5m", "1h30m", "7d" or seconds; in milliseconds, null when it is none of these. */
+/** Parses "30s", "1h30m", "7d" or a number of seconds into milliseconds. Returns null for invalid text. */
 export function parseDuration(text: string): number | null {
     const compact = text.replace(/\s/g, "").toLowerCase();
     if (/^\d+$/.test(compact)) {
@@ -56,7 +56,7 @@ export function rate(per_second: number | null | undefined): string {
     return per_second > 0 && per_second < 10 ? per_second.toFixed(1) : number(per_second);
 }
 
-/** Of no requests there is none. */
+/** Formats a latency, which is missing if there were no requests. */
 export function latency(us: number | null | undefined): string {
     if (us === null || us === undefined || us === 0) {
         return "–";
@@ -68,7 +68,7 @@ export function latency(us: number | null | undefined): string {
     return ms < 1000 ? `${ms < 10 ? ms.toFixed(1) : Math.round(ms)} ms` : `${(ms / 1000).toFixed(1)} s`;
 }
 
-/** Two units at most: "3 d 4 h", "12 min", "8 s". */
+/** Formats a duration with at most two units, as in "3 d 4 h" or "12 min". */
 export function duration(ms: number | null | undefined): string {
     if (ms === null || ms === undefined) {
         return "–";
@@ -105,14 +105,14 @@ export function capitalized(text: string): string {
 
 const IDS_SHOWN = 8;
 
-/** "shard 1", "shards 1, 4 and 5", or the first few and "12 more". */
+/** Formats IDs as in "shards 1, 4 and 5". A long list ends with a count, such as "12 more". */
 export function numbered(noun: string, ids: number[]): string {
     const rest = ids.length > IDS_SHOWN ? [`${ids.length - IDS_SHOWN} more`] : [];
     const items = [...ids.slice(0, IDS_SHOWN).map(String), ...rest];
     return `${noun}${ids.length === 1 ? "" : "s"} ${new Intl.ListFormat("en-GB").format(items)}`;
 }
 
-/** The time of day, with the date where it was another one. */
+/** Formats the time of day, and adds the date unless it is today. */
 export function clock(at_ms: number): string {
     const at = new Date(at_ms);
     const time = at.toLocaleTimeString("en-GB", { hour: "2-digit", minute: "2-digit" });

@@ -1,9 +1,9 @@
-/** Pages have addresses behind the #, so that the server has one page to serve. */
+/** Routes are stored in the URL fragment, so the server needs to serve only one page. */
 import { useEffect, useState } from "preact/hooks";
 
 import { type Bytes, fromQuery, toQuery } from "./api/bytes";
 
-/** What stands beside the list of keys. */
+/** The contents of the panel next to the list of keys. */
 export type Shown = { key: Bytes } | "changes" | "new";
 
 /** Database 0 has no `db`, because nodes of earlier releases refuse that parameter. */
@@ -37,7 +37,7 @@ export function parse(hash: string): Page {
     try {
         project = decodeURIComponent(second);
     } catch {
-        // Typed by hand: it stands for itself.
+        // A manually typed URL may have invalid escapes, so use the text literally.
     }
     const database = databaseOf(rest[0] === "db" ? rest.splice(0, 2)[1] : undefined);
     const [third, fourth] = rest;

@@ -19,7 +19,7 @@ const KINDS: [Kind, string][] = [
 
 export function SignIn(props: {
     over_at_ms: number | null;
-    /** Something that was typed waits for its owner. */
+    /** Whether an earlier session left encrypted drafts. */
     has_sealed: boolean;
     onSignedIn: (session: Session) => void;
 }): JSX.Element {

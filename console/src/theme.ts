@@ -1,4 +1,4 @@
-/** Light or dark: as the system has it, until somebody chooses. */
+/** Selects the light or dark theme. It follows the system setting until the user chooses one. */
 const STORED = "invoke-kv-theme";
 
 export type Theme = "light" | "dark";

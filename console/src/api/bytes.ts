@@ -1,6 +1,6 @@
-/** Keys and values are bytes. Most are text; the others must survive a way through the page as well. */
+/** Converts keys and values between bytes and text. Binary data must pass through the console unchanged. */
 
-/** Text, or the bytes of what is none. */
+/** A string if the bytes are valid UTF-8, and otherwise the raw bytes. */
 export type Bytes = string | Uint8Array;
 
 export function fromBase64(text: string): Uint8Array {
@@ -15,7 +15,7 @@ export function toBase64(bytes: Uint8Array): string {
     return btoa(letters);
 }
 
-/** One of a pair of members such as key and key_base64. */
+/** Decodes whichever field of a pair, such as `key` and `key_base64`, is present. */
 export function either(text: string | undefined, base64: string | undefined): Bytes {
     return text ?? fromBase64(base64 ?? "");
 }
@@ -24,7 +24,7 @@ export function encode(value: Bytes): Uint8Array {
     return typeof value === "string" ? new TextEncoder().encode(value) : value;
 }
 
-/** For a query. Equal bytes give equal text, so this names a key as well. */
+/** Encodes bytes for a query string. Equal bytes give equal text, so the result can also identify a key. */
 export function toQuery(value: Bytes): string {
     if (typeof value === "string") {
         return encodeURIComponent(value.toWellFormed());
@@ -32,7 +32,7 @@ export function toQuery(value: Bytes): string {
     return Array.from(value, (byte) => "%" + byte.toString(16).padStart(2, "0")).join("");
 }
 
-/** The way back: of what stands in the page's address. */
+/** Decodes the result of toQuery(), as found in the page's URL. */
 export function fromQuery(text: string): Bytes {
     try {
         return decodeURIComponent(text);
@@ -47,17 +47,16 @@ export function fromQuery(text: string): Bytes {
     }
 }
 
-/** A name is shown whole up to here. */
+/** Longer names are truncated. */
 const SHOWN_LETTERS = 400;
 
-/** A key's or a project's name: spaces that nobody would see can be seen, and a very long one leaves room for
- * the rest of the page. */
+/** Formats a key or project name for display. It reveals invisible spaces and truncates long names. */
 export function toName(value: Bytes): string {
     const text = toShown(value).replace(/^ +| +$| {2,}/g, (spaces) => "␣".repeat(spaces.length));
     return text.length <= SHOWN_LETTERS ? text : `${text.slice(0, SHOWN_LETTERS - 60)} … ${text.slice(-50)}`;
 }
 
-/** The order in which nodes answer keys. */
+/** Compares keys in byte order, as the server does. */
 export function compare(left: Uint8Array, right: Uint8Array): number {
     const common = Math.min(left.length, right.length);
     for (let at = 0; at < common; at++) {
@@ -68,8 +67,8 @@ export function compare(left: Uint8Array, right: Uint8Array): number {
     return left.length - right.length;
 }
 
-/** Whatever bytes, as text that shows each of them: control characters would be invisible, and those
- * that turn the direction of writing could make one key look like another. */
+/** Formats bytes for display. It escapes control characters, which are invisible, and bidirectional marks, which
+ * could make one key look like another. */
 export function toShown(value: Bytes): string {
     if (typeof value !== "string") {
         return Array.from(value, (byte) =>

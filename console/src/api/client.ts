@@ -1,8 +1,8 @@
-/** Asks a node, and goes on with another one when it does not answer. */
+/** Sends API requests, and fails over to another node if one does not respond. */
 import { type Bytes, toQuery } from "./bytes";
 import type { Session } from "./types";
 
-/** `status` 0: no node answered. */
+/** `status` is 0 if no node responded. */
 export class ApiError extends Error {
     readonly status: number;
     readonly code: string;
@@ -17,9 +17,9 @@ export class ApiError extends Error {
 export interface Options {
     method?: "GET" | "POST" | "PUT" | "PATCH" | "DELETE";
     query?: Record<string, Bytes>;
-    /** Becomes JSON, unless it is bytes or a file. */
+    /** The body is encoded as JSON, unless it is a byte array or a file. */
     body?: object | Blob | Uint8Array;
-    /** What reads may take; another node is asked then. Writes, and streams, wait for as long as it takes. */
+    /** After this time, a read is retried on another node. Writes and streams have no timeout. */
     timeout_ms?: number;
     signal?: AbortSignal;
     /** A late reply does not mean that the node is slow. */
@@ -33,7 +33,7 @@ const RENEW_MS = 4 * 60 * 1000;
 const PAGE_URL = new URL(".", location.href).href.replace(/\/$/, "");
 const STORED = "invoke-kv-session";
 
-/** Where nodes are; "" is the one that served the page. The first one is asked first. */
+/** The base URLs of the nodes, in order of preference. "" is the node that served the page. */
 let nodes: string[] = [""];
 let public_url: string | undefined;
 let secret = sessionStorage.getItem(STORED);
@@ -43,25 +43,25 @@ const moved = new Set<() => void>();
 const slow = new Set<(n_waiting: number) => void>();
 let n_slow = 0;
 
-/** Calls back when the session has come to its end. */
+/** Registers a callback for the end of the session. */
 export function onSignedOut(callback: () => void): () => void {
     signed_out.add(callback);
     return () => signed_out.delete(callback);
 }
 
-/** Calls back when another node answers than before. */
+/** Registers a callback for a failover to another node. */
 export function onMoved(callback: () => void): () => void {
     moved.add(callback);
     return () => moved.delete(callback);
 }
 
-/** Calls back with how many requests have been without an answer for seconds. */
+/** Registers a callback that receives the number of requests that have been pending for several seconds. */
 export function onSlow(callback: (n_waiting: number) => void): () => void {
     slow.add(callback);
     return () => slow.delete(callback);
 }
 
-/** Answers what ends it. */
+/** Starts tracking a pending request, and returns a function that ends the tracking. */
 function beginWaiting(): () => void {
     let is_slow = false;
     const count = (change: number): void => {
@@ -158,7 +158,7 @@ async function errorOf(response: Response): Promise<ApiError> {
     }
 }
 
-/** The node that answered last is asked first from now on. */
+/** Makes this node the first choice for later requests. */
 function prefer(base: string): void {
     if (nodes[0] !== base) {
         nodes = [base, ...nodes.filter((other) => other !== base)];
@@ -166,12 +166,12 @@ function prefer(base: string): void {
     }
 }
 
-/** A replica that is not fit to answer says so by these; another one may be. */
+/** Whether the error is specific to one replica, so that another node may succeed. */
 function isElsewhere(error: ApiError): boolean {
     return error.status === 503 && error.code === "STALE";
 }
 
-/** The first node has fallen silent: the next request goes to another one. */
+/** Sends later requests to another node, because the preferred one has stopped responding. */
 export function avoidFirst(): void {
     nodes.push(nodes.shift() ?? "");
 }
@@ -201,7 +201,7 @@ async function askAny(path: string, options: Options, timeout_ms: number | undef
     throw last;
 }
 
-/** A write is sent once: without an answer nobody knows whether it took place. */
+/** Sends a request without retries, because a write that got no response may have taken effect. */
 async function askOne(path: string, options: Options): Promise<Response> {
     const base = nodes[0] ?? "";
     let response: Response;
@@ -222,7 +222,7 @@ async function askOne(path: string, options: Options): Promise<Response> {
 
 export async function request(path: string, options: Options = {}): Promise<Response> {
     const is_read = (options.method ?? "GET") === "GET";
-    const is_file = options.body instanceof Blob; // which takes its time
+    const is_file = options.body instanceof Blob; // Uploads are expected to be slow.
     const endWaiting = is_file || options.may_block === true ? () => undefined : beginWaiting();
     try {
         return is_read
@@ -239,7 +239,7 @@ export async function request(path: string, options: Options = {}): Promise<Resp
     }
 }
 
-/** Answers without an end, such as changes and exports. */
+/** Opens a streaming response, such as a change feed or an export. */
 export function stream(path: string, options: Options): Promise<Response> {
     return askAny(path, options, undefined);
 }
@@ -268,7 +268,7 @@ export async function signIn(user: string, password: string): Promise<Session> {
     return keep(await send<Session>("POST", "session", {}, { user, secret: password }));
 }
 
-/** Called now and then while the page is in use. */
+/** Renews the session if necessary. It is called periodically while the page is in use. */
 export async function renewWhenDue(): Promise<void> {
     if (secret !== null && Date.now() - renewed_at > RENEW_MS) {
         renewed_at = Date.now();

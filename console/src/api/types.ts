@@ -1,4 +1,4 @@
-/** What nodes answer under /api/v1; docs/api.md. */
+/** The response types of /api/v1. See docs/api.md. */
 
 export type Role = "none" | "open" | "admin" | "service" | "platform" | "backup" | "monitor" | "reader" | "writer";
 
@@ -34,7 +34,7 @@ export interface Problem {
     code?: string;
     cause?: string;
     parameters?: { node?: number; peer?: number; shards?: number[]; detail?: string };
-    /** Nodes that are the cause, and do not answer. */
+    /** The unreachable nodes that cause this problem. */
     down?: number[];
 }
 
@@ -76,7 +76,7 @@ export interface Replica {
     node: number;
     role: "leader" | "follower" | "candidate" | "standby" | "reader" | "unknown";
     votes: boolean;
-    /** Of shard 0 in a placed cluster, and stays without a vote. */
+    /** Whether this is a permanently non-voting replica of shard 0, in a cluster with replica placement. */
     copy?: boolean;
     lag: number | null;
 }
@@ -112,7 +112,7 @@ export const FIGURES = [
 export type Figure = (typeof FIGURES)[number];
 export type Points = (number | null)[];
 
-/** Something that happened to a node. */
+/** An event in a node's history. */
 export interface Mark {
     at_ms: number;
     node: number;
@@ -132,7 +132,7 @@ export interface Mark {
     shards: number[];
 }
 
-/** A point for each `step_ms`, null where nothing is known. */
+/** Each series has one point per `step_ms`. A missing sample is null. */
 export interface History {
     from_ms: number;
     step_ms: number;
@@ -140,7 +140,7 @@ export interface History {
     marks: Mark[];
 }
 
-/** Times are those of a backup's begin. */
+/** The timestamps refer to the start of a backup. */
 export interface Backups {
     wanted: boolean;
     newest_ms: number | null;
@@ -156,7 +156,7 @@ export interface Cluster {
     state: "good" | "degraded" | "down";
     problems: Problem[];
     nodes: ClusterNode[];
-    /** Nodes that vote in each shard; missing where every node has every shard. */
+    /** The number of voters per shard. It is absent if every node stores every shard. */
     replicas?: number;
     shards: Shard[];
     events: ClusterEvent[];
@@ -191,7 +191,7 @@ export interface Token {
     expires_at_ms: number | null;
 }
 
-/** A folder has a prefix, a key has none. What is not UTF-8 comes in the member that ends in _base64. */
+/** The types of keys other than strings. */
 export type CollectionType = "hash" | "list" | "set" | "zset" | "stream" | "queue";
 
 export type Cell = string | { base64: string };

@@ -1,10 +1,10 @@
-/** Whether the cluster could be brought back. */
+/** Shows the state of the cluster's backups and archive. */
 import type { JSX } from "preact";
 
 import type { Backups, Cluster } from "../api/types";
 import { ago, duration } from "../format";
 
-/** As the cluster's own problems have it. */
+/** The age at which the server also reports a backup as overdue. */
 const LATE_MS = 36 * 3_600_000;
 const ARCHIVE_LATE_MS = 5 * 60_000;
 
@@ -19,7 +19,7 @@ function Fact(props: { name: string; text: string; hint?: string; is_bad?: boole
     );
 }
 
-/** Only a backup that was restored and counted is known to be one. */
+/** Shows the newest backup. A backup counts as usable only after a test restore has verified it. */
 function Newest({ backups, now_ms }: { backups: Backups; now_ms: number }): JSX.Element {
     const { newest_ms, proved_ms } = backups;
     const at_ms = newest_ms ?? proved_ms;
@@ -41,7 +41,7 @@ function Newest({ backups, now_ms }: { backups: Backups; now_ms: number }): JSX.
 export function BackupsView({ cluster }: { cluster: Cluster }): JSX.Element | null {
     const { backups, time_ms } = cluster;
     if (backups === undefined) {
-        return null; // a node of the release before
+        return null; // Nodes of early releases do not report this.
     }
     const { archive_behind_ms: behind_ms, next_ms } = backups;
     return (

@@ -1,4 +1,4 @@
-/** The last hour, day or week in a few graphs above one time, with what happened as marks on it. */
+/** Charts of the last hour, day or week. They share a time axis, on which events are marked. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
@@ -16,9 +16,9 @@ const sum: Fold = (...values) => values.reduce((total, value) => total + value, 
 interface Graph {
     title: string;
     figure: Figure;
-    /** What its nodes amount to. */
+    /** How the values of the nodes are aggregated. */
     fold: Fold;
-    /** One line for all nodes, or one for each. */
+    /** Whether the chart has a single aggregate line instead of one line per node. */
     is_one: boolean;
     say: (value: number) => string;
     is_bad?: boolean;
@@ -37,7 +37,7 @@ const GRAPHS: Graph[] = [
 const BAD = ["down", "disk_full", "backup_failed", "archive_failed", "quarantined", "rebuilt"];
 
 function wordsOf({ kind, node, shards, text }: Mark): string {
-    // Of many shards, the text has the number.
+    // If many shards are affected, the mark's text has their count instead of a list.
     const led = shards.length === 0 ? text : `${shards.length === 1 ? "shard" : "shards"} ${shards.join(", ")}`;
     const words: Record<Mark["kind"], string> = {
         started: `node ${node} started`,
@@ -62,7 +62,7 @@ function folded(lists: Points[], fold: Fold): Points {
     });
 }
 
-/** With a gap where nothing is known. */
+/** Returns an SVG path, with gaps for missing samples. */
 function lineOf(points: Points, top: number): string {
     let is_drawn = false;
     let line = "";

@@ -1,4 +1,4 @@
-/** The cluster at a glance: first whether all is well, then what is wrong and its cure, then the figures. */
+/** The cluster overview. It shows the overall health, then problems and their remedies, and then metrics. */
 import type { JSX } from "preact";
 
 import type { Cluster, Problem } from "../api/types";
@@ -18,21 +18,21 @@ import { Shards } from "./shards";
 interface Headline {
     tone: Tone;
     title: string;
-    /** The cause. */
+    /** The cause of the problem. */
     why: string;
-    /** Questions of whoever is on call, and their answers. */
+    /** Pairs of a question that an on-call operator would ask and its answer. */
     answers: [string, string][];
     seen: string;
 }
 
-/** "node 2 is down: connection refused": what, and why. */
+/** Splits a message such as "node 2 is down: connection refused" into the problem and its cause. */
 function partsOf(text: string): [string, string] {
     const at = text.indexOf(": ");
     const what = at < 0 ? text : text.slice(0, at);
     return [capitalized(what), at < 0 ? "" : text.slice(at)];
 }
 
-/** Commands can be told from the words around them: a command ends with its clause. */
+/** Shows a remedy, and formats its commands as code. A command extends to the end of its clause. */
 function Cure({ text }: { text: string }): JSX.Element {
     const parts = text.split(/(\b(?:invoke-kv|systemctl)(?: [\w./-]*\w)+)/);
     return <>{parts.map((part, at) => (at % 2 === 1 ? <code key={at}>{part}</code> : part))}</>;

@@ -1,4 +1,4 @@
-/** How the nodes were before the page was opened: each keeps some days of it. */
+/** Loads the history of metrics and events, which each node keeps for several days. */
 import { get } from "../api/client";
 import { type Cluster, type ClusterNode, type Figure, FIGURES, type History, type Mark, type Points, type Problem } from "../api/types";
 import { type Loaded, useLoaded } from "../ui/hooks";
@@ -37,7 +37,7 @@ export function useHistory(range: Range): Loaded<History> {
     return useLoaded(range, load, every_ms);
 }
 
-/** Marks of the last days, asked for only while something is wrong. */
+/** Returns the events of the last few days. They are fetched only while the cluster has a problem. */
 export function useMarks(is_needed: boolean): Mark[] {
     const load = async (signal: AbortSignal): Promise<Mark[]> => {
         const span_ms = 7 * 24 * HOUR_MS;
@@ -57,14 +57,14 @@ function isDiskFull({ reason_codes, reasons }: ClusterNode): boolean {
     return reason_codes?.includes("disk_full") ?? reasons?.some((text) => text.startsWith("disk nearly full")) === true;
 }
 
-/** When the problem began, by the clock of the nodes; null: nobody remembers. */
+/** Returns when the problem began according to the nodes' clocks, or null if that is unknown. */
 export function sinceOf(problem: Problem, cluster: Cluster, marks: Mark[]): number | null {
     const down = cluster.nodes.filter((node) => problem.down?.includes(node.id) === true);
     const last = (kind: Mark["kind"], node?: number): number[] =>
         marks.filter((mark) => mark.kind === kind && (node === undefined || mark.node === node)).map(({ at_ms }) => at_ms).slice(-1);
     let times: number[] = [];
     if (down.length > 0) {
-        // The last one to go made it one.
+        // The problem began when the last of these nodes went down.
         const gone = down.flatMap((node) => (node.heard_ms === null ? last("down", node.id) : cluster.time_ms - node.heard_ms));
         return gone.length === 0 ? null : Math.max(...gone);
     }

@@ -9,7 +9,7 @@ import { isPlaced } from "./shards";
 
 const DAY_MS = 86_400_000;
 const CERTIFICATE_SOON_MS = 14 * DAY_MS;
-/** Of the connections that a node takes. */
+/** The fraction of a node's connection limit that counts as high usage. */
 const MANY = 0.8;
 
 function badgeOf(cluster: Cluster, node: ClusterNode): [Tone, string] {
@@ -24,7 +24,7 @@ function badgeOf(cluster: Cluster, node: ClusterNode): [Tone, string] {
     return [state === "up" ? "good" : "warning", state];
 }
 
-/** One that does not end soon is no news. */
+/** Lists only the certificates that expire soon. */
 function Certificates({ all, now_ms }: { all: Certificate[]; now_ms: number }): JSX.Element[] {
     return all
         .filter(({ expires_at_ms }) => expires_at_ms - now_ms < CERTIFICATE_SOON_MS)
@@ -46,7 +46,7 @@ function shardsOf(node: ClusterNode, cluster: Cluster): string {
     return isPlaced(cluster) ? `holds ${held.length} of ${all}, ${leads}` : `${leads} of ${all}`;
 }
 
-/** What a silent node said last is history: only its name and state stay. */
+/** Shows a node's metrics. Those of an unresponsive node are stale, so they are hidden. */
 function Figures({ node, cluster }: { node: ClusterNode; cluster: Cluster }): JSX.Element {
     const { disk_total_bytes: disk, disk_free_bytes: free, memory_bytes: memory } = node;
     const reserve = node.disk_reserve_bytes ?? 0;

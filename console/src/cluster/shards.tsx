@@ -7,14 +7,14 @@ import { nodeState } from "./node-state";
 import { reasonsOf } from "./reasons";
 
 const SHOWN = 16;
-/** Of more shards than these, not all that need a look are shown at first. */
+/** With more shards than this, the table initially shows only some of the unhealthy ones. */
 const FEW = 64;
-/** As `invoke-kv cluster status` has it. */
+/** The lag, in log entries, at which `invoke-kv cluster status` also reports a replica. */
 const LAG_MAX = 10_000;
-/** What is on its way at any moment of a busy shard. */
+/** A lag of this many entries is normal for a busy shard. */
 const LAG_USUAL = 100;
 
-/** With `replicas` a node has only some shards, and those come to it slowly on purpose. */
+/** Whether replica placement is enabled. Each node then stores only some shards, and moves are throttled. */
 export function isPlaced(cluster: Cluster): boolean {
     return (cluster.replicas ?? 0) > 0;
 }
@@ -121,7 +121,7 @@ function summaryOf(cluster: Cluster, n_wrong: number): string {
     return `${plural(shards.length, "shard")} with ${bound}${data}: ${state}${n_moving > 0 ? `; ${n_moving} moving` : ""}`;
 }
 
-/** Those without a leader, the others that need a look, then by size. */
+/** Sorts leaderless shards first, then other unhealthy shards, and then the rest by size. */
 function worstFirst(wrong: Shard[], fine: Shard[]): Shard[] {
     return [
         ...wrong.filter((shard) => shard.leader === 0),
@@ -130,7 +130,7 @@ function worstFirst(wrong: Shard[], fine: Shard[]): Shard[] {
     ];
 }
 
-/** Who leads what, and who is behind; those that need a look first. While all are fine, in one line. */
+/** Shows each shard's leader and lagging replicas. The table collapses to one line while all shards are healthy. */
 export function Shards({ cluster }: { cluster: Cluster }): JSX.Element {
     const [all, setAll] = useState(false);
     // A fault opens the table while it lasts. Its end must not close a table that the user opened.

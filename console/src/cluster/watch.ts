@@ -1,4 +1,4 @@
-/** The cluster's state, on whatever page somebody is: the tab shows trouble as well. */
+/** Polls the cluster status on every page, so that the browser tab can indicate a problem. */
 import { useEffect } from "preact/hooks";
 
 import { get, learnNodes } from "../api/client";
@@ -16,7 +16,7 @@ async function load(signal: AbortSignal): Promise<Cluster> {
     return cluster;
 }
 
-/** `may`: whoever is signed in sees the cluster. */
+/** `may` is true if the signed-in user is allowed to read the cluster status. */
 export function useCluster(may: boolean, is_looked_at: boolean): Loaded<Cluster | null> {
     return useLoaded<Cluster | null>(
         may ? "cluster" : "no cluster",
@@ -40,7 +40,7 @@ export function toneOf({ data, error }: Loaded<Cluster | null>): Tone {
 
 const SIGNS: Partial<Record<Tone, [string, string]>> = { warning: ["#b06a00", "!"], critical: ["#b3261e", "×"] };
 
-/** Draws the tab's icon: the usual one while all is well. */
+/** Updates the tab's icon to reflect the cluster's health. */
 export function useTabIcon(tone: Tone): void {
     useEffect(() => {
         const icon = document.querySelector<HTMLLinkElement>("link[rel=icon]");

@@ -1,11 +1,11 @@
-/** Follows what happens to the keys of a project, from node to node. */
+/** Follows a project's change feed, and resumes it on another node after a failure. */
 import { type Bytes, either } from "../api/bytes";
 import { ApiError, avoidFirst, stream } from "../api/client";
 
 export interface Change {
     id: number;
     kind: string;
-    /** Null: all keys at once. */
+    /** Null if the change affects all keys. */
     key: Bytes | null;
     at_ms: number;
 }
@@ -56,9 +56,9 @@ async function* messages(body: ReadableStream<Uint8Array>, onSign: () => void): 
 }
 
 class Place {
-    /** All up to here has been told; null: from now on. */
+    /** All changes up to this position have been delivered. If it is null, the feed starts at the present. */
     complete: number | null = null;
-    /** Changes behind that. They come again after a new connection, in the same order. */
+    /** The number of changes delivered after `complete`. A new connection repeats them in the same order. */
     seen = 0;
     skipped = 0;
 }
@@ -105,7 +105,7 @@ async function followOnce(scope: Record<string, string>, place: Place, follower:
     }
 }
 
-/** Until the signal, or until the project may not be read any more. */
+/** Follows the feed until the signal aborts or the user loses access to the project. */
 export async function follow(scope: Record<string, string>, follower: Follower, signal: AbortSignal): Promise<void> {
     let place = new Place();
     const isOver = (): boolean => signal.aborted;

@@ -1,4 +1,4 @@
-/** Copies a key, also to another project, or gives it another name. */
+/** Renames a key, or copies it within its project or to another one. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
@@ -18,7 +18,7 @@ interface Source {
     is_collection: boolean;
 }
 
-/** Never over a key that is there. The old one goes last, and only as it was when it was copied. */
+/** Never overwrites an existing key. A move deletes the source last, and only if it has not changed since the copy. */
 async function copy(from: Source, database: Database, project: string, key: string, is_move: boolean): Promise<void> {
     if (from.is_collection) {
         await send("POST", "key/copy", { project, ...database, key: from.name, to: key, rename: String(is_move) });

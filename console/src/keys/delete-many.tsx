@@ -1,4 +1,5 @@
-/** Deletes a folder, or whatever matches: counted first, then step by step, with a way to stop. */
+/** Deletes all keys of a folder or pattern. It counts them first, and then deletes them in batches until done or
+ * cancelled. */
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 
@@ -18,7 +19,7 @@ interface Counted {
     is_done: boolean;
 }
 
-/** Pages through what matches, and tells as it goes. */
+/** Counts the matching keys, and reports the progress after each page. */
 async function count(scope: Record<string, string>, typed: string, tell: (counted: Counted) => void, signal: AbortSignal): Promise<void> {
     let keys = 0;
     let after: string | null = null;

@@ -1,4 +1,4 @@
-/** Writes a value, and only over the one that was seen. */
+/** The value editor. Saving checks the key's version, so that it cannot overwrite a concurrent change unnoticed. */
 import type { JSX } from "preact";
 import { useEffect, useMemo, useRef, useState } from "preact/hooks";
 
@@ -40,13 +40,13 @@ function Text(props: { text: string; was_json: boolean; onText: (text: string) =
     );
 }
 
-/** What was typed for a key that is there. */
+/** An unsaved edit of an existing key. */
 export interface Draft {
     text: string;
-    /** The value that it was made from, and its version. */
+    /** The value and version on which the edit is based. */
     from: string;
     version: number;
-    /** It is put aside, while the key's value is looked at. */
+    /** Whether the draft is hidden while the user views the stored value. */
     is_aside: boolean;
 }
 
@@ -62,9 +62,9 @@ export function Editor(props: {
     project: string;
     name: Bytes;
     draft: Draft;
-    /** Null when it is saved, or not wanted. */
+    /** Stores the draft. It is called with null once the draft is saved or discarded. */
     keep: (draft: Draft | null) => void;
-    /** Somebody has written the key since it was opened. */
+    /** Whether the key has been written since the editor opened. */
     has_changed: boolean;
     onDone: () => void;
 }): JSX.Element {
@@ -133,7 +133,7 @@ export function Editor(props: {
     );
 }
 
-/** Above the value of a key for which something was typed. */
+/** The notice above the value of a key that has a hidden draft. */
 export function PutAside(props: { draft: Draft; keep: (draft: Draft | null) => void }): JSX.Element {
     const { draft, keep } = props;
     return (
@@ -161,7 +161,7 @@ interface NewDraft {
     expiry: string;
 }
 
-/** A new key; refused when there is one of that name. */
+/** The form that creates a key. It fails if the key already exists. */
 export function NewKey(props: { project: string; onDone: (key: string) => void; onCancel: () => void }): JSX.Element {
     const database = useDatabase();
     const [draft, keep] = useKept<NewDraft>(`${props.project} new`);

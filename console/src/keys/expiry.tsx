@@ -1,4 +1,4 @@
-/** When a key expires: shown, counted down, and changed. */
+/** Shows a countdown to a key's expiry, and lets the user change it. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
@@ -6,7 +6,7 @@ import { duration, parseDuration } from "../format";
 import { useAction, useNow } from "../ui/hooks";
 import { Failure, TextField } from "../ui/parts";
 
-/** What the field says: milliseconds, null for never, undefined when it cannot be read. */
+/** Parses the field into milliseconds. Returns null for no expiry, and undefined for invalid text. */
 export function readExpiry(text: string): number | null | undefined {
     if (text.trim() === "") {
         return null;

@@ -1,4 +1,4 @@
-/** JSON in colours, folded open at the top. */
+/** Shows JSON as a highlighted tree whose top levels are expanded. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 

@@ -1,4 +1,4 @@
-/** JSON as it is written: a number of 20 digits keeps them all, and a member that comes twice is shown twice. */
+/** A lossless JSON parser. Unlike JSON.parse(), it preserves long numbers and duplicate members. */
 
 export type Json =
     | { kind: "object"; members: [string, Json][] }
@@ -53,7 +53,7 @@ class Reader {
     }
 }
 
-/** Null when the text is no JSON, or nested too deeply to show. */
+/** Returns null if the text is not JSON, or is nested too deeply to show. */
 export function parseJson(text: string): Json | null {
     try {
         JSON.parse(text);
@@ -63,7 +63,7 @@ export function parseJson(text: string): Json | null {
     }
 }
 
-/** With line ends and indents, and every value as it was written. */
+/** Pretty-prints JSON, and preserves the original spelling of each value. */
 export function tidy(json: Json, indent = ""): string {
     const inner = indent + "  ";
     if (json.kind === "object") {

@@ -1,4 +1,4 @@
-/** The list of keys: a tree for the eye, the keyboard and screen readers. */
+/** Shows the keys as a tree, with support for keyboards and screen readers. */
 import type { JSX } from "preact";
 import { useEffect, useMemo, useReducer, useRef, useState } from "preact/hooks";
 
@@ -14,22 +14,22 @@ import { useDatabase } from "./database";
 import { type Entry, restOf, type Row, Tree } from "./tree";
 
 const PAGE_KEYS = 500;
-/** Rows whose size is asked for again at a time. */
+/** The maximum number of rows whose sizes are refreshed at once. */
 const REFRESHED = 4;
 
-/** What somebody types is a part of the key as it stands, cart[7] or hash?x too. With a * it is the whole key,
- * and that is any text. */
+/** Converts a filter to a glob pattern. Without `*`, the filter is a literal substring, even in cart[7] or hash?x.
+ * With `*`, it must match the whole key, and `*` matches any text. */
 export function patternOf(filter: string): string {
     const text = filter.replace(/[\\?[\]]/g, "\\$&");
     return filter.includes("*") ? text : `*${text}*`;
 }
 
-/** The part before the first *: keys that begin otherwise need no look. */
+/** Returns the prefix before the first `*`, which limits the range of keys to scan. */
 export function beginOf(filter: string): string {
     return filter.includes("*") ? (filter.split("*")[0] ?? "") : "";
 }
 
-/** Nodes of the release before do not know how to leave keys out: folders then come with the keys. */
+/** Nodes of early releases cannot list only folders. The folders then arrive with the pages of keys. */
 function withoutFolders(error: unknown): KeyPage {
     if (error instanceof ApiError && error.status === 400) {
         return { entries: [], next: null };
@@ -155,7 +155,7 @@ function KeyRow({ row, entry, id, is_active, is_chosen, is_open, now, onPick }: 
     );
 }
 
-/** Asks again for the size of what has changed, as long as it is in sight. */
+/** Refreshes the sizes of the visible keys that have changed. */
 function useRefreshed(project: string, stale: Entry[], changed: () => void): void {
     const database = useDatabase();
     const asked = useRef(new Set<Entry>());
@@ -186,7 +186,7 @@ export function KeyList(props: {
     filter: string;
     chosen: Bytes | null;
     onChoose: (key: Bytes) => void;
-    /** The keyboard, or a click, stands on a folder; null: on something else. */
+    /** Called with the selected folder's prefix, or with null if the selection is not a folder. */
     onFolder: (prefix: Bytes | null) => void;
 }): JSX.Element {
     const { tree } = props;
@@ -198,7 +198,7 @@ export function KeyList(props: {
     const chosen = props.chosen === null ? null : toQuery(props.chosen);
     const count = tree.count;
     const is_read = tree.root.state === "idle";
-    // Read anew, the list is as it was: so are the row in use and its place.
+    // Keep the active row visible after a reload.
     useEffect(() => scroller.current?.show(Math.min(active, Math.max(0, count - 1))), [tree, is_read]);
     const folder = tree.rowAt(active)?.entry?.folder?.prefix ?? null;
     useEffect(() => props.onFolder(folder), [folder]);

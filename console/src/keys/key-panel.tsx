@@ -1,4 +1,4 @@
-/** One key: its value, and what can be done with it. */
+/** Shows one key's value and the actions on it. */
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
@@ -78,11 +78,11 @@ export function KeyPanel(props: {
     project: string;
     name: Bytes;
     may_write: boolean;
-    /** Whoever asks may open other projects as well. */
+    /** Whether the user also has access to other projects. */
     may_leave_project: boolean;
-    /** The last one of this project. */
+    /** The latest change event. */
     change: Change | null;
-    /** Counts how often the keys were read anew. */
+    /** The number of times that the keys have been reloaded. */
     round: number;
 }): JSX.Element {
     const { project, name, round } = props;
@@ -92,7 +92,7 @@ export function KeyPanel(props: {
     const { data, error, reload } = useLoaded(`${project}/${id}`, (signal) => load(query, signal));
     const [draft, keep] = useKept<Draft>(`${project}/${id}${database.db === undefined ? "" : ` ${database.db}`}`);
     const is_editing = draft !== null && !draft.is_aside;
-    /** What stands there since before it was saved. */
+    /** The value that was loaded before the last save, and is therefore stale. */
     const [old, setOld] = useState<Known | null>(null);
     const [dialog, setDialog] = useState<"copy" | "rename" | "delete" | null>(null);
     const saving = useAction();

@@ -1,4 +1,4 @@
-/** The keys of a project on the left, one of them on the right. */
+/** Shows a project's keys on the left, and the selected key on the right. */
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 

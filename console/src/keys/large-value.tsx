@@ -1,4 +1,4 @@
-/** The beginning of a value that is too large to be shown whole. */
+/** Previews the beginning of a value that is too large to show in full. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
@@ -32,7 +32,7 @@ async function readBegin(query: Record<string, Bytes>, wanted: number, signal: A
     return begin.subarray(0, size);
 }
 
-/** As text, when it is some: the last letter may be cut in two. */
+/** Decodes the preview as text if possible. The preview may end in the middle of a character. */
 function textOf(begin: Uint8Array): Bytes {
     for (let cut = 0; cut < 4; cut++) {
         const text = decode(begin.subarray(0, begin.length - cut));

@@ -1,4 +1,4 @@
-/** A text field knows one line end, \n. Values have three, and keep the ones that they had. */
+/** Preserves a value's line endings (LF, CRLF or CR), although a text area converts them all to LF. */
 
 interface Lines {
     texts: string[];
@@ -13,7 +13,7 @@ function split(text: string): Lines {
     };
 }
 
-/** As a text field has it. */
+/** Converts all line endings to LF, as a text area does. */
 export function toField(text: string): string {
     return text.replace(/\r\n?/g, "\n");
 }
@@ -23,8 +23,8 @@ function mostCommon(ends: string[]): string {
     return ["\n", "\r\n", "\r"].reduce((best, end) => (count(end) > count(best) ? end : best));
 }
 
-/** `edited`, out of a text field, with the line ends of `original`: lines before and behind what was changed
- * keep theirs, and those between get the most common one. */
+/** Restores the line endings of `original` in `edited`. Lines before and after the edited range keep their endings,
+ * and lines within it get the most common one. */
 export function fromField(edited: string, original: string): string {
     if (!original.includes("\r")) {
         return edited;

@@ -1,4 +1,4 @@
-/** Export and import, as the command line does them. */
+/** Exports and imports keys in the same formats as the command line. */
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
@@ -90,7 +90,7 @@ const STRATEGIES = [
     ["replace", "Replace everything", "Deletes the keys that are not in the file"],
 ] as const;
 
-/** The file is checked as soon as it is chosen; only then can it be imported. */
+/** Validates the file as soon as it is chosen, and allows the import only if it is valid. */
 export function Import(props: { project: string; onClose: () => void; onDone: () => void }): JSX.Element {
     const [file, setFile] = useState<File | null>(null);
     const [strategy, setStrategy] = useState<"merge" | "replace">("merge");

@@ -1,12 +1,12 @@
-/** The keys of a project as folders that are read page by page, each with its folders first. Knows nothing of
- * the screen: it has rows by their number, however many there are. */
+/** Models a project's keys as a tree of folders, which load page by page and list their subfolders first. It does no
+ * rendering; the view requests rows by index. */
 import { type Bytes, compare, either, encode, toQuery } from "../api/bytes";
 import type { CollectionType, KeyPage } from "../api/types";
 
 export interface Entry {
     name: Bytes;
     folder: Folder | null;
-    /** Undefined once a change was told: nobody has asked again yet. */
+    /** Undefined after a change, until the size is fetched again. */
     size: number | undefined;
     type?: CollectionType | undefined;
     expires_at_ms: number | null;
@@ -16,21 +16,22 @@ export interface Folder {
     prefix: Bytes;
     depth: number;
     children: Entry[];
-    /** Those among the children that show what they hold, by position. */
+    /** The expanded subfolders, sorted by position. */
     opened: { at: number; folder: Folder }[];
-    /** What the next page begins behind, "" at first; null once all is there. */
+    /** The cursor of the next page. It is "" at first, and null after the last page. */
     next: string | null;
-    /** The same for its folders alone, which are read before. */
+    /** The cursor for the subfolders, which are loaded before the keys. */
     next_folders: string | null;
-    /** They are read on while keys are shown: once, however many pages of keys come meanwhile. */
+    /** Whether subfolders are loading in the background. This prevents each page of keys from starting another
+     * search. */
     is_finding: boolean;
     state: "unread" | "loading" | "idle" | "failed";
     reading: Promise<void> | null;
-    /** Changes that came while it was loading, by key: the page may be older than they are. */
+    /** The changes that arrived during a load, by key. The loaded page may not include them. */
     told: Map<string, { name: Bytes; is_gone: boolean }>;
 }
 
-/** A key or a folder; or, with `entry` null, the place where the next page will stand. */
+/** A key or a folder. If `entry` is null, the row is a placeholder for the next page. */
 export interface Row {
     entry: Entry | null;
     within: Folder;
@@ -39,9 +40,9 @@ export interface Row {
 
 export type Load = (prefix: Bytes, after: string, folders_only: boolean) => Promise<KeyPage>;
 
-/** So many folders are shown before more are read. */
+/** The search for folders pauses after it has found this many. */
 const MANY_FOLDERS = 500;
-/** A few folders among millions of keys take longer to find: from then on they come above the first keys. */
+/** Finding a few folders among millions of keys is slow. After this time, keys are shown while the search continues. */
 const FOUND_SOON_MS = 700;
 
 function countOf(folder: Folder): number {
@@ -49,7 +50,7 @@ function countOf(folder: Folder): number {
     return folder.opened.reduce((sum, opened) => sum + countOf(opened.folder), own);
 }
 
-/** Where a name is among the children, or would have to be. */
+/** Returns the index of a name among the children, or the index at which to insert it. */
 function placeOf(folder: Folder, name: Bytes, is_folder: boolean): { at: number; found: boolean } {
     const wanted = encode(name);
     let low = 0;
@@ -88,7 +89,7 @@ export function decode(bytes: Uint8Array): Bytes {
     }
 }
 
-/** The part of a name that its folder does not say already. */
+/** Returns the name without its folder's prefix. */
 export function restOf(name: Bytes, prefix: Bytes): Bytes {
     if (typeof name === "string" && typeof prefix === "string") {
         return name.slice(prefix.length);
@@ -98,17 +99,17 @@ export function restOf(name: Bytes, prefix: Bytes): Bytes {
 
 export class Tree {
     readonly root: Folder;
-    /** Why the last page that could not be read was not. */
+    /** The error of the last page that failed to load. */
     error: unknown = null;
     private readonly load: Load;
     private readonly delimiter: string;
-    /** With a filter, nobody here can tell whether a new key belongs to the list. */
+    /** Whether new keys are inserted. It is false with a filter, because only the server evaluates filters. */
     private readonly takes_new: boolean;
     private readonly changed: () => void;
-    /** Folders that are to be open as soon as they are found. */
+    /** The folders to expand as soon as they are loaded. */
     private readonly to_open: Set<string>;
 
-    /** `opened`: what another tree of the same keys had open. */
+    /** `opened` lists the folders that were expanded before a reload. */
     constructor(options: { load: Load; delimiter: string; takes_new: boolean; changed: () => void; opened: string[] }) {
         this.load = options.load;
         this.delimiter = options.delimiter;
@@ -174,7 +175,7 @@ export class Tree {
         }
     }
 
-    /** Reads the folder's next page, if there is one. Who comes while it is read waits for the same. */
+    /** Loads the folder's next page, if there is one. Concurrent calls share one request. */
     more(folder: Folder): Promise<void> {
         if (folder.state === "idle" && folder.next === null) {
             return Promise.resolve();
@@ -215,7 +216,7 @@ export class Tree {
             .then(this.changed, () => undefined);
     }
 
-    /** Answers how many there were. */
+    /** Returns the number of folders found. */
     private async findFolders(folder: Folder, until_ms: number): Promise<number> {
         let found = 0;
         while (folder.next_folders !== null && found < MANY_FOLDERS && Date.now() < until_ms) {
@@ -227,7 +228,7 @@ export class Tree {
         return found;
     }
 
-    /** A folder that holds nothing but one folder has nothing to choose from. */
+    /** Expands a subfolder automatically if it is the folder's only child. */
     private openOnly(folder: Folder): void {
         const [only] = folder.children;
         if (folder.children.length === 1 && folder.next === null && only?.folder && folder.opened.length === 0) {
@@ -243,7 +244,8 @@ export class Tree {
             const name = is_folder
                 ? either(entry.prefix, entry.prefix_base64)
                 : either(entry.key, entry.key_base64);
-            // Folders come again among the keys, and a change may have put either here.
+            // The entry may already exist, because pages of keys repeat the folders, and change events also add
+            // entries.
             const { at, found } = placeOf(folder, name, is_folder);
             if (!found) {
                 const expires_at_ms = typeof entry.ttl_ms === "number" ? now + entry.ttl_ms : null;
@@ -273,7 +275,7 @@ export class Tree {
         this.changed();
     }
 
-    /** Opens the folders that a key lies in, as far as they have been read. */
+    /** Expands the loaded folders that contain a key. */
     async reveal(name: Bytes): Promise<void> {
         const bytes = encode(name);
         let folder = this.root;
@@ -294,7 +296,7 @@ export class Tree {
         }
     }
 
-    /** A key has a new value or a new expiry, or is gone. */
+    /** Updates the tree after a key was written or deleted, or its expiry changed. */
     apply(name: Bytes, is_gone: boolean): void {
         let folder = this.root;
         const bytes = encode(name);

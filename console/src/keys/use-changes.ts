@@ -1,4 +1,4 @@
-/** The changes of a project, as a page uses them. */
+/** A hook that subscribes a page to a project's change feed. */
 import { useEffect, useRef, useState } from "preact/hooks";
 
 import { type Bytes, toQuery } from "../api/bytes";
@@ -7,14 +7,14 @@ import { useDatabase } from "./database";
 import type { Tree } from "./tree";
 
 const KEPT = 200;
-/** Changes are shown together: a busy project has thousands a second. */
+/** Changes are rendered in batches, because a busy project has thousands per second. */
 const GATHER_MS = 250;
 
 export interface Live {
     is_connected: boolean;
-    /** The last ones, newest first. */
+    /** The most recent changes, newest first. */
     changes: Change[];
-    /** The last one of the key that is looked at. */
+    /** The latest change of the selected key. */
     of_chosen: Change | null;
 }
 

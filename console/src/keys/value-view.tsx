@@ -1,4 +1,4 @@
-/** A value as JSON, as text, or as bytes. */
+/** Shows a value as JSON, text or bytes. */
 import type { JSX } from "preact";
 import { useMemo, useState } from "preact/hooks";
 

@@ -1,4 +1,4 @@
-/** What makes a project slow or large: the keys that are asked most, slow operations, and the largest keys. */
+/** The Load tab, which shows a project's hot keys, slow operations and largest keys. */
 import type { JSX } from "preact";
 import { useEffect, useState } from "preact/hooks";
 
@@ -14,7 +14,7 @@ import { ProjectHead } from "./project-head";
 
 const EVERY_MS = 5000;
 const SHOWN = "10";
-/** Each takes a node half a second. */
+/** The number of scan requests in one round. Each takes a node up to half a second. */
 const LOOKS = 10;
 
 function KeyLink({ project, entry }: { project: string; entry: KeyName & { is_cut?: boolean } }): JSX.Element {
@@ -83,7 +83,7 @@ interface Looked {
     next: string | null;
 }
 
-/** Looks at all keys, page by page, for some seconds at a time. */
+/** Finds the largest keys by scanning the project in rounds of a few seconds. */
 function Large({ project }: { project: string }): JSX.Element {
     const database = useDatabase();
     const [looked, setLooked] = useState<Looked>({ keys: [], seen: 0, next: "" });

@@ -1,4 +1,4 @@
-/** What stands above the pages of a project. */
+/** The header that all pages of a project share. */
 import type { JSX } from "preact";
 
 import type { Project, Session } from "../api/types";

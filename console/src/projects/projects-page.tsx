@@ -1,4 +1,4 @@
-/** All projects, however many: pages come as the list is scrolled. */
+/** Lists all projects, and loads further pages as the user scrolls. */
 import type { JSX } from "preact";
 import { useEffect, useRef, useState } from "preact/hooks";
 
@@ -39,7 +39,7 @@ interface Projects {
     more: () => void;
 }
 
-/** The list grows page by page; the first page's figures are kept up to date. */
+/** Loads the projects page by page. Only the first page is refreshed periodically. */
 function useProjects(search: string): Projects {
     const [list, setList] = useState<List | null>(null);
     const [error, setError] = useState<ApiError | null>(null);
@@ -59,7 +59,7 @@ function useProjects(search: string): Projects {
                 if (after !== null) {
                     return { ...page, search, projects: [...(old?.projects ?? []), ...page.projects] };
                 }
-                // Pages behind the first one stay as they are.
+                // Keep the projects of the later pages.
                 const behind = page.next === null ? [] : (old?.projects ?? []).filter((one) => one.name > (page.next ?? ""));
                 const next = behind.length > 0 && old !== null ? old.next : page.next;
                 return { ...page, search, next, projects: [...page.projects, ...behind] };

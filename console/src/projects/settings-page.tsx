@@ -1,4 +1,4 @@
-/** A project's quota and tokens, and its end. */
+/** Manages a project's quota and tokens, and deletes the project. */
 import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 

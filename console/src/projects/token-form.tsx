@@ -11,7 +11,7 @@ const ACCESS: [Access, string][] = [
     ["readonly", "Read only"],
 ];
 
-/** What a token may do, and for how long. */
+/** The form fields for a token's role and lifetime. */
 export function TokenFields(props: {
     access: Access;
     expiry: string;
@@ -40,7 +40,7 @@ export function TokenFields(props: {
     );
 }
 
-/** The cluster keeps a digest only: this is the one moment to take the token along. */
+/** Shows a new token. It cannot be shown again, because the cluster stores only its digest. */
 export function NewToken({ project, token }: { project: string; token: string }): JSX.Element {
     const bearer = `${encodeURIComponent(project)}:${token}`;
     const lines = ["UPSTASH_REDIS_REST", "KV_REST_API"].flatMap((name) => [`${name}_URL="${restUrl()}"`, `${name}_TOKEN="${bearer}"`]);

@@ -1,7 +1,7 @@
 import type { Bytes } from "../api/bytes";
 import { stream } from "../api/client";
 
-/** Saves what a request answers as a file. A link could not show who asks. */
+/** Saves a response as a file. A plain link would not send the session's credentials. */
 export async function download(path: string, query: Record<string, Bytes>, name: string): Promise<void> {
     const response = await stream(path, { query });
     const url = URL.createObjectURL(await response.blob());

@@ -1,7 +1,7 @@
-/** The keyboard goes on where it was: what had the focus often makes way for something else, or cannot be used
- * for a moment, and browsers then begin at the top of the page. */
+/** Restores the keyboard focus when the focused element is removed or disabled. Browsers would otherwise restart
+ * keyboard navigation at the top of the page. */
 
-/** What had the focus last, and all that it stood in, from the inside. */
+/** The last focused element and its ancestors, innermost first. */
 let path: Element[] = [];
 
 const CAN_HAVE_FOCUS =
@@ -11,10 +11,10 @@ function isSeen(element: Element): boolean {
     return element.getClientRects().length > 0;
 }
 
-/** `data-focus` marks what somebody wants next of all that came instead. */
+/** Returns the element to focus within a container. Elements with `data-focus` are preferred. */
 function nextIn(place: Element): HTMLElement | undefined {
     const wanted = [...place.querySelectorAll<HTMLElement>("[data-focus]")];
-    // Of a whole page or a part of it nothing in particular: a page is read from the top.
+    // Do not pick an arbitrary control of a whole page or section, which should be read from the top.
     const any = place.matches("main")
         ? [place as HTMLElement]
         : place.matches("form, dialog, dd, li, ul, .notice")
@@ -32,18 +32,18 @@ function look(): void {
         if (last.matches(CAN_HAVE_FOCUS)) {
             (last as HTMLElement).focus();
         }
-        return; // else it will be usable again
+        return; // If the element is disabled, it gets the focus back once it is enabled.
     }
     for (const place of path) {
         if (!place.isConnected) {
             continue;
         }
         if (place.querySelector(".waiting") !== null) {
-            return; // until that is there
+            return; // Wait until the content has loaded.
         }
         const next = nextIn(place);
         if (next !== undefined) {
-            // What is disabled now will be usable in a moment.
+            // A disabled element is expected to be enabled again shortly.
             next.focus({ preventScroll: next === place });
             return;
         }
@@ -58,12 +58,12 @@ export function keepFocus(): void {
             path.push(at);
         }
     });
-    // Who clicks beside everything wants no focus.
+    // A click on the background removes the focus deliberately.
     addEventListener("pointerdown", () => (path = []), true);
     const later = (): void => {
         if (!is_due) {
             is_due = true;
-            // Only then does the browser take the focus from what cannot be seen.
+            // The browser removes the focus from a hidden element only when it renders the next frame.
             requestAnimationFrame(() =>
                 setTimeout(() => {
                     is_due = false;

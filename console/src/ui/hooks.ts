@@ -2,16 +2,16 @@ import { useCallback, useEffect, useRef, useState } from "preact/hooks";
 
 import { ApiError } from "../api/client";
 
-/** What a page shows: nothing yet, the latest answer, and what went wrong since. */
+/** The state of a request: its latest result, if any, and any error since then. */
 export interface Loaded<T> {
     data: T | null;
     error: ApiError | null;
-    /** When `data` came. */
+    /** The time at which `data` was received. */
     at_ms: number;
     reload: () => void;
 }
 
-/** After a failure that may pass by itself. */
+/** The delay before a retry after a transient failure. */
 export const AGAIN_MS = 3000;
 
 function mayPass(error: ApiError): boolean {
@@ -22,8 +22,8 @@ export function asApiError(error: unknown): ApiError {
     return error instanceof ApiError ? error : new ApiError(0, "ERR", String(error));
 }
 
-/** Calls `load` now, whenever `key` changes, every `every_ms` while the page can be seen, and again after a
- * failure that may pass. The last answer stays until the next one has come, so nothing flickers. */
+/** Calls `load` at once, when `key` changes, every `every_ms` while the page is visible, and after a transient
+ * failure. It keeps the previous result during a reload, to avoid flicker. */
 export function useLoaded<T>(
     key: string,
     load: (signal: AbortSignal) => Promise<T>,
@@ -87,7 +87,7 @@ export function useLoaded<T>(
     };
 }
 
-/** The time, told again every `every_ms`. */
+/** Returns the current time, and renders again every `every_ms`. */
 export function useNow(every_ms = 1000): number {
     const [now, setNow] = useState(Date.now());
     useEffect(() => {
@@ -97,7 +97,7 @@ export function useNow(every_ms = 1000): number {
     return now;
 }
 
-/** `value`, once it has stayed the same for a moment. */
+/** Debounces `value` by `after_ms`. */
 export function useSettled<T>(value: T, after_ms = 250): T {
     const [settled, setSettled] = useState(value);
     useEffect(() => {
@@ -107,7 +107,7 @@ export function useSettled<T>(value: T, after_ms = 250): T {
     return settled;
 }
 
-/** Something that a button begins: at most once at a time, with its error. */
+/** Runs a button's action, prevents concurrent runs, and records its error. */
 export function useAction(): {
     busy: boolean;
     error: ApiError | null;

@@ -1,6 +1,5 @@
-/** What somebody typed and has not saved: it stays in the tab through other pages, a reload and the end of
- * a session, until it is saved or thrown away. When a session ends it is sealed, and only a sign-in with the
- * same secret opens it again. */
+/** Keeps unsaved drafts in the browser tab across navigation, reloads and session expiry. When a session expires,
+ * the drafts are encrypted, and only a sign-in with the same secret can decrypt them. */
 import { useCallback, useMemo, useState } from "preact/hooks";
 
 import { fromBase64, toBase64 } from "../api/bytes";
@@ -11,7 +10,7 @@ const SEAL = "invoke-kv-seal";
 const SALT = "invoke-kv-salt";
 const ROUNDS = 200_000;
 const NONCE_BYTES = 12;
-/** What the browser has no room for lasts as long as the page. */
+/** Drafts that exceed the browser's storage quota. They are lost on a reload. */
 const unstored = new Map<string, string>();
 
 function read(name: string): string | null {
@@ -35,7 +34,7 @@ function namesOf(prefix: string): string[] {
     return [...new Set([...Object.keys(sessionStorage), ...unstored.keys()])].filter((name) => name.startsWith(prefix));
 }
 
-/** State of this name, null at first; whoever uses the name next finds it again. */
+/** Like useState(), but the value persists under this name. It is initially null. */
 export function useKept<T>(name: string): [T | null, (value: T | null) => void] {
     const [round, setRound] = useState(0);
     const value = useMemo(() => JSON.parse(read(PREFIX + name) ?? "null") as T | null, [name, round]);
@@ -53,7 +52,7 @@ export function countKept(): number {
     return namesOf(PREFIX).length;
 }
 
-/** Who signs out leaves nothing to whoever comes next. */
+/** Deletes the drafts on sign-out, so that the next user cannot read them. */
 export function dropKept(): void {
     namesOf(PREFIX).forEach((name) => write(name, null));
     write(SEAL, null);
@@ -74,7 +73,7 @@ async function sealOf(user: string, secret: string): Promise<string> {
     return toBase64(new Uint8Array(await crypto.subtle.deriveBits(how, base, 256)));
 }
 
-/** Once nobody is signed in any more. What was typed without a sign-in belongs to nobody, and goes. */
+/** Encrypts the drafts when a session ends. Drafts that were made without a sign-in have no key, and are deleted. */
 export async function sealKept(): Promise<void> {
     const names = namesOf(PREFIX);
     const seal = read(SEAL);
@@ -92,10 +91,10 @@ export function countSealed(): number {
     return namesOf(SEALED).length;
 }
 
-/** Gives back what was typed before by whoever signs in now; others' stays sealed. */
+/** Decrypts the drafts of the user who signs in. The drafts of other users stay encrypted. */
 export async function unsealKept(user: string, secret: string): Promise<void> {
     if (!isSecureContext) {
-        return; // nodes take no sign-in from there
+        return; // Nodes do not accept a sign-in from an insecure context.
     }
     const seal = await sealOf(user, secret);
     const key = await importSeal(seal);
@@ -108,13 +107,13 @@ export async function unsealKept(user: string, secret: string): Promise<void> {
             (JSON.parse(text) as [string, string][]).forEach(([kept, value]) => write(kept, value));
             write(name, null);
         } catch {
-            // Somebody else's.
+            // The draft belongs to another user.
         }
     }
 }
 
 addEventListener("beforeunload", (event) => {
     if (unstored.size > 0) {
-        event.preventDefault(); // the browser asks
+        event.preventDefault(); // The browser asks the user to confirm.
     }
 });

@@ -1,4 +1,4 @@
-/** The small pieces that all pages are made of. */
+/** Small components that all pages share. */
 import type { ComponentChildren, InputHTMLAttributes, JSX } from "preact";
 import { useEffect, useId, useRef, useState } from "preact/hooks";
 
@@ -30,7 +30,7 @@ export function Icon({ name }: { name: keyof typeof ICONS }): JSX.Element {
 
 export type Tone = "good" | "warning" | "critical" | "plain";
 
-/** Something to know, with what to do about it. */
+/** Shows a message with optional actions. */
 export function Notice(props: {
     tone: Tone;
     title: ComponentChildren;
@@ -53,7 +53,7 @@ export function Notice(props: {
     );
 }
 
-/** What went wrong, in words that help: most messages of the server do already. */
+/** Shows an error. Most server messages need no further explanation. */
 export function Failure({ error, retry }: { error: ApiError; retry?: () => void }): JSX.Element {
     const words: Record<string, [string, string]> = {
         OFFLINE: ["Cannot reach the cluster", "Check the nodes and the network. The console retries automatically."],
@@ -95,7 +95,7 @@ export function Empty({ title, children }: { title: string; children?: Component
     );
 }
 
-/** Grey lines where the answer will stand. */
+/** Shows placeholder lines while content is loading. */
 export function Waiting({ lines = 3 }: { lines?: number }): JSX.Element {
     return (
         <div class="waiting" role="status" aria-label="Loading">
@@ -106,7 +106,7 @@ export function Waiting({ lines = 3 }: { lines?: number }): JSX.Element {
     );
 }
 
-/** How much of a limit is in use. */
+/** Shows usage as a fraction of a limit. */
 export function Meter(props: { label: string; used: number; limit: number; text: string }): JSX.Element {
     const part = props.limit > 0 ? Math.min(1, Math.max(0, props.used / props.limit)) : 0;
     const tone = part >= 0.95 ? "critical" : part >= 0.85 ? "warning" : "good";
@@ -182,7 +182,7 @@ export function Field(props: {
     );
 }
 
-/** A field with a line of text; `input` is what browsers should know of it besides. */
+/** A single-line text field. `input` holds additional attributes for the input element. */
 export function TextField(props: {
     label: string;
     hint?: ComponentChildren;

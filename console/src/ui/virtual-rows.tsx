@@ -1,13 +1,13 @@
-/** A list of any length, of which only the rows in sight exist. */
+/** A virtualized list, which renders only the visible rows. */
 import type { HTMLAttributes, JSX } from "preact";
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 
 export const ROW_PX = 32;
 const MARGIN_ROWS = 12;
-/** Browsers cut elements off at 17 to 33 million pixels. A longer list moves within an element of this
- * height: row n stands at n * ROW_PX - shift_px. */
+/** Browsers limit an element's height to between 17 and 33 million pixels. A longer list is shifted within an
+ * element of this height, so that row n is at n * ROW_PX - shift_px. */
 const HEIGHT_MAX_PX = 8_000_000;
-/** How far the scroll bar may be from where it belongs before it is put right. */
+/** The scroll position is corrected when it has drifted this far from its proportional position. */
 const DRIFT_MAX_PX = 100_000;
 
 interface Sight {
@@ -16,7 +16,7 @@ interface Sight {
     height_px: number;
 }
 
-/** Where the scroll bar belongs when the list's pixel `first_px` is the first in sight. */
+/** Returns the scroll position at which the list's pixel `first_px` is at the top of the viewport. */
 function topOf(first_px: number, rows_px: number, height_px: number): number {
     if (rows_px <= HEIGHT_MAX_PX) {
         return first_px;
@@ -31,7 +31,7 @@ function firstOf(top_px: number, rows_px: number, height_px: number): number {
 }
 
 export interface Scroller {
-    /** Brings a row into sight, if it is not there. */
+    /** Scrolls a row into view if necessary. */
     show: (row: number) => void;
     pageRows: () => number;
 }
@@ -58,7 +58,8 @@ export function VirtualRows(props: {
             draw((count) => count + 1);
         }
     };
-    /** A small step moves the rows by as many pixels; a long way of the scroll bar is a part of the whole. */
+    /** A small scroll moves the rows by the same distance. A large one jumps to the proportional position in the
+     * list. */
     const look = (): void => {
         const list = element.current;
         if (list === null) {

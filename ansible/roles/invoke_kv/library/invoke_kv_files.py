@@ -1,5 +1,5 @@
 #!/usr/bin/python3
-"""Puts files of a node in place, all of them in one run of Python on the host."""
+"""Installs several files of a node with a single Python process on the host."""
 
 import grp
 import os
@@ -63,7 +63,7 @@ SPECIFICATION = {
 
 
 def attributes(path: str) -> tuple[int, int, int] | None:
-    """Owner, group and mode; None when nothing is there."""
+    """Returns the owner, group and mode, or None if the path does not exist."""
     try:
         there = os.stat(path)
     except FileNotFoundError:
@@ -80,7 +80,7 @@ def content(path: str) -> str | None:
 
 
 def needs_mark(file: dict[str, Any], old: str | None, new: str) -> bool:
-    """Whether lines differ other than those that may."""
+    """Returns whether the texts differ in any line that is not exempt from the comparison."""
 
     def lines(text: str) -> list[str]:
         may_differ = re.compile(file["unmarked"] or "$.")
@@ -96,7 +96,7 @@ def write(
     wanted: tuple[int, int, int],
     marks: bool,
 ) -> None:
-    """Nobody ever sees a part of it, or may read it who must not."""
+    """Replaces the file atomically. It never has wider permissions than requested."""
     path = file["path"]
     handle, part = tempfile.mkstemp(prefix=".ansible-", dir=os.path.dirname(path))
     try:
@@ -120,7 +120,7 @@ def write(
 
 
 def put(module: AnsibleModule, file: dict[str, Any]) -> dict[str, str] | None:
-    """What changed, as Ansible shows it with --diff."""
+    """Returns the changes in the format of Ansible's --diff."""
     path = file["path"]
     owner, group = pwd.getpwnam(file["owner"]).pw_uid, grp.getgrnam(file["group"]).gr_gid
     wanted = owner, group, int(file["mode"], 8)

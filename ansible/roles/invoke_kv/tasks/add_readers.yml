@@ -1,4 +1,4 @@
-# Readers take no part in the founding of a cluster, nor in that of one from a backup.
+# Read replicas do not take part in a bootstrap or a restore, so they are added afterwards.
 - name: Add each read replica
   ansible.builtin.command:
     argv: "{{ invoke_kv_cli + ['cluster', 'add', item.id | string] }}"

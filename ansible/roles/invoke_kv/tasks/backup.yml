@@ -27,7 +27,7 @@
         argv: "{{ invoke_kv_cli + ['backup', '--verify', partial] }}"
       changed_when: false
 
-    # What has its name is complete.
+    # A backup gets its final name only when it is complete.
     - name: Rename the completed backup
       ansible.builtin.command:
         argv: [mv, --no-target-directory, "{{ partial }}", "{{ invoke_kv_backup_dir }}/{{ invoke_kv_time.stdout }}"]
@@ -54,7 +54,7 @@
         paths: "{{ invoke_kv_backup_dir }}/{{ invoke_kv_time.stdout }}"
       register: invoke_kv_backup_files
 
-    # With their checksums compared; the list of files comes last, and makes it complete.
+    # Each copy is verified by its checksum. The manifest is copied last, because it marks the backup as complete.
     - name: Copy the files
       ansible.builtin.fetch:
         src: "{{ item }}"

@@ -1,5 +1,5 @@
-# Refuses hosts of another cluster, and an inventory that is not the one that set the cluster up: what it would
-# put in place keeps a node from its next start. state.yml comes first.
+# Refuses a host that belongs to another cluster or was set up from another inventory, because its node could not start
+# with the files that this run would install. Include state.yml first.
 - name: Check that the host matches this cluster and inventory
   ansible.builtin.assert:
     that: [has_its_data, knows_its_authority, knows_its_secrets]

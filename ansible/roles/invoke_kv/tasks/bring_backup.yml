@@ -1,4 +1,4 @@
-# Puts the backup where the node's user can read it, on the disk that the data is on: invoke_kv_beside ~ 'restore'
+# Copies the backup to invoke_kv_beside ~ 'restore', which is on the data disk and is readable by the node's user.
 - name: Measure the size of the backup
   ansible.builtin.command:
     argv: [du, -sk, "{{ backup or backup_on_hosts }}"]

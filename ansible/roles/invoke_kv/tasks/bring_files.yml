@@ -1,4 +1,4 @@
-# Copies invoke_kv_package_files to the host, each under its version: a way back needs those of before.
+# Copies invoke_kv_package_files to the host. They are stored by version, because a rollback needs the earlier packages.
 - name: Copy the packages
   ansible.builtin.copy:
     src: "{{ item.item }}"

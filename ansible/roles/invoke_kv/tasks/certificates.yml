@@ -20,8 +20,9 @@
       diff: false
       when: invoke_kv_plain_key.path is defined
 
-    # One that ends soon or lacks a name is put aside first; not while a new authority is half made: nobody trusts yet
-    # what it signs. One process makes them all: the first one makes the authority.
+    # A certificate that expires soon or lacks a host name is renamed and reissued. That is skipped while a new CA is
+    # being created, because no node trusts that CA yet. One process issues all certificates, so that only one CA is
+    # created.
     - name: Issue the node certificates
       ansible.builtin.command:
         argv:
@@ -76,7 +77,8 @@
       changed_when: false
       when: invoke_kv_plain_key.path is defined
 
-# Two files of a pair are never replaced at the same instant: the node reads them only when it is told.
+# A certificate and its key cannot be replaced atomically. That is safe, because a running node reads them only on a
+# reload.
 - name: Install the certificates, key and secrets
   invoke_kv_files:
     files: "{{ (certificates if (invoke_kv_pki_dir ~ '/node-' ~ invoke_kv_node_id ~ '.pem') is exists else []) + secrets }}"
@@ -87,12 +89,12 @@
       next_admin: "{{ invoke_kv_admin_next_secret ~ '\n' if invoke_kv_admin_next_secret else '' }}"
       next_service: "{{ invoke_kv_service_next_secret ~ '\n' if invoke_kv_service_next_secret else '' }}"
   vars:
-    # While the authority is being changed both count, and the old one until the new one is made: see new_authority.yml.
+    # During a CA rotation, nodes trust the old CA, and also the new one once it is complete. See new_authority.yml.
     authorities:
       - "{{ invoke_kv_pki_dir }}/trusted.pem"
       - "{{ invoke_kv_pki_dir }}/trusted.pem.new"
       - "{{ invoke_kv_pki_dir }}/ca.pem"
-    certificates: # there is none in a first run with --check
+    certificates: # They do not exist yet if the first run uses --check.
       - path: "{{ invoke_kv_etc }}/tls"
         group: invoke-kv
         mode: "0750"

@@ -1,5 +1,5 @@
-# A running node takes new `node` lines and the keys of placement when it is told to read its files again, and `join`
-# is for a start without data; whatever else changed needs a restart.
+# A reload applies changes to the `node` lines and the placement settings, and `join` matters only when a node starts
+# without data. Any other change requires a restart.
 - name: Install the configuration
   invoke_kv_files:
     files:
@@ -7,7 +7,7 @@
         content: "{{ lookup('ansible.builtin.template', 'invoke-kvd.conf.j2') }}"
         group: invoke-kv
         mode: "0640"
-        # As the user who runs the node, with the certificates and secrets that it names.
+        # Validate as the node's user, to check that it can also read the certificates and secrets.
         validate: >-
           sh -c 'install -o invoke-kv -m 0400 %s {{ checked }} &&
           runuser -u invoke-kv -- invoke-kvd --check-config --config {{ checked }};
@@ -21,7 +21,7 @@
         mark: "{{ invoke_kv_restart_mark }}"
       - path: "{{ invoke_kv_etc }}/client.conf"
         content: "{{ lookup('ansible.builtin.template', 'client.conf.j2') }}"
-        group: invoke-kv # for its own backups
+        group: invoke-kv # The backup jobs read this file.
         mode: "0640"
   vars:
     checked: /run/invoke-kv-checked.conf

@@ -1,4 +1,5 @@
-# The package of version invoke_kv_find, which the host has kept or apt has: invoke_kv_brought, invoke_kv_provides.
+# Finds version invoke_kv_find among the packages kept on the host, or in apt. Sets invoke_kv_brought to the package
+# files, and invoke_kv_provides to the Provides field.
 - name: Find the package
   ansible.builtin.command:
     argv:

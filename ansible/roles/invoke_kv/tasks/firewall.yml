@@ -1,5 +1,5 @@
-# The rules have a table, a file and a unit of their own, which is loaded after the host's rules and whenever
-# those are: whatever is wrong with one, the other stands.
+# The rules have their own table, file and systemd unit, so that an error in them cannot disable the host's rules, or
+# the reverse. The unit reloads them after each load of the host's rules.
 - name: Enable the firewall rules
   ansible.builtin.include_tasks: firewall_rules.yml
   when: invoke_kv_firewall
@@ -10,7 +10,7 @@
       - sh
       - -euc
       - |
-        # What asked for them there would keep the host's own rules from being loaded.
+        # An include line for a missing file would prevent the host's rules from loading.
         [ ! -e /etc/nftables.conf ] || sed -i "\\|^include \"$1\"|d" /etc/nftables.conf
         if [ -e "$2" ]; then
           systemctl disable --now invoke-kv-firewall.service

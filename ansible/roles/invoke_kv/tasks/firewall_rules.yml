@@ -4,7 +4,7 @@
     state: present
     install_recommends: false
 
-# Now: at boot nobody may be there to ask.
+# Resolve the names now, because DNS may be unavailable when the rules are loaded at boot.
 - name: Resolve the host names
   ansible.builtin.command:
     argv: "{{ ['sh', '-euc', script, 'sh'] + names }}"
@@ -12,7 +12,7 @@
   changed_when: false
   check_mode: false
   vars:
-    # The host's own name is not needed: it reaches itself through `lo`.
+    # The host's own name is omitted, because it reaches itself through the loopback interface.
     names: >-
       {{ (invoke_kv_members | rejectattr('host', 'equalto', inventory_hostname) | map(attribute='address') | list
       + invoke_kv_client_sources + invoke_kv_http_sources) | unique | reject('search', ':')
@@ -41,11 +41,11 @@
     name: invoke-kv-firewall.service
     daemon_reload: true
     enabled: true
-    state: reloaded # or started; nothing happens to rules that are the same
+    state: reloaded # This also starts a stopped unit. Reloading unchanged rules has no effect.
   changed_when: false
   when: not (ansible_check_mode and invoke_kv_firewall_files is changed)
 
-# A line that keeps the host's own rules from being loaded when the file is missing.
+# If the included file is missing, this line prevents the host's rules from loading.
 - name: Remove the obsolete invoke-kv include line from /etc/nftables.conf
   ansible.builtin.lineinfile:
     path: /etc/nftables.conf

@@ -12,7 +12,7 @@
     state: present
     update_cache: true
     install_recommends: false
-  # With --check, apt does not know a repository that would only be added now.
+  # With --check, a new repository has not really been added, so apt cannot find the package.
   when:
     - invoke_kv_package_files | length == 0
     - not (ansible_check_mode and invoke_kv_source is defined and invoke_kv_source is changed)

@@ -1,4 +1,4 @@
-# Installs invoke_kv_package_files, which stay on the host: a rollback needs those of before.
+# Installs invoke_kv_package_files. The files stay on the host for a later rollback.
 - name: Copy the packages
   ansible.builtin.copy:
     src: "{{ item }}"
@@ -14,8 +14,8 @@
   vars:
     invoke_kv_to_check: &files "{{ invoke_kv_package_files | map('basename') | map('regex_replace', '^', '/var/cache/invoke-kv/') | list }}"
 
-# apt-get rather than the module: all files in one go, with what they depend on. dpkg first ends what it was in the
-# middle of when an earlier run was cut off.
+# Unlike the apt module, apt-get installs all files and their dependencies together. dpkg first finishes any
+# installation that was interrupted.
 - name: Install the packages
   ansible.builtin.command:
     argv: "{{ ['sh', '-euc', script, 'sh'] + files }}"

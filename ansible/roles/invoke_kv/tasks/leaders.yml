@@ -1,4 +1,4 @@
-# How many shards each node leads now: invoke_kv_led, by the number of the node.
+# Sets invoke_kv_led, which maps each node ID to the number of shards that the node leads.
 - name: Query the shard leaders
   ansible.builtin.command:
     argv: "{{ invoke_kv_cli + ['cluster', 'status', '--json'] }}"

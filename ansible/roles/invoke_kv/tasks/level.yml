@@ -1,11 +1,11 @@
-# When the cluster uses the feature level of a new release, which no node can go back from.
+# Configures when the cluster finalizes an upgrade. A finalized upgrade cannot be rolled back.
 - name: Set the delay before upgrades finalize automatically, if configured
   ansible.builtin.command:
     argv:
       - sh
       - -euc
       - |
-        # A release from before level 3 cannot wait.
+        # Releases before level 3 do not support a delay.
         invoke-kv cluster --help | grep -q 'cluster level' || exit 0
         level() { invoke-kv --config /etc/invoke-kv/client.conf cluster level "$@"; }
         after() { level --json | sed 's/.*"after_ms": *\(-*[0-9]*\).*/\1/'; }

@@ -1,4 +1,4 @@
-# What a playbook that changes a host does first.
+# Playbooks include this file before they change a host.
 - name: Gather the node's state
   ansible.builtin.import_tasks: state.yml
 

@@ -4,7 +4,7 @@
 - name: Reload the node's configuration
   ansible.builtin.import_tasks: reread.yml
 
-# It does not wait: a new node starts only when all the others have.
+# This task does not wait, because a new node becomes ready only after all other nodes have started.
 - name: Start and enable the service
   ansible.builtin.systemd_service:
     name: invoke-kv.service

@@ -1,4 +1,4 @@
-# Refuses to found a second cluster beside one that is there.
+# Refuses to bootstrap a cluster if one already exists.
 - name: Check the preconditions for bootstrap
   ansible.builtin.assert:
     that: [are_all_blank, others | length == 0, missing | length == 0, are_enough]

@@ -1,4 +1,4 @@
-# Gives a command about members, invoke_kv_member_command, which waits until it is carried out.
+# Runs the membership command invoke_kv_member_command, and waits until the change is complete.
 - name: Change the cluster membership
   ansible.builtin.command:
     argv: "{{ invoke_kv_cli + invoke_kv_member_command }}"
@@ -10,10 +10,11 @@
   delay: 5
   when: not ansible_check_mode
   vars:
-    # An earlier run that was cut off had removed the node, and some of the others have forgotten it.
+    # An interrupted run has already removed the node, and some nodes no longer list it.
     is_gone: >-
       {{ invoke_kv_member_command[1] in ['drain', 'remove'] and invoke_kv_command.stderr | default('') is search(invoke_kv_reasons.unknown_node) }}
-    # It is no member any more, shards are not placed yet, or they will have fewer replicas: `remove` decides.
+    # A drain is refused if the node is no longer a member, if placement is not active yet, or if too few nodes would
+    # remain for all replicas. The `remove` command that follows decides whether the node can leave.
     cannot_drain: >-
       {{ 'drain' in invoke_kv_member_command and
       invoke_kv_command.stderr | default('') is search(invoke_kv_reasons.cannot_drain) }}

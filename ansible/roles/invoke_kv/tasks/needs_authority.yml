@@ -1,4 +1,4 @@
-# Nothing is put aside where nothing new can be signed.
+# Fails if the CA key is missing, so that no certificate is retired unless a replacement can be signed.
 - name: Look for the CA key on the controller
   ansible.builtin.stat:
     path: "{{ invoke_kv_pki_dir }}/ca.key"

@@ -1,6 +1,6 @@
-# ca.pem becomes a new authority; trusted.pem has it and the old one. Once only: while there is a
-# trusted.pem an earlier run is not finished. Cut short at any place, it goes on from there: trusted.pem.new
-# holds the old authority until trusted.pem is whole.
+# Replaces ca.pem with a new CA, and writes both CAs to trusted.pem. If trusted.pem exists, an earlier rotation is
+# unfinished and no further CA is created. The task can be repeated after an interruption, because trusted.pem.new keeps
+# the old CA until trusted.pem is complete.
 - name: Create a new CA alongside the old one
   ansible.builtin.command:
     argv:

@@ -1,5 +1,5 @@
-# Installs what is missing. It never changes an installed version: that is upgrade.yml's, which looks
-# after the cluster meanwhile. The first line of what this asks is the version, empty without the package.
+# Installs missing packages. Only upgrade.yml changes an installed version, because it also keeps the cluster available.
+# The first line of the query's output is the installed version, or empty if there is none.
 - name: Query the installed version
   ansible.builtin.command:
     argv:
@@ -9,7 +9,7 @@
         version() { dpkg-query --show --showformat='${db:Status-Status} ${Version}' "$1" 2>/dev/null | sed -n 's/^installed //p'; }
         echo "$(version invoke-kv)"
         . /etc/os-release
-        # It has a libraft0 that is too old for safety; the package refuses it.
+        # The libraft0 of Debian 12 has safety bugs, so the package requires a newer one.
         if [ "$VERSION_CODENAME" = bookworm ] && dpkg --compare-versions "$(version libraft0)" lt 0.22; then
           echo needs backports
         fi

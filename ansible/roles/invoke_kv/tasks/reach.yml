@@ -1,5 +1,5 @@
-# Finds out which hosts answer, and gives Python to those without. A host that is down keeps no other from
-# anything: whoever includes this goes on with the group invoke_kv_up, or sets invoke_kv_needs_all.
+# Finds the reachable hosts, and installs Python where it is missing. An unreachable host does not stop the run unless
+# invoke_kv_needs_all is set. The playbook continues with the group invoke_kv_up.
 - name: Connect to the host
   ansible.builtin.raw: |
     command -v python3 >/dev/null && exit 0

@@ -1,4 +1,4 @@
-# The copy is what a second try would begin with.
+# If the recovery fails, a second attempt can start from this copy.
 - name: Keep a copy of the original data
   ansible.builtin.script: set-aside copy {{ invoke_kv_data_dir }} {{ invoke_kv_beside }} recovered
 

@@ -1,4 +1,4 @@
-# Brings certificates to a node that runs, and makes sure that it uses them.
+# Installs certificates on a running node, and checks that the node uses them.
 - name: Install the certificates
   ansible.builtin.import_tasks: certificates.yml
 

@@ -1,5 +1,5 @@
-# A node that does not run has nothing to lose: it gets the wanted version, whole, and starts. Others may be in the same
-# state, so nobody is waited for.
+# Installs the requested version on a stopped node, and starts the node. It does not wait for a healthy cluster, because
+# other nodes may also need repair.
 - name: Install the packages
   ansible.builtin.include_tasks: install_package.yml
   vars:

@@ -1,4 +1,4 @@
-# The apt repository that has invoke-kv.
+# Adds the apt repository that provides invoke-kv.
 - name: Create the directory for the repository key
   ansible.builtin.file:
     path: /etc/apt/keyrings

@@ -1,12 +1,13 @@
-# Always, not only after a change: a run that was cut off may have left files that nobody has read. What has to be
-# restarted is told, and waits until the cluster can spare it; a node that holds nothing does not wait.
+# The node reloads even if this run changed nothing, because an interrupted run may have installed files without a
+# reload. A node that needs a restart is only reported here, and restarts later when that is safe. A node without data
+# need not wait.
 - name: Reload the configuration, or prepare a stopped or joining node for a fresh start
   ansible.builtin.command:
     argv:
       - sh
       - -euc
       - |
-        # The archive reads its keys when the file that names them changes.
+        # The archiver reloads its keys when backup.conf changes.
         [ ! -e "$2/backup.conf" ] ||
           find "$2" -maxdepth 1 '(' -name backup.key -o -name backup.credentials ')' -newer "$2/backup.conf" -exec touch "$2/backup.conf" ';'
         is() { systemctl show --property=ActiveState,SubState,StatusText invoke-kv.service | grep -qE "$1"; }
@@ -16,8 +17,8 @@
         if is '^ActiveState=(active|reloading)'; then
           systemctl reload invoke-kv.service
         elif ! is '^ActiveState=activating' || is '^SubState=auto-restart'; then
-          # A start reads everything. Nor does it matter how often the node failed before, after which systemd
-          # would not try again.
+          # The next start reads all files, so the restart marker is obsolete. Also reset the failure count, which could
+          # prevent systemd from starting the node.
           rm -f "$1"
           systemctl daemon-reload
           systemctl reset-failed invoke-kv.service 2>/dev/null || true

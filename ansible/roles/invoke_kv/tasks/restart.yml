@@ -1,8 +1,9 @@
-# Restarts this node: only when the cluster can spare it, and no other before it is well again.
+# Restarts this node once the cluster can tolerate its absence, and waits for it to recover before the next node
+# restarts.
 - name: Wait until it is safe to stop the node
   ansible.builtin.import_tasks: wait_healthy.yml
 
-# Until it says that it is ready: what is asked right after that is asked of the new process.
+# The task waits until the node reports readiness, so that later checks reach the new process.
 - name: Restart the node
   ansible.builtin.command: "{{ item }}"
   loop:

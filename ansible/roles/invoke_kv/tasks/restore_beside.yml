@@ -1,5 +1,5 @@
-# Makes the data of the moment beside the present data, while the nodes still run: what cannot be had is known
-# before anything is stopped.
+# Restores the point in time into a separate directory while the nodes still run, so that a failed restore causes no
+# downtime.
 - name: Check that all nodes are stopped if moment=latest
   ansible.builtin.assert:
     that: moment != 'latest' or ansible_play_hosts_all | map('extract', hostvars) | selectattr('invoke_kv_is_running') | length == 0
@@ -10,7 +10,7 @@
     quiet: true
   run_once: true
 
-# Of the controller's time zone; the hosts may have others.
+# The time is given in the controller's time zone, which may differ from those of the hosts.
 - name: Convert the restore time to UTC
   ansible.builtin.command:
     argv: [date, --utc, "--date={{ moment }}", +%Y-%m-%dT%H:%M:%S.%3NZ]

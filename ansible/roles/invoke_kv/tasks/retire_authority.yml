@@ -2,7 +2,7 @@
   ansible.builtin.file:
     path: "{{ invoke_kv_pki_dir }}/{{ item }}"
     state: absent
-  loop: # in this order: what is left of an earlier run must not outlive trusted.pem
+  loop: # Delete trusted.pem last, because it marks the rotation as unfinished.
     - trusted.pem.new
     - trusted.pem
   delegate_to: localhost

@@ -1,6 +1,5 @@
-# Backups that the nodes make by themselves, and the archive of what is written in between. Both read these files
-# whenever they are changed.
-# One that is there stays as it is: it may have other uses.
+# Configures scheduled backups and the archiver. Neither needs a restart when these files change. An existing scratch
+# directory keeps its owner and mode, because other programs may use it.
 - name: Create the scratch directory for backups
   ansible.builtin.command:
     argv: [install, -d, -o, invoke-kv, -g, invoke-kv, -m, "0700", "{{ invoke_kv_backup_scratch }}"]
@@ -33,7 +32,7 @@
         mode: "0640"
   when: invoke_kv_backup_target | length > 0
 
-# A file that somebody else wrote stays as it is.
+# A backup.conf that this role did not write is left unchanged.
 - name: Disable backups that this role had enabled
   ansible.builtin.command:
     argv:

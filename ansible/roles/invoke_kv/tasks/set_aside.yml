@@ -1,4 +1,4 @@
-# Moves the data of a node that is stopped away: never removed, it may be the last copy of something.
+# Moves a stopped node's data to another directory. The data is never deleted, because it may be the last copy.
 - name: Move the old data to a timestamped directory
   ansible.builtin.script: set-aside move {{ invoke_kv_data_dir }} {{ invoke_kv_beside }} {{ invoke_kv_aside }}
   register: invoke_kv_moved

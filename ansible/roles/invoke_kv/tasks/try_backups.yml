@@ -1,11 +1,11 @@
-# Whether backups can be made as backup.conf says. Only a cluster that serves can tell.
+# Checks that backups work with the settings in backup.conf. The cluster must be serving.
 - name: Test the backup target
   ansible.builtin.command:
     argv:
       - sh
       - -euc
       - |
-        # A release before this one cannot try.
+        # Early releases do not have --check.
         invoke-kv backup --help | grep -q -e --check || exit 0
         exec runuser -u invoke-kv -- invoke-kv backup --check "$1"
       - sh

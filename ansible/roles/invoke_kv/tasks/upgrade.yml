@@ -1,4 +1,4 @@
-# upgrade_look.yml comes first.
+# Include upgrade_look.yml first.
 - name: Check the shard files again, because shards can move during the upgrade
   ansible.builtin.import_tasks: truncated_files.yml
 
@@ -67,7 +67,7 @@
             invoke_kv_to_install: "{{ invoke_kv_kept }}"
             invoke_kv_reverting: true
 
-        # It may be in the middle of starting, or have given up.
+        # The node may still be starting, or systemd may have stopped retrying.
         - name: Restart the node with the old version
           ansible.builtin.command: "{{ item }}"
           loop:

@@ -1,8 +1,8 @@
-# What upgrade.yml has to do on this host, before anything is touched: invoke_kv_step is `repair` for a node that does
-# not run, `upgrade`, which may be a way back, `restart`, or empty. invoke_kv_story tells it.
+# Plans the upgrade of this host. Sets invoke_kv_step to `repair` for a stopped node, `upgrade` for an upgrade or
+# rollback, `restart`, or an empty string. invoke_kv_story describes the step to the operator.
 #
-# The package may be newer than the process: a run was cut off between the two, or apt upgraded it. Where dpkg was cut
-# off it first ends what it was in the middle of, if it can.
+# The installed package can be newer than the running process after an interrupted run or an upgrade with apt. If dpkg
+# was interrupted, it first tries to finish that installation.
 - name: Query the installed and running versions
   ansible.builtin.command:
     argv:
@@ -70,7 +70,7 @@
     invoke_kv_release_levels: "{{ said | regex_findall('Level=([0-9]+)') | map('int') | list }}"
   vars:
     said: "{{ invoke_kv_query.stdout }}"
-    # One that starts again and again does not run.
+    # A node in a restart loop does not count as running.
     runs: >-
       {{ said is search('ActiveState=(active|reloading)') or
       (said is search('ActiveState=activating') and 'SubState=auto-restart' not in said and said is search('NRestarts=0')) }}
@@ -88,7 +88,7 @@
     argv: "{{ invoke_kv_cli + ['cluster', 'level', '--json'] }}"
   register: invoke_kv_level
   changed_when: false
-  failed_when: false # releases from before level 3 do not know the command
+  failed_when: false # Releases before level 3 do not have this command.
   check_mode: false
 
 # Ansible evaluates fail_msg even if the assertion holds, so the wanted level keeps every list from being empty.

@@ -1,5 +1,5 @@
-# Goes on once every shard has all its voters, caught up by their own word and by that of all others: then one more
-# can be stopped. A shard that moves is not waited for.
+# Waits until all nodes agree that every voter of every shard has caught up, so that one node can be stopped safely. It
+# does not wait for replica moves.
 - name: Wait until the cluster is healthy
   ansible.builtin.command:
     argv: "{{ invoke_kv_cli + ['cluster', 'status', '--wait-healthy', '--within', invoke_kv_wait_s ~ 's'] }}"

@@ -1,4 +1,4 @@
-# For a cluster that lacks a node: goes on once it serves all projects.
+# Waits until the cluster serves all projects. Unlike wait_healthy.yml, it tolerates a missing node.
 - name: Wait until the cluster serves requests
   ansible.builtin.command:
     argv: "{{ invoke_kv_cli + ['cluster', 'status'] }}"

@@ -1,5 +1,5 @@
-# Which version is wanted, and its packages, brought to the host: invoke_kv_wanted, invoke_kv_new and the feature level
-# that it knows, invoke_kv_wanted_level.
+# Copies the requested packages to the host. Sets invoke_kv_wanted to their version, invoke_kv_new to the files, and
+# invoke_kv_wanted_level to their feature level.
 - name: Read the package files' metadata
   ansible.builtin.command:
     argv: [dpkg-deb, --show, '--showformat=${Package} ${Version} ${Architecture} ${Provides}', "{{ item }}"]
@@ -53,5 +53,5 @@
   ansible.builtin.set_fact:
     invoke_kv_wanted: "{{ invoke_kv_version or invoke_kv_offered }}"
     invoke_kv_new: "{{ invoke_kv_brought }}"
-    # Packages from before level 3 do not tell it.
+    # Packages before level 3 do not declare their level.
     invoke_kv_wanted_level: "{{ invoke_kv_provides | regex_search('invoke-kv-level \\(= ([0-9]+)\\)', '\\1') | default(['2'], true) | first }}"

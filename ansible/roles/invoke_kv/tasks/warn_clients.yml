@@ -1,4 +1,4 @@
-# Once both authorities are there, an earlier run has said so.
+# If trusted.pem exists, the rotation has already begun and the warning is not repeated.
 - name: Warn that clients with only the old CA will be disconnected
   ansible.builtin.debug:
     msg: >-
@@ -9,7 +9,7 @@
   run_once: true
   when: (invoke_kv_pki_dir ~ '/trusted.pem') is not exists
 
-# Where nobody can answer it goes on.
+# A run without a terminal continues without confirmation.
 - name: Ask for confirmation
   ansible.builtin.pause:
     prompt: Press Enter to continue, or Ctrl-C and then A to abort without changes

@@ -1,8 +1,8 @@
-# Derived; to be used, but not to be set.
+# Internal variables. Playbooks can read them, but an inventory must not set them.
 invoke_kv_etc: /etc/invoke-kv
 invoke_kv_data_dir: /var/lib/invoke-kv
-# There from before something changes that a node reads only when it starts, until it has: whoever is cut off
-# in between, the next run restarts the node.
+# This file is created before a change that requires a restart, and is deleted after the restart. If a run is
+# interrupted in between, the next run restarts the node.
 invoke_kv_restart_mark: /run/invoke-kv.restart
 # Patterns that find reason codes (docs/reasons.md) in a message. The phrases identify messages that have no tag.
 invoke_kv_reasons:
@@ -12,18 +12,18 @@ invoke_kv_reasons:
   cannot_drain: '\[(not_drainable|placement_disabled|too_few_nodes)[] ]|or no member|every node has every shard|would be left for'
   no_credentials: '\[level_required[] ]|unknown command'
   project_exists: exists already
-# What packages.yml and upgrade_look.yml asked for; empty without the package.
+# The installed version, as queried by packages.yml or upgrade_look.yml. It is empty if the package is not installed.
 invoke_kv_installed: "{{ (invoke_kv_query.stdout ~ '\n').splitlines() | first }}"
-# The version that invoke_kv_package_files have, or else apt; wanted.yml asked for it.
+# The version of invoke_kv_package_files, or otherwise the version that apt offers, as queried by wanted.yml.
 invoke_kv_offered: "{{ invoke_kv_offered_file if invoke_kv_package_files else invoke_kv_offered_by_apt }}"
 invoke_kv_offered_file: >-
   {{ (invoke_kv_files.results | map(attribute='stdout') | select('match', 'invoke-kv ') | first | default(' ')).split(' ')[1] }}
 invoke_kv_offered_by_apt: "{{ invoke_kv_candidate.stdout | default('') | regex_findall('Candidate: ([0-9][^ \n]*)') | join }}"
 invoke_kv_own_address: "{{ invoke_kv_address | default(ansible_host | default(inventory_hostname)) }}"
-# As it stands before a port.
+# The address for use in HOST:PORT, where an IPv6 address needs brackets.
 invoke_kv_own_host: "{{ '[' ~ invoke_kv_own_address ~ ']' if ':' in invoke_kv_own_address else invoke_kv_own_address }}"
-# Every node of the inventory, whatever --limit says, in the order of their numbers; but for one that
-# is being removed, and those that will be added later.
+# All nodes of the inventory, sorted by ID and regardless of --limit. It omits a node that is being removed, and nodes
+# that will be added later.
 invoke_kv_members: >-
   {%- set members = [] -%}
   {%- for host in groups[invoke_kv_group] if host not in [invoke_kv_without | default('')] + groups.invoke_kv_later | default([]) -%}
@@ -33,7 +33,7 @@ invoke_kv_members: >-
   'role': hostvars[host].invoke_kv_role | default('voter')}) -%}
   {%- endfor -%}
   {{ members | sort(attribute='id') }}
-# YAML makes 1350 of a 22:30 without quotes, and 81000 of 22:30:00. Whatever else is no time stays as it is.
+# YAML parses an unquoted 22:30 as 1350, and 22:30:00 as 81000. This converts such numbers back, and keeps other values.
 invoke_kv_backup_time: >-
   {%- set at = invoke_kv_backup_at | string | trim -%}
   {%- set minutes = at | int // (60 if at | int >= 3600 else 1) if at is match('[1-9][0-9]*$') else 0 -%}
