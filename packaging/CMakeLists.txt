@@ -50,7 +50,7 @@ install(FILES ${PAGES}/invoke-kvd.conf.5.gz DESTINATION ${CMAKE_INSTALL_MANDIR}/
 # The runbook links to other pages of the manual, so the package includes them all.
 install(DIRECTORY ${PROJECT_SOURCE_DIR}/docs/ DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/invoke-kv
         COMPONENT server FILES_MATCHING PATTERN "*.md")
-install(FILES deb/README.Debian ${PROJECT_SOURCE_DIR}/monitoring/alerts.yml
+install(FILES deb/README.Debian haproxy.cfg ${PROJECT_SOURCE_DIR}/monitoring/alerts.yml
               ${PROJECT_SOURCE_DIR}/monitoring/grafana-dashboard.json
         DESTINATION ${CMAKE_INSTALL_DATADIR}/doc/invoke-kv COMPONENT server)
 

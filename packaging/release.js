@@ -12,6 +12,11 @@ const {
 } = require('./bundle.js');
 
 const PROGRAMS = ['node/invoke-kvd', 'client/cli/invoke-kv'];
+// These keep their paths in the archive, because the manual refers to them by path.
+const SUPPORT_FILES = [
+  'docs', 'monitoring', 'packaging/systemd', 'packaging/invoke-kvd.conf', 'packaging/backup.conf', 'packaging/haproxy.cfg',
+  'scripts/make-certs', 'scripts/lib/common.sh',
+];
 // The host provides glibc, because name resolution depends on its modules.
 const GLIBC = /^(ld-linux.*|lib(c|dl|m|pthread|resolv|rt))\.so/;
 const GLIBC_MINOR_MAX = 39; // Ubuntu 24.04
@@ -47,7 +52,9 @@ function stagePrograms(platform, root, optimize) {
   const notices = path.join(root, 'licences');
   finishNotices(keepLicences([...files, ...archivesOf(platform, system)], system, notices), notices);
   fs.cpSync(path.join(TREE, 'packaging/deb/copyright'), path.join(root, 'copyright'));
-  fs.cpSync(path.join(TREE, 'docs'), path.join(root, 'docs'), { recursive: true });
+  for (const file of SUPPORT_FILES) {
+    fs.cpSync(path.join(TREE, file), path.join(root, file), { recursive: true });
+  }
   fs.writeFileSync(
     path.join(root, 'README.txt'),
     `invoke-kv ${VERSION} for ${platform.name}. It needs glibc ${requiredGlibc([...programs, ...files])} or later.
@@ -58,7 +65,7 @@ You can move this directory anywhere. To run a single node:
     invoke-kvd --single data &
     invoke-kv set greeting hello
 
-See docs/operations.md for clusters, and licences/README.txt for the bundled libraries.
+See docs/operations.md for clusters and systemd, and licences/README.txt for the bundled libraries.
 `,
   );
 }
