@@ -1,4 +1,4 @@
-# One node for an application's own Compose file: copy the service and the volumes. See docs/containers.md.
+# One node for an application's own Compose file: copy the services and the volumes. See docs/containers.md.
 # Other services connect to kv:7101 or http://kv:7301.
 services:
   kv:
@@ -25,5 +25,27 @@ services:
     volumes: ["kv:/var/lib/invoke-kv", "kv-backups:/var/backups/invoke-kv", /var/tmp]
     tmpfs: [/etc/invoke-kv/secrets]
     healthcheck: {test: [CMD, invoke-kv-ready], interval: 5s, timeout: 5s, start_period: 15m}
+
+  # Daily backups and point-in-time recovery. Set COMPOSE_PROFILES=backups to run these two services.
+  kv-backup: &kv-backup
+    image: invoke-kv
+    profiles: [backups]
+    command: [invoke-kv-backup-timer]
+    # The cluster reports backup failures by host name, so the name must outlast the container.
+    hostname: kv-backup
+    read_only: true
+    restart: unless-stopped
+    depends_on:
+      kv: {condition: service_healthy}
+    environment:
+      KV_ADMIN_SECRET: ${KV_ADMIN_SECRET:-}
+      INVOKE_KV_SERVER: kv:7101
+      XDG_CONFIG_HOME: /etc/invoke-kv/secrets
+    volumes: ["kv-backups:/var/backups/invoke-kv", /var/tmp]
+    tmpfs: [/etc/invoke-kv/secrets]
+  kv-archiver:
+    <<: *kv-backup
+    command: [invoke-kv, archive, /etc/invoke-kv/backup.conf]
+    hostname: kv-archiver
 
 volumes: {kv: {}, kv-backups: {}}

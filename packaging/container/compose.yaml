@@ -6,7 +6,7 @@
 # Traffic is not encrypted, and any container on the same network can connect to the peer ports. See docs/containers.md.
 x-node: &node
   image: invoke-kv
-  build: {context: ../.., dockerfile: packaging/container/Containerfile}
+  pull_policy: never
   read_only: true
   restart: unless-stopped
   stop_grace_period: 60s
@@ -25,6 +25,8 @@ x-node: &node
 services:
   kv-1:
     <<: *node
+    # Only one service builds the image, because parallel builds of the same tag can fail with "already exists".
+    build: {context: ../.., dockerfile: packaging/container/Containerfile}
     environment: {<<: *environment, INVOKE_KVD_NODE_ID: 1}
     ports: ["127.0.0.1:7101:7101", "127.0.0.1:7301:7301"]
     volumes: ["kv-1:/var/lib/invoke-kv", "kv-backups:/var/backups/invoke-kv", /var/tmp]
@@ -38,5 +40,30 @@ services:
     environment: {<<: *environment, INVOKE_KVD_NODE_ID: 3, INVOKE_KVD_HTTP_PUBLIC_URL: "http://127.0.0.1:7303"}
     ports: ["127.0.0.1:7103:7101", "127.0.0.1:7303:7301"]
     volumes: ["kv-3:/var/lib/invoke-kv", "kv-backups:/var/backups/invoke-kv", /var/tmp]
+
+  # Daily backups and point-in-time recovery. Set COMPOSE_PROFILES=backups to run these two services.
+  kv-backup: &kv-backup
+    image: invoke-kv
+    pull_policy: never
+    profiles: [backups]
+    command: [invoke-kv-backup-timer]
+    # The cluster reports backup failures by host name, so the name must outlast the container.
+    hostname: kv-backup
+    read_only: true
+    restart: unless-stopped
+    depends_on:
+      kv-1: {condition: service_healthy}
+      kv-2: {condition: service_healthy}
+      kv-3: {condition: service_healthy}
+    environment:
+      KV_ADMIN_SECRET: ${KV_ADMIN_SECRET:-}
+      INVOKE_KV_SERVER: kv-1:7101,kv-2:7101,kv-3:7101
+      XDG_CONFIG_HOME: /etc/invoke-kv/secrets
+    volumes: ["kv-backups:/var/backups/invoke-kv", /var/tmp]
+    tmpfs: [/etc/invoke-kv/secrets]
+  kv-archiver:
+    <<: *kv-backup
+    command: [invoke-kv, archive, /etc/invoke-kv/backup.conf]
+    hostname: kv-archiver
 
 volumes: {kv-1: {}, kv-2: {}, kv-3: {}, kv-backups: {}}

@@ -22,6 +22,10 @@ metadata:
   name: kv
   labels: {app: kv}
 spec:
+  type: ClusterIP
+  sessionAffinity: ClientIP
+  # A worker can open a second connection long after its first, so use the longest timeout that Kubernetes allows.
+  sessionAffinityConfig: {clientIP: {timeoutSeconds: 86400}}
   selector: {app: kv}
   ports:
     - {name: clients, port: 7101}
@@ -53,16 +57,17 @@ spec:
   replicas: 3
   # Bootstrap requires all pods to run.
   podManagementPolicy: Parallel
-  # A rolling upgrade proceeds to the next pod when this one has caught up.
+  # Some Kubernetes versions ignore this setting with the Parallel policy, so the preStop hook also paces a rollout.
   minReadySeconds: 10
   selector:
     matchLabels: {app: kv}
   template:
     metadata:
-      labels: {app: kv}
+      labels:
+        app: kv
       annotations:
-        prometheus.io/scrape: "true"
         prometheus.io/port: "7301"
+        prometheus.io/scrape: "true"
     spec:
       enableServiceLinks: false
       automountServiceAccountToken: false
@@ -73,7 +78,7 @@ spec:
         fsGroup: 10001
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: 660
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -118,10 +123,15 @@ spec:
           readinessProbe:
             httpGet: {path: /readyz, port: http, scheme: HTTP}
             periodSeconds: 2
-          # Keep serving until the pod has been removed from the service's endpoints.
+          # With the Parallel policy, a rollout can delete a pod while another is down. A ready node therefore waits until
+          # the cluster can spare it. It then keeps serving until it has been removed from the service's endpoints.
           lifecycle:
             preStop:
-              exec: {command: [sleep, "10"]}
+              exec:
+                command:
+                  - sh
+                  - -c
+                  - timeout 5 invoke-kv-ready && invoke-kv cluster status --wait-healthy --within 600s; sleep 10
           # Recovering a large Raft log can take minutes, and a restore can take hours.
           startupProbe:
             httpGet: {path: /livez, port: http, scheme: HTTP}

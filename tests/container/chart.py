@@ -33,6 +33,10 @@ def find(objects, kind):
     return found
 
 
+def find_service(objects):
+    return find([item for item in objects if item["metadata"]["name"] == "kv"], "Service")
+
+
 def pod_template(workload):
     return workload["spec"].get("jobTemplate", workload)["spec"]["template"]
 
@@ -46,6 +50,8 @@ def values(_engine):
     for value, reason in (
         ("replicaCount=5", "replicaCount"),
         ("nodes=0", "nodes"),
+        ("service.sessionAffinity=Cookie", "sessionAffinity"),
+        ("podLabels.app=other", "managed by the chart"),
         ("pods=4", "must not exceed"),
         ("config.auth=off", "managed by the chart"),
         ("backup.target=s3://bucket", "require backup.secretName"),
@@ -58,6 +64,42 @@ def values(_engine):
     settings = "config: {trailing_entries: 10000000, rebalance: no}"
     text = run("helm", "template", "kv", CHART, "--values=-", input=settings)
     assert 'ENTRIES, value: "10000000"' in text and 'REBALANCE, value: "no"' in text, text
+
+
+def options(_engine):
+    """the chart applies its values for the Service, the pods and the network policy"""
+    assert find_service(render())["spec"]["sessionAffinity"] == "ClientIP"
+    objects = render(
+        "service.type=LoadBalancer,service.sessionAffinity=None,service.annotations.a=b",
+        "serviceAccount.create=true,priorityClassName=high,podLabels.c=d,podAnnotations.e=f",
+        "networkPolicy.enabled=true,networkPolicy.clients[0].podSelector.matchLabels.app=shop",
+        "backup.claimName=backups",
+    )
+    service = find_service(objects)
+    assert service["metadata"]["annotations"] == {"a": "b"}
+    assert service["spec"]["type"] == "LoadBalancer"
+    assert "sessionAffinityConfig" not in service["spec"]
+    peers, clients = find(objects, "NetworkPolicy")["spec"]["ingress"]
+    assert peers["ports"] == [{"port": 7201}] and {"port": 7201} not in clients["ports"]
+    assert peers["from"] == [{"podSelector": find(objects, "StatefulSet")["spec"]["selector"]}]
+    own, application = (source["podSelector"] for source in clients["from"])
+    assert application == {"matchLabels": {"app": "shop"}}
+    account = find(objects, "ServiceAccount")["metadata"]["name"]
+    for kind in ("CronJob", "Deployment", "StatefulSet"):
+        pod = pod_template(find(objects, kind))
+        assert pod["spec"]["serviceAccountName"] == account
+        assert pod["spec"]["priorityClassName"] == "high"
+        assert pod["metadata"]["labels"]["app"] in own["matchExpressions"][0]["values"]
+    assert pod["metadata"]["labels"] == {"app": "kv", "c": "d"}
+    assert {"e", "prometheus.io/port"} <= pod["metadata"]["annotations"].keys()
+
+
+def reused_values(engine):
+    """the chart needs only the previous release's values, as in `helm upgrade --reuse-values`"""
+    expected = render()
+    chart = shutil.copytree(CHART, engine.directory / "chart")
+    (chart / "values.yaml").write_text(released_file("values.yaml", CHART.relative_to(ROOT)))
+    assert parse(run("helm", "template", "kv", chart)) == expected
 
 
 def start_api_server(engine):
@@ -101,6 +143,7 @@ def admission(engine):
     run(*kubectl, "apply", "--filename=-", input=released_file("kubernetes.yaml"))
     run(*kubectl, "apply", "--validate=strict", "--filename", MANIFEST)
     features = "tls.secretName=tls,backup.claimName=backups,zones.fromPodLabel=true"
+    features += ",networkPolicy.enabled=true,serviceAccount.create=true"
     run(*helm, "--set", features + ",storage.className=fast,image.pullSecrets[0].name=registry")
 
     # The policy is enforced on pods, and no controller runs that would create them.

@@ -14,6 +14,7 @@ from runtime import (
 
 FILES = ROOT / "packaging/container"
 DATA, BACKUPS = "/var/lib/invoke-kv", "/var/backups/invoke-kv"
+SETTINGS = "/etc/invoke-kv/backup.conf"
 
 
 def resolve(file, **variables):
@@ -63,8 +64,10 @@ class Project:
             name = secret["source"]
             mounts.append((self.model["secrets"][name]["file"], f"/run/secrets/{name}", True))
         container.stop()
+        entrypoint = service.get("entrypoint") or self.engine.image.config["Entrypoint"]
         container.spec = Spec(
-            dict(service["environment"]), service.get("user", ""), service.get("entrypoint"),
+            dict(service["environment"]), service.get("user", ""),
+            entrypoint + (service.get("command") or []),
             mounts, service.get("tmpfs", []), service["read_only"],
         )  # fmt: skip
 
@@ -134,6 +137,35 @@ def check_backup_and_restore(project):
     say("    a backup through the published ports is restored")
 
 
+def check_scheduled_backups(project, file):
+    engine, first = project.engine, project.containers[0]
+    project.load(file, KV_ADMIN_SECRET=ADMIN, COMPOSE_PROFILES="backups")
+    jobs = [engine.create(name) for name in ("kv-backup", "kv-archiver")]
+    for job in jobs:
+        project.recreate(job)
+        job.start()
+
+    def output(*command):
+        return first.execute(*command).stdout
+
+    engine.wait_for(
+        lambda: " verified " in output("invoke-kv", "backup", "--list", SETTINGS), "a backup"
+    )
+    write(first, "only in the archive")
+    export = ("invoke-kvd", "restore", SETTINGS, "--until", "latest", "--project", "shop")
+    config = ("--config", "/etc/invoke-kv/invoke-kvd.conf")
+    engine.wait_for(lambda: "only in the archive" in output(*export, *config), "the archiver")
+    assert [job.stop(grace_s=10) for job in jobs] == [0, 0]
+    for container in project.containers:
+        project.recreate(container, lose_data=True)
+    for container in project.containers:
+        container.spec.environment.update(KV_RESTORE_FROM=SETTINGS, KV_RESTORE_UNTIL="latest")
+        container.start()
+    project.wait()
+    assert read(first) == "only in the archive"
+    say("    a scheduled backup and the archive are restored")
+
+
 def single(engine):
     """compose.single.yaml: HTTP, a restart, a backup and a restore"""
     assert "KV_ADMIN_SECRET" in resolve(FILES / "compose.single.yaml").stderr
@@ -170,6 +202,7 @@ def secret_file(engine):
 def cluster(engine):
     """compose.yaml: a staggered bootstrap, HTTP, a lost volume, a backup and a restore"""
     project = Project(engine, FILES / "compose.yaml", KV_ADMIN_SECRET=ADMIN)
+    assert sum("build" in service for service in project.services.values()) == 1
     check_bootstrap(project)
     for container in project.containers:
         container.stop()
@@ -178,6 +211,15 @@ def cluster(engine):
     assert read(project.containers[0]) == "hello"
     say("    a node that lost its volume replaces itself even if it starts first")
     check_backup_and_restore(project)
+    check_scheduled_backups(project, FILES / "compose.yaml")
+
+
+def backups(engine):
+    """compose.single.yaml with the profile `backups`"""
+    project = Project(engine, FILES / "compose.single.yaml", KV_ADMIN_SECRET=ADMIN)
+    project.up(FILES / "compose.single.yaml", KV_ADMIN_SECRET=ADMIN)
+    create_project(project.containers[0])
+    check_scheduled_backups(project, FILES / "compose.single.yaml")
 
 
 def released(engine):

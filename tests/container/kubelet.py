@@ -113,11 +113,14 @@ class Release:
         self.engine.wait_for(lambda: all(map(self.is_ready, self.pods)), "all pods to be ready")
         wait_healthy(self.pods[0])
 
+    def pre_stop(self, pod):
+        return output_of(pod.execute(*self.node["lifecycle"]["preStop"]["exec"]["command"]))
+
     def roll(self):
         """Replaces the pods from the last to the first, each when the previous one is ready."""
         grace_s = pod_template(self.stateful_set)["spec"]["terminationGracePeriodSeconds"]
         for pod in reversed(self.pods):
-            output_of(pod.execute(*self.node["lifecycle"]["preStop"]["exec"]["command"]))
+            assert self.pre_stop(pod).endswith("healthy")
             assert pod.stop(grace_s) == 0
             self.configure(pod, self.stateful_set).start()
             self.engine.wait_for(lambda: self.is_ready(pod), f"{pod.name} to be ready")

@@ -6,7 +6,7 @@ import ssl
 import subprocess
 import threading
 import time
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 
 from chart import MANIFEST, find, parse, render
 from checks import ADMIN, basic, check_http, create_project, read, request, start_staggered, write
@@ -49,6 +49,21 @@ def check_quorum_recovery(release, *options):
     say("    two pods without volumes wait for a recovery, and then rejoin")
 
 
+def check_delayed_stop(release):
+    """A rollout begins with the last pod, even if the first one is down."""
+    first, second, last = release.pods
+    assert first.stop(grace_s=60) == 0
+    release.engine.wait_for(lambda: release.is_ready(last), "the remaining pods to serve")
+    with ThreadPoolExecutor() as pool:
+        hook = pool.submit(release.pre_stop, last)
+        assert not wait([hook], timeout=15).done, hook.result()
+        write(second, "hello")
+        first.start()
+        hook.result()
+    assert release.is_ready(first)
+    say("    a pod does not stop while another one is down")
+
+
 def manifest(engine):
     """kubernetes.yaml: a simultaneous bootstrap, HTTP, a lost volume and a lost quorum"""
     release = Release(engine, parse(MANIFEST.read_text()), {"kv-secrets": {"admin": ADMIN}})
@@ -61,6 +76,7 @@ def manifest(engine):
     release.wait()
     assert read(release.pods[0]) == "hello"
     say("    a pod that lost its volume replaces itself")
+    check_delayed_stop(release)
     check_quorum_recovery(release)
 
 
@@ -156,6 +172,7 @@ def check_scaling(release):
     release.wait()
     assert voters() == {4}, voters()
     release.pods[0].cli("cluster", "remove", "4")
+    release.pre_stop(release.pods[-1])
     release.pods.pop().stop()
     release.objects = render(*FEATURES, "nodes=3,pods=3")
     release.roll()

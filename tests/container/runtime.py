@@ -45,11 +45,11 @@ def run(*command, **options):
     return output_of(attempt(*command, **options))
 
 
-def released_file(name):
-    """Returns the text that a file of packaging/container had in the previous release."""
+def released_file(name, directory="packaging/container"):
+    """Returns the text that a file had in the previous release."""
     if attempt("git", "-C", ROOT, "cat-file", "-e", PREVIOUS_RELEASE).returncode != 0:
         raise SkipTest("the previous release is not in the git history")
-    return run("git", "-C", ROOT, "show", f"{PREVIOUS_RELEASE}:packaging/container/{name}")
+    return run("git", "-C", ROOT, "show", f"{PREVIOUS_RELEASE}:{directory}/{name}")
 
 
 def released_server():

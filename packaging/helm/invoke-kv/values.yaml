@@ -45,6 +45,33 @@ zones:
 
 nodeSelector: {}
 tolerations: []
+priorityClassName: ""
+# Additional metadata for the nodes' pods.
+podAnnotations: {}
+podLabels: {}
+
+# The longest time for which a ready node delays its shutdown while another node is down or catching up.
+stopWaitSeconds: 600
+
+serviceAccount:
+  create: false
+  # The default is RELEASE if `create` is set, and otherwise the namespace's default account.
+  name: ""
+  annotations: {}
+
+service:
+  type: ClusterIP
+  annotations: {}
+  loadBalancerSourceRanges: []
+  # ClientIP sends all connections of a pod to one node, which Celery requires. None spreads them over all nodes.
+  sessionAffinity: ClientIP
+
+networkPolicy:
+  # Allows only the nodes to connect to the peer port. The cluster's network plugin must support policies.
+  enabled: false
+  # The `from` entries for the client and HTTP ports; include Prometheus. An empty list allows every source, even in a
+  # namespace that denies traffic by default.
+  clients: []
 
 backup:
   # An s3:// URL. Either this or claimName enables scheduled backups and the archiver.

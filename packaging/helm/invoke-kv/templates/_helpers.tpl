@@ -11,6 +11,12 @@
 {{ .Values.auth.secretName | default (printf "%s-secrets" .Release.Name) }}
 {{- end }}
 
+{{/* `helm upgrade --reuse-values` omits the defaults of values that the installed chart did not have. Templates therefore
+read newer groups as `(.Values.group).key`, which tolerates a missing group, and repeat their defaults. */}}
+{{- define "invoke-kv.serviceAccount" -}}
+{{ (.Values.serviceAccount).name | default (ternary "" .Release.Name (not (.Values.serviceAccount).create)) }}
+{{- end }}
+
 {{/* Empty if backups are disabled. */}}
 {{- define "invoke-kv.backupTarget" -}}
 {{ if .Values.backup.claimName }}/var/backups/invoke-kv{{ else }}{{ .Values.backup.target }}{{ end }}
@@ -27,6 +33,12 @@ securityContext:
   fsGroup: 10001
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
+{{- with include "invoke-kv.serviceAccount" . }}
+serviceAccountName: {{ quote . }}
+{{- end }}
+{{- with .Values.priorityClassName }}
+priorityClassName: {{ quote . }}
+{{- end }}
 {{- with .Values.image.pullSecrets }}
 imagePullSecrets: {{ toJson . }}
 {{- end }}

@@ -3,7 +3,20 @@ kind: Service
 metadata:
   name: {{ .Release.Name }}
   labels: {app: {{ .Release.Name }}}
+  {{- with (.Values.service).annotations }}
+  annotations: {{ toJson . }}
+  {{- end }}
 spec:
+  type: {{ (.Values.service).type | default "ClusterIP" }}
+  {{- with (.Values.service).loadBalancerSourceRanges }}
+  loadBalancerSourceRanges: {{ toJson . }}
+  {{- end }}
+  {{- $affinity := (.Values.service).sessionAffinity | default "ClientIP" }}
+  sessionAffinity: {{ $affinity }}
+  {{- if eq $affinity "ClientIP" }}
+  # A worker can open a second connection long after its first, so use the longest timeout that Kubernetes allows.
+  sessionAffinityConfig: {clientIP: {timeoutSeconds: 86400}}
+  {{- end }}
   selector: {app: {{ .Release.Name }}}
   ports:
     - {name: clients, port: 7101}

@@ -1,6 +1,8 @@
 {{- $name := .Release.Name }}
 {{- $tls := .Values.tls.secretName }}
 {{- $scheme := ternary "HTTP" "HTTPS" (empty $tls) }}
+{{- $stopWait := .Values.stopWaitSeconds | default 600 | int }}
+{{- $scrape := ternary (dict "prometheus.io/scrape" "true" "prometheus.io/port" "7301") (dict) (empty $tls) }}
 {{- $backups := include "invoke-kv.backupTarget" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -13,21 +15,19 @@ spec:
   replicas: {{ include "invoke-kv.pods" . }}
   # Bootstrap requires all pods to run.
   podManagementPolicy: Parallel
-  # A rolling upgrade proceeds to the next pod when this one has caught up.
+  # Some Kubernetes versions ignore this setting with the Parallel policy, so the preStop hook also paces a rollout.
   minReadySeconds: 10
   selector:
     matchLabels: {app: {{ $name }}}
   template:
     metadata:
-      labels: {app: {{ $name }}}
-      {{- if not $tls }}
-      annotations:
-        prometheus.io/scrape: "true"
-        prometheus.io/port: "7301"
+      labels: {{- merge (dict "app" $name) (.Values.podLabels | default dict) | toYaml | nindent 8 }}
+      {{- with merge (dict) (.Values.podAnnotations | default dict) $scrape }}
+      annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
       {{- include "invoke-kv.pod" . | nindent 6 }}
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: {{ add $stopWait 60 }}
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -88,10 +88,15 @@ spec:
           readinessProbe:
             httpGet: {path: /readyz, port: http, scheme: {{ $scheme }}}
             periodSeconds: 2
-          # Keep serving until the pod has been removed from the service's endpoints.
+          # With the Parallel policy, a rollout can delete a pod while another is down. A ready node therefore waits until
+          # the cluster can spare it. It then keeps serving until it has been removed from the service's endpoints.
           lifecycle:
             preStop:
-              exec: {command: [sleep, "10"]}
+              exec:
+                command:
+                  - sh
+                  - -c
+                  - timeout 5 invoke-kv-ready && invoke-kv cluster status --wait-healthy --within {{ $stopWait }}s; sleep 10
           # Recovering a large Raft log can take minutes, and a restore can take hours.
           startupProbe:
             httpGet: {path: /livez, port: http, scheme: {{ $scheme }}}

@@ -21,6 +21,9 @@
 {{- if and .Values.serviceMonitor.enabled .Values.tls.secretName (not .Values.serviceMonitor.secretName) }}
 {{- fail "with TLS, metrics require a credential: set serviceMonitor.secretName" }}
 {{- end }}
+{{- if (.Values.podLabels).app }}
+{{- fail "podLabels.app is managed by the chart and cannot be set" }}
+{{- end }}
 {{- range splitList " " "node node_id data_dir listen peer_listen http_listen http_public_url auth admin_token_file insecure_listen tls tls_cert tls_key peer_tls peer_tls_cert peer_tls_key peer_tls_ca" }}
 {{- if hasKey $.Values.config . }}
 {{- fail (printf "config.%s is managed by the chart and cannot be set" .) }}
