@@ -102,6 +102,17 @@ class Counter(threading.Thread):
         ]
 
 
+def wait_for_steps(*counters: Counter) -> None:
+    """Waits until each counter has had further writes acknowledged."""
+    starts = {counter: len(counter.sent) for counter in counters}
+
+    def has_advanced(counter: Counter) -> bool:
+        start = starts[counter]
+        return sum(at != float("inf") for at in counter.acknowledged[start:]) >= 150
+
+    wait_for(lambda: all(map(has_advanced, counters)), "more writes", 60 * Options.slowdown())
+
+
 class Archiver:
     """What runs on each host."""
 
@@ -172,16 +183,15 @@ class ArchiveTest(Archives):
         counters = [Counter(f"project-{i}", cluster.nodes) for i in range(3)]
         for counter in counters:
             counter.start()
-        time.sleep(1)
         self.wait_backups(place, 1)
-        time.sleep(1)
+        wait_for_steps(*counters)
         moments = [time.time()]
-        time.sleep(1)
+        wait_for_steps(*counters)
         writing.process.kill()
         cluster[1].kill()
-        time.sleep(2)
+        wait_for_steps(*counters)
         moments.append(time.time())
-        time.sleep(1)
+        wait_for_steps(*counters)
         for counter in counters:
             counter.stopping.set()
             counter.join()
@@ -209,8 +219,9 @@ class ArchiveTest(Archives):
         self.wait_backups(place, 1)
         counter = Counter("shop", cluster.nodes[:2])
         counter.start()
-        moments = [time.time() + 0.5]
-        time.sleep(1)
+        wait_for_steps(counter)
+        moments = [time.time()]
+        wait_for_steps(counter)
         joining = cluster.add_node()
         cluster.reload()
         joining.start()
@@ -219,7 +230,7 @@ class ArchiveTest(Archives):
         self.succeeds(cluster, "cluster", "remove", "3")
         cluster.drop_node(cluster[3])
         moments.append(time.time())
-        time.sleep(0.5)
+        wait_for_steps(counter)
         counter.stopping.set()
         counter.join()
         moments.append(time.time())
@@ -255,11 +266,12 @@ class ArchiveTest(Archives):
         wait_for(has_backup, "the backup that the archive begins with", 60)
         counter = Counter("shop", cluster.nodes)
         counter.start()
-        time.sleep(2)
+        wait_for_steps(counter)
+        self.wait_archived(cluster)
         archiver.process.kill()  # another goes on where this one was
         Archiver(self, cluster, conf).wait_says("archiving cluster")
         moment = time.time()
-        time.sleep(1)
+        wait_for_steps(counter)
         counter.stopping.set()
         counter.join()
         margin = clocks_apart(cluster)

@@ -12,7 +12,7 @@ from harness.case import asan, long
 from harness.cluster import Options, run_server
 from harness.disk import DiskFaults
 from harness.wait import wait_for
-from test_archive import Archiver, Archives, Counter, clocks_apart, text_of
+from test_archive import Archiver, Archives, Counter, clocks_apart, text_of, wait_for_steps
 from test_backup_places import Places
 from test_projects import list_projects
 from test_splits import PROJECTS, Splits, ask_for_split, shard_of, splits_of
@@ -130,7 +130,7 @@ class ArchiveTest(SplitBackups, Archives):
         counters = [Counter(project, self.cluster.nodes) for project in PROJECTS[:4]]
         for counter in counters:
             counter.start()
-        time.sleep(0.3)
+        wait_for_steps(*counters)
         moments = [time.time()]
         for words in (("SPLIT", 0), ("SPLIT", 1), ("ISOLATE", PROJECTS[0])):
             n = len(splits_of(node))
@@ -138,7 +138,7 @@ class ArchiveTest(SplitBackups, Archives):
             wait_for(lambda n=n: len(node.shards()) > n + 1, "the split", 30, 0.002)
             moments.append(time.time())
             self.wait_done(n + 1)
-        time.sleep(0.3)
+        wait_for_steps(*counters)
         for counter in counters:
             counter.stopping.set()
             counter.join()
