@@ -21,6 +21,7 @@ option(IKV_NEXT_RELEASE "Build packages that pass for the next release, to test 
 option(IKV_WHOLE_SERVER "Optimize the server as a whole when it is linked, where gcc builds it" ON)
 option(IKV_FUZZ "Build the libFuzzer targets (needs clang)" OFF)
 set(IKV_SANITIZE "" CACHE STRING "Sanitizers to build with: address,undefined or thread")
+set(IKV_DEBUG_INFO -g CACHE STRING "Debug option of release and sanitizer builds; -g1 is enough for backtraces")
 
 find_package(PkgConfig REQUIRED)
 find_package(Threads REQUIRED)
@@ -97,7 +98,7 @@ target_compile_options(ikv_flags INTERFACE
 target_link_options(ikv_flags INTERFACE -Wl,-z,relro,-z,now,-z,noexecstack -Wl,--build-id)
 target_include_directories(ikv_flags INTERFACE ${PROJECT_SOURCE_DIR})
 if(CMAKE_BUILD_TYPE STREQUAL "Release" AND NOT IKV_SANITIZE)
-  target_compile_options(ikv_flags INTERFACE -O2 -g -U_FORTIFY_SOURCE
+  target_compile_options(ikv_flags INTERFACE -O2 ${IKV_DEBUG_INFO} -U_FORTIFY_SOURCE
                                              -D_FORTIFY_SOURCE=$<IF:$<BOOL:${IKV_HAS_FORTIFY_3}>,3,2>)
   # The server is optimized as a whole when it is linked: a fifth less processor time for small commands.
   # All other programs link the same objects without that, which is quicker.
@@ -111,7 +112,7 @@ if(CMAKE_BUILD_TYPE STREQUAL "Release" AND NOT IKV_SANITIZE)
 endif()
 if(IKV_SANITIZE)
   target_compile_definitions(ikv_flags INTERFACE IKV_SANITIZED)
-  target_compile_options(ikv_flags INTERFACE -O1 -g -fsanitize=${IKV_SANITIZE}
+  target_compile_options(ikv_flags INTERFACE -O1 ${IKV_DEBUG_INFO} -fsanitize=${IKV_SANITIZE}
                                              -fno-sanitize-recover=all)
   target_link_options(ikv_flags INTERFACE -fsanitize=${IKV_SANITIZE})
 endif()

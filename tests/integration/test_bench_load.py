@@ -9,16 +9,17 @@ import time
 import urllib.request
 
 from harness.case import ClusterTest, big, quick
-from harness.cluster import ROOT, free_port
+from harness.cli import program
+from harness.cluster import free_port
 from harness.server import end_with_parent
 from harness.wait import wait_for
 
-PROGRAM = os.path.join(ROOT, "build/bench/load/bench-load")
+PROGRAM = "bench/load/bench-load"
 
 
 class BenchLoadTest(ClusterTest):
     def _run(self, *options):
-        command = [PROGRAM, "--port", str(self.node.port), *map(str, options)]
+        command = [program(PROGRAM), "--port", str(self.node.port), *map(str, options)]
         return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
 
     def _load(self, *options):
@@ -79,7 +80,7 @@ class BenchLoadTest(ClusterTest):
     def test_a_reply_after_the_end_does_not_count_for_the_rate(self):
         with socket.create_server(("127.0.0.1", 0)) as listener:
             port = listener.getsockname()[1]
-            command = [PROGRAM, f"--port={port}", "--connections=1", "--milliseconds=3000"]
+            command = [program(PROGRAM), f"--port={port}", "--connections=1", "--milliseconds=3000"]
             process = self.enterContext(subprocess.Popen(command, stdout=subprocess.PIPE))
             with listener.accept()[0] as connection:
                 for delay_s in (0, 3):
@@ -132,7 +133,7 @@ class EtcdLoadTest(ClusterTest):
             return int(json.load(response)["header"]["revision"])
 
     def _run(self, options):
-        command = [PROGRAM, "--etcd", f"--port={self.port}", "--keys=10", *options.split()]
+        command = [program(PROGRAM), "--etcd", f"--port={self.port}", "--keys=10", *options.split()]
         return subprocess.run(command, capture_output=True, text=True, timeout=60, check=False)
 
     def _count_writes(self, options):

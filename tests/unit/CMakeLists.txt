@@ -46,6 +46,9 @@ foreach(source ${UNIT_TESTS} base process protocol)
   set_tests_properties(unit/${name} PROPERTIES TIMEOUT 600)
   if(name IN_LIST ONE_THREAD)
     set_tests_properties(unit/${name} PROPERTIES LABELS one-thread TIMEOUT 1800)
+  elseif(CMAKE_BUILD_TYPE STREQUAL "Release" AND source IN_LIST UNIT_TESTS)
+    # Optimizing a short test takes longer than running it. The libraries that it tests stay optimized.
+    set_source_files_properties(${source} PROPERTIES COMPILE_OPTIONS -Og)
   endif()
   # scripts/soak repeats every test that takes a seed.
   if(source IN_LIST UNIT_TESTS)

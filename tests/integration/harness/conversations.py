@@ -1,7 +1,7 @@
 """Holds the conversations of tests/conversations with whoever answers commands; docs/testing.md
 tells how they are written.
 
-    PYTHONPATH=tests/integration python3 -m harness.conversations SERVER
+    PYTHONPATH=tests/integration python3 -m harness.conversations SERVER [FILE ...]
 
 SERVER is build/tests/unit/conversation_server: all that answers in one process.
 """
@@ -15,7 +15,7 @@ import os
 import re
 import subprocess
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from harness.resp import Client
@@ -144,10 +144,14 @@ def check_file(
 
 
 def check(
-    name: str, port: int, protocol: int, clock: subprocess.Popen[str] | None = None
+    name: str,
+    port: int,
+    protocol: int,
+    clock: subprocess.Popen[str] | None = None,
+    paths: Sequence[str] = (),
 ) -> list[str]:
-    """What went wrong, in words."""
-    paths = sorted(glob.glob(TEXTS))
+    """Runs the given files, or all of them, and returns a message for each failure."""
+    paths = paths or sorted(glob.glob(TEXTS))
     assert paths
     return [text for path in paths for text in check_file(path, name, port, protocol, clock)]
 
@@ -166,14 +170,14 @@ def started(*command: str) -> Iterator[tuple[int, subprocess.Popen[str]]]:
     assert process.returncode == 0, f"{command} ended with {process.returncode}"
 
 
-def main(program: str) -> int:
+def main(program: str, *paths: str) -> int:
     with started(program) as (port, clock):
-        wrong = check("process", port, 2, clock) + check("process", port, 3, clock)
+        wrong = check("process", port, 2, clock, paths) + check("process", port, 3, clock, paths)
     with started(program, "secured") as (port, clock):
-        wrong += check("secured", port, 2, clock)
+        wrong += check("secured", port, 2, clock, paths)
     print("\n".join(wrong) or "all answers are as they should be")
     return 1 if wrong else 0
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1]))
+    sys.exit(main(*sys.argv[1:]))
