@@ -1,9 +1,10 @@
 #include "node/commands/node_query.h"
 
 #include "base/mem.h"
+#include "node/sessions/incarnation.h"
 
 struct query_step {
-    struct call_step base;
+    struct incarnation_check check;
     struct buffer query;
 };
 
@@ -15,15 +16,17 @@ static void prepare_query(struct query_step *step, const struct session *session
     const struct command command = {.kind = COMMAND_CHANNEL_QUERY,
                                     .project = session_project(session)};
     const struct slice arg = buffer_slice(&step->query);
-    step->base.done = NULL;
-    call_step_prepare(&step->base, session, &command, &arg, 1);
+    step->check.step.done = NULL;
+    call_step_prepare(&step->check.step, session, &command, &arg, 1);
 }
 
 static bool on_token_checked(struct call_step *base, struct session *session,
                              const struct result *result, struct buffer *out) {
+    struct query_step *step = (struct query_step *)base;
     (void)out;
     if (result->kind != RESULT_ERROR) {
-        prepare_query((struct query_step *)base, session);
+        channel_query_set_incarnation(&step->query, incarnation_check_result(&step->check, result));
+        prepare_query(step, session);
         base->again = true;
     }
     return false;
@@ -36,17 +39,14 @@ void call_query_nodes(struct call *call, enum channel_query_kind kind, const str
         return;
     }
     struct query_step *step = mem_zalloc(1, sizeof *step);
-    step->base.blocks = true;
-    step->base.release = release_query;
+    step->check.step.blocks = true;
+    step->check.step.release = release_query;
     channel_query_encode(&step->query, kind, session_project(session), args, n_args);
     if (session->access.role == ROLE_TOKEN) {
-        /* Only the shard knows whether the token is still valid. Any read checks that. */
-        const struct command check =
-            call_with_project_and_token(session, &(struct command){.kind = COMMAND_DBSIZE});
-        step->base.done = on_token_checked;
-        call_step_prepare(&step->base, session, &check, NULL, 0);
+        step->check.step.done = on_token_checked;
+        incarnation_check_prepare(&step->check, session, session->access.token);
     } else {
         prepare_query(step, session);
     }
-    call_submit_step(call, &step->base);
+    call_submit_step(call, &step->check.step);
 }

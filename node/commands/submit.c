@@ -1,13 +1,10 @@
 #include "node/commands/submit.h"
 
 #include "node/commands/args.h"
-#include "node/history/busy_keys.h"
 #include "node/sessions/blocking/waiters.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "protocol/slot.h"
-
-enum { SAMPLED_WORDS = 16 };
 
 /* Whether the transaction may grow by `size` bytes. */
 static enum error_code check_capacity(struct session *session, size_t size, struct error *error) {
@@ -153,32 +150,11 @@ static bool once_accepts(struct call *call, enum command_kind kind) {
     return REJECT(call, "ONCE is for commands that write keys; '%s' does not", call->verb->name);
 }
 
-/* Records the keys of a sampled request in the hot key statistics. */
-static void sample_keys(const struct call *call, const struct command_rule *rule,
-                        const struct slice *args, unsigned n_args) {
-    struct session_host *host = call->session->host;
-    unsigned n = n_args < SAMPLED_WORDS ? n_args : SAMPLED_WORDS;
-    if (host->busy_keys == NULL) {
-        return;
-    }
-    for (unsigned i = 0; i < n; i++) {
-        if (command_arg_letter(rule, i) == 'k') {
-            busy_keys_record_sample(host->busy_keys, session_project(call->session), args[i],
-                                    host->sample_weight);
-        }
-    }
-    host->requests_until_sample =
-        busy_keys_next_sample(host->busy_keys, call->session->run_us, &host->sample_weight);
-}
-
 void call_submit(struct call *call, const struct command *command, const struct slice *args,
                  unsigned n_args) {
     const struct command_rule *rule = &command_rules[command->kind];
     if (!call_check_level(call, rule->level)) {
         return;
-    }
-    if (--call->session->host->requests_until_sample == 0) {
-        sample_keys(call, rule, args, n_args);
     }
     if (call->queueing != NULL) {
         struct command complete = call_with_project_and_token(call->session, command);

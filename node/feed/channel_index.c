@@ -17,6 +17,7 @@ struct channel {
     struct trie_member by_name;
     struct trie_member by_prefix; /* patterns only */
     struct channel_project *project;
+    uint64_t joined_at;
     unsigned subscribers;
     enum channel_kind kind;
 };
@@ -31,7 +32,7 @@ static struct channel *find_channel(const struct channel_project *owner, enum ch
 }
 
 struct channel *channel_index_join(struct channel_index *index, struct slice project,
-                                   enum channel_kind kind, struct slice name) {
+                                   enum channel_kind kind, struct slice name, uint64_t joined_at) {
     struct channel_project *owner = find_project(index, project);
     if (owner == NULL) {
         owner = mem_zalloc(1, sizeof *owner);
@@ -48,6 +49,7 @@ struct channel *channel_index_join(struct channel_index *index, struct slice pro
         owner->n_channels++;
     }
     channel->subscribers++;
+    channel->joined_at = joined_at > channel->joined_at ? joined_at : channel->joined_at;
     return channel;
 }
 
@@ -105,4 +107,10 @@ const struct trie_node *channel_index_first(const struct channel_index *index, s
                                             enum channel_kind kind) {
     const struct channel_project *owner = find_project(index, project);
     return owner != NULL ? trie_first(&owner->names[kind]) : NULL;
+}
+
+uint64_t channel_index_joined_at(const struct trie_node *name) {
+    const struct channel *channel = TRIE_OWNER(name, struct channel, by_name);
+    ASSERT(channel != NULL);
+    return channel->joined_at;
 }

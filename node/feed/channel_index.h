@@ -17,9 +17,10 @@ struct channel_index {
 
 struct channel;
 
-/* Adds a subscriber. The result is valid until the matching channel_index_leave(). */
+/* Adds a subscriber that receives the events from the log index `joined_at` on. The result is valid
+ * until the matching channel_index_leave(). */
 struct channel *channel_index_join(struct channel_index *index, struct slice project,
-                                   enum channel_kind kind, struct slice name);
+                                   enum channel_kind kind, struct slice name, uint64_t joined_at);
 void channel_index_leave(struct channel_index *index, struct channel *channel);
 
 /* Counts the subscribers of exactly this name. */
@@ -32,3 +33,5 @@ uint64_t channel_index_receivers(const struct channel_index *index, struct slice
 /* Returns the project's first name of this kind, for trie_next(), or NULL. */
 const struct trie_node *channel_index_first(const struct channel_index *index, struct slice project,
                                             enum channel_kind kind);
+/* Returns the highest log index at which a subscriber has joined this name. */
+uint64_t channel_index_joined_at(const struct trie_node *name);

@@ -5,8 +5,10 @@
 #include "base/glob.h"
 #include "base/limits.h"
 #include "base/mem.h"
+#include "node/machine/codec/incarnation.h"
 
 enum { ANSWER_COMPLETE = 0, ANSWER_TOO_BIG = 1 };
+enum { HAS_INCARNATION = 0x80 };
 enum { LISTING_WORK = 8 << 20 };
 
 void channel_query_encode(struct buffer *out, enum channel_query_kind kind, struct slice project,
@@ -15,6 +17,17 @@ void channel_query_encode(struct buffer *out, enum channel_query_kind kind, stru
     buffer_put_bytes(out, project);
     for (unsigned i = 0; i < n_args; i++) {
         buffer_put_bytes(out, args[i]);
+    }
+}
+
+void channel_query_set_incarnation(struct buffer *query, uint64_t incarnation) {
+    if (incarnation != 0) {
+        struct buffer extended = {0};
+        buffer_put_u8(&extended, query->data[0] | HAS_INCARNATION);
+        buffer_put_u64(&extended, incarnation);
+        buffer_append(&extended, query->data + 1, query->size - 1);
+        buffer_free(query);
+        *query = extended;
     }
 }
 
@@ -29,6 +42,8 @@ static bool count_names(struct reader reader, uint32_t *count) {
 bool channel_query_decode(struct slice bytes, struct channel_query *query) {
     struct reader reader = reader_make(bytes);
     uint8_t kind = reader_u8(&reader);
+    query->incarnation = (kind & HAS_INCARNATION) != 0 ? reader_u64(&reader) : 0;
+    kind &= HAS_INCARNATION - 1;
     if (kind < CHANNEL_QUERY_NUMSUB || kind > CHANNEL_QUERY_UNBLOCK) {
         return false;
     }
@@ -78,7 +93,8 @@ static void list_names(const struct channel_query *query, const struct trie_node
     uint64_t work = 0;
     for (const struct trie_node *channel = first; channel != NULL; channel = trie_next(channel)) {
         work += CHANNEL_COMPARISON_WORK;
-        bool matches = query->n_args == 0 || glob_match_counted(pattern, channel->name, &work);
+        bool matches = incarnation_includes(query->incarnation, channel_index_joined_at(channel)) &&
+                       (query->n_args == 0 || glob_match_counted(pattern, channel->name, &work));
         if (work > LISTING_WORK || (matches && !channel_tally_add_name(tally, channel->name))) {
             set_too_big(tally);
             return;

@@ -1,7 +1,8 @@
 /* The queries of PUBSUB and CLIENT, one node's answer, and the total of all answers. No I/O.
  *
  *   query   u8 kind, u32+ project, then u32+ for each channel (NUMSUB) or for the optional
- *           pattern (CHANNELS)
+ *           pattern (CHANNELS). From feature level 6 on, the highest bit of the kind may be set,
+ *           and the project's u64 incarnation then follows the kind.
  *   answer  u8 1 if a limit was exceeded. Otherwise u8 0, then u64 for each channel (NUMSUB) or
  *           u32+ for each name */
 #pragma once
@@ -25,6 +26,7 @@ enum channel_query_kind {
 struct channel_query {
     enum channel_query_kind kind;
     struct slice project;
+    uint64_t incarnation; /* Listings omit what belongs to earlier projects with this name. */
     uint32_t n_args;
     struct slice args; /* u32+ each */
 };
@@ -40,6 +42,8 @@ static inline bool channel_query_is_for_clients(const struct channel_query *quer
 
 void channel_query_encode(struct buffer *out, enum channel_query_kind kind, struct slice project,
                           const struct slice *args, unsigned n_args);
+/* Adds an incarnation to an encoded query that has none. */
+void channel_query_set_incarnation(struct buffer *query, uint64_t incarnation);
 /* Returns false if the query is malformed. The slices point into `bytes`. */
 bool channel_query_decode(struct slice bytes, struct channel_query *query);
 

@@ -4,6 +4,7 @@
 
 #include "base/crc32c.h"
 #include "base/prng.h"
+#include "node/machine/codec/incarnation.h"
 
 enum {
     SAMPLE_INTERVAL_US = 10000, /* target interval between samples */
@@ -12,10 +13,13 @@ enum {
     DECAY_WINDOW_S = 50 /* time constant of the exponential decay */
 };
 
+#define HAS_INDEXES (UINT32_C(1) << 31)
+
 /* The request counter of one key. */
 struct counter {
     uint32_t checksum; /* CRC-32C of the whole key */
     uint32_t size;     /* size of the whole key */
+    uint64_t index;    /* the highest of its samples */
     float count;
     float error; /* the part of `count` inherited from evicted keys */
     struct buffer key;
@@ -132,16 +136,19 @@ static struct counter *find_counter(struct busy_project *project, struct slice k
     }
     struct counter *counter = add_counter(project);
     counter->checksum = checksum;
+    counter->index = 0;
     counter->size = (uint32_t)key.size;
     buffer_assign(&counter->key, begin);
     return counter;
 }
 
 void busy_keys_record_sample(struct busy_keys *busy, struct slice project, struct slice key,
-                             uint32_t weight) {
+                             uint64_t index, uint32_t weight) {
     struct busy_project *known = find_or_add(busy, project);
     known->count += (float)weight;
-    find_counter(known, key)->count += (float)weight;
+    struct counter *counter = find_counter(known, key);
+    counter->count += (float)weight;
+    counter->index = index > counter->index ? index : counter->index;
 }
 
 uint32_t busy_keys_next_sample(struct busy_keys *busy, uint64_t now_us, uint32_t *weight) {
@@ -169,15 +176,19 @@ static uint64_t rate_of(float count, float span_s) {
     return count > 0 ? (uint64_t)(count / span_s * 1000) : 0;
 }
 
-static void put_project(const struct busy_project *project, float span_s, struct buffer *out) {
+static void put_project(const struct busy_project *project, float span_s, bool with_indexes,
+                        struct buffer *out) {
     buffer_put_bytes(out, buffer_slice(&project->name));
     buffer_put_u64(out, rate_of(project->count, span_s));
-    buffer_put_u32(out, project->n);
+    buffer_put_u32(out, project->n | (with_indexes ? HAS_INDEXES : 0));
     for (unsigned i = 0; i < project->n; i++) {
         const struct counter *counter = &project->keys[i];
         buffer_put_u32(out, counter->size);
         buffer_put_bytes(out, buffer_slice(&counter->key));
         buffer_put_u64(out, rate_of(counter->count - counter->error, span_s));
+        if (with_indexes) {
+            buffer_put_u64(out, counter->index);
+        }
     }
 }
 
@@ -198,7 +209,8 @@ static int compare_projects(const void *a, const void *b) {
     return ((*first)->count < (*second)->count) - ((*first)->count > (*second)->count);
 }
 
-void busy_keys_write_report(struct busy_keys *busy, uint64_t now_ms, struct buffer *out) {
+void busy_keys_write_report(struct busy_keys *busy, uint64_t now_ms, bool with_indexes,
+                            struct buffer *out) {
     struct busy_project *sorted[BUSY_PROJECTS_MAX];
     float span_s = span_of(busy, now_ms);
     float by = span_s > DECAY_WINDOW_S ? DECAY_WINDOW_S / span_s : 1;
@@ -208,7 +220,7 @@ void busy_keys_write_report(struct busy_keys *busy, uint64_t now_ms, struct buff
     qsort(sorted, BUSY_PROJECTS_MAX, sizeof sorted[0], compare_projects);
     for (unsigned i = 0; i < BUSY_PROJECTS_MAX && sorted[i]->name.size > 0; i++) {
         size_t before = out->size;
-        put_project(sorted[i], span_s, out);
+        put_project(sorted[i], span_s, with_indexes, out);
         if (out->size > BUSY_REPORT_BYTES_MAX) {
             out->size = before;
             break;
@@ -229,19 +241,23 @@ struct reported_project {
     struct slice name;
     uint64_t per_1000s;
     uint32_t n; /* number of keys that follow */
+    bool has_indexes;
 };
 
 static bool take_project(struct reader *reader, struct reported_project *project) {
     project->name = reader_bytes(reader);
     project->per_1000s = reader_u64(reader);
-    project->n = reader_u32(reader);
+    uint32_t count = reader_u32(reader);
+    project->n = count & ~HAS_INDEXES;
+    project->has_indexes = (count & HAS_INDEXES) != 0;
     return !reader->failed && project->n <= BUSY_KEYS_PER_PROJECT;
 }
 
-static struct busy_key take_key(struct reader *reader) {
+static struct busy_key take_key(struct reader *reader, const struct reported_project *project) {
     struct busy_key key = {.size = reader_u32(reader)};
     key.key = reader_bytes(reader);
     key.per_1000s = reader_u64(reader);
+    key.index = project->has_indexes ? reader_u64(reader) : 0;
     return key;
 }
 
@@ -253,7 +269,7 @@ static bool is_valid(struct slice news) {
             return false;
         }
         for (uint32_t i = 0; i < project.n; i++) {
-            if (take_key(&reader).key.size > BUSY_KEY_SIZE) {
+            if (take_key(&reader, &project).key.size > BUSY_KEY_SIZE) {
                 return false;
             }
         }
@@ -282,6 +298,7 @@ bool busy_keys_receive_report(struct busy_keys *busy, uint32_t node, uint64_t no
 
 struct busy_list {
     struct slice project;
+    uint64_t incarnation;
     uint64_t per_1000s;
     unsigned n;
     struct busy_key keys[BUSY_KEYS_PER_PROJECT * (1 + LIMIT_NODES)];
@@ -299,21 +316,36 @@ static void merge(struct busy_list *list, const struct busy_key *key) {
     list->keys[i].per_1000s += key->per_1000s;
 }
 
+/* Leaves out the keys of earlier projects with the same name, and their part of the total. */
+static void merge_project(struct busy_list *list, const struct reported_project *project,
+                          struct reader *reader) {
+    uint64_t total = project->per_1000s;
+    bool has_keys = false;
+    for (uint32_t i = 0; i < project->n; i++) {
+        const struct busy_key key = take_key(reader, project);
+        if (!incarnation_includes(list->incarnation, key.index)) {
+            total -= key.per_1000s < total ? key.per_1000s : total;
+            continue;
+        }
+        has_keys = true;
+        if (key.per_1000s > 0) {
+            merge(list, &key);
+        }
+    }
+    list->per_1000s += has_keys ? total : 0;
+}
+
 /* Merges the project's rates from a validated report, which lists each project at most once. */
 static void gather(struct busy_list *list, struct slice news) {
     struct reader reader = reader_make(news);
     struct reported_project project;
     while (reader.rest.size > 0 && take_project(&reader, &project)) {
-        bool is_match = slice_equal(project.name, list->project);
-        list->per_1000s += is_match ? project.per_1000s : 0;
-        for (uint32_t i = 0; i < project.n; i++) {
-            struct busy_key key = take_key(&reader);
-            if (is_match && key.per_1000s > 0) {
-                merge(list, &key);
-            }
-        }
-        if (is_match) {
+        if (slice_equal(project.name, list->project)) {
+            merge_project(list, &project, &reader);
             return;
+        }
+        for (uint32_t i = 0; i < project.n; i++) {
+            (void)take_key(&reader, &project);
         }
     }
 }
@@ -324,14 +356,16 @@ static int compare_keys(const void *a, const void *b) {
     return (first->per_1000s < second->per_1000s) - (first->per_1000s > second->per_1000s);
 }
 
-unsigned busy_keys_list(struct busy_keys *busy, struct slice project, uint64_t now_ms,
-                        struct busy_key *keys, unsigned most, uint64_t *per_1000s) {
+unsigned busy_keys_list(struct busy_keys *busy, struct slice project, uint64_t incarnation,
+                        uint64_t now_ms, struct busy_key *keys, unsigned most,
+                        uint64_t *per_1000s) {
     struct busy_list *list = mem_zalloc(1, sizeof *list);
     const struct busy_project *own = find(busy, project);
     list->project = project;
+    list->incarnation = incarnation;
     busy->own.size = 0;
     if (own != NULL) {
-        put_project(own, span_of(busy, now_ms), &busy->own);
+        put_project(own, span_of(busy, now_ms), true, &busy->own);
         gather(list, buffer_slice(&busy->own));
     }
     for (unsigned i = 0; i < LIMIT_NODES; i++) {

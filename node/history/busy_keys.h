@@ -13,6 +13,9 @@
  *     u32+ project, u64 requests per 1000 s, u32 key count,
  *     and for each key: u32 full size, u32+ first BUSY_KEY_SIZE bytes, u64 requests per 1000 s
  *
+ * From feature level 6 on, the highest bit of the key count is set, and each key ends with its u64
+ * log index (node/machine/codec/incarnation.h).
+ *
  * This module does no I/O. Event loop only. */
 #pragma once
 
@@ -37,14 +40,15 @@ void busy_keys_free(struct busy_keys *busy);
 
 /* Records a sampled request that represents `weight` requests. */
 void busy_keys_record_sample(struct busy_keys *busy, struct slice project, struct slice key,
-                             uint32_t weight);
+                             uint64_t index, uint32_t weight);
 /* Returns the number of requests until the next sample, and sets *weight to that sample's
  * weight. */
 uint32_t busy_keys_next_sample(struct busy_keys *busy, uint64_t now_us, uint32_t *weight);
 
 /* Decays the counts and appends this node's report, which may be empty, to `out`. Call it every few
  * seconds. */
-void busy_keys_write_report(struct busy_keys *busy, uint64_t now_ms, struct buffer *out);
+void busy_keys_write_report(struct busy_keys *busy, uint64_t now_ms, bool with_indexes,
+                            struct buffer *out);
 /* Stores a peer's report. Returns false if it is malformed. */
 bool busy_keys_receive_report(struct busy_keys *busy, uint32_t node, uint64_t now_ms,
                               struct slice news);
@@ -52,11 +56,12 @@ bool busy_keys_receive_report(struct busy_keys *busy, uint32_t node, uint64_t no
 struct busy_key {
     struct slice key; /* at most the first BUSY_KEY_SIZE bytes */
     uint64_t size;
+    uint64_t index;
     uint64_t per_1000s;
 };
 
 /* Lists up to `most` of the project's keys across all nodes, busiest first, and returns their
  * number. Sets *per_1000s to the project's total rate. The keys are valid until the next call to
  * this module. */
-unsigned busy_keys_list(struct busy_keys *busy, struct slice project, uint64_t now_ms,
-                        struct busy_key *keys, unsigned most, uint64_t *per_1000s);
+unsigned busy_keys_list(struct busy_keys *busy, struct slice project, uint64_t incarnation,
+                        uint64_t now_ms, struct busy_key *keys, unsigned most, uint64_t *per_1000s);

@@ -4,7 +4,8 @@
 
 #include "base/limits.h"
 
-enum { RECORD_OPERATION = 1, RECORD_RESET = 2, ADDRESS_SIZE = 64, NAME_SIZE = 128 };
+enum { RECORD_OPERATION = 1, RECORD_RESET = 2, RECORD_INDEXED_OPERATION = 3 };
+enum { ADDRESS_SIZE = 64, NAME_SIZE = 128 };
 
 struct stored_operation {
     struct slow_operation operation; /* its slices point into `bytes` */
@@ -120,9 +121,13 @@ void slow_log_put_arg(struct buffer *words, struct slice word) {
 
 /* ---- exchange with peers ---- */
 
-static void put_operation(struct buffer *out, const struct slow_operation *operation) {
-    buffer_put_u8(out, RECORD_OPERATION);
+static void put_operation(struct buffer *out, const struct slow_operation *operation,
+                          bool with_index) {
+    buffer_put_u8(out, with_index ? RECORD_INDEXED_OPERATION : RECORD_OPERATION);
     buffer_put_bytes(out, operation->project);
+    if (with_index) {
+        buffer_put_u64(out, operation->index);
+    }
     buffer_put_u64(out, operation->at_ms);
     buffer_put_u64(out, operation->duration_us);
     buffer_put_u8(out, operation->failed);
@@ -151,7 +156,8 @@ void slow_log_reset(struct slow_log *log, struct slice project) {
 }
 
 /* Appends the project's oldest unsent local operation. Returns false if there is none. */
-static bool encode_next_unsent(struct slow_project *project, uint32_t self, struct buffer *out) {
+static bool encode_next_unsent(struct slow_project *project, uint32_t self, bool with_index,
+                               struct buffer *out) {
     if (project->n - project->n_sent_or_skipped > SLOW_LOG_PER_PROJECT) {
         project->n_sent_or_skipped = project->n - SLOW_LOG_PER_PROJECT;
     }
@@ -159,20 +165,21 @@ static bool encode_next_unsent(struct slow_project *project, uint32_t self, stru
         const struct stored_operation *stored_operation =
             project->ring[project->n_sent_or_skipped++ % SLOW_LOG_PER_PROJECT];
         if (stored_operation->operation.node == self) {
-            put_operation(out, &stored_operation->operation);
+            put_operation(out, &stored_operation->operation, with_index);
             return true;
         }
     }
     return false;
 }
 
-void slow_log_take_unsent(struct slow_log *log, struct buffer *out) {
+void slow_log_take_unsent(struct slow_log *log, bool with_indexes, struct buffer *out) {
     size_t full = out->size + SLOW_LOG_UPDATE_BYTES;
     buffer_append_slice(out, buffer_slice(&log->resets));
     log->resets.size = 0;
     /* Use round-robin order, so that one slow project cannot crowd out the others. */
     for (unsigned silent = 0; silent < SLOW_LOG_PROJECTS_MAX && out->size < full;) {
-        silent = encode_next_unsent(&log->projects[log->next_project_to_send], log->self, out)
+        silent = encode_next_unsent(&log->projects[log->next_project_to_send], log->self,
+                                    with_indexes, out)
                      ? 0
                      : silent + 1;
         log->next_project_to_send = (log->next_project_to_send + 1) % SLOW_LOG_PROJECTS_MAX;
@@ -213,6 +220,10 @@ bool slow_log_receive(struct slow_log *log, uint32_t node, struct slice news) {
         if (reader.failed || operation.project.size == 0 ||
             operation.project.size > LIMIT_PROJECT_NAME) {
             return false;
+        }
+        if (kind == RECORD_INDEXED_OPERATION) {
+            operation.index = reader_u64(&reader);
+            kind = RECORD_OPERATION;
         }
         if (kind == RECORD_RESET) {
             struct slow_project *known = find(log, operation.project);

@@ -7,8 +7,9 @@
  *
  * Nodes send their updates as records ("u32+" is a length-prefixed string):
  *
- *     u8   kind: 1 for an operation, 2 for a reset of the project's log
+ *     u8   kind: 1 or 3 for an operation, 2 for a reset of the project's log
  *     u32+ project
+ *     u64  log index, only in kind 3, which nodes send from feature level 6 on
  *     for an operation: u64 Unix time in ms, u64 microseconds, u8 failed, u32+ client address,
  *     u32+ client name, u32 argument count, u32+ each
  *
@@ -37,6 +38,7 @@ struct slow_operation {
     uint64_t id; /* assigned by the log, in order of arrival at this node */
     uint32_t node;
     uint64_t at_ms; /* when it was answered, since the Unix epoch */
+    uint64_t index; /* see node/machine/codec/incarnation.h */
     uint64_t duration_us;
     bool failed;
     struct slice project;
@@ -60,6 +62,6 @@ void slow_log_reset(struct slow_log *log, struct slice project);
 
 /* Appends up to about SLOW_LOG_UPDATE_BYTES bytes of unsent records. Later calls return the rest,
  * unless it is evicted first. */
-void slow_log_take_unsent(struct slow_log *log, struct buffer *out);
+void slow_log_take_unsent(struct slow_log *log, bool with_indexes, struct buffer *out);
 /* Applies a peer's records. Returns false if they are malformed. */
 bool slow_log_receive(struct slow_log *log, uint32_t node, struct slice news);

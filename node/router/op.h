@@ -74,6 +74,8 @@ struct op {
     /* The index of the write's entry, or the last index that the read saw, or 0 if that is unknown.
      * The router sets it before it calls `done`. */
     uint64_t seen_index;
+    /* Also set by the router. A read waits for this index, and a write's entry comes after it. */
+    uint64_t index;
 
     /* Private to the router. */
     struct list_node link;
@@ -85,19 +87,18 @@ struct op {
     bool is_script;    /* write: has an EVAL, which the leader runs before it proposes anything */
     bool is_held;      /* The leader has queued it behind scripts of its project. */
     enum op_state state;
-    uint64_t sequence;   /* 0 until the operation is first sent */
-    uint64_t project;    /* see router_project_hash() */
-    uint64_t bytes;      /* the size that is charged while the operation is in flight */
-    bool in_window;      /* write: charged to its route's window */
-    uint64_t term;       /* in which it was proposed or forwarded */
-    uint64_t link_epoch; /* of the peer link it was forwarded over */
-    uint64_t stream;     /* in which it was forwarded; no two attempts share one */
-    uint64_t fence;      /* newest fence that was sent before it was forwarded */
-    uint64_t sent_ms;    /* when it was forwarded */
-    uint64_t index;  /* a read waits for this index to be applied; a write's entry comes after it */
-    uint64_t age_ms; /* READ_EVENTUAL: the age of the state that the read saw */
-    unsigned tries;  /* the failed attempts of a read at remote replicas */
-    uint64_t round;  /* OP_READING: leadership check to wait for */
+    uint64_t sequence;    /* 0 until the operation is first sent */
+    uint64_t project;     /* see router_project_hash() */
+    uint64_t bytes;       /* the size that is charged while the operation is in flight */
+    bool in_window;       /* write: charged to its route's window */
+    uint64_t term;        /* in which it was proposed or forwarded */
+    uint64_t link_epoch;  /* of the peer link it was forwarded over */
+    uint64_t stream;      /* in which it was forwarded; no two attempts share one */
+    uint64_t fence;       /* newest fence that was sent before it was forwarded */
+    uint64_t sent_ms;     /* when it was forwarded */
+    uint64_t age_ms;      /* READ_EVENTUAL: the age of the state that the read saw */
+    unsigned tries;       /* the failed attempts of a read at remote replicas */
+    uint64_t round;       /* OP_READING: leadership check to wait for */
     uint64_t read_at_ms;  /* OP_READING: cluster time of its first execution, or 0 */
     struct result result; /* valid once the operation has finished */
     struct job_read *job; /* OP_READING: its entry in the running read job, or NULL */

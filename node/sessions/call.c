@@ -5,7 +5,6 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "node/history/slow_log.h"
 #include "node/machine/codec/project_name.h"
 #include "node/metrics/requests.h"
 #include "node/metrics/status.h"
@@ -14,6 +13,7 @@
 #include "node/sessions/auth/redaction.h"
 #include "node/sessions/level_wait.h"
 #include "node/sessions/meters.h"
+#include "node/sessions/observe.h"
 #include "node/sessions/project_limits.h"
 #include "node/sessions/reply_memory.h"
 #include "node/sessions/write_window.h"
@@ -374,71 +374,14 @@ static void report_slow_operation(const struct reply_slot *slot, uint64_t took_u
     host->port.on_slow(host->port.data, &slow);
 }
 
-/* Appends an argument to a slow log entry as the client wrote it. Returns false for the argument
- * types that are omitted: secrets and values that the node has added. */
-static bool put_word(struct buffer *words, char letter, struct slice arg) {
-    char number[24];
-    if (letter == 'i' || letter == 'o') {
-        int size = snprintf(number, sizeof number, "%lld", (long long)bytes_get_u64(arg.data));
-        slow_log_put_arg(words, slice_make(number, (size_t)size));
-        return true;
-    }
-    if (letter == '\0' || strchr("kvpf", letter) == NULL) {
-        return false;
-    }
-    slow_log_put_arg(words, arg);
-    return true;
-}
-
-/* Reconstructs the client's command line, and returns the number of words. For a command of kind 0,
- * it writes only the name. */
-static uint32_t put_words(struct buffer *words, const char *name, const struct command *command) {
-    const struct command_rule *rule = command_rule_of((unsigned)command->kind);
-    struct reader args = reader_make(command->args);
-    uint32_t i = 0, n = 1;
-    slow_log_put_arg(words, slice_of(name));
-    for (; i < command->n_args && n < SLOW_LOG_ARGS_MAX && rule != NULL && rule->n_letters > 0;
-         i++) {
-        n += put_word(words, command_arg_letter(rule, i), command_next_arg(&args));
-    }
-    if (n == SLOW_LOG_ARGS_MAX && i < command->n_args) {
-        char text[40];
-        snprintf(text, sizeof text, "... (of %u arguments)", command->n_args);
-        slow_log_put_arg(words, slice_of(text));
-        n++;
-    }
-    return n;
-}
-
-static void add_to_slow_log(const struct reply_slot *slot, uint64_t took_us, bool failed) {
-    const struct session_host *host = slot->host;
-    const struct session *session = slot->session;
-    struct command command = {0};
-    struct buffer words = {0};
-    if (slot->op.command.size > 0) {
-        (void)command_decode(buffer_slice(&slot->op.command), &command, NULL);
-    } else if (session != NULL) {
-        command.project = session_project(session);
-    }
-    command.project = project_owner(command.project);
-    if (slot->step != NULL) {
-        command.kind = 0;
-        command.project = redaction_public_part(host->credentials, command.project);
-    }
-    uint32_t n_words = put_words(&words, requests_verb_name(slot->verb), &command);
-    if (command.project.size > 0) {
-        const struct slow_operation slow = {.at_ms = host->port.wall_ms(host->port.data),
-                                            .duration_us = took_us,
-                                            .failed = failed,
-                                            .project = command.project,
-                                            .client =
-                                                slice_of(session != NULL ? session->peer : ""),
-                                            .name = slice_of(session != NULL ? session->name : ""),
-                                            .n_words = n_words,
-                                            .words = buffer_slice(&words)};
-        slow_log_add(host->slow_log, &slow);
-    }
-    buffer_free(&words);
+static struct observed_request observed(const struct reply_slot *slot,
+                                        const struct result *result) {
+    return (struct observed_request){.host = slot->host,
+                                     .session = slot->session,
+                                     .op = &slot->op,
+                                     .result = result,
+                                     .verb = slot->verb,
+                                     .is_step = slot->step != NULL};
 }
 
 /* Returns the metrics label of a finished slot, whose step may have turned the result into a
@@ -469,7 +412,7 @@ static uint64_t slot_took_us(const struct reply_slot *slot, const struct result 
     }
     if (host->limits.slowlog_us > 0 && took_us >= host->limits.slowlog_us &&
         host->slow_log != NULL) {
-        add_to_slow_log(slot, took_us, result->kind == RESULT_ERROR);
+        observe_slow_request(observed(slot, result), took_us);
     }
     return took_us;
 }
@@ -522,12 +465,16 @@ static void slot_finish(struct reply_slot *slot, struct result *result) {
         project_limits_end_op(slot->host->projects, slot->project_key, slot->op_bytes);
     }
     uint64_t took_us = slot_took_us(slot, result);
+    if (slot->step == NULL && --slot->host->requests_until_sample == 0) {
+        observe_keys(observed(slot, result));
+    }
     audit_result(slot, result);
     if (result->is_replay) {
         meter_release(&slot->meter);
     }
     if (session == NULL) {
         if (slot->step != NULL && slot->step->on_late_result != NULL) {
+            slot->step->seen_index = op->seen_index;
             slot->step->on_late_result(slot->step, result);
         }
         count_op(slot, result_number(result), took_us);

@@ -52,7 +52,7 @@ struct call_step {
     bool is_local;
     bool is_eventual;    /* any replica may answer, even without a quorum */
     bool needs_feed;     /* see op.needs_feed */
-    uint64_t seen_index; /* for `done`: see op.seen_index */
+    uint64_t seen_index; /* for the callbacks: see op.seen_index */
     uint64_t new_id;     /* of the token or credential that it creates, for the audit log */
 
     /* The handler's `done`, if call_submit_query() has replaced it. */

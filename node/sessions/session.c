@@ -44,20 +44,20 @@ const struct status *session_status(const struct session *session) {
 
 /* The level never decreases. It is cached because the cost of a status grows with the number of
  * shards. */
-static bool host_has_level(struct session_host *host, unsigned level) {
-    if (host->level < level) {
+bool session_host_has_level(struct session_host *host, unsigned level) {
+    if (host->level < level && host->port.status != NULL) {
         host->level = host->port.status(host->port.data)->level;
     }
     return host->level >= level;
 }
 
 bool session_has_level(const struct session *session, unsigned level) {
-    return host_has_level(session->host, level);
+    return session_host_has_level(session->host, level);
 }
 
 enum error_code session_host_require_level(struct session_host *host, unsigned level,
                                            const char *name, struct error *error) {
-    if (host->port.status == NULL || host_has_level(host, level)) {
+    if (host->port.status == NULL || session_host_has_level(host, level)) {
         return ERROR_NONE;
     }
     if (host->port.status(host->port.data)->is_level_unsure) {

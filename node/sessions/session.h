@@ -141,6 +141,7 @@ uint64_t session_host_now_us(const struct session_host *host);
 /* Returns the node's current status, which is valid until the next call. */
 const struct status *session_status(const struct session *session);
 /* Whether the cluster uses at least this feature level. A positive result is cached. */
+bool session_host_has_level(struct session_host *host, unsigned level);
 bool session_has_level(const struct session *session, unsigned level);
 /* Fails unless the cluster uses the feature level that the command `name` requires. */
 enum error_code session_host_require_level(struct session_host *host, unsigned level,

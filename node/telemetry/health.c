@@ -11,6 +11,7 @@
 #include "node/metrics/readiness.h"
 #include "node/process/recent.h"
 #include "node/router/forward.h"
+#include "node/sessions/session.h"
 #include "os/clock.h"
 #include "protocol/resp.h"
 
@@ -26,7 +27,7 @@ enum {
 struct health {
     const struct local_node *local;
     struct registry *registry;
-    const struct session_host *sessions;
+    struct session_host *sessions;
     struct recorder *recorder;
     uint64_t sent_ms; /* 0: a report was requested */
     uint64_t quiet_until_ms;
@@ -36,7 +37,7 @@ struct health {
 };
 
 struct health *health_new(const struct local_node *local, struct registry *registry,
-                          const struct session_host *sessions, struct recorder *recorder) {
+                          struct session_host *sessions, struct recorder *recorder) {
     struct health *health = mem_zalloc(1, sizeof *health);
     health->local = local;
     health->registry = registry;
@@ -251,10 +252,11 @@ bool health_is_due(struct health *health, uint64_t now_ms) {
 /* PEER_MESSAGE_LOAD: u32+ new slow operations, u32+ hot keys (empty: unchanged). */
 static void send_load(struct health *health, uint64_t now_ms) {
     struct buffer slow = {0}, busy = {0}, header = {0};
-    slow_log_take_unsent(health->sessions->slow_log, &slow);
+    bool with_indexes = session_host_has_level(health->sessions, MACHINE_LEVEL_6);
+    slow_log_take_unsent(health->sessions->slow_log, with_indexes, &slow);
     if (now_ms >= health->hot_keys_sent_ms + HOT_KEYS_INTERVAL_MS) {
         health->hot_keys_sent_ms = now_ms;
-        busy_keys_write_report(health->sessions->busy_keys, now_ms, &busy);
+        busy_keys_write_report(health->sessions->busy_keys, now_ms, with_indexes, &busy);
     }
     if (slow.size > 0 || busy.size > 0) {
         buffer_put_bytes(&header, buffer_slice(&slow));

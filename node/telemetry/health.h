@@ -11,7 +11,7 @@
 struct health;
 
 struct health *health_new(const struct local_node *local, struct registry *registry,
-                          const struct session_host *sessions, struct recorder *recorder);
+                          struct session_host *sessions, struct recorder *recorder);
 /* Call this on every tick, and health_send() if it returns true. */
 bool health_is_due(struct health *health, uint64_t now_ms);
 /* `sections` holds the lines that other modules contribute. */

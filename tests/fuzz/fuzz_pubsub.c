@@ -22,7 +22,7 @@ static void run_query(const struct channel_query *query, struct slice answer) {
     struct channel_index index = {0};
     struct result result = {0};
     struct channel *channel =
-        channel_index_join(&index, query->project, CHANNEL_PLAIN, slice_of("a"));
+        channel_index_join(&index, query->project, CHANNEL_PLAIN, slice_of("a"), 1);
     struct channel_tally tally = channel_query_answer(query, &index);
     (void)channel_tally_add(&tally, query, answer);
     (void)channel_tally_add(&tally, query, answer);

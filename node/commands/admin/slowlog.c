@@ -7,16 +7,24 @@
 #include "node/commands/handlers.h"
 #include "node/history/busy_keys.h"
 #include "node/history/slow_log.h"
+#include "node/machine/codec/usage.h"
+#include "node/sessions/incarnation.h"
 #include "protocol/resp.h"
 
 enum { SLOW_ALL = SLOW_LOG_PROJECTS_MAX * SLOW_LOG_PER_PROJECT, SLOW_SHOWN = 10, BUSY_SHOWN = 20 };
 
 /* ---- authorization ---- */
 
-typedef void (*slow_write)(struct session *session, unsigned count, struct buffer *out);
+struct query {
+    struct slice project; /* empty: all projects */
+    uint64_t incarnation;
+    unsigned count;
+};
+
+typedef void (*slow_write)(struct session *session, struct query query, struct buffer *out);
 
 struct slow_step {
-    struct call_step base;
+    struct incarnation_check check;
     slow_write write;
     unsigned count;
 };
@@ -27,22 +35,23 @@ static bool on_token_checked(struct call_step *base, struct session *session,
     if (result->kind == RESULT_ERROR) {
         return false;
     }
-    step->write(session, step->count, out);
+    const struct query query = {.project = session_project(session),
+                                .incarnation = incarnation_check_result(&step->check, result),
+                                .count = step->count};
+    step->write(session, query, out);
     return true;
 }
 
 static void reply_if_authorized(struct call *call, slow_write write, unsigned count) {
     struct slow_step *step = mem_zalloc(1, sizeof *step);
-    struct command command = {.kind = COMMAND_EXISTS};
-    struct slice key = slice_of("-");
-    command = call_with_project_and_token(call->session, &command);
     step->write = write;
     step->count = count;
-    step->base.done = on_token_checked;
-    step->base.is_local = true;
-    step->base.blocks = true; /* The connection must not switch projects in the meantime. */
-    call_step_prepare(&step->base, call->session, &command, &key, 1);
-    call_submit_step(call, &step->base);
+    /* The step blocks, because the connection must not switch projects in the meantime. */
+    step->check.step =
+        (struct call_step){.done = on_token_checked, .is_local = true, .blocks = true};
+    incarnation_check_prepare(&step->check, call->session,
+                              session_access_token(&call->session->access));
+    call_submit_step(call, &step->check.step);
 }
 
 /* Parses an optional count, where -1 means all. Returns false after an error reply. */
@@ -99,12 +108,33 @@ static void write_detailed_entry(struct buffer *out, const struct slow_operation
     write_words(out, operation);
 }
 
-static void
-write_list(const struct session *session, struct slice project, unsigned count, struct buffer *out,
-           void (*write)(struct buffer *out, const struct slow_operation *operation, int version)) {
-    const struct slow_log *log = session->host->slow_log;
-    struct slow_operation *operations = mem_zalloc(count + 1, sizeof *operations);
-    unsigned n = log != NULL ? slow_log_list(log, project, operations, count) : 0;
+/* `operations` must hold query.count entries, and at least SLOW_LOG_PER_PROJECT. A project sees no
+ * entry that is so old that its shard could have forgotten a later deletion. */
+static unsigned list_operations(const struct session_host *host, struct query query,
+                                struct slow_operation *operations) {
+    if (host->slow_log == NULL) {
+        return 0;
+    }
+    if (query.project.size == 0) {
+        return slow_log_list(host->slow_log, query.project, operations, query.count);
+    }
+    unsigned n_all = slow_log_list(host->slow_log, query.project, operations, SLOW_LOG_PER_PROJECT);
+    unsigned n = 0;
+    for (unsigned i = 0; i < n_all && n < query.count; i++) {
+        if (incarnation_includes(query.incarnation, operations[i].index) &&
+            operations[i].at_ms + USAGE_DAYS * USAGE_DAY_MS > host->port.wall_ms(host->port.data)) {
+            operations[n++] = operations[i];
+        }
+    }
+    return n;
+}
+
+static void write_list(const struct session *session, struct query query, struct buffer *out,
+                       void (*write)(struct buffer *out, const struct slow_operation *operation,
+                                     int version)) {
+    struct slow_operation *operations =
+        mem_zalloc(query.count + SLOW_LOG_PER_PROJECT, sizeof *operations);
+    unsigned n = list_operations(session->host, query, operations);
     resp_write_array(out, n);
     for (unsigned i = 0; i < n; i++) {
         write(out, &operations[i], session->version);
@@ -112,8 +142,8 @@ write_list(const struct session *session, struct slice project, unsigned count, 
     mem_free(operations);
 }
 
-static void write_slowlog(struct session *session, unsigned count, struct buffer *out) {
-    write_list(session, session_project(session), count, out, write_entry);
+static void write_slowlog(struct session *session, struct query query, struct buffer *out) {
+    write_list(session, query, out, write_entry);
 }
 
 void verb_slowlog_get(struct call *call) {
@@ -123,23 +153,18 @@ void verb_slowlog_get(struct call *call) {
     }
 }
 
-static void write_length(struct session *session, unsigned count, struct buffer *out) {
-    const struct slow_log *log = session->host->slow_log;
+static void write_length(struct session *session, struct query query, struct buffer *out) {
     struct slow_operation operations[SLOW_LOG_PER_PROJECT];
-    (void)count;
-    resp_write_integer(out, log != NULL ? slow_log_list(log, session_project(session), operations,
-                                                        SLOW_LOG_PER_PROJECT)
-                                        : 0);
+    resp_write_integer(out, list_operations(session->host, query, operations));
 }
 
 void verb_slowlog_len(struct call *call) {
-    reply_if_authorized(call, write_length, 0);
+    reply_if_authorized(call, write_length, SLOW_LOG_PER_PROJECT);
 }
 
-static void reset(struct session *session, unsigned count, struct buffer *out) {
-    (void)count;
+static void reset(struct session *session, struct query query, struct buffer *out) {
     if (session->host->slow_log != NULL) {
-        slow_log_reset(session->host->slow_log, session_project(session));
+        slow_log_reset(session->host->slow_log, query.project);
     }
     resp_write_simple(out, "OK");
 }
@@ -152,8 +177,8 @@ void verb_slowlog_reset(struct call *call) {
     }
 }
 
-static void write_project(struct session *session, unsigned count, struct buffer *out) {
-    write_list(session, session_project(session), count, out, write_detailed_entry);
+static void write_project(struct session *session, struct query query, struct buffer *out) {
+    write_list(session, query, out, write_detailed_entry);
 }
 
 void verb_project_slowlog(struct call *call) {
@@ -166,7 +191,8 @@ void verb_project_slowlog(struct call *call) {
 void verb_cluster_slowlog(struct call *call) {
     unsigned count;
     if (parse_count(call, 2, SLOW_SHOWN, &count)) {
-        write_list(call->session, slice_of(""), count, call_reply(call), write_detailed_entry);
+        write_list(call->session, (struct query){.count = count}, call_reply(call),
+                   write_detailed_entry);
     }
 }
 
@@ -179,14 +205,14 @@ static void write_rate(struct buffer *out, uint64_t per_1000s) {
     resp_write_text_field(out, "requests_per_second", text);
 }
 
-static void write_keys(struct session *session, unsigned count, struct buffer *out) {
+static void write_keys(struct session *session, struct query query, struct buffer *out) {
     struct busy_keys *busy = session->host->busy_keys;
     struct busy_key keys[BUSY_KEYS_PER_PROJECT];
     uint64_t now_ms = session_host_now_ms(session->host);
     uint64_t per_1000s = 0;
-    unsigned limit = count < BUSY_KEYS_PER_PROJECT ? count : BUSY_KEYS_PER_PROJECT;
-    unsigned n = busy != NULL ? busy_keys_list(busy, session_project(session), now_ms, keys, limit,
-                                               &per_1000s)
+    unsigned limit = query.count < BUSY_KEYS_PER_PROJECT ? query.count : BUSY_KEYS_PER_PROJECT;
+    unsigned n = busy != NULL ? busy_keys_list(busy, query.project, query.incarnation, now_ms, keys,
+                                               limit, &per_1000s)
                               : 0;
     resp_write_map(out, 2, session->version);
     write_rate(out, per_1000s);

@@ -157,7 +157,8 @@ static bool done(struct call_step *base, struct session *session, const struct r
     enum error_code code = session_limits_enter(session, project, &error);
     if (code == ERROR_NONE) {
         bool may_write = result->integer == COMMAND_ACCESS_READWRITE;
-        code = session_access_add(&session->access, project, step->token, may_write, &error);
+        code = session_access_add(&session->access, project, step->token, may_write,
+                                  base->seen_index, &error);
     }
     if (code != ERROR_NONE) {
         session_limits_leave(session); /* Its next command registers it again. */

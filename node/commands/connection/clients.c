@@ -3,6 +3,7 @@
 #include "base/number.h"
 #include "node/commands/handlers.h"
 #include "node/commands/node_query.h"
+#include "node/machine/codec/incarnation.h"
 #include "node/metrics/status.h"
 #include "node/sessions/blocking/waiters.h"
 #include "node/sessions/level_wait.h"
@@ -89,6 +90,7 @@ enum client_type { CLIENT_ANY = 0, CLIENT_NORMAL = 1, CLIENT_PUBSUB = 2, CLIENT_
 /* The argument of a query: u8 scope, u8 type, u8 with_error, and a u64 for each ID. */
 struct selection {
     struct slice project;
+    uint64_t incarnation;
     uint8_t scope;
     uint8_t type;
     bool with_error;  /* for CLIENT UNBLOCK */
@@ -107,6 +109,13 @@ static bool is_selected(const struct selection *selection, const struct session 
     if (selection->scope != SCOPE_ALL &&
         (scope_of(session) > selection->scope ||
          !slice_equal(session_project(session), selection->project))) {
+        return false;
+    }
+    /* The connections of a deleted project stay open. */
+    if (selection->incarnation != 0 &&
+        !incarnation_includes(selection->incarnation,
+                              session_access_login_index(&session->access, selection->project,
+                                                         session->access.token))) {
         return false;
     }
     if (selection->type != CLIENT_ANY) {
@@ -136,6 +145,7 @@ static bool decode_selection(const struct channel_query *query, struct selection
     struct reader args = reader_make(query->args);
     struct reader reader = reader_make(reader_bytes(&args));
     selection->project = query->project;
+    selection->incarnation = query->incarnation;
     selection->scope = reader_u8(&reader);
     selection->type = reader_u8(&reader);
     selection->with_error = reader_u8(&reader) != 0;

@@ -7,6 +7,7 @@
 #include "node/commands/handlers.h"
 #include "node/feed/topics.h"
 #include "node/router/router.h"
+#include "node/sessions/incarnation.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "protocol/resp.h"
@@ -39,12 +40,13 @@ static void write_confirmation(struct session *session, struct buffer *out, cons
 
 /* A pending subscription. The shard validates a project token first; see subscriptions.h. */
 struct feed_step {
-    struct call_step base;
+    struct incarnation_check check;
     bool is_watch;
     enum channel_kind kind;
     bool from_now;
     uint64_t index; /* of FROM */
     uint64_t since;
+    uint64_t incarnation;
     bool needs_barrier;
     uint64_t barrier; /* see SUBSCRIPTIONS_NO_BARRIER */
     unsigned n;
@@ -55,7 +57,8 @@ static void subscribe(struct session *session, const struct feed_step *step, str
     struct reader reader = reader_make(buffer_slice(&step->names));
     for (unsigned i = 0; i < step->n; i++) {
         struct slice name = reader_bytes(&reader);
-        if (!subscriptions_add(session, step->kind, name, step->since, step->barrier)) {
+        if (!subscriptions_add(session, step->kind, name, step->since, step->incarnation,
+                               step->barrier)) {
             resp_write_error(
                 out, "BUSY",
                 "the change feed discarded events while the subscription was starting; try again");
@@ -71,7 +74,8 @@ static void watch(struct session *session, const struct feed_step *step, struct 
     struct slice prefix = reader_bytes(&reader);
     uint64_t index = step->index;
     char text[160];
-    switch (subscriptions_watch(session, prefix, step->from_now, &index, step->since)) {
+    switch (subscriptions_watch(session, prefix, step->from_now, &index, step->since,
+                                step->incarnation)) {
     case WATCH_STARTED:
         write_confirmation(session, out, "watchkeys", &prefix, index);
         break;
@@ -121,50 +125,61 @@ static bool has_token(const struct session *session) {
     return session->access.role == ROLE_TOKEN;
 }
 
-/* Any read serves as the check: it fails for an invalid token, and can wait for a remote feed. */
+/* Without authentication, all projects with a name have the same owner. */
+static bool needs_incarnation(const struct session *session) {
+    return session->access.role != ROLE_OPEN && incarnation_is_supported(session);
+}
+
+/* The check fails for an invalid token, and can wait for a remote feed. */
 static void prepare_check(const struct session *session, struct feed_step *step) {
-    const struct command command = {.kind = COMMAND_DBSIZE,
-                                    .project = session_project(session),
-                                    .token = has_token(session) || step->base.needs_feed
-                                                 ? session_access_token(&session->access)
-                                                 : COMMAND_TOKEN_OPEN};
-    step->base.is_local = step->base.needs_feed;
-    step->since = has_token(session) ? subscriptions_feed_index(session) : SUBSCRIPTIONS_NOW;
-    call_step_prepare(&step->base, session, &command, NULL, 0);
+    uint64_t token = has_token(session) || step->check.step.needs_feed
+                         ? session_access_token(&session->access)
+                         : COMMAND_TOKEN_OPEN;
+    step->check.step.is_local = step->check.step.needs_feed;
+    step->since = has_token(session) || needs_incarnation(session)
+                      ? subscriptions_feed_index(session)
+                      : SUBSCRIPTIONS_NOW;
+    incarnation_check_prepare(&step->check, session, token);
 }
 
 static bool on_checked(struct call_step *base, struct session *session, const struct result *result,
                        struct buffer *out) {
     struct feed_step *step = (struct feed_step *)base;
     bool has_failed = result->kind == RESULT_ERROR;
+    bool is_required = base->needs_feed || has_token(session) ||
+                       (step->is_watch && !step->from_now && needs_incarnation(session));
     /* A missing barrier is not an error, because clients that resubscribe by themselves after a
      * reconnect do not retry. */
-    if (has_failed && (base->needs_feed || has_token(session) || result->code == ERROR_NOPERM)) {
+    if (has_failed && (is_required || result->code == ERROR_NOPERM)) {
         subscriptions_end_reservation(session);
         return result->code != ERROR_NOAUTH && drop_if_stale(session, step);
     }
     /* The read at the leader follows once the feed is available. A split or a move can remove the
      * feed in the meantime. */
-    base->again = base->needs_feed ? (has_token(session) || step->needs_barrier) &&
-                                         subscriptions_are_served(session)
-                                   : subscriptions_feed_is_remote(session);
+    base->again = base->needs_feed
+                      ? (has_token(session) || step->needs_barrier || needs_incarnation(session)) &&
+                            subscriptions_are_served(session)
+                      : subscriptions_feed_is_remote(session);
     if (base->again) {
         base->needs_feed = !base->needs_feed;
         prepare_check(session, step);
         return false;
     }
+    step->since = has_failed ? SUBSCRIPTIONS_NOW : step->since;
+    step->incarnation =
+        needs_incarnation(session) ? incarnation_check_result(&step->check, result) : 0;
     step->barrier = has_failed ? SUBSCRIPTIONS_NO_BARRIER : base->seen_index;
     begin(session, step, out);
     return true;
 }
 
 static void submit_check(struct call *call, struct feed_step *step) {
-    step->base.done = on_checked;
-    step->base.release = release;
-    step->base.blocks = true;
-    step->base.needs_feed = subscriptions_feed_is_remote(call->session);
+    step->check.step.done = on_checked;
+    step->check.step.release = release;
+    step->check.step.blocks = true;
+    step->check.step.needs_feed = subscriptions_feed_is_remote(call->session);
     prepare_check(call->session, step);
-    call_submit_step(call, &step->base);
+    call_submit_step(call, &step->check.step);
 }
 
 static bool may_be_suspended(const struct session *session) {
@@ -186,15 +201,15 @@ static void check_and_begin(struct call *call, const struct feed_step *wanted, u
     }
     bool is_served = subscriptions_are_served(call->session);
     bool needs_check = has_token(call->session) || subscriptions_feed_is_remote(call->session) ||
-                       (step->needs_barrier && is_served);
+                       (is_served && (step->needs_barrier || needs_incarnation(call->session)));
     if (needs_check || (is_served && may_be_suspended(call->session))) {
-        step->base.is_eventual = !needs_check;
+        step->check.step.is_eventual = !needs_check;
         submit_check(call, step);
         return;
     }
     step->since = SUBSCRIPTIONS_NOW;
     begin(call->session, step, call_reply(call));
-    release(&step->base);
+    release(&step->check.step);
     mem_free(step);
 }
 

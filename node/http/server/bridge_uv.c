@@ -93,7 +93,7 @@ static void apply_identity(struct session *session, const struct identity *who) 
     struct error error;
     if (who->role == ROLE_TOKEN) {
         (void)session_access_add(&session->access, slice_make(who->project, who->project_size),
-                                 who->token, who->may_write, &error);
+                                 who->token, who->may_write, 0, &error);
     } else if (who->token != 0) {
         apply_named_identity(session, who);
     } else if (who->role == ROLE_ADMIN || who->role == ROLE_SERVICE) {

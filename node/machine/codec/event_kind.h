@@ -10,7 +10,7 @@ enum machine_event_kind {
     MACHINE_EVENT_CLEAR = 6,   /* all keys of the project were deleted; the key is empty */
     /* Internal: a token expired, was revoked, or was deleted with its project. The key is its ID as
      * a u64. */
-    MACHINE_EVENT_REVOKED = 7, /* with COMMAND_TOKEN_OPEN: the project was suspended */
+    MACHINE_EVENT_REVOKED = 7, /* also for a suspended or deleted project; see events.h */
     /* Internal: the project's events in this log entry exceeded its limit. The key is empty. */
     MACHINE_EVENT_UNKNOWN = 8,
     /* MACHINE_EVENT_SET of a command that gave the key an expiry, too. */

@@ -61,11 +61,22 @@ static void remove_project(const struct operation *op, struct project *project) 
     }
 }
 
+/* Credentials outlive the project, so their subscribers and waiters would otherwise continue in the
+ * next project with this name. They receive the `clear` events first. */
+static void announce_deletion(struct operation *op) {
+    if (op->project != NULL && op->context->catalog->state.level >= MACHINE_LEVEL_6) {
+        apply_clear_all(op);
+        machine_event_record(op->context->keyspace->events, op->project, MACHINE_EVENT_REVOKED,
+                             SLICE_U64(COMMAND_TOKEN_SERVICE));
+    }
+}
+
 void apply_project_delete(struct operation *op) {
     const struct projects *projects = &op->context->catalog->projects;
     struct buffer scripts = project_of_scripts(op->command->project);
     result_set_integer(op->result, op->project != NULL);
     usage_note_deletion(op);
+    announce_deletion(op);
     remove_project(op, op->project);
     struct project *holder = settings_holder(projects, op->command->project);
     settings_retire(op->context->catalog, holder);

@@ -185,6 +185,12 @@ void usage_note_deletion(struct operation *op) {
 
 /* ---- reading ---- */
 
+uint64_t usage_deleted_index(const struct operation *op) {
+    struct summary summary;
+    (void)load(op, project_owner(op->command->project), &summary, sizeof summary);
+    return summary.deleted_index;
+}
+
 void read_usage_days(struct operation *op) {
     uint64_t today = next_number(op), token = op->command->token;
     struct summary summary;

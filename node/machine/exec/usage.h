@@ -9,3 +9,6 @@
 
 /* Call this before the operation deletes its project. */
 void usage_note_deletion(struct operation *op);
+/* Returns the index at which a project with the name of the operation's project was last deleted,
+ * or 0. A deletion is remembered for at least USAGE_DAYS. */
+uint64_t usage_deleted_index(const struct operation *op);

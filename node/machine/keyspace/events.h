@@ -73,6 +73,12 @@ static inline bool machine_event_is_suspension(const struct machine_event *event
     return event->kind == MACHINE_EVENT_REVOKED && bytes_get_u64(event->key.data) == 0;
 }
 
+/* From feature level 6 on, a deletion revokes COMMAND_TOKEN_SERVICE besides the project's tokens.
+ */
+static inline bool machine_event_is_deletion(const struct machine_event *event) {
+    return event->kind == MACHINE_EVENT_REVOKED && bytes_get_u64(event->key.data) == UINT64_MAX;
+}
+
 static inline bool machine_event_is_message(const struct machine_event *event) {
     return event->kind == MACHINE_EVENT_MESSAGE || event->kind == MACHINE_EVENT_SHARDED_MESSAGE;
 }

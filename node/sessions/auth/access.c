@@ -109,7 +109,8 @@ static struct known_project *append_known(struct session_access *access, struct 
 }
 
 enum error_code session_access_add(struct session_access *access, struct slice project,
-                                   uint64_t token, bool may_write, struct error *error) {
+                                   uint64_t token, bool may_write, uint64_t login_index,
+                                   struct error *error) {
     struct known_project *known = find_known(access, project);
     if (known == NULL && access->n_known == SESSION_PROJECTS_MAX) {
         return error_set(error, ERROR_TOOBIG,
@@ -119,6 +120,7 @@ enum error_code session_access_add(struct session_access *access, struct slice p
     }
     known = known != NULL ? known : append_known(access, project);
     known->token = token;
+    known->login_index = login_index;
     known->may_write = may_write;
     access->role = ROLE_TOKEN;
     access->credential_id = 0;
@@ -126,6 +128,12 @@ enum error_code session_access_add(struct session_access *access, struct slice p
     access->token = token;
     session_access_set_project(access, project);
     return ERROR_NONE;
+}
+
+uint64_t session_access_login_index(const struct session_access *access, struct slice project,
+                                    uint64_t token) {
+    const struct known_project *known = find_known(access, project);
+    return known != NULL && known->token == token ? known->login_index : 0;
 }
 
 void session_access_set_role(struct session_access *access, enum session_role role,

@@ -19,6 +19,7 @@ enum { SESSION_PROJECTS_MAX = 1024 }; /* the limit for authenticated projects pe
 struct known_project {
     uint64_t hash; /* of the name, to speed up the search */
     uint64_t token;
+    uint64_t login_index; /* a log index at which the token was valid, or 0 */
     bool may_write;
     uint16_t size;
     uint8_t *name;
@@ -57,7 +58,11 @@ void session_access_set_project(struct session_access *access, struct slice name
 /* Records a verified token and selects its project. Fails with ERROR_TOOBIG if the connection
  * already has SESSION_PROJECTS_MAX others. */
 enum error_code session_access_add(struct session_access *access, struct slice project,
-                                   uint64_t token, bool may_write, struct error *error);
+                                   uint64_t token, bool may_write, uint64_t login_index,
+                                   struct error *error);
+/* Returns a log index at which this token of the connection was valid, or 0 if none is known. */
+uint64_t session_access_login_index(const struct session_access *access, struct slice project,
+                                    uint64_t token);
 /* Records a verified credential and selects the project `default`. */
 void session_access_set_role(struct session_access *access, enum session_role role,
                              const char *name, uint64_t id);

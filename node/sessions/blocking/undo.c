@@ -10,6 +10,7 @@ struct undo {
     struct list_node link;
     struct waiters *waiters;
     struct timer timer;
+    uint64_t popped_index;
     struct buffer writes;
     struct reader unsent; /* the writes after op.command */
     struct op op;
@@ -61,9 +62,27 @@ static void on_overdue(struct op *op) {
     (void)op;
 }
 
+/* Keeps the elements out of a later project with the same name. The feature level may rise between
+ * two attempts. */
+static void bind_to_project(struct undo *undo) {
+    struct buffer write = undo->op.command;
+    const struct command inner = command_view(buffer_slice(&write));
+    if (inner.kind == COMMAND_PUT_BACK ||
+        !session_host_has_level(undo->waiters->host, command_rules[COMMAND_PUT_BACK].level)) {
+        return;
+    }
+    const struct command outer = {
+        .kind = COMMAND_PUT_BACK, .project = inner.project, .token = inner.token};
+    const struct slice args[] = {SLICE_U64(undo->popped_index), buffer_slice(&write)};
+    undo->op.command = (struct buffer){0};
+    command_encode(&undo->op.command, &outer, args, 2);
+    buffer_free(&write);
+}
+
 static void submit(struct timer *timer) {
     struct undo *undo = LIST_ENTRY(timer, struct undo, timer);
     const struct session_host *host = undo->waiters->host;
+    bind_to_project(undo);
     const struct buffer command = undo->op.command;
     unsigned slot = project_slot(command_project(buffer_slice(&command)));
     undo->op = (struct op){.command = command,
@@ -81,6 +100,7 @@ void undo_start(const struct waiter *waiter, const struct result *result) {
     const struct command header = {.project = attempt.project, .token = COMMAND_TOKEN_SERVICE};
     struct undo *undo = mem_zalloc(1, sizeof *undo);
     undo->waiters = waiter->waiters;
+    undo->popped_index = waiter->step.seen_index;
     undo->timer.fire = submit;
     waiter->blocking.encode_undo(&undo->writes, header, &attempt, result);
     undo->unsent = reader_make(buffer_slice(&undo->writes));

@@ -62,10 +62,14 @@ static bool on_event(void *data, const struct machine_event *event) {
         note_change(queue);
         return true;
     }
-    /* The shard refuses the probe of a revoked token, which ends the wait. */
+    /* The shard refuses the probe of a revoked token, which ends the wait. The probe of a
+     * credential would succeed in the next project with this name. */
     LIST_EACH(struct wait_entry, entry, &queue->entries, link) {
         if (machine_event_is_suspension(event) ||
             slice_equal(event->key, SLICE_U64(entry->waiter->token))) {
+            if (machine_event_is_deletion(event)) {
+                entry->waiter->deleted_index = event->index;
+            }
             entry->waiter->must_probe = true;
             waiter_schedule(entry->waiter);
         }

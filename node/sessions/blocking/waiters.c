@@ -1,5 +1,6 @@
 /* Takes a blocking command through its probes and attempts to its reply. */
 #include "base/mem.h"
+#include "node/machine/codec/incarnation.h"
 #include "node/sessions/blocking/waiters_internal.h"
 #include "node/sessions/limits.h"
 
@@ -234,6 +235,7 @@ static bool on_done(struct call_step *step, struct session *session, const struc
     struct waiter *waiter = (struct waiter *)step;
     (void)session;
     step->needs_feed = false;
+    waiter->first_index = waiter->first_index != 0 ? waiter->first_index : step->seen_index;
     if (result->kind == RESULT_ERROR) {
         if (has_lost_stream(waiter, result->code)) {
             resp_write_error(out, "UNBLOCKED", "the stream key no longer exists");
@@ -271,11 +273,18 @@ static void on_late_result(struct call_step *step, const struct result *result) 
 
 /* ---- idle waiters ---- */
 
+static bool has_lost_project(const struct waiter *waiter) {
+    return !incarnation_includes(waiter->deleted_index, waiter->first_index);
+}
+
 /* A closing RESP connection gets no reply, so that its client repeats the command elsewhere. */
 static void end_empty(struct waiter *waiter) {
     struct session *session = waiter->session;
     struct buffer reply = {0};
-    if (waiter->fails_at_deadline) {
+    if (has_lost_project(waiter)) {
+        resp_write_error(&reply, "NOPROJECT",
+                         "the project was deleted while the command was waiting");
+    } else if (waiter->fails_at_deadline) {
         resp_write_error(&reply, "UNBLOCKED", "client unblocked via CLIENT UNBLOCK");
     } else if (session->is_http && waiter_is_paused(waiter)) {
         resp_write_error(&reply, "NOLEADER", "this node is shutting down");
@@ -325,7 +334,7 @@ static void advance(struct waiter *waiter, uint64_t now_ms) {
     bool attempts =
         waiter->grant != NULL || waiter->must_attempt || (is_late && is_idempotent(waiter));
     if (waiter->session->closing || waiter->is_last_attempt || waiter->has_stored_timeout ||
-        (is_late && !attempts)) {
+        has_lost_project(waiter) || (is_late && !attempts)) {
         end_empty(waiter);
     } else if (attempts) {
         waiter->is_last_attempt = is_late;

@@ -42,6 +42,8 @@ struct waiter {
     struct once_prefix once; /* The sequence is 0 outside ONCE. */
     uint64_t project_key;    /* the project that is charged for `memory`, or 0 */
     size_t memory;
+    uint64_t first_index;   /* that the waiter's operations have seen, or 0 */
+    uint64_t deleted_index; /* of a deletion that the feed has reported, or 0 */
 
     enum waiter_state state;
     struct list_node ready;

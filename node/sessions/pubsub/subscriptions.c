@@ -1,6 +1,7 @@
 #include "base/assert.h"
 #include "base/glob.h"
 #include "base/mem.h"
+#include "node/machine/codec/incarnation.h"
 #include "node/machine/codec/project_name.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
@@ -31,6 +32,7 @@ struct subscriber {
     struct session *session;
     struct feed_reader reader; /* closed while the feed is off */
     uint64_t token;
+    uint64_t incarnation;
     uint64_t start; /* only events after this index are delivered */
     struct buffer project;
     uint64_t project_key; /* the project charged in host->projects, or 0 */
@@ -122,9 +124,12 @@ static void end_access(struct session *session, const char *prefix, const char *
     session_end_push(session);
 }
 
-void subscriptions_revoke(struct session *session, uint64_t token,
+void subscriptions_revoke(struct session *session, uint64_t token, uint64_t incarnation,
                           const struct machine_event *event) {
     ASSERT(event->key.size == sizeof token);
+    if (!incarnation_includes(incarnation, event->index)) {
+        return;
+    }
     if (machine_event_is_suspension(event)) {
         end_access(session, "NOPERM",
                    "the project of this connection's subscriptions is suspended (state); see "
@@ -250,7 +255,7 @@ static bool subscriber_on_event(void *data, const struct machine_event *event) {
     struct subscriber *subscriber = data;
     struct session *session = subscriber->session;
     if (event->kind == MACHINE_EVENT_REVOKED) {
-        subscriptions_revoke(session, subscriber->token, event);
+        subscriptions_revoke(session, subscriber->token, subscriber->incarnation, event);
         return true;
     }
     if (session->closing || event->index <= subscriber->start) {
@@ -317,10 +322,11 @@ static bool open_subscriber(struct subscriber *subscriber, uint64_t since) {
     const struct session *session = subscriber->session;
     struct feed *feed = session->host->port.feed;
     struct slice project = session_project(session);
+    uint64_t index = subscriptions_feed_index(session);
+    subscriber->start = index > subscriber->incarnation ? index : subscriber->incarnation;
     if (!feed_is_on(feed)) {
         return true;
     }
-    subscriber->start = feed_index(feed, session_shard(session));
     if (since != SUBSCRIPTIONS_NOW) {
         return feed_reader_open_from(feed, &subscriber->reader, session_shard(session), project,
                                      since);
@@ -397,7 +403,7 @@ static void add_name(struct subscriber *subscriber, enum channel_kind kind, stru
     struct session *session = subscriber->session;
     struct name *name = mem_zalloc(1, sizeof *name);
     name->channel = channel_index_join(&session->host->channels, buffer_slice(&subscriber->project),
-                                       kind, text);
+                                       kind, text, subscriber->start + 1);
     name->barrier = barrier;
     list_init(&name->waiting);
     if (barrier == SUBSCRIPTIONS_NO_BARRIER) {
@@ -543,11 +549,12 @@ static void request_barrier(struct subscriber *subscriber) {
 }
 
 bool subscriptions_add(struct session *session, enum channel_kind kind, struct slice name,
-                       uint64_t since, uint64_t barrier) {
+                       uint64_t since, uint64_t incarnation, uint64_t barrier) {
     struct subscriptions *subscriptions = subscriptions_of(session);
     struct subscriber *subscriber = find_subscriber(subscriptions, session_project(session));
     if (subscriber == NULL) {
         subscriber = new_subscriber(session);
+        subscriber->incarnation = incarnation;
         if (!open_subscriber(subscriber, since)) {
             free_subscriber(subscriber);
             return false;

@@ -29,7 +29,8 @@ enum {
 /* A subscription ends when its token is revoked. Once this replica applies the revocation, it
  * delivers no later event, sends -NOAUTH and closes the connection. To avoid missing a concurrent
  * revocation, the caller records subscriptions_feed_index() as `since`, verifies the token, and
- * then subscribes. A caller without a token passes SUBSCRIPTIONS_NOW. */
+ * then subscribes. A caller that verifies nothing passes SUBSCRIPTIONS_NOW. The history, or a
+ * lagging replica, may have events from before the project's `incarnation`, which are skipped. */
 #define SUBSCRIPTIONS_NOW UINT64_MAX
 uint64_t subscriptions_feed_index(const struct session *session);
 /* Returns false if this node's replica cannot supply the events of the session's project. */
@@ -57,7 +58,7 @@ bool subscriptions_reserve(struct session *session, enum channel_kind kind,
 void subscriptions_end_reservation(struct session *session);
 /* Subscribing twice is harmless. Returns false if the history no longer reaches back to `since`. */
 bool subscriptions_add(struct session *session, enum channel_kind kind, struct slice name,
-                       uint64_t since, uint64_t barrier);
+                       uint64_t since, uint64_t incarnation, uint64_t barrier);
 void subscriptions_remove(struct session *session, enum channel_kind kind, struct slice name);
 /* Gets an arbitrary subscribed name, which is valid until names are added or removed. Returns false
  * if there is none. */
@@ -69,7 +70,7 @@ enum watch_start { WATCH_STARTED, WATCH_OFF, WATCH_GONE };
 /* Starts watching the keys with `prefix`, either after *index or `from_now`. Sets *index to the
  * starting point or, with WATCH_GONE, to the oldest possible one. */
 enum watch_start subscriptions_watch(struct session *session, struct slice prefix, bool from_now,
-                                     uint64_t *index, uint64_t since);
+                                     uint64_t *index, uint64_t since, uint64_t incarnation);
 bool subscriptions_is_watching(const struct session *session);
 /* These return the watched prefix, and the index up to which the ended watch has delivered
  * events. */

@@ -14,6 +14,7 @@ struct watch {
     struct buffer prefix;
     uint64_t project_key; /* the project charged in host->projects, or 0 */
     uint64_t token;
+    uint64_t incarnation;
     uint64_t checked;      /* any suspension up to this index has ended */
     uint64_t start;        /* only events after this index are delivered */
     uint64_t settled;      /* all events up to this index have been delivered */
@@ -49,7 +50,7 @@ bool subscriptions_may_push(const struct session *session);
  * If not, its events wait in the feed's history, and the session is resumed. */
 bool subscriptions_have_budget(struct session *session);
 /* Ends the session if the revocation event is for `token`. */
-void subscriptions_revoke(struct session *session, uint64_t token,
+void subscriptions_revoke(struct session *session, uint64_t token, uint64_t incarnation,
                           const struct machine_event *event);
 
 /* watches.c */

@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "node/machine/codec/incarnation.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/meters.h"
@@ -29,10 +30,12 @@ static void push_progress(struct watch *watch, uint64_t index) {
     push_watched(watch, watch->settled, slice_of("progress"), (struct slice){0});
 }
 
+/* A client that resumes from before a deletion must still learn that the keys are gone. */
 static bool is_watched(const struct watch *watch, const struct machine_event *event) {
     struct slice prefix = buffer_slice(&watch->prefix);
     return event->kind == MACHINE_EVENT_CLEAR ||
-           (event->key.size >= prefix.size &&
+           (incarnation_includes(watch->incarnation, event->index) &&
+            event->key.size >= prefix.size &&
             slice_equal(slice_make(event->key.data, prefix.size), prefix));
 }
 
@@ -40,7 +43,7 @@ static bool watch_on_event(void *data, const struct machine_event *event) {
     struct watch *watch = data;
     if (event->kind == MACHINE_EVENT_REVOKED) {
         if (!machine_event_is_suspension(event) || event->index > watch->checked) {
-            subscriptions_revoke(watch->session, watch->token, event);
+            subscriptions_revoke(watch->session, watch->token, watch->incarnation, event);
         }
         return true;
     }
@@ -132,7 +135,7 @@ static bool open_watch(struct watch *watch, bool from_now, uint64_t *index, uint
 }
 
 enum watch_start subscriptions_watch(struct session *session, struct slice prefix, bool from_now,
-                                     uint64_t *index, uint64_t since) {
+                                     uint64_t *index, uint64_t since, uint64_t incarnation) {
     struct subscriptions *subscriptions = subscriptions_of(session);
     struct feed *feed = session->host->port.feed;
     ASSERT(subscriptions->watch == NULL);
@@ -145,6 +148,7 @@ enum watch_start subscriptions_watch(struct session *session, struct slice prefi
     watch->reader.listener = &watch_listener;
     watch->reader.data = watch;
     watch->token = session_access_token(&session->access);
+    watch->incarnation = incarnation;
     watch->checked = since != SUBSCRIPTIONS_NOW ? since : feed_index(feed, session_shard(session));
     if (!open_watch(watch, from_now, index, since)) {
         *index = feed_oldest_index(feed, session_shard(session), session_project(session));

@@ -48,21 +48,21 @@ static void work(struct fixture *f, unsigned seconds, unsigned rate) {
                  (unsigned)prng_below(&f->prng, 100000));
         f->now_us += 1000000 / rate;
         if (--left == 0) {
-            busy_keys_record_sample(f->busy, slice_of("shop"), slice_of(key), weight);
+            busy_keys_record_sample(f->busy, slice_of("shop"), slice_of(key), 1, weight);
             left = busy_keys_next_sample(f->busy, f->now_us, &weight);
             f->looked_at++;
         }
         if (i % ((uint64_t)5 * rate) == 0) {
             f->news.size = 0;
-            busy_keys_write_report(f->busy, f->now_us / 1000, &f->news);
+            busy_keys_write_report(f->busy, f->now_us / 1000, true, &f->news);
         }
     }
 }
 
 static unsigned list(struct fixture *f, struct busy_keys *busy, const char *project,
                      uint64_t *rate) {
-    return busy_keys_list(busy, slice_of(project), f->now_us / 1000, f->keys, BUSY_KEYS_PER_PROJECT,
-                          rate);
+    return busy_keys_list(busy, slice_of(project), 0, f->now_us / 1000, f->keys,
+                          BUSY_KEYS_PER_PROJECT, rate);
 }
 
 static void check_key(const struct busy_key *key, const char *name, double rate) {
@@ -100,7 +100,7 @@ TEST_WITH(what_ended_fades, setup, teardown) {
     for (unsigned i = 0; i < 200; i++) {
         f->now_us += 5000000;
         f->news.size = 0;
-        busy_keys_write_report(f->busy, f->now_us / 1000, &f->news);
+        busy_keys_write_report(f->busy, f->now_us / 1000, true, &f->news);
     }
     assert_int_equal(list(f, f->busy, "shop", &all), 0);
     assert_int_equal(f->news.size, 0);
@@ -110,16 +110,16 @@ TEST_WITH(projects_are_apart_and_bounded, setup, teardown) {
     struct fixture *f = *state;
     uint64_t all;
     char name[600];
-    busy_keys_record_sample(f->busy, slice_of("a"), slice_of("secret"), 1000);
-    busy_keys_record_sample(f->busy, slice_of("b"), slice_of("mine"), 1000);
+    busy_keys_record_sample(f->busy, slice_of("a"), slice_of("secret"), 1, 1000);
+    busy_keys_record_sample(f->busy, slice_of("b"), slice_of("mine"), 1, 1000);
     assert_int_equal(list(f, f->busy, "b", &all), 1);
     assert_memory_equal(f->keys[0].key.data, "mine", 4);
     for (unsigned i = 0; i < 5000; i++) {
         snprintf(name, sizeof name, "%0500u", i);
-        busy_keys_record_sample(f->busy, slice_of(name), slice_of(name), 1);
+        busy_keys_record_sample(f->busy, slice_of(name), slice_of(name), 1, 1);
     }
     assert_int_equal(list(f, f->busy, "a", &all), 1);
-    busy_keys_write_report(f->busy, f->now_us / 1000, &f->news);
+    busy_keys_write_report(f->busy, f->now_us / 1000, true, &f->news);
     assert_true(f->news.size > 0 && f->news.size <= BUSY_REPORT_BYTES_MAX);
 }
 
@@ -127,10 +127,10 @@ TEST_WITH(nodes_are_added_up, setup, teardown) {
     struct fixture *f = *state;
     uint64_t all;
     f->now_us = 10000000;
-    busy_keys_record_sample(f->busy, slice_of("a"), slice_of("x"), 100);
-    busy_keys_record_sample(f->busy, slice_of("a"), slice_of("y"), 90);
-    busy_keys_record_sample(f->other, slice_of("a"), slice_of("y"), 50);
-    busy_keys_write_report(f->busy, f->now_us / 1000, &f->news);
+    busy_keys_record_sample(f->busy, slice_of("a"), slice_of("x"), 1, 100);
+    busy_keys_record_sample(f->busy, slice_of("a"), slice_of("y"), 1, 90);
+    busy_keys_record_sample(f->other, slice_of("a"), slice_of("y"), 1, 50);
+    busy_keys_write_report(f->busy, f->now_us / 1000, true, &f->news);
     assert_true(busy_keys_receive_report(f->other, 1, f->now_us / 1000, buffer_slice(&f->news)));
     assert_int_equal(list(f, f->other, "a", &all), 2);
     assert_int_equal(all, 24000);
@@ -143,8 +143,8 @@ TEST_WITH(nodes_are_added_up, setup, teardown) {
 TEST_WITH(malformed_news_are_refused, setup, teardown) {
     struct fixture *f = *state;
     uint64_t all;
-    busy_keys_record_sample(f->busy, slice_of("a"), slice_of("x"), 100);
-    busy_keys_write_report(f->busy, 9000, &f->news);
+    busy_keys_record_sample(f->busy, slice_of("a"), slice_of("x"), 1, 100);
+    busy_keys_write_report(f->busy, 9000, true, &f->news);
     for (size_t size = 1; size < f->news.size; size++) {
         assert_false(busy_keys_receive_report(f->other, 1, 9000, slice_make(f->news.data, size)));
     }
@@ -153,5 +153,21 @@ TEST_WITH(malformed_news_are_refused, setup, teardown) {
         (void)busy_keys_receive_report(f->other, 1, 9000, buffer_slice(&f->news));
         (void)list(f, f->other, "a", &all);
         f->news.data[i] ^= 0xFF;
+    }
+}
+
+TEST_WITH(a_reused_name_shows_only_keys_that_are_known_to_be_newer, setup, teardown) {
+    struct fixture *f = *state;
+    uint64_t total;
+    busy_keys_record_sample(f->busy, slice_of("a"), slice_of("old"), 7, 100);
+    busy_keys_record_sample(f->busy, slice_of("a"), slice_of("new"), 8, 10);
+    for (unsigned with_indexes = 0; with_indexes < 2; with_indexes++) {
+        f->news.size = 0;
+        busy_keys_write_report(f->busy, 1000, with_indexes, &f->news);
+        assert_true(busy_keys_receive_report(f->other, 1, 1000, buffer_slice(&f->news)));
+        assert_int_equal(busy_keys_list(f->other, slice_of("a"), 0, 1000, f->keys, 2, &total), 2);
+        assert_int_equal(busy_keys_list(f->other, slice_of("a"), 7, 1000, f->keys, 2, &total),
+                         with_indexes);
+        assert_int_equal(total, with_indexes * 10000);
     }
 }

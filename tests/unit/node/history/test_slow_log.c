@@ -101,14 +101,14 @@ TEST_WITH(memory_is_bounded_for_each, setup, teardown) {
     }
     assert_int_equal(list(f, f->log, "quiet"), 0);
     assert_int_equal(list(f, f->log, "p0"), 1);
-    slow_log_take_unsent(f->log, &f->news);
+    slow_log_take_unsent(f->log, true, &f->news);
     assert_true(f->news.size < SLOW_LOG_UPDATE_BYTES + 1024);
 }
 
 TEST_WITH(others_hear_of_it, setup, teardown) {
     struct fixture *f = *state;
     add(f, "a", "one", 100);
-    slow_log_take_unsent(f->log, &f->news);
+    slow_log_take_unsent(f->log, true, &f->news);
     assert_true(slow_log_receive(f->other, 1, buffer_slice(&f->news)));
     assert_int_equal(list(f, f->other, "a"), 1);
     assert_int_equal(f->found[0].node, 1);
@@ -116,10 +116,10 @@ TEST_WITH(others_hear_of_it, setup, teardown) {
     assert_memory_equal(f->found[0].client.data, "10.0.0.1:5", 10);
     check_word(&f->found[0], 1, "one");
     f->news.size = 0;
-    slow_log_take_unsent(f->log, &f->news);
+    slow_log_take_unsent(f->log, true, &f->news);
     assert_int_equal(f->news.size, 0);
     slow_log_reset(f->log, slice_of("a"));
-    slow_log_take_unsent(f->log, &f->news);
+    slow_log_take_unsent(f->log, true, &f->news);
     assert_true(slow_log_receive(f->other, 1, buffer_slice(&f->news)));
     assert_int_equal(list(f, f->other, "a"), 0);
     assert_int_equal(list(f, f->log, "a"), 0);
@@ -131,14 +131,14 @@ TEST_WITH(a_loud_project_silences_no_other, setup, teardown) {
         add(f, "loud", "key", i);
     }
     add(f, "quiet", "key", 1);
-    slow_log_take_unsent(f->log, &f->news);
+    slow_log_take_unsent(f->log, true, &f->news);
     assert_true(slow_log_receive(f->other, 1, buffer_slice(&f->news)));
     assert_int_equal(list(f, f->other, "quiet"), 1);
     assert_int_equal(list(f, f->other, "loud"), SLOW_LOG_PER_PROJECT);
     assert_int_equal(f->found[0].duration_us, 9999);
     /* What was heard is not told on. */
     f->news.size = 0;
-    slow_log_take_unsent(f->other, &f->news);
+    slow_log_take_unsent(f->other, true, &f->news);
     assert_int_equal(f->news.size, 0);
 }
 
@@ -151,7 +151,7 @@ TEST_WITH(what_does_not_fit_is_told_later, setup, teardown) {
     }
     do {
         f->news.size = 0;
-        slow_log_take_unsent(f->log, &f->news);
+        slow_log_take_unsent(f->log, true, &f->news);
         assert_true(f->news.size < SLOW_LOG_UPDATE_BYTES + 1024);
         assert_true(slow_log_receive(f->other, 1, buffer_slice(&f->news)));
         assert_true(list(f, f->other, name) > 0);
@@ -164,21 +164,21 @@ TEST_WITH(others_forget_what_this_one_does_not_know, setup, teardown) {
     struct fixture *f = *state;
     add(f, "a", "one", 100);
     slow_log_reset(f->other, slice_of("a"));
-    slow_log_take_unsent(f->other, &f->news);
+    slow_log_take_unsent(f->other, true, &f->news);
     assert_true(slow_log_receive(f->log, 2, buffer_slice(&f->news)));
     assert_int_equal(list(f, f->log, "a"), 0);
     for (unsigned i = 0; i < SLOW_LOG_UPDATE_BYTES; i++) {
         slow_log_reset(f->other, slice_of("a"));
     }
     f->news.size = 0;
-    slow_log_take_unsent(f->other, &f->news);
+    slow_log_take_unsent(f->other, true, &f->news);
     assert_true(f->news.size < SLOW_LOG_UPDATE_BYTES + 1024);
 }
 
 TEST_WITH(malformed_news_are_refused, setup, teardown) {
     struct fixture *f = *state;
     add(f, "a", "one", 100);
-    slow_log_take_unsent(f->log, &f->news);
+    slow_log_take_unsent(f->log, true, &f->news);
     for (size_t size = 1; size < f->news.size; size++) {
         assert_false(slow_log_receive(f->other, 1, slice_make(f->news.data, size)));
     }

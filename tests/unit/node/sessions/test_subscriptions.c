@@ -588,8 +588,9 @@ TEST_WITH(gap, setup, teardown) {
 enum { TOKEN = 77 };
 
 static void show_token(void) {
-    assert_int_equal(session_access_add(&t.session->access, slice_of("default"), TOKEN, true, NULL),
-                     ERROR_NONE);
+    assert_int_equal(
+        session_access_add(&t.session->access, slice_of("default"), TOKEN, true, 0, NULL),
+        ERROR_NONE);
 }
 
 static void record_revoked(uint64_t token) {

@@ -7,6 +7,8 @@
 
 #define POPPED "*2\r\n$1\r\nq\r\n$3\r\njob\r\n"
 
+enum { POPPED_INDEX = 42 };
+
 static int setup(void **state) {
     (void)state;
     session_fixture_begin(session_fixture_limits(16), (struct session_port){0});
@@ -49,6 +51,7 @@ static void complete_pop(unsigned i) {
     result_begin_array(&result, 2);
     result_add_bulk(&result, slice_of("q"));
     result_add_bulk(&result, slice_of("job"));
+    t.ops[i]->seen_index = POPPED_INDEX;
     complete(i, result);
     run_after(0);
 }
@@ -62,7 +65,10 @@ static void begin_pop(const char *input) {
 }
 
 static void assert_put_back(unsigned i) {
-    const struct command undo = command_of(i);
+    const struct command outer = command_of(i);
+    assert_int_equal(outer.kind, COMMAND_PUT_BACK);
+    assert_int_equal(bytes_get_u64(arg_of(&outer, 0).data), POPPED_INDEX);
+    const struct command undo = command_view(arg_of(&outer, 1));
     assert_int_equal(undo.kind, COMMAND_LIST_PUT_BACK);
     assert_true(slice_equal(arg_of(&undo, 1), slice_of("job")));
     assert_true(waiters_hold_elements(t.host.waiters));
