@@ -5,6 +5,7 @@
 #include "base/json.h"
 #include "client/cli/commands.h"
 #include "formats/table/csv.h"
+#include "protocol/project_settings.h"
 
 static const char *const metric_names[] = {
     "reads", "writes", "bytes_received", "bytes_sent", "script_cpu_us", "refused", "stored_bytes"};
@@ -115,50 +116,69 @@ int run_usage(struct cli *cli, const struct arguments *arguments) {
 
 /* ---- limits ---- */
 
-static void print_limit(struct cli *cli, const ikv_value *limits, const char *default_name) {
-    const char *name = default_name + strlen("default_");
-    const ikv_value *own = cli_field(limits, name);
-    bool is_own = own != NULL && own->type == IKV_INTEGER;
-    uint64_t limit = cli_field_number(limits, is_own ? name : default_name);
-    const char *source = is_own ? "" : " (default)";
-    if (cli->json) {
-        if (is_own) {
-            json_put_unsigned(&cli->out, name, limit);
-        } else {
-            json_put_null(&cli->out, name);
-        }
-        json_put_unsigned(&cli->out, default_name, cli_field_number(limits, default_name));
-    } else if (limit == 0) {
-        cli_print(cli, "%-20s unlimited%s\n", name, source);
+/* An older server omits the settings that it does not know. */
+static void put_field(struct cli *cli, const ikv_value *limits, const char *name) {
+    const ikv_value *value = cli_field(limits, name);
+    if (value == NULL) {
+        return;
+    }
+    if (value->type == IKV_NIL) {
+        json_put_null(&cli->out, name);
+    } else if (value->type == IKV_INTEGER) {
+        json_put_unsigned(&cli->out, name, cli_field_number(limits, name));
     } else {
-        cli_print(cli, "%-20s %" PRIu64 " per node%s\n", name, limit, source);
+        json_put_bytes(&cli->out, name, cli_field_text(limits, name));
     }
 }
 
+static void print_setting(struct cli *cli, const ikv_value *limits,
+                          const struct project_setting *setting) {
+    const ikv_value *own = cli_field(limits, setting->name);
+    if (own == NULL) {
+        return;
+    }
+    const char *field = own->type == IKV_NIL ? setting->default_name : setting->name;
+    bool is_limit = (setting->flags & SETTING_NODE_LIMIT) != 0;
+    cli_print(cli, "%-20s ", setting->name);
+    if (setting->choices != NULL) {
+        struct slice text = cli_field_text(limits, field);
+        cli_print(cli, "%.*s", (int)text.size, (const char *)text.data);
+    } else if (is_limit && cli_field_number(limits, field) == 0) {
+        cli_print(cli, "unlimited");
+    } else {
+        cli_print(cli, "%" PRIu64 "%s", cli_field_number(limits, field),
+                  is_limit ? " per node" : "");
+    }
+    cli_print(cli, "%s\n", own->type == IKV_NIL ? " (default)" : "");
+}
+
 static void print_limits(struct cli *cli, const ikv_value *limits) {
-    char state[16];
-    cli_field_copy(limits, "state", state, sizeof state);
     if (cli->json) {
         json_open(&cli->out, NULL, '{');
-        json_put_bytes(&cli->out, "name", cli_field_text(limits, "name"));
-        json_put_text(&cli->out, "state", state);
-    } else {
-        cli_print(cli, "%-20s %s\n", "state", state);
-    }
-    print_limit(cli, limits, "default_requests_per_second");
-    print_limit(cli, limits, "default_max_connections");
-    if (cli->json) {
+        put_field(cli, limits, "name");
+        PROJECT_SETTINGS_EACH (setting) {
+            put_field(cli, limits, setting->name);
+            put_field(cli, limits, setting->default_name);
+        }
         cli_json_close(cli);
+        return;
+    }
+    print_setting(cli, limits, &project_settings[PROJECT_SETTING_STATE]);
+    PROJECT_SETTINGS_EACH (setting) {
+        if (setting->id != PROJECT_SETTING_STATE) {
+            print_setting(cli, limits, setting);
+        }
     }
 }
 
 int run_project_limits(struct cli *cli, const struct arguments *arguments) {
-    ikv_bytes words[9] = {ikv_text("PROJECT"), ikv_text("SET-LIMITS"),
-                          ikv_text(arguments->words[0])};
+    ikv_bytes words[3 + 2 * PROJECT_SETTING_COUNT] = {ikv_text("PROJECT"), ikv_text("SET-LIMITS"),
+                                                      ikv_text(arguments->words[0])};
     ikv_reply *reply = NULL;
-    size_t n = add_option(words, 3, arguments, "rate");
-    n = add_option(words, n, arguments, "connections");
-    n = add_option(words, n, arguments, "state");
+    size_t n = 3;
+    PROJECT_SETTINGS_EACH (setting) {
+        n = add_option(words, n, arguments, setting->option);
+    }
     int code = n > 3 ? cli_call_node(cli, n, words, NULL) : EXIT_OK;
     words[1] = ikv_text("LIMITS");
     code = code == EXIT_OK ? cli_call(cli, 3, words, &reply) : code;

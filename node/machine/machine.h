@@ -18,7 +18,7 @@
  *   3  adds ATOMIC (node/machine/codec/command.h) and splits
  *   4  the database has a checksum (checksum.h), and keys expire before they are purged (expiry.c)
  *   5  see the uses of MACHINE_LEVEL_5; the files have the format of level 4
- *   6  see the uses of MACHINE_LEVEL_6; the files have the format of level 4
+ *   6  see the uses of MACHINE_LEVEL_6; adds the table `settings` (catalog/settings.h)
  *
  * Only one thread at a time may use a machine, unless a function states otherwise. Different
  * machines are independent. */

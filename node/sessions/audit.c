@@ -7,8 +7,9 @@
 #include "node/metrics/requests.h"
 #include "node/sessions/auth/redaction.h"
 #include "node/sessions/verb.h"
+#include "protocol/project_settings.h"
 
-enum { DETAIL_WORDS = 6 };
+enum { DETAIL_WORDS = 2 * PROJECT_SETTING_COUNT };
 
 /* --- fields --- */
 
@@ -85,12 +86,37 @@ static const struct form *form_of(const struct session *session) {
     return NULL;
 }
 
+static bool configures_project(const struct session *session) {
+    if (session->pending_leaf_verb->operation != COMMAND_SET_NOTIFICATIONS) {
+        return false;
+    }
+    for (unsigned i = 2; i < session->pending.argc; i += 2) {
+        if (project_setting_find(session->pending.argv[i], SETTING_IN_CONFIG) != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool is_action(const struct session *session) {
     if ((session->pending_leaf_verb->flags & (VERB_ADMIN | VERB_AUDITED)) == 0) {
-        return false;
+        return configures_project(session);
     }
     const struct form *form = form_of(session);
     return form == NULL || form->action != NULL;
+}
+
+/* Other parameters of CONFIG SET, such as requirepass, may have secret values. */
+static void describe_settings(struct audit_record *record, const struct session *session) {
+    const struct resp_command *command = &session->pending;
+    set_target(session->host, record, session_project(session));
+    snprintf(record->detail, sizeof record->detail, "DB %u", session->access.database);
+    for (unsigned i = 2; i + 1 < command->argc; i += 2) {
+        if (project_setting_find(command->argv[i], SETTING_IN_CONFIG) != NULL) {
+            append_word(session->host, record->detail, sizeof record->detail, command->argv[i]);
+            append_word(session->host, record->detail, sizeof record->detail, command->argv[i + 1]);
+        }
+    }
 }
 
 /* Only the arguments of administrative actions are logged: others may be keys or values. */
@@ -105,7 +131,9 @@ static void describe(struct audit_record *record, const struct session *session)
         strcmp(verb->name, "project|token") == 0;
     set_actor(record, session);
     set_action(record, form != NULL && form->action != NULL ? form->action : verb->name);
-    if ((is_action(session) || names_project) && first < command->argc) {
+    if (configures_project(session)) {
+        describe_settings(record, session);
+    } else if ((is_action(session) || names_project) && first < command->argc) {
         set_target(session->host, record, command->argv[first]);
         for (unsigned i = first + 1; i < command->argc && i <= first + DETAIL_WORDS; i++) {
             append_word(session->host, record->detail, sizeof record->detail, command->argv[i]);

@@ -214,7 +214,7 @@ struct session_port {
     /* Whether the shard's feed must first be fetched from another node (see op.needs_feed). May be
      * NULL. */
     bool (*feed_is_remote)(void *data, unsigned shard);
-    /* Returns machine_state.limits, which is 0 if no project has limits of its own, or
+    /* Returns machine_state.limits, which is 0 if no project has settings of its own, or
      * LIMITS_VERSION_UNKNOWN without a local replica. Required only with session_host.meters. */
     uint64_t (*limits_version)(void *data, unsigned shard);
     /* Calls `work` on another thread, and then `done` on the event loop. Required only with

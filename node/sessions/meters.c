@@ -4,10 +4,12 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
-#include "node/machine/catalog/settings.h"
+#include "node/machine/codec/limits.h"
+#include "node/machine/codec/state.h"
 #include "node/process/logging.h"
 #include "node/sessions/project_limits.h"
 #include "node/sessions/session.h"
+#include "node/sessions/settings.h"
 #include "os/fs.h"
 #include "os/whole_file.h"
 
@@ -96,11 +98,13 @@ static void on_limits(struct op *op, struct result *result) {
     struct meter *meter = request->meter;
     bool exists = result->kind == RESULT_INTEGERS;
     if (exists || result->code == ERROR_NOPROJECT) {
-        struct reader numbers = reader_make(buffer_slice(&result->data));
-        int32_t rate = exists ? (int32_t)reader_u64(&numbers) : SETTING_DEFAULT;
+        buffer_free(&meter->settings);
+        meter->settings = exists ? limits_decode(buffer_slice(&result->data)) : (struct buffer){0};
+        struct slice record = buffer_slice(&meter->settings);
         meter->rate =
-            rate >= 0 ? (unsigned)rate : request->meters->host->limits.requests_per_second;
-        meter->connections = exists ? (int32_t)reader_u64(&numbers) : SETTING_DEFAULT;
+            (unsigned)session_setting(request->meters->host, PROJECT_SETTING_RATE, record, 0);
+        meter->connections =
+            (int32_t)setting_get(&project_settings[PROJECT_SETTING_CONNECTIONS], record, 0);
         meter->limits_version = request->limits_version;
     }
     meter->is_reading = false;
@@ -270,7 +274,7 @@ static struct meter *find_or_add(struct meters *meters, struct slice project) {
     meter = mem_zalloc(1, sizeof *meter + project.size);
     meter->is_used = true;
     meter->rate = meters->host->limits.requests_per_second;
-    meter->connections = SETTING_DEFAULT;
+    meter->connections = SETTING_UNSET;
     meter->slot = (uint16_t)slot_of(project);
     meter->report_ms = now_ms + meters->interval_ms;
     meter->name_size = (uint16_t)project.size;
@@ -306,6 +310,7 @@ static void remove_meter(struct meters *meters, struct meter *meter) {
     hash_table_remove(&meters->by_key, &meter->node);
     list_remove(&meter->link);
     buffer_free(&meter->reports);
+    buffer_free(&meter->settings);
     mem_free(meter);
 }
 

@@ -1,4 +1,4 @@
-/* Counts the usage of the projects that are active on this node, and caches their limits.
+/* Counts the usage of the projects that are active on this node, and caches their settings.
  *
  * A meter periodically turns its counts into a numbered report, and resends that report until the
  * project's shard confirms it. The shard ignores duplicates. A node saves its reports in a file
@@ -13,11 +13,12 @@
 struct meter {
     struct hash_node node; /* The hash is the project_limits_key(). */
     uint64_t counts[USAGE_COUNTERS];
-    uint64_t first_index; /* the first log index that a counted request saw, or 0 */
-    unsigned references;  /* The meter is not freed while this is above 0. */
-    bool is_used;         /* since the limits were last read */
-    unsigned rate;        /* the project's own limit, or else the node's */
-    int32_t connections;  /* the project's own limit, or SETTING_DEFAULT */
+    uint64_t first_index;   /* the first log index that a counted request saw, or 0 */
+    unsigned references;    /* The meter is not freed while this is above 0. */
+    bool is_used;           /* since the limits were last read */
+    unsigned rate;          /* the project's own limit, or else the node's */
+    int32_t connections;    /* the project's own limit, or SETTING_UNSET */
+    struct buffer settings; /* the whole record, which is empty until it has been read */
 
     /* The remaining fields are private. */
     bool is_reporting;

@@ -133,7 +133,7 @@ bool splits_are_done(void) {
 static void check_projects(const struct machine *machine, size_t from) {
     for (size_t i = from; i < machine->catalog.projects.count; i++) {
         struct slice name = project_name(machine->catalog.projects.by_id[i]);
-        unsigned owner = project_is_of_credentials(name)
+        unsigned owner = project_kind_of(name) == PROJECT_OF_CREDENTIALS
                              ? 0
                              : slot_map_owner(&machine->catalog.slots, project_slot(name));
         if (owner != machine->catalog.shard) {

@@ -494,16 +494,21 @@ const struct command command_table[] = {
     {"project limits",
      "NAME",
      "show or set a project's limits and state",
-     "Changes only what the options name, and prints the result. A LIMIT is a number, 0 for "
-     "unlimited, or default for the value in each node's configuration. A read-only or suspended "
+     "Changes only what the options name, and prints the result. A LIMIT is a number. The word "
+     "default removes the project's own value, except for the state. A read-only or suspended "
      "project keeps its keys and tokens.",
      1,
      1,
      run_project_limits,
      NULL,
-     {{"rate", 0, "LIMIT", NULL, "requests per second on each node"},
-      {"connections", 0, "LIMIT", NULL, "connections to each node"},
-      {"state", 0, "STATE", "active readonly suspended", "active, readonly or suspended"}}},
+     {
+#define VALUE_NUMBER(min, max) "LIMIT", NULL
+#define VALUE_CHOICE(words) "VALUE", (words)
+#define VALUE_CHOICE_BY_DATABASE(words) "[DB=]VALUE,...", (words)
+#define PROJECT_SETTING(id, level, name, option, values, default_, flags, label, help)             \
+    {(option), 0, VALUE_##values, (help)},
+#include "protocol/project_settings.def"
+     }},
     {"project token add",
      "NAME ACCESS",
      "create a token",

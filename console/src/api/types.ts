@@ -316,8 +316,15 @@ export interface UsageDay {
 /** Limits apply per node. Null selects the default, and 0 means unlimited. */
 export interface Limits {
     state: "active" | "readonly" | "suspended";
-    requests_per_second: number | null;
-    max_connections: number | null;
-    default_requests_per_second: number;
-    default_max_connections: number;
+    /** The project's own value of each setting, and its default as default_NAME. */
+    [name: string]: number | string | null;
+}
+
+export interface Setting {
+    name: string;
+    label: string;
+    help: string;
+    type: "number" | "limit" | "choice" | "choice_by_database";
+    /** Separated by spaces. */
+    choices?: string;
 }

@@ -3,7 +3,7 @@ import type { JSX } from "preact";
 import { useState } from "preact/hooks";
 
 import { get, send } from "../api/client";
-import type { Limits, Project } from "../api/types";
+import type { Limits, Project, Setting } from "../api/types";
 import { bytes, number } from "../format";
 import { useAction, useLoaded } from "../ui/hooks";
 import { Dialog, Failure, Meter, TextField, Waiting } from "../ui/parts";
@@ -14,35 +14,69 @@ const STATES = {
     suspended: { label: "Suspended", tone: "critical", effect: "Reads and writes are refused. Keys and tokens are kept." },
 };
 
-const NUMBERS = [
-    ["requests_per_second", "Requests per second, per node"],
-    ["max_connections", "Connections per node"],
-] as const;
-
-function limitText(limit: number): string {
-    return limit === 0 ? "unlimited" : number(limit);
+function valueText(setting: Setting, value: number | string | null | undefined): string {
+    if (typeof value !== "number") {
+        return value ?? "";
+    }
+    return value === 0 && setting.type === "limit" ? "unlimited" : number(value);
 }
 
-/** Returns null for the default, and undefined for invalid text. */
-function parseLimit(text: string): number | null | undefined {
+/** Returns null for the default, and undefined for an invalid number. The server checks the rest. */
+function parseValue(setting: Setting, text: string): number | string | null | undefined {
     if (text.trim() === "") {
         return null;
+    }
+    if (setting.choices !== undefined) {
+        return text.replace(/\s/g, "");
     }
     return /^\s*\d{1,15}\s*$/.test(text) ? Number(text) : undefined;
 }
 
-function LimitsDialog(props: { name: string; limits: Limits; onClose: () => void }): JSX.Element {
-    const { limits } = props;
+function SettingField(props: { setting: Setting; limits: Limits; text: string; onText: (text: string) => void }): JSX.Element {
+    const { setting, text, onText } = props;
+    const fallback = valueText(setting, props.limits[`default_${setting.name}`]);
+    const choices = setting.choices?.split(" ") ?? [];
+    if (setting.type === "choice") {
+        return (
+            <fieldset class="choice">
+                <legend>{setting.label}</legend>
+                {["", ...choices].map((each) => (
+                    <label key={each}>
+                        <input type="radio" name={setting.name} checked={each === text} onChange={() => onText(each)} />
+                        <span>{each === "" ? `Default (${fallback})` : each}</span>
+                    </label>
+                ))}
+            </fieldset>
+        );
+    }
+    const expected = {
+        number: "a number",
+        limit: "0 for no limit",
+        choice_by_database: `a value (${choices.join(", ")}) or a comma-separated list of DATABASE=VALUE`,
+    }[setting.type];
+    return (
+        <TextField
+            label={setting.label}
+            hint={`Enter ${expected}, or leave empty for the default (${fallback}).`}
+            error={parseValue(setting, text) === undefined ? "Enter a whole number" : null}
+            text={text}
+            onText={onText}
+        />
+    );
+}
+
+function LimitsDialog(props: { name: string; limits: Limits; settings: Setting[]; onClose: () => void }): JSX.Element {
+    const { limits, settings } = props;
     // Only edited fields are sent, so that saving cannot undo a concurrent suspension.
     const [state, setState] = useState<Limits["state"]>();
     const [texts, setTexts] = useState<Record<string, string>>({});
     const { busy, error, run } = useAction();
-    const numbers = Object.entries(texts).map(([field, text]) => [field, parseLimit(text)] as const);
-    const can_save = (state !== undefined || numbers.length > 0) && numbers.every(([, value]) => value !== undefined);
+    const changes = settings.filter(({ name }) => name in texts).map((each) => [each.name, parseValue(each, texts[each.name] ?? "")] as const);
+    const can_save = (state !== undefined || changes.length > 0) && changes.every(([, value]) => value !== undefined);
     const save = (event: Event): void => {
         event.preventDefault();
         void run(async () => {
-            await send("PATCH", "project/limits", { name: props.name }, { state, ...Object.fromEntries(numbers) });
+            await send("PATCH", "project/limits", { name: props.name }, { state, ...Object.fromEntries(changes) });
             props.onClose();
         });
     };
@@ -59,14 +93,13 @@ function LimitsDialog(props: { name: string; limits: Limits; onClose: () => void
                     ))}
                 </fieldset>
                 <p class="hint">{STATES[state ?? limits.state].effect}</p>
-                {NUMBERS.map(([field, label]) => (
-                    <TextField
-                        key={field}
-                        label={label}
-                        hint={`Enter 0 for no limit, or leave empty for the default (${limitText(limits[`default_${field}`])}).`}
-                        error={parseLimit(texts[field] ?? "") === undefined ? "Enter a whole number" : null}
-                        text={texts[field] ?? String(limits[field] ?? "")}
-                        onText={(text) => setTexts({ ...texts, [field]: text })}
+                {settings.map((setting) => (
+                    <SettingField
+                        key={setting.name}
+                        setting={setting}
+                        limits={limits}
+                        text={texts[setting.name] ?? String(limits[setting.name] ?? "")}
+                        onText={(text) => setTexts({ ...texts, [setting.name]: text })}
                     />
                 ))}
                 {error !== null && <Failure error={error} />}
@@ -83,7 +116,7 @@ function LimitsDialog(props: { name: string; limits: Limits; onClose: () => void
     );
 }
 
-function LimitList({ limits }: { limits: Limits }): JSX.Element {
+function LimitList({ limits, settings }: { limits: Limits; settings: Setting[] }): JSX.Element {
     const { label, tone, effect } = STATES[limits.state];
     return (
         <dl class="key-facts">
@@ -94,12 +127,12 @@ function LimitList({ limits }: { limits: Limits }): JSX.Element {
                     <p class="hint">{effect}</p>
                 </dd>
             </div>
-            {NUMBERS.map(([field, title]) => (
-                <div key={field}>
-                    <dt>{title}</dt>
+            {settings.map((setting) => (
+                <div key={setting.name}>
+                    <dt>{setting.label}</dt>
                     <dd>
-                        {limitText(limits[field] ?? limits[`default_${field}`])}
-                        {limits[field] === null && " (default)"}
+                        {valueText(setting, limits[setting.name] ?? limits[`default_${setting.name}`])}
+                        {limits[setting.name] === null && " (default)"}
                     </dd>
                 </div>
             ))}
@@ -107,9 +140,18 @@ function LimitList({ limits }: { limits: Limits }): JSX.Element {
     );
 }
 
+/** The state is not among the settings, because it has its own controls. */
+async function load(name: string, signal: AbortSignal): Promise<{ limits: Limits; settings: Setting[] }> {
+    const [limits, { settings }] = await Promise.all([
+        get<Limits>("project/limits", { name }, { signal }),
+        get<{ settings: Setting[] }>("project/settings", {}, { signal }),
+    ]);
+    return { limits, settings: settings.filter((each) => each.name !== "state") };
+}
+
 export function LimitsCard(props: { name: string; project: Project | null; may_change: boolean }): JSX.Element {
     const { name, project } = props;
-    const { data, error, reload } = useLoaded(name, (signal) => get<Limits>("project/limits", { name }, { signal }), 5000);
+    const { data, error, reload } = useLoaded(name, (signal) => load(name, signal), 5000);
     const [is_editing, setEditing] = useState(false);
     const close = (): void => {
         setEditing(false);
@@ -127,13 +169,13 @@ export function LimitsCard(props: { name: string; project: Project | null; may_c
                 />
             )}
             {error !== null && <Failure error={error} />}
-            {data === null ? error === null && <Waiting /> : <LimitList limits={data} />}
+            {data === null ? error === null && <Waiting /> : <LimitList {...data} />}
             {data !== null && props.may_change && (
                 <button type="button" class="start" onClick={() => setEditing(true)}>
                     Change the limits…
                 </button>
             )}
-            {data !== null && is_editing && <LimitsDialog name={name} limits={data} onClose={close} />}
+            {data !== null && is_editing && <LimitsDialog name={name} {...data} onClose={close} />}
         </section>
     );
 }

@@ -279,7 +279,8 @@ static void write_projects(const struct slot_map *slots, uint64_t shard, struct 
     size_t n = 0;
     for (struct reader reader = reader_make(names); reader.rest.size > 0;) {
         struct slice name = reader_bytes(&reader);
-        if (!project_is_hidden(name) && slot_map_owner(slots, project_slot(name)) == shard) {
+        if (project_name_has_trait(name, KIND_LISTED) &&
+            slot_map_owner(slots, project_slot(name)) == shard) {
             resp_write_bulk(&items, name);
             n++;
         }

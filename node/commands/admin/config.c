@@ -1,5 +1,6 @@
-/* CONFIG: settings under their Redis names. notify-keyspace-events belongs to the project. The
- * others are fixed or come from the configuration file. */
+/* CONFIG: settings under their Redis names. notify-keyspace-events and the rows of
+ * protocol/project_settings.def with SETTING_IN_CONFIG belong to the project. The others are fixed
+ * or come from the configuration file. */
 
 #include <assert.h>
 #include <stdio.h>
@@ -14,6 +15,7 @@
 #include "node/metrics/requests.h"
 #include "node/sessions/level_wait.h"
 #include "node/sessions/limits.h"
+#include "node/sessions/settings.h"
 #include "protocol/resp.h"
 
 #define DEFAULT_QUOTA "default-quota"
@@ -36,8 +38,23 @@ static_assert(SLOW_LOG_PER_PROJECT == 64, "as slowlog-max-len says");
 
 struct config_step {
     struct call_step base;
-    unsigned wanted; /* GET: a bit for each of `settings`; SET: enum notification_flag */
+    unsigned
+        wanted; /* GET: a bit for each of `settings`, followed by one for each project setting */
+    struct buffer changes; /* SET */
 };
+static_assert(COUNT(settings) + PROJECT_SETTING_COUNT <= 32, "each parameter has a bit");
+
+static unsigned bit_of(const struct project_setting *setting) {
+    return 1U << (COUNT(settings) + setting->id);
+}
+
+static bool has_records(const struct session *session) {
+    return session_has_level(session, command_rules[COMMAND_SETTINGS].level);
+}
+
+static void release_step(struct call_step *base) {
+    buffer_free(&((struct config_step *)base)->changes);
+}
 
 static bool has_events(const struct session *session) {
     return feed_is_on(session->host->port.feed);
@@ -49,7 +66,7 @@ static enum error_code check_level(struct session_host *host, struct error *erro
                                       "config", error);
 }
 
-/* Both commands start by reading the project's flags, which counts toward its limits. */
+/* Both commands start by reading the project's settings, which counts toward its limits. */
 static void read_flags(struct call *call, struct config_step request) {
     struct verb verb = *call->verb;
     verb.flags |= VERB_READONLY;
@@ -57,16 +74,29 @@ static void read_flags(struct call *call, struct config_step request) {
         return;
     }
     const struct command read = call_with_project_and_token(
-        call->session, &(struct command){.kind = COMMAND_NOTIFICATIONS});
+        call->session,
+        &(struct command){.kind = has_records(call->session) ? COMMAND_SETTINGS
+                                                             : COMMAND_NOTIFICATIONS});
     struct config_step *step = mem_alloc(sizeof *step);
     *step = request;
+    step->changes = (struct buffer){0};
+    buffer_append_slice(&step->changes, buffer_slice(&request.changes));
+    step->base.release = release_step;
     step->base.blocks = true;
     call_step_prepare(&step->base, call->session, &read, NULL, 0);
     call_submit_query(call, &step->base);
 }
 
+static struct slice record_of(const struct result *result) {
+    return result->kind == RESULT_INTEGERS ? buffer_slice(&result->data) : (struct slice){0};
+}
+
 static unsigned flags_of(const struct result *result) {
-    return result->kind == RESULT_INTEGER ? (unsigned)result->integer : NOTIFY_DEFAULT;
+    int64_t flags =
+        result->kind == RESULT_INTEGER
+            ? result->integer
+            : setting_get(&project_settings[PROJECT_SETTING_NOTIFICATIONS], record_of(result), 0);
+    return flags != SETTING_UNSET ? (unsigned)flags : NOTIFY_DEFAULT;
 }
 
 static const char *format_flags(unsigned flags, char text[24]) {
@@ -110,17 +140,41 @@ static unsigned settings_matching(struct slice pattern) {
     for (unsigned i = 0; i < COUNT(settings); i++) {
         found |= (unsigned)glob_match(pattern, slice_of(settings[i].name), true) << i;
     }
+    PROJECT_SETTINGS_EACH (setting) {
+        if ((setting->flags & SETTING_IN_CONFIG) != 0 &&
+            glob_match(pattern, slice_of(setting->option), true)) {
+            found |= bit_of(setting);
+        }
+    }
     return found;
 }
 
+/* Returns the parameters whose values are in the project's shard. */
+static unsigned stored_settings(const struct session *session) {
+    return (has_events(session) ? settings_matching(slice_of(EVENTS)) : 0) | ~0U << COUNT(settings);
+}
+
 static void write_settings(const struct session *session, unsigned wanted, unsigned flags,
-                           struct buffer *out) {
+                           struct slice record, struct buffer *out) {
     resp_write_map(out, (size_t)__builtin_popcount(wanted), session->version);
     for (unsigned i = 0; i < COUNT(settings); i++) {
         if ((wanted >> i & 1) != 0) {
             char text[24];
-            resp_write_text_field(out, settings[i].name,
-                                  value_of(&session->host->limits, i, flags, text));
+            resp_write_text_field(
+                out, settings[i].name,
+                value_of(&session->host->limits, i, has_events(session) ? flags : 0, text));
+        }
+    }
+    PROJECT_SETTINGS_EACH (setting) {
+        if ((wanted & bit_of(setting)) != 0) {
+            struct buffer text = {0};
+            setting_format_value(
+                setting,
+                session_setting(session->host, setting->id, record, session->access.database),
+                &text);
+            resp_write_bulk(out, slice_of(setting->option));
+            resp_write_bulk(out, buffer_slice(&text));
+            buffer_free(&text);
         }
     }
 }
@@ -130,32 +184,33 @@ static bool finish_get(struct call_step *base, struct session *session, const st
                        struct buffer *out) {
     unsigned wanted = ((struct config_step *)base)->wanted;
     if (result->kind == RESULT_ERROR && result->code != ERROR_NOPROJECT) {
-        wanted &= ~settings_matching(slice_of(EVENTS));
+        wanted &= ~stored_settings(session);
     }
     if (wanted != 0) {
-        write_settings(session, wanted, flags_of(result), out);
+        write_settings(session, wanted, flags_of(result), record_of(result), out);
     }
     return wanted != 0;
 }
 
 void verb_config_get(struct call *call) {
     const struct session *session = call->session;
-    unsigned events = settings_matching(slice_of(EVENTS));
+    unsigned stored = stored_settings(session);
     unsigned wanted = 0;
     struct error error;
     for (unsigned i = 2; i < call->argc; i++) {
         wanted |= settings_matching(call->argv[i]);
     }
-    if ((wanted & events) == 0 || !has_events(session)) {
-        write_settings(session, wanted, 0, call_reply(call));
+    if ((wanted & stored) == 0) {
+        write_settings(session, wanted, 0, (struct slice){0}, call_reply(call));
     } else if (check_level(session->host, &error) == ERROR_NONE) {
         read_flags(call, (struct config_step){.base.done = finish_get, .wanted = wanted});
     } else if (error.code != ERROR_NOLEADER) {
-        write_settings(session, wanted, NOTIFY_DEFAULT & ~NOTIFY_COLLECTIONS, call_reply(call));
+        write_settings(session, wanted, NOTIFY_DEFAULT & ~NOTIFY_COLLECTIONS, (struct slice){0},
+                       call_reply(call));
     } else if (level_wait_begin(call->session, MACHINE_LEVEL_5)) {
         return;
-    } else if (wanted != events) {
-        write_settings(session, wanted & ~events, 0, call_reply(call));
+    } else if ((wanted & ~stored) != 0) {
+        write_settings(session, wanted & ~stored, 0, (struct slice){0}, call_reply(call));
     } else {
         (void)call_check_level(call, MACHINE_LEVEL_5);
     }
@@ -183,31 +238,78 @@ static bool parse_flags(struct call *call, struct slice text, unsigned *flags) {
            refuse_flags(call, "the change feed of this node is off (feed_history = 0)");
 }
 
-/* Libraries set the flags whenever they start, so a request that is already satisfied needs no
- * write. A read-only subscriber is satisfied by any setting that includes its events. */
+/* A read-only subscriber is satisfied by any flags that include its events. A client that can store
+ * a value is not satisfied by this node's configuration, which may change. */
+static bool is_satisfied(const struct session *session, struct setting_entry change,
+                         const struct result *current) {
+    bool may_write = session_access_may_write(&session->access);
+    if (change.setting->id == PROJECT_SETTING_NOTIFICATIONS) {
+        return may_write ? change.value == flags_of(current)
+                         : (change.value & NOTIFY_DEFAULT & ~flags_of(current)) == 0;
+    }
+    int64_t own = setting_get(change.setting, record_of(current), change.database);
+    int64_t fallback = may_write ? change.setting->fixed_default
+                                 : session_setting_default(session->host, change.setting->id);
+    return change.value == own || (own == SETTING_UNSET && change.value == fallback);
+}
+
+/* Below feature level 6, only the flags can be among the changes. */
+static void prepare_write(struct config_step *step, const struct session *session) {
+    struct slice changes = buffer_slice(&step->changes);
+    bool is_record = has_records(session);
+    const struct command write = call_with_project_and_token(
+        session,
+        &(struct command){.kind = is_record ? COMMAND_CONFIGURE : COMMAND_SET_NOTIFICATIONS});
+    const struct slice flags = SLICE_U64(
+        (uint64_t)setting_get(&project_settings[PROJECT_SETTING_NOTIFICATIONS], changes, 0));
+    call_step_prepare(&step->base, session, &write, is_record ? &changes : &flags, 1);
+    step->base.done = NULL;
+    step->base.again = true;
+}
+
+/* Libraries set parameters whenever they start, so a request that is satisfied needs no write. */
 static bool continue_set(struct call_step *base, struct session *session,
                          const struct result *result, struct buffer *out) {
-    unsigned wanted = ((struct config_step *)base)->wanted;
+    struct config_step *step = (struct config_step *)base;
     if (result->kind == RESULT_ERROR) {
         return false;
     }
-    bool may_write = session_access_may_write(&session->access);
-    if (may_write ? wanted == flags_of(result)
-                  : (wanted & NOTIFY_DEFAULT & ~flags_of(result)) == 0) {
-        resp_write_simple(out, "OK");
+    struct reader changes = reader_make(buffer_slice(&step->changes));
+    for (struct setting_entry change; setting_entry_read(&changes, &change);) {
+        if (is_satisfied(session, change, result)) {
+            continue;
+        }
+        if (session_access_may_write(&session->access)) {
+            prepare_write(step, session);
+            return false;
+        }
+        char text[ERROR_MESSAGE_SIZE];
+        snprintf(text, sizeof text, "a read-only token cannot change %s",
+                 change.setting->option != NULL ? change.setting->option : EVENTS);
+        resp_write_error(out, "NOPERM", text);
         return true;
     }
-    if (!may_write) {
-        resp_write_error(out, "NOPERM", "a read-only token cannot change " EVENTS);
+    resp_write_simple(out, "OK");
+    return true;
+}
+
+/* Until an upgrade is finalized, a new setting can only be set to its default. */
+static bool parse_setting(struct call *call, const struct project_setting *setting,
+                          struct slice text, struct buffer *changes) {
+    struct session_host *host = call->session->host;
+    struct error error;
+    int64_t value;
+    if (setting_parse_value(setting, text, &value, &error) != ERROR_NONE) {
+        return REJECT(call, "CONFIG SET failed (possibly related to argument '%s') - %s",
+                      setting->option, error.message);
+    }
+    enum error_code code = session_host_require_level(host, setting->level, "config", &error);
+    if (code != ERROR_NONE && code != ERROR_NOLEADER &&
+        value == session_setting_default(host, setting->id)) {
         return true;
     }
-    const struct command write =
-        call_with_project_and_token(session, &(struct command){.kind = COMMAND_SET_NOTIFICATIONS});
-    const struct slice arg = SLICE_U64(wanted);
-    call_step_prepare(base, session, &write, &arg, 1);
-    base->done = NULL;
-    base->again = true;
-    return false;
+    setting_add_change(setting, changes, call->session->access.database, value);
+    return call_check_level(call, setting->level);
 }
 
 /* Applications set what they require when they start, which succeeds if nothing has to change. */
@@ -221,40 +323,42 @@ static bool has_value(const struct session *session, struct slice name, struct s
     return false;
 }
 
-void verb_config_set(struct call *call) {
+static bool parse_changes(struct call *call, struct buffer *changes) {
     bool sets_flags = false;
     unsigned flags = 0;
-    struct error error;
-    if (call->argc % 2 != 0) {
-        call_syntax_error(call);
-        return;
-    }
-    for (unsigned i = 2; i < call->argc; i += 2) {
-        if (!slice_equal_nocase(call->argv[i], EVENTS)) {
-            if (has_value(call->session, call->argv[i], call->argv[i + 1])) {
-                continue;
-            }
-            call_error(call, "ERR",
-                       "settings cannot be changed over a connection; change the configuration "
-                       "file and restart the node");
-            return;
+    bool is_valid = args_require(call, call->argc % 2 == 0);
+    for (unsigned i = 2; i < call->argc && is_valid; i += 2) {
+        const struct project_setting *setting =
+            project_setting_find(call->argv[i], SETTING_IN_CONFIG);
+        if (setting != NULL) {
+            is_valid = parse_setting(call, setting, call->argv[i + 1], changes);
+        } else if (slice_equal_nocase(call->argv[i], EVENTS)) {
+            is_valid = parse_flags(call, call->argv[i + 1], &flags);
+            sets_flags = true;
+        } else if (!has_value(call->session, call->argv[i], call->argv[i + 1])) {
+            is_valid = REJECT(call, "settings cannot be changed over a connection; change the "
+                                    "configuration file and restart the node");
         }
-        if (!parse_flags(call, call->argv[i + 1], &flags)) {
-            return;
+    }
+    if (sets_flags) {
+        setting_add_change(&project_settings[PROJECT_SETTING_NOTIFICATIONS], changes, 0, flags);
+    }
+    return is_valid;
+}
+
+void verb_config_set(struct call *call) {
+    struct config_step request = {.base.done = continue_set};
+    struct error error = {0};
+    if (parse_changes(call, &request.changes)) {
+        if (request.changes.size > 0 && check_level(call->session->host, &error) == ERROR_NONE) {
+            read_flags(call, request);
+        } else if (error.code == ERROR_NOLEADER) {
+            (void)call_check_level(call, command_rules[COMMAND_SET_NOTIFICATIONS].level);
+        } else {
+            call_ok(call); /* During an upgrade, all events are delivered, as by the older nodes. */
         }
-        sets_flags = true;
     }
-    if (!sets_flags) {
-        call_ok(call);
-        return;
-    }
-    if (check_level(call->session->host, &error) == ERROR_NONE) {
-        read_flags(call, (struct config_step){.base.done = continue_set, .wanted = flags});
-    } else if (error.code == ERROR_NOLEADER) {
-        (void)call_check_level(call, MACHINE_LEVEL_5);
-    } else {
-        call_ok(call); /* During an upgrade, all events are delivered, as by the older nodes. */
-    }
+    buffer_free(&request.changes);
 }
 
 void verb_config_resetstat(struct call *call) {

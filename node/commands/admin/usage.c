@@ -4,8 +4,9 @@
 #include "base/mem.h"
 #include "base/number.h"
 #include "node/commands/handlers.h"
-#include "node/machine/catalog/settings.h"
+#include "node/machine/codec/limits.h"
 #include "node/machine/codec/usage.h"
+#include "node/sessions/settings.h"
 #include "protocol/resp.h"
 
 enum { DATE_SIZE = 32, DAY_S = USAGE_DAY_MS / 1000 };
@@ -119,33 +120,58 @@ void verb_project_usage(struct call *call) {
 
 /* ---- limits ---- */
 
-static void write_limit(struct buffer *out, const char *name, uint64_t limit, int version) {
-    resp_write_bulk(out, slice_of(name));
-    if ((int64_t)limit == SETTING_DEFAULT) {
-        resp_write_null(out, version);
-    } else {
-        resp_write_integer(out, (int64_t)limit);
+static void write_value(struct buffer *out, const struct project_setting *setting, int64_t value) {
+    if (setting->choices == NULL) {
+        resp_write_integer(out, value);
+        return;
     }
+    struct buffer text = {0};
+    setting_format_value(setting, value, &text);
+    resp_write_bulk(out, buffer_slice(&text));
+    buffer_free(&text);
+}
+
+static bool is_nullable(const struct project_setting *setting) {
+    return (setting->flags & SETTING_NOT_NULL) == 0;
+}
+
+static void write_setting(struct buffer *out, const struct session *session,
+                          const struct project_setting *setting, struct slice record) {
+    struct buffer text = {0};
+    setting_format(setting, record, &text);
+    resp_write_bulk(out, slice_of(setting->name));
+    if (text.size == 0 && is_nullable(setting)) {
+        resp_write_null(out, session->version);
+    } else if (setting->is_by_database) {
+        resp_write_bulk(out, buffer_slice(&text));
+    } else {
+        write_value(out, setting, session_setting(session->host, setting->id, record, 0));
+    }
+    buffer_free(&text);
 }
 
 static bool write_limits(struct call_step *base, struct session *session,
                          const struct result *result, struct buffer *out) {
-    const struct session_limits *defaults = &session->host->limits;
     if (result->kind != RESULT_INTEGERS) {
         return false;
     }
-    struct reader numbers = reader_make(buffer_slice(&result->data));
-    resp_write_map(out, 6, session->version);
+    struct buffer record = limits_decode(buffer_slice(&result->data));
+    size_t n_fields = 1;
+    PROJECT_SETTINGS_EACH (setting) {
+        n_fields += is_nullable(setting) ? 2 : 1;
+    }
+    resp_write_map(out, n_fields, session->version);
     write_name(out, (const struct project_step *)base);
-    write_limit(out, "requests_per_second", reader_u64(&numbers), session->version);
-    write_limit(out, "max_connections", reader_u64(&numbers), session->version);
-    uint64_t state = reader_u64(&numbers);
-    resp_write_text_field(out, "state",
-                          state == PROJECT_ACTIVE      ? "active"
-                          : state == PROJECT_READ_ONLY ? "readonly"
-                                                       : "suspended");
-    resp_write_number_field(out, "default_requests_per_second", defaults->requests_per_second);
-    resp_write_number_field(out, "default_max_connections", defaults->max_project_connections);
+    PROJECT_SETTINGS_EACH (setting) {
+        write_setting(out, session, setting, buffer_slice(&record));
+    }
+    PROJECT_SETTINGS_EACH (setting) {
+        if (is_nullable(setting)) {
+            resp_write_bulk(out, slice_of(setting->default_name));
+            write_value(out, setting, session_setting_default(session->host, setting->id));
+        }
+    }
+    buffer_free(&record);
     return true;
 }
 
@@ -156,31 +182,52 @@ void verb_project_limits(struct call *call) {
     }
 }
 
-static bool parse_limit(struct call *call, struct slice word, int64_t *limit) {
-    uint64_t number;
-    bool is_number = number_parse_range(word, 0, SETTING_MAX, &number);
-    *limit = is_number ? (int64_t)number : SETTING_DEFAULT;
-    return is_number || slice_equal_nocase(word, "DEFAULT") ||
-           REJECT(call, "a limit must be DEFAULT, 0 for unlimited, or a number up to %d",
-                  SETTING_MAX);
-}
-
-static bool parse_state(struct call *call, struct slice word, int64_t *state) {
-    *state = ARGS_KEYWORD(word, "ACTIVE", "READONLY", "SUSPENDED");
-    return *state >= 0 || REJECT(call, "the state must be ACTIVE, READONLY or SUSPENDED");
-}
-
-/* An option must not repeat, because the audit log records only six words. */
-void verb_project_set_limits(struct call *call) {
-    int64_t rate = SETTING_UNCHANGED, connections = SETTING_UNCHANGED, state = SETTING_UNCHANGED;
-    const struct arg_option *syntax = OPTIONS(
-        {"RATE", .flag = 1, .excludes = 1, .integer = &rate, .parse = parse_limit},
-        {"CONNECTIONS", .flag = 2, .excludes = 2, .integer = &connections, .parse = parse_limit},
-        {"STATE", .flag = 4, .excludes = 4, .integer = &state, .parse = parse_state});
-    unsigned flags = 0;
-    if (args_options(call, 3, &flags, syntax)) {
-        const struct slice args[] = {SLICE_U64((uint64_t)rate), SLICE_U64((uint64_t)connections),
-                                     SLICE_U64((uint64_t)state)};
-        submit(call, &(struct project_step){0}, COMMAND_PROJECT_SET_LIMITS, args, 3);
+/* An option must not repeat, because the audit log has room for each only once. */
+static bool parse_changes(struct call *call, struct buffer *changes) {
+    bool is_named[PROJECT_SETTING_COUNT] = {false};
+    for (unsigned i = 3; i < call->argc; i += 2) {
+        const struct project_setting *setting = project_setting_find(call->argv[i], 0);
+        struct error error;
+        if (setting == NULL || is_named[setting->id] || i + 1 == call->argc) {
+            call_syntax_error(call);
+            return false;
+        }
+        is_named[setting->id] = true;
+        if (setting_parse(setting, call->argv[i + 1], changes, &error) != ERROR_NONE) {
+            return REJECT(call, "%s", error.message);
+        }
+        if (!call_check_level(call, setting->level)) {
+            return false;
+        }
     }
+    return true;
+}
+
+static int64_t changed_limit(struct slice changes, unsigned position) {
+    struct reader entries = reader_make(changes);
+    for (struct setting_entry entry; setting_entry_read(&entries, &entry);) {
+        if (entry.setting == limit_at(position)) {
+            return entry.value != SETTING_UNSET ? entry.value : entry.setting->fixed_default;
+        }
+    }
+    return SETTING_UNCHANGED;
+}
+
+static void submit_changes(struct call *call, struct slice changes) {
+    if (session_has_level(call->session, command_rules[COMMAND_SET_SETTINGS].level)) {
+        submit(call, &(struct project_step){0}, COMMAND_SET_SETTINGS, &changes, 1);
+        return;
+    }
+    const struct slice args[LIMITS_COUNT] = {SLICE_U64((uint64_t)changed_limit(changes, 0)),
+                                             SLICE_U64((uint64_t)changed_limit(changes, 1)),
+                                             SLICE_U64((uint64_t)changed_limit(changes, 2))};
+    submit(call, &(struct project_step){0}, COMMAND_PROJECT_SET_LIMITS, args, LIMITS_COUNT);
+}
+
+void verb_project_set_limits(struct call *call) {
+    struct buffer changes = {0};
+    if (parse_changes(call, &changes)) {
+        submit_changes(call, buffer_slice(&changes));
+    }
+    buffer_free(&changes);
 }

@@ -24,12 +24,16 @@ static void put_type(struct buffer *out, const struct api_field *field) {
     json_close(out, ']');
 }
 
-static void put_choices(struct buffer *out, const char *choices) {
+static void put_choices(struct buffer *out, const struct api_field *field) {
+    const char *choices = field->choices;
     json_open(out, "enum", '[');
     while (*choices != '\0') {
         size_t size = strcspn(choices, " ");
         json_put_bytes(out, NULL, slice_make(choices, size));
         choices += size + (choices[size] == ' ');
+    }
+    if (field->may_be_null) {
+        json_put_null(out, NULL);
     }
     json_close(out, ']');
 }
@@ -53,7 +57,7 @@ static void put_schema(struct buffer *out, const char *name, const struct api_fi
         json_put_unsigned(out, "default", field->default_value);
     }
     if (field->choices != NULL) {
-        put_choices(out, field->choices);
+        put_choices(out, field);
     }
     if (field->type == API_CURSOR) {
         json_put_text(out, "pattern", "^([0-9a-f]{2})*$");

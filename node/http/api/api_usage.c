@@ -1,12 +1,14 @@
-/* The routes /project/usage and /project/limits. */
+/* The routes /project/usage, /project/limits and /project/settings. */
+#include <ctype.h>
+
 #include "node/http/api/api.h"
-#include "node/machine/catalog/settings.h"
+#include "protocol/project_settings.h"
 
 /* Converts a RESP2 map to a JSON object. Its arrays must contain maps. */
 static void put_map(struct buffer *out, struct slice *reply) {
     json_open(out, NULL, '{');
     for (int64_t fields = reply_next(reply).integer / 2; fields > 0; fields--) {
-        char name[40];
+        char name[API_NAME_SHOWN];
         slice_to_text(reply_next(reply).text, name, sizeof name);
         const struct reply value = reply_next(reply);
         if (value.kind == REPLY_ARRAY) {
@@ -28,7 +30,7 @@ static void put_map(struct buffer *out, struct slice *reply) {
 
 struct words {
     unsigned argc;
-    struct slice argv[9];
+    struct slice argv[3 + 2 * PROJECT_SETTING_COUNT];
 };
 
 static struct words begin_command(const struct exchange *exchange, const char *subcommand) {
@@ -73,21 +75,66 @@ static bool get_limits(struct exchange *exchange) {
 static bool patch_limits(struct exchange *exchange) {
     const struct words read = begin_command(exchange, "LIMITS");
     struct words words = begin_command(exchange, "SET-LIMITS");
-    struct api_number_text rate, connections;
+    struct api_number_text numbers[PROJECT_SETTING_COUNT];
     struct slice reply;
-    add_option(&words, "RATE", api_param(exchange, "requests_per_second"), &rate);
-    add_option(&words, "CONNECTIONS", api_param(exchange, "max_connections"), &connections);
-    add_option(&words, "STATE", api_param(exchange, "state"), NULL);
+    char keywords[PROJECT_SETTING_COUNT][API_NAME_SHOWN] = {{0}};
+    PROJECT_SETTINGS_EACH (setting) {
+        /* The audit log shows the keywords as they are sent. */
+        char *keyword = keywords[setting->id];
+        for (size_t i = 0; i < API_NAME_SHOWN - 1 && setting->option[i] != '\0'; i++) {
+            keyword[i] = (char)toupper((unsigned char)setting->option[i]);
+        }
+        add_option(&words, keyword, api_param(exchange, setting->name),
+                   setting->choices == NULL ? &numbers[setting->id] : NULL);
+    }
     return api_connect(exchange) && api_call(exchange, words.argc, words.argv, &reply) &&
            respond(exchange, &read);
 }
 
-#define STATES "active readonly suspended"
-#define OPTIONAL_NAME API_FIELD("name", TEXT, "project name; optional with a project token")
-#define LIMIT(name)                                                                                \
-    API_FIELD(name, NUMBER, "limit on each node; 0: unlimited; null: the configured default",      \
-              .max = SETTING_MAX, .may_be_null = true)
+static bool get_settings(struct exchange *exchange) {
+    struct buffer *out = api_json(exchange);
+    json_open(out, NULL, '{');
+    json_open(out, "settings", '[');
+    PROJECT_SETTINGS_EACH (setting) {
+        json_open(out, NULL, '{');
+        json_put_text(out, "name", setting->name);
+        json_put_text(out, "label", setting->label);
+        json_put_text(out, "help", setting->help);
+        if (setting->choices != NULL) {
+            json_put_text(out, "type", setting->is_by_database ? "choice_by_database" : "choice");
+            json_put_text(out, "choices", setting->choices);
+        } else {
+            json_put_text(out, "type",
+                          (setting->flags & SETTING_NODE_LIMIT) != 0 ? "limit" : "number");
+        }
+        json_close(out, '}');
+    }
+    json_close(out, ']');
+    json_close(out, '}');
+    buffer_put_u8(out, '\n');
+    return true;
+}
 
+#define OPTIONAL_NAME API_FIELD("name", TEXT, "project name; optional with a project token")
+#define TYPE_NUMBER(...) .type = API_NUMBER
+#define TYPE_CHOICE(words) .type = API_CHOICE, .choices = (words)
+#define TYPE_CHOICE_BY_DATABASE(words) .type = API_TEXT
+#define RANGE_NUMBER(min_, max_) .min = (min_), .max = (max_)
+#define RANGE_CHOICE(words)
+#define RANGE_CHOICE_BY_DATABASE(words)
+#define IS_NULLABLE(flags) ((SETTING_NOT_NULL & (flags)) == 0)
+
+static const struct api_field setting_response[] = {
+    API_ALWAYS("name", API_TEXT),
+    API_ALWAYS("label", API_TEXT),
+    API_ALWAYS("help", API_TEXT),
+    API_FIELD("type", CHOICE, "a limit is a number for which 0 means unlimited",
+              .choices = "number limit choice choice_by_database", .is_required = true),
+    API_FIELD("choices", TEXT, "separated by spaces"),
+    {.name = NULL}};
+static const struct api_field settings_response[] = {
+    API_FIELD("settings", LIST, NULL, .members = setting_response, .is_required = true),
+    {.name = NULL}};
 static const struct api_field day_response[] = {API_ALWAYS("date", API_TEXT),
                                                 API_ALWAYS("reads", API_NUMBER),
                                                 API_ALWAYS("writes", API_NUMBER),
@@ -101,14 +148,12 @@ static const struct api_field usage_response[] = {
     API_ALWAYS("name", API_TEXT),
     API_FIELD("days", LIST, "oldest first", .members = day_response, .is_required = true),
     {.name = NULL}};
-static const struct api_field limits_response[] = {
-    API_ALWAYS("name", API_TEXT),
-    API_OR_NULL("requests_per_second", API_NUMBER),
-    API_OR_NULL("max_connections", API_NUMBER),
-    API_FIELD("state", CHOICE, NULL, .choices = STATES, .is_required = true),
-    API_ALWAYS("default_requests_per_second", API_NUMBER),
-    API_ALWAYS("default_max_connections", API_NUMBER),
-    {.name = NULL}};
+static const struct api_field limits_response[] = {API_ALWAYS("name", API_TEXT),
+#define PROJECT_SETTING(id, level, name_, option, values, default_, flags, ...)                    \
+    {.name = (name_), .is_required = true, .may_be_null = IS_NULLABLE(flags), TYPE_##values},      \
+        {.name = "default_" name_, .is_required = IS_NULLABLE(flags), TYPE_##values},
+#include "protocol/project_settings.def"
+                                                   {.name = NULL}};
 
 static const struct api_route routes[] = {
     {"GET", "/project/usage", get_usage, API_READER, .is_connection_exempt = true,
@@ -122,8 +167,18 @@ static const struct api_route routes[] = {
     {"PATCH", "/project/limits", patch_limits, API_PLATFORM,
      .help = "Changes a project's limits or state", .response = limits_response,
      .query = {API_FIELD("name", TEXT, "project name", .is_required = true)},
-     .members = {LIMIT("requests_per_second"), LIMIT("max_connections"),
-                 API_FIELD("state", CHOICE, "unchanged if omitted", .choices = STATES)}},
+     .members =
+         {
+#define PROJECT_SETTING(id, level, name_, option, values, default_, flags, label, help_)           \
+    {.name = (name_),                                                                              \
+     .help = (help_),                                                                              \
+     .may_be_null = IS_NULLABLE(flags),                                                            \
+     TYPE_##values,                                                                                \
+     RANGE_##values},
+#include "protocol/project_settings.def"
+         }},
+    {"GET", "/project/settings", get_settings, API_ANYBODY,
+     .help = "Describes the settings that /project/limits accepts", .response = settings_response},
 };
 
 const struct api_route_table api_usage = API_ROUTE_TABLE(routes);

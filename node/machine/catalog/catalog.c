@@ -11,11 +11,6 @@ void catalog_free(struct catalog *catalog) {
     buffer_free(&catalog->statements);
 }
 
-void catalog_set_level(struct catalog *catalog, unsigned level) {
-    catalog->state.level = level;
-    STATEMENT_QUEUE(&catalog->statements, STATEMENT_LEVEL_PUT, SQL_NUMBER(level));
-}
-
 struct project *catalog_add_project(struct catalog *catalog, struct slice name, uint64_t quota) {
     if (!projects_can_add(&catalog->projects, name)) {
         return NULL;
@@ -34,8 +29,13 @@ void catalog_set_quota(struct catalog *catalog, struct project *project, uint64_
     projects_mark_dirty(&catalog->projects, project);
 }
 
+void catalog_retire_project(struct catalog *catalog, const struct project *project) {
+    STATEMENT_QUEUE(&catalog->statements, STATEMENT_PROJECT_REMOVE, SQL_NUMBER(project->id));
+    catalog->state.digest -= digest_project(project->seed, project->quota);
+}
+
 bool catalog_owns(const struct catalog *catalog, struct slice project) {
-    if (project_is_of_credentials(project)) {
+    if (project_name_has_trait(project, KIND_IN_SHARD_0)) {
         return catalog->shard == 0;
     }
     return slot_map_owner(&catalog->slots, project_slot(project)) == catalog->shard;

@@ -41,7 +41,7 @@ void credential_table_encode(struct buffer *out, const struct catalog *catalog) 
     for (size_t i = 0; i < catalog->projects.count; i++) {
         const struct project *each = catalog->projects.by_id[i];
         struct slice name = project_name(each);
-        for (unsigned k = 0; k < each->n_tokens && project_is_of_credentials(name); k++) {
+        for (unsigned k = 0; k < each->n_tokens && each->kind == PROJECT_OF_CREDENTIALS; k++) {
             encode_entry(out, name, &each->tokens[k]);
         }
     }

@@ -9,6 +9,7 @@
 
 static void free_project(struct project *project) {
     mem_free(project->tokens);
+    buffer_free(&project->settings);
     mem_free(project);
 }
 
@@ -89,15 +90,11 @@ uint64_t project_total_keys(const struct project *project) {
     return keys;
 }
 
-static bool is_database_or_companion(struct slice name) {
-    return project_is_database(name) || project_is_of_pages(name);
-}
-
 /* Returns the owner of a database or the database of a companion, or NULL if there is none. */
 static struct project *owning_project_or_database(const struct projects *projects,
                                                   struct slice name) {
     struct project *parent = projects_find(projects, project_owner(name));
-    while (parent != NULL && project_is_of_pages(name) &&
+    while (parent != NULL && project_name_has_trait(name, KIND_PAGE_ROWS) &&
            parent->database != project_database(name)) {
         parent = parent->next_database;
     }
@@ -113,38 +110,32 @@ static struct project **link_to(struct project *parent, const struct project *pr
     return project->holds_pages ? &parent->pages : link;
 }
 
-static void link_to_owner(struct projects *projects, struct project *project) {
+static void link_to_owner(const struct projects *projects, struct project *project) {
     struct slice name = project_name(project);
     struct project *parent = owning_project_or_database(projects, name);
-    project->holds_pages = project_is_of_pages(name);
     project->database = (uint8_t)project_database(name);
     project->is_staged = project->database >= DATABASE_STAGED;
     project->is_internal |= project->is_staged;
-    project->owner = project->holds_pages ? project : parent;
+    project->owner = project_has_trait(project, KIND_SHARES_OWNER) ? parent : project;
     struct project **link = link_to(parent, project);
     project->next_database = *link;
     *link = project;
-    projects->n_dependent++;
 }
 
-static void unlink_from_owner(struct projects *projects, const struct project *project) {
+static void unlink_from_owner(const struct projects *projects, const struct project *project) {
     struct project *parent = owning_project_or_database(projects, project_name(project));
     if (parent != NULL) {
         *link_to(parent, project) = project->next_database;
     }
-    projects->n_dependent--;
 }
 
-/* Hidden projects are counted separately, so that using scripts does not halve the limit. */
 bool projects_can_add(const struct projects *projects, struct slice name) {
-    if (is_database_or_companion(name)) {
+    if (project_name_has_trait(name, KIND_NUMBERED)) {
         return project_database(name) < DATABASE_NUMBERS &&
                owning_project_or_database(projects, name) != NULL;
     }
-    size_t n_visible =
-        projects->count - projects->n_hidden - projects->n_dependent - projects->n_usage;
-    return project_is_of_usage(name) ||
-           (project_is_hidden(name) ? projects->n_hidden : n_visible) < LIMIT_PROJECTS;
+    enum project_pool pool = project_kinds[project_kind_of(name)].pool;
+    return pool == POOL_UNLIMITED || projects->n_in_pool[pool] < LIMIT_PROJECTS;
 }
 
 struct project *projects_add(struct projects *projects, struct slice name, uint64_t id) {
@@ -164,14 +155,14 @@ struct project *projects_add(struct projects *projects, struct slice name, uint6
     }
     projects->by_id[projects->count++] = project;
     project->owner = project;
-    project->is_internal = project_is_of_pages(name) || project_is_of_usage(name);
-    if (is_database_or_companion(name)) {
+    project->kind = (uint8_t)project_kind_of(name);
+    project->is_internal = project_has_trait(project, KIND_INTERNAL_ROWS);
+    project->holds_pages = project_has_trait(project, KIND_PAGE_ROWS);
+    if (project_has_trait(project, KIND_NUMBERED)) {
         link_to_owner(projects, project);
-    } else if (project_is_of_usage(name)) {
-        projects->n_usage++;
-    } else {
-        projects->n_hidden += project_is_hidden(name);
     }
+    projects->n_in_pool[project_kinds[project->kind].pool]++;
+    projects->n_unreported += project_has_trait(project, KIND_UNREPORTED);
     hash_table_insert(&projects->by_name, &project->node, digest_seed(name));
     return project;
 }
@@ -203,13 +194,11 @@ struct project *projects_take_dirty(struct projects *projects) {
 static void release(struct projects *projects, struct project *project) {
     ASSERT(project->n_tokens == 0);
     hash_table_remove(&projects->by_name, &project->node);
-    if (is_database_or_companion(project_name(project))) {
+    if (project_has_trait(project, KIND_NUMBERED)) {
         unlink_from_owner(projects, project);
-    } else if (project_is_of_usage(project_name(project))) {
-        projects->n_usage--;
-    } else {
-        projects->n_hidden -= project_is_hidden(project_name(project));
     }
+    projects->n_in_pool[project_kinds[project->kind].pool]--;
+    projects->n_unreported -= project_has_trait(project, KIND_UNREPORTED);
     if (project->is_dirty) {
         project->is_removed = true;
     } else {

@@ -11,6 +11,7 @@
 
 #include "base/bytes.h"
 #include "base/hash_table.h"
+#include "node/machine/codec/project_kind.h"
 
 /* A project's request rate on this replica, over the last seconds of the shard's clock. It is not
  * replicated, and a restart resets it. */
@@ -52,8 +53,9 @@ struct project {
     struct project *next_dirty;
     bool is_dirty;
     bool is_removed;  /* removed, while it was on the dirty list */
-    bool holds_pages; /* It is a companion. */
-    bool is_internal; /* Its rows are pages or usage, which the shard's totals omit. */
+    bool holds_pages; /* caches KIND_PAGE_ROWS */
+    bool is_internal; /* caches KIND_INTERNAL_ROWS */
+    uint8_t kind;     /* enum project_kind */
     uint8_t state;    /* enum project_state */
     bool is_staged;   /* It belongs to a replacement, and is internal. */
     uint8_t database; /* see project_database() */
@@ -67,7 +69,13 @@ struct project {
     uint64_t rows_id;
     uint64_t min_version; /* the log index of that exchange; no row reports a lower version */
     uint64_t epoch;
-    uint64_t quota;
+    /* The digest and the table `projects` have one number, whose meaning depends on the kind. */
+    union {
+        uint64_t quota;
+        uint64_t last_collection_id; /* of a companion */
+        uint64_t packed_settings;    /* of a holder; see settings.h */
+    };
+    struct buffer settings; /* the record of protocol/project_settings.h */
     uint64_t used_bytes;
     uint64_t keys;
     uint64_t digest;      /* sum of digest_row() over the live rows */
@@ -85,13 +93,17 @@ struct project {
     uint8_t name[];
 };
 
+/* Whether the project's kind has any of these traits. */
+static inline bool project_has_trait(const struct project *project, unsigned traits) {
+    return (project_kinds[project->kind].traits & traits) != 0;
+}
+
 /* A zeroed struct is a valid, empty table. */
 struct projects {
     struct project **by_id; /* in order of their ids */
     size_t count;
-    size_t n_hidden;    /* included in `count`; see project_name.h */
-    size_t n_dependent; /* databases and companions, which are in `count` but not in `n_hidden` */
-    size_t n_usage;     /* likewise; there is at most one for each slot */
+    size_t n_in_pool[PROJECT_POOLS];
+    size_t n_unreported; /* see KIND_UNREPORTED */
     size_t capacity;
     uint64_t last_id; /* the highest ID ever assigned */
     struct hash_table by_name;

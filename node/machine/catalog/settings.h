@@ -1,37 +1,26 @@
-/* A project's settings: its notify-keyspace-events flags and its limits.
+/* Stores each project's record of settings (protocol/project_settings.h).
  *
- * They are packed into the quota of a hidden project without keys, whose name is
- * PROJECT_OF_SETTINGS followed by the owner's name. Digests, snapshots, splits and backups
- * therefore cover them. */
+ * From feature level 6 on, a record is a row of the table `settings` and a part of the shard's
+ * digest. Below that level, the first four settings are packed into one number of a hidden project,
+ * the *holder*, and the record in memory is derived from that number. */
 #pragma once
 
 #include "node/machine/catalog/catalog.h"
+#include "node/machine/codec/limits.h"
 
-enum project_state { PROJECT_ACTIVE, PROJECT_READ_ONLY, PROJECT_SUSPENDED };
+/* Returns the value for a project or one of its databases, or else the FIXED default. `project` may
+ * be NULL. */
+int64_t settings_value(const struct project *project, enum project_setting_id id);
+/* Applies valid changes. Returns false if the shard has no room for a holder. */
+bool settings_change(struct catalog *catalog, struct project *owner, struct slice changes);
+/* Call this before a project of any kind is removed. */
+void settings_retire(struct catalog *catalog, const struct project *project);
+/* Returns what all records add to the shard's digest. */
+uint64_t settings_digest(const struct catalog *catalog);
 
-enum {
-    SETTING_DEFAULT = -1,   /* The project has no value of its own. */
-    SETTING_UNCHANGED = -2, /* only as an argument of PROJECT_SET_LIMITS */
-    SETTING_MAX = 1000000
-};
-
-struct project_settings {
-    int64_t notifications;
-    int64_t state; /* enum project_state */
-    int64_t rate;
-    int64_t connections;
-};
-
-/* Returns the hidden project's name, which the caller frees. */
-struct buffer settings_holder_name(struct slice owner);
-/* Returns the hidden project, or NULL if the owner has never changed a setting. */
-struct project *settings_holder(const struct projects *projects, struct slice owner);
-/* Returns the defaults if `holder` is NULL. */
-struct project_settings settings_of(const struct project *holder);
-void settings_store(struct catalog *catalog, struct project *holder,
-                    const struct project_settings *settings);
-/* If `holder` is such a hidden project, updates its owner's `muted` and `state`. The owner has the
- * lower ID, so it is always loaded first. */
-void settings_activate(struct catalog *catalog, const struct project *holder);
-/* Call this before the holder, which may be NULL, is removed. */
-void settings_retire(struct catalog *catalog, const struct project *holder);
+/* Loads a row of the table, which the shard's digest already includes. */
+void settings_load(struct catalog *catalog, struct project *owner, struct slice record);
+/* Does nothing unless the project is a holder. Its owner has a lower ID, so it is loaded first. */
+void settings_load_holder(struct catalog *catalog, const struct project *holder);
+/* Replaces all holders with rows. Call it once, when the shard has reached feature level 6. */
+void settings_migrate(struct catalog *catalog);

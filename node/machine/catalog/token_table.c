@@ -32,7 +32,7 @@ bool token_matches(const struct token *token, struct slice secret_digest) {
 }
 
 bool token_access_is_valid(struct slice project, uint64_t access) {
-    if (project_is_of_credentials(project)) {
+    if (project_kind_of(project) == PROJECT_OF_CREDENTIALS) {
         return credential_role_is_valid(access);
     }
     return access == COMMAND_ACCESS_READONLY || access == COMMAND_ACCESS_READWRITE;

@@ -95,7 +95,7 @@ void token_load(struct catalog *catalog, struct project *project, const struct t
     project->tokens[at] = *token;
     project->n_tokens++;
     catalog->tokens.digest += token_digest(project->seed, token);
-    if (project_is_of_credentials(project_name(project))) {
+    if (project->kind == PROJECT_OF_CREDENTIALS) {
         catalog->state.credentials += token_digest(project->seed, token);
     }
     if (token->expires_at_ms != 0) {
@@ -113,7 +113,7 @@ void token_remove(struct catalog *catalog, struct project *project, uint64_t id)
     uint64_t digest = token_digest(project->seed, token);
     catalog->tokens.digest -= digest;
     catalog->state.digest -= digest;
-    if (project_is_of_credentials(project_name(project))) {
+    if (project->kind == PROJECT_OF_CREDENTIALS) {
         catalog->state.credentials -= digest;
     }
     catalog->tokens.n_expiring -= token->expires_at_ms != 0;

@@ -34,7 +34,7 @@ void machine_top_add(struct machine_top *top, const struct machine_top_entry *en
 }
 
 static void rank_project(struct machine_top *top, const struct project *project) {
-    if (project_is_hidden(project_name(project))) {
+    if (!project_has_trait(project, KIND_LISTED)) {
         return;
     }
     uint64_t used_bytes = project_total_bytes(project);

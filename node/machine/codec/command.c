@@ -278,13 +278,20 @@ static bool may_use_hidden(struct slice name, const struct command_rule *rule) {
     if (project_database(name) >= (purges ? DATABASE_NUMBERS : DATABASE_STAGED)) {
         return false;
     }
-    if (project_is_database(name)) {
+    switch (project_kinds[project_kind_of(name)].operations) {
+    case ACCEPTS_ALL:
+        return true;
+    case ACCEPTS_DATA:
         return project_database(name) > 0 && (rule->traits & TRAIT_ADMINISTERS) == 0;
+    case ACCEPTS_STRINGS:
+        return !(rule->is_write && rule->level > 0);
+    case ACCEPTS_FREE_PAGES:
+        return rule->kind == COMMAND_FREE_PAGES;
+    case ACCEPTS_PURGE:
+        return rule->kind == COMMAND_PURGE;
+    default:
+        return false;
     }
-    /* A project of scripts has no companion, so it accepts only the writes of the first release. */
-    return project_is_of_pages(name)
-               ? rule->kind == COMMAND_FREE_PAGES
-               : project_is_of_scripts(name) && !(rule->is_write && rule->level > 0);
 }
 
 static enum error_code check_project(const struct command *command, const struct command_rule *rule,
@@ -293,11 +300,10 @@ static enum error_code check_project(const struct command *command, const struct
         return ERROR_NONE;
     }
     struct slice name = command->project;
-    if (rule->kind == COMMAND_PURGE && project_is_of_usage(name)) {
-        return ERROR_NONE;
-    }
     if (project_is_hidden(name) && may_use_hidden(name, rule)) {
-        name = project_owner(name);
+        return project_name_has_trait(name, KIND_OWNED)
+                   ? project_name_check(project_owner(name), error)
+                   : ERROR_NONE;
     }
     return project_name_check(name, error);
 }

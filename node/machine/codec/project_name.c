@@ -50,24 +50,25 @@ struct buffer project_of_scripts(struct slice project) {
     return name;
 }
 
-static struct slice numbered_name(uint8_t kind, unsigned database, struct slice owner,
-                                  uint8_t bytes[PROJECT_NAME_MAX]) {
+struct slice project_of_kind(enum project_kind kind, struct slice owner, unsigned database,
+                             uint8_t bytes[PROJECT_NAME_MAX]) {
     ASSERT(database < DATABASE_NUMBERS && owner.size > 0 && owner.size <= LIMIT_PROJECT_NAME);
-    memmove(bytes + 2, owner.data, owner.size);
-    bytes[0] = kind;
-    bytes[1] = (uint8_t)database;
-    return slice_make(bytes, 2 + owner.size);
+    const uint8_t prefix[] = {(uint8_t)kind, (uint8_t)database};
+    size_t prefix_size = (project_kinds[kind].traits & KIND_NUMBERED) != 0 ? 2 : 1;
+    memmove(bytes + prefix_size, owner.data, owner.size);
+    memcpy(bytes, prefix, prefix_size);
+    return slice_make(bytes, prefix_size + owner.size);
 }
 
 struct slice project_of_database(struct slice project, unsigned database,
                                  uint8_t bytes[PROJECT_NAME_MAX]) {
     struct slice owner = project_owner(project);
-    return database == 0 ? owner : numbered_name(PROJECT_OF_DATABASE, database, owner, bytes);
+    return database == 0 ? owner : project_of_kind(PROJECT_OF_DATABASE, owner, database, bytes);
 }
 
 struct slice project_of_pages(struct slice database, uint8_t bytes[PROJECT_NAME_MAX]) {
-    return numbered_name(PROJECT_OF_PAGES, project_database(database), project_owner(database),
-                         bytes);
+    return project_of_kind(PROJECT_OF_PAGES, project_owner(database), project_database(database),
+                           bytes);
 }
 
 struct slice project_replaced_by(struct slice name, uint8_t bytes[PROJECT_NAME_MAX]) {
@@ -87,8 +88,8 @@ struct slice project_of_usage(struct slice project, uint8_t bytes[PROJECT_OF_USA
 
 struct project_label project_label(struct slice name) {
     struct project_label label;
-    name = project_is_of_usage(name) ? slice_of("(usage records)") : name;
-    name = project_is_database(name) || project_is_of_pages(name) ? project_owner(name) : name;
+    name = project_kind_of(name) == PROJECT_OF_USAGE ? slice_of("(usage records)") : name;
+    name = project_name_has_trait(name, KIND_NUMBERED) ? project_owner(name) : name;
     size_t most = sizeof label.text - sizeof "...";
     size_t size = name.size;
     if (size > most) {

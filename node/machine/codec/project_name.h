@@ -6,48 +6,32 @@
 #include "base/bytes.h"
 #include "base/error.h"
 #include "base/limits.h"
+#include "node/machine/codec/project_kind.h"
 #include "protocol/slot.h"
 
-/* A project's scripts are rows of a hidden project, whose name is this byte followed by the
- * project's name. Clients can neither name nor list it. */
-enum { PROJECT_OF_SCRIPTS = 0x01, PROJECT_NAME_MAX = LIMIT_PROJECT_NAME + 2 };
-static inline bool project_is_of_scripts(struct slice name) {
-    return name.size > 0 && name.data[0] == PROJECT_OF_SCRIPTS;
+enum { PROJECT_NAME_MAX = LIMIT_PROJECT_NAME + 2, PROJECT_OF_USAGE_SIZE = 3 };
+
+/* A malformed hidden name counts as a user's, and then fails project_name_check(). */
+static inline enum project_kind project_kind_of(struct slice name) {
+    if (name.size == 0 || name.data[0] >= PROJECT_KINDS) {
+        return PROJECT_OF_USER;
+    }
+    unsigned traits = project_kinds[name.data[0]].traits;
+    bool is_malformed = ((traits & KIND_NUMBERED) != 0 && name.size <= 2) ||
+                        ((traits & KIND_NAMED_BY_SLOT) != 0 && name.size != PROJECT_OF_USAGE_SIZE);
+    return is_malformed ? PROJECT_OF_USER : (enum project_kind)name.data[0];
 }
-/* Named credentials are tokens of hidden projects too: see node/machine/catalog/credentials.h.
- * These projects stay in shard 0, whatever their slot is. */
-enum { PROJECT_OF_CREDENTIALS = 0x02 };
-static inline bool project_is_of_credentials(struct slice name) {
-    return name.size > 0 && name.data[0] == PROJECT_OF_CREDENTIALS;
-}
-/* See node/machine/catalog/settings.h. */
-enum { PROJECT_OF_SETTINGS = 0x03 };
-static inline bool project_is_of_settings(struct slice name) {
-    return name.size > 0 && name.data[0] == PROJECT_OF_SETTINGS;
-}
-/* Database 0 is the project itself. Each other database is a hidden project, whose name is this
- * byte, a byte with the database's number, and the owner's name. */
-enum { PROJECT_OF_DATABASE = 0x04 };
-static inline bool project_is_database(struct slice name) {
-    return name.size > 2 && name.data[0] == PROJECT_OF_DATABASE;
-}
-/* The pages of a database's collections are rows of its *companion*, which is named in the same way
- * with this byte. Database 0 has a companion too. */
-enum { PROJECT_OF_PAGES = 0x05 };
-static inline bool project_is_of_pages(struct slice name) {
-    return name.size > 2 && name.data[0] == PROJECT_OF_PAGES;
-}
-/* The usage of all projects in a slot; see node/machine/exec/usage.h. The u16 slot follows. */
-enum { PROJECT_OF_USAGE = 0x06, PROJECT_OF_USAGE_SIZE = 3 };
-static inline bool project_is_of_usage(struct slice name) {
-    return name.size == PROJECT_OF_USAGE_SIZE && name.data[0] == PROJECT_OF_USAGE;
+/* Whether the project's kind has any of these traits. */
+static inline bool project_name_has_trait(struct slice name, unsigned traits) {
+    return (project_kinds[project_kind_of(name)].traits & traits) != 0;
 }
 static inline bool project_is_hidden(struct slice name) {
-    return name.size > 0 && name.data[0] >= PROJECT_OF_SCRIPTS && name.data[0] <= PROJECT_OF_USAGE;
+    return project_kind_of(name) != PROJECT_OF_USER;
 }
 /* Returns the number of a database or of its companion, and 0 for any other project. */
 static inline unsigned project_database(struct slice name) {
-    return project_is_database(name) || project_is_of_pages(name) ? name.data[1] : 0;
+    return project_is_hidden(name) && project_name_has_trait(name, KIND_NUMBERED) ? name.data[1]
+                                                                                  : 0;
 }
 /* A replacement (node/machine/exec/stage.h) uses databases that clients cannot select. It stages
  * the keys of database n in DATABASE_STAGED + n, and keeps its lease in DATABASE_OF_LEASE. */
@@ -56,20 +40,22 @@ enum {
     DATABASE_OF_LEASE = 2 * LIMIT_DATABASES,
     DATABASE_NUMBERS
 };
-/* Returns the project whose scripts, settings, database or pages this project holds, or else the
- * name itself. */
+/* Returns the name itself if the project has no owner. */
 static inline struct slice project_owner(struct slice name) {
-    if (!project_is_hidden(name) || project_is_of_credentials(name) || project_is_of_usage(name)) {
+    if (!project_is_hidden(name) || !project_name_has_trait(name, KIND_OWNED)) {
         return name;
     }
-    size_t prefix = project_is_database(name) || project_is_of_pages(name) ? 2 : 1;
+    size_t prefix = project_name_has_trait(name, KIND_NUMBERED) ? 2 : 1;
     return slice_make(name.data + prefix, name.size - prefix);
 }
-/* Hidden projects are in the same shard as their owner. */
 static inline unsigned project_slot(struct slice name) {
-    return project_is_of_usage(name) ? bytes_get_u16(name.data + 1) % SLOT_COUNT
-                                     : slot_of(project_owner(name));
+    return project_is_hidden(name) && project_name_has_trait(name, KIND_NAMED_BY_SLOT)
+               ? bytes_get_u16(name.data + 1) % SLOT_COUNT
+               : slot_of(project_owner(name));
 }
+/* Builds the name of a project with KIND_OWNED in `bytes`. Only KIND_NUMBERED uses `database`. */
+struct slice project_of_kind(enum project_kind kind, struct slice owner, unsigned database,
+                             uint8_t bytes[PROJECT_NAME_MAX]);
 /* Returns the name of the hidden project that holds the scripts, which all databases share. The
  * caller frees it. */
 struct buffer project_of_scripts(struct slice project);

@@ -28,7 +28,7 @@ struct machine_state {
     unsigned split_steps;    /* slot_map_steps() of machine_slots() */
     uint64_t digest;         /* order-independent digest of all live rows and projects */
     uint64_t credentials;    /* the part of the digest that covers named credentials */
-    uint64_t limits;         /* changes with any project's limits; not replicated */
+    uint64_t limits;         /* the sum of the digests of all projects' settings */
     uint64_t next_expiry_ms; /* this replica's lower bound; 0 when nothing expires */
     uint64_t keys;           /* in all projects, including expired keys that are not purged yet */
     uint64_t used_bytes;     /* the size of those keys and their values */

@@ -40,6 +40,11 @@
     X(STATEMENT_REPLACED_ALL, "SELECT project, rows_id, min_version FROM replaced")                \
     X(STATEMENT_REPLACED_PUT, "INSERT OR REPLACE INTO replaced VALUES (?1, ?2, ?3)")               \
     X(STATEMENT_REPLACED_REMOVE, "DELETE FROM replaced WHERE project = ?1")                        \
+    X(STATEMENT_SETTINGS_MAKE,                                                                     \
+      "CREATE TABLE IF NOT EXISTS settings (project INTEGER PRIMARY KEY, record BLOB NOT NULL)")   \
+    X(STATEMENT_SETTINGS_ALL, "SELECT project, record FROM settings")                              \
+    X(STATEMENT_SETTINGS_ADD, "INSERT INTO settings VALUES (?1, ?2)")                              \
+    X(STATEMENT_SETTINGS_REMOVE, "DELETE FROM settings WHERE project = ?1")                        \
     X(STATEMENT_TOKEN_ALL, "SELECT project, id, access, created, expires_at, salt, hash "          \
                            "FROM tokens ORDER BY project, id")                                     \
     X(STATEMENT_TOKEN_ADD, "INSERT INTO tokens "                                                   \

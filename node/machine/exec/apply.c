@@ -85,7 +85,7 @@ static void run_script_effects(struct operation_context *context, uint32_t gatew
 
 static void apply_next(struct operation_context *context, struct gateway_request_id request_id,
                        const struct command *command, const struct apply_options *options) {
-    if (context->script_lost && project_is_of_scripts(command->project)) {
+    if (context->script_lost && project_kind_of(command->project) == PROJECT_OF_SCRIPTS) {
         return; /* the text of a script that was rejected or will be retried */
     }
     if (!command_is_write(command->kind)) {

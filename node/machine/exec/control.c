@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "node/machine/catalog/level.h"
 #include "node/machine/exec/executor.h"
 #include "node/machine/exec/prefetch.h"
 #include "node/machine/keyspace/context.h"

@@ -85,7 +85,7 @@ void read_due_queues(struct operation *op) {
         struct project *project = projects->by_id[at++];
         last_id = project->id;
         if (project->no_jobs_until_ms <= now_ms && project->keys > 0 &&
-            !project_is_hidden(project_name(project))) {
+            project_has_trait(project, KIND_LISTED)) {
             in_project.project = project;
             add_due_queues(&in_project, &search);
         }

@@ -1,8 +1,6 @@
 /* Commands that administer projects, their tokens and named credentials. */
 #include "node/machine/catalog/access.h"
 #include "node/machine/catalog/credentials.h"
-#include "node/machine/catalog/notifications.h"
-#include "node/machine/catalog/settings.h"
 #include "node/machine/catalog/tokens.h"
 #include "node/machine/codec/project_name.h"
 #include "node/machine/exec/usage.h"
@@ -73,16 +71,19 @@ static void announce_deletion(struct operation *op) {
 
 void apply_project_delete(struct operation *op) {
     const struct projects *projects = &op->context->catalog->projects;
-    struct buffer scripts = project_of_scripts(op->command->project);
+    bool is_owner = project_kind_of(op->command->project) == PROJECT_OF_USER;
     result_set_integer(op->result, op->project != NULL);
     usage_note_deletion(op);
     announce_deletion(op);
     remove_project(op, op->project);
-    struct project *holder = settings_holder(projects, op->command->project);
-    settings_retire(op->context->catalog, holder);
-    remove_project(op, holder);
-    remove_project(op, projects_find(projects, buffer_slice(&scripts)));
-    buffer_free(&scripts);
+    /* Numbered kinds are linked to their owner, and have been removed with it. */
+    for (enum project_kind kind = 0; kind < PROJECT_KINDS && is_owner; kind++) {
+        if ((project_kinds[kind].traits & (KIND_OWNED | KIND_NUMBERED)) == KIND_OWNED) {
+            uint8_t bytes[PROJECT_NAME_MAX];
+            remove_project(
+                op, projects_find(projects, project_of_kind(kind, op->command->project, 0, bytes)));
+        }
+    }
 }
 
 void apply_clear(struct operation *op) {
@@ -100,52 +101,6 @@ void apply_clear_all(struct operation *op) {
 void apply_project_set_quota(struct operation *op) {
     if (access_require_project(op->project, op->command, op->result)) {
         catalog_set_quota(op->context->catalog, op->project, next_number(op));
-    }
-}
-
-/* Returns NULL if the command is refused. */
-static struct project *open_settings(struct operation *op) {
-    struct buffer name = settings_holder_name(project_owner(op->command->project));
-    struct project *holder = keyspace_open_project(op, buffer_slice(&name));
-    buffer_free(&name);
-    return holder;
-}
-
-void apply_set_notifications(struct operation *op) {
-    if (project_is_of_scripts(op->command->project)) {
-        (void)access_require_project(NULL, op->command, op->result);
-        return;
-    }
-    struct project *holder = keyspace_ensure_project(op) ? open_settings(op) : NULL;
-    if (holder != NULL) {
-        struct project_settings settings = settings_of(holder);
-        settings.notifications = (int64_t)(next_number(op) & NOTIFY_ALL);
-        settings_store(op->context->catalog, holder, &settings);
-    }
-}
-
-static bool next_setting(struct operation *op, int64_t min, int64_t max, int64_t *setting) {
-    int64_t value = (int64_t)next_number(op);
-    *setting = value == SETTING_UNCHANGED ? *setting : value;
-    return (*setting >= min && *setting <= max) || OP_REFUSE(op, REFUSAL_LIMIT_RANGE);
-}
-
-void apply_project_set_limits(struct operation *op) {
-    struct catalog *catalog = op->context->catalog;
-    struct project_settings settings =
-        settings_of(settings_holder(&catalog->projects, op->command->project));
-    bool is_valid = access_require_project(op->project, op->command, op->result) &&
-                    next_setting(op, SETTING_DEFAULT, SETTING_MAX, &settings.rate) &&
-                    next_setting(op, SETTING_DEFAULT, SETTING_MAX, &settings.connections) &&
-                    next_setting(op, PROJECT_ACTIVE, PROJECT_SUSPENDED, &settings.state);
-    struct project *holder = is_valid ? open_settings(op) : NULL;
-    if (holder == NULL) {
-        return;
-    }
-    settings_store(catalog, holder, &settings);
-    if (settings.state == PROJECT_SUSPENDED) {
-        machine_event_record(op->context->keyspace->events, op->project, MACHINE_EVENT_REVOKED,
-                             SLICE_U64(COMMAND_TOKEN_OPEN));
     }
 }
 
@@ -202,7 +157,7 @@ static void remove_unused_names(const struct operation *op) {
     const struct projects *projects = &op->context->catalog->projects;
     for (size_t i = projects->count; i-- > 0;) {
         struct project *project = projects->by_id[i];
-        if (project->n_tokens == 0 && project_is_of_credentials(project_name(project))) {
+        if (project->n_tokens == 0 && project->kind == PROJECT_OF_CREDENTIALS) {
             remove_project(op, project);
         }
     }
@@ -215,7 +170,7 @@ static bool may_add(const struct projects *projects, struct slice name, uint64_t
     bool is_taken = false;
     for (size_t i = 0; i < projects->count; i++) {
         const struct project *project = projects->by_id[i];
-        if (project_is_of_credentials(project_name(project))) {
+        if (project->kind == PROJECT_OF_CREDENTIALS) {
             count += project->n_tokens;
             is_taken = is_taken || token_find(project, id) != NULL;
         }

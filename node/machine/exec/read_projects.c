@@ -2,7 +2,6 @@
 #include "base/limits.h"
 #include "node/machine/catalog/access.h"
 #include "node/machine/catalog/credentials.h"
-#include "node/machine/catalog/settings.h"
 #include "node/machine/codec/project_name.h"
 #include "node/machine/keyspace/context.h"
 
@@ -17,11 +16,11 @@ void read_project_list(struct operation *op) {
     uint32_t count = 0, shown = 0;
     /* Usage records appear in the background, and must not change the size of a page. */
     for (uint64_t examined = 0; count < left; count++) {
-        struct slice name = project_name(projects->by_id[from + count]);
-        if (!project_is_of_usage(name) && examined++ == limit) {
+        const struct project *project = projects->by_id[from + count];
+        if (!project_has_trait(project, KIND_UNREPORTED) && examined++ == limit) {
             break;
         }
-        shown += !project_is_hidden(name);
+        shown += project_has_trait(project, KIND_LISTED);
     }
     bool has_splits = op->context->catalog->slots.n_splits > 0;
     result_begin_array(op->result, has_splits ? 3 : 2);
@@ -30,7 +29,7 @@ void read_project_list(struct operation *op) {
     result_add_array(op->result, shown);
     for (uint32_t i = 0; i < count; i++) {
         struct slice name = project_name(projects->by_id[from + i]);
-        if (!project_is_hidden(name)) {
+        if (project_name_has_trait(name, KIND_LISTED)) {
             result_add_bulk(op->result, name);
         }
     }
@@ -84,29 +83,6 @@ void read_authenticate(struct operation *op) {
         return;
     }
     result_set_integer(op->result, token->access);
-}
-
-static struct project_settings settings_for(const struct operation *op) {
-    return settings_of(
-        settings_holder(&op->context->catalog->projects, project_owner(op->command->project)));
-}
-
-void read_notifications(struct operation *op) {
-    int64_t flags = settings_for(op).notifications;
-    op->result->kind = RESULT_NIL;
-    if (flags != SETTING_DEFAULT) {
-        result_set_integer(op->result, flags);
-    }
-}
-
-void read_project_limits(struct operation *op) {
-    if (access_require_project(op->project, op->command, op->result)) {
-        const struct project_settings settings = settings_for(op);
-        op->result->kind = RESULT_INTEGERS;
-        buffer_put_u64(&op->result->data, (uint64_t)settings.rate);
-        buffer_put_u64(&op->result->data, (uint64_t)settings.connections);
-        buffer_put_u64(&op->result->data, (uint64_t)settings.state);
-    }
 }
 
 void read_usage(struct operation *op) {

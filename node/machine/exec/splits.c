@@ -138,7 +138,7 @@ void read_split_point(struct operation *op) {
     uint64_t all = 0;
     for (size_t i = 0; i < op->context->catalog->projects.count; i++) {
         const struct project *each = op->context->catalog->projects.by_id[i];
-        if (project_is_of_credentials(project_name(each)) || each->is_internal) {
+        if (project_has_trait(each, KIND_IN_SHARD_0 | KIND_INTERNAL_ROWS)) {
             continue;
         }
         uint64_t weight = by == SPLIT_BY_LOAD

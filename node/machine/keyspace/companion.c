@@ -167,8 +167,8 @@ void companion_reclaim_for_copy(struct operation_context *context, const struct 
         return;
     }
     struct freeing step = {context, database->pages, size / BYTES_PER_PAGE};
-    for (uint64_t number = step.companion->quota; number > 0 && step.n_pages > PAGES_PER_PROBE;
-         number--) {
+    for (uint64_t number = step.companion->last_collection_id;
+         number > 0 && step.n_pages > PAGES_PER_PROBE; number--) {
         uint8_t bytes[PAGE_KEY_SIZE];
         step.n_pages -= PAGES_PER_PROBE;
         free_garbage(&step, page_key(GARBAGE_ID, number, bytes), UINT64_MAX);

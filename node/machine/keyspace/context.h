@@ -40,7 +40,7 @@ static inline struct project *operation_owner(const struct operation *op) {
         return op->project->owner;
     }
     struct slice name = op->command->project;
-    return project_is_database(name)
+    return project_name_has_trait(name, KIND_SHARES_OWNER)
                ? projects_find(&op->context->catalog->projects, project_owner(name))
                : NULL;
 }

@@ -35,17 +35,17 @@ bool keyspace_requested_expiry(struct operation *op, const char *name, uint64_t 
            OP_REFUSE(op, REFUSAL_EXPIRY, .name = slice_of(name));
 }
 
+/* Returns the quota that will apply to a project that does not exist yet. */
 static uint64_t initial_quota(const struct operation *op, struct slice project) {
-    if (project_is_of_settings(project)) {
-        return 0;
-    }
-    return project_is_of_scripts(project) ? LIMIT_SCRIPT_TEXTS : op->context->default_quota;
+    bool shares = project_name_has_trait(project, KIND_SHARES_OWNER);
+    uint64_t quota = project_kinds[shares ? PROJECT_OF_USER : project_kind_of(project)].quota;
+    return quota == KIND_DEFAULT_QUOTA ? op->context->default_quota : quota;
 }
 
 struct project *keyspace_open_project(struct operation *op, struct slice name) {
     struct catalog *catalog = op->context->catalog;
     struct project *project = projects_find(&catalog->projects, name);
-    if (project == NULL && project_is_database(name)) {
+    if (project == NULL && project_name_has_trait(name, KIND_SHARES_OWNER)) {
         return keyspace_open_project(op, project_owner(name)) != NULL
                    ? catalog_add_project(catalog, name, 0)
                    : NULL;
@@ -80,10 +80,8 @@ static bool may_grow(struct operation *op, uint64_t growth) {
     uint64_t used = project != NULL ? project_total_bytes(project) : 0;
     uint64_t quota = project != NULL ? project->quota : initial_quota(op, op->command->project);
     bool fits = used + growth <= quota || context->ignores_quota;
-    if (!fits && project_is_of_scripts(op->command->project) &&
-        context->catalog->state.level >= MACHINE_LEVEL_5) {
-        fits =
-            used + growth <= LIMIT_SCRIPT_TEXTS_LEVEL_5; /* The stored quota is the older limit. */
+    if (!fits && context->catalog->state.level >= MACHINE_LEVEL_5) {
+        fits = used + growth <= project_kinds[project_kind_of(op->command->project)].level_5_quota;
     }
     if (!fits && project != NULL) {
         context->code = expiry_reclaim(context->keyspace, project, growth, &fits, context->error);

@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/threshold.h"
 #include "node/lsm/row/digest.h"
+#include "node/machine/catalog/settings.h"
 #include "node/machine/catalog/tokens.h"
 #include "node/machine/codec/project_name.h"
 #include "node/machine/keyspace/pages.h"
@@ -385,8 +386,8 @@ struct project *keyspace_companion(struct keyspace *keyspace, const struct proje
 
 uint64_t keyspace_next_id(struct keyspace *keyspace, const struct project *project) {
     struct project *companion = keyspace_companion(keyspace, project);
-    catalog_set_quota(keyspace->catalog, companion, companion->quota + 1);
-    return companion->quota | (keyspace->is_mirror ? MIRROR_ID_BIT : 0);
+    catalog_set_quota(keyspace->catalog, companion, companion->last_collection_id + 1);
+    return companion->last_collection_id | (keyspace->is_mirror ? MIRROR_ID_BIT : 0);
 }
 
 void row_add_garbage(struct keyspace *keyspace, const struct project *project, uint64_t id,
@@ -493,8 +494,8 @@ void keyspace_adopt_staged(struct keyspace *keyspace, struct project *database,
     struct project *staged_pages = keyspace_companion(keyspace, staged);
     move_rows(keyspace->catalog, staged, database, version);
     move_rows(keyspace->catalog, staged_pages, pages, version);
-    if (staged_pages->quota > pages->quota) {
-        catalog_set_quota(keyspace->catalog, pages, staged_pages->quota);
+    if (staged_pages->last_collection_id > pages->last_collection_id) {
+        catalog_set_quota(keyspace->catalog, pages, staged_pages->last_collection_id);
     }
     database->no_jobs_until_ms = 0;
 }
@@ -527,6 +528,6 @@ void keyspace_retire_project(struct keyspace *keyspace, struct project *project)
         STATEMENT_QUEUE(&catalog->statements, STATEMENT_REPLACED_REMOVE, SQL_NUMBER(project->id));
     }
     keyspace_revoke_tokens(keyspace, project);
-    STATEMENT_QUEUE(&catalog->statements, STATEMENT_PROJECT_REMOVE, SQL_NUMBER(project->id));
-    catalog->state.digest -= digest_project(project->seed, project->quota);
+    settings_retire(catalog, project);
+    catalog_retire_project(catalog, project);
 }

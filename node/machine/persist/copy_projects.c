@@ -1,4 +1,6 @@
 /* Copies projects unchanged from one machine to another. */
+#include "node/machine/catalog/level.h"
+#include "node/machine/catalog/settings.h"
 #include "node/machine/catalog/tokens.h"
 #include "node/machine/codec/project_name.h"
 #include "node/machine/exec/once_store.h"
@@ -88,7 +90,9 @@ static enum error_code copy_project(struct machine *machine, struct machine *fro
                                     const struct project *original, struct error *error) {
     struct slice name = project_name(original);
     struct project *project = catalog_add_project(&machine->catalog, name, original->quota);
-    if (project == NULL) {
+    struct slice settings = buffer_slice(&original->settings);
+    if (project == NULL ||
+        (settings.size > 0 && !settings_change(&machine->catalog, project, settings))) {
         return error_set(error, ERROR_TOOBIG, "a shard holds at most %d projects", LIMIT_PROJECTS);
     }
     for (unsigned i = 0; i < original->n_tokens; i++) {
@@ -101,7 +105,7 @@ static enum error_code copy_project(struct machine *machine, struct machine *fro
     const struct project *pages = original->pages;
     if (pages != NULL) {
         struct project *companion =
-            catalog_add_project(&machine->catalog, project_name(pages), pages->quota);
+            catalog_add_project(&machine->catalog, project_name(pages), pages->last_collection_id);
         code = copy_rows(machine, companion, from, pages, error);
     }
     return code == ERROR_NONE ? copy_rows(machine, project, from, original, error) : code;
@@ -115,9 +119,11 @@ enum error_code machine_copy_projects(struct machine *machine, struct machine *f
     for (size_t i = 0; i < from->catalog.projects.count && code == ERROR_NONE; i++) {
         const struct project *project = from->catalog.projects.by_id[i];
         struct slice name = project_name(project);
-        unsigned owner =
-            project_is_of_credentials(name) ? 0 : slot_shard(project_slot(name), n_shards);
-        if (owner == shard && !project->holds_pages && !project->is_staged) {
+        unsigned owner = project_has_trait(project, KIND_IN_SHARD_0)
+                             ? 0
+                             : slot_shard(project_slot(name), n_shards);
+        if (owner == shard && !project_has_trait(project, KIND_COPIED_WITH_PARENT) &&
+            !project->is_staged) {
             code = copy_project(machine, from, project, error);
         }
     }

@@ -102,7 +102,7 @@ struct machine_state machine_state(const struct machine *machine) {
     /* Changed pages can be far larger than the entries that changed them. */
     uint64_t pages = both < state.page_bytes ? both : state.page_bytes;
     state.unflushed_bytes = machine->unflushed_bytes > pages ? machine->unflushed_bytes : pages;
-    state.projects = machine->catalog.projects.count - machine->catalog.projects.n_usage;
+    state.projects = machine->catalog.projects.count - machine->catalog.projects.n_unreported;
     state.sessions = machine->executor.once.count;
     state.session_bytes = machine->executor.once.bytes;
     return state;

@@ -37,13 +37,14 @@ enum error_code legacy_format_verify_step(void *data, struct legacy_verify_step 
 
 /* ---- converting ---- */
 
-static enum error_code copy(const struct machine *machine, const struct database *old,
+static enum error_code copy(struct machine *machine, const struct database *old,
                             struct error *error) {
     const struct database *to = &machine->tables.database;
     char sql[64];
     int64_t format = 0;
     enum error_code code = database_query(old, "PRAGMA user_version", &format, error);
-    snprintf(sql, sizeof sql, "BEGIN IMMEDIATE; UPDATE form SET level = %d", (int)format - 1);
+    machine->tables.level = (unsigned)format - 1;
+    snprintf(sql, sizeof sql, "BEGIN IMMEDIATE; UPDATE form SET level = %u", machine->tables.level);
     code = code == ERROR_NONE ? database_execute(to, sql, error) : code;
     code = code == ERROR_NONE ? tables_copy(old, to, error) : code;
     return code == ERROR_NONE ? database_execute(to, "COMMIT", error) : code;

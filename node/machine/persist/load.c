@@ -107,8 +107,8 @@ static const char *load_project(void *data) {
     project->used_bytes = tables_u64(tables, all, PROJECT_USED_BYTES);
     project->keys = tables_u64(tables, all, PROJECT_KEYS);
     project->digest = tables_u64(tables, all, PROJECT_DIGEST);
-    settings_activate(&machine->catalog, project);
-    return NULL;
+    settings_load_holder(&machine->catalog, project);
+    return project->keys > 0 && project_has_trait(project, KIND_NO_ROWS) ? invalid_projects : NULL;
 }
 
 static enum error_code load_projects(struct machine *machine, struct error *error) {
@@ -136,14 +136,26 @@ static const char *load_replaced_project(void *data) {
     return NULL;
 }
 
-/* The first replacement in a shard creates the table. */
-static enum error_code load_replaced(struct machine *machine, struct error *error) {
+static const char *load_settings(void *data) {
+    struct machine *machine = data;
+    struct project *owner = projects_by_id(&machine->catalog.projects,
+                                           tables_u64(&machine->tables, STATEMENT_SETTINGS_ALL, 0));
+    if (owner == NULL || owner->kind != PROJECT_OF_USER) {
+        return "its settings do not match its projects";
+    }
+    settings_load(&machine->catalog, owner,
+                  tables_bytes(&machine->tables, STATEMENT_SETTINGS_ALL, 1));
+    return NULL;
+}
+
+/* Loads a table that is created on first use. */
+static enum error_code load_optional(struct machine *machine, const char *table, enum statement all,
+                                     const char *(*load_row)(void *data), struct error *error) {
     bool exists = false;
-    enum error_code code =
-        database_has_table(&machine->tables.database, "replaced", &exists, error);
-    return code == ERROR_NONE && exists ? tables_each(&machine->tables, STATEMENT_REPLACED_ALL,
-                                                      load_replaced_project, machine, error)
-                                        : code;
+    enum error_code code = database_has_table(&machine->tables.database, table, &exists, error);
+    return code == ERROR_NONE && exists
+               ? tables_each(&machine->tables, all, load_row, machine, error)
+               : code;
 }
 
 /* ---- tokens ---- */
@@ -293,7 +305,7 @@ static enum error_code check_totals(struct machine *machine, struct error *error
         digest += project->digest + digest_project(project->seed, project->quota);
     }
     digest += machine->executor.once.digest;
-    digest += machine->catalog.tokens.digest;
+    digest += machine->catalog.tokens.digest + settings_digest(&machine->catalog);
     if (keys != machine->catalog.state.keys || used_bytes != machine->catalog.state.used_bytes ||
         digest != machine->catalog.state.digest) {
         return corruption_error(machine->tables.database.path,
@@ -307,11 +319,16 @@ enum error_code machine_load(struct machine *machine, struct error *error) {
     machine->keyspace.path = machine->tables.database.path;
     enum error_code code = load_meta(machine, error);
     code = code == ERROR_NONE ? load_projects(machine, error) : code;
+    code = code == ERROR_NONE
+               ? load_optional(machine, "settings", STATEMENT_SETTINGS_ALL, load_settings, error)
+               : code;
     code = code == ERROR_NONE ? once_load(machine, &machine->executor.once, error) : code;
     if (code == ERROR_NONE) {
         code = tables_each(&machine->tables, STATEMENT_TOKEN_ALL, load_token, machine, error);
     }
-    code = code == ERROR_NONE ? load_replaced(machine, error) : code;
+    code = code == ERROR_NONE ? load_optional(machine, "replaced", STATEMENT_REPLACED_ALL,
+                                              load_replaced_project, error)
+                              : code;
     code = code == ERROR_NONE ? load_splits(machine, error) : code;
     code = code == ERROR_NONE ? load_credits(machine, error) : code;
     code = code == ERROR_NONE ? check_totals(machine, error) : code;

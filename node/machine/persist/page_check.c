@@ -19,7 +19,7 @@ static void add_references(struct page_check *check, uint64_t id, struct buffer 
 
 /* A number above the counter would later be given out a second time. */
 static bool is_allocated(const struct project *companion, uint64_t number) {
-    return companion != NULL && number <= companion->quota;
+    return companion != NULL && number <= companion->last_collection_id;
 }
 
 bool page_check_add_head(struct page_check *check, const struct project *database,

@@ -5,6 +5,7 @@
 #include "base/mem.h"
 #include "node/lsm/expiry_index.h"
 #include "node/lsm/row/digest.h"
+#include "node/machine/catalog/settings.h"
 #include "node/machine/codec/project_name.h"
 #include "node/machine/keyspace/pages.h"
 #include "node/machine/persist/load.h"
@@ -178,7 +179,7 @@ static enum error_code compare_projects(const struct recount *recount, struct er
                               machine->catalog.state.used_bytes);
     }
     total.digest += machine->executor.once.digest;
-    total.digest += machine->catalog.tokens.digest;
+    total.digest += machine->catalog.tokens.digest + settings_digest(&machine->catalog);
     if (total.digest != machine->catalog.state.digest) {
         return mismatch_error(recount, error, "digest", total.digest,
                               machine->catalog.state.digest);

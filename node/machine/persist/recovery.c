@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/mem.h"
+#include "node/machine/catalog/level.h"
 #include "node/machine/exec/splits.h"
 #include "node/machine/persist/flush.h"
 #include "os/files.h"

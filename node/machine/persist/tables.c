@@ -277,6 +277,9 @@ enum error_code tables_copy(const struct database *from, const struct database *
     code = code == ERROR_NONE
                ? copy_optional(from, to, "credits", STATEMENT_CREDITS_MAKE, "?1, ?2", error)
                : code;
+    code = code == ERROR_NONE
+               ? copy_optional(from, to, "settings", STATEMENT_SETTINGS_MAKE, "?1, ?2", error)
+               : code;
     return code == ERROR_NONE
                ? copy_optional(from, to, "splits", STATEMENT_SPLITS_MAKE, "?1, ?2", error)
                : code;
