@@ -28,6 +28,20 @@ void elements_append(struct buffer *elements, uint32_t n_cells, const struct sli
     }
 }
 
+bool elements_next(struct slice *elements, struct element_view *element) {
+    struct reader reader = reader_make(*elements);
+    *element = (struct element_view){.n_cells = reader_u32(&reader)};
+    for (uint32_t i = 0; i < element->n_cells; i++) {
+        struct slice cell = reader_bytes(&reader);
+        if (i < ELEMENT_VIEW_CELLS) {
+            element->cells[i] = cell;
+        }
+    }
+    element->encoded = slice_make(elements->data, elements->size - reader.rest.size);
+    *elements = reader.rest;
+    return !reader.failed;
+}
+
 static void measure_element(struct reader *reader, struct elements_totals *totals) {
     totals->n_elements++;
     totals->bytes += ELEMENT_OVERHEAD_BYTES;

@@ -20,6 +20,19 @@ const struct element_type *element_type_find(struct slice name);
 
 void elements_append(struct buffer *elements, uint32_t n_cells, const struct slice *cells);
 
+enum { ELEMENT_VIEW_CELLS = 6 };
+struct element_view {
+    struct slice encoded;
+    uint32_t n_cells;
+    struct slice cells[ELEMENT_VIEW_CELLS]; /* the first ones; empty beyond n_cells */
+};
+/* Removes the first element. Returns false if there is none. */
+bool elements_next(struct slice *elements, struct element_view *element);
+/* Tests the first cell, which is the kind of a stream's element. */
+static inline bool element_is(const struct element_view *element, const char *kind) {
+    return slice_equal(element->cells[0], slice_of(kind));
+}
+
 struct elements_totals {
     size_t n_elements;
     size_t n_cells;

@@ -157,7 +157,7 @@ static void print_usage(FILE *to) {
         "                    (local time; append Z for UTC), or latest\n"
         "  --cluster NAME    restore this cluster, if the target has backups of several\n"
         "  --project NAME    write the keys of this project to standard output instead, for\n"
-        "                    invoke-kv import; the node may be running\n"
+        "                    invoke-kv import; the node may be running; --config is optional\n"
         "  --stage SHARD,SLOT\n"
         "                    restore only this shard, as a copy that a recovery can use\n"
         "  --detailed-exit-code\n"
@@ -195,7 +195,8 @@ static void print_config_help(void) {
 static int check_tool(int n_words, char **words, struct arguments *given) {
     bool restores = given->tool == &tools[TOOL_RESTORE];
     bool has_words = n_words == given->tool->n_words;
-    bool has_config = (given->config_path != NULL) == given->tool->has_config;
+    bool has_config = (given->config_path != NULL) == given->tool->has_config ||
+                      (given->project != NULL && !given->stages);
     given->words = words;
     given->restore_source.place = restores && has_words ? words[0] : NULL;
     if (!has_words || !has_config || (given->project != NULL && given->versions_above > 0) ||
@@ -559,7 +560,9 @@ int main(int argc, char **argv) {
     if (status < 0 && arguments.tool != NULL && !arguments.tool->has_config) {
         status = run_directory_tool(arguments.words[0], &arguments);
     }
-    if (status < 0 && load_config(&arguments, config, &error) != ERROR_NONE) {
+    /* Reading a project needs the configuration only to choose among the backups of clusters. */
+    bool needs_config = arguments.project == NULL || arguments.config_path != NULL;
+    if (status < 0 && needs_config && load_config(&arguments, config, &error) != ERROR_NONE) {
         fprintf(stderr, "invoke-kvd: %s\n", error.message);
         status = EXIT_CONFIG;
     }

@@ -5,6 +5,7 @@ file(GLOB_RECURSE CLI_SOURCES CONFIGURE_DEPENDS *.c)
 list(FILTER CLI_SOURCES EXCLUDE REGEX "/main\\.c$")
 add_library(ikv_cli OBJECT ${CLI_SOURCES})
 target_link_libraries(ikv_cli PUBLIC ikv_flags)
+target_include_directories(ikv_cli SYSTEM PRIVATE ${XXHASH_INCLUDE_DIRS})
 
 add_executable(invoke-kv main/main.c $<TARGET_OBJECTS:ikv_version>)
 # The library's archive hides the TLS and URL functions that the import from Redis uses.

@@ -23,10 +23,15 @@ const char *argument_option(const struct arguments *arguments, const char *name)
     return arguments->options[option - list];
 }
 
-int argument_within(struct cli *cli, const struct arguments *arguments, int64_t *within_ms) {
-    const char *text = argument_option(arguments, "within");
-    if (text != NULL && !units_parse_duration(text, within_ms)) {
-        return cli_fail(cli, EXIT_USAGE, "--within: '%s' is not a duration, such as 60s", text);
+int argument_duration(const struct cli *cli, const struct arguments *arguments, const char *name,
+                      int64_t *ms) {
+    const char *text = argument_option(arguments, name);
+    if (text != NULL && !units_parse_duration(text, ms)) {
+        return cli_fail(cli, EXIT_USAGE, "--%s: '%s' is not a duration, such as 60s", name, text);
     }
     return EXIT_OK;
+}
+
+int argument_within(struct cli *cli, const struct arguments *arguments, int64_t *within_ms) {
+    return argument_duration(cli, arguments, "within", within_ms);
 }

@@ -156,6 +156,14 @@ int cli_call(struct cli *cli, size_t argc, const ikv_bytes *argv, ikv_reply **re
     return end_call(cli, error, received, reply);
 }
 
+int cli_call_if_known(struct cli *cli, const char *subcommand, ikv_reply **reply) {
+    const ikv_bytes words[] = {ikv_text("PROJECT"), ikv_text(subcommand)};
+    int error = ikv_command(cli->project, 2, words, 0, reply);
+    bool has_failed = error != IKV_OK && cli_reason(*reply) != REASON_UNKNOWN_SUBCOMMAND &&
+                      cli_reason(*reply) != REASON_NO_PROJECT_COMMAND;
+    return has_failed ? cli_fail_reply(cli, error, *reply, NULL) : EXIT_OK;
+}
+
 int cli_call_node(struct cli *cli, size_t argc, const ikv_bytes *argv, ikv_reply **reply) {
     ikv_reply *received = NULL;
     int error = ikv_node_command(cli->client, NULL, argc, argv, 0, &received);

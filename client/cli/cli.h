@@ -71,6 +71,9 @@ void cli_note(const struct cli *cli, const char *format, ...) __attribute__((for
 int cli_call(struct cli *cli, size_t argc, const ikv_bytes *argv, ikv_reply **reply);
 /* The same for a command that any node answers. */
 int cli_call_node(struct cli *cli, size_t argc, const ikv_bytes *argv, ikv_reply **reply);
+/* Runs a subcommand of PROJECT that servers of earlier releases lack, in which case it returns 0
+ * with an error reply. The caller always frees *reply. */
+int cli_call_if_known(struct cli *cli, const char *subcommand, ikv_reply **reply);
 
 /* Standard output is buffered. cli_flush() returns 0, or EXIT_LOCAL_ERROR after printing the error.
  * It prints nothing for a closed pipe (EPIPE). */

@@ -45,7 +45,9 @@ const struct option *option_find(const struct option *list, const char *name, si
 /* The option's value, "" for a flag, NULL when it was not given. It must be in the command's table.
  */
 const char *argument_option(const struct arguments *arguments, const char *name);
-/* Parses --within if it was given, and returns an exit code. */
+/* These parse a duration if the option was given, and return an exit code. */
+int argument_duration(const struct cli *cli, const struct arguments *arguments, const char *name,
+                      int64_t *ms);
 int argument_within(struct cli *cli, const struct arguments *arguments, int64_t *within_ms);
 
 extern const struct command command_table[];

@@ -20,11 +20,15 @@ static int report_progress(struct exporter *exporter) {
                : 0;
 }
 
-static int write_entry(struct exporter *exporter, struct entry *entry) {
+int exporter_add_entry(struct exporter *exporter, const struct entry *entry) {
     struct error error;
-    entry->database = exporter->runner->database;
-    if (entries_write(&exporter->out, exporter->format, entry, exporter->n_entries == 0, &error) !=
-        ERROR_NONE) {
+    if (exporter->callbacks->encode != NULL) {
+        int code = exporter->callbacks->encode(exporter->data, entry);
+        if (code != 0) {
+            return code;
+        }
+    } else if (entries_write(&exporter->out, exporter->format, entry, exporter->n_entries == 0,
+                             &error) != ERROR_NONE) {
         return exporter->callbacks->fail(exporter->data, false, slice_of(error.message));
     }
     exporter->n_dropped_expiries += exporter->format == ENTRIES_OBJECT && entry->ttl_ms > 0;
@@ -33,6 +37,11 @@ static int write_entry(struct exporter *exporter, struct entry *entry) {
     exporter->n_torn += chunk_completes_key(&entry->chunk) && entry->chunk.is_torn;
     exporter->bytes += entry_charged_bytes(entry);
     return exporter->out.size < FLUSH_BYTES ? 0 : flush_output(exporter);
+}
+
+static int write_entry(struct exporter *exporter, struct entry *entry) {
+    entry->database = exporter->runner->database;
+    return exporter_add_entry(exporter, entry);
 }
 
 /* --- pages ------------------------------------------------------------------------------------ */
@@ -110,7 +119,8 @@ static int export_large_key(struct exporter *exporter, struct slice key) {
     char message[320];
     snprintf(message, sizeof message,
              "CHANGED the collection %s changed during each of %d attempts to read it; pause its "
-             "writers, or accept an inconsistent copy with --allow-torn",
+             "writers, use invoke-kv export --consistent, or accept an inconsistent copy with "
+             "--allow-torn",
              entries_label(key, label), ATTEMPTS);
     return exporter->callbacks->fail(exporter->data, true, slice_of(message));
 }
@@ -193,7 +203,9 @@ int exporter_flush(struct exporter *exporter) {
 }
 
 void exporter_begin(struct exporter *exporter) {
-    entries_write_header(&exporter->out, exporter->format);
+    if (exporter->callbacks->encode == NULL) {
+        entries_write_header(&exporter->out, exporter->format);
+    }
 }
 
 int exporter_add(struct exporter *exporter, struct slice key, uint64_t value_size) {
@@ -214,7 +226,9 @@ int exporter_finish(struct exporter *exporter) {
     if (code != 0) {
         return code;
     }
-    entries_write_end(&exporter->out, exporter->format, exporter->n_entries);
+    if (exporter->callbacks->encode == NULL) {
+        entries_write_end(&exporter->out, exporter->format, exporter->n_entries);
+    }
     return flush_output(exporter);
 }
 

@@ -14,6 +14,9 @@ struct exporter_callbacks {
     /* Reports an error reply, or else an entry that the format cannot hold. Never returns 0. */
     int (*fail)(void *data, bool is_reply, struct slice message);
     int (*after_batch)(void *data); /* optional */
+    /* Optional. Receives the entries instead of `format`, and may append to the exporter's `out`.
+     */
+    int (*encode)(void *data, const struct entry *entry);
 };
 
 /* The caller sets the first five members and zeroes the others. */
@@ -39,6 +42,8 @@ struct exporter {
 void exporter_begin(struct exporter *exporter);
 /* `value_size` is an estimate, or 0 if it is unknown. */
 int exporter_add(struct exporter *exporter, struct slice key, uint64_t value_size);
+/* Exports an entry that the caller has read. */
+int exporter_add_entry(struct exporter *exporter, const struct entry *entry);
 /* Exports the keys that were added. Call this before changing runner->database. */
 int exporter_flush(struct exporter *exporter);
 int exporter_finish(struct exporter *exporter);

@@ -15,7 +15,7 @@ from harness.redis_server import Redis
 from harness.server import REPORTS
 
 
-class MovingInTest(CliTest):
+class ImportTest(CliTest):
     def setUp(self):
         super().setUp()
         self.cluster = self.start_cluster(1)
@@ -23,7 +23,9 @@ class MovingInTest(CliTest):
         self.cluster.wait_newest_level()
 
     def start_import(self, *words, **variables):
-        return self.spawn("import", *words, environment=variables)
+        is_default = "://" in words[0] and "--quiet-period" not in words
+        quiet = ("--quiet-period", "1ms") if is_default else ()
+        return self.spawn("import", *words, *quiet, environment=variables)
 
     def finish(self, process, code):
         out, err = process.communicate(timeout=60 * Options.slowdown())
@@ -50,6 +52,8 @@ class MovingInTest(CliTest):
             self.assertLess(abs(left - expected), 30000, name)
         self.assertEqual(copy.call("DBSIZE"), source.call("DBSIZE"))
 
+
+class MovingInTest(ImportTest):
     @quick
     @asan
     def test_changes_are_followed_until_the_switch(self):
@@ -157,10 +161,9 @@ class MovingInTest(CliTest):
             out, err = self.run_import(*words, *dry, expect=NO, REDISCLI_AUTH="p@ss/word")
             told = json.loads(out)
             left = told["left_out"]
-            self.assertEqual(told["checked" if dry else "imported"], 11 if dry else 10)
+            self.assertEqual(told["checked" if dry else "imported"], 10)
             self.assertEqual((left["key"]["count"], len(left["key"]["first"])), (7, 5))
-            if not dry:
-                self.assertEqual(left["value"], {"count": 1, "first": ["user:huge"]})
+            self.assertEqual(left["value"], {"count": 1, "first": ["user:huge"]})
             self.assertIn("skipped: keys that are empty or over 64 KiB (7): ", err)
         copy = self.cluster.nodes[0].client("default")
         self.assertEqual((copy.call("DBSIZE"), copy.call("GET", "user:2")), (10, b""))
@@ -202,11 +205,12 @@ class MovingInTest(CliTest):
         redis.client().call("CLIENT", "KILL", "TYPE", "normal")
         redis.client().call("SET", "a", 2)
         process.send_signal(signal.SIGINT)
-        self.assertIn("not all keys are copied", self.finish(process, UNREACHABLE)[1])
-        process = self.start_import(redis.url)
+        self.finish(process, OK)
+        self.assert_same(redis, "default", "a")
+        process = self.start_import(redis.url, "--reconnect", "1ms")
         self.wait_until_caught_up(process)
         redis.end()
-        self.finish(process, UNREACHABLE)
+        self.assertIn("not all keys are copied", self.finish(process, UNREACHABLE)[1])
         self.run_import(redis.url, expect=UNREACHABLE)
 
     @quick

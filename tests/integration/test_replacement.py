@@ -9,7 +9,9 @@ from harness.cluster import Options
 from harness.contents import contents_of, fill
 from harness.redis_server import Redis
 from harness.wait import wait_for
+from test_api import Api
 from test_collection_tools import REPLACE, ToolsTest, chunks, record
+from test_upgrade import RELEASES, build_release
 
 
 class ReplacementTest(ToolsTest):
@@ -68,7 +70,7 @@ class ReplacementTest(ToolsTest):
         self.assertEqual(contents_of(self.client), {(0, b"k"): ("string", False, b"old")})
 
     @asan
-    def test_a_replacement_survives_restarts_and_a_split(self):
+    def test_a_replacement_survives_restarts_a_split_and_resharding(self):
         def stage(*commands):
             replies = self.client.pipeline([("MULTI",), ("STAGE", "USE", 1), *commands, ("EXEC",)])
             self.assertFalse([r for r in replies[-1] if isinstance(r, Exception)])
@@ -94,6 +96,37 @@ class ReplacementTest(ToolsTest):
         self.assertEqual(self.client.call("LLEN", "copy"), 3001)
         for project in "bcdef":
             self.assertEqual(self.node.client(project).call("LRANGE", "k", 0, -1), [b"a"])
+
+        stage_only = [("STAGE", "BEGIN", 2), ("MULTI",), ("STAGE", "USE", 2), ("SET", "k", 0), ("EXEC",)]
+        self.client.pipeline(stage_only)
+        self.back_up()
+        resharded = self.make_cluster(1, shards=3)
+        resharded.write_configs()
+        restore = ("restore", self.path("backup"), "--config", resharded[1].config_path)
+        subprocess.run([Options.binary, *restore], capture_output=True, check=True)
+        copy = resharded.start()[1].client("default")
+        self.assertEqual(contents_of(copy), contents_of(self.client))
+        self.assertGreaterEqual(copy.call("GETVER", "k")[1], new[1])
+
+    def test_a_cluster_without_stages_keeps_its_keys_too(self):
+        cluster = self.make_cluster(1, shards=1)
+        self.node = cluster[1]
+        self.node.binary = build_release(RELEASES[5])
+        cluster.start().wait_newest_level()
+        self.node.stop()
+        self.node.binary = None
+        self.use(cluster.start())
+        self.api, client = Api(self.node), self.node.client("default")
+        self.assertEqual(self.post(record(elements=["x" * 2000]), "project=default&strategy=replace")[0], 200)
+        self.back_up()
+        self.load(record(), *REPLACE)
+        many = json.dumps(dict.fromkeys(range(40000), 1)).encode()
+        self.assertIn("level 6", self.run_cli("import", *REPLACE, stdin=many, expect=REFUSED).err)
+        for quota, code, element in ((1000, REFUSED, b"a"), (3000, OK, b"x" * 2000)):
+            client.call("PROJECT", "SET-QUOTA", "default", quota)
+            self.restore("default", "--replace", expect=code)
+            self.assertEqual(client.call("LRANGE", "k", 0, -1), [element])
+            self.assertEqual(client.call("PROJECT", "LIST")[1], [b"default"])
 
     def test_restored_keys_merge_into_a_live_project(self):
         fill(self.client)

@@ -5,8 +5,8 @@
 #include "backup/backups.h"
 #include "backup/format/backup.h"
 #include "backup/store/settings.h"
-#include "client/cli/backup/scratch.h"
 #include "client/cli/progress.h"
+#include "client/cli/scratch.h"
 
 /* Makes a backup in a local directory, fetch_backup.c: each shard's database comes from a node that
  * has it. */
@@ -27,6 +27,7 @@ struct fetch_options {
     /* If NULL, each shard is fetched as one plain SQLite file. Otherwise its files are fetched
      * individually, and reused files are not stored in the directory. */
     struct earlier_backup *earlier;
+    const char *project; /* Unless NULL, the backup has only the shard of this project. */
 };
 
 /* `dir` must not hold a complete backup. Returns an exit code after printing the reason, or 0,

@@ -2,8 +2,8 @@
 #pragma once
 
 #include "backup/backups.h"
-#include "client/cli/backup/scratch.h"
 #include "client/cli/cli.h"
+#include "client/cli/scratch.h"
 
 struct verifier {
     struct cli *cli;

@@ -9,11 +9,10 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/wait.h>
 #include <unistd.h>
 
 #include "client/cli/backup/key_selection.h"
-#include "client/cli/commands.h"
+#include "client/cli/backup/server_tool.h"
 #include "client/cli/transfer/import_file.h"
 #include "client/cli/units.h"
 #include "os/clock.h"
@@ -21,7 +20,6 @@
 
 enum { FIRST_KEY = 3 }; /* among the arguments of `project restore` */
 
-static const char program_default[] = "invoke-kvd";
 static const char config_default[] = "/etc/invoke-kv/invoke-kvd.conf";
 
 static int create(struct cli *cli, const char *project, const char *quota) {
@@ -49,45 +47,24 @@ static int start_restore(struct cli *cli, const struct arguments *arguments, con
                          pid_t *child) {
     const char *until = argument_option(arguments, "until");
     const char *config = argument_option(arguments, "node-config");
-    const char *program = argument_option(arguments, "program");
-
-    program = program != NULL ? program : program_default;
-    char *const words[] = {(char *)program,
-                           "restore",
-                           (char *)target,
-                           "--until",
-                           (char *)(until != NULL ? until : "latest"),
-                           (char *)option,
-                           (char *)value,
-                           "--config",
-                           (char *)(config != NULL ? config : config_default),
-                           cluster != NULL ? "--cluster" : NULL,
-                           (char *)cluster,
-                           NULL};
-    *child = fork();
-    if (*child < 0) {
-        return cli_fail(cli, EXIT_LOCAL_ERROR, "cannot run %s: %s", program, strerror(errno));
-    }
-    if (*child == 0) {
-        (void)dup2(to, STDOUT_FILENO); /* the other descriptors close on exec */
-        execvp(program, words);
-        fprintf(stderr, "invoke-kv: cannot run %s: %s; it is part of the server package\n", program,
-                strerror(errno));
-        _exit(EXIT_LOCAL_ERROR);
-    }
-    return EXIT_OK;
+    char *words[] = {NULL,
+                     "restore",
+                     (char *)target,
+                     "--until",
+                     (char *)(until != NULL ? until : "latest"),
+                     (char *)option,
+                     (char *)value,
+                     "--config",
+                     (char *)(config != NULL ? config : config_default),
+                     cluster != NULL ? "--cluster" : NULL,
+                     (char *)cluster,
+                     NULL};
+    return server_tool_start(cli, arguments, words, to, child);
 }
 
 static int start(struct cli *cli, const struct arguments *arguments, int to, pid_t *child) {
     return start_restore(cli, arguments, arguments->words[0], argument_option(arguments, "cluster"),
                          "--project", arguments->words[1], to, child);
-}
-
-static int wait_for(pid_t child) {
-    int status = 0;
-    while (waitpid(child, &status, 0) < 0 && errno == EINTR) {
-    }
-    return status == 0 ? EXIT_OK : EXIT_LOCAL_ERROR;
 }
 
 int restore_staged_copy(struct cli *cli, const struct arguments *arguments, uint64_t shard,
@@ -97,7 +74,7 @@ int restore_staged_copy(struct cli *cli, const struct arguments *arguments, uint
     snprintf(value, sizeof value, "%" PRIu64 ",%" PRIu64, shard, slot);
     int code = start_restore(cli, arguments, argument_option(arguments, "from"), NULL, "--stage",
                              value, STDERR_FILENO, &child);
-    return code == EXIT_OK ? wait_for(child) : code;
+    return code == EXIT_OK ? server_tool_wait(child) : code;
 }
 
 static int open_project(struct cli *cli, const char *project) {
@@ -150,7 +127,7 @@ static int pipe_restore_into_import(struct cli *cli, const struct arguments *arg
     if (code == EXIT_OK) {
         code = import(cli, mode);
         close(STDIN_FILENO); /* ends the child, if the import ended before it */
-        int ended = wait_for(child);
+        int ended = server_tool_wait(child);
         code = code == EXIT_OK ? ended : code;
     }
     return code;
@@ -202,7 +179,7 @@ static int fetch_keys(struct cli *cli, const struct arguments *arguments) {
         return EXIT_LOCAL_ERROR;
     }
     int code = start(cli, arguments, lines, &child);
-    code = code == EXIT_OK ? wait_for(child) : code;
+    code = code == EXIT_OK ? server_tool_wait(child) : code;
     (void)lseek(lines, 0, SEEK_SET);
     (void)dup2(lines, STDIN_FILENO);
     close(lines);
@@ -319,12 +296,11 @@ int run_project_restore(struct cli *cli, const struct arguments *arguments) {
 
 int run_restore(struct cli *cli, const struct arguments *arguments) {
     const char *config = argument_option(arguments, "node-config");
-    const char *program = argument_option(arguments, "program");
+    const char *program = server_tool_program(arguments);
     if (config == NULL) {
         return cli_fail(cli, EXIT_USAGE,
                         "restore: specify the node's configuration with --node-config FILE");
     }
-    program = program != NULL ? program : program_default;
     int code = cli_flush(cli);
     if (code != EXIT_OK) {
         return code;

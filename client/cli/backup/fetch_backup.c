@@ -21,6 +21,7 @@
 #include "os/clock.h"
 #include "os/fs.h"
 #include "os/throttle.h"
+#include "protocol/slot.h"
 #include "protocol/slot_map.h"
 
 enum {
@@ -785,12 +786,43 @@ static int fetch_shards(struct backup_job *all) {
                     FETCH_PASSES_MAX);
 }
 
+static unsigned shard_of_project(const struct backup_job *all) {
+    unsigned slot = slot_of(slice_of(all->options->project));
+    return all->slots.n_splits > 0 ? slot_map_owner(&all->slots, slot)
+                                   : slot_shard(slot, all->manifest.n_shards);
+}
+
+/* Each copy comes with the list of splits, which may show that another shard has the project. */
+static int fetch_project_shard(struct backup_job *all) {
+    struct backup_manifest *manifest = &all->manifest;
+    all->state.total = 1;
+    for (unsigned round = 0; round < FETCH_PASSES_MAX; round++) {
+        unsigned shard = shard_of_project(all);
+        manifest->n_shards = shard < manifest->n_shards ? manifest->n_shards : shard + 1;
+        all->state.done = all->state.count = 1;
+        int code = fetch_shard(all, shard);
+        if (code == EXIT_OK && shard_set_has(&all->omitted, shard)) {
+            code = cli_fail(all->cli, EXIT_UNREACHABLE, "%s", all->failure);
+        }
+        add_children(all);
+        manifest->is_partial = manifest->n_shards > 1;
+        if (code != EXIT_OK || shard == shard_of_project(all)) {
+            return code;
+        }
+        drop_copy(all, &manifest->shards[shard]);
+        manifest->shards[shard] = (struct backup_shard){0};
+    }
+    return cli_fail(all->cli, EXIT_UNREACHABLE, "shard splits keep moving the project; try again");
+}
+
 static int fetch_all(struct backup_job *all) {
     int code = make_dir(all->cli, all->dir);
     code = code == EXIT_OK ? fetch_description(all->cli, &all->manifest) : code;
     all->state.total = all->manifest.n_shards;
     code = code == EXIT_OK ? discard_partial(all) : code;
-    code = code == EXIT_OK ? fetch_shards(all) : code;
+    if (code == EXIT_OK) {
+        code = all->options->project != NULL ? fetch_project_shard(all) : fetch_shards(all);
+    }
     code = code == EXIT_OK ? sync_dir(all, "") : code;
     code = code == EXIT_OK ? sync_dir(all, "/..") : code;
     return code == EXIT_OK ? write_manifest(all) : code;

@@ -9,6 +9,7 @@
 
 struct walk {
     struct slice prefix;
+    unsigned database; /* 0 stands for that of cli->project */
     uint64_t cursor;
     bool has_last;
     struct buffer last; /* the last key returned */
@@ -21,3 +22,6 @@ struct walk {
 int walk_next(struct cli *cli, struct walk *walk, int (*each)(void *data, struct slice key),
               void *data);
 void walk_free(struct walk *walk);
+
+/* Sets a bit for database 0, and for each other database that has keys. Returns an exit code. */
+int walk_find_databases(struct cli *cli, unsigned *databases);

@@ -222,25 +222,47 @@ const struct command command_table[] = {
      "The object format is one JSON object that maps keys to values, as exported by the Invoke "
      "platform's admin interface. "
      "It omits expiry times with a warning, and fails with exit status 6 if a value is not JSON or "
-     "a key is not UTF-8. The lines format preserves everything, and only it holds collections and "
+     "a key is not UTF-8. The lines format preserves everything, including collections and "
      "several databases. "
-     "The csv format has the columns key, value and ttl_ms, and requires UTF-8.\n\n"
+     "The csv format has the columns key, value and ttl_ms, and requires UTF-8. The resp format "
+     "holds commands for redis-cli --pipe.\n\n"
      "Each key appears once, in byte order, and is read atomically with its expiry. The export is "
-     "not a snapshot: concurrent writes may or may not be included.",
+     "not a snapshot: concurrent writes may or may not be included. With --consistent it is one. "
+     "That needs a role that can take backups, the invoke-kvd program, and space for two copies of "
+     "the project's shard in TMPDIR.",
      0,
      1,
      run_export,
      "@file",
-     {{"format", 'f', "FORMAT", "object lines csv",
-       "object, lines or csv; default: from the file extension (.jsonl, .ndjson, .csv), otherwise "
+     {{"format", 'f', "FORMAT", "object lines csv resp",
+       "object, lines, csv or resp; default: from the file extension (.jsonl, .ndjson, .csv, "
+       ".resp), otherwise "
        "object"},
       {"prefix", 0, "PREFIX", NULL, "export only keys with this prefix"},
       ONLY_DATABASE,
+      {"consistent", 0, NULL, NULL, "export a snapshot, which is consistent during writes"},
+      {"program", 0, "FILE", "@file", "path of invoke-kvd for --consistent; default: search PATH"},
       {"allow-torn", 0, NULL, NULL,
        "mark a large collection that keeps changing as torn, instead of failing"},
       {"progress", 0, "WHEN", "auto always never",
        "how to show progress: auto (default) draws a bar on a terminal and prints lines otherwise, "
        "always draws a bar, never shows nothing"}}},
+    {"compare",
+     "URL",
+     "compare the project with a running Redis",
+     "Compares keys, types, values, expiry times and consumer groups, and prints one line for each "
+     "key that differs. Exits with status 1 if there is any. Neither side should be written "
+     "meanwhile.\n\n"
+     "The URL has the same form as for import. Without a database in the URL or --db, all "
+     "databases are compared.",
+     1,
+     1,
+     run_compare,
+     NULL,
+     {{"match", 0, "PATTERN", NULL, "compare only the keys that match this glob pattern"},
+      {"db", 0, "NUMBER", NULL, "compare this database of the project with that of the URL"},
+      {"ttl-tolerance", 0, "TIME", NULL, "accepted difference between expiry times; default 5s"},
+      {"progress", 0, "WHEN", "auto always never", "how to show progress, as for export"}}},
     {"import",
      "[FILE | URL]",
      "read keys from a file, or from a running Redis",
@@ -264,10 +286,12 @@ const struct command command_table[] = {
      "With redis://[USER:PASSWORD@]HOST[:PORT][/DB], rediss:// for TLS, or unix:///PATH[?db=DB], "
      "the command copies the keys and expiry times of a running Redis, Valkey or KeyDB server, "
      "and follows changes until you press Ctrl-C. Stop the server's writers first. The command "
-     "then reports whether the copy is complete, and exits with status 1 if it skipped keys. "
-     "A URL without DB copies databases 0 to 15. Here, replace clears the project before copying. "
+     "then reports whether the copy is complete, and exits with status 1 if it skipped keys or the "
+     "server is still being written. "
+     "A URL without DB copies databases 0 to 15. "
      "Pass the password in "
-     "REDISCLI_AUTH, because other users can see the command line.",
+     "REDISCLI_AUTH, because other users can see the command line.\n\n"
+     "An RDB file is read by running the installed redis-server or valkey-server on it.",
      0,
      1,
      run_import,
@@ -295,6 +319,15 @@ const struct command command_table[] = {
        "report refused rows and import the others; the exit code is 1 if any were refused"},
       {"match", 0, "PATTERN", NULL,
        "when importing from Redis: copy only keys that match this pattern, such as 'session:*'"},
+      {"quiet-period", 0, "TIME", NULL,
+       "how long Redis must receive no writes before the copy counts as complete; default 2s"},
+      {"within", 0, "TIME", NULL,
+       "how long to wait for a quiet period; default: 1h after Ctrl-C on a terminal, otherwise one "
+       "attempt"},
+      {"reconnect", 0, "TIME", NULL, "how long to wait for a lost Redis or cluster; default 5m"},
+      {"notifications", 0, "MODE", "enable assume",
+       "for a Redis without CLIENT TRACKING: enable keyspace notifications during the import, or "
+       "assume that they are enabled"},
       {"until-caught-up", 0, NULL, NULL,
        "when importing from Redis: exit when the copy is complete instead of following changes"},
       {"yes", 'y', NULL, NULL, "do not ask for confirmation before replacing the project's keys"},

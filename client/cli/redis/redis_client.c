@@ -104,6 +104,7 @@ enum error_code redis_client_reply(struct redis_client *client, redisReply **rep
         }
         code = receive(client, error);
     }
+    client->is_lost |= code != ERROR_NONE;
     return code;
 }
 
@@ -117,6 +118,7 @@ enum error_code redis_client_poll(struct redis_client *client, int wait_ms, redi
         code = receive(client, error);
         code = code == ERROR_NONE ? parse_reply(client, reply, error) : code;
     }
+    client->is_lost |= code != ERROR_NONE;
     return code;
 }
 

@@ -17,6 +17,7 @@ struct redis_client {
     struct tls_context *tls_context; /* NULL without TLS */
     struct tls *tls;
     struct buffer out; /* commands that are not sent yet */
+    bool is_lost;      /* the connection has failed, so another one may succeed */
 };
 
 /* Connects and authenticates. Certificates are verified against the system's CAs, or those in

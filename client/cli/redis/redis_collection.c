@@ -1,6 +1,7 @@
 #include "client/cli/redis/redis_collection.h"
 
 #include "client/cli/redis/redis_pager.h"
+#include "os/clock.h"
 
 enum {
     FIRST_PAGE_ELEMENTS = 32,
@@ -66,6 +67,7 @@ static void receive_ttl(struct pager *pager) {
     int64_t ttl_ms = reply != NULL ? reply->integer : 0;
     freeReplyObject(reply);
     item->entry.ttl_ms = ttl_ms > 0 ? ttl_ms : 0;
+    item->read_ms = clock_monotonic_ms();
     item->entry.value = buffer_slice(&item->elements);
     if (ttl_ms == 0 || ttl_ms == -2) {
         item->kind = REDIS_MISSING;
@@ -125,6 +127,8 @@ enum error_code redis_collection_read(struct redis_source *source, struct redis_
                           .data = data,
                           .error = error,
                           .count = FIRST_PAGE_ELEMENTS};
+    item->entry.chunk.number = 0;
+    item->elements.size = 0;
     if (item->kind == REDIS_STREAM) {
         redis_stream_read(&pager);
     } else {
@@ -138,6 +142,40 @@ enum error_code redis_collection_read(struct redis_source *source, struct redis_
     item->kind = item->entry.chunk.number == 0 ? REDIS_MISSING : item->kind;
     if (item->kind != REDIS_MISSING) {
         (void)each(data, &item->entry);
+    }
+    return pager.code;
+}
+
+/* Estimates the memory that a reply with the whole list would need. */
+static uint64_t list_memory(struct pager *pager, uint64_t element_bytes) {
+    enum { REPLY_BYTES_PER_ELEMENT = 128 };
+    const struct slice argv[] = {slice_of("MEMORY"), slice_of("USAGE"), pager->item->entry.key};
+    redisReply *usage = NULL;
+    redis_client_add(pager->client, 3, argv);
+    redis_client_add(pager->client, 2, (const struct slice[]){slice_of("LLEN"), argv[2]});
+    pager->code = redis_client_reply(pager->client, &usage, pager->error);
+    redisReply *length = pager_receive(pager, REDIS_REPLY_INTEGER);
+    uint64_t n = length != NULL ? (uint64_t)length->integer : 0;
+    uint64_t bytes = usage != NULL && (uint64_t)usage->integer > n * element_bytes
+                         ? (uint64_t)usage->integer
+                         : n * element_bytes;
+    freeReplyObject(usage);
+    freeReplyObject(length);
+    return bytes + n * REPLY_BYTES_PER_ELEMENT;
+}
+
+enum error_code redis_list_read_at_once(struct redis_source *source, struct redis_item *item,
+                                        uint64_t element_bytes, redisReply **list,
+                                        struct error *error) {
+    enum { LIST_MEMORY_MAX = 96 << 20 };
+    struct pager pager = {.client = &source->data, .item = item, .error = error};
+    const struct slice argv[] = {slice_of("LRANGE"), item->entry.key, slice_of("0"),
+                                 slice_of("-1")};
+    *list =
+        list_memory(&pager, element_bytes) <= LIST_MEMORY_MAX ? pager_call(&pager, 4, argv) : NULL;
+    if (*list != NULL) {
+        request_ttl(&pager);
+        receive_ttl(&pager);
     }
     return pager.code;
 }

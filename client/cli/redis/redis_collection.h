@@ -14,3 +14,9 @@ enum error_code redis_collections_read_small(struct redis_source *source, struct
 enum error_code redis_collection_read(struct redis_source *source, struct redis_item *item,
                                       bool (*each)(void *data, const struct entry *entry),
                                       void *data, struct error *error);
+
+/* Reads a list with one command, because pushes and pops would shift its pages. `element_bytes` is
+ * the expected size of an element. *list is NULL if the list is too large or has disappeared. */
+enum error_code redis_list_read_at_once(struct redis_source *source, struct redis_item *item,
+                                        uint64_t element_bytes, redisReply **list,
+                                        struct error *error);

@@ -2,10 +2,8 @@
 
 #include <stdio.h>
 
-#include "base/glob.h"
 #include "base/number.h"
-
-static const char channel[] = "__redis__:invalidate";
+#include "os/clock.h"
 
 static enum error_code refuse(const char *command, const redisReply *reply, struct error *error) {
     return reply->type == REDIS_REPLY_ERROR
@@ -97,124 +95,6 @@ enum error_code redis_source_databases(struct redis_source *source,
     return ERROR_NONE;
 }
 
-/* Whether an INFO section contains the line. Returns false if the command fails. */
-static bool info_contains(struct redis_source *source, const char *section, const char *line) {
-    redisReply *reply;
-    if (redis_client_call(&source->data, section, &reply, NULL) != ERROR_NONE) {
-        return false;
-    }
-    bool found = reply->type == REDIS_REPLY_STRING && strstr(reply->str, line) != NULL;
-    freeReplyObject(reply);
-    return found;
-}
-
-const char *redis_source_warning(struct redis_source *source) {
-    if (info_contains(source, "INFO cluster", "cluster_enabled:1")) {
-        return "is a node of a Redis Cluster and has only some of its keys: import from each "
-               "primary";
-    }
-    if (info_contains(source, "INFO replication", "role:slave")) {
-        return "is a replica: changes that it has not received from its primary are not copied";
-    }
-    return NULL;
-}
-
-/* --- changes ---------------------------------------------------------------------------------- */
-
-static enum error_code start_feed(struct redis_source *source, struct error *error) {
-    redisReply *reply;
-    char words[96];
-    enum error_code code = redis_client_call(&source->feed, "CLIENT ID", &reply, error);
-    if (code != ERROR_NONE) {
-        return code;
-    }
-    snprintf(words, sizeof words, "CLIENT TRACKING ON REDIRECT %lld BCAST", reply->integer);
-    freeReplyObject(reply);
-    code = redis_client_call(&source->feed, "SUBSCRIBE __redis__:invalidate", &reply, error);
-    if (code != ERROR_NONE) {
-        return code;
-    }
-    freeReplyObject(reply);
-    code = redis_client_call(&source->data, words, &reply, error);
-    if (code == ERROR_NONE) {
-        freeReplyObject(reply);
-    }
-    return code;
-}
-
-enum error_code redis_source_follow(struct redis_source *source, const struct redis_url *url,
-                                    struct error *error) {
-    enum error_code code = redis_client_open(&source->feed, url, error);
-    code = code == ERROR_NONE ? start_feed(source, error) : code;
-    if (code != ERROR_NONE) {
-        redis_client_close(&source->feed);
-    }
-    return code;
-}
-
-static void note_keys(struct redis_source *source, const redisReply *keys) {
-    if (keys->type != REDIS_REPLY_ARRAY) {
-        source->was_flushed = true;
-        return;
-    }
-    for (size_t i = 0; i < keys->elements; i++) {
-        struct slice key = redis_text(keys->element[i]);
-        if (source->pattern.size == 0 || glob_match(source->pattern, key, false)) {
-            key_set_add(&source->changed, key);
-        }
-    }
-}
-
-/* ["message", channel, keys], or ["pong", ""]. */
-static void parse_message(struct redis_source *source, const redisReply *message) {
-    if (message->type != REDIS_REPLY_ARRAY || message->elements < 2) {
-        return;
-    }
-    if (slice_equal_nocase(redis_text(message->element[0]), "pong")) {
-        source->n_pongs++;
-    } else if (message->elements == 3 &&
-               slice_equal(redis_text(message->element[1]), slice_of(channel))) {
-        note_keys(source, message->element[2]);
-    }
-}
-
-enum error_code redis_source_listen(struct redis_source *source, int wait_ms, struct error *error) {
-    for (;;) {
-        redisReply *message;
-        enum error_code code = redis_client_poll(&source->feed, wait_ms, &message, error);
-        if (code != ERROR_NONE || message == NULL) {
-            return code;
-        }
-        parse_message(source, message);
-        freeReplyObject(message);
-        wait_ms = 0;
-    }
-}
-
-enum error_code redis_source_ping(struct redis_source *source, struct error *error) {
-    redisReply *reply;
-    enum error_code code = redis_client_call(&source->data, "PING", &reply, error);
-    if (code == ERROR_NONE) {
-        freeReplyObject(reply);
-    }
-    return code;
-}
-
-enum error_code redis_source_sync(struct redis_source *source, struct error *error) {
-    uint64_t before = source->n_pongs;
-    enum error_code code = ERROR_NONE;
-    redis_client_add_text(&source->feed, "PING");
-    while (code == ERROR_NONE && source->n_pongs == before) {
-        redisReply *message;
-        code = redis_client_reply(&source->feed, &message, error);
-        if (code == ERROR_NONE) {
-            parse_message(source, message);
-            freeReplyObject(message);
-        }
-    }
-    return code == ERROR_NONE ? redis_source_ping(source, error) : code;
-}
-
 /* --- keys ------------------------------------------------------------------------------------- */
 
 static bool is_scan(const redisReply *reply) {
@@ -223,7 +103,7 @@ static bool is_scan(const redisReply *reply) {
            reply->element[1]->type == REDIS_REPLY_ARRAY;
 }
 
-enum error_code redis_source_scan(struct redis_source *source, redisReply **keys, bool *is_last,
+enum error_code redis_source_scan(struct redis_source *source, struct key_set *keys, bool *is_last,
                                   struct error *error) {
     struct slice words[] = {slice_of("SCAN"),  buffer_slice(&source->cursor),
                             slice_of("COUNT"), slice_of("1000"),
@@ -241,10 +121,19 @@ enum error_code redis_source_scan(struct redis_source *source, redisReply **keys
     }
     buffer_assign(&source->cursor, redis_text(reply->element[0]));
     *is_last = slice_equal(buffer_slice(&source->cursor), slice_of("0"));
-    *keys = reply->element[1];
-    reply->element[1] = NULL;
+    for (size_t i = 0; i < reply->element[1]->elements; i++) {
+        key_set_add(keys, redis_text(reply->element[1]->element[i]));
+    }
     freeReplyObject(reply);
     return ERROR_NONE;
+}
+
+size_t redis_items_take(struct redis_item *items, const struct key_set *keys, size_t *at) {
+    size_t count = 0;
+    for (struct slice key; count < SOURCE_BATCH_KEYS && key_set_next(keys, at, &key);) {
+        items[count++] = (struct redis_item){.entry.key = key};
+    }
+    return count;
 }
 
 /* --- values ----------------------------------------------------------------------------------- */
@@ -358,6 +247,7 @@ static enum error_code receive_value(struct redis_source *source, struct redis_i
     }
     item->entry.value = redis_text(item->reply);
     item->entry.ttl_ms = ttl_ms > 0 ? ttl_ms : 0;
+    item->read_ms = clock_monotonic_ms();
     item->kind = item->reply->len > LIMIT_VALUE_SIZE_MAX ? REDIS_BAD_VALUE : REDIS_STRING;
     return ERROR_NONE;
 }
@@ -377,6 +267,11 @@ enum error_code redis_source_read(struct redis_source *source, struct redis_item
         }
     }
     return code;
+}
+
+int64_t redis_item_ttl_ms(const struct redis_item *item) {
+    int64_t left_ms = item->entry.ttl_ms - (int64_t)(clock_monotonic_ms() - item->read_ms);
+    return item->entry.ttl_ms == 0 ? 0 : left_ms > 0 ? left_ms : 1;
 }
 
 void redis_items_free(struct redis_item *items, size_t count) {

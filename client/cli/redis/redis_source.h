@@ -1,10 +1,5 @@
-/* Scans the keys of a running Redis, Valkey or KeyDB, and tracks which of them change.
- *
- * Changes come from the invalidation messages for client-side caches (CLIENT TRACKING in broadcast
- * mode). These need no server configuration, and name every key that is written, expires or is
- * evicted. They arrive on a separate connection and carry neither values nor databases. A caller
- * that scans all keys after redis_source_follow(), and rereads each reported key, ends up with the
- * server's state. */
+/* Scans and reads the keys of a running Redis, Valkey or KeyDB. redis_feed.h reports their changes.
+ */
 #pragma once
 
 #include <stdbool.h>
@@ -24,7 +19,8 @@ struct redis_source {
     struct key_set changed;   /* reported keys that the caller has not taken yet */
     bool was_flushed;         /* by FLUSHALL or FLUSHDB, which report no key names */
     uint64_t n_pongs;
-    unsigned database; /* the last argument of redis_source_select() */
+    bool uses_notifications; /* instead of CLIENT TRACKING */
+    unsigned database;       /* the last argument of redis_source_select() */
 };
 
 /* What a key holds. */
@@ -49,6 +45,8 @@ struct redis_item {
     size_t size;            /* of the value */
     redisReply *reply;      /* holds the value */
     struct buffer elements; /* holds that of a collection */
+    uint64_t read_ms;       /* the monotonic time at which entry.ttl_ms was read */
+    bool omits_entries;     /* of a stream, only the state and the groups are read */
     bool is_large;          /* the collection must be read in pages */
     bool is_refused;        /* the project has refused the value as too large */
 };
@@ -74,23 +72,11 @@ enum error_code redis_source_databases(struct redis_source *source,
 enum error_code redis_source_select(struct redis_source *source, unsigned database,
                                     struct error *error);
 
-/* Returns a warning about the server for the user, or NULL. */
-const char *redis_source_warning(struct redis_source *source);
-
-/* Starts tracking changes. Returns ERROR_GENERIC if the server does not support or permit it. */
-enum error_code redis_source_follow(struct redis_source *source, const struct redis_url *url,
-                                    struct error *error);
-/* Adds reported keys to `changed`. Waits up to `wait_ms` for the first one. */
-enum error_code redis_source_listen(struct redis_source *source, int wait_ms, struct error *error);
-/* Fails if the data connection is lost, which also ends change tracking. Serves as a keepalive too,
- * because servers close idle connections. */
-enum error_code redis_source_ping(struct redis_source *source, struct error *error);
-/* Waits until `changed` includes every key that was written before this call. */
-enum error_code redis_source_sync(struct redis_source *source, struct error *error);
-
-/* Returns the next keys as an array that the caller frees. *is_last marks the end of the scan. */
-enum error_code redis_source_scan(struct redis_source *source, redisReply **keys, bool *is_last,
+/* Adds the next keys to a set. *is_last marks the end of the scan. */
+enum error_code redis_source_scan(struct redis_source *source, struct key_set *keys, bool *is_last,
                                   struct error *error);
+/* Fills up to SOURCE_BATCH_KEYS items with the keys from *at on, and returns their number. */
+size_t redis_items_take(struct redis_item *items, const struct key_set *keys, size_t *at);
 /* Fills kind and size of up to SOURCE_BATCH_KEYS items. */
 enum error_code redis_source_measure(struct redis_source *source, struct redis_item *items,
                                      size_t count, struct error *error);
@@ -98,4 +84,6 @@ enum error_code redis_source_measure(struct redis_source *source, struct redis_i
  * redis_items_free() afterwards, even on error. */
 enum error_code redis_source_read(struct redis_source *source, struct redis_item *items,
                                   size_t count, struct error *error);
+/* Returns what is left of the TTL by now, but at least 1 ms, or 0 if the key has none. */
+int64_t redis_item_ttl_ms(const struct redis_item *item);
 void redis_items_free(struct redis_item *items, size_t count);

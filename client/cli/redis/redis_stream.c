@@ -122,7 +122,11 @@ void redis_stream_read(struct pager *pager) {
     const struct slice cells[] = {slice_of("stream"), last_id, pager_number(number, n_added),
                                   deleted_id.size > 0 ? deleted_id : slice_of("0-0")};
     elements_append(&pager->item->elements, 4, cells);
-    read_range(pager, NULL, last_id);
+    if (pager->item->omits_entries) {
+        pager_emit(pager);
+    } else {
+        read_range(pager, NULL, last_id);
+    }
     freeReplyObject(info);
     argv[1] = slice_of("GROUPS");
     redisReply *groups = pager_call(pager, 3, argv);

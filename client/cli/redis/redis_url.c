@@ -2,6 +2,7 @@
 
 #include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "base/bytes.h"
@@ -102,4 +103,19 @@ enum error_code redis_url_parse(const char *text, struct redis_url *url, struct 
             "percent-encoded, such as %%40 for @");
     }
     return ERROR_NONE;
+}
+
+enum error_code redis_url_parse_source(const char *text, struct redis_url *url,
+                                       bool *has_all_databases, struct error *error) {
+    const char *password = getenv("REDISCLI_AUTH");
+    enum error_code code = redis_url_parse(text, url, error);
+    char *database = strrchr(url->label, '/');
+    *has_all_databases = *has_all_databases && !url->has_db;
+    if (*has_all_databases && database != NULL) {
+        *database = '\0';
+    }
+    if (password != NULL && url->password[0] == '\0') {
+        snprintf(url->password, sizeof url->password, "%s", password);
+    }
+    return code;
 }

@@ -27,3 +27,9 @@ bool is_redis_url(const char *text);
  * unix://[[USER]:PASSWORD@]/PATH[?db=DB]. Percent-encoded. The message does not repeat the text,
  * which may hold a password. */
 enum error_code redis_url_parse(const char *text, struct redis_url *url, struct error *error);
+
+/* Parses the URL of a source, whose password may be in REDISCLI_AUTH. Sets *has_all_databases to
+ * false if the URL names a database, and otherwise omits the database from the label if it is true.
+ */
+enum error_code redis_url_parse_source(const char *text, struct redis_url *url,
+                                       bool *has_all_databases, struct error *error);

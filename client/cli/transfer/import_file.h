@@ -48,7 +48,7 @@ struct import_file {
 int import_file_open(struct import_file *file, struct cli *cli, const struct arguments *arguments,
                      const struct import_mode *mode);
 void import_file_close(struct import_file *file);
-/* Opens, imports and closes the file. It is defined in command_import.c. */
+/* Opens, imports and closes the file. It is defined in import_strategy.c. */
 int import_file_run(struct cli *cli, const struct arguments *arguments,
                     const struct import_mode *mode);
 

@@ -5,7 +5,7 @@
 #include <sys/wait.h>
 #include <unistd.h>
 
-#include "client/cli/backup/scratch.h"
+#include "client/cli/scratch.h"
 #include "tests/unit/test.h"
 
 enum { PROCESSES = 4, ROUNDS = 400 };

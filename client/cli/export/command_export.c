@@ -9,6 +9,8 @@
 #include "base/json.h"
 #include "base/mem.h"
 #include "client/cli/commands.h"
+#include "client/cli/export/resp_file.h"
+#include "client/cli/export/snapshot.h"
 #include "client/cli/keys/walk.h"
 #include "client/cli/progress.h"
 #include "client/cli/transfer/cli_runner.h"
@@ -25,6 +27,7 @@ struct export_job {
     struct cli *cli;
     struct cli_runner runner;
     struct exporter exporter;
+    struct resp_file resp;
     struct target target;
     struct progress progress;
     struct progress_state state;
@@ -112,53 +115,28 @@ static int after_batch(void *data) {
     return cli_interrupted ? cli_fail(export_job->cli, EXIT_INTERRUPTED, "interrupted") : EXIT_OK;
 }
 
-static const struct exporter_callbacks callbacks = {write_output, fail_entry, after_batch};
+static int encode_resp(void *data, const struct entry *entry) {
+    struct export_job *export_job = data;
+    return resp_file_add(&export_job->resp, entry);
+}
+
+static const struct exporter_callbacks callbacks = {write_output, fail_entry, after_batch, NULL};
+static const struct exporter_callbacks resp_callbacks = {write_output, fail_entry, after_batch,
+                                                         encode_resp};
 
 static int add_key(void *exporter, struct slice key) {
     return exporter_add(exporter, key, 0);
 }
 
 static int export_database(struct export_job *export_job, const char *prefix, unsigned database) {
-    struct walk walk = {.prefix = slice_of(prefix)};
-    int code = database > 0 ? cli_select(export_job->cli, database) : EXIT_OK;
+    struct walk walk = {.prefix = slice_of(prefix), .database = database};
+    int code = EXIT_OK;
     export_job->runner.base.database = database;
     while (code == EXIT_OK && !walk.is_done) {
         code = walk_next(export_job->cli, &walk, add_key, &export_job->exporter);
     }
     walk_free(&walk);
     return code == EXIT_OK ? exporter_flush(&export_job->exporter) : code;
-}
-
-/* Runs a subcommand of PROJECT that servers of earlier releases lack. The caller frees *reply. */
-static int call_if_known(struct cli *cli, const char *subcommand, ikv_reply **reply) {
-    const ikv_bytes words[] = {ikv_text("PROJECT"), ikv_text(subcommand)};
-    int error = ikv_command(cli->project, 2, words, 0, reply);
-    bool has_failed = error != IKV_OK && cli_reason(*reply) != REASON_UNKNOWN_SUBCOMMAND &&
-                      cli_reason(*reply) != REASON_NO_PROJECT_COMMAND;
-    return has_failed ? cli_fail_reply(cli, error, *reply, NULL) : EXIT_OK;
-}
-
-static int export_other_databases(struct export_job *export_job, const char *prefix) {
-    ikv_reply *reply = NULL;
-    int code = call_if_known(export_job->cli, "DATABASES", &reply);
-    if (code == EXIT_OK && ikv_reply_value(reply)->type == IKV_ARRAY) {
-        const ikv_value *databases = ikv_reply_value(reply);
-        for (size_t i = 1; i < databases->size && code == EXIT_OK; i++) {
-            code = export_database(export_job, prefix, (unsigned)databases->elements[i].integer);
-        }
-    }
-    ikv_reply_free(reply);
-    return code;
-}
-
-static int export_keys(struct export_job *export_job, const char *prefix) {
-    exporter_begin(&export_job->exporter);
-    int code = export_database(export_job, prefix, 0);
-    if (code == EXIT_OK && !export_job->cli->has_database) {
-        code = export_other_databases(export_job, prefix);
-    }
-    code = code == EXIT_OK ? exporter_finish(&export_job->exporter) : code;
-    return code == EXIT_OK ? finish_target(export_job->cli, &export_job->target) : code;
 }
 
 /* The format that each file extension implies. ENTRIES_AUTO marks those that export cannot
@@ -190,9 +168,16 @@ static int format_of_path(const struct cli *cli, const char *path, enum entries_
 }
 
 static int choose_format(const struct cli *cli, const struct arguments *arguments,
-                         enum entries_format *format) {
+                         struct exporter *exporter) {
+    enum entries_format *format = &exporter->format;
     const char *path = arguments->n_words > 0 ? arguments->words[0] : "-";
     const char *text = argument_option(arguments, "format");
+    const char *extension = strrchr(path, '.');
+    if (text != NULL ? strcmp(text, "resp") == 0
+                     : extension != NULL && strcasecmp(extension, ".resp") == 0) {
+        exporter->callbacks = &resp_callbacks;
+        return EXIT_OK;
+    }
     if (text == NULL) {
         return format_of_path(cli, path, format);
     }
@@ -201,7 +186,8 @@ static int choose_format(const struct cli *cli, const struct arguments *argument
                                          : ENTRIES_OBJECT;
     return *format != ENTRIES_OBJECT || strcmp(text, "object") == 0
                ? EXIT_OK
-               : cli_fail(cli, EXIT_USAGE, "--format must be object, lines or csv, not '%s'", text);
+               : cli_fail(cli, EXIT_USAGE, "--format must be object, lines, csv or resp, not '%s'",
+                          text);
 }
 
 static void report(struct export_job *export_job, const char *path) {
@@ -241,14 +227,37 @@ static uint64_t count_keys(struct cli *cli, const char *prefix) {
 
 static int audit_export(struct cli *cli) {
     ikv_reply *reply = NULL;
-    int code = call_if_known(cli, "BEGIN-EXPORT", &reply);
+    int code = cli_call_if_known(cli, "BEGIN-EXPORT", &reply);
     ikv_reply_free(reply);
     return code;
 }
 
+static int export_live_keys(struct export_job *export_job, const char *prefix) {
+    struct cli *cli = export_job->cli;
+    unsigned databases = 0;
+    int code = audit_export(cli);
+    export_job->state.total = code == EXIT_OK ? count_keys(cli, prefix) : 0;
+    code = code == EXIT_OK ? export_database(export_job, prefix, 0) : code;
+    code = code == EXIT_OK && !cli->has_database ? walk_find_databases(cli, &databases) : code;
+    for (unsigned database = 1; database < LIMIT_DATABASES && code == EXIT_OK; database++) {
+        code = (databases >> database & 1) != 0 ? export_database(export_job, prefix, database)
+                                                : EXIT_OK;
+    }
+    return code;
+}
+
+static int export_keys(struct export_job *export_job, const struct arguments *arguments) {
+    const char *prefix = argument_option(arguments, "prefix");
+    exporter_begin(&export_job->exporter);
+    int code = argument_option(arguments, "consistent") != NULL
+                   ? snapshot_export(export_job->cli, arguments, &export_job->exporter)
+                   : export_live_keys(export_job, prefix != NULL ? prefix : "");
+    code = code == EXIT_OK ? exporter_finish(&export_job->exporter) : code;
+    return code == EXIT_OK ? finish_target(export_job->cli, &export_job->target) : code;
+}
+
 int run_export(struct cli *cli, const struct arguments *arguments) {
     const char *path = arguments->n_words > 0 ? arguments->words[0] : NULL;
-    const char *prefix = argument_option(arguments, "prefix");
     struct export_job *export_job = mem_zalloc(1, sizeof *export_job);
     export_job->cli = cli;
     cli_runner_init(&export_job->runner, cli, true);
@@ -258,8 +267,8 @@ int run_export(struct cli *cli, const struct arguments *arguments) {
                           .callbacks = &callbacks,
                           .data = export_job,
                           .allows_torn = argument_option(arguments, "allow-torn") != NULL};
-    prefix = prefix != NULL ? prefix : "";
-    int code = choose_format(cli, arguments, &export_job->exporter.format);
+    export_job->resp = (struct resp_file){.cli = cli, .exporter = &export_job->exporter};
+    int code = choose_format(cli, arguments, &export_job->exporter);
     if (code == EXIT_OK) {
         code = progress_start(&export_job->progress, cli, argument_option(arguments, "progress"),
                               "exported", "keys");
@@ -268,16 +277,15 @@ int run_export(struct cli *cli, const struct arguments *arguments) {
         cli_catch_signals();
         code = open_target(cli, &export_job->target, path);
     }
-    code = code == EXIT_OK ? audit_export(cli) : code;
     if (code == EXIT_OK) {
-        export_job->state.total = count_keys(cli, prefix);
-        code = export_keys(export_job, prefix);
+        code = export_keys(export_job, arguments);
         progress_end(&export_job->progress, &export_job->state, code != EXIT_OK);
     }
     if (code == EXIT_OK) {
         report(export_job, path);
     }
     close_target(&export_job->target);
+    resp_file_free(&export_job->resp);
     exporter_free(&export_job->exporter);
     cli_runner_free(&export_job->runner);
     mem_free(export_job);

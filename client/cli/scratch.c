@@ -1,4 +1,4 @@
-#include "client/cli/backup/scratch.h"
+#include "client/cli/scratch.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -18,3 +18,8 @@ void skipped_keys_print(const struct skipped_keys *skipped_keys, const struct cl
 /* Adds the skipped keys to the JSON object in cli->out, as the member "left_out". */
 void skipped_keys_put(const struct skipped_keys *skipped_keys, struct cli *cli);
 void skipped_keys_free(struct skipped_keys *skipped_keys);
+
+/* Unless the set is empty, prints it in a note. With --json, it also adds it to the object in
+ * cli->out, unless `member` is NULL. */
+void names_report(struct cli *cli, const struct key_set *names, const char *member,
+                  const char *label);

@@ -1,12 +1,10 @@
-/* The `import` command merges in batches, or replaces all keys atomically. */
+/* An import from a file merges in batches, or replaces all keys atomically. */
 #include <inttypes.h>
 #include <string.h>
 
 #include "base/json.h"
 #include "client/cli/commands.h"
-#include "client/cli/redis/redis_url.h"
 #include "client/cli/transfer/import_file.h"
-#include "client/cli/transfer/import_redis.h"
 
 /* The client library limits a transaction's commands, and each key with a TTL needs its own. */
 enum { REPLACE_TTL_KEYS_MAX = 9000 };
@@ -192,7 +190,7 @@ static int replace(struct import_file *file) {
     return replace_with_stage(file);
 }
 
-/* --- the command ------------------------------------------------------------------------------ */
+/* --- merge ------------------------------------------------------------------------------------ */
 
 static int merge(struct import_file *file) {
     int code = EXIT_OK;
@@ -208,16 +206,6 @@ static int merge(struct import_file *file) {
                  file->importer.n_keys);
     }
     return code;
-}
-
-static int choose_strategy(const struct cli *cli, const struct arguments *arguments,
-                           bool *replaces) {
-    const char *text = argument_option(arguments, "strategy");
-    *replaces = text != NULL && strcmp(text, "replace") == 0;
-    if (text != NULL && !*replaces && strcmp(text, "merge") != 0) {
-        return cli_fail(cli, EXIT_USAGE, "--strategy must be merge or replace, not '%s'", text);
-    }
-    return EXIT_OK;
 }
 
 static void report(struct import_file *file, bool replaces, bool is_dry) {
@@ -275,49 +263,6 @@ static int import(struct import_file *file) {
     return code;
 }
 
-/* Rejects options for the other kind of source instead of silently ignoring them. */
-static int check_options(const struct cli *cli, const struct arguments *arguments, bool is_server) {
-    static const struct {
-        const char *name;
-        bool for_server;
-    } options[] = {{"match", true},         {"until-caught-up", true}, {"format", false},
-                   {"encoding", false},     {"table", false},          {"all-projects", false},
-                   {"skip-refused", false}, {"ignore-quota", false}};
-    for (size_t i = 0; i < sizeof options / sizeof options[0]; i++) {
-        if (options[i].for_server != is_server &&
-            argument_option(arguments, options[i].name) != NULL) {
-            return cli_fail(cli, EXIT_USAGE, "--%s applies only to an import from a %s",
-                            options[i].name, is_server ? "file" : "server (redis://HOST)");
-        }
-    }
-    return EXIT_OK;
-}
-
-static int check_merge_options(const struct cli *cli, const struct arguments *arguments,
-                               bool replaces) {
-    bool has_all_projects = argument_option(arguments, "all-projects") != NULL;
-    const char *keyv = argument_option(arguments, "keyv");
-    if (replaces && (has_all_projects || argument_option(arguments, "skip-refused") != NULL)) {
-        return cli_fail(cli, EXIT_USAGE,
-                        "--all-projects and --skip-refused cannot be used with --strategy replace");
-    }
-    if (!replaces && argument_option(arguments, "ignore-quota") != NULL) {
-        return cli_fail(cli, EXIT_USAGE, "--ignore-quota requires --strategy replace");
-    }
-    if (has_all_projects && (keyv == NULL || strcmp(keyv, "prefixes") == 0)) {
-        return cli_fail(cli, EXIT_USAGE, "--all-projects requires --keyv kv or --keyv projects");
-    }
-    if (has_all_projects && cli->has_database) {
-        return cli_fail(cli, EXIT_USAGE, "--all-projects and --db are mutually exclusive");
-    }
-    if (has_all_projects && cli->connection.token != NULL) {
-        return cli_fail(
-            cli, EXIT_USAGE,
-            "--all-projects cannot use a project token; use --user service or --user admin");
-    }
-    return EXIT_OK;
-}
-
 int import_file_run(struct cli *cli, const struct arguments *arguments,
                     const struct import_mode *mode) {
     struct import_file file;
@@ -326,21 +271,4 @@ int import_file_run(struct cli *cli, const struct arguments *arguments,
     code = code == EXIT_OK ? import(&file) : code;
     import_file_close(&file);
     return code;
-}
-
-int run_import(struct cli *cli, const struct arguments *arguments) {
-    const char *path = arguments->n_words > 0 ? arguments->words[0] : "";
-    struct import_mode mode = {.is_dry = argument_option(arguments, "dry-run") != NULL,
-                               .is_confirmed = argument_option(arguments, "yes") != NULL,
-                               .overdraft = argument_option(arguments, "ignore-quota") != NULL
-                                                ? OVERDRAFT_REQUIRED
-                                                : OVERDRAFT_NEVER};
-    int code = check_options(cli, arguments, is_redis_url(path));
-    code = code == EXIT_OK ? choose_strategy(cli, arguments, &mode.replaces) : code;
-    code = code == EXIT_OK ? check_merge_options(cli, arguments, mode.replaces) : code;
-    if (code != EXIT_OK) {
-        return code;
-    }
-    return is_redis_url(path) ? import_redis(cli, arguments, path, mode.replaces)
-                              : import_file_run(cli, arguments, &mode);
 }

@@ -1,8 +1,8 @@
-#include "client/cli/transfer/skipped_keys.h"
+#include "client/cli/migration/skipped_keys.h"
 #include "base/json.h"
 #include "client/cli/units.h"
 
-enum { NAMES_SHOWN = 5, NAME_BYTES = 64 };
+enum { NAMES_SHOWN = 5, NAME_BYTES = 64, NAME_BYTES_REPORTED = 200 };
 
 #define SKIPPED_KEYS_MEMORY (16 * MIB)
 
@@ -37,12 +37,12 @@ uint64_t skipped_keys_count(const struct skipped_keys *skipped_keys) {
     return count;
 }
 
-/* Appends the first few keys, truncated to a readable length. */
-static void put_names(const struct key_set *keys, struct buffer *out) {
+/* Appends the first keys, truncated to `size` bytes each. */
+static void put_names(const struct key_set *keys, size_t count, size_t size, struct buffer *out) {
     size_t at = 0;
     struct slice key;
-    for (size_t i = 0; i < NAMES_SHOWN && key_set_next(keys, &at, &key); i++) {
-        struct slice cut = slice_make(key.data, key.size < NAME_BYTES ? key.size : NAME_BYTES);
+    for (size_t i = 0; i < count && key_set_next(keys, &at, &key); i++) {
+        struct slice cut = slice_make(key.data, key.size < size ? key.size : size);
         while (cut.size < key.size && cut.size > 0 && (key.data[cut.size] & 0xC0) == 0x80) {
             cut.size--; /* do not split a UTF-8 character */
         }
@@ -51,13 +51,29 @@ static void put_names(const struct key_set *keys, struct buffer *out) {
     }
 }
 
+void names_report(struct cli *cli, const struct key_set *names, const char *member,
+                  const char *label) {
+    struct buffer list = {0};
+    if (names->count == 0) {
+        return;
+    }
+    put_names(names, names->count, NAME_BYTES_REPORTED, &list);
+    cli_note(cli, "%s: %.*s", label, (int)list.size, (const char *)list.data);
+    if (cli->json && member != NULL) {
+        json_open(&cli->out, member, '[');
+        buffer_append_slice(&cli->out, buffer_slice(&list));
+        json_close(&cli->out, ']');
+    }
+    buffer_free(&list);
+}
+
 void skipped_keys_print(const struct skipped_keys *skipped_keys, const struct cli *cli) {
     for (size_t i = 0; i < REDIS_KINDS; i++) {
         const struct key_set *keys = &skipped_keys->keys[i];
         char count[UNITS_TEXT_SIZE];
         struct buffer names = {0};
         if (keys->count > 0) {
-            put_names(keys, &names);
+            put_names(keys, NAMES_SHOWN, NAME_BYTES, &names);
             cli_note(cli, "skipped: %s (%s%s): %.*s%s", reasons[i].label,
                      skipped_keys->has_overflowed[i] ? "more than " : "",
                      units_format_count(keys->count, count), (int)names.size,
@@ -75,7 +91,7 @@ void skipped_keys_put(const struct skipped_keys *skipped_keys, struct cli *cli) 
             json_open(out, reasons[i].name, '{');
             json_put_unsigned(out, "count", skipped_keys->keys[i].count);
             json_open(out, "first", '[');
-            put_names(&skipped_keys->keys[i], out);
+            put_names(&skipped_keys->keys[i], NAMES_SHOWN, NAME_BYTES, out);
             json_close(out, ']');
             json_close(out, '}');
         }

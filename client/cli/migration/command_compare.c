@@ -1,0 +1,347 @@
+/* The `compare` command. It scans the source and compares fingerprints in batches, and then walks
+ * the project for keys that the source lacks. Its memory does not depend on the number or length of
+ * keys.
+ */
+#include <inttypes.h>
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/glob.h"
+#include "base/json.h"
+#include "client/cli/commands.h"
+#include "client/cli/diff/fingerprint.h"
+#include "client/cli/keys/walk.h"
+#include "client/cli/progress.h"
+#include "client/cli/redis/redis_collection.h"
+#include "client/cli/transfer/cli_runner.h"
+#include "formats/input/field.h"
+#include "formats/transfer/export.h"
+#include "os/clock.h"
+
+enum { TOLERANCE_MS = 5000, GROUP_BYTES = 1024 * 1024, DETAIL_SIZE = 128 };
+
+/* What one side has for a key. */
+struct summary {
+    const char *type; /* NULL if the key is missing */
+    struct fingerprint fingerprint;
+    int64_t expires_ms; /* on this host's monotonic clock; 0 for never */
+};
+
+struct comparison {
+    struct cli *cli;
+    struct redis_url url;
+    struct redis_source source;
+    struct error error; /* of the source */
+    struct cli_runner runner;
+    struct exporter exporter; /* reads the project */
+    int64_t tolerance_ms;
+    struct progress progress;
+    struct progress_state state;
+    uint64_t n_differences;
+
+    struct redis_item items[SOURCE_BATCH_KEYS];
+    struct summary theirs[SOURCE_BATCH_KEYS];
+    struct summary ours[SOURCE_BATCH_KEYS];
+    size_t at; /* the item that the exporter has reached */
+};
+
+static int check_source(const struct comparison *job, enum error_code code) {
+    if (code != ERROR_NONE) {
+        return cli_fail(job->cli, code == ERROR_NOAUTH ? EXIT_REFUSED : EXIT_UNREACHABLE, "%s: %s",
+                        job->url.label, job->error.message);
+    }
+    return cli_interrupted ? cli_fail(job->cli, EXIT_INTERRUPTED, "interrupted") : EXIT_OK;
+}
+
+/* --- reading a batch -------------------------------------------------------------------------- */
+
+static bool summarize(void *data, const struct entry *entry) {
+    struct summary *summary = data;
+    if (entry->chunk.number == 0) {
+        *summary = (struct summary){0};
+    }
+    fingerprint_add(&summary->fingerprint, entry);
+    if (chunk_completes_key(&entry->chunk)) {
+        summary->type = entry->chunk.type != NULL ? entry->chunk.type->name : "string";
+        summary->expires_ms =
+            entry->ttl_ms > 0 ? (int64_t)clock_monotonic_ms() + field_clamp_ttl(entry->ttl_ms) : 0;
+    }
+    return !cli_interrupted;
+}
+
+static enum error_code summarize_item(struct comparison *job, size_t i) {
+    struct redis_item *item = &job->items[i];
+    job->theirs[i] = (struct summary){0};
+    if (item->is_large) {
+        return redis_collection_read(&job->source, item, summarize, &job->theirs[i], &job->error);
+    }
+    if (item->kind == REDIS_STRING || redis_item_is_collection(item)) {
+        item->entry.ttl_ms = redis_item_ttl_ms(item);
+        (void)summarize(&job->theirs[i], &item->entry);
+    } else if (item->kind != REDIS_MISSING) {
+        job->theirs[i].type = "unsupported";
+    }
+    return ERROR_NONE;
+}
+
+static int read_source(struct comparison *job, size_t count) {
+    struct redis_item *items = job->items;
+    enum error_code code = redis_source_measure(&job->source, items, count, &job->error);
+    code = code == ERROR_NONE
+               ? redis_collections_read_small(&job->source, items, count, &job->error)
+               : code;
+    for (size_t i = 0, end = 0; i < count && code == ERROR_NONE; i++) {
+        if (i == end) {
+            for (size_t bytes = 0; end < count && bytes < GROUP_BYTES; end++) {
+                bytes += items[end].size;
+            }
+            code = redis_source_read(&job->source, items + i, end - i, &job->error);
+        }
+        code = code == ERROR_NONE ? summarize_item(job, i) : code;
+        redis_items_free(items + i, 1);
+    }
+    redis_items_free(items, count);
+    return check_source(job, code);
+}
+
+/* The exporter keeps the order of the keys, and omits missing ones. */
+static int summarize_exported(void *data, const struct entry *entry) {
+    struct comparison *job = data;
+    while (!slice_equal(job->items[job->at].entry.key, entry->key)) {
+        job->at++;
+        ASSERT(job->at < SOURCE_BATCH_KEYS);
+    }
+    (void)summarize(&job->ours[job->at], entry);
+    return check_source(job, ERROR_NONE);
+}
+
+static int fail_read(void *data, bool is_reply, struct slice message) {
+    const struct comparison *job = data;
+    (void)is_reply;
+    return cli_fail(job->cli, EXIT_REFUSED, "%.*s", (int)message.size, (const char *)message.data);
+}
+
+static int read_project(struct comparison *job, size_t count) {
+    int code = EXIT_OK;
+    job->at = 0;
+    memset(job->ours, 0, sizeof job->ours);
+    for (const struct redis_item *item = job->items; item < job->items + count && code == EXIT_OK;
+         item++) {
+        code = item->kind != REDIS_BAD_KEY
+                   ? exporter_add(&job->exporter, item->entry.key, item->size)
+                   : EXIT_OK;
+    }
+    return code == EXIT_OK ? exporter_flush(&job->exporter) : code;
+}
+
+/* --- differences ------------------------------------------------------------------------------ */
+
+static int64_t ttl_of(const struct summary *summary) {
+    return summary->expires_ms != 0 ? summary->expires_ms - (int64_t)clock_monotonic_ms() : -1;
+}
+
+static bool is_absent_or_expiring(const struct comparison *job, const struct summary *summary) {
+    return summary->type == NULL ||
+           (summary->expires_ms != 0 && ttl_of(summary) <= job->tolerance_ms);
+}
+
+/* Returns the kind of the first difference, or NULL. */
+static const char *find_difference(const struct comparison *job, size_t i,
+                                   char detail[DETAIL_SIZE]) {
+    const struct summary *theirs = &job->theirs[i], *ours = &job->ours[i];
+    const struct fingerprint *a = &theirs->fingerprint, *b = &ours->fingerprint;
+    if (theirs->type == NULL || ours->type == NULL) {
+        snprintf(detail, DETAIL_SIZE, "only in %s", ours->type == NULL ? "Redis" : "the project");
+        if (is_absent_or_expiring(job, theirs) && is_absent_or_expiring(job, ours)) {
+            return NULL;
+        }
+        return ours->type == NULL ? "missing" : "extra";
+    }
+    if (strcmp(theirs->type, ours->type) != 0) {
+        snprintf(detail, DETAIL_SIZE, "%s in Redis, %s in the project", theirs->type, ours->type);
+        return "type";
+    }
+    if (a->length != b->length || a->value != b->value || a->stream_state != b->stream_state) {
+        snprintf(detail, DETAIL_SIZE,
+                 "%s of length %" PRIu64 " in Redis, %" PRIu64 " in the project", ours->type,
+                 a->length, b->length);
+        return "value";
+    }
+    if (a->groups != b->groups) {
+        snprintf(detail, DETAIL_SIZE, "the groups, consumers or pending entries differ");
+        return "groups";
+    }
+    if ((theirs->expires_ms == 0) != (ours->expires_ms == 0) ||
+        llabs(theirs->expires_ms - ours->expires_ms) > job->tolerance_ms) {
+        snprintf(detail, DETAIL_SIZE, "PTTL is %" PRId64 " in Redis, %" PRId64 " in the project",
+                 ttl_of(theirs), ttl_of(ours));
+        return "ttl";
+    }
+    return NULL;
+}
+
+static void print_difference(struct comparison *job, struct slice key, const char *kind,
+                             const char *detail) {
+    struct cli *cli = job->cli;
+    unsigned database = job->url.db + job->source.database;
+    job->n_differences++;
+    if (cli->json) {
+        json_open(&cli->out, NULL, '{');
+        json_put_unsigned(&cli->out, "db", database);
+        json_put_bytes(&cli->out, "key", key);
+        json_put_text(&cli->out, "difference", kind);
+        json_put_text(&cli->out, "detail", detail);
+        cli_json_close(cli);
+    } else {
+        cli_print(cli, "%-7s db %u: ", kind, database);
+        cli_put_readable(cli, key);
+        cli_print(cli, " (%s)\n", detail);
+    }
+}
+
+/* Adds the keys that differ to `suspects`, or prints them if that is NULL. */
+static int compare_keys(struct comparison *job, const struct key_set *keys,
+                        struct key_set *suspects) {
+    int code = EXIT_OK;
+    for (size_t at = 0, count;
+         code == EXIT_OK && (count = redis_items_take(job->items, keys, &at)) > 0;) {
+        code = read_source(job, count);
+        code = code == EXIT_OK ? read_project(job, count) : code;
+        for (size_t i = 0; i < count && code == EXIT_OK; i++) {
+            char detail[DETAIL_SIZE];
+            const char *kind = find_difference(job, i, detail);
+            if (kind != NULL && suspects != NULL) {
+                key_set_add(suspects, job->items[i].entry.key);
+            } else if (kind != NULL) {
+                print_difference(job, job->items[i].entry.key, kind, detail);
+            }
+        }
+    }
+    return code == EXIT_OK ? cli_flush(job->cli) : code;
+}
+
+/* --- all keys --------------------------------------------------------------------------------- */
+
+/* A key that differs is read again, because Redis may repeat members while it resizes a table. */
+static int compare_source_keys(struct comparison *job) {
+    int code = EXIT_OK;
+    for (bool is_last = false; code == EXIT_OK && !is_last;) {
+        struct key_set keys = {0}, suspects = {0};
+        code = check_source(job, redis_source_scan(&job->source, &keys, &is_last, &job->error));
+        code = code == EXIT_OK ? compare_keys(job, &keys, &suspects) : code;
+        code = code == EXIT_OK ? compare_keys(job, &suspects, NULL) : code;
+        job->state.count += keys.count;
+        job->state.bytes = job->exporter.bytes;
+        progress_update(&job->progress, &job->state);
+        key_set_free(&keys);
+        key_set_free(&suspects);
+    }
+    return code;
+}
+
+static int collect_key(void *keys, struct slice key) {
+    key_set_add(keys, key);
+    return EXIT_OK;
+}
+
+static int find_absent(struct comparison *job, const struct key_set *keys, struct key_set *absent) {
+    struct slice pattern = job->source.pattern, key;
+    enum error_code code = ERROR_NONE;
+    for (size_t at = 0; key_set_next(keys, &at, &key);) {
+        redis_client_add(&job->source.data, 2, (const struct slice[]){slice_of("EXISTS"), key});
+    }
+    for (size_t at = 0; code == ERROR_NONE && key_set_next(keys, &at, &key);) {
+        redisReply *reply = NULL;
+        code = redis_client_reply(&job->source.data, &reply, &job->error);
+        if (code == ERROR_NONE && reply->integer == 0 &&
+            (pattern.size == 0 || glob_match(pattern, key, false))) {
+            key_set_add(absent, key);
+        }
+        freeReplyObject(reply);
+    }
+    return check_source(job, code);
+}
+
+static int compare_database(struct comparison *job, unsigned database) {
+    struct walk walk = {.prefix = slice_of(""), .database = database};
+    job->runner.base.database = database;
+    int code = check_source(job, redis_source_select(&job->source, database, &job->error));
+    code = code == EXIT_OK ? compare_source_keys(job) : code;
+    while (code == EXIT_OK && !walk.is_done) {
+        struct key_set keys = {0}, absent = {0};
+        code = walk_next(job->cli, &walk, collect_key, &keys);
+        code = code == EXIT_OK ? find_absent(job, &keys, &absent) : code;
+        code = code == EXIT_OK ? compare_keys(job, &absent, NULL) : code;
+        key_set_free(&keys);
+        key_set_free(&absent);
+    }
+    walk_free(&walk);
+    return code;
+}
+
+static int compare_all_databases(struct comparison *job) {
+    struct redis_databases theirs;
+    unsigned ours = 0;
+    int code = check_source(job, redis_source_databases(&job->source, &theirs, &job->error));
+    code = code == EXIT_OK ? walk_find_databases(job->cli, &ours) : code;
+    for (unsigned database = 0; database < LIMIT_DATABASES && code == EXIT_OK; database++) {
+        code =
+            ((ours | theirs.used) >> database & 1) != 0 ? compare_database(job, database) : EXIT_OK;
+    }
+    if (theirs.n_keys_in_unsupported_dbs > 0) {
+        cli_note(job->cli, "Redis has %" PRIu64 " keys in databases that the project lacks",
+                 theirs.n_keys_in_unsupported_dbs);
+        job->n_differences += theirs.n_keys_in_unsupported_dbs;
+    }
+    return code;
+}
+
+static int report(struct comparison *job) {
+    struct cli *cli = job->cli;
+    if (cli->json) {
+        json_open(&cli->out, NULL, '{');
+        json_put_unsigned(&cli->out, "compared", job->state.count);
+        json_put_unsigned(&cli->out, "differences", job->n_differences);
+        cli_json_close(cli);
+    } else {
+        cli_print(cli, "keys in Redis: %" PRIu64 ", differences: %" PRIu64 "\n", job->state.count,
+                  job->n_differences);
+    }
+    return job->n_differences > 0 ? EXIT_NEGATIVE_RESULT : EXIT_OK;
+}
+
+int run_compare(struct cli *cli, const struct arguments *arguments) {
+    static const struct exporter_callbacks callbacks = {.fail = fail_read,
+                                                        .encode = summarize_exported};
+    struct comparison *job = mem_zalloc(1, sizeof *job);
+    bool has_all_databases = !cli->has_database;
+    job->cli = cli;
+    job->tolerance_ms = TOLERANCE_MS;
+    cli_runner_init(&job->runner, cli, true);
+    job->exporter = (struct exporter){
+        .runner = &job->runner.base, .callbacks = &callbacks, .data = job, .allows_torn = true};
+    cli_catch_signals();
+    int code = redis_url_parse_source(arguments->words[0], &job->url, &has_all_databases,
+                                      &job->error) == ERROR_NONE
+                   ? argument_duration(cli, arguments, "ttl-tolerance", &job->tolerance_ms)
+                   : cli_fail(cli, EXIT_USAGE, "%s", job->error.message);
+    code = code == EXIT_OK
+               ? progress_start(&job->progress, cli, argument_option(arguments, "progress"),
+                                "compared", "keys")
+               : code;
+    code =
+        code == EXIT_OK
+            ? check_source(job, redis_source_open(&job->source, &job->url,
+                                                  argument_option(arguments, "match"), &job->error))
+            : code;
+    if (code == EXIT_OK) {
+        code = has_all_databases ? compare_all_databases(job) : compare_database(job, 0);
+        progress_end(&job->progress, &job->state, code != EXIT_OK);
+    }
+    code = code == EXIT_OK ? report(job) : code;
+    redis_source_close(&job->source);
+    exporter_free(&job->exporter);
+    cli_runner_free(&job->runner);
+    mem_free(job);
+    return code;
+}

@@ -1,0 +1,107 @@
+#include "client/cli/migration/findings.h"
+
+#include <inttypes.h>
+
+#include "base/json.h"
+#include "client/cli/redis/redis_info.h"
+#include "client/cli/units.h"
+#include "protocol/commands/table.h"
+
+static void report_count(struct cli *cli, uint64_t count, const char *member, const char *label) {
+    if (count > 0) {
+        cli_note(cli, "warning: %s: %" PRIu64, label, count);
+    }
+    if (count > 0 && cli->json && member != NULL) {
+        json_put_unsigned(&cli->out, member, count);
+    }
+}
+
+static void report_usage(struct migration *migration, const struct buffer *info) {
+    struct cli *cli = migration->cli;
+    struct key_set commands = {0};
+    struct slice policy = redis_info_field(info, "maxmemory_policy");
+    if (policy.size == 0) {
+        cli_note(cli, "warning: the source does not report its eviction policy");
+    } else {
+        cli_note(cli, "eviction policy of the source: %.*s%s", (int)policy.size,
+                 (const char *)policy.data,
+                 slice_equal(policy, slice_of("noeviction"))
+                     ? ""
+                     : "; invoke-kv does not evict keys, and refuses writes at the quota");
+    }
+    if (cli->json) {
+        json_put_message(&cli->out, "eviction_policy", policy);
+    }
+    report_count(cli, redis_info_sum(info, "number_of_cached_scripts:"), "cached_scripts",
+                 "cached scripts that clients must load again after NOSCRIPT");
+    redis_source_missing_commands(&migration->source, &commands);
+    names_report(cli, &commands, "missing_commands",
+                 "warning: commands that the source has run, but invoke-kv lacks");
+    key_set_free(&commands);
+}
+
+void findings_report(struct migration *migration, bool in_json) {
+    struct cli *cli = migration->cli;
+    struct buffer info = redis_info(&migration->source, "default");
+    struct key_set libraries = {0};
+    if (info.size == 0) {
+        cli_note(cli,
+                 "warning: the source refuses INFO, so field TTLs and commands are not checked");
+    }
+    /* Redis and Valkey have different names for this count. */
+    report_count(cli,
+                 redis_info_sum(&info, ",subexpiry=") +
+                     redis_info_sum(&info, ",keys_with_volatile_items="),
+                 in_json ? "hashes_with_field_ttls" : NULL,
+                 "hashes with field TTLs, whose fields never expire in invoke-kv");
+    redis_source_libraries(&migration->source, &libraries);
+    names_report(cli, &libraries, in_json ? "function_libraries" : NULL,
+                 "warning: function libraries are not copied");
+    if (verb_find(slice_of("pfcount")) == NULL) {
+        names_report(
+            cli, &migration->hyperloglogs, in_json ? "hyperloglogs" : NULL,
+            "warning: HyperLogLogs become strings that PFADD and PFCOUNT cannot use, including");
+    }
+    if (migration->mode.is_dry) {
+        report_usage(migration, &info);
+    }
+    skipped_keys_print(&migration->skipped_keys, cli);
+    if (migration->n_in_other_databases > 0) {
+        cli_note(cli,
+                 "skipped: keys in databases that the project lacks (%" PRIu64
+                 "); to copy such a database, name it in the URL",
+                 migration->n_in_other_databases);
+    }
+    key_set_free(&libraries);
+    buffer_free(&info);
+}
+
+int findings_check_quota(struct migration *migration) {
+    struct cli *cli = migration->cli;
+    const struct import_mode *mode = &migration->mode;
+    char size[UNITS_TEXT_SIZE], used[UNITS_TEXT_SIZE], quota[UNITS_TEXT_SIZE];
+    struct import_usage usage;
+    uint64_t bytes = migration->state.bytes;
+    int code = import_limits_get_usage(&migration->limits, cli->project, false, &usage);
+    if (code != EXIT_OK || usage.quota_bytes == UINT64_MAX) {
+        return code;
+    }
+    cli_note(cli, "the keys need about %s; project %s uses %s of its quota of %s",
+             units_format_size(bytes, size), ikv_project_name(cli->project),
+             units_format_size(usage.used_bytes, used),
+             units_format_size(usage.quota_bytes, quota));
+    if (cli->json) {
+        json_put_unsigned(&cli->out, "used_bytes", usage.used_bytes);
+        json_put_unsigned(&cli->out, "quota_bytes", usage.quota_bytes);
+    }
+    if (bytes > usage.quota_bytes && bytes > usage.used_bytes &&
+        mode->overdraft == OVERDRAFT_NEVER) {
+        return cli_fail(cli, EXIT_REFUSED,
+                        "the keys do not fit; raise the quota: invoke-kv project quota");
+    }
+    if (!(mode->replaces && migration->copies_all_databases) &&
+        bytes + usage.used_bytes > usage.quota_bytes) {
+        cli_note(cli, "warning: the keys fit only if they overwrite enough of the project's keys");
+    }
+    return EXIT_OK;
+}

@@ -1,0 +1,148 @@
+#include "client/cli/redis/redis_info.h"
+
+#include <stdio.h>
+
+#include "base/number.h"
+#include "client/cli/redis/redis_pager.h"
+#include "protocol/commands/table.h"
+
+enum { NAMES_MAX = 200 };
+
+static struct buffer request_text(struct redis_source *source, const char *words) {
+    struct buffer text = {0};
+    redisReply *reply = NULL;
+    if (redis_client_call(&source->data, words, &reply, NULL) == ERROR_NONE) {
+        buffer_assign(&text, redis_text(reply));
+    }
+    freeReplyObject(reply);
+    return text;
+}
+
+struct buffer redis_info(struct redis_source *source, const char *section) {
+    char words[64];
+    snprintf(words, sizeof words, "INFO %s", section);
+    return request_text(source, words);
+}
+
+static struct slice find_value(struct slice pairs, char between, char within, const char *name) {
+    while (pairs.size > 0) {
+        struct slice value = slice_cut(&pairs, between);
+        if (slice_equal(slice_cut(&value, within), slice_of(name))) {
+            return slice_cut(&value, '\r');
+        }
+    }
+    return slice_of("");
+}
+
+struct slice redis_info_field(const struct buffer *info, const char *name) {
+    return find_value(buffer_slice(info), '\n', ':', name);
+}
+
+uint64_t redis_info_sum(const struct buffer *info, const char *label) {
+    struct slice rest = buffer_slice(info);
+    uint64_t sum = 0, number;
+    for (const uint8_t *at;
+         rest.size > 0 && (at = memmem(rest.data, rest.size, label, strlen(label))) != NULL;) {
+        at += strlen(label);
+        rest = slice_make(at, rest.size - (size_t)(at - rest.data));
+        sum += number_take_digits(&rest, &number) ? number : 0;
+    }
+    return sum;
+}
+
+const char *redis_source_warning(struct redis_source *source) {
+    struct buffer info = redis_info(source, "default");
+    const char *warning = NULL;
+    if (redis_info_sum(&info, "cluster_enabled:") > 0) {
+        warning =
+            "is a node of a Redis Cluster and has only some of its keys: import from each primary";
+    } else if (slice_equal(redis_info_field(&info, "role"), slice_of("slave"))) {
+        warning = "is a replica: changes that it has not received from its primary are not copied";
+    }
+    buffer_free(&info);
+    return warning;
+}
+
+uint64_t redis_source_count_flushes(struct redis_source *source) {
+    struct buffer info = redis_info(source, "commandstats");
+    uint64_t count = redis_info_sum(&info, "cmdstat_flushall:calls=") +
+                     redis_info_sum(&info, "cmdstat_flushdb:calls=") +
+                     redis_info_sum(&info, "cmdstat_swapdb:calls=");
+    buffer_free(&info);
+    return count;
+}
+
+/* Finds "name" or "container|name" among the commands of this release. */
+static const struct verb *find_verb(struct slice name) {
+    const struct verb *verb = verb_find(slice_cut(&name, '|'));
+    return verb != NULL && name.size > 0 && verb->n_subcommands > 0
+               ? verb_find_subcommand(verb, name)
+               : verb;
+}
+
+/* Replicas, operators and the import itself use these. Applications do not depend on them. */
+static bool is_operational(struct slice name) {
+    static const char *const names[] = {"replconf",        "psync",         "sync",
+                                        "replicaof",       "slaveof",       "save",
+                                        "bgsave",          "bgrewriteaof",  "lastsave",
+                                        "debug",           "function|list", "config|rewrite",
+                                        "config|resetstat"};
+    for (size_t i = 0; i < sizeof names / sizeof names[0]; i++) {
+        if (slice_equal(name, slice_of(names[i]))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void redis_source_missing_commands(struct redis_source *source, struct key_set *names) {
+    struct buffer info = redis_info(source, "commandstats");
+    for (struct slice rest = buffer_slice(&info); rest.size > 0 && names->count < NAMES_MAX;) {
+        struct slice line = slice_cut(&rest, '\n'); /* cmdstat_get:calls=7,usec=12 */
+        struct slice name = slice_cut(&line, ':');
+        if (slice_equal(slice_cut(&name, '_'), slice_of("cmdstat")) &&
+            !slice_has_prefix(line, "calls=0,") && find_verb(name) == NULL &&
+            !is_operational(name)) {
+            key_set_add(names, name);
+        }
+    }
+    buffer_free(&info);
+}
+
+void redis_source_libraries(struct redis_source *source, struct key_set *names) {
+    redisReply *reply = NULL;
+    (void)redis_client_call(&source->data, "FUNCTION LIST", &reply, NULL);
+    for (size_t i = 0; reply != NULL && i < reply->elements && i < NAMES_MAX; i++) {
+        key_set_add(names, redis_text(pager_element(reply->element[i], 1)));
+    }
+    freeReplyObject(reply);
+}
+
+static bool may_write(struct slice command) {
+    const struct verb *verb = find_verb(command);
+    if (verb == NULL) {
+        return !is_operational(command) && !slice_equal_nocase(command, "null");
+    }
+    return (verb->flags & (VERB_WRITE | VERB_SCRIPT)) != 0 || slice_equal_nocase(command, "exec");
+}
+
+void redis_source_writers(struct redis_source *source, uint64_t seconds, struct key_set *names) {
+    static const char *const shown[] = {"addr", "name", "user", "cmd"};
+    struct buffer list = request_text(source, "CLIENT LIST"), text = {0};
+    for (struct slice rest = buffer_slice(&list); rest.size > 0 && names->count < NAMES_MAX;) {
+        struct slice line = slice_cut(&rest, '\n');
+        uint64_t idle_s;
+        if (!number_parse_range(find_value(line, ' ', '=', "idle"), 0, seconds, &idle_s) ||
+            !may_write(find_value(line, ' ', '=', "cmd"))) {
+            continue;
+        }
+        text.size = 0;
+        for (size_t i = 0; i < sizeof shown / sizeof shown[0]; i++) {
+            buffer_printf(&text, "%s%s=", i > 0 ? " " : "", shown[i]);
+            buffer_append_slice(&text, find_value(line, ' ', '=', shown[i]));
+        }
+        key_set_add(names, buffer_slice(&text));
+    }
+    buffer_free(&list);
+    buffer_free(&text);
+}

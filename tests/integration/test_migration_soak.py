@@ -1,0 +1,81 @@
+"""A move with a million keys, a busy sorted set of a million members and running BullMQ workers.
+
+MIGRATION_SCALE=0.01 shortens it, and IKV_REDIS=PATH selects another server, such as Valkey."""
+
+import os
+import re
+import threading
+import time
+from pathlib import Path
+
+from harness.case import big
+from harness.wait import wait_for
+from test_job_libraries import PACKAGE, Application, spawn
+from test_migration import MoveTest
+
+SIZE = int(1_000_000 * float(os.environ.get("MIGRATION_SCALE", 1)))
+QUIET_S = 2
+FIXED_S = 0.5  # for polling and exiting, which dominate at a small scale
+FILL = """for i = tonumber(ARGV[1]), tonumber(ARGV[2]) - 1 do
+    redis.call('SET', 'key:' .. i, string.rep('v', 50) .. i)
+    redis.call('ZADD', 'scores', i * 7919 % 1000003, 'user:' .. i)
+end"""
+
+
+class MigrationSoakTest(MoveTest):
+    def write_until(self, stopping):
+        client, n = self.redis.client(), 0
+        while not stopping.wait(0.1):
+            n += 1
+            sessions = [("SET", f"session:{(100 * n + i) % 5000}", n, "EX", 9000) for i in range(100)]
+            client.pipeline([*sessions, ("ZINCRBY", "scores", 1, f"user:{n}")])
+
+    def seconds_to_read_the_set(self):
+        """The set is alone in its database meanwhile, so this does not include a key scan."""
+        self.source.call("MOVE", "scores", 9)
+        began = time.monotonic()
+        self.run_cli("import", f"{self.redis.url}/9", "--dry-run")
+        elapsed = time.monotonic() - began
+        self.source.pipeline([("SELECT", 9), ("MOVE", "scores", 0), ("SELECT", 0)])
+        return elapsed
+
+    @big
+    def test_a_busy_redis_moves_in_and_back(self):
+        PACKAGE.install()
+        self.start_source()
+        for first in range(0, SIZE, 10_000):
+            self.source.call("EVAL", FILL, 0, first, min(first + 10_000, SIZE))
+        stopping, before = threading.Event(), Application("bullmq", self.redis.url)
+        writer = spawn(self.write_until, stopping)
+        try:
+            before.wait_progress()
+            process = self.follow("--quiet-period", f"{QUIET_S}s")
+            before.wait_progress()
+        finally:
+            before.close()
+            stopping.set()
+            writer.join()
+        status = Path(f"/proc/{process.pid}/status").read_text()
+        peak_mib = int(re.search(r"VmHWM:\s*(\d+)", status)[1]) // 1024
+        began = time.monotonic()
+        self.cut_over(process)
+        cutover_s, read_s = time.monotonic() - began, self.seconds_to_read_the_set()
+        self.report(f"cutover {cutover_s:.1f} s, one read {read_s:.1f} s, CLI {peak_mib} MiB")
+        self.assertEqual(self.differences(self.redis), {})
+
+        after = Application("bullmq", f"redis://127.0.0.1:{self.cluster[1].port}")
+        after.stopping.set()  # It only runs the jobs that the old workers have left.
+        try:
+            wait_for(
+                lambda: set(before.added) <= {number for number, _ in before.runs + after.runs},
+                "every job to run",
+                120,
+            )
+        finally:
+            after.close()
+        back = self.go_back()
+        self.assertEqual(self.differences(back), {})
+        back.client().pipeline([("ZINCRBY", "scores", 1, "user:7"), ("DEL", "key:7")])
+        self.assertEqual(self.differences(back), {(0, "scores"): "value", (0, "key:7"): "extra"})
+        self.assertLess(peak_mib, 512)
+        self.assertLess(cutover_s, max(2 * read_s, FIXED_S) + QUIET_S)
