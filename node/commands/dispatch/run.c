@@ -142,7 +142,7 @@ static void queue(struct call *call, const struct verb *leaf) {
         return;
     }
     ASSERT(queueing.answered);
-    if (!queueing.is_command) {
+    if (!queueing.is_command && queueing.code == ERROR_NONE) {
         call_queue_reply(session, &queueing);
     }
     buffer_free(&queueing.reply);
