@@ -80,7 +80,7 @@ class CommandsTest(CliTest):
         self.assertEqual(set(self._complete("invoke-kv", "ex")), {"export"})
         self.assertEqual(set(self._complete("invoke-kv", "project", "token", "")), {"add", "list", "revoke"})
         self.assertEqual(set(self._complete("invoke-kv", "import", "--strategy", "")), {"merge", "replace"})
-        self.assertEqual(set(self._complete("invoke-kv", "export", "--format", "")), {"object", "lines", "csv"})
+        self.assertEqual(set(self._complete("invoke-kv", "export", "--format", "")), {"object", "lines", "csv", "resp"})
         self.assertEqual(set(self._complete("invoke-kv", "-p", "x", "set", "--ttl", "5m", "--if-m")), {"--if-missing"})
 
     @quick

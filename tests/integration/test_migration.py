@@ -84,7 +84,8 @@ class FollowTest(MoveTest):
             value = f"{i}{padding}"
             source.pipeline([
                 ("ZADD", "z", i / 7, value), ("SADD", "s", value), ("HSET", "h", i, value),
-                ("RPUSH", "l", value), ("XADD", "x", i, "f", value), ("XADD", "idle", i, "f", value),
+                ("RPUSH", "l", value), ("XADD", "x", i, "f", value),
+                ("XADD", "idle", i, "f", value),
             ])  # fmt: skip
         process = self.follow()
         used = self.json("usage")["used_bytes"]
@@ -203,7 +204,8 @@ class CheckAndReturnTest(MoveTest):
         planted = {
             ("DEL", "string"): "extra", ("SET", "new", 1): "missing", ("SET", "hash", 1): "type",
             ("LMOVE", "large list", "large list", "LEFT", "RIGHT"): "value",
-            ("ZINCRBY", "large zset", 1e-9, "m7"): "value", ("HSET", "large hash", "f9", 8): "value",
+            ("ZINCRBY", "large zset", 1e-9, "m7"): "value",
+            ("HSET", "large hash", "f9", 8): "value",
             ("PEXPIRE", "large set", 9_000_000): "ttl", ("PEXPIRE", "zset", 5_000_000): "ttl",
             ("XACK", "stream", "workers", "5-1"): "groups", ("XSETID", "empty stream", 9): "value",
         }  # fmt: skip
@@ -246,7 +248,8 @@ class ConsistentExportTest(CliTest):
             token = admin.call("PROJECT", "CREATE", project, "TOKEN", "READWRITE")
             admin.call("PROJECT", "USE", project)
             admin.call("SET", "length", admin.call("RPUSH", "list", *["x" * 100_000] * length))
-            process = self.spawn(*export, "-p", project, "--user", "nightly", "--secret-file", secret)
+            login = ("--user", "nightly", "--secret-file", secret)
+            process = self.spawn(*export, "-p", project, *login)
             while process.poll() is None:
                 admin.pipeline([("MULTI",), ("RPUSH", "list", 1), ("INCR", "length"), ("EXEC",)])
             self.assertEqual(process.returncode, OK, process.communicate())

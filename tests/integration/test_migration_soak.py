@@ -27,7 +27,7 @@ class MigrationSoakTest(MoveTest):
         client, n = self.redis.client(), 0
         while not stopping.wait(0.1):
             n += 1
-            sessions = [("SET", f"session:{(100 * n + i) % 5000}", n, "EX", 9000) for i in range(100)]
+            sessions = [("SET", f"session:{n % 50}:{i}", n, "EX", 9000) for i in range(100)]
             client.pipeline([*sessions, ("ZINCRBY", "scores", 1, f"user:{n}")])
 
     def seconds_to_read_the_set(self):

@@ -20,11 +20,13 @@ class ReplacementTest(ToolsTest):
 
     def restore(self, *words, expect=OK):
         tools = ("--node-config", self.node.config_path, "--program", Options.binary, "--yes")
-        return self.run_cli("project", "restore", self.path("backup"), "default", *words, *tools, expect=expect)
+        command = ("project", "restore", self.path("backup"), "default")
+        return self.run_cli(*command, *words, *tools, expect=expect)
 
     def restart_and_verify(self):
         self.node.stop()
-        done = subprocess.run([Options.binary, "verify", self.node.data], capture_output=True, check=False)
+        verify = [Options.binary, "verify", self.node.data]
+        done = subprocess.run(verify, capture_output=True, check=False)
         self.assertEqual(done.returncode, 0, done)
         self.node.start()
         self.node.cluster.wait_ready()
@@ -97,8 +99,8 @@ class ReplacementTest(ToolsTest):
         for project in "bcdef":
             self.assertEqual(self.node.client(project).call("LRANGE", "k", 0, -1), [b"a"])
 
-        stage_only = [("STAGE", "BEGIN", 2), ("MULTI",), ("STAGE", "USE", 2), ("SET", "k", 0), ("EXEC",)]
-        self.client.pipeline(stage_only)
+        self.client.call("STAGE", "BEGIN", 1)
+        stage(("SET", "k", "not committed"))
         self.back_up()
         resharded = self.make_cluster(1, shards=3)
         resharded.write_configs()
@@ -117,7 +119,8 @@ class ReplacementTest(ToolsTest):
         self.node.binary = None
         self.use(cluster.start())
         self.api, client = Api(self.node), self.node.client("default")
-        self.assertEqual(self.post(record(elements=["x" * 2000]), "project=default&strategy=replace")[0], 200)
+        large = record(elements=["x" * 2000])
+        self.assertEqual(self.post(large, "project=default&strategy=replace")[0], 200)
         self.back_up()
         self.load(record(), *REPLACE)
         many = json.dumps(dict.fromkeys(range(40000), 1)).encode()
@@ -134,10 +137,12 @@ class ReplacementTest(ToolsTest):
         self.back_up()
         self.client.call("MSET", "hash", 1, "large set", 1, "large zset", 1, "string", "kept")
         before = contents_of(self.client)
-        self.assertEqual(self.restore("default", "hash", "--dry-run").text, "db 0: hash\ndb 15: hash\n")
+        listed = self.restore("default", "hash", "--dry-run").text
+        self.assertEqual(listed, "db 0: hash\ndb 15: hash\n")
         self.assertIn('"nope" did not exist', self.restore("default", "nope", expect=NO).err)
         self.restore("default", "hash", "--replace", expect=USAGE)
         self.assertEqual(contents_of(self.client), before)
         result = self.restore("default", "hash", "--match", "large *set", "--only-db", 0, "--json")
         self.assertEqual(json.loads(result.out.splitlines()[-1])["imported"], 3)
-        self.assertEqual(contents_of(self.client), {**expected, (0, b"string"): before[0, b"string"]})
+        expected[0, b"string"] = before[0, b"string"]
+        self.assertEqual(contents_of(self.client), expected)

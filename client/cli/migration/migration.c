@@ -150,14 +150,17 @@ static int check_entry(struct migration *migration, const struct entry *entry) {
 }
 
 /* Returns CLI_RUNNER_TOO_BIG for a value that has to be skipped. */
-static int check_result(const struct migration *migration, struct runner_result result) {
+static int check_result(struct migration *migration, struct runner_result result) {
     if (result.type != RUNNER_ERROR) {
         return EXIT_OK;
     }
+    /* A node that has just restarted may refuse single commands. That is treated as an outage. */
+    bool is_outage = slice_has_prefix(result.text, "NOLEADER");
+    migration->runner.base.has_failed |= is_outage;
     return slice_has_prefix(result.text, "TOOBIG")
                ? CLI_RUNNER_TOO_BIG
-               : cli_fail(migration->cli, EXIT_REFUSED, "%.*s", (int)result.text.size,
-                          (const char *)result.text.data);
+               : cli_fail(migration->cli, is_outage ? EXIT_UNREACHABLE : EXIT_REFUSED, "%.*s",
+                          (int)result.text.size, (const char *)result.text.data);
 }
 
 /* Counts an item whose write has ended with `code`. */

@@ -44,6 +44,11 @@ def _pairs(reply: list[Any]) -> dict[bytes, Any]:
     return dict(zip(reply[::2], reply[1::2]))
 
 
+def _scores(reply: list[bytes]) -> list[bytes]:
+    """Redis 7.0 and Valkey format the same score differently."""
+    return [b"%.17g" % float(cell) if i % 2 else cell for i, cell in enumerate(reply)]
+
+
 def _stream(client: Client, key: bytes) -> list[Any]:
     """Leaves out the idle times, which depend on the clock."""
     info = _pairs(client.call("XINFO", "STREAM", key))
@@ -62,7 +67,7 @@ def contents_of(client: Client) -> dict[tuple[int, bytes], Any]:
         "list": lambda key: client.call("LRANGE", key, 0, -1),
         "set": lambda key: sorted(client.call("SMEMBERS", key)),
         "hash": lambda key: _pairs(client.call("HGETALL", key)),
-        "zset": lambda key: client.call("ZRANGE", key, 0, -1, "WITHSCORES"),
+        "zset": lambda key: _scores(client.call("ZRANGE", key, 0, -1, "WITHSCORES")),
         "stream": lambda key: _stream(client, key),
         "queue": lambda key: client.call("QLIST", key, "COUNT", 1000)[1],
     }
