@@ -10,5 +10,9 @@ bool glob_match(struct slice pattern, struct slice text, bool ignore_case);
 /* A case-sensitive match that adds its cost to *steps: about one for each pattern byte that it
  * reads. */
 bool glob_match_counted(struct slice pattern, struct slice text, uint64_t *steps);
+/* Like glob_match_counted(), but a long text takes only one step per byte and 64 pattern bytes. The
+ * event loop needs this bound. The state machine cannot use it, because its step counts decide
+ * replicated results. */
+bool glob_match_bounded(struct slice pattern, struct slice text, uint64_t *steps);
 /* Returns the bytes before the first special character. Every matching text starts with them. */
 struct slice glob_literal_prefix(struct slice pattern);

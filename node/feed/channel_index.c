@@ -92,7 +92,7 @@ uint64_t channel_index_receivers(const struct channel_index *index, struct slice
     for (const struct trie_node *node = trie_longest_prefix(&owner->prefixes, name); node != NULL;
          node = trie_shorter_prefix(node)) {
         LIST_EACH(const struct channel, pattern, &node->members, by_prefix.link) {
-            bool matches = glob_match_counted(pattern->by_name.node->name, name, &work);
+            bool matches = glob_match_bounded(pattern->by_name.node->name, name, &work);
             count += matches ? pattern->subscribers : 0;
             work += CHANNEL_COMPARISON_WORK;
             if (work > RECEIVERS_WORK) {

@@ -94,7 +94,7 @@ static void list_names(const struct channel_query *query, const struct trie_node
     for (const struct trie_node *channel = first; channel != NULL; channel = trie_next(channel)) {
         work += CHANNEL_COMPARISON_WORK;
         bool matches = incarnation_includes(query->incarnation, channel_index_joined_at(channel)) &&
-                       (query->n_args == 0 || glob_match_counted(pattern, channel->name, &work));
+                       (query->n_args == 0 || glob_match_bounded(pattern, channel->name, &work));
         if (work > LISTING_WORK || (matches && !channel_tally_add_name(tally, channel->name))) {
             set_too_big(tally);
             return;

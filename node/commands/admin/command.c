@@ -256,7 +256,8 @@ static bool is_listed(const struct verb *verb, enum list_filter filter, struct s
 
 void verb_command_list(struct call *call) {
     enum list_filter filter;
-    if (!parse_filter(call, &filter)) {
+    if (!parse_filter(call, &filter) ||
+        (filter == LIST_PATTERN && !args_pattern(call, call->argv[4]))) {
         return;
     }
     size_t listed = 0;

@@ -192,7 +192,24 @@ static bool finish_get(struct call_step *base, struct session *session, const st
     return wanted != 0;
 }
 
+/* The event loop may read a pattern once for each byte of each setting's name. */
+static bool check_patterns(struct call *call) {
+    enum { PATTERNS_BYTES_MAX = 16 * LIMIT_PATTERN_SIZE };
+    size_t size = 0;
+    for (unsigned i = 2; i < call->argc; i++) {
+        size += call->argv[i].size;
+    }
+    if (size > PATTERNS_BYTES_MAX) {
+        call_error(call, "TOOBIG", "patterns of %zu bytes exceed the limit of %d bytes", size,
+                   PATTERNS_BYTES_MAX);
+    }
+    return size <= PATTERNS_BYTES_MAX;
+}
+
 void verb_config_get(struct call *call) {
+    if (!check_patterns(call)) {
+        return;
+    }
     const struct session *session = call->session;
     unsigned stored = stored_settings(session);
     unsigned wanted = 0;

@@ -73,7 +73,7 @@ bool subscriptions_may_push(const struct session *session) {
 
 /* Delivery costs the product of events, subscribers and patterns. Once all sessions together have
  * used WORK_PER_ITERATION, each gets only BUSY_WORK_PER_SESSION. The unit is that of
- * glob_match_counted(). */
+ * glob_match_bounded(). */
 enum { BYTES_PER_WORK = 4, WORK_PER_ITERATION = 4 << 20, BUSY_WORK_PER_SESSION = 1024 };
 
 static void count_work(struct session *session, uint64_t work) {
@@ -239,7 +239,7 @@ static bool deliver_message(struct subscriber *subscriber, const struct machine_
         if (!subscriptions_have_budget(session)) {
             return false;
         }
-        bool matches = glob_match_counted(pattern->by_name.node->name, channel, &steps);
+        bool matches = glob_match_bounded(pattern->by_name.node->name, channel, &steps);
         count_work(session, steps);
         if (matches &&
             !deliver(subscriber, event, CHANNEL_PATTERN, pattern, channel, message->text)) {
