@@ -1,0 +1,1 @@
+"""Generates requests from the command table, and checks that a cluster survives each of them."""
