@@ -106,6 +106,17 @@ static void ask_for_huge_pages(void *block, size_t size) {
     }
 }
 
+/* Repeats a failed allocation after releasing the cache, which counts toward the process's limit.
+ */
+static void *retry_allocation(void *pointer, size_t size) {
+    mem_trim(true);
+    void *block = realloc(pointer, nonzero_size(size));
+    if (block == NULL) {
+        mem_exhausted(size);
+    }
+    return block;
+}
+
 void *mem_alloc(size_t size) {
     bool is_large = is_cache_enabled && size >= MEM_LARGE;
     void *pointer = is_large ? cache_take(size) : NULL;
@@ -114,7 +125,7 @@ void *mem_alloc(size_t size) {
     }
     pointer = malloc(nonzero_size(size));
     if (pointer == NULL) {
-        mem_exhausted(size);
+        pointer = retry_allocation(NULL, size);
     }
     if (is_large) {
         ask_for_huge_pages(pointer, size);
@@ -129,7 +140,7 @@ void *mem_zalloc(size_t count, size_t size) {
     bool is_small = total <= SMALL_BLOCK_MAX;
     void *pointer = is_small ? malloc(total) : calloc(1, total);
     if (pointer == NULL) {
-        mem_exhausted(total);
+        return memset(retry_allocation(NULL, total), 0, total);
     }
     return is_small ? memset(pointer, 0, total) : pointer;
 }
@@ -146,10 +157,7 @@ void *mem_realloc(void *pointer, size_t size) {
         return large;
     }
     void *moved = realloc(pointer, nonzero_size(size));
-    if (moved == NULL) {
-        mem_exhausted(size);
-    }
-    return moved;
+    return moved != NULL ? moved : retry_allocation(pointer, size);
 }
 
 char *mem_strdup(const char *text) {

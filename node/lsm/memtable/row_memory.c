@@ -51,6 +51,10 @@ void *row_memory_alloc(size_t size) {
     }
     pthread_mutex_lock(&lock);
     void *block = pool_alloc(pool_for(size));
+    if (block == NULL) {
+        mem_trim(true); /* Cached blocks count toward the process's limit. */
+        block = pool_alloc(pool_for(size));
+    }
     pthread_mutex_unlock(&lock);
     if (block == NULL) {
         mem_exhausted(size);

@@ -1,5 +1,9 @@
 /* Large blocks that are used again, with their pages. */
+#include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
+#include <unistd.h>
 
 #include "base/mem.h"
 #include "tests/unit/test.h"
@@ -41,3 +45,30 @@ TEST(a_block_keeps_its_bytes_as_it_grows) {
     mem_free(block);
     mem_free(NULL);
 }
+
+#if !defined(__SANITIZE_ADDRESS__) && !defined(__SANITIZE_THREAD__)
+static size_t address_space_bytes(void) {
+    char line[128];
+    FILE *file = fopen("/proc/self/statm", "re");
+    assert_non_null(file);
+    assert_non_null(fgets(line, sizeof line, file));
+    (void)fclose(file);
+    return strtoull(line, NULL, 10) * (size_t)sysconf(_SC_PAGESIZE);
+}
+
+TEST(cached_blocks_are_released_at_the_process_limit) {
+    enum { CACHED = 120 << 20, WANTED = 80 << 20 };
+    struct rlimit old;
+    mem_enable_large_cache();
+    mem_trim(true);
+    mem_free(mem_alloc(CACHED));
+    assert_int_equal(getrlimit(RLIMIT_AS, &old), 0);
+    const struct rlimit tight = {address_space_bytes() + WANTED / 2, old.rlim_max};
+    assert_int_equal(setrlimit(RLIMIT_AS, &tight), 0);
+    void *block = mem_alloc(WANTED);
+    assert_int_equal(setrlimit(RLIMIT_AS, &old), 0);
+    assert_non_null(block);
+    mem_free(block);
+    mem_trim(true);
+}
+#endif
