@@ -175,7 +175,9 @@ enum peer_priority forward_recall_encode(const struct forward_recall *recall, ui
         buffer_put_u64(header, recall->since);
         buffer_put_u64(header, recall->term);
     }
-    return forward_put_body(type, shard, recall->records, header, attachment, message);
+    (void)forward_put_body(type, shard, recall->records, header, attachment, message);
+    /* An answer reports large results as lost, so it must not overtake their replies. */
+    return type == PEER_MESSAGE_RECALLED ? PEER_PRIORITY_BULK : PEER_PRIORITY_NORMAL;
 }
 
 bool forward_recall_decode(const struct peer_message *message, struct forward_recall *recall) {

@@ -446,6 +446,7 @@ uint64_t router_flush(struct router *router, uint64_t now_ms) {
         may_wait && delays_round(router, now_ms) ? router->commit_delay.until_ms : 0;
     uint64_t due_ms = UINT64_MAX;
     struct commit_round round = {0};
+    unsent_replies_flush(&router->unsent);
     SHARD_SET_EACH (i, &router->gathering) {
         struct route *route = &router->routes[i];
         uint64_t until_ms = may_wait ? lead_batch_deadline_ms(route, delay_until_ms) : 0;
@@ -509,6 +510,7 @@ struct router *router_new(const struct router_options *options) {
     router->outcomes = outcomes_new(LIMIT_SHARDS, (uint64_t)2 * options->request_timeout_ms +
                                                       2 * ROUTER_SILENCE_MS);
     router->recent_pops = recent_pops_new();
+    unsent_replies_init(&router->unsent, &router->options.port);
     list_init(&router->finished);
     list_init(&router->ops);
     list_init(&router->gate);
@@ -553,6 +555,7 @@ void router_free(struct router *router) {
     router_deliver_results(router);
     backlogs_free(router);
     outcomes_free(router->outcomes);
+    unsent_replies_free(&router->unsent);
     recent_pops_free(router->recent_pops);
     buffer_free(&router->header);
     mem_free(router->routes);

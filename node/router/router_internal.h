@@ -7,6 +7,7 @@
 #include "node/router/outcomes.h"
 #include "node/router/recent_pops.h"
 #include "node/router/router.h"
+#include "node/router/unsent_replies.h"
 
 enum {
     ROUTER_FORWARDED_READS = 1 << 17, /* the limit for forwarded reads in flight */
@@ -159,6 +160,7 @@ struct router {
     unsigned forwarded_reads;
     struct outcomes *outcomes;
     struct recent_pops *recent_pops;
+    struct unsent_replies unsent;
     struct router_stats stats;
     struct buffer header; /* Forwarded operations and their replies are encoded here. */
 

@@ -9,7 +9,9 @@
 
 /* --- replies to other nodes ------------------------------------------------------------------- */
 
-static void send_reply(struct route *route, uint64_t node, const struct forward_reply *reply) {
+/* If the send queue is full, a reply is dropped unless the gateway depends on it. */
+static void send_or_hold_reply(struct route *route, uint64_t node,
+                               const struct forward_reply *reply, bool is_needed) {
     struct router_port *port = &route->router->options.port;
     struct buffer *header = &route->router->header;
     struct payload *attachment = NULL;
@@ -17,8 +19,16 @@ static void send_reply(struct route *route, uint64_t node, const struct forward_
     header->size = 0;
     enum peer_priority priority =
         forward_reply_encode(reply, (uint16_t)route->number, header, &attachment, &message);
-    (void)port->send(port->data, node, priority, &message);
+    if (is_needed) {
+        unsent_replies_send(&route->router->unsent, node, priority, &message);
+    } else {
+        (void)port->send(port->data, node, priority, &message);
+    }
     payload_unref(attachment);
+}
+
+static void send_reply(struct route *route, uint64_t node, const struct forward_reply *reply) {
+    send_or_hold_reply(route, node, reply, false);
 }
 
 static struct forward_reply reply_to(const struct forward *forward, enum forward_reply_kind kind) {
@@ -35,7 +45,7 @@ void lead_reply(struct route *route, const struct job_result *result) {
                                   .kind = FORWARD_REPLY_RESULT,
                                   .index = result->index,
                                   .result = result->result};
-    send_reply(route, result->request_id.node, &reply);
+    send_or_hold_reply(route, result->request_id.node, &reply, result->is_kept);
 }
 
 /* Returns the position of `node` in route->refused, or n_refused if it is not listed. */
@@ -504,7 +514,7 @@ void lead_receive(struct route *route, uint64_t from, const struct forward *forw
     bool room = is_write ? (is_fence(forward) ? has_batch_slots(route) : can_batch_more(route)) &&
                                !group_is_transferring(route->shard->group)
                          : router->forwarded_reads < ROUTER_FORWARDED_READS;
-    if (!can_take || !room) {
+    if (!can_take || !room || (is_write && unsent_replies_exist(&router->unsent, from))) {
         lead_refuse(route, from, forward);
         return;
     }

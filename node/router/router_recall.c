@@ -113,7 +113,9 @@ bool recall_receive(struct router *router, uint64_t from, const struct peer_mess
     }
     struct route *route = router_route(router, message->group, recall.is_scripts);
     if (message->type == PEER_MESSAGE_RECALL) {
-        answer(route, from, &recall);
+        if (!unsent_replies_exist(&router->unsent, from)) { /* The gateway will ask again. */
+            answer(route, from, &recall);
+        }
         return true;
     }
     return recall.boot != router->options.boot || take_answer(route, &recall);

@@ -5,7 +5,7 @@ docs/testing.md describes the generator and its environment variables."""
 import os
 
 from generator.campaign import Campaign
-from generator.datasets import make_datasets
+from generator.datasets import Dataset, make_datasets
 from generator.request import Request
 from generator.strategies import Strategies
 from generator.target import Setup, Target
@@ -53,6 +53,15 @@ class GeneratedRequestsTest(ClusterTest):
             )
 
         self.explore(Setup(n_nodes=4), 0.01, generate)
+
+    def test_large_pops_through_a_node_without_a_replica(self):
+        """The second reply does not fit into the leader's send queue behind the first."""
+        target = Target(Setup(n_nodes=4), {"list": Dataset("list", 36, 1 << 20)})
+        self.addCleanup(target.close)
+        target.start()
+        pops = ("LPOP k 2", "LPOP k 34")
+        outcome = target.run(Request("list", pops, via="none", warm_up=2000, only_pops=True))
+        self.assertEqual(outcome.delivered, 36)
 
     @big
     def test_soak_in_little_memory(self):
