@@ -22,3 +22,5 @@ foreach(source ${FUZZ_TARGETS})
 -rss_limit_mb=2048 -timeout=10 -artifact_prefix=found-${name}/ found-${name} ${corpus}")
   set_tests_properties(fuzz/${name} PROPERTIES LABELS fuzz)
 endforeach()
+# This target uses the fixtures of the unit tests.
+target_link_libraries(fuzz_budget PRIVATE PkgConfig::CMOCKA)
