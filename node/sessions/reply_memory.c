@@ -153,9 +153,24 @@ static bool has_room_for_write(const struct session *session) {
            host->limits.max_replies / 2;
 }
 
-bool reply_memory_holds_writes(const struct session *session) {
-    return session->reply_memory.n_writes + session->scripts > 0 &&
-           (session->unsent >= session->host->limits.max_output || !has_room_for_write(session));
+static void report_write_wait(struct session *session) {
+    if (!session->reply_memory.is_wait_reported) {
+        session->reply_memory.is_wait_reported = true;
+        session_limits_reached(session->host, CLIENT_LIMIT_OUTPUT, session->peer,
+                               session_project(session), NULL);
+    }
+}
+
+bool reply_memory_holds_writes(struct session *session) {
+    if (session->reply_memory.n_writes + session->scripts == 0) {
+        return false;
+    }
+    if (!has_room_for_write(session)) {
+        report_write_wait(session);
+        return true;
+    }
+    session->reply_memory.is_wait_reported = false;
+    return session->unsent >= session->host->limits.max_output;
 }
 
 static bool try_enter_window(struct session *session, struct write_window *window,
@@ -216,10 +231,8 @@ static bool poll_write(struct session *session, uint64_t now_ms) {
         return true;
     }
     /* Waiting for the window to grow is routine, so only a lack of memory is reported. */
-    if (!memory->is_wait_reported && !has_room_for_write(session)) {
-        memory->is_wait_reported = true;
-        session_limits_reached(session->host, CLIENT_LIMIT_OUTPUT, session->peer,
-                               session_project(session), NULL);
+    if (!has_room_for_write(session)) {
+        report_write_wait(session);
     }
     if (now_ms < memory->until_ms) {
         return false;

@@ -36,7 +36,7 @@ enum reservation reply_memory_reserve(struct session *session, size_t size);
  * passes to write_window_leave() when the write has ended. */
 enum reservation reply_memory_admit_write(struct session *session, struct write_window **window);
 /* Whether the postponed writes of the session must wait until replies have been read. */
-bool reply_memory_holds_writes(const struct session *session);
+bool reply_memory_holds_writes(struct session *session);
 /* Ends the reservation, if there is one, and returns its size. */
 size_t reply_memory_release(struct session *session);
 /* Serves the waiting sessions in their order of arrival. Call it once per loop iteration. */

@@ -101,20 +101,17 @@ class Tenants(ClusterTest):
 
         wait_for(is_refused, f"the refusal {text}")
 
-    def stall(self, protocol, command, connections=40, **options):
+    def stall(self, protocol, command, connections=40, key="large", **options):
         before = self.figure("limit_reached_output")
-        self.send(protocol, command, "large", connections=connections, **options)
+        self.send(protocol, command, key, connections=connections, **options)
         wait_for(
             lambda: self.figure("limit_reached_output") >= before + connections // 2,
             "the limit on replies",
         )
 
-    def stall_scripts(self, protocol, closed):
-        before = self.figure("limit_reached_output")
-        while self.figure("limit_reached_output") < before + closed:
-            self.assertLess(len(self.sockets), 40)
-            self.send(protocol, "EVAL", "return(redis.call('get','large'))", b"0")
-            self.await_reply()
+    def stall_scripts(self, protocol, connections):
+        script = "return(redis.call('get','large'))"
+        self.stall(protocol, "EVAL", connections, key=script, value=b"0")
 
     def await_reply(self):
         """Waits until the newest connection has received more than the reply to AUTH."""
@@ -165,12 +162,12 @@ class ReplyMemoryTest(Tenants):
             self.await_release()
 
     @sanitizer
-    def test_unread_results_of_scripts_close_connections(self):
+    def test_unread_results_of_scripts_make_later_scripts_wait(self):
         self.start(max_memory=0, max_memory_inflight="1MiB")
         self.store_large()
-        self.stall_scripts("rest", closed=2)
+        self.stall_scripts("rest", 12)
         self.check_quiet()
-        wait_for(lambda: self.figure("reply_bytes") <= 65 * MIB, "the connections to be closed")
+        self.assertLess(self.figure("reply_bytes"), 65 * MIB)
         self.await_release()
 
     @asan
@@ -374,7 +371,7 @@ class EachLimitTest(Tenants):
     def test_replies_of_scripts(self):
         self.start(3, max_memory="512MiB")
         self.store_large()
-        self.exhaust(lambda protocol: self.stall_scripts(protocol, closed=8), ["resp", "rest"])
+        self.exhaust(lambda protocol: self.stall_scripts(protocol, 40), ["resp", "rest"])
 
     @big
     def test_incomplete_requests(self):
