@@ -67,3 +67,4 @@ bool keyspace_ensure_project(struct operation *op);
 bool keyspace_admit(struct operation *op, int64_t growth);
 /* Does the same for storing a string of this size, which must also fit the budget. */
 bool keyspace_admit_value(struct operation *op, const struct key *key, uint64_t size);
+enum machine_event_kind keyspace_string_event(const struct operation *op);

@@ -256,7 +256,7 @@ void keyspace_notify(struct operation *op, enum machine_event_kind kind, struct 
     }
 }
 
-static inline enum machine_event_kind string_event(const struct operation *op) {
+enum machine_event_kind keyspace_string_event(const struct operation *op) {
     enum machine_event_kind kind = command_rules[op->command->kind].event;
     return machine_event_edits_string(kind) && has_redis_notifications(op) ? kind
                                                                            : MACHINE_EVENT_SET;
@@ -323,7 +323,7 @@ static inline void put(struct operation *op, const struct key *key, struct slice
             .size = value.size, .expires_at_ms = expires_at_ms, .version = op->context->index};
         row_put(op->context->keyspace, op->project, key, &after, value,
                 op->audience | (sets_expiry && expires_at_ms != 0 ? MACHINE_EVENT_SET_TIMED
-                                                                  : string_event(op)));
+                                                                  : keyspace_string_event(op)));
     }
 }
 

@@ -253,7 +253,7 @@ void row_put(struct keyspace *keyspace, struct project *project, const struct ke
 }
 
 uint8_t *row_edit(struct keyspace *keyspace, struct project *project, const struct key *old,
-                  struct slice value, size_t size) {
+                  struct slice value, size_t size, unsigned event) {
     const struct internal_key place = internal_key_of(project, old->name);
     const struct row row = {.exists = true,
                             .expires_at_ms = old->expires_at_ms,
@@ -281,7 +281,7 @@ uint8_t *row_edit(struct keyspace *keyspace, struct project *project, const stru
         buffer_put_u64(&keyspace->edited, project->id);
         buffer_put_bytes(&keyspace->edited, old->name);
     }
-    record_change(keyspace, project, old, &row, size, MACHINE_EVENT_SET);
+    record_change(keyspace, project, old, &row, size, event);
     return cached->data + cached->key_size;
 }
 

@@ -129,7 +129,7 @@ void row_remove(struct keyspace *keyspace, struct project *project, const struct
  * next lookup. `value` is the current string. Repeated edits in one entry neither copy nor hash it,
  * so the digest is not valid until rows_finish_edits(). */
 uint8_t *row_edit(struct keyspace *keyspace, struct project *project, const struct key *old,
-                  struct slice value, size_t size);
+                  struct slice value, size_t size, unsigned event);
 void rows_finish_edits(struct keyspace *keyspace);
 /* Adds a missing row of any kind from another machine, with its type, expiry time and version.
  * Returns false if it is a malformed head. */

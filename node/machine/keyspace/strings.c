@@ -94,6 +94,7 @@ uint8_t *keyspace_edit(struct operation *op, const struct key *key, uint64_t siz
     }
     struct slice value = keyspace_view(op, key, 0);
     return op->context->code == ERROR_NONE
-               ? row_edit(op->context->keyspace, op->project, key, value, (size_t)size)
+               ? row_edit(op->context->keyspace, op->project, key, value, (size_t)size,
+                          op->audience | keyspace_string_event(op))
                : NULL;
 }
