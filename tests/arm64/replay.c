@@ -8,8 +8,9 @@
 static void on_result(void *data, uint64_t index, struct gateway_request_id request_id,
                       struct result *result) {
     (void)index;
-    (void)request_id;
-    result_encode(data, result);
+    if (request_id.node != 0) { /* The results of purges are not recorded. */
+        result_encode(data, result);
+    }
 }
 
 static bool replay_next(struct machine *machine, struct reader *recording) {
