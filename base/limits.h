@@ -95,14 +95,15 @@ enum {
 #define LIMIT_ONCE_TTL_MAX_MS (24 * 60 * 60 * 1000)
 #define LIMIT_ONCE_TTL_DEFAULT_MS (10 * 60 * 1000)
 
-/* In order: the CPU time of one script, the elapsed time of a batch of scripts, the startup time of
- * the sandbox process, and the size of its address space. */
-#define LIMIT_SCRIPT_CPU_MS 500
+/* The CPU time of a script below feature level 6, whose gateways do not wait for long scripts. */
+#define LIMIT_SCRIPT_CPU_LEVEL_5_MS 500
+/* A batch of scripts may take four times its limit on CPU time, and at least this long. */
 #define LIMIT_SCRIPT_WALL_MS 2000
+/* The startup time of a sandbox process, and the size of its address space. */
 #define LIMIT_SCRIPT_START_MS 10000
-#define LIMIT_SCRIPT_ADDRESS_SPACE (1 * GIB)
+#define LIMIT_SCRIPT_ADDRESS_SPACE (2 * GIB)
 /* The scripts that a node runs at once, and the maximum of script_processes. */
-#define LIMIT_SCRIPTS_RUNNING 4
+#define LIMIT_SCRIPTS_RUNNING 8
 #define LIMIT_SCRIPT_PROCESSES 4096
 /* The source size of one script, and of all stored scripts of a project. */
 #define LIMIT_SCRIPT_TEXT (512 * KIB)

@@ -1,7 +1,7 @@
 add_subdirectory(lsm)
 add_subdirectory(machine)
 file(GLOB_RECURSE NODE_SOURCES RELATIVE ${CMAKE_CURRENT_SOURCE_DIR} CONFIGURE_DEPENDS *.c)
-list(FILTER NODE_SOURCES EXCLUDE REGEX "^(lsm/|tree/|machine/|sandbox/|main.c)")
+list(FILTER NODE_SOURCES EXCLUDE REGEX "^(lsm/|tree/|machine/|sandbox/lua/|sandbox/[^/]*$|main.c)")
 # The server without its main(), so that tests can link it.
 add_library(node STATIC ${NODE_SOURCES})
 target_link_libraries(node PUBLIC formats backup machine consensus PkgConfig::UV PkgConfig::ZLIB)

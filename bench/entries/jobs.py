@@ -2,7 +2,8 @@
 
 BullMQ adds jobs and then processes them at concurrency 50, with generated and with random job IDs.
 It connects to a follower. The systems take turns, and the medians of all rounds are printed.
-kv.queue does the same, without and with a backlog of delayed jobs.
+kv.queue does the same, without and with a backlog of delayed jobs. The large calls, such as
+drain(), each affect a whole backlog of BullMQ jobs, and run once.
 """
 
 import argparse
@@ -18,6 +19,7 @@ from entries.nodejs import prepare
 from harness.wait import wait_for
 
 BULLMQ_GOAL = 0.5  # of the rate on Redis
+LARGE_GOAL = 3  # times the duration on Redis
 QUEUE_GOAL = 1.0
 BACKLOG_GOAL = 0.8  # of the rate without a backlog
 START_GOAL_MS = 100
@@ -27,7 +29,8 @@ Rates = dict[str, float]
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
-    parser.add_argument("--only", choices=["bullmq", "queue"])
+    parser.add_argument("--only", choices=["bullmq", "large", "queue"])
+    parser.add_argument("--large", type=int, default=100000, help="jobs that a large call affects")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--jobs", type=int, default=20000, help="per round")
     parser.add_argument("--backlog", type=int, default=1000000, help="delayed jobs of kv.queue")
@@ -71,6 +74,17 @@ def compare(
     return is_met
 
 
+def measure_large(port: int, redis_port: int, jobs: int) -> bool:
+    own, redis = (run_node("nodejs/bullmq_large.mjs", each, jobs) for each in (port, redis_port))
+    ratios = {name: ms / redis[name] for name, ms in own.items()}
+    for name, ratio in ratios.items():
+        say(
+            f"BullMQ, {name:23} {own[name]:6,.0f} ms   Redis {redis[name]:6,.0f} ms   "
+            f"ratio {ratio:.2f}   goal {LARGE_GOAL}: {verdict(ratio <= LARGE_GOAL)}"
+        )
+    return max(ratios.values()) <= LARGE_GOAL
+
+
 def measure_queue(port: int, redis_port: int, options: argparse.Namespace) -> bool:
     run_node("nodejs/queue.mjs", port, "loaded", "backlog", options.backlog)
     empty, loaded, redis = [], [], []
@@ -97,12 +111,14 @@ def measure(directory: str, options: argparse.Namespace) -> bool:
     with serving(directory) as cluster, durable_redis(f"{directory}/redis") as redis_port:
         lift_quota(cluster)
         port = cluster.others(cluster.leader_of())[0].port
-        for ids in ("random", "generated") if options.only != "queue" else ():
+        for ids in ("random", "generated") if options.only in (None, "bullmq") else ():
             own, redis = [], []
             for _ in range(options.rounds):
                 own.append(run_node("nodejs/bullmq.mjs", port, options.jobs, ids))
                 redis.append(run_node("nodejs/bullmq.mjs", redis_port, options.jobs, ids))
             is_met &= compare(f"BullMQ, {ids} IDs", own, redis, BULLMQ_GOAL)
-        if options.only != "bullmq":
+        if options.only in (None, "large"):
+            is_met &= measure_large(port, redis_port, options.large)
+        if options.only in (None, "queue"):
             is_met &= measure_queue(port, redis_port, options)
     return is_met

@@ -32,7 +32,7 @@ static void on_change(void *data, const struct project *project, const struct ke
 
 static void open_machine(struct mirror *mirror) {
     const struct machine_options options = {
-        .path = "/scripts", .cluster = "scripts", .is_in_memory = true, .rows_bytes = GIB};
+        .path = "scripts", .cluster = "scripts", .is_in_memory = true, .rows_bytes = GIB};
     struct error error;
     if (machine_open(&mirror->machine, &options, &error) != ERROR_NONE) {
         assert_fatal("cannot create the state machine for scripts: %s", error.message);
@@ -51,6 +51,11 @@ struct mirror *mirror_new(const struct mirror_port *port) {
     mirror->port = *port;
     open_machine(mirror);
     return mirror;
+}
+
+void mirror_free(struct mirror *mirror) {
+    machine_abandon(mirror->machine);
+    mem_free(mirror);
 }
 
 static struct project *open_project(struct catalog *catalog, struct slice name) {

@@ -16,6 +16,7 @@ struct mirror_port {
 };
 
 struct mirror *mirror_new(const struct mirror_port *port);
+void mirror_free(struct mirror *mirror);
 /* Frees pages, deleted and expired keys, and the rows of other databases than the selected one. If
  * the rest exceeds `max_bytes`, frees that too. */
 void mirror_trim(struct mirror *mirror, uint64_t max_bytes);

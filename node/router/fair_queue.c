@@ -7,7 +7,8 @@ struct project_queue {
     struct hash_node node; /* its hash is op.project */
     int64_t credit;        /* the bytes that the project may still send in this turn */
     uint64_t held_bytes;
-    bool is_active; /* in queue->projects */
+    uint64_t held_deadline_ms; /* the latest deadline of a held operation */
+    bool is_active;            /* in queue->projects */
     struct list_node ops;
 };
 
@@ -65,6 +66,11 @@ void fair_queue_push(struct fair_queue *queue, struct op *op) {
     update(queue, pending);
 }
 
+static uint64_t deadline_of(const struct project_queue *pending, const struct op *op) {
+    return op->deadline_ms > pending->held_deadline_ms ? op->deadline_ms
+                                                       : pending->held_deadline_ms;
+}
+
 static void set_held(struct fair_queue *queue, struct op *op, bool is_held) {
     if (op->is_held != is_held) {
         struct project_queue *pending = queue_of(queue, op->project);
@@ -77,6 +83,8 @@ static void set_held(struct fair_queue *queue, struct op *op, bool is_held) {
 
 void fair_queue_hold(struct fair_queue *queue, struct op *op) {
     set_held(queue, op, true);
+    struct project_queue *pending = queue_of(queue, op->project);
+    pending->held_deadline_ms = deadline_of(pending, op);
 }
 
 void fair_queue_release(struct fair_queue *queue, struct op *op) {
@@ -105,6 +113,7 @@ struct op *fair_queue_pop(struct fair_queue *queue) {
     struct project_queue *pending = first_with_credit(queue);
     struct op *op = LIST_ENTRY(list_first(&pending->ops), struct op, link);
     list_remove(&op->link);
+    op->deadline_ms = deadline_of(pending, op);
     pending->credit -= (int64_t)fair_queue_weight(op);
     update(queue, pending);
     return op;
@@ -124,7 +133,7 @@ static void take_expired(struct fair_queue *queue, struct list_node *projects, u
                          struct list_node *late) {
     LIST_EACH_SAFE(struct project_queue, pending, projects, link) {
         LIST_DRAIN(struct op, op, &pending->ops, link) {
-            if (op->deadline_ms > now_ms) {
+            if (deadline_of(pending, op) > now_ms) {
                 break;
             }
             list_move(late, &op->link);
@@ -142,7 +151,8 @@ static uint64_t first_deadline(const struct list_node *projects, uint64_t otherw
     LIST_EACH(const struct project_queue, pending, projects, link) {
         if (!list_empty(&pending->ops)) {
             const struct op *op = LIST_ENTRY(pending->ops.next, struct op, link);
-            otherwise = op->deadline_ms < otherwise ? op->deadline_ms : otherwise;
+            uint64_t deadline_ms = deadline_of(pending, op);
+            otherwise = deadline_ms < otherwise ? deadline_ms : otherwise;
         }
     }
     return otherwise;

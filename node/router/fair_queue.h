@@ -43,7 +43,8 @@ struct op *fair_queue_pop(struct fair_queue *queue);
 void fair_queue_put_back(struct fair_queue *queue, struct op *op);
 
 /* Counts a sent operation that the leader holds behind scripts. A project is paused, and gets no
- * turns, while it has FAIR_QUEUE_HELD_BYTES of them. Both calls may be repeated. */
+ * turns, while it has FAIR_QUEUE_HELD_BYTES of them. Its queued operations do not expire before the
+ * held ones. Both calls may be repeated. */
 void fair_queue_hold(struct fair_queue *queue, struct op *op);
 void fair_queue_release(struct fair_queue *queue, struct op *op);
 bool fair_queue_is_paused(const struct fair_queue *queue, uint64_t project);

@@ -75,7 +75,7 @@ void router_finish(struct router *router, struct op *op, struct result *result) 
     list_remove(&op->link);
     if (!op->is_forwarded) {
         router_leave_window(&router->routes[op->shard], op);
-        fair_queue_release(&router->routes[op->shard].queue, op);
+        fair_queue_release(&router_route_of(router, op)->queue, op);
         if (op->sequence != 0) {
             release_sequence(router, op);
         }
@@ -176,6 +176,10 @@ static bool may_send(struct route *route, const struct op *next, uint64_t leader
     }
     if (leader == route->router->options.self) {
         return op->state != OP_FORWARDED;
+    }
+    if (route->is_scripts && LIST_ENTRY(route->inflight.prev, struct op, link)->is_held) {
+        /* All have arrived, so none can be overtaken, and they may stay in flight for long. */
+        route->priority = is_large(next) ? PEER_PRIORITY_BULK : PEER_PRIORITY_NORMAL;
     }
     return op->state == OP_FORWARDED && op->link_epoch == epoch && priority_allows(route, next);
 }

@@ -149,6 +149,10 @@ bool router_take_script(struct router *router, struct router_script *script);
 /* Returns false if the script must no longer be proposed, because this node has lost the leadership
  * or the gateway will resend it. Such a script needs no reply. */
 bool router_wants_script(const struct router *router, const struct router_script *script);
+/* Tells the script's gateway to keep waiting, which restarts its timeout. */
+void router_renew_script(struct router *router, const struct router_script *script);
+/* How often scripts and holds must be renewed. */
+uint64_t router_renewal_ms(const struct router *router);
 /* Returns true, and stores the error in `result`, if there is no disk space for a script's effects.
  * A nearly full disk refuses only those that enlarge the state. */
 bool router_refuses_script(const struct router *router, unsigned shard, bool grows,
@@ -177,6 +181,8 @@ struct router_hold {
  * name must outlive the hold. The router may refuse the hold, or end it at any time. */
 void router_hold(struct router *router, unsigned shard, struct slice project,
                  struct router_hold *hold);
+/* Restarts the time limit of a hold that is in force, and the timeouts of its operations. */
+void router_renew_hold(struct router_hold *hold);
 /* Ends the hold if it is in force, and proposes the queued writes. */
 void router_release_hold(struct router_hold *hold);
 /* Takes the next script whose entry was applied without effect (RESULT_SCRIPT_CONFLICT), or returns

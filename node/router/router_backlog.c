@@ -111,6 +111,10 @@ bool backlog_take_back(struct router *router, struct op *op) {
     return true;
 }
 
+void backlog_note_progress(const struct router *router, struct backlog *backlog) {
+    backlog->deadline_ms = router_now(router) + router->options.request_timeout_ms;
+}
+
 bool backlog_on_result(struct router *router, struct op *op, const struct result *result) {
     bool is_postponed = result->kind == RESULT_ERROR && result->integer == REFUSAL_POSTPONED;
     if (op->backlog == NULL && !is_postponed) {
@@ -128,7 +132,7 @@ bool backlog_on_result(struct router *router, struct op *op, const struct result
     }
     if (op->seen_index != 0) {
         backlog->n_finished++;
-        backlog->deadline_ms = router_now(router) + router->options.request_timeout_ms;
+        backlog_note_progress(router, backlog);
     }
     leave(op);
     return false;

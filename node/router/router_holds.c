@@ -33,6 +33,11 @@ static void before_proposal(void *data) {
     }
 }
 
+static uint64_t deadline_after(const struct router *router, uint64_t limit_ms) {
+    uint64_t patience_ms = router->options.request_timeout_ms / 2;
+    return router_now(router) + (limit_ms < patience_ms ? limit_ms : patience_ms);
+}
+
 void router_hold(struct router *router, unsigned shard, struct slice project,
                  struct router_hold *hold) {
     struct route *route = &router->routes[shard];
@@ -40,19 +45,32 @@ void router_hold(struct router *router, unsigned shard, struct slice project,
         return;
     }
     bool covers_shard = route->shard->state.level < MACHINE_LEVEL_5;
-    uint64_t limit_ms = covers_shard ? HOLD_SHARD_MS : HOLD_MS;
-    uint64_t patience_ms = router->options.request_timeout_ms / 2;
-    *hold = (struct router_hold){.route = route,
-                                 .index = group_last_index(route->shard->group),
-                                 .project = project,
-                                 .covers_shard = covers_shard,
-                                 .until_ms = router_now(router) +
-                                             (limit_ms < patience_ms ? limit_ms : patience_ms)};
+    *hold = (struct router_hold){
+        .route = route,
+        .index = group_last_index(route->shard->group),
+        .project = project,
+        .covers_shard = covers_shard,
+        .until_ms = deadline_after(router, covers_shard ? HOLD_SHARD_MS : HOLD_MS)};
     list_init(&hold->ops);
     list_init(&hold->forwards);
     list_push(&route->holds, &hold->link);
     route->shard->before_proposal = before_proposal;
     route->shard->before_proposal_data = route;
+}
+
+void router_renew_hold(struct router_hold *hold) {
+    struct route *route = hold->route;
+    if (route == NULL || route->shard->state.level < MACHINE_LEVEL_6 || hold->covers_shard) {
+        return;
+    }
+    hold->until_ms = deadline_after(route->router, HOLD_MS);
+    list_move(&route->holds, &hold->link);
+    LIST_EACH(struct op, op, &hold->ops, link) {
+        router_note_held(route, op);
+    }
+    LIST_EACH(const struct held_forward, held, &hold->forwards, link) {
+        lead_reply_held(route, held->node, &held->forward);
+    }
 }
 
 /* A failed proposal calls holds_cancel(), which empties the lists and ends the hold. */

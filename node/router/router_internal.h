@@ -249,6 +249,8 @@ bool backlog_on_result(struct router *router, struct op *op, const struct result
 /* Begins the rounds that are due. */
 void backlogs_run(struct router *router);
 void backlogs_tick(struct router *router);
+/* Restarts the timeouts of the postponed operations. */
+void backlog_note_progress(const struct router *router, struct backlog *backlog);
 /* Fails the waiting operations during a shutdown. */
 void backlogs_close(struct router *router);
 void backlogs_free(struct router *router);
@@ -299,6 +301,9 @@ static inline bool router_skip_withdrawn(struct router *router, struct op *op) {
 }
 
 /* router_timeouts.c */
+/* Restarts the timeouts of an operation that waits at the leader behind working scripts, and of the
+ * project's operations that are queued after it. */
+void router_note_held(struct route *route, struct op *op);
 /* Fails the operations whose deadline has passed. */
 void router_expire(struct route *route, uint64_t now_ms);
 

@@ -140,23 +140,52 @@ uint64_t router_applied(const struct router *router, unsigned shard) {
     return router_route(router, shard, true)->applied.index;
 }
 
+static struct forward attempt_of(const struct router_script *script) {
+    return (struct forward){.term = script->term,
+                            .stream = script->stream,
+                            .boot = script->request_id.boot,
+                            .sequence = script->request_id.sequence};
+}
+
+/* Returns NULL unless a client of this node still waits for the script. */
+static struct op *local_op_of(const struct router *router, const struct router_script *script) {
+    const struct gateway_request_id *id = &script->request_id;
+    struct op *op = router_find(router, id->sequence);
+    bool is_local = id->node == router->options.self && id->boot == router->options.boot;
+    return is_local && op != NULL && op->is_script ? op : NULL;
+}
+
+uint64_t router_renewal_ms(const struct router *router) {
+    enum { RENEWAL_MS = 250 };
+    uint64_t part_ms = router->options.request_timeout_ms / 8;
+    return part_ms < RENEWAL_MS ? part_ms : RENEWAL_MS;
+}
+
+void router_renew_script(struct router *router, const struct router_script *script) {
+    struct route *route = router_route(router, script->shard, true);
+    struct op *op = local_op_of(router, script);
+    if (!router_wants_script(router, script)) {
+        return;
+    }
+    if (script->request_id.node != router->options.self) {
+        const struct forward attempt = attempt_of(script);
+        lead_reply_held(route, script->request_id.node, &attempt);
+    } else if (op != NULL && op->state == OP_PROPOSED && op->shard == script->shard) {
+        router_note_held(route, op);
+    }
+}
+
 void router_answer_script(struct router *router, const struct router_script *script,
                           struct result *result) {
-    struct route *route = &router->routes[script->shard];
-    const struct gateway_request_id *request_id = &script->request_id;
+    struct op *op = local_op_of(router, script);
     if (!router_wants_script(router, script)) {
         return; /* the next attempt may have an effect */
     }
-    if (request_id->node != router->options.self) {
-        const struct forward attempt = {.term = script->term,
-                                        .stream = script->stream,
-                                        .boot = request_id->boot,
-                                        .sequence = request_id->sequence};
-        lead_reply_without_effect(route, request_id->node, &attempt, result);
-        return;
-    }
-    struct op *op = router_find(router, request_id->sequence);
-    if (op != NULL && op->is_script && request_id->boot == router->options.boot) {
+    if (script->request_id.node != router->options.self) {
+        const struct forward attempt = attempt_of(script);
+        lead_reply_without_effect(&router->routes[script->shard], script->request_id.node, &attempt,
+                                  result);
+    } else if (op != NULL) {
         op->seen_index = router_applied(router, script->shard);
         router_finish(router, op, result);
     }

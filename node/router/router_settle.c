@@ -353,7 +353,7 @@ static void receive_reply(struct router *router, unsigned shard, struct forward_
         return;
     }
     if (reply->kind == FORWARD_REPLY_HELD) {
-        fair_queue_hold(&route->queue, op);
+        router_note_held(route, op);
         router_leave_window(route, op); /* Other projects must not wait for it. */
         router_drain(route);
         return;

@@ -45,6 +45,17 @@ static bool extend_deadline(struct route *route, struct op *op, uint64_t now_ms)
     return true;
 }
 
+void router_note_held(struct route *route, struct op *op) {
+    uint64_t now_ms = router_now(route->router);
+    op->deadline_ms = now_ms + route->router->options.request_timeout_ms;
+    /* A broken stream blocks other projects until it is empty, so its fence must not be put off. */
+    op->sent_ms = route->stream_broken ? op->sent_ms : now_ms;
+    fair_queue_hold(&route->queue, op);
+    if (op->backlog != NULL) {
+        backlog_note_progress(route->router, op->backlog);
+    }
+}
+
 static void expire_list(struct route *route, struct list_node *list, uint64_t now_ms) {
     struct list_node late;
     list_init(&late);

@@ -35,26 +35,19 @@ struct slice node_link_read(struct buffer *frame) {
     return slice_make(frame->data + sizeof(uint32_t), frame->size - sizeof(uint32_t));
 }
 
-struct slice node_link_request(enum sandbox_message_kind kind, struct slice request,
-                               struct buffer *answer) {
+struct slice node_link_exchange(void *data, struct buffer *frame) {
+    (void)data;
     sigset_t alarm, before;
     (void)sigemptyset(&alarm);
     (void)sigaddset(&alarm, SIGPROF);
     (void)sigaddset(&alarm, SIGTERM);
-    answer->size = 0;
-    script_frame_begin(answer);
-    buffer_put_u8(answer, (uint8_t)kind);
-    buffer_append_slice(answer, request);
-    script_frame_end(answer);
     (void)sigprocmask(SIG_BLOCK, &alarm, &before); /* their handler also writes a frame */
-    node_link_write(buffer_slice(answer));
+    node_link_write(buffer_slice(frame));
     (void)sigprocmask(SIG_SETMASK, &before, NULL);
-    return node_link_read(answer);
+    return node_link_read(frame);
 }
 
-void node_link_call(enum sandbox_message_kind kind, struct slice request, struct result *result) {
-    struct buffer answer = {0};
-    enum error_code code = result_decode(node_link_request(kind, request, &answer), result, NULL);
-    ASSERT(code == ERROR_NONE);
-    buffer_free(&answer);
+void node_link_finish(void *data, struct slice frame) {
+    (void)data;
+    node_link_write(frame);
 }

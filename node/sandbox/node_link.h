@@ -8,8 +8,6 @@
 void node_link_write(struct slice bytes);
 /* Replaces the buffer's contents, and returns the body of the next frame. */
 struct slice node_link_read(struct buffer *frame);
-/* Sends a request, and returns the answer, which points into `answer`. */
-struct slice node_link_request(enum sandbox_message_kind kind, struct slice request,
-                               struct buffer *answer);
-/* Does the same for a request whose answer is a result. */
-void node_link_call(enum sandbox_message_kind kind, struct slice request, struct result *result);
+/* These implement struct engine_port. */
+struct slice node_link_exchange(void *data, struct buffer *frame);
+void node_link_finish(void *data, struct slice frame);

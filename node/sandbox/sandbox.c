@@ -20,9 +20,11 @@
 
 #include "base/assert.h"
 #include "base/limits.h"
+#include "node/sandbox/engine/runner.h"
 #include "node/sandbox/fork_server.h"
+#include "node/sandbox/lua/interpreter.h"
+#include "node/sandbox/memory_report.h"
 #include "node/sandbox/node_link.h"
-#include "node/sandbox/runner.h"
 #include "os/clock.h"
 
 /* A sandbox is confined to computation and I/O on its existing descriptors. */
@@ -53,6 +55,7 @@ static void filter_calls(void) {
         BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_KILL_PROCESS),
         BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
         ALLOW(read),
+        ALLOW(pread64),
         ALLOW(write),
         ALLOW(mmap),
         ALLOW(munmap),
@@ -100,19 +103,20 @@ static void confine(size_t memory_max) {
 }
 
 enum {
-    TICK_MS = 50,
-    SCRIPT_TICKS = LIMIT_SCRIPT_CPU_MS / TICK_MS,
-    BATCH_TICKS = 2,
-    BATCH_MEMORY = 32 << 20,
-    ANSWER_BYTES = 1 << 20 /* a batch ends early once its results reach this size */
+    TICK_MS = 10,
+    BATCH_TICKS = 8,
+    LUA_MEMORY = 256 << 20,
+    KEPT_BYTES = 1 << 20 /* of the input buffer between batches */
 };
 
 /* Ticks measure CPU time, so that scripts do not time out early on a busy machine. */
 static volatile sig_atomic_t ticks;
 static volatile sig_atomic_t script_ticks; /* since the current script began */
+static volatile sig_atomic_t max_script_ticks;
 static volatile sig_atomic_t script_number = -1;
 
 static struct runner runner;
+static struct interpreter *interpreter;
 
 /* ---- limits ---- */
 
@@ -143,8 +147,12 @@ static void end_script(int number) {
 static void on_tick(int number) {
     ticks = ticks + 1;
     script_ticks = script_ticks + 1;
-    if (script_ticks > SCRIPT_TICKS) {
+    if (script_ticks > max_script_ticks) {
         end_script(number);
+    } else if (script_number >= 0) { /* Otherwise another frame may be half written. */
+        int saved_errno = errno;
+        memory_report_send();
+        errno = saved_errno;
     }
 }
 
@@ -161,12 +169,16 @@ static void start_clock(void) {
 
 /* A batch stops early rather than delay the replies of its finished scripts. */
 static bool batch_may_continue(int began) {
-    return !runner.is_aborted && ticks - began < BATCH_TICKS &&
-           runner.effects.frame.size < ANSWER_BYTES && working_set_is_valid(&runner.set) &&
-           mirror_memory(runner.set.mirror) < BATCH_MEMORY;
+    return ticks - began < BATCH_TICKS && runner_may_continue(&runner);
+}
+
+static bool interpret(void *data, const struct script_call *call, struct buffer *reply) {
+    (void)data;
+    return interpreter_run(interpreter, call, reply);
 }
 
 static void run_batch(struct reader batch) {
+    max_script_ticks = (sig_atomic_t)(reader_u32(&batch) / TICK_MS);
     uint32_t n_runs = runner_begin_batch(&runner, &batch);
     int began = ticks;
     for (uint32_t i = 0; i < n_runs && (i == 0 || batch_may_continue(began)); i++) {
@@ -175,7 +187,8 @@ static void run_batch(struct reader batch) {
         runner_run(&runner, &batch, i);
     }
     script_number = -1;
-    if (runner_end_batch(&runner, take_cpu_us())) {
+    bool has_freed_rows = runner_end_batch(&runner, take_cpu_us());
+    if (interpreter_trim(interpreter) || has_freed_rows) {
         (void)malloc_trim(0);
     }
 }
@@ -197,20 +210,25 @@ int sandbox_main(void) {
     (void)prctl(PR_SET_PDEATHSIG, SIGKILL);
     (void)close_range(3, ~0U, 0);
     raise_oom_score();
-    runner_init(&runner);
+    runner_init(&runner,
+                &(struct engine_port){NULL, interpret, node_link_exchange, node_link_finish});
+    interpreter = interpreter_new(runner.stage, LUA_MEMORY);
     fork_server_run();
     if (getrandom(&seed, sizeof seed, 0) != sizeof seed) {
         return EXIT_FAILURE;
     }
-    runner_seed(&runner, seed);
+    stage_seed(runner.stage, seed);
+    interpreter_seed(interpreter, seed);
+    memory_report_init();
     start_clock();
     confine(LIMIT_SCRIPT_ADDRESS_SPACE);
     node_link_write(slice_make(ready, sizeof ready));
     (void)take_cpu_us(); /* No project pays for the start. */
     for (;;) {
         run_batch(reader_make(node_link_read(&batch)));
-        if (batch.capacity > ANSWER_BYTES) {
+        if (batch.capacity > KEPT_BYTES) {
             buffer_free(&batch);
         }
+        memory_report_send();
     }
 }

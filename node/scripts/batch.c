@@ -44,6 +44,7 @@ bool batch_encode(struct lane *lane, struct buffer *frame) {
         return false;
     }
     script_frame_begin(frame);
+    buffer_put_u32(frame, lane->cpu_limit_ms);
     lane->time_ms = router_time_ms(options->router, lane->shard) + lane->ahead_ms;
     buffer_put_u64(frame, lane->time_ms);
     buffer_put_u64(frame, options->max_value);
@@ -152,10 +153,12 @@ static void finish_read_only(struct lane *lane, bool has_run) {
 /* ---- the log entry ---- */
 
 /* Whether a script can be answered without a log entry, provided that no earlier script of the
- * batch needs one. A token's permission is checked only when an entry is applied. */
+ * batch needs one. A token's permission is checked only when an entry is applied. So is
+ * whether the script has to wait for a postponed one, which may bring its source. */
 static bool needs_no_entry(const struct lane *lane, const struct run *run) {
-    return run->is_pure && run->command.token == COMMAND_TOKEN_OPEN && !lane->has_scanned &&
-           lane->ahead_ms == 0 && !sources_is_new(lane, &run->calls[0]);
+    return run->is_pure && run->command.token == COMMAND_TOKEN_OPEN && !lane->needs_hold &&
+           lane->ahead_ms == 0 && sources_find(lane, run->calls[0].sha)->is_known &&
+           !sources_is_new(lane, &run->calls[0]);
 }
 
 static void add_effects(struct lane *lane, const struct run *run, struct buffer *entry) {
@@ -199,13 +202,14 @@ static bool take_run(struct lane *lane, struct run *run, bool is_disk_low, struc
 
 /* The scripts that may exceed a quota also get a reserve on a nearly full disk, which scripts that
  * free space refill. */
-static void use_disk_reserve(struct run *run, int64_t *used) {
+static void use_disk_reserve(const struct lane *lane, struct run *run, int64_t *used) {
     const struct command effects = command_view(run->effects);
     if (effects.kind != COMMAND_SCRIPT_REPLAY) {
         return;
     }
     int64_t growth = reserve_script_growth(&effects);
-    int64_t reserve = (int64_t)reserve_of_script(&effects);
+    int64_t reserve = (int64_t)reserve_of_script(
+        &effects, router_level(lane->scripts->options.router, lane->shard));
     if (growth < 0 || (reserve > 0 && growth <= reserve - *used)) {
         *used = *used + growth > 0 ? *used + growth : 0;
         run->grows = false;
@@ -228,7 +232,7 @@ static void build_entry(struct lane *lane, uint32_t count) {
         run->is_in_entry = false;
         if (has_run && is_disk_low) {
             int64_t copy = *reserve_used; /* A script that has to run again is charged then. */
-            use_disk_reserve(run, is_open ? reserve_used : &copy);
+            use_disk_reserve(lane, run, is_open ? reserve_used : &copy);
         }
         if (has_run && is_disk_low && run->grows) {
             refuse_with(lane, run, &no_space);

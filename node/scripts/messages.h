@@ -8,17 +8,20 @@
  *
  * Each frame of the sandbox protocol starts with its u32 size. The node sends:
  *
- *   BATCH    u64 cluster time, u64 max_value, u64 memory budget, u8 enum script_batch_flags,
+ *   BATCH    u32 limit on each run's CPU time in milliseconds,
+ *            u64 cluster time, u64 max_value, u64 memory budget, u8 enum script_batch_flags,
  *            u8 feature level, u32+ database, u32+ NAMEs, u32+ their ROWS,
  *            u32 source count, each with 40 bytes SHA-1, u8 whether it is known and u32+ source,
  *                in order of their SHA-1,
  *            u32 run count, each with u8 whether it is in ONCE, and u32+ a command, which is an
  *                EVAL or a TRANSACTION that contains one
- *   ROWS     u64 the index at which they were read, then a ROW for each of the first NAMEs
+ *   ROWS     u64 the index at which they were read, u8 whether the project's other writes are held
+ *            from then until the batch's entry, and a ROW for each of the first NAMEs
  *
  * NAME and ROW are described in node/machine/codec/script_rows.h. The sandbox sends:
  *
  *   u8 'r'                             ready for batches; sent once
+ *   u8 'm', u64 bytes                  its memory has changed; sent at any time
  *   u8 'a', NAMEs                      requests ROWS, and gets at least one
  *   u8 's', a command                  requests the result of a command of script_is_scan()
  *   u8 'p', u8 operation, u32+ name,   asks whether the script may use an operation; see
@@ -92,6 +95,7 @@ void script_frame_end(struct buffer *out);
 
 enum sandbox_message_kind {
     SCRIPT_READY = 'r',
+    SCRIPT_MEMORY = 'm',
     SCRIPT_REQUEST_ROWS = 'a',
     SCRIPT_REQUEST_SCAN = 's',
     SCRIPT_REQUEST_ADMISSION = 'p',

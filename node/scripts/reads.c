@@ -12,8 +12,9 @@ static void take_preamble(struct lane *lane, enum command_kind kind, struct buff
     lane->is_replaced = lane->has_read && project_id != lane->project_id;
     lane->project_id = project_id;
     if (kind == COMMAND_SCRIPT_BEGIN) {
+        lane->cpu_limit_ms = reader_u32(&reader);
         LIST_EACH(struct run, run, &lane->batch, link) {
-            run->is_decided = reader_u8(&reader) != 0;
+            run->is_decided = reader_u8(&reader) != 0 && !lane->is_read_only;
         }
     }
     buffer_consume(data, data->size - reader.rest.size);
@@ -170,7 +171,6 @@ static void gather_names(struct lane *lane) {
     mem_free(list.keys);
 }
 
-/* Only the leader's own replica gets this operation, so it does not wait for its feature level. */
 static void read_with_callers(struct lane *lane, struct slice names) {
     struct buffer callers = {0}, args = {0};
     LIST_EACH(const struct run, run, &lane->batch, link) {
@@ -191,11 +191,14 @@ void reads_begin(struct lane *lane) {
     lane->has_read = false;
     lane->is_torn = false;
     lane->is_replaced = false;
-    lane->has_scanned = false;
+    lane->needs_hold = false;
     lane->read_index = 0;
+    lane->fetched_bytes = 0;
+    lane->cpu_limit_ms = LIMIT_SCRIPT_CPU_LEVEL_5_MS;
     gather_names(lane);
     struct slice names = lane->index == 0 ? buffer_slice(&lane->names) : (struct slice){0};
-    if (lane->has_level_5 && !lane->is_read_only) {
+    /* A leader reads its own replica, which knows SCRIPT_BEGIN at every level. */
+    if (lane->has_level_5 && (!lane->is_read_only || lane_has_level_6(lane))) {
         read_with_callers(lane, names);
     } else {
         read_rows(lane, names, LIMIT_RESP_ARGS);
@@ -203,6 +206,22 @@ void reads_begin(struct lane *lane) {
 }
 
 /* ---- requests from the sandbox ---- */
+
+/* A batch that reads this much would probably conflict, and checking all its keys would double the
+ * work of the replicas. It therefore holds the project's other writes from here on. A hold that an
+ * earlier read relied on must not be replaced. */
+static void hold_if_large(struct lane *lane, size_t names_bytes) {
+    enum { LARGE_NAMES_BYTES = 256 << 10 };
+    lane->fetched_bytes += names_bytes;
+    if (lane->fetched_bytes >= LARGE_NAMES_BYTES && !lane->needs_hold && !lane->is_read_only &&
+        lane_has_level_6(lane)) {
+        router_hold(lane->scripts->options.router, lane->shard, lane_project(lane), &lane->hold);
+        lane->needs_hold = lane->hold.route != NULL;
+        if (lane->needs_hold && lane->hold.index > lane->min_index) {
+            lane->min_index = lane->hold.index;
+        }
+    }
+}
 
 bool reads_fetch(struct lane *lane, struct slice names) {
     struct reader reader = reader_make(names);
@@ -218,6 +237,7 @@ bool reads_fetch(struct lane *lane, struct slice names) {
     if (requested->size < SCRIPT_NAMES_BYTES) {
         buffer_append_slice(requested, names);
     }
+    hold_if_large(lane, names.size);
     read_rows(lane, names, 1);
     return true;
 }
@@ -228,7 +248,7 @@ bool reads_scan(struct lane *lane, struct slice bytes) {
         !script_is_scan(command.kind)) {
         return false;
     }
-    lane->has_scanned = true;
+    lane->needs_hold = true;
     read_database(lane, &command);
     return true;
 }
@@ -255,6 +275,7 @@ void reads_put_rows(struct lane *lane, struct buffer *frame) {
     /* An overlapping batch has read no rows yet, and will read them at min_index or later. */
     bool is_early = !lane->is_read_only && lane->read_index < lane->min_index;
     buffer_put_u64(frame, is_early ? lane->min_index : lane->read_index);
+    buffer_put_u8(frame, lane->needs_hold && lane->hold.route != NULL);
     if (lane->rows_read.kind == RESULT_BULK) {
         buffer_append_slice(frame, rows.rest);
     } else if (lane->rows_read.kind == RESULT_ARRAY) {

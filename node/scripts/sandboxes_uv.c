@@ -28,6 +28,7 @@ struct sandbox {
     bool is_signaled; /* The signal may arrive late, so the process gets no further batch. */
     void *work;       /* the current batch, or NULL if idle */
     uint64_t idle_since_ms;
+    uint64_t bytes; /* as last reported */
     struct buffer tenant;
     struct buffer input;
 };
@@ -40,9 +41,11 @@ struct event {
 struct sandboxes {
     struct fork_server server;
     uv_timer_t sweep;
-    struct list_node busy;
+    struct list_node busy; /* in the order in which their batches began */
     struct list_node idle; /* the least recently used one first */
     struct list_node events;
+    uint64_t bytes;
+    uint64_t max_bytes;
     unsigned n_slots;
     bool is_taken[LIMIT_SCRIPT_PROCESSES];
 };
@@ -98,6 +101,7 @@ static void stop(struct sandbox *sandbox) {
     }
     fork_server_signal(&all->server, sandbox->slot, SIGKILL);
     all->is_taken[sandbox->slot] = false;
+    all->bytes -= sandbox->bytes;
     list_remove(&sandbox->link);
     uv_close((uv_handle_t *)&sandbox->pipe, on_pipe_closed);
 }
@@ -113,12 +117,51 @@ static void on_sweep(uv_timer_t *timer) {
     }
 }
 
+/* ---- memory ---- */
+
+static void note_memory(struct sandbox *sandbox, uint64_t bytes) {
+    bytes = bytes < LIMIT_SCRIPT_ADDRESS_SPACE ? bytes : LIMIT_SCRIPT_ADDRESS_SPACE;
+    sandbox->all->bytes += bytes - sandbox->bytes;
+    sandbox->bytes = bytes;
+}
+
+/* Stops the latest of the batches that exceed an equal share, so that the earliest can finish. */
+static void evict_busy(struct sandboxes *all) {
+    struct sandbox *victim = NULL;
+    LIST_EACH(struct sandbox, sandbox, &all->busy, link) {
+        victim = sandbox->bytes > all->max_bytes / LIMIT_SCRIPTS_RUNNING ? sandbox : victim;
+    }
+    ASSERT(victim != NULL);
+    push_event(all, victim->bytes > all->max_bytes ? SANDBOX_TOO_LARGE : SANDBOX_EVICTED,
+               victim->work, (struct slice){0});
+    victim->work = NULL;
+    stop(victim);
+}
+
+static void limit_memory(struct sandboxes *all) {
+    for (unsigned n = 0; all->bytes > all->max_bytes && n < SWEEP_SANDBOXES; n++) {
+        struct sandbox *largest = NULL;
+        LIST_EACH(struct sandbox, sandbox, &all->idle, link) {
+            largest = sandbox->bytes > (largest != NULL ? largest->bytes : 0) ? sandbox : largest;
+        }
+        if (largest != NULL) {
+            stop(largest);
+        } else {
+            evict_busy(all);
+        }
+    }
+}
+
+/* ---- input ---- */
+
+enum { MEMORY_FRAME_SIZE = 1 + sizeof(uint64_t) };
+
 static void take_frames(struct sandbox *sandbox) {
     struct buffer *input = &sandbox->input;
     size_t at = 0;
     while (input->size - at >= sizeof(uint32_t)) {
         size_t size = bytes_get_u32(input->data + at);
-        if (size > FRAME_MAX || sandbox->work == NULL) {
+        if (size > FRAME_MAX || (sandbox->work == NULL && size != MEMORY_FRAME_SIZE)) {
             stop(sandbox);
             return;
         }
@@ -128,7 +171,9 @@ static void take_frames(struct sandbox *sandbox) {
         const uint8_t *frame = input->data + at + sizeof(uint32_t);
         if (size == 1 && frame[0] == SCRIPT_READY) {
             sandbox->is_ready = true;
-        } else {
+        } else if (size == MEMORY_FRAME_SIZE && frame[0] == SCRIPT_MEMORY) {
+            note_memory(sandbox, bytes_get_u64(frame + 1));
+        } else if (sandbox->work != NULL) {
             push_event(sandbox->all, SANDBOX_FRAME_RECEIVED, sandbox->work,
                        slice_make(frame, size));
         }
@@ -154,6 +199,7 @@ static void on_read(uv_stream_t *stream, ssize_t n, const uv_buf_t *space) {
     if (n > 0) {
         sandbox->input.size += (size_t)n;
         take_frames(sandbox);
+        limit_memory(sandbox->all);
     } else if (n < 0) {
         stop(sandbox);
     }
@@ -199,8 +245,12 @@ static struct sandbox *start(struct sandboxes *all, struct slice tenant) {
 
 /* ---- work ---- */
 
+unsigned sandboxes_capacity(const struct sandboxes *all) {
+    return all->n_slots < LIMIT_SCRIPTS_RUNNING ? all->n_slots : LIMIT_SCRIPTS_RUNNING;
+}
+
 unsigned sandboxes_available(const struct sandboxes *all) {
-    return LIMIT_SCRIPTS_RUNNING - list_count(&all->busy);
+    return sandboxes_capacity(all) - list_count(&all->busy);
 }
 
 struct message {
@@ -305,11 +355,12 @@ void sandboxes_kill(struct sandboxes *all, void *work, bool hard) {
     }
 }
 
-struct sandboxes *sandboxes_new(struct uv_loop_s *loop, unsigned n_processes) {
-    ASSERT(n_processes >= LIMIT_SCRIPTS_RUNNING && n_processes <= LIMIT_SCRIPT_PROCESSES);
+struct sandboxes *sandboxes_new(struct uv_loop_s *loop, unsigned n_processes, uint64_t max_bytes) {
+    ASSERT(n_processes <= LIMIT_SCRIPT_PROCESSES);
     struct sandboxes *all = mem_zalloc(1, sizeof *all);
     all->server.loop = loop;
     all->n_slots = n_processes;
+    all->max_bytes = max_bytes;
     list_init(&all->busy);
     list_init(&all->idle);
     list_init(&all->events);

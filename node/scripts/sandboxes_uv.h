@@ -12,6 +12,8 @@ struct sandboxes;
 enum sandbox_event_kind {
     SANDBOX_FRAME_RECEIVED, /* a frame arrived; its size prefix is removed */
     SANDBOX_DIED,           /* the process exited, so the batch had no effect */
+    SANDBOX_TOO_LARGE,      /* it was stopped because it needs more memory than the pool has */
+    SANDBOX_EVICTED,        /* it was stopped to leave memory for an earlier batch */
     SANDBOX_START_FAILED    /* the process could not be started */
 };
 
@@ -22,10 +24,12 @@ struct sandbox_event {
     uint32_t cpu_us;     /* taken from the end of a batch's last frame, or else 0 */
 };
 
-struct sandboxes *sandboxes_new(struct uv_loop_s *loop, unsigned n_processes);
+struct sandboxes *sandboxes_new(struct uv_loop_s *loop, unsigned n_processes, uint64_t max_bytes);
 /* Kills the processes. The pool frees itself when libuv has closed their handles. */
 void sandboxes_close(struct sandboxes *sandboxes);
 
+/* Returns how many batches may run at once. */
+unsigned sandboxes_capacity(const struct sandboxes *sandboxes);
 /* Returns how many more batches may run now. */
 unsigned sandboxes_available(const struct sandboxes *sandboxes);
 /* Sends a BATCH frame to an idle sandbox of this tenant, or to a new one. Takes

@@ -1,4 +1,5 @@
-/* Declarations shared by scripts.c, batch.c, reads.c and sources.c. */
+/* Declarations shared by the files that schedule scripts. Each file uses only those before it here.
+ */
 #pragma once
 
 #include "base/hash_table.h"
@@ -10,7 +11,10 @@ enum {
     SCRIPTS_PER_BATCH = 256, /* maximum scripts per batch */
     /* Limit on a batch's calls, and on its effects; a single script may exceed it. */
     SCRIPTS_BATCH_BYTES = 1 << 20,
-    SCRIPTS_WAIT_MS = 3000,      /* time for queuing and retries before a script fails */
+    SCRIPTS_WAIT_MS = 3000, /* how long a script waits without progress */
+    SCRIPTS_ATTEMPTS = 6,   /* of one script, which count as progress */
+    SCRIPTS_PAUSE_MS = 500, /* after a project's process had to be stopped */
+    SCRIPTS_LONG_MS = 250,  /* A batch that has run for this time needs a slot for long ones. */
     SCRIPTS_CONTENDED_MS = 1000, /* after a conflict, batches hold other writes for this long */
     SCRIPTS_READ_TRIES = 3       /* attempts of a read-only script before the leader runs it */
 };
@@ -44,8 +48,9 @@ struct run {
     struct buffer failure;   /* the error reply that run_fail() has left for the log, or empty */
     bool is_decided;         /* Its token is gone or ONCE has its reply, so it must not run. */
     unsigned tries;
-    bool has_conflict; /* a version check failed when its entry was applied */
-    bool was_batched;  /* has been part of a batch */
+    unsigned n_attempts; /* batches that began with this run */
+    bool has_conflict;   /* a version check failed when its entry was applied */
+    bool was_batched;    /* has been part of a batch */
 
     /* The sandbox's result, valid only during batch_handle_results(). */
     struct slice effects; /* a SCRIPT or SCRIPT_REPLAY command */
@@ -77,6 +82,9 @@ struct lane {
     uint64_t not_before_ms;   /* delays the next batch after a script was killed */
     uint64_t until_ms;        /* deadline for the sandbox in LANE_RUNNING */
     uint64_t contended_until_ms;
+    uint64_t progress_ms; /* when the lane was last known or expected to be working */
+    unsigned n_timeouts;  /* of consecutive batches */
+    bool expects_long;    /* The next batch waits for a slot for long batches. */
     struct router_hold hold;
     uint64_t ahead_ms; /* how far in the future the batch runs: see next_ahead_ms() */
 
@@ -85,7 +93,7 @@ struct lane {
     struct list_node proposed;
     uint64_t index;         /* of its entry, or 0 once its outcome is known */
     uint64_t overlap_bytes; /* the next batch starts early once `bytes` has reached this */
-    bool was_held;          /* until it was proposed */
+    bool was_held;          /* from its start until it was proposed */
 
     /* The current batch. */
     struct list_node batch;
@@ -105,8 +113,12 @@ struct lane {
     bool has_read;       /* `rows` has finished at least once, most recently at this position: */
     uint64_t read_index;
     unsigned read_shard;
-    bool is_torn;      /* the reads saw different positions */
-    bool has_scanned;  /* a script has read the whole keyspace */
+    bool is_torn;    /* the reads saw different positions */
+    bool needs_hold; /* It has made reads that no version check covers. */
+    bool began_held;
+    bool is_long;         /* It has one of the slots for long batches. */
+    size_t fetched_bytes; /* of the names that its sandbox has requested */
+    uint32_t cpu_limit_ms;
     unsigned n_stored; /* new sources in its entry */
     uint64_t time_ms;  /* the cluster time that its scripts see */
     uint64_t started_ms;
@@ -140,6 +152,10 @@ struct scripts {
     struct recent_texts *recent;
     uint64_t waiting_bytes;
     int64_t disk_reserve_used[LIMIT_SHARDS]; /* since the shard's disk became nearly full */
+    uint64_t renewed_ms;                     /* see router_renew_script() */
+    unsigned n_long;                         /* lanes with `is_long` */
+    bool has_long_waiter;                    /* A lane waits for a slot for long batches. */
+    bool has_waiter;                         /* A lane waits only for a sandbox. */
     unsigned n_reading; /* lanes that are preparing a batch and have reserved a sandbox */
 };
 
@@ -158,6 +174,24 @@ static inline struct buffer lane_identity(const struct lane *lane) {
     return identity;
 }
 
+static inline uint64_t scripts_now(const struct scripts *scripts) {
+    return scripts->options.now_ms(scripts->options.data);
+}
+
+/* Long batches may use half of the sandboxes, and others only while nobody waits for one. */
+static inline bool scripts_have_long_slot(const struct scripts *scripts) {
+    return scripts->n_long < sandboxes_capacity(scripts->options.sandboxes) / 2;
+}
+
+static inline bool lane_has_level_6(const struct lane *lane) {
+    return router_level(lane->scripts->options.router, lane->shard) >= MACHINE_LEVEL_6;
+}
+
+static inline uint64_t lane_wall_limit_ms(const struct lane *lane) {
+    uint64_t limit_ms = 4 * (uint64_t)lane->cpu_limit_ms;
+    return limit_ms > LIMIT_SCRIPT_WALL_MS ? limit_ms : LIMIT_SCRIPT_WALL_MS;
+}
+
 static inline struct run *lane_first(const struct lane *lane) {
     return LIST_ENTRY(lane->batch.next, struct run, link);
 }
@@ -166,6 +200,37 @@ static inline struct run *lane_first(const struct lane *lane) {
 static inline bool run_is_nested(const struct run *run) {
     return run->once.size > 0 || run->command.kind == COMMAND_TRANSACTION;
 }
+
+/* queue.c */
+
+struct lane *lane_find(struct scripts *scripts, unsigned shard, struct slice project,
+                       bool is_read_only);
+struct lane *lane_get(struct scripts *scripts, unsigned shard, struct slice project,
+                      bool is_read_only);
+void lane_release_finished(struct lane *lane);
+void lane_free(struct lane *lane);
+/* A lane that enters LANE_WAITING moves to the back of the queue, where start_lanes() frees it if
+ * it is empty. */
+void lane_set_state(struct lane *lane, enum lane_state state);
+uint64_t run_bytes(const struct run *run);
+/* A run that belongs to a batch stays allocated until the batch ends, because the batch's shared
+ * sources point into it. */
+void run_free(struct lane *lane, struct run *run);
+void run_refuse_unqueued(struct scripts *scripts, struct run *run, enum error_code code,
+                         const char *text);
+bool run_is_wanted(const struct lane *lane, const struct run *run);
+void lane_requeue_proposed(struct lane *lane);
+/* Drops scripts that were abandoned or that their gateway will resend. */
+void lane_drop_unwanted(struct lane *lane, struct list_node *runs);
+void lane_end_batch(struct lane *lane);
+/* Replies to a script and frees its run. Takes ownership of `result`. */
+void run_answer(struct lane *lane, struct run *run, struct result *result);
+void run_refuse(struct lane *lane, struct run *run, enum error_code code, const char *text);
+/* Fails a script for good. In ONCE, another attempt may take effect or have done so. The run then
+ * stays in its batch, and its error goes through the log, where the first outcome wins. */
+void run_fail(struct lane *lane, struct run *run, enum error_code code, const char *text);
+/* Moves `from` and all later runs of the batch to the front of the queue. */
+void requeue_runs(struct lane *lane, struct list_node *from);
 
 /* reads.c */
 
@@ -212,13 +277,22 @@ bool batch_encode(struct lane *lane, struct buffer *frame);
  * invalid. */
 bool batch_handle_results(struct lane *lane, struct slice done);
 
-/* scripts.c */
+/* commit.c */
 
-/* Replies to a script and frees its run. Takes ownership of `result`. */
-void run_answer(struct lane *lane, struct run *run, struct result *result);
-void run_refuse(struct lane *lane, struct run *run, enum error_code code, const char *text);
-/* Fails a script for good. In ONCE, another attempt may take effect or have done so. The run then
- * stays in its batch, and its error goes through the log, where the first outcome wins. */
-void run_fail(struct lane *lane, struct run *run, enum error_code code, const char *text);
-/* Moves `from` and all later runs of the batch to the front of the queue. */
-void requeue_runs(struct lane *lane, struct list_node *from);
+/* Holds the project's other writes if the batch that starts with `first` is likely to conflict with
+ * them. Below feature level 5, a hold delays other projects too, so it is a last resort. */
+void commit_hold_if_contended(struct lane *lane, const struct run *first);
+/* Scripts take effect in order, so a batch waits for the outcome of the previous one, and runs
+ * again if part of that has to. */
+void commit_propose(struct lane *lane);
+/* Keeps the proposed scripts that had a conflict; the router has answered the others. The outcome
+ * is known when the entry is applied, or when no script is wanted any more, since after a leader
+ * change the entry may never be applied. */
+void commit_settle(struct lane *lane);
+void commit_collect_conflicts(struct scripts *scripts);
+
+/* execution.c */
+
+void execution_begin(struct lane *lane);
+void execution_advance(struct lane *lane);
+void execution_take_event(struct scripts *scripts, struct sandbox_event *event);

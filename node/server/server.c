@@ -102,7 +102,8 @@ static void count_script_time(void *data, struct slice project, uint64_t index, 
 
 static void make_scripts(struct server *server) {
     const struct config *config = server->local.config;
-    server->sandboxes = sandboxes_new(server->local.loop, config->script_processes);
+    server->sandboxes =
+        sandboxes_new(server->local.loop, config->script_processes, config->script_memory);
     const struct scripts_options options = {.router = server->router,
                                             .sandboxes = server->sandboxes,
                                             .admit = admit_script_operation,

@@ -143,7 +143,7 @@ spec:
             failureThreshold: 6
           resources:
             limits:
-              memory: 5Gi
+              memory: 6Gi
             requests:
               cpu: "1"
               memory: 1Gi

@@ -5,7 +5,7 @@
 
 #include "base/assert.h"
 #include "base/bytes.h"
-#include "node/sandbox/library_struct.h"
+#include "node/sandbox/lua/library_struct.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

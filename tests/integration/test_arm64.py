@@ -14,7 +14,8 @@ from harness.resp import Client
 
 def number(rng):
     """Includes values next to a tie, which rounding twice gets wrong, and the ends of the range."""
-    tie = f"0x{rng.getrandbits(64) | 1 << 63:x}." + rng.choice(["8", "8" + "0" * 20 + "1", "7" + "f" * 20])
+    tie = f"0x{rng.getrandbits(64) | 1 << 63:x}."
+    tie += rng.choice(["8", "8" + "0" * 20 + "1", "7" + "f" * 20])
     return rng.choice(["", "-"]) + rng.choice([
         f"{rng.uniform(0, 10000):.{rng.randrange(6)}f}",
         f"{rng.random()}e{rng.randint(-25, 40)}",
@@ -47,7 +48,8 @@ class Arm64Test(ClusterTest):
         system = subprocess.check_output([f"{ROOT}/tests/arm64/build", f"{build}/arm64"], text=True)
         recording = self.enterContext(tempfile.NamedTemporaryFile())
         rng = random.Random(os.environ.get("IKV_TEST_SEED", "1"))
-        server = ("env", f"IKV_RECORDING={recording.name}", f"{build}/tests/unit/conversation_server")
+        server = ("env", f"IKV_RECORDING={recording.name}",
+                  f"{build}/tests/unit/conversation_server")
         with conversations.started(*server) as (port, clock):
             self.assertEqual(conversations.check("process", port, 3, clock), [])
             with Client(port) as client:

@@ -111,7 +111,8 @@ class QueueTest(Placed):
             expected[project] = [KEY.encode()]
         with node.client("many") as client:
             client.pipeline([("QADD", f"{KEY}{i}", 1, "DELAY", HOUR_MS) for i in range(1001)])
-        expected["many"] = [None]
+            client.call("QADD", f"{KEY}999", 1)
+        expected["many"] = [f"{KEY}999".encode()]
         wait_for(lambda: due_queues(node) == expected, "the delayed jobs to be due")
 
         self.succeeds(cluster, "cluster", "split", 0)

@@ -92,3 +92,16 @@ class ScriptContentionTest(ClusterTest):
             for node in self.cluster.nodes:
                 for command in ("EVAL", "EVAL_RO"):
                     self.assertEqual(node.call(command, script, 0), [19900, 0])
+
+    @quick
+    def test_a_large_script_loses_no_write_to_the_keys_that_it_reads_last(self):
+        """Such a script holds other writes instead of checking the versions of those keys."""
+        script = """for i = 1, 40 do redis.call('GETVER', ('k'):rep(8000) .. i) end
+            local n = redis.call('INCR', 'n')
+            for i = 1, 1e6 do end
+            return n"""
+        numbers = []
+        with self.writers(lambda client: numbers.append(client.call("INCR", "n"))):
+            for node in self.cluster.nodes:
+                numbers.append(node.call("EVAL", script, 0))
+        self.assertEqual(sorted(numbers), list(range(1, len(numbers) + 1)))

@@ -6,7 +6,7 @@ import signal
 
 from harness.case import ClusterTest, asan, quick
 from harness.resp import ReplyError, info_of
-from harness.sandboxes import children, sandboxes, times_waited
+from harness.sandboxes import children, limit_script_time, sandboxes, times_waited
 from harness.wait import wait_for
 
 CALL = "return redis.call(unpack(ARGV))"
@@ -95,6 +95,7 @@ class ScriptDataTest(ClusterTest):
 
     @quick
     def test_a_script_that_loops_on_a_wrong_guess_runs_again(self):
+        limit_script_time(self.node.cluster)
         script = "while redis.call('EXISTS', ARGV[1]) ~= tonumber(ARGV[2]) do end return 1"
         for i in range(20):
             self.eval(script, i, 0)
@@ -155,7 +156,7 @@ class ScriptDataTest(ClusterTest):
         script = "redis.call('RPUSH', 'log', ARGV[1]) return #redis.call('LPOP', 'l')"
         self.assertEqual(self.eval(script, "small"), 100)
         with self.assertRaisesRegex(ReplyError, "QUOTA"):
-            self.eval(script, "large" * 100)
+            self.eval(script, "beyond the reserve" * 4000)
         self.assertEqual([self.call("LLEN", key) for key in ("l", "log")], [49, 1])
 
     @quick
@@ -176,6 +177,43 @@ class ScriptDataTest(ClusterTest):
         ])
         self.assertEqual([reply.code for reply in refused], ["QUOTA"] * 5)
         self.assertEqual(self.call("LRANGE", "wait", 0, -1), [b"a", b"b"])
+
+    @quick
+    def test_every_way_of_taking_a_job_may_use_the_reserve(self):
+        self.client.pipeline([("RPUSH", "l", *"abcde"), ("SADD", "s", *"abc"), ("ZADD", "z", 1, 1)])
+        self.call("PROJECT", "SET-QUOTA", "default", 1)
+        script = "redis.call(unpack(ARGV)) return redis.call('HSET', 'taken', ARGV[1], 'a lock')"
+        for take in ("LPOP l", "RPOP l", "LTRIM l 1 -1", "SREM s a", "SPOP s", "ZMPOP 1 z MIN"):
+            self.assertEqual(self.eval(script, *take.split()), 1)
+
+    @quick
+    @asan
+    def test_a_loop_over_many_jobs_fetches_their_keys_together(self):
+        prefix = "queue" * 20 + ":"
+        ids = [f"repeat:{i * 7919 % 3000}" for i in range(3000)]
+        self.call("RPUSH", "wait", *ids)
+        self.call("MSET", *(word for each in ids for word in (prefix + each, 1)))
+        self.call("SET", prefix + ids[-5] + ":logs", 1)
+        script = """local n = 0
+            for _, id in ipairs(redis.call('LRANGE', 'wait', 0, -1)) do
+                n = n + redis.call('DEL', ARGV[1] .. id, ARGV[1] .. id .. ':logs')
+            end
+            return n + redis.call('DEL', 'wait')"""
+        self.assertEqual(self.eval(script, prefix), 3002)
+        self.assertLess(self.round_trips(), 600)
+        self.assertEqual(self.call("DBSIZE"), 0)
+
+    @quick
+    @asan
+    def test_long_strings_stay_unique_while_garbage_is_collected(self):
+        script = """local counts, padding, n = {}, ('x'):rep(1000), 0
+            for i = 1, 40000 do
+                local text = (i % 500) .. padding
+                if i % 7 == 0 then counts[text] = (counts[text] or 0) + 1 end
+            end
+            for _ in pairs(counts) do n = n + 1 end
+            return n"""
+        self.assertEqual(self.eval(script), 500)
 
     @quick
     def test_a_script_finishes_while_its_keys_keep_expiring(self):

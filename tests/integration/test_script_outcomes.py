@@ -4,12 +4,14 @@ import hashlib
 
 from harness.case import ClusterTest, asan, quick
 from harness.resp import ReplyError
+from harness.sandboxes import limit_script_time
 
 MEGABYTE = "local s = ('x'):rep(1024):rep(1024) "
+HUGE = MEGABYTE + "s = s:rep(4) local function huge() return s" + " .. s" * 70 + " end "
 TOO_BIG = "'SETRANGE', 'large', 2^25, 'x'"
 LIMITS = {
-    MEGABYTE + "return s:rep(70)": "too much memory",
-    MEGABYTE + "assert(pcall(string.rep, s, 70))": "not enough memory",
+    HUGE + "huge()": "too much memory",
+    HUGE + "assert(pcall(huge))": "not enough memory",
     MEGABYTE + "local t = {} for i = 1, 70 do t[i] = s end return t": "reply has more",
     MEGABYTE + "local t = {} for i = 1, 70 do t[i] = {ok=s} end return t": "reply has more",
     "cmsgpack.unpack(string.char(0x91):rep(40))": "Bad data",
@@ -24,9 +26,9 @@ LIMITS = {
 
 
 class ScriptOutcomeTest(ClusterTest):
-    def connect(self, **settings):
+    def connect(self, time_ms=60000, **settings):
         cluster = self.start_cluster(1, shards=1, **settings)
-        cluster.wait_newest_level()
+        limit_script_time(cluster, ms=time_ms)
         return self.enterContext(cluster[1].client())
 
     @quick
@@ -38,7 +40,7 @@ class ScriptOutcomeTest(ClusterTest):
             with self.subTest(script=script):
                 write = ("EVAL", "redis.call('INCR', 'n') redis.call('LPOP', 'jobs') " + script, 0)
                 replies = client.pipeline([read, write, read, ("EXISTS", "jobs", "jobs", "n")])
-                self.assertRegex(replies.pop(1).text, error + "|processor time")
+                self.assertRegex(replies.pop(1).text, error)
                 self.assertEqual(replies, [2, 2, 2])
 
     @quick
@@ -58,16 +60,24 @@ class ScriptOutcomeTest(ClusterTest):
     @quick
     @asan
     def test_every_attempt_in_once_gets_the_first_outcome(self):
-        client = self.connect()
+        client = self.connect(time_ms=600)
         session = client.call("ONCE", "OPEN")
         script = "local n = redis.call('INCR', 'n') while n > 1 do end return n"
         first, second = (("ONCE", session, number, "EVAL", script, 0) for number in (1, 2))
         self.assertEqual(client.pipeline([first, first]), [1, 1])
         self.assertEqual(client.call(*first), 1)
         for _ in range(2):
-            with self.assertRaisesRegex(ReplyError, "nothing was written"):
+            with self.assertRaisesRegex(ReplyError, "600 ms.*nothing was written"):
                 client.call(*second)
             client.call("DEL", "n")
+
+    @quick
+    def test_script_processes_share_a_memory_limit(self):
+        client = self.connect(script_memory="32MiB")
+        script = "redis.call('INCR', 'n') local t = {} for i = 1, 1e9 do t[i] = {} end"
+        with self.assertRaisesRegex(ReplyError, "script_memory"):
+            client.call("EVAL", script, 0)
+        self.assertEqual(client.call("EVAL", "return redis.call('INCR', 'n')", 0), 1)
 
     @quick
     def test_an_oversized_call_is_refused(self):

@@ -12,7 +12,7 @@ from harness.case import ClusterTest, asan, big, quick, sanitizer
 from harness.cluster import Options
 from harness.redis_server import Redis
 from harness.resp import ConnectionLost, ReplyError, encode
-from harness.sandboxes import sandboxes, times_waited
+from harness.sandboxes import limit_script_time, sandboxes, times_waited
 from harness.wait import wait_for
 
 LIMITER = (
@@ -371,6 +371,7 @@ class ScriptTest(ClusterTest):
     def test_a_slow_script_costs_its_own_project(self):
         cluster = self.start_cluster(shards=1)
         stop = threading.Event()
+        limit_script_time(cluster, "slow")
         refusals = []
         endless = "redis.call('set', 'x', 1) while true do end"
 
@@ -410,7 +411,7 @@ class ScriptTest(ClusterTest):
     def test_bounds(self):
         cluster = self.start_cluster(n=1)
         with cluster[1].client() as client:
-            large = "return string.rep('a', 1e9)"
+            large = "local s = ('a'):rep(2048):rep(2048) return s" + " .. s" * 70
             self.assertRegex(answer(client, "EVAL", large, 0), "memory|processor time")
             self.assertIn("TOOBIG", answer(client, "EVAL", "--" + "x" * 600000, 0))
             for command in ("'randomkey'", "'flushdb'", "'atomic', 'del', 'a'"):
@@ -497,6 +498,7 @@ class ScriptTest(ClusterTest):
     @quick
     def test_scripts_go_on_after_many_were_ended(self):
         cluster = self.start_cluster(n=1)
+        limit_script_time(cluster)
         with cluster[1].client() as client:
             for _ in range(4):
                 self.assertIn("processor time", answer(client, "EVAL", "while true do end", 0))
@@ -533,6 +535,7 @@ class ScriptTest(ClusterTest):
     @quick
     def test_a_process_that_hangs_is_replaced(self):
         cluster = self.start_cluster(n=1)
+        limit_script_time(cluster)
         with cluster[1].client() as client:
             self.assertEqual(client.call("EVAL", "return 1", 0), 1)
             os.kill(sandboxes(cluster[1])[0], signal.SIGSTOP)
@@ -562,6 +565,6 @@ class ScriptTest(ClusterTest):
         os.kill(process, signal.SIGKILL)
         thread.join()
         leader.resume()
-        self.assertIn("was terminated", replies[0])
+        self.assertIn("process crashed", replies[0])
         cluster.wait_ready()
         self.assertEqual(node.call("EVAL_RO", "return 1", 0), 1)

@@ -69,6 +69,21 @@ BUGS: dict[str, tuple[str, ...]] = {
         "node/machine/exec/transaction.c",
         "if (version != next_number(op)) {",
         "if (version != next_number(op) && op->command->kind != COMMAND_SCRIPT) {"),
+    "batch-mixes-databases": (
+        "scripts of different databases share a batch",
+        "scenario/two_databases_stay_apart", "node/scripts/execution.c",
+        "!slice_equal(run->command.project, first->command.project)", "first == NULL"),
+    "wrong-guess-counts": (
+        "a script that has guessed a row wrongly is not discarded",
+        "scenario/not_return_a_wrong_guess", "node/sandbox/engine/working_set.c",
+        "        discard_from(set, row->guessed_by);\n", ""),
+    "last-due-time": (
+        "a project is skipped until its last queue is due instead of its earliest",
+        "scenario/earliest_job_of_many_queues", "node/machine/exec/due_queues.c",
+        "due_ms < earliest_ms ? due_ms : earliest_ms", "due_ms"),
+    "put-back-dropped": (
+        "an undelivered element is not put back after BUSY",
+        "unit/waiters", "node/sessions/blocking/undo.c", " code == ERROR_BUSY ||", ""),
     "script-after-fence": (
         "a leader proposes what a script did although its origin sends it again",
         "scenario/before_a_fence", "node/router/router_scripts.c",

@@ -24,8 +24,12 @@ static void collections_act(struct worker *worker) {
         return;
     }
     const struct collection_command *command = journal_draw();
-    (op_kind_is_read(command->kind) ? worker_send : worker_send_idempotent)(worker, "%s",
-                                                                            command->text);
+    bool by_script = kernel_random(8) == 0;
+    if (op_kind_is_read(command->kind)) {
+        worker_send(worker, "%s%s", by_script ? "EVAL_RO call 0 " : "", command->text);
+    } else {
+        worker_send_idempotent(worker, "%s%s", by_script ? "EVAL call 0 " : "", command->text);
+    }
 }
 
 static void collections_reply(struct worker *worker, unsigned at, const struct reply_value *value) {

@@ -497,8 +497,8 @@ export interface Projects {
   /** Yields the project names in no particular order. The timeout applies to each page. */
   list(options?: CallOptions): AsyncIterableIterator<string>;
   /**
-   * Yields the queues of all projects that have due jobs, and skips shards without a leader. `queue` is null for a
-   * project that has more queues than the 1000 that are examined.
+   * Yields the queues of all projects that have due jobs, and skips shards without a leader. Below feature level 6,
+   * `queue` is null for a project that has more queues than the 1000 that are examined.
    */
   dueQueues(options?: CallOptions): AsyncIterableIterator<{ project: string; queue: string | null }>;
   usage(name: string, options?: CallOptions): Promise<Usage>;

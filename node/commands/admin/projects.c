@@ -12,6 +12,7 @@
 #include "node/machine/codec/project_name.h"
 #include "node/metrics/status.h"
 #include "node/sessions/limits.h"
+#include "protocol/commands/queue.h"
 #include "protocol/resp.h"
 #include "protocol/slot.h"
 
@@ -255,7 +256,8 @@ void verb_project_info(struct call *call) {
 /* A PROJECT LIST cursor holds a shard number and the ID of the last project listed there. A
  * bit between them marks a shard that was created by a split, which another node may not know
  * yet. A restore may renumber shards and projects, so the cursors of a restored cluster carry
- * a tag in the upper bits of the project ID. */
+ * a tag in the upper bits of the project ID. If a page of due queues ends within a project, a dot
+ * and the next key in hexadecimal follow the number. */
 
 enum { CURSOR_PROJECT_BITS = 48, LIST_COUNT_DEFAULT = 100, LIST_TRIES = 100 };
 enum { CURSOR_TAG_SHIFT = 34, CURSOR_TAG_MAX = (1 << 13) - 1 };
@@ -272,6 +274,7 @@ struct list_step {
     unsigned tries;  /* retries while this node is unaware of a split */
     uint64_t wanted; /* names still to be found */
     uint64_t found;
+    struct buffer key;   /* the cursor's key, or empty */
     struct buffer names; /* in RESP */
     bool is_partial;
     bool is_one_shard;
@@ -281,22 +284,29 @@ struct list_step {
 
 static void release_list(struct call_step *base) {
     buffer_free(&((struct list_step *)base)->names);
+    buffer_free(&((struct list_step *)base)->key);
 }
 
 static void prepare_list(struct list_step *step, const struct session *session, uint64_t after) {
     step->after = after;
-    const struct slice args[] = {SLICE_U64(after), SLICE_U64(step->wanted)};
+    const struct slice args[] = {SLICE_U64(after), SLICE_U64(step->wanted),
+                                 buffer_slice(&step->key)};
     const struct command command = {.kind = step->kind,
                                     .token = session_access_token(&session->access)};
-    call_step_prepare(&step->base, session, &command, args, 2);
+    call_step_prepare(&step->base, session, &command, args,
+                      step->kind == COMMAND_DUE_QUEUES_FROM ? 3 : 2);
     step->base.shard = step->shard;
 }
 
 static void write_list(const struct list_step *step, uint64_t cursor, struct buffer *out) {
-    char text[32];
-    snprintf(text, sizeof text, "%" PRIu64, cursor);
+    struct buffer text = {0};
+    buffer_printf(&text, "%" PRIu64 "%s", cursor, step->key.size > 0 ? "." : "");
+    for (size_t i = 0; i < step->key.size; i++) {
+        buffer_printf(&text, "%02x", step->key.data[i]);
+    }
     resp_write_array(out, step->is_partial ? 3 : 2);
-    resp_write_bulk(out, slice_of(text));
+    resp_write_bulk(out, buffer_slice(&text));
+    buffer_free(&text);
     resp_write_array(out, step->found);
     buffer_append_slice(out, buffer_slice(&step->names));
     if (step->is_partial) {
@@ -347,6 +357,7 @@ static void retry_list(struct list_step *step, const struct session *session, st
 static void list_next_shard(struct list_step *step, const struct session *session,
                             struct buffer *out) {
     step->shard++;
+    step->key.size = 0;
     if (step->is_one_shard || !skip_leaderless(step, session)) {
         write_list(step, 0, out);
     } else if (step->wanted == 0) {
@@ -391,8 +402,11 @@ static bool collect_names(struct call_step *base, struct session *session,
     }
     struct reader reader = reader_make(buffer_slice(&result->data));
     (void)reader_u32(&reader); /* The array holds the next cursor and the names. */
-    (void)reader_u8(&reader);
-    uint64_t next = reader_u64(&reader);
+    bool has_key = reader_u8(&reader) == RESULT_TAG_BULK;
+    struct reader cursor =
+        reader_make(has_key ? reader_bytes(&reader) : reader_take(&reader, sizeof(uint64_t)));
+    uint64_t next = reader_u64(&cursor);
+    buffer_assign(&step->key, cursor.rest);
     (void)reader_u8(&reader);
     uint32_t count = reader_u32(&reader);
     for (uint32_t i = 0; i < count && !reader.failed; i++) {
@@ -411,6 +425,7 @@ static bool collect_names(struct call_step *base, struct session *session,
 
 struct list_options {
     int64_t cursor;
+    struct slice key; /* in hexadecimal */
     int64_t count;
     int64_t shard; /* -1: all shards */
     enum command_kind kind;
@@ -431,20 +446,39 @@ static bool check_list_shard(struct call *call, const struct list_options *optio
     return false;
 }
 
+/* Appends the key of a cursor, or returns false if no page can have ended at it. */
+static bool decode_queue_key(struct slice hex, struct buffer *key) {
+    if (hex.size < 2 * QUEUE_PREFIX_SIZE || hex.size > 2 * LIMIT_KEY_SIZE) {
+        return false;
+    }
+    buffer_reserve(key, hex.size / 2);
+    key->size = hex.size / 2;
+    return hex_decode(hex, key->data, key->size) &&
+           memcmp(key->data, QUEUE_PREFIX, QUEUE_PREFIX_SIZE) == 0;
+}
+
 static bool parse_list(struct call *call, struct list_options *options) {
-    *options = (struct list_options){.count = LIST_COUNT_DEFAULT, .shard = -1};
+    *options =
+        (struct list_options){.count = LIST_COUNT_DEFAULT, .shard = -1, .key = slice_of("0")};
     const struct arg_option *syntax =
-        OPTIONS({"CURSOR", .integer = &options->cursor}, {"COUNT", .integer = &options->count},
+        OPTIONS({"CURSOR", .text = &options->key}, {"COUNT", .integer = &options->count},
                 {"SHARD", .integer = &options->shard}, {"DUE", .flag = 1});
     /* PARTIAL is valid only as the last argument. */
     options->is_partial = slice_equal_nocase(call->argv[call->argc - 1], "PARTIAL");
     struct call without_partial = *call;
     without_partial.argc -= options->is_partial;
     unsigned is_due = 0;
-    if (!args_options(&without_partial, 2, &is_due, syntax)) {
+    if (!args_options(&without_partial, 2, &is_due, syntax) ||
+        !args_integer(call, is_due ? slice_cut(&options->key, '.') : options->key, 0,
+                      &options->cursor)) {
         return false;
     }
-    options->kind = is_due ? COMMAND_DUE_QUEUES : COMMAND_PROJECT_LIST;
+    bool can_resume =
+        is_due && (options->key.size > 0 || session_has_level(call->session, MACHINE_LEVEL_6));
+    options->kind = can_resume ? COMMAND_DUE_QUEUES_FROM
+                    : is_due   ? COMMAND_DUE_QUEUES
+                               : COMMAND_PROJECT_LIST;
+    options->key.size = can_resume ? options->key.size : 0;
     uint64_t tag = (uint64_t)options->cursor >> CURSOR_TAG_SHIFT & CURSOR_TAG_MAX;
     if (options->cursor != 0 && tag != cursor_tag(call->session)) {
         return REJECT(call, "invalid cursor");
@@ -492,6 +526,12 @@ void verb_project_list(struct call *call) {
         return;
     }
     cursor = shard_set_is_empty(&step->skipped) ? cursor : 0;
+    if (cursor != 0 && options.key.size > 0 && !decode_queue_key(options.key, &step->key)) {
+        call_error(call, "ERR", "invalid cursor");
+        release_list(&step->base);
+        mem_free(step);
+        return;
+    }
     prepare_list(step, call->session, cursor & ((UINT64_C(1) << CURSOR_TAG_SHIFT) - 1));
     call_submit_step(call, &step->base);
 }

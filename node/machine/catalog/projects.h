@@ -89,6 +89,10 @@ struct project {
     struct request_rate rate;
     uint64_t expired_keys;     /* in all databases since this replica was opened; not replicated */
     uint64_t no_jobs_until_ms; /* a local cache; see exec/due_queues.c */
+    struct {
+        uint64_t next_key_hash;
+        uint64_t earliest_ms;
+    } queue_sweep; /* computes that time over several pages */
     size_t name_size;
     uint8_t name[];
 };

@@ -15,4 +15,4 @@ enum {
 /* Both functions take a decoded SCRIPT_REPLAY. This one returns its change in quota usage. */
 int64_t reserve_script_growth(const struct command *replay);
 /* Returns the reserve that the whole script may use, or 0. */
-uint64_t reserve_of_script(const struct command *replay);
+uint64_t reserve_of_script(const struct command *replay, unsigned level);

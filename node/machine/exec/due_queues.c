@@ -3,30 +3,37 @@
  * Queues are found by the prefix of their keys, so there is no index that a failover, a split or a
  * restore could invalidate. Each project caches the time before which none of its jobs is due, and
  * is skipped until then, or until one of its queues changes. */
+#include "node/lsm/row/digest.h"
 #include "node/machine/codec/project_name.h"
 #include "node/machine/exec/dispatch.h"
 #include "node/machine/keyspace/key_walk.h"
 #include "node/machine/types/queue.h"
 
 enum { PROJECT_KEYS_MAX = 1000, PAGE_LOOKUPS = 1000 };
+static_assert(PROJECT_KEYS_MAX >= PAGE_LOOKUPS, "a project with more keys ends its page");
 
 struct search {
     struct result entries;
     uint32_t n_entries;
     unsigned n_lookups;
+    bool can_resume;    /* within a project */
+    struct slice from;  /* the current project's first key to examine, or empty */
+    struct buffer next; /* its first key that was not examined, or empty */
 };
 
 /* Appends the keys of the project's queues. Returns false if there are too many to examine. */
 static bool list_queues(struct operation *op, struct search *search, struct buffer *keys) {
     struct buffer end = {0};
     key_prefix_end(slice_of(QUEUE_PREFIX), &end);
-    struct key_walk walk = key_walk_begin(op, slice_of(QUEUE_PREFIX), buffer_slice(&end));
+    struct key_walk walk = key_walk_begin(
+        op, search->from.size > 0 ? search->from : slice_of(QUEUE_PREFIX), buffer_slice(&end));
     unsigned n = 0;
     while (key_walk_next(&walk) && ++n <= PROJECT_KEYS_MAX) {
         if (walk.type == KEY_QUEUE && walk.key.size <= QUEUE_PREFIX_SIZE + QUEUE_NAME_MAX) {
             buffer_put_bytes(keys, walk.key);
         }
     }
+    buffer_assign(&search->next, n > PROJECT_KEYS_MAX ? walk.key : (struct slice){0});
     key_walk_end(&walk);
     buffer_free(&end);
     search->n_lookups += key_walk_should_stop(op) ? PAGE_LOOKUPS : 1 + n;
@@ -40,7 +47,24 @@ static uint64_t due_time_of(struct operation *op, struct slice key) {
     return due_ms;
 }
 
-/* Adds the project's name and its due queues, followed by nil if it has unexamined ones. */
+/* The time is known after an unbroken series of pages, during which no change has reset it. */
+static void cache_earliest(struct project *project, const struct search *search,
+                           uint64_t earliest_ms) {
+    enum { SWEEPING = 1 };
+    if (search->from.size == 0) {
+        project->queue_sweep.earliest_ms = UINT64_MAX;
+    } else if (project->no_jobs_until_ms != SWEEPING ||
+               project->queue_sweep.next_key_hash != digest_bytes(project->seed, search->from)) {
+        return;
+    }
+    if (earliest_ms < project->queue_sweep.earliest_ms) {
+        project->queue_sweep.earliest_ms = earliest_ms;
+    }
+    project->queue_sweep.next_key_hash = digest_bytes(project->seed, buffer_slice(&search->next));
+    project->no_jobs_until_ms = search->next.size > 0 ? SWEEPING : project->queue_sweep.earliest_ms;
+}
+
+/* Adds the project's name and its due queues, followed by nil if some will not be examined. */
 static void add_due_queues(struct operation *op, struct search *search) {
     struct result *out = &search->entries;
     struct buffer keys = {0};
@@ -60,7 +84,7 @@ static void add_due_queues(struct operation *op, struct search *search) {
         }
     }
     buffer_free(&keys);
-    if (!is_complete) {
+    if (!is_complete && !search->can_resume) {
         result_add_nil(out);
         n++;
     }
@@ -68,17 +92,32 @@ static void add_due_queues(struct operation *op, struct search *search) {
     search->n_entries += n > 0;
     if (n == 0 && operation_may_continue(op)) {
         out->data.size = entry_at;
-        op->project->no_jobs_until_ms = earliest_ms;
+        cache_earliest(op->project, search, earliest_ms);
     }
+}
+
+static void add_cursor(struct result *result, const struct search *search, uint64_t project_id,
+                       bool is_last_project) {
+    if (!search->can_resume || search->next.size == 0) {
+        result_add_integer(result, is_last_project ? 0 : (int64_t)project_id);
+        return;
+    }
+    struct buffer cursor = {0};
+    buffer_put_u64(&cursor, project_id);
+    buffer_append_slice(&cursor, buffer_slice(&search->next));
+    result_add_bulk(result, buffer_slice(&cursor));
+    buffer_free(&cursor);
 }
 
 void read_due_queues(struct operation *op) {
     const struct catalog *catalog = op->context->catalog;
     const struct projects *projects = &catalog->projects;
-    size_t at = projects_index_after(projects, next_number(op));
+    uint64_t cursor_id = next_number(op);
     uint64_t limit = next_number(op);
     uint64_t now_ms = keyspace_now_ms(op), last_id = 0;
-    struct search search = {0};
+    struct search search = {.can_resume = op->command->kind == COMMAND_DUE_QUEUES_FROM};
+    struct slice from = search.can_resume ? next_arg(op) : (struct slice){0};
+    size_t at = projects_index_after(projects, cursor_id - (from.size > 0));
     struct operation in_project = *op;
     while (at < projects->count && search.n_entries < limit && search.n_lookups < PAGE_LOOKUPS &&
            operation_may_continue(op)) {
@@ -87,12 +126,13 @@ void read_due_queues(struct operation *op) {
         if (project->no_jobs_until_ms <= now_ms && project->keys > 0 &&
             project_has_trait(project, KIND_LISTED)) {
             in_project.project = project;
+            search.from = project->id == cursor_id ? from : (struct slice){0};
             add_due_queues(&in_project, &search);
         }
     }
     if (operation_may_continue(op)) {
         result_begin_array(op->result, catalog->slots.n_splits > 0 ? 3 : 2);
-        result_add_integer(op->result, at < projects->count ? (int64_t)last_id : 0);
+        add_cursor(op->result, &search, last_id, at == projects->count);
         result_add_array(op->result, search.n_entries);
         buffer_append_slice(&op->result->data, buffer_slice(&search.entries.data));
         if (catalog->slots.n_splits > 0) {
@@ -100,4 +140,5 @@ void read_due_queues(struct operation *op) {
         }
     }
     result_free(&search.entries);
+    buffer_free(&search.next);
 }

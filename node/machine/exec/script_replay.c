@@ -76,8 +76,10 @@ static bool decode_result(struct slice bytes, struct result *result) {
 }
 
 static bool admit(struct operation *op, int64_t growth) {
-    bool uses_reserve = growth > 0 && !keyspace_has_quota_left(op, (uint64_t)growth) &&
-                        keyspace_has_reserve(op, (uint64_t)growth, reserve_of_script(op->command));
+    bool uses_reserve =
+        growth > 0 && !keyspace_has_quota_left(op, (uint64_t)growth) &&
+        keyspace_has_reserve(op, (uint64_t)growth,
+                             reserve_of_script(op->command, op->context->catalog->state.level));
     return keyspace_admit(op, uses_reserve ? 0 : growth);
 }
 

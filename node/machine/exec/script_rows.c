@@ -1,5 +1,6 @@
 /* Reads the heads and pages that a script's process needs. */
 #include "node/machine/codec/script_rows.h"
+#include "node/machine/catalog/settings.h"
 #include "node/machine/exec/executor.h"
 #include "node/machine/keyspace/context.h"
 
@@ -42,6 +43,12 @@ static void check_callers(struct operation *op, const struct project *owner) {
     }
 }
 
+static uint32_t time_limit_ms(const struct operation *op, const struct project *owner) {
+    return op->context->catalog->state.level >= MACHINE_LEVEL_6
+               ? (uint32_t)settings_value(owner, PROJECT_SETTING_SCRIPT_TIME)
+               : LIMIT_SCRIPT_CPU_LEVEL_5_MS;
+}
+
 void read_script_rows(struct operation *op) {
     const struct project *owner = operation_owner(op);
     struct reader names = reader_make(next_arg(op));
@@ -50,6 +57,7 @@ void read_script_rows(struct operation *op) {
     op->result->kind = RESULT_BULK;
     buffer_put_u64(out, owner != NULL ? owner->id : 0);
     if (op->command->kind == COMMAND_SCRIPT_BEGIN) {
+        buffer_put_u32(out, time_limit_ms(op, owner));
         check_callers(op, owner);
     }
     size_t rows_at = out->size;

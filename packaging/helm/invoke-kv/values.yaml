@@ -24,12 +24,12 @@ publicUrl: ""
 
 # Server settings; see `invoke-kvd --help-config`. For example, `replicas: 3` stores each shard on three nodes.
 config:
-  # Keep this well below resources.limits.memory.
+  # Keep the sum of this and script_memory (1GiB) well below resources.limits.memory.
   max_memory: 4GiB
 
 resources:
   requests: {cpu: "1", memory: 1Gi}
-  limits: {memory: 5Gi}
+  limits: {memory: 6Gi}
 
 storage:
   size: 20Gi

@@ -15,3 +15,10 @@ def times_waited(pid):
     """Returns how often the process has waited, which it does at most once per round trip."""
     with open(f"/proc/{pid}/status") as file:
         return next(int(line.split()[1]) for line in file if line.startswith("voluntary_ctxt"))
+
+
+def limit_script_time(cluster, project="default", ms=500):
+    """Creates the project with a time limit that tests can wait for."""
+    cluster.wait_newest_level()
+    cluster[1].call("SET", "created", 1, project=project)
+    cluster[1].call("PROJECT", "SET-LIMITS", project, "SCRIPT-TIME", ms)

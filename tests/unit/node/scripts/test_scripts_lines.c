@@ -121,6 +121,21 @@ void router_release_hold(struct router_hold *hold) {
     (void)hold;
 }
 
+void router_renew_hold(struct router_hold *hold) {
+    (void)hold;
+}
+
+void router_renew_script(struct router *router, const struct router_script *script) {
+    (void)router;
+    (void)script;
+    assert_true(w.level >= MACHINE_LEVEL_6);
+}
+
+uint64_t router_renewal_ms(const struct router *router) {
+    (void)router;
+    return 250;
+}
+
 unsigned router_level(const struct router *router, unsigned shard) {
     (void)router;
     (void)shard;
@@ -131,6 +146,7 @@ static void answer_rows(struct op *op) {
     struct result rows = {.kind = RESULT_BULK};
     buffer_put_u64(&rows.data, w.project_id);
     if (op->command.data[0] == COMMAND_SCRIPT_BEGIN) {
+        buffer_put_u32(&rows.data, LIMIT_SCRIPT_CPU_LEVEL_5_MS);
         buffer_put_u8(&rows.data, w.is_decided);
     }
     op->done(op, &rows);
@@ -186,6 +202,11 @@ uint64_t router_time_ms(const struct router *router, unsigned shard) {
 }
 
 /* ---- the sandboxes ---- */
+
+unsigned sandboxes_capacity(const struct sandboxes *all) {
+    (void)all;
+    return LIMIT_SCRIPTS_RUNNING;
+}
 
 unsigned sandboxes_available(const struct sandboxes *all) {
     (void)all;

@@ -161,6 +161,9 @@ TEST_WITH(a_pop_is_undone_after_a_reset_until_that_succeeds, setup, teardown) {
     complete_error(2, ERROR_NOLEADER, "no leader");
     run_after(1000);
     assert_put_back(3);
+    complete_error(3, ERROR_BUSY, "too many operations");
+    run_after(1000);
+    assert_put_back(4);
 }
 
 TEST_WITH(a_pipelined_command_does_not_hide_the_end_of_input, setup, teardown) {

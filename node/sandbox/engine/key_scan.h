@@ -2,6 +2,6 @@
  * corrected for the keys that the batch has created or deleted. */
 #pragma once
 
-#include "node/sandbox/working_set.h"
+#include "node/sandbox/engine/working_set.h"
 
 void key_scan_run(struct working_set *set, const struct command *command, struct result *result);

@@ -1,7 +1,8 @@
 #include <stdlib.h>
 
 #include "base/mem.h"
-#include "node/sandbox/interpreter_internal.h"
+#include "node/sandbox/lua/interpreter_internal.h"
+#include "node/sandbox/lua/string_hash.h"
 #include "node/scripts/shebang.h"
 #include "protocol/resp.h"
 
@@ -35,6 +36,7 @@ static void *allocate(void *data, void *old, size_t old_size, size_t size) {
 }
 
 static int set_up(lua_State *lua) {
+    string_hash_check_layout(lua);
     library_open(lua);
     lua_newtable(lua);
     lua_setfield(lua, LUA_REGISTRYINDEX, "functions");

@@ -1,9 +1,8 @@
-#include "node/sandbox/working_set.h"
+#include "node/sandbox/engine/working_set.h"
 
 #include "base/crc32c.h"
 #include "base/mem.h"
 #include "node/machine/keyspace/pages.h"
-#include "node/sandbox/node_link.h"
 
 enum {
     MIRROR_RETAINED_BYTES = 16 << 20, /* of the mirror between batches */
@@ -14,7 +13,8 @@ enum {
     TRUST_MAX = 64,
     TRUST_MIN = -256,
     READ_AHEAD_AFTER = 4, /* page misses of one command, which a single descent does not exceed */
-    READ_AHEAD_BITS = 8
+    READ_AHEAD_BITS = 8,
+    FORECAST_KEYS = 512
 };
 
 /* ---- the table ---- */
@@ -118,6 +118,7 @@ static void load(struct working_set *set, struct batch_row *row, struct reader *
     if (row->state == ROW_LOADED) {
         return;
     }
+    row->is_pinned = set->is_held && actual.expires_at_ms == 0;
     if (has_expired(set, &actual)) {
         actual = (struct script_row){0};
     }
@@ -160,8 +161,9 @@ static void fetch(struct working_set *set, struct slice extra) {
         }
     }
     struct reader rows =
-        reader_make(node_link_request(SCRIPT_REQUEST_ROWS, buffer_slice(&names), &answer));
+        reader_make(engine_request(&set->port, SCRIPT_REQUEST_ROWS, buffer_slice(&names), &answer));
     uint64_t index = reader_u64(&rows);
+    set->is_held = reader_u8(&rows) != 0;
     ASSERT(rows.rest.size > 0);
     load_all(set, buffer_slice(&names), &rows, index);
     while (set->wanted != NULL && set->wanted->state == ROW_LOADED) {
@@ -188,9 +190,33 @@ static bool queue_row_fetch(struct working_set *set, struct batch_row *row) {
     return true;
 }
 
+/* Queues the keys of neighboring IDs, or returns false if the key has no ID. A script never gets
+ * more than twice the keys that it has used. */
+static bool fetch_ahead(struct working_set *set, struct slice key) {
+    struct key_pattern pattern;
+    struct buffer other = {0};
+    if (!key_forecast_match(&set->forecast, key, &pattern) ||
+        mirror_memory(set->mirror) > WORKING_SET_BYTES / 4 * 3) {
+        return false;
+    }
+    for (uint32_t i = 1;
+         i < FORECAST_KEYS && i <= set->n_touched / 8 && set->n_forecast < 2 * set->n_touched;
+         i++) {
+        if (key_forecast_build(&set->forecast, &pattern, pattern.position ^ i, &other)) {
+            const struct row_name name = {ROW_OF_KEY, buffer_slice(&other)};
+            set->n_forecast += queue_row_fetch(set, find_or_add(set, name));
+        }
+    }
+    buffer_free(&other);
+    return true;
+}
+
+/* A loop over many IDs does not guess, because one exception would waste the whole run. */
 static void queue_fetch_or_guess(struct working_set *set, struct batch_row *row,
                                  uint32_t argument) {
-    if (queue_row_fetch(set, row) && set->site != 0) {
+    bool is_in_loop = row->state == ROW_UNKNOWN && row->name.space == ROW_OF_KEY &&
+                      fetch_ahead(set, row->name.key);
+    if (queue_row_fetch(set, row) && set->site != 0 && !is_in_loop) {
         guess(set, row, argument);
     }
 }
@@ -239,6 +265,7 @@ static bool before_lookup(void *data, struct row_name name) {
     if (name.space == ROW_OF_KEY && !row->is_touched) {
         touch(set, row);
     }
+    row->is_replayed |= command_is_write(set->kind) && set->kind != COMMAND_DELETE;
     return !row->is_too_new && working_set_is_valid(set);
 }
 
@@ -251,10 +278,14 @@ static void on_change(void *data, struct row_name name, bool is_string) {
     if (name.space == ROW_OF_PAGE) { /* A new page is written without a lookup. */
         row->state = row->state == ROW_GUESSED ? ROW_GUESSED : ROW_LOADED;
         row->is_too_new = false;
-    } else if (set->changes_only_expiry) {
+    } else if (set->kind == COMMAND_EXPIRE || set->kind == COMMAND_PERSIST ||
+               set->kind == COMMAND_GETEX) {
         row->is_expiry_changed = true;
     } else {
         row->is_set = true;
+        if (set->kind == COMMAND_DELETE) {
+            buffer_put_bytes(&set->deleted, name.key);
+        }
     }
 }
 
@@ -279,18 +310,20 @@ void working_set_execute(struct working_set *set, const struct command *command,
     set->site = set->flags == SCRIPT_BATCH_LEVEL_5 ? site : 0;
     set->page_misses = 0;
     set->has_changed = false;
-    set->changes_only_expiry = command->kind == COMMAND_EXPIRE ||
-                               command->kind == COMMAND_PERSIST || command->kind == COMMAND_GETEX;
+    set->kind = command->kind;
+    set->deleted.size = 0;
     prefetch_later_keys(set, command);
     if (!working_set_is_valid(set) || !mirror_execute(set->mirror, command, result)) {
         working_set_discard_script(set);
         result_set_error(result, ERROR_BUSY, "the script has to run again");
     }
+    key_forecast_observe(&set->forecast, result);
 }
 
 /* ---- lifecycle ---- */
 
-void working_set_init(struct working_set *set) {
+void working_set_init(struct working_set *set, const struct engine_port *engine_port) {
+    set->port = *engine_port;
     const struct mirror_port port = {set, before_lookup, on_change};
     set->mirror = mirror_new(&port);
 }
@@ -302,6 +335,7 @@ void working_set_begin_batch(struct working_set *set, struct slice database, uin
     set->time_ms = time_ms;
     set->flags = flags;
     set->index = reader_u64(&row_list);
+    set->is_held = reader_u8(&row_list) != 0;
     set->n_valid = UINT32_MAX;
     bool is_unread = row_list.rest.size == 0 && (flags & SCRIPT_BATCH_LEVEL_5) != 0;
     set->unread_names = is_unread ? names : (struct slice){0};
@@ -319,6 +353,8 @@ void working_set_begin_script(struct working_set *set, uint32_t position) {
     set->last_touched = &set->touched;
     set->n_touched = 0;
     set->changes_collections = false;
+    set->n_forecast = 0;
+    key_forecast_clear(&set->forecast);
     mirror_begin_script(set->mirror);
 }
 
@@ -331,6 +367,8 @@ bool working_set_end_batch(struct working_set *set) {
     }
     hash_table_free(&set->rows);
     set->rows = (struct hash_table){0};
+    key_forecast_clear(&set->forecast);
+    buffer_free(&set->deleted);
     set->wanted = NULL;
     set->touched = NULL;
     bool is_large = mirror_memory(set->mirror) > MIRROR_RETAINED_BYTES;

@@ -1,7 +1,6 @@
-#include "node/sandbox/key_scan.h"
+#include "node/sandbox/engine/key_scan.h"
 
 #include "base/glob.h"
-#include "node/sandbox/node_link.h"
 
 struct filter {
     struct slice pattern;
@@ -89,7 +88,7 @@ void key_scan_run(struct working_set *set, const struct command *command, struct
     struct buffer request = {0};
     working_set_verify(set);
     command_copy(&request, command);
-    node_link_call(SCRIPT_REQUEST_SCAN, buffer_slice(&request), result);
+    engine_call(&set->port, SCRIPT_REQUEST_SCAN, buffer_slice(&request), result);
     buffer_free(&request);
     if (result->kind == RESULT_ARRAY) {
         merge(set, command, result);

@@ -1,12 +1,12 @@
-#include "node/sandbox/runner.h"
+#include "node/sandbox/engine/runner.h"
 
 #include <stdlib.h>
 
 #include "base/mem.h"
-#include "node/sandbox/node_link.h"
 #include "protocol/resp.h"
 
-enum { LUA_MEMORY = 64 << 20 };
+/* A batch ends early once its rows or its results reach these sizes. */
+enum { BATCH_MEMORY = 32 << 20, ANSWER_BYTES = 1 << 20 };
 
 struct source {
     struct slice sha;
@@ -15,15 +15,14 @@ struct source {
     bool has_compiled;
 };
 
-void runner_init(struct runner *runner) {
-    working_set_init(&runner->set);
+void runner_init(struct runner *runner, const struct engine_port *port) {
+    working_set_init(&runner->set, port);
     runner->stage = stage_new(&runner->set, &runner->effects);
-    runner->interpreter = interpreter_new(runner->stage, LUA_MEMORY);
 }
 
-void runner_seed(struct runner *runner, uint64_t seed) {
-    stage_seed(runner->stage, seed);
-    interpreter_seed(runner->interpreter, seed);
+void runner_free(struct runner *runner) {
+    stage_free(runner->stage);
+    mirror_free(runner->set.mirror);
 }
 
 /* ---- scripts ---- */
@@ -48,7 +47,7 @@ static void run_script(struct runner *runner, const struct command *eval, struct
     call.text = source->text;
     runner->effects.needs_space |= (call.flags & SCRIPT_CALL_LOAD) != 0;
     stage_begin_script(runner->stage, &call);
-    source->has_compiled = interpreter_run(runner->interpreter, &call, &result->data);
+    source->has_compiled = runner->set.port.interpret(runner->set.port.data, &call, &result->data);
     runner->is_aborted = result->data.data[0] == '-' && stage_has_met_limit(runner->stage);
 }
 
@@ -146,6 +145,12 @@ void runner_run(struct runner *runner, struct reader *batch, uint32_t position) 
     result_free(&result);
 }
 
+bool runner_may_continue(const struct runner *runner) {
+    return !runner->is_aborted && working_set_is_valid(&runner->set) &&
+           runner->effects.frame.size < ANSWER_BYTES &&
+           mirror_memory(runner->set.mirror) < BATCH_MEMORY;
+}
+
 bool runner_end_batch(struct runner *runner, uint32_t cpu_us) {
     struct buffer *frame = &runner->effects.frame;
     effects_end_batch(&runner->effects, &runner->set);
@@ -154,9 +159,8 @@ bool runner_end_batch(struct runner *runner, uint32_t cpu_us) {
     }
     buffer_put_u32(frame, cpu_us);
     script_frame_end(frame);
-    node_link_write(buffer_slice(frame));
+    runner->set.port.finish(runner->set.port.data, buffer_slice(frame));
     effects_free(&runner->effects);
     mem_free(runner->sources);
-    bool has_freed_rows = working_set_end_batch(&runner->set);
-    return interpreter_trim(runner->interpreter) || has_freed_rows;
+    return working_set_end_batch(&runner->set);
 }

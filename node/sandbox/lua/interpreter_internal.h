@@ -5,7 +5,7 @@
 #include <lua.h>
 #include <lualib.h>
 
-#include "node/sandbox/interpreter.h"
+#include "node/sandbox/lua/interpreter.h"
 
 struct interpreter {
     lua_State *lua;

@@ -3,7 +3,7 @@
 #include <stdlib.h>
 
 #include "base/limits.h"
-#include "node/sandbox/interpreter_internal.h"
+#include "node/sandbox/lua/interpreter_internal.h"
 #include "protocol/resp.h"
 
 enum { NUMBER_TEXT = 32, STACK_STEP = 8 };

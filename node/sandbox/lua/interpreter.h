@@ -2,7 +2,7 @@
  * state is visible from one script to the next. */
 #pragma once
 
-#include "node/sandbox/stage.h"
+#include "node/sandbox/engine/stage.h"
 
 struct interpreter;
 

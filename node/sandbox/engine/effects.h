@@ -5,7 +5,7 @@
  * replicas accept no pages from an untrusted process. */
 #pragma once
 
-#include "node/sandbox/working_set.h"
+#include "node/sandbox/engine/working_set.h"
 
 struct effects {
     struct buffer frame; /* the batch's results */

@@ -14,8 +14,13 @@
 
 #include "base/hash_table.h"
 #include "node/machine/mirror.h"
+#include "node/sandbox/engine/key_forecast.h"
+#include "node/sandbox/engine/port.h"
 
-enum { WORKING_SET_SITES = 4096 };
+enum {
+    WORKING_SET_SITES = 4096,
+    WORKING_SET_BYTES = 256 << 20 /* Commands fail once the mirror exceeds this size. */
+};
 
 enum row_state {
     ROW_UNKNOWN,
@@ -36,7 +41,9 @@ struct batch_row {
     uint64_t version;
     bool existed;
     uint8_t type;
-    bool is_too_new; /* It may not match the collection's other rows, which were read earlier. */
+    bool is_too_new;  /* It may not match the collection's other rows, which were read earlier. */
+    bool is_pinned;   /* It was read while other writes are held, and has no expiry time. */
+    bool is_replayed; /* A write has looked it up, and may do so again on the replicas. */
 
     struct buffer guess; /* the encoded row that a guess uses or would have used */
     unsigned site;
@@ -56,6 +63,7 @@ struct batch_row {
 };
 
 struct working_set {
+    struct engine_port port;
     struct mirror *mirror;
     int16_t trust[WORKING_SET_SITES];
 
@@ -67,6 +75,7 @@ struct working_set {
     struct hash_table rows;
     struct batch_row *all;
     struct batch_row *wanted;
+    bool is_held;       /* See ROWS in node/scripts/messages.h. */
     unsigned n_guesses; /* that are not verified yet */
     uint32_t n_valid;   /* Scripts from this position on have seen wrong rows. */
 
@@ -76,15 +85,18 @@ struct working_set {
     struct batch_row **last_touched;
     unsigned n_touched;
     bool changes_collections;
+    struct key_forecast forecast;
+    unsigned n_forecast; /* keys that were fetched ahead */
 
     /* The command. */
     uint64_t site; /* 0 if it must not guess */
-    bool changes_only_expiry;
+    enum command_kind kind;
+    struct buffer deleted; /* the keys that a DELETE has removed, u32+ each */
     bool has_changed;
     unsigned page_misses;
 };
 
-void working_set_init(struct working_set *set);
+void working_set_init(struct working_set *set, const struct engine_port *engine_port);
 /* `names` and `rows` are those of the BATCH frame. */
 void working_set_begin_batch(struct working_set *set, struct slice database, uint64_t time_ms,
                              unsigned flags, struct slice names, struct slice rows);

@@ -3,8 +3,8 @@
  * backing table that scripts cannot modify, so no change outlives a script. */
 #include <math.h>
 
-#include "node/sandbox/interpreter_internal.h"
-#include "node/sandbox/library_struct.h"
+#include "node/sandbox/lua/interpreter_internal.h"
+#include "node/sandbox/lua/library_struct.h"
 
 #include <lua-bitop.h>
 #include <lua-cjson.h>

@@ -1,5 +1,5 @@
 /* The formats and error messages are those of Redis 7 on x86-64, on every host. */
-#include "node/sandbox/library_struct.h"
+#include "node/sandbox/lua/library_struct.h"
 
 #include <lauxlib.h>
 #include <limits.h>

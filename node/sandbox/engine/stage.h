@@ -2,12 +2,13 @@
  * execute them on the working set, so they behave exactly as they do outside scripts. */
 #pragma once
 
-#include "node/sandbox/effects.h"
+#include "node/sandbox/engine/effects.h"
 #include "node/scripts/messages.h"
 
 struct stage;
 
 struct stage *stage_new(struct working_set *set, struct effects *effects);
+void stage_free(struct stage *stage);
 /* Seeds commands such as SPOP. */
 void stage_seed(struct stage *stage, uint64_t seed);
 

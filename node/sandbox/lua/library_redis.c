@@ -2,7 +2,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "node/sandbox/interpreter_internal.h"
+#include "node/sandbox/lua/interpreter_internal.h"
 
 enum { NUMBER_TEXT = 32, FEW_ARGS = 32 };
 

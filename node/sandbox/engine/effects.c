@@ -1,4 +1,4 @@
-#include "node/sandbox/effects.h"
+#include "node/sandbox/engine/effects.h"
 
 #include "node/scripts/messages.h"
 
@@ -62,6 +62,12 @@ void effects_add(struct effects *effects, struct command command) {
     }
 }
 
+/* A pinned key cannot change before the entry. However, a missing one may be stored and expired,
+ * and only its watch purges it before a replayed write finds it. */
+static bool needs_version_check(const struct batch_row *row) {
+    return row->watch_at == 0 && (!row->is_pinned || (row->is_replayed && !row->existed));
+}
+
 /* A script takes effect only if the earlier ones do, so each key is watched once per batch. But a
  * key that an earlier script wrote may have expired by then, and a replay would recreate it.
  * Returns the number of arguments. */
@@ -70,10 +76,11 @@ static uint32_t put_watches(struct buffer *out, const struct working_set *set, b
     buffer_put_bytes(out, SLICE_U64(0));
     size_t count_at = out->size - sizeof(uint64_t);
     for (struct batch_row *row = set->touched; row != NULL; row = row->next_touched) {
-        if (row->watch_at == 0 || (is_replay && row->may_expire)) {
+        bool checks_version = needs_version_check(row);
+        if (checks_version || (is_replay && row->may_expire)) {
             buffer_put_bytes(out, row->name.key);
             buffer_put_bytes(out, SLICE_U64(VERSION_PENDING));
-            row->watch_at = row->watch_at != 0 ? row->watch_at : out->size - sizeof(uint64_t);
+            row->watch_at = checks_version ? out->size - sizeof(uint64_t) : row->watch_at;
             n++;
         }
     }

@@ -3,7 +3,7 @@
 #include <math.h>
 #include <msgpack.h>
 
-#include "node/sandbox/interpreter_internal.h"
+#include "node/sandbox/lua/interpreter_internal.h"
 
 enum {
     PACK_DEPTH = 16, /* As in Redis, deeper tables become nil, which also ends cycles. */

@@ -1,4 +1,4 @@
-#include "node/sandbox/stage.h"
+#include "node/sandbox/engine/stage.h"
 
 #include "base/crc32c.h"
 #include "base/mem.h"
@@ -8,12 +8,9 @@
 #include "node/connections/dispatch.h"
 #include "node/machine/codec/project_name.h"
 #include "node/machine/codec/state.h"
-#include "node/sandbox/key_scan.h"
-#include "node/sandbox/node_link.h"
+#include "node/sandbox/engine/key_scan.h"
 #include "node/sessions/call.h"
 #include "protocol/resp.h"
-
-enum { BATCH_MEMORY_MAX = 128 << 20 }; /* Commands fail once the loaded rows exceed this size. */
 
 struct stage {
     struct working_set *set;
@@ -33,15 +30,15 @@ struct stage {
 /* ---- operations ---- */
 
 /* See scripts_options.admit. */
-static void admit(enum command_kind operation, struct slice name, uint64_t size_bytes,
-                  struct result *result) {
+static void admit(const struct stage *stage, enum command_kind operation, struct slice name,
+                  uint64_t size_bytes, struct result *result) {
     struct buffer question = {0};
     /* One byte too many is enough for the node to refuse a channel. */
     name.size = name.size > LIMIT_KEY_SIZE ? LIMIT_KEY_SIZE + 1 : name.size;
     buffer_put_u8(&question, (uint8_t)operation);
     buffer_put_bytes(&question, name);
     buffer_put_u64(&question, size_bytes);
-    node_link_call(SCRIPT_REQUEST_ADMISSION, buffer_slice(&question), result);
+    engine_call(&stage->set->port, SCRIPT_REQUEST_ADMISSION, buffer_slice(&question), result);
     buffer_free(&question);
 }
 
@@ -55,7 +52,7 @@ static bool check_level(struct stage *stage, const struct verb *verb, enum comma
         return true;
     }
     stage_note_limit(stage);
-    admit(COMMAND_SCRIPT_ROWS, slice_of(verb->name), 0, result);
+    admit(stage, COMMAND_SCRIPT_ROWS, slice_of(verb->name), 0, result);
     if (result->kind != RESULT_ERROR) {
         working_set_discard_script(stage->set);
         result_set_error(result, ERROR_BUSY, "the script has to run again");
@@ -71,6 +68,18 @@ static bool may_read_version(struct stage *stage, const struct command *command)
         working_set_discard_script(stage->set);
     }
     return key == NULL || !key->is_changed;
+}
+
+/* Job queues delete many optional keys, which the replicas need not look up. */
+static struct command without_missing_keys(const struct stage *stage, struct command command) {
+    if (command.kind == COMMAND_DELETE) {
+        command.args = buffer_slice(&stage->set->deleted);
+        command.n_args = 0;
+        for (struct reader keys = reader_make(command.args); keys.rest.size > 0; command.n_args++) {
+            (void)command_next_arg(&keys);
+        }
+    }
+    return command;
 }
 
 static void execute(struct stage *stage, const struct command *command, uint64_t site,
@@ -93,7 +102,7 @@ static void execute(struct stage *stage, const struct command *command, uint64_t
         bool uses_version = returns_version || (command->flags & COMMAND_FLAG_IFVER) != 0;
         working_set_execute(stage->set, command, uses_version ? 0 : site, result);
         if (stage->set->has_changed || command_has_trait(command->kind, TRAIT_PUBLISHES)) {
-            effects_add(stage->effects, *command);
+            effects_add(stage->effects, without_missing_keys(stage, *command));
         }
     }
 }
@@ -200,7 +209,7 @@ static struct slice publish(struct stage *stage, enum command_kind operation, st
         result_set_error(&result, ERROR_TOOBIG, "a script may publish at most %d messages",
                          LIMIT_SCRIPT_MESSAGES);
     } else {
-        admit(operation, channel, size_bytes, &result);
+        admit(stage, operation, channel, size_bytes, &result);
     }
     if (result.kind != RESULT_ERROR) {
         struct buffer args = {0};
@@ -264,7 +273,7 @@ static struct slice call_command(struct stage *stage, const struct slice *argv, 
     if (command_has_trait(leaf->operation, TRAIT_PUBLISHES)) {
         return publish(stage, leaf->operation, argv[1], argv[2]);
     }
-    if (mirror_memory(stage->set->mirror) > BATCH_MEMORY_MAX) {
+    if (mirror_memory(stage->set->mirror) > WORKING_SET_BYTES) {
         return refuse_at_limit(stage,
                                "the keys accessed by this script and by others in the same batch "
                                "exceed the memory limit");
@@ -350,4 +359,10 @@ struct stage *stage_new(struct working_set *set, struct effects *effects) {
     session_host_init(&stage->host, &limits, &port);
     stage->session = session_new(&stage->host, "script", "script", wake, stage);
     return stage;
+}
+
+void stage_free(struct stage *stage) {
+    session_free(stage->session);
+    buffer_free(&stage->reply);
+    mem_free(stage);
 }

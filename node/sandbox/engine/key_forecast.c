@@ -1,0 +1,94 @@
+#include "node/sandbox/engine/key_forecast.h"
+
+#include "base/crc32c.h"
+#include "base/limits.h"
+#include "base/mem.h"
+
+enum { IDS_MIN = 64, ID_BYTES_MAX = 256, PARTS_MAX = 8, SEPARATOR = ':' };
+
+struct forecast_id {
+    struct hash_node node;
+    struct slice text;
+};
+
+void key_forecast_clear(struct key_forecast *forecast) {
+    buffer_free(&forecast->reply);
+    mem_free(forecast->ids);
+    hash_table_free(&forecast->by_text);
+    *forecast = (struct key_forecast){0};
+}
+
+void key_forecast_observe(struct key_forecast *forecast, const struct result *result) {
+    struct reader reply = reader_make(buffer_slice(&result->data));
+    uint8_t tag = result->kind == RESULT_ELEMENT ? reader_u8(&reply) : RESULT_TAG_NIL;
+    bool is_list = result->kind == RESULT_ARRAY || tag == RESULT_TAG_ARRAY || tag == RESULT_TAG_SET;
+    size_t count = is_list ? bytes_get_u32(reply.rest.data) : 0;
+    if (count >= IDS_MIN && reply.rest.size <= count * ID_BYTES_MAX) {
+        key_forecast_clear(forecast);
+        buffer_assign(&forecast->reply, reply.rest);
+    }
+}
+
+static const struct forecast_id *find(const struct key_forecast *forecast, struct slice text) {
+    uint32_t hash = crc32c(0, text.data, text.size);
+    HASH_EACH_MATCH(struct forecast_id, id, &forecast->by_text, node, hash) {
+        if (slice_equal(id->text, text)) {
+            return id;
+        }
+    }
+    return NULL;
+}
+
+static void build_index(struct key_forecast *forecast) {
+    struct reader reply = reader_make(buffer_slice(&forecast->reply));
+    uint32_t count = reader_u32(&reply);
+    forecast->ids = mem_zalloc(count, sizeof forecast->ids[0]);
+    for (uint32_t i = 0; i < count && reader_u8(&reply) == RESULT_TAG_BULK; i++) {
+        struct slice text = reader_bytes(&reply);
+        if (find(forecast, text) == NULL) {
+            struct forecast_id *id = &forecast->ids[forecast->n_ids++];
+            id->text = text;
+            hash_table_insert(&forecast->by_text, &id->node, crc32c(0, text.data, text.size));
+        }
+    }
+}
+
+/* An ID may span several parts of the key. The search starts at the end, because a prefix may
+ * happen to contain a numeric ID. */
+bool key_forecast_match(struct key_forecast *forecast, struct slice key,
+                        struct key_pattern *pattern) {
+    if (forecast->reply.size == 0) {
+        return false;
+    }
+    if (forecast->ids == NULL) {
+        build_index(forecast);
+    }
+    size_t ends[PARTS_MAX + 1] = {key.size};
+    for (unsigned n = 1; n <= PARTS_MAX && ends[n - 1] > 0; n++) {
+        const uint8_t *separator = memrchr(key.data, SEPARATOR, ends[n - 1]);
+        ends[n] = separator != NULL ? (size_t)(separator - key.data) : 0;
+        size_t start = ends[n] + (separator != NULL);
+        for (unsigned i = 0; i < n; i++) {
+            const struct forecast_id *id =
+                find(forecast, slice_make(key.data + start, ends[i] - start));
+            if (id != NULL) {
+                *pattern = (struct key_pattern){slice_make(key.data, start),
+                                                slice_make(key.data + ends[i], key.size - ends[i]),
+                                                (uint32_t)(id - forecast->ids)};
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+bool key_forecast_build(const struct key_forecast *forecast, const struct key_pattern *pattern,
+                        uint32_t position, struct buffer *key) {
+    if (position >= forecast->n_ids) {
+        return false;
+    }
+    buffer_assign(key, pattern->prefix);
+    buffer_append_slice(key, forecast->ids[position].text);
+    buffer_append_slice(key, pattern->suffix);
+    return key->size > 0 && key->size <= LIMIT_KEY_SIZE;
+}
