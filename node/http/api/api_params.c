@@ -241,10 +241,6 @@ static bool parse_members(struct exchange *exchange, struct slice object,
 static bool parse_raw(struct exchange *exchange, struct slice raw, struct api_value *value) {
     const struct api_field *field = value->field;
     int64_t number = -1;
-    value->is_null = field->may_be_null && slice_equal(raw, slice_of("null"));
-    if (value->is_null) {
-        return true;
-    }
     if (field->type == API_OBJECT) {
         return raw.data[0] == '{' ? check_members(exchange, raw, field->members) &&
                                         parse_members(exchange, raw, field->members)
@@ -290,6 +286,11 @@ static bool parse_member(struct exchange *exchange, struct slice object, struct 
     const struct api_field *field = value->field;
     bool is_text = field->type == API_TEXT || field->type == API_CHOICE;
     struct slice raw;
+    if (field->may_be_null && find_member(object, field->name, &raw) &&
+        slice_equal(raw, slice_of("null"))) {
+        value->is_given = value->is_null = true;
+        return true;
+    }
     if (field->type == API_LIST) {
         return parse_list(exchange, object, value);
     }
