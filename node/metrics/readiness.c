@@ -82,12 +82,14 @@ static bool is_in_minority(const struct status *status) {
     return 2 * connected < members;
 }
 
-/* A rolling restart must wait for a voter that has just started and not yet heard its leader. */
+/* Whether the shard is no better on any other node. A rolling restart must nevertheless wait for a
+ * voter that has just started and not yet heard its leader. */
 static bool is_outage(const struct status_shard *shard) {
     bool may_vote =
         (shard->role != STATUS_NONE && shard->role != STATUS_STANDBY) || shard->corruption != 0;
     bool is_starting = may_vote && !shard->has_staleness && shard->staleness_ms < STATUS_STALE_MS;
-    return shard->fault == SHARD_NO_LEADER && !is_starting && !shard->is_excluded;
+    bool is_busy = shard->fault == SHARD_BEHIND && shard->apply_lag > 0;
+    return (is_busy || (shard->fault == SHARD_NO_LEADER && !is_starting)) && !shard->is_excluded;
 }
 
 bool readiness_can_serve(const struct status *status) {

@@ -127,12 +127,26 @@ static bool peer_reaches_leader(const struct collector *collector, unsigned shar
     return false;
 }
 
+static bool is_behind_a_peer(const struct collector *collector, unsigned shard, uint64_t applied) {
+    const struct config *config = collector->local->config;
+    for (unsigned i = 0; i < config->n_nodes; i++) {
+        const struct node_info *report = registry_report(collector->registry, config->nodes[i].id);
+        if (report != NULL && node_info_shard(report, shard)->applied > applied) {
+            return true;
+        }
+    }
+    return false;
+}
+
 static bool is_excluded(const struct collector *collector, unsigned shard,
                         const struct status_shard *status) {
     const struct group *group = shards_group(collector->shards, shard);
     if (status->fault == SHARD_QUARANTINED) {
         return (status->role != STATUS_READER && group_awaits_rebuild(group)) ||
                (status->role == STATUS_FOLLOWER && group_declines_entries(group));
+    }
+    if (status->fault == SHARD_BEHIND) {
+        return is_behind_a_peer(collector, shard, status->state.applied_index);
     }
     return status->fault == SHARD_NO_LEADER && status->role != STATUS_LEADER &&
            peer_reaches_leader(collector, shard);
