@@ -233,6 +233,8 @@ bool shard_propose_own(struct shard *shard, struct payload *batch, uint64_t time
 /* Makes the leader advance state.clock_ms to `time_ms`, which must not be in the future, even if no
  * client writes. SHARD_READS_ADVANCED follows. */
 void shard_await_clock(struct shard *shard, uint64_t time_ms);
+/* Records that another voter has applied the purge entries up to `index`. */
+void shard_note_purge_applied(struct shard *shard, uint64_t node, uint64_t index);
 /* Whether full disks keep the leader from doing so. */
 bool shard_clock_lacks_space(const struct shard *shard);
 /* Returns false just after a start, while the estimate is based only on the stored time. */

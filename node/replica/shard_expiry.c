@@ -3,9 +3,29 @@
  * From feature level 4 on, a step searches for expired keys on the state machine's thread, and then
  * proposes an entry that lists them (node/machine/keyspace/expiry.c). Below that level, a step is
  * an empty batch. Only one step is in flight, so clients' entries and reads run between any two of
- * them. */
+ * them.
+ *
+ * A follower with a cold page cache applies a step far more slowly than the leader. From feature
+ * level 6 on, followers report the steps that they have applied, and the leader waits for a quorum.
+ */
 #include "base/assert.h"
 #include "node/replica/shard_internal.h"
+
+enum {
+    PACE_STEPS = 16,    /* The leader is at most twice this many steps ahead of a quorum, ... */
+    PACE_WAIT_MS = 1000 /* ... but adds one after this time, because reports can be lost. */
+};
+
+struct expiry_pace {
+    unsigned n_steps;
+    uint64_t awaited_index;
+    uint64_t next_index; /* is awaited after PACE_STEPS more steps */
+    uint64_t step_ms;    /* when the latest step was proposed */
+    struct applied_report {
+        uint64_t node;
+        uint64_t index;
+    } reports[LIMIT_VOTERS];
+};
 
 struct shard_expiry {
     uint64_t search_term; /* the term in which the running search began, or 0 */
@@ -14,6 +34,7 @@ struct shard_expiry {
     uint64_t time_ms;     /* the same moment in cluster time */
     uint64_t awaited_ms;  /* see shard_await_clock() */
     bool must_restart;    /* see machine_plan_purge() */
+    struct expiry_pace pace;
 };
 
 void shard_expiry_init(struct shard *shard) {
@@ -51,6 +72,47 @@ static bool may_propose(const struct shard *shard) {
            (shard_opening_awaits_clock(shard) || tick_fits(shard));
 }
 
+static void count_step(struct shard *shard, uint64_t now_ms) {
+    struct expiry_pace *pace = &shard->expiry->pace;
+    pace->step_ms = now_ms;
+    if (shard->state.level >= MACHINE_LEVEL_6 && ++pace->n_steps % PACE_STEPS == 0) {
+        pace->awaited_index = pace->next_index;
+        pace->next_index = shard->expiry->index;
+    }
+}
+
+/* Returns the node's report, or else the one that is the furthest behind. */
+static struct applied_report *find_report(struct expiry_pace *pace, uint64_t node) {
+    struct applied_report *found = &pace->reports[0];
+    for (unsigned i = 1; i < LIMIT_VOTERS && found->node != node; i++) {
+        if (pace->reports[i].node == node || pace->reports[i].index < found->index) {
+            found = &pace->reports[i];
+        }
+    }
+    return found;
+}
+
+static bool must_await_quorum(const struct shard *shard, uint64_t now_ms) {
+    struct expiry_pace *pace = &shard->expiry->pace;
+    if (pace->awaited_index == 0 || now_ms >= pace->step_ms + PACE_WAIT_MS) {
+        return false;
+    }
+    struct group_server servers[LIMIT_NODES];
+    unsigned n = group_servers(shard->group, servers), n_voters = 0, n_current = 1;
+    for (unsigned i = 0; i < n; i++) {
+        const struct applied_report *report = find_report(pace, servers[i].id);
+        n_voters += servers[i].voter;
+        n_current += servers[i].voter && report->node == servers[i].id &&
+                     report->index >= pace->awaited_index;
+    }
+    return 2 * n_current <= n_voters;
+}
+
+void shard_note_purge_applied(struct shard *shard, uint64_t node, uint64_t index) {
+    *find_report(&shard->expiry->pace, node) = (struct applied_report){node, index};
+    shard_expire(shard, shard_now_ms(shard));
+}
+
 static void search_done(struct job *job) {
     struct shard *shard = job->data;
     struct shard_expiry *expiry = shard->expiry;
@@ -70,6 +132,7 @@ static void search_done(struct job *job) {
     expiry->search_term = 0;
     if (is_usable && job->purge.size > 0) {
         is_usable = shard_propose_batch(shard, &job->purge, &expiry->index);
+        count_step(shard, now_ms);
     } else if (is_usable && clock_is_awaited(shard)) {
         is_usable = shard_propose_tick(shard, now_ms);
     }
@@ -110,8 +173,8 @@ void shard_expire(struct shard *shard, uint64_t now_ms) {
         !may_propose(shard)) {
         return;
     }
-    if (!log_has_space(shard->options.log)) {
-        /* The rest of the log is kept for the ticks that reads wait for. */
+    if (!log_has_space(shard->options.log) || must_await_quorum(shard, now_ms)) {
+        /* Reads may be waiting for a tick, which is small and cheap. */
         if (clock_is_awaited(shard)) {
             (void)shard_propose_tick(shard, now_ms);
         }
@@ -143,4 +206,5 @@ void shard_abandon_expiry(struct shard *shard) {
     expiry->must_restart = expiry_is_exact(&shard->state);
     expiry->index = 0;
     expiry->awaited_ms = 0;
+    expiry->pace = (struct expiry_pace){0};
 }

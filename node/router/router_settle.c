@@ -141,6 +141,18 @@ static bool has_client_results(const struct job *job) {
     return false;
 }
 
+static void report_purge(struct route *route, const struct job *job, uint64_t index) {
+    const struct router_options *options = &route->router->options;
+    uint64_t leader = route_leader(route);
+    if (route->shard->state.level >= MACHINE_LEVEL_6 && leader != 0 && leader != options->self &&
+        job_voters_have(&job->voters, job->self)) {
+        const struct peer_message message = {.type = PEER_MESSAGE_PURGED,
+                                             .group = (uint16_t)route->number,
+                                             .header = SLICE_U64(index)};
+        (void)options->port.send(options->port.data, leader, PEER_PRIORITY_NORMAL, &message);
+    }
+}
+
 static void on_applied(struct route *route, const struct shard_event *event) {
     struct job *job = event->job;
     route->applied = (struct log_position){event->index, event->term};
@@ -155,6 +167,9 @@ static void on_applied(struct route *route, const struct shard_event *event) {
         }
         if (job->project.data != NULL) {
             note_projects(route, job);
+        }
+        if (job->has_purge) {
+            report_purge(route, job, event->index);
         }
         settle_results(route, job);
         lead_on_applied(route, job, event->index);
@@ -393,6 +408,11 @@ bool router_receive(struct router *router, uint64_t from, const struct peer_mess
     }
     if (message->type == PEER_MESSAGE_RECALL || message->type == PEER_MESSAGE_RECALLED) {
         return recall_receive(router, from, message);
+    }
+    if (message->type == PEER_MESSAGE_PURGED && message->header.size == sizeof(uint64_t)) {
+        shard_note_purge_applied(router->routes[message->group].shard, from,
+                                 bytes_get_u64(message->header.data));
+        return true;
     }
     struct forward_reply reply;
     bool is_valid = message->type == PEER_MESSAGE_REPLY && forward_reply_decode(message, &reply);

@@ -144,7 +144,9 @@ static void note_batches(struct job *job) {
         job->batch_lag_ms = batch.lag_ms;
         job->batch_time_ms =
             batch.time_ms > job->batch_time_ms ? batch.time_ms : job->batch_time_ms;
-        if (!machine_entry_is_purge(bytes)) {
+        if (machine_entry_is_purge(bytes)) {
+            job->has_purge = true;
+        } else {
             note_projects(job, &batch);
         }
     }
