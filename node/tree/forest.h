@@ -20,6 +20,8 @@ struct page_store {
     /* Only forest_commit() calls these two, at most once for each page. */
     void (*put)(void *data, uint64_t number, bool is_new, struct slice page);
     void (*remove)(void *data, uint64_t number);
+    /* Optional. The forest calls this after about FOREST_PROGRESS_COST units of work. */
+    void (*on_progress)(void *data);
 };
 
 enum forest_status {
@@ -32,6 +34,7 @@ enum forest_status {
 
 /* What a forest subtracts from its budget. A unit is roughly 50 ns of work. */
 enum {
+    FOREST_PROGRESS_COST = 1 << 13,
     FOREST_COST_STEP = 1,      /* for an element in the leaf of the previous lookup */
     FOREST_COST_SEARCH = 6,    /* for a descent from the root */
     FOREST_COST_CHANGE = 6,    /* for an insertion, replacement or removal within one page */

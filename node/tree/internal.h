@@ -57,7 +57,11 @@ static inline bool forest_spend(struct forest *forest, uint64_t cost) {
         forest->budget->work = 0;
         return forest_fail(forest, FOREST_OVER_BUDGET);
     }
+    bool has_progress = cost > (forest->budget->work - 1) % FOREST_PROGRESS_COST;
     forest->budget->work -= cost;
+    if (has_progress && forest->store->on_progress != NULL) {
+        forest->store->on_progress(forest->data);
+    }
     return forest->status == FOREST_OK;
 }
 

@@ -61,7 +61,7 @@ static void run_operation(struct forest *forest, struct slice words) {
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
-    static const struct page_store store = {get_page, put_page, remove_page};
+    static const struct page_store store = {get_page, put_page, remove_page, NULL};
     struct reader input = reader_make(slice_make(data, size));
     struct reader operations = reader_make(reader_take(&input, reader_u16(&input)));
     struct slice pages[N_PAGES];

@@ -28,3 +28,9 @@ static inline void work_meter_add(struct work_meter *meter, uint64_t us) {
         meter->yield(meter->data);
     }
 }
+
+/* Brings the next yield closer, for work that is added to the total later. */
+static inline void work_meter_note_progress(struct work_meter *meter, uint64_t us) {
+    meter->yielded_us -= us; /* This may wrap around, but only the difference is used. */
+    work_meter_add(meter, 0);
+}

@@ -17,6 +17,9 @@
 /* The memory of a row in the memtable or of a key in a batch, besides its name and value. */
 enum { BUDGET_ROW_BYTES = 192 };
 
+/* The work that a slow processor does in a microsecond. */
+enum { BUDGET_UNITS_PER_US = 20 };
+
 struct budget {
     struct forest_budget total;
     int64_t row_bytes; /* the part of total.used_bytes that remains until the next flush */

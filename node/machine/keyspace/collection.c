@@ -1,5 +1,7 @@
 #include "node/machine/keyspace/collection.h"
 
+#include <stdlib.h>
+
 #include "node/machine/keyspace/batch.h"
 #include "node/machine/keyspace/key_walk.h"
 
@@ -127,6 +129,32 @@ bool keyspace_charge_work(struct operation *op, uint64_t units) {
     }
     return operation_may_continue(op) &&
            (latest == NULL || forest_status(latest->forest) == FOREST_OK);
+}
+
+struct sorting {
+    struct keyspace *keyspace;
+    item_comparator compare;
+    void *data;
+    uint64_t n_comparisons;
+};
+
+static int compare_and_yield(const void *a, const void *b, void *data) {
+    struct sorting *sorting = data;
+    if (++sorting->n_comparisons % FOREST_PROGRESS_COST == 0) {
+        keyspace_note_progress(sorting->keyspace, FOREST_PROGRESS_COST);
+    }
+    return sorting->compare(a, b, sorting->data);
+}
+
+bool keyspace_sort(struct operation *op, void *items, size_t count, size_t size,
+                   item_comparator compare, void *data) {
+    enum { UNITS_PER_ITEM = 6 };
+    struct sorting sorting = {op->context->keyspace, compare, data, 0};
+    bool may_sort = keyspace_charge_work(op, count * UNITS_PER_ITEM);
+    if (may_sort && count > 1) {
+        qsort_r(items, count, size, compare_and_yield, &sorting);
+    }
+    return may_sort;
 }
 
 bool keyspace_charge_memory(struct operation *op, uint64_t bytes) {

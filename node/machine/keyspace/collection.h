@@ -35,6 +35,11 @@ void keyspace_waive_quota(struct operation *op);
 /* Counts work outside the trees toward the work limit, in the units of node/tree/forest.h. Returns
  * false once the command has failed for any reason. */
 bool keyspace_charge_work(struct operation *op, uint64_t units);
+/* Charges for a sort in the same way, and lets other shards run during it. The order must be total,
+ * so that the result does not depend on the C library. */
+typedef int (*item_comparator)(const void *a, const void *b, void *data);
+bool keyspace_sort(struct operation *op, void *items, size_t count, size_t size,
+                   item_comparator compare, void *data);
 /* Charges for memory that the handler is about to allocate, and frees before it returns. Returns
  * false if the command has been refused instead. */
 bool keyspace_charge_memory(struct operation *op, uint64_t bytes);

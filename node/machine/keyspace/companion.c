@@ -1,5 +1,7 @@
 #include "node/machine/keyspace/companion.h"
 
+#include "node/lsm/memtable/memtable.h"
+
 /* The cost of decoding or encoding a page, in the model of rows.h. */
 enum { REPLAY_PAGE_US = 4 };
 
@@ -72,7 +74,13 @@ static void remove_page(void *data, uint64_t number) {
                page_key(set->id, number, bytes), NULL);
 }
 
-const struct page_store companion_store = {.get = get_page, .put = put_page, .remove = remove_page};
+static void note_progress(void *data) {
+    const struct page_set *set = data;
+    keyspace_note_progress(set->context->keyspace, FOREST_PROGRESS_COST);
+}
+
+const struct page_store companion_store = {
+    .get = get_page, .put = put_page, .remove = remove_page, .on_progress = note_progress};
 
 /* ---- whole subtrees ---- */
 
@@ -100,12 +108,34 @@ struct freeing {
     uint64_t n_pages; /* that may still be freed */
 };
 
+/* Reads the rows of the next pages in parallel, up to the first page that will add children to the
+ * list. Returns their number. */
+static unsigned read_ahead(const struct freeing *step, uint64_t id, struct buffer list) {
+    uint8_t names[MEMTABLE_PREFETCH_MAX][PAGE_KEY_SIZE];
+    struct internal_key keys[MEMTABLE_PREFETCH_MAX] = {0};
+    uint64_t seeds[MEMTABLE_PREFETCH_MAX] = {0};
+    struct page_ref ref = {0};
+    unsigned n = 0;
+    for (; n < MEMTABLE_PREFETCH_MAX && n < step->n_pages && ref.height == 0 &&
+           page_list_pop(&list, &ref);
+         n++) {
+        keys[n] = internal_key_of(step->companion, page_key(id, ref.number, names[n]));
+        seeds[n] = step->companion->seed;
+    }
+    lsm_prefetch(step->context->keyspace->lsm, keys, seeds, n, true);
+    return n;
+}
+
 /* The value of a leaf is not needed, which matters if it is in a blob file. */
 static void free_subtrees(struct freeing *step, uint64_t id, struct buffer *list) {
     struct buffer page = {0};
     struct page_ref ref;
-    for (; step->n_pages > 0 && step->context->code == ERROR_NONE && page_list_pop(list, &ref);
-         step->n_pages--) {
+    for (unsigned n_ahead = 0; step->n_pages > 0 && step->context->code == ERROR_NONE;
+         step->n_pages--, n_ahead--) {
+        n_ahead = n_ahead > 0 ? n_ahead : read_ahead(step, id, *list);
+        if (!page_list_pop(list, &ref)) {
+            break;
+        }
         uint8_t bytes[PAGE_KEY_SIZE];
         page.size = 0;
         remove_row(step->context, step->companion, page_key(id, ref.number, bytes),

@@ -528,8 +528,7 @@ static void write_staged(struct operation *op, const struct staged_key *staged) 
 
 /* Lets the scheduler pace a project by what its collections have cost. */
 static void close_collections(struct keyspace *keyspace, const struct write_batch *batch) {
-    enum { WORK_UNITS_PER_US = 20 };
-    uint64_t us = (batch->work - keyspace->budget.total.work) / WORK_UNITS_PER_US;
+    uint64_t us = (batch->work - keyspace->budget.total.work) / BUDGET_UNITS_PER_US;
     for (struct collection *each = batch->collections, *next; each != NULL; each = next) {
         next = each->next;
         forest_close(each->forest);

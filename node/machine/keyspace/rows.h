@@ -100,6 +100,13 @@ static inline void keyspace_count_work(struct keyspace *keyspace, uint64_t us, u
     }
 }
 
+/* Lets other shards run during work that the budget has been charged for. */
+static inline void keyspace_note_progress(struct keyspace *keyspace, uint64_t units) {
+    if (keyspace->work != NULL) {
+        work_meter_note_progress(&keyspace->work->meter, units / BUDGET_UNITS_PER_US);
+    }
+}
+
 static inline struct internal_key internal_key_of(const struct project *project, struct slice key) {
     return (struct internal_key){.project = project->rows_id, .epoch = project->epoch, .key = key};
 }

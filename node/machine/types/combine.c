@@ -6,8 +6,6 @@
 #include "base/number.h"
 #include "node/machine/types/range.h"
 
-enum { UNITS_PER_SORTED_ITEM = 6 };
-
 struct source {
     struct tree *tree;
     double weight;
@@ -120,7 +118,6 @@ static struct slice member_of(const struct combination *all, const struct item *
     return slice_make(name + sizeof(uint32_t), bytes_get_u32(name));
 }
 
-/* The order is total, so the result does not depend on the C library's algorithm. */
 static int compare_members(const void *a, const void *b, void *all) {
     const struct item *x = a, *y = b;
     int order = slice_compare(member_of(all, x), member_of(all, y));
@@ -132,13 +129,8 @@ static int compare_scores(const void *a, const void *b, void *all) {
     return x->score == y->score ? compare_members(a, b, all) : x->score < y->score ? -1 : 1;
 }
 
-static bool sort_items(struct combination *all,
-                       int (*compare)(const void *, const void *, void *)) {
-    bool may_sort = keyspace_charge_work(all->op, all->count * UNITS_PER_SORTED_ITEM);
-    if (may_sort && all->count > 1) {
-        qsort_r(all->items, all->count, sizeof all->items[0], compare, all);
-    }
-    return may_sort;
+static bool sort_items(struct combination *all, item_comparator compare) {
+    return keyspace_sort(all->op, all->items, all->count, sizeof all->items[0], compare, all);
 }
 
 /* ---- operators ---- */
@@ -257,14 +249,16 @@ static void store_items(const struct combination *all, struct slice name) {
                                              {"zunionstore", "zinterstore", "zdiffstore"}};
     struct operation *op = all->op;
     struct collection *to = collection_replace(op, name, has_scores(op) ? KEY_ZSET : KEY_SET);
+    struct zset_edit edit = zset_begin_edit(op, to, MEMBER_TREE, all->count);
     for (size_t i = 0; i < all->count; i++) {
         struct slice member = member_of(all, &all->items[i]);
         if (has_scores(op)) {
-            zset_put(to, member, all->items[i].score);
+            zset_add_new(&edit, member, all->items[i].score);
         } else {
             (void)tree_put(collection_tree(to, MEMBER_TREE), member, (struct slice){0});
         }
     }
+    zset_end_edit(&edit);
     unsigned kind = has_flag(op, COMBINE_DIFF) ? COMBINE_DIFF : has_flag(op, COMBINE_INTER);
     members_reply_and_notify(op, to, all->count, events[has_scores(op)][kind]);
 }

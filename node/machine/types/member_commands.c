@@ -41,14 +41,15 @@ void read_member_values(struct operation *op) {
              op->args.rest.size > 0);
 }
 
-static bool remove_member(const struct members *members, enum key_type type, struct slice member) {
-    if (type != KEY_ZSET) {
+static bool remove_member(struct operation *op, const struct members *members,
+                          struct slice member) {
+    if (members_type(op) != KEY_ZSET) {
         return tree_delete(members->tree, member);
     }
     struct element element;
     bool exists = tree_find(members->tree, member, &element);
     if (exists) {
-        zset_remove_range(members->collection, MEMBER_TREE, element.rank, 1);
+        zset_remove_range(op, members->collection, MEMBER_TREE, element.rank, 1);
     }
     return exists;
 }
@@ -61,7 +62,7 @@ void apply_remove_members(struct operation *op) {
     enum key_type type = members_type(op);
     uint64_t removed = 0;
     while (op->args.rest.size > 0) {
-        removed += remove_member(&members, type, next_arg(op));
+        removed += remove_member(op, &members, next_arg(op));
     }
     members_reply_and_notify(op, members.collection, removed,
                              type == KEY_HASH  ? "hdel"

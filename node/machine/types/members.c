@@ -2,6 +2,7 @@
 #include "node/machine/types/members.h"
 
 #include "base/number.h"
+#include "node/machine/codec/state.h"
 
 #define SIGN_BIT (UINT64_C(1) << 63)
 
@@ -60,28 +61,129 @@ void zset_put(struct collection *zset, struct slice member, double score) {
     buffer_free(&key);
 }
 
-static void remove_counterparts(struct collection *zset, unsigned tree, uint64_t first,
-                                uint64_t count) {
+/* ---- many members ---- */
+
+/* These numbers determine the pages, so a change needs a feature level. */
+enum { EDIT_SORTED_MIN = 64, EDIT_PENDING_BYTES = 16 << 20 };
+
+struct zset_change {
+    uint64_t prefix; /* of the key in the other tree, which decides most comparisons */
+    uint32_t offset;
+    uint32_t size;
+};
+
+/* Converts a key of SCORE_TREE to an element of either tree. */
+static struct element element_in(unsigned tree, struct slice key) {
+    struct element element = {.key = key};
+    if (tree == MEMBER_TREE) {
+        zset_split_score(&element);
+    }
+    return element;
+}
+
+static struct element element_of(const struct zset_edit *edit, const struct zset_change *change) {
+    return element_in(edit->other_tree, slice_make(edit->keys.data + change->offset, change->size));
+}
+
+static int compare_changes(const void *a, const void *b, void *edit) {
+    const struct zset_change *x = a, *y = b;
+    if (x->prefix != y->prefix) {
+        return x->prefix < y->prefix ? -1 : 1;
+    }
+    return slice_compare(element_of(edit, x).key, element_of(edit, y).key);
+}
+
+static void apply_changes(struct zset_edit *edit) {
+    struct tree *tree = collection_tree(edit->zset, edit->other_tree);
+    bool is_sorted = keyspace_sort(edit->op, edit->changes, edit->n_changes,
+                                   sizeof edit->changes[0], compare_changes, edit);
+    for (size_t i = 0; is_sorted && i < edit->n_changes; i++) {
+        const struct element element = element_of(edit, &edit->changes[i]);
+        (void)(edit->removes ? tree_delete(tree, element.key)
+                             : tree_put(tree, element.key, element.value));
+    }
+    edit->n_changes = 0;
+    edit->keys.size = 0;
+}
+
+/* Returns the member's key in SCORE_TREE. */
+static struct slice add_change(struct zset_edit *edit, struct slice member, struct slice score) {
+    if (edit->keys.size + edit->n_changes * sizeof edit->changes[0] > EDIT_PENDING_BYTES) {
+        apply_changes(edit);
+    }
+    struct zset_change change = {0, (uint32_t)edit->keys.size,
+                                 (uint32_t)(score.size + member.size)};
+    struct slice key = edit->other_tree == SCORE_TREE ? score : member;
+    for (size_t i = 0; i < sizeof change.prefix; i++) {
+        change.prefix = change.prefix << 8 | (i < key.size ? key.data[i] : 0);
+    }
+    buffer_append_slice(&edit->keys, score);
+    buffer_append_slice(&edit->keys, member);
+    ARRAY_GROW(edit->changes, edit->n_changes, edit->capacity, 64);
+    edit->changes[edit->n_changes++] = change;
+    return slice_make(edit->keys.data + change.offset, change.size);
+}
+
+static unsigned other_than(unsigned tree) {
+    return tree == SCORE_TREE ? MEMBER_TREE : SCORE_TREE;
+}
+
+struct zset_edit zset_begin_edit(struct operation *op, struct collection *zset, unsigned tree,
+                                 uint64_t count) {
+    return (struct zset_edit){.op = op,
+                              .zset = zset,
+                              .other_tree = other_than(tree),
+                              .sorts = count >= EDIT_SORTED_MIN &&
+                                       keyspace_has_level(op, MACHINE_LEVEL_6)};
+}
+
+void zset_add_new(struct zset_edit *edit, struct slice member, double score) {
+    if (!edit->sorts) {
+        zset_put(edit->zset, member, score);
+        return;
+    }
+    unsigned tree = other_than(edit->other_tree);
+    const struct element element =
+        element_in(tree, add_change(edit, member, BIG_ENDIAN_SLICE(score_order(score))));
+    (void)tree_put(collection_tree(edit->zset, tree), element.key, element.value);
+}
+
+void zset_end_edit(struct zset_edit *edit) {
+    if (edit->n_changes > 0) {
+        apply_changes(edit);
+    }
+    buffer_free(&edit->keys);
+    mem_free(edit->changes);
+}
+
+static void remove_counterparts(struct operation *op, struct collection *zset, unsigned tree,
+                                uint64_t first, uint64_t count) {
     struct tree *from = collection_tree(zset, tree);
-    struct tree *other = collection_tree(zset, tree == SCORE_TREE ? MEMBER_TREE : SCORE_TREE);
+    struct tree *other = collection_tree(zset, other_than(tree));
     if (count == tree_count(other)) {
         tree_remove_range(other, 0, count);
         return;
     }
-    struct buffer key = {0};
+    struct zset_edit edit = zset_begin_edit(op, zset, tree, count);
     struct element element;
+    edit.removes = true;
     for (uint64_t i = 0; i < count && tree_at(from, first + i, &element); i++) {
         if (tree == SCORE_TREE) {
             zset_split_score(&element);
-        } else {
-            element.key = score_key(&key, element.value, element.key);
         }
-        (void)tree_delete(other, element.key);
+        if (edit.sorts) {
+            (void)add_change(&edit, element.key, element.value);
+        } else {
+            (void)tree_delete(other, tree == SCORE_TREE
+                                         ? element.key
+                                         : score_key(&edit.keys, element.value, element.key));
+        }
     }
-    buffer_free(&key);
+    zset_end_edit(&edit);
 }
 
-void zset_remove_range(struct collection *zset, unsigned tree, uint64_t first, uint64_t count) {
-    remove_counterparts(zset, tree, first, count);
+void zset_remove_range(struct operation *op, struct collection *zset, unsigned tree, uint64_t first,
+                       uint64_t count) {
+    remove_counterparts(op, zset, tree, first, count);
     tree_remove_range(collection_tree(zset, tree), first, count);
 }

@@ -55,6 +55,27 @@ uint64_t zset_rank(struct collection *zset, const struct element *member);
 /* Adds a member or changes its score. `member` must not point into this collection. */
 void zset_put(struct collection *zset, struct slice member, double score);
 /* Removes a range of ranks of either tree, together with their elements in the other tree. */
-void zset_remove_range(struct collection *zset, unsigned tree, uint64_t first, uint64_t count);
+void zset_remove_range(struct operation *op, struct collection *zset, unsigned tree, uint64_t first,
+                       uint64_t count);
 /* Converts an element of SCORE_TREE to the form that it has in MEMBER_TREE. */
 void zset_split_score(struct element *element);
+
+/* Changes many members that arrive in the order of one tree. The changes to the other tree are
+ * sorted first, because random accesses to a large tree are several times slower. */
+struct zset_edit {
+    struct operation *op;
+    struct collection *zset;
+    unsigned other_tree;
+    bool sorts;
+    bool removes;
+    struct buffer keys; /* of SCORE_TREE, for the pending changes */
+    struct zset_change *changes;
+    size_t n_changes;
+    size_t capacity;
+};
+
+struct zset_edit zset_begin_edit(struct operation *op, struct collection *zset, unsigned tree,
+                                 uint64_t count);
+/* Adds a member that does not exist yet. */
+void zset_add_new(struct zset_edit *edit, struct slice member, double score);
+void zset_end_edit(struct zset_edit *edit);

@@ -9,9 +9,10 @@ static struct range range_to_pop(const struct operation *op, const struct member
     return range_limit(all, 0, has_flag(op, POP_FLAT) ? 1 : count);
 }
 
-static void remove_popped(struct collection *from, const struct range *range) {
+static void remove_popped(struct operation *op, struct collection *from,
+                          const struct range *range) {
     if (range->is_by_score) {
-        zset_remove_range(from, SCORE_TREE, range->first, range->count);
+        zset_remove_range(op, from, SCORE_TREE, range->first, range->count);
         collection_notify(from, range->is_reversed ? "zpopmax" : "zpopmin");
     } else {
         tree_remove_range(range->tree, range->first, range->count);
@@ -24,7 +25,7 @@ static void pop(struct operation *op, struct collection *from, const struct rang
                 unsigned shown) {
     if (range->count > 0 && (!range->is_by_score || range_check_work(op, range, "COUNT")) &&
         range_add_to_reply(op, range, shown, "COUNT")) {
-        remove_popped(from, range);
+        remove_popped(op, from, range);
     }
 }
 
@@ -37,7 +38,7 @@ void apply_lpop(struct operation *op) {
     if (has_flag(op, POP_FLAT)) {
         struct element element;
         if (range_reply_one(op, range_at(&range, 0, &element), &element.value)) {
-            remove_popped(list.collection, &range);
+            remove_popped(op, list.collection, &range);
         }
     } else if (tree_count(list.tree) > 0) {
         result_begin_array(op->result, (uint32_t)range.count);

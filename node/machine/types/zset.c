@@ -179,9 +179,12 @@ void apply_zrangestore(struct operation *op) {
     }
     struct collection *destination = collection_replace(op, name, KEY_ZSET);
     struct element element;
+    struct zset_edit edit =
+        zset_begin_edit(op, destination, range.is_by_score ? SCORE_TREE : MEMBER_TREE, range.count);
     for (uint64_t i = 0; range_at(&range, i, &element); i++) {
-        zset_put(destination, element.key, score_decode(element.value));
+        zset_add_new(&edit, element.key, score_decode(element.value));
     }
+    zset_end_edit(&edit);
     members_reply_and_notify(op, destination, range.count, "zrangestore");
 }
 
@@ -192,8 +195,8 @@ void apply_zremrange(struct operation *op) {
         (range.count < tree_count(zset.tree) && !range_check_work(op, &range, "ZREMRANGEBYRANK"))) {
         return;
     }
-    zset_remove_range(zset.collection, range.is_by_score ? SCORE_TREE : MEMBER_TREE, range.first,
-                      range.count);
+    zset_remove_range(op, zset.collection, range.is_by_score ? SCORE_TREE : MEMBER_TREE,
+                      range.first, range.count);
     members_reply_and_notify(op, zset.collection, range.count,
                              has_flag(op, RANGE_BY_SCORE) ? "zremrangebyscore"
                              : has_flag(op, RANGE_BY_LEX) ? "zremrangebylex"

@@ -46,7 +46,7 @@ static void remove_page(void *data, uint64_t number) {
 }
 
 static void reopen(void) {
-    static const struct page_store store = {get_page, put_page, remove_page};
+    static const struct page_store store = {get_page, put_page, remove_page, NULL};
     if (f.forest != NULL) {
         forest_close(f.forest);
     }
