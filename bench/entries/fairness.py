@@ -21,9 +21,11 @@ import tempfile
 import time
 from collections.abc import Iterator, Sequence
 
+import costly_neighbor
 from common import benchmark_command, project_in, redis_benchmark, say, serving
 
 QUIET, FLOODED = project_in(1), project_in(4)
+ROWS = ["flood", "costly", "sizes", "alone"]
 ROUNDS = 5
 WARM_UP_S = 10  # the log makes new files until there are old ones to use again
 MEMORY = "/dev/shm"
@@ -31,6 +33,11 @@ GOAL = 3  # times the p99 on a busy machine
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--rows", nargs="+", choices=ROWS, default=ROWS)
+    parser.add_argument("--baseline", metavar="SERVER", help="repeats the flood with this invoke-kvd")
+    parser.add_argument("--alone-baseline", metavar="SERVER", help="an invoke-kvd for the row `alone`")
+    parser.add_argument("--members", type=int, default=1_000_000, help="in the costly project's sorted set")
+    parser.add_argument("--seconds", type=float, default=60, help="for each row of `costly`")
     parser.add_argument("--nodes", type=int)
     parser.add_argument(
         "--clients",
@@ -70,10 +77,10 @@ def p99s_ms(port: int, clients: int, test: str, flood: list[str]) -> list[float]
     return [statistics.median(found) for found in results]
 
 
-def compare(nodes: int, directory: str, connections: list[int]) -> float:
+def compare(nodes: int, directory: str, connections: list[int], binary: str | None) -> float:
     """Prints a line for each command and number of connections; returns the largest ratio."""
     worst = 0.0
-    with serving(directory, nodes) as cluster:
+    with serving(directory, nodes, binary=binary) as cluster:
         port = cluster.leader_of(QUIET).port
         words = ["--user", FLOODED, "-a", "any", "-t", "set", "-P", "200", "-l"]
         flood = benchmark_command(port, 50, 10000, *words)
@@ -91,12 +98,29 @@ def compare(nodes: int, directory: str, connections: list[int]) -> float:
     return worst
 
 
-def measure(directory: str, options: argparse.Namespace) -> bool:
+def measure_flood(directory: str, options: argparse.Namespace, binary: str | None) -> bool:
     if options.nodes:
-        worst = compare(options.nodes, directory, options.clients)
+        worst = compare(options.nodes, directory, options.clients, binary)
     else:
-        worst = compare(1, directory, options.clients)
+        worst = compare(1, directory, options.clients, binary)
         with tempfile.TemporaryDirectory(prefix="ikv-bench-", dir=MEMORY) as memory:
-            worst = max(worst, compare(3, memory, options.clients))
+            worst = max(worst, compare(3, memory, options.clients, binary))
     say(f"at most {worst:.1f} times; the goal is {GOAL}")
     return worst <= GOAL
+
+
+def measure(directory: str, options: argparse.Namespace) -> bool:
+    results = []
+    if "flood" in options.rows:
+        results.append(measure_flood(directory, options, None))
+        if options.baseline:
+            say("The baseline:")
+            measure_flood(directory, options, options.baseline)
+    with tempfile.TemporaryDirectory(prefix="ikv-bench-", dir=MEMORY) as memory:
+        if "costly" in options.rows:
+            results.append(costly_neighbor.compare_waits(memory, options.members, options.seconds))
+        if "sizes" in options.rows:
+            results.append(costly_neighbor.compare_sizes(memory))
+        if "alone" in options.rows and options.alone_baseline:
+            results.append(costly_neighbor.compare_alone(memory, options.alone_baseline))
+    return all(results)

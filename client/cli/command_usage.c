@@ -7,9 +7,10 @@
 #include "formats/table/csv.h"
 #include "protocol/project_settings.h"
 
-static const char *const metric_names[] = {
-    "reads", "writes", "bytes_received", "bytes_sent", "script_cpu_us", "refused", "stored_bytes"};
-enum { N_METRICS = sizeof metric_names / sizeof metric_names[0], N_SUMMED_METRICS = N_METRICS - 1 };
+static const char *const metric_names[] = {"reads",        "writes",        "bytes_received",
+                                           "bytes_sent",   "script_cpu_us", "refused",
+                                           "stored_bytes", "extra_work"};
+enum { N_METRICS = sizeof metric_names / sizeof metric_names[0] };
 
 /* Appends the option as a keyword and a value if it was given. Returns the new number of words. */
 static size_t add_option(ikv_bytes *words, size_t n, const struct arguments *arguments,
@@ -40,8 +41,12 @@ static void print_table(struct cli *cli, const ikv_value *days) {
         }
     }
     cli_print(cli, "\n%-10s", "total");
-    for (unsigned i = 0; i < N_SUMMED_METRICS; i++) {
-        cli_print(cli, " %14" PRIu64, totals[i]);
+    for (unsigned i = 0; i < N_METRICS; i++) {
+        if (strcmp(metric_names[i], "stored_bytes") == 0) {
+            cli_print(cli, " %14s", "-");
+        } else {
+            cli_print(cli, " %14" PRIu64, totals[i]);
+        }
     }
     cli_put(cli, "\n", 1);
 }

@@ -12,6 +12,7 @@ struct mirror {
     struct machine *machine;
     struct project *database;
     uint64_t budget_bytes;
+    uint64_t max_work;
 };
 
 static struct row_name name_of(const struct project *project, struct slice key) {
@@ -49,6 +50,7 @@ static void open_machine(struct mirror *mirror) {
 struct mirror *mirror_new(const struct mirror_port *port) {
     struct mirror *mirror = mem_zalloc(1, sizeof *mirror);
     mirror->port = *port;
+    mirror->max_work = LIMIT_COMMAND_WORK;
     open_machine(mirror);
     return mirror;
 }
@@ -148,7 +150,8 @@ bool mirror_has_own_id(const struct script_row *row) {
            (head.id & MIRROR_ID_BIT) != 0;
 }
 
-void mirror_set_budget(struct mirror *mirror, uint64_t bytes) {
+void mirror_set_budget(struct mirror *mirror, uint64_t bytes, uint64_t work) {
+    mirror->max_work = work;
     mirror->budget_bytes = bytes;
 }
 
@@ -158,6 +161,7 @@ void mirror_begin_script(struct mirror *mirror) {
     keyspace_begin_request(
         &machine->keyspace,
         machine->catalog.state.level >= MACHINE_LEVEL_6 ? mirror->budget_bytes : 0, 0);
+    budget_limit_work(&machine->keyspace.budget, mirror->max_work);
     mirror->database->used_bytes = TOTAL_BASE;
 }
 

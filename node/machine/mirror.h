@@ -34,7 +34,7 @@ bool mirror_has_pages(const struct script_row *row);
 bool mirror_has_own_id(const struct script_row *row);
 
 /* Sets the memory budget of each script. */
-void mirror_set_budget(struct mirror *mirror, uint64_t bytes);
+void mirror_set_budget(struct mirror *mirror, uint64_t bytes, uint64_t work);
 /* Renews the budget, and restarts mirror_growth(). */
 void mirror_begin_script(struct mirror *mirror);
 /* Changed keys get VERSION_PENDING. Returns false if the command was aborted or lacked a page. The

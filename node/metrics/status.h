@@ -84,8 +84,8 @@ struct status_shard {
     uint64_t created_ms; /* when the node learned of the shard's split; 0 if before startup */
 
     enum shard_fault fault;
-    /* The shard has a leader, but this node cannot reach it or does not count towards its quorum.
-     */
+    /* The fault is this node's own: it cannot reach the shard's leader, does not count towards its
+     * quorum, or is behind another node. */
     bool is_excluded;
     bool has_staleness;      /* the replica has been up to date at least once since startup */
     uint64_t staleness_ms;   /* the time since then, or else since startup */

@@ -177,7 +177,7 @@ static bool may_send(struct route *route, const struct op *next, uint64_t leader
     if (leader == route->router->options.self) {
         return op->state != OP_FORWARDED;
     }
-    if (route->is_scripts && LIST_ENTRY(route->inflight.prev, struct op, link)->is_held) {
+    if (LIST_ENTRY(route->inflight.prev, struct op, link)->is_held) {
         /* All have arrived, so none can be overtaken, and they may stay in flight for long. */
         route->priority = is_large(next) ? PEER_PRIORITY_BULK : PEER_PRIORITY_NORMAL;
     }
@@ -337,8 +337,7 @@ static void reset_routing(struct op *op) {
 static void route_op(struct router *router, struct op *op, uint64_t now_ms) {
     struct route *route = router_route_of(router, op);
     shard_set_add(&router->ticking, op->shard);
-    router_note_shard_use(router, op->shard, now_ms);
-    router_note_project(route, op->project, now_ms);
+    router_note_request(router, op->shard, op->project, buffer_slice(&op->command), now_ms);
     if (!list_empty(&router->backlogs) && backlog_hold(router, op)) {
         return;
     }
@@ -398,6 +397,7 @@ void router_submit(struct router *router, struct op *op) {
 static void tick_route(struct route *route, uint64_t now_ms) {
     local_update_freshness(route);
     holds_release_due(route, now_ms);
+    shares_tick(route, now_ms);
     router_expire(route, now_ms);
     fence_if_needed(route, now_ms);
     recall_if_needed(route, now_ms);
@@ -482,6 +482,7 @@ static void init_route(struct router *router, unsigned shard, bool is_scripts) {
     route->shard = &router->options.shards[shard];
     list_init(&route->scripts);
     list_init(&route->holds);
+    list_init(&route->shares);
     fair_queue_init(&route->queue);
     list_init(&route->parked);
     list_init(&route->inflight);
@@ -552,6 +553,7 @@ void router_free(struct router *router) {
         LIST_DRAIN(struct op, op, &route->parked, link) {
             router_fail(router, op, ERROR_NOLEADER, "this node is shutting down");
         }
+        shares_free(route);
         mem_free(route->gathered.remotes);
         buffer_free(&route->batch);
         buffer_free(&route->lost);

@@ -43,6 +43,8 @@ struct router_port {
     uint64_t (*queued_bytes)(void *data, uint64_t node);
     /* Reports a split that the router has learned of from an operation's result. */
     void (*on_split)(void *data, unsigned child, uint64_t index);
+    /* Reports a project's extra work for its usage. */
+    void (*on_work)(void *data, struct slice project, uint64_t index, uint64_t units);
 };
 
 struct router_options {
@@ -88,6 +90,9 @@ bool router_is_recalling(const struct router *router, unsigned shard);
 void router_on_replica_removed(struct router *router, unsigned shard);
 /* Returns the number of operations that this process has accepted as the shard's leader. */
 uint64_t router_leader_ops(const struct router *router, unsigned shard);
+/* Whether this node leads the shard, and has recently made a project rest for the sake of others.
+ */
+bool router_is_contended(const struct router *router, unsigned shard);
 
 /* Call this when the link to a peer goes up or down. */
 void router_on_link(struct router *router, uint64_t node, bool up);
@@ -151,6 +156,8 @@ bool router_take_script(struct router *router, struct router_script *script);
 bool router_wants_script(const struct router *router, const struct router_script *script);
 /* Tells the script's gateway to keep waiting, which restarts its timeout. */
 void router_renew_script(struct router *router, const struct router_script *script);
+/* Returns false if the project's scripts that write must not start yet. Ask again on each tick. */
+bool router_take_script_turn(struct router *router, unsigned shard, struct slice project);
 /* How often scripts and holds must be renewed. */
 uint64_t router_renewal_ms(const struct router *router);
 /* Returns true, and stores the error in `result`, if there is no disk space for a script's effects.

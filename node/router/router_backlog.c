@@ -7,7 +7,7 @@
  * ends once the shard executes whole rounds again.
  *
  * Scripts have their own route, credit and backlog. They could overtake a grant, so their round
- * waits for its result.
+ * waits for its result. So does a round whose grant the leader has denied (router_shares.c).
  *
  * A resent operation gets a new sequence number, so a late result of the postponed attempt is
  * ignored. */
@@ -22,9 +22,11 @@ enum { GRANT_SHARED = 2 << 20, GRANT_ALONE = OP_GRANT_BYTES_MAX, ROUND_OPS_MIN =
 
 struct backlog {
     struct list_node link;
+    const struct router *router;
     unsigned shard;
     uint64_t project;
     bool is_scripts;
+    bool is_resting;         /* The leader has denied the last grant. */
     bool is_granted;         /* The next round needs no further grant. */
     bool is_grant_uncertain; /* It might still end a pause between two scripts. */
     struct list_node ops;    /* waiting and in flight */
@@ -65,6 +67,14 @@ static void on_granted(struct op *grant, struct result *result) {
         backlog->is_grant_uncertain = !backlog->is_granted && (backlog->is_grant_uncertain ||
                                                                result->code == ERROR_UNCERTAIN);
     }
+    bool is_denied = result->kind == RESULT_ERROR && result->integer == REFUSAL_RESTING;
+    if (is_denied) {
+        backlog->is_resting = true;
+        backlog_note_progress(backlog->router, backlog);
+    } else if (backlog->is_resting && result->kind == RESULT_OK) {
+        backlog->is_resting = false;
+        backlog->is_granted = true;
+    }
     op_free_command(grant);
     backlog->n_in_flight--;
     backlog->is_changed = true;
@@ -73,6 +83,7 @@ static void on_granted(struct op *grant, struct result *result) {
 
 static struct backlog *backlog_new(struct router *router, const struct op *first) {
     struct backlog *backlog = mem_zalloc(1, sizeof *backlog);
+    backlog->router = router;
     backlog->shard = first->shard;
     backlog->project = first->project;
     backlog->is_scripts = first->is_script;
@@ -148,12 +159,35 @@ static void extend_deadline(struct op *op, uint64_t deadline_ms) {
     op->deadline_ms = deadline_ms > op->deadline_ms ? deadline_ms : op->deadline_ms;
 }
 
+/* An operator must be able to suspend a project, or revoke its token, while it rests. */
+static bool is_urgent(const struct op *op) {
+    return op->is_write && command_includes_trait(buffer_slice(&op->command), TRAIT_ADMINISTERS);
+}
+
+/* Moves an urgent operation to the front, unless its client may have an earlier one. */
+static bool advance_urgent(struct backlog *backlog) {
+    uint64_t clients[ROUTER_STREAM_WORDS] = {0};
+    LIST_EACH(struct op, op, &backlog->ops, backlog_link) {
+        unsigned stream = deferred_stream_of(op);
+        if ((clients[stream / 64] >> stream % 64 & 1) == 0 && is_urgent(op) && !must_wait(op)) {
+            list_remove(&op->backlog_link);
+            list_insert_before(backlog->ops.next, &op->backlog_link);
+            return true;
+        }
+        clients[stream / 64] |= UINT64_C(1) << stream % 64;
+    }
+    return false;
+}
+
 static void send_grant(struct router *router, struct backlog *backlog, const struct op *first) {
     const struct command command = {.kind = COMMAND_GRANT_CREDIT,
-                                    .flags = backlog->is_scripts ? COMMAND_FLAG_SCRIPTS : 0,
+                                    .flags = backlog->is_scripts ? COMMAND_FLAG_SCRIPTS
+                                             : is_urgent(first)  ? COMMAND_FLAG_URGENT
+                                                                 : 0,
                                     .project = command_project(buffer_slice(&first->command))};
     bool is_alone = router_is_sole_project(router_route_of(router, first), backlog->project);
     uint64_t credit = is_alone ? THRESHOLD(GRANT_ALONE) : THRESHOLD(GRANT_SHARED);
+    credit = is_urgent(first) ? 1 : credit;
     backlog->grant = (struct op){.shard = backlog->shard,
                                  .stays = true,
                                  .is_write = true,
@@ -168,7 +202,7 @@ static void send_grant(struct router *router, struct backlog *backlog, const str
 static bool begin_round(struct router *router, struct backlog *backlog, const struct op *first) {
     if (!backlog->is_granted) {
         send_grant(router, backlog, first);
-        if (backlog->is_scripts) {
+        if (backlog->is_scripts || backlog->is_resting) {
             return false;
         }
     }
@@ -221,6 +255,10 @@ static void run_round(struct router *router, struct backlog *backlog) {
         return;
     }
     backlog->is_changed = false;
+    if (backlog->is_resting && advance_urgent(backlog)) {
+        backlog->is_resting = false;
+        size = 1;
+    }
     LIST_EACH_SAFE(struct op, op, &backlog->ops, backlog_link) {
         if (n_sent == size) {
             break;

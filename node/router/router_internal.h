@@ -99,6 +99,11 @@ struct route {
     unsigned window_ops;        /* their number */
     struct recent_use projects; /* includes other gateways' clients, as far as known */
 
+    /* The projects with extra work: see router_shares.c. */
+    struct list_node shares;
+    uint64_t contended_until_ms;
+    uint64_t renew_reads_ms;
+
     /* Forwarding. */
     uint64_t stream;
     bool stream_broken; /* A new stream begins once no operation is in flight. */
@@ -255,6 +260,19 @@ void backlog_note_progress(const struct router *router, struct backlog *backlog)
 void backlogs_close(struct router *router);
 void backlogs_free(struct router *router);
 
+/* router_shares.c */
+/* Call this for each finished read or apply job, while its commands still exist. */
+void shares_on_job(struct route *route, const struct job *job);
+/* A pass over the waiting reads calls these at its start, for each read, and for each job. The
+ * first returns false if no read can be delayed. */
+bool shares_begin_reads(struct route *route);
+bool shares_delay_read(const struct route *route, const struct op *op);
+void shares_submit_reads(struct route *route, const struct job *job);
+/* Whether the command is a grant of credit that must be asked for again. */
+bool shares_deny_grant(struct route *route, uint64_t gateway, struct slice command);
+void shares_tick(struct route *route, uint64_t now_ms);
+void shares_free(struct route *route);
+
 /* router_moves.c */
 /* Queues an unsent operation at the gate, and returns true, if its project has moved. */
 bool moves_hold_if_moved(struct router *router, struct op *op);
@@ -311,8 +329,12 @@ void router_expire(struct route *route, uint64_t now_ms);
 /* These record that a client of any gateway is using a shard or a project. */
 void router_note_shard_use(struct router *router, unsigned shard, uint64_t now_ms);
 void router_note_project(struct route *route, uint64_t project, uint64_t now_ms);
+void router_note_request(struct router *router, unsigned shard, uint64_t project,
+                         struct slice command, uint64_t now_ms);
 /* Returns the hash that identifies a project in op.project. */
 uint64_t router_project_hash(const struct router *router, struct slice project);
+/* Returns when another project last used the shard, or 0. */
+uint64_t router_other_project_ms(const struct route *route, uint64_t project);
 /* Whether no other project or shard has been active recently. */
 bool router_is_sole_project(const struct route *route, uint64_t project);
 /* Whether the window has space for the operation. */
@@ -364,6 +386,8 @@ bool lead_ensure_batch_slots(struct route *route);
 /* Makes the gateway resend this operation and the rest of its stream. */
 void lead_refuse(struct route *route, uint64_t node, const struct forward *forward);
 void lead_reply_held(struct route *route, uint64_t node, const struct forward *forward);
+/* Tells the gateway of a forwarded read to keep waiting. */
+void lead_renew_read(const struct op *op);
 
 /* router_holds.c */
 /* These return true if a hold has taken the operation. */

@@ -111,6 +111,22 @@ static void set_no_space(struct result *result) {
                      "nearly full; this attempt had no effect");
 }
 
+/* Initializes `result` only if it returns true. */
+static bool refuses_write(struct route *route, uint64_t gateway, struct slice command,
+                          struct result *result) {
+    if (refuses_for_space(route, command)) {
+        *result = (struct result){0};
+        set_no_space(result);
+        return true;
+    }
+    if (!list_empty(&route->shares) && shares_deny_grant(route, gateway, command)) {
+        *result = (struct result){0};
+        result_set_refusal(result, &(struct refusal){.id = REFUSAL_RESTING}, false);
+        return true;
+    }
+    return false;
+}
+
 bool lead_refuses_script(const struct route *route, bool grows, struct result *result) {
     if (!refuses_growth(route, grows)) {
         return false;
@@ -345,9 +361,9 @@ enum lead_answer lead_submit(struct route *route, struct op *op) {
     if (!shard_is_ready(route->shard)) {
         return LEAD_LATER;
     }
-    if (op->is_write && refuses_for_space(route, buffer_slice(&op->command))) {
-        struct result result = {0};
-        set_no_space(&result);
+    struct result result;
+    if (op->is_write &&
+        refuses_write(route, route->router->options.self, buffer_slice(&op->command), &result)) {
         router_finish(route->router, op, &result);
         return LEAD_ANSWERED;
     }
@@ -387,6 +403,13 @@ static void refuse_forwarded_read(struct op *op) {
     read->route->router->forwarded_reads--;
     buffer_free(&op->command);
     mem_free(read);
+}
+
+void lead_renew_read(const struct op *op) {
+    const struct forwarded_read *read = op->data;
+    struct forward_reply reply = read->reply;
+    reply.kind = FORWARD_REPLY_HELD;
+    send_reply(read->route, read->node, &reply);
 }
 
 static struct op *new_forwarded_read(struct route *route, uint64_t from,
@@ -501,12 +524,9 @@ static void accept_fence(struct route *route, uint64_t from, const struct forwar
 
 void lead_receive(struct route *route, uint64_t from, const struct forward *forward) {
     struct router *router = route->router;
-    uint64_t now_ms = router_now(router);
-    router_note_shard_use(router, route->number, now_ms);
-    if (!is_fence(forward)) {
-        router_note_project(route, router_project_hash(router, command_project(forward->command)),
-                            now_ms);
-    }
+    router_note_request(router, route->number,
+                        router_project_hash(router, command_project(forward->command)),
+                        forward->command, router_now(router));
     bool is_write = (forward->flags & FORWARD_WRITE) != 0;
     bool can_take = shard_is_ready(route->shard) &&
                     forward->term == group_term(route->shard->group) &&
@@ -522,9 +542,8 @@ void lead_receive(struct route *route, uint64_t from, const struct forward *forw
         fail_for_memory(route, from, forward, "the leader");
         return;
     }
-    if (is_write && refuses_for_space(route, forward->command)) {
-        struct result refusal = {0};
-        set_no_space(&refusal);
+    struct result refusal;
+    if (is_write && refuses_write(route, from, forward->command, &refusal)) {
         fail_forwarded(route, from, forward, &refusal);
     } else if (is_fence(forward)) {
         accept_fence(route, from, forward);
@@ -601,6 +620,7 @@ static void reads_done(struct job *job) {
     struct router *router = route->router;
     ASSERT(route->read_jobs > 0);
     route->read_jobs--;
+    shares_on_job(route, job);
     (void)shard_found_corruption(route->shard, job);
     for (unsigned i = job->n_reads; i-- > job->n_done;) {
         if (job->reads[i].data != NULL) {
@@ -665,6 +685,7 @@ static void submit_reads(struct route *route, struct job *job) {
         }
     }
     route->read_jobs++;
+    shares_submit_reads(route, job);
     job->is_last_resort = route->shard->is_last_resort;
     workers_submit(route->shard->options.workers, job);
 }
@@ -676,13 +697,15 @@ void lead_run_reads(struct route *route) {
     }
     struct job *job = NULL;
     struct list_node *at = route->reading.next;
+    bool has_shares = shares_begin_reads(route);
     while (at != &route->reading && route->read_jobs < ROUTER_READ_JOBS) {
         struct op *op = LIST_ENTRY(at, struct op, link);
         at = at->next;
         if (op->round > group_reads_confirmed(route->shard->group)) {
             break; /* rounds only grow along the list */
         }
-        if (!is_runnable(route, op) || router_skip_withdrawn(route->router, op)) {
+        if (!is_runnable(route, op) || router_skip_withdrawn(route->router, op) ||
+            (has_shares && shares_delay_read(route, op))) {
             continue;
         }
         if (job == NULL) {

@@ -222,6 +222,7 @@ static void local_done(struct job *job) {
     struct route *route = job->data;
     ASSERT(route->local_job);
     route->local_job = false;
+    shares_on_job(route, job);
     (void)shard_found_corruption(route->shard, job);
     local_update_freshness(route);
     if (route->location.is_remote && job->state.applied_index > route->floor) {
@@ -259,10 +260,12 @@ static bool is_runnable(const struct route *route, const struct op *op) {
 static void submit_runnable(struct route *route) {
     struct job *job = NULL;
     struct list_node *at = route->local.next;
+    bool has_shares = shares_begin_reads(route);
     while (at != &route->local && (job == NULL || job->n_reads < THRESHOLD(ROUTER_READ_JOB))) {
         struct op *op = LIST_ENTRY(at, struct op, link);
         at = at->next;
-        if (!is_runnable(route, op) || router_skip_withdrawn(route->router, op)) {
+        if (!is_runnable(route, op) || router_skip_withdrawn(route->router, op) ||
+            (has_shares && shares_delay_read(route, op))) {
             continue;
         }
         if (job == NULL) {
@@ -281,6 +284,7 @@ static void submit_runnable(struct route *route) {
         op->job = &job->reads[i];
     }
     route->local_job = true;
+    shares_submit_reads(route, job);
     job->is_last_resort = route->shard->is_last_resort || route->location.is_remote;
     workers_submit(route->shard->options.workers, job);
 }

@@ -168,6 +168,7 @@ static void on_applied(struct route *route, const struct shard_event *event) {
         if (job->project.data != NULL) {
             note_projects(route, job);
         }
+        shares_on_job(route, job);
         if (job->has_purge) {
             report_purge(route, job, event->index);
         }

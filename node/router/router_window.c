@@ -13,9 +13,13 @@ static void note_use(struct recent_use *use, uint64_t who, uint64_t now_ms) {
     use->at_ms = now_ms;
 }
 
+static uint64_t last_use_by_another(const struct recent_use *use, uint64_t who) {
+    return use->who == who ? use->other_ms : use->at_ms;
+}
+
 /* Whether `who` is the only recent user. */
 static bool is_sole_recent_user(const struct recent_use *use, uint64_t who, uint64_t now_ms) {
-    uint64_t other_ms = use->who == who ? use->other_ms : use->at_ms;
+    uint64_t other_ms = last_use_by_another(use, who);
     return other_ms == 0 || now_ms > other_ms + ROUTER_RECENT_USE_MS;
 }
 
@@ -31,10 +35,24 @@ void router_note_project(struct route *route, uint64_t project, uint64_t now_ms)
     note_use(&route->projects, project, now_ms);
 }
 
+void router_note_request(struct router *router, unsigned shard, uint64_t project,
+                         struct slice command, uint64_t now_ms) {
+    struct recent_use *projects = &router->routes[shard].projects;
+    note_use(&router->shards, shard, now_ms);
+    if (project == projects->who || !command_is_housekeeping(command)) {
+        note_use(projects, project, now_ms);
+    }
+}
+
+uint64_t router_other_project_ms(const struct route *route, uint64_t project) {
+    return last_use_by_another(&route->projects, project);
+}
+
 bool router_is_sole_project(const struct route *route, uint64_t project) {
     uint64_t now_ms = router_now(route->router);
     return is_sole_recent_user(&route->router->shards, route->number, now_ms) &&
-           is_sole_recent_user(&route->projects, project, now_ms);
+           is_sole_recent_user(&router_route(route->router, route->number, false)->projects,
+                               project, now_ms);
 }
 
 /* Even the only active project has a limit, because the next project's first write has to wait for

@@ -49,6 +49,7 @@ bool batch_encode(struct lane *lane, struct buffer *frame) {
     buffer_put_u64(frame, lane->time_ms);
     buffer_put_u64(frame, options->max_value);
     buffer_put_u64(frame, options->budget_bytes);
+    buffer_put_u32(frame, lane->max_work);
     buffer_put_u8(frame, (uint8_t)((lane->has_level_5 ? SCRIPT_BATCH_LEVEL_5 : 0) |
                                    (lane->is_read_only ? SCRIPT_BATCH_UNLOGGED : 0) |
                                    (lane->is_retry ? SCRIPT_BATCH_RETRY : 0)));

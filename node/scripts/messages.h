@@ -9,7 +9,8 @@
  * Each frame of the sandbox protocol starts with its u32 size. The node sends:
  *
  *   BATCH    u32 limit on each run's CPU time in milliseconds,
- *            u64 cluster time, u64 max_value, u64 memory budget, u8 enum script_batch_flags,
+ *            u64 cluster time, u64 max_value, u64 memory budget, u32 work budget,
+ *            u8 enum script_batch_flags,
  *            u8 feature level, u32+ database, u32+ NAMEs, u32+ their ROWS,
  *            u32 source count, each with 40 bytes SHA-1, u8 whether it is known and u32+ source,
  *                in order of their SHA-1,

@@ -13,6 +13,7 @@ static void take_preamble(struct lane *lane, enum command_kind kind, struct buff
     lane->project_id = project_id;
     if (kind == COMMAND_SCRIPT_BEGIN) {
         lane->cpu_limit_ms = reader_u32(&reader);
+        lane->max_work = reader_u32(&reader);
         LIST_EACH(struct run, run, &lane->batch, link) {
             run->is_decided = reader_u8(&reader) != 0 && !lane->is_read_only;
         }
@@ -195,6 +196,7 @@ void reads_begin(struct lane *lane) {
     lane->read_index = 0;
     lane->fetched_bytes = 0;
     lane->cpu_limit_ms = LIMIT_SCRIPT_CPU_LEVEL_5_MS;
+    lane->max_work = LIMIT_COMMAND_WORK;
     gather_names(lane);
     struct slice names = lane->index == 0 ? buffer_slice(&lane->names) : (struct slice){0};
     /* A leader reads its own replica, which knows SCRIPT_BEGIN at every level. */

@@ -198,7 +198,8 @@ static bool may_begin(struct lane *lane, unsigned free, uint64_t now_ms) {
     }
     bool has_slot = !lane->expects_long || scripts_have_long_slot(scripts);
     if (has_slot && scripts->n_reading < free) {
-        return true;
+        return lane->is_read_only || router_take_script_turn(scripts->options.router, lane->shard,
+                                                             project_owner(lane_project(lane)));
     }
     scripts->has_long_waiter |= lane->expects_long;
     scripts->has_waiter |= has_slot;

@@ -119,6 +119,7 @@ struct lane {
     bool is_long;         /* It has one of the slots for long batches. */
     size_t fetched_bytes; /* of the names that its sandbox has requested */
     uint32_t cpu_limit_ms;
+    uint32_t max_work;
     unsigned n_stored; /* new sources in its entry */
     uint64_t time_ms;  /* the cluster time that its scripts see */
     uint64_t started_ms;

@@ -8,6 +8,7 @@
 #include "node/disk/removal.h"
 #include "node/router/forward.h"
 #include "node/server/server_internal.h"
+#include "node/sessions/meters.h"
 #include "os/clock.h"
 #include "raft/core/messages.h"
 
@@ -189,6 +190,10 @@ static enum memory_level router_memory(void *data) {
     return memory_monitor_level(((struct server *)data)->memory_monitor, &used, &max);
 }
 
+static void router_on_work(void *data, struct slice project, uint64_t index, uint64_t units) {
+    meters_add(((struct server *)data)->sessions.meters, project, index, USAGE_WORK, units);
+}
+
 static void router_on_split(void *data, unsigned child, uint64_t index) {
     (void)splitter_record_split(((struct server *)data)->splitter, child, index);
 }
@@ -201,6 +206,7 @@ struct router_port server_router_port(struct server *server) {
                                 .link_epoch = router_link_epoch,
                                 .queued_bytes = port_queued_bytes,
                                 .on_split = router_on_split,
+                                .on_work = router_on_work,
                                 .disk_is_low = router_disk_low};
 }
 

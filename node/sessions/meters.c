@@ -136,7 +136,7 @@ static void refresh_limits(struct meters *meters, struct meter *meter) {
 /* ---- reports ---- */
 
 static bool has_counts(const struct meter *meter) {
-    static const uint64_t zeros[USAGE_COUNTERS];
+    static const uint64_t zeros[USAGE_WORK + 1];
     return memcmp(meter->counts, zeros, sizeof zeros) != 0;
 }
 
@@ -154,12 +154,15 @@ static void encode_counts(struct meters *meters, struct meter *meter, struct buf
     if (meter->sequence == 0) {
         meter->sequence = ++meters->sequence;
     }
-    const struct command command = command_for(meter, COMMAND_USAGE_ADD);
-    uint64_t numbers[HEADER + USAGE_COUNTERS] = {meters->day, meters->sender, meter->sequence,
-                                                 meter->first_index};
+    bool has_work = meter->counts[USAGE_WORK] > 0;
+    const struct command command =
+        command_for(meter, has_work ? COMMAND_USAGE_ADD_WORK : COMMAND_USAGE_ADD);
+    uint64_t numbers[HEADER + USAGE_COUNTERS + 1] = {meters->day, meters->sender, meter->sequence,
+                                                     meter->first_index};
     struct buffer report = {0};
-    memcpy(numbers + HEADER, meter->counts, sizeof meter->counts);
-    command_encode_numbers(&report, &command, numbers, HEADER + USAGE_COUNTERS);
+    memcpy(numbers + HEADER, meter->counts, USAGE_COUNTERS * sizeof numbers[0]);
+    numbers[HEADER + USAGE_COUNTERS] = meter->counts[USAGE_WORK];
+    command_encode_numbers(&report, &command, numbers, HEADER + USAGE_COUNTERS + has_work);
     buffer_put_bytes(out, buffer_slice(&report));
     buffer_free(&report);
 }
@@ -377,7 +380,8 @@ void meters_tick(struct meters *meters, uint64_t now_ms) {
 
 static void load_report(struct meters *meters, struct slice bytes) {
     struct command command;
-    if (command_decode(bytes, &command, NULL) != ERROR_NONE || command.kind != COMMAND_USAGE_ADD) {
+    if (command_decode(bytes, &command, NULL) != ERROR_NONE ||
+        (command.kind != COMMAND_USAGE_ADD && command.kind != COMMAND_USAGE_ADD_WORK)) {
         return;
     }
     struct meter *meter = find_or_add(meters, command.project);

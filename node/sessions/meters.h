@@ -12,7 +12,7 @@
 
 struct meter {
     struct hash_node node; /* The hash is the project_limits_key(). */
-    uint64_t counts[USAGE_COUNTERS];
+    uint64_t counts[USAGE_WORK + 1];
     uint64_t first_index;   /* the first log index that a counted request saw, or 0 */
     unsigned references;    /* The meter is not freed while this is above 0. */
     bool is_used;           /* since the limits were last read */

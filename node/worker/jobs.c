@@ -35,6 +35,7 @@ void job_free(struct job *job) {
         result_free(&job->reads[i].result);
         buffer_free(&job->reads[i].kept);
     }
+    mem_free(job->work.extra);
     mem_free(job->entries);
     mem_free(job->results);
     mem_free(job->reads);
@@ -120,11 +121,12 @@ static void keep_result(void *data, uint64_t index, struct gateway_request_id re
 
 static void note_projects(struct job *job, struct command_batch *batch) {
     for (unsigned i = 0; i < batch->count && !job->several_projects; i++) {
-        struct slice project = command_project(command_batch_next_bytes(batch));
-        if (job->project.data == NULL) {
+        struct slice command = command_batch_next_bytes(batch);
+        struct slice project = command_project(command);
+        if (!slice_equal(project, job->project) && !command_is_housekeeping(command)) {
+            job->several_projects = job->project.data != NULL;
             job->project = project;
         }
-        job->several_projects = !slice_equal(project, job->project);
     }
 }
 

@@ -116,7 +116,7 @@ struct job {
     unsigned n_results;
     unsigned results_capacity;
     uint64_t batch_time_ms;       /* largest time among the batches */
-    struct slice project;         /* the first command's project; points into its entry */
+    struct slice project;         /* one command's project; points into its entry */
     bool several_projects;        /* the commands belong to more than one project */
     bool has_purge;               /* see machine_entry_is_purge() */
     struct job_digest digest;     /* its index is 0 if no digest was taken */

@@ -256,6 +256,19 @@ static void yield_to_other_shards(void *data) {
     }
 }
 
+/* The estimates divide the job's duration among its projects. */
+static void measure_extra_work(struct machine_work *work, uint64_t duration_ms) {
+    uint64_t estimate_us = 1;
+    for (unsigned i = 0; i < work->n_extra; i++) {
+        estimate_us += work->extra[i].us;
+    }
+    /* The meter counts the pages of a collection in addition to the work on them. */
+    estimate_us = work->meter.total_us / 2 > estimate_us ? work->meter.total_us / 2 : estimate_us;
+    for (unsigned i = 0; i < work->n_extra; i++) {
+        work->extra[i].us = work->extra[i].us * duration_ms * 1000 / estimate_us;
+    }
+}
+
 /* Runs the job and hands it back. `running` describes the jobs that it interrupts. Returns whether
  * it was long. */
 static bool run_job(struct running_job running, struct job *job) {
@@ -270,6 +283,9 @@ static bool run_job(struct running_job running, struct job *job) {
                             .data = &running};
     run_on_thread(worker->workers, job);
     report_if_slow(job, began_ms);
+    if (job->work.n_extra > 0 && clock_coarse_ms() > began_ms) {
+        measure_extra_work(&job->work, clock_coarse_ms() - began_ms);
+    }
     bool is_long = job->work.meter.total_us >= LONG_SLICES * job->work.meter.slice_us;
     job->work.meter = (struct work_meter){0};
     /* A flush leaves rows to evict, and a new child has Bloom filters to load. */

@@ -17,7 +17,7 @@
 #include "tests/sim/uv.h"
 #include "tests/sim/vfs.h"
 
-enum { SCENARIOS_MAX = 512, ANSWERS_MAX = 64, COMMAND_MAX = 4096, CPU_LIMIT_S = 120 };
+enum { SCENARIOS_MAX = 512, ANSWERS_MAX = 1024, COMMAND_MAX = 4096, CPU_LIMIT_S = 120 };
 
 static struct scenario {
     const char *name;

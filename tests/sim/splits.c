@@ -10,6 +10,7 @@
 #include "tests/sim/cluster.h"
 #include "tests/sim/nemesis.h"
 #include "tests/sim/rot.h"
+#include "tests/sim/thresholds.h"
 
 /* Totals over a shard's projects. Sessions are excluded, because both sides keep all of them. */
 struct contents {
@@ -232,6 +233,9 @@ void __wrap_job_run(struct job *job, struct machine **machine,
         rot_on_scrub(node, job->shard);
     }
     __real_job_run(job, machine, options);
+    for (unsigned i = 0; i < job->work.n_extra; i++) {
+        job->work.extra[i].us = thresholds_stretch_work(job->work.extra[i].us);
+    }
     if (node != NULL) {
         rot_on_job(node, job);
     }

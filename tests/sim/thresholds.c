@@ -40,6 +40,8 @@ static const struct {
     {"ROWS_LEAST", 32768},
     {"CLEARED_BYTES_MAX", 0},
     {"MEMTABLE_SLACK_BYTES", 0},
+    {"STEP_EXTRA_US", 1},
+    {"ORDINARY_WORK", 1},
     {"CREDIT_INITIAL", 512},
     {"CREDIT_FREE_REPLY", 4},
     {"CREDIT_FREE_MEMORY", 64},
@@ -89,6 +91,7 @@ static const struct {
     {"ROUTER_REPLY_QUEUE", 16384},
     {"ROUTER_UNCOMMITTED_BYTES", 262144},
     {"ROUTER_WINDOW_ALONE_BYTES", 4096},
+    {"SHARE_BURST_US", 1000},
     {"GRANT_ALONE", 4096},
     {"GRANT_SHARED", 1024},
     {"FORWARD_INLINE_MAX", 64},
@@ -128,6 +131,11 @@ void thresholds_minimize(void) {
         ceilings[i] = table[i].minimum;
     }
     is_lowered = true;
+}
+
+uint64_t thresholds_stretch_work(uint64_t us) {
+    enum { LEAST_US = 20000 };
+    return is_lowered && us < LEAST_US ? LEAST_US : us;
 }
 
 static unsigned find(const char *name) {

@@ -8,3 +8,5 @@
 void thresholds_randomize(uint64_t seed);
 /* Lowers every threshold to its minimum. */
 void thresholds_minimize(void);
+/* With lowered thresholds, makes a little extra work take long enough for its project to rest. */
+uint64_t thresholds_stretch_work(uint64_t us);

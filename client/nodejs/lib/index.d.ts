@@ -250,6 +250,8 @@ export interface DailyUsage {
   refused: number;
   /** This is the largest size that was measured on that day. */
   storedBytes: number;
+  /** The units of work that costly requests needed beyond those of ordinary ones. */
+  extraWork: number;
 }
 
 /** Each node enforces the two numbers separately. 0 means unlimited, and null means the node's configured default. */

@@ -39,6 +39,7 @@ function toDays(reply) {
     scriptCpuMicroseconds: day.script_cpu_us,
     refused: day.refused,
     storedBytes: day.stored_bytes,
+    extraWork: day.extra_work ?? 0,
   }));
 }
 

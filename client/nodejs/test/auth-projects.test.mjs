@@ -54,7 +54,7 @@ test('limits are set, and usage is read by day', async () => {
   await projects.delete(name);
   const { date } = (await projects.dailyUsage(name))[9];
   assert.deepEqual(await projects.dailyUsage(name, { from: date, to: date }), [
-    { date, reads: 0, writes: 0, bytesReceived: 0, bytesSent: 0, scriptCpuMicroseconds: 0, refused: 0, storedBytes: 0 },
+    { date, reads: 0, writes: 0, bytesReceived: 0, bytesSent: 0, scriptCpuMicroseconds: 0, refused: 0, storedBytes: 0, extraWork: 0 },
   ]);
 });
 

@@ -11,7 +11,8 @@ enum {
     AWAIT_FOLLOWER_MS = 3000, /* a child's leader waits this long before it sends snapshots */
     COMPACTION_PAUSE_MAX_MS =
         SPLIT_PREPARE_MAX_MS + 1000, /* compactions pause for at most this long */
-    MIN_SHARE_DIVISOR = 10           /* a split must separate at least a tenth of the shard */
+    ISOLATIONS_MAX = 16,   /* Shards never merge, so tenants must not be able to create many. */
+    MIN_SHARE_DIVISOR = 10 /* a split must separate at least a tenth of the shard */
 };
 
 /* A command that this node submits itself. `done` may be NULL, and is not called during shutdown.
@@ -397,6 +398,14 @@ static void on_planned(struct splitter *splitter, unsigned shard, const struct r
     }
 }
 
+static unsigned count_isolations(const struct slot_map *slots) {
+    unsigned n = 0;
+    for (unsigned i = 0; i < slots->n_splits; i++) {
+        n += slots->splits[i].first == slots->splits[i].last;
+    }
+    return n;
+}
+
 static void on_split_point(struct splitter *splitter, unsigned shard, const struct result *result) {
     if (result->kind != RESULT_INTEGERS) {
         return;
@@ -404,7 +413,11 @@ static void on_split_point(struct splitter *splitter, unsigned shard, const stru
     struct reader numbers = reader_make(buffer_slice(&result->data));
     uint64_t slot = reader_u64(&numbers);
     uint64_t lighter = reader_u64(&numbers);
-    if (lighter == 0 || lighter < reader_u64(&numbers) / MIN_SHARE_DIVISOR) {
+    uint64_t all = reader_u64(&numbers);
+    uint64_t costliest = reader_u64(&numbers);
+    bool isolates = reader_u64(&numbers) > all / 2;
+    if (lighter == 0 || (isolates ? count_isolations(splitter->slots) >= ISOLATIONS_MAX
+                                  : lighter < all / MIN_SHARE_DIVISOR)) {
         say_info("split skipped: one project dominates the shard", "shard=%u reason=%s detail=%s",
                  shard, reasons[splitter->weight],
                  "a project cannot span shards, so a split would not help; `reason` is why it was "
@@ -413,12 +426,14 @@ static void on_split_point(struct splitter *splitter, unsigned shard, const stru
         return;
     }
     const uint64_t plan[] = {splitter->slots->n_bootstrap_shards, shards_count(splitter->shards),
-                             shard, slot, SLOT_COUNT - 1};
+                             shard, isolates ? costliest : slot,
+                             isolates ? costliest : SLOT_COUNT - 1};
     splitter->plan.done = on_planned;
     submit(splitter, &splitter->plan, 0, COMMAND_PLAN_SPLIT, plan, 5);
 }
 
-/* Tracks which shard, if any, has had most of this node's operations since the last call. */
+/* Tracks which shard, if any, has had most of this node's operations since the last call. A shard
+ * in which one project delays others counts as busier than all the rest. */
 static void measure_load(struct splitter *splitter, uint64_t now_ms) {
     uint64_t all = 0;
     uint64_t most = 0;
@@ -426,6 +441,10 @@ static void measure_load(struct splitter *splitter, uint64_t now_ms) {
     for (unsigned i = 0; i < shards_count(splitter->shards); i++) {
         uint64_t leader_ops = router_leader_ops(splitter->router, i) - splitter->leader_ops[i];
         splitter->leader_ops[i] += leader_ops;
+        if (most < UINT32_MAX && router_is_contended(splitter->router, i) &&
+            count_isolations(splitter->slots) < ISOLATIONS_MAX) {
+            leader_ops += UINT32_MAX;
+        }
         all += leader_ops;
         busiest = leader_ops > most ? i : busiest;
         most = leader_ops > most ? leader_ops : most;

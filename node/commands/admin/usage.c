@@ -69,6 +69,13 @@ static bool parse_date(struct call *call, struct slice word, int64_t *day) {
            REJECT(call, "'%.*s' is not a date of the form YYYY-MM-DD", EXCERPT(word, DATE_SIZE));
 }
 
+/* Returns 0 for a figure that an earlier release does not report. */
+static uint64_t number_at(const struct result *result, size_t position) {
+    struct reader numbers = reader_make(buffer_slice(&result->data));
+    (void)reader_take(&numbers, position * sizeof(uint64_t));
+    return reader_u64(&numbers);
+}
+
 static bool write_usage(struct call_step *base, struct session *session,
                         const struct result *result, struct buffer *out) {
     static const char *const names[USAGE_METRIC_COUNT] = {
@@ -86,14 +93,14 @@ static bool write_usage(struct call_step *base, struct session *session,
     resp_write_array_field(out, "days", from <= to ? (size_t)(to - from + 1) : 0);
     for (int64_t day = from; day <= to; day++) {
         char date[DATE_SIZE];
-        struct reader numbers = reader_make(buffer_slice(&result->data));
-        (void)reader_take(&numbers,
-                          (size_t)(step->today - day) * USAGE_METRIC_COUNT * sizeof(uint64_t));
-        resp_write_map(out, 1 + USAGE_METRIC_COUNT, session->version);
+        size_t age = (size_t)(step->today - day);
+        resp_write_map(out, 2 + USAGE_METRIC_COUNT, session->version);
         resp_write_text_field(out, "date", format_date(day, date));
         for (unsigned i = 0; i < USAGE_METRIC_COUNT; i++) {
-            resp_write_number_field(out, names[i], reader_u64(&numbers));
+            resp_write_number_field(out, names[i], number_at(result, age * USAGE_METRIC_COUNT + i));
         }
+        resp_write_number_field(out, "extra_work",
+                                number_at(result, (size_t)USAGE_DAYS * USAGE_METRIC_COUNT + age));
     }
     return true;
 }

@@ -34,9 +34,9 @@ static inline void request_rate_advance(struct request_rate *rate, uint64_t now_
     }
 }
 
-static inline void request_rate_add(struct request_rate *rate, uint64_t now_ms) {
+static inline void request_rate_add(struct request_rate *rate, uint32_t n, uint64_t now_ms) {
     request_rate_advance(rate, now_ms);
-    rate->count += rate->count < UINT32_MAX;
+    rate->count = rate->count < UINT32_MAX - n ? rate->count + n : UINT32_MAX;
 }
 
 /* Returns the requests per 1000 seconds over a sliding window, which includes a proportional part
@@ -87,6 +87,7 @@ struct project {
     uint64_t events_from;
     size_t events_bytes;
     struct request_rate rate;
+    struct request_rate work_rate; /* its extra work, as a number of ordinary requests */
     uint64_t expired_keys;     /* in all databases since this replica was opened; not replicated */
     uint64_t no_jobs_until_ms; /* a local cache; see exec/due_queues.c */
     struct {

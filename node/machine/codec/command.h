@@ -188,7 +188,7 @@ void command_copy(struct buffer *out, const struct command *command);
 /* Does the same with a u32 size before it, which makes it an argument of another command. */
 void command_put_nested(struct buffer *out, const struct command *command);
 /* command_encode_numbers() encodes a command with up to this many numeric arguments. */
-enum { COMMAND_NUMBERS_MAX = 10 };
+enum { COMMAND_NUMBERS_MAX = 11 };
 void command_encode_numbers(struct buffer *out, const struct command *command,
                             const uint64_t *numbers, uint32_t n);
 /* Decodes and checks everything: kind, flags, project size, argument count and sizes against what
@@ -244,3 +244,10 @@ enum error_code command_batch_decode(struct slice bytes, struct command_batch *b
 enum error_code command_batch_next(struct command_batch *batch,
                                    struct gateway_request_id *request_id, struct command *command,
                                    struct error *error);
+
+/* Whether the command comes from the cluster or its operator, and does not make a project active.
+ */
+static inline bool command_is_housekeeping(struct slice bytes) {
+    return command_is(bytes, COMMAND_FENCE) ||
+           command_includes_trait(bytes, TRAIT_ADMINISTERS | TRAIT_PROJECTLESS);
+}

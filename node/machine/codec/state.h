@@ -66,8 +66,18 @@ struct machine_entry {
 typedef void (*machine_result_cb)(void *data, uint64_t index, struct gateway_request_id request_id,
                                   struct result *result);
 
+/* A project's part of a job: see budget_extra_work(). */
+struct extra_work {
+    struct slice project; /* points into a command of the job */
+    uint64_t units;
+    uint64_t us; /* the estimated time, which a worker thread replaces with its measurement */
+};
+
 struct machine_work {
     struct work_meter meter;
+    struct extra_work *extra; /* The owner frees this. */
+    unsigned n_extra;
+    unsigned extra_capacity;
     /* During a machine_result_cb, these describe the command. */
     struct slice project;
     bool is_pop; /* It is the operation that blocking pops use. */

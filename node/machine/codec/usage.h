@@ -12,7 +12,9 @@ enum usage_metric {
     USAGE_REFUSED,
     USAGE_COUNTERS, /* Nodes count the figures above, and the shard measures the last one. */
     USAGE_STORED_BYTES = USAGE_COUNTERS,
-    USAGE_METRIC_COUNT
+    USAGE_METRIC_COUNT,
+    /* This counter needs feature level 6, so each encoding has it at its very end. */
+    USAGE_WORK = USAGE_METRIC_COUNT
 };
 
 /* Days are numbered from the Unix epoch, in UTC. */

@@ -23,6 +23,45 @@ static struct operation_context context_of(struct executor *executor, struct err
                                       .error = error};
 }
 
+/* ---- extra work ---- */
+
+static struct extra_work *find_extra_work(const struct machine_work *work, struct slice database) {
+    for (unsigned i = work->n_extra; i-- > 0;) {
+        if (slice_equal(work->extra[i].project, project_owner(database))) {
+            return &work->extra[i];
+        }
+    }
+    return NULL;
+}
+
+static void record_extra_work(struct operation_context *context, struct slice database,
+                              uint64_t units) {
+    enum { UNITS_PER_REQUEST = 100 };
+    struct machine_work *work = context->keyspace->work;
+    struct project *owner = projects_find(&context->catalog->projects, project_owner(database));
+    if (work == NULL || owner == NULL || context->budget_bytes == 0) {
+        return;
+    }
+    struct extra_work *extra = find_extra_work(work, database);
+    if (extra == NULL) {
+        ARRAY_GROW(work->extra, work->n_extra, work->extra_capacity, 4);
+        extra = &work->extra[work->n_extra++];
+        *extra = (struct extra_work){.project = project_owner(database)};
+    }
+    extra->units += units;
+    extra->us = extra->units / BUDGET_UNITS_PER_US;
+    request_rate_add(&owner->work_rate, (uint32_t)(units / UNITS_PER_REQUEST),
+                     catalog_now_ms(context->catalog));
+}
+
+static inline void end_request(struct operation_context *context, const struct command *command) {
+    uint64_t units = budget_extra_work(&context->keyspace->budget, command->args.size);
+    if (units > 0) {
+        record_extra_work(context, command->project, units);
+    }
+    keyspace_end_request(context->keyspace);
+}
+
 /* ---- writes ---- */
 
 static void advance_clock(struct operation_context *context, uint64_t time_ms) {
@@ -60,19 +99,15 @@ static void run_with_credit(struct operation_context *context, uint32_t gateway,
     }
 }
 
-/* The script was charged when it ran, and a refusal now would apply only some of its writes. The
- * replay may cost somewhat more, because it frees pages and has loaded other values. */
 static void run_script_effects(struct operation_context *context, uint32_t gateway,
                                const struct command *command, struct result *result) {
-    enum { WORK_MARGIN = 4 };
     struct budget *budget = &context->keyspace->budget;
     struct credits *credits = &context->executor->credits;
     if (!budget_covers_all_types(budget)) {
         operation_run(context, command, result);
     } else if (credits_admit(credits, gateway + CREDIT_OF_SCRIPTS, command, false)) {
         const struct budget unused = *budget; /* The leader paces the work of scripts. */
-        budget->total.work *= WORK_MARGIN;
-        budget->total.max_bytes = INT64_MAX;
+        budget_allow_replay(budget);
         context->script_lost = context->script_lost || is_entry_full(context); /* It runs again. */
         operation_run(context, command, result);
         credits_charge(credits, gateway + CREDIT_OF_SCRIPTS, command, &unused, result->data.size);
@@ -111,7 +146,7 @@ static void apply_next(struct operation_context *context, struct gateway_request
     }
     context->entry_bytes += context->keyspace->budget.row_bytes + (int64_t)result.data.size -
                             (int64_t)command->args.size;
-    keyspace_end_request(context->keyspace);
+    end_request(context, command);
     if (context->code == ERROR_NONE && options->on_result != NULL) {
         options->on_result(options->data, context->index, request_id, &result);
     }
@@ -235,6 +270,15 @@ static bool fits_step(struct keyspace *keyspace, const struct command *command) 
     return fits;
 }
 
+static bool has_used_step(const struct keyspace *keyspace, const struct command *command) {
+    enum { STEP_EXTRA_US = 8192 };
+    if (keyspace->work == NULL || keyspace->work->n_extra == 0 || !keyspace->walks.may_pause) {
+        return false;
+    }
+    const struct extra_work *extra = find_extra_work(keyspace->work, command->project);
+    return extra != NULL && extra->us >= THRESHOLD(STEP_EXTRA_US);
+}
+
 static void read_next(struct operation_context *context, const struct command *command,
                       struct result *result) {
     context->keyspace->walks.is_admitted = false;
@@ -243,12 +287,13 @@ static void read_next(struct operation_context *context, const struct command *c
         result_set_error(result, ERROR_INVALID,
                          "internal error: command %u of a read batch is not read-only",
                          (unsigned)command->kind);
-    } else if (fits_step(context->keyspace, command)) {
+    } else if (!has_used_step(context->keyspace, command) &&
+               fits_step(context->keyspace, command)) {
         operation_run(context, command, result);
     } else {
         context->code = ERROR_BUSY;
     }
-    keyspace_end_request(context->keyspace);
+    end_request(context, command);
     if (context->scans->listings.used != 0) {
         listings_end_request(&context->scans->listings, context->code == ERROR_BUSY);
     }

@@ -11,11 +11,11 @@ enum {
     CREDIT_INITIAL = 4 << 20,
     CREDIT_PER_WORK_UNIT = 8,
     CREDIT_RENEWAL_MS = 4096,
+    CREDIT_EXHAUSTED_MS = 16 * CREDIT_RENEWAL_MS, /* far longer than any one write */
     /* The router's window bounds the number and size of writes. This much of each is free, and so
      * is a cost in proportion to its arguments. */
     CREDIT_FREE_REPLY = 4096,
     CREDIT_FREE_MEMORY = 32 << 10,
-    CREDIT_FREE_WORK = 4096,
     CREDIT_FREE_PER_BYTE = 2,
     ACCOUNTS_BEFORE_RENEWAL = 4096
 };
@@ -67,9 +67,12 @@ void credits_renew(struct credits *credits, uint64_t before_ms, uint64_t now_ms)
         credits->n < ACCOUNTS_BEFORE_RENEWAL) {
         return;
     }
+    bool keeps_exhausted = before_ms / CREDIT_EXHAUSTED_MS == now_ms / CREDIT_EXHAUSTED_MS &&
+                           credits->n < ACCOUNTS_BEFORE_RENEWAL;
     size_t kept = 0;
     for (size_t i = 0; i < credits->n; i++) {
-        if (credits->accounts[i].is_paused) {
+        if (credits->accounts[i].is_paused ||
+            (keeps_exhausted && credits->accounts[i].credit == 0)) {
             credits->accounts[kept++] = credits->accounts[i];
         }
     }
@@ -79,14 +82,22 @@ void credits_renew(struct credits *credits, uint64_t before_ms, uint64_t now_ms)
 
 /* ---- writes ---- */
 
+static bool has_credit(const struct credits *credits, const struct credit_account *account) {
+    size_t at;
+    if (find(credits, account, &at)) {
+        return credits->accounts[at].credit > 0;
+    }
+    return account->gateway >= CREDIT_OF_SCRIPTS ||
+           !find(credits, &(struct credit_account){.project = account->project}, &at);
+}
+
 bool credits_admit(struct credits *credits, uint64_t gateway, const struct command *command,
                    bool is_entry_full) {
     if (command->kind == COMMAND_FENCE || command->project.size == 0) {
         return true;
     }
     const struct credit_account account = new_account(gateway, command->project);
-    size_t at;
-    if (!is_entry_full && (!find(credits, &account, &at) || credits->accounts[at].credit > 0)) {
+    if (!is_entry_full && has_credit(credits, &account)) {
         return true;
     }
     struct credit_account *paused = open_account(credits, account);
@@ -103,6 +114,17 @@ void credits_grant(struct credits *credits, uint64_t gateway, const struct comma
     account->is_paused = false;
 }
 
+/* Otherwise, other projects would wait for one long write from each gateway. */
+static void exhaust_other_gateways(struct credits *credits, struct credit_account spender) {
+    struct credit_account *account =
+        open_account(credits, (struct credit_account){.project = spender.project});
+    for (; account < credits->accounts + credits->n && account->project == spender.project &&
+           account->gateway < CREDIT_OF_SCRIPTS;
+         account++) {
+        account->credit = account->gateway == spender.gateway ? account->credit : 0;
+    }
+}
+
 static uint64_t excess(int64_t used, uint64_t free) {
     return used > (int64_t)free ? (uint64_t)used - free : 0;
 }
@@ -110,15 +132,16 @@ static uint64_t excess(int64_t used, uint64_t free) {
 void credits_charge(struct credits *credits, uint64_t gateway, const struct command *command,
                     const struct budget *budget, size_t reply_bytes) {
     uint64_t free = CREDIT_FREE_PER_BYTE * command->args.size;
-    uint64_t cost =
-        excess((int64_t)reply_bytes, THRESHOLD(CREDIT_FREE_REPLY)) +
-        excess(budget->row_bytes, THRESHOLD(CREDIT_FREE_MEMORY) + free) +
-        excess((int64_t)(LIMIT_COMMAND_WORK - budget->total.work), CREDIT_FREE_WORK + free) *
-            CREDIT_PER_WORK_UNIT;
+    uint64_t work = budget_extra_work(budget, command->args.size) * CREDIT_PER_WORK_UNIT;
+    uint64_t cost = excess((int64_t)reply_bytes, THRESHOLD(CREDIT_FREE_REPLY)) +
+                    excess(budget->row_bytes, THRESHOLD(CREDIT_FREE_MEMORY) + free) + work;
     if (cost > 0) {
         struct credit_account *account =
             open_account(credits, new_account(gateway, command->project));
         account->credit -= cost < account->credit ? cost : account->credit;
+        if (work >= THRESHOLD(CREDIT_INITIAL)) {
+            exhaust_other_gateways(credits, *account);
+        }
     }
 }
 

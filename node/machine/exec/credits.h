@@ -22,7 +22,7 @@
 
 struct credit_account {
     uint64_t project;
-    uint64_t gateway;
+    uint64_t gateway; /* 0 stands for the gateways without an account, and has no credit. */
     bool is_paused;
     uint64_t credit; /* in bytes */
 };
@@ -41,8 +41,7 @@ void credits_encode(const struct credits *credits, struct buffer *out);
 bool credits_decode(struct credits *credits, struct slice bytes);
 
 void credits_begin_term(struct credits *credits);
-/* Restores the credit of the projects that are not paused, every few seconds of the shard's clock.
- */
+/* Restores the credit of the projects that are not paused, at intervals of the shard's clock. */
 void credits_renew(struct credits *credits, uint64_t before_ms, uint64_t now_ms);
 
 /* Returns false if the write must be postponed. A full entry pauses the project whatever its

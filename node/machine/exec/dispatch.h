@@ -2,6 +2,7 @@
 #pragma once
 
 #include "node/machine/catalog/access.h"
+#include "node/machine/catalog/settings.h"
 #include "node/machine/keyspace/context.h"
 
 static inline struct operation operation_make(struct operation_context *context,
@@ -39,6 +40,15 @@ static inline void operation_call(struct operation *op) {
     }
 }
 
+/* The limit must not keep the cluster from maintaining or administering the project. */
+static inline void limit_work(struct operation_context *context, const struct project *owner,
+                              const struct command *command) {
+    if (!command_has_trait(command->kind, TRAIT_UNCOUNTED | TRAIT_ADMINISTERS)) {
+        budget_limit_work(&context->keyspace->budget,
+                          (uint64_t)settings_value(owner, PROJECT_SETTING_WORK));
+    }
+}
+
 /* Authorizes, counts and executes a command. */
 static inline void operation_run(struct operation_context *context, const struct command *command,
                                  struct result *result) {
@@ -47,16 +57,19 @@ static inline void operation_run(struct operation_context *context, const struct
     if (!access_is_allowed(context->catalog, owner, command, result)) {
         return;
     }
+    if (owner != NULL && owner->settings.size > 0) {
+        limit_work(context, owner, command);
+    }
     bool is_counted = owner != NULL && !command_has_trait(command->kind, TRAIT_UNCOUNTED);
     if (!command_is_write(command->kind)) {
         operation_call(&op);
         if (is_counted && context->code != ERROR_BUSY) { /* A paused read runs again. */
-            request_rate_add(&owner->rate, catalog_now_ms(context->catalog));
+            request_rate_add(&owner->rate, 1, catalog_now_ms(context->catalog));
         }
         return;
     }
     if (is_counted) { /* The write may delete the project. */
-        request_rate_add(&owner->rate, context->catalog->state.clock_ms);
+        request_rate_add(&owner->rate, 1, context->catalog->state.clock_ms);
     }
     operation_call(&op);
 }

@@ -58,6 +58,7 @@ void read_script_rows(struct operation *op) {
     buffer_put_u64(out, owner != NULL ? owner->id : 0);
     if (op->command->kind == COMMAND_SCRIPT_BEGIN) {
         buffer_put_u32(out, time_limit_ms(op, owner));
+        buffer_put_u32(out, (uint32_t)settings_value(owner, PROJECT_SETTING_WORK));
         check_callers(op, owner);
     }
     size_t rows_at = out->size;

@@ -135,16 +135,21 @@ void splits_catch_up(struct keyspace *keyspace, const struct slot_map *known) {
 void read_split_point(struct operation *op) {
     uint64_t by = next_number(op);
     uint64_t *weights = mem_zalloc(SLOT_COUNT, sizeof *weights);
-    uint64_t all = 0;
+    uint64_t now_ms = catalog_now_ms(op->context->catalog);
+    uint64_t all = 0, most_work = 0, costliest = 0;
     for (size_t i = 0; i < op->context->catalog->projects.count; i++) {
         const struct project *each = op->context->catalog->projects.by_id[i];
         if (project_has_trait(each, KIND_IN_SHARD_0 | KIND_INTERNAL_ROWS)) {
             continue;
         }
-        uint64_t weight = by == SPLIT_BY_LOAD
-                              ? request_rate_of(each->rate, catalog_now_ms(op->context->catalog))
+        uint64_t work = by == SPLIT_BY_LOAD ? request_rate_of(each->work_rate, now_ms) : 0;
+        uint64_t weight = by == SPLIT_BY_LOAD    ? request_rate_of(each->rate, now_ms) + work
                           : by == SPLIT_BY_BYTES ? each->used_bytes
                                                  : 1;
+        if (work > most_work) {
+            most_work = work;
+            costliest = project_slot(project_name(each));
+        }
         weights[project_slot(project_name(each))] += weight;
         all += weight;
     }
@@ -163,4 +168,6 @@ void read_split_point(struct operation *op) {
     buffer_put_u64(&op->result->data, best);
     buffer_put_u64(&op->result->data, lighter);
     buffer_put_u64(&op->result->data, all);
+    buffer_put_u64(&op->result->data, costliest);
+    buffer_put_u64(&op->result->data, most_work);
 }

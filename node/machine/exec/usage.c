@@ -26,6 +26,7 @@ struct day {
         uint64_t id;
         uint64_t sequence;  /* of its last report */
     } senders[SENDERS_MAX]; /* the most recent first */
+    uint64_t all_work, own_work;
 };
 
 /* ---- rows ---- */
@@ -88,7 +89,7 @@ struct report {
     uint64_t day;
     struct sender sender; /* zeros for the shard's own measurement */
     bool is_own;          /* All of it happened after the latest deletion. */
-    uint64_t figures[USAGE_METRIC_COUNT];
+    uint64_t figures[USAGE_WORK + 1];
 };
 
 /* Returns false for a report that was added before. A sender waits for each report's result before
@@ -119,6 +120,7 @@ static void forget_deleted(struct day *day, const struct summary *summary) {
     if (day->deleted_index != summary->deleted_index) {
         day->deleted_index = summary->deleted_index;
         memset(day->own, 0, sizeof day->own);
+        day->own_work = 0;
     }
 }
 
@@ -130,9 +132,11 @@ static void add_report(const struct operation *op, const struct summary *summary
     if (report->sender.sequence == 0 || record_report_if_new(&day, report->sender)) {
         day.idle_bytes = key.exists ? day.idle_bytes : summary->stored_bytes;
         merge(day.all, report->figures);
+        day.all_work += report->figures[USAGE_WORK];
         forget_deleted(&day, summary);
         if (report->is_own && summary->deleted_index != 0) {
             merge(day.own, report->figures);
+            day.own_work += report->figures[USAGE_WORK];
         }
         store(op, &key, &day, sizeof day, key.exists ? key.expires_at_ms : end_of_retention(op));
     }
@@ -149,6 +153,7 @@ void apply_usage_add(struct operation *op) {
     for (unsigned i = 0; i < USAGE_COUNTERS; i++) {
         report.figures[i] = next_number(op);
     }
+    report.figures[USAGE_WORK] = op->args.rest.size > 0 ? next_number(op) : 0;
     bool follows_deletion = first_index != 0
                                 ? first_index > summary.deleted_index
                                 : op->context->now_ms > summary.deleted_ms + REPORT_DELAY_MS;
@@ -202,7 +207,7 @@ void read_usage_days(struct operation *op) {
         next_number(op) != 0 || (token != COMMAND_TOKEN_OPEN && token != COMMAND_TOKEN_SERVICE);
     bool hides_deleted = is_tenant && summary.deleted_index != 0;
     uint64_t idle_bytes = summary.stored_bytes;
-    struct buffer name = {0};
+    struct buffer name = {0}, work = {0};
     op->result->kind = RESULT_INTEGERS;
     for (unsigned age = 0; age < USAGE_DAYS; age++) {
         struct day day;
@@ -223,6 +228,9 @@ void read_usage_days(struct operation *op) {
         for (unsigned i = 0; i < USAGE_METRIC_COUNT; i++) {
             buffer_put_u64(&op->result->data, figures[i]);
         }
+        buffer_put_u64(&work, hides_deleted ? day.own_work : day.all_work);
     }
+    buffer_append_slice(&op->result->data, buffer_slice(&work));
+    buffer_free(&work);
     buffer_free(&name);
 }

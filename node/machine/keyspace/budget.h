@@ -11,6 +11,7 @@
 #pragma once
 
 #include "base/limits.h"
+#include "base/threshold.h"
 #include "node/tree/forest.h"
 #include "protocol/refusal.h"
 
@@ -22,12 +23,14 @@ enum { BUDGET_UNITS_PER_US = 20 };
 
 struct budget {
     struct forest_budget total;
+    uint64_t max_work;
     int64_t row_bytes; /* the part of total.used_bytes that remains until the next flush */
 };
 
 /* A request may always store its own arguments, which have `request_bytes`. */
 static inline struct budget budget_make(uint64_t max_bytes, size_t request_bytes) {
     return (struct budget){
+        .max_work = LIMIT_COMMAND_WORK,
         .total = {.work = LIMIT_COMMAND_WORK,
                   .max_bytes = max_bytes != 0 ? (int64_t)(max_bytes + request_bytes) : 0}};
 }
@@ -50,6 +53,31 @@ static inline uint8_t budget_refusal(const struct budget *budget) {
 
 static inline void budget_charge_work(struct budget *budget, uint64_t units) {
     budget->total.work -= units < budget->total.work ? units : budget->total.work;
+}
+
+/* Applies a project's own limit. */
+static inline void budget_limit_work(struct budget *budget, uint64_t max_work) {
+    if (max_work < budget->max_work && budget->total.max_bytes != INT64_MAX) {
+        budget_charge_work(budget, budget->max_work - max_work);
+        budget->max_work = max_work;
+    }
+}
+
+/* A script was charged when it ran, and a refusal of its replay would apply only some of its
+ * writes. The replay may cost somewhat more, because it frees pages and has loaded other values. */
+static inline void budget_allow_replay(struct budget *budget) {
+    budget->max_work *= 4;
+    budget->total.work = budget->max_work;
+    budget->total.max_bytes = INT64_MAX;
+}
+
+/* Returns the work beyond that of an ordinary request of this size. The router's fair queue already
+ * shares requests and bytes, so only this *extra work* needs scheduling. */
+static inline uint64_t budget_extra_work(const struct budget *budget, size_t request_bytes) {
+    enum { ORDINARY_WORK = 4096, ORDINARY_WORK_PER_BYTE = 2 };
+    uint64_t used = budget->max_work - budget->total.work;
+    uint64_t ordinary = THRESHOLD(ORDINARY_WORK) + ORDINARY_WORK_PER_BYTE * request_bytes;
+    return used > ordinary ? used - ordinary : 0;
 }
 
 /* Charges for copying, hashing or scanning bytes outside the trees. */

@@ -109,7 +109,8 @@ static void run_transaction(struct runner *runner, const struct command *transac
 uint32_t runner_begin_batch(struct runner *runner, struct reader *batch) {
     uint64_t time_ms = reader_u64(batch);
     uint64_t max_value = reader_u64(batch);
-    mirror_set_budget(runner->set.mirror, reader_u64(batch));
+    uint64_t budget_bytes = reader_u64(batch);
+    mirror_set_budget(runner->set.mirror, budget_bytes, reader_u32(batch));
     uint8_t flags = reader_u8(batch);
     mirror_set_level(runner->set.mirror, reader_u8(batch));
     struct slice database = reader_bytes(batch);

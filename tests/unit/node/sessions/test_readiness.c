@@ -68,6 +68,16 @@ TEST(a_node_can_serve_during_a_partial_outage) {
     assert_false(readiness_can_serve(&status));
 }
 
+TEST(a_node_can_serve_while_a_shard_is_busy_everywhere) {
+    struct status_shard shards[2] = {{.fault = SHARD_BEHIND, .apply_lag = 1}};
+    struct status status = {.taken_ms = 1, .n_shards = 2, .shards = shards, .n_nodes = 1};
+    status.nodes[0].connected = true;
+    assert_true(readiness_can_serve(&status));
+    assert_false(readiness_is_ready(&status));
+    shards[0].is_excluded = true;
+    assert_false(readiness_can_serve(&status));
+}
+
 TEST(reasons_in_words) {
     struct status status = {
         .taken_ms = 1,

@@ -1,0 +1,264 @@
+/* Shares the time of a shard's state machine between projects.
+ *
+ * A project that has done extra work (node/machine/keyspace/budget.h) *rests* for a multiple of the
+ * time that it took, provided that other projects are using the shard. Its reads then wait at the
+ * replica that will execute them. Its writes wait at their gateways, because the leader denies them
+ * credit (router_backlog.c), and its scripts wait at the leader. None of them times out meanwhile.
+ *
+ * Reads and writes rest separately, so that costly writes do not delay the project's own reads. */
+#include "base/mem.h"
+#include "base/threshold.h"
+#include "node/router/router_internal.h"
+
+enum {
+    SHARE_DIVISOR = 3,        /* A project gets this part of the time, ... */
+    SHARE_BURST_US = 1 << 20, /* ... but it can save up this much rest in advance. */
+    SHARE_KEEP_MS = 10000,    /* After this time, a project's next costly request is free again. */
+    SHARE_ACTIVE_MS = 2000,   /* Another project counts as active for this long after a request. */
+    LONG_JOB_US = 300000,
+    WAITER_SILENCE_MS = 1000, /* A gateway that no longer asks loses its place. */
+    WAITERS_MAX = 16
+};
+
+struct share {
+    struct list_node link;
+    uint64_t project;
+    uint64_t rest_until_us[2];   /* of reads, and of writes */
+    uint64_t began_ms, ended_ms; /* of its latest costly job */
+    uint64_t long_until_ms;
+    bool has_writes;
+    bool may_read;
+    const struct job *reading; /* the only job that may contain its reads, or NULL */
+
+    /* Gateways take turns to write. The project's scripts count as gateway 0. */
+    uint64_t last_gateway;
+    uint64_t awaited_index; /* follows the writes of the last turn; 0 if not chosen yet */
+    unsigned n_waiters;
+    struct waiter {
+        uint64_t gateway;
+        uint64_t asked_ms;
+    } waiters[WAITERS_MAX];
+};
+
+static uint64_t later(uint64_t a, uint64_t b) {
+    return a > b ? a : b;
+}
+
+static struct share *find_share(const struct route *route, uint64_t project) {
+    LIST_EACH(struct share, share, &route->shares, link) {
+        if (share->project == project) {
+            return share;
+        }
+    }
+    return NULL;
+}
+
+/* A client that is blocked by a long job sends nothing, so the time counts from the job's start. */
+static bool is_contended(const struct route *route, const struct share *share) {
+    uint64_t other_ms = router_other_project_ms(route, share->project);
+    return other_ms != 0 && other_ms + SHARE_ACTIVE_MS >= share->began_ms;
+}
+
+/* Returns NULL unless the project's costly requests must run one at a time. Long ones must even if
+ * it is alone, because they and the next project's first request would time out in a long queue. */
+static struct share *find_paced(const struct route *route, struct slice project) {
+    struct share *share = find_share(route, router_project_hash(route->router, project));
+    return share != NULL && (share->ended_ms < share->long_until_ms || is_contended(route, share))
+               ? share
+               : NULL;
+}
+
+static bool must_rest(struct route *route, const struct share *share, bool is_write) {
+    uint64_t now_ms = router_now(route->router);
+    bool rests = now_ms < share->rest_until_us[is_write] / 1000 &&
+                 now_ms < later(router_other_project_ms(route, share->project), share->ended_ms) +
+                              SHARE_ACTIVE_MS;
+    route->contended_until_ms = rests ? now_ms + SHARE_KEEP_MS : route->contended_until_ms;
+    return rests;
+}
+
+/* ---- charging ---- */
+
+static uint64_t before(uint64_t time, uint64_t duration) {
+    return time > duration ? time - duration : 0;
+}
+
+static void charge(struct route *route, const struct extra_work *work, bool is_write) {
+    uint64_t project = router_project_hash(route->router, work->project);
+    uint64_t now_us = router_now(route->router) * 1000;
+    struct share *share = find_share(route, project);
+    bool is_first = share == NULL;
+    if (is_first) {
+        share = mem_zalloc(1, sizeof *share);
+        share->project = project;
+        list_push(&route->shares, &share->link);
+    }
+    share->began_ms = before(now_us, work->us) / 1000;
+    share->ended_ms = now_us / 1000;
+    share->has_writes = share->has_writes || is_write;
+    share->long_until_ms =
+        work->us >= LONG_JOB_US ? share->ended_ms + SHARE_KEEP_MS : share->long_until_ms;
+    if (!is_first && is_contended(route, share)) {
+        /* Writes are not paced before their credit is spent, so old rest must not pile up. */
+        uint64_t from_us = later(share->rest_until_us[is_write],
+                                 before(now_us, work->us + THRESHOLD(SHARE_BURST_US)));
+        from_us = from_us < now_us + SHARE_BURST_US ? from_us : now_us + SHARE_BURST_US;
+        uint64_t n_kinds =
+            share->rest_until_us[!is_write] + SHARE_BURST_US > before(now_us, work->us) ? 2 : 1;
+        share->rest_until_us[is_write] = from_us + work->us * SHARE_DIVISOR * n_kinds;
+    }
+}
+
+void shares_on_job(struct route *route, const struct job *job) {
+    const struct router_port *port = &route->router->options.port;
+    bool is_write = job->kind == JOB_APPLY;
+    LIST_EACH(struct share, share, &route->shares, link) {
+        share->reading = share->reading == job ? NULL : share->reading;
+    }
+    /* All replicas apply a write, but only the leader that has proposed it counts it. */
+    if (is_write && job->reply_term != job->entries[0].term) {
+        return;
+    }
+    for (unsigned i = 0; i < job->work.n_extra; i++) {
+        const struct extra_work *work = &job->work.extra[i];
+        charge(route, work, is_write);
+        port->on_work(port->data, work->project, job->state.applied_index, work->units);
+    }
+}
+
+/* ---- reads ---- */
+
+static struct share *share_of_read(const struct route *route, const struct op *op) {
+    struct slice command = buffer_slice(&op->command);
+    struct share *share = find_paced(route, command_project(command));
+    /* A script needs many reads, and may be holding up the project's writes. */
+    bool is_of_script =
+        command_is(command, COMMAND_SCRIPT_ROWS) || command_is(command, COMMAND_SCRIPT_BEGIN);
+    return share != NULL && !is_of_script && !command_is_housekeeping(command) ? share : NULL;
+}
+
+/* The decision is made once for each pass over the waiting reads, which keeps them in order. */
+bool shares_begin_reads(struct route *route) {
+    LIST_EACH(struct share, share, &route->shares, link) {
+        share->may_read = share->reading == NULL && !must_rest(route, share, false);
+    }
+    return !list_empty(&route->shares);
+}
+
+bool shares_delay_read(const struct route *route, const struct op *op) {
+    const struct share *share = share_of_read(route, op);
+    return share != NULL && !share->may_read;
+}
+
+void shares_submit_reads(struct route *route, const struct job *job) {
+    for (unsigned i = 0; i < job->n_reads && !list_empty(&route->shares); i++) {
+        struct share *share = share_of_read(route, job->reads[i].data);
+        if (share != NULL) {
+            share->reading = job;
+            share->may_read = false;
+        }
+    }
+}
+
+/* A read that is waiting for a quorum or for an entry still times out. */
+static void renew_reads(struct route *route, struct list_node *reads, uint64_t now_ms) {
+    LIST_EACH(struct op, op, reads, link) {
+        bool is_confirmed = op->level != READ_LINEARIZABLE ||
+                            op->round <= group_reads_confirmed(route->shard->group);
+        const struct share *share = share_of_read(route, op);
+        if (share != NULL && is_confirmed && op->index <= shard_enqueued_index(route->shard)) {
+            op->deadline_ms = now_ms + route->router->options.request_timeout_ms;
+            if (op->is_forwarded && op->level == READ_LINEARIZABLE) {
+                lead_renew_read(op);
+            } else if (op->backlog != NULL) {
+                backlog_note_progress(route->router, op->backlog);
+            }
+        }
+    }
+}
+
+/* ---- writes and scripts ---- */
+
+static void remove_first_waiter(struct share *share) {
+    memmove(share->waiters, share->waiters + 1, --share->n_waiters * sizeof share->waiters[0]);
+}
+
+/* Returns whether the gateway is the first in line. */
+static bool join_waiters(struct share *share, uint64_t gateway, uint64_t now_ms) {
+    unsigned at = 0;
+    while (at < share->n_waiters && share->waiters[at].gateway != gateway) {
+        at++;
+    }
+    if (at < WAITERS_MAX) {
+        share->waiters[at] = (struct waiter){gateway, now_ms};
+        share->n_waiters += at == share->n_waiters;
+    }
+    for (; at > 0 && now_ms > share->waiters[0].asked_ms + WAITER_SILENCE_MS; at--) {
+        remove_first_waiter(share);
+    }
+    return at == 0 && share->n_waiters > 0;
+}
+
+static bool take_turn(struct route *route, struct share *share, uint64_t gateway) {
+    if (!join_waiters(share, gateway, router_now(route->router)) || must_rest(route, share, true)) {
+        return false;
+    }
+    /* The cost of another gateway's turn is unknown until its writes have been applied. */
+    if (gateway != share->last_gateway && share->has_writes) {
+        uint64_t last = group_last_index(route->shard->group);
+        if (share->awaited_index == 0 || share->awaited_index > last) {
+            share->awaited_index = last;
+            return false;
+        }
+        if (route->applied.index < share->awaited_index) {
+            return false;
+        }
+    }
+    remove_first_waiter(share);
+    share->last_gateway = gateway;
+    share->awaited_index = 0;
+    return true;
+}
+
+bool shares_deny_grant(struct route *route, uint64_t gateway, struct slice command) {
+    if (!command_is(command, COMMAND_GRANT_CREDIT) || command_view(command).flags != 0) {
+        return false;
+    }
+    struct share *share = find_paced(route, command_project(command));
+    return share != NULL && !take_turn(route, share, gateway);
+}
+
+bool router_take_script_turn(struct router *router, unsigned shard, struct slice project) {
+    struct route *route = router_route(router, shard, false);
+    struct share *share = list_empty(&route->shares) ? NULL : find_paced(route, project);
+    return share == NULL || take_turn(route, share, 0);
+}
+
+/* ---- time ---- */
+
+void shares_tick(struct route *route, uint64_t now_ms) {
+    LIST_EACH_SAFE(struct share, share, &route->shares, link) {
+        uint64_t rested_ms = later(share->rest_until_us[false], share->rest_until_us[true]) / 1000;
+        if (now_ms > later(rested_ms, share->ended_ms) + SHARE_KEEP_MS) {
+            list_remove(&share->link);
+            mem_free(share);
+        }
+    }
+    if (!list_empty(&route->shares) && now_ms >= route->renew_reads_ms) {
+        route->renew_reads_ms = now_ms + router_renewal_ms(route->router);
+        renew_reads(route, &route->reading, now_ms);
+        renew_reads(route, &route->local, now_ms);
+    }
+}
+
+bool router_is_contended(const struct router *router, unsigned shard) {
+    const struct route *route = router_route(router, shard, false);
+    return router_now(router) < route->contended_until_ms && router_leads(route);
+}
+
+void shares_free(struct route *route) {
+    LIST_DRAIN(struct share, share, &route->shares, link) {
+        list_remove(&share->link);
+        mem_free(share);
+    }
+}

@@ -1,0 +1,118 @@
+/* Costly projects and background work give way to others. With the lowest thresholds, each job of
+ * these scenarios counts as 20 ms of extra work. */
+#include <stdio.h>
+
+#include "node/server/server_internal.h"
+#include "tests/sim/held.h"
+#include "tests/sim/scenario.h"
+#include "tests/sim/thresholds.h"
+
+enum { REQUESTS = 30, NODES = 3 };
+
+static void start_with_large_value(void) {
+    static const uint8_t value[32 << 10];
+    thresholds_minimize();
+    bootstrap_cluster((struct cluster_options){.n_nodes = NODES});
+    settle_levels();
+    struct conn *conn = conn_open(leader_of(0)->id);
+    conn_send_value(conn, slice_make(value, sizeof value), "SET large");
+    EXPECT_NEXT("OK", conn);
+}
+
+static struct conn *open_neighbor(void) {
+    struct conn *conn = conn_open(other_node(leader_of(0)->id, 0)->id);
+    EXPECT_OF("OK", conn, "AUTH quiet open");
+    EXPECT_OF("OK", conn, "SET k v");
+    return conn;
+}
+
+static struct conn *send_copies(unsigned node) {
+    struct conn *conn = conn_open(node);
+    for (unsigned i = 0; i < REQUESTS; i++) {
+        conn_send(conn, "COPY large copy REPLACE");
+        conn_send(conn, "INCR n%u", node);
+    }
+    return conn;
+}
+
+static void expect_copies(struct conn *conn) {
+    for (unsigned i = 1; i <= REQUESTS; i++) {
+        char number[16];
+        snprintf(number, sizeof number, "%u", i);
+        EXPECT_NEXT("1", conn);
+        EXPECT_NEXT(number, conn);
+    }
+}
+
+static bool has_replies(struct conn *costly, unsigned n, struct conn *neighbor) {
+    EXPECT_OF("v", neighbor, "GET k");
+    run_for_ms(20);
+    return conn_unread_replies(costly) >= n;
+}
+
+SCENARIO(a_costly_project_rests_and_its_gateways_take_turns) {
+    start_with_large_value();
+    struct conn *neighbor = open_neighbor();
+    struct conn *costly[NODES] = {send_copies(1), send_copies(2), send_copies(3)};
+    uint64_t began = kernel_now();
+    UNTIL(has_replies(costly[0], 2 * REQUESTS, neighbor));
+    EXPECT(kernel_now() - began > 3 * SIM_S);
+    for (unsigned i = 0; i < NODES; i++) {
+        EXPECT(conn_unread_replies(costly[i]) > REQUESTS);
+        expect_copies(costly[i]);
+    }
+}
+
+SCENARIO(a_costly_project_that_is_alone_never_rests) {
+    start_with_large_value();
+    uint64_t began = kernel_now();
+    expect_copies(send_copies(1));
+    EXPECT(kernel_now() - began < SIM_S);
+}
+
+SCENARIO_SEEDS(a_costly_project_keeps_its_order_if_the_leader_dies_while_it_rests, 3) {
+    start_with_large_value();
+    struct conn *neighbor = open_neighbor();
+    struct conn *costly = send_copies(other_node(leader_of(0)->id, 0)->id);
+    UNTIL(has_replies(costly, 10, neighbor));
+    run_for_ms(17 * (uint64_t)scenario_seed());
+    node_kill(leader_of(0), true);
+    expect_copies(costly);
+}
+
+SCENARIO(a_costly_project_rests_between_reads_without_a_timeout) {
+    enum { READS = 200 };
+    start_with_large_value();
+    struct conn *neighbor = open_neighbor();
+    struct conn *costly = conn_open(other_node(leader_of(0)->id, 0)->id);
+    uint64_t began = kernel_now();
+    for (unsigned i = 0; i < READS; i++) {
+        conn_send(costly, "BITCOUNT large");
+    }
+    UNTIL(has_replies(costly, READS, neighbor));
+    EXPECT(kernel_now() - began > 6 * SIM_S);
+    for (unsigned i = 0; i < READS; i++) {
+        EXPECT_NEXT("0", costly);
+    }
+}
+
+SCENARIO(a_costly_purge_waits_for_a_quorum_and_continues_after_a_failover) {
+    enum { KEYS = 1000 };
+    start_with_large_value();
+    struct node *leader = leader_of(0);
+    struct node *first = other_node(leader->id, 0), *second = other_node(leader->id, first->id);
+    struct conn *conn = conn_open(leader->id);
+    for (unsigned i = 0; i < KEYS; i++) {
+        conn_send(conn, "SET k%u v PX 10000", i);
+    }
+    UNTIL(conn_unread_replies(conn) == KEYS);
+    uint64_t index = group_last_index(group_of(leader, 0));
+    hold_jobs(first, true);
+    hold_jobs(second, true);
+    run_for_ms(12000);
+    EXPECT(group_last_index(group_of(leader, 0)) - index < 50);
+    node_kill(leader, true);
+    hold_jobs(first, false);
+    hold_jobs(second, false);
+    UNTIL(shards_get(first->server->shards, 0)->state.keys == 1);
+}
