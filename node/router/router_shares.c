@@ -160,17 +160,23 @@ void shares_submit_reads(struct route *route, const struct job *job) {
     }
 }
 
-/* A read that is waiting for a quorum or for an entry still times out. */
+/* Restarts the timeouts of the reads that wait only for their project's turn. Gateways are also
+ * told about other slow reads, because they would resend them and so multiply their cost. */
 static void renew_reads(struct route *route, struct list_node *reads, uint64_t now_ms) {
+    uint64_t deadline_ms = now_ms + route->router->options.request_timeout_ms;
     LIST_EACH(struct op, op, reads, link) {
-        bool is_confirmed = op->level != READ_LINEARIZABLE ||
-                            op->round <= group_reads_confirmed(route->shard->group);
-        const struct share *share = share_of_read(route, op);
-        if (share != NULL && is_confirmed && op->index <= shard_enqueued_index(route->shard)) {
-            op->deadline_ms = now_ms + route->router->options.request_timeout_ms;
-            if (op->is_forwarded && op->level == READ_LINEARIZABLE) {
-                lead_renew_read(op);
-            } else if (op->backlog != NULL) {
+        bool is_linearizable = op->level == READ_LINEARIZABLE;
+        if (op->deadline_ms + router_renewal_ms(route->router) > deadline_ms ||
+            (is_linearizable && op->round > group_reads_confirmed(route->shard->group)) ||
+            op->index > shard_enqueued_index(route->shard)) {
+            continue;
+        }
+        if (op->is_forwarded && is_linearizable) {
+            lead_renew_read(op);
+        }
+        if (share_of_read(route, op) != NULL) {
+            op->deadline_ms = deadline_ms;
+            if (op->backlog != NULL) {
                 backlog_note_progress(route->router, op->backlog);
             }
         }
@@ -244,9 +250,10 @@ void shares_tick(struct route *route, uint64_t now_ms) {
             mem_free(share);
         }
     }
-    if (!list_empty(&route->shares) && now_ms >= route->renew_reads_ms) {
+    if (now_ms >= route->renew_reads_ms && route->shard->state.level >= MACHINE_LEVEL_6) {
         route->renew_reads_ms = now_ms + router_renewal_ms(route->router);
         renew_reads(route, &route->reading, now_ms);
+        renew_reads(route, &route->executing, now_ms);
         renew_reads(route, &route->local, now_ms);
     }
 }

@@ -116,3 +116,15 @@ SCENARIO(a_costly_purge_waits_for_a_quorum_and_continues_after_a_failover) {
     hold_jobs(second, false);
     UNTIL(shards_get(first->server->shards, 0)->state.keys == 1);
 }
+
+SCENARIO(a_costly_read_is_not_resent_while_it_runs) {
+    start_with_large_value();
+    struct node *leader = leader_of(0), *gateway = other_node(leader->id, 0);
+    struct conn *conn = conn_open(gateway->id);
+    hold_jobs(leader, true);
+    conn_send(conn, "BITCOUNT large");
+    run_for_ms(1500);
+    hold_jobs(leader, false);
+    EXPECT_NEXT("0", conn);
+    EXPECT(router_stats(gateway->server->router).resent == 0);
+}
