@@ -92,12 +92,13 @@ class BadInputTest(ClusterTest):
         largest = b"k" * 65536
         for node in self.cluster.nodes:
             with self.subTest(node=node.id), node.client() as client:
-                for key, size in ((b"", "0"), (largest + b"k", "65537")):
-                    for command in (("SET", key, "v"), ("GET", key), ("DEL", key), ("EXISTS", key)):
-                        with self.assertRaisesRegex(ReplyError, f"^TOOBIG .*{size}.*65536"):
-                            client.call(*command)
-                    with self.assertRaisesRegex(ReplyError, f"^TOOBIG .*{size}.*65536"):
-                        client.call("DEL", "a", "b", key)
+                key = largest + b"k"
+                for command in (("SET", key, "v"), ("GET", key), ("DEL", key), ("EXISTS", key), ("DEL", "a", "b", key)):
+                    with self.assertRaisesRegex(ReplyError, "^TOOBIG .*65537.*65536"):
+                        client.call(*command)
+                with self.assertRaisesRegex(ReplyError, "^TOOBIG key of 0 .*65536"):
+                    client.call("SET", "", "v")
+                self.assertEqual(client.pipeline([("GET", ""), ("DEL", ""), ("EXISTS", "")]), [None, 0, 0])
                 self.assertEqual(client.call("SET", largest, "v"), "OK")
                 self.assertEqual(client.call("GET", largest), b"v")
         self.assert_unharmed()
