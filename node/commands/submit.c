@@ -1,6 +1,7 @@
 #include "node/commands/submit.h"
 
 #include "node/commands/args.h"
+#include "node/machine/codec/state.h"
 #include "node/sessions/blocking/waiters.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
@@ -9,13 +10,17 @@
 /* Whether the transaction may grow by `size` bytes. */
 static enum error_code check_capacity(struct session *session, size_t size, struct error *error) {
     const struct session_host *host = session->host;
-    const struct transaction *transaction = &session->transaction;
+    struct transaction *transaction = &session->transaction;
     uint64_t limit = host->limits.max_value + SESSION_REQUEST_SLACK;
     uint64_t wanted = transaction_size(transaction) + size;
     if (wanted > limit) {
         return error_set(error, ERROR_TOOBIG,
                          "transaction of %llu bytes exceeds the limit of %llu bytes",
                          (unsigned long long)wanted, (unsigned long long)limit);
+    }
+    /* Looking up the level is costly during an upgrade, so it happens only near the limit. */
+    if (transaction->words + 2 * (uint64_t)transaction->n_watched + size > LIMIT_RESP_ARGS) {
+        transaction->may_be_long = session_has_level(session, MACHINE_LEVEL_6);
     }
     uint64_t held = host->input_bytes - session->input_memory + transaction_memory(transaction) +
                     resp_parser_memory(session->parser) + size;

@@ -4,6 +4,7 @@
 #include "node/commands/dispatch/run.h"
 #include "node/sessions/blocking/waiters.h"
 #include "node/sessions/call.h"
+#include "node/sessions/level_wait.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "node/sessions/reply_memory.h"
@@ -12,13 +13,30 @@
  * command would hide the client's disconnect. */
 enum { BLOCKED_INPUT_MAX = 256 * 1024 };
 
-/* Replies with an error and returns false if the pending command is too large. */
+/* Only the work of commands on keys has a budget. The event loop runs the others in one step. */
+static bool may_be_long(const struct verb *verb) {
+    if (verb == NULL || (verb->flags & VERB_CONTROL) != 0) {
+        return verb != NULL && verb->operation == COMMAND_ONCE;
+    }
+    return verb_has_keys(verb) || (verb->flags & VERB_SCRIPT) != 0;
+}
+
+/* Returns false if the pending command is too large, after an error reply, or has to wait. */
 static bool session_admit_size(struct call *call) {
     const struct resp_command *command = &call->session->pending;
     const struct session_limits *limits = &call->session->host->limits;
-    if (command->too_many > 0) {
+    uint64_t words = command->too_many > 0 ? command->too_many : command->argc;
+    unsigned max_words = LIMIT_RESP_ARGS;
+    if (words > max_words && may_be_long(call->session->pending_leaf_verb)) {
+        if (level_wait_begin(call->session, MACHINE_LEVEL_6)) {
+            return false;
+        }
+        max_words =
+            session_has_level(call->session, MACHINE_LEVEL_6) ? LIMIT_LONG_COMMAND_ARGS : max_words;
+    }
+    if (words > max_words) {
         call_error(call, "TOOBIG", "%llu arguments exceed the limit of %u for a command",
-                   (unsigned long long)command->too_many, (unsigned)LIMIT_RESP_ARGS);
+                   (unsigned long long)words, max_words);
     } else if (command->oversized > 0) {
         call_error(call, "TOOBIG",
                    "%llu bytes exceed the limit of %llu bytes for an argument (max_value) or of "
@@ -57,7 +75,7 @@ static void session_dispatch(struct session *session) {
     session->commands++;
     session->is_silent = session->reply_mode != REPLIES_ON && session_skips_reply(session);
     if (!session_admit_size(&call)) {
-        if (session->transaction.is_open) {
+        if (session->transaction.is_open && session->awaited_level == 0) {
             transaction_mark_failed(&session->transaction);
         }
     } else if (session->transaction.is_open) {

@@ -26,7 +26,7 @@ struct session *session_new(struct session_host *host, const char *peer, const c
                             void (*wake)(void *data), void *data) {
     uint64_t max_value = host->limits.max_value;
     const struct resp_limits limits = {
-        .max_args = LIMIT_RESP_ARGS,
+        .max_args = LIMIT_LONG_COMMAND_ARGS,
         .max_bulk = (size_t)(max_value > LIMIT_KEY_SIZE ? max_value : LIMIT_KEY_SIZE),
         .max_request = (size_t)max_value + SESSION_REQUEST_SLACK,
         .max_inline = LIMIT_RESP_INLINE,

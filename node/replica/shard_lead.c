@@ -155,7 +155,7 @@ bool shard_propose(struct shard *shard, struct payload *const *batches, unsigned
 bool shard_propose_own(struct shard *shard, struct payload *batch, uint64_t time_ms,
                        uint64_t *index) {
     struct error error;
-    if (admission_check_batch(payload_slice(batch), &error) != ERROR_NONE) {
+    if (admission_check_batch(payload_slice(batch), shard->state.level, &error) != ERROR_NONE) {
         say_error("refused to propose an invalid entry", "shard=%u reason=%s",
                   shard->options.number, error.message);
         return false;

@@ -356,6 +356,13 @@ void router_resubmit(struct router *router, struct op *op) {
     route_op(router, op, router_now(router));
 }
 
+/* Every node has shard 0. Once any shard has a level, all leaders understand its operations. */
+static unsigned known_level(const struct router *router, unsigned shard) {
+    unsigned first = router->routes[0].shard->state.level;
+    unsigned own = router->routes[shard].shard->state.level;
+    return own > first ? own : first;
+}
+
 void router_submit(struct router *router, struct op *op) {
     ASSERT(op->shard < router->options.n_shards);
     op->is_script = command_runs_script(buffer_slice(&op->command));
@@ -367,7 +374,9 @@ void router_submit(struct router *router, struct op *op) {
     struct command command;
     struct error error;
     if (admission_check_operation(buffer_slice(&op->command), op->is_write, &command, &error) !=
-        ERROR_NONE) {
+            ERROR_NONE ||
+        (command.is_long &&
+         admission_check_length(&command, known_level(router, op->shard), &error) != ERROR_NONE)) {
         struct result result = {0};
         result_set_error(&result, error.code, "%s", error.message);
         keep_result(router, op, &result);

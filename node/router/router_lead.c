@@ -127,6 +127,14 @@ static bool refuses_write(struct route *route, uint64_t gateway, struct slice co
     return false;
 }
 
+/* A gateway can learn of a new level before this shard has applied it. Each word has a length
+ * prefix, so only large writes need decoding. */
+static bool is_too_long_for_level(const struct route *route, struct slice bytes) {
+    struct command command;
+    return bytes.size > LIMIT_RESP_ARGS && route->shard->state.level < MACHINE_LEVEL_6 &&
+           command_decode(bytes, &command, NULL) == ERROR_NONE && command.is_long;
+}
+
 bool lead_refuses_script(const struct route *route, bool grows, struct result *result) {
     if (!refuses_growth(route, grows)) {
         return false;
@@ -367,7 +375,8 @@ enum lead_answer lead_submit(struct route *route, struct op *op) {
         router_finish(route->router, op, &result);
         return LEAD_ANSWERED;
     }
-    if (op->is_write && (group_is_transferring(route->shard->group) || !can_batch_more(route))) {
+    if (op->is_write && (group_is_transferring(route->shard->group) || !can_batch_more(route) ||
+                         is_too_long_for_level(route, buffer_slice(&op->command)))) {
         return LEAD_LATER;
     }
     bool is_held = !list_empty(&route->holds) && holds_take(route, op);
@@ -534,7 +543,9 @@ void lead_receive(struct route *route, uint64_t from, const struct forward *forw
     bool room = is_write ? (is_fence(forward) ? has_batch_slots(route) : can_batch_more(route)) &&
                                !group_is_transferring(route->shard->group)
                          : router->forwarded_reads < ROUTER_FORWARDED_READS;
-    if (!can_take || !room || (is_write && unsent_replies_exist(&router->unsent, from))) {
+    if (!can_take || !room ||
+        (is_write && (unsent_replies_exist(&router->unsent, from) ||
+                      is_too_long_for_level(route, forward->command)))) {
         lead_refuse(route, from, forward);
         return;
     }

@@ -74,6 +74,7 @@ bool batch_encode(struct lane *lane, struct buffer *frame) {
 static bool parse_effects(const struct lane *lane, struct run *run, struct slice bytes) {
     struct command command;
     if (command_decode(bytes, &command, NULL) != ERROR_NONE ||
+        (command.is_long && command.kind == COMMAND_SCRIPT) ||
         command.token != run->command.token ||
         !slice_equal(command.project, run->command.project) ||
         command_level(bytes) > lane->admitted_level) {

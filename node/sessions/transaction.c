@@ -18,6 +18,7 @@ static void drop_queue(struct transaction *transaction) {
     transaction->words = 0;
     transaction->writes = false;
     transaction->clears = false;
+    transaction->walks = false;
     transaction->sets_name = false;
     transaction->has_script = false;
     transaction->excludes_scripts = false;
@@ -62,11 +63,13 @@ size_t transaction_size(const struct transaction *transaction) {
 static enum error_code add_words(struct transaction *transaction, uint64_t words,
                                  struct error *error) {
     words += transaction->words + 2 * (uint64_t)transaction->n_watched;
-    if (words > LIMIT_RESP_ARGS) {
+    unsigned limit =
+        transaction->may_be_long && !transaction->walks ? LIMIT_LONG_COMMAND_ARGS : LIMIT_RESP_ARGS;
+    if (words > limit) {
         return error_set(error, ERROR_TOOBIG,
                          "transaction of %llu commands, arguments and watched keys exceeds the "
-                         "limit of %d",
-                         (unsigned long long)words, LIMIT_RESP_ARGS);
+                         "limit of %u",
+                         (unsigned long long)words, limit);
     }
     transaction->words = (uint32_t)(words - 2 * (uint64_t)transaction->n_watched);
     return ERROR_NONE;
@@ -99,6 +102,7 @@ enum error_code transaction_add_command(struct transaction *transaction,
     ASSERT(transaction->is_open && !transaction->is_broken);
     enum error_code code = check_compatible(transaction, command->kind, error);
     if (code == ERROR_NONE) {
+        transaction->walks |= command_has_trait(command->kind, TRAIT_WALKS);
         code = add_words(transaction, command_argument_cost(command->kind, n_args), error);
     }
     if (code != ERROR_NONE) {

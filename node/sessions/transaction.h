@@ -32,6 +32,8 @@ struct transaction {
     bool has_dry_run;      /* in this or an earlier transaction of the pipeline: see call_queue() */
     bool clears;           /* holds a FLUSHDB */
     bool sets_name;        /* holds a CLIENT SETNAME, whose argument is session.queued_name */
+    bool walks;            /* holds a KEYS or SCAN */
+    bool may_be_long;      /* the cluster is known to allow LIMIT_LONG_COMMAND_ARGS */
     bool has_script;       /* holds an EVAL */
     bool excludes_scripts; /* holds a command that a script's process cannot run */
     struct buffer commands; /* encoded: u32+ each */
@@ -61,7 +63,7 @@ size_t transaction_memory(const struct transaction *transaction);
 /* Returns an upper bound for the size of the encoded transaction. */
 size_t transaction_size(const struct transaction *transaction);
 
-/* Queues an operation. Returns ERROR_TOOBIG beyond LIMIT_RESP_ARGS arguments, and ERROR_GENERIC if
+/* Queues an operation. Returns ERROR_TOOBIG beyond the limit on words, and ERROR_GENERIC if
  * the transaction cannot contain the operation. */
 enum error_code transaction_add_command(struct transaction *transaction,
                                         const struct command *command, const struct slice *args,

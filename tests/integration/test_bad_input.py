@@ -124,8 +124,8 @@ class BadInputTest(ClusterTest):
         with self.node.client() as client:
             reply = client.pipeline([("EXISTS", *["kept"] * 60000)])[0]
             self.assertEqual(reply, 60000)
-            for command in (("DEL", *["kept"] * 70000), ("SET", "k", *["v"] * 2000000)):
-                with self.assertRaisesRegex(ReplyError, f"^TOOBIG {len(command)} arguments exceed the limit of 65536"):
+            for command in (("DEL", *["kept"] * 2**20), ("SET", "k", *["v"] * 2000000)):
+                with self.assertRaisesRegex(ReplyError, f"^TOOBIG {len(command)} arguments exceed the limit of {2**20}"):
                     client.call(*command)
             self.assertEqual(client.call("PING"), "PONG")
         self.assert_unharmed()

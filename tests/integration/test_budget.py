@@ -36,7 +36,7 @@ class BudgetTest(ClusterTest):
     def test_a_transaction_that_replicas_cannot_decode_is_refused(self):
         leader = self.start(3)
         for client in leader, self.connect(self.cluster.others(self.cluster.leader_of())[0]):
-            reply = transaction(client, [("DEL", *range(65534)), ("WATCHVER", "w", 0)])
+            reply = transaction(client, [("DEL", *[b"k"] * (2**20 - 2)), ("WATCHVER", "w", 0)])
             self.assertEqual(codes([reply]), {"TOOBIG"})
             self.assertEqual(client.call("SET", "k", "v"), "OK")
 

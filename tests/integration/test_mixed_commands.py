@@ -178,6 +178,13 @@ class MixedCommandsTest(ClusterTest):
 
         wait_for(leads, f"node {node.id} to lead", 60)
 
+    def check_long_commands_are_refused(self, node):
+        """The previous release would halt at their entries."""
+        keys = [b"k"] * 65534
+        with node.client() as client:
+            for commands in [("DEL", *keys, *keys)], [("MULTI",), ("DEL", *keys), ("WATCHVER", "w", 0), ("EXEC",)]:
+                self.assertEqual(client.pipeline(commands)[-1].code, "TOOBIG")
+
     def run_rounds(self, rounds):
         cluster = self.make_cluster(shards=1)
         nodes = cluster.nodes[:2]
@@ -188,6 +195,7 @@ class MixedCommandsTest(ClusterTest):
         for number in range(rounds):
             self.make_leader(cluster, nodes[number % 2])
             self.compare_replies(nodes, number)
+            self.check_long_commands_are_refused(nodes[1])
             stored[f"once-{number}"] = self.compare_stored_results(nodes, f"once-{number}")
         for error in ("QUOTA project", "QUOTA part", "not an integer", "invalid expire time"):
             self.assertTrue(error in str(stored), error)

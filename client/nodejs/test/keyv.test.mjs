@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { createKeyv, KeyvInvoke } from 'invoke-kv/keyv';
 import { Keyv as Keyv5 } from 'keyv';
 import { Keyv as Keyv6 } from 'keyv6';
-import { collect } from './core/eventually.mjs';
+import { collect as toArray } from './core/eventually.mjs';
 import { addEveryType } from './lib/every-type.mjs';
 import { counts, open, projectName, seeds, sleep, until } from './lib/store.mjs';
 
@@ -26,9 +26,9 @@ for (const [version, Keyv] of [['5', Keyv5], ['6', Keyv6]]) {
       const keyv = make(name);
       await keyv.set('value', 'a \ufffd');
       await addEveryType(store.project(name));
-      assert.deepEqual(await collect(keyv.iterator()), [['value', 'a \ufffd']]);
+      assert.deepEqual(await toArray(keyv.iterator()), [['value', 'a \ufffd']]);
       await keyv.clear();
-      assert.deepEqual(await collect(store.project(name).list()), []);
+      assert.deepEqual(await toArray(store.project(name).list()), []);
     });
 
     test(title('values'), async () => {

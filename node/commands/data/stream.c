@@ -2,6 +2,7 @@
 #include "base/number.h"
 #include "base/varint.h"
 #include "node/commands/handlers.h"
+#include "node/machine/codec/state.h"
 
 #define SLICE_I64(number) SLICE_U64((uint64_t)(number))
 
@@ -347,8 +348,11 @@ void verb_xclaim(struct call *call) {
             words[n_words++] = call->argv[at++];
         }
     }
-    if (n_words > LIMIT_RESP_ARGS) {
-        call_error(call, "TOOBIG", "XCLAIM accepts at most %d IDs", LIMIT_RESP_ARGS - FIXED);
+    unsigned limit = n_words > LIMIT_RESP_ARGS && session_has_level(call->session, MACHINE_LEVEL_6)
+                         ? LIMIT_LONG_COMMAND_ARGS
+                         : LIMIT_RESP_ARGS;
+    if (n_words > limit) {
+        call_error(call, "TOOBIG", "XCLAIM accepts at most %u IDs", limit - FIXED);
     } else {
         call_submit_words(call, &(struct command){.kind = COMMAND_XCLAIM, .flags = (uint8_t)flags},
                           words, n_words);

@@ -1,6 +1,7 @@
 #include "node/machine/codec/admission.h"
 
 #include "base/limits.h"
+#include "node/machine/codec/state.h"
 
 /* The entry may also end with the wall time. */
 #define OPERATION_SIZE_MAX                                                                         \
@@ -24,12 +25,24 @@ enum error_code admission_check_operation(struct slice bytes, bool is_write,
     return ERROR_NONE;
 }
 
-enum error_code admission_check_batch(struct slice bytes, struct error *error) {
+enum error_code admission_check_length(const struct command *command, unsigned level,
+                                       struct error *error) {
+    if (command->is_long && level < MACHINE_LEVEL_6) {
+        return error_set(
+            error, ERROR_TOOBIG,
+            "the request exceeds the limit of %d words, which applies below feature level 6",
+            LIMIT_RESP_ARGS);
+    }
+    return ERROR_NONE;
+}
+
+enum error_code admission_check_batch(struct slice bytes, unsigned level, struct error *error) {
     struct command_batch batch;
     enum error_code code = command_batch_decode(bytes, &batch, error);
     for (unsigned i = 0; code == ERROR_NONE && i < batch.count; i++) {
         struct command command;
         code = admission_check_operation(command_batch_next_bytes(&batch), true, &command, error);
+        code = code == ERROR_NONE ? admission_check_length(&command, level, error) : code;
     }
     return code;
 }

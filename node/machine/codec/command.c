@@ -376,7 +376,7 @@ static bool count_fits(uint32_t n_args, const struct command_rule *rule, const c
         return n_args == rule->n_letters + (*added != '\0' ? strlen(added) : 0);
     }
     return n_args >= rule->n_letters && (n_args - rule->n_letters) % rule->repeats == 0 &&
-           n_args <= LIMIT_RESP_ARGS;
+           n_args <= LIMIT_LONG_COMMAND_ARGS;
 }
 
 uint64_t command_argument_cost(enum command_kind kind, uint32_t n_args) {
@@ -430,7 +430,7 @@ static enum error_code check_watches(struct reader *args, uint32_t n, struct err
     return ERROR_NONE;
 }
 
-static enum error_code check_transaction(const struct command *command, struct error *error) {
+static enum error_code check_transaction(struct command *command, struct error *error) {
     struct reader args = reader_make(command->args);
     uint32_t n_args = skip_reply(&args, command->kind, command->n_args);
     uint32_t n_watched;
@@ -448,10 +448,13 @@ static enum error_code check_transaction(const struct command *command, struct e
     }
     enum error_code code = check_watches(&args, n_watched, error);
     uint64_t words = 2 * (uint64_t)n_watched;
+    unsigned limit = LIMIT_LONG_COMMAND_ARGS;
     for (uint32_t i = 0; i < n_nested && code == ERROR_NONE; i++) {
         struct command decoded = {0};
         code = command_decode_nested(command, reader_bytes(&args), &decoded, error);
         words += command_argument_cost(decoded.kind, decoded.n_args);
+        limit = command_has_trait(decoded.kind, TRAIT_WALKS) ? LIMIT_RESP_ARGS : limit;
+        command->is_long |= decoded.is_long;
     }
     if (code != ERROR_NONE) {
         return code;
@@ -460,16 +463,20 @@ static enum error_code check_transaction(const struct command *command, struct e
         return error_set(error, ERROR_INVALID,
                          "malformed transaction: its size does not match its arguments");
     }
-    if (words > LIMIT_RESP_ARGS && command->kind != COMMAND_SCRIPT_REPLAY) {
+    if (command->kind == COMMAND_SCRIPT_REPLAY) {
+        return ERROR_NONE;
+    }
+    command->is_long = words > LIMIT_RESP_ARGS;
+    if (words > limit) {
         return error_set(
             error, ERROR_TOOBIG,
-            "transaction of %llu commands, arguments and watched keys exceeds the limit of %d",
-            (unsigned long long)words, LIMIT_RESP_ARGS);
+            "transaction of %llu commands, arguments and watched keys exceeds the limit of %u",
+            (unsigned long long)words, limit);
     }
     return ERROR_NONE;
 }
 
-static enum error_code check_args(const struct command *command, const struct command_rule *rule,
+static enum error_code check_args(struct command *command, const struct command_rule *rule,
                                   struct error *error) {
     if (rule->traits & TRAIT_WATCHES) {
         return check_transaction(command, error);
@@ -480,6 +487,7 @@ static enum error_code check_args(const struct command *command, const struct co
                          "malformed command: type %u does not accept %u arguments",
                          (unsigned)command->kind, command->n_args);
     }
+    command->is_long = command->n_args > LIMIT_RESP_ARGS;
     struct reader args = reader_make(command->args);
     for (uint32_t i = 0; i < command->n_args; i++) {
         struct slice arg = reader_bytes(&args);
@@ -495,6 +503,9 @@ static enum error_code check_args(const struct command *command, const struct co
                                              : check_arg(letter, arg, error);
         if (code != ERROR_NONE) {
             return code;
+        }
+        if (letter == 'c') {
+            command->is_long |= nested.is_long;
         }
     }
     if (!reader_done(&args)) {
@@ -701,6 +712,12 @@ enum error_code command_batch_next(struct command_batch *batch,
     struct error reason;
     if (command_decode(frame.rest, command, &reason) != ERROR_NONE) {
         return error_set(error, ERROR_CORRUPT, "cannot decode a log entry: %s", reason.message);
+    }
+    /* Only entries of level 6 have a budget. Older releases halt here, so this one must too. */
+    if (command->is_long && batch->budget_bytes == 0) {
+        return error_set(error, ERROR_CORRUPT,
+                         "cannot decode a log entry: more than %d words need feature level 6",
+                         LIMIT_RESP_ARGS);
     }
     return ERROR_NONE;
 }

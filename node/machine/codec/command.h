@@ -50,7 +50,8 @@
  * If a watched key has another version, nothing is executed and the result is nil. Otherwise the
  * commands run in order as one atomic step, and each contributes an element to the result. An error
  * in one does not stop the others. Watched keys, versions, commands and arguments total at most
- * LIMIT_RESP_ARGS, where KEYS and SCAN count as LIMIT_TRANSACTION_SCAN_COST more.
+ * LIMIT_LONG_COMMAND_ARGS. With KEYS or SCAN, which count as LIMIT_TRANSACTION_SCAN_COST more, or
+ * in an entry without a budget, the limit is LIMIT_RESP_ARGS.
  *
  * A TRANSACTION cannot contain KEYS or SCAN, because they would stall the log and cursors are not
  * replicated. Nor can it contain GET_VERSION, because a version identifies a state between two
@@ -104,6 +105,7 @@ enum { COMMAND_SALT_SIZE = 16, COMMAND_HASH_SIZE = 32 };
 struct command {
     enum command_kind kind;
     uint8_t flags;
+    bool is_long; /* set by decoding: it exceeds LIMIT_RESP_ARGS, which needs feature level 6 */
     enum command_expiry expiry_mode;
     uint64_t expiry_ms;
     uint64_t token; /* authorization: a COMMAND_TOKEN_ value or a project token's ID */
@@ -207,6 +209,9 @@ enum error_code command_decode_nested(const struct command *outer, struct slice 
                                       struct command *nested, struct error *error);
 /* Next argument of a decoded command; call it n_args times on one reader made of command.args. */
 struct slice command_next_arg(struct reader *args);
+
+/* From feature level 6 on, this replaces LIMIT_RESP_ARGS for commands and transactions on keys. */
+#define LIMIT_LONG_COMMAND_ARGS 1048576
 
 /* Batches. */
 enum { COMMAND_BATCH_HEADER_SIZE = 1 + 8 + 8 + 2, COMMAND_FRAME_SIZE = 4 + 4 + 8 + 8 };

@@ -98,6 +98,8 @@ uint8_t *keyspace_edit(struct operation *op, const struct key *key, uint64_t siz
 /* These two ignore a missing key, and are never refused. */
 void keyspace_expire(struct operation *op, const struct key *key, uint64_t expires_at_ms);
 void keyspace_delete(struct operation *op, const struct key *key);
+/* Refuses the command unless the budget suffices to delete the keys in its remaining arguments. */
+bool keyspace_admit_deletions(struct operation *op);
 /* Copies an existing key with its expiry time to a different key, outside a batch. `to` is from
  * `target`, which is either `op` or the result of keyspace_in_database(). */
 void keyspace_copy(struct operation *op, const struct key *from, struct operation *target,

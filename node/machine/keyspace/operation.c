@@ -383,6 +383,20 @@ void keyspace_delete(struct operation *op, const struct key *key) {
     }
 }
 
+bool keyspace_admit_deletions(struct operation *op) {
+    struct budget trial = op->context->keyspace->budget;
+    uint64_t most = op->args.rest.size + (uint64_t)op->command->n_args * BUDGET_ROW_BYTES;
+    if (budget_has_memory(&trial, (int64_t)most)) {
+        return true;
+    }
+    uint64_t bytes = 0;
+    for (struct reader names = op->args; names.rest.size > 0;) {
+        const struct key key = keyspace_find(op, reader_bytes(&names));
+        bytes += key.exists ? BUDGET_ROW_BYTES + key.name.size : 0;
+    }
+    return afford_memory(op, (int64_t)bytes);
+}
+
 /* ---- copying ---- */
 
 /* A copy stays in memory until the next flush, so it costs more than reading the same bytes. */

@@ -4,6 +4,10 @@
 #include "node/machine/keyspace/keyspace.h"
 
 void apply_delete(struct operation *op) {
+    /* Deletions cannot be undone, and the tombstones of a long command may exceed the budget. */
+    if (op->command->n_args > LIMIT_RESP_ARGS && !keyspace_admit_deletions(op)) {
+        return;
+    }
     result_set_integer(op->result, 0);
     for (uint32_t i = 0; i < op->command->n_args; i++) {
         const struct key key = keyspace_find(op, next_arg(op));

@@ -237,7 +237,7 @@ void apply_set_many(struct operation *op) {
     qsort(pairs, n, sizeof *pairs, compare_pairs);
     bool is_blocked = false;
     keyspace_begin(op, BATCH_EXPIRES_AT_ONCE);
-    for (uint32_t i = 0; i < n; i++) {
+    for (uint32_t i = 0; i < n && op->result->kind != RESULT_ERROR; i++) {
         if (i + 1 == n || !slice_equal(pairs[i].key, pairs[i + 1].key)) {
             const struct key key = keyspace_find(op, pairs[i].key);
             is_blocked = is_blocked || (key.exists && has_flag(op, COMMAND_FLAG_NX));
@@ -245,7 +245,7 @@ void apply_set_many(struct operation *op) {
         }
     }
     mem_free(pairs);
-    if (has_flag(op, COMMAND_FLAG_NX)) {
+    if (has_flag(op, COMMAND_FLAG_NX) && op->result->kind != RESULT_ERROR) {
         result_set_integer(op->result, !is_blocked);
     }
     if (is_blocked) {

@@ -1,6 +1,7 @@
 /* Encoding and checked decoding of commands, batches and results. */
 #include "base/limits.h"
 #include "base/mem.h"
+#include "node/machine/codec/admission.h"
 #include "node/machine/codec/command.h"
 #include "tests/unit/node/machine/transaction_builder.h"
 #include "tests/unit/test.h"
@@ -648,10 +649,62 @@ TEST(the_words_of_a_transaction_are_limited) {
         }
         struct buffer bytes = builder_encode(&builder, &outer);
         struct command decoded;
-        assert_int_equal(command_decode(buffer_slice(&bytes), &decoded, &error),
-                         extra == 0 ? ERROR_NONE : ERROR_TOOBIG);
+        assert_int_equal(command_decode(buffer_slice(&bytes), &decoded, &error), ERROR_NONE);
+        assert_int_equal(decoded.is_long, extra);
         buffer_free(&bytes);
     }
+}
+
+static void expect_level_6(struct slice command) {
+    struct buffer entry = {0};
+    command_batch_begin(&entry, 1, 1);
+    command_batch_add(&entry, (struct gateway_request_id){1, 2, 3}, command);
+    assert_int_equal(admission_check_batch(buffer_slice(&entry), 5, &error), ERROR_TOOBIG);
+    assert_int_equal(admission_check_batch(buffer_slice(&entry), 6, &error), ERROR_NONE);
+    for (unsigned budget = 0; budget < 2; budget++) {
+        struct command_batch batch;
+        struct gateway_request_id id;
+        struct command decoded;
+        command_batch_set_budget(entry.data, budget);
+        assert_int_equal(command_batch_decode(buffer_slice(&entry), &batch, &error), ERROR_NONE);
+        assert_int_equal(command_batch_next(&batch, &id, &decoded, &error),
+                         budget > 0 ? ERROR_NONE : ERROR_CORRUPT);
+    }
+    buffer_free(&entry);
+}
+
+TEST(long_commands_decode_only_in_entries_of_level_6) {
+    static struct slice keys[LIMIT_LONG_COMMAND_ARGS + 1];
+    for (unsigned i = 0; i <= LIMIT_LONG_COMMAND_ARGS; i++) {
+        keys[i] = slice_of("k");
+    }
+    const struct command del = {.kind = COMMAND_DELETE, .project = slice_of("p")};
+    struct buffer plain = {0}, once = {0};
+    struct command decoded;
+    command_encode(&plain, &del, keys, LIMIT_RESP_ARGS + 1);
+    expect_level_6(buffer_slice(&plain));
+    const uint8_t session[COMMAND_SESSION_SIZE] = {1};
+    const struct slice args[] = {slice_make(session, sizeof session), SLICE_U64(1), SLICE_U64(0),
+                                 buffer_slice(&plain)};
+    command_encode(&once, &(struct command){.kind = COMMAND_ONCE, .project = del.project}, args, 4);
+    expect_level_6(buffer_slice(&once));
+    plain.size = 0;
+    command_encode(&plain, &del, keys, LIMIT_LONG_COMMAND_ARGS + 1);
+    assert_int_equal(command_decode(buffer_slice(&plain), &decoded, &error), ERROR_INVALID);
+    for (unsigned extra = 0; extra < 2; extra++) {
+        struct transaction_builder builder = {0};
+        builder_add(&builder, &del, keys, LIMIT_LONG_COMMAND_ARGS - 1 + extra);
+        struct buffer bytes = builder_encode(
+            &builder, &(struct command){.kind = COMMAND_TRANSACTION, .project = del.project});
+        if (extra == 0) {
+            expect_level_6(buffer_slice(&bytes));
+        } else {
+            assert_int_equal(command_decode(buffer_slice(&bytes), &decoded, &error), ERROR_TOOBIG);
+        }
+        buffer_free(&bytes);
+    }
+    buffer_free(&plain);
+    buffer_free(&once);
 }
 
 TEST(walks_count_for_many_words) {
