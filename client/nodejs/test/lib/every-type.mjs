@@ -8,7 +8,7 @@ export async function addEveryType(kv) {
   }
   await kv.queue('queue').add({ to: 'ada' });
   await kv.setBytes('bytes', Uint8Array.of(255, 216));
-  return ['bytes', 'hash', 'list', 'queue', 'set', 'stream', 'zset'];
+  return ['bytes', 'hash', 'kv:queue:queue', 'list', 'set', 'stream', 'zset'];
 }
 
 /** Checks each way to list or follow the keys of an empty project, after storing every type in it. */
