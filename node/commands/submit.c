@@ -5,6 +5,7 @@
 #include "node/sessions/blocking/waiters.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
+#include "node/sessions/standalone.h"
 #include "protocol/slot.h"
 
 /* Whether the transaction may grow by `size` bytes. */

@@ -75,7 +75,7 @@ static void session_dispatch(struct session *session) {
     session->commands++;
     session->is_silent = session->reply_mode != REPLIES_ON && session_skips_reply(session);
     if (!session_admit_size(&call)) {
-        if (session->transaction.is_open && session->awaited_level == 0) {
+        if (session->transaction.is_open && !session_is_postponed(session)) {
             transaction_mark_failed(&session->transaction);
         }
     } else if (session->transaction.is_open) {
@@ -85,7 +85,7 @@ static void session_dispatch(struct session *session) {
         session->last_verb = session->pending_verb;
         verb_run(&call, session->pending_verb);
     }
-    if (session->awaited_level != 0) { /* The command will be dispatched again. */
+    if (session_is_postponed(session)) { /* The command will be dispatched again. */
         ASSERT(!session->answered);
         session->has_pending = true;
         session->reply_mode = reply_mode;
@@ -223,7 +223,7 @@ static bool session_may_dispatch(const struct session *session) {
         session->unsent + session->queued >= limits->max_output) {
         return false;
     }
-    if (session->op_bytes >= SESSION_OP_BYTES || session->awaited_level != 0) {
+    if (session->op_bytes >= SESSION_OP_BYTES || session_is_postponed(session)) {
         return false;
     }
     if (!keeps_script_order(session, flags) ||

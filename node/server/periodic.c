@@ -8,6 +8,7 @@
 #include "node/sessions/level_wait.h"
 #include "node/sessions/meters.h"
 #include "node/sessions/pubsub/subscriptions.h"
+#include "node/sessions/standalone.h"
 #include "os/clock.h"
 #include "protocol/health/node_info.h"
 
@@ -120,6 +121,7 @@ void server_on_tick(struct server *server) {
     server->was_bootstrapping = is_bootstrapping;
     server->sessions.is_level_rising |= is_bootstrapping;
     level_wait_update(&server->sessions);
+    standalone_wait_update(&server->sessions);
     server->is_idle = is_idle(server);
     fences_update(server->fences);
     server_update_restored_id(server);

@@ -143,6 +143,7 @@ struct session_limits {
     size_t max_output;                /* bytes of unsent replies, plus one reply */
     uint64_t max_input;               /* bytes of partial commands in all sessions */
     uint64_t max_replies;             /* bytes of unsent replies that projects share; 0: no limit */
+    bool cluster_enabled;             /* for projects without that setting */
     bool redirect;                    /* connections begin with CLUSTER REDIRECT ON */
     uint64_t slow_us;                 /* the threshold for on_slow, or 0 to disable it */
     uint64_t slowlog_us;              /* the threshold for SLOWLOG */
@@ -261,6 +262,7 @@ struct session_host {
     uint32_t sample_weight;         /* the number of requests that this sample represents */
     unsigned level;                 /* see session_has_level() */
     bool is_level_rising;           /* a new cluster is passing through the older levels */
+    bool has_settings_waiters;      /* see standalone.h */
     bool has_level_waiters;         /* see level_wait.h */
     struct list_node sessions;      /* of struct session */
     struct list_node watches;       /* for node/sessions/pubsub/subscriptions.c */

@@ -93,6 +93,8 @@ static bool is_level_too_low(const struct meters *meters) {
 
 /* ---- limits ---- */
 
+static void refresh_limits(struct meters *meters, struct meter *meter);
+
 static void on_limits(struct op *op, struct result *result) {
     struct request *request = op->data;
     struct meter *meter = request->meter;
@@ -109,6 +111,9 @@ static void on_limits(struct op *op, struct result *result) {
     }
     meter->is_reading = false;
     request->meters->n_reads--;
+    if (meter->is_changed && exists) {
+        refresh_limits(request->meters, meter);
+    }
     request_free(request);
 }
 
@@ -119,15 +124,17 @@ static void refresh_limits(struct meters *meters, struct meter *meter) {
     bool is_stale = version == LIMITS_VERSION_UNKNOWN
                         ? meter->is_used && meters->level == ERROR_NONE
                         : version != meter->limits_version;
-    if (!is_stale || meter->is_reading || meters->n_reads == READS_MAX) {
+    if (!(is_stale || meter->is_changed) || meter->is_reading || meters->n_reads == READS_MAX) {
         return;
     }
     const struct command command = command_for(meter, COMMAND_PROJECT_LIMITS);
     struct request *request = request_new(meters, meter, on_limits);
     command_encode(&request->op.command, &command, NULL, 0);
-    request->op.level = READ_EVENTUAL;
+    request->op.level = meter->is_changed ? READ_LINEARIZABLE : READ_EVENTUAL;
     request->limits_version = version;
     meter->is_used = false;
+    meter->is_changed = false;
+    meter->read_ms = session_host_now_ms(meters->host);
     meter->is_reading = true;
     meters->n_reads++;
     port->submit(port->data, &request->op);
@@ -298,6 +305,24 @@ struct meter *meters_get(struct meters *meters, struct slice project) {
         refresh_limits(meters, meter);
     }
     return meter;
+}
+
+void meters_refresh(struct meters *meters, struct meter *meter) {
+    if (meters->level != ERROR_NONE) {
+        check_level(meters);
+    }
+    /* Without a local replica, this causes a read. One per visit is enough. */
+    meter->is_used |=
+        meter->read_ms == 0 || session_host_now_ms(meters->host) >= meter->read_ms + VISIT_MS;
+    refresh_limits(meters, meter);
+}
+
+void meters_note_change(struct meters *meters, struct slice project) {
+    struct meter *meter = meters != NULL ? find_or_add(meters, project) : NULL;
+    if (meter != NULL) {
+        meter->is_changed = true;
+        refresh_limits(meters, meter);
+    }
 }
 
 void meters_add(struct meters *meters, struct slice project, uint64_t index,

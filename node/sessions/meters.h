@@ -19,10 +19,12 @@ struct meter {
     unsigned rate;          /* the project's own limit, or else the node's */
     int32_t connections;    /* the project's own limit, or SETTING_UNSET */
     struct buffer settings; /* the whole record, which is empty until it has been read */
+    bool is_reading;
+    uint64_t read_ms; /* when the latest read of the settings began */
 
     /* The remaining fields are private. */
+    bool is_changed; /* see meters_note_change() */
     bool is_reporting;
-    bool is_reading;
     uint16_t slot;
     uint16_t name_size;
     struct list_node link;
@@ -62,3 +64,9 @@ static inline void meter_release(struct meter **meter) {
         *meter = NULL;
     }
 }
+
+/* Starts to read the project's settings unless the cached ones are known to be current. */
+void meters_refresh(struct meters *meters, struct meter *meter);
+/* Reads the settings from the leader, because a client has just changed them and this node's
+ * replica may lag. `meters` may be NULL. */
+void meters_note_change(struct meters *meters, struct slice project);

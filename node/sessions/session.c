@@ -107,10 +107,6 @@ void session_note_seen(struct session *session, unsigned shard, uint64_t index, 
     session->seen[shard] = index;
 }
 
-bool session_is_standalone(const struct session *session) {
-    return client_quirks_hide_cluster(&session->quirks);
-}
-
 void session_set_name(struct session *session, struct slice name) {
     slice_to_text(name, session->name, sizeof session->name);
     client_quirks_note_name(&session->quirks, session->name);

@@ -98,6 +98,10 @@ struct session {
     unsigned awaited_level;     /* of the pending command, or 0 */
     uint64_t level_deadline_ms; /* shared by the commands of a pipeline; 0 before the first wait */
 
+    /* See standalone.h. */
+    uint64_t settings_deadline_ms; /* 0 unless the pending command is waiting */
+    bool has_awaited_settings;     /* for the pending command */
+
     /* Operations in flight. */
     struct list_node reply_slots; /* replies not yet in `output`, in order of the commands */
     unsigned reads;
@@ -146,8 +150,6 @@ bool session_has_level(const struct session *session, unsigned level);
 /* Fails unless the cluster uses the feature level that the command `name` requires. */
 enum error_code session_host_require_level(struct session_host *host, unsigned level,
                                            const char *name, struct error *error);
-/* Whether replies must describe one standalone Redis server instead of a cluster. */
-bool session_is_standalone(const struct session *session);
 void session_set_name(struct session *session, struct slice name);
 /* The shard of the connection's project. */
 unsigned session_shard(const struct session *session);
@@ -160,6 +162,11 @@ const struct slot_map *session_slots(const struct session *session);
 uint64_t session_seen_index(const struct session *session, unsigned shard);
 /* `is_newest` means that `index` covers every write that was acknowledged before the operation. */
 void session_note_seen(struct session *session, unsigned shard, uint64_t index, bool is_newest);
+
+/* Whether the pending command has not been executed, and will be dispatched again later. */
+static inline bool session_is_postponed(const struct session *session) {
+    return (session->awaited_level | session->settings_deadline_ms) != 0;
+}
 
 static inline struct slice session_project(const struct session *session) {
     return slice_make(session->access.project, session->access.project_size);

@@ -57,3 +57,41 @@ class ApplicationsTest(ClusterTest):
             client.send(*command)
         cluster.start()
         self.assertEqual([client.read() for client in clients], [1, 0, 1, None, 0, "OK"])
+
+    def shows_cluster(self, client):
+        info, *replies = client.pipeline([("INFO",), ("ASKING",), *[("CLUSTER", word) for word in ("INFO", "NODES", "SLOTS", "SHARDS")]])
+        signs = {b"cluster_enabled:1" in info, *("cluster support disabled" not in str(reply) for reply in replies)}
+        return signs.pop() if len(signs) == 1 else None
+
+    @quick
+    def test_a_project_can_look_standalone(self):
+        cluster = self.start_cluster(shards=1, redirect="yes")
+        self.connect(cluster[2], ("AUTH", "shop", "any"), ("CONFIG", "SET", "cluster-enabled", "no"))
+        for node in cluster.nodes:
+            client = self.connect(node, ("AUTH", "shop", "any"), ("SELECT", 1))
+            wait_for(lambda client=client: self.shows_cluster(client) is False, "the setting to reach the node")
+            self.assertEqual(client.call("CONFIG", "GET", "cluster-enabled"), [b"cluster-enabled", b"no"])
+            self.assertEqual(client.call("SET", "k", "v"), "OK")
+            self.assertIn(b"leaders", client.call("CLUSTER", "TOPOLOGY"))
+            self.assertIs(self.shows_cluster(self.connect(node, ("AUTH", "other", "any"))), True)
+
+    @big
+    def test_the_first_reply_has_the_current_mode(self):
+        cluster = self.start_cluster(shards=1)
+        for number in range(12):
+            login = "AUTH", f"shop{number}", "any"
+            writer = self.connect(cluster[1 + number % 3], login, ("CONFIG", "SET", "cluster-enabled", "no"))
+            self.assertIs(self.shows_cluster(writer), False)
+            cluster.wait_caught_up()
+            for node in cluster.nodes:
+                self.assertIn(b"cluster_enabled:0", self.connect(node).pipeline([login, ("INFO", "cluster")])[1])
+
+    @quick
+    def test_the_configuration_sets_the_default_mode(self):
+        cluster = self.make_cluster(1, shards=1, cluster_enabled="no")
+        cluster[1].start()
+        client = self.enterContext(wait_for(cluster[1].client, "the node to listen"))
+        cluster.wait_newest_level()
+        self.assertIs(self.shows_cluster(client), False)
+        client.call("CONFIG", "SET", "cluster-enabled", "yes")
+        wait_for(lambda: self.shows_cluster(client), "the project's own setting to apply")

@@ -15,6 +15,7 @@
 #include "node/metrics/requests.h"
 #include "node/sessions/level_wait.h"
 #include "node/sessions/limits.h"
+#include "node/sessions/meters.h"
 #include "node/sessions/settings.h"
 #include "protocol/resp.h"
 
@@ -270,6 +271,16 @@ static bool is_satisfied(const struct session *session, struct setting_entry cha
     return change.value == own || (own == SETTING_UNSET && change.value == fallback);
 }
 
+static bool finish_set(struct call_step *base, struct session *session, const struct result *result,
+                       struct buffer *out) {
+    (void)base;
+    (void)out;
+    if (result->kind != RESULT_ERROR) {
+        meters_note_change(session->host->meters, session_project(session));
+    }
+    return false;
+}
+
 /* Below feature level 6, only the flags can be among the changes. */
 static void prepare_write(struct config_step *step, const struct session *session) {
     struct slice changes = buffer_slice(&step->changes);
@@ -280,7 +291,7 @@ static void prepare_write(struct config_step *step, const struct session *sessio
     const struct slice flags = SLICE_U64(
         (uint64_t)setting_get(&project_settings[PROJECT_SETTING_NOTIFICATIONS], changes, 0));
     call_step_prepare(&step->base, session, &write, is_record ? &changes : &flags, 1);
-    step->base.done = NULL;
+    step->base.done = finish_set;
     step->base.again = true;
 }
 

@@ -8,6 +8,7 @@
 #include "node/metrics/metrics.h"
 #include "node/metrics/status.h"
 #include "node/process/release.h"
+#include "node/sessions/standalone.h"
 #include "protocol/resp.h"
 
 static void write_server(struct buffer *out, const struct status *status) {
@@ -287,13 +288,18 @@ static void write_request_sections(const struct call *call, struct buffer *text)
 }
 
 void verb_info(struct call *call) {
+    bool shows_mode = is_wanted(call, "Cluster");
+    if (shows_mode && standalone_wait_begin(call->session)) {
+        return;
+    }
+    bool is_standalone = shows_mode && session_is_standalone(call->session);
     const struct status *status = session_status(call->session);
     struct draft draft = {0};
     bool needs_counts = false;
     for (unsigned i = 0; i < SECTIONS; i++) {
         if (is_wanted(call, sections[i].name) && is_allowed(call, sections[i].name)) {
             write_heading(&draft.text, sections[i].name);
-            write_section(&draft.text, status, i, session_is_standalone(call->session));
+            write_section(&draft.text, status, i, is_standalone);
             draft.counts_at[i] = sections[i].write_counts != NULL ? draft.text.size : 0;
             needs_counts |= sections[i].write_counts != NULL;
         }

@@ -9,6 +9,7 @@
 #include "node/commands/handlers.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/pubsub/subscriptions.h"
+#include "node/sessions/standalone.h"
 
 #define RUNS(handler) handler
 #define PARSES(kind, handler) handler
@@ -108,7 +109,13 @@ static const struct verb *resolve(struct call *call, const struct verb *verb) {
 }
 
 static bool check_mode(struct call *call, const struct verb *leaf) {
-    return (leaf->flags & VERB_CLUSTER_MODE) == 0 || !session_is_standalone(call->session) ||
+    if ((leaf->flags & VERB_CLUSTER_MODE) == 0) {
+        return true;
+    }
+    if (standalone_wait_begin(call->session)) {
+        return false;
+    }
+    return !session_is_standalone(call->session) ||
            REJECT(call, "This instance has cluster support disabled");
 }
 
@@ -138,7 +145,7 @@ static void queue(struct call *call, const struct verb *leaf) {
     call->queueing = &queueing;
     run_handler(call, leaf);
     call->queueing = NULL;
-    if (session->awaited_level != 0) {
+    if (session_is_postponed(session)) {
         return;
     }
     ASSERT(queueing.answered);

@@ -145,6 +145,7 @@ static inline void session_fixture_prepare(struct session_limits limits, struct 
     memset(&t, 0, sizeof t);
     t.status.shards = t.shards;
     t.now_ms = 1000;
+    limits.cluster_enabled = true;
     port.status = session_fixture_status;
     port.submit = port.submit != NULL ? port.submit : session_fixture_submit;
     port.now_ms = port.now_ms != NULL ? port.now_ms : session_fixture_now_ms;

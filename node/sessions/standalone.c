@@ -1,0 +1,59 @@
+#include "node/sessions/standalone.h"
+
+#include "node/sessions/meters.h"
+#include "node/sessions/settings.h"
+
+enum { WAIT_MS = 500 }; /* from the start of the read, so that a stuck read delays few commands */
+
+/* Returns NULL for the roles that have no project. */
+static struct meter *meter_of(const struct session *session) {
+    struct meters *meters = session->host->meters;
+    return meters != NULL && permission_of(session->access.role, 0) == PERMISSION_GRANTED
+               ? meters_get(meters, session_project(session))
+               : NULL;
+}
+
+bool session_is_standalone(const struct session *session) {
+    const struct meter *meter = meter_of(session);
+    struct slice record = meter != NULL ? buffer_slice(&meter->settings) : (struct slice){0};
+    return client_quirks_hide_cluster(&session->quirks) ||
+           session_setting(session->host, PROJECT_SETTING_CLUSTER_ENABLED, record, 0) == 0;
+}
+
+bool standalone_wait_begin(struct session *session) {
+    struct session_host *host = session->host;
+    struct meter *meter = meter_of(session);
+    if (session->has_awaited_settings || meter == NULL ||
+        !session_has_level(session, project_settings[PROJECT_SETTING_CLUSTER_ENABLED].level)) {
+        session->has_awaited_settings = false;
+        return false;
+    }
+    meters_refresh(host->meters, meter);
+    if (!meter->is_reading || session_host_now_ms(host) >= meter->read_ms + WAIT_MS) {
+        return false;
+    }
+    session->settings_deadline_ms = meter->read_ms + WAIT_MS;
+    session->has_awaited_settings = true;
+    host->has_settings_waiters = true;
+    return true;
+}
+
+void standalone_wait_update(struct session_host *host) {
+    if (!host->has_settings_waiters) {
+        return;
+    }
+    uint64_t now_ms = session_host_now_ms(host);
+    host->has_settings_waiters = false;
+    LIST_EACH_SAFE(struct session, session, &host->sessions, link) {
+        if (session->settings_deadline_ms == 0) {
+            continue;
+        }
+        const struct meter *meter = meter_of(session);
+        if (meter != NULL && meter->is_reading && now_ms < session->settings_deadline_ms) {
+            host->has_settings_waiters = true;
+        } else {
+            session->settings_deadline_ms = 0;
+            session_notify(session);
+        }
+    }
+}

@@ -1,0 +1,16 @@
+/* Decides whether a connection sees a Redis Cluster or one standalone server.
+ *
+ * Clients choose their mode from their first replies, when the node may not have cached the
+ * project's cluster-enabled setting yet. Such commands wait for it, but only briefly, because
+ * clients also use them to find a working node. */
+#pragma once
+
+#include "node/sessions/session.h"
+
+/* Uses the cached setting. */
+bool session_is_standalone(const struct session *session);
+/* Returns true if the current command has to wait for the setting. Its handler must then return
+ * without a reply or any other effect. */
+bool standalone_wait_begin(struct session *session);
+/* Resumes the sessions whose wait is over. Call this periodically. */
+void standalone_wait_update(struct session_host *host);
