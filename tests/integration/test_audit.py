@@ -201,13 +201,14 @@ class AuditTest(ClusterTest):
         follower = cluster.others(self.node)[0]
 
         def is_connected():
-            return b"name=leaver" in self.node.call("CLIENT", "LIST")
+            clients = self.node.call("CLIENT", "LIST").splitlines()
+            return any(b"name=leaver" in line and b"cmd=project" in line for line in clients)
 
         follower.pause()
         with socket.create_connection(("127.0.0.1", self.node.port)) as leaver:
             leaver.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
-            leaver.sendall(encode("AUTH", *self.login) + encode("PROJECT", "DELETE", "shop"))
-            leaver.sendall(encode("CLIENT", "SETNAME", "leaver"))
+            leaver.sendall(encode("AUTH", *self.login) + encode("CLIENT", "SETNAME", "leaver"))
+            leaver.sendall(encode("PROJECT", "DELETE", "shop"))
             wait_for(is_connected, "the commands to arrive")
         wait_for(lambda: not is_connected(), "the connection to end")
         follower.resume()
