@@ -25,7 +25,8 @@ class ApplicationsTest(ClusterTest):
         self.connect(node, ("AUTH", "shop:eu", token), ("SET", "owner", "shop"))
         for words in ["AUTH"], ["AUTH", "default"], ["HELLO", 2, "AUTH", "default"]:
             self.assertEqual(self.connect(node, (*words, password)).call("GET", "owner"), b"shop")
-        for wrong in [token], [f"other:{token}"], [f"%:{token}"], ["other", password], [password, "x"], ["hunter2:x"]:
+        passwords = [token], [f"other:{token}"], [f"%:{token}"], ["hunter2:x"]
+        for wrong in *passwords, ["other", password], [password, "x"]:
             with self.assertRaisesRegex(ReplyError, "WRONGPASS"):
                 self.connect(node, ("AUTH", *wrong))
         self.assertNotRegex(node.log(), f"{token}|hunter2")
@@ -39,9 +40,12 @@ class ApplicationsTest(ClusterTest):
     @quick
     def test_client_list_covers_all_nodes_without_authentication(self):
         cluster = self.start_cluster(shards=1)
-        workers = [self.connect(node, ("AUTH", "shop:any"), ("CLIENT", "SETNAME", "worker")) for node in cluster.running()]
+        greeting = ("AUTH", "shop:any"), ("CLIENT", "SETNAME", "worker")
+        workers = [self.connect(node, *greeting) for node in cluster.running()]
         self.assertIn(b"user=shop", workers[0].call("CLIENT", "INFO"))
-        wait_for(lambda: workers[0].call("CLIENT", "LIST").count(b"name=worker") == 3, "all nodes to answer")
+        wait_for(
+            lambda: workers[0].call("CLIENT", "LIST").count(b"name=worker") == 3, "all nodes to answer"
+        )
 
     @big
     def test_commands_wait_for_the_level_of_a_new_cluster(self):
@@ -49,8 +53,10 @@ class ApplicationsTest(ClusterTest):
         cluster[1].start()
         wait_for(cluster[1].client, "the node to listen").close()
         commands = [
-            ("HSET", "h", "f", 1), ("PUBLISH", "c", "m"), ("EVAL", "return redis.call('SADD', 's', 1)", 0),
-            ("BLPOP", "l", 0.01), ("PUBSUB", "NUMPAT"), ("CONFIG", "SET", "notify-keyspace-events", "Ex"),
+            ("HSET", "h", "f", 1), ("PUBLISH", "c", "m"),
+            ("EVAL", "return redis.call('SADD', 's', 1)", 0),
+            ("BLPOP", "l", 0.01), ("PUBSUB", "NUMPAT"),
+            ("CONFIG", "SET", "notify-keyspace-events", "Ex"),
         ]  # fmt: skip
         clients = [self.connect(cluster[1]) for _ in commands]
         for client, command in zip(clients, commands, strict=True):
@@ -59,18 +65,24 @@ class ApplicationsTest(ClusterTest):
         self.assertEqual([client.read() for client in clients], [1, 0, 1, None, 0, "OK"])
 
     def shows_cluster(self, client):
-        info, *replies = client.pipeline([("INFO",), ("ASKING",), *[("CLUSTER", word) for word in ("INFO", "NODES", "SLOTS", "SHARDS")]])
-        signs = {b"cluster_enabled:1" in info, *("cluster support disabled" not in str(reply) for reply in replies)}
+        queries = [("CLUSTER", word) for word in ("INFO", "NODES", "SLOTS", "SHARDS")]
+        info, *replies = client.pipeline([("INFO",), ("ASKING",), *queries])
+        signs = {"cluster support disabled" not in str(reply) for reply in replies}
+        signs.add(b"cluster_enabled:1" in info)
         return signs.pop() if len(signs) == 1 else None
 
     @quick
     def test_a_project_can_look_standalone(self):
         cluster = self.start_cluster(shards=1, redirect="yes")
-        self.connect(cluster[2], ("AUTH", "shop", "any"), ("CONFIG", "SET", "cluster-enabled", "no"))
+        self.connect(
+            cluster[2], ("AUTH", "shop", "any"), ("CONFIG", "SET", "cluster-enabled", "no")
+        )
         for node in cluster.nodes:
             client = self.connect(node, ("AUTH", "shop", "any"), ("SELECT", 1))
-            wait_for(lambda client=client: self.shows_cluster(client) is False, "the setting to reach the node")
-            self.assertEqual(client.call("CONFIG", "GET", "cluster-enabled"), [b"cluster-enabled", b"no"])
+            wait_for(lambda client=client: self.shows_cluster(client) is False, "the new setting")
+            self.assertEqual(
+                client.call("CONFIG", "GET", "cluster-enabled"), [b"cluster-enabled", b"no"]
+            )
             self.assertEqual(client.call("SET", "k", "v"), "OK")
             self.assertIn(b"leaders", client.call("CLUSTER", "TOPOLOGY"))
             self.assertIs(self.shows_cluster(self.connect(node, ("AUTH", "other", "any"))), True)
@@ -80,11 +92,14 @@ class ApplicationsTest(ClusterTest):
         cluster = self.start_cluster(shards=1)
         for number in range(12):
             login = "AUTH", f"shop{number}", "any"
-            writer = self.connect(cluster[1 + number % 3], login, ("CONFIG", "SET", "cluster-enabled", "no"))
+            writer = self.connect(
+                cluster[1 + number % 3], login, ("CONFIG", "SET", "cluster-enabled", "no")
+            )
             self.assertIs(self.shows_cluster(writer), False)
             cluster.wait_caught_up()
             for node in cluster.nodes:
-                self.assertIn(b"cluster_enabled:0", self.connect(node).pipeline([login, ("INFO", "cluster")])[1])
+                info = self.connect(node).pipeline([login, ("INFO", "cluster")])[1]
+                self.assertIn(b"cluster_enabled:0", info)
 
     @quick
     def test_the_configuration_sets_the_default_mode(self):

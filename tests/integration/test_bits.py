@@ -102,4 +102,6 @@ class BitTest(ClusterTest):
             subscriber.call("SUBSCRIBE", "__keyspace@0__:k")
             rest = Rest(self, node)
             self.assertEqual([rest("/", c)[1]["result"] for c in commands], [0, 1, [3, None], 0])
-            self.assertEqual([subscriber.read()[2] for _ in range(3)], [b"setbit", b"setbit", b"del"])
+            self.assertEqual(
+                [subscriber.read()[2] for _ in range(3)], [b"setbit", b"setbit", b"del"]
+            )

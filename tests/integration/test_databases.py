@@ -27,8 +27,9 @@ class DatabasesTest(ClusterTest):
             "SADD ks a", "SADD ks a", "HSET kh f v", "PUBLISH news hello", "FLUSHALL",
         )  # fmt: skip
         for database, key, event in (
-            (1, "k", "rpush"), (1, "k", "rename_from"), (1, "k2", "rename_to"), (1, "k2", "move_from"),
-            (12, "k2", "move_to"), (12, "k2", "lpop"), (12, "k2", "del"), (1, "kh", "hset"),
+            (1, "k", "rpush"), (1, "k", "rename_from"), (1, "k2", "rename_to"),
+            (1, "k2", "move_from"), (12, "k2", "move_to"),
+            (12, "k2", "lpop"), (12, "k2", "del"), (1, "kh", "hset"),
         ):  # fmt: skip
             expected = [f"__keyspace@{database}__:{key}".encode(), event.encode()]
             self.assertEqual(everything.read()[2:], expected)

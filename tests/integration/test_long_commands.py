@@ -23,10 +23,11 @@ class LongCommandsTest(ClusterTest):
         client, names = self.connect(3), keys(70_000)
         store(client, names[:40_000])
         self.assertEqual(client.call("EXISTS", *names), 40_000)
-        self.assertEqual(client.pipeline([("MULTI",), ("DEL", *names[1:]), ("DBSIZE",), ("EXEC",)])[-1], [39_999, 1])
+        replies = client.pipeline([("MULTI",), ("DEL", *names[1:]), ("DBSIZE",), ("EXEC",)])
+        self.assertEqual(replies[-1], [39_999, 1])
         self.assertEqual(client.call("ONCE", client.call("ONCE", "OPEN"), 1, "DEL", *names), 1)
         for command in "INFO", "WATCH":
-            with self.assertRaisesRegex(ReplyError, "^TOOBIG 70001 arguments exceed the limit of 65536"):
+            with self.assertRaisesRegex(ReplyError, "^TOOBIG 70001 arguments .* 65536"):
                 client.call(command, *names)
 
     @big

@@ -182,7 +182,8 @@ class MixedCommandsTest(ClusterTest):
         """The previous release would halt at their entries."""
         keys = [b"k"] * 65534
         with node.client() as client:
-            for commands in [("DEL", *keys, *keys)], [("MULTI",), ("DEL", *keys), ("WATCHVER", "w", 0), ("EXEC",)]:
+            transaction = [("MULTI",), ("DEL", *keys), ("WATCHVER", "w", 0), ("EXEC",)]
+            for commands in [("DEL", *keys, *keys)], transaction:
                 self.assertEqual(client.pipeline(commands)[-1].code, "TOOBIG")
 
     def run_rounds(self, rounds):
