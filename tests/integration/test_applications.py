@@ -44,7 +44,7 @@ class ApplicationsTest(ClusterTest):
         workers = [self.connect(node, *greeting) for node in cluster.running()]
         self.assertIn(b"user=shop", workers[0].call("CLIENT", "INFO"))
         wait_for(
-            lambda: workers[0].call("CLIENT", "LIST").count(b"name=worker") == 3, "all nodes to answer"
+            lambda: workers[0].call("CLIENT", "LIST").count(b"name=worker") == 3, "all answers"
         )
 
     @big
