@@ -91,8 +91,10 @@ static void start_sandbox(struct lane *lane) {
     lane->is_signaled = false;
     lane->has_begun = false;
     lane->until_ms = lane->started_ms + LIMIT_SCRIPT_START_MS;
-    struct buffer tenant =
-        lane->scripts->options.shares_sandboxes ? (struct buffer){0} : lane_identity(lane);
+    struct buffer tenant = {0};
+    if (!lane->scripts->options.shares_sandboxes) {
+        tenant = lane_identity(lane);
+    }
     sandboxes_begin_batch(lane->scripts->options.sandboxes, buffer_slice(&tenant), lane, &frame);
     buffer_free(&tenant);
 }

@@ -127,11 +127,11 @@ static void note_memory(struct sandbox *sandbox, uint64_t bytes) {
 
 /* Stops the latest of the batches that exceed an equal share, so that the earliest can finish. */
 static void evict_busy(struct sandboxes *all) {
-    struct sandbox *victim = NULL;
+    ASSERT(!list_empty(&all->busy));
+    struct sandbox *victim = LIST_ENTRY(all->busy.next, struct sandbox, link);
     LIST_EACH(struct sandbox, sandbox, &all->busy, link) {
         victim = sandbox->bytes > all->max_bytes / LIMIT_SCRIPTS_RUNNING ? sandbox : victim;
     }
-    ASSERT(victim != NULL);
     push_event(all, victim->bytes > all->max_bytes ? SANDBOX_TOO_LARGE : SANDBOX_EVICTED,
                victim->work, (struct slice){0});
     victim->work = NULL;

@@ -112,8 +112,8 @@ union real {
 
 static uint64_t bits_of(struct field field, lua_Number number) {
     if (field.kind == FIELD_REAL) {
-        return field.size == sizeof(float) ? (union real){.single = (float)number}.single_bits
-                                           : (union real){.number = number}.bits;
+        const union real narrow = {.single = (float)number}, wide = {.number = number};
+        return field.size == sizeof(float) ? narrow.single_bits : wide.bits;
     }
     if (number >= 0) {
         return number < 0x1p64 ? (uint64_t)number : 0;
@@ -123,9 +123,8 @@ static uint64_t bits_of(struct field field, lua_Number number) {
 
 static lua_Number number_of(struct field field, uint64_t bits) {
     if (field.kind == FIELD_REAL) {
-        return field.size == sizeof(float)
-                   ? (lua_Number)(union real){.single_bits = (uint32_t)bits}.single
-                   : (union real){.bits = bits}.number;
+        const union real narrow = {.single_bits = (uint32_t)bits}, wide = {.bits = bits};
+        return field.size == sizeof(float) ? (lua_Number)narrow.single : wide.number;
     }
     if (field.kind == FIELD_UNSIGNED || field.size == 0) {
         return (lua_Number)bits;
