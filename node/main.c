@@ -126,7 +126,8 @@ struct arguments {
     struct source_request restore_source; /* of restore */
     bool accepts_data_loss;
     bool allows_corrupt;
-    bool stages; /* restore --stage */
+    struct discard_list discards; /* of restore and recover */
+    bool stages;                  /* restore --stage */
     struct replay_slot_filter staged;
     uint64_t versions_above; /* of restore and recover, or 0 */
     const char *project;     /* of restore, or NULL: all */
@@ -165,6 +166,8 @@ static void print_usage(FILE *to) {
         "corrupt\n"
         "  recover           force a single-node cluster after quorum is permanently lost\n"
         "  --allow-corrupt   let recover continue with the intact data of a corrupt shard\n"
+        "  --discard SHARD,ENTRY,OPERATION\n"
+        "                    with restore or recover: leave out this operation; may be repeated\n"
         "  --versions-above N\n"
         "                    with restore or recover: make all new versions exceed N. This is "
         "only\n"
@@ -179,7 +182,8 @@ static void print_usage(FILE *to) {
         "  --help            print this help\n\n"
         "SIGHUP reloads TLS certificates, secrets and the `node` lines.\n"
         "SIGTERM and SIGINT stop the node gracefully: it transfers its leaderships first.\n"
-        "Exit status: 0 success, 1 failure, 2 verify found corruption,\n"
+        "Exit status: 0 success, 1 failure, 2 verify found corruption, 3 verify found a bad "
+        "entry,\n"
         "64 invalid usage, 78 invalid configuration.\n",
         to);
 }
@@ -201,6 +205,7 @@ static int check_tool(int n_words, char **words, struct arguments *given) {
     given->restore_source.place = restores && has_words ? words[0] : NULL;
     if (!has_words || !has_config || (given->project != NULL && given->versions_above > 0) ||
         given->single_dir != NULL || given->check_only ||
+        (given->stages && given->discards.n > 0) ||
         ((given->restore_source.until != NULL || given->restore_source.cluster != NULL ||
           given->project != NULL || given->detailed_exit_code) &&
          !restores)) {
@@ -234,6 +239,7 @@ static void find_tool(int *argc, char ***argv, struct arguments *given) {
 
 static int run_tool(const struct arguments *given, const struct config *config) {
     descriptors_raise();
+    crash_install();
     if (given->stages) {
         return offline_stage(&given->restore_source, given->staged, config);
     }
@@ -244,7 +250,8 @@ static int run_tool(const struct arguments *given, const struct config *config) 
     int status = given->tool == &tools[TOOL_RESTORE]
                      ? offline_restore(&given->restore_source, given->versions_above, config)
                  : given->tool == &tools[TOOL_RECOVER]
-                     ? offline_recover(config, given->versions_above, given->allows_corrupt)
+                     ? offline_recover(config, given->versions_above, given->allows_corrupt,
+                                       &given->discards)
                      : offline_downgrade(config);
     if (status == 0 && given->tool != &tools[TOOL_DOWNGRADE]) {
         audit_note_save(config, given->tool == &tools[TOOL_RESTORE] ? "cluster.restore"
@@ -292,6 +299,27 @@ static bool parse_stage(const char *text, struct arguments *given) {
     return given->stages;
 }
 
+static bool parse_discard(const char *text, struct arguments *given) {
+    struct slice list = slice_of(text);
+    uint64_t shard = 0;
+    uint64_t index = 0;
+    uint64_t operation = 0;
+    bool applies = given->tool == &tools[TOOL_RESTORE] || given->tool == &tools[TOOL_RECOVER];
+    if (!applies || !number_parse_range(slice_cut(&list, ','), 0, LIMIT_SHARDS - 1, &shard) ||
+        !number_parse_range(slice_cut(&list, ','), 1, INT64_MAX, &index) ||
+        !number_parse_range(list, 1, UINT16_MAX, &operation) ||
+        !discard_list_add(&given->discards,
+                          (struct discard){index, (uint32_t)shard, (uint32_t)operation})) {
+        fprintf(stderr,
+                "invoke-kvd: --discard takes SHARD,ENTRY,OPERATION, at most %d times, and applies "
+                "only to restore and recover\n",
+                DISCARDS_MAX);
+        return false;
+    }
+    given->restore_source.discards = &given->discards;
+    return true;
+}
+
 static bool parse_versions_above(const char *text, struct arguments *given) {
     int64_t version = 0;
     bool applies = given->tool == &tools[TOOL_RESTORE] || given->tool == &tools[TOOL_RECOVER];
@@ -313,6 +341,7 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
         OPT_SET,
         OPT_CHECK,
         OPT_DATA_LOSS,
+        OPT_DISCARD,
         OPT_ALLOW_CORRUPT,
         OPT_UNTIL,
         OPT_CLUSTER,
@@ -334,6 +363,7 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
         {"cluster", required_argument, NULL, OPT_CLUSTER},
         {"project", required_argument, NULL, OPT_PROJECT},
         {"allow-corrupt", no_argument, NULL, OPT_ALLOW_CORRUPT},
+        {"discard", required_argument, NULL, OPT_DISCARD},
         {"stage", required_argument, NULL, OPT_STAGE},
         {"detailed-exit-code", no_argument, NULL, OPT_DETAILED_EXIT_CODE},
         {"tell-damage", no_argument, NULL, OPT_DETAILED_EXIT_CODE}, /* the former name */
@@ -372,6 +402,11 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
             break;
         case OPT_STAGE:
             if (!parse_stage(optarg, given)) {
+                return EXIT_USAGE;
+            }
+            break;
+        case OPT_DISCARD:
+            if (!parse_discard(optarg, given)) {
                 return EXIT_USAGE;
             }
             break;

@@ -27,6 +27,7 @@ struct shards {
     struct shard_set awake;
     struct shard_set with_events;
     struct replay_budget replay;
+    struct death_options deaths;
     struct row_budget rows_budget;
     struct row_budget filters_budget;
     struct file_cache *file_cache;
@@ -121,6 +122,7 @@ struct shards *shards_new(const struct local_node *local, const struct shards_po
     struct shards *shards = mem_zalloc(1, sizeof *shards);
     shards->local = local;
     shards->port = *port;
+    shards->deaths = death_options_detect(local->config->data_dir, local->config->max_memory);
     shards->count = local->config->shards;
     shards->slots.n_bootstrap_shards = shards->count;
     shards->active = shard_set_all(shards->count);
@@ -255,6 +257,7 @@ static void open_shard(struct shards *shards, unsigned i) {
                                   .group = shards->groups[i],
                                   .workers = shards->workers,
                                   .port = shards->port.shard,
+                                  .deaths = &shards->deaths,
                                   .replay = &shards->replay,
                                   .with_events = &shards->with_events,
                                   .snapshot_log_bytes = config->snapshot_log_bytes,

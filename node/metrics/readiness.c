@@ -35,6 +35,10 @@ static struct reason shard_reason(const struct status *status, unsigned shard) {
                                              [SHARD_INSTALLING] = REASON_INSTALLING_SNAPSHOT,
                                              [SHARD_QUARANTINED] = REASON_REPLICA_QUARANTINED,
                                              [SHARD_BEHIND] = REASON_REPLICA_STALE};
+    uint64_t bad_entry = status->shards[shard].bad_entry.index;
+    if (bad_entry != 0) {
+        return (struct reason){.code = REASON_HALTED_AT_ENTRY, .shard = shard, .entry = bad_entry};
+    }
     return (struct reason){.code = codes[status->shards[shard].fault],
                            .shard = shard,
                            .seconds = status->shards[shard].staleness_ms / 1000};

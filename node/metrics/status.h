@@ -78,6 +78,8 @@ struct status_shard {
 #define SHARD_FIGURE(type, member, ...) type member;
 #include "node/metrics/figures.def"
 
+    struct bad_entry bad_entry; /* at which the replica has halted */
+    const char *bad_project;    /* valid only on the event loop */
     enum status_role role;
     uint64_t successor;  /* the target of a leadership transfer in progress, or 0 */
     bool is_changing;    /* a membership change is in progress */

@@ -317,7 +317,8 @@ static enum error_code fetch_and_replay_backup(const struct source_request *sele
     code = code == ERROR_NONE ? lock_empty_data_dir(config, lock, error) : code;
     code = code == ERROR_NONE ? source_fetch(source, NULL, dir, error) : code;
     if (code == ERROR_NONE && until != NULL) {
-        code = replay(source->store, dir, &source->manifest, until_ms, NULL, stdout, error);
+        code = replay(source->store, dir, &source->manifest, until_ms, NULL, source->discards,
+                      stdout, error);
     }
     *manifest = source->manifest;
     source_close(source);
@@ -407,8 +408,8 @@ static enum error_code become_sole_voter(const struct survivor *survivor,
 }
 
 static enum error_code recover_shards(const struct config *config, uint64_t versions_above,
-                                      bool allows_corrupt, struct identity *identity,
-                                      struct error *error) {
+                                      bool allows_corrupt, const struct discard_list *discards,
+                                      struct identity *identity, struct error *error) {
     struct log_tool tool;
     struct restore_floor floor = {.index = versions_above};
     enum error_code code = restore_floor_check(floor, error);
@@ -416,8 +417,11 @@ static enum error_code recover_shards(const struct config *config, uint64_t vers
     if (code != ERROR_NONE) {
         return code;
     }
-    const struct survivor survivor = {
-        .config = config, .identity = identity, .tool = &tool, .allows_corrupt = allows_corrupt};
+    const struct survivor survivor = {.config = config,
+                                      .identity = identity,
+                                      .tool = &tool,
+                                      .allows_corrupt = allows_corrupt,
+                                      .discards = discards};
     code = survivor_prepare_shards(&survivor, &floor, error);
     code = code == ERROR_NONE ? restore_floor_check(floor, error) : code;
     /* The id changes first, so that the old cluster never accepts a partly recovered node. */
@@ -431,7 +435,8 @@ static enum error_code recover_shards(const struct config *config, uint64_t vers
 }
 
 static enum error_code recover(const struct config *config, uint64_t versions_above,
-                               bool allows_corrupt, struct error *error) {
+                               bool allows_corrupt, const struct discard_list *discards,
+                               struct error *error) {
     struct identity identity;
     struct known_peers peers = {.dir = NULL};
     int lock = -1;
@@ -450,7 +455,7 @@ static enum error_code recover(const struct config *config, uint64_t versions_ab
                               : code;
     code = code == ERROR_NONE ? known_peers_load(config->data_dir, &identity, &peers, error) : code;
     code = code == ERROR_NONE
-               ? recover_shards(config, versions_above, allows_corrupt, &identity, error)
+               ? recover_shards(config, versions_above, allows_corrupt, discards, &identity, error)
                : code;
     code = code == ERROR_NONE ? known_peers_forget_all(&peers, error) : code;
     known_peers_free(&peers);
@@ -460,9 +465,10 @@ static enum error_code recover(const struct config *config, uint64_t versions_ab
     return code;
 }
 
-int offline_recover(const struct config *config, uint64_t versions_above, bool allows_corrupt) {
+int offline_recover(const struct config *config, uint64_t versions_above, bool allows_corrupt,
+                    const struct discard_list *discards) {
     struct error error = {0};
-    if (recover(config, versions_above, allows_corrupt, &error) != ERROR_NONE) {
+    if (recover(config, versions_above, allows_corrupt, discards, &error) != ERROR_NONE) {
         return refuse(&error);
     }
     printf("node %u is now a single-node cluster: start it, then add other nodes with empty data "

@@ -19,7 +19,8 @@ int offline_restore_project(const struct source_request *selection, const char *
 
 /* Turns this node into a single-node cluster after a permanent loss of quorum. Its whole log counts
  * as committed. Entries that only the other nodes had are lost. */
-int offline_recover(const struct config *config, uint64_t versions_above, bool allows_corrupt);
+int offline_recover(const struct config *config, uint64_t versions_above, bool allows_corrupt,
+                    const struct discard_list *discards);
 
 /* Checks identity, log and databases of a data directory. */
 int offline_verify(const char *dir);

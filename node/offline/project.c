@@ -216,7 +216,8 @@ int offline_restore_project(const struct source_request *selection, const char *
         struct replay_slot_filter only = {.slot = slot_of(slice_of(project))};
         code = source_fetch(source, &only, dir, &error);
         if (code == ERROR_NONE && until != NULL) {
-            code = replay(source->store, dir, &source->manifest, until_ms, &only, stderr, &error);
+            code = replay(source->store, dir, &source->manifest, until_ms, &only, source->discards,
+                          stderr, &error);
             code = code == ERROR_NONE
                        ? shard_check(dir, source->manifest.cluster, &source->manifest, only.shard,
                                      SHARD_CHECK_RECOUNT, NULL, &error)

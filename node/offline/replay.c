@@ -7,7 +7,9 @@
 
 #include "backup/archived.h"
 #include "base/mem.h"
+#include "node/lsm/row/digest.h"
 #include "node/machine/machine.h"
+#include "node/offline/apply_entry.h"
 #include "node/offline/until.h"
 #include "node/process/release.h"
 #include "node/replica/wall_time.h"
@@ -37,6 +39,7 @@ struct replayed_shard {
 struct replay_state {
     const char *dir;
     struct backup_manifest *manifest;
+    const struct discard_list *discards;
     struct replay_slot_filter *only;
     uint64_t until_ms;
     uint64_t covered_ms; /* the latest time that the archive covers for any shard */
@@ -123,9 +126,10 @@ static enum error_code make_child(struct replay_state *all, struct replayed_shar
 /* --- entries ---------------------------------------------------------------------------------- */
 
 /* Memory is checked after every entry, because a small one can change many pages. */
-static enum error_code apply_entry(struct replayed_shard *shard, const struct machine_entry *entry,
-                                   struct error *error) {
-    enum error_code code = machine_apply(shard->machine, entry, 1, NULL, NULL, error);
+static enum error_code apply_entry(const struct replay_state *all, struct replayed_shard *shard,
+                                   const struct machine_entry *entry, struct error *error) {
+    enum error_code code =
+        offline_apply_entry(shard->machine, shard->number, entry, all->discards, error);
     shard->applied = code == ERROR_NONE ? entry->index : shard->applied;
     if (code == ERROR_NONE && machine_state(shard->machine).has_many_rows) {
         code = machine_flush(shard->machine, error);
@@ -181,7 +185,8 @@ static enum error_code add_entry(struct replay_state *all, struct replayed_shard
                                         .payload = archived->payload};
     unsigned child = child_of(all, &entry);
     enum error_code code = child > 0 ? make_child(all, shard, child, &entry, error) : ERROR_NONE;
-    return code == ERROR_NONE && shard->machine != NULL ? apply_entry(shard, &entry, error) : code;
+    return code == ERROR_NONE && shard->machine != NULL ? apply_entry(all, shard, &entry, error)
+                                                        : code;
 }
 
 /* The entries of one file that the shard does not have, up to the moment. */
@@ -433,11 +438,16 @@ static enum error_code finish_shard(const struct replay_state *all, struct repla
 }
 
 /* Nodes that were carried on to the same entries are one cluster, whatever backups they began with,
- * and others are not. */
-static void derive_manifest_id(struct backup_manifest *manifest) {
+ * and others are not. They must also have discarded the same operations, in any order. */
+static void derive_manifest_id(struct backup_manifest *manifest,
+                               const struct discard_list *discards) {
     uint64_t id = strtoull(manifest->cluster_id, NULL, 16);
     for (unsigned i = 0; i < manifest->n_shards; i++) {
         id = (id ^ manifest->shards[i].index) * UINT64_C(0x100000001b3);
+    }
+    for (unsigned i = 0; discards != NULL && i < discards->n; i++) {
+        const struct discard *item = &discards->items[i];
+        id += digest_mix(digest_mix(item->index) ^ ((uint64_t)item->shard << 32 | item->operation));
     }
     snprintf(manifest->id, sizeof manifest->id, "%016" PRIx64, id);
 }
@@ -450,8 +460,8 @@ static void set_manifest_time(struct backup_manifest *manifest, uint64_t until_m
 }
 
 enum error_code replay(struct store *store, const char *dir, struct backup_manifest *manifest,
-                       uint64_t until_ms, struct replay_slot_filter *only, FILE *told,
-                       struct error *error) {
+                       uint64_t until_ms, struct replay_slot_filter *only,
+                       const struct discard_list *discards, FILE *told, struct error *error) {
     struct replay_state *all = mem_zalloc(1, sizeof *all);
     struct backup_manifest *before = mem_dup(manifest, sizeof *manifest);
     enum error_code code = ERROR_NONE;
@@ -462,6 +472,7 @@ enum error_code replay(struct store *store, const char *dir, struct backup_manif
     all->dir = dir;
     all->manifest = manifest;
     all->only = only;
+    all->discards = discards;
     for (unsigned i = 0; i < manifest->n_shards && code == ERROR_NONE; i++) {
         code = only == NULL || only->shard == i ? open_shard(all, i, error) : code;
         if (!backup_has_shard(manifest, i)) {
@@ -478,7 +489,7 @@ enum error_code replay(struct store *store, const char *dir, struct backup_manif
             machine_close(shard->machine);
         }
     }
-    derive_manifest_id(manifest);
+    derive_manifest_id(manifest, discards);
     set_manifest_time(manifest, until_ms);
     mem_free(before);
     mem_free(all);

@@ -7,6 +7,7 @@
 
 #include "backup/format/backup.h"
 #include "backup/store/store.h"
+#include "node/machine/codec/bad_entry.h"
 
 /* A slot and the shard that owns it, which a replayed split may change. */
 struct replay_slot_filter {
@@ -18,10 +19,10 @@ struct replay_slot_filter {
  * with them: together they are the backup that would have been made at wall time `until_ms`,
  * with every write that was acknowledged before and none that was sent later. UNTIL_LATEST: all
  * that is archived. Splits up to then are carried out, and add shards. `only` NULL: all of them.
- * Says in `told` which moment each shard reached.
+ * Says in `told` which moment each shard reached. For `discards`, see offline_apply_entry().
  *
  * ERROR_MISSING: a gap, or the end of the archive, lies before that moment, or the archive omits a
  * shard; the message tells which moments can be had. */
 enum error_code replay(struct store *store, const char *dir, struct backup_manifest *manifest,
-                       uint64_t until_ms, struct replay_slot_filter *only, FILE *told,
-                       struct error *error);
+                       uint64_t until_ms, struct replay_slot_filter *only,
+                       const struct discard_list *discards, FILE *told, struct error *error);

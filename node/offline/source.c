@@ -169,6 +169,7 @@ enum error_code source_open(struct source *source, const struct source_request *
                             const char *own, uint64_t until_ms, struct error *error) {
     memset(source, 0, sizeof *source);
     source->until_ms = until_ms;
+    source->discards = selection->discards;
     enum error_code code = store_open(selection->place, &source->store, error);
     code = code == ERROR_NONE ? backups_list(source->store, NULL, &source->backups, error) : code;
     code = code == ERROR_NONE ? choose_cluster(source, selection->cluster, own, error) : code;

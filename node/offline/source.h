@@ -15,6 +15,7 @@ struct source {
     bool needs_verified;
     bool accepts_partial;
     bool is_single; /* the target is one backup, which `backups` lists with an empty path */
+    const struct discard_list *discards;
     uint64_t until_ms;
     char cluster[BACKUP_NAME_SIZE];
     struct backup_manifest manifest;
@@ -29,7 +30,8 @@ struct source_request {
     const char *until; /* a point in time (until.h); NULL selects the newest backup */
     /* NULL selects the node's cluster or, if it has no backups, the only cluster that has any. */
     const char *cluster;
-    bool accepts_partial; /* the caller needs only one shard */
+    bool accepts_partial;                /* the caller needs only one shard */
+    const struct discard_list *discards; /* for replay(); may be NULL */
 };
 
 /* Chooses the cluster's newest complete backup in which no shard is later than `until_ms`. `own` is

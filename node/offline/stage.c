@@ -49,7 +49,7 @@ static enum error_code stage(struct source *source, struct replay_slot_filter wa
     code = code == ERROR_NONE ? source_fetch(source, &found, dir, error) : code;
     code = code == ERROR_NONE ? check_origin(manifest, identity.cluster_id, error) : code;
     if (code == ERROR_NONE) {
-        code = replay(source->store, dir, manifest, source->until_ms, &found, stderr, error);
+        code = replay(source->store, dir, manifest, source->until_ms, &found, NULL, stderr, error);
     }
     if (code != ERROR_NONE) {
         return code;

@@ -274,7 +274,9 @@ static enum error_code apply(void *data, const struct machine_entry *entry, stru
     } else if (machine_state(all->machine).has_many_rows) {
         code = machine_flush(all->machine, error);
     }
-    return code == ERROR_NONE ? machine_apply(all->machine, entry, 1, NULL, NULL, error) : code;
+    return code == ERROR_NONE ? offline_apply_entry(all->machine, all->shard, entry,
+                                                    all->survivor->discards, error)
+                              : code;
 }
 
 static enum error_code make_children(struct recovery_scan *all, unsigned parent,

@@ -4,6 +4,7 @@
 
 #include "node/cluster/join/restore_base.h"
 #include "node/config/config.h"
+#include "node/offline/apply_entry.h"
 #include "node/offline/log_tool.h"
 #include "raft/identity.h"
 
@@ -11,7 +12,8 @@ struct survivor {
     const struct config *config;
     const struct identity *identity;
     struct log_tool *tool;
-    bool allows_corrupt; /* A corrupt shard is accepted if it can be opened. */
+    bool allows_corrupt;                 /* A corrupt shard is accepted if it can be opened. */
+    const struct discard_list *discards; /* see offline_apply_entry() */
 };
 
 /* Finds and verifies all shards, and gives each a log that continues its state. A corrupt shard is

@@ -14,12 +14,13 @@
 #include "node/machine/machine.h"
 #include "node/offline/offline.h"
 #include "node/process/release.h"
+#include "node/worker/deaths.h"
 #include "os/files.h"
 #include "raft/identity.h"
 #include "raft/log/log_recover.h"
 
 /* The worst finding is the exit status. */
-enum { VERIFY_OK = 0, VERIFY_INCOMPLETE = 1, VERIFY_CORRUPT = 2 };
+enum { VERIFY_OK = 0, VERIFY_INCOMPLETE = 1, VERIFY_CORRUPT = 2, VERIFY_BAD_ENTRY = 3 };
 
 enum {
     PATH_SIZE = CONFIG_PATH_SIZE + 64,
@@ -42,6 +43,9 @@ static int report(const char *what, const struct error *error) {
 }
 
 static int worse_status(int a, int b) {
+    if (a == VERIFY_CORRUPT || b == VERIFY_CORRUPT) {
+        return VERIFY_CORRUPT;
+    }
     return a > b ? a : b;
 }
 
@@ -112,10 +116,11 @@ static enum error_code check_on_disk(void *data, const char *path, struct error 
 
 /* --- log and databases ------------------------------------------------------------------------ */
 
-static int verify_log(const char *dir, const struct identity *identity, struct log_index *index) {
+/* On success, the caller frees `recovery`. */
+static int verify_log(const char *dir, const struct identity *identity, struct log_index *index,
+                      struct log_recovery *recovery) {
     char path[PATH_SIZE];
     const struct log_inspector inspector = {.open = open_direct, .read_at = read_direct};
-    struct log_recovery recovery;
     struct error error = {0};
     snprintf(path, sizeof path, "%s/log", dir);
     struct log_files files = {.inspector = &inspector,
@@ -123,11 +128,10 @@ static int verify_log(const char *dir, const struct identity *identity, struct l
                               .identity = identity->incarnation,
                               .segment_size = LIMIT_SEGMENT_SIZE_DEFAULT,
                               .n_groups = identity->n_shards};
-    if (log_recover(&files, identity->boot > 0, index, &recovery, &error) != ERROR_NONE) {
+    if (log_recover(&files, identity->boot > 0, index, recovery, &error) != ERROR_NONE) {
         return report("log", &error);
     }
-    printf("log: %u segments: OK\n", recovery.n_segments);
-    log_recovery_free(&recovery, true);
+    printf("log: %u segments: OK\n", recovery->n_segments);
     return VERIFY_OK;
 }
 
@@ -184,8 +188,74 @@ static int verify_pending_child(const char *name, struct machine_options options
     return VERIFY_OK;
 }
 
+/* --- entries that cannot be applied ----------------------------------------------------------- */
+
+static int report_bad_entry(const char *name, struct bad_entry bad, const char *project) {
+    printf("%s: BAD ENTRY: operation %u of entry %" PRIu64 " (project '%s') %s\n", name,
+           bad.operation, bad.index, project,
+           bad.cause == BAD_ENTRY_INVALID ? "is invalid" : "has repeatedly ended the process");
+    return VERIFY_BAD_ENTRY;
+}
+
+/* log_recover() has verified the checksum. */
+static bool read_payload(const struct log_recovery *log, const struct log_index_entry *entry,
+                         struct buffer *out) {
+    uint64_t offset = log_location_offset(entry->location) + LOG_RECORD_HEADER;
+    out->size = 0;
+    buffer_reserve(out, entry->size);
+    out->size = entry->size;
+    for (unsigned i = 0; i < log->n_segments; i++) {
+        if (log->segments[i].number == entry->location.segment) {
+            return read_direct(log->segments[i].file, offset, out->data, out->size) ==
+                   (ssize_t)out->size;
+        }
+    }
+    return false;
+}
+
+static int verify_entries(const char *name, const struct log_index *index,
+                          const struct log_recovery *segments, unsigned shard, uint64_t applied) {
+    struct buffer payload = {0};
+    struct error error = {0};
+    int status = VERIFY_OK;
+    for (uint64_t i = applied + 1; i <= log_index_state(index, shard).last && status == VERIFY_OK;
+         i++) {
+        const struct log_index_entry *entry = log_index_get(index, shard, i);
+        struct bad_entry bad = {.index = i, .cause = BAD_ENTRY_INVALID};
+        if (entry->kind != LOG_ENTRY_COMMAND) {
+            continue;
+        }
+        if (!read_payload(segments, entry, &payload)) {
+            (void)error_set(&error, ERROR_IO, "cannot read entry %" PRIu64 " of the log", i);
+            status = report(name, &error);
+        } else if (bad_entry_find_invalid(buffer_slice(&payload), &bad.operation)) {
+            status = report_bad_entry(
+                name, bad, bad_entry_project(buffer_slice(&payload), bad.operation).name);
+        }
+    }
+    buffer_free(&payload);
+    return status;
+}
+
+static int verify_deaths(const char *name, const char *dir, unsigned shard, uint64_t applied) {
+    struct death_record *record = NULL;
+    struct error error = {0};
+    if (death_record_read(dir, shard, &record, &error) != ERROR_NONE) {
+        error.code = ERROR_IO; /* The node ignores such a record, so it needs no rebuild. */
+        return report(name, &error);
+    }
+    bool halts = record != NULL && death_record_halts(record, record->environment) &&
+                 !death_record_is_obsolete(record, applied);
+    int status = halts ? report_bad_entry(name, record->entry, record->project.name) : VERIFY_OK;
+    mem_free(record);
+    return status;
+}
+
+/* --- the directory ---------------------------------------------------------------------------- */
+
 static int verify_shard(const char *dir, const struct identity *identity, unsigned shard,
-                        const struct log_index *index, bool *is_repairable) {
+                        const struct log_index *index, const struct log_recovery *segments,
+                        bool *is_repairable) {
     char path[PATH_SIZE];
     char name[32];
     struct error error = {0};
@@ -221,6 +291,11 @@ static int verify_shard(const char *dir, const struct identity *identity, unsign
     }
     if (code != ERROR_NONE) {
         return report(name, &error);
+    }
+    int status = verify_entries(name, index, segments, shard, state.applied_index);
+    status = worse_status(status, verify_deaths(name, dir, shard, state.applied_index));
+    if (status != VERIFY_OK) {
+        return status;
     }
     /* The last entry, not the current term, shows which of two replicas is more up to date. */
     const struct log_index_entry *last =
@@ -258,16 +333,22 @@ static int verify_locked_directory(const char *dir, const struct identity *ident
             "no corruption was found, but not everything could be checked: see above",
         [VERIFY_CORRUPT] =
             "corruption found: do not start this node; replace it (invoke-kv cluster replace)",
+        [VERIFY_BAD_ENTRY] = "a log entry cannot be applied: see docs/bad-entries.md",
     };
     struct log_index *index = log_index_new(identity->n_shards, 0);
     int status = verify_peers(dir, identity);
     status = worse_status(status, verify_restore(dir, identity));
-    int log = verify_log(dir, identity, index);
+    struct log_recovery segments;
+    int log = verify_log(dir, identity, index, &segments);
     status = worse_status(status, log);
     bool is_repairable = status == VERIFY_OK; /* A node can rebuild only its shard files. */
     log_index_add_groups(index, offline_count_shards(dir, identity->n_shards));
     for (unsigned i = 0; i < log_index_groups(index) && log == VERIFY_OK; i++) {
-        status = worse_status(status, verify_shard(dir, identity, i, index, &is_repairable));
+        status =
+            worse_status(status, verify_shard(dir, identity, i, index, &segments, &is_repairable));
+    }
+    if (log == VERIFY_OK) {
+        log_recovery_free(&segments, true);
     }
     log_index_free(index);
     if (trusted_cache) {

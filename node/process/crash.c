@@ -10,8 +10,10 @@
 #include <unistd.h>
 
 #include "base/assert.h"
+#include "base/mem.h"
 #include "base/number.h"
 #include "node/process/release.h"
+#include "os/fs.h"
 
 enum { BUILD_ID_MAX = 32, FRAMES = 64, REPORT_STACK = 64 * 1024 };
 
@@ -67,6 +69,62 @@ const char *crash_build_id(void) {
 
 /* --- the report ------------------------------------------------------------------------------- */
 
+static bool is_installed;
+static _Thread_local const struct crash_observer *volatile innermost;
+
+void crash_push_observer(struct crash_observer *observer) {
+    observer->outer = innermost;
+    innermost = observer;
+}
+
+void crash_pop_observer(const struct crash_observer *observer) {
+    innermost = observer->outer;
+}
+
+void *crash_enter_thread(void) {
+    if (!is_installed) {
+        return NULL;
+    }
+    const stack_t stack = {.ss_sp = mem_alloc(REPORT_STACK), .ss_size = REPORT_STACK};
+    (void)sigaltstack(&stack, NULL);
+    return stack.ss_sp;
+}
+
+void crash_leave_thread(void *stack) {
+    if (stack != NULL) {
+        (void)sigaltstack(&(stack_t){.ss_flags = SS_DISABLE}, NULL);
+        mem_free(stack);
+    }
+}
+
+static size_t append(char *line, size_t used, size_t size, const char *text) {
+    while (*text != '\0' && used < size) {
+        line[used++] = *text++;
+    }
+    return used;
+}
+
+static size_t append_number(char *line, size_t used, size_t size, uint64_t number, unsigned base) {
+    char digits[3 * sizeof number];
+    size_t at = sizeof digits - 1;
+    digits[at] = '\0';
+    do {
+        digits[--at] = "0123456789abcdef"[number % base];
+        number /= base;
+    } while (number != 0);
+    return append(line, used, size, digits + at);
+}
+
+void crash_print_numbers(const char *text, const uint64_t *numbers, size_t n) {
+    char line[512];
+    size_t used = append(line, 0, sizeof line, text);
+    for (size_t i = 0; i < n; i++) {
+        used = append_number(line, used, sizeof line, numbers[i], 10);
+        used = append(line, used, sizeof line, i + 1 < n ? "," : "\n");
+    }
+    (void)fs_write(STDERR_FILENO, slice_make(line, used));
+}
+
 #ifdef IKV_SANITIZED
 
 void crash_install(void) {
@@ -85,24 +143,6 @@ static const struct {
 
 static char report_stack[REPORT_STACK];
 
-static size_t append(char *line, size_t used, size_t size, const char *text) {
-    while (*text != '\0' && used < size) {
-        line[used++] = *text++;
-    }
-    return used;
-}
-
-static size_t append_hex(char *line, size_t used, size_t size, uintptr_t number) {
-    char digits[2 * sizeof number + 1];
-    size_t at = sizeof digits - 1;
-    digits[at] = '\0';
-    do {
-        digits[--at] = "0123456789abcdef"[number & 15];
-        number >>= 4;
-    } while (number != 0);
-    return append(line, append(line, used, size, "0x"), size, digits + at);
-}
-
 static const char *signal_name(int number) {
     for (size_t i = 0; i < sizeof signals / sizeof signals[0]; i++) {
         if (signals[i].number == number) {
@@ -118,11 +158,16 @@ static void on_crash(int number, siginfo_t *info, void *context) {
     void *frames[FRAMES];
     size_t used = 0;
     (void)context;
+    const struct crash_observer *observer = innermost;
+    bool is_own = info->si_code > 0 || info->si_pid == getpid();
+    if (is_own && observer != NULL && observer->on_crash != NULL) {
+        observer->on_crash(observer->data);
+    }
     used = append(line, used, sizeof line, "level=error event=crash signal=");
     used = append(line, used, sizeof line, signal_name(number));
     if (number != SIGABRT) {
-        used = append(line, used, sizeof line, " address=");
-        used = append_hex(line, used, sizeof line, (uintptr_t)info->si_addr);
+        used = append(line, used, sizeof line, " address=0x");
+        used = append_number(line, used, sizeof line, (uintptr_t)info->si_addr, 16);
     }
     used = append(line, used, sizeof line, " version=");
     used = append(line, used, sizeof line, release_name());
@@ -141,6 +186,7 @@ void crash_install(void) {
     void *frame;
     struct sigaction action = {.sa_sigaction = on_crash};
     stack_t stack = {.ss_sp = report_stack, .ss_size = sizeof report_stack};
+    is_installed = true;
     (void)crash_build_id();
     (void)backtrace(&frame, 1); /* the first call loads a library, which a handler may not do */
     (void)sigaltstack(&stack, NULL);

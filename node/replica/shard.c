@@ -58,6 +58,7 @@ void shard_init(struct shard *shard, const struct shard_options *options,
     shard->events = mem_zalloc(1, sizeof *shard->events);
     list_init(&shard->events->applied);
     shard_applier_init(shard);
+    shard_guard_init(shard);
     shard_lead_init(shard);
     shard_expiry_init(shard);
     shard_flusher_init(shard);
@@ -80,6 +81,7 @@ void shard_free(struct shard *shard) {
     shard_sender_free(shard);
     shard_install_free(shard);
     shard_split_free(shard);
+    shard_guard_free(shard);
     mem_free(shard->applier);
     mem_free(shard->lead);
     mem_free(shard->expiry);
@@ -219,6 +221,7 @@ bool shard_take_event(struct shard *shard, struct shard_event *event) {
 void shard_tick(struct shard *shard, uint64_t now_ms) {
     shard_update_last_resort(shard);
     shard_limit_halted_log(shard);
+    shard_reopen_if_due(shard);
     shard_lead_tick(shard, now_ms);
     shard_expire(shard, now_ms);
     shard_flush_if_due(shard, now_ms);

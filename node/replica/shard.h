@@ -8,6 +8,7 @@
 #pragma once
 
 #include "node/replica/cluster_time.h"
+#include "node/worker/deaths.h"
 #include "node/worker/workers_uv.h"
 #include "raft/core/group.h"
 
@@ -72,6 +73,7 @@ struct replay_budget {
         uint64_t since_ms;    /* the start of the current period */
         uint64_t bytes;       /* in the current period */
     } inflow;
+    const struct shard *on_trial; /* is retrying an entry that has ended the process, or NULL */
 };
 
 enum { SHARD_REPLAY_MAX_US = 3000000 };
@@ -92,6 +94,7 @@ struct shard_options {
     struct group *group;
     struct workers *workers; /* the threads that run state machine jobs */
     struct shard_port port;
+    const struct death_options *deaths;
     struct replay_budget *replay;
     struct shard_set
         *with_events; /* contains this shard while it has events for shard_take_event() */
@@ -130,7 +133,7 @@ struct shard_recovery {
     enum {
         RECOVERY_NONE,
         RECOVERY_AWAITING_BASE, /* an intact state that the log continues */
-        RECOVERY_REPLAYING,     /* the entries that the corrupt state had applied */
+        RECOVERY_REPLAYING,     /* the entries up to `replay_index` */
         RECOVERY_APPLYING,      /* the whole log, whether it is known to be committed or not */
         RECOVERY_REBASING,
         RECOVERY_RECEIVING, /* a snapshot at the recovery point, instead of those two steps */
@@ -139,6 +142,8 @@ struct shard_recovery {
     const struct recovery_point *point;
     bool uses_snapshot;
     uint64_t base_node;
+    uint64_t replay_index;
+    bool discards; /* see shard_begin_discard() */
     uint64_t retry_ms;
     uint64_t reached; /* the index of the point, once the recovery has finished */
 };
@@ -165,9 +170,11 @@ struct shard {
     struct shard_recovery recovery;
     enum group_condition condition;
     bool is_last_resort; /* The replica is corrupt but serves, because no healthy one can lead. */
-    enum shard_repair repair; /* meaningful only during a quarantine */
-    bool is_paused;           /* see shard_set_paused() */
-    uint64_t corrupt_source;  /* see shard_take_corrupt_source() */
+    enum shard_repair repair;   /* meaningful only during a quarantine */
+    bool is_paused;             /* see shard_set_paused() */
+    uint64_t corrupt_source;    /* see shard_take_corrupt_source() */
+    struct bad_entry bad_entry; /* at which the replica has halted; zero if none */
+    struct bad_entry_project bad_project;
 
     /* Shared by the parts of the replica. */
     bool disk_is_low;
@@ -181,6 +188,7 @@ struct shard {
     /* Each part's state is private to one source file. See shard_internal.h. */
     struct shard_events *events;
     struct shard_applier *applier;
+    struct shard_guard *guard;
     struct shard_lead *lead;
     struct shard_expiry *expiry;
     struct shard_flusher *flusher;
@@ -335,6 +343,18 @@ void shard_discard_files(struct shard *shard);
 /* For a while, this replica caches the results of that voter's writes (node/router/outcomes.h). */
 void shard_keep_outcomes_of(struct shard *shard, uint64_t node);
 
+/* Bad entries: see shard_bad_entry.c. */
+static inline bool shard_has_bad_entry(const struct shard *shard) {
+    return shard->bad_entry.cause != BAD_ENTRY_NONE;
+}
+bool shard_is_applying(const struct shard *shard);
+struct death_watch *shard_death_watch(const struct shard *shard);
+/* Whether the replica has yet to undo the part of an invalid entry that it has applied. */
+bool shard_is_reopening(const struct shard *shard);
+/* Durably keeps the replica from retrying a fatal operation that a recovery is discarding. */
+enum error_code shard_prepare_discard(struct shard *shard, uint64_t recovery_index,
+                                      struct error *error);
+
 struct shard_scrub {
     struct shard *shard;
     struct scrub_cursor cursor;
@@ -346,6 +366,10 @@ bool shard_scrub(struct shard_scrub *scrub);
 /* Recovery from quorum loss. `point` is borrowed until the step is RECOVERY_NONE again. */
 void shard_begin_recovery(struct shard *shard, const struct recovery_point *point,
                           bool uses_snapshot);
+/* Applies the log without the bad entry's operation and any invalid ones. With a `point` this
+ * continues like a recovery, and otherwise like a replay. */
+enum error_code shard_begin_discard(struct shard *shard, const struct recovery_point *point,
+                                    struct error *error);
 /* Lets a quarantined replica install an older snapshot, and replay its log on top of it. */
 void shard_begin_replay(struct shard *shard);
 bool shard_awaits_base(const struct shard *shard, const struct snapshot_info *info);

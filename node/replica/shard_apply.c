@@ -81,7 +81,9 @@ static void apply_done(struct job *job) {
     ASSERT(shard->applier->jobs_in_flight > 0);
     shard->applier->jobs_in_flight--;
     shard->applier->bytes_in_flight -= bytes;
-    if (shard_found_corruption(shard, job)) {
+    death_watch_on_survived(job->watch);
+    if (job->code == ERROR_CORRUPT &&
+        (shard_found_invalid_entry(shard, job) || shard_found_corruption(shard, job))) {
         job_free(job);
         return;
     }
@@ -98,6 +100,8 @@ static void apply_done(struct job *job) {
     shard_adopt_job_state(shard, job);
     shard_note_applied(shard);
     uint64_t last = job->state.applied_index;
+    /* A gateway that saw the other results would take a discarded write for lost, and resend it. */
+    bool has_results = last > shard->settled && !shard->recovery.discards;
     if (last > shard->settled) {
         uint64_t now_ms = shard_now_ms(shard);
         shard->settled = last;
@@ -105,6 +109,8 @@ static void apply_done(struct job *job) {
             cluster_time_observe(&shard->clock, job->batch_time_ms, now_ms);
             shard_note_applied_lag(shard, job->batch_lag_ms);
         }
+    }
+    if (has_results) {
         shard_note_results(shard, job);
     } else {
         job_free(job);
@@ -157,6 +163,7 @@ static void list_voters(const struct shard *shard, struct job *job) {
 static struct job *new_apply(struct shard *shard, unsigned capacity) {
     struct job *job = job_new(JOB_APPLY, shard->options.number, apply_done, shard);
     job->entries = mem_alloc(capacity * sizeof *job->entries);
+    job->watch = shard_death_watch(shard);
     job->self = (uint32_t)shard->options.self;
     job->boot = shard->options.boot;
     job->max_result_bytes =
@@ -178,11 +185,14 @@ static void add_entry(struct shard *shard, struct job *job, const struct log_ent
     added->term = entry->term;
     added->kind = machine_kind(entry->kind);
     added->payload = entry->payload;
-    shard->applier->bytes_in_flight += entry->payload->size;
     if (added->index > shard->applier->counted) {
         shard->applier->counted = added->index;
         shard_count_entry(shard, entry->payload->size);
     }
+    if (shard->recovery.discards && added->kind == MACHINE_COMMANDS) {
+        shard_filter_entry(shard, added);
+    }
+    shard->applier->bytes_in_flight += added->payload->size;
 }
 
 static void submit_apply(struct shard *shard, struct job *job) {
@@ -257,9 +267,9 @@ static void fetch_entries(struct shard *shard, uint64_t last) {
 }
 
 static bool can_apply(const struct shard *shard, uint64_t commit) {
-    return !shard_is_halted(shard) && !shard->stopped && shard->applier->next <= commit &&
-           !shard->applier->is_fetching && !shard->is_replacing && !shard_awaits_child(shard) &&
-           !shard->state.is_full && !(shard->applier->is_rewinding && shard_is_applying(shard)) &&
+    return !shard->stopped && shard->applier->next <= commit && !shard->applier->is_fetching &&
+           !shard->is_replacing && !shard_awaits_child(shard) && !shard->state.is_full &&
+           !(shard->applier->is_rewinding && shard_is_applying(shard)) &&
            (shard->paced_until_ms == 0 || shard->applier->jobs_in_flight == 0) &&
            shard_now_ms(shard) >= shard->paced_until_ms && !group_is_installing(shard->group) &&
            shard->applier->bytes_in_flight < THRESHOLD(APPLY_BYTES_OUT);
@@ -303,8 +313,9 @@ void shard_apply_committed(struct shard *shard) {
     if (shard->recovery.step == RECOVERY_APPLYING) {
         commit = group_last_index(shard->group);
     } else if (shard->recovery.step == RECOVERY_REPLAYING) {
-        commit = shard->settled;
+        commit = shard->recovery.replay_index;
     }
+    commit = shard_guard_limit(shard, commit);
     keep_entries_cached(shard);
     shard_advance_split(shard);
     while (can_apply(shard, commit)) {

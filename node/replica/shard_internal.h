@@ -31,7 +31,6 @@ void shard_applier_init(struct shard *shard);
 /* Submits as many committed entries as the limits allow. */
 void shard_apply_committed(struct shard *shard);
 void shard_apply_after(struct shard *shard, uint64_t index);
-bool shard_is_applying(const struct shard *shard);
 bool shard_is_fetching(const struct shard *shard);
 void shard_cancel_fetch(struct shard *shard);
 
@@ -142,6 +141,23 @@ void shard_limit_halted_log(struct shard *shard);
 /* The corrupt state has been replaced or removed. */
 void shard_end_quarantine(struct shard *shard);
 void shard_set_condition(struct shard *shard, enum group_condition condition);
+
+/* ---- shard_bad_entry.c ---- */
+
+void shard_guard_init(struct shard *shard);
+void shard_guard_reset(struct shard *shard);
+void shard_guard_free(struct shard *shard);
+/* Returns the last entry that may be applied instead of `commit`. This may halt the replica. */
+uint64_t shard_guard_limit(struct shard *shard, uint64_t commit);
+/* Halts the replica and returns true if a failed JOB_APPLY has stopped at an invalid entry. */
+bool shard_found_invalid_entry(struct shard *shard, const struct job *job);
+void shard_reopen_if_due(struct shard *shard);
+/* The state from before the bad entry is corrupt or has been replaced. */
+void shard_forget_bad_entry(struct shard *shard);
+/* Makes shard_filter_entry() remove the bad entry's operation, also in a repeated attempt. */
+enum error_code shard_approve_discard(struct shard *shard, const struct recovery_point *point,
+                                      struct error *error);
+void shard_filter_entry(const struct shard *shard, struct job_entry *entry);
 
 /* ---- shard_recovery.c ---- */
 

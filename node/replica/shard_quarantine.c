@@ -46,11 +46,8 @@ void shard_limit_halted_log(struct shard *shard) {
     }
 }
 
-void shard_quarantine(struct shard *shard, enum group_condition condition, const char *activity,
-                      const char *reason) {
-    if (condition <= shard->condition) {
-        return;
-    }
+static void quarantine(struct shard *shard, enum group_condition condition, const char *activity,
+                       const char *reason) {
     if (!shard_is_quarantined(shard)) {
         shard->stats.corruptions++;
         shard->stats.quarantined_at_ms = clock_wall_ms();
@@ -60,6 +57,13 @@ void shard_quarantine(struct shard *shard, enum group_condition condition, const
         shard->options.number, condition == GROUP_HALTED ? "yes" : "no", activity, reason,
         "it is rebuilt automatically if a peer has a healthy replica; see docs/corruption.md");
     shard_set_condition(shard, condition);
+}
+
+void shard_quarantine(struct shard *shard, enum group_condition condition, const char *activity,
+                      const char *reason) {
+    if (condition > shard->condition) {
+        quarantine(shard, condition, activity, reason);
+    }
 }
 
 void shard_quarantine_unopened(struct shard *shard, uint64_t file_bytes, const char *reason) {
@@ -85,12 +89,21 @@ bool shard_found_corruption(struct shard *shard, const struct job *job) {
     if (job->code != ERROR_CORRUPT) {
         return false;
     }
+    if (shard_is_reopening(shard)) {
+        return true; /* The job was queued behind an invalid entry. */
+    }
+    if (shard_has_bad_entry(shard)) {
+        shard_forget_bad_entry(shard);
+        quarantine(shard, GROUP_HALTED, job_activity(job->kind), job->error.message);
+        return true;
+    }
     shard_quarantine(shard, job->has_halted ? GROUP_HALTED : GROUP_CORRUPT, job_activity(job->kind),
                      job->error.message);
     return true;
 }
 
 void shard_end_quarantine(struct shard *shard) {
+    shard_guard_reset(shard);
     if (shard_is_quarantined(shard)) {
         shard_flusher_reset(shard);
         shard_abandon_expiry(shard);
@@ -100,7 +113,9 @@ void shard_end_quarantine(struct shard *shard) {
 
 uint64_t shard_rebuild_index(const struct shard *shard) {
     uint64_t truncated = log_state(shard->options.log, shard->options.number).first - 1;
-    return truncated > shard_enqueued_index(shard) ? truncated : shard_enqueued_index(shard);
+    uint64_t index =
+        truncated > shard_enqueued_index(shard) ? truncated : shard_enqueued_index(shard);
+    return index > shard->bad_entry.index ? index : shard->bad_entry.index;
 }
 
 /* Logs that share an entry are identical up to it. */
@@ -140,6 +155,7 @@ void shard_discard_files(struct shard *shard) {
     }
     say_warn("deleting a corrupt replica to make room for its replacement", "shard=%u",
              shard->options.number);
+    shard_forget_bad_entry(shard);
     shard_set_condition(shard, GROUP_HALTED);
     shard->is_replacing = true;
     struct job *job = job_new(JOB_DISCARD_CORRUPT, shard->options.number, on_discarded, shard);

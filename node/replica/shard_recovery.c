@@ -6,7 +6,10 @@
  *
  * Before that, or instead of it, a corrupt replica can replace its state with an older, intact one
  * (the base) and replay its log. It stays quarantined until it is back at its previous index, so
- * clients never see the older state. A crash leaves a valid replica that is merely behind. */
+ * clients never see the older state. A crash leaves a valid replica that is merely behind.
+ *
+ * A replica that has halted at a bad entry takes either path from its own state, and leaves out the
+ * offending operation. Its old group may have a leader, but a halted one logs no writes. */
 #include "base/assert.h"
 #include "node/machine/persist/recovery.h"
 #include "node/process/logging.h"
@@ -44,7 +47,33 @@ bool shard_awaits_base(const struct shard *shard, const struct snapshot_info *in
            rescue_log_continues(shard->options.log, shard->options.number, info->index, info->term);
 }
 
+/* A replay that ended where the replica had stopped would miss an entry that stops it again. */
+static uint64_t replay_index(const struct shard *shard) {
+    uint64_t index = group_is_started(shard->group) ? group_commit_index(shard->group) : 0;
+    index = index > shard->settled ? index : shard->settled;
+    return index > shard->bad_entry.index ? index : shard->bad_entry.index;
+}
+
+enum error_code shard_begin_discard(struct shard *shard, const struct recovery_point *point,
+                                    struct error *error) {
+    ASSERT(shard->recovery.step == RECOVERY_NONE);
+    enum error_code code = shard_approve_discard(shard, point, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    shard->recovery =
+        (struct shard_recovery){.step = point != NULL ? RECOVERY_APPLYING : RECOVERY_REPLAYING,
+                                .point = point,
+                                .replay_index = replay_index(shard),
+                                .discards = true};
+    shard_set_condition(shard, GROUP_CORRUPT);
+    shard_apply_committed(shard);
+    return ERROR_NONE;
+}
+
 void shard_on_base_installed(struct shard *shard, uint64_t from) {
+    shard_forget_bad_entry(shard);
+    shard->recovery.replay_index = replay_index(shard);
     shard->recovery.step = RECOVERY_REPLAYING;
     shard->recovery.base_node = from;
     shard_split_reset(shard);
@@ -58,12 +87,30 @@ static bool has_applied(const struct shard *shard, uint64_t index) {
            !shard_has_results(shard) && !shard->is_replacing;
 }
 
+/* Without the flush, a restart would halt at the same entry again. */
+static void finish_discard(struct shard *shard) {
+    if (shard->durable.applied_index < shard->recovery.replay_index) {
+        shard_flush(shard);
+        return;
+    }
+    shard->recovery = (struct shard_recovery){0};
+    shard_end_quarantine(shard);
+    shard_note_new_state(shard);
+}
+
 /* A snapshot from a leader may end the quarantine first. */
 static void advance_replay(struct shard *shard) {
     bool is_replaying = shard->recovery.step == RECOVERY_REPLAYING;
     if (!shard_is_quarantined(shard) || (is_replaying && shard_is_halted(shard))) {
         (void)shard_cancel_recovery(shard);
-    } else if (is_replaying && has_applied(shard, shard->settled)) {
+        return;
+    }
+    if (!is_replaying || !has_applied(shard, shard->recovery.replay_index)) {
+        return;
+    }
+    if (shard->recovery.discards) {
+        finish_discard(shard);
+    } else {
         shard->recovery.step = RECOVERY_NONE;
         shard_end_rebuild(shard, shard->recovery.base_node);
         shard_note_new_state(shard);
@@ -109,12 +156,17 @@ static void on_rebased(struct job *job) {
     job_free(job);
 }
 
+static bool may_serve_again(const struct shard *shard) {
+    return shard->recovery.discards ? !shard_is_quarantined(shard)
+                                    : group_role(shard->group) == GROUP_LEADER;
+}
+
 void shard_advance_recovery(struct shard *shard) {
     struct shard_recovery *recovery = &shard->recovery;
     if (recovery->step == RECOVERY_AWAITING_BASE || recovery->step == RECOVERY_REPLAYING) {
         advance_replay(shard);
     } else if (recovery->step == RECOVERY_APPLYING &&
-               (shard_is_halted(shard) || group_role(shard->group) == GROUP_LEADER)) {
+               (shard_is_halted(shard) || may_serve_again(shard))) {
         (void)shard_cancel_recovery(shard);
     } else if (recovery->step == RECOVERY_APPLYING &&
                has_applied(shard, group_last_index(shard->group))) {
@@ -138,7 +190,7 @@ bool shard_finish_recovery(struct shard *shard) {
     if (shard_has_results(shard) || !group_reset(shard->group)) {
         return false;
     }
-    if (shard->recovery.uses_snapshot) {
+    if (shard->recovery.uses_snapshot || shard->recovery.discards) {
         shard_end_quarantine(shard);
     }
     shard->recovery = (struct shard_recovery){.reached = state->applied_index};

@@ -236,9 +236,13 @@ static bool fail_if_halted(struct route *route, struct op *op) {
         !group_is_last_resort(shard->group, router_now(route->router))) {
         return false;
     }
-    router_fail(route->router, op, ERROR_NOLEADER,
-                "this shard has halted because a file is missing or fails its checksum, and no "
-                "healthy replica is available; the command was not executed");
+    router_fail(
+        route->router, op, ERROR_NOLEADER,
+        shard_has_bad_entry(shard)
+            ? "this shard has halted at a log entry that it cannot apply (see invoke-kv cluster "
+              "status); the command was not executed"
+            : "this shard has halted because a file is missing or fails its checksum, and no "
+              "healthy replica is available; the command was not executed");
     return true;
 }
 

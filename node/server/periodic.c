@@ -27,6 +27,14 @@ static void check_disk(struct server *server) {
     log_set_disk_low(shards_log(server->shards), is_tight);
 }
 
+static void check_memory(struct server *server, uint64_t now_ms) {
+    memory_monitor_update(server->memory_monitor, now_ms);
+    uint64_t resident = memory_monitor_ceiling(server->memory_monitor)->resident;
+    SHARD_SET_EACH (i, shards_active(server->shards)) {
+        death_watch_check_memory(shard_death_watch(shards_get(server->shards, i)), resident);
+    }
+}
+
 static void step_down_if_disk_low(struct server *server, uint64_t now_ms) {
     bool is_low = disk_usage(server->disk)->is_low || !log_has_space(shards_log(server->shards));
     SHARD_SET_EACH (i, shards_active(server->shards)) {
@@ -39,15 +47,17 @@ static void step_down_if_disk_low(struct server *server, uint64_t now_ms) {
     }
 }
 
-/* Whether nothing was written since the last tick, and no client request is pending. */
+/* Whether nothing was written since the last tick, and no entry or request is pending. */
 static bool is_idle(struct server *server) {
+    bool is_applying = false;
     uint64_t activity = server->sessions.input_bytes + server->sessions.reply_bytes;
     SHARD_SET_EACH (i, shards_active(server->shards)) {
         activity += group_last_index(shards_group(server->shards, i));
+        is_applying |= shard_is_applying(shards_get(server->shards, i));
     }
     bool is_same = activity == server->activity;
     server->activity = activity;
-    return is_same && router_stats(server->router).inflight == 0;
+    return is_same && !is_applying && router_stats(server->router).inflight == 0;
 }
 
 /* An idle node aligns its ticks with its heartbeats, for which it wakes up anyway. */
@@ -128,7 +138,7 @@ void server_on_tick(struct server *server) {
     shards_tick(server->shards, now_ms);
     if (!server->is_idle || period_is_over) {
         check_disk(server); /* often: clients fill a small disk within a second */
-        memory_monitor_update(server->memory_monitor, now_ms);
+        check_memory(server, now_ms);
     }
     if (server->local.is_started && (!server->is_idle || period_is_over)) {
         archive_update(server->archive);

@@ -66,6 +66,7 @@ static const struct form {
     {"cluster|level", NULL, NULL},
     {"cluster|members", NULL, NULL},
     {"cluster|recover", "CONFIRM", "cluster.recover-shards"},
+    {"cluster|recover", "DISCARD", "cluster.discard"},
     {"cluster|recover", NULL, NULL},
     {"credential|list", NULL, NULL},
     {"project|token", "ADD", "token.create"},

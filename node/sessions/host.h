@@ -115,8 +115,9 @@ struct archive_request {
 /* CLUSTER RECOVER. */
 struct recover_request {
     enum { RECOVER_PLAN, RECOVER_CONFIRM, RECOVER_STATUS, RECOVER_PROJECTS } kind;
-    bool allows_empty; /* PLAN */
-    uint64_t plan;     /* CONFIRM */
+    bool allows_empty;   /* PLAN */
+    bool allows_discard; /* PLAN and CONFIRM */
+    uint64_t plan;       /* CONFIRM */
     /* PROJECTS lists the projects of `shard` in this node's replica or staged copy of `holder`. */
     uint64_t shard;
     uint64_t holder;

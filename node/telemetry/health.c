@@ -141,6 +141,11 @@ static void put_shards(const struct status *status, struct buffer *out) {
         if (status->shards[i].corruption != 0) {
             put_line(out, "shard%u:corrupt=%u", i, status->shards[i].corruption);
         }
+        const struct bad_entry *bad = &status->shards[i].bad_entry;
+        if (bad->cause != BAD_ENTRY_NONE) {
+            buffer_printf(out, "bad_entry%u:%" PRIu64 " %u %s\r\n", i, bad->index, bad->operation,
+                          status->shards[i].bad_project);
+        }
         if (status->shards[i].role == STATUS_LEADER) {
             put_members(&status->shards[i], i, out);
         } else if (status->shards[i].successor != 0) {

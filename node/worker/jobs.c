@@ -354,13 +354,16 @@ static void run_install(struct job *job, struct machine **machine,
     if (job->kind != JOB_INSTALL) {
         job->path = temporary_path(job, options, ".vacated");
         job->code = machine_remove(options, job->path, &job->error);
-    } else {
+    } else if (job->path != NULL) {
         job->code = machine_replace(options, job->path, &job->error);
     }
     if (job->code != ERROR_NONE || job->kind == JOB_DISCARD_CORRUPT) {
         return;
     }
     job->code = machine_open(machine, options, &job->error);
+    if (job->code == ERROR_NONE) {
+        buffer_append_slice(&job->config, machine_config(*machine));
+    }
 }
 
 static void run_make_child(struct job *job, struct machine *machine) {

@@ -100,6 +100,7 @@ struct job {
     /* JOB_APPLY in; JOB_MAKE_CHILD has one entry: */
     struct job_entry *entries;
     unsigned n_entries;
+    struct death_watch *watch; /* may be NULL */
     uint32_t self;             /* this node's ID; results of its own commands are returned */
     uint64_t boot;             /* restricts those results to the current boot */
     uint64_t reply_term;       /* also return other nodes' results from this term, unless 0 */
@@ -162,7 +163,8 @@ struct job {
     struct machine_top *top;
 
     /* JOB_VERIFY, JOB_INSTALL, JOB_MAKE_CHILD in: the file's path. JOB_REMOVE_REPLICA out: the path
-     * prefix of the files to remove. Owned by the job. */
+     * prefix of the files to remove. Owned by the job. Without a path, JOB_INSTALL returns to the
+     * last flush. */
     char *path;
 
     /* JOB_COPY_FILE_METADATA out, JOB_OPEN_CHILD in; owned by the job. */
@@ -196,6 +198,12 @@ struct job {
 struct job *job_new(enum job_kind kind, unsigned shard, void (*done)(struct job *job), void *data);
 /* Frees the job with everything that it owns. */
 void job_free(struct job *job);
+
+/* Returns NULL if the job does not have the entry. */
+static inline const struct job_entry *job_find_entry(const struct job *job, uint64_t index) {
+    uint64_t at = index - job->entries[0].index;
+    return at < job->n_entries ? &job->entries[at] : NULL;
+}
 
 /* Adds a read that must see the entry `index`. The job must not have been submitted yet. */
 void job_add_read(struct job *job, struct slice command, uint64_t index, void *data);

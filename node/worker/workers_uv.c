@@ -8,7 +8,9 @@
 #include "base/mem.h"
 #include "base/threshold.h"
 #include "node/machine/persist/ownership.h"
+#include "node/process/crash.h"
 #include "node/process/slow_steps.h"
+#include "node/worker/deaths.h"
 #include "os/clock.h"
 #include "os/files.h"
 #include "os/throttle.h"
@@ -178,7 +180,13 @@ static void run_unless_halted(struct workers *workers, struct job *job) {
         job->has_halted = true;
         return;
     }
+    if (job->watch != NULL) {
+        death_watch_begin(job->watch, job);
+    }
     job_run(job, &workers->machines[job->shard], &workers->options[job->shard]);
+    if (job->watch != NULL) {
+        death_watch_end(job->watch);
+    }
     if (job->has_halted || job_replaces_state(job->kind)) {
         jobs->is_halted = job->has_halted;
     }
@@ -247,6 +255,8 @@ static struct job *take_other_job(const struct running_job *running, unsigned fr
 static void yield_to_other_shards(void *data) {
     struct running_job *running = data;
     struct job *job = take_other_job(running, 0);
+    struct crash_observer nobody = {0}; /* The interrupted job is not to blame for the others. */
+    crash_push_observer(&nobody);
     while (job != NULL) {
         unsigned shard = job->shard;
         if (run_job(*running, job)) {
@@ -254,6 +264,7 @@ static void yield_to_other_shards(void *data) {
         }
         job = take_other_job(running, shard + 1);
     }
+    crash_pop_observer(&nobody);
 }
 
 /* The estimates divide the job's duration among its projects. */
@@ -300,6 +311,7 @@ static bool run_job(struct running_job running, struct job *job) {
 static void *worker_main(void *data) {
     struct worker *worker = data;
     struct job *job;
+    void *signal_stack = crash_enter_thread();
     while (take_job(worker, &job)) {
         if (job != NULL) {
             (void)run_job((struct running_job){.worker = worker}, job);
@@ -312,6 +324,7 @@ static void *worker_main(void *data) {
             request_maintenance(worker);
         }
     }
+    crash_leave_thread(signal_stack);
     return NULL;
 }
 

@@ -517,12 +517,56 @@ static void check_zones(struct evaluation *evaluation) {
 
 enum { SUSPECT_CORRUPTIONS = 3, REPLICA_HALTED = 2 };
 
+/* Returns the replica with the furthest bad entry, unless a running replica has applied it. */
+static const struct shard_info *find_blocking_entry(const struct cluster_info *cluster,
+                                                    unsigned shard) {
+    const struct shard_info *furthest = NULL;
+    uint64_t applied = 0;
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct shard_info *replica = node_info_shard(&cluster->nodes[i], shard);
+        if (!cluster->nodes[i].is_up) {
+            continue;
+        }
+        if (replica->bad_entry == 0) {
+            bool is_ahead = replica->corrupt < REPLICA_HALTED && replica->applied > applied;
+            applied = is_ahead ? replica->applied : applied;
+        } else if (furthest == NULL || replica->bad_entry > furthest->bad_entry ||
+                   (replica->bad_entry == furthest->bad_entry &&
+                    replica->bad_operation > furthest->bad_operation)) {
+            furthest = replica;
+        }
+    }
+    return furthest != NULL && applied < furthest->bad_entry ? furthest : NULL;
+}
+
+static void check_halted_replicas(struct evaluation *evaluation, const struct node_info *node) {
+    for (unsigned i = 0; i < evaluation->cluster->n_shards && node->is_up; i++) {
+        const struct shard_info *replica = node_info_shard(node, i);
+        if (replica->bad_entry != 0 && find_blocking_entry(evaluation->cluster, i) == NULL) {
+            REPORT(evaluation, HEALTH_DEGRADED, REASON_REPLICA_HALTED, .node = node->id, .shard = i,
+                   .entry = replica->bad_entry, .operation = replica->bad_operation,
+                   .name = replica->bad_project);
+        }
+    }
+}
+
+static void check_halted_shards(struct evaluation *evaluation) {
+    for (uint64_t i = 0; i < evaluation->cluster->n_shards; i++) {
+        const struct shard_info *replica = find_blocking_entry(evaluation->cluster, (unsigned)i);
+        if (replica != NULL) {
+            REPORT(evaluation, HEALTH_DOWN, REASON_SHARD_HALTED, .shards = {&i, 1, false},
+                   .entry = replica->bad_entry, .operation = replica->bad_operation,
+                   .name = replica->bad_project);
+        }
+    }
+}
+
 static void check_corrupt_replicas(struct evaluation *evaluation, const struct node_info *node) {
     struct numbers shards = {0};
     /* A node stays ready if only the upgrade of a peer can repair its replicas. */
     bool may_proceed = evaluation->criteria->is_for_maintenance && node->is_ready;
     for (unsigned i = 0; i < evaluation->cluster->n_shards && node->is_up; i++) {
-        if (node_info_shard(node, i)->corrupt != 0) {
+        if (node_info_shard(node, i)->corrupt != 0 && node_info_shard(node, i)->bad_entry == 0) {
             may_proceed = may_proceed && node_info_shard(node, i)->corrupt < REPLICA_HALTED;
             shards.list[shards.n++] = i;
         }
@@ -551,7 +595,7 @@ static void check_corrupt_shards(struct evaluation *evaluation) {
                 best = replica->corrupt < best ? replica->corrupt : best;
             }
         }
-        if (best != 0 && best != UINT64_MAX) {
+        if (best != 0 && best != UINT64_MAX && find_blocking_entry(cluster, i) == NULL) {
             shards.list[shards.n++] = i;
             health = best >= REPLICA_HALTED ? HEALTH_DOWN : health;
         }
@@ -706,6 +750,7 @@ static enum health evaluate(const struct cluster_info *cluster,
         counts[i] = is_member(cluster, cluster->nodes[i].id);
         votes[i] = counts[i] && !cluster_is_read_replica(cluster, cluster->nodes[i].id);
     }
+    check_halted_shards(&evaluation);
     check_leaders(&evaluation, votes);
     check_corrupt_shards(&evaluation);
     check_leader_changes(&evaluation);
@@ -718,6 +763,7 @@ static enum health evaluate(const struct cluster_info *cluster,
             check_drain(&evaluation, node->id);
             check_replicas(&evaluation, node);
             check_corrupt_replicas(&evaluation, node);
+            check_halted_replicas(&evaluation, node);
         } else if (!criteria->is_for_maintenance) {
             REPORT(&evaluation, HEALTH_DEGRADED, REASON_NODE_NOT_MEMBER, .node = node->id);
         }

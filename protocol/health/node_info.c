@@ -99,6 +99,14 @@ static void parse_members(struct shard_info *shard, struct slice fields) {
     }
 }
 
+/* The format is "ENTRY OPERATION PROJECT". */
+static void parse_bad_entry(struct shard_info *shard, struct slice words) {
+    shard->bad_entry = read_number(slice_cut(&words, ' '));
+    shard->bad_operation = read_number(slice_cut(&words, ' '));
+    shard->bad_project = mem_realloc(shard->bad_project, LIMIT_PROJECT_NAME + 1);
+    copy_words(shard->bad_project, LIMIT_PROJECT_NAME + 1, words);
+}
+
 /* Returns n_links if the peer is not listed. */
 static unsigned find_link(const struct node_info *node, uint64_t id) {
     unsigned i = 0;
@@ -304,6 +312,8 @@ static bool parse_of_shard(struct node_info *node, struct slice name, struct sli
         parse_shard(shard_entry(node, number), value);
     } else if (parse_numbered(name, "members", &number) && number < INFO_SHARDS) {
         parse_members(shard_entry(node, number), value);
+    } else if (parse_numbered(name, "bad_entry", &number) && number < INFO_SHARDS) {
+        parse_bad_entry(shard_entry(node, number), value);
     } else {
         return false;
     }
@@ -354,6 +364,7 @@ void node_info_parse(struct node_info *node, struct slice report) {
 void node_info_free(struct node_info *node) {
     for (unsigned i = 0; i < node->n_shard_entries; i++) {
         mem_free(node->shards[i].members);
+        mem_free(node->shards[i].bad_project);
     }
     mem_free(node->shards);
     node->shards = NULL;

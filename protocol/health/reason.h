@@ -39,6 +39,7 @@ struct reason {
     enum reason_code code;
     enum reason_code cause; /* the code of `detail`, if that quotes another reason */
     uint64_t node, peer, shard, child, count, total, limit, level, bytes, entries, seconds;
+    uint64_t entry, operation;
     const char *name, *detail;
     struct reason_ids nodes, shards;
     unsigned n_more; /* further reasons that this one summarizes */

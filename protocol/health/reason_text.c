@@ -14,10 +14,11 @@ static const struct parameter {
     size_t offset;
 } parameters[] = {
 #define AT(member) #member, offsetof(struct reason, member)
-    {NUMBER, AT(node)},  {NUMBER, AT(peer)},    {NUMBER, AT(shard)},    {NUMBER, AT(child)},
-    {NUMBER, AT(count)}, {NUMBER, AT(total)},   {NUMBER, AT(limit)},    {NUMBER, AT(level)},
-    {NUMBER, AT(bytes)}, {NUMBER, AT(entries)}, {SECONDS, AT(seconds)}, {TEXT, AT(name)},
-    {TEXT, AT(detail)},  {IDS, AT(nodes)},      {IDS, AT(shards)}};
+    {NUMBER, AT(node)},     {NUMBER, AT(peer)},    {NUMBER, AT(shard)},    {NUMBER, AT(child)},
+    {NUMBER, AT(count)},    {NUMBER, AT(total)},   {NUMBER, AT(limit)},    {NUMBER, AT(level)},
+    {NUMBER, AT(bytes)},    {NUMBER, AT(entries)}, {SECONDS, AT(seconds)}, {TEXT, AT(name)},
+    {TEXT, AT(detail)},     {IDS, AT(nodes)},      {IDS, AT(shards)},      {NUMBER, AT(entry)},
+    {NUMBER, AT(operation)}};
 
 /* One pass over the template produces all three forms. */
 struct rendering {

@@ -25,7 +25,8 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         buffer_free(&encoded);
     }
     if (inventory_decode(bytes, &inventory) &&
-        recovery_decide(&census, true, &plan, &error) == ERROR_NONE &&
+        recovery_decide(&census, (struct recovery_consent){true, true}, &plan, &error) ==
+            ERROR_NONE &&
         recovery_choose_point(&census, &point, &error) == ERROR_NONE) {
         (void)recovery_check_sources(&census, &plan, &error);
         ASSERT(plan.n_shards > 0 && point.index > plan.shards[0].copy.last.index);

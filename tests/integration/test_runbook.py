@@ -14,8 +14,10 @@ from harness.cli import NO, REFUSED
 from harness.disk import DiskFaults, SmallDisk, newest_records, overwrite
 from harness.remedies import expect_remedy
 from harness.wait import require, wait_for
+from test_bad_entries import INVALID, LEVEL_5_RELEASE
 from test_placement import PROJECTS, SHARDS, Placed, fill
 from test_tls_protocol import make_certificate
+from test_upgrade import build_release
 
 
 class Procedures:
@@ -122,6 +124,25 @@ class Procedures:
         expect_remedy(self, self.cluster, "node_down")
         self.paste(2)
         self.assertRegex(self.paste(2), "^healthy")
+        self.finish()
+
+    @big
+    def test_a_shard_has_halted(self):
+        cluster = self.prepare()
+        for node in cluster.nodes:
+            node.binary = build_release(LEVEL_5_RELEASE)
+        leader = self.begin(cluster).leader_of(PROJECTS[1])
+        with leader.client(PROJECTS[1]) as client:
+            client.pipeline(INVALID)
+        leader.wait_for_log("cannot decode a log entry")
+        for node in cluster.nodes:
+            node.kill()
+            node.binary = None
+            node.start()
+        self.wait_shown("shard 1 has halted at log entry", self.blocks.pop(0))
+        plan = self.execute(1, self.blocks.pop(0), NO)
+        self.execute(1, self.blocks.pop(0).replace("PLAN", re.search(r"plan (\w+)", plan)[1]))
+        self.paste(1)
         self.finish()
 
     @big

@@ -91,7 +91,7 @@ static void verify(void *data) {
 }
 
 static void recover(void *config) {
-    exit_with(offline_recover(config, 0, false));
+    exit_with(offline_recover(config, 0, false, NULL));
 }
 
 static void restore(void *config) {

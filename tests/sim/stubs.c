@@ -42,6 +42,10 @@ void __wrap__Exit(int status) {
     process_kill(process, "exited");
 }
 
+bool assert_has_printed_trace(void) {
+    return false;
+}
+
 void assert_note(const char *what, uint64_t a, uint64_t b) {
     (void)what;
     (void)a;

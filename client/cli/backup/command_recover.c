@@ -76,8 +76,14 @@ static int send_request(const struct recovery *recovery, const char *address,
 /* --- planning --------------------------------------------------------------------------------- */
 
 static int request_plan(struct recovery *recovery) {
-    bool allows_empty = argument_option(recovery->arguments, "allow-empty") != NULL;
-    const char *const words[] = {"PLAN", allows_empty ? "ALLOWEMPTY" : NULL, NULL};
+    const char *words[4] = {"PLAN"};
+    size_t n = 1;
+    if (argument_option(recovery->arguments, "allow-empty") != NULL) {
+        words[n++] = "ALLOWEMPTY";
+    }
+    if (argument_option(recovery->arguments, "discard") != NULL) {
+        words[n] = "DISCARD";
+    }
     return send_request(recovery, recovery->coordinator, words, &recovery->plan);
 }
 
@@ -132,7 +138,8 @@ static int find_coordinator(struct recovery *recovery) {
 static int make_plan(struct recovery *recovery, bool may_stage) {
     int error = find_coordinator(recovery);
     if (error != IKV_OK && may_stage &&
-        cli_reason(recovery->plan) == REASON_RECOVERY_NEEDS_BACKUP) {
+        (cli_reason(recovery->plan) == REASON_RECOVERY_NEEDS_BACKUP ||
+         cli_reason(recovery->plan) == REASON_RECOVERY_NEEDS_DISCARD)) {
         return EXIT_OK;
     }
     if (error != IKV_OK) {
@@ -219,6 +226,30 @@ static bool list_projects(const struct recovery *recovery, const ikv_value *shar
     return has_ended;
 }
 
+static bool discards(const ikv_value *shard) {
+    return field_is(shard, "source", "halted_replica");
+}
+
+/* The name comes from the source's health report, which may be older than the plan. */
+static const char *discarded_project(const struct recovery *recovery, const ikv_value *shard) {
+    const struct node_info *node = cluster_find_node(&recovery->cluster, state_node_of(shard));
+    const struct shard_info *replica =
+        node != NULL ? node_info_shard(node, (unsigned)cli_field_number(shard, "shard")) : NULL;
+    bool is_current = replica != NULL && replica->bad_project != NULL &&
+                      replica->bad_entry == cli_field_number(shard, "entry") &&
+                      replica->bad_operation == cli_field_number(shard, "operation");
+    return is_current ? replica->bad_project : "(unknown)";
+}
+
+/* With every node present and no longer log, the source has all committed entries. */
+static bool loses_only_discarded(const struct recovery *recovery, const ikv_value *shard) {
+    return discards(shard) &&
+           (cli_field_number(shard, "repair") != 0 ||
+            (list_of(recovery, "lost")->size == 0 &&
+             cli_field_number(shard, "unused_log_index") == 0 &&
+             cli_field_number(shard, "known_commit") <= cli_field_number(shard, "last_index")));
+}
+
 static void print_loss(struct cli *cli, const ikv_value *shard) {
     uint64_t last = cli_field_number(shard, "last_index");
     uint64_t committed = cli_field_number(shard, "known_commit");
@@ -263,9 +294,24 @@ static void print_copy(const struct recovery *recovery, const ikv_value *shard) 
         cli_print(cli, ", and %" PRIu64 " later log entries", last - applied);
     }
     cli_print(cli, "\n");
-    print_loss(cli, shard);
+    if (discards(shard)) {
+        cli_print(cli,
+                  "  DISCARDS: operation %" PRIu64 " of entry %" PRIu64
+                  " (project '%s'), which %s\n",
+                  cli_field_number(shard, "operation"), cli_field_number(shard, "entry"),
+                  discarded_project(recovery, shard),
+                  field_is(shard, "cause", "invalid") ? "is invalid" : "ends the process");
+    }
+    if (loses_only_discarded(recovery, shard)) {
+        cli_print(cli, "  loses:    no other valid write\n");
+    } else {
+        print_loss(cli, shard);
+    }
     if (cli_field_number(shard, "verified") == 0 && !field_is(shard, "source", "corrupt_replica")) {
         cli_print(cli, "  This copy is NOT VERIFIED, because its node runs an older release.\n");
+    }
+    if (discards(shard)) {
+        return; /* A halted replica cannot flush, so its files may lack recent projects. */
     }
     cli_print(cli, "  projects: ");
     if (!list_projects(recovery, shard, &count)) {
@@ -303,9 +349,11 @@ static void print_shard(const struct recovery *recovery, const ikv_value *shard)
     }
 }
 
-static bool may_lose_writes(const ikv_value *shards) {
+static bool may_lose_writes(const struct recovery *recovery) {
+    const ikv_value *shards = list_of(recovery, "shards");
     for (size_t i = 0; i < shards->size; i++) {
-        if (cli_field_number(&shards->elements[i], "repair") == 0) {
+        if (cli_field_number(&shards->elements[i], "repair") == 0 &&
+            !loses_only_discarded(recovery, &shards->elements[i])) {
             return true;
         }
     }
@@ -324,10 +372,20 @@ static void print_plan(const struct recovery *recovery) {
     for (size_t i = 0; i < shards->size; i++) {
         print_shard(recovery, &shards->elements[i]);
     }
-    if (may_lose_writes(shards)) {
+    if (may_lose_writes(recovery)) {
         cli_print(recovery->cli,
                   "Lost writes can include new projects, deletions and revocations.\n");
     }
+}
+
+static void put_json_discard(const struct recovery *recovery, const ikv_value *shard) {
+    struct buffer *out = &recovery->cli->out;
+    json_open(out, "discards", '{');
+    json_put_unsigned(out, "entry", cli_field_number(shard, "entry"));
+    json_put_unsigned(out, "operation", cli_field_number(shard, "operation"));
+    json_put_text(out, "project", discarded_project(recovery, shard));
+    json_put_message(out, "cause", cli_field_text(shard, "cause"));
+    json_close(out, '}');
 }
 
 static void put_json_plan(const struct recovery *recovery) {
@@ -354,8 +412,12 @@ static void put_json_plan(const struct recovery *recovery) {
         json_put_message(out, "source", cli_field_text(&shards->elements[i], "source"));
         json_put_bool(out, "verified", cli_field_number(&shards->elements[i], "verified") != 0);
         json_put_bool(out, "repair", cli_field_number(&shards->elements[i], "repair") != 0);
+        if (discards(&shards->elements[i])) {
+            put_json_discard(recovery, &shards->elements[i]);
+        }
         json_open(out, "projects", '[');
-        bool is_listed = list_projects(recovery, &shards->elements[i], &count);
+        bool is_listed = !discards(&shards->elements[i]) &&
+                         list_projects(recovery, &shards->elements[i], &count);
         json_close(out, ']');
         json_put_bool(out, "projects_listed", is_listed);
         json_close(out, '}');
@@ -445,36 +507,109 @@ static void print_outcome(const struct recovery *recovery) {
         cli_print(cli, "node %" PRIu64 ": fenced; replace or remove it\n",
                   cli_field_number(&lost->elements[i], "node"));
     }
-    if (may_lose_writes(shards)) {
+    if (may_lose_writes(recovery)) {
         cli_print(cli,
                   "Take a backup now, and repeat recent revocations of tokens and credentials.\n");
     }
 }
 
+static bool plan_discards(const struct recovery *recovery) {
+    const ikv_value *shards = list_of(recovery, "shards");
+    for (size_t i = 0; i < shards->size; i++) {
+        if (discards(&shards->elements[i])) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A new leader may have dropped the uncommitted end of the log. */
+static bool has_applied_log(const struct cluster_info *cluster, const ikv_value *shard) {
+    for (unsigned i = 0; i < cluster->n_nodes; i++) {
+        const struct shard_info *replica =
+            node_info_shard(&cluster->nodes[i], (unsigned)cli_field_number(shard, "shard"));
+        bool is_current = replica->leads && replica->applied >= replica->commit &&
+                          replica->applied >= replica->last;
+        if (cluster->nodes[i].is_up && replica->corrupt == 0 &&
+            (is_current || replica->applied >= cli_field_number(shard, "last_index"))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* A repair replays only the entries that were known to be committed, and the rest may still halt
+ * the shard. This waits for them, or until `next` shows that another recovery is needed. *error is
+ * the result of asking for that plan. */
+static int await_repairs(const struct recovery *recovery, struct recovery *next, int *error) {
+    const ikv_value *shards = list_of(recovery, "shards");
+    uint64_t began_ms = clock_monotonic_ms();
+    for (;; clock_sleep_ms(POLL_MS)) {
+        cluster_free(&next->cluster);
+        int code = cluster_gather(next->cli, &next->cluster);
+        if (code != EXIT_OK) {
+            return code;
+        }
+        bool is_applied = true;
+        for (size_t i = 0; i < shards->size; i++) {
+            is_applied &= cli_field_number(&shards->elements[i], "repair") == 0 ||
+                          has_applied_log(&next->cluster, &shards->elements[i]);
+        }
+        *error = find_coordinator(next);
+        enum reason_code reason = *error != IKV_OK ? cli_reason(next->plan) : REASON_NONE;
+        if (is_applied || *error == IKV_OK || reason == REASON_RECOVERY_NEEDS_DISCARD) {
+            return EXIT_OK;
+        }
+        if (clock_monotonic_ms() - began_ms >=
+            (reason == REASON_QUORUM_INTACT ? recovery->within_ms : SETTLE_MS)) {
+            return cli_fail(
+                next->cli, EXIT_OUTCOME_UNKNOWN,
+                "a repaired shard has not applied its log; run invoke-kv cluster status");
+        }
+    }
+}
+
 /* A recovered log may have contained a split, whose child starts with the old voters. After a
  * repair of shard 0, only the repaired node may know enough to make the next plan. */
-static int report_remaining(struct recovery *recovery) {
-    if (find_coordinator(recovery) == IKV_OK) {
-        return cli_fail(recovery->cli, EXIT_NEGATIVE_RESULT,
+static int report_outcome(const struct recovery *recovery, struct recovery *next) {
+    struct cli *cli = recovery->cli;
+    int error = IKV_OK;
+    int code = await_repairs(recovery, next, &error);
+    if (code != EXIT_OK) {
+        return code;
+    }
+    if (error != IKV_OK && cli_reason(next->plan) == REASON_RECOVERY_NEEDS_DISCARD) {
+        cli_note(cli, "invoke-kv: the plan was carried out, but a shard is still halted");
+        code = cli_fail_reply(cli, error, next->plan, NULL);
+    } else if (error == IKV_OK && plan_discards(next)) {
+        code = cli_fail(
+            cli, EXIT_NEGATIVE_RESULT,
+            "a shard has halted at another entry; run invoke-kv cluster recover --discard again");
+    } else {
+        print_outcome(recovery);
+        code = cli_flush(cli);
+    }
+    if (code == EXIT_OK && error == IKV_OK) {
+        code = cli_fail(cli, EXIT_NEGATIVE_RESULT,
                         "a shard still has no quorum; run invoke-kv cluster recover again");
     }
-    return EXIT_OK;
+    return code;
 }
 
 static int execute_plan(struct recovery *recovery, const char *id) {
     ikv_reply *reply = NULL;
-    int error = send_request(recovery, recovery->coordinator, (const char *[]){"CONFIRM", id, NULL},
-                             &reply);
+    const char *const words[] = {plan_discards(recovery) ? "DISCARD" : "CONFIRM", id, NULL};
+    int error = send_request(recovery, recovery->coordinator, words, &reply);
     int code = error == IKV_OK ? await_outcome(recovery, recovery->id,
                                                clock_monotonic_ms() + recovery->within_ms)
                                : cli_fail_reply(recovery->cli, error, reply, NULL);
     ikv_reply_free(reply);
-    if (code != EXIT_OK) {
-        return code;
-    }
-    print_outcome(recovery);
-    code = cli_flush(recovery->cli);
-    return code == EXIT_OK ? report_remaining(recovery) : code;
+    struct recovery next = {
+        .cli = recovery->cli, .arguments = recovery->arguments, .within_ms = recovery->within_ms};
+    code = code == EXIT_OK ? report_outcome(recovery, &next) : code;
+    ikv_reply_free(next.plan);
+    cluster_free(&next.cluster);
+    return code;
 }
 
 int run_cluster_recover(struct cli *cli, const struct arguments *arguments) {

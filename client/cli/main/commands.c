@@ -697,6 +697,7 @@ const struct command command_table[] = {
       {"from", 0, "TARGET", "@file", "also consider this backup, or this target and its archive"},
       {"until", 0, "TIME", NULL, "replay the archive up to this time; default: latest"},
       {"allow-empty", 0, NULL, NULL, "restart a shard without data if no copy survives"},
+      {"discard", 0, NULL, NULL, "discard the operation at which a shard has halted"},
       {"node-config", 0, "FILE", "@file",
        "the node's configuration file; default: /etc/invoke-kv/invoke-kvd.conf"},
       {"program", 0, "FILE", "@file", "path of invoke-kvd; default: search PATH"},

@@ -24,9 +24,9 @@ function shardsWith(cluster: Cluster, ...codes: string[]): number[] {
 export function impactOf(cluster: Cluster): Impact {
     // A shard also has no leader during a planned transfer, which is not an outage.
     const moving = shardsWith(cluster, "leader_transfer");
-    const corrupt = shardsWith(cluster, "shards_corrupt");
+    const broken = shardsWith(cluster, "shards_corrupt", "shard_halted");
     const lost = cluster.shards
-        .filter(({ id, leader }) => corrupt.includes(id) || (cluster.state === "down" && leader === 0 && !moving.includes(id)))
+        .filter(({ id, leader }) => broken.includes(id) || (cluster.state === "down" && leader === 0 && !moving.includes(id)))
         .map(({ id }) => id);
     const read_only = shardsWith(cluster, "shards_read_only").filter((id) => !lost.includes(id));
     if (lost.length === cluster.shards.length) {

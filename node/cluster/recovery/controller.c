@@ -19,10 +19,13 @@ uint32_t recovery_state_node(const struct recovery_step *step) {
 }
 
 const char *recovery_source_name(const struct recovery_step *step) {
-    static const char *const names[] = {
-        [SOURCE_NONE] = "none",       [SOURCE_EMPTY] = "empty",
-        [SOURCE_REPLICA] = "replica", [SOURCE_CORRUPT_REPLICA] = "corrupt_replica",
-        [SOURCE_STAGED] = "staged",   [SOURCE_PARENT] = "parent"};
+    static const char *const names[] = {[SOURCE_NONE] = "none",
+                                        [SOURCE_EMPTY] = "empty",
+                                        [SOURCE_REPLICA] = "replica",
+                                        [SOURCE_CORRUPT_REPLICA] = "corrupt_replica",
+                                        [SOURCE_STAGED] = "staged",
+                                        [SOURCE_PARENT] = "parent",
+                                        [SOURCE_HALTED_REPLICA] = "halted_replica"};
     return step->source == SOURCE_REPLICA && step->base_node != 0 ? "replayed"
                                                                   : names[step->source];
 }
@@ -75,6 +78,7 @@ static bool is_intact(const struct shard_inventory *shard) {
 /* What the surviving replicas of a shard can do without a recovery. */
 struct assessment {
     bool has_quorum;
+    bool has_leader;
     bool can_serve; /* A quorum of halted replicas elects a leader, but can never serve. */
     bool can_heal;  /* An intact replica is current, or can catch up. */
     uint32_t newest_node;
@@ -92,6 +96,7 @@ static struct assessment assess_shard(const struct census *census, unsigned shar
     for (unsigned i = 0; i < census->n; i++) {
         const struct shard_inventory *own = shard_at(census->nodes[i], shard);
         assessment.has_quorum |= can_win_election(census, shard, own);
+        assessment.has_leader |= (own->flags & REPLICA_LEADS) != 0;
         if (log_position_is_before(assessment.newest->log_last, own->log_last)) {
             assessment.newest = own;
             assessment.newest_node = census->nodes[i]->node;
@@ -368,6 +373,14 @@ static void describe_choice(const struct census *census, const struct assessment
                          newest->log_first > 0 && best->copy.applied + 1 >= newest->log_first;
 }
 
+static void ensure_leader(const struct census *census, struct recovery_step *step) {
+    const struct inventory *root = newest_root(census);
+    for (unsigned i = 0; i < census->n && step->leader == 0; i++) {
+        const struct inventory *node = census->nodes[(step->shard + i) % census->n];
+        step->leader = may_lead(root, node) ? node->node : 0;
+    }
+}
+
 static struct planned_shard plan_shard(const struct census *census,
                                        const struct recovery_plan *plan, unsigned shard,
                                        const struct assessment *assessment) {
@@ -386,15 +399,91 @@ static struct planned_shard plan_shard(const struct census *census,
     if (split != NULL) {
         consider_parent(census, plan, split, &best);
     }
-    for (unsigned i = 0; i < census->n && best.step.leader == 0; i++) {
-        const struct inventory *node = census->nodes[(shard + i) % census->n];
-        best.step.leader = may_lead(root, node) ? node->node : 0;
-    }
+    ensure_leader(census, &best.step);
     if (assessment->can_serve && best.step.mode != MODE_REPAIR) {
         best.step.mode = MODE_SUPERSEDE;
     }
     describe_choice(census, assessment, &best);
     return best;
+}
+
+/* --- bad entries ------------------------------------------------------------------------------ */
+
+/* Among equal logs, the furthest bad entry identifies the source of an interrupted discard. */
+static bool is_further(const struct shard_inventory *a, const struct shard_inventory *b) {
+    if (a->log_last.index != b->log_last.index || a->log_last.term != b->log_last.term) {
+        return log_position_is_before(b->log_last, a->log_last);
+    }
+    return a->bad_entry.index != b->bad_entry.index
+               ? a->bad_entry.index > b->bad_entry.index
+               : a->bad_entry.operation > b->bad_entry.operation;
+}
+
+/* Whether another copy makes the discard unnecessary, or has writes that the source lacks. */
+static bool is_outdone(const struct shard_inventory *source, const struct shard_inventory *other) {
+    return (is_usable(other) && other->replica.applied >= source->bad_entry.index) ||
+           (is_intact(other) && log_position_is_before(source->log_last, other->log_last)) ||
+           other->staged.applied > source->log_last.index;
+}
+
+/* Returns the node that would discard an operation, or NULL if the shard needs no discard. */
+static const struct inventory *find_discarder(const struct census *census, unsigned shard) {
+    const struct inventory *best = NULL;
+    for (unsigned i = 0; i < census->n; i++) {
+        const struct shard_inventory *own = shard_at(census->nodes[i], shard);
+        if (own->bad_entry.operation != 0 && is_further(own, shard_at(best, shard))) {
+            best = census->nodes[i];
+        }
+    }
+    for (unsigned i = 0; i < census->n && best != NULL; i++) {
+        if (is_outdone(shard_at(best, shard), shard_at(census->nodes[i], shard))) {
+            return NULL;
+        }
+    }
+    return best;
+}
+
+/* No replica can have applied an invalid operation, so Raft can continue as it is. A node that is
+ * down may have applied a fatal one. The shard then restarts at a recovery point, which fences that
+ * node and keeps restores from mixing the two histories. */
+static struct planned_shard plan_discard(const struct census *census, const struct inventory *node,
+                                         unsigned shard, const struct assessment *assessment) {
+    const struct shard_inventory *own = shard_at(node, shard);
+    bool repairs = own->bad_entry.cause == BAD_ENTRY_INVALID && assessment->has_quorum &&
+                   can_catch_up(assessment, own);
+    struct planned_shard planned = {
+        .step = {.shard = (uint16_t)shard,
+                 .source = SOURCE_HALTED_REPLICA,
+                 .node = node->node,
+                 .leader = repairs || may_lead(newest_root(census), node) ? node->node : 0,
+                 .mode = repairs ? MODE_REPAIR : MODE_SUPERSEDE},
+        .copy = own->replica,
+        .holder = shard,
+        .discarded = own->bad_entry};
+    for (unsigned i = 0; i < census->n; i++) {
+        planned.committed =
+            greater(planned.committed, shard_at(census->nodes[i], shard)->committed);
+    }
+    ensure_leader(census, &planned.step);
+    describe_choice(census, assessment, &planned);
+    return planned;
+}
+
+bool recovery_discards(const struct recovery_plan *plan) {
+    for (unsigned i = 0; i < plan->n_shards; i++) {
+        if (plan->shards[i].step.source == SOURCE_HALTED_REPLICA) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static enum error_code refuse_left_out(const struct census *census, unsigned shard,
+                                       struct error *error) {
+    const struct inventory *node = find_discarder(census, shard);
+    return node != NULL ? REFUSE(error, REASON_RECOVERY_NEEDS_DISCARD, .shard = shard,
+                                 .entry = shard_at(node, shard)->bad_entry.index)
+                        : REFUSE(error, REASON_RECOVERY_NEEDS_BACKUP, .shard = shard);
 }
 
 /* --- the plan --------------------------------------------------------------------------------- */
@@ -419,6 +508,9 @@ static uint64_t compute_plan_id(const struct census *census, const struct recove
         const struct planned_shard *shard = &plan->shards[i];
         id = mix_hash(mix_hash(mix_hash(id, shard->step.shard), shard->step.source),
                       shard->step.mode);
+        if (shard->step.source == SOURCE_HALTED_REPLICA) {
+            id = mix_hash(mix_hash(id, shard->discarded.index), shard->discarded.operation);
+        }
         if (shard->step.mode != MODE_REPAIR) {
             id = mix_hash(mix_hash(id, shard->copy.last.index), shard->copy.last.term);
         }
@@ -435,16 +527,29 @@ bool recovery_only_repairs(const struct recovery_plan *plan) {
     return true;
 }
 
-static enum error_code decide_shard(const struct census *census, unsigned number, bool allows_empty,
-                                    struct recovery_plan *plan, struct error *error) {
+static enum error_code decide_shard(const struct census *census, unsigned number,
+                                    struct recovery_consent consent, struct recovery_plan *plan,
+                                    struct error *error) {
     const struct assessment assessment = assess_shard(census, number);
-    if (assessment.can_heal) {
+    const struct inventory *discarder = find_discarder(census, number);
+    if (assessment.can_heal && (discarder == NULL || !consent.allows_discard)) {
         return ERROR_NONE;
     }
-    if (is_changing(census, number, assessment.has_quorum)) {
+    /* A replica that is still running will either apply a bad entry or halt too. An election would
+     * add an entry to the log, and so change the plan. */
+    bool awaits_election = discarder != NULL && consent.allows_discard && assessment.has_quorum &&
+                           !assessment.has_leader;
+    if (assessment.can_heal || awaits_election ||
+        is_changing(census, number, assessment.has_quorum)) {
         return REFUSE(error, REASON_RECOVERY_UNSETTLED, .shard = number);
     }
-    struct planned_shard shard = plan_shard(census, plan, number, &assessment);
+    if (discarder != NULL && !consent.allows_discard) {
+        shard_set_add(&plan->corrupt, number);
+        return ERROR_NONE;
+    }
+    struct planned_shard shard = discarder != NULL
+                                     ? plan_discard(census, discarder, number, &assessment)
+                                     : plan_shard(census, plan, number, &assessment);
     bool is_intact_source =
         shard.step.source != SOURCE_NONE && shard.step.source != SOURCE_CORRUPT_REPLICA;
     /* A shard that still serves most of its data is never emptied. */
@@ -455,7 +560,7 @@ static enum error_code decide_shard(const struct census *census, unsigned number
     if (shard.step.leader == 0) {
         return REFUSE(error, REASON_RECOVERY_NEEDS_VOTER);
     }
-    if (shard.step.source == SOURCE_NONE && allows_empty) {
+    if (shard.step.source == SOURCE_NONE && consent.allows_empty) {
         shard.step.source = SOURCE_EMPTY;
         shard.step.node = shard.step.leader;
     }
@@ -463,7 +568,7 @@ static enum error_code decide_shard(const struct census *census, unsigned number
     return ERROR_NONE;
 }
 
-enum error_code recovery_decide(const struct census *census, bool allows_empty,
+enum error_code recovery_decide(const struct census *census, struct recovery_consent consent,
                                 struct recovery_plan *plan, struct error *error) {
     unsigned n_shards = lacks_root(census) ? 1 : slot_map_shards(census->slots);
     plan->id = 0;
@@ -472,7 +577,7 @@ enum error_code recovery_decide(const struct census *census, bool allows_empty,
     plan->corrupt = (struct shard_set){0};
     enum error_code code = check_nodes(census, error);
     for (unsigned i = 0; i < n_shards && code == ERROR_NONE; i++) {
-        code = decide_shard(census, i, allows_empty, plan, error);
+        code = decide_shard(census, i, consent, plan, error);
     }
     if (code != ERROR_NONE) {
         return code;
@@ -480,8 +585,7 @@ enum error_code recovery_decide(const struct census *census, bool allows_empty,
     if (plan->n_shards == 0) {
         return shard_set_is_empty(&plan->corrupt)
                    ? REFUSE(error, REASON_QUORUM_INTACT)
-                   : REFUSE(error, REASON_RECOVERY_NEEDS_BACKUP,
-                            .shard = shard_set_next(&plan->corrupt, 0));
+                   : refuse_left_out(census, shard_set_next(&plan->corrupt, 0), error);
     }
     if (!recovery_only_repairs(plan)) {
         find_lost_directories(census, plan);
@@ -495,6 +599,9 @@ static enum error_code check_source(const struct inventory *node, const struct p
                                     struct error *error) {
     const struct recovery_step *step = &shard->step;
     const struct shard_inventory *own = shard_at(node, step->shard);
+    if (step->source == SOURCE_HALTED_REPLICA && !node->knows_bad_entries) {
+        return REFUSE(error, REASON_DISCARD_NEEDS_UPGRADE, .node = node->node);
+    }
     if (!node->is_extended) {
         return step->mode == MODE_SUPERSEDE && is_usable(own) && !is_intact(own)
                    ? REFUSE(error, REASON_RECOVERY_NEEDS_UPGRADE, .node = node->node,

@@ -35,7 +35,7 @@ struct coordinator {
     struct census census;
     struct survey *survey;      /* allocated on first use */
     struct recovery_plan *plan; /* likewise; the latest one */
-    bool allows_empty;
+    struct recovery_consent consent;
     uint64_t confirmed; /* the id of the latest confirmed plan, or 0 */
     uint64_t confirmed_ms;
     struct error outcome;  /* of that plan */
@@ -121,11 +121,13 @@ static void send_survey(struct coordinator *coordinator) {
         if (id != config->node_id && level >= MACHINE_LEVEL_4) {
             struct buffer header = {0};
             survey->is_extended = level >= MACHINE_LEVEL_5;
+            survey->knows_bad_entries = level >= MACHINE_LEVEL_6;
             survey_encode(survey, &header);
             registry_send(coordinator->registry, id, PEER_MESSAGE_SURVEY, &header);
         }
     }
     survey->is_extended = true;
+    survey->knows_bad_entries = true;
     record_inventory(coordinator, participant_answer(coordinator->participant, survey));
 }
 
@@ -162,7 +164,7 @@ static void enter_phase(struct coordinator *coordinator, enum phase phase) {
 
 static enum error_code check_unchanged(struct coordinator *coordinator, struct error *error) {
     enum error_code code =
-        recovery_decide(&coordinator->census, coordinator->allows_empty, coordinator->plan, error);
+        recovery_decide(&coordinator->census, coordinator->consent, coordinator->plan, error);
     if (code != ERROR_NONE) {
         return code;
     }
@@ -350,7 +352,7 @@ static void write_id(struct buffer *out, const char *name, uint64_t id) {
 
 static void write_shard(const struct planned_shard *shard, const struct slot_map *slots,
                         struct buffer *out, int version) {
-    resp_write_map(out, 18, version);
+    resp_write_map(out, 21, version);
     resp_write_number_field(out, "shard", shard->step.shard);
     resp_write_text_field(out, "source", recovery_source_name(&shard->step));
     resp_write_number_field(out, "node", shard->step.node);
@@ -369,6 +371,9 @@ static void write_shard(const struct planned_shard *shard, const struct slot_map
     resp_write_number_field(out, "unused_log_index", shard->logged);
     resp_write_number_field(out, "unused_log_node", shard->log_node);
     resp_write_number_field(out, "could_replay", shard->could_replay);
+    resp_write_number_field(out, "entry", shard->discarded.index);
+    resp_write_number_field(out, "operation", shard->discarded.operation);
+    resp_write_text_field(out, "cause", bad_entry_cause_name(shard->discarded.cause));
 }
 
 static void write_plan(const struct coordinator *coordinator, struct buffer *out, int version) {
@@ -434,8 +439,7 @@ static enum error_code check_ready(const struct coordinator *coordinator, struct
 
 static enum error_code decide(struct coordinator *coordinator, struct error *error) {
     struct recovery_plan *plan = coordinator->plan;
-    enum error_code code =
-        recovery_decide(&coordinator->census, coordinator->allows_empty, plan, error);
+    enum error_code code = recovery_decide(&coordinator->census, coordinator->consent, plan, error);
     if (code == ERROR_NONE && !has_level(coordinator) && !recovery_only_repairs(plan)) {
         plan->id = 0;
         return REFUSE(error, REASON_RECOVERY_NEEDS_LEVEL, .level = MACHINE_LEVEL_4);
@@ -443,7 +447,7 @@ static enum error_code decide(struct coordinator *coordinator, struct error *err
     return code == ERROR_NONE ? recovery_check_sources(&coordinator->census, plan, error) : code;
 }
 
-static enum error_code make_plan(struct coordinator *coordinator, bool allows_empty,
+static enum error_code make_plan(struct coordinator *coordinator, struct recovery_consent consent,
                                  struct error *error) {
     /* A node that has just started would take the peers that it has not reached yet for lost. */
     if (!fences_allow_leading(coordinator->fences)) {
@@ -458,7 +462,7 @@ static enum error_code make_plan(struct coordinator *coordinator, bool allows_em
     }
     enum error_code code = check_complete(coordinator, error);
     if (code == ERROR_NONE) {
-        coordinator->allows_empty = allows_empty;
+        coordinator->consent = consent;
         code = decide(coordinator, error);
         enter_phase(coordinator, PHASE_IDLE);
     }
@@ -467,9 +471,12 @@ static enum error_code make_plan(struct coordinator *coordinator, bool allows_em
 
 /* The lost nodes may have the only copies of a shard, so they are fenced only if all have a source.
  */
-static enum error_code confirm(struct coordinator *coordinator, uint64_t id, struct error *error) {
+static enum error_code confirm(struct coordinator *coordinator,
+                               const struct recover_request *request, struct error *error) {
     const struct recovery_plan *plan = coordinator->plan;
-    if (plan == NULL || id == 0 || plan->id != id) {
+    uint64_t id = request->plan;
+    if (plan == NULL || id == 0 || plan->id != id ||
+        recovery_discards(plan) != request->allows_discard) {
         return REFUSE(error, REASON_RECOVERY_PLAN_CHANGED);
     }
     for (unsigned i = 0; i < plan->n_shards; i++) {
@@ -497,9 +504,10 @@ enum error_code coordinator_command(struct coordinator *coordinator,
     enum error_code code = check_ready(coordinator, error);
     if (code == ERROR_NONE && request->kind == RECOVER_CONFIRM) {
         resp_write_simple(out, "OK");
-        return confirm(coordinator, request->plan, error);
+        return confirm(coordinator, request, error);
     }
-    code = code == ERROR_NONE ? make_plan(coordinator, request->allows_empty, error) : code;
+    const struct recovery_consent consent = {request->allows_empty, request->allows_discard};
+    code = code == ERROR_NONE ? make_plan(coordinator, consent, error) : code;
     if (code == ERROR_NONE) {
         write_plan(coordinator, out, version);
     }

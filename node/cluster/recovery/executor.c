@@ -1,6 +1,7 @@
 #include "node/cluster/recovery/executor.h"
 
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "base/mem.h"
 #include "node/cluster/heal/healer.h"
@@ -77,6 +78,15 @@ static void fail(struct task *task, const char *reason) {
 
 static struct shard *replica_of(const struct task *task) {
     return shards_get(task->executor->shards, task->step.shard);
+}
+
+static void fail_halted(struct task *task, const char *otherwise) {
+    const struct bad_entry *bad = &replica_of(task)->bad_entry;
+    char reason[ERROR_MESSAGE_SIZE];
+    snprintf(reason, sizeof reason,
+             "the replica has halted at log entry %" PRIu64 "; see docs/bad-entries.md",
+             bad->index);
+    fail(task, bad->cause != BAD_ENTRY_NONE ? reason : otherwise);
 }
 
 /* --- preparing -------------------------------------------------------------------------------- */
@@ -169,6 +179,16 @@ static void halt_superseded(const struct executor *executor, unsigned shard) {
     }
 }
 
+/* A replica that restarted with more memory would otherwise apply the discarded operation. */
+static void prevent_retry(const struct executor *executor, unsigned shard, uint64_t index) {
+    struct error error = {0};
+    if (shard < shards_count(executor->shards) &&
+        shard_prepare_discard(shards_get(executor->shards, shard), index, &error) != ERROR_NONE) {
+        say_warn("cannot save the record of a bad entry", "shard=%u reason=%s", shard,
+                 error.message);
+    }
+}
+
 void executor_start(struct executor *executor, const struct survey *order) {
     free_tasks(executor);
     executor->failure = (struct error){0};
@@ -177,6 +197,7 @@ void executor_start(struct executor *executor, const struct survey *order) {
         const struct recovery_step step = order->steps[i];
         if (step.mode == MODE_SUPERSEDE) {
             halt_superseded(executor, step.shard);
+            prevent_retry(executor, step.shard, order->point.index);
         }
         if (step.node == executor->local->id || step.leader == executor->local->id) {
             add_task(executor, step, order->point);
@@ -274,12 +295,30 @@ static void begin_replay(struct task *task) {
     }
 }
 
+static void begin_discard(struct task *task) {
+    struct shard *replica = replica_of(task);
+    struct error error = {0};
+    bool repairs = task->step.mode == MODE_REPAIR;
+    if (replica->is_replacing || shard_is_applying(replica) || shard_is_reopening(replica)) {
+        return;
+    }
+    if (!repairs && !write_members(task)) {
+        fail(task, "this node's replica of shard 0 does not list the new leader");
+    } else if (shard_begin_discard(replica, repairs ? NULL : &task->point, &error) != ERROR_NONE) {
+        fail(task, error.message);
+    } else {
+        task->state = TASK_RUNNING;
+    }
+}
+
 static void begin(struct task *task) {
     const struct executor *executor = task->executor;
     const struct task *parent = task->step.source == SOURCE_PARENT ? parent_task(task) : NULL;
     if (task->step.node != executor->local->id) {
         task->state = TASK_RUNNING;
         shard_begin_recovery(replica_of(task), &task->point, true);
+    } else if (task->step.source == SOURCE_HALTED_REPLICA) {
+        begin_discard(task);
     } else if (task->needs_base) {
         begin_replay(task);
     } else if (parent != NULL && parent->state == TASK_FAILED) {
@@ -336,7 +375,7 @@ static void run_replay(struct task *task, bool has_coordinator) {
         uint64_t first = log_state(shards_log(task->executor->shards), task->step.shard).first;
         await_snapshot(task, task->step.base_node, first - 1, has_coordinator);
     } else if (replica->recovery.step == RECOVERY_NONE && shard_is_quarantined(replica)) {
-        fail(task, "the log could not be replayed on top of the copy");
+        fail_halted(task, "the log could not be replayed on top of the copy");
     } else if (replica->recovery.step == RECOVERY_NONE) {
         task->needs_base = false;
         task->state = TASK_DONE;
@@ -351,15 +390,15 @@ static void run(struct task *task, bool has_coordinator) {
     struct shard *replica = replica_of(task);
     shards_set_active(task->executor->shards, task->step.shard, true);
     shard_advance_recovery(replica);
-    if (task->needs_base) {
+    if (task->needs_base || task->step.mode == MODE_REPAIR) {
         run_replay(task, has_coordinator);
     } else if (replica->recovery.step == RECOVERY_DURABLE) {
         finish(task);
     } else if (replica->recovery.step == RECOVERY_RECEIVING) {
         await_snapshot(task, task->step.node, task->point.index, has_coordinator);
     } else if (replica->recovery.step == RECOVERY_NONE) {
-        fail(task,
-             shard_is_halted(replica) ? "the replica is corrupt" : "the shard has a leader again");
+        fail_halted(task, shard_is_halted(replica) ? "the replica is corrupt"
+                                                   : "the shard has a leader again");
     }
 }
 

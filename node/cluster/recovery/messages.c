@@ -2,7 +2,7 @@
 
 #include "node/cluster/join/restore_base.h"
 
-enum { SURVEY_EXTENDED = 0x100 };
+enum { SURVEY_EXTENDED = 0x100, SURVEY_BAD_ENTRIES = 0x200 };
 
 static void put_position(struct buffer *out, struct log_position position) {
     buffer_put_u64(out, position.index);
@@ -91,6 +91,28 @@ static void read_inventory_extension(struct reader *reader, struct inventory *in
     }
 }
 
+/* The count keeps this part from being empty for a node without data. */
+static void put_bad_entries(struct buffer *out, const struct inventory *inventory) {
+    buffer_put_u16(out, inventory->n_shards);
+    for (unsigned i = 0; i < inventory->n_shards; i++) {
+        const struct bad_entry *bad = &inventory->shards[i].bad_entry;
+        buffer_put_u64(out, bad->index);
+        buffer_put_u32(out, bad->operation);
+        buffer_put_u16(out, (uint16_t)bad->cause);
+    }
+}
+
+static void read_bad_entries(struct reader *reader, struct inventory *inventory) {
+    uint16_t n = reader_u16(reader);
+    reader->failed |= n != inventory->n_shards;
+    for (unsigned i = 0; i < inventory->n_shards; i++) {
+        struct bad_entry *bad = &inventory->shards[i].bad_entry;
+        bad->index = reader_u64(reader);
+        bad->operation = reader_u32(reader);
+        bad->cause = (enum bad_entry_cause)read_at_most(reader, BAD_ENTRY_FATAL);
+    }
+}
+
 void inventory_encode(const struct inventory *inventory, struct buffer *out) {
     buffer_put_u64(out, inventory->round);
     buffer_put_u32(out, inventory->node);
@@ -118,6 +140,9 @@ void inventory_encode(const struct inventory *inventory, struct buffer *out) {
     }
     if (inventory->is_extended) {
         put_inventory_extension(out, inventory);
+    }
+    if (inventory->knows_bad_entries) {
+        put_bad_entries(out, inventory);
     }
 }
 
@@ -153,6 +178,10 @@ bool inventory_decode(struct slice bytes, struct inventory *inventory) {
     if (inventory->is_extended) {
         read_inventory_extension(&reader, inventory);
     }
+    inventory->knows_bad_entries = reader.rest.size > 0;
+    if (inventory->knows_bad_entries) {
+        read_bad_entries(&reader, inventory);
+    }
     return reader_done(&reader);
 }
 
@@ -172,7 +201,8 @@ static void read_survey_extension(struct reader *reader, struct survey *survey) 
         struct recovery_step *step = &survey->steps[i];
         step->mode = (enum recovery_mode)read_at_most(reader, MODE_REPAIR);
         step->base_node = reader_u32(reader);
-        reader->failed |= step->mode == MODE_REPAIR && step->base_node == 0;
+        reader->failed |= step->mode == MODE_REPAIR && step->base_node == 0 &&
+                          step->source != SOURCE_HALTED_REPLICA;
     }
     survey->max_age_ms = reader_u64(reader);
     for (unsigned i = 0; i < SHARD_SET_WORDS; i++) {
@@ -182,7 +212,8 @@ static void read_survey_extension(struct reader *reader, struct survey *survey) 
 
 void survey_encode(const struct survey *survey, struct buffer *out) {
     buffer_put_u64(out, survey->round);
-    buffer_put_u16(out, (uint16_t)(survey->kind | (survey->is_extended ? SURVEY_EXTENDED : 0)));
+    buffer_put_u16(out, (uint16_t)(survey->kind | (survey->is_extended ? SURVEY_EXTENDED : 0) |
+                                   (survey->knows_bad_entries ? SURVEY_BAD_ENTRIES : 0)));
     buffer_put_u64(out, survey->ballot);
     put_position(out, survey->point);
     buffer_put_u16(out, survey->n_steps);
@@ -201,8 +232,10 @@ void survey_encode(const struct survey *survey, struct buffer *out) {
 bool survey_decode(struct slice bytes, struct survey *survey) {
     struct reader reader = reader_make(bytes);
     *survey = (struct survey){.round = reader_u64(&reader)};
-    unsigned kind = read_at_most(&reader, SURVEY_EXTENDED | SURVEY_CLEAN_UP);
-    survey->is_extended = kind >= SURVEY_EXTENDED;
+    unsigned kind = read_at_most(&reader, SURVEY_BAD_ENTRIES | SURVEY_EXTENDED | SURVEY_CLEAN_UP);
+    survey->is_extended = (kind & SURVEY_EXTENDED) != 0;
+    survey->knows_bad_entries = (kind & SURVEY_BAD_ENTRIES) != 0;
+    reader.failed |= survey->knows_bad_entries && !survey->is_extended;
     survey->kind = (enum survey_kind)(kind % SURVEY_EXTENDED);
     reader.failed |= survey->kind > SURVEY_CLEAN_UP;
     survey->ballot = reader_u64(&reader);
@@ -211,7 +244,7 @@ bool survey_decode(struct slice bytes, struct survey *survey) {
     for (unsigned i = 0; i < survey->n_steps; i++) {
         struct recovery_step *step = &survey->steps[i];
         step->shard = read_at_most(&reader, LIMIT_SHARDS - 1);
-        step->source = (enum recovery_source)read_at_most(&reader, SOURCE_PARENT);
+        step->source = (enum recovery_source)read_at_most(&reader, SOURCE_HALTED_REPLICA);
         step->node = reader_u32(&reader);
         step->leader = reader_u32(&reader);
         reader.failed |=

@@ -3,7 +3,7 @@
  *
  * Fields that are marked "extended" are exchanged only between nodes whose release supports feature
  * level 5. The level does not have to be enabled, because these fields change no replicated state.
- */
+ * The fields about bad entries follow the same rule with level 6. */
 #pragma once
 
 #include "node/cluster/state/fences.h"
@@ -49,6 +49,7 @@ struct shard_inventory {
     struct log_position log_last;
     uint64_t staged_bytes;
     uint8_t checks;
+    struct bad_entry bad_entry; /* at which the replica has halted */
 };
 
 struct known_directory {
@@ -79,6 +80,7 @@ struct inventory {
     bool lacks_space; /* The fences or the steps are waiting for disk space. */
     bool cannot_verify;
     uint64_t free_bytes;
+    bool knows_bad_entries;
 };
 
 enum recovery_source {
@@ -87,7 +89,8 @@ enum recovery_source {
     SOURCE_REPLICA,
     SOURCE_CORRUPT_REPLICA,
     SOURCE_STAGED,
-    SOURCE_PARENT
+    SOURCE_PARENT,
+    SOURCE_HALTED_REPLICA /* It discards the operation at which it has halted. */
 };
 
 enum recovery_mode {
@@ -124,7 +127,8 @@ struct survey {
     struct recovery_step steps[LIMIT_SHARDS]; /* by ascending shard */
     /* Extended, which is encoded as a flag in `kind`. */
     bool is_extended;
-    uint64_t max_age_ms; /* An older verification has to be repeated. */
+    bool knows_bad_entries; /* another such flag */
+    uint64_t max_age_ms;    /* An older verification has to be repeated. */
     struct shard_set to_verify;
     /* This is last in both forms, because it has no length. */
     struct fence_list fences;

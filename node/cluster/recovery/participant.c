@@ -118,7 +118,9 @@ static uint8_t flags_of(const struct shard *replica) {
     flags |= group_grants_votes(group) ? REPLICA_GRANTS_VOTES : 0;
     flags |= shard_is_quarantined(replica) ? REPLICA_CORRUPT : 0;
     flags |= shard_is_halted(replica) ? REPLICA_HALTED : 0;
-    flags |= replica->is_replacing || group_is_installing(group) ? REPLICA_BEING_REPLACED : 0;
+    flags |= replica->is_replacing || group_is_installing(group) || shard_is_reopening(replica)
+                 ? REPLICA_BEING_REPLACED
+                 : 0;
     if (!group_is_started(group)) {
         flags |= shard_is_halted(replica) ? REPLICA_UNOPENED : REPLICA_BEING_REPLACED;
     }
@@ -131,6 +133,7 @@ static void describe_shard(const struct participant *participant, unsigned shard
     const struct announcement *announced = locator_announcement(participant->locator, shard);
     uint64_t voters[LIMIT_NODES];
     to->flags = flags_of(replica);
+    to->bad_entry = replica->bad_entry;
     to->replica = copy_of(&replica->state);
     to->replica.last = group_last_position(replica->group);
     to->log_last = to->replica.last;
@@ -248,6 +251,7 @@ struct inventory *participant_answer(struct participant *participant, const stru
     }
     struct inventory *inventory = take_inventory(participant, survey->round);
     inventory->is_extended = survey->is_extended;
+    inventory->knows_bad_entries = survey->knows_bad_entries;
     verifier_answer(participant->verifier, survey, inventory);
     if (survey->kind == SURVEY_CLEAN_UP && survey->ballot >= participant->promised_ballot) {
         remove_staged(participant);
@@ -302,7 +306,7 @@ enum error_code participant_list_projects(struct participant *participant,
     unsigned holder = (unsigned)request->holder;
     struct shard *replica = shards_get(shards, holder);
     bool needs_flush = replica->state.flushed_index < replica->state.applied_index &&
-                       !shard_cannot_write_files(replica);
+                       !shard_cannot_write_files(replica) && !shard_is_halted(replica);
     if (!request->is_staged && (needs_flush || replica->is_replacing)) {
         shard_flush(replica);
         return REFUSE(error, REASON_RECOVERY_WAITING, .node = participant->local->id);

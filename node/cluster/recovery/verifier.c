@@ -65,7 +65,9 @@ static void on_scrubbed(struct shard_scrub *scrub, const struct job *job) {
 
 static void verify_replica(struct verifier *verifier, unsigned shard) {
     struct shard *replica = shards_get(verifier->shards, shard);
-    if (shard_is_quarantined(replica) || replica->state.applied_index == 0) {
+    bool is_consistent = shard_has_bad_entry(replica) ? !shard_is_reopening(replica)
+                                                      : !shard_is_quarantined(replica);
+    if (!is_consistent || replica->state.applied_index == 0) {
         shard_set_remove(&verifier->replicas.waiting, shard);
         return;
     }

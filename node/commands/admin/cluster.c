@@ -308,10 +308,12 @@ static bool parse_recover(const struct call *call, struct recover_request *reque
     unsigned n = call->argc - 2;
     if (slice_equal_nocase(words[0], "PLAN")) {
         request->kind = RECOVER_PLAN;
-        request->allows_empty = n == 2 && slice_equal_nocase(words[1], "ALLOWEMPTY");
-        return n == 1 || request->allows_empty;
+        request->allows_empty = n >= 2 && slice_equal_nocase(words[1], "ALLOWEMPTY");
+        request->allows_discard = slice_equal_nocase(words[n - 1], "DISCARD");
+        return n == 1U + request->allows_empty + request->allows_discard;
     }
-    if (slice_equal_nocase(words[0], "CONFIRM") && n == 2) {
+    request->allows_discard = slice_equal_nocase(words[0], "DISCARD");
+    if ((request->allows_discard || slice_equal_nocase(words[0], "CONFIRM")) && n == 2) {
         request->kind = RECOVER_CONFIRM;
         if (!number_parse_hex(words[1], &request->plan)) {
             request->plan = 0; /* matches no plan */

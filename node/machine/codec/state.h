@@ -78,6 +78,10 @@ struct machine_work {
     struct extra_work *extra; /* The owner frees this. */
     unsigned n_extra;
     unsigned extra_capacity;
+    /* The entry that is being applied, and its operation (from 1; 0 between operations). Other
+     * threads and signal handlers read them. */
+    _Atomic uint64_t index;
+    _Atomic uint32_t operation;
     /* During a machine_result_cb, these describe the command. */
     struct slice project;
     bool is_pop; /* It is the operation that blocking pops use. */

@@ -1,5 +1,6 @@
 /* Applies log entries and executes reads. */
 #include <inttypes.h>
+#include <stdatomic.h>
 
 #include "base/threshold.h"
 #include "node/machine/codec/project_name.h"
@@ -153,6 +154,13 @@ static void apply_next(struct operation_context *context, struct gateway_request
     result_free(&result);
 }
 
+/* Lets the node find out which operation has ended the process. */
+static inline void publish_operation(struct machine_work *work, uint32_t operation) {
+    if (work != NULL) {
+        atomic_store_explicit(&work->operation, operation, memory_order_relaxed);
+    }
+}
+
 static enum error_code apply_batch(struct executor *executor, const struct machine_entry *entry,
                                    const struct apply_options *options, struct error *error) {
     struct command_batch batch;
@@ -168,12 +176,15 @@ static enum error_code apply_batch(struct executor *executor, const struct machi
     executor->keyspace->n_lookups = 0;
     executor->keyspace->earlier_bytes = lsm_memory(executor->keyspace->lsm).changed_bytes;
     advance_clock(&context, batch.time_ms);
+    uint32_t operation = 0;
     while (batch.count > 0 && context.code == ERROR_NONE) {
         struct prefetch next;
         context.code = prefetch_next(executor->keyspace, &batch, true, &next, error);
         for (unsigned i = 0; i < next.n && context.code == ERROR_NONE; i++) {
+            publish_operation(executor->keyspace->work, ++operation);
             apply_next(&context, next.request_ids[i], &next.commands[i], options);
         }
+        publish_operation(executor->keyspace->work, 0);
         if (options->rows_limit != UINT64_MAX) {
             lsm_shrink_in_request(executor->keyspace->lsm, options->rows_limit);
         }
@@ -188,6 +199,9 @@ static enum error_code apply_entry(struct executor *executor, const struct machi
     struct machine_state *state = &executor->catalog->state;
     uint64_t clock_before_ms = state->clock_ms;
     ASSERT(entry->index == state->applied_index + 1);
+    if (executor->keyspace->work != NULL) {
+        atomic_store_explicit(&executor->keyspace->work->index, entry->index, memory_order_relaxed);
+    }
     if (entry->term != state->applied_term) {
         credits_begin_term(&executor->credits);
     }
