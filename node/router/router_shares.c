@@ -17,6 +17,7 @@ enum {
     SHARE_ACTIVE_MS = 2000,   /* Another project counts as active for this long after a request. */
     LONG_JOB_US = 300000,
     WAITER_SILENCE_MS = 1000, /* A gateway that no longer asks loses its place. */
+    SHARES_MAX = 64,          /* Each read searches the list. */
     WAITERS_MAX = 16
 };
 
@@ -83,22 +84,45 @@ static uint64_t before(uint64_t time, uint64_t duration) {
     return time > duration ? time - duration : 0;
 }
 
+static uint64_t idle_since_ms(const struct share *share) {
+    return later(later(share->rest_until_us[false], share->rest_until_us[true]) / 1000,
+                 share->ended_ms);
+}
+
+static void share_free(struct share *share) {
+    list_remove(&share->link);
+    mem_free(share);
+}
+
+static struct share *add_share(struct route *route, uint64_t project) {
+    struct share *idlest = NULL;
+    unsigned n = 0;
+    LIST_EACH(struct share, other, &route->shares, link) {
+        idlest = n++ == 0 || idle_since_ms(other) < idle_since_ms(idlest) ? other : idlest;
+    }
+    if (n == SHARES_MAX) {
+        share_free(idlest);
+    }
+    struct share *share = mem_zalloc(1, sizeof *share);
+    share->project = project;
+    list_push(&route->shares, &share->link);
+    return share;
+}
+
 static void charge(struct route *route, const struct extra_work *work, bool is_write) {
     uint64_t project = router_project_hash(route->router, work->project);
     uint64_t now_us = router_now(route->router) * 1000;
     struct share *share = find_share(route, project);
     bool is_first = share == NULL;
-    if (is_first) {
-        share = mem_zalloc(1, sizeof *share);
-        share->project = project;
-        list_push(&route->shares, &share->link);
-    }
+    share = is_first ? add_share(route, project) : share;
     share->began_ms = before(now_us, work->us) / 1000;
     share->ended_ms = now_us / 1000;
     share->has_writes = share->has_writes || is_write;
     share->long_until_ms =
         work->us >= LONG_JOB_US ? share->ended_ms + SHARE_KEEP_MS : share->long_until_ms;
-    if (!is_first && is_contended(route, share)) {
+    /* The reads of scripts continue during a rest, and must not prolong it for ever. */
+    if (!is_first && is_contended(route, share) &&
+        (is_write || share->ended_ms >= share->rest_until_us[false] / 1000)) {
         /* Writes are not paced before their credit is spent, so old rest must not pile up. */
         uint64_t from_us = later(share->rest_until_us[is_write],
                                  before(now_us, work->us + THRESHOLD(SHARE_BURST_US)));
@@ -244,10 +268,8 @@ bool router_take_script_turn(struct router *router, unsigned shard, struct slice
 
 void shares_tick(struct route *route, uint64_t now_ms) {
     LIST_EACH_SAFE(struct share, share, &route->shares, link) {
-        uint64_t rested_ms = later(share->rest_until_us[false], share->rest_until_us[true]) / 1000;
-        if (now_ms > later(rested_ms, share->ended_ms) + SHARE_KEEP_MS) {
-            list_remove(&share->link);
-            mem_free(share);
+        if (now_ms > idle_since_ms(share) + SHARE_KEEP_MS) {
+            share_free(share);
         }
     }
     if (now_ms >= route->renew_reads_ms && route->shard->state.level >= MACHINE_LEVEL_6) {
@@ -265,7 +287,6 @@ bool router_is_contended(const struct router *router, unsigned shard) {
 
 void shares_free(struct route *route) {
     LIST_DRAIN(struct share, share, &route->shares, link) {
-        list_remove(&share->link);
-        mem_free(share);
+        share_free(share);
     }
 }
