@@ -258,6 +258,10 @@ export interface DailyUsage {
 export interface ProjectLimits {
   requestsPerSecond: number | null;
   maxConnections: number | null;
+  /** The CPU time of one script. */
+  scriptTimeMs?: number | null;
+  /** The units of work of one request. */
+  maxWork?: number | null;
   state: 'active' | 'readonly' | 'suspended';
 }
 

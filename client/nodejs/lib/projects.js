@@ -165,7 +165,13 @@ class Projects {
    */
   async limits(name, options) {
     const fields = fieldsOf(await this.#run(['LIMITS', check.projectName(name)], options));
-    return { requestsPerSecond: fields.requests_per_second, maxConnections: fields.max_connections, state: fields.state };
+    return {
+      requestsPerSecond: fields.requests_per_second,
+      maxConnections: fields.max_connections,
+      state: fields.state,
+      scriptTimeMs: fields.script_time_ms ?? null,
+      maxWork: fields.max_work ?? null,
+    };
   }
 
   /**
@@ -174,11 +180,14 @@ class Projects {
    * @param {CallOptions} [options]
    */
   async setLimits(name, limits, options) {
-    const { requestsPerSecond, maxConnections, state } = optionsOf(limits, ['requestsPerSecond', 'maxConnections', 'state']) ?? {};
+    const { requestsPerSecond, maxConnections, state, scriptTimeMs, maxWork } =
+      optionsOf(limits, ['requestsPerSecond', 'maxConnections', 'state', 'scriptTimeMs', 'maxWork']) ?? {};
     await this.#run([
       'SET-LIMITS', check.projectName(name),
       ...limitWords('RATE', requestsPerSecond, 'requestsPerSecond'),
       ...limitWords('CONNECTIONS', maxConnections, 'maxConnections'),
+      ...limitWords('SCRIPT-TIME', scriptTimeMs, 'scriptTimeMs'),
+      ...limitWords('WORK', maxWork, 'maxWork'),
       ...(state === undefined ? [] : ['STATE', state]),
     ], options);
   }

@@ -39,9 +39,11 @@ test('limits are set, and usage is read by day', async () => {
   const name = projectName();
   const kv = platform.project(name, { create: true });
   await kv.set('a', 1);
-  await projects.setLimits(name, { requestsPerSecond: 500, maxConnections: 9 });
+  await projects.setLimits(name, { requestsPerSecond: 500, maxConnections: 9, scriptTimeMs: 200, maxWork: 2e6 });
   await projects.setLimits(name, { maxConnections: null, state: 'readonly' });
-  assert.deepEqual(await projects.limits(name), { requestsPerSecond: 500, maxConnections: null, state: 'readonly' });
+  assert.deepEqual(await projects.limits(name), {
+    requestsPerSecond: 500, maxConnections: null, state: 'readonly', scriptTimeMs: 200, maxWork: 2e6,
+  });
   await assert.rejects(kv.set('a', 2), { code: 'PERMISSION', message: /read-only/ });
   await assert.rejects(kv.usage({ from: 'today' }), TypeError);
   const { port1, port2 } = new MessageChannel();
