@@ -185,7 +185,8 @@ static void send_grant(struct router *router, struct backlog *backlog, const str
                                              : is_urgent(first)  ? COMMAND_FLAG_URGENT
                                                                  : 0,
                                     .project = command_project(buffer_slice(&first->command))};
-    bool is_alone = router_is_sole_project(router_route_of(router, first), backlog->project);
+    bool is_alone =
+        router_is_sole_project(router_route(router, backlog->shard, false), backlog->project);
     uint64_t credit = is_alone ? THRESHOLD(GRANT_ALONE) : THRESHOLD(GRANT_SHARED);
     credit = is_urgent(first) ? 1 : credit;
     backlog->grant = (struct op){.shard = backlog->shard,

@@ -51,8 +51,7 @@ uint64_t router_other_project_ms(const struct route *route, uint64_t project) {
 bool router_is_sole_project(const struct route *route, uint64_t project) {
     uint64_t now_ms = router_now(route->router);
     return is_sole_recent_user(&route->router->shards, route->number, now_ms) &&
-           is_sole_recent_user(&router_route(route->router, route->number, false)->projects,
-                               project, now_ms);
+           is_sole_recent_user(&route->projects, project, now_ms);
 }
 
 /* Even the only active project has a limit, because the next project's first write has to wait for

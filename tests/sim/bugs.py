@@ -515,6 +515,14 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a project's flood goes on its way at once although others use the shard",
         "scenario/a_flood_beside_another_project", "node/router/router_window.c",
         "is_sole_recent_user(&route->projects, project, now_ms);", "project != 0;"),
+    "costly-reads-never-rest": (
+        "a project's costly reads run without a rest although others use the shard",
+        "scenario/a_costly_project_rests", "node/router/router_shares.c",
+        "return share != NULL && !share->may_read;", "return share != NULL && share->reading != NULL;"),
+    "purge-outruns-followers": (
+        "the leader purges keys without waiting for a quorum to apply its steps",
+        "scenario/a_costly_purge", "node/replica/shard_expiry.c",
+        "return 2 * n_current <= n_voters;", "return n_current > n_voters;"),
     "read-overtakes-postponed": (
         "a pipelined read runs although the writes before it were postponed",
         "scenario/postponed_writes", "node/router/router_lead.c",
