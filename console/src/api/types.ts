@@ -311,6 +311,7 @@ export interface UsageDay {
     script_cpu_us: number;
     refused: number;
     stored_bytes: number;
+    extra_work: number;
 }
 
 /** Limits apply per node. Null selects the default, and 0 means unlimited. */

@@ -26,6 +26,7 @@ const CHARTS: Chart[] = [
     { title: "Sent to clients", field: "bytes_sent", format: bytes },
     { title: "Script CPU time", field: "script_cpu_us", format: (us) => (us === 0 ? "0" : latency(us)) },
     { title: "Refused requests", field: "refused", format: number },
+    { title: "Extra work of costly requests", field: "extra_work", format: number },
     { title: "Stored size", field: "stored_bytes", format: bytes },
 ];
 
