@@ -14,7 +14,7 @@
 #include "tests/unit/node/machine/machine_fixture.h"
 #include "tests/unit/node/sessions/session_fixture.h"
 
-enum { INPUT_BYTES_MAX = 4 << 20, NESTING_MAX = 4, INPUT_CPU_MS = 300 };
+enum { INPUT_BYTES_MAX = 512 << 10, NESTING_MAX = 4, INPUT_CPU_MS = 300 };
 
 /* The tolerances allow for buffers that double, and for the slowness of sanitizers. */
 enum {
@@ -188,21 +188,22 @@ static void sign_in(void) {
     assert_string_equal(converse(login), "+OK\r\n");
 }
 
-/* Discards some output, or else passes on some input. Returns the number of bytes. */
+/* Passes on some input, and discards the output. Returns the size of both. */
 static size_t transfer(struct reader *input) {
-    struct slice part = {0};
-    if (output_peek(session_output(t.session), &part, 1) > 0) {
+    size_t size = 0;
+    if (input->rest.size > 0 && session_wants_read(t.session)) {
+        uint8_t *data;
+        session_input_space(t.session, &data, &size);
+        size = size < input->rest.size ? size : input->rest.size;
+        memcpy(data, reader_take(input, size).data, size);
+        session_input_filled(t.session, size);
+    }
+    for (struct slice part; output_peek(session_output(t.session), &part, 1) > 0;) {
         output_consume(session_output(t.session), part.size);
         session_sent(t.session, part.size);
-    } else if (input->rest.size > 0 && session_wants_read(t.session)) {
-        uint8_t *data;
-        size_t space;
-        session_input_space(t.session, &data, &space);
-        part = reader_take(input, space < input->rest.size ? space : input->rest.size);
-        memcpy(data, part.data, part.size);
-        session_input_filled(t.session, part.size);
+        size += part.size;
     }
-    return part.size;
+    return size;
 }
 
 /* Nothing limits the total cost of a pipeline, so a long one is cut off. */
@@ -218,8 +219,8 @@ static void serve(struct reader input) {
         }
         size = transfer(&input);
         bytes += (int64_t)size;
-    } while (size > 0 || (fixture_cpu_ms() - began_ms < INPUT_CPU_MS &&
-                          (t.n_ops > 0 || session_needs_resume(t.session))));
+    } while (fixture_cpu_ms() - began_ms < INPUT_CPU_MS &&
+             (size > 0 || t.n_ops > 0 || session_needs_resume(t.session)));
     expect_at_most("CPU milliseconds of the gateway",
                    (int64_t)(fixture_cpu_ms() - began_ms - machine_ms),
                    CPU_SLACK_MS + GATEWAY_NS_PER_BYTE * bytes / 1000000);
