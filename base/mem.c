@@ -157,7 +157,10 @@ void *mem_realloc(void *pointer, size_t size) {
         return large;
     }
     void *moved = realloc(pointer, nonzero_size(size));
-    return moved != NULL ? moved : retry_allocation(pointer, size);
+    if (moved == NULL) {
+        return retry_allocation(pointer, size);
+    }
+    return moved;
 }
 
 char *mem_strdup(const char *text) {
