@@ -599,7 +599,7 @@ TEST(the_rate_of_requests_follows_the_last_seconds) {
     struct request_rate rate = {0};
     assert_int_equal(request_rate_of(rate, BEGIN), 0);
     for (unsigned i = 0; i < N; i++) {
-        request_rate_add(&rate, BEGIN + 1000 * i);
+        request_rate_add(&rate, 1, BEGIN + 1000 * i);
     }
     uint64_t all = N * 1000000 / REQUEST_RATE_MS; /* in 1000 seconds */
     assert_int_equal(request_rate_of(rate, BEGIN + REQUEST_RATE_MS - 1), all);
