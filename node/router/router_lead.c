@@ -112,8 +112,8 @@ static void set_no_space(struct result *result) {
 }
 
 /* Initializes `result` only if it returns true. */
-static bool refuses_write(struct route *route, uint64_t gateway, struct slice command,
-                          struct result *result) {
+static inline bool refuses_write(struct route *route, uint64_t gateway, struct slice command,
+                                 struct result *result) {
     if (refuses_for_space(route, command)) {
         *result = (struct result){0};
         set_no_space(result);

@@ -334,7 +334,7 @@ static enum error_code check_size(struct slice arg, size_t size, const char *wha
                : error_set(error, ERROR_INVALID, "invalid %s size: %zu bytes", what, arg.size);
 }
 
-static enum error_code check_arg(char letter, struct slice arg, struct error *error) {
+static enum error_code check_any_arg(char letter, struct slice arg, struct error *error) {
     switch (letter) {
     case 's':
         return check_size(arg, COMMAND_SESSION_SIZE, "session", error);
@@ -361,6 +361,13 @@ static enum error_code check_arg(char letter, struct slice arg, struct error *er
                    : error_set(error, ERROR_TOOBIG, "pattern of %zu bytes exceeds the limit of %d",
                                arg.size, LIMIT_PATTERN_SIZE);
     }
+}
+
+/* Short keys and values need no function call. */
+static inline enum error_code check_arg(char letter, struct slice arg, struct error *error) {
+    return (letter == 'k' || letter == 'v') && arg.size > 0 && arg.size <= LIMIT_KEY_SIZE
+               ? ERROR_NONE
+               : check_any_arg(letter, arg, error);
 }
 
 /* Returns the type letters of the arguments that the command's flags add. */

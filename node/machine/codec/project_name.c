@@ -14,7 +14,8 @@ static bool is_continuation(uint8_t byte) {
     return (byte & 0xc0) == 0x80;
 }
 
-enum error_code project_name_check(struct slice name, struct error *error) {
+__attribute__((noinline)) static enum error_code check_characters(struct slice name,
+                                                                  struct error *error) {
     if (name.size == 0) {
         return error_set(error, ERROR_INVALID, "a project name must not be empty");
     }
@@ -24,10 +25,6 @@ enum error_code project_name_check(struct slice name, struct error *error) {
             return error_set(error, ERROR_TOOBIG,
                              "project name of %zu bytes has more than %d characters", name.size,
                              LIMIT_PROJECT_CHARACTERS);
-        }
-        if (name.data[at] >= ' ' && name.data[at] < 0x7f) {
-            at++; /* the common case */
-            continue;
         }
         bool is_cut;
         size_t size = utf8_character_size(slice_make(name.data + at, name.size - at), &is_cut);
@@ -41,6 +38,22 @@ enum error_code project_name_check(struct slice name, struct error *error) {
         at += size;
     }
     return ERROR_NONE;
+}
+
+/* Whether all four bytes are between 0x20 and 0x7e. */
+static bool is_printable(uint32_t bytes) {
+    return ((bytes | (bytes + 0x01010101U) | (bytes - 0x20202020U)) & 0x80808080U) == 0;
+}
+
+/* Every operation is decoded several times, so ASCII names are checked four bytes at a time. */
+enum error_code project_name_check(struct slice name, struct error *error) {
+    enum { STEP = sizeof(uint32_t) };
+    bool is_plain = name.size >= STEP && name.size <= LIMIT_PROJECT_CHARACTERS &&
+                    is_printable(bytes_get_u32(name.data + name.size - STEP));
+    for (size_t at = 0; is_plain && at + STEP < name.size; at += STEP) {
+        is_plain = is_printable(bytes_get_u32(name.data + at));
+    }
+    return is_plain ? ERROR_NONE : check_characters(name, error);
 }
 
 struct buffer project_of_scripts(struct slice project) {
