@@ -52,7 +52,9 @@ def cpu_ms(thread: str) -> float:
 def cost_of(cluster: Cluster, command: Command) -> tuple[float, str]:
     """Returns the CPU time of the leader's busiest thread during a command, and that thread."""
     leader = cluster.leader_of(COSTLY)
-    before = {task.path: cpu_ms(task.path) for task in os.scandir(f"/proc/{leader.process.pid}/task")}
+    before = {
+        task.path: cpu_ms(task.path) for task in os.scandir(f"/proc/{leader.process.pid}/task")
+    }
     with leader.client(COSTLY, timeout_s=60) as client:
         client.call(*command)
     return max((cpu_ms(thread) - ms, thread) for thread, ms in before.items())
@@ -84,14 +86,18 @@ def costly_load(cluster: Cluster) -> Iterator[list[object]]:
             thread.join()
 
 
-def observe(cluster: Cluster, project: str, worker: str, replies: list[object], seconds: float) -> Waits:
+def observe(
+    cluster: Cluster, project: str, worker: str, replies: list[object], seconds: float
+) -> Waits:
     waits, began = Waits(), time.monotonic()
     with cluster.leader_of(COSTLY).client(project, timeout_s=60) as client:
         for command in itertools.cycle([("HSET", "h", "f", 1), ("HGET", "h", "f")]):
             before_ms, before = cpu_ms(worker), len(replies)
             waits.errors += isinstance(client.pipeline([command])[0], resp.ReplyError)
             waits.cpu_ms = max(waits.cpu_ms, cpu_ms(worker) - before_ms)
-            waits.costly = max(waits.costly, sum(isinstance(reply, (int, list)) for reply in replies[before:]))
+            waits.costly = max(
+                waits.costly, sum(isinstance(reply, (int, list)) for reply in replies[before:])
+            )
             waits.rate += 1 / seconds
             if time.monotonic() > began + seconds:
                 break
@@ -104,7 +110,8 @@ def neighbor(cluster: Cluster, shares_shard: bool) -> str:
     return next(
         name
         for name in names
-        if (shard_of(name) == shard_of(COSTLY)) == shares_shard and cluster.leader_of(name) is cluster.leader_of(COSTLY)
+        if (shard_of(name) == shard_of(COSTLY)) == shares_shard
+        and cluster.leader_of(name) is cluster.leader_of(COSTLY)
     )
 
 
@@ -123,11 +130,14 @@ def compare_waits(directory: str, members: int, seconds: float) -> bool:
             with costly_load(cluster) as replies:
                 waits = observe(cluster, quiet, worker, replies, seconds)
             share = waits.rate / idle.rate
-            meets = waits.errors == 0 and (waits.cpu_ms <= max_ms if max_ms else waits.costly <= 2 and share >= 0.5)
+            meets = waits.errors == 0 and (
+                waits.cpu_ms <= max_ms if max_ms else waits.costly <= 2 and share >= 0.5
+            )
             codes = sorted({reply.code for reply in replies if isinstance(reply, resp.ReplyError)})
             say(
-                f"{title}: {waits.errors} errors, waited for {waits.cpu_ms:.0f} ms of the worker and "
-                f"{waits.costly} costly requests, kept {share:.0%} of its throughput: {verdict(meets)}; "
+                f"{title}: {waits.errors} errors, waited for {waits.cpu_ms:.0f} ms of the worker "
+                f"and {waits.costly} costly requests, "
+                f"kept {share:.0%} of its throughput: {verdict(meets)}; "
                 f"the costly project's errors: {', '.join(codes) or 'none'}"
             )
             is_met = is_met and meets
@@ -143,7 +153,10 @@ def compare_sizes(directory: str) -> bool:
             rounds = [[cost_of(cluster, command)[0] for command in commands] for _ in range(3)]
             costs.append([statistics.median(each) for each in zip(*rounds)])
     for name, small, large in zip(("ZUNIONSTORE", "ZREMRANGEBYSCORE"), *costs):
-        say(f"{name}: {small:.0f} ms, and {large:.0f} ms at ten times the size: {verdict(large <= 15 * small)}")
+        say(
+            f"{name}: {small:.0f} ms, and {large:.0f} ms at ten times the size: "
+            f"{verdict(large <= 15 * small)}"
+        )
     return all(large <= 15 * small for small, large in zip(*costs))
 
 

@@ -34,9 +34,15 @@ GOAL = 3  # times the p99 on a busy machine
 
 def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rows", nargs="+", choices=ROWS, default=ROWS)
-    parser.add_argument("--baseline", metavar="SERVER", help="repeats the flood with this invoke-kvd")
-    parser.add_argument("--alone-baseline", metavar="SERVER", help="an invoke-kvd for the row `alone`")
-    parser.add_argument("--members", type=int, default=1_000_000, help="in the costly project's sorted set")
+    parser.add_argument(
+        "--baseline", metavar="SERVER", help="repeats the flood with this invoke-kvd"
+    )
+    parser.add_argument(
+        "--alone-baseline", metavar="SERVER", help="an invoke-kvd for the row `alone`"
+    )
+    parser.add_argument(
+        "--members", type=int, default=1_000_000, help="in the costly project's sorted set"
+    )
     parser.add_argument("--seconds", type=float, default=60, help="for each row of `costly`")
     parser.add_argument("--nodes", type=int)
     parser.add_argument(

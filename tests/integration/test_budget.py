@@ -1,4 +1,4 @@
-"""Small requests that cost far more than their size: each is refused or slowed down, and harms nobody else."""
+"""Small requests that cost far more than their size: each is refused or slowed down."""
 
 from harness.case import ClusterTest, asan
 from harness.cluster import Options
@@ -31,7 +31,9 @@ class BudgetTest(ClusterTest):
     def assert_peak_below(self, mib):
         for node in [] if Options.sanitizer() else self.cluster.nodes:
             with open(f"/proc/{node.process.pid}/status") as status:
-                self.assertLess(next(int(line.split()[1]) >> 10 for line in status if "VmHWM" in line), mib)
+                self.assertLess(
+                    next(int(line.split()[1]) >> 10 for line in status if "VmHWM" in line), mib
+                )
 
     def test_a_transaction_that_replicas_cannot_decode_is_refused(self):
         leader = self.start(3)
@@ -63,15 +65,23 @@ class BudgetTest(ClusterTest):
         client = self.start()
         client.call("SETBIT", "seen", 2**27 - 1, 1)
         offsets = range(0, 2**27, 40009)
-        self.assertEqual(transaction(client, [("SETBIT", "seen", at, 1) for at in offsets]), [0] * len(offsets))
-        self.assertEqual(transaction(client, [("GETBIT", "seen", at) for at in offsets]), [1] * len(offsets))
+        self.assertEqual(
+            transaction(client, [("SETBIT", "seen", at, 1) for at in offsets]), [0] * len(offsets)
+        )
+        self.assertEqual(
+            transaction(client, [("GETBIT", "seen", at) for at in offsets]), [1] * len(offsets)
+        )
         replies = transaction(client, [("COPY", "seen", "copy", "REPLACE")] * 5000)
         self.assertEqual((replies[0], codes(replies)), (1, {"TOOBIG"}))
 
     def test_a_script_beyond_the_budget_writes_nothing(self):
         client = self.start(max_memory="256MiB")
         with self.assertRaisesRegex(ReplyError, "TOOBIG"):
-            client.call("EVAL", "redis.call('SADD', 's', 1) for i = 1, 8 do redis.call('SETBIT', i, 134217727, 1) end", 0)
+            client.call(
+                "EVAL",
+                "redis.call('SADD', 's', 1) for i = 1, 8 do redis.call('SETBIT', i, 134217727, 1) end",
+                0,
+            )
         self.assertEqual(client.call("DBSIZE"), 0)
 
     def test_a_pipeline_of_copies_stays_within_max_memory(self):

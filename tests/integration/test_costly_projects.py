@@ -16,7 +16,9 @@ def fill(client, count):
     """Returns the members and their scores, which are in a different order."""
     pairs = [(n * 7919 % 1009 - 500, b"user:%015d" % n) for n in range(count)]
     for first in range(0, count, 5000):
-        client.call("ZADD", "scores", *[word for pair in pairs[first : first + 5000] for word in pair])
+        client.call(
+            "ZADD", "scores", *[word for pair in pairs[first : first + 5000] for word in pair]
+        )
     return pairs
 
 
@@ -43,7 +45,9 @@ class CostlyProjectTest(ClusterTest):
             shop.pipeline(commands)
             self.assertEqual(shop.call("ZRANGE", "top", 0, -1), [member for _, member in kept])
             scores = shop.call("ZMSCORE", "top", *[member for _, member in pairs])
-            self.assertEqual([int(score) for score in scores if score], [score for score, _ in kept])
+            self.assertEqual(
+                [int(score) for score in scores if score], [score for score, _ in kept]
+            )
 
     def test_the_work_limit_covers_reads_writes_and_scripts(self):
         shop = self.start()
@@ -62,7 +66,10 @@ class CostlyProjectTest(ClusterTest):
         shop.call("SET", "bits", os.urandom(1 << 20))
         self.connect("quiet").call("SET", "k", "v")
         shop.call("COPY", "bits", "copy")
-        wait_for(lambda: total(self.node, "shop", "writes") == 2 and total(self.node, "quiet", "writes"), "the reports")
+        wait_for(
+            lambda: total(self.node, "shop", "writes") == 2 and total(self.node, "quiet", "writes"),
+            "the reports",
+        )
         written = total(self.node, "shop", "extra_work")
         self.assertTrue(20000 < written < 70000, written)
         shop.call("BITCOUNT", "bits")
