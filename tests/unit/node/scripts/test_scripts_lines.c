@@ -121,6 +121,13 @@ void router_release_hold(struct router_hold *hold) {
     (void)hold;
 }
 
+bool router_take_script_turn(struct router *router, unsigned shard, struct slice project) {
+    (void)router;
+    (void)shard;
+    (void)project;
+    return true;
+}
+
 void router_renew_hold(struct router_hold *hold) {
     (void)hold;
 }
