@@ -2,11 +2,14 @@
 
 docs/testing.md describes the generator and its environment variables."""
 
+import itertools
 import os
+import socket
 
+from generator.arguments import Example
 from generator.campaign import Campaign
 from generator.datasets import Dataset, make_datasets
-from generator.request import Request
+from generator.request import OPERATIONS, Request
 from generator.strategies import Strategies
 from generator.target import Setup, Target
 from harness.case import ClusterTest, big, long
@@ -53,6 +56,27 @@ class GeneratedRequestsTest(ClusterTest):
             )
 
         self.explore(Setup(n_nodes=4), 0.01, generate)
+
+    def test_every_command_in_every_mode(self):
+        """Random choices would need minutes to reach one combination."""
+        target = Target(Setup(n_nodes=1), {})
+        self.addCleanup(target.close)
+        target.start()
+        node = target.cluster[1]
+        token = node.call("PROJECT", "CREATE", "shop", "TOKEN", "READWRITE").decode()
+        examples = {form.name: str(Example.of(form)) for form in target.forms}
+        with node.client(credentials=("shop", token)) as client:
+            for command, mode in itertools.product(examples.values(), ("once", *OPERATIONS)):
+                if mode == "once" and command.split()[0] in target.blocking:
+                    continue
+                request = Request("", (command,), mode=mode)
+                port = node.http_port if request.is_http else node.port
+                session = client.call("ONCE", "OPEN") if "once" in mode else None
+                with socket.create_connection(("127.0.0.1", port), 60) as connection:
+                    connection.sendall(request.encode("shop", token, session))
+                    with connection.makefile("rb") as replies:
+                        self.assertTrue(replies.read(), request)
+                self.assertEqual(client.call("PING"), "PONG", request)
 
     def test_large_pops_through_a_node_without_a_replica(self):
         """The second reply does not fit into the leader's send queue behind the first."""

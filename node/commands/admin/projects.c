@@ -105,6 +105,10 @@ void verb_project_set_quota(struct call *call) {
 /* An export consists of ordinary reads, so the tools announce it. The read checks the token. */
 void verb_project_begin_export(struct call *call) {
     const struct command command = {.kind = COMMAND_DBSIZE};
+    if (call->queueing != NULL) {
+        call_submit(call, &command, NULL, 0);
+        return;
+    }
     struct submission submission = {.command = &command, .level = call->session->consistency};
     call_submit_as(call, &submission);
 }
