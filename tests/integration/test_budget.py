@@ -79,7 +79,8 @@ class BudgetTest(ClusterTest):
         with self.assertRaisesRegex(ReplyError, "TOOBIG"):
             client.call(
                 "EVAL",
-                "redis.call('SADD', 's', 1) for i = 1, 8 do redis.call('SETBIT', i, 134217727, 1) end",
+                "redis.call('SADD', 's', 1) "
+                "for i = 1, 8 do redis.call('SETBIT', i, 134217727, 1) end",
                 0,
             )
         self.assertEqual(client.call("DBSIZE"), 0)

@@ -20,6 +20,9 @@ LIMITS = {
     "redis.call('GET', ('k'):rep(70000))": "TOOBIG",
     MEGABYTE + "redis.call('PUBLISH', 'c', s)": "TOOBIG",
     "redis.call('RANDOMKEY')": "not allowed",
+    "redis.call('INFO')": "not allowed",
+    "redis.call('PUBSUB', 'NUMPAT')": "not allowed",
+    "redis.call('PUBLISH', '__keyspace@0__:k', 'm')": "ERR",
     "redis.call('SELECT', 1)": "another database",
     "redis.call('PFADD', 'h', 1)": "HyperLogLog",
 }

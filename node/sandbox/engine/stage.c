@@ -220,6 +220,8 @@ static struct slice publish(struct stage *stage, enum command_kind operation, st
                     (struct command){.kind = operation, .n_args = 3, .args = buffer_slice(&args)});
         buffer_free(&args);
         stage->published_bytes = size_bytes;
+    } else {
+        stage_note_limit(stage);
     }
     const struct result_view view = result_view_of(&result);
     stage->reply.size = 0;
@@ -268,7 +270,8 @@ static struct slice call_command(struct stage *stage, const struct slice *argv, 
     }
     const char *refusal = refusal_of(stage, leaf);
     if (refusal != NULL) {
-        return (scans_keyspace(leaf) ? refuse_at_limit : refuse)(stage, refusal);
+        bool is_like_redis = (leaf->flags & (VERB_CONTROL | VERB_CONNECTION | VERB_SCRIPT)) != 0;
+        return (is_like_redis ? refuse : refuse_at_limit)(stage, refusal);
     }
     if (command_has_trait(leaf->operation, TRAIT_PUBLISHES)) {
         return publish(stage, leaf->operation, argv[1], argv[2]);
