@@ -188,6 +188,8 @@ class CheckAndReturnTest(MoveTest):
         self.assertEqual({"fcall", "zadd"} & set(found["missing_commands"]), {"fcall"})
         self.assertIn('"shop"', self.run_import(self.redis.url, "--until-caught-up")[1])
         self.assertEqual(self.json("usage")["used_bytes"], found["bytes"])
+        self.source.call("SADD", "wide", "m" * 1_200_000)
+        self.assertIn('"wide"', self.run_import(self.redis.url, "--dry-run", expect=NO)[1])
 
     @asan
     def test_the_way_back_is_exact_and_compare_finds_each_difference(self):

@@ -212,7 +212,10 @@ static int conclude(const struct migration *migration, bool is_file) {
     if (left > 0) {
         return cli_fail(cli, EXIT_NEGATIVE_RESULT, "%" PRIu64 " keys of %s cannot be imported%s",
                         left, label,
-                        migration->mode.is_dry || !is_exact ? "" : "; all others are copied");
+                        migration->mode.is_dry || !is_exact ? ""
+                        : migration->mode.replaces
+                            ? "; all others are copied, and have replaced the project's keys"
+                            : "; all others are copied");
     }
     bool is_assumed = migration->source.uses_notifications &&
                       migration->notifications.mode == NOTIFICATIONS_ASSUME;

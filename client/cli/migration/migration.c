@@ -142,9 +142,11 @@ static int check_entry(struct migration *migration, const struct entry *entry) {
     struct element_view element;
     bool fits = true;
     int code = import_limits_check_value(&migration->limits, entry_largest_value(entry), &fits);
-    bool has_scores = entry->chunk.type != NULL && entry->chunk.type->has_score;
-    for (struct slice rest = entry->value; fits && has_scores && elements_next(&rest, &element);) {
-        migration->state.bytes += sizeof(double) - element.cells[1].size;
+    const struct element_type *type = entry->chunk.type;
+    bool has_members = type != NULL && type->n_cells > 0 && strcmp(type->name, "list") != 0;
+    for (struct slice rest = entry->value; fits && has_members && elements_next(&rest, &element);) {
+        fits = element.cells[0].size <= MIB;
+        migration->state.bytes += type->has_score ? sizeof(double) - element.cells[1].size : 0;
     }
     return fits ? code : CLI_RUNNER_TOO_BIG;
 }

@@ -9,15 +9,16 @@ enum { NAMES_SHOWN = 5, NAME_BYTES = 64, NAME_BYTES_REPORTED = 200 };
 static const struct {
     const char *name;  /* in JSON */
     const char *label; /* in text output */
-} reasons[REDIS_KINDS] = {[REDIS_HASH] = {"hash", "hashes"},
-                          [REDIS_LIST] = {"list", "lists"},
-                          [REDIS_SET] = {"set", "sets"},
-                          [REDIS_ZSET] = {"zset", "sorted sets"},
-                          [REDIS_STREAM] = {"stream", "streams"},
-                          [REDIS_OTHER] = {"other", "module values"},
-                          [REDIS_BAD_KEY] = {"key", "keys that are empty or over 64 KiB"},
-                          [REDIS_BAD_VALUE] = {"value", "values larger than max_value"},
-                          [REDIS_NOT_KEYV] = {"keyv", "values that are not Keyv's JSON"}};
+} reasons[REDIS_KINDS] = {
+    [REDIS_HASH] = {"hash", "hashes"},
+    [REDIS_LIST] = {"list", "lists"},
+    [REDIS_SET] = {"set", "sets"},
+    [REDIS_ZSET] = {"zset", "sorted sets"},
+    [REDIS_STREAM] = {"stream", "streams"},
+    [REDIS_OTHER] = {"other", "module values"},
+    [REDIS_BAD_KEY] = {"key", "keys that are empty or over 64 KiB"},
+    [REDIS_BAD_VALUE] = {"value", "values larger than max_value, or members over 1 MiB"},
+    [REDIS_NOT_KEYV] = {"keyv", "values that are not Keyv's JSON"}};
 
 void skipped_keys_add(struct skipped_keys *skipped_keys, enum redis_kind kind, struct slice key) {
     struct key_set *keys = &skipped_keys->keys[kind];
