@@ -90,7 +90,9 @@ BUDGET_TEST(a_deletion_refunds_only_what_its_entry_has_written) {
         builder_add(&builder, OF(DELETE, "p"), ARGS(SLICE_U64(100)));
     }
     assert_int_equal(exec(BUDGET, 0), 0);
-    const struct command expire = {COMMAND_EXPIRE, 0, COMMAND_EXPIRY_AFTER, 9000,
+    const struct command expire = {.kind = COMMAND_EXPIRE,
+                                   .expiry_mode = COMMAND_EXPIRY_AFTER,
+                                   .expiry_ms = 9000,
                                    .project = slice_of("p")};
     for (unsigned i = 0; i < 20; i++) {
         builder_add(&builder, &expire, ARGS(SLICE_U64(i)));
@@ -128,8 +130,10 @@ BUDGET_TEST(a_transaction_loads_and_hashes_a_large_value_once) {
 }
 
 static void queue_random_command(struct prng *prng) {
-    const struct command expire = {COMMAND_EXPIRE, 0, COMMAND_EXPIRY_AFTER,
-                                   1000 + prng_below(prng, 9), .project = slice_of("p")};
+    const struct command expire = {.kind = COMMAND_EXPIRE,
+                                   .expiry_mode = COMMAND_EXPIRY_AFTER,
+                                   .expiry_ms = 1000 + prng_below(prng, 9),
+                                   .project = slice_of("p")};
     uint64_t number = prng_below(prng, 4);
     struct slice key = SLICE_U64(number), other = SLICE_U64((number + 1) % 4);
     switch (prng_below(prng, 7)) {

@@ -154,6 +154,7 @@ static void answer_rows(struct op *op) {
     buffer_put_u64(&rows.data, w.project_id);
     if (op->command.data[0] == COMMAND_SCRIPT_BEGIN) {
         buffer_put_u32(&rows.data, LIMIT_SCRIPT_CPU_LEVEL_5_MS);
+        buffer_put_u32(&rows.data, LIMIT_COMMAND_WORK);
         buffer_put_u8(&rows.data, w.is_decided);
     }
     op->done(op, &rows);
