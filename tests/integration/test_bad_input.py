@@ -237,7 +237,7 @@ class BadInputTest(ClusterTest):
             (("SELECT", "abc"), "ERR"),
             (("SELECT", "-1"), "ERR"),
             (("CLIENT", "NOSUCH"), "unknown subcommand"),
-            (("CONFIG", "SET", "save", ""), "ERR"),
+            (("CONFIG", "SET", "save", "60 1"), "ERR"),
             (("HELLO", "x"), "Protocol version is not an integer|NOPROTO"),
             (("FLUSHDB", "NOW"), "syntax error"),
             (("SET", "k"), "wrong number of arguments"),
