@@ -75,7 +75,9 @@ char *slice_dup(struct slice text) {
 void buffer_grow(struct buffer *buffer, size_t extra) {
     ASSERT(extra <= SIZE_MAX - buffer->size);
     size_t needed = buffer->size + extra;
-    size_t capacity = buffer->capacity <= SIZE_MAX / 2 ? buffer->capacity * 2 : needed;
+    /* Unused capacity counts toward a process's limit, and a large block moves without a copy. */
+    size_t step = buffer->capacity < (size_t)16 << 20 ? buffer->capacity : buffer->capacity / 8;
+    size_t capacity = buffer->capacity <= SIZE_MAX / 2 ? buffer->capacity + step : needed;
     if (capacity < BUFFER_CAPACITY_MIN) {
         capacity = BUFFER_CAPACITY_MIN;
     }

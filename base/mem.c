@@ -6,6 +6,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 
 #include "base/assert.h"
 
@@ -72,7 +73,23 @@ static bool cache_put(void *block, size_t size) {
     return is_kept;
 }
 
+static bool has_limit(unsigned resource) {
+    struct rlimit limit;
+    return getrlimit(resource, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY;
+}
+
+/* Unlike a cgroup, these limits also count free heap space, which each thread's arena keeps at its
+ * peak. One heap that has only small blocks is slower, but stays close to the resident size. */
+static void save_address_space(void) {
+    enum { MAPPED_BLOCK_MIN = 256 << 10 };
+    if (has_limit(RLIMIT_DATA) || has_limit(RLIMIT_AS)) {
+        (void)mallopt(M_ARENA_MAX, 1);
+        (void)mallopt(M_MMAP_THRESHOLD, MAPPED_BLOCK_MIN);
+    }
+}
+
 void mem_enable_large_cache(void) {
+    save_address_space();
     is_cache_enabled = true;
 }
 

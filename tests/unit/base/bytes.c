@@ -57,6 +57,15 @@ TEST(buffer_grows_and_consumes) {
     assert_int_equal(buffer.capacity, 0);
 }
 
+TEST(a_large_buffer_has_little_unused_capacity) {
+    struct buffer buffer = {0};
+    buffer_reserve(&buffer, 60 << 20);
+    buffer.size = buffer.capacity;
+    buffer_put_u8(&buffer, 1);
+    assert_true(buffer.capacity < 70 << 20);
+    buffer_free(&buffer);
+}
+
 TEST(numbers_are_little_endian) {
     static const uint8_t expected[] = {0xAB, 0x02, 0x01, 0x06, 0x05, 0x04, 0x83,
                                        0x0E, 0x0D, 0x0C, 0x0B, 0x0A, 0x09, 0x08,
