@@ -264,8 +264,8 @@ static void start_race(void *data) {
 /* Round-robin between whole jobs would let only one of the short jobs finish first. */
 SCENARIO(a_long_job_yields_to_the_other_shards_of_its_thread) {
     static uint8_t value[512 << 10];
-    const struct command get_range = {.kind = COMMAND_GETRANGE, .project = slice_of("loud")};
-    const struct slice args[] = {slice_of("a"), slice_make(value, 8), slice_make(value, 8)};
+    const struct command count_bits = {.kind = COMMAND_BITCOUNT, .project = slice_of("loud")};
+    const struct slice args[] = {slice_of("a"), SLICE_U64(0), SLICE_U64(sizeof value)};
     struct race race = {0};
     bootstrap_cluster((struct cluster_options){.n_shards = 2, .workers = 1});
     settle_levels();
@@ -274,10 +274,10 @@ SCENARIO(a_long_job_yields_to_the_other_shards_of_its_thread) {
     EXPECT_NEXT("OK", loud);
     run_for_ms(500);
     const struct command transaction = {.kind = COMMAND_READ_TRANSACTION,
-                                        .project = get_range.project};
+                                        .project = count_bits.project};
     struct buffer nested = {0};
     struct slice parts[1 + MANY] = {slice_make(value, 8)}; /* No key is watched. */
-    command_encode(&nested, &get_range, args, 3);
+    command_encode(&nested, &count_bits, args, 3);
     for (unsigned i = 1; i <= MANY; i++) {
         parts[i] = buffer_slice(&nested);
     }
