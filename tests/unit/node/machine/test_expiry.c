@@ -384,7 +384,11 @@ static void apply_and_record(unsigned m, const struct buffer *batch) {
     machine_record_events(fixture->machine, NULL);
     while (machine_event_next(buffer_slice(&events.bytes), &cursor, &event)) {
         uint64_t *history = &t.histories[m][event.project.data[0] - '0'][event.key.data[0] - 'a'];
-        *history = *history * 31 + event.kind;
+        /* The oracle has a lower feature level, so only the events of watches are the same. */
+        if ((event.muted & MUTED_FOR_WATCHES) == 0) {
+            *history = *history * 31 +
+                       (machine_event_edits_string(event.kind) ? MACHINE_EVENT_SET : event.kind);
+        }
     }
     machine_events_free(&events);
 }
