@@ -1,4 +1,4 @@
-/* Costly projects and background work give way to others. With the lowest thresholds, each job of
+/* Costly projects and background work yield to others. With the lowest thresholds, each job of
  * these scenarios counts as 20 ms of extra work. */
 #include <stdio.h>
 
