@@ -106,6 +106,9 @@ test('the steps of the platform guide run in order', async () => {
   const started = [];
   const scope = {
     store, sandbox, ipc, projectId: projectName(), globalThis: worker, startUnlessRunning: (...due) => started.push(due),
+    get guest() {
+      return worker.kv;
+    },
     require: (name) => (name === 'invoke-kv' ? { connect: () => store } : createRequire(import.meta.url)(name)),
   };
   for (const code of examplesOf('../../../docs/platforms.md')) {

@@ -28,6 +28,7 @@ const CONTEXT = `
   declare global {
     let handler: (req: IncomingMessage & { query: Record<string, string>, ip: string }, res: Reply) => Promise<unknown>;
     const store: import('invoke-kv').Store;
+    const guest: Awaited<ReturnType<typeof import('invoke-kv/guest').connectGuest>>;
     const Keyv: typeof import('keyv').Keyv;
     const KeyvInvoke: typeof import('invoke-kv/keyv').KeyvInvoke, createKeyv: typeof import('invoke-kv/keyv').createKeyv;
     const sandbox: import('node:events').EventEmitter, ipc: typeof sandbox;
