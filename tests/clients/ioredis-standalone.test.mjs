@@ -178,6 +178,6 @@ test('the client comes back when its own node does', async () => {
   // Its subscriptions come back as well; what happened in between is lost, as in Redis.
   await until(async () => {
     await redis.incr(`${k}-after`);
-    return events.includes('set');
+    return events.includes('incrby');
   }, 'events again');
 });
