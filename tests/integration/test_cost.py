@@ -8,6 +8,7 @@ import subprocess
 import time
 
 from harness.case import ClusterTest, alone, quick
+from harness.cli import program
 from harness.cluster import Options
 from harness.cost import Instructions, SystemCalls
 from harness.wait import wait_for
@@ -94,7 +95,8 @@ class CostTest(ClusterTest):
         logins = os.path.join(cluster.directory, "logins")
         with open(logins, "w", encoding="ascii") as file:
             file.writelines(f"project-{number} -\n" for number in range(50))
-        command = [BENCH_LOAD, "--logins", logins, *(f"--port={n.port}" for n in cluster.nodes)]
+        command = [program(BENCH_LOAD), "--logins", logins]
+        command += [f"--port={n.port}" for n in cluster.nodes]
         command += "--own-keys --keys 20 --value 300 --ttl 3600".split()
 
         def load(*options):
