@@ -28,19 +28,39 @@ void router_note_shard_use(struct router *router, unsigned shard, uint64_t now_m
 }
 
 uint64_t router_project_hash(const struct router *router, struct slice project) {
-    return digest_bytes(router->options.boot, project);
+    const size_t half = sizeof(uint32_t), word = sizeof(uint64_t);
+    if (project.size < half || project.size > 2 * word) {
+        return digest_bytes(router->options.boot, project);
+    }
+    /* Two overlapping loads cover a short name. */
+    const uint8_t *end = project.data + project.size;
+    uint64_t first =
+        project.size < word ? bytes_get_u32(project.data) : bytes_get_u64(project.data);
+    uint64_t last = project.size < word ? bytes_get_u32(end - half) : bytes_get_u64(end - word);
+    return digest_mix(first + router->options.boot) * (2 * project.size + 1) + last;
 }
 
 void router_note_project(struct route *route, uint64_t project, uint64_t now_ms) {
     note_use(&route->projects, project, now_ms);
 }
 
+/* Not inlined, so that a run of one project's requests needs no stack frame. */
+__attribute__((noinline)) static void note_other_project(struct recent_use *projects,
+                                                         uint64_t project, struct slice command,
+                                                         uint64_t now_ms) {
+    if (!command_is_housekeeping(command)) {
+        note_use(projects, project, now_ms);
+    }
+}
+
 void router_note_request(struct router *router, unsigned shard, uint64_t project,
                          struct slice command, uint64_t now_ms) {
     struct recent_use *projects = &router->routes[shard].projects;
     note_use(&router->shards, shard, now_ms);
-    if (project == projects->who || !command_is_housekeeping(command)) {
-        note_use(projects, project, now_ms);
+    if (project == projects->who) {
+        projects->at_ms = now_ms;
+    } else {
+        note_other_project(projects, project, command, now_ms);
     }
 }
 

@@ -99,7 +99,7 @@ static bool configures_project(const struct session *session) {
     return false;
 }
 
-static bool is_action(const struct session *session) {
+static inline bool is_action(const struct session *session) {
     if ((session->pending_leaf_verb->flags & (VERB_ADMIN | VERB_AUDITED)) == 0) {
         return configures_project(session);
     }

@@ -8,9 +8,14 @@
 
 #define GOLDEN_GAMMA UINT64_C(0x9E3779B97F4A7C15)
 
-uint64_t digest_bytes(uint64_t seed, struct slice bytes) {
-    ASSERT(bytes.data != NULL || bytes.size == 0);
+__attribute__((noinline)) static uint64_t hash_long(uint64_t seed, struct slice bytes) {
     return XXH64(bytes.data, bytes.size, seed);
+}
+
+/* The copy for short inputs has no main loop, and so needs no stack frame. */
+__attribute__((flatten)) uint64_t digest_bytes(uint64_t seed, struct slice bytes) {
+    ASSERT(bytes.data != NULL || bytes.size == 0);
+    return bytes.size < 32 ? XXH64(bytes.data, bytes.size, seed) : hash_long(seed, bytes);
 }
 
 uint64_t digest_mix(uint64_t value) {

@@ -49,7 +49,8 @@ static inline struct project *find(const struct projects *projects, uint64_t see
     return NULL;
 }
 
-struct project *projects_find(const struct projects *projects, struct slice name) {
+__attribute__((flatten)) struct project *projects_find(const struct projects *projects,
+                                                       struct slice name) {
     return find(projects, digest_seed(name), name);
 }
 

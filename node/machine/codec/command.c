@@ -334,7 +334,7 @@ static enum error_code check_size(struct slice arg, size_t size, const char *wha
                : error_set(error, ERROR_INVALID, "invalid %s size: %zu bytes", what, arg.size);
 }
 
-static enum error_code check_any_arg(char letter, struct slice arg, struct error *error) {
+static enum error_code check_arg(char letter, struct slice arg, struct error *error) {
     switch (letter) {
     case 's':
         return check_size(arg, COMMAND_SESSION_SIZE, "session", error);
@@ -361,13 +361,6 @@ static enum error_code check_any_arg(char letter, struct slice arg, struct error
                    : error_set(error, ERROR_TOOBIG, "pattern of %zu bytes exceeds the limit of %d",
                                arg.size, LIMIT_PATTERN_SIZE);
     }
-}
-
-/* Short keys and values need no function call. */
-static inline enum error_code check_arg(char letter, struct slice arg, struct error *error) {
-    return (letter == 'k' || letter == 'v') && arg.size > 0 && arg.size <= LIMIT_KEY_SIZE
-               ? ERROR_NONE
-               : check_any_arg(letter, arg, error);
 }
 
 /* Returns the type letters of the arguments that the command's flags add. */
@@ -523,7 +516,7 @@ static enum error_code check_args(struct command *command, const struct command_
     return ERROR_NONE;
 }
 
-struct command command_view(struct slice bytes) {
+__attribute__((flatten)) struct command command_view(struct slice bytes) {
     struct reader reader = reader_make(bytes);
     unsigned kind, mode;
     struct command command = read_header(&reader, &kind, &mode);
@@ -545,7 +538,8 @@ void command_encode_numbers(struct buffer *out, const struct command *command,
     command_encode(out, command, args, n);
 }
 
-enum error_code command_decode(struct slice bytes, struct command *command, struct error *error) {
+__attribute__((noinline)) static enum error_code
+decode_any(struct slice bytes, struct command *command, struct error *error) {
     *command = (struct command){0};
     struct reader reader = reader_make(bytes);
     unsigned kind, mode;
@@ -574,6 +568,36 @@ enum error_code command_decode(struct slice bytes, struct command *command, stru
         *command = decoded;
     }
     return code;
+}
+
+/* Recognizes the most common valid commands, which have only short keys and values, and no options.
+ */
+static bool decode_plain(struct slice bytes, struct command *command) {
+    const unsigned needs_checks = TRAIT_NEEDS_EXPIRY | TRAIT_CONDITIONAL | TRAIT_WATCHES;
+    struct reader reader = reader_make(bytes);
+    unsigned kind, mode;
+    *command = read_header(&reader, &kind, &mode);
+    const struct command_rule *rule = reader.failed ? NULL : command_rule_of(kind);
+    if (rule == NULL || bytes.size > LIMIT_KEY_SIZE || command->flags != 0 ||
+        mode != COMMAND_EXPIRY_NONE || command->expiry_ms != 0 ||
+        (rule->traits & needs_checks) != 0 || command->n_args != rule->n_letters) {
+        return false;
+    }
+    command->kind = rule->kind;
+    for (unsigned i = 0; i < rule->n_letters; i++) {
+        if ((rule->args[i] != 'k' && rule->args[i] != 'v') || reader_bytes(&reader).size == 0) {
+            return false;
+        }
+    }
+    return reader_done(&reader);
+}
+
+__attribute__((flatten)) enum error_code command_decode(struct slice bytes, struct command *command,
+                                                        struct error *error) {
+    return decode_plain(bytes, command) && !project_is_hidden(command->project) &&
+                   project_name_check(command->project, NULL) == ERROR_NONE
+               ? ERROR_NONE
+               : decode_any(bytes, command, error);
 }
 
 struct slice command_next_arg(struct reader *args) {
