@@ -20,6 +20,7 @@ LIMITS = {
     "redis.call('GET', ('k'):rep(70000))": "TOOBIG",
     MEGABYTE + "redis.call('PUBLISH', 'c', s)": "TOOBIG",
     "redis.call('RANDOMKEY')": "not allowed",
+    "redis.call('PEXPIREAT', 'n', '9007199254740999')": "invalid expire",
     "redis.call('INFO')": "not allowed",
     "redis.call('PUBSUB', 'NUMPAT')": "not allowed",
     "redis.call('PUBLISH', '__keyspace@0__:k', 'm')": "ERR",
