@@ -16,7 +16,7 @@ import urllib.request
 from harness.case import ClusterTest, asan, big, quick, sanitizer
 from harness.cluster import Options
 from harness.flood import Flood, quantile
-from harness.resp import Client, ConnectionLost, ReplyError, encode
+from harness.resp import Client, ConnectionLost, ReplyError, encode, info_of
 from harness.wait import wait_for
 
 MIB = 1 << 20
@@ -136,7 +136,9 @@ class LimitsTest(ClusterTest):
 
         self.check_others(flooding)
         self.assertEqual(calm.call("PING"), "PONG")
-        self.assertLessEqual(int(node.info("clients")["connected_clients"]), 100)
+        self.assertLessEqual(int(info_of(calm, "clients")["connected_clients"]), 100)
+        # A new connection is rightly refused until the node has seen those of the flood close.
+        wait_for(lambda: int(info_of(calm, "clients")["connected_clients"]) < 50, "the closes")
         self.assertEqual(node.info("clients")["maxclients"], "100")
         self.assert_told("connections")
         clients = [Client(node.port) for _ in range(100)]
