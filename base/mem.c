@@ -73,6 +73,7 @@ static bool cache_put(void *block, size_t size) {
     return is_kept;
 }
 
+#ifdef __GLIBC__
 static bool has_limit(unsigned resource) {
     struct rlimit limit;
     return getrlimit(resource, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY;
@@ -87,9 +88,12 @@ static void save_address_space(void) {
         (void)mallopt(M_MMAP_THRESHOLD, MAPPED_BLOCK_MIN);
     }
 }
+#endif
 
 void mem_enable_large_cache(void) {
+#ifdef __GLIBC__
     save_address_space();
+#endif
     is_cache_enabled = true;
 }
 
