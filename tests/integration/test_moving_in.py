@@ -119,7 +119,7 @@ class MovingInTest(ImportTest):
         source.pipeline([("SELECT", 17), ("RPUSH", "high", "a")])
         _, err = self.run_import(redis.url, "--until-caught-up", expect=NO)
         self.assertIn("databases that the project lacks (1)", err)
-        self.assertIn('max_value (1): "large list"', err)
+        self.assertIn('max_value, or members over 1 MiB (1): "large list"', err)
         self.run_import(f"{redis.url}/17", "--db", 2, "--until-caught-up")
         source.pipeline([("MOVE", "high", 2), ("SELECT", 0), ("DEL", "large list")])
         self.assertEqual(contents_of(copy), contents_of(source))
