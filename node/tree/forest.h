@@ -14,9 +14,9 @@ enum page_lookup { PAGE_FOUND, PAGE_MISSING, PAGE_UNREADABLE };
 
 /* Page numbers start at 1 and are never reused within a forest. */
 struct page_store {
-    /* Appends a page to `out`. With `is_probe`, the number comes from a scan cursor, and it is
-     * normal for the page to be missing. */
-    enum page_lookup (*get)(void *data, uint64_t number, bool is_probe, struct buffer *out);
+    /* Sets `page`, which must stay valid until the next call. A store that does not have the page
+     * in memory reads it into the empty buffer `copy`. */
+    enum page_lookup (*get)(void *data, uint64_t number, struct buffer *copy, struct slice *page);
     /* Only forest_commit() calls these two, at most once for each page. */
     void (*put)(void *data, uint64_t number, bool is_new, struct slice page);
     void (*remove)(void *data, uint64_t number);
@@ -53,11 +53,14 @@ struct forest_budget {
 };
 
 struct forest;
+struct page_cache;
 
 /* Opens a head, or a new forest if `head` is empty. All arguments must outlive the forest. Several
  * forests may share a budget. */
 struct forest *forest_open(struct slice head, const struct page_store *store, void *data,
                            struct forest_budget *budget);
+/* Lets the forest reuse decoded pages. Collections with different IDs displace each other less. */
+void forest_use_cache(struct forest *forest, struct page_cache *cache, uint64_t id);
 /* Discards any changes that were not committed. */
 void forest_close(struct forest *forest);
 /* `index` is below FOREST_TREES. A tree that was never used is empty, and takes no space. */

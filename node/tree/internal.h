@@ -3,6 +3,7 @@
 
 #include "base/hash_table.h"
 #include "node/tree/page.h"
+#include "node/tree/page_cache.h"
 
 /* A page in memory. */
 struct tree_node {
@@ -12,6 +13,7 @@ struct tree_node {
     uint32_t charged_bytes; /* see forest_charge_node() */
     bool is_dirty;
     bool is_removed;
+    bool is_allocated; /* It is not one of forest.first_nodes. */
 
     /* These describe the most recent descent through the node. */
     struct tree_node *parent;
@@ -28,6 +30,8 @@ struct tree {
     uint64_t removed;               /* the number of elements ever removed, for scan cursors */
 };
 
+enum { FOREST_FIRST_NODES = 3 };
+
 struct forest {
     const struct page_store *store;
     void *data;
@@ -43,6 +47,15 @@ struct forest {
     struct tree_node **dirty_end;
     struct buffer garbage;
     struct buffer scratch;
+    struct page_cache *cache; /* may be NULL */
+    uint64_t cache_base;      /* Adding a page number gives the page's name in the cache. */
+    unsigned n_trees;         /* The trees from this index on are NULL. */
+    unsigned n_first_nodes;
+
+    /* These save most commands an allocation each. They are initialized when they are first used.
+     */
+    struct tree first_tree;
+    struct tree_node first_nodes[FOREST_FIRST_NODES];
 };
 
 /* Records the first failure, and returns false. */
@@ -76,9 +89,37 @@ static inline void forest_spend_bytes(struct forest *forest, size_t size) {
 /* Charges for a page that is about to have this encoded size, or refunds it if the size is 0. */
 void forest_charge_node(struct forest *forest, struct tree_node *node, size_t size);
 
-static inline void tree_free_node(struct tree_node *node) {
-    page_free(&node->page);
-    mem_free(node);
+static inline unsigned node_cache_slot(const struct forest *forest, uint64_t number,
+                                       uint8_t height) {
+    return page_cache_slot(forest->cache_base + number, height == 0);
+}
+
+static inline unsigned root_cache_slot(const struct forest *forest, unsigned tree) {
+    return page_cache_slot(forest->cache_base - tree, false);
+}
+
+/* Caches or frees a page. A forest that has failed may have pages that are only partly indexed. */
+static inline void forest_release_page(struct forest *forest, unsigned slot, struct page *page) {
+    if (page->encoded.data == NULL) {
+        return;
+    }
+    if (forest->cache != NULL && forest->status == FOREST_OK) {
+        page_cache_release(forest->cache, slot, page);
+    } else {
+        page_free(page);
+    }
+}
+
+static inline void forest_release_node_page(struct forest *forest, struct tree_node *node) {
+    forest_release_page(forest, node_cache_slot(forest, node->cached.hash, node->page.height),
+                        &node->page);
+}
+
+static inline void forest_free_node(struct forest *forest, struct tree_node *node) {
+    forest_release_node_page(forest, node);
+    if (node->is_allocated) {
+        mem_free(node);
+    }
 }
 
 static inline struct page_ref tree_root_ref(const struct tree *tree) {
@@ -87,8 +128,10 @@ static inline struct page_ref tree_root_ref(const struct tree *tree) {
         .count = root->count, .bytes = root->bytes, .tree = root->tree, .height = root->height};
 }
 
-/* Reads a page from the store into a zeroed struct, which the caller frees in either case. */
-bool forest_read_page(struct forest *forest, uint64_t number, bool is_probe, struct page *page);
+/* Reads a page from the store into a zeroed struct, which the caller frees in either case. With
+ * `is_probe`, the number comes from a scan cursor, and it is normal for the page to be missing. */
+bool forest_read_page(struct forest *forest, uint64_t number, uint8_t expected_height,
+                      bool is_probe, struct page *page);
 
 /* These two start and continue a descent. They return NULL after a failure. */
 struct tree_node *tree_root(struct tree *tree);

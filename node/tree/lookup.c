@@ -124,7 +124,7 @@ static uint64_t resume_rank(struct tree *tree, uint64_t cursor) {
     rank = rank <= tree_count(tree) ? rank : 0; /* The difference was negative. */
     uint64_t number = cursor >> CURSOR_RANK_BITS;
     struct page page = {0};
-    if (number != 0 && forest_read_page(tree->forest, number, true, &page) && page.height == 0 &&
+    if (number != 0 && forest_read_page(tree->forest, number, 0, true, &page) && page.height == 0 &&
         page.tree == tree->root.page.tree) {
         rank = tree_rank(tree, page_entry(&page, 0).key);
     }

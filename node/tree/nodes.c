@@ -5,8 +5,6 @@
 enum { CACHED_BYTES = 1 << 20 };
 /* Beyond this many pages, changed leaves are packed, which more than halves their memory. */
 enum { UNPACKED_PAGES = 512 };
-/* This much space lets a root take a typical element without a reallocation. */
-enum { ROOT_SPARE_BYTES = 64 };
 
 /* An interior page is never packed, so it keeps its index and the buffer of its largest size. */
 void forest_charge_node(struct forest *forest, struct tree_node *node, size_t size) {
@@ -27,15 +25,27 @@ void forest_charge_node(struct forest *forest, struct tree_node *node, size_t si
 
 /* ---- reading pages ---- */
 
-bool forest_read_page(struct forest *forest, uint64_t number, bool is_probe, struct page *page) {
+static bool load_page(struct forest *forest, unsigned slot, struct slice encoded,
+                      struct page *page) {
+    if (page->encoded.data != NULL) {
+        return page_decode(page); /* The store has made a copy. */
+    }
+    return forest->cache != NULL ? page_cache_load(forest->cache, slot, encoded, page)
+                                 : page_load(page, encoded);
+}
+
+bool forest_read_page(struct forest *forest, uint64_t number, uint8_t expected_height,
+                      bool is_probe, struct page *page) {
+    struct slice encoded = {0};
     enum page_lookup lookup =
         number < forest->first_new_page
-            ? forest->store->get(forest->data, number, is_probe, &page->encoded)
+            ? forest->store->get(forest->data, number, &page->encoded, &encoded)
             : PAGE_MISSING;
     if (lookup == PAGE_UNREADABLE) {
         return forest_fail(forest, FOREST_UNREADABLE);
     }
-    if (lookup == PAGE_FOUND ? !page_decode(page) : !is_probe) {
+    unsigned slot = node_cache_slot(forest, number, expected_height);
+    if (lookup == PAGE_FOUND ? !load_page(forest, slot, encoded, page) : !is_probe) {
         return forest_fail(forest, FOREST_CORRUPT);
     }
     return forest_spend(forest, FOREST_COST_PAGE + page->encoded.size / FOREST_BYTES_PER_COST) &&
@@ -49,9 +59,8 @@ static bool decode_root(struct tree *tree) {
         page_init(page, ref.tree, 0);
         return true;
     }
-    buffer_reserve(&page->encoded, tree->stored_root.size + ROOT_SPARE_BYTES);
-    buffer_assign(&page->encoded, tree->stored_root);
-    return (page_decode(page) && page_matches(page, &ref)) ||
+    unsigned slot = root_cache_slot(tree->forest, ref.tree);
+    return (load_page(tree->forest, slot, tree->stored_root, page) && page_matches(page, &ref)) ||
            forest_fail(tree->forest, FOREST_CORRUPT);
 }
 
@@ -62,8 +71,10 @@ struct tree_node *tree_root(struct tree *tree) {
 }
 
 static struct tree_node *add_node(struct forest *forest, uint64_t number) {
-    struct tree_node *node = mem_alloc(sizeof *node);
-    *node = (struct tree_node){0};
+    bool is_allocated = forest->n_first_nodes == FOREST_FIRST_NODES;
+    struct tree_node *node =
+        is_allocated ? mem_alloc(sizeof *node) : &forest->first_nodes[forest->n_first_nodes++];
+    *node = (struct tree_node){.is_allocated = is_allocated};
     hash_table_insert(&forest->nodes, &node->cached, number);
     return node;
 }
@@ -74,7 +85,7 @@ struct tree_node *tree_child(struct tree *tree, struct tree_node *parent, size_t
     struct tree_node *node = HASH_FIND(struct tree_node, &forest->nodes, cached, ref.number);
     if (node == NULL && forest->status == FOREST_OK) {
         node = add_node(forest, ref.number);
-        (void)forest_read_page(forest, ref.number, false, &node->page);
+        (void)forest_read_page(forest, ref.number, ref.height, false, &node->page);
         forest->loaded_bytes += node->page.encoded.size;
         forest_charge_node(forest, node, node->page.encoded.size);
     } else if (forest->status == FOREST_OK && node->page.slots == NULL && !node->is_removed) {
@@ -99,7 +110,7 @@ void tree_hold_leaf(struct tree *tree, struct tree_node *leaf) {
         forest->loaded_bytes -= old->page.encoded.size;
         forest_charge_node(forest, old, 0);
         hash_table_remove(&forest->nodes, &old->cached);
-        tree_free_node(old);
+        forest_free_node(forest, old);
     }
 }
 

@@ -4,7 +4,8 @@
 struct tree *forest_tree(struct forest *forest, unsigned index) {
     ASSERT(index < FOREST_TREES);
     if (forest->trees[index] == NULL) {
-        forest->trees[index] = mem_alloc(sizeof(struct tree));
+        forest->trees[index] = index == 0 ? &forest->first_tree : mem_alloc(sizeof(struct tree));
+        forest->n_trees = index < forest->n_trees ? forest->n_trees : index + 1;
         *forest->trees[index] = (struct tree){.forest = forest, .root.page.tree = (uint8_t)index};
     }
     return forest->trees[index];
@@ -15,11 +16,11 @@ struct forest *forest_open(struct slice head, const struct page_store *store, vo
     struct head_reader trees =
         head.size > 0 ? head_read(head) : (struct head_reader){.next_page = 1};
     struct forest *forest = mem_alloc(sizeof *forest);
-    *forest = (struct forest){.store = store,
-                              .data = data,
-                              .first_new_page = trees.next_page,
-                              .next_page = trees.next_page,
-                              .dirty_end = &forest->first_dirty};
+    memset(forest, 0, offsetof(struct forest, first_tree));
+    forest->store = store;
+    forest->data = data;
+    forest->first_new_page = forest->next_page = trees.next_page;
+    forest->dirty_end = &forest->first_dirty;
     forest->budget = budget;
     for (struct head_tree stored; head_next(&trees, &stored);) {
         struct tree *tree = forest_tree(forest, stored.ref.tree);
@@ -33,15 +34,22 @@ struct forest *forest_open(struct slice head, const struct page_store *store, vo
     return forest;
 }
 
+void forest_use_cache(struct forest *forest, struct page_cache *cache, uint64_t id) {
+    forest->cache = cache;
+    forest->cache_base = id << 20;
+}
+
 void forest_close(struct forest *forest) {
     if (forest->nodes.count > 0) {
         HASH_EACH(struct tree_node, node, &forest->nodes, cached) {
-            tree_free_node(node);
+            forest_free_node(forest, node);
         }
     }
-    for (unsigned i = 0; i < FOREST_TREES; i++) {
+    for (unsigned i = 0; i < forest->n_trees; i++) {
         if (forest->trees[i] != NULL) {
-            page_free(&forest->trees[i]->root.page);
+            forest_release_page(forest, root_cache_slot(forest, i), &forest->trees[i]->root.page);
+        }
+        if (i > 0) {
             mem_free(forest->trees[i]);
         }
     }
@@ -67,7 +75,7 @@ static void add_totals(struct forest_totals *totals, struct page_ref root) {
 
 struct forest_totals forest_totals(const struct forest *forest) {
     struct forest_totals totals = {0};
-    for (unsigned i = 0; i < FOREST_TREES; i++) {
+    for (unsigned i = 0; i < forest->n_trees; i++) {
         if (forest->trees[i] != NULL) {
             add_totals(&totals, tree_root_ref(forest->trees[i]));
         }
@@ -94,10 +102,11 @@ void forest_commit(struct forest *forest, struct buffer *head, struct buffer *ga
         } else if (!is_new) {
             forest->store->remove(forest->data, number);
         }
-        page_free(&node->page); /* A large commit should not hold its pages twice. */
+        forest_release_node_page(forest,
+                                 node); /* A large commit should not hold its pages twice. */
     }
     head_begin(head, forest->next_page);
-    for (unsigned i = 0; i < FOREST_TREES; i++) {
+    for (unsigned i = 0; i < forest->n_trees; i++) {
         const struct tree *tree = forest->trees[i];
         if (tree != NULL && tree->root.page.count > 0) {
             struct slice root = buffer_slice(&tree->root.page.encoded);

@@ -4,29 +4,23 @@
 #define NUMBER_LIMIT (UINT64_C(1) << 56)
 
 enum { INITIAL_SLOTS = 64 };
-
-__attribute__((always_inline)) static inline struct page_entry read_entry(struct reader *reader,
-                                                                          uint8_t height) {
-    struct page_entry entry = {.count = 1};
-    uint64_t key_size = reader_varint(reader);
-    if (height == 0) {
-        uint64_t value_size = reader_varint(reader);
-        entry.key = reader_take(reader, key_size);
-        entry.value = reader_take(reader, value_size);
-        entry.bytes = key_size + value_size;
-    } else {
-        entry.child = reader_varint(reader);
-        entry.count = reader_varint(reader);
-        entry.bytes = reader_varint(reader);
-        entry.key = reader_take(reader, key_size);
-    }
-    return entry;
-}
+/* The four varints of a truncated entry end in these zeros, so reading them needs no bounds check.
+ */
+enum { PADDING_SIZE = 4 };
 
 static inline void reserve_slots(struct page *page, size_t n_entries) {
     if (n_entries >= page->capacity) {
         page->capacity = n_entries < INITIAL_SLOTS ? INITIAL_SLOTS : 2 * n_entries;
         page->slots = mem_realloc(page->slots, page->capacity * sizeof *page->slots);
+    }
+}
+
+/* Unlike buffer_reserve(), this does not double the memory of a page that is only read. */
+static inline void reserve_bytes(struct page *page, size_t size) {
+    enum { TYPICAL_ELEMENT_SIZE = 64 };
+    if (size > page->encoded.capacity) {
+        page->encoded.capacity = size + TYPICAL_ELEMENT_SIZE;
+        page->encoded.data = mem_realloc(page->encoded.data, page->encoded.capacity);
     }
 }
 
@@ -38,67 +32,80 @@ void page_init(struct page *page, uint8_t tree, uint8_t height) {
     page->slots[0] = (struct page_slot){.offset = PAGE_HEADER_SIZE};
 }
 
-/* This is the hottest loop of most commands, so it is compiled once for each kind of page. */
-__attribute__((always_inline)) static inline bool
-index_entries(struct page *page, struct slice entries, uint8_t height) {
-    struct reader reader = reader_make(entries);
-    size_t n = 0, size = page->encoded.size;
-    uint64_t count = 0, bytes = 0;
-    do {
+/* This is a hot loop of most commands, so it is compiled once for each kind of page. */
+__attribute__((always_inline)) static inline bool index_entries(struct page *page, bool is_leaf) {
+    const uint8_t *data = page->encoded.data;
+    uint64_t offset = PAGE_HEADER_SIZE, size = page->encoded.size, count = 0, bytes = 0;
+    size_t n = 0;
+    while (offset < size) {
         reserve_slots(page, n + 1);
-        page->slots[n++] = (struct page_slot){.offset = size - reader.rest.size, .rank = count};
-        struct page_entry entry = read_entry(&reader, height);
-        count += entry.count;
-        bytes += entry.bytes;
-        /* Subtracting 1 also rejects a count or a page number of 0. */
-        if (reader.failed || (height > 0 && ((entry.child - 1) | (entry.count - 1) | entry.bytes |
-                                             count | bytes) >= NUMBER_LIMIT)) {
-            return false;
+        struct page_slot *slots = page->slots;
+        for (size_t last = page->capacity - 1; n < last && offset < size; n++) {
+            const uint8_t *at = data + offset;
+            slots[n] = (struct page_slot){.offset = offset, .rank = is_leaf ? n : count};
+            if (is_leaf && __builtin_expect((at[0] | at[1]) < 128, 1)) {
+                bytes += (uint64_t)at[0] + at[1];
+                offset += (uint64_t)at[0] + at[1] + 2;
+                continue;
+            }
+            uint64_t length = page_take_varint(&at), all_bits = length;
+            if (is_leaf) {
+                uint64_t value_size = page_take_varint(&at);
+                all_bits |= value_size;
+                length += value_size;
+                bytes += length;
+            } else {
+                uint64_t child = page_take_varint(&at);
+                uint64_t child_count = page_take_varint(&at);
+                uint64_t child_bytes = page_take_varint(&at);
+                count += child_count;
+                bytes += child_bytes;
+                /* Subtracting 1 also rejects a count or a page number of 0. */
+                all_bits |= (child - 1) | (child_count - 1) | child_bytes | count | bytes;
+            }
+            if (all_bits >= NUMBER_LIMIT) {
+                return false;
+            }
+            offset = (uint64_t)(at - data) + length;
         }
-    } while (reader.rest.size > 0);
-    page->slots[n] = (struct page_slot){.offset = size, .rank = count};
+    }
+    if (n == 0 || offset != size) {
+        return false;
+    }
     page->n = n;
-    page->count = count;
+    page->count = is_leaf ? n : count;
     page->bytes = bytes;
+    page->slots[n] = (struct page_slot){.offset = size, .rank = page->count};
     return true;
 }
 
 bool page_decode(struct page *page) {
-    struct reader reader = reader_make(buffer_slice(&page->encoded));
-    page->tree = reader_u8(&reader);
-    page->height = reader_u8(&reader);
-    return page->height == 0 ? index_entries(page, reader.rest, 0)
-                             : index_entries(page, reader.rest, 1);
+    reserve_bytes(page, page->encoded.size + PADDING_SIZE);
+    memset(page->encoded.data + page->encoded.size, 0, PADDING_SIZE);
+    page->tree = page->encoded.data[0];
+    page->height = page->encoded.data[1];
+    return page->height == 0 ? index_entries(page, true) : index_entries(page, false);
+}
+
+bool page_load(struct page *page, struct slice encoded) {
+    page->encoded.size = 0;
+    reserve_bytes(page, encoded.size + PADDING_SIZE);
+    buffer_append_slice(&page->encoded, encoded);
+    return page_decode(page);
 }
 
 void page_pack(struct page *page) {
     mem_free(page->slots);
     page->slots = NULL;
     page->capacity = 0;
-    page->encoded.data = mem_realloc(page->encoded.data, page->encoded.size);
-    page->encoded.capacity = page->encoded.size;
+    page->encoded.capacity = page->encoded.size + PADDING_SIZE;
+    page->encoded.data = mem_realloc(page->encoded.data, page->encoded.capacity);
 }
 
 void page_free(struct page *page) {
     buffer_free(&page->encoded);
     mem_free(page->slots);
     *page = (struct page){0};
-}
-
-bool page_matches(const struct page *page, const struct page_ref *ref) {
-    return page->tree == ref->tree && page->height == ref->height && page->count == ref->count &&
-           page->bytes == ref->bytes;
-}
-
-struct slice page_entries(const struct page *page, size_t first, size_t end) {
-    ASSERT(first <= end && end <= page->n);
-    size_t offset = page->slots[first].offset;
-    return (struct slice){page->encoded.data + offset, page->slots[end].offset - offset};
-}
-
-struct page_entry page_entry(const struct page *page, size_t position) {
-    struct reader reader = reader_make(page_entries(page, position, position + 1));
-    return read_entry(&reader, page->height);
 }
 
 struct page_ref page_child(const struct page *page, size_t position) {
@@ -112,10 +119,11 @@ struct page_ref page_child(const struct page *page, size_t position) {
 }
 
 static inline struct slice key_at(const struct page *page, size_t position) {
-    struct reader reader = reader_make(page_entries(page, position, position + 1));
-    size_t size = reader_varint(&reader);
-    size_t value_size = page->height == 0 ? reader_varint(&reader) : 0;
-    return (struct slice){reader.rest.data + reader.rest.size - value_size - size, size};
+    const uint8_t *at = page->encoded.data + page->slots[position].offset;
+    size_t size = page_take_varint(&at);
+    size_t value_size = page->height == 0 ? page_take_varint(&at) : 0;
+    return (struct slice){page->encoded.data + page->slots[position + 1].offset - value_size - size,
+                          size};
 }
 
 size_t page_search(const struct page *page, struct slice key, bool *is_equal) {
@@ -135,7 +143,11 @@ size_t page_search(const struct page *page, struct slice key, bool *is_equal) {
 }
 
 size_t page_locate(const struct page *page, uint64_t rank) {
-    size_t low = 0, high = page->n;
+    /* Queues use only the two ends. */
+    if (page->n <= 1 || rank < page->slots[1].rank) {
+        return 0;
+    }
+    size_t high = page->n, low = rank >= page->slots[high - 1].rank ? high - 1 : 1;
     while (high - low > 1) {
         size_t middle = (low + high) / 2;
         bool is_before = page->slots[middle].rank <= rank;
@@ -160,38 +172,55 @@ struct slice page_encode_entry(struct buffer *out, uint8_t height, const struct 
     return buffer_slice(out);
 }
 
+/* Adds to both fields of each slot with one vector instruction. */
+static void shift_slots(struct page_slot *slots, size_t n, uint64_t offset, uint64_t rank) {
+    typedef uint64_t slot_vector __attribute__((vector_size(sizeof(struct page_slot))));
+    const slot_vector shift = {offset, rank};
+#pragma GCC unroll 4
+    for (size_t i = 0; i < n; i++) {
+        slot_vector slot;
+        memcpy(&slot, &slots[i], sizeof slot);
+        slot += shift;
+        memcpy(&slots[i], &slot, sizeof slot);
+    }
+}
+
 void page_splice(struct page *page, size_t first, size_t end, struct slice entries, size_t n_new) {
     ASSERT(first <= end && end <= page->n);
     for (size_t i = first; i < end; i++) {
         page->bytes -= page_entry(page, i).bytes;
     }
     struct page_slot next = page->slots[first], old_end = page->slots[end];
-    size_t tail_size = page->encoded.size - old_end.offset, n_tail = page->n - end;
-    size_t size = next.offset + entries.size + tail_size;
-    buffer_reserve(&page->encoded, size > page->encoded.size ? size - page->encoded.size : 0);
-    memmove(page->encoded.data + size - tail_size, page->encoded.data + old_end.offset, tail_size);
-    page->encoded.size = next.offset;
-    buffer_append_slice(&page->encoded, entries);
-    page->encoded.size = size;
+    size_t tail_offset = next.offset + entries.size, n_tail = page->n - end;
+    if (tail_offset != old_end.offset) {
+        size_t tail_size = page->encoded.size - old_end.offset;
+        buffer_reserve(&page->encoded,
+                       tail_offset > old_end.offset ? tail_offset - old_end.offset : 0);
+        memmove(page->encoded.data + tail_offset, page->encoded.data + old_end.offset, tail_size);
+        page->encoded.size = tail_offset + tail_size;
+    }
+    if (entries.size > 0) {
+        memcpy(page->encoded.data + next.offset, entries.data, entries.size);
+    }
 
-    page->n = first + n_new + n_tail;
-    reserve_slots(page, page->n);
-    struct page_slot *tail = page->slots + first + n_new;
-    memmove(tail, page->slots + end, (n_tail + 1) * sizeof *tail);
-    struct reader reader = reader_make(entries);
-    for (size_t i = 0; i < n_new; i++) {
-        page->slots[first + i] = next;
-        struct page_entry entry = read_entry(&reader, page->height);
-        next.offset = size - tail_size - reader.rest.size;
+    if (first + n_new != end) {
+        page->n = first + n_new + n_tail;
+        reserve_slots(page, page->n);
+        memmove(page->slots + first + n_new, page->slots + end, (n_tail + 1) * sizeof *page->slots);
+    }
+    for (size_t i = first; i < first + n_new; i++) {
+        page->slots[i] = next;
+        struct page_entry entry = page_entry(page, i);
+        next.offset = (size_t)(entry.value.data - page->encoded.data) + entry.value.size;
         next.rank += entry.count;
         page->bytes += entry.bytes;
     }
-    ASSERT(reader_done(&reader));
-    for (size_t i = 0; i <= n_tail; i++) {
-        tail[i].offset += next.offset - old_end.offset;
-        tail[i].rank += next.rank - old_end.rank;
+    ASSERT(next.offset == tail_offset);
+    if (next.offset != old_end.offset || next.rank != old_end.rank) {
+        shift_slots(page->slots + first + n_new, n_tail + 1, next.offset - old_end.offset,
+                    next.rank - old_end.rank);
     }
-    page->count = tail[n_tail].rank;
+    page->count = page->slots[page->n].rank;
 }
 
 /* ---- heads ---- */
@@ -232,9 +261,8 @@ void head_begin(struct buffer *head, uint64_t next_page) {
 }
 
 void head_add(struct buffer *head, const struct head_tree *tree) {
-    buffer_put_varint(head, tree->ref.count);
-    buffer_put_varint(head, tree->ref.bytes);
-    buffer_put_varint(head, tree->removed);
-    buffer_put_varint(head, tree->root.size);
+    buffer_reserve(head, (size_t)4 * VARINT_MAX);
+    uint8_t *at = varint_put(varint_put(head->data + head->size, tree->ref.count), tree->ref.bytes);
+    head->size = (size_t)(varint_put(varint_put(at, tree->removed), tree->root.size) - head->data);
     buffer_append_slice(head, tree->root);
 }

@@ -25,7 +25,7 @@ struct page_entry {
 };
 
 struct page_slot {
-    size_t offset;
+    uint64_t offset;
     uint64_t rank; /* of the entry's first element within the page's subtree */
 };
 
@@ -43,12 +43,62 @@ struct page {
 void page_init(struct page *page, uint8_t tree, uint8_t height);
 /* Checks and indexes a page that has only `encoded` set. The caller frees it in either case. */
 bool page_decode(struct page *page);
+/* Replaces the page with a copy of `encoded`, and decodes it. */
+bool page_load(struct page *page, struct slice encoded);
 /* Frees the index and any spare memory. page_decode() makes the page usable again. */
 void page_pack(struct page *page);
 void page_free(struct page *page);
-bool page_matches(const struct page *page, const struct page_ref *ref);
 
-struct page_entry page_entry(const struct page *page, size_t position);
+static inline bool page_matches(const struct page *page, const struct page_ref *ref) {
+    return page->tree == ref->tree && page->height == ref->height && page->count == ref->count &&
+           page->bytes == ref->bytes;
+}
+
+/* Reads a varint that is known to end within the buffer. Returns UINT64_MAX if it is too long. */
+__attribute__((always_inline)) static inline uint64_t page_take_varint(const uint8_t **at) {
+    uint64_t value = *(*at)++;
+    if (__builtin_expect(value < 128, 1)) {
+        return value;
+    }
+    uint64_t byte = *(*at)++;
+    value += (byte - 1) << 7; /* Subtracting 1 clears the top bit of the previous byte. */
+    for (unsigned shift = 14; byte >= 128; shift += 7) {
+        if (shift == 7 * VARINT_MAX) {
+            return UINT64_MAX;
+        }
+        byte = *(*at)++;
+        value += (byte - 1) << shift;
+    }
+    return value;
+}
+
+/* page_decode() has checked the sizes in each entry. */
+__attribute__((always_inline)) static inline struct page_entry page_entry(const struct page *page,
+                                                                          size_t position) {
+    ASSERT(position < page->n);
+    const uint8_t *at = page->encoded.data + page->slots[position].offset;
+    struct page_entry entry = {.count = 1};
+    entry.key.size = page_take_varint(&at);
+    if (page->height == 0) {
+        entry.value.size = page_take_varint(&at);
+        entry.bytes = entry.key.size + entry.value.size;
+    } else {
+        entry.child = page_take_varint(&at);
+        entry.count = page_take_varint(&at);
+        entry.bytes = page_take_varint(&at);
+    }
+    entry.key.data = at;
+    entry.value.data = at + entry.key.size;
+    return entry;
+}
+
+/* Returns the encoded entries from `first` up to, but not including, `end`. */
+static inline struct slice page_entries(const struct page *page, size_t first, size_t end) {
+    ASSERT(first <= end && end <= page->n);
+    size_t offset = page->slots[first].offset;
+    return (struct slice){page->encoded.data + offset, page->slots[end].offset - offset};
+}
+
 struct page_ref page_child(const struct page *page, size_t position);
 /* Returns the position of the first key that is not smaller than `key`. */
 size_t page_search(const struct page *page, struct slice key, bool *is_equal);
@@ -57,9 +107,7 @@ size_t page_locate(const struct page *page, uint64_t rank);
 
 /* Replaces the contents of `out` with the encoded entry, and returns them. */
 struct slice page_encode_entry(struct buffer *out, uint8_t height, const struct page_entry *entry);
-/* Returns the encoded entries from `first` up to, but not including, `end`. */
-struct slice page_entries(const struct page *page, size_t first, size_t end);
-/* Replaces those entries with `n_new` encoded ones, which must not lie in this page. */
+/* Replaces a range of entries with `n_new` encoded ones, which must not lie in this page. */
 void page_splice(struct page *page, size_t first, size_t end, struct slice entries, size_t n_new);
 
 /* One tree of a head. */

@@ -39,8 +39,8 @@ static bool is_ordered(const struct page *page) {
 
 bool page_list_expand(struct buffer *list, const struct page_ref *ref, struct slice page) {
     struct page decoded = {0};
-    buffer_assign(&decoded.encoded, page);
-    bool is_valid = page_decode(&decoded) && page_matches(&decoded, ref) && is_ordered(&decoded);
+    bool is_valid =
+        page_load(&decoded, page) && page_matches(&decoded, ref) && is_ordered(&decoded);
     for (size_t i = decoded.n; is_valid && decoded.height > 0 && i > 0; i--) {
         const struct page_ref child = page_child(&decoded, i - 1);
         page_list_push(list, &child);
@@ -61,8 +61,7 @@ bool page_list_of_head(struct buffer *list, struct slice head) {
 
 bool page_describe(struct slice page, struct page_ref *ref) {
     struct page decoded = {0};
-    buffer_assign(&decoded.encoded, page);
-    bool is_valid = page_decode(&decoded);
+    bool is_valid = page_load(&decoded, page);
     ref->count = decoded.count;
     ref->bytes = decoded.bytes;
     ref->tree = decoded.tree;

@@ -1,29 +1,38 @@
 /* Runs tree operations on an arbitrary head and arbitrary pages. The input is a sequence of parts,
- * each with a u16 size: the operations, the head, and the pages from number 1 on. */
+ * each with a u16 size: the operations, the head, and the pages from number 1 on. A page cache
+ * must not change the outcome. */
 #include "node/tree/forest.h"
+#include "node/tree/page_cache.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 enum { N_PAGES = 32 };
 
-static enum page_lookup get_page(void *data, uint64_t number, bool is_probe, struct buffer *out) {
+/* What the current run has written and charged. */
+static struct buffer outcome;
+
+static enum page_lookup get_page(void *data, uint64_t number, struct buffer *copy,
+                                 struct slice *page) {
     const struct slice *pages = data;
-    (void)is_probe;
+    (void)copy;
     if (number >= N_PAGES) {
         return PAGE_MISSING;
     }
-    buffer_append_slice(out, pages[number]);
+    *page = pages[number];
     return PAGE_FOUND;
 }
 
 static void put_page(void *data, uint64_t number, bool is_new, struct slice page) {
     (void)data, (void)is_new;
     ASSERT(number > 0 && page.size > 2);
+    buffer_put_u64(&outcome, number);
+    buffer_put_bytes(&outcome, page);
 }
 
 static void remove_page(void *data, uint64_t number) {
     (void)data;
     ASSERT(number > 0);
+    buffer_put_u64(&outcome, number);
 }
 
 static void run_operation(struct forest *forest, struct slice words) {
@@ -60,12 +69,31 @@ static void run_operation(struct forest *forest, struct slice words) {
     }
 }
 
-int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
+/* Returns the outcome, which the caller frees. */
+static struct buffer run(struct reader operations, struct slice *pages, struct page_cache *cache) {
     static const struct page_store store = {get_page, put_page, remove_page, NULL};
+    struct forest_budget budget = {.work = 100000, .max_bytes = 1 << 16};
+    struct forest *forest = forest_open(pages[0], &store, pages, &budget);
+    forest_use_cache(forest, cache, 1);
+    outcome = (struct buffer){0};
+    while (operations.rest.size >= 3) {
+        run_operation(forest, reader_take(&operations, 3));
+    }
+    buffer_put_u64(&outcome, forest_status(forest));
+    buffer_put_u64(&outcome, budget.work);
+    buffer_put_u64(&outcome, (uint64_t)budget.used_bytes);
+    if (forest_status(forest) == FOREST_OK) {
+        forest_commit(forest, &outcome, &outcome);
+    }
+    forest_close(forest);
+    return outcome;
+}
+
+int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct reader input = reader_make(slice_make(data, size));
     struct reader operations = reader_make(reader_take(&input, reader_u16(&input)));
     struct slice pages[N_PAGES];
-    struct buffer head = {0}, list = {0};
+    struct buffer list = {0};
     for (size_t i = 0; i < N_PAGES; i++) {
         struct page_ref ref = {0};
         pages[i] = reader_take(&input, reader_u16(&input));
@@ -74,16 +102,16 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
         ASSERT(decodes || !is_valid);
     }
     (void)page_list_of_head(&list, pages[0]);
-    struct forest_budget budget = {.work = 100000, .max_bytes = 1 << 16};
-    struct forest *forest = forest_open(pages[0], &store, pages, &budget);
-    while (operations.rest.size >= 3) {
-        run_operation(forest, reader_take(&operations, 3));
+    struct page_cache cache = {0};
+    struct buffer expected = run(operations, pages, &cache);
+    page_cache_resize(&cache, 32 << 10);
+    for (unsigned i = 0; i < 2; i++) {
+        struct buffer actual = run(operations, pages, &cache);
+        ASSERT(slice_equal(buffer_slice(&actual), buffer_slice(&expected)));
+        buffer_free(&actual);
     }
-    if (forest_status(forest) == FOREST_OK) {
-        forest_commit(forest, &head, &list);
-    }
-    forest_close(forest);
-    buffer_free(&head);
+    page_cache_resize(&cache, 0);
+    buffer_free(&expected);
     buffer_free(&list);
     return 0;
 }

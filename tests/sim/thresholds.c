@@ -38,6 +38,7 @@ static const struct {
     {"DENSE_TOMBSTONES_MIN", 16},
     /* The state machine. */
     {"ROWS_LEAST", 32768},
+    {"DECODED_PAGES_BYTES", 65536},
     {"CLEARED_BYTES_MAX", 0},
     {"MEMTABLE_SLACK_BYTES", 0},
     {"STEP_EXTRA_US", 1},
@@ -147,15 +148,27 @@ static unsigned find(const char *name) {
     sim_fail("THRESHOLD %s is missing from tests/sim/thresholds.c", name);
 }
 
+/* Replicas must agree whether their cache has its full size, holds a few pages, or is disabled. */
+static uint64_t cache_size_of_host(uint64_t full_size) {
+    const struct process *process = process_current();
+    const uint64_t sizes[] = {0, full_size, 16384};
+    return process != NULL ? sizes[process->host->number % 3] : full_size;
+}
+
 /* Names are string literals, so their addresses serve as cache keys. */
 uint64_t threshold_value(const char *name, uint64_t standard) {
     static struct cached {
         const char *name;
         unsigned index;
+        bool varies_by_host;
     } cache[CACHE_SLOTS];
     struct cached *slot = &cache[(uintptr_t)name % CACHE_SLOTS];
     if (slot->name != name) {
-        *slot = (struct cached){.name = name, .index = find(name)};
+        *slot = (struct cached){.name = name,
+                                .index = find(name),
+                                .varies_by_host = strcmp(name, "DECODED_PAGES_BYTES") == 0};
     }
-    return is_lowered && ceilings[slot->index] < standard ? ceilings[slot->index] : standard;
+    uint64_t value =
+        is_lowered && ceilings[slot->index] < standard ? ceilings[slot->index] : standard;
+    return slot->varies_by_host ? cache_size_of_host(value) : value;
 }

@@ -31,6 +31,9 @@ static struct collection *open_head(struct operation *op, struct staged_key *sta
         .pages = {.context = op->context, .database = op->project, .id = head.id}};
     collection->forest =
         forest_open(head.forest, &companion_store, &collection->pages, &budget->total);
+    /* IDs are unique only within a project. */
+    forest_use_cache(collection->forest, &op->context->keyspace->page_cache,
+                     head.id != 0 && op->project != NULL ? (op->project->id << 16) + head.id : 0);
     op->batch->collections = collection;
     return collection;
 }

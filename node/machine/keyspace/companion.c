@@ -33,18 +33,24 @@ static void remove_row(struct operation_context *context, struct project *compan
 
 /* ---- the page store ---- */
 
-static enum page_lookup get_page(void *data, uint64_t number, bool is_probe, struct buffer *out) {
+static enum page_lookup get_page(void *data, uint64_t number, struct buffer *copy,
+                                 struct slice *page) {
     const struct page_set *set = data;
-    struct keyspace *keyspace = set->context->keyspace;
+    struct operation_context *context = set->context;
+    struct keyspace *keyspace = context->keyspace;
     uint8_t bytes[PAGE_KEY_SIZE];
-    (void)is_probe;
+    bool exists = false;
     if (set->id == 0) {
         return PAGE_MISSING;
     }
     const struct project *companion =
         keyspace->is_mirror ? keyspace_companion(keyspace, set->database) : set->database->pages;
-    bool exists = find_row(set->context, companion, page_key(set->id, number, bytes), out).exists;
-    return set->context->code != ERROR_NONE ? PAGE_UNREADABLE : exists ? PAGE_FOUND : PAGE_MISSING;
+    keyspace_count_work(keyspace, REPLAY_PAGE_US, 0);
+    if (context->code == ERROR_NONE && companion != NULL) {
+        context->code = row_view_page(keyspace, companion, page_key(set->id, number, bytes), copy,
+                                      page, &exists, context->error);
+    }
+    return context->code != ERROR_NONE ? PAGE_UNREADABLE : exists ? PAGE_FOUND : PAGE_MISSING;
 }
 
 static void put_page(void *data, uint64_t number, bool is_new, struct slice page) {
@@ -91,9 +97,13 @@ void companion_copy(struct page_set *from, struct slice forest, struct page_set 
     while (check_not_corrupt(from->context, from->database, is_valid) &&
            page_list_pop(&list, &ref)) {
         page.size = 0;
-        is_valid = get_page(from, ref.number, false, &page) == PAGE_FOUND &&
-                   (ref.height == 0 || page_list_expand(&list, &ref, buffer_slice(&page)));
+        struct slice stored = {0};
+        is_valid = get_page(from, ref.number, &page, &stored) == PAGE_FOUND &&
+                   (ref.height == 0 || page_list_expand(&list, &ref, stored));
         if (is_valid) {
+            if (page.size == 0) {
+                buffer_assign(&page, stored); /* A write ends the validity of a view. */
+            }
             put_page(to, ref.number, true, buffer_slice(&page));
         }
     }

@@ -1,5 +1,7 @@
 #include "node/machine/keyspace/pages.h"
 
+#include <endian.h>
+
 #include "protocol/commands/operation.h"
 
 bool head_decode_prefix(struct slice value, struct head *head) {
@@ -37,8 +39,8 @@ uint64_t head_quota_size(uint8_t type, const struct forest_totals *totals) {
 }
 
 struct slice page_key(uint64_t id, uint64_t number, uint8_t bytes[PAGE_KEY_SIZE]) {
-    bytes_put_u64(bytes, __builtin_bswap64(id));
-    bytes_put_u64(bytes + sizeof id, __builtin_bswap64(number));
+    const uint64_t words[] = {htobe64(id), htobe64(number)};
+    memcpy(bytes, words, PAGE_KEY_SIZE);
     return slice_make(bytes, PAGE_KEY_SIZE);
 }
 

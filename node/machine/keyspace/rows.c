@@ -201,6 +201,22 @@ enum error_code row_view(struct keyspace *keyspace, const struct project *projec
     return code;
 }
 
+enum error_code row_view_page(struct keyspace *keyspace, const struct project *companion,
+                              struct slice name, struct buffer *copy, struct slice *page,
+                              bool *exists, struct error *error) {
+    struct memtable_row *cached;
+    enum error_code code = find_stored(keyspace, companion, name, &cached, error);
+    *exists = code == ERROR_NONE && cached != NULL;
+    if (*exists && cached->has_value) {
+        keyspace_count_work(keyspace, 0, cached->row.size);
+        *page = memtable_row_value(cached);
+    } else if (*exists) {
+        code = read_value(keyspace, companion, name, cached, copy, error);
+        *page = buffer_slice(copy);
+    }
+    return code;
+}
+
 /* A negative difference is added by unsigned wraparound. */
 static inline void add_totals(struct catalog *catalog, struct project *project, uint64_t keys,
                               uint64_t bytes, uint64_t digest) {

@@ -7,6 +7,7 @@
 #include "node/machine/keyspace/budget.h"
 #include "node/machine/keyspace/events.h"
 #include "node/machine/keyspace/key.h"
+#include "node/tree/page_cache.h"
 
 /* See expiry.c. Replicas may differ in all of this. */
 struct expiry {
@@ -51,6 +52,7 @@ struct keyspace {
     uint64_t cache_limit;         /* see limit_cache() */
     struct loaded_values *loaded; /* NULL until the request needs it; see strings.c */
     struct buffer edited;         /* u64 project ID and u32+ name; see row_edit() */
+    struct page_cache page_cache;
     uint64_t earlier_bytes;    /* of the changed rows, before the entry or its last large clear */
     uint64_t replay_us;        /* see machine_apply() */
     struct machine_work *work; /* see machine_count_work() */
@@ -123,6 +125,10 @@ enum error_code row_find_any(struct keyspace *keyspace, const struct project *pr
 enum error_code row_view(struct keyspace *keyspace, const struct project *project,
                          struct slice name, struct buffer *copy, struct slice *value,
                          struct error *error);
+/* Like row_view(), for a row of a companion that may be missing. */
+enum error_code row_view_page(struct keyspace *keyspace, const struct project *companion,
+                              struct slice name, struct buffer *copy, struct slice *page,
+                              bool *exists, struct error *error);
 /* These three change the key `old`, which row_find() returned. They do not free its pages. `key`
  * has the new type, size, expiry time and version. Event 0 is not recorded. */
 void row_put(struct keyspace *keyspace, struct project *project, const struct key *old,

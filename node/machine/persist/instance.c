@@ -10,6 +10,14 @@
 
 /* ---- opening ---- */
 
+/* Decoded pages take a small part of the memory for rows. */
+static void set_rows_limit(struct machine *machine, uint64_t limit) {
+    enum { DECODED_PAGES_BYTES = 256 * KIB, DECODED_PAGES_DIVISOR = 8 };
+    uint64_t part = limit / DECODED_PAGES_DIVISOR, most = THRESHOLD(DECODED_PAGES_BYTES);
+    machine->rows_limit = limit;
+    page_cache_resize(&machine->keyspace.page_cache, part < most ? part : most);
+}
+
 struct machine *machine_new(const struct machine_options *options) {
     struct machine *machine = mem_zalloc(1, sizeof *machine);
     machine->catalog.shard = options->shard;
@@ -24,7 +32,7 @@ struct machine *machine_new(const struct machine_options *options) {
                            .own_bytes = options->rows_bytes};
     machine->filters =
         (struct row_share){.budget = options->filters_budget, .own_bytes = options->filter_bytes};
-    machine->rows_limit = options->rows_bytes;
+    set_rows_limit(machine, options->rows_bytes);
     machine->ownership = options->ownership;
     machine->files = options->files;
     machine->is_in_memory = options->is_in_memory;
@@ -56,6 +64,7 @@ enum error_code machine_open_rows(struct machine *machine, const struct machine_
 
 void machine_free(struct machine *machine) {
     keyspace_end_request(&machine->keyspace);
+    page_cache_resize(&machine->keyspace.page_cache, 0);
     if (machine->keyspace.lsm != NULL) {
         lsm_close(machine->keyspace.lsm);
     }
@@ -159,7 +168,7 @@ static void adjust_rows_limit(struct machine *machine, uint64_t bytes) {
     uint64_t limit = row_share_limit(&machine->share);
     uint64_t held = bytes < machine->rows_limit ? bytes : machine->rows_limit;
     uint64_t lowest = held > LIMIT_DECREASE_BYTES ? held - LIMIT_DECREASE_BYTES : 0;
-    machine->rows_limit = limit > lowest ? limit : lowest;
+    set_rows_limit(machine, limit > lowest ? limit : lowest);
 }
 
 /* Nothing is evicted while the worker writes the tables, because the event loop relies on the rows
@@ -167,8 +176,9 @@ static void adjust_rows_limit(struct machine *machine, uint64_t bytes) {
 void machine_enforce_memory_limit(struct machine *machine) {
     if (!machine->is_busy) {
         (void)lsm_mark_flushed_clean(machine->keyspace.lsm);
-        adjust_rows_limit(machine, lsm_memory(machine->keyspace.lsm).bytes);
-        lsm_shrink(machine->keyspace.lsm, machine->rows_limit);
+        const struct page_cache *pages = &machine->keyspace.page_cache;
+        adjust_rows_limit(machine, lsm_memory(machine->keyspace.lsm).bytes + pages->bytes);
+        lsm_shrink(machine->keyspace.lsm, machine->rows_limit - pages->bytes);
     }
 }
 

@@ -4,6 +4,7 @@
 #include "base/crc32c.h"
 #include "base/prng.h"
 #include "node/tree/forest.h"
+#include "node/tree/page_cache.h"
 #include "tests/unit/test.h"
 
 enum { MAX_PAGES = 1 << 18, MAX_ITEMS = 8192, TREE = 2 };
@@ -13,6 +14,7 @@ static struct fixture {
     size_t n_pages, n_read, n_written;
     struct buffer head, garbage;
     struct forest_budget budget;
+    struct page_cache cache;
     struct forest *forest;
     struct tree *tree;
     struct prng prng;
@@ -22,11 +24,12 @@ static struct fixture {
     size_t n_items;
 } f;
 
-static enum page_lookup get_page(void *data, uint64_t number, bool is_probe, struct buffer *out) {
-    (void)data, (void)is_probe;
+static enum page_lookup get_page(void *data, uint64_t number, struct buffer *copy,
+                                 struct slice *page) {
+    (void)data, (void)copy;
     f.n_read++;
-    buffer_append_slice(out, buffer_slice(&f.pages[number]));
-    return out->size > 0 ? PAGE_FOUND : PAGE_MISSING;
+    *page = buffer_slice(&f.pages[number]);
+    return page->size > 0 ? PAGE_FOUND : PAGE_MISSING;
 }
 
 static void put_page(void *data, uint64_t number, bool is_new, struct slice page) {
@@ -52,6 +55,7 @@ static void reopen(void) {
     }
     f.budget = (struct forest_budget){.work = UINT64_MAX};
     f.forest = forest_open(buffer_slice(&f.head), &store, NULL, &f.budget);
+    forest_use_cache(f.forest, &f.cache, 1);
     f.tree = forest_tree(f.forest, TREE);
 }
 
@@ -97,6 +101,7 @@ static int setup(void **state) {
     memset(&f, 0, sizeof f);
     f.pages = mem_zalloc(MAX_PAGES, sizeof *f.pages);
     prng_seed(&f.prng, tests_seed());
+    page_cache_resize(&f.cache, 128 << 10);
     reopen();
     return 0;
 }
@@ -104,6 +109,7 @@ static int setup(void **state) {
 static int teardown(void **state) {
     (void)state;
     forest_close(f.forest);
+    page_cache_resize(&f.cache, 0);
     model_remove(0, f.n_items);
     for (size_t i = 0; i < MAX_PAGES; i++) {
         buffer_free(&f.pages[i]);
