@@ -112,6 +112,7 @@ int run_queue_retry(struct cli *cli, const struct arguments *arguments);
 int run_queue_cancel(struct cli *cli, const struct arguments *arguments);
 int run_ttl(struct cli *cli, const struct arguments *arguments);
 int run_slowlog(struct cli *cli, const struct arguments *arguments);
+int run_prefixes(struct cli *cli, const struct arguments *arguments);
 int run_hotkeys(struct cli *cli, const struct arguments *arguments);
 int run_usage(struct cli *cli, const struct arguments *arguments);
 int run_watch(struct cli *cli, const struct arguments *arguments);

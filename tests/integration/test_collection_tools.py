@@ -1,5 +1,6 @@
 """Collections and databases in exports, imports, the command line and the HTTP API."""
 
+import itertools
 import json
 import os
 import signal
@@ -224,6 +225,55 @@ class BrowsingTest(ToolsTest):
         self.assertEqual(len(contents_of(self.client)), 3)
         self.run_cli("clear", "--yes")
         self.assertEqual(contents_of(self.client), {})
+
+    @quick
+    @asan
+    def test_the_api_searches_in_both_directions(self):
+        # Some members are too long for a cursor, which then has only a rank.
+        members = [f"{i:05}" + "x" * (600 if i % 100 == 0 else 0) for i in range(10_500)]
+        self.client.pipeline([("SADD", "set", *members), ("RPUSH", "list", *members)])
+        for key, text, reverse in itertools.product(("set", "list"), ("00x", "absent"), (0, 1)):
+            query = {"key": key, "contains": text, "reverse": reverse, "limit": 40}
+            pages = [self.ask("GET", "elements", **query)[1]]
+            while pages[-1]["next"] is not None:
+                pages.append(self.ask("GET", "elements", after=pages[-1]["next"], **query)[1])
+            found = [pair for page in pages for pair in zip(page["ranks"], page["elements"])]
+            expected = [pair for pair in enumerate(members) if text in pair[1]]
+            self.assertEqual(found, sorted(expected, reverse=reverse), query)
+            self.assertGreater(len(pages), 1, query)
+
+    @quick
+    @asan
+    def test_usage_by_prefix(self):
+        self.client.pipeline([
+            ("SELECT", 2),
+            *(("SET", f"app:session:{i:04}", "data") for i in range(1500)),
+            *(("SET", f"app:cache:{i:04}", "v", "EX", 9000) for i in range(500)),
+            ("HSET", b"\xff/a/b", "field", "value"),
+            ("SET", "plain", "v"),
+        ])
+        usage = self.json("prefixes", "--db", 2)
+        self.assertEqual(usage["prefixes"], [
+            {"prefix": "app:", "keys": 2000, "bytes": 37_500, "keys_without_ttl": 1500},
+            {"prefix_base64": "/y9hLw==", "keys": 1, "bytes": 23, "keys_without_ttl": 1},
+        ])
+        project = self.api.get("project", name="default")
+        self.assertEqual(usage["total"]["bytes"], project["used_bytes"])
+        page, listed = {"next": ""}, []
+        while page["next"] is not None:
+            page = self.ask("GET", "prefixes", db=2, after=page["next"])[1]
+            listed += page["prefixes"]
+        self.assertEqual(listed, usage["prefixes"])
+        table = self.run_cli("prefixes", "app:", "--db", 2, "--limit", 1).text.splitlines()
+        self.assertEqual([" ".join(line.split()) for line in table[1:]], [
+            "1,500 29.3 KiB 100% app:session:",
+            "500 7.3 KiB 0% (other keys)",
+            "2,000 36.6 KiB 75% (total)",
+        ])
+        self.assertEqual(self.json("prefixes", "--db", 2, "--separators", "#")["prefixes"], [])
+        self.assertEqual(self.json("prefixes")["total"]["keys"], 0)
+        self.run_cli("prefixes", "--limit", 101, expect=USAGE)
+        self.assertEqual(code(self.ask("GET", "prefixes", after="00")), (400, "ERR"))
 
     @quick
     @asan

@@ -1,4 +1,5 @@
 #include "client/cli/commands.h"
+#include "formats/prefix_usage.h"
 
 #define KEY_BASE64                                                                                 \
     { "key-base64", 'b', NULL, NULL, "decode keys on the command line from base64" }
@@ -196,6 +197,21 @@ const struct command command_table[] = {
      run_hotkeys,
      NULL,
      {{"limit", 'n', "NUMBER", NULL, "number of entries to show; default 20"}}},
+    {"prefixes",
+     "[PREFIX]",
+     "show which key prefixes use the most space",
+     "Scans the keys of one database without reading their values, and groups them by their text "
+     "up to the first separator. Prints each group's number of keys, its size as the quota counts "
+     "it, and the share of its keys that have no TTL. To break a group down, pass its PREFIX.",
+     0,
+     1,
+     run_prefixes,
+     NULL,
+     {KEY_BASE64,
+      DATABASE,
+      {"separators", 0, "TEXT", NULL,
+       "the characters that can end a prefix; default " PREFIX_SEPARATORS},
+      {"limit", 'n', "NUMBER", NULL, "number of prefixes to show; default 20"}}},
     {"watch",
      "[PREFIX]",
      "stream changes to keys",

@@ -3,7 +3,31 @@
 #include "node/http/api/keys.h"
 #include "node/http/api/session_runner.h"
 
-static void put_page(struct buffer *out, const struct element_page *page) {
+/* Returns whether the reply will end with ranks. */
+static bool request_page(struct exchange *exchange, struct runner *runner) {
+    uint64_t limit = api_param(exchange, "limit")->number;
+    struct slice text = api_param(exchange, "contains")->text;
+    bool is_reverse = api_param(exchange, "reverse")->number != 0;
+    struct api_number_text count;
+    const struct slice argv[] = {slice_of("ELEMENTS"), api_param(exchange, "key")->text,
+                                 slice_of("FROM"),     api_param(exchange, "after")->text,
+                                 slice_of("COUNT"),    api_number(&count, limit > 0 ? limit : 1),
+                                 slice_of("CONTAINS"), text,
+                                 slice_of("REVERSE")};
+    runner->add(runner, is_reverse ? 9 : 8, argv);
+    return is_reverse || text.size > 0;
+}
+
+static void put_ranks(struct buffer *out, struct runner *runner) {
+    json_open(out, "ranks", '[');
+    for (int64_t n = runner->next(runner).integer; n > 0; n--) {
+        json_put_integer(out, NULL, runner->next(runner).integer);
+    }
+    json_close(out, ']');
+}
+
+/* `ranks` has the rest of the reply, or is NULL. */
+static void put_page(struct buffer *out, const struct element_page *page, struct runner *ranks) {
     struct reply next = {.kind = page->next.size > 0 ? REPLY_BULK : REPLY_NIL,
                          .text = buffer_slice(&page->next)};
     json_open(out, NULL, '{');
@@ -12,6 +36,9 @@ static void put_page(struct buffer *out, const struct element_page *page) {
     json_put_integer(out, "version", page->version);
     api_put_ttl(out, page->ttl_ms);
     elements_put_json(out, element_page_type(page), buffer_slice(&page->elements));
+    if (ranks != NULL) {
+        put_ranks(out, ranks);
+    }
     api_put_next(out, &next);
     json_end_line(out);
 }
@@ -19,12 +46,10 @@ static void put_page(struct buffer *out, const struct element_page *page) {
 static bool list_elements(struct exchange *exchange) {
     struct session_runner runner = session_runner_make(exchange);
     struct element_page page = {0};
-    uint64_t limit = api_param(exchange, "limit")->number;
     if (!api_open_project(exchange)) {
         return false;
     }
-    element_page_request(&runner.base, api_param(exchange, "key")->text,
-                         api_param(exchange, "after")->text, limit > 0 ? limit : 1);
+    bool has_ranks = request_page(exchange, &runner.base);
     if (runner.base.exec(&runner.base) != 0) {
         return false;
     }
@@ -32,7 +57,7 @@ static bool list_elements(struct exchange *exchange) {
     bool ok = error.size > 0 ? api_fail_reply(exchange, error)
                              : page.version > 0 || key_refuse_missing(exchange);
     if (ok) {
-        put_page(api_json(exchange), &page);
+        put_page(api_json(exchange), &page, has_ranks ? &runner.base : NULL);
     }
     element_page_free(&page);
     return ok;
@@ -121,6 +146,7 @@ static const struct api_field page_response[] = {
     API_ALWAYS("version", API_NUMBER),
     API_OR_NULL("ttl_ms", API_NUMBER),
     API_FIELD("elements", ELEMENTS, "in the form that exports use", .is_required = true),
+    API_FIELD("ranks", NUMBERS, "with `contains` or `reverse`: the index of each element"),
     API_OR_NULL("next", API_CURSOR),
     {.name = NULL}};
 
@@ -130,7 +156,9 @@ static const struct api_route routes[] = {
      .query = {API_PROJECT, KEYS_KEY, API_FIELD("after", CURSOR, "`next` from the previous page"),
                API_FIELD("limit", NUMBER, "maximum elements per page", .max = 1000,
                          .default_value = 100),
-               API_DATABASE}},
+               API_DATABASE,
+               API_FIELD("contains", TEXT, "return only the elements that contain this text"),
+               API_FIELD("reverse", FLAG, "start at the last element")}},
     {"PATCH", "/elements", change_element, API_WRITER,
      .help = "Sets, adds or removes one element of a collection", .status = 204,
      .query = {API_PROJECT, KEYS_KEY, API_DATABASE},

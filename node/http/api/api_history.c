@@ -3,7 +3,6 @@
 
 #include "base/json.h"
 #include "node/http/api/keys.h"
-#include "os/clock.h"
 
 /* Reads the next name of a map with *fields remaining elements. The caller reads the value. */
 static bool next_field(struct slice *reply, int64_t *fields, struct slice *name) {
@@ -216,11 +215,7 @@ static bool get_hot_keys(struct exchange *exchange) {
 
 /* --- /bigkeys --------------------------------------------------------------------------------- */
 
-enum {
-    BIG_MAX = 100,
-    BIG_PAGE = 1000,
-    BIG_SCAN_MS = 500 /* how long one request scans */
-};
+enum { BIG_MAX = 100 };
 
 struct big_key {
     struct buffer key;
@@ -231,12 +226,13 @@ struct big_keys {
     size_t n, max;
     uint64_t seen;
     struct big_key keys[BIG_MAX]; /* sorted by descending size */
-    struct buffer next;           /* the cursor of the next page */
-    bool is_done;
+    struct key_survey survey;
 };
 
 /* Keeps the key, with a copy of its name, only if it is among the largest so far. */
-static void rank_key(struct big_keys *big, const struct key_read *found) {
+static void rank_key(void *data, const struct key_read *found) {
+    struct big_keys *big = data;
+    big->seen++;
     size_t at = big->n;
     while (at > 0 && big->keys[at - 1].metadata.size < found->metadata.size) {
         at--;
@@ -253,31 +249,9 @@ static void rank_key(struct big_keys *big, const struct key_read *found) {
     big->n++;
 }
 
-static bool scan_page(struct exchange *exchange, struct big_keys *big) {
-    struct api_number_text count;
-    const struct slice argv[] = {slice_of("BROWSE"), api_param(exchange, "prefix")->text,
-                                 slice_of("FROM"),   buffer_slice(&big->next),
-                                 slice_of("COUNT"),  api_number(&count, BIG_PAGE)};
-    struct slice reply;
-    if (!api_call(exchange, 6, argv, &reply)) {
-        return false;
-    }
-    (void)reply_next(&reply);
-    struct reply cursor = reply_next(&reply);
-    big->next.size = 0;
-    big->is_done = cursor.kind == REPLY_NIL;
-    buffer_append_slice(&big->next, cursor.text);
-    for (int64_t n = reply_next(&reply).integer; n > 0; n--) {
-        struct key_read found = key_parse_entry(&reply);
-        rank_key(big, &found);
-        big->seen++;
-    }
-    return true;
-}
-
 static void put_big_keys(struct buffer *out, const struct big_keys *big) {
-    struct reply next = {.kind = big->is_done ? REPLY_NIL : REPLY_BULK,
-                         .text = buffer_slice(&big->next)};
+    struct reply next = {.kind = big->survey.is_done ? REPLY_NIL : REPLY_BULK,
+                         .text = buffer_slice(&big->survey.next)};
     json_open(out, NULL, '{');
     json_open(out, "keys", '[');
     for (size_t i = 0; i < big->n; i++) {
@@ -293,21 +267,17 @@ static void put_big_keys(struct buffer *out, const struct big_keys *big) {
 
 static bool get_big_keys(struct exchange *exchange) {
     struct big_keys *big = mem_zalloc(1, sizeof *big);
-    uint64_t until_ms = clock_wall_ms() + BIG_SCAN_MS;
     uint64_t limit = api_param(exchange, "limit")->number;
     big->max = limit > 0 ? limit : 1;
-    buffer_append_slice(&big->next, api_param(exchange, "after")->text);
-    bool ok = api_open_project(exchange);
-    do {
-        ok = ok && scan_page(exchange, big);
-    } while (ok && !big->is_done && clock_wall_ms() < until_ms);
+    big->survey = (struct key_survey){.visit = rank_key, .data = big};
+    bool ok = key_survey_run(exchange, &big->survey, api_param(exchange, "after")->text);
     if (ok) {
         put_big_keys(api_json(exchange), big);
     }
     for (size_t i = 0; i < big->n; i++) {
         buffer_free(&big->keys[i].key);
     }
-    buffer_free(&big->next);
+    buffer_free(&big->survey.next);
     mem_free(big);
     return ok;
 }

@@ -47,6 +47,19 @@ bool key_read_metadata(struct exchange *exchange, struct slice key, struct key_m
 void key_put(struct buffer *out, struct slice key, const struct slice *value,
              const struct key_metadata *metadata);
 
+/* --- scanning metadata --- */
+
+struct key_survey {
+    void (*visit)(void *data, const struct key_read *found);
+    void *data;
+    struct buffer next; /* where to continue; the caller frees it, also after a failure */
+    bool is_done;
+};
+
+/* Opens the project, and visits the keys with the parameter `prefix` in order, starting at `from`.
+ * It stops after about half a second. */
+bool key_survey_run(struct exchange *exchange, struct key_survey *survey, struct slice from);
+
 /* --- writing a key --- */
 
 struct key_change {

@@ -2,7 +2,10 @@
  *
  * A cursor identifies the first element of the next page: a u8 position in the type's list of
  * trees, a u64 rank, and the element's key unless that is long. The key takes precedence, because
- * it stays valid when earlier elements are added or removed. */
+ * it stays valid when earlier elements are added or removed.
+ *
+ * REVERSE walks each tree backwards but keeps the order of the trees, so that a stream's newest
+ * entries precede its pending ones. */
 #include "base/limits.h"
 #include "base/number.h"
 #include "node/machine/types/members.h"
@@ -10,6 +13,8 @@
 #include "node/machine/types/stream/stream.h"
 
 enum { PAGE_BYTES = 4 * 1024 * 1024, CURSOR_KEY_MAX = 512, END_OF_TREES = UINT8_MAX };
+/* The cost of formatting and searching an element that is not returned. */
+enum { SKIP_WORK = 8, BYTES_PER_WORK = 32 };
 
 struct walk {
     struct operation *op;
@@ -17,7 +22,10 @@ struct walk {
     enum key_type type;
     struct collection *collection;
     unsigned position; /* see tree_index() */
-    uint64_t rank;
+    uint64_t rank;     /* in reverse, it wraps around after 0, which ends the tree */
+    bool is_reverse;
+    struct slice text;   /* to search for; empty matches everything */
+    struct buffer ranks; /* a u64 for each element of the page */
 };
 
 /* Returns the tree at the walk's position. Trees that only index others are left out. */
@@ -34,22 +42,41 @@ static unsigned tree_index(const struct walk *walk) {
                                     : MEMBER_TREE;
 }
 
+static uint64_t first_rank(const struct walk *walk) {
+    return walk->is_reverse && tree_index(walk) != END_OF_TREES
+               ? tree_count(collection_tree(walk->collection, tree_index(walk))) - 1
+               : 0;
+}
+
+/* Returns the rank of the key, or else of the element that the walk would visit after it. */
+static uint64_t rank_of_key(const struct walk *walk, struct slice key) {
+    struct tree *tree = collection_tree(walk->collection, tree_index(walk));
+    struct element element;
+    if (!walk->is_reverse) {
+        return tree_rank(tree, key);
+    }
+    return tree_find(tree, key, &element) ? element.rank : element.rank - 1;
+}
+
 static bool seek(struct walk *walk, struct slice cursor) {
     struct reader reader = reader_make(cursor);
     walk->position = reader_u8(&reader);
     walk->rank = reader_u64(&reader);
     if (reader.failed) {
+        walk->rank = first_rank(walk);
         return cursor.size == 0 || OP_REFUSE(walk->op, REFUSAL_ELEMENTS_CURSOR);
     }
     if (reader.rest.size > 0 && walk->type != KEY_LIST && tree_index(walk) != END_OF_TREES) {
-        walk->rank = tree_rank(collection_tree(walk->collection, tree_index(walk)), reader.rest);
+        walk->rank = rank_of_key(walk, reader.rest);
+    } else if (walk->is_reverse && walk->rank > first_rank(walk)) {
+        walk->rank = first_rank(walk); /* The collection has shrunk. */
     }
     return true;
 }
 
 /* Finds the element at the walk's position, or else the first one of a later tree. */
 static bool peek(struct walk *walk, struct element *element) {
-    for (; tree_index(walk) != END_OF_TREES; walk->position++, walk->rank = 0) {
+    for (; tree_index(walk) != END_OF_TREES; walk->position++, walk->rank = first_rank(walk)) {
         if (tree_at(collection_tree(walk->collection, tree_index(walk)), walk->rank, element)) {
             return true;
         }
@@ -96,23 +123,54 @@ static void add_cells(struct result *result, struct slice cells) {
     result_close(result, array, n);
 }
 
-/* Only a page of a single element exceeds PAGE_BYTES. */
+static bool has_text(const struct walk *walk, struct slice cell) {
+    return walk->text.size == 0 || (cell.size > 0 && memmem(cell.data, cell.size, walk->text.data,
+                                                            walk->text.size) != NULL);
+}
+
+/* A search covers all cells but a score, and the first cell of a stream, which names its kind. */
+static bool matches(const struct walk *walk, struct slice cells) {
+    struct reader reader = reader_make(cells);
+    if (walk->type == KEY_STREAM) {
+        (void)reader_bytes(&reader);
+    }
+    do {
+        if (has_text(walk, reader_bytes(&reader))) {
+            return true;
+        }
+    } while (walk->type != KEY_ZSET && reader.rest.size > 0);
+    return false;
+}
+
+/* Only a page of a single element exceeds PAGE_BYTES. A search skips no more than SCAN examines. */
 static void add_elements(struct walk *walk, uint64_t count) {
     struct result *result = walk->op->result;
     size_t array = result_open(result, RESULT_TAG_ARRAY);
     struct buffer cells = {0};
     struct element element;
-    uint64_t n = 0;
-    for (; n < count && n < LIMIT_PAGE_ELEMENTS && peek(walk, &element); n++, walk->rank++) {
+    uint64_t n = 0, n_skipped = 0, skipped_bytes = 0;
+    while (n < count && n < LIMIT_PAGE_ELEMENTS && n_skipped < LIMIT_SCAN_KEYS &&
+           skipped_bytes < LIMIT_SCAN_BYTES && peek(walk, &element)) {
         cells.size = 0;
         export_element(walk, element, &cells);
-        if (n > 0 && result->data.size + cells.size > PAGE_BYTES) {
+        if (!matches(walk, buffer_slice(&cells))) {
+            n_skipped++;
+            skipped_bytes += cells.size;
+        } else if (n > 0 && result->data.size + cells.size > PAGE_BYTES) {
             break;
+        } else {
+            add_cells(result, buffer_slice(&cells));
+            buffer_put_u64(&walk->ranks, walk->rank);
+            n++;
         }
-        add_cells(result, buffer_slice(&cells));
+        walk->rank = walk->is_reverse ? walk->rank - 1 : walk->rank + 1;
     }
     result_close(result, array, n);
     buffer_free(&cells);
+    if (n_skipped > 0) {
+        (void)keyspace_charge_work(walk->op,
+                                   n_skipped * SKIP_WORK + skipped_bytes / BYTES_PER_WORK);
+    }
 }
 
 static void add_cursor(struct walk *walk) {
@@ -131,37 +189,66 @@ static void add_cursor(struct walk *walk) {
     buffer_free(&cursor);
 }
 
-static void add_string(struct operation *op, struct slice name) {
+static void add_string(struct walk *walk) {
+    struct result *result = walk->op->result;
     struct buffer value = {0};
-    (void)keyspace_get(op, name, &value);
-    result_add_integer(op->result, 1);
-    result_add_array(op->result, 1);
-    result_add_array(op->result, 1);
-    result_add_bulk(op->result, buffer_slice(&value));
-    result_add_nil(op->result);
+    (void)keyspace_get(walk->op, walk->name, &value);
+    bool is_match = has_text(walk, buffer_slice(&value));
+    result_add_integer(result, 1);
+    result_add_array(result, is_match);
+    if (is_match) {
+        result_add_array(result, 1);
+        result_add_bulk(result, buffer_slice(&value));
+        buffer_put_u64(&walk->ranks, 0);
+    }
+    result_add_nil(result);
     buffer_free(&value);
 }
 
-void read_elements(struct operation *op) {
-    struct walk walk = {.op = op, .name = next_arg(op)};
+static void add_ranks(const struct walk *walk) {
+    result_add_array(walk->op->result, (uint32_t)(walk->ranks.size / sizeof(uint64_t)));
+    for (struct reader ranks = reader_make(buffer_slice(&walk->ranks)); !reader_done(&ranks);) {
+        result_add_integer(walk->op->result, (int64_t)reader_u64(&ranks));
+    }
+}
+
+static void read_page(struct operation *op, bool is_search) {
+    struct walk walk = {
+        .op = op, .name = next_arg(op), .is_reverse = has_flag(op, COMMAND_FLAG_REVERSE)};
+    struct slice cursor = next_arg(op);
+    uint64_t count = next_number(op);
+    walk.text = is_search ? next_arg(op) : slice_of("");
     struct key key = keyspace_find(op, walk.name);
     if (!key.exists) {
         op->result->kind = RESULT_NIL;
         return;
     }
     walk.type = key.type;
-    result_begin_array(op->result, 6);
+    result_begin_array(op->result, is_search ? 7 : 6);
     result_add_bulk(op->result, slice_of(key_type_name(walk.type)));
     result_add_integer(op->result, (int64_t)key.version);
     result_add_integer(op->result, keyspace_ttl_ms(op, &key));
     if (walk.type == KEY_STRING) {
-        add_string(op, walk.name);
-        return;
-    }
-    walk.collection = collection_open(op, walk.name, walk.type);
-    if (walk.collection != NULL && seek(&walk, next_arg(op))) {
+        add_string(&walk);
+    } else {
+        walk.collection = collection_open(op, walk.name, walk.type);
+        if (walk.collection == NULL || !seek(&walk, cursor)) {
+            return;
+        }
         result_add_integer(op->result, (int64_t)tree_count(collection_tree(walk.collection, 0)));
-        add_elements(&walk, next_number(op));
+        add_elements(&walk, count);
         add_cursor(&walk);
     }
+    if (is_search) {
+        add_ranks(&walk);
+    }
+    buffer_free(&walk.ranks);
+}
+
+void read_elements(struct operation *op) {
+    read_page(op, false);
+}
+
+void read_elements_search(struct operation *op) {
+    read_page(op, true);
 }

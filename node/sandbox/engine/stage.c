@@ -98,7 +98,7 @@ static void execute(struct stage *stage, const struct command *command, uint64_t
         result_set_error(result, ERROR_GENERIC,
                          "%s is not allowed on a key that the script has written: its new "
                          "version is not known yet",
-                         command->kind == COMMAND_ELEMENTS ? "ELEMENTS" : "GETVER");
+                         command->kind == COMMAND_GET_VERSION ? "GETVER" : "ELEMENTS");
     } else {
         bool uses_version = returns_version || (command->flags & COMMAND_FLAG_IFVER) != 0;
         working_set_execute(stage->set, command, uses_version ? 0 : site, result);
