@@ -6,12 +6,7 @@ const uint64_t histogram_bounds_us[HISTOGRAM_BOUNDS] = {
 };
 
 void histogram_add(struct histogram *histogram, uint64_t duration_us) {
-    unsigned bucket = 0;
-    while (bucket < HISTOGRAM_BOUNDS && duration_us > histogram_bounds_us[bucket]) {
-        bucket++;
-    }
-    histogram->counts[bucket]++;
-    histogram->sum_us += duration_us;
+    histogram_add_to(histogram, histogram_bucket(duration_us), duration_us);
 }
 
 uint64_t histogram_count(const struct histogram *histogram) {
@@ -20,4 +15,18 @@ uint64_t histogram_count(const struct histogram *histogram) {
         count += histogram->counts[i];
     }
     return count;
+}
+
+uint64_t histogram_quantile(const struct histogram *from, const struct histogram *to,
+                            unsigned thousandths) {
+    uint64_t total = histogram_count(to) - histogram_count(from);
+    uint64_t wanted = (total * thousandths + 999) / 1000;
+    uint64_t seen = 0;
+    for (unsigned i = 0; i < HISTOGRAM_BOUNDS && total > 0; i++) {
+        seen += to->counts[i] - from->counts[i];
+        if (seen >= wanted) {
+            return histogram_bounds_us[i];
+        }
+    }
+    return total > 0 ? histogram_bounds_us[HISTOGRAM_BOUNDS - 1] : 0;
 }

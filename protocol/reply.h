@@ -69,6 +69,11 @@ static inline void result_set_integer(struct result *result, int64_t integer) {
 }
 /* Copies the bytes. */
 void result_set_bulk(struct result *result, struct slice bytes);
+/* This includes the error reply of a script. */
+static inline bool result_is_error(const struct result *result) {
+    return result->kind == RESULT_ERROR ||
+           (result->kind == RESULT_REPLY && result->data.size > 0 && result->data.data[0] == '-');
+}
 /* Whether the result is nil, a null array or an empty array. */
 bool result_is_empty(const struct result *result);
 /* Sets ERROR_ELSEWHERE with the shard's latest completed split. Clients never see this error. */

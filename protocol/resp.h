@@ -48,6 +48,9 @@ struct resp_command {
     /* The argument count if it exceeds max_args, or else 0. In that case argc is 1 and the other
      * arguments are skipped. The caller replies -TOOBIG, and the connection stays usable. */
     uint64_t too_many;
+    /* The whole command in RESP, valid as long as argv. It is empty unless the command is small
+     * and has arrived in one piece. */
+    struct slice wire;
 };
 
 enum resp_status {

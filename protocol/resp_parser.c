@@ -80,6 +80,7 @@ struct resp_parser {
     uint64_t total_size;
     uint64_t largest_refused; /* largest argument over max_bulk, or 0 */
     size_t owned_size;        /* bytes of all args[].owned */
+    struct slice wire;        /* see struct resp_command */
 
     size_t bulk_size; /* size of the current argument */
     size_t bulk_done; /* bytes of it that were received (large) or dropped (skip) */
@@ -355,6 +356,7 @@ static void command_begin(struct resp_parser *parser, uint64_t announced) {
     parser->argc = announced <= parser->limits.max_args ? (unsigned)announced : 1;
     parser->total_size = 0;
     parser->largest_refused = 0;
+    parser->wire.size = 0;
     parser->skipping = false;
 }
 
@@ -529,7 +531,7 @@ static int short_header(const uint8_t **at, const uint8_t *end, uint8_t type) {
  * input, and the state machine takes over. */
 static bool try_parse_whole_command(struct resp_parser *parser) {
     const uint8_t *end = parser->input + parser->end;
-    const uint8_t *at = parser->input + parser->next;
+    const uint8_t *start = parser->input + parser->next, *at = start;
     int count = short_header(&at, end, '*');
     size_t total = 0;
     if (count < 0 || (unsigned)count > parser->limits.max_args) {
@@ -554,6 +556,7 @@ static bool try_parse_whole_command(struct resp_parser *parser) {
     command_begin(parser, (uint64_t)count);
     parser->n_begun = parser->announced;
     parser->total_size = total;
+    parser->wire = slice_make(start, (size_t)(at - start));
     parser->next = (size_t)(at - parser->input);
     parser->scanned = 0;
     return true;
@@ -738,6 +741,7 @@ enum resp_status resp_parser_next(struct resp_parser *parser, struct resp_comman
     *command =
         (struct resp_command){.argc = parser->argc,
                               .argv = parser->argv,
+                              .wire = parser->wire,
                               .oversized = command_oversized(parser),
                               .too_many = parser->announced > parser->argc ? parser->announced : 0};
     parser->skipping = false;

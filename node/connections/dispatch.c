@@ -6,6 +6,7 @@
 #include "node/sessions/call.h"
 #include "node/sessions/level_wait.h"
 #include "node/sessions/limits.h"
+#include "node/sessions/observe/taps.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "node/sessions/reply_memory.h"
 
@@ -74,6 +75,9 @@ static void session_dispatch(struct session *session) {
     session->host->stats.commands++;
     session->commands++;
     session->is_silent = session->reply_mode != REPLIES_ON && session_skips_reply(session);
+    if (session->host->taps != NULL && session->commands != session->monitoring.repeated_command) {
+        taps_record(session);
+    }
     if (!session_admit_size(&call)) {
         if (session->transaction.is_open && !session_is_postponed(session)) {
             transaction_mark_failed(&session->transaction);
@@ -90,6 +94,7 @@ static void session_dispatch(struct session *session) {
         session->has_pending = true;
         session->reply_mode = reply_mode;
         session->host->stats.commands--;
+        session->monitoring.repeated_command = session->commands + 1;
         return;
     }
     call_end(session);
@@ -363,7 +368,7 @@ uint64_t session_unauthenticated_since_ms(const struct session *session) {
 uint64_t session_idle_since_ms(const struct session *session) {
     bool waits = !list_empty(&session->reply_slots) || session->has_pending ||
                  session->unsent > 0 || subscriptions_exist(session) ||
-                 subscriptions_is_watching(session);
+                 subscriptions_is_watching(session) || session->monitoring.monitor != NULL;
     return waits ? UINT64_MAX : session->active_ms;
 }
 

@@ -46,7 +46,7 @@ static void listener_on_check(uv_check_t *handle) {
 
 static void connection_log_dropped(const struct connection *connection) {
     const char *reason = session_drop_reason(connection->session);
-    if (reason != NULL && !connection->session->reply_memory.is_evicted) {
+    if (reason != NULL && reason[0] != '\0' && !connection->session->reply_memory.is_evicted) {
         say_warn("subscriber's connection closed", "peer=%s reason=%s",
                  session_peer(connection->session), reason);
     }

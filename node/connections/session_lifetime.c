@@ -6,7 +6,8 @@
 #include "base/mem.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
-#include "node/sessions/meters.h"
+#include "node/sessions/observe/meters.h"
+#include "node/sessions/observe/monitors.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "node/sessions/reply_memory.h"
 
@@ -20,6 +21,7 @@ void session_host_init(struct session_host *host, const struct session_limits *l
     list_init(&host->reply_waiters);
     list_init(&host->idle_write_windows);
     list_init(&host->watches);
+    list_init(&host->monitors);
 }
 
 struct session *session_new(struct session_host *host, const char *peer, const char *local,
@@ -57,6 +59,7 @@ void session_free(struct session *session) {
     struct session_host *host = session->host;
     session_abandon_operations(session);
     subscriptions_free(session);
+    monitor_end(session);
     list_remove(&session->link);
     ASSERT(host->n_sessions > 0 && host->input_bytes >= session->input_memory);
     host->n_sessions--;

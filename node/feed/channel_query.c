@@ -44,7 +44,7 @@ bool channel_query_decode(struct slice bytes, struct channel_query *query) {
     uint8_t kind = reader_u8(&reader);
     query->incarnation = (kind & HAS_INCARNATION) != 0 ? reader_u64(&reader) : 0;
     kind &= HAS_INCARNATION - 1;
-    if (kind < CHANNEL_QUERY_NUMSUB || kind > CHANNEL_QUERY_UNBLOCK) {
+    if (kind < CHANNEL_QUERY_NUMSUB || kind > CHANNEL_QUERY_TAP) {
         return false;
     }
     query->kind = (enum channel_query_kind)kind;
@@ -144,7 +144,7 @@ bool channel_tally_add(struct channel_tally *tally, const struct channel_query *
     }
     buffer_append_slice(&tally->answer, reader.rest);
     tally->n_names += count;
-    if (status == ANSWER_TOO_BIG || exceeds_limits(tally)) {
+    if (!channel_query_is_gathered(query) && (status == ANSWER_TOO_BIG || exceeds_limits(tally))) {
         set_too_big(tally);
     }
     return true;
@@ -204,7 +204,10 @@ static void put_clients(struct reader *answer, uint32_t count, bool only_counts,
 void channel_tally_result(const struct channel_tally *tally, const struct channel_query *query,
                           struct result *result) {
     struct reader answer = reader_make(buffer_slice(&tally->answer));
-    if (channel_query_is_for_clients(query)) {
+    if (channel_query_is_gathered(query)) {
+        (void)reader_u8(&answer);
+        result_set_bulk(result, answer.rest);
+    } else if (channel_query_is_for_clients(query)) {
         put_clients(&answer, tally->n_names, query->kind == CHANNEL_QUERY_UNBLOCK, result);
     } else if (reader_u8(&answer) == ANSWER_TOO_BIG) {
         result_set_error(result, ERROR_TOOBIG,

@@ -1,4 +1,4 @@
-/* The queries of PUBSUB and CLIENT, one node's answer, and the total of all answers. No I/O.
+/* The queries that go to all nodes, one node's answer, and the total of all answers. No I/O.
  *
  *   query   u8 kind, u32+ project, then u32+ for each channel (NUMSUB) or for the optional
  *           pattern (CHANNELS). From feature level 6 on, the highest bit of the kind may be set,
@@ -9,6 +9,7 @@
 
 #include "node/feed/channel_index.h"
 #include "node/machine/codec/command.h"
+#include "node/machine/codec/state.h"
 
 enum channel_query_kind {
     CHANNEL_QUERY_NUMSUB = 1,
@@ -20,7 +21,13 @@ enum channel_query_kind {
     /* The argument selects connections (see node/commands/connection/clients.c). Each name in the
      * answer is a line of CLIENT LIST. */
     CHANNEL_QUERY_CLIENTS = 6,
-    CHANNEL_QUERY_UNBLOCK = 7
+    CHANNEL_QUERY_UNBLOCK = 7,
+    /* From feature level 6 on. These have one argument, and the answer is one name in a format of
+     * its own. The result is a RESULT_BULK with u32+ for each node that has answered. */
+    CHANNEL_QUERY_KILL = 8,   /* see node/commands/connection/clients.c */
+    CHANNEL_QUERY_TOTALS = 9, /* see node/sessions/observe/statistics_report.h */
+    CHANNEL_QUERY_STATISTICS = 10,
+    CHANNEL_QUERY_TAP = 11 /* see node/sessions/observe/taps.h */
 };
 
 struct channel_query {
@@ -38,6 +45,18 @@ static inline bool channel_query_is_listing(const struct channel_query *query) {
 
 static inline bool channel_query_is_for_clients(const struct channel_query *query) {
     return query->kind >= CHANNEL_QUERY_CLIENTS;
+}
+
+/* Whether the caller combines the nodes' answers itself. */
+static inline bool channel_query_is_gathered(const struct channel_query *query) {
+    return query->kind >= CHANNEL_QUERY_KILL;
+}
+
+/* Returns the feature level from which nodes understand the query. */
+static inline unsigned channel_query_level(enum channel_query_kind kind) {
+    return kind >= CHANNEL_QUERY_KILL          ? MACHINE_LEVEL_6
+           : kind >= CHANNEL_QUERY_SHARDNUMSUB ? MACHINE_LEVEL_5
+                                               : MACHINE_LEVEL_4;
 }
 
 void channel_query_encode(struct buffer *out, enum channel_query_kind kind, struct slice project,

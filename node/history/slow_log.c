@@ -106,19 +106,6 @@ static void store_operation(struct slow_log *log, const struct slow_operation *o
     *place = stored_operation;
 }
 
-void slow_log_put_arg(struct buffer *words, struct slice word) {
-    size_t cut = word.size > SLOW_LOG_ARG_BYTES ? word.size - SLOW_LOG_ARG_BYTES : 0;
-    if (cut == 0) {
-        buffer_put_bytes(words, word);
-        return;
-    }
-    struct buffer text = {0};
-    buffer_append(&text, word.data, SLOW_LOG_ARG_BYTES);
-    buffer_printf(&text, "... (%zu more bytes)", cut);
-    buffer_put_bytes(words, buffer_slice(&text));
-    buffer_free(&text);
-}
-
 /* ---- exchange with peers ---- */
 
 static void put_operation(struct buffer *out, const struct slow_operation *operation,

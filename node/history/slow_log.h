@@ -50,8 +50,6 @@ struct slow_operation {
 
 /* Records a slow operation of a local client. Copies all its data, without truncating `words`. */
 void slow_log_add(struct slow_log *log, const struct slow_operation *operation);
-/* Appends a command argument. A long one is truncated, with a note of the omitted size. */
-void slow_log_put_arg(struct buffer *words, struct slice word);
 
 /* Lists up to `most` operations, newest first, and returns their number. An empty `project` selects
  * all projects. The results are valid until the log changes. */

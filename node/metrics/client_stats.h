@@ -8,6 +8,8 @@ struct session_stats {
     uint64_t rejected;    /* connections refused because of max_connections */
     uint64_t commands;
     uint64_t errors; /* error replies */
+    uint64_t hits;   /* see node/sessions/observe/lookups.h */
+    uint64_t misses;
     uint64_t bytes_in;
     uint64_t bytes_out;
     uint64_t stalled;          /* connections closed by a receive or send timeout */

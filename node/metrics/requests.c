@@ -5,8 +5,6 @@
 #include <inttypes.h>
 #include <string.h>
 
-#include "base/assert.h"
-
 enum { RESULT_IS_OK = 0, RESULT_IS_OTHER = 1 };
 
 /* The error prefixes that have their own counter. */
@@ -42,10 +40,6 @@ static_assert((int)RESULT_NAMES <= (int)REQUESTS_RESULTS, "every result has its 
 
 const char *requests_verb_name(unsigned number) {
     return number == 0 ? "unknown" : verb_table()[number - 1].name;
-}
-
-unsigned requests_verb_index(const struct verb *verb) {
-    return verb != NULL ? 1 + verb->index : 0;
 }
 
 unsigned requests_result_index(struct slice word) {
@@ -104,13 +98,6 @@ uint64_t requests_unserved(const struct requests *requests, unsigned which, cons
     return count;
 }
 
-void requests_count(struct requests *requests, unsigned verb, unsigned result,
-                    uint64_t duration_us) {
-    ASSERT(verb < REQUESTS_VERBS && result < RESULT_NAMES);
-    requests->verbs[verb].results[result]++;
-    histogram_add(&requests->verbs[verb].duration, duration_us);
-}
-
 /* ---- recent rate and latency ---- */
 
 static void take_sample(const struct requests *requests, struct rate_sample *sample) {
@@ -129,21 +116,6 @@ static void take_sample(const struct requests *requests, struct rate_sample *sam
     for (unsigned i = 0; i < REQUESTS_UNSERVED; i++) {
         sample->unserved += requests_unserved(requests, i, &name);
     }
-}
-
-/* Returns the upper bound of the bucket that contains the quantile. */
-static uint64_t quantile(const struct histogram *from, const struct histogram *to,
-                         unsigned thousandths) {
-    uint64_t total = histogram_count(to) - histogram_count(from);
-    uint64_t wanted = (total * thousandths + 999) / 1000;
-    uint64_t seen = 0;
-    for (unsigned i = 0; i < HISTOGRAM_BOUNDS && total > 0; i++) {
-        seen += to->counts[i] - from->counts[i];
-        if (seen >= wanted) {
-            return histogram_bounds_us[i];
-        }
-    }
-    return total > 0 ? histogram_bounds_us[HISTOGRAM_BOUNDS - 1] : 0;
 }
 
 void rate_window_sample(struct rate_window *rate_window, const struct requests *requests,
@@ -175,7 +147,22 @@ void rate_window_write(const struct rate_window *rate_window, struct buffer *out
     write_rate(out, "errors", to->errors - from->errors, span_ms);
     write_rate(out, "unserved", to->unserved - from->unserved, span_ms);
     buffer_printf(out, "latency_p50_us:%" PRIu64 "\r\nlatency_p99_us:%" PRIu64 "\r\n",
-                  quantile(&from->all, &to->all, 500), quantile(&from->all, &to->all, 990));
+                  histogram_quantile(&from->all, &to->all, 500),
+                  histogram_quantile(&from->all, &to->all, 990));
+}
+
+void requests_write_command(struct buffer *out, const char *name, uint64_t calls, uint64_t us,
+                            uint64_t failed) {
+    buffer_printf(out,
+                  "cmdstat_%s:calls=%" PRIu64 ",usec=%" PRIu64
+                  ",usec_per_call=%.2f,rejected_calls=0,failed_calls=%" PRIu64 "\r\n",
+                  name, calls, us, (double)us / (double)calls, failed);
+}
+
+void requests_write_error(struct buffer *out, unsigned result, uint64_t count) {
+    if (count > 0) {
+        buffer_printf(out, "errorstat_%s:count=%" PRIu64 "\r\n", result_names[result], count);
+    }
 }
 
 static uint64_t count_since(const struct requests *requests, const struct requests *since,
@@ -196,11 +183,8 @@ void requests_write_commands(const struct requests *requests, const struct reque
         }
         uint64_t us = requests->verbs[verb].duration.sum_us -
                       (since != NULL ? since->verbs[verb].duration.sum_us : 0);
-        buffer_printf(out,
-                      "cmdstat_%s:calls=%" PRIu64 ",usec=%" PRIu64
-                      ",usec_per_call=%.2f,rejected_calls=0,failed_calls=%" PRIu64 "\r\n",
-                      requests_verb_name(verb), calls, us, (double)us / (double)calls,
-                      calls - count_since(requests, since, verb, RESULT_IS_OK));
+        requests_write_command(out, requests_verb_name(verb), calls, us,
+                               calls - count_since(requests, since, verb, RESULT_IS_OK));
     }
 }
 
@@ -211,8 +195,6 @@ void requests_write_errors(const struct requests *requests, const struct request
         for (unsigned verb = 0; verb < REQUESTS_VERBS; verb++) {
             count += count_since(requests, since, verb, result);
         }
-        if (count > 0) {
-            buffer_printf(out, "errorstat_%s:count=%" PRIu64 "\r\n", result_names[result], count);
-        }
+        requests_write_error(out, result, count);
     }
 }

@@ -5,6 +5,7 @@
 
 #include <stdint.h>
 
+#include "base/assert.h"
 #include "base/bytes.h"
 #include "base/histogram.h"
 #include "protocol/commands/table.h"
@@ -22,7 +23,9 @@ struct requests {
 };
 
 /* Returns a command's position in `verbs`. Unknown commands, for which `verb` is NULL, share 0. */
-unsigned requests_verb_index(const struct verb *verb);
+static inline unsigned requests_verb_index(const struct verb *verb) {
+    return verb != NULL ? 1 + verb->index : 0;
+}
 const char *requests_verb_name(unsigned number);
 
 /* Returns the result number for an error prefix. */
@@ -39,9 +42,20 @@ enum request_outcome requests_outcome(unsigned result);
 /* Returns NULL if the number is unused. */
 const char *requests_result_name(unsigned result);
 
-void requests_count(struct requests *requests, unsigned verb, unsigned result,
-                    uint64_t duration_us);
+/* Returns the histogram_bucket() of the duration. */
+static inline unsigned requests_count(struct requests *requests, unsigned verb, unsigned result,
+                                      uint64_t duration_us) {
+    ASSERT(verb < REQUESTS_VERBS && result < REQUESTS_RESULTS);
+    unsigned bucket = histogram_bucket(duration_us);
+    requests->verbs[verb].results[result]++;
+    histogram_add_to(&requests->verbs[verb].duration, bucket, duration_us);
+    return bucket;
+}
 
+/* These append one line of INFO. An error that has not occurred has no line. */
+void requests_write_command(struct buffer *out, const char *name, uint64_t calls, uint64_t us,
+                            uint64_t failed);
+void requests_write_error(struct buffer *out, unsigned result, uint64_t count);
 /* These append the Commandstats and Errorstats lines of INFO. They subtract `since` unless it is
  * NULL. */
 void requests_write_commands(const struct requests *requests, const struct requests *since,

@@ -120,6 +120,14 @@ void shard_adopt_job_state(struct shard *shard, const struct job *job) {
     }
 }
 
+void shard_adopt_expiring_counts(struct shard *shard, const struct job *job) {
+    if (shard->state.is_counting_expiring && !job->has_halted &&
+        job->state.applied_index == shard->state.applied_index) {
+        shard->state.expiring = job->state.expiring;
+        shard->state.is_counting_expiring = job->state.is_counting_expiring;
+    }
+}
+
 void shard_set_durable(struct shard *shard, const struct machine_state *state,
                        struct slice config) {
     shard->durable = *state;

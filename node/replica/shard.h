@@ -391,3 +391,6 @@ void shard_on_snapshot_received(struct shard *shard, uint64_t from,
 void shard_on_snapshot_sent(struct shard *shard, uint64_t to, enum error_code code);
 /* Counts a snapshot whose reception failed. */
 void shard_on_snapshot_lost(struct shard *shard);
+
+/* Takes the only part of the state that a read can change: see COMMAND_COUNT_EXPIRING. */
+void shard_adopt_expiring_counts(struct shard *shard, const struct job *job);

@@ -224,6 +224,7 @@ static void local_done(struct job *job) {
     route->local_job = false;
     shares_on_job(route, job);
     (void)shard_found_corruption(route->shard, job);
+    shard_adopt_expiring_counts(route->shard, job);
     local_update_freshness(route);
     if (route->location.is_remote && job->state.applied_index > route->floor) {
         route->floor = job->state.applied_index;

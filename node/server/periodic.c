@@ -6,7 +6,9 @@
 #include "node/server/server_internal.h"
 #include "node/sessions/auth/keyring.h"
 #include "node/sessions/level_wait.h"
-#include "node/sessions/meters.h"
+#include "node/sessions/observe/meters.h"
+#include "node/sessions/observe/monitors.h"
+#include "node/sessions/observe/statistics.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "node/sessions/standalone.h"
 #include "os/clock.h"
@@ -151,6 +153,9 @@ void server_on_tick(struct server *server) {
         coordinator_update(server->coordinator, now_ms);
         scrubber_update(server->scrubber, now_ms);
         meters_tick(server->sessions.meters, now_ms);
+        statistics_tick(server->sessions.statistics);
+        monitors_tick(&server->sessions, now_ms);
+        expiring_counter_tick(&server->expiring_counter, server->shards, server->router);
     }
     expire_credentials(server);
     census_tick(server->census, now_ms);

@@ -13,9 +13,11 @@
 #include "node/process/audit_log.h"
 #include "node/server/server_internal.h"
 #include "node/sessions/blocking/waiters.h"
-#include "node/sessions/meters.h"
-#include "node/sessions/project_limits.h"
+#include "node/sessions/observe/meters.h"
+#include "node/sessions/observe/monitors.h"
+#include "node/sessions/observe/statistics.h"
 #include "node/sessions/pubsub/publish.h"
+#include "node/sessions/shared/project_limits.h"
 #include "node/sessions/sign_in.h"
 
 enum {
@@ -268,6 +270,7 @@ static enum error_code open_clients(struct server *server, struct error *error) 
         meters_open(&server->sessions, config->data_dir,
                     digest_mix(shards_process_tag(server->shards)) + config->node_id,
                     config->usage_interval_ms);
+    server->sessions.statistics = statistics_new(&server->sessions);
     struct listener_options options = {.host = config->listen.host,
                                        .port = config->listen.port,
                                        .max_connections = config->max_connections,
@@ -346,6 +349,8 @@ static void free_server(struct local_node *local) {
     sandboxes_close(server->sandboxes);
     waiters_free(server->sessions.waiters);
     meters_close(server->sessions.meters);
+    statistics_free(server->sessions.statistics);
+    monitors_free(&server->sessions);
     feed_free(server->feed);
     shards_free(server->shards);
     registry_free(server->registry);

@@ -14,6 +14,7 @@
 #include "node/http/server/http.h"
 #include "node/process/notify.h"
 #include "node/scripts/scripts.h"
+#include "node/server/expiring_counter.h"
 #include "node/sessions/auth/credentials.h"
 #include "node/telemetry/collector.h"
 #include "node/telemetry/digests.h"
@@ -53,6 +54,7 @@ struct server {
     struct splitter *splitter;
     struct relay *relay;
     struct pubsub_census *census;
+    struct expiring_counter expiring_counter;
     struct placer *placer;
     struct membership *membership;
     struct admission *admission;

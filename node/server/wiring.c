@@ -8,7 +8,7 @@
 #include "node/disk/removal.h"
 #include "node/router/forward.h"
 #include "node/server/server_internal.h"
-#include "node/sessions/meters.h"
+#include "node/sessions/observe/meters.h"
 #include "os/clock.h"
 #include "raft/core/messages.h"
 

@@ -135,8 +135,10 @@ static void describe(struct audit_record *record, const struct session *session)
     if (configures_project(session)) {
         describe_settings(record, session);
     } else if ((is_action(session) || names_project) && first < command->argc) {
-        set_target(session->host, record, command->argv[first]);
-        for (unsigned i = first + 1; i < command->argc && i <= first + DETAIL_WORDS; i++) {
+        bool has_only_filters = strcmp(verb->name, "client|kill") == 0;
+        set_target(session->host, record,
+                   has_only_filters ? session_project(session) : command->argv[first++]);
+        for (unsigned i = first; i < command->argc && i < first + DETAIL_WORDS; i++) {
             append_word(session->host, record->detail, sizeof record->detail, command->argv[i]);
         }
     } else if ((verb->flags & (VERB_ADMIN | VERB_SERVICE)) == 0) {

@@ -12,10 +12,12 @@
 #include "node/sessions/audit.h"
 #include "node/sessions/auth/redaction.h"
 #include "node/sessions/level_wait.h"
-#include "node/sessions/meters.h"
-#include "node/sessions/observe.h"
-#include "node/sessions/project_limits.h"
+#include "node/sessions/observe/meters.h"
+#include "node/sessions/observe/recording.h"
+#include "node/sessions/observe/sent_command.h"
+#include "node/sessions/observe/statistics.h"
 #include "node/sessions/reply_memory.h"
+#include "node/sessions/shared/project_limits.h"
 #include "node/sessions/write_window.h"
 #include "protocol/resp.h"
 
@@ -51,6 +53,9 @@ struct reply_slot {
     uint64_t started_us; /* when the command was received */
     struct reply_slot *next_spare;
     struct op op;
+    /* See sent_command_copy(). `sent` is the last field, because a reused slot keeps it. */
+    const struct verb *sent_verb;
+    struct buffer sent;
 };
 
 /* ---- counting ---- */
@@ -192,14 +197,14 @@ static void step_free(struct call_step *step) {
 
 /* Allocating an operation and its command costs a tenth of a pipelined GET. While sessions exist,
  * slots are therefore pooled together with their small command buffers. */
-enum { SPARES_MAX = 4096, SPARE_COMMAND_MAX = 256 };
+enum { SPARES_MAX = 4096, SPARE_COMMAND_MAX = 256, SPARE_SENT_MAX = 1024 };
 #ifdef IKV_SANITIZED
 #define KEEPS_SPARES false /* pooling would hide use-after-free errors */
 #else
 #define KEEPS_SPARES true
 #endif
 
-/* Returns a slot that is zeroed except for its empty command buffer. */
+/* Returns a slot that is zeroed except for its empty command buffers. */
 static struct reply_slot *slot_take(struct session_host *host) {
     struct reply_slot *slot = host->spare_slots;
     if (slot == NULL) {
@@ -207,7 +212,10 @@ static struct reply_slot *slot_take(struct session_host *host) {
     }
     host->spare_slots = slot->next_spare;
     host->n_spare_slots--;
-    *slot = (struct reply_slot){.op.command = slot->op.command};
+    const struct buffer command = slot->op.command;
+    memset(slot, 0, offsetof(struct reply_slot, sent));
+    slot->op.command = command;
+    slot->sent.size = 0;
     return slot;
 }
 
@@ -220,16 +228,22 @@ static void slot_free_command(struct reply_slot *slot) {
     }
 }
 
+static void slot_destroy(struct reply_slot *slot) {
+    op_free_command(&slot->op);
+    buffer_free(&slot->sent);
+    mem_free(slot);
+}
+
 static void slot_recycle(struct reply_slot *slot) {
     struct session_host *host = slot->host;
-    if (KEEPS_SPARES && host->n_sessions > 0 && host->n_spare_slots < SPARES_MAX) {
+    if (KEEPS_SPARES && host->n_sessions > 0 && host->n_spare_slots < SPARES_MAX &&
+        slot->sent.capacity <= SPARE_SENT_MAX) {
         slot_free_command(slot);
         slot->next_spare = host->spare_slots;
         host->spare_slots = slot;
         host->n_spare_slots++;
     } else {
-        op_free_command(&slot->op);
-        mem_free(slot);
+        slot_destroy(slot);
     }
 }
 
@@ -237,8 +251,7 @@ void session_host_free_spares(struct session_host *host) {
     while (host->spare_slots != NULL) {
         struct reply_slot *slot = host->spare_slots;
         host->spare_slots = slot->next_spare;
-        op_free_command(&slot->op);
-        mem_free(slot);
+        slot_destroy(slot);
     }
     host->n_spare_slots = 0;
 }
@@ -380,7 +393,9 @@ static struct observed_request observed(const struct reply_slot *slot,
                                      .session = slot->session,
                                      .op = &slot->op,
                                      .result = result,
-                                     .verb = slot->verb,
+                                     .meter = slot->meter,
+                                     .verb = slot->sent_verb,
+                                     .sent = buffer_slice(&slot->sent),
                                      .is_step = slot->step != NULL};
 }
 
@@ -391,13 +406,24 @@ static unsigned slot_result_number(const struct reply_slot *slot) {
                        : requests_result_of(buffer_slice(&slot->local));
 }
 
-__attribute__((always_inline)) static inline void count_op(struct reply_slot *slot, unsigned result,
-                                                           uint64_t took_us) {
+__attribute__((always_inline)) static inline void
+count_op(struct reply_slot *slot, unsigned result, uint64_t took_us, struct lookups lookups) {
+    struct session_host *host = slot->host;
+    if (host->requests != NULL) {
+        unsigned bucket = requests_count(host->requests, slot->verb, result, took_us);
+        host->stats.hits += lookups.hits;
+        host->stats.misses += lookups.misses;
+        if (host->statistics != NULL) {
+            /* An administrator has a meter, but is not charged to the project. */
+            uint64_t key = slot->meter != NULL ? slot->meter->node.hash : slot->project_key;
+            statistics_count(host->statistics,
+                             (struct counted_command){key, slot->sent_verb, result, bucket, took_us,
+                                                      slot->meter != NULL ? slot->op.seen_index : 0,
+                                                      lookups});
+        }
+    }
     if ((result != 0 || !slot->is_op) && slot->meter != NULL) {
         count_usage_early(slot, result);
-    }
-    if (slot->host->requests != NULL) {
-        requests_count(slot->host->requests, slot->verb, result, took_us);
     }
 }
 
@@ -419,11 +445,6 @@ static uint64_t slot_took_us(const struct reply_slot *slot, const struct result 
 
 static unsigned is_script(const struct op *op) {
     return op->is_write && command_runs_script(buffer_slice(&op->command));
-}
-
-static bool is_error(const struct result *result) {
-    return result->kind == RESULT_ERROR ||
-           (result->kind == RESULT_REPLY && result->data.size > 0 && result->data.data[0] == '-');
 }
 
 /* Runs even if the client has disconnected. A blocking step can continue with another operation, so
@@ -465,8 +486,12 @@ static void slot_finish(struct reply_slot *slot, struct result *result) {
         project_limits_end_op(slot->host->projects, slot->project_key, slot->op_bytes);
     }
     uint64_t took_us = slot_took_us(slot, result);
-    if (slot->step == NULL && --slot->host->requests_until_sample == 0) {
-        observe_keys(observed(slot, result));
+    struct lookups lookups = {0};
+    if (slot->step == NULL && slot->host->requests != NULL) {
+        lookups = lookups_of(op, result);
+        if (--slot->host->requests_until_sample == 0) {
+            observe_keys(observed(slot, result));
+        }
     }
     audit_result(slot, result);
     if (result->is_replay) {
@@ -477,7 +502,7 @@ static void slot_finish(struct reply_slot *slot, struct result *result) {
             slot->step->seen_index = op->seen_index;
             slot->step->on_late_result(slot->step, result);
         }
-        count_op(slot, result_number(result), took_us);
+        count_op(slot, result_number(result), took_us, lookups);
         slot_free(slot, 0); /* the router frees what it still holds of the result */
         return;
     }
@@ -499,7 +524,7 @@ static void slot_finish(struct reply_slot *slot, struct result *result) {
     }
     if (slot->done) {
         unsigned number = slot_result_number(slot);
-        count_op(slot, number, took_us);
+        count_op(slot, number, took_us, lookups);
         if (slot->audit != NULL) {
             slot_audit(slot, &slot->result, number != 0 ? requests_result_name(number) : NULL);
         }
@@ -515,7 +540,7 @@ static void slot_finish(struct reply_slot *slot, struct result *result) {
     if (!op->is_write) {
         session_adapt_window(session, slot->result.data.size);
     }
-    if (is_error(&slot->result)) {
+    if (result_is_error(&slot->result)) {
         session->host->stats.errors++;
     }
     session_flush_slots(session); /* may free the slot and its op */
@@ -667,6 +692,17 @@ struct command call_with_project_and_token(const struct session *session,
     return complete;
 }
 
+/* This must precede the encoding, which may take a large argument away from the parser. */
+__attribute__((always_inline)) static inline void slot_note_command(struct reply_slot *slot,
+                                                                    const struct call *call) {
+    const struct session *session = call->session;
+    slot->verb = requests_verb_index(session->pending_leaf_verb);
+    slot->started_us = session->pending_us;
+    if (session->host->requests != NULL) {
+        slot->sent_verb = sent_command_copy(&slot->sent, session, call->once != NULL);
+    }
+}
+
 /* Charges the slot's operation to its session and project. */
 static void slot_charge(struct reply_slot *slot) {
     struct session *session = slot->session;
@@ -705,8 +741,7 @@ void call_submit_as(struct call *call, struct submission *submission) {
                                            (submission->is_exec && session->transaction.clears));
     slot->settle = submission->settle;
     slot->settle_number = submission->settle_number;
-    slot->verb = requests_verb_index(session->pending_leaf_verb);
-    slot->started_us = session->pending_us;
+    slot_note_command(slot, call);
     slot_count(slot);
     struct command complete = call_with_project_and_token(session, submission->command);
     slot->op.is_write = command_is_write(complete.kind);
@@ -808,8 +843,7 @@ void call_submit_step(struct call *call, struct call_step *step) {
         slot_attach_meter(slot, (call->verb->flags & VERB_WRITE) != 0);
     }
     slot->audit = audit_begin(session, false);
-    slot->verb = requests_verb_index(session->pending_leaf_verb);
-    slot->started_us = session->pending_us;
+    slot_note_command(slot, call);
     slot_send_step(slot);
 }
 
@@ -828,7 +862,7 @@ void session_end_step(struct session *session, struct buffer *reply) {
     slot->is_silent |= reply->size == 0;
     slot->local = *reply;
     *reply = (struct buffer){0};
-    count_op(slot, requests_result_of(buffer_slice(&slot->local)), 0);
+    count_op(slot, requests_result_of(buffer_slice(&slot->local)), 0, (struct lookups){0});
     slot_end_locally(slot);
 }
 
@@ -931,8 +965,16 @@ static void session_count_local(struct session *session) {
         struct slice reply = slice_make(session->reply->data + session->reply_start,
                                         session->reply->size - session->reply_start);
         audit_local_reply(session, reply);
-        requests_count(host->requests, requests_verb_index(session->pending_leaf_verb),
-                       requests_result_of(reply), session_host_now_us(host) - session->pending_us);
+        struct counted_command done = {.key = session->project_key,
+                                       .verb = sent_command_of(session).verb,
+                                       .result = requests_result_of(reply),
+                                       .took_us = session_host_now_us(host) - session->pending_us};
+        done.bucket =
+            requests_count(host->requests, requests_verb_index(session->pending_leaf_verb),
+                           done.result, done.took_us);
+        if (host->statistics != NULL && !sent_command_is_setup(session, done.verb)) {
+            statistics_count(host->statistics, done);
+        }
     }
 }
 

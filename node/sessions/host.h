@@ -27,7 +27,9 @@ struct op;
 struct project_limits;
 struct requests;
 struct slow_log;
+struct statistics;
 struct status;
+struct taps;
 struct waiters;
 
 enum {
@@ -180,7 +182,7 @@ struct session_port {
     void (*submit)(void *data, struct op *op);
     /* Monotonic milliseconds. */
     uint64_t (*now_ms)(void *data);
-    /* Milliseconds since the Unix epoch. Required only with session_host.slow_log. */
+    /* Milliseconds since the Unix epoch. Tests of sessions without a store may omit it. */
     uint64_t (*wall_ms)(void *data);
     /* Returns the node's current status, which is valid until the next call. */
     const struct status *(*status)(void *data);
@@ -293,5 +295,22 @@ struct session_host {
     struct bounds bounds;
     struct project_limits *projects; /* NULL if projects have no limits */
     struct meters *meters;           /* NULL if usage is not counted; requires `projects` */
+    struct statistics *statistics;   /* may be NULL; requires `meters` and `requests` */
+    struct taps *taps;               /* NULL unless the cluster has a monitor */
+    struct list_node monitors;       /* see observe/monitors.h */
     struct session_stats stats;
 };
+
+/* These read the port's monotonic clock. */
+static inline uint64_t session_host_now_ms(const struct session_host *host) {
+    return host->port.now_ms(host->port.data);
+}
+
+static inline uint64_t session_host_now_us(const struct session_host *host) {
+    return host->requests != NULL ? host->port.now_us(host->port.data)
+                                  : 1000 * session_host_now_ms(host);
+}
+
+static inline const struct slot_map *session_host_slots(const struct session_host *host) {
+    return host->limits.slots != NULL ? host->limits.slots : &host->unsplit;
+}

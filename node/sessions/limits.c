@@ -4,8 +4,9 @@
 
 #include "node/lsm/row/digest.h"
 #include "node/sessions/call.h"
-#include "node/sessions/meters.h"
-#include "node/sessions/project_limits.h"
+#include "node/sessions/observe/meters.h"
+#include "node/sessions/observe/statistics.h"
+#include "node/sessions/shared/project_limits.h"
 
 /* Between WATCH and MULTI, this many commands are admitted even under a lower rate limit. */
 enum { WATCHING_COMMANDS_MIN = 64 };
@@ -213,6 +214,9 @@ enum error_code session_limits_enter(struct session *session, struct slice proje
             meter->counts[USAGE_REFUSED]++;
         }
         return error->code;
+    }
+    if (session->project_key == 0 && !session->is_http) {
+        statistics_count_connection(host->statistics, key);
     }
     set_project(session, key);
     return ERROR_NONE;

@@ -2,7 +2,7 @@
 
 #include "base/fair_share.h"
 #include "node/machine/codec/state.h"
-#include "node/sessions/project_limits.h"
+#include "node/sessions/shared/project_limits.h"
 #include "node/sessions/write_window.h"
 
 enum {

@@ -5,17 +5,7 @@
 #include "base/mem.h"
 #include "node/metrics/status.h"
 #include "node/sessions/auth/credentials.h"
-#include "protocol/health/reason.h"
 #include "protocol/slot.h"
-
-uint64_t session_host_now_ms(const struct session_host *host) {
-    return host->port.now_ms(host->port.data);
-}
-
-uint64_t session_host_now_us(const struct session_host *host) {
-    return host->requests != NULL ? host->port.now_us(host->port.data)
-                                  : 1000 * session_host_now_ms(host);
-}
 
 void session_notify(struct session *session) {
     if (!session->running) {
@@ -42,33 +32,8 @@ const struct status *session_status(const struct session *session) {
     return session->host->port.status(session->host->port.data);
 }
 
-/* The level never decreases. It is cached because the cost of a status grows with the number of
- * shards. */
-bool session_host_has_level(struct session_host *host, unsigned level) {
-    if (host->level < level && host->port.status != NULL) {
-        host->level = host->port.status(host->port.data)->level;
-    }
-    return host->level >= level;
-}
-
 bool session_has_level(const struct session *session, unsigned level) {
     return session_host_has_level(session->host, level);
-}
-
-enum error_code session_host_require_level(struct session_host *host, unsigned level,
-                                           const char *name, struct error *error) {
-    if (host->port.status == NULL || session_host_has_level(host, level)) {
-        return ERROR_NONE;
-    }
-    if (host->port.status(host->port.data)->is_level_unsure) {
-        return error_set(error, ERROR_NOLEADER,
-                         "this node does not know the cluster's feature level yet; try again");
-    }
-    return REFUSE(error, REASON_LEVEL_REQUIRED, .name = name, .level = level);
-}
-
-const struct slot_map *session_host_slots(const struct session_host *host) {
-    return host->limits.slots != NULL ? host->limits.slots : &host->unsplit;
 }
 
 const struct slot_map *session_slots(const struct session *session) {

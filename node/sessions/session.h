@@ -6,10 +6,12 @@
 #include "node/sessions/client_quirks.h"
 #include "node/sessions/host.h"
 #include "node/sessions/output.h"
+#include "node/sessions/shared/level.h"
 #include "node/sessions/transaction.h"
 #include "protocol/resp.h"
 
 struct meter;
+struct monitor;
 struct subscriptions;
 struct verb;
 struct waiter;
@@ -29,6 +31,12 @@ struct reply_memory {
     size_t wanted;
     size_t reserved;
     uint64_t until_ms; /* when the wait fails; 0 before it begins */
+};
+
+/* See observe/monitors.h. */
+struct monitoring {
+    struct monitor *monitor;   /* NULL unless the client has sent MONITOR */
+    uint64_t repeated_command; /* the value of session.commands when a postponed command reruns */
 };
 
 struct session {
@@ -62,6 +70,7 @@ struct session {
     bool closing;        /* accepts no more commands, and ends once all replies are sent */
     const char *dropped; /* the reason given to session_drop(), or NULL */
     struct subscriptions *subscriptions; /* NULL before the first one */
+    struct monitoring monitoring;
 
     /* The consistency of reads: see docs/guarantees.md. */
     enum read_level consistency;
@@ -134,26 +143,17 @@ struct session {
 void session_set_defaults(struct session *session);
 /* Wakes the transport, unless the session is already running. */
 void session_notify(struct session *session);
-/* Finishes the session at once; `reason` must stay valid. */
+/* Finishes the session at once; `reason` must stay valid, and is logged unless it is empty. */
 void session_drop(struct session *session, const char *reason);
 /* Counts that a limit was reached, and logs it at a limited rate. `text` may be NULL. */
 void session_limits_reached(struct session_host *host, enum client_limit client_limit,
                             const char *peer, struct slice project, const char *text);
-/* These read the port's monotonic clock. */
-uint64_t session_host_now_ms(const struct session_host *host);
-uint64_t session_host_now_us(const struct session_host *host);
 /* Returns the node's current status, which is valid until the next call. */
 const struct status *session_status(const struct session *session);
-/* Whether the cluster uses at least this feature level. A positive result is cached. */
-bool session_host_has_level(struct session_host *host, unsigned level);
 bool session_has_level(const struct session *session, unsigned level);
-/* Fails unless the cluster uses the feature level that the command `name` requires. */
-enum error_code session_host_require_level(struct session_host *host, unsigned level,
-                                           const char *name, struct error *error);
 void session_set_name(struct session *session, struct slice name);
 /* The shard of the connection's project. */
 unsigned session_shard(const struct session *session);
-const struct slot_map *session_host_slots(const struct session_host *host);
 const struct slot_map *session_slots(const struct session *session);
 /* session_seen_index() returns the highest index of a shard that the session has written or read.
  * This value means that the session may have seen the shard's projects on the other side of a

@@ -1,7 +1,7 @@
 #include "node/sessions/standalone.h"
 
-#include "node/sessions/meters.h"
-#include "node/sessions/settings.h"
+#include "node/sessions/observe/meters.h"
+#include "node/sessions/shared/settings.h"
 
 enum { WAIT_MS = 500 }; /* from the start of the read, so that a stuck read delays few commands */
 

@@ -39,6 +39,9 @@ enum verb_flag {
     VERB_UNMETERED = 1 << 23, /* does not count toward the project's usage */
 
     VERB_CLUSTER_MODE = 1 << 28, /* refused if the session sees a standalone server */
+    /* Its arguments may be secret or may name another project, so the slow log and MONITOR hide
+     * them. VERB_ADMIN and VERB_SERVICE imply this. */
+    VERB_PRIVATE = 1 << 29,
 
     /* Hints for clients. */
     VERB_FAST = 1 << 19,

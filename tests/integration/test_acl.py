@@ -32,7 +32,7 @@ EXAMPLES = {
     "blmpop": ("0.001", "1", "l", "LEFT"), "bzmpop": ("0.001", "1", "z", "MIN"),
     **dict.fromkeys(("blpop", "brpop", "bzpopmin", "bzpopmax"), ("missing", "0.001")),
     **{f"stage {action}": (str(n),) for n, action in enumerate(("abort", "begin", "commit", "overdraw", "use"), 1)},
-    "command getkeys": ("GET", "s"),
+    "command getkeys": ("GET", "s"), "client kill": ("ID", "999999"),
 }  # fmt: skip
 # `x` is a stream with the group `g`.
 EXAMPLES.update({name: tuple(words.split()) for name, words in {

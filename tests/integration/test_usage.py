@@ -429,6 +429,9 @@ class UsageClusterTest(Placed):
             wait_for(lambda: total(client, projects[-1], "writes"), "the last report", 120)
             for project in projects[::1000]:
                 wait_totals(client, project, writes=1)
+            # The statistics are full, but a busy project still gets counters.
+            probe = [("PROJECT", "USE", projects[-1]), ("STRLEN", "k"), ("PROJECT", "STATS")]
+            wait_for(lambda: "strlen" in str(client.pipeline(probe)), "the project's statistics")
         cluster.wait_caught_up()
         resident_mib = [round(each.rss_mib()) for each in cluster.nodes]
         self.report(f"resident MiB: {resident_mib}")

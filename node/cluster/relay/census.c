@@ -3,6 +3,8 @@
 #include "node/commands/connection/clients.h"
 #include "node/feed/channel_query.h"
 #include "node/router/forward.h"
+#include "node/sessions/observe/statistics_report.h"
+#include "node/sessions/observe/taps.h"
 #include "os/clock.h"
 
 /* CENSUS and CENSUS_REPLY: u64 boot number of the asking node, u64 sequence, and then a query or an
@@ -11,6 +13,8 @@
 /* Unlike NUMSUB, a listing can need far more memory and time than its request suggests. */
 enum { LISTINGS_MAX = 32, PROJECT_LISTINGS_MAX = 8 };
 enum { PROBE_MS = 500 };
+/* Clients send INFO whenever they connect, so a frozen node must not delay it for long. */
+enum { TOTALS_TIMEOUT_MS = 250 };
 
 struct request {
     struct list_node link;    /* in census->waiting or census->finished */
@@ -84,8 +88,7 @@ static bool send_query(const struct pubsub_census *census, uint64_t to, struct s
 static void ask_peers(struct pubsub_census *census, struct request *request, struct slice query) {
     const struct config *config = census->local->config;
     uint64_t now_ms = clock_monotonic_ms();
-    unsigned level =
-        request->query.kind >= CHANNEL_QUERY_SHARDNUMSUB ? MACHINE_LEVEL_5 : MACHINE_LEVEL_4;
+    unsigned level = channel_query_level(request->query.kind);
     request->sequence = ++census->sequence;
     for (unsigned i = 0; i < config->n_nodes && !census->local->is_closing; i++) {
         uint64_t id = config->nodes[i].id;
@@ -130,8 +133,28 @@ static bool admit_listing(struct pubsub_census *census, struct request *request)
     return true;
 }
 
+static struct channel_tally answer_gathered(struct session_host *host,
+                                            const struct channel_query *query) {
+    struct channel_tally tally = channel_tally_empty();
+    struct buffer answer = {0};
+    if (query->kind == CHANNEL_QUERY_KILL) {
+        buffer_put_u64(&answer, clients_kill(host, query));
+    } else if (query->kind == CHANNEL_QUERY_TAP) {
+        taps_answer(host, query, &answer);
+    } else {
+        statistics_answer(host, query, &answer);
+    }
+    bool fits = channel_tally_add_name(&tally, buffer_slice(&answer));
+    ASSERT(fits);
+    buffer_free(&answer);
+    return tally;
+}
+
 static struct channel_tally answer_locally(const struct pubsub_census *census,
                                            const struct channel_query *query) {
+    if (channel_query_is_gathered(query)) {
+        return answer_gathered(census->sessions, query);
+    }
     return channel_query_is_for_clients(query)
                ? clients_answer(census->sessions, query)
                : channel_query_answer(query, &census->sessions->channels);
@@ -145,12 +168,14 @@ void census_submit(struct pubsub_census *census, struct op *op) {
     struct slice query = command_next_arg(&args);
     bool is_valid = channel_query_decode(query, &request->query);
     ASSERT(is_valid);
-    op->deadline_ms = clock_monotonic_ms() + answer_timeout_ms(census);
+    op->deadline_ms = clock_monotonic_ms() + (request->query.kind == CHANNEL_QUERY_TOTALS
+                                                  ? TOTALS_TIMEOUT_MS
+                                                  : answer_timeout_ms(census));
     request->op = op;
     list_init(&request->listing);
-    request->is_refused = channel_query_is_listing(&request->query) &&
-                          request->query.kind != CHANNEL_QUERY_UNBLOCK &&
-                          !admit_listing(census, request);
+    request->is_refused =
+        channel_query_is_listing(&request->query) && request->query.kind != CHANNEL_QUERY_UNBLOCK &&
+        !channel_query_is_gathered(&request->query) && !admit_listing(census, request);
     if (!request->is_refused) {
         request->tally = answer_locally(census, &request->query);
         ask_peers(census, request, query);

@@ -1,7 +1,7 @@
-/* Runs PUBSUB and CLIENT queries. Only a client's own node knows about it, so a query goes to every
- * connected node. A node that disconnects, or does not answer within half of request_timeout_ms, is
- * left out of the result. Later queries do not wait for that node until it answers again. Event
- * loop only. */
+/* Runs the queries of channel_query.h. Only a client's own node knows about it, so a query goes to
+ * every connected node. A node that disconnects, or does not answer within half of
+ * request_timeout_ms, is left out of the result. Later queries do not wait for that node until it
+ * answers again. Event loop only. */
 #pragma once
 
 #include "node/cluster/state/registry.h"

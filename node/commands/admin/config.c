@@ -15,8 +15,9 @@
 #include "node/metrics/requests.h"
 #include "node/sessions/level_wait.h"
 #include "node/sessions/limits.h"
-#include "node/sessions/meters.h"
-#include "node/sessions/settings.h"
+#include "node/sessions/observe/meters.h"
+#include "node/sessions/observe/statistics_report.h"
+#include "node/sessions/shared/settings.h"
 #include "protocol/resp.h"
 
 #define DEFAULT_QUOTA "default-quota"
@@ -392,6 +393,7 @@ void verb_config_set(struct call *call) {
 void verb_config_resetstat(struct call *call) {
     struct session_host *host = call->session->host;
     host->stats = (struct session_stats){0};
+    statistics_reset(host);
     /* Health reports and the history need request counters that never decrease. */
     if (host->requests != NULL) {
         host->requests_at_reset = mem_realloc(host->requests_at_reset, sizeof *host->requests);

@@ -4,7 +4,9 @@
 
 #include "base/mem.h"
 #include "node/commands/admin/info.h"
+#include "node/commands/admin/project_stats.h"
 #include "node/commands/handlers.h"
+#include "node/commands/node_query.h"
 #include "node/metrics/metrics.h"
 #include "node/metrics/status.h"
 #include "node/process/release.h"
@@ -80,14 +82,19 @@ static void write_shards(struct buffer *out, const struct status *status) {
     }
 }
 
-/* The figures that describe stored data. They cover the connection's project or the whole node. */
+/* The figures that may need an operation. They cover the connection's project or the node. */
 struct counts {
     bool has_scripts;
     bool has_expired_keys;
     uint64_t scripts;
     uint64_t script_bytes;
     uint64_t expired_keys;
-    uint64_t keys[LIMIT_DATABASES];
+    struct database_counts {
+        uint64_t keys;
+        uint64_t expiring;
+        uint64_t average_ttl_ms;
+    } databases[LIMIT_DATABASES];
+    struct statistics_report report; /* only for tokens */
 };
 
 static void write_script_cache(struct buffer *out, const struct counts *counts) {
@@ -98,7 +105,8 @@ static void write_script_cache(struct buffer *out, const struct counts *counts) 
     }
 }
 
-static void write_expired_keys(struct buffer *out, const struct counts *counts) {
+static void write_stats_counts(struct buffer *out, const struct counts *counts) {
+    project_stats_write_fields(out, &counts->report, SECTION_STATS);
     if (counts->has_expired_keys) {
         buffer_printf(out, "expired_keys:%" PRIu64 "\r\n", counts->expired_keys);
     }
@@ -106,11 +114,30 @@ static void write_expired_keys(struct buffer *out, const struct counts *counts) 
 
 static void write_keyspace(struct buffer *out, const struct counts *counts) {
     for (unsigned i = 0; i < LIMIT_DATABASES; i++) {
-        if (counts->keys[i] > 0) {
-            buffer_printf(out, "db%u:keys=%" PRIu64 ",expires=0,avg_ttl=0\r\n", i, counts->keys[i]);
+        const struct database_counts *database = &counts->databases[i];
+        if (database->keys > 0) {
+            buffer_printf(out, "db%u:keys=%" PRIu64 ",expires=%" PRIu64 ",avg_ttl=%" PRIu64 "\r\n",
+                          i, database->keys, database->expiring, database->average_ttl_ms);
         }
     }
 }
+
+static void write_client_counts(struct buffer *out, const struct counts *counts) {
+    project_stats_write_fields(out, &counts->report, SECTION_CLIENTS);
+}
+
+/* These sections come last, and are not among the default ones. */
+static const struct {
+    const char *name;
+    void (*write_node)(const struct requests *requests, const struct requests *since,
+                       struct buffer *out);
+    void (*write_project)(struct buffer *out, const struct statistics_report *report);
+} request_sections[] = {
+    {"Commandstats", requests_write_commands, project_stats_write_commands},
+    {"Errorstats", requests_write_errors, project_stats_write_errors},
+    {"Latencystats", NULL, project_stats_write_latency},
+};
+enum { REQUEST_SECTIONS = sizeof request_sections / sizeof request_sections[0] };
 
 /* The functions add the fields that the metrics table does not define. */
 static const struct {
@@ -120,10 +147,10 @@ static const struct {
     void (*write_counts)(struct buffer *out, const struct counts *counts);
 } sections[] = {
     {"Server", SECTION_SERVER, write_server, NULL},
-    {"Clients", SECTION_CLIENTS, NULL, NULL},
+    {"Clients", SECTION_CLIENTS, NULL, write_client_counts},
     {"Memory", SECTION_MEMORY, write_memory, write_script_cache},
     {"Persistence", SECTION_PERSISTENCE, write_persistence, NULL},
-    {"Stats", SECTION_STATS, write_stats, write_expired_keys},
+    {"Stats", SECTION_STATS, write_stats, write_stats_counts},
     {"Replication", SECTION_NONE, write_replication, NULL},
     {"Cluster", SECTION_CLUSTER, write_cluster, NULL},
     {"Figures", SECTION_FIGURES, NULL, NULL},
@@ -137,10 +164,17 @@ static void write_section(struct buffer *out, const struct status *status, unsig
     if (sections[i].number == SECTION_CLUSTER) {
         buffer_printf(out, "cluster_enabled:%d\r\n", !is_standalone);
     }
+    /* redis-cli takes the first field whose name begins with "used_memory". */
+    bool has_metrics_first = sections[i].number == SECTION_MEMORY;
+    if (has_metrics_first) {
+        metrics_write_info(status, sections[i].number, out);
+    }
     if (sections[i].write != NULL) {
         sections[i].write(out, status);
     }
-    metrics_write_info(status, sections[i].number, out);
+    if (!has_metrics_first) {
+        metrics_write_info(status, sections[i].number, out);
+    }
 }
 
 void info_write(struct buffer *out, const struct status *status, const char *section) {
@@ -163,10 +197,7 @@ static bool is_allowed(const struct call *call, const char *section) {
     return !covers_all_projects || call->session->access.role != ROLE_TOKEN;
 }
 
-/* Clients send INFO on each new connection, so the default omits a long list of shards. */
-static bool is_wanted(const struct call *call, const char *section) {
-    bool is_default = strcmp(section, "Shards") != 0 ||
-                      slot_map_shards(session_slots(call->session)) <= LIMIT_FEW_SHARDS;
+static bool is_requested(const struct call *call, const char *section, bool is_default) {
     bool wanted = call->argc == 1 && is_default;
     for (unsigned i = 1; i < call->argc; i++) {
         struct slice word = call->argv[i];
@@ -177,6 +208,13 @@ static bool is_wanted(const struct call *call, const char *section) {
     return wanted;
 }
 
+/* Clients send INFO on each new connection, so the default omits a long list of shards. */
+static bool is_wanted(const struct call *call, const char *section) {
+    return is_requested(call, section,
+                        strcmp(section, "Shards") != 0 ||
+                            slot_map_shards(session_slots(call->session)) <= LIMIT_FEW_SHARDS);
+}
+
 static void write_heading(struct buffer *text, const char *section) {
     buffer_printf(text, "%s# %s\r\n", text->size > 0 ? "\r\n" : "", section);
 }
@@ -185,6 +223,8 @@ static void write_heading(struct buffer *text, const char *section) {
 struct draft {
     struct buffer text;
     size_t counts_at[SECTIONS]; /* where each section's counts belong, or 0 */
+    bool needs_statistics;
+    bool lacks_section[REQUEST_SECTIONS];
 };
 
 static void write_reply(struct buffer *out, const struct draft *draft,
@@ -200,53 +240,92 @@ static void write_reply(struct buffer *out, const struct draft *draft,
         }
     }
     buffer_append_slice(&text, rest.rest);
+    for (unsigned i = 0; i < REQUEST_SECTIONS; i++) {
+        if (draft->lacks_section[i]) {
+            write_heading(&text, request_sections[i].name);
+            request_sections[i].write_project(&text, &counts->report);
+        }
+    }
     resp_write_bulk(out, buffer_slice(&text));
     buffer_free(&text);
 }
 
-static struct counts counts_of_node(const struct status *status) {
+static struct counts counts_of_node(const struct session_host *host, const struct status *status) {
     struct counts counts = {.has_expired_keys = true};
+    struct expiring_keys expiring = {0};
     for (unsigned i = 0; i < status->n_shards; i++) {
-        counts.keys[0] += status->shards[i].state.keys;
-        counts.expired_keys += status->shards[i].state.expired_keys;
+        const struct machine_state *state = &status->shards[i].state;
+        counts.databases[0].keys += state->keys - state->scripts;
+        counts.expired_keys += state->expired_keys;
+        expiring.count += state->expiring.count;
+        expiring.sum_s += state->expiring.sum_s;
+    }
+    if (expiring.count > 0) {
+        counts.databases[0].expiring = expiring.count;
+        counts.databases[0].average_ttl_ms =
+            expiring_average_ttl_ms(expiring, host->port.wall_ms(host->port.data));
     }
     return counts;
 }
 
-/* Clients use INFO as a health check, so an error only causes the counts to be omitted. */
-static struct counts counts_of_result(const struct result *result) {
-    struct counts counts = {0};
-    if (result->kind != RESULT_INTEGERS) {
-        counts.keys[0] = result->kind == RESULT_INTEGER ? (uint64_t)result->integer : 0;
-        return counts;
-    }
-    struct reader reader = reader_make(buffer_slice(&result->data));
-    counts.has_scripts = counts.has_expired_keys = true;
-    counts.scripts = reader_u64(&reader);
-    counts.script_bytes = reader_u64(&reader);
-    counts.expired_keys = reader_u64(&reader);
-    while (reader.rest.size > 0 && !reader.failed) {
-        uint64_t database = reader_u64(&reader);
-        counts.keys[database % LIMIT_DATABASES] = reader_u64(&reader);
-    }
-    return counts;
-}
-
-/* Reads the counts of the connection's project. */
+/* Reads the counts of the connection's project, and then its statistics if they are needed. */
 struct counts_step {
     struct call_step base;
     struct draft draft;
+    enum command_kind read;
+    enum channel_query_kind query;
+    uint64_t incarnation;
+    struct counts counts;
 };
 
-static void release_counts_step(struct call_step *base) {
-    buffer_free(&((struct counts_step *)base)->draft.text);
+static void take_counts(struct counts_step *step, struct reader reader) {
+    struct counts *counts = &step->counts;
+    bool is_extended = step->read == COMMAND_INFO_KEYSPACE;
+    step->incarnation = is_extended ? reader_u64(&reader) : 0;
+    counts->has_scripts = counts->has_expired_keys = true;
+    counts->scripts = reader_u64(&reader);
+    counts->script_bytes = reader_u64(&reader);
+    counts->expired_keys = reader_u64(&reader);
+    while (reader.rest.size > 0 && !reader.failed) {
+        struct database_counts *database =
+            &counts->databases[reader_u64(&reader) % LIMIT_DATABASES];
+        database->keys = reader_u64(&reader);
+        database->expiring = is_extended ? reader_u64(&reader) : 0;
+        database->average_ttl_ms = is_extended ? reader_u64(&reader) : 0;
+    }
 }
 
-static bool finish_counts_step(struct call_step *base, struct session *session,
-                               const struct result *result, struct buffer *out) {
-    const struct counts counts = counts_of_result(result);
-    (void)session;
-    write_reply(out, &((struct counts_step *)base)->draft, &counts);
+static void release_counts_step(struct call_step *base) {
+    struct counts_step *step = (struct counts_step *)base;
+    buffer_free(&step->draft.text);
+    mem_free(step->counts.report.commands);
+}
+
+static void ask_for_statistics(struct counts_step *step, const struct session *session) {
+    struct buffer query = {0};
+    channel_query_encode(&query, step->query, session_project(session), &(struct slice){0}, 1);
+    channel_query_set_incarnation(&query, step->incarnation);
+    node_query_prepare(&step->base, session, buffer_slice(&query));
+    step->base.again = true;
+    buffer_free(&query);
+}
+
+/* Clients use INFO as a health check, so an error only causes the counts to be omitted. */
+static bool continue_counts_step(struct call_step *base, struct session *session,
+                                 const struct result *result, struct buffer *out) {
+    struct counts_step *step = (struct counts_step *)base;
+    if (result->kind == RESULT_INTEGER) {
+        step->counts.databases[0].keys = (uint64_t)result->integer;
+    } else if (result->kind == RESULT_BULK) {
+        step->counts.report = statistics_report_of(buffer_slice(&result->data));
+    } else if (result->kind == RESULT_INTEGERS) {
+        take_counts(step, reader_make(buffer_slice(&result->data)));
+        if (step->draft.needs_statistics) {
+            ask_for_statistics(step, session);
+            return false;
+        }
+    }
+    write_reply(out, &step->draft, &step->counts);
     return true;
 }
 
@@ -254,36 +333,53 @@ static bool finish_counts_step(struct call_step *base, struct session *session,
 static void submit_counts_step(struct call *call, const struct draft *draft) {
     const struct session *session = call->session;
     const struct command command = {
-        .kind = session_has_level(session, MACHINE_LEVEL_5) ? COMMAND_INFO_COUNTS : COMMAND_DBSIZE,
+        .kind = session_has_level(session, MACHINE_LEVEL_6)   ? COMMAND_INFO_KEYSPACE
+                : session_has_level(session, MACHINE_LEVEL_5) ? COMMAND_INFO_COUNTS
+                                                              : COMMAND_DBSIZE,
         .project = session_project(session),
         .token = session_access_token(&session->access)};
     struct counts_step *step = mem_zalloc(1, sizeof *step);
     step->draft = *draft;
-    step->base.done = finish_counts_step;
+    step->read = command.kind;
+    step->query = call->argc == 1 ? CHANNEL_QUERY_TOTALS : CHANNEL_QUERY_STATISTICS;
+    step->base.done = continue_counts_step;
     step->base.release = release_counts_step;
     step->base.is_local = true;
+    step->base.blocks = draft->needs_statistics;
     call_step_prepare(&step->base, session, &command, NULL, 0);
     call_submit_query(call, &step->base);
 }
 
-/* These sections cover all projects, and appear only if they are requested by name. */
-static void write_request_sections(const struct call *call, struct buffer *text) {
+static void add_request_sections(const struct call *call, bool has_statistics,
+                                 struct draft *draft) {
     const struct session_host *host = call->session->host;
-    bool has_commands = false, has_errors = false;
-    if (host->requests == NULL || call->session->access.role == ROLE_TOKEN) {
-        return;
+    bool sees_node = host->requests != NULL && call->session->access.role != ROLE_TOKEN;
+    for (unsigned i = 0; i < REQUEST_SECTIONS; i++) {
+        if (!is_requested(call, request_sections[i].name, false)) {
+            continue;
+        }
+        if (has_statistics) {
+            draft->lacks_section[i] = draft->needs_statistics = true;
+        } else if (sees_node && request_sections[i].write_node != NULL) {
+            write_heading(&draft->text, request_sections[i].name);
+            request_sections[i].write_node(host->requests, host->requests_at_reset, &draft->text);
+        }
     }
-    for (unsigned i = 1; i < call->argc; i++) {
-        has_commands |= slice_equal_nocase(call->argv[i], "commandstats");
-        has_errors |= slice_equal_nocase(call->argv[i], "errorstats");
-    }
-    if (has_commands) {
-        write_heading(text, "Commandstats");
-        requests_write_commands(host->requests, host->requests_at_reset, text);
-    }
-    if (has_errors) {
-        write_heading(text, "Errorstats");
-        requests_write_errors(host->requests, host->requests_at_reset, text);
+}
+
+/* Removes the lines after `start` for which the project has values of its own. */
+static void remove_node_totals(struct draft *draft, size_t start) {
+    struct buffer *text = &draft->text;
+    struct slice rest = slice_make(text->data + start, text->size - start), line;
+    text->size = start;
+    while (slice_try_cut(&rest, '\n', &line)) {
+        struct slice value = line;
+        if (project_stats_has_field(slice_cut(&value, ':'))) {
+            draft->needs_statistics = true;
+        } else {
+            memmove(text->data + text->size, line.data, line.size + 1);
+            text->size += line.size + 1;
+        }
     }
 }
 
@@ -293,23 +389,31 @@ void verb_info(struct call *call) {
         return;
     }
     bool is_standalone = shows_mode && session_is_standalone(call->session);
+    bool has_statistics = call->session->access.role == ROLE_TOKEN &&
+                          call->session->host->statistics != NULL &&
+                          session_has_level(call->session, MACHINE_LEVEL_6);
     const struct status *status = session_status(call->session);
     struct draft draft = {0};
     bool needs_counts = false;
     for (unsigned i = 0; i < SECTIONS; i++) {
         if (is_wanted(call, sections[i].name) && is_allowed(call, sections[i].name)) {
             write_heading(&draft.text, sections[i].name);
+            size_t start = draft.text.size;
             write_section(&draft.text, status, i, is_standalone);
+            if (has_statistics) {
+                remove_node_totals(&draft, start);
+            }
             draft.counts_at[i] = sections[i].write_counts != NULL ? draft.text.size : 0;
-            needs_counts |= sections[i].write_counts != NULL;
+            needs_counts |=
+                sections[i].write_counts != NULL && sections[i].number != SECTION_CLIENTS;
         }
     }
-    write_request_sections(call, &draft.text);
-    if (needs_counts && has_own_counts(call)) {
+    add_request_sections(call, has_statistics, &draft);
+    if (draft.needs_statistics || (needs_counts && has_own_counts(call))) {
         submit_counts_step(call, &draft);
         return;
     }
-    const struct counts counts = counts_of_node(status);
+    const struct counts counts = counts_of_node(call->session->host, status);
     write_reply(call_reply(call), &draft, &counts);
     buffer_free(&draft.text);
 }

@@ -6,7 +6,7 @@
 #include "node/commands/handlers.h"
 #include "node/machine/codec/limits.h"
 #include "node/machine/codec/usage.h"
-#include "node/sessions/settings.h"
+#include "node/sessions/shared/settings.h"
 #include "protocol/resp.h"
 
 enum { DATE_SIZE = 32, DAY_S = USAGE_DAY_MS / 1000 };

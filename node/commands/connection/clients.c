@@ -50,10 +50,11 @@ static void describe_session(struct buffer *out, const struct session *session, 
         (unsigned long long)session->id, session->peer, session->local, session->name,
         (unsigned long long)((now_ms - session->since_ms) / 1000),
         (unsigned long long)((now_ms - session->active_ms) / 1000),
-        transaction->is_open           ? "x"
-        : session->waiter != NULL      ? "b"
-        : subscriptions_exist(session) ? "P"
-                                       : "N",
+        transaction->is_open                  ? "x"
+        : session->waiter != NULL             ? "b"
+        : session->monitoring.monitor != NULL ? "O"
+        : subscriptions_exist(session)        ? "P"
+                                              : "N",
         session->access.database, subscriptions_count(session, CHANNEL_PLAIN),
         subscriptions_count(session, CHANNEL_PATTERN),
         transaction->is_open ? (int)transaction->plan.count : -1,
@@ -269,4 +270,180 @@ void verb_client_unblock(struct call *call) {
                                             .ids = SLICE_U64((uint64_t)id)};
         ask_all_nodes(call, CHANNEL_QUERY_UNBLOCK, &selection);
     }
+}
+
+/* --- CLIENT KILL --- */
+
+enum kill_text { KILL_ADDR, KILL_LADDR, KILL_USER, KILL_TEXTS };
+
+/* A query's argument has these fields in order. Filters that are 0 or empty match everything. */
+struct kill_request {
+    uint8_t scope;
+    uint8_t type;
+    bool skips_caller;
+    uint64_t caller;
+    uint64_t id;
+    uint64_t min_age_s;
+    struct slice texts[KILL_TEXTS];
+};
+
+static void encode_kill(struct buffer *out, const struct kill_request *request) {
+    buffer_put_u8(out, request->scope);
+    buffer_put_u8(out, request->type);
+    buffer_put_u8(out, request->skips_caller);
+    buffer_put_u64(out, request->caller);
+    buffer_put_u64(out, request->id);
+    buffer_put_u64(out, request->min_age_s);
+    for (unsigned i = 0; i < KILL_TEXTS; i++) {
+        buffer_put_bytes(out, request->texts[i]);
+    }
+}
+
+static bool decode_kill(const struct channel_query *query, struct kill_request *request) {
+    struct reader args = reader_make(query->args);
+    struct reader reader = reader_make(reader_bytes(&args));
+    request->scope = reader_u8(&reader);
+    request->type = reader_u8(&reader);
+    request->skips_caller = reader_u8(&reader) != 0;
+    request->caller = reader_u64(&reader);
+    request->id = reader_u64(&reader);
+    request->min_age_s = reader_u64(&reader);
+    for (unsigned i = 0; i < KILL_TEXTS; i++) {
+        request->texts[i] = reader_bytes(&reader);
+    }
+    return reader_done(&reader);
+}
+
+static bool matches_filters(const struct kill_request *request, const struct session *session,
+                            uint64_t now_ms) {
+    const struct slice texts[KILL_TEXTS] = {
+        slice_of(session->peer), slice_of(session->local),
+        session->access.role != ROLE_NONE ? session_project(session) : slice_of("")};
+    for (unsigned i = 0; i < KILL_TEXTS; i++) {
+        if (request->texts[i].size > 0 && !slice_equal(request->texts[i], texts[i])) {
+            return false;
+        }
+    }
+    return (request->id == 0 || request->id == session->id) &&
+           (now_ms - session->since_ms) / 1000 >= request->min_age_s &&
+           !(request->skips_caller && session->id == request->caller);
+}
+
+uint64_t clients_kill(struct session_host *host, const struct channel_query *query) {
+    struct kill_request request;
+    uint64_t n = 0, now_ms = session_host_now_ms(host);
+    if (!decode_kill(query, &request)) {
+        return 0;
+    }
+    const struct selection selection = {.project = query->project,
+                                        .incarnation = query->incarnation,
+                                        .scope = request.scope,
+                                        .type = request.type};
+    LIST_EACH(struct session, session, &host->sessions, link) {
+        if (session->dropped != NULL || !is_selected(&selection, session) ||
+            !matches_filters(&request, session, now_ms)) {
+            continue;
+        }
+        n++;
+        if (session->id == request.caller) {
+            session->closing = true; /* It still gets the reply. */
+        } else {
+            session_drop(session, "");
+        }
+    }
+    return n;
+}
+
+/* An empty or overlong text must match nothing. No address or project has a control character. */
+static void set_text_filter(struct kill_request *request, enum kill_text which, struct slice text) {
+    if (text.size == 0 || text.size > LIMIT_PROJECT_NAME) {
+        text = slice_of("\n");
+    }
+    request->texts[which] = text;
+}
+
+static bool parse_kill_filter(struct call *call, struct slice name, struct slice value,
+                              struct kill_request *request) {
+    int text = ARGS_KEYWORD(name, "ADDR", "LADDR", "USER");
+    if (text >= 0) {
+        set_text_filter(request, (enum kill_text)text, value);
+        return true;
+    }
+    if (slice_equal_nocase(name, "ID")) {
+        return number_parse_range(value, 1, INT64_MAX, &request->id) ||
+               REJECT(call, "client-id should be greater than 0");
+    }
+    if (slice_equal_nocase(name, "MAXAGE")) {
+        return number_parse_range(value, 1, INT64_MAX, &request->min_age_s) ||
+               REJECT(call, "maxage should be greater than 0");
+    }
+    if (slice_equal_nocase(name, "TYPE")) {
+        return parse_type(call, value, &request->type);
+    }
+    request->skips_caller = slice_equal_nocase(value, "YES");
+    return args_require(call, slice_equal_nocase(name, "SKIPME") &&
+                                  ARGS_KEYWORD(value, "YES", "NO") >= 0);
+}
+
+static int64_t count_killed(const struct result *result) {
+    uint64_t n = 0;
+    for (struct reader all = reader_make(buffer_slice(&result->data));
+         all.rest.size > 0 && !all.failed;) {
+        struct reader answer = reader_make(reader_bytes(&all));
+        n += reader_u64(&answer);
+    }
+    return (int64_t)n;
+}
+
+static bool reply_with_count(struct session *session, const struct result *result,
+                             struct buffer *out) {
+    (void)session;
+    if (result->kind == RESULT_BULK) {
+        resp_write_integer(out, count_killed(result));
+    }
+    return result->kind == RESULT_BULK;
+}
+
+static bool reply_for_address(struct session *session, const struct result *result,
+                              struct buffer *out) {
+    (void)session;
+    if (result->kind != RESULT_BULK) {
+        return false;
+    }
+    if (count_killed(result) > 0) {
+        resp_write_simple(out, "OK");
+    } else {
+        resp_write_error(out, "ERR", "No such client");
+    }
+    return true;
+}
+
+void verb_client_kill(struct call *call) {
+    const struct session *session = call->session;
+    bool has_filters = call->argc > 3;
+    struct kill_request request = {
+        .scope = (uint8_t)scope_of(session), .skips_caller = has_filters, .caller = session->id};
+    if (!session_access_may_write(&session->access)) {
+        call_error(call, "NOPERM", "a read-only token cannot close connections");
+        return;
+    }
+    if (!has_filters) {
+        set_text_filter(&request, KILL_ADDR, call->argv[2]);
+    }
+    for (unsigned i = 2; has_filters && i < call->argc; i += 2) {
+        if (!args_require(call, i + 1 < call->argc) ||
+            !parse_kill_filter(call, call->argv[i], call->argv[i + 1], &request)) {
+            return;
+        }
+    }
+    /* Even an administrator reaches other projects only by naming a connection or a project. */
+    if (request.id == 0 && request.texts[KILL_ADDR].size == 0 &&
+        request.texts[KILL_USER].size == 0) {
+        request.texts[KILL_USER] = session_project(session);
+    }
+    struct buffer encoded = {0};
+    encode_kill(&encoded, &request);
+    call_gather(call, CHANNEL_QUERY_KILL, buffer_slice(&encoded),
+                has_filters ? reply_with_count : reply_for_address);
+    buffer_free(&encoded);
 }

@@ -1,4 +1,4 @@
-/* CLIENT INFO, CLIENT LIST and CLIENT UNBLOCK. */
+/* CLIENT INFO, CLIENT LIST, CLIENT UNBLOCK and CLIENT KILL. */
 #pragma once
 
 #include "node/feed/channel_query.h"
@@ -6,3 +6,5 @@
 
 /* Runs a CHANNEL_QUERY_CLIENTS or CHANNEL_QUERY_UNBLOCK on this node's connections. */
 struct channel_tally clients_answer(struct session_host *host, const struct channel_query *query);
+/* Runs a CHANNEL_QUERY_KILL, and returns the number of connections that it has closed. */
+uint64_t clients_kill(struct session_host *host, const struct channel_query *query);

@@ -3,6 +3,7 @@
 #include "node/commands/connection/auth.h"
 #include "node/commands/handlers.h"
 #include "node/sessions/limits.h"
+#include "node/sessions/observe/monitors.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "protocol/resp.h"
 
@@ -32,6 +33,7 @@ void verb_quit(struct call *call) {
 
 void verb_reset(struct call *call) {
     subscriptions_free(call->session);
+    monitor_end(call->session);
     session_limits_leave(call->session);
     session_set_defaults(call->session);
     resp_write_simple(call_reply(call), "RESET");

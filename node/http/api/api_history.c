@@ -1,5 +1,5 @@
 /* Routes for diagnosing performance: /history (node metrics of the last few days), /slowlog,
- * /hotkeys and /bigkeys. */
+ * /stats, /hotkeys and /bigkeys. */
 
 #include "base/json.h"
 #include "node/http/api/keys.h"
@@ -167,6 +167,38 @@ static bool reset_slowlog(struct exchange *exchange) {
     return api_open_project(exchange) && api_call(exchange, 2, argv, &reply);
 }
 
+/* --- /stats ----------------------------------------------------------------------------------- */
+
+/* Converts a map whose values are numbers, names or lists of such maps. */
+static void put_statistics(struct buffer *out, struct slice *reply) {
+    struct slice name;
+    char member[64];
+    json_open(out, NULL, '{');
+    for (int64_t left = reply_next(reply).integer; next_field(reply, &left, &name);) {
+        slice_to_text(name, member, sizeof member);
+        if (slice_has_prefix(*reply, "*")) {
+            put_list(out, member, reply, put_statistics);
+        } else if (slice_has_prefix(*reply, ":")) {
+            json_put_integer(out, member, reply_next(reply).integer);
+        } else {
+            json_put_message(out, member, reply_next(reply).text);
+        }
+    }
+    json_close(out, '}');
+}
+
+static bool get_statistics(struct exchange *exchange) {
+    const struct slice argv[] = {slice_of("PROJECT"), slice_of("STATS")};
+    struct slice reply;
+    if (!api_open_project(exchange) || !api_call(exchange, 2, argv, &reply)) {
+        return false;
+    }
+    struct buffer *out = api_json(exchange);
+    put_statistics(out, &reply);
+    buffer_put_u8(out, '\n');
+    return true;
+}
+
 /* --- /hotkeys --------------------------------------------------------------------------------- */
 
 static void put_decimal(struct buffer *out, const char *name, struct slice text) {
@@ -327,6 +359,30 @@ static const struct api_field slowlog_response[] = {
     API_FIELD("operations", LIST, "sorted from newest to oldest", .members = operation_fields,
               .is_required = true),
     {.name = NULL}};
+static const struct api_field command_fields[] = {
+    API_ALWAYS("name", API_TEXT),     API_ALWAYS("calls", API_NUMBER),
+    API_ALWAYS("failed", API_NUMBER), API_ALWAYS("total_us", API_NUMBER),
+    API_ALWAYS("p50_us", API_NUMBER), API_ALWAYS("p99_us", API_NUMBER),
+    API_ALWAYS("max_us", API_NUMBER), {.name = NULL}};
+static const struct api_field error_fields[] = {
+    API_ALWAYS("code", API_TEXT), API_ALWAYS("count", API_NUMBER), {.name = NULL}};
+static const struct api_field statistics_response[] = {
+    API_FIELD("nodes", NUMBER, "number of nodes that answered", .is_required = true),
+    API_FIELD("since_ms", NUMBER, "when the oldest counters began; 0 if there are none",
+              .is_required = true),
+    API_ALWAYS("calls", API_NUMBER),
+    API_ALWAYS("failed", API_NUMBER),
+    API_ALWAYS("hits", API_NUMBER),
+    API_ALWAYS("misses", API_NUMBER),
+    API_ALWAYS("bytes_received", API_NUMBER),
+    API_ALWAYS("bytes_sent", API_NUMBER),
+    API_ALWAYS("connections_received", API_NUMBER),
+    API_ALWAYS("connections", API_NUMBER),
+    API_ALWAYS("blocked", API_NUMBER),
+    API_FIELD("commands", LIST, "sorted by total time, highest first", .members = command_fields,
+              .is_required = true),
+    API_FIELD("errors", LIST, NULL, .members = error_fields, .is_required = true),
+    {.name = NULL}};
 static const struct api_field hot_key_fields[] = {
     API_ALWAYS("key", API_TEXT),
     API_FIELD("is_cut", FLAG, "whether the key was truncated", .is_required = true),
@@ -381,6 +437,13 @@ static const struct api_route routes[] = {
      .help = "Clears a project's slow log",
      .query = {API_PROJECT},
      .status = 204},
+    {.method = "GET",
+     .path = "/stats",
+     .handle = get_statistics,
+     .role = API_READER,
+     .help = "Returns a project's command counts, errors and latency on all nodes",
+     .query = {API_PROJECT},
+     .response = statistics_response},
     {.method = "GET",
      .path = "/hotkeys",
      .handle = get_hot_keys,

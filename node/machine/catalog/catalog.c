@@ -8,6 +8,7 @@ void catalog_free(struct catalog *catalog) {
     slot_map_free(&catalog->slots);
     mem_free(catalog->tokens.heap);
     buffer_free(&catalog->config);
+    buffer_free(&catalog->expiring.key);
     buffer_free(&catalog->statements);
 }
 

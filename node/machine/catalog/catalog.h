@@ -7,6 +7,13 @@
 #include "node/machine/codec/statements.h"
 #include "protocol/slot_map.h"
 
+/* See expiring.h. */
+struct expiring_progress {
+    bool has_table;
+    uint64_t rows_id; /* with `key`, the first row that has not been counted */
+    struct buffer key;
+};
+
 struct catalog {
     unsigned shard;
     struct machine_state state; /* as of the last applied entry */
@@ -14,6 +21,7 @@ struct catalog {
     struct slot_map slots;      /* meaningful only after a split */
     struct projects projects;
     struct tokens tokens;
+    struct expiring_progress expiring;
     struct buffer statements; /* queued for the next flush */
     uint64_t read_time_ms;    /* see machine_set_read_time() */
     uint64_t overdue_ms;      /* see machine_read_overdue_ms() */

@@ -12,6 +12,7 @@
 #include "base/bytes.h"
 #include "base/hash_table.h"
 #include "node/machine/codec/project_kind.h"
+#include "node/machine/codec/state.h"
 
 /* A project's request rate on this replica, over the last seconds of the shard's clock. It is not
  * replicated, and a restart resets it. */
@@ -82,7 +83,9 @@ struct project {
     uint64_t seed;        /* digest_seed() of project_replaced_by() */
     struct token *tokens; /* in order of their numbers; see tokens.h */
     unsigned n_tokens;
-    uint16_t muted; /* the disabled flags of notifications.h */
+    uint16_t muted;        /* the disabled flags of notifications.h */
+    bool has_expiring_row; /* see expiring.h */
+    struct expiring_keys expiring;
     /* For events.h: the size of the project's events in the buffer that starts at this index. */
     uint64_t events_from;
     size_t events_bytes;

@@ -19,6 +19,17 @@ enum { MACHINE_PURGE_STEP = 4096 };
 /* A step also ends once it has removed this many bytes, so that no batch takes seconds. */
 #define MACHINE_PURGE_BYTES (64 * MIB)
 
+/* The keys that have an expiry time: see catalog/expiring.h. */
+struct expiring_keys {
+    uint64_t count;
+    uint64_t sum_s; /* of their expiry times */
+};
+
+static inline uint64_t expiring_average_ttl_ms(struct expiring_keys keys, uint64_t now_ms) {
+    uint64_t at_ms = keys.count > 0 ? keys.sum_s / keys.count * 1000 : 0;
+    return at_ms > now_ms ? at_ms - now_ms : 0;
+}
+
 struct machine_state {
     uint64_t applied_index;
     uint64_t applied_term;
@@ -46,6 +57,10 @@ struct machine_state {
     uint64_t change_us;      /* growth of replay_us if every unflushed row changes again */
     uint64_t unflushed_bytes; /* of the unflushed entries or pages, which predicts file growth */
     int64_t wall_offset_ms;   /* see machine_set_wall_offset(); not replicated */
+
+    uint64_t scripts; /* the part of `keys` that is cached scripts */
+    struct expiring_keys expiring;
+    bool is_counting_expiring; /* `expiring` does not cover all keys yet */
 };
 
 enum machine_entry_kind {

@@ -40,6 +40,12 @@
     X(STATEMENT_REPLACED_ALL, "SELECT project, rows_id, min_version FROM replaced")                \
     X(STATEMENT_REPLACED_PUT, "INSERT OR REPLACE INTO replaced VALUES (?1, ?2, ?3)")               \
     X(STATEMENT_REPLACED_REMOVE, "DELETE FROM replaced WHERE project = ?1")                        \
+    X(STATEMENT_EXPIRING_MAKE,                                                                     \
+      "CREATE TABLE IF NOT EXISTS expiring (project INTEGER PRIMARY KEY, "                         \
+      "keys INTEGER NOT NULL, sum INTEGER NOT NULL)")                                              \
+    X(STATEMENT_EXPIRING_ALL, "SELECT project, keys, sum FROM expiring")                           \
+    X(STATEMENT_EXPIRING_PUT, "INSERT OR REPLACE INTO expiring VALUES (?1, ?2, ?3)")               \
+    X(STATEMENT_EXPIRING_REMOVE, "DELETE FROM expiring WHERE project = ?1")                        \
     X(STATEMENT_SETTINGS_MAKE,                                                                     \
       "CREATE TABLE IF NOT EXISTS settings (project INTEGER PRIMARY KEY, record BLOB NOT NULL)")   \
     X(STATEMENT_SETTINGS_ALL, "SELECT project, record FROM settings")                              \

@@ -3,6 +3,7 @@
 #include "node/machine/catalog/access.h"
 #include "node/machine/catalog/credentials.h"
 #include "node/machine/codec/project_name.h"
+#include "node/machine/exec/usage.h"
 #include "node/machine/keyspace/context.h"
 
 /* Lists projects by ID. IDs never change, so paging misses no project that exists throughout. */
@@ -100,12 +101,22 @@ void read_info_counts(struct operation *op) {
         projects_find(&op->context->catalog->projects, buffer_slice(&name));
     buffer_free(&name);
     op->result->kind = RESULT_INTEGERS;
+    bool is_extended = op->command->kind == COMMAND_INFO_KEYSPACE;
+    if (is_extended) {
+        buffer_put_u64(&op->result->data, usage_deleted_index(op));
+    }
     buffer_put_u64(&op->result->data, scripts != NULL ? scripts->keys : 0);
     buffer_put_u64(&op->result->data, scripts != NULL ? scripts->used_bytes : 0);
     buffer_put_u64(&op->result->data, owner != NULL ? owner->expired_keys : 0);
     for (const struct project *each = owner; each != NULL; each = project_next_live(each)) {
         buffer_put_u64(&op->result->data, each->database);
         buffer_put_u64(&op->result->data, each->keys);
+        if (is_extended) {
+            buffer_put_u64(&op->result->data, each->expiring.count);
+            buffer_put_u64(
+                &op->result->data,
+                expiring_average_ttl_ms(each->expiring, catalog_now_ms(op->context->catalog)));
+        }
     }
 }
 

@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/threshold.h"
 #include "node/lsm/row/digest.h"
+#include "node/machine/catalog/expiring.h"
 #include "node/machine/catalog/settings.h"
 #include "node/machine/catalog/tokens.h"
 #include "node/machine/codec/project_name.h"
@@ -228,6 +229,9 @@ static inline void add_totals(struct catalog *catalog, struct project *project, 
     } else {
         catalog->state.keys += keys;
         catalog->state.used_bytes += bytes;
+        if (project->kind == PROJECT_OF_SCRIPTS) {
+            catalog->state.scripts += keys;
+        }
     }
     catalog->state.digest += digest;
     projects_mark_dirty(&catalog->projects, project);
@@ -242,7 +246,11 @@ static inline void record_change(struct keyspace *keyspace, struct project *proj
     if (row->type == KEY_QUEUE) {
         project->no_jobs_until_ms = 0;
     }
-    keyspace->expiry.n_written += row->expires_at_ms != 0;
+    if ((old->expires_at_ms | row->expires_at_ms) != 0) {
+        keyspace->expiry.n_written += row->expires_at_ms != 0;
+        expiring_note_change(keyspace->catalog, project, old->name,
+                             old->exists ? old->expires_at_ms : 0, row->expires_at_ms);
+    }
     if (keyspace->on_change != NULL) {
         keyspace->on_change(keyspace->on_change_data, project, old, row);
     }
@@ -447,6 +455,7 @@ enum error_code row_discard_pages(struct keyspace *keyspace, const struct projec
 static void clear_rows(struct keyspace *keyspace, struct project *project) {
     if (project->keys > 0) {
         lsm_clear(keyspace->lsm, project->rows_id, project->epoch++, project->used_bytes);
+        expiring_subtract(keyspace->catalog, project, project->expiring);
         add_totals(keyspace->catalog, project, -project->keys, -project->used_bytes,
                    -project->digest);
     }
@@ -501,6 +510,8 @@ static void move_rows(struct catalog *catalog, struct project *from, struct proj
     assign_rows(catalog, from, empty, version);
     add_totals(catalog, to, from->keys, from->used_bytes, from->digest);
     add_totals(catalog, from, -from->keys, -from->used_bytes, -from->digest);
+    expiring_add(catalog, to, from->expiring);
+    expiring_subtract(catalog, from, from->expiring);
 }
 
 void keyspace_adopt_staged(struct keyspace *keyspace, struct project *database,
@@ -544,6 +555,7 @@ void keyspace_retire_project(struct keyspace *keyspace, struct project *project)
         STATEMENT_QUEUE(&catalog->statements, STATEMENT_REPLACED_REMOVE, SQL_NUMBER(project->id));
     }
     keyspace_revoke_tokens(keyspace, project);
+    expiring_save(catalog, project);
     settings_retire(catalog, project);
     catalog_retire_project(catalog, project);
 }

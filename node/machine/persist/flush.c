@@ -6,6 +6,7 @@
 #include "node/machine/persist/flush.h"
 
 #include "base/assert.h"
+#include "node/machine/catalog/expiring.h"
 #include "node/machine/persist/once_rows.h"
 
 static void save_project(struct machine *machine, const struct project *project) {
@@ -57,7 +58,9 @@ static void freeze_tables(struct machine *machine) {
     struct project *project;
     while ((project = projects_take_dirty(&machine->catalog.projects)) != NULL) {
         save_project(machine, project);
+        expiring_save(&machine->catalog, project);
     }
+    expiring_create_table(&machine->catalog);
     once_save(machine);
     save_watermark(machine);
     save_credits(machine);

@@ -1,6 +1,7 @@
 #include "node/machine/persist/load.h"
 
 #include "node/lsm/row/digest.h"
+#include "node/machine/catalog/expiring.h"
 #include "node/machine/catalog/settings.h"
 #include "node/machine/catalog/tokens.h"
 #include "node/machine/codec/project_name.h"
@@ -158,6 +159,33 @@ static enum error_code load_optional(struct machine *machine, const char *table,
                : code;
 }
 
+static const char *load_expiring_keys(void *data) {
+    struct machine *machine = data;
+    const struct tables *tables = &machine->tables;
+    const enum statement all = STATEMENT_EXPIRING_ALL;
+    struct project *project =
+        projects_by_id(&machine->catalog.projects, tables_u64(tables, all, 0));
+    if (project == NULL) {
+        return "its counts of expiring keys do not match its projects";
+    }
+    project->has_expiring_row = true;
+    expiring_add(&machine->catalog, project,
+                 (struct expiring_keys){tables_u64(tables, all, 1), tables_u64(tables, all, 2)});
+    return NULL;
+}
+
+static enum error_code load_expiring(struct machine *machine, struct error *error) {
+    struct catalog *catalog = &machine->catalog;
+    enum error_code code = database_has_table(&machine->tables.database, "expiring",
+                                              &catalog->expiring.has_table, error);
+    catalog->state.is_counting_expiring =
+        !catalog->expiring.has_table && catalog->projects.count > 0;
+    return code == ERROR_NONE && catalog->expiring.has_table
+               ? tables_each(&machine->tables, STATEMENT_EXPIRING_ALL, load_expiring_keys, machine,
+                             error)
+               : code;
+}
+
 /* ---- tokens ---- */
 
 enum { TOKEN_PROJECT, TOKEN_ID, TOKEN_ACCESS, TOKEN_CREATED, TOKEN_EXPIRY, TOKEN_SALT, TOKEN_HASH };
@@ -302,6 +330,7 @@ static enum error_code check_totals(struct machine *machine, struct error *error
             keys += project->keys;
             used_bytes += project->used_bytes;
         }
+        machine->catalog.state.scripts += project->kind == PROJECT_OF_SCRIPTS ? project->keys : 0;
         digest += project->digest + digest_project(project->seed, project->quota);
     }
     digest += machine->executor.once.digest;
@@ -330,6 +359,7 @@ enum error_code machine_load(struct machine *machine, struct error *error) {
                                               load_replaced_project, error)
                               : code;
     code = code == ERROR_NONE ? load_splits(machine, error) : code;
+    code = code == ERROR_NONE ? load_expiring(machine, error) : code;
     code = code == ERROR_NONE ? load_credits(machine, error) : code;
     code = code == ERROR_NONE ? check_totals(machine, error) : code;
     code = code == ERROR_NONE ? load_watermark(machine, error) : code;

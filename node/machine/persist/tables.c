@@ -275,6 +275,9 @@ enum error_code tables_copy(const struct database *from, const struct database *
                ? copy_optional(from, to, "replaced", STATEMENT_REPLACED_MAKE, "?1, ?2, ?3", error)
                : code;
     code = code == ERROR_NONE
+               ? copy_optional(from, to, "expiring", STATEMENT_EXPIRING_MAKE, "?1, ?2, ?3", error)
+               : code;
+    code = code == ERROR_NONE
                ? copy_optional(from, to, "credits", STATEMENT_CREDITS_MAKE, "?1, ?2", error)
                : code;
     code = code == ERROR_NONE

@@ -21,12 +21,12 @@ bool redaction_is_file_secret(const struct credentials *credentials, struct slic
     return credentials_match_any(credentials, digest);
 }
 
-/* The node has only digests of these secrets, so it tests each field of the word. White space
- * always separates fields. */
-static bool has_file_secret(const struct credentials *credentials, struct slice word,
+/* The node has only digests of these secrets, so it tests each field that begins before `limit`.
+ * White space always separates fields. */
+static bool has_file_secret(const struct credentials *credentials, struct slice word, size_t limit,
                             const char *separators) {
     size_t start = 0;
-    for (size_t i = 0; i <= word.size && i <= SEARCHED_SIZE; i++) {
+    for (size_t i = 0; i <= word.size && i <= limit + CREDENTIAL_SIZE_MAX && start < limit; i++) {
         if (i == word.size || word.data[i] <= ' ' || strchr(separators, word.data[i]) != NULL) {
             if (redaction_is_file_secret(credentials, slice_make(word.data + start, i - start))) {
                 return true;
@@ -46,17 +46,25 @@ static bool begins_token(const uint8_t *text) {
            token_id_read(slice_make(text + PREFIX_SIZE, TOKEN_ID_SIZE), &id);
 }
 
-struct slice redaction_public_part(const struct credentials *credentials, struct slice word) {
+size_t redaction_public_size(const struct credentials *credentials, struct slice word,
+                             size_t limit) {
     /* The second search finds a secret in quotes or in "user:secret@host". The first finds one that
      * contains those characters itself. */
     if (credentials != NULL && word.size >= CREDENTIAL_SIZE_MIN &&
-        (has_file_secret(credentials, word, "") || has_file_secret(credentials, word, ":@\"'"))) {
-        return slice_make(word.data, 0);
+        (has_file_secret(credentials, word, limit, "") ||
+         has_file_secret(credentials, word, limit, ":@\"'"))) {
+        return 0;
     }
-    for (size_t i = 0; i + PUBLIC_SIZE < word.size && i < SEARCHED_SIZE; i++) {
+    for (size_t i = 0; i + PUBLIC_SIZE < limit; i++) {
         if (begins_token(word.data + i)) {
-            return slice_make(word.data, i + PUBLIC_SIZE);
+            return i + PUBLIC_SIZE;
         }
     }
-    return word;
+    return limit;
+}
+
+struct slice redaction_public_part(const struct credentials *credentials, struct slice word) {
+    size_t limit = word.size < SEARCHED_SIZE ? word.size : SEARCHED_SIZE;
+    size_t size = redaction_public_size(credentials, word, limit);
+    return size < limit ? slice_make(word.data, size) : word;
 }

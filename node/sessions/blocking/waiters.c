@@ -3,6 +3,7 @@
 #include "node/machine/codec/incarnation.h"
 #include "node/sessions/blocking/waiters_internal.h"
 #include "node/sessions/limits.h"
+#include "node/sessions/observe/meters.h"
 
 /* An idle waiter probes at this interval to detect a partition, or a revocation that the feed has
  * missed. The times are rounded, so that the probes share their leadership checks. */
@@ -55,6 +56,7 @@ static void detach(struct waiter *waiter) {
     list_remove(&waiter->ready);
     timers_stop(&waiter->waiters->timers, &waiter->timer);
     waiter->waiters->n_blocked -= waiter->is_blocked;
+    meter_count_blocked(waiter->session->meter, -(int)waiter->is_blocked);
     session_limits_charge_pubsub(waiter->session, waiter->project_key, -(int64_t)waiter->memory);
     waiter->session->waiter = NULL;
     waiter->session = NULL;
@@ -187,6 +189,7 @@ static bool take_probes(struct waiter *waiter, const struct result *result) {
 
 static void mark_blocked(struct waiter *waiter) {
     waiter->waiters->n_blocked += !waiter->is_blocked;
+    meter_count_blocked(waiter->session->meter, !waiter->is_blocked);
     waiter->is_blocked = true;
 }
 

@@ -5,9 +5,9 @@
 #include "node/machine/codec/project_name.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
-#include "node/sessions/meters.h"
-#include "node/sessions/project_limits.h"
+#include "node/sessions/observe/meters.h"
 #include "node/sessions/pubsub/subscriptions_internal.h"
+#include "node/sessions/shared/project_limits.h"
 
 /* One subscription to a channel or pattern. */
 struct name {

@@ -6,7 +6,7 @@
 #include "node/machine/codec/incarnation.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
-#include "node/sessions/meters.h"
+#include "node/sessions/observe/meters.h"
 #include "node/sessions/pubsub/subscriptions_internal.h"
 
 static void push_watched(struct watch *watch, uint64_t index, struct slice kind, struct slice key) {

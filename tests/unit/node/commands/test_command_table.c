@@ -76,7 +76,7 @@ TEST(lookup) {
     assert_null(verb_find(slice_of("")));
     assert_null(verb_find(slice_make("get\0", 4)));
     assert_null(verb_find(slice_of("zzz")));
-    assert_null(verb_find_subcommand(verb_find(slice_of("client")), slice_of("kill")));
+    assert_null(verb_find_subcommand(verb_find(slice_of("client")), slice_of("pause")));
     assert_true(verb_accepts_argc(verb_find(slice_of("get")), 2));
     assert_false(verb_accepts_argc(verb_find(slice_of("get")), 3));
     assert_true(verb_accepts_argc(verb_find(slice_of("del")), 9));

@@ -31,8 +31,8 @@ static int teardown(void **state) {
 
 static void add(struct fixture *f, const char *project, const char *key, uint64_t duration_us) {
     struct buffer words = {0};
-    slow_log_put_arg(&words, slice_of("get"));
-    slow_log_put_arg(&words, slice_of(key));
+    buffer_put_bytes(&words, slice_of("get"));
+    buffer_put_bytes(&words, slice_of(key));
     slow_log_add(f->log, &(struct slow_operation){.at_ms = 7000,
                                                   .duration_us = duration_us,
                                                   .project = slice_of(project),
@@ -70,18 +70,6 @@ TEST_WITH(projects_see_their_own, setup, teardown) {
     assert_int_equal(list(f, f->log, "c"), 0);
     assert_int_equal(list(f, f->log, ""), 3);
     assert_int_equal(f->found[1].duration_us, 200);
-}
-
-TEST_WITH(long_words_are_cut, setup, teardown) {
-    struct fixture *f = *state;
-    char key[SLOW_LOG_ARG_BYTES + 11];
-    char shown[SLOW_LOG_ARG_BYTES + 32];
-    memset(key, 'k', sizeof key - 1);
-    key[sizeof key - 1] = '\0';
-    add(f, "a", key, 1);
-    assert_int_equal(list(f, f->log, "a"), 1);
-    snprintf(shown, sizeof shown, "%.*s... (10 more bytes)", SLOW_LOG_ARG_BYTES, key);
-    check_word(&f->found[0], 1, shown);
 }
 
 /* A project that is slow all the time pushes out its own, and not others'. */

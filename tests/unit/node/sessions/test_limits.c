@@ -12,8 +12,8 @@
 #include "node/process/memory_ceiling.h"
 #include "node/router/op.h"
 #include "node/sessions/auth/credentials.h"
-#include "node/sessions/project_limits.h"
 #include "node/sessions/reply_memory.h"
+#include "node/sessions/shared/project_limits.h"
 #include "tests/unit/test.h"
 
 enum { SECOND_US = 1000000, MAX_OPS = 256 };

@@ -9,9 +9,9 @@
 #include "node/machine/catalog/projects.h"
 #include "node/metrics/status.h"
 #include "node/router/op.h"
-#include "node/sessions/project_limits.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "node/sessions/session.h"
+#include "node/sessions/shared/project_limits.h"
 #include "tests/unit/test.h"
 
 enum { HISTORY = 256 * 1024, TEXT = 512 * 1024 };

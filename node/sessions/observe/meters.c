@@ -1,4 +1,4 @@
-#include "node/sessions/meters.h"
+#include "node/sessions/observe/meters.h"
 
 #include <limits.h>
 
@@ -7,9 +7,10 @@
 #include "node/machine/codec/limits.h"
 #include "node/machine/codec/state.h"
 #include "node/process/logging.h"
-#include "node/sessions/project_limits.h"
+#include "node/sessions/observe/statistics.h"
 #include "node/sessions/session.h"
-#include "node/sessions/settings.h"
+#include "node/sessions/shared/project_limits.h"
+#include "node/sessions/shared/settings.h"
 #include "os/fs.h"
 #include "os/whole_file.h"
 
@@ -62,9 +63,8 @@ static unsigned shard_of(const struct meters *meters, const struct meter *meter)
 }
 
 static struct command command_for(const struct meter *meter, enum command_kind kind) {
-    return (struct command){.kind = kind,
-                            .token = COMMAND_TOKEN_SERVICE,
-                            .project = slice_make(meter->name, meter->name_size)};
+    return (struct command){
+        .kind = kind, .token = COMMAND_TOKEN_SERVICE, .project = meter_project(meter)};
 }
 
 static struct request *request_new(struct meters *meters, struct meter *meter, op_done done) {
@@ -176,6 +176,12 @@ static void encode_counts(struct meters *meters, struct meter *meter, struct buf
 
 /* Turns the counts into a report, or discards them below the required feature level. */
 static void make_usage_report(struct meters *meters, struct meter *meter) {
+    const struct statistics *all = meters->host->statistics;
+    struct project_statistics *own = all != NULL ? statistics_find(all, meter->node.hash) : NULL;
+    if (own != NULL) {
+        own->totals[TOTAL_BYTES_RECEIVED] += meter->counts[USAGE_BYTES_RECEIVED];
+        own->totals[TOTAL_BYTES_SENT] += meter->counts[USAGE_BYTES_SENT];
+    }
     encode_counts(meters, meter, &meter->reports);
     memset(meter->counts, 0, sizeof meter->counts);
     meter->first_index = 0;
@@ -305,6 +311,10 @@ struct meter *meters_get(struct meters *meters, struct slice project) {
         refresh_limits(meters, meter);
     }
     return meter;
+}
+
+const struct meter *meters_find(const struct meters *meters, uint64_t key) {
+    return HASH_FIND(struct meter, &meters->by_key, node, key);
 }
 
 void meters_refresh(struct meters *meters, struct meter *meter) {

@@ -1,4 +1,4 @@
-#include "node/sessions/project_limits.h"
+#include "node/sessions/shared/project_limits.h"
 
 #include <assert.h>
 

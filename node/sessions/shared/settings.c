@@ -1,4 +1,4 @@
-#include "node/sessions/settings.h"
+#include "node/sessions/shared/settings.h"
 
 int64_t session_setting_default(const struct session_host *host, enum project_setting_id id) {
     const int64_t defaults[PROJECT_SETTING_COUNT] = {

@@ -9,8 +9,10 @@ struct observed_request {
     const struct session *session; /* NULL after a disconnect */
     const struct op *op;
     const struct result *result;
-    unsigned verb; /* its number in host->requests */
-    bool is_step;  /* The operation does not have the client's arguments. */
+    const struct meter *meter; /* of the request's project, or NULL */
+    const struct verb *verb;   /* as returned by sent_command_copy() */
+    struct slice sent;         /* the copy */
+    bool is_step;              /* The operation may name a project that the client has made up. */
 };
 
 void observe_slow_request(struct observed_request request, uint64_t took_us);

@@ -19,6 +19,7 @@ struct meter {
     unsigned rate;          /* the project's own limit, or else the node's */
     int32_t connections;    /* the project's own limit, or SETTING_UNSET */
     struct buffer settings; /* the whole record, which is empty until it has been read */
+    unsigned n_blocked;     /* clients that wait in a blocking command */
     bool is_reading;
     uint64_t read_ms; /* when the latest read of the settings began */
 
@@ -48,9 +49,22 @@ void meters_tick(struct meters *meters, uint64_t now_ms);
 /* Returns the project's meter, or NULL if there are too many. Without a reference, it is valid
  * until the next tick. */
 struct meter *meters_get(struct meters *meters, struct slice project);
+/* Returns the meter with this project_limits_key(), or NULL. */
+const struct meter *meters_find(const struct meters *meters, uint64_t key);
 /* Counts work that was done at a log index. `meters` may be NULL. */
 void meters_add(struct meters *meters, struct slice project, uint64_t index,
                 enum usage_metric figure, uint64_t amount);
+
+static inline struct slice meter_project(const struct meter *meter) {
+    return slice_make(meter->name, meter->name_size);
+}
+
+/* `meter` may be NULL. */
+static inline void meter_count_blocked(struct meter *meter, int change) {
+    if (meter != NULL) {
+        meter->n_blocked += (unsigned)change;
+    }
+}
 
 static inline void meter_note_index(struct meter *meter, uint64_t index) {
     if (meter->first_index == 0) {

@@ -1,0 +1,25 @@
+/* Counts the keys that have an expiry time, for INFO. The counts are not part of the digest.
+ *
+ * From feature level 6 on, flushes store them in the table `expiring`. A shard that opens without
+ * that table counts its keys in the background (scan/count_expiring.c). Until that has finished,
+ * the counts cover only the rows before a cursor, and are not stored. */
+#pragma once
+
+#include "node/machine/catalog/catalog.h"
+
+static inline bool expiring_applies_to(const struct project *project) {
+    return project->kind == PROJECT_OF_USER || project->kind == PROJECT_OF_DATABASE;
+}
+
+/* Returns the counts of a single key, which are zero if the time is 0. */
+struct expiring_keys expiring_of_key(uint64_t expires_at_ms);
+void expiring_add(struct catalog *catalog, struct project *project, struct expiring_keys added);
+void expiring_subtract(struct catalog *catalog, struct project *project,
+                       struct expiring_keys removed);
+/* Records that a key's expiry time has changed. A missing key has the time 0. */
+void expiring_note_change(struct catalog *catalog, struct project *project, struct slice key,
+                          uint64_t old_ms, uint64_t new_ms);
+
+/* These queue statements. A flush creates the table if it is due, and saves each dirty project. */
+void expiring_create_table(struct catalog *catalog);
+void expiring_save(struct catalog *catalog, struct project *project);

@@ -1,0 +1,22 @@
+/* Derives hits and misses from results, so that they are counted once, at the client's node. */
+#pragma once
+
+#include "node/router/op.h"
+
+struct lookups {
+    uint32_t hits;
+    uint32_t misses;
+};
+
+struct lookups lookups_examine(const struct op *op, const struct result *result);
+
+static inline struct lookups lookups_of(const struct op *op, const struct result *result) {
+    if (result->kind == RESULT_OK) {
+        return (struct lookups){0};
+    }
+    if (command_is(buffer_slice(&op->command), COMMAND_GET)) {
+        return (struct lookups){result->kind == RESULT_BULK, result->kind == RESULT_NIL};
+    }
+    return op->is_write && result->kind == RESULT_INTEGER ? (struct lookups){0}
+                                                          : lookups_examine(op, result);
+}
