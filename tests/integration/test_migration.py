@@ -68,6 +68,24 @@ class FollowTest(MoveTest):
             self.assertEqual(json.loads(out)["written_keys"], ["late"])
             self.assertIn("name=billing", json.loads(out)["writers"][0])
 
+    def test_the_cutover_can_wait_for_the_last_writer(self):
+        self.start_source()
+        process = self.follow("--quiet-period", "3s", "--within", "2m")
+        process.send_signal(signal.SIGINT)
+        next(line for line in process.stderr if line.startswith(b"checking that"))
+        self.source.call("SET", "late", 1)
+        self.finish(process, OK)
+        self.assertEqual(self.copy.call("GET", "late"), b"1")
+
+    def test_notifications_can_be_assumed_where_config_is_disabled(self):
+        no_config = ("--rename-command", "CONFIG", "", "--notify-keyspace-events", "AK")
+        self.start_source(*NO_TRACKING, *no_config)
+        self.assertIn("--notifications", self.run_import(self.redis.url, expect=REFUSED)[1])
+        process = self.follow("--notifications", "assume")
+        self.source.call("RPUSH", "l", 1)
+        self.assertIn("invoke-kv compare", self.cut_over(process)[1])
+        self.assertEqual(self.differences(self.redis), {})
+
     def test_until_caught_up_only_warns_about_a_consumer(self):
         self.start_source()
         fill(self.source)
