@@ -1,28 +1,39 @@
 """The rows of `bench/run fairness` in which the neighbor sends few but costly requests."""
 
-import contextlib
 import itertools
+import multiprocessing
 import os
 import statistics
-import threading
 import time
-from collections.abc import Iterator
+from collections import Counter
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 
 from common import Cluster, resp, say, serving, shard_of, verdict
+from generator.datasets import MIB, make_datasets
 
 Command = tuple[object, ...]
 
+FORK = multiprocessing.get_context("fork")
 COSTLY = "costly"
 CONNECTIONS = 50
 SHARED_PLAN_WORK = 1_000_000
 UNION: Command = ("ZUNIONSTORE", "top", 1, "scores")
-REQUESTS: list[list[Command]] = [
+MANY_MEMBERS: list[list[Command]] = [
     [UNION],
     [("ZINTERCARD", 2, "scores", "scores")],
     [("COPY", "scores", "copy", "REPLACE"), ("ZREMRANGEBYRANK", "copy", 1, -2)],
     [("ZDIFF", 2, "scores", "scores")],
     [("EVAL", "return redis.call('zrangestore', 'top', 'scores', 0, -1)", 0)],
+]
+# These took the most CPU time in `scripts/soak requests`. Each key is named after its dataset.
+DATASETS = ["set-backlog", "set-wide", "sorted-set-wide", "string-huge"]
+GENERATED: list[list[Command]] = [
+    [("SDIFFSTORE", "d", "set-backlog", "none")],
+    [("EVAL_RO", "return #redis.call('zinter', 1, KEYS[1])", 1, "sorted-set-wide")],
+    [("MULTI",), *[("MGET", "string-huge", "string-huge")] * 9362, ("EXEC",)],
+    [("SDIFFSTORE", "set-wide", "set-wide")],
+    [("SUNIONSTORE", "d", "set-wide")],
 ]
 
 
@@ -44,6 +55,13 @@ def fill(cluster: Cluster, members: int) -> None:
             client.call("ZADD", "scores", *itertools.chain(*pairs))
 
 
+def add_datasets(cluster: Cluster) -> None:
+    with cluster[1].client(COSTLY, timeout_s=60) as client:
+        for name in DATASETS:
+            for command, _, *arguments in make_datasets(16 * MIB, 1)[name].commands():
+                client.call(command, name, *arguments)
+
+
 def cpu_ms(thread: str) -> float:
     with open(f"{thread}/schedstat", encoding="ascii") as file:
         return int(file.read().split()[0]) / 1e6
@@ -60,46 +78,56 @@ def cost_of(cluster: Cluster, command: Command) -> tuple[float, str]:
     return max((cpu_ms(thread) - ms, thread) for thread, ms in before.items())
 
 
-@contextlib.contextmanager
-def costly_load(cluster: Cluster) -> Iterator[list[object]]:
-    """Yields the growing list of replies."""
-    replies: list[object] = []
-    stop = threading.Event()
+class Load:
+    """The costly clients. They have their own process, so that they do not delay the quiet one."""
 
-    def run(number: int) -> None:
-        with cluster.nodes[number % len(cluster.nodes)].client(COSTLY, timeout_s=900) as client:
-            for commands in itertools.islice(itertools.cycle(REQUESTS), number, None):
-                if stop.is_set():
-                    return
-                replies.append(client.pipeline(commands)[-1])
+    def __init__(self, cluster: Cluster, requests: list[list[Command]]) -> None:
+        self.cluster, self.requests = cluster, requests
+        self.stop, self.finished = FORK.Event(), FORK.Value("q")
+        self.process = FORK.Process(target=self.run)
 
-    threads = [threading.Thread(target=run, args=(n,)) for n in range(CONNECTIONS)]
-    for thread in threads:
-        thread.start()
-    try:
-        yield replies
-    finally:
-        stop.set()
-        with cluster[1].client(COSTLY, timeout_s=900) as client:
-            client.pipeline([("DEL", "scores")])  # This makes the remaining requests cheap.
-        for thread in threads:
-            thread.join()
+    def send(self, number: int) -> Counter[str]:
+        outcomes: Counter[str] = Counter()
+        node = self.cluster.nodes[number % len(self.cluster.nodes)]
+        with node.client(COSTLY, timeout_s=900) as client:
+            for commands in itertools.islice(itertools.cycle(self.requests), number, None):
+                reply = client.pipeline(commands)[-1]
+                if self.stop.is_set():
+                    break
+                outcomes[reply.code if isinstance(reply, resp.ReplyError) else "OK"] += 1
+                with self.finished.get_lock():
+                    self.finished.value += 1
+        return outcomes
+
+    def run(self) -> None:
+        with ThreadPoolExecutor(CONNECTIONS) as pool:
+            outcomes = sum(pool.map(self.send, range(CONNECTIONS)), Counter[str]())
+        say(f"    the costly project's replies: {dict(outcomes)}")
+
+    def __enter__(self) -> "Load":
+        self.process.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.stop.set()
+        self.process.join()
 
 
-def observe(
-    cluster: Cluster, project: str, worker: str, replies: list[object], seconds: float
-) -> Waits:
+def limit_work(cluster: Cluster, work: object) -> None:
+    with cluster[1].client(timeout_s=900) as client:
+        client.call("PROJECT", "SET-LIMITS", COSTLY, "WORK", work)
+
+
+def observe(load: Load, project: str, worker: str, seconds: float) -> Waits:
     waits, began = Waits(), time.monotonic()
-    with cluster.leader_of(COSTLY).client(project, timeout_s=60) as client:
-        for command in itertools.cycle([("HSET", "h", "f", 1), ("HGET", "h", "f")]):
-            before_ms, before = cpu_ms(worker), len(replies)
+    with load.cluster.leader_of(COSTLY).client(project, timeout_s=60) as client:
+        for n, command in enumerate(itertools.cycle([("HSET", "h", "f", 1), ("HGET", "h", "f")])):
+            before_ms, before = cpu_ms(worker), load.finished.value
             waits.errors += isinstance(client.pipeline([command])[0], resp.ReplyError)
             waits.cpu_ms = max(waits.cpu_ms, cpu_ms(worker) - before_ms)
-            waits.costly = max(
-                waits.costly, sum(isinstance(reply, (int, list)) for reply in replies[before:])
-            )
-            waits.rate += 1 / seconds
+            waits.costly = max(waits.costly, load.finished.value - before)
             if time.monotonic() > began + seconds:
+                waits.rate = (n + 1) / (time.monotonic() - began)
                 break
     return waits
 
@@ -118,27 +146,29 @@ def neighbor(cluster: Cluster, shares_shard: bool) -> str:
 def compare_waits(directory: str, members: int, seconds: float) -> bool:
     is_met = True
     with serving(directory, 3, ["workers = 1"]) as cluster:
+        fill(cluster, members)
+        add_datasets(cluster)
+        worker = cost_of(cluster, UNION)[1]
         for title, shares_shard, work, max_ms in (
             ("another shard", False, "default", 30),
             ("the same shard", True, "default", None),
             ("the same shard, with a work limit", True, SHARED_PLAN_WORK, 200),
         ):
-            fill(cluster, members)
-            worker, quiet = cost_of(cluster, UNION)[1], neighbor(cluster, shares_shard)
-            cluster[1].call("PROJECT", "SET-LIMITS", COSTLY, "WORK", work)
-            idle = observe(cluster, quiet, worker, [], seconds / 6)
-            with costly_load(cluster) as replies:
-                waits = observe(cluster, quiet, worker, replies, seconds)
+            quiet, load = neighbor(cluster, shares_shard), Load(cluster, MANY_MEMBERS + GENERATED)
+            limit_work(cluster, work)
+            idle = observe(load, quiet, worker, seconds / 6)
+            with load:
+                waits = observe(load, quiet, worker, seconds)
+                load.stop.set()
+                limit_work(cluster, SHARED_PLAN_WORK)  # This shortens the remaining requests.
             share = waits.rate / idle.rate
             meets = waits.errors == 0 and (
                 waits.cpu_ms <= max_ms if max_ms else waits.costly <= 2 and share >= 0.5
             )
-            codes = sorted({reply.code for reply in replies if isinstance(reply, resp.ReplyError)})
             say(
                 f"{title}: {waits.errors} errors, waited for {waits.cpu_ms:.0f} ms of the worker "
                 f"and {waits.costly} costly requests, "
-                f"kept {share:.0%} of its throughput: {verdict(meets)}; "
-                f"the costly project's errors: {', '.join(codes) or 'none'}"
+                f"kept {share:.0%} of its throughput: {verdict(meets)}"
             )
             is_met = is_met and meets
     return is_met
@@ -164,9 +194,9 @@ def compare_alone(directory: str, baseline: str) -> bool:
     def rate(binary: str | None) -> float:
         with serving(directory, 1, ["request_timeout_ms = 60000"], binary) as cluster:
             fill(cluster, 20_000)
-            with costly_load(cluster) as replies:
+            with Load(cluster, MANY_MEMBERS) as load:
                 time.sleep(8)
-                return len(replies)
+                return float(load.finished.value)
 
     ratio = statistics.median(rate(None) / rate(baseline) for _ in range(3))
     say(f"alone: {ratio:.2f} times the baseline's throughput: {verdict(ratio >= 0.95)}")
