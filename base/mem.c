@@ -7,6 +7,7 @@
 #include <string.h>
 #include <sys/mman.h>
 #include <sys/resource.h>
+#include <unistd.h>
 
 #include "base/assert.h"
 
@@ -118,11 +119,12 @@ void mem_trim(bool all) {
     }
 }
 
-/* Huge pages reduce page faults. The request is harmless if the kernel does not support them. */
+/* Huge pages reduce page faults. The request is harmless if the kernel does not support them. It
+ * covers every page of the block, because realloc() has to copy a mapping that has been split. */
 static void ask_for_huge_pages(void *block, size_t size) {
-    uintptr_t from = ((uintptr_t)block + HUGE_PAGE - 1) & ~(HUGE_PAGE - 1);
-    uintptr_t to = ((uintptr_t)block + size) & ~(HUGE_PAGE - 1);
-    if (from < to) {
+    if (size >= HUGE_PAGE) {
+        uintptr_t from = (uintptr_t)block & ~((uintptr_t)sysconf(_SC_PAGESIZE) - 1);
+        uintptr_t to = (uintptr_t)block + malloc_usable_size(block);
         (void)madvise((void *)from, to - from, MADV_HUGEPAGE);
     }
 }

@@ -20,8 +20,9 @@ struct page_store {
     /* Only forest_commit() calls these two, at most once for each page. */
     void (*put)(void *data, uint64_t number, bool is_new, struct slice page);
     void (*remove)(void *data, uint64_t number);
-    /* Optional. The forest calls this after about FOREST_PROGRESS_COST units of work. */
-    void (*on_progress)(void *data);
+    /* Optional. The forest calls this with the work done, about every FOREST_PROGRESS_COST units.
+     */
+    void (*on_progress)(void *data, uint64_t units);
 };
 
 enum forest_status {

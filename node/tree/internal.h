@@ -73,7 +73,8 @@ static inline bool forest_spend(struct forest *forest, uint64_t cost) {
     bool has_progress = cost > (forest->budget->work - 1) % FOREST_PROGRESS_COST;
     forest->budget->work -= cost;
     if (has_progress && forest->store->on_progress != NULL) {
-        forest->store->on_progress(forest->data);
+        forest->store->on_progress(forest->data,
+                                   cost > FOREST_PROGRESS_COST ? cost : FOREST_PROGRESS_COST);
     }
     return forest->status == FOREST_OK;
 }

@@ -138,21 +138,28 @@ struct sorting {
     struct keyspace *keyspace;
     item_comparator compare;
     void *data;
-    uint64_t n_comparisons;
+    uint64_t units_per_comparison;
+    uint64_t units; /* since the last report of progress */
 };
 
 static int compare_and_yield(const void *a, const void *b, void *data) {
     struct sorting *sorting = data;
-    if (++sorting->n_comparisons % FOREST_PROGRESS_COST == 0) {
-        keyspace_note_progress(sorting->keyspace, FOREST_PROGRESS_COST);
+    sorting->units += sorting->units_per_comparison;
+    if (sorting->units >= FOREST_PROGRESS_COST) {
+        keyspace_note_progress(sorting->keyspace, sorting->units);
+        sorting->units = 0;
     }
     return sorting->compare(a, b, sorting->data);
 }
 
 bool keyspace_sort(struct operation *op, void *items, size_t count, size_t size,
                    item_comparator compare, void *data) {
-    enum { UNITS_PER_ITEM = 6 };
-    struct sorting sorting = {op->context->keyspace, compare, data, 0};
+    enum { UNITS_PER_ITEM = 6, COMPARED_BYTES_PER_UNIT = 256 };
+    struct keyspace *keyspace = op->context->keyspace;
+    /* The items have been charged as memory, which bounds their average size. */
+    int64_t bytes = keyspace->budget.total.used_bytes - keyspace->budget.row_bytes;
+    uint64_t item_bytes = bytes > 0 ? (uint64_t)bytes / (count + 1) : 0;
+    struct sorting sorting = {keyspace, compare, data, 1 + item_bytes / COMPARED_BYTES_PER_UNIT, 0};
     bool may_sort = keyspace_charge_work(op, count * UNITS_PER_ITEM);
     if (may_sort && count > 1) {
         qsort_r(items, count, size, compare_and_yield, &sorting);

@@ -80,9 +80,9 @@ static void remove_page(void *data, uint64_t number) {
                page_key(set->id, number, bytes), NULL);
 }
 
-static void note_progress(void *data) {
+static void note_progress(void *data, uint64_t units) {
     const struct page_set *set = data;
-    keyspace_note_progress(set->context->keyspace, FOREST_PROGRESS_COST);
+    keyspace_note_progress(set->context->keyspace, units);
 }
 
 const struct page_store companion_store = {

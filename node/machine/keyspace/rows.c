@@ -91,10 +91,20 @@ static inline void set_key_metadata(struct key *key, const struct row *row) {
     key->hash = row->hash;
 }
 
+void keyspace_touch_pages(struct keyspace *keyspace, struct buffer *buffer, size_t size) {
+    enum { PAGE_BYTES = 4096 };
+    buffer_reserve(buffer, size + PAGE_BYTES); /* The copy may have a header. */
+    for (size_t at = 0; at < size; at += PAGE_BYTES) {
+        buffer->data[buffer->size + at] = 0;
+        keyspace_note_progress(keyspace, PAGE_BYTES / FOREST_BYTES_PER_COST);
+    }
+}
+
 static enum error_code read_value(struct keyspace *keyspace, const struct project *project,
                                   struct slice name, struct memtable_row *cached,
                                   struct buffer *value, struct error *error) {
     keyspace_count_work(keyspace, 0, cached->row.size);
+    keyspace_prepare_copy(keyspace, value, cached->row.size);
     if (cached->has_value) {
         buffer_append_slice(value, memtable_row_value(cached));
         return ERROR_NONE;
@@ -102,6 +112,7 @@ static enum error_code read_value(struct keyspace *keyspace, const struct projec
     const struct row row = cached->row;
     size_t at = value->size;
     enum error_code code = lsm_get_value(keyspace->lsm, &cached, value, error);
+    keyspace_note_progress(keyspace, row.size / FOREST_BYTES_PER_COST);
     if (code == ERROR_NONE &&
         !hash_matches(project, name, &row, slice_make(value->data + at, value->size - at))) {
         code = corrupt_value(project, name, error);

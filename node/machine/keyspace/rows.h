@@ -109,6 +109,17 @@ static inline void keyspace_note_progress(struct keyspace *keyspace, uint64_t un
     }
 }
 
+/* Call this before appending `size` bytes. Page faults take most of the time of a large copy, so
+ * this takes them in steps, between which other shards can run. */
+enum { KEYSPACE_LARGE_COPY = 2 << 20 };
+void keyspace_touch_pages(struct keyspace *keyspace, struct buffer *buffer, size_t size);
+static inline void keyspace_prepare_copy(struct keyspace *keyspace, struct buffer *buffer,
+                                         size_t size) {
+    if (size >= KEYSPACE_LARGE_COPY) {
+        keyspace_touch_pages(keyspace, buffer, size);
+    }
+}
+
 static inline struct internal_key internal_key_of(const struct project *project, struct slice key) {
     return (struct internal_key){.project = project->rows_id, .epoch = project->epoch, .key = key};
 }
