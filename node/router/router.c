@@ -355,7 +355,7 @@ static void route_op(struct router *router, struct op *op, uint64_t now_ms) {
 
 void router_resubmit(struct router *router, struct op *op) {
     /* Its deadline is earlier than a new operation's. */
-    router_route_of(router, op)->expire_at_ms = 0;
+    router_route_of(router, op)->timeouts.earliest_ms = 0;
     reset_routing(op);
     route_op(router, op, router_now(router));
 }
@@ -436,6 +436,7 @@ void router_tick(struct router *router, uint64_t now_ms) {
     SHARD_SET_EACH (i, &router->ticking) {
         struct route *route = router_route(router, i, false);
         struct route *script_route = router_route(router, i, true);
+        timeouts_watch_worker(route, now_ms);
         tick_route(route, now_ms);
         if (!is_idle(script_route)) {
             tick_route(script_route, now_ms);

@@ -33,6 +33,8 @@ struct router_port {
     uint64_t (*now_ms)(void *data);
     bool (*send)(void *data, uint64_t to, enum peer_priority priority,
                  const struct peer_message *message);
+    /* Sends a message to all nodes that support the feature level. */
+    void (*broadcast)(void *data, unsigned level, uint8_t type, struct slice header);
     /* Epoch of the outgoing link, 0 while it is down. */
     uint64_t (*link_epoch)(void *data, uint64_t node);
     /* Whether the disk is nearly full. Deletions are still accepted then. */
@@ -160,6 +162,8 @@ void router_renew_script(struct router *router, const struct router_script *scri
 bool router_take_script_turn(struct router *router, unsigned shard, struct slice project);
 /* How often scripts and holds must be renewed. */
 uint64_t router_renewal_ms(const struct router *router);
+/* Whether the shard is working on a long request, during which no timeout advances. */
+bool router_runs_long_request(const struct router *router, unsigned shard);
 /* Returns true, and stores the error in `result`, if there is no disk space for a script's effects.
  * A nearly full disk refuses only those that enlarge the state. */
 bool router_refuses_script(const struct router *router, unsigned shard, bool grows,

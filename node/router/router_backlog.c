@@ -161,7 +161,7 @@ static void extend_deadline(struct op *op, uint64_t deadline_ms) {
 
 /* An operator must be able to suspend a project, or revoke its token, while it rests. */
 static bool is_urgent(const struct op *op) {
-    return op->is_write && command_includes_trait(buffer_slice(&op->command), TRAIT_ADMINISTERS);
+    return op->is_write && command_is_housekeeping(buffer_slice(&op->command));
 }
 
 /* Moves an urgent operation to the front, unless its client may have an earlier one. */

@@ -82,7 +82,7 @@ void router_release_hold(struct router_hold *hold) {
     hold->before_proposal = NULL;
     while (!list_empty(&hold->ops) && lead_ensure_batch_slots(route)) {
         struct op *op = LIST_ENTRY(hold->ops.next, struct op, link);
-        route->expire_at_ms = 0;
+        route->timeouts.earliest_ms = 0;
         if (!lead_accept(route, op)) {
             router_park(route, op);
         }

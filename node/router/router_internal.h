@@ -76,6 +76,13 @@ struct route_deferred {
     uint64_t streams[ROUTER_STREAM_WORDS]; /* see deferred_stream_of() */
 };
 
+/* See router_timeouts.c. */
+struct route_timeouts {
+    uint64_t earliest_ms;  /* No operation times out before this time. */
+    uint64_t postponed_ms; /* when a long request last postponed them */
+    unsigned long_steps;   /* the last result of workers_long_steps() */
+};
+
 /* One shard, as the router sees it. */
 struct route {
     struct router *router;
@@ -94,7 +101,7 @@ struct route {
     struct list_node parked;
     struct list_node inflight;
     uint64_t retry_at_ms;
-    uint64_t expire_at_ms;      /* No operation times out before this time. */
+    struct route_timeouts timeouts;
     uint64_t window_bytes;      /* the weight of the writes in flight */
     unsigned window_ops;        /* their number */
     struct recent_use projects; /* includes other gateways' clients, as far as known */
@@ -322,6 +329,10 @@ static inline bool router_skip_withdrawn(struct router *router, struct op *op) {
 /* Restarts the timeouts of an operation that waits at the leader behind working scripts, and of the
  * project's operations that are queued after it. */
 void router_note_held(struct route *route, struct op *op);
+/* Postpones the shard's timeouts, here and at the leader's gateways, during a long request. */
+void timeouts_watch_worker(struct route *route, uint64_t now_ms);
+/* Handles a WORKING message. Returns false if it is malformed. */
+bool timeouts_receive(struct router *router, uint64_t from, struct slice header);
 /* Fails the operations whose deadline has passed. */
 void router_expire(struct route *route, uint64_t now_ms);
 

@@ -410,6 +410,9 @@ bool router_receive(struct router *router, uint64_t from, const struct peer_mess
     if (message->type == PEER_MESSAGE_RECALL || message->type == PEER_MESSAGE_RECALLED) {
         return recall_receive(router, from, message);
     }
+    if (message->type == PEER_MESSAGE_WORKING) {
+        return timeouts_receive(router, from, message->header);
+    }
     if (message->type == PEER_MESSAGE_PURGED && message->header.size == sizeof(uint64_t)) {
         shard_note_purge_applied(router->routes[message->group].shard, from,
                                  bytes_get_u64(message->header.data));

@@ -5,34 +5,48 @@
  * replica that will execute them. Its writes wait at their gateways, because the leader denies them
  * credit (router_backlog.c), and its scripts wait at the leader. None of them times out meanwhile.
  *
- * Reads and writes rest separately, so that costly writes do not delay the project's own reads. */
+ * Each kind of work rests separately, so that costly writes do not delay the project's own reads,
+ * and a running script waits only briefly for its next rows. */
 #include "base/mem.h"
 #include "base/threshold.h"
 #include "node/router/router_internal.h"
 
 enum {
-    SHARE_DIVISOR = 3,        /* A project gets this part of the time, ... */
+    SHARE_DIVISOR = 4,        /* A project gets this part of the time, ... */
     SHARE_BURST_US = 1 << 20, /* ... but it can save up this much rest in advance. */
     SHARE_KEEP_MS = 10000,    /* After this time, a project's next costly request is free again. */
     SHARE_ACTIVE_MS = 2000,   /* Another project counts as active for this long after a request. */
+    STALL_MS = 100,
+    ROUND_ARRIVAL_MS = 50, /* The writes of a turn reach the leader within this time. */
     LONG_JOB_US = 300000,
     WAITER_SILENCE_MS = 1000, /* A gateway that no longer asks loses its place. */
     SHARES_MAX = 64,          /* Each read searches the list. */
     WAITERS_MAX = 16
 };
 
+enum work_kind { WORK_READS, WORK_WRITES, WORK_SCRIPT_ROWS, WORK_KINDS };
+
 struct share {
     struct list_node link;
     uint64_t project;
-    uint64_t rest_until_us[2];   /* of reads, and of writes */
+    uint64_t rest_until_us[WORK_KINDS];
     uint64_t began_ms, ended_ms; /* of its latest costly job */
     uint64_t long_until_ms;
     bool has_writes;
     bool may_read;
+    bool may_read_rows;
     const struct job *reading; /* the only job that may contain its reads, or NULL */
+
+    /* Other projects send nothing while they wait for an entry, but they are still active. */
+    struct {
+        uint64_t request_ms; /* of their latest request that this struct covers */
+        uint64_t index;      /* That request waits for this entry at most. */
+        uint64_t waited_ms;  /* the last time at which the entry was not yet applied */
+    } others;
 
     /* Gateways take turns to write. The project's scripts count as gateway 0. */
     uint64_t last_gateway;
+    uint64_t last_turn_ms;
     uint64_t awaited_index; /* follows the writes of the last turn; 0 if not chosen yet */
     unsigned n_waiters;
     struct waiter {
@@ -54,26 +68,49 @@ static struct share *find_share(const struct route *route, uint64_t project) {
     return NULL;
 }
 
+static bool has_long_jobs(const struct share *share) {
+    return share->ended_ms < share->long_until_ms;
+}
+
+static uint64_t others_active_ms(const struct route *route, const struct share *share) {
+    return later(router_other_project_ms(route, share->project), share->others.waited_ms);
+}
+
 /* A client that is blocked by a long job sends nothing, so the time counts from the job's start. */
 static bool is_contended(const struct route *route, const struct share *share) {
-    uint64_t other_ms = router_other_project_ms(route, share->project);
+    uint64_t other_ms = others_active_ms(route, share);
     return other_ms != 0 && other_ms + SHARE_ACTIVE_MS >= share->began_ms;
+}
+
+static void watch_others(const struct route *route, struct share *share, uint64_t now_ms) {
+    uint64_t request_ms = router_other_project_ms(route, share->project);
+    uint64_t last = route->location.is_remote ? 0 : group_last_index(route->shard->group);
+    if (route->applied.index < share->others.index && share->others.index <= last) {
+        share->others.waited_ms = now_ms;
+    } else {
+        bool is_new = request_ms != share->others.request_ms && is_contended(route, share);
+        share->others.request_ms = request_ms;
+        share->others.index = is_new ? last : 0;
+    }
+}
+
+/* Whether others already wait behind a long request, so that they would wait for one more. */
+static bool are_others_stalled(const struct route *route, const struct share *share) {
+    return has_long_jobs(share) && route->applied.index < share->others.index &&
+           share->others.waited_ms > share->others.request_ms + STALL_MS;
 }
 
 /* Returns NULL unless the project's costly requests must run one at a time. Long ones must even if
  * it is alone, because they and the next project's first request would time out in a long queue. */
 static struct share *find_paced(const struct route *route, struct slice project) {
     struct share *share = find_share(route, router_project_hash(route->router, project));
-    return share != NULL && (share->ended_ms < share->long_until_ms || is_contended(route, share))
-               ? share
-               : NULL;
+    return share != NULL && (has_long_jobs(share) || is_contended(route, share)) ? share : NULL;
 }
 
-static bool must_rest(struct route *route, const struct share *share, bool is_write) {
+static bool must_rest(struct route *route, const struct share *share, enum work_kind kind) {
     uint64_t now_ms = router_now(route->router);
-    bool rests = now_ms < share->rest_until_us[is_write] / 1000 &&
-                 now_ms < later(router_other_project_ms(route, share->project), share->ended_ms) +
-                              SHARE_ACTIVE_MS;
+    bool rests = now_ms < share->rest_until_us[kind] / 1000 &&
+                 now_ms < later(others_active_ms(route, share), share->ended_ms) + SHARE_ACTIVE_MS;
     route->contended_until_ms = rests ? now_ms + SHARE_KEEP_MS : route->contended_until_ms;
     return rests;
 }
@@ -85,7 +122,7 @@ static uint64_t before(uint64_t time, uint64_t duration) {
 }
 
 static uint64_t idle_since_ms(const struct share *share) {
-    return later(later(share->rest_until_us[false], share->rest_until_us[true]) / 1000,
+    return later(later(share->rest_until_us[WORK_READS], share->rest_until_us[WORK_WRITES]) / 1000,
                  share->ended_ms);
 }
 
@@ -109,7 +146,21 @@ static struct share *add_share(struct route *route, uint64_t project) {
     return share;
 }
 
-static void charge(struct route *route, const struct extra_work *work, bool is_write) {
+static void add_rest(struct share *share, enum work_kind kind, uint64_t work_us, uint64_t now_us) {
+    uint64_t from_us =
+        later(share->rest_until_us[kind], before(now_us, work_us + THRESHOLD(SHARE_BURST_US)));
+    /* Short writes are not paced before their credit is spent, so their rest must not pile up. */
+    if (work_us < LONG_JOB_US && from_us > now_us + SHARE_BURST_US) {
+        return;
+    }
+    uint64_t n_kinds = 0;
+    for (unsigned i = 0; i < WORK_KINDS; i++) {
+        n_kinds += i == kind || share->rest_until_us[i] + SHARE_BURST_US > before(now_us, work_us);
+    }
+    share->rest_until_us[kind] = from_us + work_us * SHARE_DIVISOR * n_kinds;
+}
+
+static void charge(struct route *route, const struct extra_work *work, enum work_kind kind) {
     uint64_t project = router_project_hash(route->router, work->project);
     uint64_t now_us = router_now(route->router) * 1000;
     struct share *share = find_share(route, project);
@@ -117,19 +168,12 @@ static void charge(struct route *route, const struct extra_work *work, bool is_w
     share = is_first ? add_share(route, project) : share;
     share->began_ms = before(now_us, work->us) / 1000;
     share->ended_ms = now_us / 1000;
-    share->has_writes = share->has_writes || is_write;
+    share->has_writes = share->has_writes || kind == WORK_WRITES;
     share->long_until_ms =
         work->us >= LONG_JOB_US ? share->ended_ms + SHARE_KEEP_MS : share->long_until_ms;
-    /* The reads of scripts continue during a rest, and must not prolong it for ever. */
-    if (!is_first && is_contended(route, share) &&
-        (is_write || share->ended_ms >= share->rest_until_us[false] / 1000)) {
-        /* Writes are not paced before their credit is spent, so old rest must not pile up. */
-        uint64_t from_us = later(share->rest_until_us[is_write],
-                                 before(now_us, work->us + THRESHOLD(SHARE_BURST_US)));
-        from_us = from_us < now_us + SHARE_BURST_US ? from_us : now_us + SHARE_BURST_US;
-        uint64_t n_kinds =
-            share->rest_until_us[!is_write] + SHARE_BURST_US > before(now_us, work->us) ? 2 : 1;
-        share->rest_until_us[is_write] = from_us + work->us * SHARE_DIVISOR * n_kinds;
+    watch_others(route, share, share->ended_ms);
+    if (!is_first && is_contended(route, share)) {
+        add_rest(share, kind, work->us, now_us);
     }
 }
 
@@ -145,7 +189,10 @@ void shares_on_job(struct route *route, const struct job *job) {
     }
     for (unsigned i = 0; i < job->work.n_extra; i++) {
         const struct extra_work *work = &job->work.extra[i];
-        charge(route, work, is_write);
+        charge(route, work,
+               is_write                ? WORK_WRITES
+               : work->has_client_read ? WORK_READS
+                                       : WORK_SCRIPT_ROWS);
         port->on_work(port->data, work->project, job->state.applied_index, work->units);
     }
 }
@@ -155,29 +202,32 @@ void shares_on_job(struct route *route, const struct job *job) {
 static struct share *share_of_read(const struct route *route, const struct op *op) {
     struct slice command = buffer_slice(&op->command);
     struct share *share = find_paced(route, command_project(command));
-    /* A script needs many reads, and may be holding up the project's writes. */
-    bool is_of_script =
-        command_is(command, COMMAND_SCRIPT_ROWS) || command_is(command, COMMAND_SCRIPT_BEGIN);
-    return share != NULL && !is_of_script && !command_is_housekeeping(command) ? share : NULL;
+    return share != NULL && !command_is_housekeeping(command) ? share : NULL;
+}
+
+static bool is_of_script(const struct op *op) {
+    return command_reads_script_rows(command_view(buffer_slice(&op->command)).kind);
 }
 
 /* The decision is made once for each pass over the waiting reads, which keeps them in order. */
 bool shares_begin_reads(struct route *route) {
     LIST_EACH(struct share, share, &route->shares, link) {
-        share->may_read = share->reading == NULL && !must_rest(route, share, false);
+        share->may_read = share->reading == NULL && !must_rest(route, share, WORK_READS) &&
+                          !are_others_stalled(route, share);
+        share->may_read_rows = !must_rest(route, share, WORK_SCRIPT_ROWS);
     }
     return !list_empty(&route->shares);
 }
 
 bool shares_delay_read(const struct route *route, const struct op *op) {
     const struct share *share = share_of_read(route, op);
-    return share != NULL && !share->may_read;
+    return share != NULL && !(is_of_script(op) ? share->may_read_rows : share->may_read);
 }
 
 void shares_submit_reads(struct route *route, const struct job *job) {
     for (unsigned i = 0; i < job->n_reads && !list_empty(&route->shares); i++) {
         struct share *share = share_of_read(route, job->reads[i].data);
-        if (share != NULL) {
+        if (share != NULL && !is_of_script(job->reads[i].data)) {
             share->reading = job;
             share->may_read = false;
         }
@@ -230,13 +280,17 @@ static bool join_waiters(struct share *share, uint64_t gateway, uint64_t now_ms)
 }
 
 static bool take_turn(struct route *route, struct share *share, uint64_t gateway) {
-    if (!join_waiters(share, gateway, router_now(route->router)) || must_rest(route, share, true)) {
+    uint64_t now_ms = router_now(route->router);
+    if (!join_waiters(share, gateway, now_ms) || must_rest(route, share, WORK_WRITES) ||
+        are_others_stalled(route, share)) {
         return false;
     }
     /* The cost of another gateway's turn is unknown until its writes have been applied. */
     if (gateway != share->last_gateway && share->has_writes) {
         uint64_t last = group_last_index(route->shard->group);
-        if (share->awaited_index == 0 || share->awaited_index > last) {
+        bool may_be_arriving =
+            has_long_jobs(share) && now_ms < share->last_turn_ms + ROUND_ARRIVAL_MS;
+        if (share->awaited_index == 0 || share->awaited_index > last || may_be_arriving) {
             share->awaited_index = last;
             return false;
         }
@@ -246,6 +300,7 @@ static bool take_turn(struct route *route, struct share *share, uint64_t gateway
     }
     remove_first_waiter(share);
     share->last_gateway = gateway;
+    share->last_turn_ms = now_ms;
     share->awaited_index = 0;
     return true;
 }
@@ -268,7 +323,9 @@ bool router_take_script_turn(struct router *router, unsigned shard, struct slice
 
 void shares_tick(struct route *route, uint64_t now_ms) {
     LIST_EACH_SAFE(struct share, share, &route->shares, link) {
-        if (now_ms > idle_since_ms(share) + SHARE_KEEP_MS) {
+        watch_others(route, share, now_ms);
+        if (now_ms > idle_since_ms(share) + SHARE_KEEP_MS &&
+            !router_runs_long_request(route->router, route->number)) {
             share_free(share);
         }
     }

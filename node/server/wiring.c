@@ -198,11 +198,17 @@ static void router_on_split(void *data, unsigned child, uint64_t index) {
     (void)splitter_record_split(((struct server *)data)->splitter, child, index);
 }
 
+static void router_broadcast(void *data, unsigned level, uint8_t type, struct slice header) {
+    const struct server *server = data;
+    registry_broadcast(server->registry, level, PEER_PRIORITY_URGENT, type, header);
+}
+
 struct router_port server_router_port(struct server *server) {
     return (struct router_port){.data = server,
                                 .memory = router_memory,
                                 .now_ms = server_now,
                                 .send = port_send,
+                                .broadcast = router_broadcast,
                                 .link_epoch = router_link_epoch,
                                 .queued_bytes = port_queued_bytes,
                                 .on_split = router_on_split,

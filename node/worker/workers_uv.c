@@ -28,7 +28,7 @@ enum { HERE_BYTES = 8192, INLINE_DURING_IO_BYTES = 256 << 10, READ_COST_MIN_BYTE
 
 /* A long job lets other shards run after each slice of its work (node/lsm/row/work_meter.h). Their
  * jobs run on top of it, on the same stack. */
-enum { YIELD_SLICE_US = 8192, YIELD_DEPTH_MAX = 4 };
+enum { YIELD_SLICE_US = 2048, YIELD_DEPTH_MAX = 4 };
 
 struct worker {
     struct workers *workers;
@@ -52,6 +52,7 @@ struct shard_jobs {
     struct list_node held;
     atomic_bool is_installing; /* The thread has handed the machine over to that job. */
     atomic_bool is_halted;     /* see job.has_halted */
+    atomic_uint long_steps;    /* see workers_long_steps() */
     char *corruption;          /* see workers_corruption() */
 };
 
@@ -228,6 +229,7 @@ struct running_job {
     struct worker *worker;
     unsigned depth;
     struct shard_set excluded; /* shards that must not run while this job yields */
+    uint64_t step_began_ms;
 };
 
 static bool run_job(struct running_job running, struct job *job);
@@ -250,12 +252,27 @@ static struct job *take_other_job(const struct running_job *running, unsigned fr
     return job;
 }
 
+static void count_long_step(struct running_job *running) {
+    uint64_t now_ms = clock_coarse_ms();
+    if (now_ms >= running->step_began_ms + WORKERS_LONG_STEP_MS) {
+        running->step_began_ms = now_ms;
+        SHARD_SET_EACH (shard, &running->excluded) {
+            running->worker->workers->jobs[shard].long_steps++;
+        }
+    }
+}
+
+unsigned workers_long_steps(const struct workers *workers, unsigned shard) {
+    return workers->jobs[shard].long_steps;
+}
+
 /* Gives every other shard one turn. A shard whose own job proves to be long gets no further turn,
  * because the interrupted job would otherwise wait for a long job after each of its slices. */
 static void yield_to_other_shards(void *data) {
     struct running_job *running = data;
     struct job *job = take_other_job(running, 0);
     struct crash_observer nobody = {0}; /* The interrupted job is not to blame for the others. */
+    count_long_step(running);
     crash_push_observer(&nobody);
     while (job != NULL) {
         unsigned shard = job->shard;
@@ -267,14 +284,26 @@ static void yield_to_other_shards(void *data) {
     crash_pop_observer(&nobody);
 }
 
-/* The estimates divide the job's duration among its projects. */
-static void measure_extra_work(struct machine_work *work, uint64_t duration_ms) {
-    uint64_t estimate_us = 1;
+static uint64_t estimate_ordinary_us(const struct job *job) {
+    enum { BYTES_PER_US = 8 };
+    uint64_t bytes = 0;
+    for (unsigned i = 0; i < job->n_entries; i++) {
+        const struct job_entry *entry = &job->entries[i];
+        bytes += entry->kind == MACHINE_COMMANDS ? entry->payload->size : 0;
+    }
+    for (unsigned i = 0; i < job->n_done; i++) {
+        bytes += job->reads[i].command.size;
+    }
+    return bytes / BYTES_PER_US;
+}
+
+/* The estimates divide the job's duration between ordinary work and each project's extra work. */
+static void measure_extra_work(struct job *job, uint64_t duration_ms) {
+    struct machine_work *work = &job->work;
+    uint64_t estimate_us = 1 + estimate_ordinary_us(job);
     for (unsigned i = 0; i < work->n_extra; i++) {
         estimate_us += work->extra[i].us;
     }
-    /* The meter counts the pages of a collection in addition to the work on them. */
-    estimate_us = work->meter.total_us / 2 > estimate_us ? work->meter.total_us / 2 : estimate_us;
     for (unsigned i = 0; i < work->n_extra; i++) {
         work->extra[i].us = work->extra[i].us * duration_ms * 1000 / estimate_us;
     }
@@ -283,9 +312,10 @@ static void measure_extra_work(struct machine_work *work, uint64_t duration_ms) 
 /* Runs the job and hands it back. `running` describes the jobs that it interrupts. Returns whether
  * it was long. */
 static bool run_job(struct running_job running, struct job *job) {
-    enum { LONG_SLICES = 4 };
+    enum { LONG_SLICES = 16 };
     struct worker *worker = running.worker;
     uint64_t began_ms = clock_coarse_ms();
+    running.step_began_ms = began_ms;
     running.depth++;
     shard_set_add(&running.excluded, job->shard);
     job->work.meter =
@@ -295,7 +325,7 @@ static bool run_job(struct running_job running, struct job *job) {
     run_on_thread(worker->workers, job);
     report_if_slow(job, began_ms);
     if (job->work.n_extra > 0 && clock_coarse_ms() > began_ms) {
-        measure_extra_work(&job->work, clock_coarse_ms() - began_ms);
+        measure_extra_work(job, clock_coarse_ms() - began_ms);
     }
     bool is_long = job->work.meter.total_us >= LONG_SLICES * job->work.meter.slice_us;
     job->work.meter = (struct work_meter){0};

@@ -46,6 +46,11 @@ void workers_dispatch(struct workers *workers, bool may_run_inline);
 /* Returns true if jobs are waiting for workers_dispatch(). */
 bool workers_have_waiting(const struct workers *workers);
 
+/* This counter advances about once per WORKERS_LONG_STEP_MS while the shard waits for a long job
+ * that is making progress. Neither a series of short jobs nor a stuck job advances it. */
+enum { WORKERS_LONG_STEP_MS = 100 };
+unsigned workers_long_steps(const struct workers *workers, unsigned shard);
+
 /* Stops throttling the submitted flushes, because an operation is waiting for one. */
 void workers_unthrottle_flushes(struct workers *workers);
 

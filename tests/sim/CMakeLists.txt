@@ -10,7 +10,7 @@ set(SIM_WRAPPED
   pthread_cond_wait
   # Of the server itself: what nodes tell each other, and when a log begins anew, see messages.h;
   # what their state machines are to do, see held.h; and what these make of splits, see splits.c.
-  peers_send log_reset workers_submit job_run apply_split
+  peers_send log_reset workers_submit workers_long_steps job_run apply_split
   # The work of applying entries, for scenarios/walks.c.
   machine_apply_until_full)
 set(SIM_LINK_OPTIONS)

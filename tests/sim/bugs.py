@@ -518,8 +518,8 @@ BUGS: dict[str, tuple[str, ...]] = {
     "costly-reads-never-rest": (
         "a project's costly reads run without a rest although others use the shard",
         "scenario/a_costly_project_rests", "node/router/router_shares.c",
-        "return share != NULL && !share->may_read;",
-        "return share != NULL && share->reading != NULL;"),
+        "share->may_read_rows : share->may_read);",
+        "share->may_read_rows : share->reading == NULL);"),
     "purge-outruns-followers": (
         "the leader purges keys without waiting for a quorum to apply its steps",
         "scenario/a_costly_purge", "node/replica/shard_expiry.c",

@@ -12,6 +12,7 @@ static struct held {
     bool is_held;
     bool holds_entries;
     unsigned failing_job_kinds;
+    bool feigns_long_job;
     bool holds_flush;
     struct job *flush;             /* the flush whose completion is delayed */
     void (*done)(struct job *job); /* its original callback */
@@ -90,6 +91,22 @@ static bool is_delayed_compaction(struct held *held, const struct job *job) {
     }
     held->flushes[job->shard] += job->kind == JOB_WRITE_FLUSH;
     return job->kind == JOB_COMPACT && held->flushes[job->shard] < FLUSHES_MAX;
+}
+
+void feign_long_job(struct node *node, bool is_running) {
+    held_of(node)->feigns_long_job = is_running;
+}
+
+unsigned __wrap_workers_long_steps(const struct workers *workers, unsigned shard);
+
+/* The linker calls this instead of workers_long_steps(), because simulated jobs take no time. */
+unsigned __wrap_workers_long_steps(const struct workers *workers, unsigned shard) {
+    const struct node *node = process_current()->node;
+    (void)workers;
+    (void)shard;
+    return node != NULL && held_of(node)->feigns_long_job
+               ? (unsigned)(kernel_now() / SIM_MS / WORKERS_LONG_STEP_MS)
+               : 0;
 }
 
 /* The linker calls this instead of workers_submit(). */

@@ -7,6 +7,8 @@
 
 /* Suspends or resumes all state machine jobs of the node. */
 void hold_jobs(struct node *node, bool held);
+/* Makes the node believe that its suspended jobs wait for a long one, which makes progress. */
+void feign_long_job(struct node *node, bool is_running);
 /* Suspends or resumes only the jobs that apply entries. */
 void hold_entries(struct node *node, bool held);
 /* Delays the completion of flush writes while `held` is true. Returns true if a flush is

@@ -251,8 +251,14 @@ enum error_code command_batch_next(struct command_batch *batch,
                                    struct error *error);
 
 /* Whether the command comes from the cluster or its operator, and does not make a project active.
- */
+ * The router asks this repeatedly, so the answer must not take a walk through a transaction. */
 static inline bool command_is_housekeeping(struct slice bytes) {
     return command_is(bytes, COMMAND_FENCE) ||
-           command_includes_trait(bytes, TRAIT_ADMINISTERS | TRAIT_PROJECTLESS);
+           (!command_is(bytes, COMMAND_TRANSACTION) &&
+            !command_is(bytes, COMMAND_READ_TRANSACTION) &&
+            command_includes_trait(bytes, TRAIT_ADMINISTERS | TRAIT_PROJECTLESS));
+}
+
+static inline bool command_reads_script_rows(enum command_kind kind) {
+    return kind == COMMAND_SCRIPT_ROWS || kind == COMMAND_SCRIPT_BEGIN;
 }

@@ -86,6 +86,7 @@ struct extra_work {
     struct slice project; /* points into a command of the job */
     uint64_t units;
     uint64_t us; /* the estimated time, which a worker thread replaces with its measurement */
+    bool has_client_read; /* A read job has done more than fetch rows for scripts. */
 };
 
 struct machine_work {

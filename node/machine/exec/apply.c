@@ -35,9 +35,10 @@ static struct extra_work *find_extra_work(const struct machine_work *work, struc
     return NULL;
 }
 
-static void record_extra_work(struct operation_context *context, struct slice database,
+static void record_extra_work(struct operation_context *context, const struct command *command,
                               uint64_t units) {
     enum { UNITS_PER_REQUEST = 100 };
+    struct slice database = command->project;
     struct machine_work *work = context->keyspace->work;
     struct project *owner = projects_find(&context->catalog->projects, project_owner(database));
     if (work == NULL || owner == NULL || context->budget_bytes == 0) {
@@ -49,6 +50,7 @@ static void record_extra_work(struct operation_context *context, struct slice da
         extra = &work->extra[work->n_extra++];
         *extra = (struct extra_work){.project = project_owner(database)};
     }
+    extra->has_client_read |= !command_reads_script_rows(command->kind);
     extra->units += units;
     extra->us = extra->units / BUDGET_UNITS_PER_US;
     request_rate_add(&owner->work_rate, (uint32_t)(units / UNITS_PER_REQUEST),
@@ -58,7 +60,7 @@ static void record_extra_work(struct operation_context *context, struct slice da
 static inline void end_request(struct operation_context *context, const struct command *command) {
     uint64_t units = budget_extra_work(&context->keyspace->budget, command->args.size);
     if (units > 0) {
-        record_extra_work(context, command->project, units);
+        record_extra_work(context, command, units);
     }
     keyspace_end_request(context->keyspace);
 }

@@ -68,7 +68,7 @@ static bool command_reads_memory_only(const struct executor *executor,
                                       const struct command *command, uint64_t *budget) {
     const struct project *project = projects_find(&executor->catalog->projects, command->project);
     const struct command_rule *rule = &command_rules[command->kind];
-    if (command->kind == COMMAND_SCRIPT_ROWS || command->kind == COMMAND_SCRIPT_BEGIN) {
+    if (command_reads_script_rows(command->kind)) {
         return project == NULL || script_rows_are_in_memory(executor, project, command, budget);
     }
     return command_has_trait(command->kind, TRAIT_IN_MEMORY) && !rule->is_write &&

@@ -16,6 +16,9 @@ static struct script_row find(struct operation *op, struct row_name name, struct
     if (project != NULL) {
         context->code = row_find(context->keyspace, project, &key, value, context->error);
     }
+    if (name.space == ROW_OF_PAGE) { /* No tree charges for this page. */
+        budget_charge_bytes(&context->keyspace->budget, value->size);
+    }
     return (struct script_row){.exists = key.exists,
                                .type = key.type,
                                .value = buffer_slice(value),

@@ -128,3 +128,51 @@ SCENARIO(a_costly_read_is_not_resent_while_it_runs) {
     EXPECT_NEXT("0", conn);
     EXPECT(router_stats(gateway->server->router).resent == 0);
 }
+
+static struct conn *send_through(const struct node *node, const char *command) {
+    struct conn *conn = conn_open(node->id);
+    conn_send(conn, "%s", command);
+    return conn;
+}
+
+SCENARIO(a_costly_request_makes_no_other_time_out_unless_it_is_stuck) {
+    start_with_large_value();
+    struct node *leader = leader_of(0), *gateway = other_node(leader->id, 0);
+    hold_jobs(leader, true);
+    hold_jobs(gateway, true);
+    feign_long_job(leader, true);
+    struct conn *waiting[] = {send_through(leader, "INCR a"), send_through(leader, "EXISTS large"),
+                              send_through(gateway, "INCR b"),
+                              send_through(gateway, "EXISTS large"),
+                              send_through(gateway, "EVAL add 1 n 1")};
+    run_for_ms(15000);
+    hold_jobs(leader, false);
+    hold_jobs(gateway, false);
+    for (size_t i = 0; i < sizeof waiting / sizeof waiting[0]; i++) {
+        EXPECT_NEXT("1", waiting[i]);
+    }
+    feign_long_job(leader, false);
+    hold_jobs(leader, true);
+    struct conn *stuck = send_through(leader, "INCR a");
+    run_for_ms(6000);
+    EXPECT(text_starts_with(conn_next_reply(stuck), "UNCERTAIN"));
+    hold_jobs(leader, false);
+}
+
+SCENARIO(a_costly_project_rests_while_its_neighbor_waits_for_an_entry) {
+    enum { READS = 200 };
+    start_with_large_value();
+    struct conn *neighbor = open_neighbor();
+    struct node *leader = leader_of(0);
+    struct conn *costly = conn_open(leader->id);
+    EXPECT_OF("OK", costly, "CONSISTENCY EVENTUAL");
+    for (unsigned i = 0; i < READS; i++) {
+        conn_send(costly, "BITCOUNT large");
+    }
+    hold_entries(leader, true);
+    conn_send(neighbor, "SET k w");
+    run_for_ms(4000);
+    EXPECT(conn_unread_replies(costly) > 0 && conn_unread_replies(costly) < READS);
+    hold_entries(leader, false);
+    EXPECT_NEXT("OK", neighbor);
+}

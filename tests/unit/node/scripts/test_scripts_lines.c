@@ -138,6 +138,12 @@ void router_renew_script(struct router *router, const struct router_script *scri
     assert_true(w.level >= MACHINE_LEVEL_6);
 }
 
+bool router_runs_long_request(const struct router *router, unsigned shard) {
+    (void)router;
+    (void)shard;
+    return false;
+}
+
 uint64_t router_renewal_ms(const struct router *router) {
     (void)router;
     return 250;
