@@ -1,9 +1,12 @@
 /* The socket of a client connection: TLS, reading, writing and timeouts. */
 
+#include <sys/ioctl.h>
+
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/connections/listener_uv_internal.h"
 #include "node/process/logging.h"
+#include "node/sessions/blocking/consumer.h"
 #include "node/sessions/limits.h"
 
 enum {
@@ -61,6 +64,34 @@ void connection_set_handshaking(struct connection *connection, bool is_handshaki
     }
 }
 
+size_t connection_unacknowledged_bytes(void *data) {
+    const struct connection *connection = data;
+    uv_os_fd_t fd;
+    int bytes = 0;
+    if (uv_fileno((const uv_handle_t *)&connection->tcp, &fd) == 0) {
+        (void)ioctl(fd, TIOCOUTQ, &bytes);
+    }
+    return (size_t)bytes;
+}
+
+/* Returns an upper bound for the output that has been written, but still counts as unsent. The
+ * progress of a failed or encrypted write is unknown, except that its last byte is missing. */
+static size_t connection_unreported_bytes(const struct connection *connection, bool has_failed) {
+    size_t size = connection->is_writing || has_failed ? connection->sending_size : 0;
+    size_t missing = uv_stream_get_write_queue_size((const uv_stream_t *)&connection->tcp);
+    if (has_failed || (connection->tls != NULL && missing > 0)) {
+        missing = 1;
+    }
+    return connection->sending.offset + (size > missing ? size - missing : 0);
+}
+
+static void connection_close_consumer(struct connection *connection, bool has_write_failed) {
+    if (connection->session->consumer != NULL) {
+        consumer_close(connection->session,
+                       connection_unreported_bytes(connection, has_write_failed), DELIVERY_UNKNOWN);
+    }
+}
+
 void connection_close(struct connection *connection) {
     if (connection->is_closing) {
         return;
@@ -69,6 +100,7 @@ void connection_close(struct connection *connection) {
     connection_set_handshaking(connection, false);
     list_remove(&connection->mark);
     list_remove(&connection->link);
+    connection_close_consumer(connection, false);
     session_free(connection->session);
     connection->session = NULL;
     uv_close((uv_handle_t *)&connection->tcp, connection_on_closed);
@@ -332,6 +364,7 @@ static void connection_on_written(uv_write_t *request, int status) {
         return;
     }
     if (status < 0) {
+        connection_close_consumer(connection, true);
         connection_close(connection);
         return;
     }

@@ -2,6 +2,7 @@
 
 #include "base/assert.h"
 #include "node/commands/dispatch/run.h"
+#include "node/sessions/blocking/consumer.h"
 #include "node/sessions/blocking/waiters.h"
 #include "node/sessions/call.h"
 #include "node/sessions/level_wait.h"
@@ -208,7 +209,7 @@ static bool keeps_script_order(const struct session *session, unsigned flags) {
     return session->writes == ((flags & VERB_WRITE) != 0 ? session->scripts : 0);
 }
 
-/* An element whose reply is queued behind unsent ones would be lost if the client left. An HTTP
+/* An element whose reply is queued behind unsent ones would be kept from other workers. An HTTP
  * response is sent only after its last command, so it cannot wait. */
 static bool pop_must_wait(const struct session *session) {
     enum command_kind kind = session->pending_leaf_verb->operation;
@@ -329,12 +330,18 @@ void session_input_space(struct session *session, uint8_t **data, size_t *size) 
 
 void session_input_filled(struct session *session, size_t size) {
     session->host->stats.bytes_in += size;
+    if (session->consumer != NULL) {
+        consumer_on_input(session);
+    }
     resp_parser_filled(session->parser, size);
     session_resume(session);
 }
 
 void session_input_end(struct session *session) {
     session->input_ended = true;
+    if (session->consumer != NULL) {
+        consumer_on_input_end(session);
+    }
     waiter_on_closing(session);
 }
 
@@ -388,6 +395,9 @@ void session_sent(struct session *session, size_t size) {
     session->unsent -= size;
     session_count_replies(session);
     session->host->stats.bytes_out += size;
+    if (session->consumer != NULL) {
+        consumer_on_sent(session, size);
+    }
     if (session->subscriptions != NULL) {
         subscriptions_on_sent(session);
     }

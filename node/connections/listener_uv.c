@@ -13,6 +13,7 @@
 
 enum {
     SCAN_INTERVAL_MS = 1000,
+    CLOSING_SCAN_MS = 50,
     UNDO_GRACE_MS = 10000,              /* how long a shutdown waits to put back popped elements */
     HANDSHAKE_STEPS_PER_ITERATION = 16, /* steps of TLS handshakes, each up to some milliseconds */
     HANDLES = 4                         /* of struct listener, all closed by listener_close() */
@@ -103,7 +104,7 @@ static void listener_expire_handshakes(struct listener *listener, uint64_t now_m
 static void listener_on_scan(uv_timer_t *timer) {
     struct listener *listener = timer->data;
     uint64_t now_ms = uv_now(listener->loop);
-    if (listener->closing && now_ms >= listener->close_at_ms) {
+    if (listener->closing && (now_ms >= listener->close_at_ms || listener->n_connections == 0)) {
         listener_close_all(listener);
         listener_maybe_closed(listener);
         return;
@@ -297,6 +298,7 @@ enum error_code listener_open(struct listener **out, struct uv_loop_s *loop,
     *out = NULL;
     listener->loop = loop;
     listener->sessions = sessions;
+    sessions->unacknowledged_bytes = connection_unacknowledged_bytes;
     listener->options = *options;
     list_init(&listener->connections);
     list_init(&listener->marked);
@@ -356,7 +358,7 @@ void listener_close(struct listener *listener, uint64_t grace_ms, void (*closed)
     if (grace_ms == 0) {
         listener_close_all(listener);
     } else {
-        uint64_t first_ms = grace_ms < SCAN_INTERVAL_MS ? grace_ms : SCAN_INTERVAL_MS;
+        uint64_t first_ms = grace_ms < CLOSING_SCAN_MS ? grace_ms : CLOSING_SCAN_MS;
         uv_timer_start(&listener->scan, listener_on_scan, first_ms, first_ms);
     }
     listener_maybe_closed(listener);

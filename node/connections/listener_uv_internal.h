@@ -71,6 +71,8 @@ void listener_on_idle(uv_idle_t *handle);
 void connection_schedule(struct connection *connection);
 
 void connection_on_wake(void *data);
+/* See session_host.unacknowledged_bytes. */
+size_t connection_unacknowledged_bytes(void *data);
 
 void connection_set_handshaking(struct connection *connection, bool is_handshaking);
 

@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "node/sessions/blocking/consumer.h"
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/observe/meters.h"
@@ -57,6 +58,9 @@ struct session *session_new(struct session_host *host, const char *peer, const c
 void session_free(struct session *session) {
     ASSERT(!session->running);
     struct session_host *host = session->host;
+    if (session->consumer != NULL) { /* The transport has not reported what it has written. */
+        consumer_close(session, session->unsent, DELIVERY_UNKNOWN);
+    }
     session_abandon_operations(session);
     subscriptions_free(session);
     monitor_end(session);

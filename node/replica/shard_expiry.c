@@ -127,6 +127,9 @@ static void search_done(struct job *job) {
                      job->error.message);
     }
     shard_adopt_job_state(shard, job);
+    if (shard->before_purge != NULL && job->purge.size > 0) {
+        shard->before_purge(shard->before_proposal_data, buffer_slice(&job->purge));
+    }
     bool is_usable = expiry->search_term == shard_lead_term(shard) && may_propose(shard) &&
                      log_has_space(shard->options.log);
     expiry->search_term = 0;

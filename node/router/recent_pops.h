@@ -4,6 +4,8 @@
  *
  * Only a gateway's own pops evict its results, so they outlast a partition of any length.
  *
+ * Only feature level 5 needs this; see node/sessions/blocking/legacy_pops.h.
+ *
  * This module does no I/O. Event loop only. */
 #pragma once
 

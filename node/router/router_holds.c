@@ -33,6 +33,31 @@ static void before_proposal(void *data) {
     }
 }
 
+/* A read waits only if it may have to see a held write. */
+static struct router_hold *find_hold(struct route *route, struct slice command, bool is_write) {
+    struct slice project = project_owner(command_project(command));
+    LIST_EACH(struct router_hold, hold, &route->holds, link) {
+        if (hold->covers_shard || slice_equal(hold->project, project)) {
+            return is_write || hold->bytes > 0 ? hold : NULL;
+        }
+    }
+    return NULL;
+}
+
+/* An expired receipt can add elements to a key, so scripts must no longer rely on the hold. */
+static void before_purge(void *data, struct slice bytes) {
+    struct command_batch batch;
+    (void)command_batch_decode(bytes, &batch, NULL);
+    for (unsigned i = 0; i < batch.count; i++) {
+        struct slice command = command_batch_next_bytes(&batch);
+        struct router_hold *hold =
+            command_is(command, COMMAND_EXPIRE_RECEIPTS) ? find_hold(data, command, true) : NULL;
+        if (hold != NULL) {
+            router_release_hold(hold);
+        }
+    }
+}
+
 static uint64_t deadline_after(const struct router *router, uint64_t limit_ms) {
     uint64_t patience_ms = router->options.request_timeout_ms / 2;
     return router_now(router) + (limit_ms < patience_ms ? limit_ms : patience_ms);
@@ -55,6 +80,7 @@ void router_hold(struct router *router, unsigned shard, struct slice project,
     list_init(&hold->forwards);
     list_push(&route->holds, &hold->link);
     route->shard->before_proposal = before_proposal;
+    route->shard->before_purge = before_purge;
     route->shard->before_proposal_data = route;
 }
 
@@ -102,6 +128,7 @@ void router_release_hold(struct router_hold *hold) {
 
 void holds_cancel(struct route *route) {
     route->shard->before_proposal = NULL;
+    route->shard->before_purge = NULL;
     LIST_DRAIN(struct router_hold, hold, &route->holds, link) {
         LIST_DRAIN(struct op, op, &hold->ops, link) {
             router_park(route, op);
@@ -124,17 +151,6 @@ void holds_release_due(struct route *route, uint64_t now_ms) {
         }
         router_release_hold(hold);
     }
-}
-
-/* A read waits only if it may have to see a held write. */
-static struct router_hold *find_hold(struct route *route, struct slice command, bool is_write) {
-    struct slice project = project_owner(command_project(command));
-    LIST_EACH(struct router_hold, hold, &route->holds, link) {
-        if (hold->covers_shard || slice_equal(hold->project, project)) {
-            return is_write || hold->bytes > 0 ? hold : NULL;
-        }
-    }
-    return NULL;
 }
 
 static void charge(struct router_hold *hold, size_t size) {

@@ -450,3 +450,8 @@ unsigned deferred_stream_of(const struct op *op);
 bool deferred_resume(struct route *route);
 /* Returns them at once. */
 void deferred_release(struct route *route);
+
+/* router_legacy_pops.c */
+
+bool legacy_extend_deadline(struct route *route, struct op *op, uint64_t now_ms);
+void legacy_resend_pops(struct router *router, uint64_t node);

@@ -299,21 +299,10 @@ void fence_if_needed(struct route *route, uint64_t now_ms) {
     buffer_free(&encoded);
 }
 
-/* These replies precede the snapshot or recall that would make the gateway give up on its pops. */
-static void resend_recent_pops(struct router *router, uint64_t node) {
-    const struct list_node *pops = recent_pops_of(router->recent_pops, node);
-    if (pops == NULL) {
-        return;
-    }
-    LIST_EACH(const struct recent_pop, pop, pops, link) {
-        lead_reply(router_route(router, pop->shard, false), &pop->result);
-    }
-}
-
 void router_on_link(struct router *router, uint64_t node, bool up) {
     uint64_t now_ms = router_now(router);
     if (up) {
-        resend_recent_pops(router, node);
+        legacy_resend_pops(router, node);
     }
     for (unsigned i = 0; i < 2 * router->options.n_shards; i++) {
         struct route *route = router_route(router, i / 2, i % 2 != 0);

@@ -24,30 +24,6 @@ static void fail_timed_out(struct route *route, struct list_node *late) {
     }
 }
 
-static bool reaches_leader(const struct route *route) {
-    const struct router_options *options = &route->router->options;
-    uint64_t leader = route_leader(route);
-    return leader == options->self ||
-           (leader != 0 && options->port.link_epoch(options->port.data, leader) != 0);
-}
-
-/* See op.on_overdue. A write in doubt holds back later operations, so the extensions end soon
- * after those could succeed. */
-static bool extend_deadline(struct route *route, struct op *op, uint64_t now_ms) {
-    enum { EXTENSIONS_MAX = 3 };
-    if (op->on_overdue == NULL || (op->state != OP_PROPOSED && op->state != OP_FORWARDED)) {
-        return false;
-    }
-    op->extensions = reaches_leader(route) ? (uint8_t)(op->extensions + 1) : 0;
-    if (op->extensions > EXTENSIONS_MAX) {
-        return false;
-    }
-    op->deadline_ms = now_ms + route->router->options.request_timeout_ms;
-    router_leave_window(route, op); /* or later operations would report an overload */
-    op->on_overdue(op);
-    return true;
-}
-
 void router_note_held(struct route *route, struct op *op) {
     uint64_t now_ms = router_now(route->router);
     op->deadline_ms = now_ms + route->router->options.request_timeout_ms;
@@ -65,7 +41,7 @@ static void expire_list(struct route *route, struct list_node *list, uint64_t no
     LIST_EACH_SAFE(struct op, op, list, link) {
         /* A batched write is about to be proposed, so it cannot be reported as not executed. */
         if (op->deadline_ms <= now_ms && op->state != OP_BATCHED &&
-            !extend_deadline(route, op, now_ms)) {
+            !legacy_extend_deadline(route, op, now_ms)) {
             list_move(&late, &op->link);
         }
     }

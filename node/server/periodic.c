@@ -152,6 +152,7 @@ void server_on_tick(struct server *server) {
         participant_update(server->participant, now_ms);
         coordinator_update(server->coordinator, now_ms);
         scrubber_update(server->scrubber, now_ms);
+        server_check_isolation(server, now_ms);
         meters_tick(server->sessions.meters, now_ms);
         statistics_tick(server->sessions.statistics);
         monitors_tick(&server->sessions, now_ms);

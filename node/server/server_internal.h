@@ -32,6 +32,13 @@ struct snapshot_claim {
     uint64_t until_ms;
 };
 
+/* See isolation.c. */
+struct isolation {
+    uint64_t checked_ms;
+    uint64_t resumed_ms; /* when this node last started or ended a pause */
+    bool is_reported;
+};
+
 struct server {
     struct local_node local;
     /* The modules, in the order of their creation. Each uses only modules that precede it. */
@@ -67,6 +74,7 @@ struct server {
     struct coordinator *coordinator;
     struct scrubber *scrubber;
     struct session_host sessions;
+    struct isolation isolation;
     struct digests *digests;
     struct client_log *client_log;
     struct memory_monitor *memory_monitor;
@@ -114,6 +122,10 @@ struct session_port server_session_port(struct server *server);
 
 /* snapshot_claims.c: returns whether the peer may get a snapshot, and cancels less urgent ones. */
 bool server_claim_snapshot(struct server *server, unsigned shard, uint64_t to, uint64_t now_ms);
+
+/* isolation.c */
+bool server_reaches_leader(void *data, unsigned shard);
+void server_check_isolation(struct server *server, uint64_t now_ms);
 
 /* iteration.c and periodic.c */
 void server_end_iteration(struct server *server);

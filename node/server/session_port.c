@@ -150,6 +150,7 @@ struct session_port server_session_port(struct server *server) {
                                  .status = server_status,
                                  .random = draw_random,
                                  .find_leader = find_leader,
+                                 .reaches_leader = server_reaches_leader,
                                  .change_cluster = change_cluster,
                                  .backup = backup,
                                  .archive = archive,

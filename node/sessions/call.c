@@ -498,10 +498,6 @@ static void slot_finish(struct reply_slot *slot, struct result *result) {
         meter_release(&slot->meter);
     }
     if (session == NULL) {
-        if (slot->step != NULL && slot->step->on_late_result != NULL) {
-            slot->step->seen_index = op->seen_index;
-            slot->step->on_late_result(slot->step, result);
-        }
         count_op(slot, result_number(result), took_us, lookups);
         slot_free(slot, 0); /* the router frees what it still holds of the result */
         return;
@@ -613,7 +609,11 @@ static void slot_route(struct reply_slot *slot) {
     if (slot->op.min_index == SESSION_SEEN_UNKNOWN && slot->op.level == READ_SESSION) {
         slot->op.level = READ_LINEARIZABLE;
     }
-    slot->host->port.submit(slot->host->port.data, &slot->op);
+    if (slot->step != NULL && slot->step->submit != NULL) {
+        slot->step->submit(slot->step, &slot->op);
+    } else {
+        slot->host->port.submit(slot->host->port.data, &slot->op);
+    }
 }
 
 /* A client that is not reading does not compete for memory. */
@@ -789,27 +789,6 @@ static void slot_end_locally(struct reply_slot *slot) {
     session_notify(session);
 }
 
-/* The client gets its error on time, and the step still learns the outcome. */
-static void step_on_overdue(struct op *op) {
-    struct reply_slot *slot = op->data;
-    struct session *session = slot->session;
-    slot_leave_window(slot, 0);
-    if (session == NULL) {
-        return;
-    }
-    struct reply_slot *stand_in = slot_new(session, false);
-    list_move(&slot->link, &stand_in->link);
-    list_remove(&slot->link);
-    slot_abandon(slot);
-    session->writes--;
-    session->op_bytes -= slot->op_bytes;
-    session->host->stats.errors++;
-    resp_write_error(&stand_in->local, error_prefix(ERROR_UNCERTAIN),
-                     "the leader was lost or did not answer in time; if the command took an "
-                     "element, this node will try to put it back");
-    slot_end_locally(stand_in);
-}
-
 static void slot_send_step(struct reply_slot *slot) {
     struct session *session = slot->session;
     struct call_step *step = slot->step;
@@ -824,7 +803,6 @@ static void slot_send_step(struct reply_slot *slot) {
                            .needs_feed = step->needs_feed,
                            .client = session->id,
                            .done = session_op_done,
-                           .on_overdue = step->outlasts_timeout ? step_on_overdue : NULL,
                            .data = slot};
     step->command = (struct buffer){0};
     session->blocked = session->blocked || step->blocks;

@@ -40,13 +40,10 @@ struct call_step {
     /* `done` may set this instead of `again`. The command then has no operation until
      * session_continue_step() or session_end_step(). */
     bool suspends;
-    /* Optional, as a pair. The command has ended for its client while the operation is in flight,
-     * and then that operation has completed. */
+    /* Optional. The client has disconnected while the operation is in flight. */
     void (*on_abandoned)(struct call_step *step);
-    void (*on_late_result)(struct call_step *step, const struct result *result);
-    /* For writes of blocking steps. */
-    bool returns_values;   /* see write_window.h */
-    bool outlasts_timeout; /* a timeout abandons the operation; see op.on_overdue */
+    void (*submit)(struct call_step *step, struct op *op); /* replaces the port's; may be NULL */
+    bool returns_values;                                   /* for a write; see write_window.h */
     /* For reads: this node answers instead of the leader, once it has applied everything that the
      * session has seen. */
     bool is_local;

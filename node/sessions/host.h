@@ -189,6 +189,8 @@ struct session_port {
     /* Looks up the client address of the shard's leader. Returns false if this node leads or knows
      * no reachable leader. The host is valid until control returns to the event loop. */
     bool (*find_leader)(void *data, unsigned shard, const char **host, uint16_t *port);
+    /* Whether this node leads the shard or is in contact with its leader. May be NULL. */
+    bool (*reaches_leader)(void *data, unsigned shard);
     /* Generates cryptographically secure random bytes. */
     enum error_code (*random)(void *data, void *bytes, size_t size, struct error *error);
     /* Requests a change of membership or leadership. Only CLUSTER_TRANSFER uses `shard`, and
@@ -292,6 +294,9 @@ struct session_host {
     uint64_t grant_at_ms;
     struct hash_table write_windows; /* see write_window.h */
     struct list_node idle_write_windows;
+    /* Returns the bytes that a RESP connection has written, and that the client's host has not
+     * acknowledged. The listener sets this. */
+    size_t (*unacknowledged_bytes)(void *wake_data);
     struct bounds bounds;
     struct project_limits *projects; /* NULL if projects have no limits */
     struct meters *meters;           /* NULL if usage is not counted; requires `projects` */

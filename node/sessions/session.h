@@ -10,6 +10,7 @@
 #include "node/sessions/transaction.h"
 #include "protocol/resp.h"
 
+struct consumer;
 struct meter;
 struct monitor;
 struct subscriptions;
@@ -122,6 +123,7 @@ struct session {
     struct reply_slot *again;     /* a call that has to submit its next operation */
     struct reply_slot *suspended; /* see call_step.suspends */
     struct waiter *waiter;        /* the blocking command in progress, or NULL */
+    struct consumer *consumer;    /* NULL before the first blocking command */
     unsigned deferred;            /* reads that have to run again; see reply_memory.h */
     struct reply_slot *rerun;     /* the deferred read that is running */
 

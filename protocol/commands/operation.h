@@ -54,6 +54,7 @@ enum operation_trait {
     TRAIT_UNCOUNTED = 1 << 12,   /* does not count toward the project's request rate */
     TRAIT_GROWS = 1 << 13,       /* may enlarge the state, so a nearly full disk refuses it */
     TRAIT_CLEARS = 1 << 14,      /* deletes all keys, which the audit log records */
+    TRAIT_MAINTAINS = 1 << 28,   /* also runs in a read-only or suspended project */
     TRAIT_PUBLISHES = 1 << 15,   /* sends a message and changes no key */
 
     /* Cost. */
@@ -62,6 +63,7 @@ enum operation_trait {
     TRAIT_COPIES = 1 << 18, /* copies a stored value, which may be far larger than the request */
     TRAIT_WALKS = 1 << 19,  /* iterates over keys, which would stall a transaction that writes */
     TRAIT_SEEKS = 1 << 20,  /* may skip many tombstones; see call_queue() */
+    TRAIT_HAS_RECEIPT = 1 << 29, /* also writes the receipt that its first argument names */
 
     /* Result. */
     TRAIT_RETURNS_VALUE = 1 << 21, /* a write that returns a key's value */

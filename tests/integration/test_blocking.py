@@ -288,7 +288,7 @@ class BlockingTest(BlockingCase):
         self.assertEqual(sorted(int(client.read()[1]) for client in clients), list(range(5000)))
 
 
-class FaultsTest(BlockingCase):
+class PopLoad(BlockingCase):
     def consume(self, node, received, stopping):
         while not stopping.is_set():
             with contextlib.suppress(ConnectionLost), node.client() as client:
@@ -317,6 +317,8 @@ class FaultsTest(BlockingCase):
         self.assertEqual(sorted(received), jobs)
         self.assertEqual(gateways[0].call("LLEN", "jobs"), 0)
 
+
+class FaultsTest(PopLoad):
     @long
     @asan
     def test_a_failover_a_restart_a_split_and_a_move(self):
@@ -353,7 +355,7 @@ class FaultsTest(BlockingCase):
 
         def partition():
             proxies.separate([node])
-            self.assert_fails(sleeper, "^NOLEADER")
+            self.assertEqual(sleeper.read_rest(), b"")
             proxies.separate([])
 
         self.check_exactly_once([node] * 4, partition)

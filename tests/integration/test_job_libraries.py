@@ -1,29 +1,29 @@
 """BullMQ, Sidekiq and Celery use project tokens during faults, and every acknowledged job must run.
 
 Each program in tests/jobs adds a job for each number on its input, and prints "added NUMBER" and
-"ran NUMBER". JOBS_RATE sets the jobs per second and library, and JOBS_ROUNDS the number of kills
-and partitions."""
+"ran NUMBER". JOBS_SCALE=0.1 reduces the number of jobs and faults."""
 
 import contextlib
 import itertools
 import os
 import shutil
 import signal
-import socket
 import subprocess
 import threading
 import time
+from pathlib import Path
 
 from harness.case import ClusterTest, big, quick
-from harness.cluster import ROOT
+from harness.cluster import ROOT, free_port
 from harness.nodejs import Package
 from harness.partition import PeerProxies
 from harness.wait import require, wait_for
 from test_blocking import has_replica, project_info
 from test_splits import ask_for_split
 
-RATE = int(os.environ.get("JOBS_RATE", 50))
-ROUNDS = int(os.environ.get("JOBS_ROUNDS", 3))
+SCALE = float(os.environ.get("JOBS_SCALE", 1))
+JOBS, KILLS, PARTITIONS = (max(1, round(n * SCALE)) for n in (50000, 50, 3))
+RATES = {"bullmq": 5, "sidekiq": 100, "celery": 100}  # jobs per second
 PACKAGE = Package(os.path.join(ROOT, "tests/jobs"), node_minimum=18)
 PROGRAMS = {
     "bullmq": ["node", "bullmq_app.mjs"],
@@ -38,49 +38,19 @@ def spawn(function, *arguments):
     return thread
 
 
-class Balancer:
-    """Forwards each connection to the next node that accepts it. A sticky balancer stays with
-    that node until it refuses a connection."""
-
-    def __init__(self, nodes, is_sticky):
-        self.is_sticky, self.latest = is_sticky, nodes[0]
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.port = self.listener.getsockname()[1]
-        spawn(self.accept, nodes)
-
-    def close(self):
-        self.listener.shutdown(socket.SHUT_RDWR)
-        self.listener.close()
-
-    def accept(self, nodes):
-        with contextlib.suppress(OSError):
-            for first in itertools.cycle(range(len(nodes))):
-                spawn(self.serve, self.listener.accept()[0], nodes[first:] + nodes[:first])
-
-    def serve(self, client, nodes):
-        with client:
-            for node in [self.latest, *nodes] if self.is_sticky else nodes:
-                address = (node.host, node.port)
-                with contextlib.suppress(OSError), socket.create_connection(address) as server:
-                    self.latest = node
-                    replies = spawn(self.copy, server, client)
-                    self.copy(client, server)
-                    replies.join()
-                    return
-
-    def copy(self, source, target):
-        with contextlib.suppress(OSError):
-            target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            while data := source.recv(65536):
-                target.sendall(data)
-        with contextlib.suppress(OSError):
-            target.shutdown(socket.SHUT_WR)
+def haproxy_config(nodes, port):
+    """Adapts the documented recipe to these nodes."""
+    recipe = Path(ROOT, "packaging/haproxy.cfg").read_text().partition("    server kv1")[0]
+    servers = [f"    server kv{n.id} {n.host}:{n.port} port {n.http_port}\n" for n in nodes]
+    recipe = recipe.replace("maxconn 8000", "maxconn 400")
+    return recipe.replace("bind :7101", f"bind 127.0.0.1:{port}") + "".join(servers)
 
 
 class Application:
-    def __init__(self, name, url):
+    def __init__(self, name, url, rate):
+        self.rate = rate
         self.name, self.added, self.runs, self.messages = name, [], [], []
-        self.requested = 0
+        self.requested = self.last_run = 0
         self.stopping = threading.Event()
         self.process = subprocess.Popen(
             PROGRAMS[name], cwd=PACKAGE.directory, env={**os.environ, "REDIS_URL": url},
@@ -96,12 +66,9 @@ class Application:
             thread.join()
         self.process.communicate()
 
-    def last_run(self):
-        return self.runs[-1][0] if self.runs else 0
-
     def interval(self):
         """A slow machine must be able to catch up. Requests never stop, because adds can fail."""
-        return 1 / RATE if self.requested - self.last_run() < 5 * RATE else 1
+        return 1 / self.rate if self.requested - self.last_run < 5 * self.rate else 1
 
     def request(self):
         with contextlib.suppress(BrokenPipeError):
@@ -116,16 +83,15 @@ class Application:
                     self.added.append(int(number))
                 case ["ran", number]:
                     self.runs.append((int(number), time.monotonic()))
+                    self.last_run = max(self.last_run, int(number))
                 case _:
                     self.messages.append(line)
 
-    def wait_progress(self):
-        goal = self.requested + RATE
-
+    def wait_for_runs(self, goal):
         def has_progressed():
             counts = (f"{self.requested} requested, {len(self.added)} added, {len(self.runs)} ran; "
-                      f"the last was {self.last_run()}, and the goal is {goal}\n")
-            require(self.last_run() > goal, counts + "".join(self.messages[-15:]))
+                      f"the last was {self.last_run}, and the goal is {goal}\n")
+            require(len(self.runs) >= goal, counts + "".join(self.messages[-15:]))
             return True
 
         wait_for(has_progressed, f"{self.name} to run new jobs", 120)
@@ -145,41 +111,65 @@ class JobLibrariesTest(ClusterTest):
     def test_the_lock_file_names_no_registry(self):
         PACKAGE.check_lock(self)
 
-    def start_application(self, name):
-        token = self.cluster[1].call("PROJECT", "CREATE", name, "TOKEN", "READWRITE").decode()
-        self.cluster[1].call("PROJECT", "SET-QUOTA", name, 1 << 30)
-        nodes = self.cluster.nodes if name == "bullmq" else self.gateways
-        balancer = Balancer(nodes, is_sticky=name == "celery")  # See docs/job-queues.md.
-        self.addCleanup(balancer.close)
-        application = Application(name, f"redis://{name}:{token}@127.0.0.1:{balancer.port}/0")
+    def start_nodes(self):
+        PACKAGE.install()
+        self.cluster = self.make_cluster(4, shards=1, replicas=3)
+        self.cluster.require_authentication()
+        self.proxies = PeerProxies(self.cluster)
+        self.addCleanup(self.proxies.close)
+        nodes = self.cluster.start().nodes
+        wait_for(lambda: sum(has_replica(node, 0) for node in nodes) == 3, "the placement")
+        self.applications = []
+
+    def start_haproxy(self):
+        port, path = free_port(), Path(self.cluster.directory, "haproxy.cfg")
+        path.write_text(haproxy_config(self.cluster.nodes, port))
+        process = subprocess.Popen(["haproxy", "-q", "-db", "-f", path])
+        self.addCleanup(process.wait)
+        self.addCleanup(process.kill)
+        return f"127.0.0.1:{port}"
+
+    def start_application(self, name, project, address):
+        node = self.cluster[1]
+        token = node.call("PROJECT", "CREATE", project, "TOKEN", "READWRITE").decode()
+        if name != "bullmq":
+            node.call("PROJECT", "SET-LIMITS", project, "REDELIVER", "yes")
+        application = Application(name, f"redis://{project}:{token}@{address}/0", RATES[name])
         self.addCleanup(application.close)
-        return application
+        self.applications.append(application)
 
     def wait_progress(self):
-        for application in self.applications:
-            application.wait_progress()
+        for each, goal in [(each, len(each.runs) + each.rate) for each in self.applications]:
+            each.wait_for_runs(goal)
 
-    def kill_leader(self):
-        leader = self.cluster.leader_of()
-        leader.kill()
+    def gateway(self):
+        """Returns the node to which HAProxy sends the workers."""
+        return max(self.cluster.nodes, key=lambda n: int(n.info("clients")["connected_clients"]))
+
+    def kill(self):
+        node = self.gateway()
+        node.kill()
         self.wait_progress()
-        leader.start()
+        node.start()
 
-    def partition_leader(self):
-        self.proxies.separate([self.cluster.leader_of()])
+    def partition(self):
+        self.proxies.separate([self.gateway()])
         time.sleep(12)
         self.proxies.separate([])
 
-    def split(self):
-        for name in ("bullmq", "sidekiq"):
+    def kill_during_splits(self):
+        for name in ("celery", "sidekiq"):
             child = ask_for_split(self.cluster[1], "ISOLATE", name)
+            self.run_fault(self.kill)
             wait_for(lambda: project_info(self.cluster[1], name)["shard"] == child, "the split", 90)
 
-    def move(self):
-        node = self.cluster[project_info(self.cluster[1], "bullmq")["leader"]]
+    def kill_during_a_move(self):
+        node = self.cluster[project_info(self.cluster[1], "sidekiq")["leader"]]
         other = self.cluster.others(node)[0]
         wait_for(lambda: other.call("CLUSTER", "DRAIN", node.id), "the drain")
-        wait_for(lambda: not any(has_replica(node, shard) for shard in (1, 2)), "the move", 120)
+        self.run_fault(self.kill)
+        wait_for(lambda: other.call("CLUSTER", "DRAIN", node.id), "the drain to be recorded")
+        wait_for(lambda: not any(has_replica(node, shard) for shard in (1, 2)), "the move", 180)
 
     def rolling_restart(self):
         for node in self.cluster.nodes:
@@ -189,37 +179,56 @@ class JobLibrariesTest(ClusterTest):
             self.wait_progress()
 
     def run_fault(self, fault):
-        """Returns the longest time in which a library ran no job."""
         since = time.monotonic()
         fault()
-        self.cluster.wait_ready()
+        self.cluster.wait_ready(120)
         self.wait_progress()
         pauses = {each.name: round(each.longest_pause(since), 1) for each in self.applications}
         self.report(f"{fault.__name__}: pauses in seconds: {pauses}")
-        return max(pauses.values())
 
     @big
     def test_no_job_is_lost(self):
-        self.assertTrue(shutil.which("sidekiq"), "run scripts/install-deps --jobs")
-        PACKAGE.install()
-        self.cluster = self.make_cluster(5, shards=1, replicas=3)
-        self.cluster.require_authentication()
-        self.proxies = PeerProxies(self.cluster)
-        self.addCleanup(self.proxies.close)
-        nodes = self.cluster.start().nodes
-        wait_for(lambda: sum(has_replica(node, 0) for node in nodes) == 3, "the placement")
-        # A crash of a BRPOP client's own node can lose a reply, so those nodes are never killed.
-        self.gateways = [node for node in nodes if not has_replica(node, 0)]
-        self.applications = [self.start_application(name) for name in PROGRAMS]
+        for program in ("sidekiq", "haproxy"):
+            self.assertTrue(shutil.which(program), "run scripts/install-deps --jobs")
+        self.start_nodes()
+        address = self.start_haproxy()
+        for name in PROGRAMS:
+            self.start_application(name, name, address)
         self.wait_progress()
-        pause = max(self.run_fault(self.kill_leader) for _ in range(ROUNDS))
-        partitions = [self.partition_leader] * ROUNDS
-        for fault in (*partitions, self.split, self.move, self.rolling_restart):
+        faults = [self.kill] * (KILLS // 2) + [self.kill_during_splits, self.kill_during_a_move]
+        faults += [self.kill] * (KILLS // 2) + [self.partition] * PARTITIONS
+        for fault in (*faults, self.rolling_restart):
             self.run_fault(fault)
+        while sum(len(each.added) for each in self.applications if each.name != "bullmq") < JOBS:
+            self.run_fault(self.kill)
         for each in self.applications:
             each.stopping.set()
         for each in self.applications:
-            wait_for(each.has_run_all, f"the jobs of {each.name}", 180)
+            wait_for(each.has_run_all, f"the jobs of {each.name}", 300)
             repeats = len(each.runs) - len(dict(each.runs))
             self.report(f"{each.name}: {len(each.added)} jobs, none lost, {repeats} repeated runs")
-        self.assertLess(pause, 3)
+
+    @big
+    def test_bullmq_on_other_nodes_resumes_within_3_seconds(self):
+        self.start_nodes()
+        for node in self.cluster.nodes:
+            self.start_application("bullmq", f"at{node.id}", f"{node.host}:{node.port}")
+        for is_partition in (True, False) * PARTITIONS:
+            self.cluster.wait_ready()
+            self.wait_progress()
+            leader = self.cluster.leader_of()
+            with leader.client() as waiter:
+                waiter.call("PROJECT", "USE", f"at{leader.id}")
+                waiter.send("BLPOP", "never", 0)
+                since = time.monotonic()
+                self.proxies.separate([leader]) if is_partition else leader.kill()
+                with contextlib.suppress(OSError):
+                    waiter.read_rest()
+            closed = time.monotonic() - since
+            time.sleep(max(0, 12 - closed))
+            self.proxies.separate([]) if is_partition else leader.start()
+            self.wait_progress()
+            pauses = [round(each.longest_pause(since), 1) for each in self.applications]
+            self.report(f"node {leader.id} closed after {closed:.1f} s; pauses by node: {pauses}")
+            del pauses[leader.id - 1]
+            self.assertLess(max(closed, *pauses), 3)

@@ -2,6 +2,7 @@
 require 'sidekiq'
 
 $stdout.sync = true
+Redis.silence_deprecations = true
 Sidekiq.logger.level = Logger::WARN
 
 class ReportJob
@@ -12,8 +13,11 @@ class ReportJob
   end
 end
 
+INPUT_LOCK = Mutex.new
+
 def produce
-  $stdin.each_line do |line|
+  loop do
+    line = INPUT_LOCK.synchronize { $stdin.gets } or break
     ReportJob.perform_async(line.to_i)
     $stdout.write("added #{line}")
   rescue StandardError => e
@@ -21,4 +25,4 @@ def produce
   end
 end
 
-Sidekiq.configure_server { |config| config.on(:startup) { Thread.new { produce } } }
+Sidekiq.configure_server { |config| config.on(:startup) { 2.times { Thread.new { produce } } } }

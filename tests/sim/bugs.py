@@ -83,7 +83,15 @@ BUGS: dict[str, tuple[str, ...]] = {
         "due_ms < earliest_ms ? due_ms : earliest_ms", "due_ms"),
     "put-back-dropped": (
         "an undelivered element is not put back after BUSY",
-        "unit/waiters", "node/sessions/blocking/undo.c", " code == ERROR_BUSY ||", ""),
+        "unit/waiters", "node/sessions/blocking/legacy_pops.c", " code == ERROR_BUSY ||", ""),
+    "sent-pop-returns": (
+        "an element that may have been delivered returns without the setting redeliver",
+        "node/machine/exec/receipts.c",
+        ": delivery != DELIVERY_CONFIRMED;", ": true;"),
+    "return-during-hold": (
+        "an expired receipt changes a key that a script has read without a version check",
+        "scenario/ends_the_hold", "node/router/router_holds.c",
+        "route->shard->before_purge = before_purge;", "(void)before_purge;"),
     "script-after-fence": (
         "a leader proposes what a script did although its origin sends it again",
         "scenario/before_a_fence", "node/router/router_scripts.c",
@@ -559,7 +567,7 @@ BUGS: dict[str, tuple[str, ...]] = {
     "pops-not-resent": (
         "a gateway does not learn the outcome of a pop after a long partition",
         "scenario/after_a_long_partition", "node/router/router_settle.c",
-        "resend_recent_pops(router, node);", "(void)resend_recent_pops;"),
+        "legacy_resend_pops(router, node);", ""),
     "far-read-overtakes": (
         "a far node answers a session's read while the one before it may be sent again",
         "scenario/not_overtaken", "node/router/router_remote.c",

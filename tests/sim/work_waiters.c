@@ -1,6 +1,7 @@
 /* Each of two queues has a producer of numbered jobs and two consumers that wait for them. No job
  * may be delivered twice. The first queue's consumers use ONCE, so no job may be lost. The second
- * queue may lose one job for each pop whose outcome its consumer did not learn. */
+ * queue may lose one job for each pop whose outcome its consumer did not learn. Its consumers
+ * sometimes disconnect during a pop or just after it, which makes elements return. */
 #include <stdio.h>
 
 #include "base/number.h"
@@ -112,6 +113,13 @@ static void consumer_init(struct worker *worker, unsigned number) {
     worker->listens = true;
 }
 
+static void leave(void *data) {
+    struct worker *worker = data;
+    if (line_is_up(worker->line)) {
+        worker_switch_node(worker);
+    }
+}
+
 static void consumer_act(struct worker *worker) {
     struct participant *consumer = (struct participant *)worker;
     const struct job_queue *queue = queue_of(worker);
@@ -129,6 +137,9 @@ static void consumer_act(struct worker *worker) {
     }
     consumer->is_popping = consumer->key != 0;
     (consumer->is_popping ? worker_send : worker_send_idempotent)(worker, "%s", text);
+    if (consumer->is_popping && kernel_random(20) == 0) {
+        kernel_at(kernel_now() + kernel_random(20 * SIM_MS), NULL, leave, worker);
+    }
 }
 
 static void consumer_answered(struct worker *worker, const struct reply_value *value) {

@@ -262,6 +262,8 @@ export interface ProjectLimits {
   scriptTimeMs?: number | null;
   /** The units of work of one request. */
   maxWork?: number | null;
+  /** Whether a blocking pop is undone unless its delivery is confirmed. Jobs can then run twice. */
+  redeliver?: boolean;
   state: 'active' | 'readonly' | 'suspended';
 }
 

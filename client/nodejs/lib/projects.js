@@ -171,6 +171,7 @@ class Projects {
       state: fields.state,
       scriptTimeMs: fields.script_time_ms ?? null,
       maxWork: fields.max_work ?? null,
+      redeliver: fields.redeliver === 'yes',
     };
   }
 
@@ -180,14 +181,16 @@ class Projects {
    * @param {CallOptions} [options]
    */
   async setLimits(name, limits, options) {
-    const { requestsPerSecond, maxConnections, state, scriptTimeMs, maxWork } =
-      optionsOf(limits, ['requestsPerSecond', 'maxConnections', 'state', 'scriptTimeMs', 'maxWork']) ?? {};
+    const { requestsPerSecond, maxConnections, state, scriptTimeMs, maxWork, redeliver } =
+      optionsOf(limits, ['requestsPerSecond', 'maxConnections', 'state', 'scriptTimeMs', 'maxWork', 'redeliver']) ?? {};
+    if (redeliver !== undefined && typeof redeliver !== 'boolean') throw new TypeError('redeliver must be a boolean');
     await this.#run([
       'SET-LIMITS', check.projectName(name),
       ...limitWords('RATE', requestsPerSecond, 'requestsPerSecond'),
       ...limitWords('CONNECTIONS', maxConnections, 'maxConnections'),
       ...limitWords('SCRIPT-TIME', scriptTimeMs, 'scriptTimeMs'),
       ...limitWords('WORK', maxWork, 'maxWork'),
+      ...(redeliver === undefined ? [] : ['REDELIVER', redeliver ? 'yes' : 'no']),
       ...(state === undefined ? [] : ['STATE', state]),
     ], options);
   }

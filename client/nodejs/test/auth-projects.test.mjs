@@ -40,9 +40,9 @@ test('limits are set, and usage is read by day', async () => {
   const kv = platform.project(name, { create: true });
   await kv.set('a', 1);
   await projects.setLimits(name, { requestsPerSecond: 500, maxConnections: 9, scriptTimeMs: 200, maxWork: 2e6 });
-  await projects.setLimits(name, { maxConnections: null, state: 'readonly' });
+  await projects.setLimits(name, { maxConnections: null, state: 'readonly', redeliver: true });
   assert.deepEqual(await projects.limits(name), {
-    requestsPerSecond: 500, maxConnections: null, state: 'readonly', scriptTimeMs: 200, maxWork: 2e6,
+    requestsPerSecond: 500, maxConnections: null, state: 'readonly', scriptTimeMs: 200, maxWork: 2e6, redeliver: true,
   });
   await assert.rejects(kv.set('a', 2), { code: 'PERMISSION', message: /read-only/ });
   await assert.rejects(kv.usage({ from: 'today' }), TypeError);

@@ -237,7 +237,7 @@ void verb_queue(struct call *call) {
     parser_free(&parser);
 }
 
-/* The claim of a client that has left needs no undo, because its lease expires. */
+/* The claim of a client that has left needs no receipt, because its lease expires. */
 void verb_bqtake(struct call *call) {
     struct parser parser = parser_make(call);
     struct blocking blocking = {.n_keys = 1, .probe = COMMAND_QPROBE};

@@ -6,6 +6,7 @@
 #include "node/connections/loop_phase_uv.h"
 #include "node/connections/session_lifetime.h"
 #include "node/http/server/fiber.h"
+#include "node/sessions/blocking/consumer.h"
 #include "node/sessions/reply_memory.h"
 #include "node/sessions/sign_in.h"
 
@@ -49,7 +50,10 @@ struct tunnel {
     bool is_one_request;
     bool is_connection_exempt;
 
-    size_t received; /* HTTP thread: bytes to acknowledge */
+    /* HTTP thread, until the tunnel is closed. */
+    size_t received; /* bytes to acknowledge */
+    bool awaits_delivery;
+    enum delivery delivery;
 
     /* Protected by the mutex. */
     struct list_node to_main;
@@ -59,6 +63,7 @@ struct tunnel {
     size_t acknowledged;
     size_t converted;
     bool is_evicted;
+    bool is_consumer;
     enum tunnel_state shared_state;
     bool is_closed;
 
@@ -131,6 +136,9 @@ static void start_session(struct tunnel *tunnel) {
 
 static void end_session(struct tunnel *tunnel) {
     if (tunnel->session != NULL) {
+        if (tunnel->session->consumer != NULL) {
+            consumer_close(tunnel->session, tunnel->unacknowledged, DELIVERY_UNKNOWN);
+        }
         session_free(tunnel->session);
         tunnel->session = NULL;
         tunnel->state = TUNNEL_ENDED;
@@ -140,6 +148,9 @@ static void end_session(struct tunnel *tunnel) {
 }
 
 static void tunnel_free(struct tunnel *tunnel) {
+    if (tunnel->session != NULL && tunnel->session->consumer != NULL) {
+        consumer_close(tunnel->session, tunnel->received, tunnel->delivery);
+    }
     end_session(tunnel);
     list_remove(&tunnel->mark);
     output_free(&tunnel->input);
@@ -242,6 +253,7 @@ static bool return_replies(struct tunnel *tunnel) {
     pthread_mutex_lock(&bridge->mutex);
     output_append(&tunnel->replies, &replies);
     tunnel->shared_state = tunnel->state;
+    tunnel->is_consumer = tunnel->session != NULL && tunnel->session->consumer != NULL;
     if (is_evicted) {
         tunnel->is_evicted = true;
         output_free(&tunnel->replies);
@@ -388,6 +400,7 @@ enum tunnel_state tunnel_receive(struct tunnel *tunnel, struct buffer *replies) 
     pthread_mutex_lock(&tunnel->bridge->mutex);
     output_append(&output, &tunnel->replies);
     enum tunnel_state state = tunnel->shared_state;
+    tunnel->awaits_delivery = tunnel->is_consumer;
     pthread_mutex_unlock(&tunnel->bridge->mutex);
     /* Otherwise the CR LF after a large value would double the buffer. */
     buffer_reserve(replies, output_size(&output));
@@ -411,6 +424,14 @@ bool tunnel_charge(struct tunnel *tunnel, size_t bytes) {
     bool is_evicted = tunnel->is_evicted;
     pthread_mutex_unlock(&bridge->mutex);
     return !is_evicted;
+}
+
+bool tunnel_awaits_delivery(const struct tunnel *tunnel) {
+    return tunnel != NULL && tunnel->awaits_delivery;
+}
+
+void tunnel_set_delivery(struct tunnel *tunnel, enum delivery delivery) {
+    tunnel->delivery = delivery;
 }
 
 void tunnel_close(struct tunnel *tunnel) {

@@ -8,6 +8,7 @@
 #include <uv.h>
 
 #include "node/http/server/pass.h"
+#include "node/machine/codec/receipt.h"
 
 struct bridge;
 struct tunnel;
@@ -49,4 +50,8 @@ enum tunnel_state tunnel_receive(struct tunnel *tunnel, struct buffer *replies);
 /* Charges the project for `bytes` of a response that waits for its client, until the next call.
  * Returns false if the project holds too much, and this response has to be abandoned. */
 bool tunnel_charge(struct tunnel *tunnel, size_t bytes);
+/* Whether the replies may contain popped elements. The tunnel should then stay open until the fate
+ * of the response has been set. Accepts NULL. */
+bool tunnel_awaits_delivery(const struct tunnel *tunnel);
+void tunnel_set_delivery(struct tunnel *tunnel, enum delivery delivery);
 void tunnel_close(struct tunnel *tunnel);

@@ -130,6 +130,20 @@ static bool finish_body(struct exchange *exchange) {
     return http_parser_state(connection->parser) == PARSER_DONE;
 }
 
+/* A client that has closed its side of the connection may or may not read the response. */
+static bool send_response(struct exchange *exchange) {
+    const struct http_socket *socket = &exchange->connection->socket;
+    enum delivery failure =
+        socket->is_broken && !exchange->streams ? DELIVERY_FAILED : DELIVERY_UNKNOWN;
+    bool has_ended = socket->has_ended;
+    bool is_sent = http_finish_response(exchange);
+    if (tunnel_awaits_delivery(exchange->link.tunnel)) {
+        bool is_complete = !socket->is_broken && !exchange->is_truncated && !has_ended;
+        tunnel_set_delivery(exchange->link.tunnel, is_complete ? DELIVERY_CONFIRMED : failure);
+    }
+    return is_sent;
+}
+
 bool http_serve(struct http_connection *connection) {
     struct http_request *request = http_parser_request(connection->parser);
     struct exchange exchange = {
@@ -151,12 +165,13 @@ bool http_serve(struct http_connection *connection) {
     }
     exchange.keeps_alive = finish_body(&exchange) && exchange.keeps_alive;
     /* A large response keeps its session, so that a slow reader counts against its project. */
-    if (exchange.reply.body.size <= HTTP_UNRESERVED_BYTES) {
+    if (exchange.reply.body.size <= HTTP_UNRESERVED_BYTES &&
+        !tunnel_awaits_delivery(exchange.link.tunnel)) {
         http_close_link(&exchange);
     }
     buffer_free(&exchange.link.input);
     buffer_wipe(&exchange.login);
-    bool is_sent = http_finish_response(&exchange);
+    bool is_sent = send_response(&exchange);
     gzip_free(exchange.gzip);
     buffer_free(&exchange.reply.headers);
     buffer_free(&exchange.reply.body);

@@ -170,8 +170,6 @@ bool command_may_nest(enum command_kind outer, enum command_kind kind) {
         return is_plain && command_is_write(kind) && command_may_join_script(kind);
     case COMMAND_ONCE:
         return command_has_trait(kind, TRAIT_IN_ONCE) || (is_plain && command_is_write(kind));
-    case COMMAND_PUT_BACK:
-        return kind == COMMAND_LIST_PUT_BACK || kind == COMMAND_ZSET_PUT_BACK;
     case COMMAND_TRANSACTION:
         return kind == COMMAND_EVAL ||
                (is_plain && !command_has_trait(kind, TRAIT_WALKS | TRAIT_RETURNS_VERSIONS));

@@ -4,6 +4,7 @@
 #include "node/machine/exec/executor.h"
 #include "node/machine/exec/prefetch.h"
 #include "node/machine/keyspace/pages.h"
+#include "node/machine/keyspace/receipt_rows.h"
 
 /* Limits on value sizes, because copying more would stall the event loop. */
 enum { READ_BYTES_MAX = 256 << 10, VALUE_BYTES_MAX = 64 << 10 };
@@ -151,6 +152,10 @@ static bool command_changes_memory_only(const struct executor *executor,
     }
     const struct command_rule *rule = &command_rules[command->kind];
     bool in_memory = command_has_trait(command->kind, TRAIT_IN_MEMORY);
+    if (command_has_trait(command->kind, TRAIT_HAS_RECEIPT)) {
+        struct reader first = args;
+        in_memory = receipt_rows_are_cached(executor->keyspace, project, command_next_arg(&first));
+    }
     for (uint32_t i = 0; i < command->n_args && in_memory; i++) {
         struct slice arg = command_next_arg(&args);
         uint64_t size;

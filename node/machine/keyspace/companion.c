@@ -5,16 +5,16 @@
 /* The cost of decoding or encoding a page, in the model of rows.h. */
 enum { REPLAY_PAGE_US = 4 };
 
-static bool check_not_corrupt(struct operation_context *context, const struct project *project,
-                              bool is_valid) {
+bool companion_check(struct operation_context *context, const struct project *project,
+                     bool is_valid) {
     if (!is_valid && context->code == ERROR_NONE) {
         context->code = collection_corruption_error(project, context->error);
     }
     return context->code == ERROR_NONE;
 }
 
-static struct key find_row(struct operation_context *context, const struct project *companion,
-                           struct slice name, struct buffer *value) {
+struct key companion_find_row(struct operation_context *context, const struct project *companion,
+                              struct slice name, struct buffer *value) {
     struct key key = {.name = name};
     keyspace_count_work(context->keyspace, REPLAY_PAGE_US, 0);
     if (context->code == ERROR_NONE && companion != NULL) {
@@ -25,8 +25,8 @@ static struct key find_row(struct operation_context *context, const struct proje
 
 static void remove_row(struct operation_context *context, struct project *companion,
                        struct slice name, struct buffer *value) {
-    const struct key old = find_row(context, companion, name, value);
-    if (check_not_corrupt(context, companion, old.exists)) {
+    const struct key old = companion_find_row(context, companion, name, value);
+    if (companion_check(context, companion, old.exists)) {
         row_remove(context->keyspace, companion, &old, 0);
     }
 }
@@ -64,9 +64,9 @@ static void put_page(void *data, uint64_t number, bool is_new, struct slice page
     struct slice name = page_key(set->id, number, bytes);
     struct key old = {.name = name};
     if (!is_new) {
-        old = find_row(context, companion, name, NULL);
+        old = companion_find_row(context, companion, name, NULL);
     }
-    if (check_not_corrupt(context, companion, is_new || old.exists)) {
+    if (companion_check(context, companion, is_new || old.exists)) {
         row_put(context->keyspace, companion, &old,
                 &(struct key){.size = page.size, .version = context->index}, page, 0);
         context->keyspace->expiry.n_new_pages += is_new;
@@ -94,8 +94,7 @@ void companion_copy(struct page_set *from, struct slice forest, struct page_set 
     struct buffer list = {0}, page = {0};
     struct page_ref ref;
     bool is_valid = page_list_of_head(&list, forest);
-    while (check_not_corrupt(from->context, from->database, is_valid) &&
-           page_list_pop(&list, &ref)) {
+    while (companion_check(from->context, from->database, is_valid) && page_list_pop(&list, &ref)) {
         page.size = 0;
         struct slice stored = {0};
         is_valid = get_page(from, ref.number, &page, &stored) == PAGE_FOUND &&
@@ -150,9 +149,8 @@ static void free_subtrees(struct freeing *step, uint64_t id, struct buffer *list
         page.size = 0;
         remove_row(step->context, step->companion, page_key(id, ref.number, bytes),
                    ref.height > 0 ? &page : NULL);
-        (void)check_not_corrupt(step->context, step->companion,
-                                ref.height == 0 ||
-                                    page_list_expand(list, &ref, buffer_slice(&page)));
+        (void)companion_check(step->context, step->companion,
+                              ref.height == 0 || page_list_expand(list, &ref, buffer_slice(&page)));
     }
     buffer_free(&page);
 }
@@ -172,10 +170,10 @@ static void free_garbage(struct freeing *step, struct slice name, uint64_t until
     struct buffer value = {0}, list = {0};
     struct slice subtrees;
     uint64_t id;
-    const struct key old = find_row(step->context, step->companion, name, &value);
+    const struct key old = companion_find_row(step->context, step->companion, name, &value);
     if (expiry_is_due(old.expires_at_ms, until_ms) &&
-        check_not_corrupt(step->context, step->companion,
-                          garbage_decode(buffer_slice(&value), &id, &subtrees))) {
+        companion_check(step->context, step->companion,
+                        garbage_decode(buffer_slice(&value), &id, &subtrees))) {
         buffer_assign(&list, subtrees);
         free_subtrees(step, id, &list);
         value.size -= subtrees.size;

@@ -14,6 +14,13 @@ struct page_set {
 
 extern const struct page_store companion_store;
 
+/* Looks up any row, even an expired one. `companion` and `value` may be NULL. */
+struct key companion_find_row(struct operation_context *context, const struct project *companion,
+                              struct slice name, struct buffer *value);
+/* Records corruption unless `is_valid`. Returns false after any storage error. */
+bool companion_check(struct operation_context *context, const struct project *project,
+                     bool is_valid);
+
 /* Copies all pages that a forest's head refers to. */
 void companion_copy(struct page_set *from, struct slice forest, struct page_set *to);
 /* Frees the newest garbage in proportion to a copy of `size` bytes. The quota does not count

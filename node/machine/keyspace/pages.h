@@ -13,6 +13,8 @@
  *     ID, number   a page
  *     0, number    garbage: a u64 ID, and a page list of subtrees that have to be freed
  *
+ * The companion also holds the receipts of blocking pops (node/machine/codec/receipt.h).
+ *
  * A garbage row always expires in the next millisecond, so the leader finds it as it finds expired
  * keys. It stays valid until its pages are freed.
  *

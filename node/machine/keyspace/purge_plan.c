@@ -4,6 +4,8 @@
 #include "base/mem.h"
 #include "base/threshold.h"
 #include "node/lsm/expiry_index.h"
+#include "node/machine/codec/project_name.h"
+#include "node/machine/codec/receipt.h"
 #include "node/machine/keyspace/expiry.h"
 
 enum {
@@ -65,7 +67,31 @@ static void add_watermark(const struct keyspace *keyspace, uint64_t complete_ms,
     add_command(batch, &(struct command){.kind = COMMAND_PURGED_UNTIL}, &arg, 1);
 }
 
-/* Adds one PURGE for each project, or one FREE_PAGES for a companion. */
+/* Adds EXPIRE_RECEIPTS for the receipts among a companion's keys, and removes them from the array.
+ * Returns the number of keys that remain. */
+static uint32_t add_receipts(struct buffer *batch, const struct project *companion,
+                             struct slice *keys, uint32_t n_keys) {
+    struct slice *ids = mem_zalloc(n_keys, sizeof *ids);
+    uint32_t n_ids = 0;
+    for (uint32_t i = 0; i < n_keys; i++) {
+        if (receipt_owns_row(keys[i])) {
+            ids[n_ids++] = receipt_id_of_row(keys[i]);
+        } else {
+            keys[i - n_ids] = keys[i];
+        }
+    }
+    if (n_ids > 0) {
+        uint8_t bytes[PROJECT_NAME_MAX];
+        const struct command expire = {
+            .kind = COMMAND_EXPIRE_RECEIPTS,
+            .project = project_of_database(project_name(companion), companion->database, bytes)};
+        add_command(batch, &expire, ids, n_ids);
+    }
+    mem_free(ids);
+    return n_keys - n_ids;
+}
+
+/* Adds one PURGE for each project, or FREE_PAGES and EXPIRE_RECEIPTS for a companion. */
 static enum error_code add_keys(const struct keyspace *keyspace, struct expiry_sweep *sweep,
                                 struct buffer *batch, struct error *error) {
     const struct slice n_pages = SLICE_U64(pages_per_row(keyspace, sweep));
@@ -80,16 +106,20 @@ static enum error_code add_keys(const struct keyspace *keyspace, struct expiry_s
             break;
         }
         uint32_t n = 0;
-        if (project->holds_pages) {
-            keys[n++] = n_pages;
-        }
         while (i < sweep->n_rows && sweep->rows[i].place.project == project->rows_id) {
-            keys[n++] = sweep->rows[i++].place.key;
+            keys[1 + n++] = sweep->rows[i++].place.key;
         }
-        const struct command purge = {.kind =
-                                          project->holds_pages ? COMMAND_FREE_PAGES : COMMAND_PURGE,
-                                      .project = project_name(project)};
-        add_command(batch, &purge, keys, n);
+        struct command purge = {.kind = COMMAND_PURGE, .project = project_name(project)};
+        if (!project->holds_pages) {
+            add_command(batch, &purge, keys + 1, n);
+            continue;
+        }
+        n = add_receipts(batch, project, keys + 1, n);
+        if (n > 0) {
+            purge.kind = COMMAND_FREE_PAGES;
+            keys[0] = n_pages;
+            add_command(batch, &purge, keys, 1 + n);
+        }
     }
     mem_free(keys);
     return code;

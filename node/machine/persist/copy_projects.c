@@ -62,7 +62,7 @@ static enum error_code copy_rows(struct machine *machine, struct project *projec
         if (code != ERROR_NONE || !found || row_key.project != original->rows_id) {
             break;
         }
-        /* The expiry of a garbage row only schedules the purge of its pages. */
+        /* The expiry of a garbage row or a receipt only schedules work for the purge. */
         bool is_expired =
             !original->holds_pages && expiry_has_passed(&from->catalog, row.expires_at_ms);
         expired_digest += is_expired ? row.hash : 0;

@@ -1,6 +1,7 @@
 #include "node/machine/persist/page_check.h"
 
 #include "node/lsm/row/digest.h"
+#include "node/machine/codec/receipt.h"
 #include "node/machine/keyspace/pages.h"
 
 static void add(struct page_sum *sum, uint64_t id, const struct page_ref *ref) {
@@ -52,9 +53,36 @@ static bool add_page(struct page_check *check, uint64_t id, uint64_t number, str
     return is_valid;
 }
 
+static bool add_receipt(struct page_check *check, struct slice id, struct slice value) {
+    uint8_t bytes[RECEIPT_ROW_PART];
+    struct receipt receipt;
+    if (!receipt_decode(value, &receipt)) {
+        return false;
+    }
+    check->receipts +=
+        receipt.charge * digest_bytes(0, receipt_row_key(RECEIPT_ROW_TOTAL, id, 0, bytes));
+    for (uint32_t i = 0; i < receipt.n_parts; i++) {
+        check->receipts += digest_bytes(0, receipt_row_key(RECEIPT_ROW_PART, id, i, bytes));
+    }
+    return true;
+}
+
+static bool add_receipt_row(struct page_check *check, struct slice key, const struct row *row,
+                            struct slice value) {
+    if (key.size == RECEIPT_ROW_HEAD) {
+        return row->expires_at_ms != 0 && add_receipt(check, receipt_id_of_row(key), value);
+    }
+    bool is_total = key.size == RECEIPT_ROW_TOTAL && value.size == sizeof(uint64_t);
+    check->receipts -= (is_total ? bytes_get_u64(value.data) : 1) * digest_bytes(0, key);
+    return row->expires_at_ms == 0 && (is_total || key.size == RECEIPT_ROW_PART);
+}
+
 bool page_check_add_companion_row(struct page_check *check, const struct project *companion,
                                   struct slice key, const struct row *row, struct slice value) {
     uint64_t id, number;
+    if (receipt_owns_row(key)) {
+        return add_receipt_row(check, key, row, value);
+    }
     /* Garbage without an expiry would never be freed. */
     if (!page_key_decode(key, &id, &number) || (id == GARBAGE_ID) != (row->expires_at_ms != 0)) {
         return false;
@@ -64,6 +92,9 @@ bool page_check_add_companion_row(struct page_check *check, const struct project
 }
 
 const char *page_check_problem(const struct page_check *check) {
+    if (check->receipts != 0) {
+        return "the receipts of blocking pops do not match their parts or totals";
+    }
     if (check->pages.count < check->references.count) {
         return "a page of a collection is missing";
     }

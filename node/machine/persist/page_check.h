@@ -18,6 +18,7 @@ struct page_sum {
 struct page_check {
     struct page_sum references;
     struct page_sum pages;
+    uint64_t receipts; /* Their parts and totals subtract what the receipts add. */
 };
 
 /* These two return false if the row is malformed. */

@@ -40,8 +40,6 @@ struct blocking {
      * array of as many strings, which replace them. XREAD resolves `$` in this way. */
     enum command_kind resolve;
 
-    /* Optional. Appends the writes that undo an attempt whose client has left, each with a u32
-     * size before it. `undo` already has their project and token. */
-    void (*encode_undo)(struct buffer *out, struct command undo, const struct command *attempt,
-                        const struct result *result);
+    /* For an attempt that removes elements: its variant with a receipt (see consumer.h). */
+    enum command_kind with_receipt;
 };

@@ -1,7 +1,11 @@
 /* Takes a blocking command through its probes and attempts to its reply. */
+#include "node/sessions/blocking/waiters.h"
+
 #include "base/mem.h"
+#include "node/lsm/row/digest.h"
 #include "node/machine/codec/incarnation.h"
-#include "node/sessions/blocking/waiters_internal.h"
+#include "node/sessions/blocking/consumer.h"
+#include "node/sessions/blocking/legacy_pops.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/observe/meters.h"
 
@@ -62,8 +66,12 @@ static void detach(struct waiter *waiter) {
     waiter->session = NULL;
 }
 
+/* The reply has just been moved to the output, unless the session is ending. */
 static void release(struct call_step *step) {
     struct waiter *waiter = (struct waiter *)step;
+    if (waiter->recipient != NULL && waiter->recipient->consumer != NULL) {
+        consumer_on_reply(waiter->recipient);
+    }
     detach(waiter);
     buffer_free(&waiter->attempt);
 }
@@ -77,7 +85,8 @@ static void begin(struct waiter *waiter, enum waiter_state state) {
     step->shard = session_shard(waiter->session);
     step->is_write = command_is_write(command_view(buffer_slice(&step->command)).kind);
     step->returns_values = step->is_write;
-    step->outlasts_timeout = step->is_write && waiter_can_undo(waiter);
+    bool is_legacy = step->is_write && waiter_can_undo(waiter) && !waiter->has_receipt;
+    step->submit = is_legacy ? legacy_pop_submit : NULL;
 }
 
 static void encode_probe(struct wait_entry *entry, struct buffer *out) {
@@ -122,6 +131,12 @@ static void prepare_attempt(struct waiter *waiter) {
         struct command once = command_of(waiter, COMMAND_ONCE);
         once.flags = waiter->is_last_attempt ? 0 : COMMAND_FLAG_TENTATIVE;
         command_encode(&waiter->step.command, &once, args, 4);
+    } else if (waiter_can_undo(waiter) && session_access_may_write(&waiter->session->access) &&
+               !legacy_pops_are_needed(waiter->waiters)) {
+        const struct command pop = command_view(buffer_slice(&waiter->attempt));
+        consumer_begin_pop(waiter->session, &pop, waiter->blocking.with_receipt,
+                           &waiter->step.command);
+        waiter->has_receipt = true;
     } else {
         buffer_assign(&waiter->step.command, buffer_slice(&waiter->attempt));
     }
@@ -199,14 +214,32 @@ static void suspend(struct waiter *waiter) {
     waiter_schedule(waiter);
 }
 
-/* A stopping node that is already closing its connections leaves no time for a follow-up. */
-static bool must_put_back(const struct waiter *waiter) {
-    const struct session *session = waiter->session;
-    return waiter_can_undo(waiter) &&
-           (session->input_ended || (session->closing && waiter->waiters->is_stopping));
+static void end_receipt(struct waiter *waiter, const struct result *result) {
+    waiter->has_receipt = false;
+    if (result->kind == RESULT_ERROR || result_is_empty(result) || waiter_has_lost_client(waiter)) {
+        consumer_discard_pop(waiter->session, result);
+    } else {
+        consumer_deliver_pop(waiter->session);
+        waiter->recipient = waiter->session;
+    }
+}
+
+/* Other receipts are normally confirmed within seconds, so the client need not see the error. */
+static bool retry_if_receipts_are_full(struct waiter *waiter, const struct result *result) {
+    enum { RETRY_MS = 250, RETRIES_MAX = 40 };
+    if (result->kind != RESULT_ERROR || result->integer != REFUSAL_RECEIPTS_FULL ||
+        ++waiter->n_refused > RETRIES_MAX) {
+        return false;
+    }
+    waiter->retry_ms = session_host_now_ms(waiter->waiters->host) + RETRY_MS;
+    waiter->must_attempt = true;
+    mark_blocked(waiter);
+    suspend(waiter);
+    return true;
 }
 
 static void on_attempted(struct waiter *waiter, const struct result *result) {
+    waiter->n_refused = 0;
     waiter->has_stored_timeout = is_idempotent(waiter) && result_is_empty(result);
     if (result_is_empty(result) || (is_idempotent(waiter) && result->kind == RESULT_OK)) {
         for (unsigned i = 0; i < waiter->n_entries; i++) {
@@ -214,8 +247,7 @@ static void on_attempted(struct waiter *waiter, const struct result *result) {
         }
         mark_blocked(waiter);
         suspend(waiter);
-    } else if (must_put_back(waiter)) {
-        undo_start(waiter, result);
+    } else if (waiter_can_undo(waiter) && waiter_has_lost_client(waiter)) {
         suspend(waiter);
     } else {
         if (waiter_can_undo(waiter)) {
@@ -239,11 +271,16 @@ static bool on_done(struct call_step *step, struct session *session, const struc
     (void)session;
     step->needs_feed = false;
     waiter->first_index = waiter->first_index != 0 ? waiter->first_index : step->seen_index;
+    if (waiter->has_receipt) {
+        end_receipt(waiter, result);
+    }
+    if (retry_if_receipts_are_full(waiter, result)) {
+        return false;
+    }
     if (result->kind == RESULT_ERROR) {
         if (has_lost_stream(waiter, result->code)) {
             resp_write_error(out, "UNBLOCKED", "the stream key no longer exists");
         }
-        undo_report_unknown(waiter, result);
         detach(waiter);
     } else if (waiter->state == WAITER_ATTEMPTING) {
         on_attempted(waiter, result);
@@ -259,19 +296,7 @@ static bool on_done(struct call_step *step, struct session *session, const struc
 }
 
 static void on_abandoned(struct call_step *step) {
-    struct waiter *waiter = (struct waiter *)step;
-    waiter->waiters->n_abandoned += step->outlasts_timeout;
-    detach(waiter);
-}
-
-static void on_late_result(struct call_step *step, const struct result *result) {
-    struct waiter *waiter = (struct waiter *)step;
-    waiter->waiters->n_abandoned -= step->outlasts_timeout;
-    if (result->kind == RESULT_ERROR) {
-        undo_report_unknown(waiter, result);
-    } else if (step->outlasts_timeout && !result_is_empty(result)) {
-        undo_start(waiter, result);
-    }
+    detach((struct waiter *)step);
 }
 
 /* ---- idle waiters ---- */
@@ -339,6 +364,8 @@ static void advance(struct waiter *waiter, uint64_t now_ms) {
     if (waiter->session->closing || waiter->is_last_attempt || waiter->has_stored_timeout ||
         has_lost_project(waiter) || (is_late && !attempts)) {
         end_empty(waiter);
+    } else if (now_ms < waiter->retry_ms && !is_late) {
+        timers_start(&waiter->waiters->timers, &waiter->timer, waiter->retry_ms);
     } else if (attempts) {
         waiter->is_last_attempt = is_late;
         prepare_attempt(waiter);
@@ -365,11 +392,8 @@ static struct waiter *waiter_new(struct session *session, const struct blocking 
     struct waiter *waiter =
         mem_zalloc(1, sizeof *waiter + blocking->n_keys * sizeof waiter->entries[0]);
     uint64_t now_ms = session_host_now_ms(session->host);
-    waiter->step = (struct call_step){.done = on_done,
-                                      .release = release,
-                                      .on_abandoned = on_abandoned,
-                                      .on_late_result = on_late_result,
-                                      .blocks = true};
+    waiter->step = (struct call_step){
+        .done = on_done, .release = release, .on_abandoned = on_abandoned, .blocks = true};
     waiter->waiters = session->host->waiters;
     waiter->session = session;
     waiter->blocking = *blocking;
@@ -386,6 +410,7 @@ void waiter_start(struct call *call, const struct command *attempt, const struct
                   unsigned n_args, const struct blocking *blocking) {
     struct session *session = call->session;
     ASSERT(session->waiter == NULL && command_rules[blocking->probe].n_letters <= 2);
+    consumer_open(session);
     struct waiter *waiter = waiter_new(session, blocking);
     const struct command complete = call_with_project_and_token(session, attempt);
     command_encode(&waiter->attempt, &complete, args, n_args);
@@ -426,16 +451,21 @@ bool waiter_unblock(struct session *session, bool with_error) {
 
 struct waiters *waiters_new(struct session_host *host, uint64_t seed) {
     struct waiters *waiters = mem_alloc(sizeof *waiters);
-    *waiters = (struct waiters){.host = host, .seed = seed};
+    *waiters =
+        (struct waiters){.host = host,
+                         .seed = seed,
+                         .settlements = {.host = host, .timers = &waiters->timers, .seed = seed},
+                         .process = digest_bytes(seed, slice_of("receipts"))};
     list_init(&waiters->pending);
     list_init(&waiters->ready);
-    list_init(&waiters->undos);
+    list_init(&waiters->legacy.pops);
     return waiters;
 }
 
 void waiters_free(struct waiters *waiters) {
     if (waiters != NULL) {
-        undos_free(waiters);
+        legacy_pops_free(waiters);
+        settlements_free(&waiters->settlements);
         wait_queues_free(waiters);
         timers_free(&waiters->timers);
         mem_free(waiters);
@@ -485,5 +515,5 @@ bool waiters_prepare_stop(struct waiters *waiters, bool is_late) {
 }
 
 bool waiters_hold_elements(const struct waiters *waiters) {
-    return waiters->n_abandoned > 0 || !list_empty(&waiters->undos);
+    return settlements_delay_stop(&waiters->settlements) || legacy_pops_delay_stop(waiters);
 }

@@ -10,7 +10,7 @@
 #include "node/sessions/blocking/blocking.h"
 #include "node/sessions/call.h"
 
-/* `seed` should be random. */
+/* `seed` must be random, because it also tells this process's receipts from all others. */
 struct waiters *waiters_new(struct session_host *host, uint64_t seed);
 /* All sessions and operations must have ended. Accepts NULL. */
 void waiters_free(struct waiters *waiters);
@@ -23,7 +23,7 @@ unsigned waiters_count(const struct waiters *waiters);
  * act on the last one, so that their connections can be closed. With `is_late`, it ignores the pops
  * in flight, which are put back if they succeed after that. */
 bool waiters_prepare_stop(struct waiters *waiters, bool is_late);
-/* Whether stopping the node now could lose an element that was popped for a departed client. */
+/* Whether stopping the node now could lose or repeat an element of a closed connection. */
 bool waiters_hold_elements(const struct waiters *waiters);
 
 /* Starts a blocking command. The arguments are those of the attempt, and are copied. */

@@ -1,8 +1,9 @@
 /* Shared by the files in this directory. */
 #pragma once
 
-#include "node/sessions/blocking/timers.h"
-#include "node/sessions/blocking/waiters.h"
+#include "node/sessions/blocking/blocking.h"
+#include "node/sessions/blocking/settlements.h"
+#include "node/sessions/call.h"
 
 struct wait_queue;
 
@@ -13,10 +14,15 @@ struct waiters {
     struct hash_table queues;
     struct list_node pending; /* queues that wait_queues_serve() has to visit */
     struct list_node ready;   /* waiters that may have a next step */
-    struct list_node undos;
+    struct settlements settlements;
+    uint64_t process; /* These two make up the latest receipt ID. */
+    uint64_t last_receipt;
+    struct {
+        struct list_node pops;
+        uint64_t check_ms;
+    } legacy;             /* see legacy_pops.h */
     unsigned n_lingering; /* queues without waiters */
     unsigned n_blocked;
-    unsigned n_abandoned; /* attempts in flight that have to be undone if they succeed */
     bool is_stopping;
     uint64_t follow_up_until_ms; /* A client may still be recording the last popped element. */
 };
@@ -58,6 +64,11 @@ struct waiter {
     bool has_stored_timeout; /* ONCE has returned an empty result, which is final */
     bool fails_at_deadline;
 
+    bool has_receipt;          /* for the operation in flight */
+    unsigned n_refused;        /* consecutive attempts that found no room for their receipt */
+    uint64_t retry_ms;         /* after such an attempt */
+    struct session *recipient; /* of a reply with a receipt, or NULL */
+
     unsigned n_entries;
     struct wait_entry entries[];
 };
@@ -69,12 +80,19 @@ static inline void waiter_schedule(struct waiter *waiter) {
 
 /* ONCE keeps the result for the client's retry, so its elements must not be put back as well. */
 static inline bool waiter_can_undo(const struct waiter *waiter) {
-    return waiter->blocking.encode_undo != NULL && waiter->once.sequence == 0;
+    return waiter->blocking.with_receipt != 0 && waiter->once.sequence == 0;
 }
 
 /* A stopping node starts no pop that it would have to put back if the client left. */
 static inline bool waiter_is_paused(const struct waiter *waiter) {
     return waiter->waiters->is_stopping && waiter_can_undo(waiter);
+}
+
+/* A stopping node that is already closing its connections leaves no time for a follow-up. */
+static inline bool waiter_has_lost_client(const struct waiter *waiter) {
+    const struct session *session = waiter->session;
+    return session == NULL || session->input_ended ||
+           (session->closing && waiter->waiters->is_stopping);
 }
 
 /* wait_queue.c */
@@ -97,11 +115,3 @@ bool wait_queue_is_stream_gone(const struct wait_queue *queue);
 /* Schedules the waiters that should probe or make an attempt. */
 void wait_queues_serve(struct waiters *waiters);
 void wait_queues_free(struct waiters *waiters);
-
-/* undo.c */
-
-/* Returns the elements of a successful attempt to their key, and retries until that succeeds. */
-void undo_start(const struct waiter *waiter, const struct result *result);
-/* Logs a warning if this error may hide an attempt that should have been undone. */
-void undo_report_unknown(const struct waiter *waiter, const struct result *result);
-void undos_free(struct waiters *waiters);

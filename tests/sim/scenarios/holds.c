@@ -111,3 +111,18 @@ SCENARIO(held_writes_pause_their_project_at_the_gateway) {
         EXPECT_NEXT("OK", writers[i % CLIENTS]);
     }
 }
+
+SCENARIO(a_redelivered_pop_ends_the_hold) {
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3});
+    settle_levels();
+    struct node *leader = leader_of(0), *gateway = other_node(leader->id, 0);
+    EXPECT_ANSWER("1", gateway->id, "RPUSH jobs a");
+    EXPECT_ANSWER("OK", gateway->id, "CONFIG SET redeliver yes");
+    EXPECT_ANSWER("[jobs, a]", gateway->id, "BLPOP jobs 0");
+    node_kill(gateway, false);
+    run_for_ms(29700);
+    run_in_node(leader, begin_hold, leader);
+    EXPECT(hold.route != NULL);
+    UNTIL(shards_get(leader->server->shards, 0)->state.returned_elements == 1);
+    EXPECT(hold.route == NULL);
+}

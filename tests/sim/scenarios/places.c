@@ -13,6 +13,7 @@
 #include "tests/sim/places.h"
 #include "tests/sim/scenario.h"
 #include "tests/sim/thresholds.h"
+#include "tests/sim/upgrades.h"
 
 /* The shard under test. Shard 0 is unsuitable, because every node has it. */
 enum { SHARD = 1 };
@@ -698,12 +699,17 @@ static int64_t length_of_jobs(struct conn *conn) {
 }
 
 /* The gateway is the leader, a follower or a node without a replica. During its partition, the log
- * is truncated, the cached outcomes expire, and another gateway pops several megabytes. */
-SCENARIO_SEEDS(a_pop_in_flight_is_put_back_after_a_long_partition, 6) {
+ * is truncated, the cached outcomes expire, and another gateway pops several megabytes. With
+ * receipts, the other nodes also restart. The later seeds stay at feature level 5. */
+SCENARIO_SEEDS(a_pop_in_flight_is_put_back_after_a_long_partition, 9) {
     static const uint8_t value[8 * KIB];
-    bootstrap_placed((struct cluster_options){
-        .n_nodes = 4, .snapshot_log_bytes = 64 * KIB, .trailing_entries = 64});
-    settle_levels();
+    bool has_receipts = scenario_seed() <= 6;
+    upgrades_set_level(MACHINE_LEVEL_6);
+    bootstrap_placed((struct cluster_options){.n_nodes = 4,
+                                              .snapshot_log_bytes = 64 * KIB,
+                                              .trailing_entries = 64,
+                                              .upgrades = !has_receipts});
+    run_for_ms(3000);
     struct node *const gateways[] = {leader_of(SHARD), follower(), node_without_replica()};
     struct node *gateway = gateways[scenario_seed() % 3];
     bool has_replica = votes(gateway);
@@ -717,7 +723,7 @@ SCENARIO_SEEDS(a_pop_in_flight_is_put_back_after_a_long_partition, 6) {
     run_for_ms(100);
     partition_network(bit(gateway));
     lose_messages(NULL);
-    EXPECT(text_starts_with(conn_next_reply(worker), "UNCERTAIN"));
+    EXPECT_NEXT("gone", worker);
     EXPECT_OF("[c]", other, "LRANGE jobs 0 -1");
     for (unsigned i = 0; i < 300; i++) {
         conn_send_value(other, slice_make(value, sizeof value), "RPUSH busy");
@@ -725,7 +731,14 @@ SCENARIO_SEEDS(a_pop_in_flight_is_put_back_after_a_long_partition, 6) {
         conn_send(other, "BLPOP busy 0");
         EXPECT(text_starts_with(conn_next_reply(other), "[busy"));
     }
+    for (unsigned id = 1; id <= 4 && has_receipts; id++) {
+        if (id != gateway->id) {
+            node_kill(cluster_node(id), true);
+            node_start(cluster_node(id));
+        }
+    }
     run_for_ms(45000);
+    other = connect_to_shard(other_node(gateway->id, 0), SHARD);
     partition_network(0);
     UNTIL(length_of_jobs(other) == 2);
     UNTIL(!has_replica ||
@@ -737,6 +750,30 @@ SCENARIO_SEEDS(a_pop_in_flight_is_put_back_after_a_long_partition, 6) {
     partition_network(0);
     run_for_ms(10000);
     EXPECT_OF("[b, c]", other, "LRANGE jobs 0 -1");
+}
+
+/* The result is too large for the cache of outcomes, so the gateway never learns it. */
+SCENARIO_SEEDS(a_large_pop_without_a_replica_survives_an_election, 2) {
+    static const uint8_t value[700 * KIB];
+    bootstrap_placed((struct cluster_options){.n_nodes = 4});
+    settle_levels();
+    struct node *gateway = node_without_replica();
+    struct conn *worker = connect_to_shard(gateway, SHARD);
+    struct conn *other = connect_to_shard(follower(), SHARD);
+    EXPECT_OF("1", worker, "RPUSH jobs a");
+    for (unsigned i = 0; i < 2; i++) {
+        conn_send_value(worker, slice_make(value, sizeof value), "RPUSH jobs");
+        EXPECT_NEXT(i == 0 ? "2" : "3", worker);
+    }
+    EXPECT_OF("[jobs, a]", worker, "BLPOP jobs 0");
+    starved = gateway->id;
+    lose_messages(is_for_starved);
+    conn_send(worker, "BLMPOP 0 1 jobs LEFT COUNT 2");
+    UNTIL(length_of_jobs(other) == 0);
+    node_kill(leader_of(SHARD), false);
+    lose_messages(NULL);
+    EXPECT(text_starts_with(conn_next_reply(worker), "UNCERTAIN"));
+    UNTIL(length_of_jobs(other) == 2);
 }
 
 /* --- reads and the change feed on a node without a replica ------------------------------------ */

@@ -118,33 +118,3 @@ TEST_WITH(a_new_project_does_not_see_late_reports_of_the_old_one, setup_project,
     assert_int_equal(figure(1, USAGE_STORED_BYTES, 1), 0);
     assert_int_equal(figure(2, USAGE_READS, 1), 0);
 }
-
-static void put_back(const char *database, uint64_t popped_index) {
-    struct command command = {.kind = COMMAND_LIST_PUT_BACK,
-                              .project = slice_of(database),
-                              .token = COMMAND_TOKEN_SERVICE};
-    struct buffer write = {0};
-    command_encode(&write, &command, (struct slice[]){slice_of("jobs"), slice_of("job")}, 2);
-    command.kind = COMMAND_PUT_BACK;
-    begin();
-    batch_add(&f.batch, &command, (struct slice[]){SLICE_U64(popped_index), buffer_slice(&write)},
-              2);
-    apply_only();
-    buffer_free(&write);
-}
-
-TEST_WITH(the_record_of_a_deletion_keeps_popped_elements_out, setup_project, teardown) {
-    const char *const databases[] = {"p", "\4\3p"};
-    for (unsigned i = 0; i < 2; i++) {
-        uint64_t popped_index = machine_state(f.machine).applied_index;
-        put_back(databases[i], popped_index);
-        assert_int_equal(machine_state(f.machine).keys, 2);
-        delete_project();
-        begin();
-        set("p", "k", "v");
-        apply_only();
-        put_back(databases[i], popped_index);
-        expect_result(0, RESULT_ERROR);
-        assert_int_equal(machine_state(f.machine).keys, 1);
-    }
-}

@@ -1,13 +1,12 @@
 /* Blocking commands, with the results, disconnects and timeouts in orders that a test of real nodes
  * cannot arrange. There is no change feed, so the waiters poll. */
 #include "base/prng.h"
+#include "node/sessions/blocking/consumer.h"
 #include "node/sessions/blocking/timers.h"
 #include "node/sessions/blocking/waiters.h"
 #include "tests/unit/node/sessions/session_fixture.h"
 
 #define POPPED "*2\r\n$1\r\nq\r\n$3\r\njob\r\n"
-
-enum { POPPED_INDEX = 42 };
 
 static int setup(void **state) {
     (void)state;
@@ -17,9 +16,16 @@ static int setup(void **state) {
     return 0;
 }
 
+static int setup_level_5(void **state) {
+    setup(state);
+    t.host.level = t.status.level = MACHINE_LEVEL_5;
+    return 0;
+}
+
 static int teardown(void **state) {
     int result = session_fixture_end(state);
     assert_int_equal(waiters_count(t.host.waiters), 0);
+    t.now_ms += 1000;
     assert_false(waiters_hold_elements(t.host.waiters));
     waiters_free(t.host.waiters);
     return result;
@@ -47,11 +53,12 @@ static void complete_probe(unsigned i, int64_t available) {
 
 static void complete_pop(unsigned i) {
     struct result result = {0};
-    assert_int_equal(command_of(i).kind, COMMAND_LMPOP);
+    assert_int_equal(command_of(i).kind, t.status.level == MACHINE_LEVEL_5
+                                             ? COMMAND_LMPOP
+                                             : COMMAND_LMPOP_WITH_RECEIPT);
     result_begin_array(&result, 2);
     result_add_bulk(&result, slice_of("q"));
     result_add_bulk(&result, slice_of("job"));
-    t.ops[i]->seen_index = POPPED_INDEX;
     complete(i, result);
     run_after(0);
 }
@@ -65,13 +72,114 @@ static void begin_pop(const char *input) {
 }
 
 static void assert_put_back(unsigned i) {
-    const struct command outer = command_of(i);
-    assert_int_equal(outer.kind, COMMAND_PUT_BACK);
-    assert_int_equal(bytes_get_u64(arg_of(&outer, 0).data), POPPED_INDEX);
-    const struct command undo = command_view(arg_of(&outer, 1));
-    assert_int_equal(undo.kind, COMMAND_LIST_PUT_BACK);
-    assert_true(slice_equal(arg_of(&undo, 1), slice_of("job")));
+    const struct command write = command_of(i);
+    assert_int_equal(write.kind, COMMAND_LIST_PUT_BACK);
+    assert_true(slice_equal(arg_of(&write, 1), slice_of("job")));
     assert_true(waiters_hold_elements(t.host.waiters));
+}
+
+static void assert_settles(unsigned i, uint64_t attempt, enum delivery delivery) {
+    assert_int_equal(t.n_ops, i + 1);
+    const struct command write = command_of(i);
+    assert_int_equal(write.kind, COMMAND_SETTLE_RECEIPTS);
+    assert_int_equal(write.n_args, 3);
+    assert_int_equal(bytes_get_u64(arg_of(&write, 1).data), attempt);
+    assert_int_equal(bytes_get_u64(arg_of(&write, 2).data), delivery);
+    assert_true(waiters_hold_elements(t.host.waiters));
+}
+
+static void reset_connection(void) {
+    consumer_close(t.session, 0, DELIVERY_UNKNOWN);
+    session_free(t.session);
+    t.session = NULL;
+    run_after(100);
+}
+
+static void deliver(const char *input) {
+    begin_pop(input);
+    complete_pop(1);
+    assert_memory_equal(sent(), POPPED, strlen(POPPED));
+}
+
+static void run_seconds(unsigned seconds) {
+    for (unsigned i = 0; i < 10 * seconds; i++) {
+        run_after(100);
+    }
+}
+
+TEST_WITH(a_busy_worker_needs_no_extra_writes, setup, teardown) {
+    feed("BLPOP q 0\r\n");
+    complete_probe(0, 100);
+    run_after(0);
+    for (unsigned i = 1; i <= 5; i++) {
+        complete_pop(i);
+        assert_string_equal(sent(), POPPED);
+        run_after(500);
+        feed(i < 5 ? "BLPOP q 0\r\n" : "PING\r\n");
+    }
+    run_after(200);
+    run_after(100);
+    assert_settles(6, 5, DELIVERY_CONFIRMED);
+}
+
+TEST_WITH(a_pipelined_command_confirms_nothing, setup, teardown) {
+    deliver("BLPOP q 0\r\nPI");
+    feed("NG\r\n");
+    reset_connection();
+    assert_settles(2, 1, DELIVERY_UNKNOWN);
+}
+
+static size_t one_byte(void *data) {
+    (void)data;
+    return 1;
+}
+
+TEST_WITH(nothing_confirms_an_unacknowledged_reply, setup, teardown) {
+    t.host.unacknowledged_bytes = one_byte;
+    deliver("BLPOP q 0\r\n");
+    run_seconds(10);
+    feed("PING\r\n");
+    session_input_end(t.session);
+    reset_connection();
+    assert_settles(2, 1, DELIVERY_UNKNOWN);
+}
+
+static bool has_no_leader(void *data, unsigned shard) {
+    (void)data;
+    (void)shard;
+    return false;
+}
+
+TEST_WITH(silence_during_an_outage_confirms_nothing, setup, teardown) {
+    t.host.port.reaches_leader = has_no_leader;
+    deliver("BLPOP q 0\r\n");
+    run_seconds(5);
+    run_after(100);
+    assert_settles(2, 1, DELIVERY_UNKNOWN);
+}
+
+TEST_WITH(a_reply_without_its_last_byte_is_undelivered, setup, teardown) {
+    begin_pop("BLPOP q 0\r\n");
+    complete_pop(1);
+    session_sent(t.session, strlen(POPPED) - 1);
+    reset_connection();
+    assert_settles(2, 1, DELIVERY_FAILED);
+}
+
+TEST_WITH(a_pop_in_flight_is_canceled_until_that_succeeds, setup, teardown) {
+    begin_pop("BLPOP q 0\r\n");
+    reset_connection();
+    assert_settles(2, 1, DELIVERY_CANCELED);
+    complete_error(2, ERROR_UNCERTAIN, "no answer");
+    run_after(1000);
+    assert_settles(3, 1, DELIVERY_CANCELED);
+}
+
+TEST_WITH(an_uncertain_pop_is_canceled, setup, teardown) {
+    begin_pop("BLPOP q 0\r\n");
+    complete_error(1, ERROR_UNCERTAIN, "the result was too large to keep");
+    run_after(0);
+    assert_settles(2, 1, DELIVERY_CANCELED);
 }
 
 TEST_WITH(a_timeout_waits_for_the_pop_in_flight, setup, teardown) {
@@ -120,7 +228,7 @@ TEST_WITH(a_shutdown_puts_back_a_pop_that_ends_too_late, setup, teardown) {
     run_after(0);
     assert_false(session_is_finished(t.session));
     complete_pop(1);
-    assert_put_back(2);
+    assert_settles(2, 1, DELIVERY_FAILED);
     assert_string_equal(sent(), "");
     assert_true(session_is_finished(t.session));
 }
@@ -151,7 +259,7 @@ TEST_WITH(a_paused_pop_over_http_fails_instead_of_timing_out, setup, teardown) {
     assert_string_equal(sent(), "-NOLEADER this node is shutting down\r\n");
 }
 
-TEST_WITH(a_pop_is_undone_after_a_reset_until_that_succeeds, setup, teardown) {
+TEST_WITH(a_pop_is_undone_after_a_reset_until_that_succeeds, setup_level_5, teardown) {
     begin_pop("BLPOP q 0\r\n");
     session_free(t.session);
     t.session = NULL;
@@ -171,12 +279,12 @@ TEST_WITH(a_pipelined_command_does_not_hide_the_end_of_input, setup, teardown) {
     assert_true(session_wants_read(t.session));
     session_input_end(t.session);
     complete_pop(1);
-    assert_put_back(2);
+    assert_settles(2, 1, DELIVERY_FAILED);
     assert_string_equal(sent(), "");
     assert_true(session_is_finished(t.session));
 }
 
-TEST_WITH(an_overdue_pop_fails_and_is_undone_later, setup, teardown) {
+TEST_WITH(an_overdue_pop_fails_and_is_undone_later, setup_level_5, teardown) {
     begin_pop("BLPOP q 0\r\n");
     t.ops[1]->on_overdue(t.ops[1]);
     assert_memory_equal(sent(), "-UNCERTAIN", 10);
