@@ -1,6 +1,7 @@
-// Times BullMQ's calls on a large backlog, and checks their effects. It clears the database.
+// Times calls of BullMQ and Bull Board on a large backlog, and checks their effects. It clears the
+// database.
 //
-//     node bullmq_large.mjs PORT JOBS [CALL ...]      prints {CALL: MILLISECONDS}
+//     node bullmq_large.mjs PORT JOBS [CALL | GROUP ...]      prints {CALL: MILLISECONDS}
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createRequire } from 'node:module';
@@ -11,67 +12,183 @@ const Redis = require('ioredis');
 
 const [, , port, jobs, ...chosen] = process.argv;
 const total = Number(jobs);
+const children = Math.ceil(total / 5);
 const connection = { host: '127.0.0.1', port: Number(port) };
 const redis = new Redis(connection);
 const queue = new Queue('large', { connection });
 
-/**
- * Stores jobs as BullMQ does, which is much faster than running them.
- * @param {string} state
- */
-async function fill(state) {
-  for (let first = 0; first < total; first += 1000) {
-    const ids = Array.from({ length: Math.min(1000, total - first) }, (_, i) => `job-${first + i}`);
-    const pipeline = redis.pipeline();
-    ids.forEach((id) => pipeline.hset(queue.toKey(id), {
-      name: 'job', data: JSON.stringify(id.padEnd(100)), opts: '{}', timestamp: 1, delay: 0, priority: 0,
-    }));
-    if (state === 'wait') pipeline.lpush(queue.toKey(state), ids);
-    else pipeline.zadd(queue.toKey(state), ids.flatMap((id, i) => [1 + first + i, id]));
-    for (const [error] of await pipeline.exec()) assert.ifError(error);
+// ---- backlogs ----
+
+// Stores jobs as BullMQ does, which is much faster than running them.
+const STORE_JOBS = `
+  local prefix, state, kind = ARGV[1], ARGV[2], ARGV[3]
+  local ids, scored = {}, {}
+  local function store(id, ...)
+    redis.call('HSET', prefix .. id, 'name', 'job', 'data', string.format('"%-99s"', id), 'opts', '{}',
+               'timestamp', 1, 'delay', 0, 'priority', 0, ...)
+  end
+  for i = ARGV[4], ARGV[5] do
+    local id, other = 'job-' .. i, redis.sha1hex(i):sub(1, 16)
+    if kind == 'deduplicated' then
+      store(id, 'deid', other)
+      redis.call('SET', prefix .. 'de:' .. other, id)
+    elseif kind == 'children' then
+      store(id, 'parentKey', prefix .. 'parent')
+      store('parent')
+      redis.call('SADD', prefix .. 'parent:dependencies', prefix .. id)
+      redis.call('ZADD', prefix .. 'waiting-children', 1, 'parent')
+    elseif kind ~= 'members' then
+      store(id)
+    end
+    table.insert(ids, id)
+    table.insert(scored, i)
+    table.insert(scored, id)
+  end
+  if kind == 'orphans' then return end
+  if state == 'wait' or state == 'active' then return redis.call('LPUSH', prefix .. state, unpack(ids)) end
+  return redis.call('ZADD', prefix .. state, unpack(scored))`;
+
+/** @typedef {{state: string, kind?: string, count?: number}} Backlog */
+
+/** @param {Backlog} backlog */
+async function fill({ state, kind = 'plain', count = total }) {
+  await redis.flushdb();
+  for (let first = 1; first <= count; first += 2000) {
+    await redis.eval(STORE_JOBS, 0, queue.toKey(''), state, kind, first, Math.min(first + 1999, count));
   }
 }
 
-async function completeOne() {
-  const worker = new Worker(queue.name, async () => {}, { connection, removeOnComplete: { count: 10 } });
-  worker.on('failed', () => assert.fail('the job ran, but is recorded as failed'));
-  await Promise.all([once(worker, 'completed'), queue.add('job', {})]);
+// ---- calls ----
+
+/** @param {Promise<unknown[]>} list */
+async function returnsAll(list) {
+  assert.equal((await list).length, total);
+}
+
+/** @param {'completed' | 'failed'} outcome */
+async function finishOne(outcome) {
+  const options = { connection, removeOnComplete: { count: 10 }, removeOnFail: { count: 10 } };
+  const worker = new Worker(queue.name, async () => assert.equal(outcome, 'completed'), options);
+  worker.on('failed', () => assert.equal(outcome, 'failed', 'the job ran, but is recorded as failed'));
+  await Promise.all([once(worker, outcome), queue.add('job', {})]);
   await worker.close(true);
 }
 
 async function addFlow() {
   const flows = new FlowProducer({ connection });
   const job = { name: 'job', queueName: queue.name };
-  await flows.add({ ...job, children: new Array(Math.ceil(total / 5)).fill(job) });
+  await flows.add({ ...job, children: new Array(children).fill(job) });
   await flows.close();
 }
 
+/** A sliding-window rate limiter drops all but its ten latest requests. */
+function trimWindow() {
+  const script = "redis.call('ZREMRANGEBYSCORE', KEYS[1], 0, ARGV[1]) return redis.call('ZCARD', KEYS[1])";
+  return redis.eval(script, 1, queue.toKey('completed'), 5 * total);
+}
+
+async function addAndProcess() {
+  const worker = new Worker(queue.name, null, { connection });
+  await Promise.all(Array.from({ length: 50 }, async () => {
+    for (let i = 0; i < 20; i++) {
+      await queue.add('job', {});
+      await (await worker.getNextJob('token')).moveToCompleted('done', 'token', false);
+    }
+  }));
+  await worker.close(true);
+  assert.equal(await queue.getCompletedCount(), 1000);
+}
+
+/** These calls count or search the backlog, or change one job in it. */
+async function inspect() {
+  await queue.pause();
+  await queue.resume();
+  await returnsAll(queue.getRanges(['waiting'], 0, -1));
+  assert.equal(await queue.count(), total);
+  assert.deepEqual(await queue.getCountsPerPriority([0]), { 0: total });
+  assert.match(await queue.exportPrometheusMetrics(), new RegExp(`"waiting"} ${total}`));
+  assert.equal(await queue.getJobState('job-1'), 'waiting');
+  await queue.updateJobProgress('job-1', 50);
+  assert.equal(await queue.addJobLog('job-1', 'a line'), 1);
+  assert.equal(await queue.remove('job-1'), 1);
+  await (await queue.getJob('job-2')).changePriority({ priority: 1 });
+  await queue.upsertJobScheduler('yearly', { pattern: '0 0 1 1 *' });
+  assert.ok(await queue.removeJobScheduler('yearly'));
+  await queue.trimEvents(1);
+}
+
 /**
- * The state of the backlog, the call, and how many jobs have that state afterward.
- * @type {Record<string, [string, () => Promise<unknown>, number]>}
+ * Loads the queue's page in Bull Board, and sends the requests of these buttons.
+ * @param {...string} buttons
  */
-const calls = {
-  getJobs: ['wait', async () => assert.equal((await queue.getJobs(['waiting'])).length, total), total],
-  drain: ['wait', () => queue.drain(), 0],
-  clean: ['completed', () => queue.clean(0, 0, 'completed'), 0],
-  cleanWaiting: ['wait', () => queue.clean(0, 0, 'wait'), 0],
-  removeOnComplete: ['completed', completeOne, 10],
-  retryJobs: ['failed', () => queue.retryJobs(), 0],
-  promoteJobs: ['delayed', () => queue.promoteJobs(), 0],
-  obliterate: ['wait', () => queue.obliterate(), 0],
-  flow: ['wait', addFlow, total + Math.ceil(total / 5)],
+async function press(...buttons) {
+  const { BullMQAdapter } = require('@bull-board/api/bullMQAdapter');
+  const serverAdapter = new (require('@bull-board/express').ExpressAdapter)();
+  require('@bull-board/api').createBullBoard({ queues: [new BullMQAdapter(queue)], serverAdapter });
+  const server = serverAdapter.getRouter().listen(0, '127.0.0.1');
+  await once(server, 'listening');
+  const reads = ['redis/stats', `queues?activeQueue=${queue.name}&status=latest`];
+  for (const path of [...reads, ...buttons.map((button) => `queues/${queue.name}/${button}`)]) {
+    const method = reads.includes(path) ? 'GET' : 'PUT';
+    const response = await fetch(`http://127.0.0.1:${server.address().port}/api/${path}`, { method });
+    assert.ok(response.ok, `${path}: ${await response.text()}`);
+  }
+  server.close();
+}
+
+/**
+ * Each call has its backlog, its function, and the number of jobs that remain in the backlog's state.
+ * @type {Record<string, Record<string, [Backlog, () => Promise<unknown>, number]>>}
+ */
+const groups = {
+  common: {
+    getJobs: [{ state: 'wait' }, () => returnsAll(queue.getJobs(['waiting'])), total],
+    drain: [{ state: 'wait' }, () => queue.drain(), 0],
+    clean: [{ state: 'completed' }, () => queue.clean(0, 0, 'completed'), 0],
+    cleanWaiting: [{ state: 'wait' }, () => queue.clean(0, 0, 'wait'), 0],
+    removeOnComplete: [{ state: 'completed' }, () => finishOne('completed'), 10],
+    retryJobs: [{ state: 'failed' }, () => queue.retryJobs(), 0],
+    promoteJobs: [{ state: 'delayed' }, () => queue.promoteJobs(), 0],
+    obliterate: [{ state: 'wait' }, () => queue.obliterate(), 0],
+    flow: [{ state: 'wait', count: 0 }, addFlow, children],
+    trim: [{ state: 'completed', kind: 'members', count: 5 * total + 10 }, trimWindow, 10],
+  },
+  other: {
+    inspect: [{ state: 'wait' }, inspect, total - 2],
+    addBulk: [{ state: 'wait', count: 0 }, () => queue.addBulk(new Array(total).fill({ name: 'job' })), total],
+    getFailed: [{ state: 'failed' }, () => returnsAll(queue.getFailed()), total],
+    drainDelayed: [{ state: 'delayed' }, () => queue.drain(true), 0],
+    drainDeduplicated: [{ state: 'wait', kind: 'deduplicated' }, () => queue.drain(), 0],
+    drainChildren: [{ state: 'wait', kind: 'children' }, () => queue.drain(), 0],
+    removeParent: [{ state: 'wait', kind: 'children', count: children }, () => queue.remove('parent'), 0],
+    cleanActive: [{ state: 'active' }, () => queue.clean(0, 0, 'active'), 0],
+    cleanPrioritized: [{ state: 'prioritized' }, () => queue.clean(0, 0, 'prioritized'), 0],
+    removeOnFail: [{ state: 'failed' }, () => finishOne('failed'), 10],
+    removeOrphanedJobs: [{ state: 'wait', kind: 'orphans' }, async () => assert.equal(await queue.removeOrphanedJobs(), total), 0],
+    addAndProcess: [{ state: 'wait', count: 10 * total }, addAndProcess, 10 * total],
+  },
+  board: {
+    boardEmpty: [{ state: 'wait' }, () => press('pause', 'resume', 'job-1/clean', 'empty'), 0],
+    boardClean: [{ state: 'delayed' }, () => press('job-1/promote', 'clean/delayed'), 0],
+    boardRetry: [{ state: 'failed' }, () => press('job-1/retry', 'retry/failed'), 0],
+    boardPromote: [{ state: 'delayed' }, () => press('promote'), 0],
+    boardObliterate: [{ state: 'completed' }, () => press('pause', 'obliterate'), 0],
+  },
 };
 
+const calls = Object.assign({}, ...Object.values(groups));
 /** @type {Record<string, number>} */
 const durations = {};
-for (const name of chosen.length > 0 ? chosen : Object.keys(calls)) {
-  const [state, call, remaining] = calls[name];
-  await redis.flushdb();
-  await fill(state);
-  const started = performance.now();
-  await call();
-  durations[name] = performance.now() - started;
-  assert.equal(await queue.getJobCountByTypes(state), remaining, name);
+for (const word of chosen.length > 0 ? chosen : ['common']) {
+  for (const name of word in groups ? Object.keys(groups[word]) : [word]) {
+    const [backlog, call, remaining] = calls[name];
+    await fill(backlog);
+    console.error(`calling ${name}`);
+    const started = performance.now();
+    await call();
+    durations[name] = performance.now() - started;
+    assert.equal(await queue.getJobCountByTypes(backlog.state), remaining, name);
+  }
 }
 await redis.flushdb();
 await Promise.all([queue.close(), redis.quit()]);
