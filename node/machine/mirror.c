@@ -171,6 +171,13 @@ bool mirror_execute(struct mirror *mirror, const struct command *command, struct
            ERROR_NONE;
 }
 
+bool mirror_peek(struct mirror *mirror, const struct command *command, struct result *result) {
+    const struct budget budget = mirror->machine->keyspace.budget;
+    bool has_run = mirror_execute(mirror, command, result);
+    mirror->machine->keyspace.budget = budget;
+    return has_run;
+}
+
 int64_t mirror_growth(const struct mirror *mirror) {
     return (int64_t)mirror->database->used_bytes - TOTAL_BASE;
 }

@@ -40,6 +40,8 @@ void mirror_begin_script(struct mirror *mirror);
 /* Changed keys get VERSION_PENDING. Returns false if the command was aborted or lacked a page. The
  * rows that it has used are then invalid. */
 bool mirror_execute(struct mirror *mirror, const struct command *command, struct result *result);
+/* Does the same for a read, without charging the script's budget. */
+bool mirror_peek(struct mirror *mirror, const struct command *command, struct result *result);
 /* Returns by how much the commands have changed the database's quota usage. */
 int64_t mirror_growth(const struct mirror *mirror);
 uint64_t mirror_memory(const struct mirror *mirror);

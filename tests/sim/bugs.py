@@ -76,7 +76,7 @@ BUGS: dict[str, tuple[str, ...]] = {
     "wrong-guess-counts": (
         "a script that has guessed a row wrongly is not discarded",
         "scenario/not_return_a_wrong_guess", "node/sandbox/engine/working_set.c",
-        "        discard_from(set, row->guessed_by);\n", ""),
+        "        discard_from(set, row->guess->script);\n", ""),
     "last-due-time": (
         "a project is skipped until its last queue is due instead of its earliest",
         "scenario/earliest_job_of_many_queues", "node/machine/exec/due_queues.c",

@@ -45,7 +45,8 @@ __attribute__((noinline)) static void limit_cache(struct keyspace *keyspace) {
     }
 }
 
-/* A miss is not cached while entries are applied, because the key is usually written next. */
+/* A miss is not cached while entries are applied, because the key is usually written next.
+ * The misses of a large request would only displace other rows. */
 static inline enum error_code find_stored(struct keyspace *keyspace, const struct project *project,
                                           struct slice key, struct memtable_row **cached,
                                           struct error *error) {
@@ -60,8 +61,9 @@ static inline enum error_code find_stored(struct keyspace *keyspace, const struc
         limit_cache(keyspace);
     }
     keyspace_count_work(keyspace, REPLAY_LOOKUP_US, 0);
-    enum error_code code = lsm_get(keyspace->lsm, internal_key_of(project, key),
-                                   !keyspace->is_applying, cached, error);
+    bool caches_miss = !keyspace->is_applying && keyspace->n_lookups < MANY_LOOKUPS;
+    enum error_code code =
+        lsm_get(keyspace->lsm, internal_key_of(project, key), caches_miss, cached, error);
     if (*cached == NULL || !(*cached)->is_unchecked) {
         return code;
     }
@@ -276,7 +278,9 @@ void row_put(struct keyspace *keyspace, struct project *project, const struct ke
         .exists = true,
         .type = key->type,
         .expires_at_ms = key->expires_at_ms,
-        .hash = digest_row(project->seed, old->name, key->type, value, key->expires_at_ms),
+        .hash = keyspace->is_mirror
+                    ? 0
+                    : digest_row(project->seed, old->name, key->type, value, key->expires_at_ms),
         .size = value.size,
         .version = key->version,
     };

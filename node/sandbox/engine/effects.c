@@ -78,9 +78,10 @@ static uint32_t put_watches(struct buffer *out, const struct working_set *set, b
     for (struct batch_row *row = set->touched; row != NULL; row = row->next_touched) {
         bool checks_version = needs_version_check(row);
         if (checks_version || (is_replay && row->may_expire)) {
-            buffer_put_bytes(out, row->name.key);
+            buffer_put_bytes(out, batch_row_name(row).key);
             buffer_put_bytes(out, SLICE_U64(VERSION_PENDING));
-            row->watch_at = checks_version ? out->size - sizeof(uint64_t) : row->watch_at;
+            row->watch_at =
+                checks_version ? (uint32_t)(out->size - sizeof(uint64_t)) : row->watch_at;
             n++;
         }
     }
@@ -91,8 +92,8 @@ static uint32_t put_watches(struct buffer *out, const struct working_set *set, b
 /* Adds the command that produces the key's final state, or returns false if none is needed. */
 static bool put_final_state(struct effects *effects, const struct working_set *set,
                             const struct batch_row *key) {
-    const struct script_row row = mirror_get(set->mirror, key->name);
-    const struct slice words[] = {key->name.key, row.value};
+    const struct script_row row = mirror_get(set->mirror, batch_row_name(key));
+    const struct slice words[] = {batch_row_name(key).key, row.value};
     struct command command = {.project = effects->project, .token = effects->token};
     if (!row.exists && !key->was_present) {
         return false;
@@ -160,7 +161,8 @@ void effects_end_script(struct effects *effects, struct working_set *set,
 void effects_end_batch(struct effects *effects, struct working_set *set) {
     struct buffer *out = &effects->frame;
     working_set_verify(set);
-    for (const struct batch_row *row = set->all; row != NULL; row = row->next) {
+    for (uint32_t i = 0; i < set->table.count; i++) {
+        const struct batch_row *row = set->table.rows[i];
         if (row->watch_at != 0) {
             bytes_put_u64(out->data + row->watch_at, row->version);
         }

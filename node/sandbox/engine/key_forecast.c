@@ -13,12 +13,36 @@ struct forecast_id {
 
 void key_forecast_clear(struct key_forecast *forecast) {
     buffer_free(&forecast->reply);
+    buffer_free(&forecast->reference);
+    buffer_free(&forecast->read);
     mem_free(forecast->ids);
     hash_table_free(&forecast->by_text);
     *forecast = (struct key_forecast){0};
 }
 
-void key_forecast_observe(struct key_forecast *forecast, const struct result *result) {
+static struct slice key_of(const struct command *command) {
+    struct reader args = reader_make(command->args);
+    return command_next_arg(&args);
+}
+
+static void observe_string(struct key_forecast *forecast, const struct command *command,
+                           struct slice text) {
+    struct key_pattern pattern;
+    if (text.size > 0 && text.size <= ID_BYTES_MAX && !command_is_write(command->kind) &&
+        command_rules[command->kind].args[0] == 'k' &&
+        key_forecast_match(forecast, key_of(command), &pattern)) {
+        buffer_assign(&forecast->reference, text);
+        forecast->read.size = 0;
+        command_copy(&forecast->read, command);
+    }
+}
+
+void key_forecast_observe(struct key_forecast *forecast, const struct command *command,
+                          const struct result *result) {
+    if (result->kind == RESULT_BULK) {
+        observe_string(forecast, command, buffer_slice(&result->data));
+        return;
+    }
     struct reader reply = reader_make(buffer_slice(&result->data));
     uint8_t tag = result->kind == RESULT_ELEMENT ? reader_u8(&reply) : RESULT_TAG_NIL;
     bool is_list = result->kind == RESULT_ARRAY || tag == RESULT_TAG_ARRAY || tag == RESULT_TAG_SET;
@@ -82,13 +106,43 @@ bool key_forecast_match(struct key_forecast *forecast, struct slice key,
     return false;
 }
 
-bool key_forecast_build(const struct key_forecast *forecast, const struct key_pattern *pattern,
-                        uint32_t position, struct buffer *key) {
-    if (position >= forecast->n_ids) {
-        return false;
+bool key_forecast_match_reference(struct key_forecast *forecast, struct slice key,
+                                  struct key_pattern *source, struct key_pattern *pattern) {
+    struct slice text = buffer_slice(&forecast->reference);
+    for (size_t end = key.size; text.size > 0 && end >= text.size; end--) {
+        size_t start = end - text.size;
+        if ((end == key.size || key.data[end] == SEPARATOR) &&
+            (start == 0 || key.data[start - 1] == SEPARATOR) &&
+            slice_equal(slice_make(key.data + start, text.size), text)) {
+            const struct command read = command_view(buffer_slice(&forecast->read));
+            *pattern = (struct key_pattern){.prefix = slice_make(key.data, start),
+                                            .suffix = slice_make(key.data + end, key.size - end)};
+            return key_forecast_match(forecast, key_of(&read), source);
+        }
     }
+    return false;
+}
+
+struct command key_forecast_read(const struct key_forecast *forecast, struct slice key,
+                                 struct buffer *args) {
+    struct command read = command_view(buffer_slice(&forecast->read));
+    struct reader others = reader_make(read.args);
+    (void)command_next_arg(&others);
+    buffer_put_bytes(args, key);
+    buffer_append_slice(args, others.rest);
+    read.args = buffer_slice(args);
+    return read;
+}
+
+bool key_pattern_fill(const struct key_pattern *pattern, struct slice id, struct buffer *key) {
     buffer_assign(key, pattern->prefix);
-    buffer_append_slice(key, forecast->ids[position].text);
+    buffer_append_slice(key, id);
     buffer_append_slice(key, pattern->suffix);
     return key->size > 0 && key->size <= LIMIT_KEY_SIZE;
+}
+
+bool key_forecast_build(const struct key_forecast *forecast, const struct key_pattern *pattern,
+                        uint32_t position, struct buffer *key) {
+    return position < forecast->n_ids &&
+           key_pattern_fill(pattern, forecast->ids[position].text, key);
 }

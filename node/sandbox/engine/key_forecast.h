@@ -2,7 +2,10 @@
  *
  * Such a script typically reads a list of IDs, and then builds keys such as "jobs:ID:logs" from
  * each. If a key contains an element of the latest long reply, the neighboring elements will
- * probably appear in the same place. A wrong forecast only fetches rows in vain. */
+ * probably appear in the same place.
+ *
+ * The script may also read a *reference* from each of those keys, such as the ID of a job's parent,
+ * and build further keys from it. A wrong forecast only fetches rows in vain. */
 #pragma once
 
 #include "base/hash_table.h"
@@ -14,6 +17,8 @@ struct key_forecast {
     struct forecast_id *ids;
     uint32_t n_ids;
     struct hash_table by_text; /* built on first use */
+    struct buffer reference;   /* the latest short string that was read from a key with an ID */
+    struct buffer read;        /* the encoded command that returned it */
 };
 
 struct key_pattern {
@@ -22,11 +27,21 @@ struct key_pattern {
     uint32_t position; /* of the key's own ID in the list */
 };
 
-/* Remembers the result if it is a long list. */
-void key_forecast_observe(struct key_forecast *forecast, const struct result *result);
+/* Remembers the result if it is a long list or a possible reference. */
+void key_forecast_observe(struct key_forecast *forecast, const struct command *command,
+                          const struct result *result);
 /* Returns false if the key contains no ID. The pattern points into the key. */
 bool key_forecast_match(struct key_forecast *forecast, struct slice key,
                         struct key_pattern *pattern);
+/* Returns false unless the key contains the latest reference. `source` is then the pattern of the
+ * key from which it was read. */
+bool key_forecast_match_reference(struct key_forecast *forecast, struct slice key,
+                                  struct key_pattern *source, struct key_pattern *pattern);
+/* Returns the command that reads the reference from another key. It points into `args`. */
+struct command key_forecast_read(const struct key_forecast *forecast, struct slice key,
+                                 struct buffer *args);
+/* Sets `key` to the pattern with this ID. Returns false if that is not a valid key. */
+bool key_pattern_fill(const struct key_pattern *pattern, struct slice id, struct buffer *key);
 /* Sets `key` for the ID at `position`. Returns false if there is no such ID or no valid key. */
 bool key_forecast_build(const struct key_forecast *forecast, const struct key_pattern *pattern,
                         uint32_t position, struct buffer *key);

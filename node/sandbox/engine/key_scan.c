@@ -21,7 +21,7 @@ static struct filter filter_of(const struct command *command) {
 }
 
 static bool is_changed_key(const struct batch_row *row) {
-    return row != NULL && row->is_changed && row->name.space == ROW_OF_KEY;
+    return row != NULL && row->is_changed && row->space == ROW_OF_KEY;
 }
 
 /* The shard still lists a key that has expired by the script's time, but not by its own clock. */
@@ -35,7 +35,7 @@ static bool was_listed(const struct batch_row *row, const struct filter *filter)
 
 static bool is_listed(const struct working_set *set, const struct batch_row *row,
                       const struct filter *filter) {
-    const struct script_row now = mirror_get(set->mirror, row->name);
+    const struct script_row now = mirror_get(set->mirror, batch_row_name(row));
     return now.exists && (filter->type == KEY_ANY || filter->type == now.type);
 }
 
@@ -54,10 +54,11 @@ static void merge_keys(const struct working_set *set, const struct filter *filte
             count++;
         }
     }
-    for (const struct batch_row *row = set->all; row != NULL && is_last; row = row->next) {
+    for (uint32_t i = 0; i < set->table.count && is_last; i++) {
+        const struct batch_row *row = set->table.rows[i];
         if (is_changed_key(row) && !was_listed(row, filter) && is_listed(set, row, filter) &&
-            glob_match(filter->pattern, row->name.key, false)) {
-            result_add_bulk(result, row->name.key);
+            glob_match(filter->pattern, batch_row_name(row).key, false)) {
+            result_add_bulk(result, batch_row_name(row).key);
             count++;
         }
     }
@@ -93,9 +94,11 @@ void key_scan_run(struct working_set *set, const struct command *command, struct
     if (result->kind == RESULT_ARRAY) {
         merge(set, command, result);
     } else if (result->kind == RESULT_INTEGER) {
-        for (const struct batch_row *row = set->all; row != NULL; row = row->next) {
+        for (uint32_t i = 0; i < set->table.count; i++) {
+            const struct batch_row *row = set->table.rows[i];
             if (is_changed_key(row)) {
-                result->integer += mirror_get(set->mirror, row->name).exists - row->existed;
+                result->integer +=
+                    mirror_get(set->mirror, batch_row_name(row)).exists - row->existed;
             }
         }
     }

@@ -1,7 +1,6 @@
 #include "node/sandbox/engine/working_set.h"
 
 #include "base/crc32c.h"
-#include "base/mem.h"
 #include "node/machine/keyspace/pages.h"
 
 enum {
@@ -19,36 +18,12 @@ enum {
 
 /* ---- the table ---- */
 
-static uint32_t hash_of(struct row_name name) {
-    return crc32c(name.space, name.key.data, name.key.size);
-}
-
-static struct batch_row *find(const struct working_set *set, struct row_name name, uint32_t hash) {
-    HASH_EACH_MATCH(struct batch_row, row, &set->rows, node, hash) {
-        if (row->name.space == name.space && slice_equal(row->name.key, name.key)) {
-            return row;
-        }
-    }
-    return NULL;
-}
-
 static struct batch_row *find_or_add(struct working_set *set, struct row_name name) {
-    uint32_t hash = hash_of(name);
-    struct batch_row *row = find(set, name, hash);
-    if (row == NULL) {
-        row = mem_alloc(sizeof *row + name.key.size);
-        *row = (struct batch_row){.next = set->all,
-                                  .name = {name.space, slice_make(row->key, name.key.size)}};
-        memcpy(row->key, name.key.data, name.key.size);
-        hash_table_insert(&set->rows, &row->node, hash);
-        set->all = row;
-    }
-    return row;
+    return row_table_find_or_add(&set->table, name);
 }
 
 struct batch_row *working_set_find(const struct working_set *set, struct slice key) {
-    const struct row_name name = {ROW_OF_KEY, key};
-    return find(set, name, hash_of(name));
+    return row_table_find(&set->table, (struct row_name){ROW_OF_KEY, key});
 }
 
 static void discard_from(struct working_set *set, uint32_t script) {
@@ -72,40 +47,45 @@ static bool has_expired(const struct working_set *set, const struct script_row *
  * an ID that the mirror has invented is always wrong, and a page that a command needs always
  * exists. */
 static void guess(struct working_set *set, struct batch_row *row, uint32_t argument) {
-    struct script_row kept = mirror_get(set->mirror, row->name);
+    struct script_row kept = mirror_get(set->mirror, batch_row_name(row));
     if (has_expired(set, &kept)) {
         kept = (struct script_row){0};
-        mirror_put(set->mirror, row->name, &kept);
+        mirror_put(set->mirror, batch_row_name(row), &kept);
     }
     if (kept.value.size > GUESS_BYTES || mirror_has_own_id(&kept) ||
-        (row->name.space == ROW_OF_PAGE && !kept.exists)) {
+        (row->space == ROW_OF_PAGE && !kept.exists)) {
         return;
     }
     enum { ARGUMENTS = 8 };
     const uint64_t parts[] = {set->site, argument < ARGUMENTS ? argument : ARGUMENTS, kept.exists,
-                              row->name.space};
-    row->site = crc32c(0, parts, sizeof parts) % WORKING_SET_SITES;
-    script_row_encode(&row->guess, &kept);
-    if (set->trust[row->site] >= TRUST_NEEDED) {
+                              row->space};
+    struct buffer encoded = {0};
+    script_row_encode(&encoded, &kept);
+    row->guess = row_table_allocate(&set->table, sizeof *row->guess + encoded.size);
+    *row->guess = (struct row_guess){.site = crc32c(0, parts, sizeof parts) % WORKING_SET_SITES,
+                                     .script = set->script,
+                                     .size = encoded.size};
+    memcpy(row->guess->encoded, encoded.data, encoded.size);
+    buffer_free(&encoded);
+    if (set->trust[row->guess->site] >= TRUST_NEEDED) {
         row->state = ROW_GUESSED;
-        row->guessed_by = set->script;
         set->n_guesses++;
     }
 }
 
 static void verify_guess(struct working_set *set, struct batch_row *row,
                          const struct script_row *actual) {
-    struct reader reader = reader_make(buffer_slice(&row->guess));
+    struct reader reader = reader_make(slice_make(row->guess->encoded, row->guess->size));
     const struct script_row kept = script_row_read(&reader);
     bool is_right = !row->is_too_new && kept.exists == actual->exists &&
                     kept.type == actual->type && kept.expires_at_ms == actual->expires_at_ms &&
                     slice_equal(kept.value, actual->value);
-    int trust = set->trust[row->site] + (is_right ? 1 : -TRUST_MAX);
-    set->trust[row->site] = (int16_t)(trust < TRUST_MIN   ? TRUST_MIN
-                                      : trust > TRUST_MAX ? TRUST_MAX
-                                                          : trust);
+    int trust = set->trust[row->guess->site] + (is_right ? 1 : -TRUST_MAX);
+    set->trust[row->guess->site] = (int16_t)(trust < TRUST_MIN   ? TRUST_MIN
+                                             : trust > TRUST_MAX ? TRUST_MAX
+                                                                 : trust);
     if (row->state == ROW_GUESSED && !is_right) {
-        discard_from(set, row->guessed_by);
+        discard_from(set, row->guess->script);
     }
     set->n_guesses -= row->state == ROW_GUESSED;
 }
@@ -123,12 +103,13 @@ static void load(struct working_set *set, struct batch_row *row, struct reader *
         actual = (struct script_row){0};
     }
     row->is_too_new = index != set->index && actual.version > set->index &&
-                      (row->name.space == ROW_OF_PAGE || mirror_has_pages(&actual));
-    if (row->guess.size > 0) {
+                      (row->space == ROW_OF_PAGE || mirror_has_pages(&actual));
+    if (row->guess != NULL) {
         verify_guess(set, row, &actual);
     }
-    if (!row->is_changed) {
-        mirror_put(set->mirror, row->name, &actual);
+    row->is_unmirrored = row->is_forecast && !actual.exists && !row->is_changed;
+    if (!row->is_changed && !row->is_unmirrored) {
+        mirror_put(set->mirror, batch_row_name(row), &actual);
     }
     row->state = ROW_LOADED;
     row->version = actual.version;
@@ -149,14 +130,17 @@ static void load_all(struct working_set *set, struct slice names, struct reader 
  * the `extra` names as fit. */
 static void fetch(struct working_set *set, struct slice extra) {
     struct buffer names = {0}, answer = {0};
+    unsigned n_wanted = 0;
     bool takes_many = (set->flags & SCRIPT_BATCH_LEVEL_5) != 0;
     for (const struct batch_row *row = set->wanted; row != NULL && names.size < SCRIPT_NAMES_BYTES;
          row = takes_many ? row->next_wanted : NULL) {
-        row_name_encode(&names, row->name);
+        row_name_encode(&names, batch_row_name(row));
+        n_wanted++;
     }
+    size_t extra_at = names.size;
     struct reader list = reader_make(extra);
     for (struct row_name name; names.size < SCRIPT_NAMES_BYTES && row_name_next(&list, &name);) {
-        if (find(set, name, hash_of(name)) == NULL) {
+        if (row_table_find(&set->table, name) == NULL) {
             row_name_encode(&names, name);
         }
     }
@@ -165,7 +149,11 @@ static void fetch(struct working_set *set, struct slice extra) {
     uint64_t index = reader_u64(&rows);
     set->is_held = reader_u8(&rows) != 0;
     ASSERT(rows.rest.size > 0);
-    load_all(set, buffer_slice(&names), &rows, index);
+    for (; n_wanted > 0 && rows.rest.size > 0; n_wanted--) {
+        load(set, set->wanted, &rows, index);
+        set->wanted = set->wanted->next_wanted;
+    }
+    load_all(set, slice_make(names.data + extra_at, names.size - extra_at), &rows, index);
     while (set->wanted != NULL && set->wanted->state == ROW_LOADED) {
         set->wanted = set->wanted->next_wanted;
     }
@@ -190,33 +178,65 @@ static bool queue_row_fetch(struct working_set *set, struct batch_row *row) {
     return true;
 }
 
-/* Queues the keys of neighboring IDs, or returns false if the key has no ID. A script never gets
- * more than twice the keys that it has used. */
+/* Repeats the forecast's latest read on the key of another ID, and replaces `key` with the key that
+ * the script would build from the reply. */
+static bool follow_reference(struct working_set *set, const struct key_pattern *pattern,
+                             struct buffer *key) {
+    struct buffer args = {0};
+    struct result result = {0};
+    const struct command read = key_forecast_read(&set->forecast, buffer_slice(key), &args);
+    set->is_peeking = true;
+    bool is_built = mirror_peek(set->mirror, &read, &result) && result.kind == RESULT_BULK &&
+                    key_pattern_fill(pattern, buffer_slice(&result.data), key);
+    set->is_peeking = false;
+    buffer_free(&args);
+    result_free(&result);
+    return is_built;
+}
+
+/* Queues the keys of neighboring IDs, or with a `reference`, the keys that those refer to. A script
+ * gets at most about twice the keys that it has used. */
+static void queue_neighbors(struct working_set *set, const struct key_pattern *pattern,
+                            const struct key_pattern *reference) {
+    struct buffer key = {0}, keys = {0};
+    for (uint32_t i = 1;
+         i < FORECAST_KEYS && i <= set->n_touched / 8 &&
+         set->n_forecast + i <= 2 * set->n_touched && keys.size < SCRIPT_NAMES_BYTES;
+         i++) {
+        if (key_forecast_build(&set->forecast, pattern, pattern->position ^ i, &key) &&
+            (reference == NULL || follow_reference(set, reference, &key))) {
+            row_table_prefetch(&set->table, (struct row_name){ROW_OF_KEY, buffer_slice(&key)});
+            buffer_put_bytes(&keys, buffer_slice(&key));
+        }
+    }
+    for (struct reader list = reader_make(buffer_slice(&keys)); list.rest.size > 0;) {
+        struct batch_row *row =
+            find_or_add(set, (struct row_name){ROW_OF_KEY, reader_bytes(&list)});
+        if (queue_row_fetch(set, row)) {
+            row->is_forecast = true;
+            set->n_forecast++;
+        }
+    }
+    buffer_free(&key);
+    buffer_free(&keys);
+}
+
+/* Returns false if the key does not belong to a loop over many IDs. No command may be running. */
 static bool fetch_ahead(struct working_set *set, struct slice key) {
-    struct key_pattern pattern;
-    struct buffer other = {0};
-    if (!key_forecast_match(&set->forecast, key, &pattern) ||
+    struct key_pattern pattern, reference;
+    bool has_id = key_forecast_match(&set->forecast, key, &pattern);
+    if ((!has_id && !key_forecast_match_reference(&set->forecast, key, &pattern, &reference)) ||
         mirror_memory(set->mirror) > WORKING_SET_BYTES / 4 * 3) {
         return false;
     }
-    for (uint32_t i = 1;
-         i < FORECAST_KEYS && i <= set->n_touched / 8 && set->n_forecast < 2 * set->n_touched;
-         i++) {
-        if (key_forecast_build(&set->forecast, &pattern, pattern.position ^ i, &other)) {
-            const struct row_name name = {ROW_OF_KEY, buffer_slice(&other)};
-            set->n_forecast += queue_row_fetch(set, find_or_add(set, name));
-        }
-    }
-    buffer_free(&other);
+    queue_neighbors(set, &pattern, has_id ? NULL : &reference);
     return true;
 }
 
 /* A loop over many IDs does not guess, because one exception would waste the whole run. */
 static void queue_fetch_or_guess(struct working_set *set, struct batch_row *row,
                                  uint32_t argument) {
-    bool is_in_loop = row->state == ROW_UNKNOWN && row->name.space == ROW_OF_KEY &&
-                      fetch_ahead(set, row->name.key);
-    if (queue_row_fetch(set, row) && set->site != 0 && !is_in_loop) {
+    if (queue_row_fetch(set, row) && set->site != 0 && !row->is_forecast) {
         guess(set, row, argument);
     }
 }
@@ -225,7 +245,8 @@ static void queue_fetch_or_guess(struct working_set *set, struct batch_row *row,
  * blocks of page numbers. */
 static void read_ahead(struct working_set *set, const struct batch_row *row) {
     uint64_t id, number;
-    if (++set->page_misses > READ_AHEAD_AFTER && page_key_decode(row->name.key, &id, &number)) {
+    if (++set->page_misses > READ_AHEAD_AFTER &&
+        page_key_decode(batch_row_name(row).key, &id, &number)) {
         unsigned bits = set->page_misses - READ_AHEAD_AFTER;
         uint64_t size = UINT64_C(1) << (bits < READ_AHEAD_BITS ? bits : READ_AHEAD_BITS);
         for (uint64_t i = 1; i < size; i++) {
@@ -240,7 +261,7 @@ static void read_ahead(struct working_set *set, const struct batch_row *row) {
 
 static void touch(struct working_set *set, struct batch_row *row) {
     const struct script_row kept = row->is_changed || row->state == ROW_GUESSED
-                                       ? mirror_get(set->mirror, row->name)
+                                       ? mirror_get(set->mirror, batch_row_name(row))
                                        : (struct script_row){.exists = row->existed};
     row->is_touched = true;
     row->was_present = kept.exists;
@@ -254,6 +275,9 @@ static void touch(struct working_set *set, struct batch_row *row) {
 static bool before_lookup(void *data, struct row_name name) {
     struct working_set *set = data;
     struct batch_row *row = find_or_add(set, name);
+    if (set->is_peeking) {
+        return row->state == ROW_LOADED && !row->is_too_new && !row->is_unmirrored;
+    }
     queue_fetch_or_guess(set, row, 0);
     if (name.space == ROW_OF_PAGE && row->state == ROW_WANTED) {
         read_ahead(set, row);
@@ -261,6 +285,10 @@ static bool before_lookup(void *data, struct row_name name) {
     while (row->state == ROW_WANTED) {
         fetch(set, set->unread_names);
         set->unread_names = (struct slice){0};
+    }
+    if (row->is_unmirrored) {
+        row->is_unmirrored = false;
+        mirror_put(set->mirror, name, &(struct script_row){0});
     }
     if (name.space == ROW_OF_KEY && !row->is_touched) {
         touch(set, row);
@@ -289,17 +317,43 @@ static void on_change(void *data, struct row_name name, bool is_string) {
     }
 }
 
+static struct batch_row *request_key(struct working_set *set, struct slice key, uint32_t argument) {
+    struct batch_row *row = find_or_add(set, (struct row_name){ROW_OF_KEY, key});
+    if (row->state == ROW_UNKNOWN) {
+        row->is_forecast = fetch_ahead(set, key);
+        queue_fetch_or_guess(set, row, argument);
+    }
+    return row;
+}
+
 /* The keys of one command share a round trip. */
-static void prefetch_later_keys(struct working_set *set, const struct command *command) {
+static void request_keys(struct working_set *set, const struct command *command) {
     const struct command_rule *rule = &command_rules[command->kind];
     struct reader args = reader_make(command->args);
-    (void)command_next_arg(&args);
-    for (uint32_t i = 1; i < command->n_args; i++) {
-        const struct row_name name = {ROW_OF_KEY, command_next_arg(&args)};
+    for (uint32_t i = 0; i < command->n_args; i++) {
+        struct slice arg = command_next_arg(&args);
         if (command_arg_letter(rule, i) == 'k') {
-            queue_fetch_or_guess(set, find_or_add(set, name), i);
+            (void)request_key(set, arg, i);
         }
     }
+}
+
+/* Does the same for a DELETE, and drops later keys that are known to be missing. Job queues delete
+ * several optional keys with each job. */
+static void request_deleted_keys(struct working_set *set, struct command *command) {
+    struct reader args = reader_make(command->args);
+    set->needed.size = 0;
+    for (uint32_t i = 0; args.rest.size > 0; i++) {
+        struct slice key = command_next_arg(&args);
+        struct batch_row *row = request_key(set, key, i);
+        if (i > 0 && row->is_unmirrored && !row->is_touched) {
+            touch(set, row);
+            command->n_args--;
+        } else {
+            buffer_put_bytes(&set->needed, key);
+        }
+    }
+    command->args = buffer_slice(&set->needed);
 }
 
 void working_set_execute(struct working_set *set, const struct command *command, uint64_t site,
@@ -312,12 +366,17 @@ void working_set_execute(struct working_set *set, const struct command *command,
     set->has_changed = false;
     set->kind = command->kind;
     set->deleted.size = 0;
-    prefetch_later_keys(set, command);
-    if (!working_set_is_valid(set) || !mirror_execute(set->mirror, command, result)) {
+    struct command reduced = *command;
+    if (command->kind == COMMAND_DELETE) {
+        request_deleted_keys(set, &reduced);
+    } else {
+        request_keys(set, command);
+    }
+    if (!working_set_is_valid(set) || !mirror_execute(set->mirror, &reduced, result)) {
         working_set_discard_script(set);
         result_set_error(result, ERROR_BUSY, "the script has to run again");
     }
-    key_forecast_observe(&set->forecast, result);
+    key_forecast_observe(&set->forecast, command, result);
 }
 
 /* ---- lifecycle ---- */
@@ -359,14 +418,8 @@ void working_set_begin_script(struct working_set *set, uint32_t position) {
 }
 
 bool working_set_end_batch(struct working_set *set) {
-    while (set->all != NULL) {
-        struct batch_row *row = set->all;
-        set->all = row->next;
-        buffer_free(&row->guess);
-        mem_free(row);
-    }
-    hash_table_free(&set->rows);
-    set->rows = (struct hash_table){0};
+    row_table_free(&set->table);
+    buffer_free(&set->needed);
     key_forecast_clear(&set->forecast);
     buffer_free(&set->deleted);
     set->wanted = NULL;

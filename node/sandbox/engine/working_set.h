@@ -12,54 +12,14 @@
  * keys too. Its first round trip waits until the previous batch is applied. */
 #pragma once
 
-#include "base/hash_table.h"
 #include "node/machine/mirror.h"
 #include "node/sandbox/engine/key_forecast.h"
 #include "node/sandbox/engine/port.h"
+#include "node/sandbox/engine/row_table.h"
 
 enum {
     WORKING_SET_SITES = 4096,
     WORKING_SET_BYTES = 256 << 20 /* Commands fail once the mirror exceeds this size. */
-};
-
-enum row_state {
-    ROW_UNKNOWN,
-    ROW_WANTED,  /* The next round trip fetches it. */
-    ROW_GUESSED, /* The same, but scripts already use it. */
-    ROW_LOADED
-};
-
-struct batch_row {
-    struct hash_node node;
-    struct batch_row *next; /* in working_set.all */
-    struct batch_row *next_wanted;
-    struct batch_row *next_touched;
-    struct row_name name;
-    enum row_state state;
-
-    /* The shard's row. */
-    uint64_t version;
-    bool existed;
-    uint8_t type;
-    bool is_too_new;  /* It may not match the collection's other rows, which were read earlier. */
-    bool is_pinned;   /* It was read while other writes are held, and has no expiry time. */
-    bool is_replayed; /* A write has looked it up, and may do so again on the replicas. */
-
-    struct buffer guess; /* the encoded row that a guess uses or would have used */
-    unsigned site;
-    uint32_t guessed_by; /* the script's position in the batch */
-
-    bool is_changed; /* by any script of the batch */
-    size_t watch_at; /* where its version is in the batch's results, or 0 if it is not watched */
-
-    /* Its state within the current script. */
-    bool is_touched;
-    bool is_set; /* Its value was written, or it was removed. */
-    bool is_expiry_changed;
-    bool was_present; /* when the script first used it */
-    bool may_expire;  /* An earlier script had left it with an expiry time. */
-
-    uint8_t key[];
 };
 
 struct working_set {
@@ -72,8 +32,7 @@ struct working_set {
     unsigned flags;            /* enum script_batch_flags */
     uint64_t index;            /* of its first read, or of the entry that it overlaps */
     struct slice unread_names; /* If it came without rows, the first miss fetches these too. */
-    struct hash_table rows;
-    struct batch_row *all;
+    struct row_table table;
     struct batch_row *wanted;
     bool is_held;       /* See ROWS in node/scripts/messages.h. */
     unsigned n_guesses; /* that are not verified yet */
@@ -92,6 +51,8 @@ struct working_set {
     uint64_t site; /* 0 if it must not guess */
     enum command_kind kind;
     struct buffer deleted; /* the keys that a DELETE has removed, u32+ each */
+    struct buffer needed;  /* the keys of a DELETE that may exist, u32+ each */
+    bool is_peeking;       /* It runs for the forecast, and not for the script. */
     bool has_changed;
     unsigned page_misses;
 };

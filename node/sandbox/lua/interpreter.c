@@ -1,5 +1,3 @@
-#include <stdlib.h>
-
 #include "base/mem.h"
 #include "node/sandbox/lua/interpreter_internal.h"
 #include "node/sandbox/lua/string_hash.h"
@@ -19,15 +17,10 @@ static const char chunk_name[] = "@user_script";
 
 static void *allocate(void *data, void *old, size_t old_size, size_t size) {
     struct interpreter *interpreter = data;
-    if (size == 0) {
-        free(old);
-        interpreter->memory -= old_size;
-        return NULL;
-    }
     bool fits =
         size <= old_size || size - old_size <= interpreter->memory_max - interpreter->memory;
-    void *fresh = fits ? realloc(old, size) : NULL;
-    if (fresh != NULL) {
+    void *fresh = fits ? block_pool_resize(&interpreter->pool, old, old_size, size) : NULL;
+    if (fresh != NULL || size == 0) {
         interpreter->memory += size - old_size;
     } else {
         stage_note_limit(interpreter->stage);
@@ -46,6 +39,7 @@ static int set_up(lua_State *lua) {
 static void open_state(struct interpreter *interpreter) {
     if (interpreter->lua != NULL) {
         lua_close(interpreter->lua);
+        block_pool_reset(&interpreter->pool);
     }
     interpreter->memory = 0;
     interpreter->n_functions = 0;
@@ -247,7 +241,7 @@ void interpreter_seed(struct interpreter *interpreter, uint64_t seed) {
 }
 
 bool interpreter_trim(struct interpreter *interpreter) {
-    bool is_large = interpreter->memory > IDLE_MEMORY;
+    bool is_large = interpreter->memory > IDLE_MEMORY || interpreter->pool.used_bytes > IDLE_MEMORY;
     if (is_large) {
         open_state(interpreter);
     }
@@ -258,6 +252,7 @@ struct interpreter *interpreter_new(struct stage *stage, size_t memory_max) {
     struct interpreter *interpreter = mem_zalloc(1, sizeof *interpreter);
     interpreter->stage = stage;
     interpreter->memory_max = memory_max;
+    block_pool_init(&interpreter->pool);
     open_state(interpreter);
     return interpreter;
 }

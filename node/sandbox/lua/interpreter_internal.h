@@ -5,11 +5,13 @@
 #include <lua.h>
 #include <lualib.h>
 
+#include "node/sandbox/lua/block_pool.h"
 #include "node/sandbox/lua/interpreter.h"
 
 struct interpreter {
     lua_State *lua;
     struct stage *stage;
+    struct block_pool pool;
     size_t memory; /* bytes allocated by Lua */
     size_t memory_max;
     unsigned n_functions; /* compiled scripts in the cache */

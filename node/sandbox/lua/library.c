@@ -27,6 +27,11 @@ bool library_load(lua_State *lua, struct slice text, const char *name) {
     return status == 0;
 }
 
+static int string_dump(lua_State *lua) {
+    stage_note_limit(interpreter_of(lua)->stage);
+    return luaL_error(lua, "string.dump is not supported, because bytecode cannot be loaded");
+}
+
 /* The generator of POSIX's drand48(). */
 static lua_Number next_random(struct interpreter *interpreter) {
     interpreter->random = (interpreter->random * 0x5DEECE66DULL + 0xB) & 0xffffffffffffULL;
@@ -333,11 +338,7 @@ static void add_library(lua_State *lua, const char *name) {
 static void replace_function(lua_State *lua, const char *library, const char *name,
                              lua_CFunction function) {
     lua_getglobal(lua, library);
-    if (function != NULL) {
-        lua_pushcfunction(lua, function);
-    } else {
-        lua_pushnil(lua);
-    }
+    lua_pushcfunction(lua, function);
     lua_setfield(lua, -2, name);
     lua_pop(lua, 1);
 }
@@ -380,7 +381,7 @@ static void open_libraries(lua_State *lua) {
     open_library(lua, "bit", luaopen_bit);
     replace_function(lua, LUA_MATHLIBNAME, "random", math_random);
     replace_function(lua, LUA_MATHLIBNAME, "randomseed", math_randomseed);
-    replace_function(lua, LUA_STRLIBNAME, "dump", NULL);
+    replace_function(lua, LUA_STRLIBNAME, "dump", string_dump);
     protect_strings(lua);
     guard_bit(lua);
 }

@@ -1,4 +1,5 @@
 /* Implements the `redis` table of the scripting API. */
+#include <math.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -18,10 +19,13 @@ int library_error(lua_State *lua, const char *text, bool raises) {
 /* Most numbers are counts and timestamps, for which printf() would dominate the cost of a call. */
 static void push_number_text(lua_State *lua, lua_Number number) {
     char text[NUMBER_TEXT];
-    if (number >= 1 && number < 1e17 && number == (lua_Number)(int64_t)number) {
+    if (fabs(number) >= 1 && fabs(number) < 1e17 && number == (lua_Number)(int64_t)number) {
         size_t at = sizeof text;
-        for (int64_t rest = (int64_t)number; rest > 0; rest /= 10) {
+        for (int64_t rest = (int64_t)fabs(number); rest > 0; rest /= 10) {
             text[--at] = (char)('0' + rest % 10);
+        }
+        if (number < 0) {
+            text[--at] = '-';
         }
         lua_pushlstring(lua, text + at, sizeof text - at);
     } else {
