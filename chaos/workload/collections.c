@@ -1,8 +1,19 @@
-/* Lists, hashes, sets, sorted sets and streams of many pages. Each project has two keys of one
- * type. */
+/* Lists, hashes, sets, sorted sets and streams of many pages. Each unit of the history is a
+ * database with two keys of one type. Some commands run in scripts, which must behave the same. */
 #include "chaos/check/collection_commands.h"
 #include "chaos/workload/load.h"
 #include "chaos/workload/once.h"
+
+enum { DATABASES = 4 }; /* per project, so that their scripts share a queue */
+
+static const char plain_script[] = "return redis.pcall(unpack(ARGV))";
+/* Other clients would miss the key if only some of these writes took effect. */
+static const char moving_script[] = "local reply = redis.pcall(unpack(ARGV)) "
+                                    "if redis.call('COPY', KEYS[1], 'copy') == 1 then "
+                                    "  redis.call('DEL', KEYS[1]) "
+                                    "  redis.call('RENAME', 'copy', KEYS[1]) "
+                                    "end "
+                                    "return reply";
 
 struct session {
     uint32_t unit;
@@ -61,13 +72,30 @@ static void record_completion(struct client *client, enum op_kind kind) {
     buffer_free(&reply);
 }
 
+/* Returns the words that precede a command. Scripts fetch or guess keys that are not declared. */
+static struct words draw_script(struct client *client, const char *key, bool is_write) {
+    const char *verb = is_write || client_below(client, 2) == 0 ? "EVAL" : "EVAL_RO";
+    switch (client_below(client, 8)) {
+    case 0:
+        return words_make(4, (const char *const[]){"EVAL", moving_script, "1", key});
+    case 1:
+        return words_make(4, (const char *const[]){verb, plain_script, "1", key});
+    case 2:
+    case 3:
+        return words_make(3, (const char *const[]){verb, plain_script, "0"});
+    default:
+        return (struct words){0};
+    }
+}
+
 /* Most writes are idempotent, because each unknown outcome multiplies the states to search. */
 static void execute(struct client *client, uint32_t unit, struct collection_command command) {
     char project[64];
     struct buffer text = {0};
-    struct words words = {0};
     bool is_write = !op_kind_is_read(command.kind);
-    project_name(client->group, unit, project, sizeof project);
+    struct words words = draw_script(client, command.key, is_write);
+    project_name(client->group, unit / DATABASES, project, sizeof project);
+    link_select(client->link, unit % DATABASES);
     collection_expand(&text, command.text);
     for (struct slice rest = buffer_slice(&text); rest.size > 0;) {
         struct slice word = slice_cut(&rest, ' ');
@@ -93,7 +121,7 @@ static void step_collections(struct client *client) {
     execute(client, unit, collection_draw(&client->prng, unit % COLLECTION_TYPES));
 }
 
-/* Reads both keys of every project that was ever used. */
+/* Reads both keys of every database that was ever used. */
 static void finish_collections(struct client *client) {
     uint32_t n = 2 * arena_units(client->group);
     for (uint32_t i = client->index; i < n; i += client->group->n_clients) {

@@ -18,6 +18,7 @@ struct link {
     enum ikv_level level;
     uint32_t max_stale_ms;
     ikv_project *projects[PROJECTS]; /* a ring of recently used projects */
+    unsigned databases[PROJECTS];
     unsigned n_projects;
     /* Over RESP. */
     const struct link_nodes *nodes;
@@ -25,6 +26,9 @@ struct link {
     redisContext *context;
     char project[96]; /* the connection's current project */
     char consistency[160];
+    unsigned selected; /* the connection's current database */
+    /* Both. */
+    unsigned database;
     uint32_t timeout_ms;
 };
 
@@ -101,12 +105,17 @@ void link_set_level(struct link *link, const char *level) {
     (void)snprintf(link->consistency, sizeof link->consistency, "%s", level != NULL ? level : "");
 }
 
+void link_select(struct link *link, unsigned database) {
+    link->database = database;
+}
+
 static void disconnect(struct link *link) {
     if (link->context != NULL) {
         redisFree(link->context);
         link->context = NULL;
     }
     link->project[0] = '\0';
+    link->selected = 0;
 }
 
 void link_free(struct link *link) {
@@ -145,7 +154,8 @@ void link_move(struct link *link) {
 
 static ikv_project *library_project(struct link *link, const char *name) {
     for (unsigned i = 0; i < PROJECTS; i++) {
-        if (link->projects[i] != NULL && strcmp(ikv_project_name(link->projects[i]), name) == 0) {
+        if (link->projects[i] != NULL && link->databases[i] == link->database &&
+            strcmp(ikv_project_name(link->projects[i]), name) == 0) {
             return link->projects[i];
         }
     }
@@ -154,6 +164,13 @@ static ikv_project *library_project(struct link *link, const char *name) {
     link->projects[at] = NULL;
     (void)ikv_project_open(link->client, name, NULL, link->level, link->max_stale_ms,
                            &link->projects[at]);
+    link->databases[at] = link->database;
+    if (link->database != 0 && link->projects[at] != NULL) {
+        ikv_project *opened = link->projects[at];
+        link->projects[at] = NULL;
+        (void)ikv_project_select(opened, link->database, &link->projects[at]);
+        ikv_project_close(opened);
+    }
     return link->projects[at];
 }
 
@@ -304,6 +321,20 @@ static void set_consistency(struct link *link, struct answer *answer) {
     resp_call(link, &words, answer);
 }
 
+static bool select_database(struct link *link, struct answer *answer) {
+    char number[16];
+    (void)snprintf(number, sizeof number, "%u", link->database);
+    const struct words words = words_make(2, (const char *const[]){"SELECT", number});
+    resp_call(link, &words, answer);
+    if (answer->outcome != ANSWER_OK) {
+        answer->outcome = ANSWER_FAIL;
+        link_move(link);
+        return false;
+    }
+    link->selected = link->database;
+    return true;
+}
+
 /* Connects and selects the project. On failure, fills *answer and returns false before the command
  * is sent. */
 static bool resp_ready(struct link *link, const char *project, struct answer *answer) {
@@ -342,7 +373,7 @@ static bool resp_ready(struct link *link, const char *project, struct answer *an
         }
         (void)snprintf(link->project, sizeof link->project, "%s", project);
     }
-    return true;
+    return link->selected == link->database || select_database(link, answer);
 }
 
 static void resp_transaction(struct link *link, const char *project, const struct words *commands,

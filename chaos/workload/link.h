@@ -49,6 +49,8 @@ void link_move(struct link *link);
 void link_move_to(struct link *link, unsigned node);
 /* Sets the arguments of CONSISTENCY for the next RESP connection. */
 void link_set_level(struct link *link, const char *level);
+/* Selects the database of the following commands, which is initially 0. */
+void link_select(struct link *link, unsigned database);
 
 /* Runs a command on the project's keys. A read with an unknown outcome gets ANSWER_FAIL. */
 void link_command(struct link *link, const char *project, const struct words *words, bool is_write,
