@@ -23,46 +23,52 @@ static struct reader writes_of(const struct command *replay) {
 /* What a write means for a queue. Only writes that have changed something are logged. */
 enum role { TAKES_JOB = 1, LOGS_EVENT = 2, ADDS_DATA = 4, DELIVERS = 8 };
 
+/* A single limit would let one step block the next. Workers that keep their results would prevent
+ * the pause that precedes a cleanup, and the producers of a stream would block its consumers. */
+enum step { STEP_NONE, STEP_TAKE, STEP_LOG, STEP_DELIVER };
+
+static unsigned role_of(enum command_kind kind) {
+    unsigned type = command_rules[kind].type;
+    if (command_has_trait(kind, TRAIT_GROWS)) {
+        return type == KEY_STREAM ? LOGS_EVENT : type == KEY_HASH ? 0 : ADDS_DATA;
+    }
+    if (type == KEY_STREAM) {
+        return command_has_trait(kind, TRAIT_RETURNS_VALUE) ? DELIVERS : 0;
+    }
+    return type == KEY_LIST || type == KEY_SET || type == KEY_ZSET ? TAKES_JOB : 0;
+}
+
+static enum step step_of(const struct command *replay, unsigned (*classify)(enum command_kind)) {
+    unsigned roles = 0;
+    for (struct reader writes = writes_of(replay); writes.rest.size > 0;) {
+        roles |= classify(command_view(command_next_arg(&writes)).kind);
+    }
+    if ((roles & DELIVERS) != 0) {
+        return STEP_DELIVER;
+    }
+    if ((roles & (LOGS_EVENT | ADDS_DATA)) == LOGS_EVENT &&
+        reserve_script_growth(replay) <= EVENT_BYTES_MAX) {
+        return STEP_LOG;
+    }
+    return (roles & TAKES_JOB) != 0 ? STEP_TAKE : STEP_NONE;
+}
+
+/* Entries of feature level 5 must keep their results. */
+static const uint64_t reserves_at_level_5[] = {
+    [STEP_TAKE] = 64 << 10, [STEP_LOG] = 96 << 10, [STEP_DELIVER] = 160 << 10};
+
 static unsigned role_at_level_5(enum command_kind kind) {
     if (kind == COMMAND_LMOVE || kind == COMMAND_LREM || kind == COMMAND_ZPOP ||
         kind == COMMAND_ZREM) {
-        return TAKES_JOB;
-    }
-    if (kind == COMMAND_XADD) {
-        return LOGS_EVENT;
-    }
-    return command_has_trait(kind, TRAIT_GROWS) && kind != COMMAND_HSET ? ADDS_DATA : 0;
-}
-
-static unsigned role_of(enum command_kind kind, unsigned level) {
-    unsigned type = command_rules[kind].type;
-    if (kind == COMMAND_XREADGROUP || kind == COMMAND_XCLAIM || kind == COMMAND_XAUTOCLAIM) {
-        return DELIVERS;
-    }
-    if (level < MACHINE_LEVEL_6) {
-        return role_at_level_5(kind);
+        return TAKES_JOB | ADDS_DATA; /* Such a script never counted as one that only logs. */
     }
     if (!command_has_trait(kind, TRAIT_GROWS)) {
-        return type == KEY_LIST || type == KEY_SET || type == KEY_ZSET ? TAKES_JOB : 0;
+        return role_of(kind) & DELIVERS;
     }
-    return type == KEY_STREAM ? LOGS_EVENT : type == KEY_HASH ? 0 : ADDS_DATA;
+    return kind == COMMAND_XADD ? LOGS_EVENT : kind == COMMAND_HSET ? 0 : ADDS_DATA;
 }
 
-/* A script that takes or finishes a job also records a lock or a result. One that pauses or cleans
- * a queue may only set a field and log an event. Scripts that add jobs must match neither rule, or
- * they would use up the reserve. */
 uint64_t reserve_of_script(const struct command *replay, unsigned level) {
-    unsigned roles = 0;
-    for (struct reader writes = writes_of(replay); writes.rest.size > 0;) {
-        roles |= role_of(command_view(command_next_arg(&writes)).kind, level);
-    }
-    if ((roles & DELIVERS) != 0) {
-        return RESERVE_FOR_DELIVERIES;
-    }
-    bool only_logs =
-        roles == LOGS_EVENT || (level >= MACHINE_LEVEL_6 && roles == (LOGS_EVENT | TAKES_JOB));
-    if (only_logs && reserve_script_growth(replay) <= EVENT_BYTES_MAX) {
-        return RESERVE_FOR_EVENTS;
-    }
-    return (roles & TAKES_JOB) != 0 ? RESERVE_FOR_JOBS : 0;
+    return level >= MACHINE_LEVEL_6 ? (uint64_t)step_of(replay, role_of) * RESERVE_STEP_BYTES
+                                    : reserves_at_level_5[step_of(replay, role_at_level_5)];
 }

@@ -4,13 +4,8 @@
 
 #include "node/machine/codec/command.h"
 
-/* How far the project's usage may exceed its quota. Each kind of write has room left after the
- * previous kind has used up its own. */
-enum {
-    RESERVE_FOR_JOBS = 64 << 10,
-    RESERVE_FOR_EVENTS = 96 << 10,
-    RESERVE_FOR_DELIVERIES = 160 << 10
-};
+/* Each step of draining a queue may exceed the quota by this much more than the step before it. */
+enum { RESERVE_STEP_BYTES = 64 << 10 };
 
 /* Both functions take a decoded SCRIPT_REPLAY. This one returns its change in quota usage. */
 int64_t reserve_script_growth(const struct command *replay);

@@ -34,7 +34,7 @@ void apply_lmove(struct operation *op) {
     uint64_t rank = has_flag(op, POP_LAST) ? tree_count(from.tree) - 1 : 0;
     if (range_reply_one(op, tree_at(from.tree, rank, &element), &element.value) &&
         members_open(op, destination, &to)) {
-        if (keyspace_has_reserve(op, destination.size, RESERVE_FOR_JOBS)) {
+        if (keyspace_has_reserve(op, destination.size, RESERVE_STEP_BYTES)) {
             keyspace_waive_quota(op);
         }
         tree_remove_range(from.tree, rank, 1);
