@@ -111,8 +111,8 @@ enum {
 
 /* Ticks measure CPU time, so that scripts do not time out early on a busy machine. */
 static volatile sig_atomic_t ticks;
-static volatile sig_atomic_t script_ticks; /* since the current script began */
-static volatile sig_atomic_t max_script_ticks;
+static volatile sig_atomic_t script_ms; /* since the current script's first tick, or -1 */
+static volatile sig_atomic_t max_script_ms;
 static volatile sig_atomic_t script_number = -1;
 
 static struct runner runner;
@@ -144,10 +144,14 @@ static void end_script(int number) {
     }
 }
 
+/* Ticks merge while the process is in the kernel, so counting them would extend the limit. */
 static void on_tick(int number) {
+    static uint64_t previous_ms;
+    uint64_t now_ms = clock_read_ns(CLOCK_THREAD_CPUTIME_ID) / 1000000;
     ticks = ticks + 1;
-    script_ticks = script_ticks + 1;
-    if (script_ticks > max_script_ticks) {
+    script_ms = script_ms < 0 ? 0 : script_ms + (sig_atomic_t)(now_ms - previous_ms);
+    previous_ms = now_ms;
+    if (script_ms >= max_script_ms) {
         end_script(number);
     } else if (script_number >= 0) { /* Otherwise another frame may be half written. */
         int saved_errno = errno;
@@ -178,11 +182,11 @@ static bool interpret(void *data, const struct script_call *call, struct buffer 
 }
 
 static void run_batch(struct reader batch) {
-    max_script_ticks = (sig_atomic_t)(reader_u32(&batch) / TICK_MS);
+    max_script_ms = (sig_atomic_t)reader_u32(&batch);
     uint32_t n_runs = runner_begin_batch(&runner, &batch);
     int began = ticks;
     for (uint32_t i = 0; i < n_runs && (i == 0 || batch_may_continue(began)); i++) {
-        script_ticks = 0;
+        script_ms = -1;
         script_number = (sig_atomic_t)i;
         runner_run(&runner, &batch, i);
     }

@@ -116,9 +116,9 @@ static void answer(struct lane *lane, struct run *run) {
     run_answer(lane, run, &result);
 }
 
-/* Lets the leader run the script, because only the leader can hold back writes. The script's reads
- * have checked its token, which may not be allowed to propose an entry. */
-static void delegate(struct lane *lane, const struct run *run) {
+/* The script's reads have checked its token, which may not be allowed to propose an entry. */
+void batch_delegate(struct lane *lane) {
+    const struct run *run = lane_first(lane);
     struct script_call call = run->calls[0];
     struct buffer args = {0};
     call.flags |= SCRIPT_CALL_HAS_SOURCE | SCRIPT_CALL_READ_ONLY;
@@ -148,7 +148,7 @@ static void finish_read_only(struct lane *lane, bool has_run) {
     if (has_run && !lane->is_torn) {
         answer(lane, run);
     } else if (++run->tries >= SCRIPTS_READ_TRIES && lane->has_read) {
-        delegate(lane, run);
+        batch_delegate(lane);
     }
 }
 

@@ -99,10 +99,14 @@ static void start_sandbox(struct lane *lane) {
     buffer_free(&tenant);
 }
 
-static void abort_batch(struct lane *lane) {
+static void stop_sandbox(struct lane *lane) {
     lane->request = 0;
     sandboxes_kill(lane->scripts->options.sandboxes, lane, true);
     sandboxes_end_batch(lane->scripts->options.sandboxes, lane);
+}
+
+static void abort_batch(struct lane *lane) {
+    stop_sandbox(lane);
     finish_batch(lane);
 }
 
@@ -154,6 +158,14 @@ static bool must_yield(struct lane *lane, uint64_t now_ms) {
     return !lane->is_long && scripts->has_waiter && lane_has_level_6(lane);
 }
 
+/* A read-only script whose reads have seen different states has to run again. If it is long, then
+ * finishing this run and retrying here would use its time limit several times over. */
+static bool is_running_in_vain(const struct lane *lane, uint64_t now_ms) {
+    return lane->is_read_only && lane->is_torn && lane->rows_read.kind != RESULT_ERROR &&
+           !lane->is_replaced && !lane->is_signaled && !lane->is_killed &&
+           now_ms >= lane->started_ms + SCRIPTS_LONG_MS;
+}
+
 /* The time limit starts when the sandbox is ready, because starting a process can be slow on a busy
  * machine. */
 static void watch_running(struct lane *lane) {
@@ -168,6 +180,10 @@ static void watch_running(struct lane *lane) {
         abort_batch(lane); /* The read has timed out behind the proposed batch. */
     } else if (now_ms > lane->until_ms) {
         kill_timed_out(lane); /* checked first, since a script can request keys forever */
+    } else if (is_running_in_vain(lane, now_ms)) {
+        stop_sandbox(lane);
+        batch_delegate(lane);
+        lane_set_state(lane, LANE_FINISHING);
     } else if (must_yield(lane, now_ms)) {
         lane->scripts->has_waiter = false;
         abort_batch(lane);

@@ -273,6 +273,8 @@ bool batch_skip_decided(struct lane *lane);
 /* Encodes the BATCH frame once the reads have finished. If one has failed, fails the batch and
  * returns false. */
 bool batch_encode(struct lane *lane, struct buffer *frame);
+/* Lets the leader run a read-only script, because only the leader can hold back writes. */
+void batch_delegate(struct lane *lane);
 /* Handles the sandbox's results. Replies to scripts that need no log entry, collects the other
  * effects in lane->effects, and requeues scripts that did not run. Returns false if the results are
  * invalid. */

@@ -176,7 +176,7 @@ void verb_script_exists(struct call *call) {
     mem_free(keys);
 }
 
-/* The state of SCRIPT FLUSH and SCRIPT KILL. A write without effect first checks the
+/* The state of SCRIPT FLUSH and SCRIPT KILL. A command without effect first checks the
  * connection's permission. The commands are then tried in order until one finds something to
  * do. */
 struct guarded_step {
@@ -208,6 +208,7 @@ static bool continue_guarded(struct call_step *step, struct session *session,
     }
     step->command = guarded_step->commands[guarded_step->n_sent];
     guarded_step->commands[guarded_step->n_sent++] = (struct buffer){0};
+    step->is_write = true;
     step->again = true;
     return false;
 }
@@ -231,15 +232,18 @@ static void add_guarded_script(struct guarded_step *guarded_step, const struct s
     buffer_free(&bytes);
 }
 
-static void submit_guarded(struct call *call, struct guarded_step *guarded_step) {
+static void submit_guarded(struct call *call, struct guarded_step *guarded_step,
+                           bool probe_writes) {
     /* No key ever has this version. */
-    const struct command probe = {.kind = COMMAND_DELETE_MATCHING, .flags = COMMAND_FLAG_IFVER};
+    const struct command write = {.kind = COMMAND_DELETE_MATCHING, .flags = COMMAND_FLAG_IFVER};
+    const struct command read = {.kind = COMMAND_VERSIONS};
     const struct slice args[] = {slice_of("-"), SLICE_U64(UINT64_MAX)};
-    struct command first = call_with_project_and_token(call->session, &probe);
+    struct command first =
+        call_with_project_and_token(call->session, probe_writes ? &write : &read);
     guarded_step->step.done = continue_guarded;
     guarded_step->step.release = release_guarded;
     guarded_step->step.blocks = true;
-    call_step_prepare(&guarded_step->step, call->session, &first, args, 2);
+    call_step_prepare(&guarded_step->step, call->session, &first, args, probe_writes ? 2 : 1);
     call_submit_step(call, &guarded_step->step);
 }
 
@@ -258,7 +262,7 @@ void verb_script_flush(struct call *call) {
         add_guarded_script(guarded_step, call->session, &eval, 0);
     }
     add_guarded_command(guarded_step, &clear, NULL, 0);
-    submit_guarded(call, guarded_step);
+    submit_guarded(call, guarded_step, true);
     buffer_free(&name);
 }
 
@@ -268,5 +272,7 @@ void verb_script_kill(struct call *call) {
     struct guarded_step *guarded_step = mem_zalloc(1, sizeof *guarded_step);
     add_guarded_script(guarded_step, call->session, &here, SCRIPT_CALL_KILL);
     add_guarded_script(guarded_step, call->session, &there, SCRIPT_CALL_KILL);
-    submit_guarded(call, guarded_step);
+    /* A write would wait for a script that holds the project. A read shows that the token is still
+     * valid, and a token's access never changes. */
+    submit_guarded(call, guarded_step, !session_access_may_write(&call->session->access));
 }
