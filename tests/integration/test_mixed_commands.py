@@ -17,6 +17,13 @@ local replies = {}
 for i, command in ipairs(cjson.decode(ARGV[1])) do replies[i] = redis.pcall(unpack(command)) end
 return replies
 """
+DRAIN = """
+local n = 0
+for _, id in ipairs(redis.call('LRANGE', 'wait', 0, -1)) do
+    n = n + redis.call('DEL', 'job:' .. id, 'job:' .. id .. ':logs')
+end
+return n + redis.call('DEL', 'wait')
+"""
 
 
 class Generator:
@@ -186,6 +193,22 @@ class MixedCommandsTest(ClusterTest):
             for commands in [("DEL", *keys, *keys)], transaction:
                 self.assertEqual(client.pipeline(commands)[-1].code, "TOOBIG")
 
+    def check_scripts(self, node, project):
+        """Scripts keep the rules of the previous level, whichever release runs them."""
+        node.call("PROJECT", "CREATE", project)
+        (client,) = self.connect([node], project)
+        client.call("SELECT", 2)
+        client.call("RPUSH", "wait", *range(300))
+        client.call("MSET", *(word for i in range(300) for word in (f"job:{i}", 1)))
+        self.assertEqual(client.call("EVAL_RO", "return redis.call('LLEN', 'wait')", 0), 300)
+        node.call("PROJECT", "SET-QUOTA", project, 1)
+        take = ("EVAL", "redis.call(unpack(ARGV)) return redis.call('SET', 'lock', 'a token')", 0)
+        refused, taken = client.pipeline([(*take, "LPOP", "wait"), (*take, "LREM", "wait", 1, 0)])
+        self.assertEqual((refused.code, taken), ("QUOTA", "OK"))
+        once = ("ONCE", client.call("ONCE", "OPEN"), 1, "EVAL", DRAIN, 0)
+        self.assertEqual([client.call(*once), client.call(*once)], [300, 300])
+        self.assertEqual(client.pipeline([("SCRIPT", "KILL")])[0].code, "NOTBUSY")
+
     def run_rounds(self, rounds):
         cluster = self.make_cluster(shards=1)
         nodes = cluster.nodes[:2]
@@ -196,6 +219,8 @@ class MixedCommandsTest(ClusterTest):
         for number in range(rounds):
             self.make_leader(cluster, nodes[number % 2])
             self.compare_replies(nodes, number)
+            for node in nodes:
+                self.check_scripts(node, f"scripts-{number}-{node.id}")
             self.check_long_commands_are_refused(nodes[1])
             stored[f"once-{number}"] = self.compare_stored_results(nodes, f"once-{number}")
         for error in ("QUOTA project", "QUOTA part", "not an integer", "invalid expire time"):

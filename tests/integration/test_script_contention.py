@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
 from harness.case import ClusterTest, asan, quick
+from harness.sandboxes import cpu_ticks, limit_script_time, sandboxes
 from harness.wait import wait_for
 
 SLOW = "for i = 1, 2000 do redis.call('GET', KEYS[1]) end return redis.call('INCR', KEYS[1])"
@@ -105,3 +106,20 @@ class ScriptContentionTest(ClusterTest):
             for node in self.cluster.nodes:
                 numbers.append(node.call("EVAL", script, 0))
         self.assertEqual(sorted(numbers), list(range(1, len(numbers) + 1)))
+
+    def longest_script_ticks(self):
+        pids = [pid for node in self.cluster.nodes for pid in sandboxes(node)]
+        return max(map(cpu_ticks, pids), default=0)
+
+    @quick
+    def test_a_script_that_holds_other_writes_can_be_killed(self):
+        limit_script_time(self.cluster, ms=20000)
+        script = "for i = 1, 40 do redis.call('GETVER', ('k'):rep(8000) .. i) end while 1 do end"
+        leader = self.cluster.leader_of()
+        for node in leader, self.cluster.others(leader)[0]:
+            with node.client() as runner, node.client() as killer, ThreadPoolExecutor() as pool:
+                running = pool.submit(runner.pipeline, [("EVAL", script, 0)])
+                wait_for(lambda: self.longest_script_ticks() > 20, "the endless loop")
+                wait_for(lambda: killer.pipeline([("SCRIPT", "KILL")]) and running.done(),
+                         "the end of the script")
+                self.assertIn("killed by user", running.result()[0].text)

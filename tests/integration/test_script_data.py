@@ -205,6 +205,27 @@ class ScriptDataTest(ClusterTest):
 
     @quick
     @asan
+    def test_a_loop_fetches_the_keys_that_its_jobs_refer_to_together(self):
+        self.call("SET", "created", 1)  # Creating the project would replace the process.
+        self.eval("""for i = 1, 3000 do
+            redis.call('RPUSH', 'wait', i)
+            redis.call('HSET', 'job:' .. i, 'parent', 'p' .. i * 7)
+            redis.call('SET', 'parents:p' .. i * 7 .. ':count', i)
+        end""")
+        # The process still has these rows, which must not come back.
+        self.call("DEL", "job:2000", "parents:p7000:count")
+        before = self.round_trips()
+        script = """local sum = 0
+            for _, id in ipairs(redis.call('LRANGE', 'wait', 0, -1)) do
+                local parent = redis.call('HGET', 'job:' .. id, 'parent') or 'none'
+                sum = sum + (redis.call('GET', 'parents:' .. parent .. ':count') or 0)
+            end
+            return sum"""
+        self.assertEqual(self.call("EVAL", script, 0), sum(range(3001)) - 3000)
+        self.assertLess(self.round_trips() - before, 600)
+
+    @quick
+    @asan
     def test_long_strings_stay_unique_while_garbage_is_collected(self):
         script = """local counts, padding, n = {}, ('x'):rep(1000), 0
             for i = 1, 40000 do
@@ -248,7 +269,7 @@ class ScriptDataTest(ClusterTest):
         ])
         self.assertEqual([reply.code for reply in refused], ["QUOTA"] * 4)
         replies = self.client.pipeline(
-            [("EVAL", log, 0, "HSET", "meta", i, "x" * 180) for i in range(180)])
+            [("EVAL", log, 0, "HSET", "meta", i, "x" * 180) for i in range(360)])
         self.assertEqual((replies[:100], replies[-1].code), ([1] * 100, "QUOTA"))
         delivered = self.eval(CALL, *"XREADGROUP GROUP g c COUNT 50 STREAMS events >".split())
         self.assertEqual(len(delivered[0][1]), 50)

@@ -77,6 +77,33 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a script that has guessed a row wrongly is not discarded",
         "scenario/not_return_a_wrong_guess", "node/sandbox/engine/working_set.c",
         "        discard_from(set, row->guess->script);\n", ""),
+    "deleted-row-returns": (
+        "a script sees a deleted row that its process has kept from an earlier batch",
+        "integration/keys_that_its_jobs_refer_to", "node/sandbox/engine/working_set.c",
+        "        mirror_put(set->mirror, name, &(struct script_row){0});\n", ""),
+    "limit-keeps-writes": (
+        "a script that fails at a limit keeps its earlier writes",
+        "integration/a_limit_fails_a_transaction", "node/sandbox/engine/runner.c",
+        "        effects_discard_writes(&runner->effects, &runner->set);\n", ""),
+    "long-script-times-out": (
+        "the leader does not renew the timeout of a running script",
+        "scenario/outlasts_the_request_timeout", "node/scripts/scripts.c",
+        "            renew_runs(router, &lane->batch, previous_ms);\n", ""),
+    "separator-too-short": (
+        "the separator of two leaves does not sort after the left one",
+        "unit/tree", "node/tree/edit.c", "size < high.size ? size + 1 : size", "size"),
+    "merged-page-stays": (
+        "a page that was merged into its sibling stays stored",
+        "unit/tree", "node/tree/edit.c", "    tree_remove_node(tree, left);\n", ""),
+    "usage-added-twice": (
+        "a repeated usage report is added again",
+        "integration/a_shutdown_and_a_duplicate", "node/machine/exec/usage.c",
+        ".sequence >= sender.sequence", ".sequence > sender.sequence"),
+    "meter-keeps-day": (
+        "a meter attributes its counts to the day on which it reports them",
+        "integration/a_shutdown_and_a_duplicate", "node/sessions/observe/meters.c",
+        "            make_usage_report(meters, meter);\n        }\n        meters->day = day;",
+        "        }\n        meters->day = day;"),
     "last-due-time": (
         "a project is skipped until its last queue is due instead of its earliest",
         "scenario/earliest_job_of_many_queues", "node/machine/exec/due_queues.c",

@@ -208,7 +208,7 @@ static bool continue_guarded(struct call_step *step, struct session *session,
     }
     step->command = guarded_step->commands[guarded_step->n_sent];
     guarded_step->commands[guarded_step->n_sent++] = (struct buffer){0};
-    step->is_write = true;
+    step->is_write = true; /* The probe may have been a read. */
     step->again = true;
     return false;
 }

@@ -17,6 +17,12 @@ def times_waited(pid):
         return next(int(line.split()[1]) for line in file if line.startswith("voluntary_ctxt"))
 
 
+def cpu_ticks(pid):
+    """Returns the process's user time in hundredths of a second."""
+    with open(f"/proc/{pid}/stat") as file:
+        return int(file.read().rpartition(")")[2].split()[11])
+
+
 def limit_script_time(cluster, project="default", ms=500):
     """Creates the project with a time limit that tests can wait for."""
     cluster.wait_newest_level()
