@@ -455,3 +455,10 @@ void deferred_release(struct route *route);
 
 bool legacy_extend_deadline(struct route *route, struct op *op, uint64_t now_ms);
 void legacy_resend_pops(struct router *router, uint64_t node);
+
+static inline bool route_reaches_leader(const struct route *route) {
+    const struct router_options *options = &route->router->options;
+    uint64_t leader = route_leader(route);
+    return leader == options->self ||
+           (leader != 0 && options->port.link_epoch(options->port.data, leader) != 0);
+}

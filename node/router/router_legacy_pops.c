@@ -2,13 +2,6 @@
  * needs this; see node/sessions/blocking/legacy_pops.h. */
 #include "node/router/router_internal.h"
 
-static bool reaches_leader(const struct route *route) {
-    const struct router_options *options = &route->router->options;
-    uint64_t leader = route_leader(route);
-    return leader == options->self ||
-           (leader != 0 && options->port.link_epoch(options->port.data, leader) != 0);
-}
-
 /* See op.on_overdue. A write in doubt holds back later operations, so the extensions end soon
  * after those could succeed. */
 bool legacy_extend_deadline(struct route *route, struct op *op, uint64_t now_ms) {
@@ -16,7 +9,7 @@ bool legacy_extend_deadline(struct route *route, struct op *op, uint64_t now_ms)
     if (op->on_overdue == NULL || (op->state != OP_PROPOSED && op->state != OP_FORWARDED)) {
         return false;
     }
-    op->extensions = reaches_leader(route) ? (uint8_t)(op->extensions + 1) : 0;
+    op->extensions = route_reaches_leader(route) ? (uint8_t)(op->extensions + 1) : 0;
     if (op->extensions > EXTENSIONS_MAX) {
         return false;
     }

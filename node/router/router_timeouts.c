@@ -128,7 +128,7 @@ void timeouts_watch_worker(struct route *route, uint64_t now_ms) {
         return;
     }
     route->timeouts.long_steps = steps;
-    if (reaches_leader(route)) {
+    if (route_reaches_leader(route)) {
         postpone_all(route, now_ms);
     }
     if (router_leads(route)) {
