@@ -1,10 +1,11 @@
 """Lists, hashes, sets and sorted sets, with 50 connections.
 
-    small    collections of 10 elements, compared with SET and GET and with other servers
-    large    one collection of --members, compared with one of 100
-    queues   a list and a sorted set, before and after --passed elements
-    stalls   DEL, expiry, RENAME and LTRIM of --members, beside a quiet project
-    memory   one sorted set of --huge members on one node with max_memory = 512MiB
+    small      collections of 10 elements, compared with SET and GET and with other servers
+    pipelined  pipelines of 16 on one key, compared with other servers and with --against
+    large      one collection of --members, compared with one of 100
+    queues     a list and a sorted set, before and after --passed elements
+    stalls     DEL, expiry, RENAME and LTRIM of --members, beside a quiet project
+    memory     one sorted set of --huge members on one node with max_memory = 512MiB
 
 Kvrocks takes part if `kvrocks` is on the PATH. Rates are medians over the rounds. Bytes per
 operation are what the disk wrote per node for a fixed number of requests, including their flush.
@@ -43,6 +44,16 @@ SMALL_ROWS = {"SET": ["SET {}k@ !"], **WRITES, "GET": ["GET {}k@"], **READS}
 SMALL_ROWS["HGETALL"] = ["HGETALL {}h@"]
 LARGE_ROWS = {**WRITES, **READS, "ZRANK": ["ZRANK {}z@ m#"], "LINDEX": ["LINDEX {}l@ #"]}
 LARGE_ROWS["ZRANGE of 10"] = ["ZRANGE {}z@ # ^"]
+# These turns have a fixed number of requests, so RPOP removes exactly what LPUSH has added.
+PIPELINED_ROWS = {
+    "LPUSH": "LPUSH l0 !",
+    "RPOP": "RPOP l0",
+    "HSET": "HSET h0 m# !",
+    "ZADD": "ZADD z0 #.? m#",
+    "XADD": "XADD x0 * a !",
+    "HGET": "HGET h0 m#",
+}
+PIPELINED_GOAL = 1.5
 # The command that adds to a queue, the arguments for one element, and the pop.
 QUEUES = {"l": ("LPUSH l0", " !", "RPOP l0"), "z": ("ZADD z0", " ! !", "ZPOPMIN z0")}
 FILLS = {"h": "HSET", "l": "RPUSH", "s": "SADD", "z": "ZADD"}
@@ -62,6 +73,8 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rounds", type=int, default=11)
     parser.add_argument("--milliseconds", type=int, default=400, help="of one turn")
     parser.add_argument("--requests", type=int, default=50_000, help="for the bytes; 0 skips them")
+    parser.add_argument("--pipelined", type=int, default=40_000, help="requests in such a turn")
+    parser.add_argument("--against", metavar="DIRECTORY", help="a build directory of ef068b1d")
     parser.add_argument("--members", type=int, default=1_000_000)
     parser.add_argument("--passed", type=int, default=10_000_000)
     parser.add_argument("--huge", type=int, default=10_000_000)
@@ -131,14 +144,16 @@ def report_bytes(server: contestants.InvokeKv, works: dict[str, list[str]], requ
         say(f"{name:<13}{written / requests:>10,.0f} bytes written per operation")
 
 
+def start_peers(stack: contextlib.ExitStack, directory: str, names: list[str]) -> list[Contestant]:
+    available = [name for name in names if name != "kvrocks" or shutil.which(name)]
+    return [stack.enter_context(PEERS[name](f"{directory}/{name}")) for name in available]
+
+
 def measure_small(directory: str, options: argparse.Namespace) -> Iterator[bool]:
     works = {name: work_of(name, "", SMALL_KEYS, 10) for name in SMALL_ROWS}
     with contextlib.ExitStack() as stack:
         ours = stack.enter_context(contestants.invoke_kv("invoke-kv", f"{directory}/ours"))
-        servers: list[Contestant] = [ours]
-        for peer in options.peers:
-            if peer != "kvrocks" or shutil.which(peer):
-                servers.append(stack.enter_context(PEERS[peer](f"{directory}/{peer}")))
+        servers = [ours, *start_peers(stack, directory, options.peers)]
         for server in servers:
             with resp.Client(port_of(server)) as client:
                 client.pipeline([("SET", f"k{i}", "v" * 16) for i in range(SMALL_KEYS)])
@@ -158,6 +173,39 @@ def measure_small(directory: str, options: argparse.Namespace) -> Iterator[bool]
                 yield ratio >= goal
             say(line)
         report_bytes(ours, {name: works[name] for name in ("SET", *WRITES)}, options.requests)
+
+
+def pipelined_rate(server: Contestant, name: str, requests: int) -> float:
+    work = [f"--command={PIPELINED_ROWS[name]}", f"--members={BACKLOG}", "--pipeline=16"]
+    return rate_of(server, work + (["--get"] if name in READS else []), f"--requests={requests}")
+
+
+def measure_pipelined(directory: str, options: argparse.Namespace) -> Iterator[bool]:
+    with contextlib.ExitStack() as stack:
+        ours = stack.enter_context(contestants.invoke_kv("invoke-kv", f"{directory}/ours"))
+        servers = [ours, *start_peers(stack, directory, options.peers)]
+        if options.against:
+            binary = os.path.abspath(f"{options.against}/node/invoke-kvd")
+            other = contestants.invoke_kv("the other build", f"{directory}/other", binary)
+            servers.append(stack.enter_context(other))
+        for server in servers:
+            for kind in "hlz":
+                fill(port_of(server), kind, [f"{kind}0"], BACKLOG)
+        samples: dict[str, list[list[float]]] = {name: [] for name in PIPELINED_ROWS}
+        for _ in range(options.rounds):
+            for name, rounds in samples.items():
+                rounds.append([pipelined_rate(each, name, options.pipelined) for each in servers])
+    names = "; ".join(each.name for each in servers)
+    say(f"Requests per second, and invoke-kv's ratio to them, of: {names}")
+    for name, rounds in samples.items():
+        rate, *others = (statistics.median(rates) for rates in zip(*rounds))
+        line = f"{name:<13}{rate:>10,.0f}"
+        line += "".join(f"{each:>12,.0f} ({rate / each:.2f})" for each in others)
+        if options.against:
+            is_met = rate >= PIPELINED_GOAL * others[-1]
+            line += f"   goal {PIPELINED_GOAL}: {verdict(is_met)}"
+            yield is_met
+        say(line)
 
 
 def measure_large(directory: str, options: argparse.Namespace) -> Iterator[bool]:
@@ -245,6 +293,7 @@ def measure_memory(directory: str, options: argparse.Namespace) -> Iterator[bool
 
 PARTS = {
     "small": measure_small,
+    "pipelined": measure_pipelined,
     "large": measure_large,
     "queues": measure_queues,
     "stalls": measure_stalls,
