@@ -120,8 +120,8 @@ void lsm_put(struct lsm *lsm, struct internal_key place, bool is_stored, const s
 void lsm_delete(struct lsm *lsm, struct internal_key place, bool is_stored);
 /* Changes the version, expiry and hash of a row, but not its type or value. */
 void lsm_update_metadata(struct lsm *lsm, struct memtable_row *kept, const struct row *row);
-/* See memtable_extend(). */
-bool lsm_extend(struct lsm *lsm, struct memtable_row *kept, size_t size);
+/* See memtable_resize(). */
+bool lsm_resize(struct lsm *lsm, struct memtable_row *kept, size_t size);
 /* Lets compaction drop the project's rows up to `epoch`, which the caller must no longer read.
  * `bytes` is their approximate size. */
 void lsm_clear(struct lsm *lsm, uint64_t project, uint64_t epoch, uint64_t bytes);

@@ -115,8 +115,8 @@ void lsm_update_metadata(struct lsm *lsm, struct memtable_row *kept, const struc
     (void)memtable_update_metadata(&lsm->memtable, kept, &changed);
 }
 
-bool lsm_extend(struct lsm *lsm, struct memtable_row *kept, size_t size) {
-    return memtable_extend(&lsm->memtable, kept, size);
+bool lsm_resize(struct lsm *lsm, struct memtable_row *kept, size_t size) {
+    return memtable_resize(&lsm->memtable, kept, size);
 }
 
 void lsm_clear(struct lsm *lsm, uint64_t project, uint64_t epoch, uint64_t bytes) {

@@ -11,13 +11,18 @@ enum merge_policy {
     MERGE_ALL
 };
 
+/* `size` is that of the page after the change. */
+static inline void charge_change(struct tree *tree, struct tree_node *node, size_t size) {
+    tree_mark_dirty(tree, node);
+    forest_spend_bytes(tree->forest, size);
+    forest_charge_node(tree->forest, node, size);
+}
+
 static void splice(struct tree *tree, struct tree_node *node, size_t first, size_t end,
                    struct slice entries, size_t n_new) {
     size_t size =
         node->page.encoded.size - page_entries(&node->page, first, end).size + entries.size;
-    tree_mark_dirty(tree, node);
-    forest_spend_bytes(tree->forest, size);
-    forest_charge_node(tree->forest, node, size);
+    charge_change(tree, node, size);
     page_splice(&node->page, first, end, entries, n_new);
 }
 
@@ -41,6 +46,17 @@ static void put_child(struct tree *tree, struct tree_node *parent, size_t first,
 static void replace_children(struct tree *tree, struct tree_node *parent, size_t first, size_t end,
                              const struct tree_node *child) {
     put_child(tree, parent, first, end, entry_for(child, page_entry(&parent->page, first).key));
+}
+
+static void update_child(struct tree *tree, struct tree_node *parent, size_t position,
+                         const struct tree_node *child) {
+    enum page_update update =
+        page_update_child(&parent->page, position, child->cached.hash, &child->page);
+    if (update == PAGE_UPDATED) {
+        charge_change(tree, parent, parent->page.encoded.size);
+    } else if (update == PAGE_NEEDS_SPLICE) {
+        replace_children(tree, parent, position, position + 1, child);
+    }
 }
 
 static void set_first_key(struct tree *tree, struct tree_node *node, struct slice key) {
@@ -206,7 +222,7 @@ static void rebalance(struct tree *tree, struct tree_node *node, enum merge_poli
         } else if (needs_split(&node->page)) {
             split(tree, node);
         } else {
-            replace_children(tree, parent, position, position + 1, node);
+            update_child(tree, parent, position, node);
             if (merge_policy != MERGE_NONE && node->page.encoded.size < MERGE_THRESHOLD_BYTES &&
                 !try_merge(tree, parent, position) && position > 0) {
                 (void)try_merge(tree, parent, position - 1);

@@ -56,6 +56,34 @@ bool tree_at(struct tree *tree, uint64_t rank, struct element *element) {
     return read_element(rank < tree_count(tree) ? tree_seek_rank(tree, rank) : none, element);
 }
 
+/* Values such as IDs tend to share a prefix, so the last byte decides most comparisons. */
+static inline bool is_same_value(struct slice a, struct slice b) {
+    return a.size == b.size && (a.size == 0 || a.data[a.size - 1] == b.data[a.size - 1]) &&
+           slice_equal(a, b);
+}
+
+uint64_t tree_skip_unequal(struct tree *tree, uint64_t rank, bool is_reversed, uint64_t limit,
+                           struct slice value) {
+    const struct tree_node *leaf = tree->leaf;
+    if (tree->forest->status != FOREST_OK || leaf == NULL ||
+        rank - leaf->first_rank >= leaf->page.n) {
+        return 0;
+    }
+    size_t index = rank - leaf->first_rank;
+    uint64_t in_leaf = is_reversed ? index : leaf->page.n - 1 - index;
+    uint64_t affordable = tree->forest->budget->work / FOREST_COST_STEP, n = 0;
+    limit = limit < in_leaf ? limit : in_leaf;
+    limit = limit < affordable ? limit : affordable;
+    for (; n < limit; n++) {
+        index = is_reversed ? index - 1 : index + 1;
+        if (is_same_value(page_entry(&leaf->page, index).value, value)) {
+            break;
+        }
+    }
+    (void)forest_spend(tree->forest, n * FOREST_COST_STEP);
+    return n;
+}
+
 bool tree_find(struct tree *tree, struct slice key, struct element *element) {
     return read_element(tree_seek_key(tree, key), element);
 }

@@ -1,8 +1,5 @@
 #include "node/tree/page.h"
 
-/* Decoded totals and page numbers stay below this, so that arithmetic on them cannot overflow. */
-#define NUMBER_LIMIT (UINT64_C(1) << 56)
-
 enum { INITIAL_SLOTS = 64 };
 /* The four varints of a truncated entry end in these zeros, so reading them needs no bounds check.
  */
@@ -63,7 +60,7 @@ __attribute__((always_inline)) static inline bool index_entries(struct page *pag
                 /* Subtracting 1 also rejects a count or a page number of 0. */
                 all_bits |= (child - 1) | (child_count - 1) | child_bytes | count | bytes;
             }
-            if (all_bits >= NUMBER_LIMIT) {
+            if (all_bits >= PAGE_NUMBER_LIMIT) {
                 return false;
             }
             offset = (uint64_t)(at - data) + length;
@@ -108,16 +105,6 @@ void page_free(struct page *page) {
     *page = (struct page){0};
 }
 
-struct page_ref page_child(const struct page *page, size_t position) {
-    ASSERT(page->height > 0);
-    struct page_entry entry = page_entry(page, position);
-    return (struct page_ref){.number = entry.child,
-                             .count = entry.count,
-                             .bytes = entry.bytes,
-                             .tree = page->tree,
-                             .height = (uint8_t)(page->height - 1)};
-}
-
 static inline struct slice key_at(const struct page *page, size_t position) {
     const uint8_t *at = page->encoded.data + page->slots[position].offset;
     size_t size = page_take_varint(&at);
@@ -131,13 +118,19 @@ size_t page_search(const struct page *page, struct slice key, bool *is_equal) {
     *is_equal = false;
     while (low < high) {
         size_t middle = (low + high) / 2;
-        int order = slice_compare(key_at(page, middle), key);
-        if (order == 0) {
+        struct slice other = key_at(page, middle);
+        /* This is slice_compare(), whose call would add a quarter to the cost of a search. */
+        size_t common = other.size < key.size ? other.size : key.size;
+        int order = common > 0 ? memcmp(other.data, key.data, common) : 0;
+        if (order == 0 && other.size == key.size) {
             *is_equal = true;
             return middle;
         }
-        low = order < 0 ? middle + 1 : low;
-        high = order < 0 ? high : middle;
+        if (order < 0 || (order == 0 && other.size < key.size)) {
+            low = middle + 1;
+        } else {
+            high = middle;
+        }
     }
     return low;
 }
@@ -158,8 +151,11 @@ size_t page_locate(const struct page *page, uint64_t rank) {
 }
 
 struct slice page_encode_entry(struct buffer *out, uint8_t height, const struct page_entry *entry) {
+    /* The buffer is reused for other entries, which should rarely have to enlarge it. */
+    enum { CAPACITY_MIN = 256 };
+    size_t most = (size_t)4 * VARINT_MAX + entry->key.size + entry->value.size;
     out->size = 0;
-    buffer_reserve(out, (size_t)4 * VARINT_MAX + entry->key.size + entry->value.size);
+    buffer_reserve(out, most > CAPACITY_MIN ? most : CAPACITY_MIN);
     uint8_t *at = varint_put(out->data, entry->key.size);
     if (height == 0) {
         at = varint_put(at, entry->value.size);
@@ -223,37 +219,28 @@ void page_splice(struct page *page, size_t first, size_t end, struct slice entri
     page->count = page->slots[page->n].rank;
 }
 
-/* ---- heads ---- */
-
-struct head_reader head_read(struct slice head) {
-    struct head_reader result = {.reader = reader_make(head)};
-    uint8_t format = reader_u8(&result.reader);
-    result.next_page = reader_varint(&result.reader);
-    result.reader.failed |= format != HEAD_FORMAT || result.next_page - 1 >= NUMBER_LIMIT;
-    return result;
-}
-
-bool head_next(struct head_reader *head, struct head_tree *tree) {
-    if (head->reader.failed || head->reader.rest.size == 0) {
-        return false;
+enum page_update page_update_child(struct page *page, size_t position, uint64_t number,
+                                   const struct page *child) {
+    const struct page_entry old = page_entry(page, position);
+    uint8_t header[4 * VARINT_MAX], *stored = page->encoded.data + page->slots[position].offset;
+    uint8_t *at = varint_put(varint_put(header, old.key.size), number);
+    size_t size = (size_t)(varint_put(varint_put(at, child->count), child->bytes) - header);
+    if (size != (size_t)(old.key.data - stored)) {
+        return PAGE_NEEDS_SPLICE;
     }
-    /* The compiler can keep a local reader in registers. */
-    struct reader local = reader_make(head->reader.rest), *reader = &local;
-    tree->ref.number = 0;
-    tree->ref.count = reader_varint(reader);
-    tree->ref.bytes = reader_varint(reader);
-    tree->removed = reader_varint(reader);
-    tree->root = reader_take(reader, reader_varint(reader));
-    struct reader root = reader_make(tree->root);
-    tree->ref.tree = reader_u8(&root);
-    tree->ref.height = reader_u8(&root);
-    reader->failed |= root.failed || tree->ref.tree < head->next_tree ||
-                      tree->ref.tree >= FOREST_TREES ||
-                      ((tree->ref.count - 1) | tree->ref.bytes) >= NUMBER_LIMIT;
-    head->next_tree = tree->ref.tree + 1U;
-    head->reader = local;
-    return !local.failed;
+    if (old.child == number && old.count == child->count && old.bytes == child->bytes) {
+        return PAGE_UNCHANGED;
+    }
+    memcpy(stored, header, size);
+    page->bytes += child->bytes - old.bytes;
+    page->count += child->count - old.count;
+    if (child->count != old.count) {
+        shift_slots(page->slots + position + 1, page->n - position, 0, child->count - old.count);
+    }
+    return PAGE_UPDATED;
 }
+
+/* ---- heads ---- */
 
 void head_begin(struct buffer *head, uint64_t next_page) {
     buffer_put_u8(head, HEAD_FORMAT);

@@ -16,6 +16,9 @@
 /* Larger pages multiply the bytes written by random updates, and smaller ones slow down scans. */
 enum { PAGE_TARGET_SIZE = 1024, PAGE_HEADER_SIZE = 2, HEAD_FORMAT = 1 };
 
+/* Decoded totals and page numbers stay below this, so that arithmetic on them cannot overflow. */
+#define PAGE_NUMBER_LIMIT (UINT64_C(1) << 56)
+
 struct page_entry {
     struct slice key;
     struct slice value; /* only in a leaf */
@@ -99,7 +102,16 @@ static inline struct slice page_entries(const struct page *page, size_t first, s
     return (struct slice){page->encoded.data + offset, page->slots[end].offset - offset};
 }
 
-struct page_ref page_child(const struct page *page, size_t position);
+static inline struct page_ref page_child(const struct page *page, size_t position) {
+    ASSERT(page->height > 0);
+    struct page_entry entry = page_entry(page, position);
+    return (struct page_ref){.number = entry.child,
+                             .count = entry.count,
+                             .bytes = entry.bytes,
+                             .tree = page->tree,
+                             .height = (uint8_t)(page->height - 1)};
+}
+
 /* Returns the position of the first key that is not smaller than `key`. */
 size_t page_search(const struct page *page, struct slice key, bool *is_equal);
 /* Returns the position of the entry that contains a rank, or else that of the last entry. */
@@ -109,6 +121,11 @@ size_t page_locate(const struct page *page, uint64_t rank);
 struct slice page_encode_entry(struct buffer *out, uint8_t height, const struct page_entry *entry);
 /* Replaces a range of entries with `n_new` encoded ones, which must not lie in this page. */
 void page_splice(struct page *page, size_t first, size_t end, struct slice entries, size_t n_new);
+
+enum page_update { PAGE_UNCHANGED, PAGE_UPDATED, PAGE_NEEDS_SPLICE };
+/* Sets an interior entry's page number and totals, unless that would change the entry's size. */
+enum page_update page_update_child(struct page *page, size_t position, uint64_t number,
+                                   const struct page *child);
 
 /* One tree of a head. */
 struct head_tree {
@@ -123,9 +140,36 @@ struct head_reader {
     unsigned next_tree;
 };
 
-struct head_reader head_read(struct slice head);
+__attribute__((always_inline)) static inline struct head_reader head_read(struct slice head) {
+    struct reader reader = reader_make(head);
+    uint8_t format = reader_u8(&reader);
+    uint64_t next_page = reader_varint(&reader);
+    bool failed = reader.failed || format != HEAD_FORMAT || next_page - 1 >= PAGE_NUMBER_LIMIT;
+    return (struct head_reader){.reader = {reader.rest, failed}, .next_page = next_page};
+}
+
 /* Returns false at the end or at an error. It does not decode the root's entries. */
-bool head_next(struct head_reader *head, struct head_tree *tree);
+__attribute__((always_inline)) static inline bool head_next(struct head_reader *head,
+                                                            struct head_tree *tree) {
+    if (head->reader.failed || head->reader.rest.size == 0) {
+        return false;
+    }
+    struct reader *reader = &head->reader;
+    tree->ref.number = 0;
+    tree->ref.count = reader_varint(reader);
+    tree->ref.bytes = reader_varint(reader);
+    tree->removed = reader_varint(reader);
+    tree->root = reader_take(reader, reader_varint(reader));
+    struct reader root = reader_make(tree->root);
+    tree->ref.tree = reader_u8(&root);
+    tree->ref.height = reader_u8(&root);
+    reader->failed |= root.failed || tree->ref.tree < head->next_tree ||
+                      tree->ref.tree >= FOREST_TREES ||
+                      ((tree->ref.count - 1) | tree->ref.bytes) >= PAGE_NUMBER_LIMIT;
+    head->next_tree = tree->ref.tree + 1U;
+    return !reader->failed;
+}
+
 void head_begin(struct buffer *head, uint64_t next_page);
 void head_add(struct buffer *head, const struct head_tree *tree);
 

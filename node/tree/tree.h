@@ -43,6 +43,12 @@ void tree_remove_range(struct tree *tree, uint64_t first, uint64_t count);
 /* Inserts a value before `rank`, or at the end if that rank does not exist. */
 void tree_insert_at(struct tree *tree, uint64_t rank, struct slice value);
 
+/* Speeds up a search for a value. Counts up to `limit` elements beyond `rank` that have other
+ * values, and charges what tree_at() would for them. It stops at the end of the previous lookup's
+ * leaf. */
+uint64_t tree_skip_unequal(struct tree *tree, uint64_t rank, bool is_reversed, uint64_t limit,
+                           struct slice value);
+
 /* ---- sorted trees ---- */
 
 /* Sets element->rank to the number of smaller keys, even if the key is missing. */

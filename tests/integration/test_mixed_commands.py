@@ -113,6 +113,36 @@ class Generator:
         ])
 
 
+def paged_commands():
+    """Returns a few commands that keep changing the same large collections."""
+    def members(n):
+        return [f"{random.randrange(1500):040}" for _ in range(n)]
+
+    key, (member, other) = random.choice("hlzx"), members(2)
+    value = "v" * random.choice([0, 10, 10, 100, 200, 5000])
+    if random.random() < 0.04:
+        return random.choice([
+            [["PEXPIREAT", key, FUTURE_MS + random.randrange(3)]],
+            [["PERSIST", key]],
+            [["RENAME", key, "moved"], ["RENAME", "moved", key]],
+            [["COPY", "l", "copy", "REPLACE"], ["LPOP", "copy"], ["LPOP", "copy"]],
+            [["SET", "copy", "a"], ["APPEND", "copy", "b"], ["DEL", "copy"]],
+            [["LTRIM", "l", 30, -30]],
+        ])
+    return [random.choice([
+        ["HSET", "h", member, value, *members(4)],
+        ["HDEL", "h", member, other],
+        ["HINCRBY", "h", member, 1],
+        [random.choice(["LPUSH", "RPUSH"]), "l", value, *members(12)],
+        ["LREM", "l", random.randint(-2, 2), member],
+        ["LINSERT", "l", "AFTER", member, other],
+        ["RPOP", "l"],
+        ["ZADD", "z", *members(10)],
+        ["ZPOPMIN", "z"],
+        ["XADD", "x", "MAXLEN", "~", 200, "1-*", member, value],
+    ])]
+
+
 def comparable(reply, hides_versions=False):
     if isinstance(reply, ReplyError):
         return reply.text.replace("twin-", "main-")
@@ -145,6 +175,21 @@ class MixedCommandsTest(ClusterTest):
             replies = [[comparable(reply, is_atomic) for reply in client.pipeline(commands)]
                        for client in clients]
             self.assertEqual(*replies, commands)
+
+    def compare_pipelines(self, nodes, name):
+        """Each log entry rewrites the same pages many times, and the quota refuses some writes."""
+        commands = [command for _ in range(3000) for command in paged_commands()]
+        commands.insert(300, ["FLUSHDB"])
+        commands += [["HGETALL", "h"], ["LRANGE", "l", 0, -1], ["ZRANGE", "z", 0, -1]]
+        replies = []
+        for node, project in zip(nodes, (f"main-paged-{name}", f"twin-paged-{name}")):
+            node.call("PROJECT", "CREATE", project, "QUOTA", 600_000)
+            with node.client(project) as client:
+                replies.append([comparable(reply) for first in range(0, len(commands), 200)
+                                for reply in client.pipeline(commands[first:first + 200])])
+        self.assertIn("QUOTA project", str(replies[0]))
+        for command, old, new in zip(commands, *replies):
+            self.assertEqual(old, new, command)
 
     def compare_stored_results(self, nodes, project):
         """The results stay in the digest. Returns the ONCE requests with their replies."""
@@ -221,6 +266,7 @@ class MixedCommandsTest(ClusterTest):
             self.compare_replies(nodes, number)
             for node in nodes:
                 self.check_scripts(node, f"scripts-{number}-{node.id}")
+            self.compare_pipelines(nodes, number)
             self.check_long_commands_are_refused(nodes[1])
             stored[f"once-{number}"] = self.compare_stored_results(nodes, f"once-{number}")
         for error in ("QUOTA project", "QUOTA part", "not an integer", "invalid expire time"):

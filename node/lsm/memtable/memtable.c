@@ -386,14 +386,15 @@ struct memtable_row *memtable_update_metadata(struct memtable *memtable, struct 
     return kept;
 }
 
-bool memtable_extend(struct memtable *memtable, struct memtable_row *kept, size_t size) {
+bool memtable_resize(struct memtable *memtable, struct memtable_row *kept, size_t size) {
     if (!kept->is_changed || row_is_frozen(memtable, kept) || !kept->has_value ||
         kept->shares_value || kept->row.large != 0 || !fits_in_place(kept, size)) {
         return false;
     }
     struct row row = kept->row;
-    ASSERT(size >= row.size);
-    memset(kept->data + kept->key_size + row.size, 0, size - row.size);
+    if (size > row.size) {
+        memset(kept->data + kept->key_size + row.size, 0, size - row.size);
+    }
     row.size = size;
     note_shrinking(memtable, kept, &row);
     kept->row = row;

@@ -69,9 +69,8 @@ struct memtable_row *memtable_put(struct memtable *memtable, struct internal_key
 /* Like memtable_put(), but keeps the value. The row may move. */
 struct memtable_row *memtable_update_metadata(struct memtable *memtable, struct memtable_row *kept,
                                               const struct row *row);
-/* Pads a value with zeros to `size` bytes. Returns false unless the value may be changed in place.
- */
-bool memtable_extend(struct memtable *memtable, struct memtable_row *kept, size_t size);
+/* Truncates a value or pads it with zeros. Returns false unless it may be changed in place. */
+bool memtable_resize(struct memtable *memtable, struct memtable_row *kept, size_t size);
 /* Frees a project's changed rows up to `epoch`. */
 void memtable_drop_changed(struct memtable *memtable, uint64_t project, uint64_t epoch);
 

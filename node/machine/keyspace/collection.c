@@ -97,6 +97,8 @@ static uint8_t event_named(const char *event) {
 #define CHANGE(kind, number, name, class) {name, number},
 #include "node/machine/codec/changes.def"
     };
+    /* Unrolling turns the first comparison into one branch for each initial letter. */
+#pragma GCC unroll 64
     for (size_t i = 0; i < sizeof changes / sizeof changes[0]; i++) {
         if (changes[i].name[0] == event[0] && strcmp(changes[i].name, event) == 0) {
             return changes[i].kind;

@@ -61,15 +61,17 @@ static void put_page(void *data, uint64_t number, bool is_new, struct slice page
     if (set->id == 0) {
         set->id = keyspace_next_id(context->keyspace, set->database);
     }
-    struct slice name = page_key(set->id, number, bytes);
-    struct key old = {.name = name};
-    if (!is_new) {
-        old = companion_find_row(context, companion, name, NULL);
+    if (context->code != ERROR_NONE) {
+        return;
     }
-    if (companion_check(context, companion, is_new || old.exists)) {
-        row_put(context->keyspace, companion, &old,
-                &(struct key){.size = page.size, .version = context->index}, page, 0);
-        context->keyspace->expiry.n_new_pages += is_new;
+    const struct key key = {
+        .name = page_key(set->id, number, bytes), .size = page.size, .version = context->index};
+    if (is_new) {
+        row_put(context->keyspace, companion, &(struct key){.name = key.name}, &key, page, 0);
+        context->keyspace->expiry.n_new_pages++;
+    } else {
+        keyspace_count_work(context->keyspace, REPLAY_PAGE_US, 0);
+        context->code = row_replace_page(context->keyspace, companion, &key, page, context->error);
     }
 }
 

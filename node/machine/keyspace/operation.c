@@ -506,9 +506,9 @@ static void write_collection(struct operation *op, const struct staged_key *stag
     head_put_id(&collection->value, collection->pages.id);
     size_t start = HEAD_PREFIX_MAX - collection->value.size;
     memcpy(forest.data + start, collection->value.data, collection->value.size);
-    row_put(keyspace, op->project, &staged->stored, &staged->current,
-            slice_make(forest.data + start, forest.size - start),
-            staged->n_events == 0 ? MACHINE_EVENT_CHANGE : 0);
+    row_put_head(keyspace, op->project, &staged->stored, &staged->current,
+                 slice_make(forest.data + start, forest.size - start),
+                 staged->n_events == 0 ? MACHINE_EVENT_CHANGE : 0);
     buffer_free(&forest);
     buffer_free(&garbage);
     if (collection->is_copy) {

@@ -31,8 +31,11 @@ void head_put_id(struct buffer *value, uint64_t id) {
 }
 
 uint64_t head_quota_size(uint8_t type, const struct forest_totals *totals) {
+    if (type == KEY_ZSET) {
+        return totals->bytes[0] + ELEMENT_OVERHEAD_BYTES * totals->count[0];
+    }
     uint64_t size = 0;
-    for (unsigned i = 0; i < (type == KEY_ZSET ? 1 : FOREST_TREES); i++) {
+    for (unsigned i = 0; i < FOREST_TREES; i++) {
         size += totals->bytes[i] + ELEMENT_OVERHEAD_BYTES * totals->count[i];
     }
     return size;

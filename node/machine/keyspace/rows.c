@@ -152,15 +152,20 @@ static enum error_code read_head(struct keyspace *keyspace, const struct project
     return code;
 }
 
-static inline enum error_code read_row(struct keyspace *keyspace, const struct project *project,
-                                       struct key *key, struct memtable_row *cached,
-                                       struct buffer *value, struct error *error) {
+static inline void describe_row(const struct keyspace *keyspace, const struct project *project,
+                                struct key *key, const struct memtable_row *cached) {
     set_key_metadata(key, &cached->row);
     key->version = project_row_version(project, key->version);
     if (cached->row.version == keyspace->version && cached->is_changed && cached->has_value &&
         !cached->has_older_value) {
         key->fresh_bytes = row_bytes(key->name, cached->row.size);
     }
+}
+
+static inline enum error_code read_row(struct keyspace *keyspace, const struct project *project,
+                                       struct key *key, struct memtable_row *cached,
+                                       struct buffer *value, struct error *error) {
+    describe_row(keyspace, project, key, cached);
     if ((value != NULL || key->type != KEY_STRING) && !project->holds_pages) {
         budget_charge_bytes(&keyspace->budget, cached->row.size); /* The trees charge for pages. */
     }
@@ -221,7 +226,7 @@ enum error_code row_view_page(struct keyspace *keyspace, const struct project *c
     struct memtable_row *cached;
     enum error_code code = find_stored(keyspace, companion, name, &cached, error);
     *exists = code == ERROR_NONE && cached != NULL;
-    if (*exists && cached->has_value) {
+    if (*exists && cached->has_value && cached->row.size < KEYSPACE_LARGE_COPY) {
         keyspace_count_work(keyspace, 0, cached->row.size);
         *page = memtable_row_value(cached);
     } else if (*exists) {
@@ -272,6 +277,13 @@ static inline void record_change(struct keyspace *keyspace, struct project *proj
     }
 }
 
+static inline void charge_put(struct keyspace *keyspace, const struct project *project,
+                              const struct key *old, size_t size) {
+    keyspace_count_work(keyspace, 0, size);
+    budget_charge_bytes(&keyspace->budget, project->holds_pages ? 0 : size);
+    charge_row(keyspace, old, size);
+}
+
 void row_put(struct keyspace *keyspace, struct project *project, const struct key *old,
              const struct key *key, struct slice value, enum machine_event_kind event) {
     const struct row row = {
@@ -284,11 +296,68 @@ void row_put(struct keyspace *keyspace, struct project *project, const struct ke
         .size = value.size,
         .version = key->version,
     };
-    keyspace_count_work(keyspace, 0, value.size);
-    budget_charge_bytes(&keyspace->budget, project->holds_pages ? 0 : value.size);
-    charge_row(keyspace, old, value.size);
+    charge_put(keyspace, project, old, value.size);
     lsm_put(keyspace->lsm, internal_key_of(project, old->name), old->exists, &row, value);
     record_change(keyspace, project, old, &row, key->size, event);
+}
+
+static void defer_hash(struct keyspace *keyspace, const struct project *project,
+                       struct memtable_row *cached) {
+    if (!cached->is_edited && !keyspace->is_mirror) {
+        cached->is_edited = true;
+        buffer_put_u64(&keyspace->edited, project->id);
+        buffer_put_bytes(&keyspace->edited, memtable_row_key(cached));
+    }
+}
+
+/* `fresh` is the key's row if the running entry has written it, and NULL otherwise. */
+static inline void rewrite(struct keyspace *keyspace, struct project *project,
+                           struct memtable_row *fresh, const struct key *old, const struct key *key,
+                           struct slice value, enum machine_event_kind event) {
+    bool keeps_metadata = fresh != NULL && fresh->row.exists && fresh->row.type == key->type &&
+                          fresh->row.version == key->version &&
+                          fresh->row.expires_at_ms == key->expires_at_ms;
+    if (!keeps_metadata) {
+        row_put(keyspace, project, old, key, value, event);
+        return;
+    }
+    struct row row = fresh->row;
+    row.size = value.size;
+    if (lsm_resize(keyspace->lsm, fresh, value.size)) {
+        memcpy(fresh->data + fresh->key_size, value.data, value.size);
+    } else {
+        bool is_listed = fresh->is_edited;
+        lsm_put(keyspace->lsm, internal_key_of(project, old->name), true, &row, value);
+        fresh = lsm_get_cached(keyspace->lsm, internal_key_of(project, old->name));
+        fresh->is_edited = is_listed;
+    }
+    defer_hash(keyspace, project, fresh);
+    charge_put(keyspace, project, old, value.size);
+    record_change(keyspace, project, old, &row, key->size, event);
+}
+
+void row_put_head(struct keyspace *keyspace, struct project *project, const struct key *old,
+                  const struct key *key, struct slice value, enum machine_event_kind event) {
+    struct memtable_row *fresh =
+        old->fresh_bytes > 0 ? lsm_get_cached(keyspace->lsm, internal_key_of(project, old->name))
+                             : NULL;
+    rewrite(keyspace, project, fresh, old, key, value, event);
+}
+
+enum error_code row_replace_page(struct keyspace *keyspace, struct project *companion,
+                                 const struct key *key, struct slice page, struct error *error) {
+    struct key old = {.name = key->name};
+    struct memtable_row *cached;
+    enum error_code code = find_stored(keyspace, companion, key->name, &cached, error);
+    if (code != ERROR_NONE) {
+        return code;
+    }
+    if (cached == NULL || cached->row.type != KEY_STRING) {
+        return collection_corruption_error(companion, error);
+    }
+    describe_row(keyspace, companion, &old, cached);
+    rewrite(keyspace, companion, old.fresh_bytes > 0 ? cached : NULL, &old, key, page, 0);
+    return ERROR_NONE;
 }
 
 uint8_t *row_edit(struct keyspace *keyspace, struct project *project, const struct key *old,
@@ -306,7 +375,7 @@ uint8_t *row_edit(struct keyspace *keyspace, struct project *project, const stru
     budget_charge_bytes(&keyspace->budget, copied);
     charge_row(keyspace, old, size);
     struct memtable_row *cached = lsm_get_cached(keyspace->lsm, place);
-    if (old->fresh_bytes == 0 || !lsm_extend(keyspace->lsm, cached, size)) {
+    if (old->fresh_bytes == 0 || !lsm_resize(keyspace->lsm, cached, size)) {
         struct buffer padded = {0};
         buffer_reserve(&padded, size + 1);
         buffer_append_slice(&padded, value);
@@ -315,11 +384,7 @@ uint8_t *row_edit(struct keyspace *keyspace, struct project *project, const stru
         buffer_free(&padded);
         cached = lsm_get_cached(keyspace->lsm, place);
     }
-    if (!cached->is_edited && !keyspace->is_mirror) {
-        cached->is_edited = true;
-        buffer_put_u64(&keyspace->edited, project->id);
-        buffer_put_bytes(&keyspace->edited, old->name);
-    }
+    defer_hash(keyspace, project, cached);
     record_change(keyspace, project, old, &row, size, event);
     return cached->data + cached->key_size;
 }
@@ -332,11 +397,12 @@ void rows_finish_edits(struct keyspace *keyspace) {
         struct memtable_row *cached =
             project != NULL ? lsm_get_cached(keyspace->lsm, internal_key_of(project, name)) : NULL;
         if (cached != NULL && cached->is_edited) {
-            uint64_t hash = digest_row(project->seed, name, KEY_STRING, memtable_row_value(cached),
-                                       cached->row.expires_at_ms);
+            uint64_t hash = digest_row(project->seed, name, cached->row.type,
+                                       memtable_row_value(cached), cached->row.expires_at_ms);
             add_totals(keyspace->catalog, project, 0, 0, hash - cached->row.hash);
             cached->row.hash = hash;
             cached->is_edited = false;
+            keyspace_note_progress(keyspace, BUDGET_UNITS_PER_US);
         }
     }
     buffer_free(&keyspace->edited);

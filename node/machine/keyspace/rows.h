@@ -154,6 +154,12 @@ void row_remove(struct keyspace *keyspace, struct project *project, const struct
  * so the digest is not valid until rows_finish_edits(). */
 uint8_t *row_edit(struct keyspace *keyspace, struct project *project, const struct key *old,
                   struct slice value, size_t size, unsigned event);
+/* Like row_put(), for the rows of a collection. A pipeline writes the same rows many times in one
+ * entry, so these also leave repeated hashing to rows_finish_edits(). The page must exist. */
+void row_put_head(struct keyspace *keyspace, struct project *project, const struct key *old,
+                  const struct key *key, struct slice value, enum machine_event_kind event);
+enum error_code row_replace_page(struct keyspace *keyspace, struct project *companion,
+                                 const struct key *key, struct slice page, struct error *error);
 void rows_finish_edits(struct keyspace *keyspace);
 /* Adds a missing row of any kind from another machine, with its type, expiry time and version.
  * Returns false if it is a malformed head. */

@@ -130,6 +130,15 @@ static struct search search_begin(struct tree *list, struct slice wanted, bool i
     return (struct search){rest, wanted, .length = rest.count};
 }
 
+/* Stops before the element that would exceed the limit, which search_next() has to refuse. */
+static void skip_mismatches(struct search *search, uint64_t last_rank) {
+    struct range *rest = &search->rest;
+    uint64_t allowed = LIMIT_ELEMENTS_READ - (search->length - rest->count);
+    uint64_t n = tree_skip_unequal(rest->tree, last_rank, rest->is_reversed,
+                                   allowed < rest->count ? allowed : rest->count, search->wanted);
+    *rest = range_limit(*rest, n, UINT64_MAX);
+}
+
 /* Finds the next match. A search for all matches is refused at once if the list is too long. */
 static bool search_next(struct operation *op, struct search *search, bool finds_all) {
     struct element element;
@@ -143,6 +152,7 @@ static bool search_next(struct operation *op, struct search *search, bool finds_
             search->rank = element.rank;
             return true;
         }
+        skip_mismatches(search, element.rank);
     }
     return false;
 }

@@ -1,10 +1,12 @@
 #include "node/machine/types/stream/id.h"
 
+#include <endian.h>
+
 #include "base/number.h"
 
 struct slice id_encode(struct stream_id id, uint8_t bytes[STREAM_ID_SIZE]) {
-    bytes_put_u64(bytes, __builtin_bswap64(id.ms));
-    bytes_put_u64(bytes + 8, __builtin_bswap64(id.sequence));
+    const uint64_t words[] = {htobe64(id.ms), htobe64(id.sequence)};
+    memcpy(bytes, words, STREAM_ID_SIZE);
     return slice_make(bytes, STREAM_ID_SIZE);
 }
 

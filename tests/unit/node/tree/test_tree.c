@@ -299,6 +299,36 @@ TREE_TEST(a_large_element_is_written_once) {
     assert_int_equal(f.n_written, 20);
 }
 
+/* Returns the rank at which the search ends. */
+static uint64_t search(uint64_t rank, bool is_reversed, struct slice value, bool skips) {
+    struct element element;
+    for (uint64_t rest = 150;
+         rest > 0 && tree_at(f.tree, rank, &element) && !slice_equal(element.value, value);) {
+        uint64_t n =
+            1 + (skips ? tree_skip_unequal(f.tree, rank, is_reversed, rest - 1, value) : 0);
+        rank = is_reversed ? rank - n : rank + n;
+        rest -= n;
+    }
+    return rank;
+}
+
+TREE_TEST(skipping_elements_costs_the_same_as_reading_them) {
+    fill(300);
+    assert_int_equal(search(0, false, SLICE_U64(0), false), 0);
+    assert_int_equal(tree_skip_unequal(f.tree, 0, false, 100, SLICE_U64(9)), 8);
+    for (unsigned i = 0; i < 5000; i++) {
+        uint64_t first = below(300), wanted = below(300), work = below(800), outcomes[2][3];
+        for (unsigned skips = 0; skips < 2; skips++) {
+            reopen();
+            f.budget.work = work;
+            outcomes[skips][0] = search(first, i % 2 == 0, SLICE_U64(wanted), skips);
+            outcomes[skips][1] = f.budget.work;
+            outcomes[skips][2] = forest_status(f.forest);
+        }
+        assert_memory_equal(outcomes[0], outcomes[1], sizeof outcomes[0]);
+    }
+}
+
 /* ---- scans ---- */
 
 TREE_TEST(a_scan_visits_every_lasting_element_despite_changes) {
