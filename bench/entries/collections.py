@@ -73,7 +73,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rounds", type=int, default=11)
     parser.add_argument("--milliseconds", type=int, default=400, help="of one turn")
     parser.add_argument("--requests", type=int, default=50_000, help="for the bytes; 0 skips them")
-    parser.add_argument("--pipelined", type=int, default=40_000, help="requests in such a turn")
+    parser.add_argument("--pipelined", type=int, default=40_000, help="requests per pipelined turn")
     parser.add_argument("--against", metavar="DIRECTORY", help="a build directory of ef068b1d")
     parser.add_argument("--members", type=int, default=1_000_000)
     parser.add_argument("--passed", type=int, default=10_000_000)
