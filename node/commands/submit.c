@@ -159,7 +159,7 @@ static bool once_accepts(struct call *call, enum command_kind kind) {
 void call_submit(struct call *call, const struct command *command, const struct slice *args,
                  unsigned n_args) {
     const struct command_rule *rule = &command_rules[command->kind];
-    if (!call_check_level(call, rule->level)) {
+    if (rule->level != 0 && !call_check_level(call, rule->level)) {
         return;
     }
     if (call->queueing != NULL) {

@@ -155,6 +155,17 @@ static void session_refuse_non_resp(struct session *session) {
     }
 }
 
+/* The table's names are in lowercase, which makes this cheaper than slice_equal_nocase(). */
+static bool is_named(const struct verb *verb, struct slice name) {
+    size_t i = 0;
+    for (; verb->name[i] != '\0'; i++) {
+        if (i == name.size || ascii_lower(name.data[i]) != (uint8_t)verb->name[i]) {
+            return false;
+        }
+    }
+    return i == name.size;
+}
+
 /* Parses the next command into session->pending. Returns false if no command is complete. */
 static bool session_parse(struct session *session) {
     for (;;) {
@@ -174,8 +185,7 @@ static bool session_parse(struct session *session) {
         if (session->pending.argc > 0) {
             struct slice name = session->pending.argv[0];
             /* Clients often repeat a command, which saves the lookup. */
-            if (session->pending_verb == NULL ||
-                !slice_equal_nocase(name, session->pending_verb->name)) {
+            if (session->pending_verb == NULL || !is_named(session->pending_verb, name)) {
                 session->pending_verb = verb_find(name);
             }
             session->pending_leaf_verb = verb_resolve_subcommand(

@@ -3,6 +3,7 @@
 
 #include "node/feed/channel_query.h"
 #include "node/machine/keyspace/events.h"
+#include "node/sessions/observe/statistics_report.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -27,6 +28,7 @@ static void run_query(const struct channel_query *query, struct slice answer) {
     (void)channel_tally_add(&tally, query, answer);
     (void)channel_tally_add(&tally, query, answer);
     channel_tally_result(&tally, query, &result);
+    mem_free(statistics_report_of(answer).commands);
     result_free(&result);
     buffer_free(&tally.answer);
     channel_index_leave(&index, channel);

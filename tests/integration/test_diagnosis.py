@@ -199,9 +199,8 @@ class StatisticsTest(DiagnosisCase):
             HMGET h no no; GETEX k; GET h; MULTI; GET k; SMEMBERS no; EXEC"""
         for client in (first, second):
             client.pipeline([line.split() for line in lines.split(";")])
-        self.assertEqual(as_map(first.call("PROJECT", "STATS"))["calls"], 30)
         stats = Api(self.cluster[2], login=self.shop).get("stats")
-        expected = {"nodes": 2, "failed": 2, "hits": 12, "misses": 14}
+        expected = {"nodes": 2, "calls": 30, "failed": 2, "hits": 12, "misses": 14}
         self.assertEqual({name: stats[name] for name in expected}, expected)
         self.assertEqual(stats["errors"], [{"code": "WRONGTYPE", "count": 2}])
         commands = {each["name"]: each for each in stats["commands"]}

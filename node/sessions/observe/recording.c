@@ -146,6 +146,10 @@ static uint32_t put_words(struct buffer *words, const struct observed_request *r
 }
 
 void observe_slow_request(struct observed_request request, uint64_t took_us) {
+    /* Reading the log must not displace its entries. */
+    if (strstr(request.verb->name, "slowlog") != NULL) {
+        return;
+    }
     const struct session_host *host = request.host;
     const struct session *session = request.session;
     struct command command = command_of(&request);

@@ -22,6 +22,12 @@ struct sent_command sent_command_unwrap(struct sent_command once) {
     return inner;
 }
 
+bool sent_command_is_setup(const struct session *session, const struct verb *verb) {
+    const unsigned context = VERB_CONNECTION | VERB_CONTROL | VERB_SUBSCRIBED;
+    return session->is_http && verb != NULL &&
+           ((verb->flags & context) == VERB_CONNECTION || strcmp(verb->name, "client|info") == 0);
+}
+
 /* ---- copies ---- */
 
 static size_t copied_size(size_t size) {

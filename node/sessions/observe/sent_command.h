@@ -21,10 +21,7 @@ static inline struct sent_command sent_command_of(const struct session *session)
 }
 
 /* The HTTP server sets up each request's session with commands that its client has not sent. */
-static inline bool sent_command_is_setup(const struct session *session, const struct verb *verb) {
-    return session->is_http && verb != NULL &&
-           (verb->flags & (VERB_CONNECTION | VERB_CONTROL | VERB_SUBSCRIBED)) == VERB_CONNECTION;
-}
+bool sent_command_is_setup(const struct session *session, const struct verb *verb);
 
 /* ---- keeping a command until it has finished ---- */
 
