@@ -3,10 +3,16 @@
 #include "base/mem.h"
 
 enum {
+    PROJECTS_MAX = 4096,
     PROJECTS_BYTES = 6 << 20, /* Beyond this, no project is added. */
-    COMMANDS_BYTES = 8 << 20, /* Beyond this, no command is added to a project either. */
+    COMMANDS_BYTES = 7 << 20, /* Beyond this, no command is added to a project either. */
+    ERRORS_BYTES = REQUESTS_RESULTS * sizeof(uint64_t),
     VISITS_PER_TICK = 8
 };
+
+static bool is_full(const struct statistics *statistics) {
+    return statistics->by_key.count >= PROJECTS_MAX || statistics->bytes >= PROJECTS_BYTES;
+}
 
 struct statistics *statistics_new(struct session_host *host) {
     struct statistics *statistics = mem_zalloc(1, sizeof *statistics);
@@ -15,7 +21,10 @@ struct statistics *statistics_new(struct session_host *host) {
     return statistics;
 }
 
-static void free_commands(struct statistics *statistics, struct project_statistics *project) {
+static void free_counters(struct statistics *statistics, struct project_statistics *project) {
+    statistics->bytes -= project->errors != NULL ? ERRORS_BYTES : 0;
+    mem_free(project->errors);
+    project->errors = NULL;
     while (project->commands != NULL) {
         struct command_statistics *command = project->commands;
         project->commands = command->next;
@@ -25,7 +34,7 @@ static void free_commands(struct statistics *statistics, struct project_statisti
 }
 
 static void remove_project(struct statistics *statistics, struct project_statistics *project) {
-    free_commands(statistics, project);
+    free_counters(statistics, project);
     hash_table_remove(&statistics->by_key, &project->node);
     list_remove(&project->link);
     statistics->bytes -= sizeof *project;
@@ -41,7 +50,7 @@ void statistics_free(struct statistics *statistics) {
 }
 
 void statistics_tick(struct statistics *statistics) {
-    for (unsigned n = 0; n < VISITS_PER_TICK && statistics->bytes >= PROJECTS_BYTES; n++) {
+    for (unsigned n = 0; n < VISITS_PER_TICK && is_full(statistics); n++) {
         struct project_statistics *project =
             LIST_ENTRY(statistics->eviction_order.next, struct project_statistics, link);
         if (project->is_used) {
@@ -55,15 +64,14 @@ void statistics_tick(struct statistics *statistics) {
 
 void statistics_restart(struct statistics *statistics, struct project_statistics *project) {
     const struct session_port *port = &statistics->host->port;
-    free_commands(statistics, project);
+    free_counters(statistics, project);
     memset(project->totals, 0, sizeof project->totals);
-    memset(project->errors, 0, sizeof project->errors);
     project->since_ms = port->wall_ms(port->data);
 }
 
 static struct project_statistics *find_or_add(struct statistics *statistics, uint64_t key) {
     struct project_statistics *project = statistics_find(statistics, key);
-    if (project == NULL && key != 0 && statistics->bytes < PROJECTS_BYTES) {
+    if (project == NULL && key != 0 && !is_full(statistics)) {
         project = mem_zalloc(1, sizeof *project);
         statistics_restart(statistics, project);
         hash_table_insert(&statistics->by_key, &project->node, key);
@@ -112,6 +120,10 @@ struct project_statistics *statistics_prepare(struct statistics *statistics, uin
         project->index = project->index != 0 ? project->index : index;
     } else {
         return NULL;
+    }
+    if (result != 0 && project->errors == NULL) {
+        project->errors = mem_zalloc(1, ERRORS_BYTES);
+        statistics->bytes += ERRORS_BYTES;
     }
     command->next = project->commands;
     project->commands = command;

@@ -39,7 +39,7 @@ struct project_statistics {
     uint64_t index;    /* of the first use of data; see node/machine/codec/incarnation.h */
     uint64_t since_ms; /* Unix time */
     struct list_node link;
-    uint64_t errors[REQUESTS_RESULTS];
+    uint64_t *errors; /* by result; NULL before the first error */
 };
 
 struct statistics {
@@ -88,8 +88,10 @@ __attribute__((always_inline)) static inline void statistics_count(struct statis
         if (project == NULL) {
             return;
         }
-        project->errors[done.result] += done.result != 0;
-        project->commands->failed += done.result != 0;
+        if (done.result != 0) {
+            project->errors[done.result]++;
+            project->commands->failed++;
+        }
     }
     struct command_statistics *command = project->commands;
     histogram_add_to(&command->duration, done.bucket, done.took_us);

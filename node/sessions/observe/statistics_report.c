@@ -52,7 +52,7 @@ static void put_totals(const struct session_host *host, uint64_t key,
 }
 
 static void put_records(const struct project_statistics *project, struct buffer *out) {
-    for (unsigned i = 0; i < REQUESTS_RESULTS; i++) {
+    for (unsigned i = 0; i < REQUESTS_RESULTS && project->errors != NULL; i++) {
         if (project->errors[i] > 0) {
             buffer_put_u8(out, RECORD_ERROR);
             buffer_put_bytes(out, slice_of(requests_result_name(i)));
