@@ -427,7 +427,7 @@ count_op(struct reply_slot *slot, unsigned result, uint64_t took_us, struct look
     }
 }
 
-static uint64_t slot_took_us(const struct reply_slot *slot, const struct result *result) {
+static uint64_t slot_took_us(struct reply_slot *slot, const struct result *result) {
     const struct session_host *host = slot->host;
     if (host->requests == NULL) {
         return 0;
@@ -437,8 +437,9 @@ static uint64_t slot_took_us(const struct reply_slot *slot, const struct result 
         report_slow_operation(slot, took_us, result->kind == RESULT_ERROR);
     }
     if (host->limits.slowlog_us > 0 && took_us >= host->limits.slowlog_us &&
-        host->slow_log != NULL) {
+        host->slow_log != NULL && slot->sent.size > 0) {
         observe_slow_request(observed(slot, result), took_us);
+        slot->sent.size = 0; /* A command with several operations gets one entry. */
     }
     return took_us;
 }

@@ -18,7 +18,7 @@ from test_members import as_map
 # The next command of a pipeline waits behind this one, which makes it slow on any machine.
 DELAY = ("BLPOP", "delay", "0.003")
 SLOW_SCRIPT = ("EVAL", "for i = 1, 2e6 do end", 1, "b")
-PRIVATE = {"auth", "hello", "once", "config set", "command getkeys"}
+PRIVATE = {"auth", "hello", "once", "config set", "command getkeys", "client kill"}
 PRIVATE |= {f"project {name}" for name in ("use", "info", "limits", "usage")}
 
 
@@ -131,7 +131,7 @@ class RecordingTest(DiagnosisCase):
                     client.call("CLIENT", "SETNAME", label)
                     client.pipeline([DELAY, (*prefix, *sent)])
                 logged = self.slow_words(observer, label)
-                self.assertEqual([words for words in logged if words != shown], [], name)
+                self.assertIn(logged, ([], [shown]), name)
                 if flags[3] and not logged:
                     without_operation.add(name)
                 if permissions[name]["writer"] == "yes":
@@ -176,13 +176,14 @@ class RecordingTest(DiagnosisCase):
             ("EVAL", "return 1", 1, "script", "argument"), ("EVAL_RO", "return 1", 1, "read-only"),
             ("ATOMIC", "SUM", "sum", 1, "GET", "read"),
             ("ONCE", client.call("ONCE", "OPEN"), 1, "ATOMIC", "SET", "once", 1),
-            ("MULTI",), ("EVAL", "return 1", 1, "queued"), ("EXEC",),
+            ("MULTI",), ("EVAL", "return 1", 1, "queued"), ("EXEC",), ("GET", self.other[1]),
         ]
 
         def has_all():
             client.pipeline(commands * 20)
             keys = {as_map(key)["key"] for key in as_map(client.call("PROJECT", "HOTKEYS"))["keys"]}
-            return keys == {b"script", b"read-only", b"sum", b"read", b"once", b"queued"}
+            token_id = self.other[1][:20].encode()
+            return keys == {b"script", b"read-only", b"sum", b"read", b"once", b"queued", token_id}
 
         wait_for(has_all, "the hot keys")
 

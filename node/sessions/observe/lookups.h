@@ -17,6 +17,8 @@ static inline struct lookups lookups_of(const struct op *op, const struct result
     if (command_is(buffer_slice(&op->command), COMMAND_GET)) {
         return (struct lookups){result->kind == RESULT_BULK, result->kind == RESULT_NIL};
     }
-    return op->is_write && result->kind == RESULT_INTEGER ? (struct lookups){0}
-                                                          : lookups_examine(op, result);
+    if (op->is_write && result->kind == RESULT_INTEGER) {
+        return (struct lookups){0};
+    }
+    return lookups_examine(op, result);
 }

@@ -160,6 +160,7 @@ void observe_slow_request(struct observed_request request, uint64_t took_us) {
                                   .project = project_owner(command.project),
                                   .client = slice_of(session != NULL ? session->peer : ""),
                                   .name = slice_of(session != NULL ? session->name : "")};
+    slow.name = redaction_public_part(NULL, slow.name);
     if (request.is_step) {
         slow.project = redaction_public_part(host->credentials, slow.project);
     }
@@ -182,8 +183,9 @@ void observe_keys(struct observed_request request) {
         struct key_list list = {0};
         add_keys(&list, &command);
         for (unsigned i = 0; i < list.n; i++) {
-            busy_keys_record_sample(host->busy_keys, project_owner(command.project), list.keys[i],
-                                    index, host->sample_weight);
+            busy_keys_record_sample(host->busy_keys, project_owner(command.project),
+                                    redaction_public_part(NULL, list.keys[i]), index,
+                                    host->sample_weight);
         }
         host->requests_until_sample =
             busy_keys_next_sample(host->busy_keys, session_host_now_us(host), &host->sample_weight);

@@ -77,9 +77,11 @@ void display_word(const struct display *display, struct slice word, struct buffe
     }
 }
 
-/* A container stands for an unknown subcommand, whose arguments may be anything. */
+/* A container stands for an unknown subcommand, whose arguments may be anything. Audited commands
+ * can name other projects. */
 static unsigned count_public_words(struct sent_command sent) {
-    if ((sent.verb->flags & (VERB_PRIVATE | VERB_ADMIN | VERB_SERVICE | VERB_CONTAINER)) == 0) {
+    if ((sent.verb->flags &
+         (VERB_PRIVATE | VERB_ADMIN | VERB_SERVICE | VERB_AUDITED | VERB_CONTAINER)) == 0) {
         return sent.argc;
     }
     return strchr(sent.verb->name, '|') != NULL ? 2 : 1;
