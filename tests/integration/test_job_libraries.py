@@ -6,6 +6,7 @@ Each program in tests/jobs adds a job for each number on its input, and prints "
 import contextlib
 import itertools
 import os
+import re
 import shutil
 import signal
 import subprocess
@@ -23,7 +24,7 @@ from test_splits import ask_for_split
 
 SCALE = float(os.environ.get("JOBS_SCALE", 1))
 JOBS, KILLS, PARTITIONS = (max(1, round(n * SCALE)) for n in (50000, 50, 3))
-RATES = {"bullmq": 5, "sidekiq": 100, "celery": 100}  # jobs per second
+RATES = {"bullmq": 5, "sidekiq": 250, "celery": 100}  # jobs per second
 PACKAGE = Package(os.path.join(ROOT, "tests/jobs"), node_minimum=18)
 PROGRAMS = {
     "bullmq": ["node", "bullmq_app.mjs"],
@@ -119,7 +120,7 @@ class JobLibrariesTest(ClusterTest):
         self.addCleanup(self.proxies.close)
         nodes = self.cluster.start().nodes
         wait_for(lambda: sum(has_replica(node, 0) for node in nodes) == 3, "the placement")
-        self.applications = []
+        self.applications, self.tokens = [], {}
 
     def start_haproxy(self):
         port, path = free_port(), Path(self.cluster.directory, "haproxy.cfg")
@@ -132,6 +133,7 @@ class JobLibrariesTest(ClusterTest):
     def start_application(self, name, project, address):
         node = self.cluster[1]
         token = node.call("PROJECT", "CREATE", project, "TOKEN", "READWRITE").decode()
+        self.tokens[project] = token
         if name != "bullmq":
             node.call("PROJECT", "SET-LIMITS", project, "REDELIVER", "yes")
         application = Application(name, f"redis://{project}:{token}@{address}/0", RATES[name])
@@ -139,23 +141,36 @@ class JobLibrariesTest(ClusterTest):
         self.applications.append(application)
 
     def wait_progress(self):
-        for each, goal in [(each, len(each.runs) + each.rate) for each in self.applications]:
+        goals = [len(each.runs) + each.rate // 5 for each in self.applications]
+        for each, goal in zip(self.applications, goals):
             each.wait_for_runs(goal)
 
-    def gateway(self):
-        """Returns the node to which HAProxy sends the workers."""
-        return max(self.cluster.nodes, key=lambda n: int(n.info("clients")["connected_clients"]))
+    def popping_nodes(self, project):
+        with self.cluster[1].client() as client:
+            client.call("AUTH", project, self.tokens[project])
+            ports = re.findall(rb"laddr=\S+:(\d+) .*cmd=brpop", client.call("CLIENT", "LIST"))
+        return [node for node in self.cluster.nodes if b"%d" % node.port in ports]
+
+    def gateways(self):
+        """Yields a node through which both Sidekiq and Celery pop, or else one for each."""
+        celery = wait_for(lambda: self.popping_nodes("celery"), "Celery to pop")[0]
+        sidekiq = wait_for(lambda: self.popping_nodes("sidekiq"), "Sidekiq to pop")
+        yield celery
+        if celery not in sidekiq:
+            self.cluster.wait_ready(120)
+            yield sidekiq[0]
 
     def kill(self):
-        node = self.gateway()
-        node.kill()
-        self.wait_progress()
-        node.start()
+        for node in self.gateways():
+            node.kill()
+            self.wait_progress()
+            node.start()
 
     def partition(self):
-        self.proxies.separate([self.gateway()])
-        time.sleep(12)
-        self.proxies.separate([])
+        for node in self.gateways():
+            self.proxies.separate([node])
+            time.sleep(12)
+            self.proxies.separate([])
 
     def kill_during_splits(self):
         for name in ("celery", "sidekiq"):

@@ -56,7 +56,7 @@ class ReceiptsTest(PopLoad, Collections):
         node.call("PROJECT", "SET-QUOTA", "default", 1)
         connections = [self.stall_pop(node, "k") for _ in range(2)]
         self.assertEqual(node.call("DBSIZE"), 0)
-        node.call("PROJECT", "SET-LIMITS", "default", "STATE", "readonly")
+        node.call("PROJECT", "SET-LIMITS", "default", "STATE", "readonly", "WORK", 1000000)
         for connection in connections:
             reset(connection)
         self.wait_for_list(node, "k", [LARGE])

@@ -25,4 +25,4 @@ def produce
   end
 end
 
-Sidekiq.configure_server { |config| config.on(:startup) { 2.times { Thread.new { produce } } } }
+Sidekiq.configure_server { |config| config.on(:startup) { 4.times { Thread.new { produce } } } }

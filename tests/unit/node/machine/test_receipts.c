@@ -195,9 +195,9 @@ RECEIPT_TEST(many_elements_return_in_steps_and_in_order) {
         numbers[i] = i;
         args[1 + i] = slice_make(&numbers[i], sizeof numbers[i]);
     }
-    for (uint8_t flags = 0; flags <= POP_LAST; flags += POP_LAST) {
+    for (unsigned i = 0; i < 2; i++) {
         run((struct command){.kind = COMMAND_LPUSH}, args, 1 + N);
-        return_in_steps(COMMAND_LMPOP_WITH_RECEIPT, flags, N);
+        return_in_steps(COMMAND_LMPOP_WITH_RECEIPT, i == 0 ? 0 : POP_LAST, N);
     }
     run((struct command){.kind = COMMAND_ZADD}, args, 1 + N);
     return_in_steps(COMMAND_ZMPOP_WITH_RECEIPT, 0, N / 2);
