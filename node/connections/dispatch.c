@@ -422,7 +422,8 @@ bool session_is_finished(const struct session *session) {
         return true;
     }
     bool no_more = session->closing || (session->input_ended && !session->has_pending);
-    return no_more && list_empty(&session->reply_slots) && session->unsent == 0;
+    return no_more && list_empty(&session->reply_slots) && session->unsent == 0 &&
+           (session->consumer == NULL || !consumer_delays_quit(session));
 }
 
 const char *session_drop_reason(const struct session *session) {

@@ -67,9 +67,12 @@ class ReceiptsTest(PopLoad, Collections):
     @asan
     def test_redeliver_returns_only_unconfirmed_elements(self):
         node = self.start_cluster(1, shards=1)[1]
-        node.call("RPUSH", "k", "closed", "next", "http", "reset", "abandoned")
+        node.call("RPUSH", "k", "closed", "quit", "next", "http", "reset")
         node.call("CONFIG", "SET", "redeliver", "yes")
         node.call("BLPOP", "k", 0)
+        quitter = self.connect(node)
+        quitter.pipeline([("BLPOP", "k", 0), ("QUIT",)])
+        self.assertEqual(quitter.read_rest(), b"")
         client = self.connect(node)
         client.call("BLPOP", "k", 0)
         client.call("PING")
@@ -79,11 +82,25 @@ class ReceiptsTest(PopLoad, Collections):
         rest.request("POST", "/", '["BLPOP","k",0]', headers)
         self.assertEqual(json.load(rest.getresponse()), {"result": ["k", "http"]})
         reset(self.stall_pop(node, "k"))
-        self.wait_for_list(node, "k", [b"reset", b"abandoned"])
+        self.wait_for_list(node, "k", [b"reset"])
+        rest.close()
+
+    @quick
+    @asan
+    def test_a_partly_sent_or_unsent_http_response_returns_its_elements(self):
+        node = self.start_cluster(1, shards=1)[1]
+        elements = [LARGE + LARGE[: 4 << 20], b"small"]
+        node.call("RPUSH", "k", *elements)
+        rest = http.client.HTTPConnection(node.host, node.http_port, 15)
+        headers = {"Authorization": "Bearer default:x"}
         rest.request("POST", "/pipeline", '[["BRPOP","k",0],["BLPOP","never",0]]', headers)
         wait_for(lambda: blocked(node) == 1 and node.call("LLEN", "k") == 1, "the second pop")
         rest.close()
-        self.wait_for_list(node, "k", [b"reset", b"abandoned"])
+        self.wait_for_list(node, "k", elements)
+        rest.request("POST", "/", '["BLPOP","k",0]', headers)
+        rest.sock.recv(1)
+        rest.close()
+        self.wait_for_list(node, "k", elements)
 
     def test_a_pop_waits_for_room_for_its_receipt(self):
         node = self.start_cluster(1, shards=1)[1]

@@ -246,6 +246,7 @@ static void answer_with(struct rest *rest, struct slice reply) {
         (void)api_fail_reply(rest->exchange, reply_next(&reply).text);
         return;
     }
+    rest->exchange->is_one_reply = true;
     rest->exchange->reply.status = reply.data[0] == '-' ? 400 : 200;
     put_reply(rest, reply);
 }

@@ -63,7 +63,7 @@ struct tunnel {
     size_t acknowledged;
     size_t converted;
     bool is_evicted;
-    bool is_consumer;
+    bool has_receipts;
     enum tunnel_state shared_state;
     bool is_closed;
 
@@ -253,7 +253,8 @@ static bool return_replies(struct tunnel *tunnel) {
     pthread_mutex_lock(&bridge->mutex);
     output_append(&tunnel->replies, &replies);
     tunnel->shared_state = tunnel->state;
-    tunnel->is_consumer = tunnel->session != NULL && tunnel->session->consumer != NULL;
+    tunnel->has_receipts = tunnel->session != NULL && tunnel->session->consumer != NULL &&
+                           consumer_awaits_delivery(tunnel->session);
     if (is_evicted) {
         tunnel->is_evicted = true;
         output_free(&tunnel->replies);
@@ -400,7 +401,7 @@ enum tunnel_state tunnel_receive(struct tunnel *tunnel, struct buffer *replies) 
     pthread_mutex_lock(&tunnel->bridge->mutex);
     output_append(&output, &tunnel->replies);
     enum tunnel_state state = tunnel->shared_state;
-    tunnel->awaits_delivery = tunnel->is_consumer;
+    tunnel->awaits_delivery = tunnel->has_receipts;
     pthread_mutex_unlock(&tunnel->bridge->mutex);
     /* Otherwise the CR LF after a large value would double the buffer. */
     buffer_reserve(replies, output_size(&output));

@@ -138,6 +138,7 @@ struct exchange {
     bool keeps_alive;
     bool streams;          /* the response headers have been sent */
     struct gzip *gzip;     /* NULL unless a stream is compressed */
+    bool is_one_reply;     /* The body is the reply to a single command. */
     bool is_truncated;     /* the stream is incomplete, and the client must notice that */
     bool is_command_error; /* the error comes from the session, which has audited it */
 

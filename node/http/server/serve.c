@@ -130,17 +130,25 @@ static bool finish_body(struct exchange *exchange) {
     return http_parser_state(connection->parser) == PARSER_DONE;
 }
 
-/* A client that has closed its side of the connection may or may not read the response. */
+/* Whether the part of the response that has been streamed may contain a complete reply. */
+static bool may_have_delivered(const struct exchange *exchange) {
+    const struct http_request *request = exchange->request;
+    return exchange->streams && (!exchange->is_one_reply || request->is_http_1_0);
+}
+
+/* As over RESP, popped elements are not sent to a client that has closed its side. */
 static bool send_response(struct exchange *exchange) {
-    const struct http_socket *socket = &exchange->connection->socket;
+    struct http_socket *socket = &exchange->connection->socket;
+    if (!tunnel_awaits_delivery(exchange->link.tunnel)) {
+        return http_finish_response(exchange);
+    }
+    socket->is_broken |= socket->has_ended && !exchange->streams;
     enum delivery failure =
-        socket->is_broken && !exchange->streams ? DELIVERY_FAILED : DELIVERY_UNKNOWN;
+        socket->is_broken && !may_have_delivered(exchange) ? DELIVERY_FAILED : DELIVERY_UNKNOWN;
     bool has_ended = socket->has_ended;
     bool is_sent = http_finish_response(exchange);
-    if (tunnel_awaits_delivery(exchange->link.tunnel)) {
-        bool is_complete = !socket->is_broken && !exchange->is_truncated && !has_ended;
-        tunnel_set_delivery(exchange->link.tunnel, is_complete ? DELIVERY_CONFIRMED : failure);
-    }
+    bool is_complete = !socket->is_broken && !exchange->is_truncated && !has_ended;
+    tunnel_set_delivery(exchange->link.tunnel, is_complete ? DELIVERY_CONFIRMED : failure);
     return is_sent;
 }
 

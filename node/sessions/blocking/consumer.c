@@ -11,6 +11,8 @@ enum {
     /* After this many checks without a leader, the client may have failed to record its job, as
      * Celery does over another connection. Only its next command then confirms the delivery. */
     CHECKS_TO_DOUBT = 2,
+    QUIT_CHECK_MS = 10,
+    QUIT_CHECKS = 100,
     REUSE_MS = 200 /* how long a confirmed receipt waits for the next pop */
 };
 
@@ -172,6 +174,29 @@ static void on_check(struct timer *timer) {
     }
 }
 
+bool consumer_awaits_delivery(const struct session *session) {
+    return !list_empty(&session->consumer->unsent) || !list_empty(&session->consumer->sent);
+}
+
+bool consumer_delays_quit(const struct session *session) {
+    return session->closing && !session->is_silent && !session->is_http &&
+           !list_empty(&session->consumer->sent) && session->last_verb != NULL &&
+           strcmp(session->last_verb->name, "quit") == 0;
+}
+
+/* After QUIT, this node closes first, so it would never see the client's orderly close. */
+static void on_quit_check(struct timer *timer) {
+    struct open_receipt *last = LIST_ENTRY(timer, struct open_receipt, timer);
+    struct session *session = last->session;
+    bool has_arrived = is_acknowledged(last);
+    if (has_arrived || ++last->n_checks >= QUIT_CHECKS) {
+        settle_all(&session->consumer->sent, has_arrived ? DELIVERY_CONFIRMED : DELIVERY_UNKNOWN);
+        session_notify(session);
+    } else {
+        start_timer(last, on_quit_check, QUIT_CHECK_MS);
+    }
+}
+
 static void on_not_reused(struct timer *timer) {
     settle(LIST_ENTRY(timer, struct open_receipt, timer), DELIVERY_CONFIRMED);
 }
@@ -198,6 +223,9 @@ void consumer_on_sent(struct session *session, size_t size) {
         if (!session->is_http) {
             start_timer(receipt, on_check, CHECK_MS);
         }
+    }
+    if (consumer_delays_quit(session)) {
+        start_timer(newest(&consumer->sent), on_quit_check, 0);
     }
 }
 

@@ -33,6 +33,10 @@ void consumer_on_reply(struct session *session);
 void consumer_on_input(struct session *session);
 void consumer_on_input_end(struct session *session);
 void consumer_on_sent(struct session *session, size_t size);
+/* Whether any reply in or past the output has an unconfirmed receipt. */
+bool consumer_awaits_delivery(const struct session *session);
+/* Whether the connection has to stay open after QUIT until its replies are acknowledged. */
+bool consumer_delays_quit(const struct session *session);
 /* Settles all receipts, and frees session->consumer. Up to `unreported_bytes` may have been written
  * since the last consumer_on_sent(). `delivery` applies to the replies that were written. */
 void consumer_close(struct session *session, size_t unreported_bytes, enum delivery delivery);
