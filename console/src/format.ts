@@ -56,6 +56,11 @@ export function rate(per_second: number | null | undefined): string {
     return per_second > 0 && per_second < 10 ? per_second.toFixed(1) : number(per_second);
 }
 
+/** Formats a share, which is 0% or 100% only if that is exact. */
+export function percent(part: number, whole: number): string {
+    return whole === 0 ? "–" : `${part === 0 ? 0 : Math.max(1, Math.floor((100 * part) / whole))}%`;
+}
+
 /** Formats a latency, which is missing if there were no requests. */
 export function latency(us: number | null | undefined): string {
     if (us === null || us === undefined || us === 0) {

@@ -79,6 +79,36 @@ test("members are paged and edited, and a concurrent change is never overwritten
     await close(page);
 });
 
+test("a collection is reversed and searched, and edits then reach the right element", async () => {
+    await call("ZADD", "board", ...Array.from({ length: 25_000 }, (_, i) => [i, `player:${i}`]).flat());
+    await call("RPUSH", "tasks", "keep", "drop", "keep", "drop", "last");
+    const page = await open(`${url}/#/projects/shop/key/board`);
+    const search = page.getByLabel("Search this collection");
+    const seesFirst = (text) => page.locator(".members tbody tr:first-child", { hasText: text }).waitFor();
+    await button(page, "Next").click();
+    await page.getByLabel("Order").selectOption("Highest score first");
+    await seesFirst("player:24999");
+    await inspect(page, "leaderboard");
+    await button(page, "Next").click();
+    await seesFirst("player:24949");
+    await search.fill(":3777");
+    await seesFirst("player:3777");
+    await inspect(page, "member-search");
+    await search.fill("nobody");
+    await sees(page, "No member contains this text");
+
+    await choose(page, "tasks");
+    await seesFirst("keep");
+    await page.getByLabel("Order").selectOption("Last to first");
+    await search.fill("drop");
+    await seesFirst("3drop");
+    await button(page, "3").click();
+    await submit(page, "Remove");
+    await seesFirst("1drop");
+    assert.deepEqual(await call("LRANGE", "tasks", 0, -1), ["keep", "drop", "keep", "last"]);
+    await close(page);
+});
+
 test("every action stays in the selected database", async () => {
     await call("SET", "tags", "in database 0");
     const page = await open(`${url}/#/projects/shop`);
@@ -100,7 +130,7 @@ test("every action stays in the selected database", async () => {
     await close(page);
 });
 
-test("a queue shows its counts, and retries dead letters", async () => {
+test("a queue shows its counts, and retries and deletes dead letters", async () => {
     const job = (id, state, error = "") => [id, '{"to":"a@example.com"}', state, Date.now() - 7_230_000, error ? 5 : 0, 5, 1000, 1, error];
     const dead = ["a", "b", "c"].flatMap((id) => job(`welcome:${id}`, "dead", `SMTP refused ${MARKUP}`));
     await call("QRESTORE", "kv:queue:emails", ...job("late", "due"), ...dead);
@@ -113,7 +143,14 @@ test("a queue shows its counts, and retries dead letters", async () => {
     await inspect(page, "queue");
     await button(page, "Retry welcome:b").click();
     await sees(page, "Dead letters: 2");
+    await button(page, "Delete welcome:a").click();
+    await submit(page, "Cancel");
+    await button(page, "Delete welcome:c").click();
+    await inspect(page, "dead-letter");
+    await submit(page, "Delete");
+    await sees(page, "Dead letters: 1");
+    assert.equal(await call("QGET", "kv:queue:emails", "welcome:c"), null);
     await button(page, "Retry all").click();
-    await sees(page, "Due: 4");
+    await sees(page, "Due: 3");
     await close(page);
 });

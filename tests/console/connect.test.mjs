@@ -10,8 +10,11 @@ import { ADMIN, ask, nodes } from "./nodes.mjs";
 
 const PROJECT = "<b>Zoë's</b> \"shop\": $HOME `x` \\";
 const CLIENTS = [
-    ["kv", "invoke-kv"], ["ioredis", "ioredis"], ["@upstash/redis", "@upstash/redis"], ["BullMQ", "bullmq"], ["redis-cli", ""], ["password", ""],
+    ["kv", "invoke-kv"], ["ioredis", "ioredis"], ["@upstash/redis", "@upstash/redis"], ["BullMQ", "bullmq"],
+    ["sidekiq", ""], ["redis-cli", ""], ["password", ""],
 ];
+/** Stands in for a worker that connects with the example's URL. */
+const USE_URL = `printf 'SET example:greeting hello\\nGET example:greeting\\n' | redis-cli --no-auth-warning -u "$REDIS_URL"`;
 
 /** Follows the page's steps, with links to installed packages in place of npm. */
 function follow(steps, code, token, cwd) {
@@ -20,11 +23,12 @@ function follow(steps, code, token, cwd) {
         env[name] = name === "KV_TOKEN" ? token : process.env.IKV_CA;
     }
     mkdirSync(cwd, { recursive: true });
-    const packages = /npm install ([^.]*)/.exec(steps)?.[1].split(" ") ?? [];
+    const packages = /npm install (.*)\.$/m.exec(steps)?.[1].split(" ") ?? [];
     for (const name of packages) {
-        const path = join(cwd, "node_modules", name);
+        const is_tarball = name === "./invoke-kv-VERSION.tgz";
+        const path = join(cwd, "node_modules", is_tarball ? "invoke-kv" : name);
         mkdirSync(dirname(path), { recursive: true });
-        symlinkSync(resolve(name === "invoke-kv" ? "../../client/nodejs" : `node_modules/${name}`), path);
+        symlinkSync(resolve(is_tarball ? "../../client/nodejs" : `node_modules/${name}`), path);
     }
     const [program, file] = packages.length > 0 ? ["node", "example.mjs"] : ["sh", "example.sh"];
     writeFileSync(join(cwd, file), code);
@@ -48,12 +52,14 @@ test("each example writes to the project, whatever its name", async () => {
     for (const [client, module] of CLIENTS) {
         const code = await page.locator("pre", { hasText: module ? `from "${module}"` : client }).innerText();
         const directory = join(dirname(process.env.IKV_CLUSTER ?? ""), client);
-        assert.match(follow(await page.locator(".steps").innerText(), code, token, directory), /^(OK\n)?hello\n$/, client);
+        const program = client === "sidekiq" ? `${code}\n${USE_URL}` : code;
+        assert.match(follow(await page.locator(".steps").innerText(), program, token, directory), /^(OK\n)*hello\n$/, client);
         const query = { project: PROJECT, key: client === "BullMQ" ? "bull:example:id" : "example:greeting" };
         assert.ok((await ask("GET", "key", query)).version > 0, client);
         await ask("DELETE", "key", query);
         assert.equal(await page.locator("main b").count(), 0);
         await page.keyboard.press("ArrowRight");
     }
+    assert.equal((await ask("GET", "project/limits", { name: PROJECT })).redeliver, "yes");
     await close(page);
 });

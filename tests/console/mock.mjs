@@ -422,6 +422,18 @@ export class Mock {
                         },
                     ],
                 };
+            case "GET stats": {
+                const command = { name: "get", calls: 840, failed: 3, total_us: 912_345, p50_us: 1000, p99_us: 5000, max_us: 7312 };
+                const totals = { calls: 840, failed: 3, hits: 800, misses: 37, connections: 4, blocked: 1 };
+                return { nodes: 3, since_ms: this.now() - 3_600_000, ...totals, commands: [command], errors: [{ code: "WRONGTYPE", count: 3 }] };
+            }
+            case "GET prefixes": {
+                // One prefix spans twelve pages, which is more than the console reads without being asked.
+                const page = Number(query.get("after")) + 1;
+                const total = { keys: 1000, bytes: 102_400, keys_without_ttl: 500 };
+                const group = { prefix: "<b>user</b>:", keys: page * 1000, bytes: page * 102_400, keys_without_ttl: page * 500 };
+                return page < 12 ? { prefixes: [], unfinished: group, total, next: String(page) } : { prefixes: [group], total, next: null };
+            }
             case "GET bigkeys": {
                 const all = [...this.project(query).keys].map(([key, { value }]) => ({ key, size: value.length, ttl_ms: null, version: 1 }));
                 return { keys: all.sort((one, other) => other.size - one.size).slice(0, 20), seen: all.length, next: null };

@@ -117,6 +117,11 @@ test("what makes a project slow stands in one place, as text", async () => {
         await sees(page, "user:1:<b>cart</b>");
         await sees(page, /1 min ago, by checkout through node 2/);
         await sees(page, "41 ms");
+        await sees(page, "95% (800 hits, 37 misses)");
+        await page.getByRole("row", { name: "<b>user</b>: 10,000 1000 KiB 50%" }).waitFor();
+        await button(page, "Scan more keys").click();
+        await page.getByRole("row", { name: "<b>user</b>: 12,000 1.2 MiB 50%" }).waitFor();
+        assert.equal(await page.getByText("Other keys").count(), 0);
         await page.getByRole("link", { name: "user:000001:visits" }).click();
         await button(page, "Edit").waitFor();
         await close(page);

@@ -205,6 +205,11 @@ class Cluster(NodeTest):
         settings = {"n": 1, "usage_interval_ms": 100}
         self.run_file("usage.test.mjs", prepare=spread_with_authentication, **settings)
 
+    @long
+    def test_the_load_tab_with_a_project_token(self):
+        prepare()
+        self.run_file("load.test.mjs", prepare=spread_with_authentication, slowlog_ms=20)
+
     def run_examples(self, **options):
         prepare()
         test_nodejs.build()

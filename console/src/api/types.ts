@@ -200,6 +200,8 @@ export interface ElementPage {
     type: CollectionType | "string";
     version: number;
     elements: (Cell | Cell[])[];
+    /** The index of each element. It is present in a search and in reverse order. */
+    ranks?: number[];
     next: string | null;
 }
 
@@ -263,17 +265,58 @@ export interface HotKeys {
     keys: (KeyName & { is_cut: boolean; requests_per_second: number })[];
 }
 
-export interface SlowOperations {
-    operations: {
-        id: number;
-        at_ms: number;
-        node: number;
-        duration_us: number;
-        failed: boolean;
-        client: string;
-        name: string;
-        words: string[];
-    }[];
+export interface SlowOperation {
+    id: number;
+    at_ms: number;
+    node: number;
+    duration_us: number;
+    failed: boolean;
+    client: string;
+    name: string;
+    words: string[];
+}
+
+export interface CommandStats {
+    name: string;
+    calls: number;
+    failed: number;
+    total_us: number;
+    p50_us: number;
+    p99_us: number;
+    max_us: number;
+}
+
+/** The counters are cumulative, and cover the nodes that answered. */
+export interface ProjectStats {
+    nodes: number;
+    since_ms: number;
+    calls: number;
+    failed: number;
+    hits: number;
+    misses: number;
+    connections: number;
+    blocked: number;
+    commands: CommandStats[];
+    errors: { code: string; count: number }[];
+}
+
+export interface PrefixTotals {
+    keys: number;
+    bytes: number;
+    keys_without_ttl: number;
+}
+
+export interface PrefixGroup extends PrefixTotals {
+    prefix?: string;
+    prefix_base64?: string;
+}
+
+export interface PrefixPage {
+    prefixes: PrefixGroup[];
+    /** A later page lists this prefix again, with its final totals. */
+    unfinished?: PrefixGroup;
+    total: PrefixTotals;
+    next: string | null;
 }
 
 export type BigKey = KeyName & { size: number };

@@ -5,11 +5,29 @@ import { useEffect, useState } from "preact/hooks";
 import { type Bytes, toQuery } from "../api/bytes";
 import { get } from "../api/client";
 import type { ElementPage } from "../api/types";
-import { useLoaded } from "../ui/hooks";
+import { useLoaded, useSettled } from "../ui/hooks";
 import { Failure, Icon, Waiting } from "../ui/parts";
 import { AddMember, MemberDialog } from "./member-dialog";
-import { LABELS, type Member, membersOf, type MemberType, preview } from "./members";
+import { LABELS, type Member, membersOf, type MemberType, ORDERS, preview } from "./members";
 import { PAGE_ROWS, Pager, usePages } from "./pages";
+
+/** One request examines a limited number of elements, so a page of a search can take this many. */
+const SEARCH_REQUESTS = 100;
+
+/** The result has the version of its first request, so that an edit is refused if any of its indexes may be outdated. */
+async function readPage(query: Record<string, Bytes>, cursor: string, signal: AbortSignal): Promise<ElementPage> {
+    const read = (after: string, limit: number): Promise<ElementPage> => get("elements", { ...query, after, limit: String(limit) }, { signal });
+    const n_rows = Number(PAGE_ROWS);
+    const page = await read(cursor, n_rows);
+    const n_requests = "contains" in query ? SEARCH_REQUESTS : 1;
+    for (let at = 1; at < n_requests && page.next !== null && page.elements.length < n_rows; at++) {
+        const more = await read(page.next, n_rows - page.elements.length);
+        page.elements.push(...more.elements);
+        page.ranks?.push(...(more.ranks ?? []));
+        page.next = more.next;
+    }
+    return page;
+}
 
 function MemberTable(props: { type: MemberType; rows: Member[]; onOpen: (row: Member) => void }): JSX.Element {
     const labels = LABELS[props.type];
@@ -47,19 +65,47 @@ export function CollectionView(props: {
     onChanged: () => void;
 }): JSX.Element {
     const { query, type, may_write } = props;
-    const pages = usePages();
-    const { data, error, reload } = useLoaded(pages.cursor, (signal) =>
-        get<ElementPage>("elements", { ...query, limit: PAGE_ROWS, after: pages.cursor }, { signal }),
-    );
-    const is_stale = data !== null && data.version < props.version;
+    const [text, setText] = useState("");
+    const [is_reverse, setReverse] = useState(false);
+    const contains = useSettled(text);
+    // Nodes of earlier releases refuse these parameters, so they are sent only if they are used.
+    const options = { ...(contains === "" ? {} : { contains }), ...(is_reverse ? { reverse: "true" } : {}) };
+    const list = JSON.stringify(options);
+    const pages = usePages(list);
+    const { data, error, reload } = useLoaded(list + pages.cursor, (signal) => readPage({ ...query, ...options }, pages.cursor, signal));
+    // A search is not repeated after each change, because it would scan a busy collection continuously.
+    const is_stale = data !== null && data.version < props.version && contains === "";
     useEffect(() => (is_stale ? reload() : undefined), [is_stale, data]);
     const [opened, setOpened] = useState<{ row: Member; version: number } | "new" | null>(null);
     const close = (): void => {
         setOpened(null);
+        if (contains !== "") {
+            reload();
+        }
         props.onChanged();
     };
     return (
         <>
+            <div class="buttons member-tools">
+                <span class="search">
+                    <Icon name="search" />
+                    <input
+                        type="search"
+                        aria-label="Search this collection"
+                        placeholder={LABELS[type].searched}
+                        spellcheck={false}
+                        value={text}
+                        onInput={(event) => setText(event.currentTarget.value)}
+                    />
+                </span>
+                <select aria-label="Order" value={Number(is_reverse)} onChange={(event) => setReverse(event.currentTarget.value === "1")}>
+                    {ORDERS[type].map((label, at) => (
+                        <option key={label} value={at}>
+                            {label}
+                        </option>
+                    ))}
+                </select>
+            </div>
             <div class="buttons">
                 {may_write && type !== "stream" && (
                     <button type="button" onClick={() => setOpened("new")}>
@@ -71,6 +117,12 @@ export function CollectionView(props: {
             {error !== null && <Failure error={error} retry={reload} />}
             {data === null ? (
                 error === null && <Waiting />
+            ) : contains !== "" && data.elements.length === 0 ? (
+                <p class="hint" role="status">
+                    {data.next !== null
+                        ? "This part of the collection has no match. Select Next to search further."
+                        : `No ${pages.offset > 0 ? "further " : ""}${LABELS[type].noun} contains this text. The search is case-sensitive.`}
+                </p>
             ) : (
                 <MemberTable type={type} rows={membersOf(data, pages.offset)} onOpen={(row) => setOpened({ row, version: data.version })} />
             )}

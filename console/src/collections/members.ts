@@ -13,12 +13,21 @@ export interface Member {
     is_removable: boolean;
 }
 
-export const LABELS: Record<MemberType, { noun: string; member: string; value: string | null }> = {
-    hash: { noun: "field", member: "Field", value: "Value" },
-    list: { noun: "element", member: "Index", value: "Value" },
-    set: { noun: "member", member: "Member", value: null },
-    zset: { noun: "member", member: "Member", value: "Score" },
-    stream: { noun: "entry", member: "ID", value: "Contents" },
+export const LABELS: Record<MemberType, { noun: string; member: string; value: string | null; searched: string }> = {
+    hash: { noun: "field", member: "Field", value: "Value", searched: "Part of a field or value" },
+    list: { noun: "element", member: "Index", value: "Value", searched: "Part of a value" },
+    set: { noun: "member", member: "Member", value: null, searched: "Part of a member" },
+    zset: { noun: "member", member: "Member", value: "Score", searched: "Part of a member" },
+    stream: { noun: "entry", member: "ID", value: "Contents", searched: "Part of an ID, field or value" },
+};
+
+/** The names of the stored order and of its reverse. */
+export const ORDERS: Record<MemberType, [string, string]> = {
+    hash: ["Ascending", "Descending"],
+    list: ["First to last", "Last to first"],
+    set: ["Ascending", "Descending"],
+    zset: ["Lowest score first", "Highest score first"],
+    stream: ["Oldest first", "Newest first"],
 };
 
 const PREVIEW_LENGTH = 120;
@@ -61,7 +70,7 @@ export function membersOf(page: ElementPage, offset: number): Member[] {
         if (page.type === "stream") {
             return streamRow(cells.map(toShown));
         }
-        const [member = "", value = ""] = page.type === "list" ? [String(offset + at), ...cells] : cells;
+        const [member = "", value = ""] = page.type === "list" ? [String(page.ranks?.[at] ?? offset + at), ...cells] : cells;
         // The server prints 17 digits, as in 0.10000000000000001. The shortest form is the same number.
         const is_score = page.type === "zset" && Number.isFinite(Number(value));
         return { member, value: is_score ? String(Number(value)) : value, is_removable: true };

@@ -14,13 +14,18 @@ export interface Pages {
     back: () => void;
 }
 
-export function usePages(): Pages {
-    const [visited, setVisited] = useState<{ cursor: string; offset: number }[]>([]);
+/** Returns to the first page when `list` changes. */
+export function usePages(list = ""): Pages {
+    const [state, setState] = useState<{ list: string; visited: { cursor: string; offset: number }[] }>({ list, visited: [] });
+    if (state.list !== list) {
+        setState({ list, visited: [] });
+    }
+    const visited = state.list === list ? state.visited : [];
     const current = visited.at(-1) ?? { cursor: "", offset: 0 };
     return {
         ...current,
-        forward: (cursor, n_rows) => setVisited([...visited, { cursor, offset: current.offset + n_rows }]),
-        back: () => setVisited(visited.slice(0, -1)),
+        forward: (cursor, n_rows) => setState({ list, visited: [...visited, { cursor, offset: current.offset + n_rows }] }),
+        back: () => setState({ list, visited: visited.slice(0, -1) }),
     };
 }
 

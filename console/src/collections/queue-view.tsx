@@ -7,7 +7,7 @@ import { get, send } from "../api/client";
 import type { Job, Queue } from "../api/types";
 import { dateAndTime, duration, number, plural } from "../format";
 import { useAction, useLoaded } from "../ui/hooks";
-import { Failure, Waiting } from "../ui/parts";
+import { Dialog, Failure, Waiting } from "../ui/parts";
 import { preview } from "./members";
 import { PAGE_ROWS, Pager, usePages } from "./pages";
 
@@ -23,7 +23,36 @@ type State = (typeof STATES)[number][0];
 const TIMES: Record<State, string> = { due: "due since", delayed: "due at", active: "leased until", dead: "failed at" };
 const RETRY_BATCH = 1000;
 
-function JobItem({ job, state, retry }: { job: Job; state: State; retry: ((id: Bytes) => void) | null }): JSX.Element {
+interface JobActions {
+    retry: (id: Bytes) => void;
+    remove: (id: Bytes) => void;
+}
+
+function DeleteJob({ query, id, onClose }: { query: Record<string, Bytes>; id: Bytes; onClose: () => void }): JSX.Element {
+    const { busy, error, run } = useAction();
+    const remove = async (): Promise<void> => {
+        await send("DELETE", "queue/job", { ...query, id });
+        onClose();
+    };
+    return (
+        <Dialog title="Delete this dead letter?" onClose={onClose}>
+            <p class="wraps">
+                The job <strong class="code">{toName(id)}</strong> and its payload will be deleted permanently.
+            </p>
+            {error !== null && <Failure error={error} />}
+            <div class="buttons">
+                <button type="button" class="danger" disabled={busy} onClick={() => void run(remove)}>
+                    Delete
+                </button>
+                <button type="button" onClick={onClose}>
+                    Cancel
+                </button>
+            </div>
+        </Dialog>
+    );
+}
+
+function JobItem({ job, state, actions }: { job: Job; state: State; actions: JobActions | null }): JSX.Element {
     const id = either(job.id, job.id_base64);
     const error = either(job.error, job.error_base64);
     return (
@@ -38,16 +67,21 @@ function JobItem({ job, state, retry }: { job: Job; state: State; retry: ((id: B
                 <p class="code">{preview(either(job.payload, job.payload_base64))}</p>
                 {error.length > 0 && <p class="hint wrong">{toName(error)}</p>}
             </div>
-            {retry !== null && (
-                <button type="button" class="quiet start" aria-label={`Retry ${toName(id)}`} onClick={() => retry(id)}>
-                    Retry
-                </button>
+            {actions !== null && (
+                <div class="start">
+                    <button type="button" class="quiet" aria-label={`Retry ${toName(id)}`} onClick={() => actions.retry(id)}>
+                        Retry
+                    </button>
+                    <button type="button" class="quiet" aria-label={`Delete ${toName(id)}`} onClick={() => actions.remove(id)}>
+                        Delete
+                    </button>
+                </div>
             )}
         </li>
     );
 }
 
-function Jobs(props: { query: Record<string, Bytes>; state: State; count: number; may_retry: boolean; onChanged: () => void }): JSX.Element {
+function Jobs(props: { query: Record<string, Bytes>; state: State; count: number; may_change: boolean; onChanged: () => void }): JSX.Element {
     const { query, state } = props;
     const pages = usePages();
     const load = (signal: AbortSignal): Promise<{ jobs: Job[]; next: string | null }> =>
@@ -60,11 +94,18 @@ function Jobs(props: { query: Record<string, Bytes>; state: State; count: number
             reload();
             props.onChanged();
         });
+    const [deleting, setDeleting] = useState<Bytes | null>(null);
+    const closeDialog = (): void => {
+        setDeleting(null);
+        reload();
+        props.onChanged();
+    };
+    const actions = props.may_change ? { retry, remove: setDeleting } : null;
     const failure = retrying.error ?? error;
     return (
         <>
             <div class="buttons">
-                {props.may_retry && props.count > 0 && (
+                {props.may_change && props.count > 0 && (
                     <button type="button" disabled={retrying.busy} onClick={() => retry()}>
                         {props.count > RETRY_BATCH ? `Retry the oldest ${number(RETRY_BATCH)}` : "Retry all"}
                     </button>
@@ -75,9 +116,10 @@ function Jobs(props: { query: Record<string, Bytes>; state: State; count: number
             {props.count === 0 && <p class="hint">There are no {state === "dead" ? "dead letters" : `${state} jobs`}.</p>}
             <ol class="ranked">
                 {data?.jobs.map((job) => (
-                    <JobItem key={toQuery(either(job.id, job.id_base64))} job={job} state={state} retry={props.may_retry ? retry : null} />
+                    <JobItem key={toQuery(either(job.id, job.id_base64))} job={job} state={state} actions={actions} />
                 ))}
             </ol>
+            {deleting !== null && <DeleteJob query={query} id={deleting} onClose={closeDialog} />}
         </>
     );
 }
@@ -102,7 +144,7 @@ export function QueueView({ query, may_write }: { query: Record<string, Bytes>; 
                     </label>
                 ))}
             </fieldset>
-            <Jobs key={state} query={query} state={state} count={data[state]} may_retry={may_write && state === "dead"} onChanged={reload} />
+            <Jobs key={state} query={query} state={state} count={data[state]} may_change={may_write && state === "dead"} onChanged={reload} />
         </>
     );
 }

@@ -65,7 +65,8 @@ function makeTree(
     });
 }
 
-/** Returns a tree that redraws its user. A new `round` reloads it, and nothing is read while `round` is null. */
+/** Returns a tree whose changes render the calling component again.
+ * A new `round` reloads it, and nothing is read while `round` is null. */
 export function useTree(
     project: string,
     filter: string,

@@ -31,6 +31,7 @@ function Connect({ name, session }: { name: string; session: Session }): JSX.Ele
                 ))}
             </fieldset>
             <ol class="steps">
+                {example.source !== undefined && <li>{example.source}</li>}
                 {example.packages !== undefined && (
                     <li>
                         Run <code>npm install {example.packages}</code>.

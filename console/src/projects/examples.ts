@@ -13,6 +13,8 @@ interface Example {
     name: string;
     /** Absent for a shell command. */
     packages?: string;
+    /** How to obtain a package that no registry has. */
+    source?: string;
     /** The environment variable from which the client reads a private certificate authority. */
     ca_variable: string;
     note: string;
@@ -22,6 +24,11 @@ interface Example {
 const NEEDS_LINUX = "On macOS and Windows, list the HTTP URLs of the nodes instead.";
 const NO_USER_NAME = "If an application has no setting for a user name, use PROJECT:TOKEN as its password.";
 const ONE_ADDRESS = "This client uses one address. In production, use a DNS name that lists all nodes, or a load balancer.";
+const TARBALL =
+    "Get the package's tarball from the cluster's operator, or build it as docs/nodejs.md describes. It is not published in the npm registry.";
+const REDELIVER =
+    "With redeliver, a job returns to its queue if a node or connection fails during its delivery, so it can run twice. " +
+    "Recovering the jobs of a crashed worker is still up to the library.";
 
 function literal(text: string): string {
     return JSON.stringify(text);
@@ -119,13 +126,27 @@ GET example:greeting
 END`;
 }
 
+function jobLibraries({ first, tls, project, has_auth }: Target): string {
+    const token = has_auth ? '"$KV_TOKEN"' : "unused";
+    const scheme = tls ? "rediss" : "redis";
+    return `REDISCLI_AUTH=${token} redis-cli -h ${shellWord(first.host)} -p ${first.port}${tls ? " --tls" : ""} --user ${shellWord(project)} \\
+  CONFIG SET redeliver yes
+export REDIS_URL=${shellWord(`${scheme}://${encodeURIComponent(project)}:`)}${token}${shellWord(`@${addressOf(first)}/0`)}
+
+# Then start the workers of your library:
+#   bundle exec sidekiq
+#   celery --app tasks --broker "$REDIS_URL${tls ? "?ssl_cert_reqs=required" : ""}" worker
+#   rq worker --url "$REDIS_URL"`;
+}
+
 const NODE_CLIENT = { ca_variable: "NODE_EXTRA_CA_CERTS", note: ONE_ADDRESS };
 
 export const EXAMPLES: [Example, ...Example[]] = [
-    { name: "kv", packages: "invoke-kv", ca_variable: "SSL_CERT_FILE", note: NEEDS_LINUX, code: kv },
+    { name: "kv", packages: "./invoke-kv-VERSION.tgz", source: TARBALL, ca_variable: "SSL_CERT_FILE", note: NEEDS_LINUX, code: kv },
     { name: "ioredis", packages: "ioredis", ...NODE_CLIENT, code: ioredis },
     { name: "@upstash/redis", packages: "@upstash/redis", ...NODE_CLIENT, code: upstash },
     { name: "BullMQ", packages: "bullmq ioredis", ...NODE_CLIENT, code: bullmq },
+    { name: "Sidekiq, Celery, RQ", ca_variable: "SSL_CERT_FILE", note: REDELIVER, code: jobLibraries },
     { name: "redis-cli", ca_variable: "SSL_CERT_FILE", note: "For an interactive session, omit everything from <<'END'.", code: redisCli },
     { name: "Password only", ca_variable: "SSL_CERT_FILE", note: NO_USER_NAME, code: passwordOnly },
 ];

@@ -10,7 +10,7 @@ import { duration, number } from "../format";
 import { useDatabase } from "../keys/database";
 import { link } from "../route";
 import { useLoaded, useTitle } from "../ui/hooks";
-import { Empty, Failure, Waiting } from "../ui/parts";
+import { Empty, Failure, FiguresHead, Waiting } from "../ui/parts";
 import { ProjectHead } from "./project-head";
 
 function QueueRow({ project, queue }: { project: string; queue: Queue }): JSX.Element {
@@ -42,16 +42,7 @@ function QueueTable({ project, queues }: { project: string; queues: Queue[] }): 
     }
     return (
         <table>
-            <thead>
-                <tr>
-                    <th scope="col">Queue</th>
-                    {[...STATES.map(([, label]) => label), "Oldest due job"].map((label) => (
-                        <th key={label} scope="col" class="figure">
-                            {label}
-                        </th>
-                    ))}
-                </tr>
-            </thead>
+            <FiguresHead name="Queue" figures={[...STATES.map(([, label]) => label), "Oldest due job"]} />
             <tbody>
                 {queues.map((queue) => (
                     <QueueRow key={toQuery(either(queue.key, queue.key_base64))} project={project} queue={queue} />

@@ -58,7 +58,7 @@ export function dropKept(): void {
     write(SEAL, null);
 }
 
-/* --- sealed ------------------------------------------------------------------------------------------------ */
+/* --- encryption -------------------------------------------------------------------------------------------- */
 
 function importSeal(seal: string): Promise<CryptoKey> {
     return crypto.subtle.importKey("raw", fromBase64(seal) as BufferSource, "AES-GCM", false, ["encrypt", "decrypt"]);

@@ -129,6 +129,22 @@ export function Meter(props: { label: string; used: number; limit: number; text:
     );
 }
 
+/** The header of a table whose rows have a name and several numbers. */
+export function FiguresHead({ name, figures }: { name: string; figures: string[] }): JSX.Element {
+    return (
+        <thead>
+            <tr>
+                <th scope="col">{name}</th>
+                {figures.map((label) => (
+                    <th key={label} scope="col" class="figure">
+                        {label}
+                    </th>
+                ))}
+            </tr>
+        </thead>
+    );
+}
+
 export function Dialog(props: {
     title: string;
     onClose: () => void;

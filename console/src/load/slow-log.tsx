@@ -1,0 +1,87 @@
+/** A project's slow operations. Repeated ones are grouped, so that a frequent cause stands out. */
+import type { JSX } from "preact";
+
+import { toShown } from "../api/bytes";
+import { get } from "../api/client";
+import type { SlowOperation } from "../api/types";
+import { ago, latency, plural } from "../format";
+import { useLoaded, useNow } from "../ui/hooks";
+import { Failure, Waiting } from "../ui/parts";
+
+interface Group {
+    name: string;
+    slowest: SlowOperation;
+    operations: SlowOperation[];
+    total_us: number;
+}
+
+/** Groups operations by their command, and scripts also by their source or hash. */
+function groupsOf(operations: SlowOperation[]): Group[] {
+    const groups = new Map<string, Group>();
+    for (const operation of operations) {
+        const command = operation.words[0]?.toUpperCase() ?? "";
+        const name = command.startsWith("EVAL") ? `${command} ${operation.words[1] ?? ""}` : command;
+        const group = groups.get(name) ?? { name, slowest: operation, operations: [], total_us: 0 };
+        group.operations.push(operation);
+        group.total_us += operation.duration_us;
+        group.slowest = operation.duration_us > group.slowest.duration_us ? operation : group.slowest;
+        groups.set(name, group);
+    }
+    return [...groups.values()].sort((one, other) => other.total_us - one.total_us);
+}
+
+function Operation({ operation, now }: { operation: SlowOperation; now: number }): JSX.Element {
+    return (
+        <>
+            <div>
+                <p class="code">{operation.words.map(toShown).join(" ").replaceAll("\\u000a", "\\n")}</p>
+                <p class="hint">
+                    {ago(now - operation.at_ms)}, by {operation.name === "" ? operation.client : operation.name} through node {operation.node}
+                    {operation.failed && ", with an error"}
+                </p>
+            </div>
+            <span class={operation.failed ? "failed" : ""}>{latency(operation.duration_us)}</span>
+        </>
+    );
+}
+
+export function SlowLog({ project, every_ms }: { project: string; every_ms: number }): JSX.Element {
+    const load = (signal: AbortSignal): Promise<{ operations: SlowOperation[] }> => get("slowlog", { project, limit: "200" }, { signal });
+    const { data, error } = useLoaded(project, load, every_ms);
+    const now = useNow();
+    if (data === null) {
+        return error === null ? <Waiting /> : <Failure error={error} />;
+    }
+    if (data.operations.length === 0) {
+        return <p class="hint">No slow operations since the nodes started.</p>;
+    }
+    return (
+        <>
+            <p class="hint">
+                Commands and scripts are sorted by their total time, and shown with their slowest call. Times include waiting, so one
+                slow script can bring other calls into this list.
+            </p>
+            <ol class="ranked">
+                {groupsOf(data.operations).map(({ name, slowest, operations, total_us }) => (
+                    <li key={name}>
+                        <Operation operation={slowest} now={now} />
+                        {operations.length > 1 && (
+                            <details>
+                                <summary class="hint">
+                                    {plural(operations.length, "slow call")}, {latency(total_us / operations.length)} on average
+                                </summary>
+                                <ol>
+                                    {operations.map((operation) => (
+                                        <li key={`${operation.node} ${operation.id}`}>
+                                            <Operation operation={operation} now={now} />
+                                        </li>
+                                    ))}
+                                </ol>
+                            </details>
+                        )}
+                    </li>
+                ))}
+            </ol>
+        </>
+    );
+}
