@@ -91,6 +91,11 @@ int run_prefixes(struct cli *cli, const struct arguments *arguments) {
         return cli_fail(cli, EXIT_USAGE, "--limit: '%s' is not a number from 1 to %d", limit_text,
                         PREFIX_GROUPS_MAX);
     }
+    for (const char *at = separators; at != NULL && *at != '\0'; at++) {
+        if ((unsigned char)*at > 0x7f) {
+            return cli_fail(cli, EXIT_USAGE, "--separators accepts only ASCII characters");
+        }
+    }
     struct buffer base = {0};
     int code =
         key_read(cli, arguments, arguments->n_words > 0 ? arguments->words[0] : "", true, &base);
