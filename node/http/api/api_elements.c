@@ -8,7 +8,7 @@ static bool request_page(struct exchange *exchange, struct runner *runner) {
     uint64_t limit = api_param(exchange, "limit")->number;
     struct slice text = api_param(exchange, "contains")->text;
     bool is_reverse = api_param(exchange, "reverse")->number != 0;
-    struct api_number_text count;
+    struct api_number_text count = {0};
     const struct slice argv[] = {slice_of("ELEMENTS"), api_param(exchange, "key")->text,
                                  slice_of("FROM"),     api_param(exchange, "after")->text,
                                  slice_of("COUNT"),    api_number(&count, limit > 0 ? limit : 1),

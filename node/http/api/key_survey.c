@@ -5,7 +5,7 @@
 enum { PAGE_KEYS = 1000, SURVEY_MS = 500 };
 
 static bool scan_page(struct exchange *exchange, struct key_survey *survey) {
-    struct api_number_text count;
+    struct api_number_text count = {0};
     const struct slice argv[] = {slice_of("BROWSE"), api_param(exchange, "prefix")->text,
                                  slice_of("FROM"),   buffer_slice(&survey->next),
                                  slice_of("COUNT"),  api_number(&count, PAGE_KEYS)};
