@@ -1,5 +1,5 @@
 /* All access to libraft's private fields. Review this module when upgrading libraft.
- * docs/replication.md lists the rules for calling libraft. */
+ * raft/README.md lists the behavior that it works around. */
 #pragma once
 
 #include <raft.h>
