@@ -39,7 +39,7 @@ enum {
     SESSION_COMMAND_BUDGET = 32,     /* commands that a session may start per loop iteration */
     SESSION_COMMAND_BUDGET_BUSY = 8, /* replaces SESSION_COMMAND_BUDGET in a busy iteration */
     BUSY_ITERATION_COMMANDS = 128,   /* An iteration is busy after this many commands in total. */
-    SESSION_READ_WINDOW = 16,        /* the initial limit for reads in flight; see call.c */
+    SESSION_READ_WINDOW = 16,        /* the initial limit for reads in flight; see results.c */
     SESSION_READ_WINDOW_MAX = 128,
     SESSION_LARGE_REPLY = 64 * 1024, /* a reply that narrows the window */
     SESSION_INPUT_SLACK = 64 * 1024, /* bytes of input that a session may always buffer */
@@ -278,7 +278,7 @@ struct session_host {
     uint64_t stale_grace_until_ms;  /* a stale feed disconnects nobody before this time */
     unsigned n_sessions;
     unsigned n_operations;          /* in flight, including those of closed sessions */
-    struct reply_slot *spare_slots; /* see call.c */
+    struct reply_slot *spare_slots; /* see replies.c */
     unsigned n_spare_slots;
     unsigned iteration_commands;  /* commands started in this loop iteration */
     uint64_t turn;                /* counts loop iterations */

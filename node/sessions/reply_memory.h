@@ -6,7 +6,7 @@
  *
  * - Its backlogged sessions start no commands.
  * - The large result of a read is discarded, because its size was not known in advance. The read
- *   runs again once memory has been reserved for it (see call.c).
+ *   runs again once memory has been reserved for it (see submit.c).
  * - Writes that return values wait once the project holds half of max_replies, which stalled reads
  *   alone do not normally reach. The shard postpones those in flight
  *   (node/router/router_backlog.c).

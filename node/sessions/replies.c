@@ -1,0 +1,210 @@
+/* Keeps a session's reply slots in the order of their commands, and renders the finished ones. */
+#include "base/assert.h"
+#include "base/mem.h"
+#include "node/router/op.h"
+#include "node/sessions/audit.h"
+#include "node/sessions/call.h"
+#include "node/sessions/reply_memory.h"
+#include "node/sessions/reply_slot.h"
+#include "protocol/resp.h"
+
+/* ---- replies ---- */
+
+/* Interleaves a transaction's results with the replies that were computed while queueing. */
+static void write_planned(struct buffer *out, const struct reply_slot *slot) {
+    struct reader results = reader_make(buffer_slice(&slot->result.data));
+    struct reader parts = reader_make(buffer_slice(&slot->plan.parts));
+    uint32_t count = reader_u32(&results);
+    ASSERT(count == slot->plan.results);
+    buffer_reserve(out, slot->result.data.size + slot->plan.parts.size);
+    resp_write_array(out, slot->plan.count);
+    for (uint32_t i = 0; i < slot->plan.count; i++) {
+        struct slice reply;
+        if (transaction_plan_next(&parts, &reply)) {
+            buffer_append_slice(out, reply);
+        } else {
+            render_next_result(out, &results, slot->version);
+        }
+    }
+}
+
+static void write_exec(struct buffer *out, const struct reply_slot *slot) {
+    struct result_view view = result_view_of(&slot->result);
+    if (view.kind == RESULT_RESULTS) {
+        write_planned(out, slot);
+    } else if (view.kind == RESULT_NIL) {
+        resp_write_null_array(out, slot->version);
+    } else {
+        render_result(out, &view, slot->version);
+    }
+}
+
+/* An array may be large, so it is rendered into its own buffer, which is moved to the output. */
+static void render_array(struct session *session, const struct reply_slot *slot) {
+    struct buffer array = {0};
+    struct result_view view = result_view_of(&slot->result);
+    if (slot->is_exec) {
+        write_exec(&array, slot);
+    } else {
+        render_result(&array, &view, slot->version);
+    }
+    reply_memory_note_array(session->host, array.size);
+    session->unsent += array.size;
+    output_move(&session->output, &array);
+}
+
+/* Writes a finished slot's reply to the session's output. A large value is moved, not copied. */
+static void slot_render(struct session *session, struct reply_slot *slot) {
+    if (slot->is_silent) {
+        return;
+    }
+    if (!slot->is_op) {
+        session->unsent += slot->local.size;
+        output_move(&session->output, &slot->local);
+        return;
+    }
+    if (slot->result.kind == RESULT_REPLY) {
+        session->unsent += slot->result.data.size;
+        output_move(&session->output, &slot->result.data);
+        return;
+    }
+    if (slot->result.kind == RESULT_ARRAY || slot->result.kind == RESULT_RESULTS || slot->is_exec ||
+        (slot->result.data.size > REPLY_SLACK && slot->result.kind != RESULT_BULK)) {
+        render_array(session, slot);
+        return;
+    }
+    struct buffer *tail = output_tail(&session->output);
+    size_t before = tail->size;
+    struct result_view view = result_view_of(&slot->result);
+    render_result(tail, &view, slot->version);
+    session->unsent += tail->size - before;
+    if (slot->result.kind == RESULT_BULK) {
+        session->unsent += slot->result.data.size + 2;
+        output_move(&session->output, &slot->result.data);
+        buffer_append(output_tail(&session->output), "\r\n", 2);
+    }
+}
+
+static void step_free(struct call_step *step) {
+    if (step == NULL) {
+        return;
+    }
+    if (step->release != NULL) {
+        step->release(step);
+    }
+    buffer_free(&step->command);
+    mem_free(step);
+}
+
+/* ---- reply slots ---- */
+
+/* Allocating an operation and its command costs a tenth of a pipelined GET. While sessions exist,
+ * slots are therefore pooled together with their small command buffers. */
+enum { SPARES_MAX = 4096, SPARE_COMMAND_MAX = 256, SPARE_SENT_MAX = 1024 };
+#ifdef IKV_SANITIZED
+#define KEEPS_SPARES false /* pooling would hide use-after-free errors */
+#else
+#define KEEPS_SPARES true
+#endif
+
+/* Returns a slot that is zeroed except for its empty command buffers. */
+static struct reply_slot *slot_take(struct session_host *host) {
+    struct reply_slot *slot = host->spare_slots;
+    if (slot == NULL) {
+        return mem_zalloc(1, sizeof *slot);
+    }
+    host->spare_slots = slot->next_spare;
+    host->n_spare_slots--;
+    const struct buffer command = slot->op.command;
+    memset(slot, 0, offsetof(struct reply_slot, sent));
+    slot->op.command = command;
+    slot->sent.size = 0;
+    return slot;
+}
+
+void slot_free_command(struct reply_slot *slot) {
+    if (slot->op.holder == NULL && slot->op.command.capacity <= SPARE_COMMAND_MAX) {
+        slot->op.command.size = 0;
+    } else {
+        op_free_command(&slot->op);
+    }
+}
+
+static void slot_destroy(struct reply_slot *slot) {
+    op_free_command(&slot->op);
+    buffer_free(&slot->sent);
+    mem_free(slot);
+}
+
+static void slot_recycle(struct reply_slot *slot) {
+    struct session_host *host = slot->host;
+    if (KEEPS_SPARES && host->n_sessions > 0 && host->n_spare_slots < SPARES_MAX &&
+        slot->sent.capacity <= SPARE_SENT_MAX) {
+        slot_free_command(slot);
+        slot->next_spare = host->spare_slots;
+        host->spare_slots = slot;
+        host->n_spare_slots++;
+    } else {
+        slot_destroy(slot);
+    }
+}
+
+void session_host_free_spares(struct session_host *host) {
+    while (host->spare_slots != NULL) {
+        struct reply_slot *slot = host->spare_slots;
+        host->spare_slots = slot->next_spare;
+        slot_destroy(slot);
+    }
+    host->n_spare_slots = 0;
+}
+
+struct reply_slot *slot_new(struct session *session, bool is_op) {
+    struct reply_slot *slot = slot_take(session->host);
+    slot->session = session;
+    slot->host = session->host;
+    slot->is_op = is_op;
+    slot->done = !is_op;
+    slot->is_silent = session->is_silent;
+    slot->version = session->is_http ? RESP2_SHORT_DOUBLES : session->version;
+    list_push(&session->reply_slots, &slot->link);
+    return slot;
+}
+
+void slot_audit(struct reply_slot *slot, const struct result *result, const char *error) {
+    audit_end(slot->host, slot->audit, result, error, slot->step != NULL ? slot->step->new_id : 0);
+    slot->audit = NULL;
+}
+
+void slot_free(struct reply_slot *slot, size_t reply_bytes) {
+    if (slot->meter != NULL) {
+        slot_count_usage(slot, reply_bytes);
+    }
+    if (slot->audit != NULL) { /* The client left before the command reached its write. */
+        slot_audit(slot, &slot->result, "DISCONNECTED");
+    }
+    step_free(slot->step);
+    buffer_free(&slot->local);
+    buffer_free(&slot->plan.parts);
+    result_free(&slot->result);
+    slot_recycle(slot);
+}
+
+void slot_count(struct reply_slot *slot) {
+    size_t size = slot->local.size + slot->result.data.size + slot->plan.parts.size;
+    slot->session->queued += size - slot->counted;
+    slot->counted = size;
+}
+
+void session_flush_slots(struct session *session) {
+    LIST_DRAIN(struct reply_slot, slot, &session->reply_slots, link) {
+        if (!slot->done) {
+            return;
+        }
+        list_remove(&slot->link);
+        ASSERT(session->queued >= slot->counted);
+        session->queued -= slot->counted;
+        size_t unsent = session->unsent;
+        slot_render(session, slot);
+        slot_free(slot, session->unsent - unsent);
+    }
+}

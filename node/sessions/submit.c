@@ -1,0 +1,243 @@
+/* Sends a session's operations to the router, once there is memory for their replies. */
+#include "base/assert.h"
+#include "node/sessions/audit.h"
+#include "node/sessions/call.h"
+#include "node/sessions/observe/meters.h"
+#include "node/sessions/reply_memory.h"
+#include "node/sessions/reply_slot.h"
+#include "node/sessions/shared/project_limits.h"
+
+void slot_attach_meter(struct reply_slot *slot, bool is_write) {
+    const struct session *session = slot->session;
+    if (session->is_metered) {
+        slot->meter = session->meter;
+        slot->meter->references++;
+        slot->request_bytes = (uint32_t)session->request_bytes;
+        slot->figure = is_write ? USAGE_WRITES : USAGE_READS;
+    }
+}
+
+/* ---- deferred reads ---- */
+
+/* A deferred read still counts as in flight, so later writes wait for it. The session's other reads
+ * run again after it, or they could see an older state than it does. */
+static void slot_defer(struct reply_slot *slot, size_t size) {
+    struct session *session = slot->session;
+    if (session->deferred == 0) {
+        session->reply_memory.until_ms = 0;
+        session_limits_reached(session->host, CLIENT_LIMIT_OUTPUT, session->peer,
+                               session_project(session), NULL);
+        LIST_EACH(struct reply_slot, other, &session->reply_slots, link) {
+            other->op.is_withdrawn = !other->op.is_write;
+        }
+    }
+    session->deferred += !slot->is_deferred;
+    slot->is_deferred = true;
+    slot->deferred_size = size;
+    session_notify(session);
+}
+
+static void slot_refuse_busy(struct reply_slot *slot) {
+    struct result result = {0};
+    result_set_error(&result, ERROR_BUSY,
+                     "this project's unsent replies use its fair share of this node's memory "
+                     "(max_memory_inflight); try again when its clients have read them");
+    slot_finish(slot, &result);
+    result_free(&result);
+}
+
+static bool may_keep_result(const struct reply_slot *slot, size_t size) {
+    struct session *session = slot->session;
+    if (slot == session->rerun) {
+        session->rerun = NULL;
+        if (size <= reply_memory_release(session) + REPLY_SLACK) {
+            return true;
+        }
+    }
+    return !slot->op.is_withdrawn && reply_memory_has_room(session, size);
+}
+
+void session_op_done(struct op *op, struct result *result) {
+    struct reply_slot *slot = op->data;
+    if (op->is_write || slot->session == NULL || may_keep_result(slot, result->data.size)) {
+        slot_finish(slot, result);
+    } else if (op->command.size > 0) {
+        slot_defer(slot, result->data.size);
+    } else {
+        slot_refuse_busy(slot); /* The state machine has kept the command of a late read. */
+    }
+}
+
+static bool slot_must_wait(const struct op *op) {
+    const struct reply_slot *slot = op->data;
+    return slot->session != NULL && reply_memory_holds_writes(slot->session);
+}
+
+/* Makes the operation see everything that its session has seen, and hands it to the node. */
+static void slot_route(struct reply_slot *slot) {
+    slot->op.must_wait = slot_must_wait;
+    slot->op.min_index = session_seen_index(slot->session, slot->op.shard);
+    if (slot->op.min_index == SESSION_SEEN_UNKNOWN && slot->op.level == READ_SESSION) {
+        slot->op.level = READ_LINEARIZABLE;
+    }
+    if (slot->step != NULL && slot->step->submit != NULL) {
+        slot->step->submit(slot->step, &slot->op);
+    } else {
+        slot->host->port.submit(slot->host->port.data, &slot->op);
+    }
+}
+
+bool session_may_rerun(const struct session *session) {
+    return session->deferred > 0 && session->deferred == session->reads + session->writes &&
+           session->rerun == NULL && session->unsent <= REPLY_SLACK &&
+           list_empty(&session->reply_memory.waiting);
+}
+
+void session_rerun(struct session *session) {
+    struct reply_slot *slot = LIST_ENTRY(session->reply_slots.next, struct reply_slot, link);
+    ASSERT(slot->is_deferred);
+    enum reservation reservation = reply_memory_reserve(session, slot->deferred_size);
+    if (reservation == RESERVATION_EXPIRED) {
+        slot_refuse_busy(slot);
+    } else if (reservation == RESERVATION_GRANTED) {
+        const struct op before = slot->op;
+        slot->op = (struct op){.command = before.command,
+                               .holder = before.holder,
+                               .shard = before.shard,
+                               .level = before.level,
+                               .max_stale_ms = before.max_stale_ms,
+                               .needs_feed = before.needs_feed,
+                               .client = before.client,
+                               .done = before.done,
+                               .data = slot};
+        session->rerun = slot;
+        slot_route(slot);
+    }
+}
+
+/* ---- writes that return values ---- */
+
+static bool returns_values(const struct submission *submission) {
+    if (!submission->is_exec && submission->command->kind != COMMAND_ATOMIC) {
+        return command_returns_value(submission->command);
+    }
+    /* The arguments that do not decode are watched keys and their versions. */
+    for (unsigned i = 0; i < submission->n_args; i++) {
+        struct command nested;
+        if (command_decode(submission->args[i], &nested, NULL) == ERROR_NONE &&
+            (!command_is_write(nested.kind) || command_returns_value(&nested))) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool session_may_resume_write(const struct session *session) {
+    return session->waiting_write != NULL && list_empty(&session->reply_memory.waiting);
+}
+
+void session_resume_write(struct session *session) {
+    struct reply_slot *slot = session->waiting_write;
+    enum reservation reservation = reply_memory_admit_write(session, &slot->window);
+    if (reservation == RESERVATION_WAITING) {
+        return;
+    }
+    session->waiting_write = NULL;
+    session->blocked = slot->step != NULL;
+    if (reservation == RESERVATION_GRANTED) {
+        slot_route(slot);
+    } else {
+        slot_refuse_busy(slot);
+    }
+}
+
+/* ---- submitting ---- */
+
+/* Handlers leave the project and token empty. */
+struct command call_with_project_and_token(const struct session *session,
+                                           const struct command *command) {
+    struct command complete = *command;
+    complete.project = session_database(session);
+    complete.token = session_access_token(&session->access);
+    return complete;
+}
+
+void slot_charge(struct reply_slot *slot) {
+    struct session *session = slot->session;
+    struct session_host *host = session->host;
+    slot->op_bytes = slot->op.command.size;
+    slot->project_key = session->project_key;
+    if (slot->project_key != 0) {
+        project_limits_begin_op(host->projects, slot->project_key, slot->op_bytes, session->run_us);
+    }
+    *(slot->op.is_write ? &session->writes : &session->reads) += 1;
+    session->scripts += op_runs_script(&slot->op);
+    session->op_bytes += slot->op_bytes;
+    host->n_operations++;
+}
+
+void slot_admit(struct reply_slot *slot, bool needs_window) {
+    struct session *session = slot->session;
+    if (needs_window && session->host->limits.max_replies > 0 &&
+        reply_memory_admit_write(session, &slot->window) != RESERVATION_GRANTED) {
+        session->waiting_write = slot;
+        session->blocked = true; /* later commands must not overtake it */
+        return;
+    }
+    slot_route(slot);
+}
+
+void call_submit_as(struct call *call, struct submission *submission) {
+    struct session *session = call->session;
+    ASSERT(!session->answered && call->queueing == NULL);
+    session->answered = true;
+
+    struct reply_slot *slot = slot_new(session, true);
+    slot->is_exec = submission->is_exec;
+    slot->plan = submission->plan;
+    slot->audit = audit_begin(session, command_has_trait(submission->command->kind, TRAIT_CLEARS) ||
+                                           (submission->is_exec && session->transaction.clears));
+    slot->settle = submission->settle;
+    slot->settle_number = submission->settle_number;
+    slot_note_command(slot, call);
+    slot_count(slot);
+    struct command complete = call_with_project_and_token(session, submission->command);
+    slot->op.is_write = command_is_write(complete.kind);
+    slot_attach_meter(slot, slot->op.is_write);
+    call_encode(call, &slot->op, &complete, submission);
+    slot->op.shard = slot_map_owner(session_slots(session), session->access.slot);
+    slot->op.after_writes = !slot->op.is_write && session->writes > 0;
+    slot->op.level = submission->level;
+    slot->op.max_stale_ms = session->max_stale_ms;
+    slot->op.client = session->id;
+    slot->op.done = session_op_done;
+    slot->op.data = slot;
+    ASSERT(!slot->op.is_write || session->reads == 0);
+
+    slot_charge(slot);
+    slot_admit(slot, slot->op.is_write && returns_values(submission));
+}
+
+static void slot_abandon(struct reply_slot *slot) {
+    slot->session = NULL;
+    if (slot->step != NULL && slot->step->on_abandoned != NULL) {
+        slot->step->on_abandoned(slot->step);
+    }
+}
+
+void session_abandon_operations(struct session *session) {
+    LIST_DRAIN(struct reply_slot, slot, &session->reply_slots, link) {
+        list_remove(&slot->link);
+        if (slot->done) {
+            slot_free(slot, 0);
+        } else if (slot == session->again || slot == session->suspended) {
+            meter_release(&slot->meter);
+            slot_free(slot, 0);
+        } else {
+            slot_abandon(slot);
+            if (slot == session->waiting_write || (slot->is_deferred && slot != session->rerun)) {
+                slot_refuse_busy(slot);
+            }
+        }
+    }
+}
