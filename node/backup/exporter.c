@@ -205,10 +205,10 @@ static void on_pinned(void *data, struct job *job) {
     backup->machine = job->flushed;
     int64_t lag_ms = shard_applied_lag_ms(shards_get(backup->exporter->shards, job->shard));
     backup->wall_ms = backup->machine.clock_ms + (uint64_t)lag_ms;
-    backup->file = job->snapshot_file;
+    backup->file = job->snapshot.file;
     backup->size = snapshot_file_size(backup->file);
     backup->crcs = mem_zalloc(snapshot_file_parts(backup->file)->n + 1, sizeof *backup->crcs);
-    job->snapshot_file = NULL;
+    job->snapshot.file = NULL;
     start_work(backup, checksum_work, on_checksummed);
 }
 

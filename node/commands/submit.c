@@ -23,8 +23,8 @@ static enum error_code check_capacity(struct session *session, size_t size, stru
     if (transaction->words + 2 * (uint64_t)transaction->n_watched + size > LIMIT_RESP_ARGS) {
         transaction->may_be_long = session_has_level(session, MACHINE_LEVEL_6);
     }
-    uint64_t held = host->input_bytes - session->input_memory + transaction_memory(transaction) +
-                    resp_parser_memory(session->parser) + size;
+    uint64_t held = host->input_bytes - session->input.memory + transaction_memory(transaction) +
+                    resp_parser_memory(session->input.parser) + size;
     if (wanted > SESSION_INPUT_SLACK && held > host->limits.max_input &&
         session_limits_choose_victim(session, held) == session) {
         return error_set(error, ERROR_BUSY,
@@ -60,7 +60,8 @@ static void call_queue(struct call *call, const struct command *command, const s
         queueing->code =
             transaction_add_command(&session->transaction, command, args, n_args, &queueing->error);
     }
-    bool needs_leader = session->transaction.writes || session->consistency == READ_LINEARIZABLE;
+    bool needs_leader =
+        session->transaction.writes || session->consistency.level == READ_LINEARIZABLE;
     /* RANDOMKEY may have to sort the memtable and skip many tombstones, and a log entry cannot
      * pause. A read with the same seed can, and it leaves that work done on the leader. An EXEC
      * that writes waits for it, as every write waits for the connection's earlier reads. A pipeline
@@ -145,8 +146,8 @@ bool call_redirect(struct call *call, bool needs_leader) {
 
 /* A read must not be older than the versions of the watched keys. */
 static enum read_level read_level(const struct session *session) {
-    bool raised = session->consistency == READ_EVENTUAL && session->transaction.n_watched > 0;
-    return raised ? READ_SESSION : session->consistency;
+    bool raised = session->consistency.level == READ_EVENTUAL && session->transaction.n_watched > 0;
+    return raised ? READ_SESSION : session->consistency.level;
 }
 
 static bool once_accepts(struct call *call, enum command_kind kind) {
@@ -168,7 +169,7 @@ void call_submit(struct call *call, const struct command *command, const struct 
         return;
     }
     bool is_write = rule->is_write;
-    if (call_redirect(call, (is_write || call->session->consistency == READ_LINEARIZABLE) &&
+    if (call_redirect(call, (is_write || call->session->consistency.level == READ_LINEARIZABLE) &&
                                 (call->verb->flags & VERB_NO_KEYSPACE) == 0)) {
         return;
     }

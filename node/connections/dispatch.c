@@ -25,11 +25,11 @@ static bool may_be_long(const struct verb *verb) {
 
 /* Returns false if the pending command is too large, after an error reply, or has to wait. */
 static bool session_admit_size(struct call *call) {
-    const struct resp_command *command = &call->session->pending;
+    const struct resp_command *command = &call->session->pending.command;
     const struct session_limits *limits = &call->session->host->limits;
     uint64_t words = command->too_many > 0 ? command->too_many : command->argc;
     unsigned max_words = LIMIT_RESP_ARGS;
-    if (words > max_words && may_be_long(call->session->pending_leaf_verb)) {
+    if (words > max_words && may_be_long(call->session->pending.leaf_verb)) {
         if (level_wait_begin(call->session, MACHINE_LEVEL_6)) {
             return false;
         }
@@ -57,25 +57,27 @@ static bool session_admit_size(struct call *call) {
 /* The confirmations of subscriptions are pushes, which CLIENT REPLY does not suppress. */
 static bool session_skips_reply(struct session *session) {
     const unsigned subscribes = VERB_SUBSCRIBED | VERB_SETTLED;
-    if (session->reply_mode == REPLIES_SKIP_NEXT) {
-        session->reply_mode = REPLIES_ON;
+    if (session->replies.mode == REPLIES_SKIP_NEXT) {
+        session->replies.mode = REPLIES_ON;
     }
-    return session->pending_leaf_verb == NULL ||
-           (session->pending_leaf_verb->flags & subscribes) != subscribes;
+    return session->pending.leaf_verb == NULL ||
+           (session->pending.leaf_verb->flags & subscribes) != subscribes;
 }
 
 /* Executes the pending command. */
 static void session_dispatch(struct session *session) {
-    struct call call = {
-        .session = session, .argc = session->pending.argc, .argv = session->pending.argv};
-    enum reply_mode reply_mode = session->reply_mode;
-    session->has_pending = false;
-    session->is_metered = false;
-    session->answered = false;
+    struct call call = {.session = session,
+                        .argc = session->pending.command.argc,
+                        .argv = session->pending.command.argv};
+    enum reply_mode reply_mode = session->replies.mode;
+    session->pending.exists = false;
+    session->usage.is_metered = false;
+    session->replies.answered = false;
     session->active_ms = session->run_us / 1000;
     session->host->stats.commands++;
     session->commands++;
-    session->is_silent = session->reply_mode != REPLIES_ON && session_skips_reply(session);
+    session->replies.is_silent =
+        session->replies.mode != REPLIES_ON && session_skips_reply(session);
     if (session->host->taps != NULL && session->commands != session->monitoring.repeated_command) {
         taps_record(session);
     }
@@ -84,16 +86,16 @@ static void session_dispatch(struct session *session) {
             transaction_mark_failed(&session->transaction);
         }
     } else if (session->transaction.is_open) {
-        session->last_verb = session->pending_verb;
-        transaction_run(&call, session->pending_verb);
+        session->last_verb = session->pending.verb;
+        transaction_run(&call, session->pending.verb);
     } else {
-        session->last_verb = session->pending_verb;
-        verb_run(&call, session->pending_verb);
+        session->last_verb = session->pending.verb;
+        verb_run(&call, session->pending.verb);
     }
     if (session_is_postponed(session)) { /* The command will be dispatched again. */
-        ASSERT(!session->answered);
-        session->has_pending = true;
-        session->reply_mode = reply_mode;
+        ASSERT(!session->replies.answered);
+        session->pending.exists = true;
+        session->replies.mode = reply_mode;
         session->host->stats.commands--;
         session->monitoring.repeated_command = session->commands + 1;
         return;
@@ -105,8 +107,8 @@ static void session_dispatch(struct session *session) {
 static void session_close_with_error(struct session *session, const char *prefix,
                                      const char *text) {
     struct call call = {.session = session};
-    session->is_silent = false;
-    session->answered = false;
+    session->replies.is_silent = false;
+    session->replies.answered = false;
     call_error(&call, prefix, "%s", text);
     session_count_reply(session);
     session->closing = true;
@@ -130,7 +132,7 @@ static void session_refuse_http(struct session *session) {
     } else {
         buffer_put_text(&body, "HTTP is off on this node (http_listen)\n");
     }
-    session->answered = false;
+    session->replies.answered = false;
     struct buffer *out = call_reply(&call);
     buffer_printf(out,
                   "HTTP/1.1 400 Bad Request\r\nContent-Type: text/plain\r\n"
@@ -148,10 +150,10 @@ static void session_refuse_non_resp(struct session *session) {
     if (host->port.on_wrong_protocol != NULL) {
         host->port.on_wrong_protocol(host->port.data, session->peer);
     }
-    if (resp_parser_saw_http(session->parser)) {
+    if (resp_parser_saw_http(session->input.parser)) {
         session_refuse_http(session);
     } else {
-        session_close_with_error(session, "ERR", resp_parser_error(session->parser));
+        session_close_with_error(session, "ERR", resp_parser_error(session->input.parser));
     }
 }
 
@@ -166,15 +168,16 @@ static bool is_named(const struct verb *verb, struct slice name) {
     return i == name.size;
 }
 
-/* Parses the next command into session->pending. Returns false if no command is complete. */
+/* Parses the next command into session->pending.command. Returns false if no command is complete.
+ */
 static bool session_parse(struct session *session) {
     for (;;) {
-        switch (resp_parser_next(session->parser, &session->pending)) {
+        switch (resp_parser_next(session->input.parser, &session->pending.command)) {
         case RESP_MORE:
-            session->level_deadline_ms = 0;
+            session->pending.level_deadline_ms = 0;
             return false;
         case RESP_BROKEN:
-            session_close_with_error(session, "ERR", resp_parser_error(session->parser));
+            session_close_with_error(session, "ERR", resp_parser_error(session->input.parser));
             return false;
         case RESP_WRONG_PROTOCOL:
             session_refuse_non_resp(session);
@@ -182,16 +185,17 @@ static bool session_parse(struct session *session) {
         case RESP_COMMAND:
             break;
         }
-        if (session->pending.argc > 0) {
-            struct slice name = session->pending.argv[0];
+        if (session->pending.command.argc > 0) {
+            struct slice name = session->pending.command.argv[0];
             /* Clients often repeat a command, which saves the lookup. */
-            if (session->pending_verb == NULL || !is_named(session->pending_verb, name)) {
-                session->pending_verb = verb_find(name);
+            if (session->pending.verb == NULL || !is_named(session->pending.verb, name)) {
+                session->pending.verb = verb_find(name);
             }
-            session->pending_leaf_verb = verb_resolve_subcommand(
-                session->pending_verb, session->pending.argc, session->pending.argv);
-            session->has_pending = true;
-            session->pending_us = session->run_us;
+            session->pending.leaf_verb =
+                verb_resolve_subcommand(session->pending.verb, session->pending.command.argc,
+                                        session->pending.command.argv);
+            session->pending.exists = true;
+            session->pending.parsed_us = session->run_us;
             return true;
         }
     }
@@ -199,7 +203,7 @@ static bool session_parse(struct session *session) {
 
 /* Whether the pending ONCE wraps a script, or the EXEC of a transaction with one. */
 static bool once_runs_script(const struct session *session) {
-    const struct resp_command *once = &session->pending;
+    const struct resp_command *once = &session->pending.command;
     if (session->transaction.is_open) {
         return session->transaction.has_script;
     }
@@ -212,59 +216,60 @@ static bool once_runs_script(const struct session *session) {
  * operations. */
 static bool keeps_script_order(const struct session *session, unsigned flags) {
     bool is_once =
-        (flags & VERB_CONTROL) != 0 && session->pending_leaf_verb->operation == COMMAND_ONCE;
+        (flags & VERB_CONTROL) != 0 && session->pending.leaf_verb->operation == COMMAND_ONCE;
     if ((flags & VERB_SCRIPT) == 0 && !(is_once && once_runs_script(session))) {
-        return (flags & (VERB_WRITE | VERB_READONLY)) == 0 || session->scripts == 0;
+        return (flags & (VERB_WRITE | VERB_READONLY)) == 0 || session->ops.scripts == 0;
     }
-    return session->writes == ((flags & VERB_WRITE) != 0 ? session->scripts : 0);
+    return session->ops.writes == ((flags & VERB_WRITE) != 0 ? session->ops.scripts : 0);
 }
 
 /* An element whose reply is queued behind unsent ones would be kept from other workers. An HTTP
  * response is sent only after its last command, so it cannot wait. */
 static bool pop_must_wait(const struct session *session) {
-    enum command_kind kind = session->pending_leaf_verb->operation;
+    enum command_kind kind = session->pending.leaf_verb->operation;
     return (kind == COMMAND_LMPOP || kind == COMMAND_ZMPOP) && !session->is_http &&
-           (session->unsent > 0 || !list_empty(&session->reply_slots));
+           (session->replies.unsent > 0 || !list_empty(&session->replies.slots));
 }
 
 static bool session_may_dispatch(const struct session *session) {
     const struct session_limits *limits = &session->host->limits;
-    unsigned flags = session->pending_leaf_verb != NULL
-                         ? transaction_flags(&session->transaction, session->pending_leaf_verb)
+    unsigned flags = session->pending.leaf_verb != NULL
+                         ? transaction_flags(&session->transaction, session->pending.leaf_verb)
                          : 0;
-    if (session->blocked || session->deferred > 0 || !reply_memory_has_room(session, 0)) {
+    if (session->ops.blocked || session->ops.deferred > 0 || !reply_memory_has_room(session, 0)) {
         return false;
     }
-    if (session->reads + session->writes >= limits->max_pipeline ||
-        session->unsent + session->queued >= limits->max_output) {
+    if (session->ops.reads + session->ops.writes >= limits->max_pipeline ||
+        session->replies.unsent + session->replies.queued >= limits->max_output) {
         return false;
     }
-    if (session->op_bytes >= SESSION_OP_BYTES || session_is_postponed(session)) {
+    if (session->ops.bytes >= SESSION_OP_BYTES || session_is_postponed(session)) {
         return false;
     }
     if (!keeps_script_order(session, flags) ||
         ((flags & VERB_BLOCKS) != 0 && pop_must_wait(session))) {
         return false;
     }
-    if ((flags & VERB_WRITE) != 0 && session->reads > 0) {
+    if ((flags & VERB_WRITE) != 0 && session->ops.reads > 0) {
         return false;
     }
-    if ((flags & VERB_SETTLED) != 0 && session->reads + session->writes > 0) {
+    if ((flags & VERB_SETTLED) != 0 && session->ops.reads + session->ops.writes > 0) {
         return false;
     }
     if ((flags & VERB_READONLY) == 0) {
         return true;
     }
     /* The index that the read has to see is known when the writes before it are done. */
-    bool sees_writes = session->consistency != READ_SESSION || session->writes == 0;
+    bool sees_writes = session->consistency.level != READ_SESSION || session->ops.writes == 0;
     /* While results are being discarded, reading ahead would waste the shard's time. */
-    return sees_writes && session->reads < session->read_window &&
-           (session->reads == 0 || reply_memory_has_room(session, SESSION_LARGE_REPLY));
+    return sees_writes && session->ops.reads < session->ops.read_window &&
+           (session->ops.reads == 0 || reply_memory_has_room(session, SESSION_LARGE_REPLY));
 }
 
 static void session_count_input(struct session *session) {
     struct session_host *host = session->host;
-    size_t memory = resp_parser_memory(session->parser) + transaction_memory(&session->transaction);
+    size_t memory =
+        resp_parser_memory(session->input.parser) + transaction_memory(&session->transaction);
     session_limits_count_input(session, memory);
     struct error error;
     if (memory <= SESSION_INPUT_SLACK || session->closing) {
@@ -294,7 +299,7 @@ static void session_take_commands(struct session *session) {
                         ? SESSION_COMMAND_BUDGET
                         : SESSION_COMMAND_BUDGET_BUSY;
     while (!session->closing) {
-        if (!session->has_pending && !session_parse(session)) {
+        if (!session->pending.exists && !session_parse(session)) {
             break;
         }
         if (left == 0 || !session_may_dispatch(session)) {
@@ -335,7 +340,7 @@ const char *session_peer(const struct session *session) {
 }
 
 void session_input_space(struct session *session, uint8_t **data, size_t *size) {
-    resp_parser_read_buffer(session->parser, data, size);
+    resp_parser_read_buffer(session->input.parser, data, size);
 }
 
 void session_input_filled(struct session *session, size_t size) {
@@ -343,12 +348,12 @@ void session_input_filled(struct session *session, size_t size) {
     if (session->consumer != NULL) {
         consumer_on_input(session);
     }
-    resp_parser_filled(session->parser, size);
+    resp_parser_filled(session->input.parser, size);
     session_resume(session);
 }
 
 void session_input_end(struct session *session) {
-    session->input_ended = true;
+    session->input.has_ended = true;
     if (session->consumer != NULL) {
         consumer_on_input_end(session);
     }
@@ -356,20 +361,22 @@ void session_input_end(struct session *session) {
 }
 
 bool session_wants_read(const struct session *session) {
-    bool has_room = !session->has_pending ||
-                    (session->waiter != NULL && session->input_memory < BLOCKED_INPUT_MAX);
-    return !session->closing && !session->input_ended && has_room &&
-           session->unsent + session->queued < session->host->limits.max_output;
+    bool has_room = !session->pending.exists ||
+                    (session->waiter != NULL && session->input.memory < BLOCKED_INPUT_MAX);
+    return !session->closing && !session->input.has_ended && has_room &&
+           session->replies.unsent + session->replies.queued < session->host->limits.max_output;
 }
 
 bool session_needs_resume(const struct session *session) {
-    return session_has_to_send_again(session) || (session->closing && session->suspended != NULL) ||
-           (session->has_pending && !session->closing && session_may_dispatch(session)) ||
+    return session_has_to_send_again(session) ||
+           (session->closing && session->ops.suspended != NULL) ||
+           (session->pending.exists && !session->closing && session_may_dispatch(session)) ||
            subscriptions_are_due(session);
 }
 
 bool session_is_mid_command(const struct session *session) {
-    return !session->closing && !session->has_pending && !resp_parser_is_idle(session->parser);
+    return !session->closing && !session->pending.exists &&
+           !resp_parser_is_idle(session->input.parser);
 }
 
 uint64_t session_command_count(const struct session *session) {
@@ -378,31 +385,31 @@ uint64_t session_command_count(const struct session *session) {
 
 uint64_t session_unauthenticated_since_ms(const struct session *session) {
     bool is_unauthenticated =
-        session->access.role == ROLE_NONE && list_empty(&session->reply_slots);
+        session->access.role == ROLE_NONE && list_empty(&session->replies.slots);
     return is_unauthenticated ? session->reset_ms : UINT64_MAX;
 }
 
 uint64_t session_idle_since_ms(const struct session *session) {
-    bool waits = !list_empty(&session->reply_slots) || session->has_pending ||
-                 session->unsent > 0 || subscriptions_exist(session) ||
+    bool waits = !list_empty(&session->replies.slots) || session->pending.exists ||
+                 session->replies.unsent > 0 || subscriptions_exist(session) ||
                  subscriptions_is_watching(session) || session->monitoring.monitor != NULL;
     return waits ? UINT64_MAX : session->active_ms;
 }
 
 void session_trim(struct session *session) {
-    if (!session->has_pending && resp_parser_is_idle(session->parser)) {
-        resp_parser_release_buffers(session->parser);
+    if (!session->pending.exists && resp_parser_is_idle(session->input.parser)) {
+        resp_parser_release_buffers(session->input.parser);
         session_count_input(session);
     }
 }
 
 struct output *session_output(struct session *session) {
-    return &session->output;
+    return &session->replies.output;
 }
 
 void session_sent(struct session *session, size_t size) {
-    ASSERT(session->unsent >= size);
-    session->unsent -= size;
+    ASSERT(session->replies.unsent >= size);
+    session->replies.unsent -= size;
     session_count_replies(session);
     session->host->stats.bytes_out += size;
     if (session->consumer != NULL) {
@@ -421,8 +428,8 @@ bool session_is_finished(const struct session *session) {
     if (session->dropped != NULL) {
         return true;
     }
-    bool no_more = session->closing || (session->input_ended && !session->has_pending);
-    return no_more && list_empty(&session->reply_slots) && session->unsent == 0 &&
+    bool no_more = session->closing || (session->input.has_ended && !session->pending.exists);
+    return no_more && list_empty(&session->replies.slots) && session->replies.unsent == 0 &&
            (session->consumer == NULL || !consumer_delays_quit(session));
 }
 

@@ -44,14 +44,14 @@ struct session *session_new(struct session_host *host, const char *peer, const c
     session_set_defaults(session);
     session->since_ms = host->port.now_ms(host->port.data);
     session->active_ms = session->since_ms;
-    session->parser = resp_parser_new(&limits);
-    session->read_window = SESSION_READ_WINDOW;
-    list_init(&session->reply_slots);
+    session->input.parser = resp_parser_new(&limits);
+    session->ops.read_window = SESSION_READ_WINDOW;
+    list_init(&session->replies.slots);
     reply_memory_init(session);
     list_push(&host->sessions, &session->link);
     host->n_sessions++;
     host->stats.connections++;
-    session_limits_count_input(session, resp_parser_memory(session->parser));
+    session_limits_count_input(session, resp_parser_memory(session->input.parser));
     return session;
 }
 
@@ -59,23 +59,23 @@ void session_free(struct session *session) {
     ASSERT(!session->running);
     struct session_host *host = session->host;
     if (session->consumer != NULL) { /* The transport has not reported what it has written. */
-        consumer_close(session, session->unsent, DELIVERY_UNKNOWN);
+        consumer_close(session, session->replies.unsent, DELIVERY_UNKNOWN);
     }
     session_abandon_operations(session);
     subscriptions_free(session);
     monitor_end(session);
     list_remove(&session->link);
-    ASSERT(host->n_sessions > 0 && host->input_bytes >= session->input_memory);
+    ASSERT(host->n_sessions > 0 && host->input_bytes >= session->input.memory);
     host->n_sessions--;
     session_limits_count_input(session, 0);
     reply_memory_free(session);
-    resp_parser_free(session->parser);
+    resp_parser_free(session->input.parser);
     transaction_end(&session->transaction);
-    output_free(&session->output);
+    output_free(&session->replies.output);
     session_limits_leave(session);
-    meter_release(&session->meter);
+    meter_release(&session->usage.meter);
     session_access_free(&session->access);
-    mem_free(session->seen);
+    mem_free(session->consistency.seen);
     mem_free(session);
     if (host->n_sessions == 0) {
         session_host_free_spares(host);

@@ -294,7 +294,7 @@ void shard_keep_for_archive(struct shard *shard, bool keeps, uint64_t archived);
 void shard_request_truncation(struct shard *shard);
 
 /* Starts a snapshot for a backup, or returns false if that is not possible now. `on_pinned`
- * receives the result, and may take ownership of job->snapshot_file. If job->code is ERROR_NONE,
+ * receives the result, and may take ownership of job->snapshot.file. If job->code is ERROR_NONE,
  * the caller must call shard_unpin_backup() later. */
 bool shard_pin_backup(struct shard *shard, bool wants_legacy_format,
                       void (*on_pinned)(void *data, struct job *job), void *data);

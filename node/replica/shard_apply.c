@@ -65,7 +65,7 @@ static enum machine_entry_kind machine_kind(enum log_entry_kind kind) {
 /* A small entry can write many megabytes, so only the job can tell when the memtable is full. The
  * entries that it has left are submitted again after a flush. */
 static void rewind_if_stopped(struct shard *shard, const struct job *job) {
-    if (job->state.applied_index < job->entries[job->n_entries - 1].index) {
+    if (job->state.applied_index < job->apply.entries[job->apply.n_entries - 1].index) {
         shard->applier->next = job->state.applied_index + 1;
         shard->applier->is_rewinding = true;
         shard_cancel_fetch(shard);
@@ -75,13 +75,13 @@ static void rewind_if_stopped(struct shard *shard, const struct job *job) {
 static void apply_done(struct job *job) {
     struct shard *shard = job->data;
     uint64_t bytes = 0;
-    for (unsigned i = 0; i < job->n_entries; i++) {
-        bytes += job->entries[i].payload->size;
+    for (unsigned i = 0; i < job->apply.n_entries; i++) {
+        bytes += job->apply.entries[i].payload->size;
     }
     ASSERT(shard->applier->jobs_in_flight > 0);
     shard->applier->jobs_in_flight--;
     shard->applier->bytes_in_flight -= bytes;
-    death_watch_on_survived(job->watch);
+    death_watch_on_survived(job->apply.watch);
     if (job->code == ERROR_CORRUPT &&
         (shard_found_invalid_entry(shard, job) || shard_found_corruption(shard, job))) {
         job_free(job);
@@ -89,7 +89,7 @@ static void apply_done(struct job *job) {
     }
     if (job->code != ERROR_NONE) {
         assert_fatal("shard %u: cannot apply entry %llu: %s", shard->options.number,
-                     (unsigned long long)job->entries[0].index, job->error.message);
+                     (unsigned long long)job->apply.entries[0].index, job->error.message);
     }
     rewind_if_stopped(shard, job);
     /* Compaction has to keep up with the changed pages, in addition to the entries' own bytes. */
@@ -105,9 +105,9 @@ static void apply_done(struct job *job) {
     if (last > shard->settled) {
         uint64_t now_ms = shard_now_ms(shard);
         shard->settled = last;
-        if (job->batch_time_ms > 0) {
-            cluster_time_observe(&shard->clock, job->batch_time_ms, now_ms);
-            shard_note_applied_lag(shard, job->batch_lag_ms);
+        if (job->applied.batch_time_ms > 0) {
+            cluster_time_observe(&shard->clock, job->applied.batch_time_ms, now_ms);
+            shard_note_applied_lag(shard, job->apply.batch_lag_ms);
         }
     }
     if (has_results) {
@@ -124,8 +124,8 @@ static void apply_done(struct job *job) {
  * continue after the whole cluster was down. */
 static void set_wall_offset(const struct shard *shard, struct job *job) {
     uint64_t wall_ms = shard->options.port.wall_ms(shard->options.port.data);
-    job->knows_time = shard_knows_time(shard);
-    job->wall_offset_ms = (int64_t)(shard_time_ms(shard) - wall_ms);
+    job->apply.knows_time = shard_knows_time(shard);
+    job->apply.wall_offset_ms = (int64_t)(shard_time_ms(shard) - wall_ms);
 }
 
 static struct gateway *find_gateway(const struct shard *shard, uint64_t node) {
@@ -155,24 +155,24 @@ static void list_voters(const struct shard *shard, struct job *job) {
     for (unsigned i = 0, named = 0; i < n && named < LIMIT_VOTERS; i++) {
         const struct gateway *gateway = find_gateway(shard, voters[i]);
         if (gateway->node != voters[i] || now_ms >= gateway->until_ms) {
-            job->voters.ids[named++] = (uint32_t)voters[i];
+            job->apply.voters.ids[named++] = (uint32_t)voters[i];
         }
     }
 }
 
 static struct job *new_apply(struct shard *shard, unsigned capacity) {
     struct job *job = job_new(JOB_APPLY, shard->options.number, apply_done, shard);
-    job->entries = mem_alloc(capacity * sizeof *job->entries);
-    job->watch = shard_death_watch(shard);
-    job->self = (uint32_t)shard->options.self;
-    job->boot = shard->options.boot;
-    job->max_result_bytes =
+    job->apply.entries = mem_alloc(capacity * sizeof *job->apply.entries);
+    job->apply.watch = shard_death_watch(shard);
+    job->apply.self = (uint32_t)shard->options.self;
+    job->apply.boot = shard->options.boot;
+    job->apply.max_result_bytes =
         shard->state.level < MACHINE_LEVEL_6 ? shard->options.max_result_bytes : 0;
-    job->events.limit_bytes = shard->options.feed_bytes;
-    job->events.after = shard->settled;
-    job->settled = shard->settled;
+    job->applied.events.limit_bytes = shard->options.feed_bytes;
+    job->applied.events.after = shard->settled;
+    job->apply.settled = shard->settled;
     job->reply_term = group_role(shard->group) == GROUP_LEADER ? group_term(shard->group) : 0;
-    job->is_on_all_nodes = !shard->is_placed;
+    job->apply.is_on_all_nodes = !shard->is_placed;
     list_voters(shard, job);
     set_wall_offset(shard, job);
     return job;
@@ -180,7 +180,7 @@ static struct job *new_apply(struct shard *shard, unsigned capacity) {
 
 /* Takes over the entry's reference. */
 static void add_entry(struct shard *shard, struct job *job, const struct log_entry *entry) {
-    struct job_entry *added = &job->entries[job->n_entries++];
+    struct job_entry *added = &job->apply.entries[job->apply.n_entries++];
     added->index = shard->applier->next++;
     added->term = entry->term;
     added->kind = machine_kind(entry->kind);
@@ -290,7 +290,7 @@ static void apply_cached(struct shard *shard, struct log_entry entry, uint64_t c
     uint64_t bytes = entry.payload->size;
     bool is_alone = is_split(&entry);
     add_entry(shard, job, &entry);
-    while (!is_alone && shard->applier->next <= commit && job->n_entries < APPLY_ENTRIES &&
+    while (!is_alone && shard->applier->next <= commit && job->apply.n_entries < APPLY_ENTRIES &&
            bytes < THRESHOLD(APPLY_BYTES) &&
            log_cached(shard->options.log, shard->options.number, shard->applier->next, &entry)) {
         if (is_split(&entry)) {

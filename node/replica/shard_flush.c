@@ -243,9 +243,10 @@ static void manifest_saved(struct job *job) {
 static void on_compaction_done(struct job *job) {
     enum { RECHECK_SOON_MS = 1000, RECHECK_MS = 60000 };
     struct shard *shard = job->data;
-    bool did_work = job_succeeded(shard, job, "compact files") && job->did_work;
-    shard->flusher->has_compacted_all = job->code == ERROR_NONE && !job->did_work;
-    shard->flusher->has_compacted_idle = shard->flusher->has_compacted_all && job->is_idle;
+    bool did_work = job_succeeded(shard, job, "compact files") && job->compaction.did_work;
+    shard->flusher->has_compacted_all = job->code == ERROR_NONE && !job->compaction.did_work;
+    shard->flusher->has_compacted_idle =
+        shard->flusher->has_compacted_all && job->compaction.is_idle;
     if (job->code == ERROR_CORRUPT) {
         shard->flusher->corrupt_until_ms = shard_now_ms(shard) + RECHECK_MS;
     }
@@ -288,8 +289,8 @@ void shard_compact_if_due(struct shard *shard, uint64_t now_ms) {
         return;
     }
     struct job *job = job_new(JOB_COMPACT, shard->options.number, on_compaction_done, shard);
-    job->is_idle = is_idle;
-    job->bytes_per_s = is_idle ? 0 : compaction_rate(shard->options.replay, now_ms);
+    job->compaction.is_idle = is_idle;
+    job->compaction.bytes_per_s = is_idle ? 0 : compaction_rate(shard->options.replay, now_ms);
     shard->flusher->is_compacting = true;
     workers_submit(shard->options.workers, job);
 }

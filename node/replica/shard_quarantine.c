@@ -159,7 +159,7 @@ void shard_discard_files(struct shard *shard) {
     shard_set_condition(shard, GROUP_HALTED);
     shard->is_replacing = true;
     struct job *job = job_new(JOB_DISCARD_CORRUPT, shard->options.number, on_discarded, shard);
-    job->snapshot_number = ++shard->n_snapshots;
+    job->snapshot.number = ++shard->n_snapshots;
     workers_submit(shard->options.workers, job);
 }
 
@@ -178,7 +178,7 @@ static void submit_scrub(struct shard_scrub *scrub, struct machine_export *expor
     struct job *job = job_new(JOB_SCRUB, shard->options.number, on_scrubbed, scrub);
     scrub->cursor.is_urgent = scrub->cursor.is_urgent || shard->disk_is_low;
     job->scrub = &scrub->cursor;
-    job->export = export;
+    job->snapshot.export = export;
     workers_submit(shard->options.workers, job);
 }
 
@@ -187,8 +187,8 @@ static void on_pinned_for_scrub(struct job *job) {
         on_scrubbed(job);
         return;
     }
-    submit_scrub(job->data, job->export);
-    job->export = NULL;
+    submit_scrub(job->data, job->snapshot.export);
+    job->snapshot.export = NULL;
     job_free(job);
 }
 

@@ -102,10 +102,10 @@ static void send(const struct pin *pin, struct job *job) {
                                  .term = flushed->applied_term,
                                  .config_index = flushed->config_index,
                                  .config = buffer_slice(&job->config),
-                                 .size = snapshot_file_size(job->snapshot_file)};
+                                 .size = snapshot_file_size(job->snapshot.file)};
     if ((pin->is_rebuild || (leads && group_match_index(shard->group, to) <= pin->match)) &&
-        port->send_snapshot(port->data, shard->options.number, to, &info, job->snapshot_file)) {
-        job->snapshot_file = NULL;
+        port->send_snapshot(port->data, shard->options.number, to, &info, job->snapshot.file)) {
+        job->snapshot.file = NULL;
         note_sending(shard, to, info.index);
     } else {
         release_pin(shard);
@@ -135,10 +135,10 @@ static void end_pin(struct job *job) {
     } else {
         send(&pin, job);
     }
-    if (job->snapshot_file != NULL) {
+    if (job->snapshot.file != NULL) {
         const struct shard_port *port = &pin.shard->options.port;
-        port->drop_snapshot(port->data, job->snapshot_file);
-        job->snapshot_file = NULL;
+        port->drop_snapshot(port->data, job->snapshot.file);
+        job->snapshot.file = NULL;
     }
     job_free(job);
 }
@@ -152,14 +152,14 @@ static void on_pin_done(struct job *job) {
     }
     const struct shard_port *port = &pin->shard->options.port;
     struct job *write = job_new(JOB_EXPORT, pin->shard->options.number, end_pin, pin);
-    write->snapshot_number = ++pin->shard->n_snapshots;
-    write->snapshot_space_bytes = port->snapshot_space_bytes(port->data);
-    write->wants_legacy_format = pin->wants_legacy_format;
-    write->export = job->export;
+    write->snapshot.number = ++pin->shard->n_snapshots;
+    write->snapshot.space_bytes = port->snapshot_space_bytes(port->data);
+    write->snapshot.wants_legacy_format = pin->wants_legacy_format;
+    write->snapshot.export = job->snapshot.export;
     write->room = job->room;
     write->flushed = job->flushed;
     write->config = job->config;
-    job->export = NULL;
+    job->snapshot.export = NULL;
     job->config = (struct buffer){0};
     job_free(job);
     workers_submit(pin->shard->options.workers, write);

@@ -124,7 +124,7 @@ static void child_made(struct job *job) {
     } else if (job->code != ERROR_NONE) {
         assert_fatal("shard %u: cannot split: %s", shard->options.number, job->error.message);
     } else {
-        shard->split->passed = job->entries[0].index;
+        shard->split->passed = job->apply.entries[0].index;
         end_waiting(shard);
     }
     job_free(job);
@@ -158,8 +158,8 @@ void shard_advance_split(struct shard *shard) {
     }
     struct job *job = job_new(JOB_MAKE_CHILD, shard->options.number, child_made, shard);
     job->path = path;
-    job->entries = mem_dup(&split->entry, sizeof split->entry);
-    job->n_entries = 1;
+    job->apply.entries = mem_dup(&split->entry, sizeof split->entry);
+    job->apply.n_entries = 1;
     (void)payload_ref(split->entry.payload);
     split->is_making = true;
     workers_submit(shard->options.workers, job);

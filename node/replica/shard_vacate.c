@@ -57,7 +57,7 @@ static void log_is_gone(struct log_request *request) {
         return;
     }
     struct job *job = job_new(JOB_REMOVE_REPLICA, shard->options.number, state_is_gone, shard);
-    job->snapshot_number = ++shard->n_snapshots;
+    job->snapshot.number = ++shard->n_snapshots;
     workers_submit(shard->options.workers, job);
 }
 

@@ -117,9 +117,9 @@ static void keep_results(struct outcomes *outcomes, const struct job *job, uint6
     enum { SCRATCH_BYTES = 256 << 10 };
     struct buffer *records = &outcomes->scratch;
     records->size = 0;
-    for (unsigned i = 0; i < job->n_results; i++) {
-        if (job->results[i].is_kept) {
-            put_record(records, &job->results[i]);
+    for (unsigned i = 0; i < job->applied.n_results; i++) {
+        if (job->applied.results[i].is_kept) {
+            put_record(records, &job->applied.results[i]);
         }
     }
     if (records->size == 0) {
@@ -142,9 +142,9 @@ static void keep_results(struct outcomes *outcomes, const struct job *job, uint6
 void outcomes_cache_results(struct outcomes *outcomes, const struct job *job, uint64_t now_ms) {
     struct shard_outcomes *shard = &outcomes->shards[job->shard];
     const struct log_position applied = {job->state.applied_index, job->state.applied_term};
-    outcomes->is_placed = outcomes->is_placed || !job->is_on_all_nodes;
-    if (memcmp(&shard->voters, &job->voters, sizeof job->voters) != 0) {
-        take_voters(shard, &job->voters);
+    outcomes->is_placed = outcomes->is_placed || !job->apply.is_on_all_nodes;
+    if (memcmp(&shard->voters, &job->apply.voters, sizeof job->apply.voters) != 0) {
+        take_voters(shard, &job->apply.voters);
     }
     shard->applied = applied;
     keep_results(outcomes, job, now_ms);

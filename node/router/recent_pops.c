@@ -89,8 +89,8 @@ static void add_pop(struct gateway *gateway, unsigned shard, const struct job_re
 }
 
 void recent_pops_add(struct recent_pops *pops, const struct job *job) {
-    for (unsigned i = 0; i < job->n_results; i++) {
-        const struct job_result *each = &job->results[i];
+    for (unsigned i = 0; i < job->applied.n_results; i++) {
+        const struct job_result *each = &job->applied.results[i];
         if (each->is_remote_pop && each->result.kind == RESULT_ARRAY &&
             memory_of(&each->result) <= RECENT_POPS_BYTES) {
             add_pop(use_gateway(pops, each->request_id.node), job->shard, each);

@@ -149,10 +149,10 @@ static bool is_large(const struct op *op) {
  * same one. Small operations follow large ones with the bulk priority. Once no large one is left,
  * they wait until nothing is in flight, and return to the normal priority. */
 static bool priority_allows(const struct route *route, const struct op *op) {
-    if (route->priority == PEER_PRIORITY_NORMAL) {
+    if (route->forwarding.priority == PEER_PRIORITY_NORMAL) {
         return !is_large(op);
     }
-    const struct op *large = router_find(route->router, route->last_bulk_sequence);
+    const struct op *large = router_find(route->router, route->forwarding.last_bulk_sequence);
     return is_large(op) ||
            (large != NULL && large->shard == route->number && large->state == OP_FORWARDED);
 }
@@ -162,16 +162,16 @@ static bool priority_allows(const struct route *route, const struct op *op) {
 static bool may_send(struct route *route, const struct op *next, uint64_t leader, uint64_t epoch) {
     const struct list_node *first = list_first(&route->inflight);
     if (first == NULL) {
-        if (route->stream_broken) {
-            route->stream++;
-            route->stream_broken = false;
-            route->answered = 0;
+        if (route->forwarding.stream_broken) {
+            route->forwarding.stream++;
+            route->forwarding.stream_broken = false;
+            route->forwarding.answered = 0;
         }
-        route->priority = is_large(next) ? PEER_PRIORITY_BULK : PEER_PRIORITY_NORMAL;
+        route->forwarding.priority = is_large(next) ? PEER_PRIORITY_BULK : PEER_PRIORITY_NORMAL;
         return true;
     }
     const struct op *op = LIST_ENTRY(first, struct op, link);
-    if (route->stream_broken || op->term != route_term(route)) {
+    if (route->forwarding.stream_broken || op->term != route_term(route)) {
         return false;
     }
     if (leader == route->router->options.self) {
@@ -179,7 +179,7 @@ static bool may_send(struct route *route, const struct op *next, uint64_t leader
     }
     if (LIST_ENTRY(route->inflight.prev, struct op, link)->is_held) {
         /* All have arrived, so none can be overtaken, and they may stay in flight for long. */
-        route->priority = is_large(next) ? PEER_PRIORITY_BULK : PEER_PRIORITY_NORMAL;
+        route->forwarding.priority = is_large(next) ? PEER_PRIORITY_BULK : PEER_PRIORITY_NORMAL;
     }
     return op->state == OP_FORWARDED && op->link_epoch == epoch && priority_allows(route, next);
 }
@@ -200,7 +200,7 @@ bool router_send(struct route *route, uint64_t to, enum peer_priority priority,
 static bool forward_op(struct route *route, struct op *op, uint64_t leader, uint64_t epoch) {
     struct router *router = route->router;
     struct forward forward = {.term = route_term(route),
-                              .stream = route->stream,
+                              .stream = route->forwarding.stream,
                               .boot = router->options.boot,
                               .sequence = op->sequence,
                               .command = buffer_slice(&op->command),
@@ -208,18 +208,19 @@ static bool forward_op(struct route *route, struct op *op, uint64_t leader, uint
     forward.flags = (uint8_t)((op->is_write ? FORWARD_WRITE : 0) |
                               (op->after_writes ? FORWARD_AFTER_WRITES : 0) |
                               (op->is_script ? FORWARD_SCRIPT : 0));
-    if (!router_send(route, leader, route->priority, &forward)) {
+    if (!router_send(route, leader, route->forwarding.priority, &forward)) {
         return false;
     }
     op->state = OP_FORWARDED;
     op->term = forward.term;
-    op->stream = route->stream;
+    op->stream = route->forwarding.stream;
     op->link_epoch = epoch;
-    op->fence = route->fences;
+    op->fence = route->forwarding.fences;
     op->index = route_commit(route);
     op->outcome_lost = false;
     op->sent_ms = router_now(router);
-    route->last_bulk_sequence = is_large(op) ? op->sequence : route->last_bulk_sequence;
+    route->forwarding.last_bulk_sequence =
+        is_large(op) ? op->sequence : route->forwarding.last_bulk_sequence;
     list_move(&route->inflight, &op->link);
     if (op->is_write && !op->is_script) {
         router_enter_window(route, op);
@@ -265,7 +266,7 @@ static bool dispatch(struct route *route, struct op *op) {
     }
     uint64_t epoch = port->link_epoch(port->data, leader);
     /* Writes that this node held as the leader must be parked first, to keep their order. */
-    return epoch != 0 && list_empty(&route->holds) && may_send(route, op, leader, epoch) &&
+    return epoch != 0 && list_empty(&route->lead.holds) && may_send(route, op, leader, epoch) &&
            forward_op(route, op, leader, epoch);
 }
 
@@ -424,9 +425,9 @@ static void tick_route(struct route *route, uint64_t now_ms) {
 
 static bool is_idle(const struct route *route) {
     return fair_queue_is_empty(&route->queue) && list_empty(&route->parked) &&
-           list_empty(&route->inflight) && list_empty(&route->reading) &&
-           list_empty(&route->deferred.reads) && list_empty(&route->executing) &&
-           list_empty(&route->local) && list_empty(&route->remote_reads.sent) &&
+           list_empty(&route->inflight) && list_empty(&route->lead.reading) &&
+           list_empty(&route->lead.deferred.reads) && list_empty(&route->executing) &&
+           list_empty(&route->local.reads) && list_empty(&route->remote_reads.sent) &&
            route->remote_reads.skip == 0;
 }
 
@@ -450,7 +451,7 @@ static bool delays_round(struct router *router, uint64_t now_ms) {
     const struct group *group = router->routes[router->round_shard].shard->group;
     unsigned waiting = 0;
     SHARD_SET_EACH (i, &router->gathering) {
-        waiting += router->routes[i].batch_commands;
+        waiting += router->routes[i].lead.batch_commands;
     }
     return commit_delay_should_wait(&router->commit_delay, waiting,
                                     group_commit_index(group) >= router->round_index, now_ms);
@@ -468,7 +469,7 @@ uint64_t router_flush(struct router *router, uint64_t now_ms) {
     SHARD_SET_EACH (i, &router->gathering) {
         struct route *route = &router->routes[i];
         uint64_t until_ms = may_wait ? lead_batch_deadline_ms(route, delay_until_ms) : 0;
-        unsigned writes = route->batch_commands;
+        unsigned writes = route->lead.batch_commands;
         if (now_ms < until_ms) {
             due_ms = until_ms < due_ms ? until_ms : due_ms;
             continue;
@@ -494,16 +495,16 @@ static void init_route(struct router *router, unsigned shard, bool is_scripts) {
     route->is_scripts = is_scripts;
     route->number = shard;
     route->shard = &router->options.shards[shard];
-    list_init(&route->scripts);
-    list_init(&route->holds);
-    list_init(&route->shares);
+    list_init(&route->scripts.queue);
+    list_init(&route->lead.holds);
+    list_init(&route->shares.list);
     fair_queue_init(&route->queue);
     list_init(&route->parked);
     list_init(&route->inflight);
-    list_init(&route->reading);
-    list_init(&route->deferred.reads);
+    list_init(&route->lead.reading);
+    list_init(&route->lead.deferred.reads);
     list_init(&route->executing);
-    list_init(&route->local);
+    list_init(&route->local.reads);
     list_init(&route->remote_reads.sent);
     route->applied.index = route->shard->state.applied_index;
     route->applied.term = route->shard->state.applied_term;
@@ -568,9 +569,9 @@ void router_free(struct router *router) {
             router_fail(router, op, ERROR_NOLEADER, "this node is shutting down");
         }
         shares_free(route);
-        mem_free(route->gathered.remotes);
-        buffer_free(&route->batch);
-        buffer_free(&route->lost);
+        mem_free(route->lead.gathered.remotes);
+        buffer_free(&route->lead.batch);
+        buffer_free(&route->scripts.lost);
     }
     router_deliver_results(router);
     backlogs_free(router);
@@ -584,16 +585,16 @@ void router_free(struct router *router) {
 }
 
 uint64_t router_fresh_ms(const struct router *router, unsigned shard) {
-    return router->routes[shard].fresh_ms;
+    return router->routes[shard].local.fresh_ms;
 }
 
 uint64_t router_fresh_time_ms(const struct router *router, unsigned shard) {
-    return router->routes[shard].fresh_time_ms;
+    return router->routes[shard].local.fresh_time_ms;
 }
 
 uint64_t router_leader_ops(const struct router *router, unsigned shard) {
-    return router_route(router, shard, false)->leader_ops +
-           router_route(router, shard, true)->leader_ops;
+    return router_route(router, shard, false)->lead.n_ops +
+           router_route(router, shard, true)->lead.n_ops;
 }
 
 struct router_stats router_stats(const struct router *router) {

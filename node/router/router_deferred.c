@@ -21,7 +21,7 @@ unsigned deferred_stream_of(const struct op *op) {
 
 bool deferred_take(struct route *route, struct op *op, const struct job *job,
                    const struct job_read *read) {
-    struct route_deferred *deferred = &route->deferred;
+    struct route_deferred *deferred = &route->lead.deferred;
     bool is_first = list_empty(&deferred->reads);
     unsigned stream = deferred_stream_of(op);
     uint64_t bit = UINT64_C(1) << stream % 64;
@@ -56,17 +56,17 @@ bool deferred_take(struct route *route, struct op *op, const struct job *job,
 }
 
 void deferred_release(struct route *route) {
-    list_splice_tail(&route->deferred.reads, &route->reading);
-    list_splice_tail(&route->reading, &route->deferred.reads);
+    list_splice_tail(&route->lead.deferred.reads, &route->lead.reading);
+    list_splice_tail(&route->lead.reading, &route->lead.deferred.reads);
 }
 
 bool deferred_resume(struct route *route) {
-    if (route->shard->state.clock_ms < route->deferred.until_ms &&
+    if (route->shard->state.clock_ms < route->lead.deferred.until_ms &&
         !shard_clock_lacks_space(route->shard)) {
         return true;
     }
     /* A running job may hold later reads of the same streams, which have to join the list first. */
-    if (route->read_jobs > 0) {
+    if (route->lead.read_jobs > 0) {
         return false;
     }
     deferred_release(route);

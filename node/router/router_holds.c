@@ -26,7 +26,7 @@ struct held_forward {
 
 static void before_proposal(void *data) {
     struct route *route = data;
-    LIST_EACH(struct router_hold, hold, &route->holds, link) {
+    LIST_EACH(struct router_hold, hold, &route->lead.holds, link) {
         if (hold->before_proposal != NULL) {
             hold->before_proposal(hold);
         }
@@ -36,7 +36,7 @@ static void before_proposal(void *data) {
 /* A read waits only if it may have to see a held write. */
 static struct router_hold *find_hold(struct route *route, struct slice command, bool is_write) {
     struct slice project = project_owner(command_project(command));
-    LIST_EACH(struct router_hold, hold, &route->holds, link) {
+    LIST_EACH(struct router_hold, hold, &route->lead.holds, link) {
         if (hold->covers_shard || slice_equal(hold->project, project)) {
             return is_write || hold->bytes > 0 ? hold : NULL;
         }
@@ -78,7 +78,7 @@ void router_hold(struct router *router, unsigned shard, struct slice project,
         .until_ms = deadline_after(router, covers_shard ? HOLD_SHARD_MS : HOLD_MS)};
     list_init(&hold->ops);
     list_init(&hold->forwards);
-    list_push(&route->holds, &hold->link);
+    list_push(&route->lead.holds, &hold->link);
     route->shard->before_proposal = before_proposal;
     route->shard->before_purge = before_purge;
     route->shard->before_proposal_data = route;
@@ -90,7 +90,7 @@ void router_renew_hold(struct router_hold *hold) {
         return;
     }
     hold->until_ms = deadline_after(route->router, HOLD_MS);
-    list_move(&route->holds, &hold->link);
+    list_move(&route->lead.holds, &hold->link);
     LIST_EACH(struct op, op, &hold->ops, link) {
         router_note_held(route, op);
     }
@@ -129,7 +129,7 @@ void router_release_hold(struct router_hold *hold) {
 void holds_cancel(struct route *route) {
     route->shard->before_proposal = NULL;
     route->shard->before_purge = NULL;
-    LIST_DRAIN(struct router_hold, hold, &route->holds, link) {
+    LIST_DRAIN(struct router_hold, hold, &route->lead.holds, link) {
         LIST_DRAIN(struct op, op, &hold->ops, link) {
             router_park(route, op);
         }
@@ -145,7 +145,7 @@ void holds_cancel(struct route *route) {
 
 /* Holds are in the order of their deadlines. */
 void holds_release_due(struct route *route, uint64_t now_ms) {
-    LIST_DRAIN(struct router_hold, hold, &route->holds, link) {
+    LIST_DRAIN(struct router_hold, hold, &route->lead.holds, link) {
         if (hold->until_ms > now_ms) {
             return;
         }

@@ -6,7 +6,7 @@
 #include "node/router/forward.h"
 #include "node/router/outcomes.h"
 #include "node/router/recent_pops.h"
-#include "node/router/router.h"
+#include "node/router/route.h"
 #include "node/router/unsent_replies.h"
 
 enum {
@@ -19,7 +19,6 @@ enum {
     ROUTER_READ_JOBS = 4, /* concurrent jobs per shard, each with a limited reply size */
     ROUTER_UNCOMMITTED_BYTES = 96 << 20, /* proposed by this leader and not yet applied */
     ROUTER_REPLY_QUEUE = 16 << 20, /* A peer's reads pause while more bytes are queued for it. */
-    ROUTER_BATCHES_MAX = 256,      /* entries proposed at once */
     ROUTER_ALONE = 64 * 1024,      /* larger commands are batches of their own */
     ROUTER_BATCH_WAIT_MS = 10,     /* the longest that a batch waits for the one before it */
     /* See router_options.window_bytes. */
@@ -33,136 +32,6 @@ enum {
 #define ROUTER_FENCE_BIT ((uint64_t)1 << 63)
 /* Marks a fence of the script route. */
 #define ROUTER_SCRIPT_BIT ((uint64_t)1 << 62)
-
-/* A forwarded command in a batch that has not been proposed yet. */
-struct batched_forward {
-    uint64_t node;
-    struct forward_reply reply; /* for the refusal if the batch cannot be proposed */
-};
-
-/* The closed batches that lead_flush() proposes next, and the forwarded commands in them. */
-struct route_batches {
-    struct payload *closed[ROUTER_BATCHES_MAX];
-    unsigned n_closed;
-    uint64_t bytes;
-    struct batched_forward *remotes;
-    unsigned n_remotes;
-    unsigned remotes_capacity;
-};
-
-/* The last user of a resource, and the last time at which a different one used it. */
-struct recent_use {
-    uint64_t who;
-    uint64_t at_ms;
-    uint64_t other_ms;
-};
-
-/* Reads that this gateway has sent to a remote replica: see router_remote.c. */
-struct route_remote_reads {
-    struct list_node sent; /* in order of arrival */
-    unsigned n_answered;   /* how many of them are OP_ANSWERED */
-    uint64_t source;       /* the node that they were sent to */
-    uint64_t attempts;     /* gives each attempt a unique number */
-    unsigned skip;         /* see router_nearest_replica() */
-    uint64_t skip_until_ms;
-    uint64_t send_after_ms;
-};
-
-/* Linearizable reads that wait for the shard's clock: router_deferred.c. */
-enum { ROUTER_STREAM_WORDS = 16 };
-struct route_deferred {
-    struct list_node reads;
-    uint64_t until_ms;                     /* 0 if the reads have only paused */
-    uint64_t streams[ROUTER_STREAM_WORDS]; /* see deferred_stream_of() */
-};
-
-/* See router_timeouts.c. */
-struct route_timeouts {
-    uint64_t earliest_ms;  /* No operation times out before this time. */
-    uint64_t postponed_ms; /* when a long request last postponed them */
-    unsigned long_steps;   /* the last result of workers_long_steps() */
-};
-
-/* One shard, as the router sees it. */
-struct route {
-    struct router *router;
-    unsigned number;
-    struct shard *shard;
-    bool is_scripts; /* This is the shard's second route: see router_scripts.c. */
-    struct router_location location;
-    uint64_t created_ms; /* when this node learned of the split that created the shard */
-
-    /* Local operations that have never been sent, and so have no sequence number. */
-    struct fair_queue queue;
-    bool held; /* They wait for the leader or the link, and not only for the window. */
-    /* Both lists are sorted by sequence number. Parked operations must be resent before any new
-     * one. Those in flight were all sent in the same term and, if forwarded, with the same stream,
-     * link and priority. */
-    struct list_node parked;
-    struct list_node inflight;
-    uint64_t retry_at_ms;
-    struct route_timeouts timeouts;
-    uint64_t window_bytes;      /* the weight of the writes in flight */
-    unsigned window_ops;        /* their number */
-    struct recent_use projects; /* includes other gateways' clients, as far as known */
-
-    /* The projects with extra work: see router_shares.c. */
-    struct list_node shares;
-    uint64_t contended_until_ms;
-    uint64_t renew_reads_ms;
-
-    /* Forwarding. */
-    uint64_t stream;
-    bool stream_broken; /* A new stream begins once no operation is in flight. */
-    enum peer_priority priority;
-    uint64_t answered;           /* largest sequence of the stream that the leader has taken */
-    uint64_t last_bulk_sequence; /* sequence of the newest operation that needs the bulk priority */
-    uint64_t fences;             /* sent so far */
-    uint64_t fence_sent_ms;
-    uint64_t last_applied_fence; /* the latest fence that the leader has reported as applied */
-    uint64_t recall_after_ms;    /* see router_recall.c */
-
-    /* The leader's batches and reads. */
-    struct buffer batch;
-    unsigned batch_commands;
-    uint64_t batch_deadline_ms; /* the deadline for proposing `batch` */
-    struct list_node holds;     /* see router_hold() */
-    struct route_batches gathered;
-    uint64_t uncommitted_bytes;
-    struct list_node reading;   /* OP_READING: wait for their round and index */
-    struct list_node executing; /* in a read job */
-    unsigned read_jobs;         /* the number of running jobs with linearizable reads */
-    struct route_deferred deferred;
-    uint64_t leader_ops; /* see router_leader_ops() */
-
-    /* Session and eventual reads. */
-    struct list_node local; /* reads that wait for their index or for the previous job */
-    bool local_job;         /* A job is running. There is at most one, to keep reads in order. */
-    uint64_t fresh_ms;      /* see router_fresh_ms() */
-    uint64_t fresh_time_ms; /* see router_fresh_time_ms() */
-    struct route_remote_reads remote_reads;
-    uint64_t seen_index; /* the highest index that a session read has seen */
-    uint64_t floor;      /* the index that a replica needs before it takes over session reads */
-    struct group_contact pending_contact; /* becomes `fresh_ms` once its index is applied */
-    struct {
-        uint64_t node;
-        uint64_t boot;
-        uint64_t stream;
-    } refused[LIMIT_NODES];
-    unsigned n_refused;
-
-    /* Scripts that this leader has taken. */
-    struct list_node scripts; /* for router_take_script() */
-    uint64_t tickets;         /* the number of tickets issued */
-    uint64_t valid_from;      /* Earlier tickets are invalid. */
-    struct {
-        uint64_t node;
-        uint64_t valid_from; /* This gateway's earlier tickets are invalid. */
-    } fenced[LIMIT_NODES];
-    unsigned n_fenced;
-    struct buffer lost;          /* encoded command IDs for router_take_lost_script() */
-    struct log_position applied; /* the last entry whose results were processed */
-};
 
 struct router {
     struct router_options options;
@@ -309,10 +178,10 @@ void recall_if_needed(struct route *route, uint64_t now_ms);
 bool recall_receive(struct router *router, uint64_t from, const struct peer_message *message);
 
 /* router_remote.c */
-/* Sends the reads that wait in route->local to another node's replica. */
+/* Sends the reads that wait in route->local.reads to another node's replica. */
 void remote_send_reads(struct route *route);
 void remote_on_reply(struct route *route, struct op *op, struct forward_reply *reply);
-/* Moves the reads that were sent back to route->local. */
+/* Moves the reads that were sent back to route->local.reads. */
 void remote_requeue_reads(struct route *route);
 /* Switches to another replica if the current one does not reply. */
 void remote_tick(struct route *route, uint64_t now_ms);
@@ -445,8 +314,8 @@ bool deferred_take(struct route *route, struct op *op, const struct job *job,
 /* Returns the bit, below 64 * ROUTER_STREAM_WORDS, of the reads that must stay in order with `op`.
  */
 unsigned deferred_stream_of(const struct op *op);
-/* Returns the reads to route->reading once the clock has advanced. While the result is false, no
- * read may start. */
+/* Returns the reads to route->lead.reading once the clock has advanced. While the result is false,
+ * no read may start. */
 bool deferred_resume(struct route *route);
 /* Returns them at once. */
 void deferred_release(struct route *route);

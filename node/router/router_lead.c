@@ -48,10 +48,10 @@ void lead_reply(struct route *route, const struct job_result *result) {
     send_or_hold_reply(route, result->request_id.node, &reply, result->is_kept);
 }
 
-/* Returns the position of `node` in route->refused, or n_refused if it is not listed. */
+/* Returns the position of `node` in route->lead.refused, or n_refused if it is not listed. */
 static unsigned find_refused(const struct route *route, uint64_t node) {
     unsigned i = 0;
-    while (i < route->n_refused && route->refused[i].node != node) {
+    while (i < route->lead.n_refused && route->lead.refused[i].node != node) {
         i++;
     }
     return i;
@@ -65,19 +65,20 @@ static bool is_fence(const struct forward *forward) {
  * Stream numbers increase, so older streams are refused as well. */
 static bool is_refused(const struct route *route, uint64_t node, const struct forward *forward) {
     unsigned i = find_refused(route, node);
-    if (i == route->n_refused || is_fence(forward)) {
+    if (i == route->lead.n_refused || is_fence(forward)) {
         return false;
     }
-    return forward->boot == route->refused[i].boot && forward->stream <= route->refused[i].stream;
+    return forward->boot == route->lead.refused[i].boot &&
+           forward->stream <= route->lead.refused[i].stream;
 }
 
 void lead_refuse(struct route *route, uint64_t node, const struct forward *forward) {
     unsigned i = find_refused(route, node);
     if (i < LIMIT_NODES && !is_fence(forward) && !is_refused(route, node, forward)) {
-        route->n_refused = i == route->n_refused ? i + 1 : route->n_refused;
-        route->refused[i].node = node;
-        route->refused[i].boot = forward->boot;
-        route->refused[i].stream = forward->stream;
+        route->lead.n_refused = i == route->lead.n_refused ? i + 1 : route->lead.n_refused;
+        route->lead.refused[i].node = node;
+        route->lead.refused[i].boot = forward->boot;
+        route->lead.refused[i].stream = forward->stream;
     }
     struct forward_reply reply = reply_to(forward, FORWARD_REPLY_REFUSED);
     send_reply(route, node, &reply);
@@ -119,7 +120,7 @@ static inline bool refuses_write(struct route *route, uint64_t gateway, struct s
         set_no_space(result);
         return true;
     }
-    if (!list_empty(&route->shares) && shares_deny_grant(route, gateway, command)) {
+    if (!list_empty(&route->shares.list) && shares_deny_grant(route, gateway, command)) {
         *result = (struct result){0};
         result_set_refusal(result, &(struct refusal){.id = REFUSAL_RESTING}, false);
         return true;
@@ -152,38 +153,39 @@ static void add_closed_batch(struct route_batches *gathered, struct payload *bat
 }
 
 static void close_batch(struct route *route) {
-    if (route->batch_commands == 0) {
+    if (route->lead.batch_commands == 0) {
         return;
     }
-    add_closed_batch(&route->gathered, payload_copy(buffer_slice(&route->batch)));
-    route->batch.size = 0;
-    route->batch_commands = 0;
+    add_closed_batch(&route->lead.gathered, payload_copy(buffer_slice(&route->lead.batch)));
+    route->lead.batch.size = 0;
+    route->lead.batch_commands = 0;
 }
 
 static void add_to_batch(struct route *route, struct gateway_request_id request_id,
                          struct slice command, struct payload *holder) {
     uint64_t quota = route->router->options.default_quota;
     size_t added = COMMAND_FRAME_SIZE + command.size;
-    route->leader_ops++;
+    route->lead.n_ops++;
     shard_set_add(&route->router->gathering, route->number);
     if (command.size > THRESHOLD(ROUTER_ALONE)) {
         close_batch(route);
-        add_closed_batch(&route->gathered,
+        add_closed_batch(&route->lead.gathered,
                          command_batch_of_one(quota, request_id, command, holder));
         return;
     }
     /* Postponed writes begin an entry, so that other projects cannot fill it before them again. */
-    if (route->batch_commands > 0 && (command_is(command, COMMAND_GRANT_CREDIT) ||
-                                      route->batch.size + added > THRESHOLD(LIMIT_BATCH_SIZE) ||
-                                      route->batch_commands >= THRESHOLD(LIMIT_BATCH_COMMANDS))) {
+    if (route->lead.batch_commands > 0 &&
+        (command_is(command, COMMAND_GRANT_CREDIT) ||
+         route->lead.batch.size + added > THRESHOLD(LIMIT_BATCH_SIZE) ||
+         route->lead.batch_commands >= THRESHOLD(LIMIT_BATCH_COMMANDS))) {
         close_batch(route);
     }
-    if (route->batch_commands == 0) {
-        command_batch_begin(&route->batch, 0, quota); /* lead_flush() sets the time */
-        route->batch_deadline_ms = router_now(route->router) + ROUTER_BATCH_WAIT_MS;
+    if (route->lead.batch_commands == 0) {
+        command_batch_begin(&route->lead.batch, 0, quota); /* lead_flush() sets the time */
+        route->lead.batch_deadline_ms = router_now(route->router) + ROUTER_BATCH_WAIT_MS;
     }
-    command_batch_add(&route->batch, request_id, command);
-    route->batch_commands++;
+    command_batch_add(&route->lead.batch, request_id, command);
+    route->lead.batch_commands++;
     /* Below feature level 6, replicas can stop at a full memtable only between entries. */
     unsigned ends_entry =
         TRAIT_RETURNS_VERSIONS | (route->shard->state.level < MACHINE_LEVEL_6 ? TRAIT_COPIES : 0);
@@ -194,19 +196,19 @@ static void add_to_batch(struct route *route, struct gateway_request_id request_
 
 /* Every request checks the total of all shards, so it is kept up to date. */
 static void set_uncommitted(struct route *route, uint64_t bytes) {
-    route->router->stats.uncommitted_bytes -= route->uncommitted_bytes;
+    route->router->stats.uncommitted_bytes -= route->lead.uncommitted_bytes;
     route->router->stats.uncommitted_bytes += bytes;
-    route->uncommitted_bytes = bytes;
+    route->lead.uncommitted_bytes = bytes;
 }
 
 /* An operation closes at most one batch besides its own, and the flush one more. */
 static bool has_batch_slots(const struct route *route) {
-    return route->gathered.n_closed + 2 < ROUTER_BATCHES_MAX;
+    return route->lead.gathered.n_closed + 2 < ROUTER_BATCHES_MAX;
 }
 
 static bool can_batch_more(const struct route *route) {
     return has_batch_slots(route) &&
-           route->uncommitted_bytes + route->gathered.bytes + route->batch.size <
+           route->lead.uncommitted_bytes + route->lead.gathered.bytes + route->lead.batch.size <
                THRESHOLD(ROUTER_UNCOMMITTED_BYTES);
 }
 
@@ -239,11 +241,11 @@ static void cancel_batches(struct route *route) {
             router_park(route, op);
         }
     }
-    refuse_batched_forwards(route, &route->gathered);
+    refuse_batched_forwards(route, &route->lead.gathered);
     holds_cancel(route);
-    release_closed_batches(&route->gathered);
-    route->batch.size = 0;
-    route->batch_commands = 0;
+    release_closed_batches(&route->lead.gathered);
+    route->lead.batch.size = 0;
+    route->lead.batch_commands = 0;
     route->retry_at_ms = router_now(route->router) + ROUTER_RETRY_MS;
 }
 
@@ -265,18 +267,18 @@ static void mark_proposed(struct route *route) {
  * deadline limits the delay with slow or distant peers. */
 uint64_t lead_batch_deadline_ms(const struct route *route, uint64_t delay_until_ms) {
     const struct group *group = route->shard->group;
-    if (route->batch_commands == 0 || route->gathered.n_closed > 0 ||
-        !shard_is_ready(route->shard) || route->batch.size >= THRESHOLD(ROUTER_ALONE)) {
+    if (route->lead.batch_commands == 0 || route->lead.gathered.n_closed > 0 ||
+        !shard_is_ready(route->shard) || route->lead.batch.size >= THRESHOLD(ROUTER_ALONE)) {
         return 0;
     }
-    bool follows_larger = route->batch.size < route->uncommitted_bytes &&
+    bool follows_larger = route->lead.batch.size < route->lead.uncommitted_bytes &&
                           group_commit_index(group) < group_last_index(group);
-    uint64_t until_ms = follows_larger ? route->batch_deadline_ms : delay_until_ms;
-    return until_ms < route->batch_deadline_ms ? until_ms : route->batch_deadline_ms;
+    uint64_t until_ms = follows_larger ? route->lead.batch_deadline_ms : delay_until_ms;
+    return until_ms < route->lead.batch_deadline_ms ? until_ms : route->lead.batch_deadline_ms;
 }
 
 bool lead_flush(struct route *route) {
-    struct route_batches *gathered = &route->gathered;
+    struct route_batches *gathered = &route->lead.gathered;
     uint64_t first = 0;
     close_batch(route);
     if (gathered->n_closed == 0) {
@@ -288,7 +290,7 @@ bool lead_flush(struct route *route) {
         return false;
     }
     mark_proposed(route);
-    set_uncommitted(route, route->uncommitted_bytes + gathered->bytes);
+    set_uncommitted(route, route->lead.uncommitted_bytes + gathered->bytes);
     gathered->n_remotes = 0;
     release_closed_batches(gathered);
     return true;
@@ -310,7 +312,7 @@ bool lead_propose(struct route *route, struct payload *batch, uint64_t time_ms, 
     if (!shard_propose_own(route->shard, batch, time_ms, index)) {
         return false;
     }
-    set_uncommitted(route, route->uncommitted_bytes + batch->size);
+    set_uncommitted(route, route->lead.uncommitted_bytes + batch->size);
     return true;
 }
 
@@ -330,11 +332,11 @@ static bool note_read_index(struct route *route, struct op *op) {
 }
 
 static void begin_read(struct route *route, struct op *op) {
-    route->leader_ops++;
+    route->lead.n_ops++;
     op->state = OP_READING;
     op->read_at_ms = 0;
     op->round = group_request_read_index(route->shard->group);
-    list_move(&route->reading, &op->link);
+    list_move(&route->lead.reading, &op->link);
 }
 
 bool lead_accept(struct route *route, struct op *op) {
@@ -379,7 +381,7 @@ enum lead_answer lead_submit(struct route *route, struct op *op) {
                          is_too_long_for_level(route, buffer_slice(&op->command)))) {
         return LEAD_LATER;
     }
-    bool is_held = !list_empty(&route->holds) && holds_take(route, op);
+    bool is_held = !list_empty(&route->lead.holds) && holds_take(route, op);
     return is_held || lead_accept(route, op) ? LEAD_TAKEN : LEAD_LATER;
 }
 
@@ -453,7 +455,7 @@ static void begin_forwarded_read(struct route *route, uint64_t from,
 
 static void record_batched_forward(struct route *route, uint64_t from,
                                    const struct forward *forward) {
-    struct route_batches *gathered = &route->gathered;
+    struct route_batches *gathered = &route->lead.gathered;
     ARRAY_GROW(gathered->remotes, gathered->n_remotes, gathered->remotes_capacity, 64);
     gathered->remotes[gathered->n_remotes++] =
         (struct batched_forward){from, reply_to(forward, FORWARD_REPLY_REFUSED)};
@@ -558,7 +560,7 @@ void lead_receive(struct route *route, uint64_t from, const struct forward *forw
         fail_forwarded(route, from, forward, &refusal);
     } else if (is_fence(forward)) {
         accept_fence(route, from, forward);
-    } else if (list_empty(&route->holds) || !holds_take_forward(route, from, forward)) {
+    } else if (list_empty(&route->lead.holds) || !holds_take_forward(route, from, forward)) {
         lead_accept_forward(route, from, forward);
     }
 }
@@ -574,21 +576,22 @@ void lead_return_read(struct route *route, struct op *op) {
 void lead_abandon(struct route *route) {
     cancel_batches(route);
     deferred_release(route);
-    while (!list_empty(&route->reading)) {
-        lead_return_read(route, LIST_ENTRY(list_first(&route->reading), struct op, link));
+    while (!list_empty(&route->lead.reading)) {
+        lead_return_read(route, LIST_ENTRY(list_first(&route->lead.reading), struct op, link));
     }
     set_uncommitted(route, 0);
 }
 
 void lead_on_applied(struct route *route, const struct job *job, uint64_t index) {
-    for (unsigned i = 0; i < job->n_entries && job->entries[i].index <= index; i++) {
-        uint64_t size = command_batch_size_without_wall(payload_slice(job->entries[i].payload));
+    for (unsigned i = 0; i < job->apply.n_entries && job->apply.entries[i].index <= index; i++) {
+        uint64_t size =
+            command_batch_size_without_wall(payload_slice(job->apply.entries[i].payload));
         /* Ticks, purges, barriers and configurations were not counted when proposed. */
-        bool counted = job->entries[i].kind == MACHINE_COMMANDS &&
+        bool counted = job->apply.entries[i].kind == MACHINE_COMMANDS &&
                        size > COMMAND_BATCH_HEADER_SIZE &&
-                       !machine_entry_is_purge(payload_slice(job->entries[i].payload));
-        if (counted && job->entries[i].term == shard_lead_term(route->shard)) {
-            uint64_t before = route->uncommitted_bytes;
+                       !machine_entry_is_purge(payload_slice(job->apply.entries[i].payload));
+        if (counted && job->apply.entries[i].term == shard_lead_term(route->shard)) {
+            uint64_t before = route->lead.uncommitted_bytes;
             set_uncommitted(route, size < before ? before - size : 0);
         }
     }
@@ -602,7 +605,7 @@ static void read_again(struct route *route, struct op *op) {
     op->job = NULL;
     if (shard_is_ready(route->shard)) {
         list_remove(&op->link);
-        list_insert_before(route->reading.next, &op->link);
+        list_insert_before(route->lead.reading.next, &op->link);
     } else {
         lead_return_read(route, op);
     }
@@ -614,7 +617,7 @@ static void yield_to_other_projects(struct route *route, struct slice project) {
     uint64_t confirmed = group_reads_confirmed(route->shard->group);
     struct list_node others;
     list_init(&others);
-    LIST_EACH_SAFE(struct op, op, &route->reading, link) {
+    LIST_EACH_SAFE(struct op, op, &route->lead.reading, link) {
         if (op->round > confirmed) {
             break;
         }
@@ -622,41 +625,42 @@ static void yield_to_other_projects(struct route *route, struct slice project) {
             list_move(&others, &op->link);
         }
     }
-    list_splice_tail(&others, &route->reading);
-    list_splice_tail(&route->reading, &others);
+    list_splice_tail(&others, &route->lead.reading);
+    list_splice_tail(&route->lead.reading, &others);
 }
 
 static void reads_done(struct job *job) {
     struct route *route = job->data;
     struct router *router = route->router;
-    ASSERT(route->read_jobs > 0);
-    route->read_jobs--;
+    ASSERT(route->lead.read_jobs > 0);
+    route->lead.read_jobs--;
     shares_on_job(route, job);
     (void)shard_found_corruption(route->shard, job);
-    for (unsigned i = job->n_reads; i-- > job->n_done;) {
-        if (job->reads[i].data != NULL) {
-            read_again(route, job->reads[i].data);
+    for (unsigned i = job->reads.count; i-- > job->reads.n_done;) {
+        if (job->reads.items[i].data != NULL) {
+            read_again(route, job->reads.items[i].data);
         }
     }
-    if (job->n_done > 0 && job->n_done < job->n_reads && !job->behind) {
+    if (job->reads.n_done > 0 && job->reads.n_done < job->reads.count && !job->reads.behind) {
         /* The last result exhausted the job's budget. */
-        yield_to_other_projects(route, command_project(job->reads[job->n_done - 1].command));
+        yield_to_other_projects(route,
+                                command_project(job->reads.items[job->reads.n_done - 1].command));
     }
-    for (unsigned i = 0; i < job->n_done; i++) {
-        struct op *op = job->reads[i].data;
-        const struct job_read *read = &job->reads[i];
+    for (unsigned i = 0; i < job->reads.n_done; i++) {
+        struct op *op = job->reads.items[i].data;
+        const struct job_read *read = &job->reads.items[i];
         if (op == NULL) {
             continue;
         }
         op->job = NULL;
         bool may_defer =
-            read->overdue_ms != 0 || read->has_paused || !list_empty(&route->deferred.reads);
+            read->overdue_ms != 0 || read->has_paused || !list_empty(&route->lead.deferred.reads);
         if (!may_defer || !deferred_take(route, op, job, read)) {
             op->seen_index = job->state.applied_index;
-            router_finish(router, op, &job->reads[i].result);
+            router_finish(router, op, &job->reads.items[i].result);
         }
     }
-    bool behind = job->behind;
+    bool behind = job->reads.behind;
     job_free(job);
     if (!behind) {
         lead_run_reads(route);
@@ -686,30 +690,30 @@ static bool is_runnable(const struct route *route, const struct op *op) {
 }
 
 static void submit_reads(struct route *route, struct job *job) {
-    for (unsigned i = 0; i < job->n_reads; i++) {
-        struct op *op = job->reads[i].data;
-        op->job = &job->reads[i];
+    for (unsigned i = 0; i < job->reads.count; i++) {
+        struct op *op = job->reads.items[i].data;
+        op->job = &job->reads.items[i];
         if (op->after_writes) {
             const struct forwarded_read *read = op->data;
             op->job->gateway =
                 (uint32_t)(op->is_forwarded ? read->node : route->router->options.self);
         }
     }
-    route->read_jobs++;
+    route->lead.read_jobs++;
     shares_submit_reads(route, job);
-    job->is_last_resort = route->shard->is_last_resort;
+    job->reads.is_last_resort = route->shard->is_last_resort;
     workers_submit(route->shard->options.workers, job);
 }
 
 void lead_run_reads(struct route *route) {
     if (!shard_is_ready(route->shard) ||
-        (!list_empty(&route->deferred.reads) && !deferred_resume(route))) {
+        (!list_empty(&route->lead.deferred.reads) && !deferred_resume(route))) {
         return;
     }
     struct job *job = NULL;
-    struct list_node *at = route->reading.next;
+    struct list_node *at = route->lead.reading.next;
     bool has_shares = shares_begin_reads(route);
-    while (at != &route->reading && route->read_jobs < ROUTER_READ_JOBS) {
+    while (at != &route->lead.reading && route->lead.read_jobs < ROUTER_READ_JOBS) {
         struct op *op = LIST_ENTRY(at, struct op, link);
         at = at->next;
         if (op->round > group_reads_confirmed(route->shard->group)) {
@@ -726,7 +730,7 @@ void lead_run_reads(struct route *route) {
         }
         job_add_read(job, buffer_slice(&op->command), op->index, op);
         list_move(&route->executing, &op->link);
-        if (job->n_reads == THRESHOLD(ROUTER_READ_JOB)) {
+        if (job->reads.count == THRESHOLD(ROUTER_READ_JOB)) {
             submit_reads(route, job);
             job = NULL;
         }

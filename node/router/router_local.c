@@ -19,7 +19,7 @@
  * predecessor's commit index. */
 static bool contact_is_applied(const struct route *route) {
     const struct shard *shard = route->shard;
-    return shard->state.applied_index >= route->pending_contact.commit &&
+    return shard->state.applied_index >= route->local.pending_contact.commit &&
            shard->state.applied_term == group_term(shard->group);
 }
 
@@ -27,21 +27,21 @@ static bool contact_is_applied(const struct route *route) {
  * ahead. */
 static void note_fresh_time(struct route *route) {
     uint64_t time_ms = shard_time_ms(route->shard);
-    uint64_t age_ms = router_now(route->router) - route->fresh_ms;
+    uint64_t age_ms = router_now(route->router) - route->local.fresh_ms;
     if (shard_knows_time(route->shard) && time_ms > age_ms) {
-        route->fresh_time_ms = time_ms - age_ms;
+        route->local.fresh_time_ms = time_ms - age_ms;
     }
 }
 
 static void apply_pending_contact(struct route *route) {
-    if (route->pending_contact.at_ms == 0 || !contact_is_applied(route)) {
+    if (route->local.pending_contact.at_ms == 0 || !contact_is_applied(route)) {
         return;
     }
-    if (route->pending_contact.at_ms > route->fresh_ms) {
-        route->fresh_ms = route->pending_contact.at_ms;
+    if (route->local.pending_contact.at_ms > route->local.fresh_ms) {
+        route->local.fresh_ms = route->local.pending_contact.at_ms;
         note_fresh_time(route);
     }
-    route->pending_contact.at_ms = 0;
+    route->local.pending_contact.at_ms = 0;
 }
 
 /* Under load, the latest contact with the leader is always slightly ahead of the applied index, so
@@ -50,14 +50,14 @@ void local_update_freshness(struct route *route) {
     struct group_contact contact;
     apply_pending_contact(route);
     if (!group_contact(route->shard->group, &contact)) {
-        route->pending_contact.at_ms = 0;
+        route->local.pending_contact.at_ms = 0;
         return;
     }
-    struct group_contact kept = route->pending_contact;
-    route->pending_contact = contact;
+    struct group_contact kept = route->local.pending_contact;
+    route->local.pending_contact = contact;
     apply_pending_contact(route);
-    if (route->pending_contact.at_ms > 0 && kept.at_ms > 0) {
-        route->pending_contact = kept;
+    if (route->local.pending_contact.at_ms > 0 && kept.at_ms > 0) {
+        route->local.pending_contact = kept;
     }
 }
 
@@ -88,7 +88,7 @@ static bool is_only_copy(const struct route *route) {
 
 static void fail_exceeds_max_stale(struct route *route, struct op *op, uint64_t now_ms) {
     char text[ERROR_MESSAGE_SIZE];
-    if (route->fresh_ms == 0) {
+    if (route->local.fresh_ms == 0) {
         snprintf(text, sizeof text,
                  "this replica has not caught up with a leader since it started, so its age is "
                  "unknown; the limit is %llu ms (MAXSTALE); try another node",
@@ -97,7 +97,7 @@ static void fail_exceeds_max_stale(struct route *route, struct op *op, uint64_t 
         snprintf(text, sizeof text,
                  "this replica is %llu ms behind its leader, more than the limit of %llu ms "
                  "(MAXSTALE); try another node",
-                 (unsigned long long)(now_ms - route->fresh_ms),
+                 (unsigned long long)(now_ms - route->local.fresh_ms),
                  (unsigned long long)op->max_stale_ms);
     }
     fail_stale(route, op, text);
@@ -118,7 +118,7 @@ bool local_check_age(struct route *route, struct op *op, uint64_t age_ms) {
 
 static bool is_too_old(const struct route *route, const struct op *op, uint64_t now_ms) {
     return op->level == READ_EVENTUAL && op->max_stale_ms > 0 &&
-           (route->fresh_ms == 0 || now_ms > route->fresh_ms + op->max_stale_ms);
+           (route->local.fresh_ms == 0 || now_ms > route->local.fresh_ms + op->max_stale_ms);
 }
 
 /* Returns false if the read was refused. */
@@ -143,7 +143,7 @@ void local_submit(struct route *route, struct op *op) {
     /* A replica that has fallen back for lack of space must not serve an older state than
      * before. */
     op->index = op->level == READ_SESSION ? op->min_index : route->shard->settled;
-    list_push(&route->local, &op->link);
+    list_push(&route->local.reads, &op->link);
     if (op->level == READ_SESSION || route->location.is_remote || admit_eventual(route, op)) {
         local_run(route);
     }
@@ -166,7 +166,7 @@ void local_receive(struct route *route, uint64_t from, const struct forward *for
 
 void local_on_moved(struct route *route) {
     remote_requeue_reads(route);
-    LIST_EACH_SAFE(struct op, op, &route->local, link) {
+    LIST_EACH_SAFE(struct op, op, &route->local.reads, link) {
         if (op->level == READ_EVENTUAL && !route->location.is_remote) {
             (void)admit_eventual(route, op);
         }
@@ -175,8 +175,8 @@ void local_on_moved(struct route *route) {
 }
 
 void local_finish(struct route *route, struct op *op, uint64_t index, struct result *result) {
-    if (op->level == READ_SESSION && index > route->seen_index) {
-        route->seen_index = index;
+    if (op->level == READ_SESSION && index > route->local.seen_index) {
+        route->local.seen_index = index;
     }
     op->seen_index = index;
     router_finish(route->router, op, result);
@@ -189,14 +189,14 @@ static void finish_read(struct route *route, struct op *op, struct job *job, uns
     op->job = NULL;
     if (is_too_old(route, op, now_ms)) {
         fail_exceeds_max_stale(route, op, now_ms);
-    } else if (route->location.is_remote && job->reads[i].result.kind == RESULT_ERROR &&
-               job->reads[i].result.code == ERROR_CORRUPT) {
+    } else if (route->location.is_remote && job->reads.items[i].result.kind == RESULT_ERROR &&
+               job->reads.items[i].result.code == ERROR_CORRUPT) {
         fail_stale(route, op,
                    "this replica's copy of the data is corrupt, and no healthy replica is "
                    "reachable; try another node");
     } else {
-        op->age_ms = op->max_stale_ms > 0 ? now_ms - route->fresh_ms : 0;
-        local_finish(route, op, job->state.applied_index, &job->reads[i].result);
+        op->age_ms = op->max_stale_ms > 0 ? now_ms - route->local.fresh_ms : 0;
+        local_finish(route, op, job->state.applied_index, &job->reads.items[i].result);
     }
 }
 
@@ -204,11 +204,12 @@ static void finish_read(struct route *route, struct op *op, struct job *job, uns
  * Returns the index of the first read that has to run again. */
 static unsigned pause_later_stream_reads(struct job *job) {
     unsigned first = 0;
-    while (first < job->n_done && !job->reads[first].has_paused) {
+    while (first < job->reads.n_done && !job->reads.items[first].has_paused) {
         first++;
     }
     uint64_t streams[ROUTER_STREAM_WORDS] = {0};
-    for (struct job_read *read = job->reads + first; read < job->reads + job->n_done; read++) {
+    for (struct job_read *read = job->reads.items + first;
+         read < job->reads.items + job->reads.n_done; read++) {
         if (read->data != NULL) {
             unsigned stream = deferred_stream_of(read->data);
             streams[stream / 64] |= (uint64_t)read->has_paused << stream % 64;
@@ -220,27 +221,27 @@ static unsigned pause_later_stream_reads(struct job *job) {
 
 static void local_done(struct job *job) {
     struct route *route = job->data;
-    ASSERT(route->local_job);
-    route->local_job = false;
+    ASSERT(route->local.has_job);
+    route->local.has_job = false;
     shares_on_job(route, job);
     (void)shard_found_corruption(route->shard, job);
     shard_adopt_expiring_counts(route->shard, job);
     local_update_freshness(route);
-    if (route->location.is_remote && job->state.applied_index > route->floor) {
-        route->floor = job->state.applied_index;
+    if (route->location.is_remote && job->state.applied_index > route->local.floor) {
+        route->local.floor = job->state.applied_index;
     }
     unsigned first = pause_later_stream_reads(job);
-    for (unsigned i = job->n_reads; i-- > first;) {
-        struct op *op = job->reads[i].data;
-        if (op != NULL && (i >= job->n_done || job->reads[i].has_paused)) {
-            job->reads[i].data = NULL;
+    for (unsigned i = job->reads.count; i-- > first;) {
+        struct op *op = job->reads.items[i].data;
+        if (op != NULL && (i >= job->reads.n_done || job->reads.items[i].has_paused)) {
+            job->reads.items[i].data = NULL;
             op->job = NULL;
             list_remove(&op->link);
-            list_insert_before(route->local.next, &op->link);
+            list_insert_before(route->local.reads.next, &op->link);
         }
     }
-    for (unsigned i = 0; i < job->n_done; i++) {
-        struct op *op = job->reads[i].data;
+    for (unsigned i = 0; i < job->reads.n_done; i++) {
+        struct op *op = job->reads.items[i].data;
         if (op != NULL) {
             finish_read(route, op, job, i);
         }
@@ -254,15 +255,17 @@ static bool is_runnable(const struct route *route, const struct op *op) {
         return op->level == READ_EVENTUAL; /* see is_only_copy() */
     }
     return (op->level == READ_EVENTUAL ||
-            (replica_is_readable(route) && route->floor <= shard_enqueued_index(route->shard))) &&
+            (replica_is_readable(route) &&
+             route->local.floor <= shard_enqueued_index(route->shard))) &&
            op->index <= shard_enqueued_index(route->shard) && !shard_is_bypassed(route->shard);
 }
 
 static void submit_runnable(struct route *route) {
     struct job *job = NULL;
-    struct list_node *at = route->local.next;
+    struct list_node *at = route->local.reads.next;
     bool has_shares = shares_begin_reads(route);
-    while (at != &route->local && (job == NULL || job->n_reads < THRESHOLD(ROUTER_READ_JOB))) {
+    while (at != &route->local.reads &&
+           (job == NULL || job->reads.count < THRESHOLD(ROUTER_READ_JOB))) {
         struct op *op = LIST_ENTRY(at, struct op, link);
         at = at->next;
         if (!is_runnable(route, op) || router_skip_withdrawn(route->router, op) ||
@@ -273,28 +276,29 @@ static void submit_runnable(struct route *route) {
             job = job_new(JOB_READ, route->number, local_done, route);
             job->time_ms = shard_time_ms(route->shard);
         }
-        bool needs_floor = op->level == READ_SESSION && route->floor > op->index;
-        job_add_read(job, buffer_slice(&op->command), needs_floor ? route->floor : op->index, op);
+        bool needs_floor = op->level == READ_SESSION && route->local.floor > op->index;
+        job_add_read(job, buffer_slice(&op->command), needs_floor ? route->local.floor : op->index,
+                     op);
         list_move(&route->executing, &op->link);
     }
     if (job == NULL) {
         return;
     }
-    for (unsigned i = 0; i < job->n_reads; i++) {
-        struct op *op = job->reads[i].data;
-        op->job = &job->reads[i];
+    for (unsigned i = 0; i < job->reads.count; i++) {
+        struct op *op = job->reads.items[i].data;
+        op->job = &job->reads.items[i];
     }
-    route->local_job = true;
+    route->local.has_job = true;
     shares_submit_reads(route, job);
-    job->is_last_resort = route->shard->is_last_resort || route->location.is_remote;
+    job->reads.is_last_resort = route->shard->is_last_resort || route->location.is_remote;
     workers_submit(route->shard->options.workers, job);
 }
 
 void local_run(struct route *route) {
-    if (!route->local_job && (!route->location.is_remote || is_only_copy(route))) {
+    if (!route->local.has_job && (!route->location.is_remote || is_only_copy(route))) {
         submit_runnable(route);
     }
-    if (!route->local_job && route->location.is_remote) {
+    if (!route->local.has_job && route->location.is_remote) {
         remote_send_reads(route);
     }
 }
@@ -321,7 +325,7 @@ void local_expire(struct route *route, uint64_t now_ms) {
     if (sent != NULL && LIST_ENTRY(sent, const struct op, link)->deadline_ms <= now_ms) {
         remote_requeue_reads(route);
     }
-    LIST_EACH_SAFE(struct op, op, &route->local, link) {
+    LIST_EACH_SAFE(struct op, op, &route->local.reads, link) {
         if (op->deadline_ms > now_ms) {
             continue;
         }
@@ -336,7 +340,7 @@ void local_expire(struct route *route, uint64_t now_ms) {
 
 void local_close(struct route *route) {
     remote_requeue_reads(route);
-    LIST_DRAIN(struct op, op, &route->local, link) {
+    LIST_DRAIN(struct op, op, &route->local.reads, link) {
         router_fail(route->router, op, ERROR_NOLEADER, "this node is shutting down");
     }
 }

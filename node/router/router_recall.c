@@ -25,7 +25,7 @@ static const struct op *first_decided_op(const struct route *route) {
         return NULL;
     }
     const struct op *op = LIST_ENTRY(first, const struct op, link);
-    bool is_fenced = op->state == OP_FORWARDED && op->fence < route->last_applied_fence;
+    bool is_fenced = op->state == OP_FORWARDED && op->fence < route->forwarding.last_applied_fence;
     return op->term < route->location.term || is_fenced ? op : NULL;
 }
 
@@ -36,11 +36,11 @@ bool router_is_recalling(const struct router *router, unsigned shard) {
 
 void recall_if_needed(struct route *route, uint64_t now_ms) {
     const struct op *op = first_decided_op(route);
-    if (op != NULL && route->location.leader != 0 && now_ms >= route->recall_after_ms) {
+    if (op != NULL && route->location.leader != 0 && now_ms >= route->forwarding.recall_after_ms) {
         const struct forward_recall recall = {.boot = route->router->options.boot,
                                               .lowest = op->sequence,
                                               .is_scripts = route->is_scripts};
-        route->recall_after_ms = now_ms + ROUTER_FENCE_INTERVAL_MS;
+        route->forwarding.recall_after_ms = now_ms + ROUTER_FENCE_INTERVAL_MS;
         send_recall(route, route->location.leader, PEER_MESSAGE_RECALL, &recall);
     }
 }
@@ -99,7 +99,7 @@ static bool take_answer(struct route *route, const struct forward_recall *recall
     }
     if (recall->term <
         route->location.term) { /* The new leader has yet to apply its first entry. */
-        route->recall_after_ms = router_now(route->router) + ROUTER_RETRY_MS;
+        route->forwarding.recall_after_ms = router_now(route->router) + ROUTER_RETRY_MS;
     }
     router_drain(router_route(route->router, route->number, false));
     router_drain(router_route(route->router, route->number, true));

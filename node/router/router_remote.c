@@ -34,11 +34,12 @@ void remote_requeue_reads(struct route *route) {
         }
         op_of(at)->state = OP_READING;
     }
-    list_splice_tail(&reads->sent, &route->local);
-    list_splice_tail(&route->local, &reads->sent);
+    list_splice_tail(&reads->sent, &route->local.reads);
+    list_splice_tail(&route->local.reads, &reads->sent);
     reads->n_answered = 0;
     reads->source = 0;
-    route->floor = route->seen_index > route->floor ? route->seen_index : route->floor;
+    route->local.floor =
+        route->local.seen_index > route->local.floor ? route->local.seen_index : route->local.floor;
 }
 
 static void try_another_replica(struct route *route, uint64_t now_ms) {
@@ -51,7 +52,7 @@ static void try_another_replica(struct route *route, uint64_t now_ms) {
 
 static bool send_read(struct route *route, struct op *op, uint64_t to) {
     bool is_session = op->level == READ_SESSION;
-    uint64_t least = op->min_index > route->floor ? op->min_index : route->floor;
+    uint64_t least = op->min_index > route->local.floor ? op->min_index : route->local.floor;
     if (op->sequence == 0) {
         router_assign_sequence(route->router, op);
     }
@@ -69,7 +70,7 @@ static bool send_read(struct route *route, struct op *op, uint64_t to) {
 
 /* A forwarded read is not forwarded again, and an eventual read does not wait for a replica. */
 static void refuse_unservable(struct route *route, bool has_replica) {
-    LIST_EACH_SAFE(struct op, op, &route->local, link) {
+    LIST_EACH_SAFE(struct op, op, &route->local.reads, link) {
         if (op->is_forwarded) {
             router_fail(route->router, op, ERROR_STALE, ROUTER_NOT_READABLE);
         } else if (op->level == READ_EVENTUAL && !has_replica) {
@@ -82,7 +83,7 @@ static void refuse_unservable(struct route *route, bool has_replica) {
 
 void remote_send_reads(struct route *route) {
     struct route_remote_reads *reads = &route->remote_reads;
-    if (list_empty(&route->local) || router_now(route->router) < reads->send_after_ms) {
+    if (list_empty(&route->local.reads) || router_now(route->router) < reads->send_after_ms) {
         return;
     }
     uint64_t source = router_nearest_replica(route->router, route->number, reads->skip);
@@ -92,7 +93,7 @@ void remote_send_reads(struct route *route) {
     }
     refuse_unservable(route, source != 0);
     struct list_node *first;
-    while (source != 0 && (first = list_first(&route->local)) != NULL &&
+    while (source != 0 && (first = list_first(&route->local.reads)) != NULL &&
            send_read(route, op_of(first), source)) {
         op_of(first)->state = OP_FORWARDED;
         list_move(&reads->sent, first);

@@ -18,16 +18,16 @@ void lead_take_script(struct route *route, struct gateway_request_id request_id,
     struct taken *taken = mem_zalloc(1, sizeof *taken);
     taken->script.request_id = request_id;
     taken->script.shard = route->number;
-    taken->script.ticket = ++route->tickets;
+    taken->script.ticket = ++route->scripts.tickets;
     taken->script.term = forward->term;
     taken->script.stream = forward->stream;
     buffer_append_slice(&taken->script.command, forward->command);
-    list_push(&route->scripts, &taken->link);
+    list_push(&route->scripts.queue, &taken->link);
     shard_set_add(&route->router->with_scripts, route->number);
 }
 
 static bool take_from(struct route *route, struct router_script *script) {
-    struct list_node *first = list_first(&route->scripts);
+    struct list_node *first = list_first(&route->scripts.queue);
     if (first == NULL) {
         return false;
     }
@@ -53,31 +53,31 @@ void lead_drop_scripts(struct route *route) {
     while (take_from(route, &script)) {
         buffer_free(&script.command);
     }
-    route->valid_from = route->tickets + 1;
-    route->n_fenced = 0;
-    route->lost.size = 0;
+    route->scripts.valid_from = route->scripts.tickets + 1;
+    route->scripts.n_fenced = 0;
+    route->scripts.lost.size = 0;
 }
 
 void lead_fence_scripts(struct route *route, uint64_t node) {
     unsigned i = 0;
-    while (i < route->n_fenced && route->fenced[i].node != node) {
+    while (i < route->scripts.n_fenced && route->scripts.fenced[i].node != node) {
         i++;
     }
     if (i == LIMIT_NODES) {
         lead_drop_scripts(route); /* Former members fill the table. Invalidating all is safe. */
         i = 0;
     }
-    route->n_fenced = i == route->n_fenced ? i + 1 : route->n_fenced;
-    route->fenced[i].node = node;
-    route->fenced[i].valid_from = route->tickets + 1;
+    route->scripts.n_fenced = i == route->scripts.n_fenced ? i + 1 : route->scripts.n_fenced;
+    route->scripts.fenced[i].node = node;
+    route->scripts.fenced[i].valid_from = route->scripts.tickets + 1;
 }
 
 bool router_wants_script(const struct router *router, const struct router_script *script) {
     const struct route *route = router_route(router, script->shard, true);
-    bool wanted = script->ticket >= route->valid_from;
-    for (unsigned i = 0; i < route->n_fenced; i++) {
-        wanted = wanted && (route->fenced[i].node != script->request_id.node ||
-                            script->ticket >= route->fenced[i].valid_from);
+    bool wanted = script->ticket >= route->scripts.valid_from;
+    for (unsigned i = 0; i < route->scripts.n_fenced; i++) {
+        wanted = wanted && (route->scripts.fenced[i].node != script->request_id.node ||
+                            script->ticket >= route->scripts.fenced[i].valid_from);
     }
     return wanted;
 }
@@ -93,14 +93,14 @@ bool router_propose_scripts(struct router *router, unsigned shard, struct payloa
 }
 
 void lead_record_lost_script(struct route *route, struct gateway_request_id request_id) {
-    struct buffer *lost = &router_route(route->router, route->number, true)->lost;
+    struct buffer *lost = &router_route(route->router, route->number, true)->scripts.lost;
     shard_set_add(&route->router->with_lost_scripts, route->number);
     buffer_append(lost, &request_id, sizeof request_id);
 }
 
 bool router_take_lost_script(struct router *router, struct gateway_request_id *request_id) {
     SHARD_SET_EACH (i, &router->with_lost_scripts) {
-        struct buffer *lost = &router_route(router, i, true)->lost;
+        struct buffer *lost = &router_route(router, i, true)->scripts.lost;
         if (lost->size > 0) {
             lost->size -= sizeof *request_id;
             memcpy(request_id, lost->data + lost->size, sizeof *request_id);

@@ -8,9 +8,9 @@
  * proposed the writes that it accepted. A read without `after_writes` does not show this, because
  * those writes may still be waiting in a batch. */
 static void note_answered(struct route *route, const struct op *op) {
-    if (op->state == OP_FORWARDED && op->stream == route->stream &&
-        (op->is_write || op->after_writes) && op->sequence > route->answered) {
-        route->answered = op->sequence;
+    if (op->state == OP_FORWARDED && op->stream == route->forwarding.stream &&
+        (op->is_write || op->after_writes) && op->sequence > route->forwarding.answered) {
+        route->forwarding.answered = op->sequence;
     }
 }
 
@@ -20,7 +20,7 @@ static void note_answered(struct route *route, const struct op *op) {
  * which overtake each other at the leader, or for writes that the leader has held. */
 static bool failure_reply_was_lost(const struct route *route, const struct op *op) {
     return op->is_write && !op->is_script && !op->is_held && op->state == OP_FORWARDED &&
-           op->sequence < route->answered;
+           op->sequence < route->forwarding.answered;
 }
 
 static void fail_lost(struct route *route, struct op *op) {
@@ -42,7 +42,7 @@ static void send_again(struct route *route, bool (*matches)(const struct op *op,
         if (!matches(op, argument)) {
             continue;
         }
-        route->stream_broken = true;
+        route->forwarding.stream_broken = true;
         if ((op->outcome_lost && op->is_write) || failure_reply_was_lost(route, op)) {
             fail_lost(route, op);
         } else {
@@ -85,11 +85,11 @@ void router_settle_fence(struct route *route, uint64_t fence) {
 
 /* Applied entries reveal which projects are active on other gateways. */
 static void note_projects(struct route *route, const struct job *job) {
-    if (job->several_projects) {
+    if (job->applied.several_projects) {
         route->projects.other_ms = router_now(route->router);
         route->projects.at_ms = route->projects.other_ms;
     } else {
-        router_note_project(route, router_project_hash(route->router, job->project),
+        router_note_project(route, router_project_hash(route->router, job->applied.project),
                             router_now(route->router));
     }
 }
@@ -107,8 +107,8 @@ void router_settle_write(struct route *route, struct job_result *result) {
 /* Delivers results to local clients and, on the leader, to other gateways. */
 static void settle_results(struct route *route, struct job *job) {
     struct router *router = route->router;
-    for (unsigned i = 0; i < job->n_results; i++) {
-        struct job_result *result = &job->results[i];
+    for (unsigned i = 0; i < job->applied.n_results; i++) {
+        struct job_result *result = &job->applied.results[i];
         uint64_t sequence = result->request_id.sequence;
         if (!result->is_awaited) {
             continue;
@@ -133,8 +133,8 @@ static void mark_outcomes_lost(struct route *route) {
 }
 
 static bool has_client_results(const struct job *job) {
-    for (unsigned i = 0; i < job->n_results; i++) {
-        if (job->results[i].is_awaited || !job->is_on_all_nodes) {
+    for (unsigned i = 0; i < job->applied.n_results; i++) {
+        if (job->applied.results[i].is_awaited || !job->apply.is_on_all_nodes) {
             return true;
         }
     }
@@ -145,7 +145,7 @@ static void report_purge(struct route *route, const struct job *job, uint64_t in
     const struct router_options *options = &route->router->options;
     uint64_t leader = route_leader(route);
     if (route->shard->state.level >= MACHINE_LEVEL_6 && leader != 0 && leader != options->self &&
-        job_voters_have(&job->voters, job->self)) {
+        job_voters_have(&job->apply.voters, job->apply.self)) {
         const struct peer_message message = {.type = PEER_MESSAGE_PURGED,
                                              .group = (uint16_t)route->number,
                                              .header = SLICE_U64(index)};
@@ -165,11 +165,11 @@ static void on_applied(struct route *route, const struct shard_event *event) {
         if (has_client_results(job)) {
             router_note_shard_use(route->router, route->number, router_now(route->router));
         }
-        if (job->project.data != NULL) {
+        if (job->applied.project.data != NULL) {
             note_projects(route, job);
         }
         shares_on_job(route, job);
-        if (job->has_purge) {
+        if (job->applied.has_purge) {
             report_purge(route, job, event->index);
         }
         settle_results(route, job);
@@ -231,7 +231,7 @@ static void locate(struct route *route, const struct router_location *location) 
                (before.leader == location->leader && before.term == location->term)) {
         return;
     }
-    route->recall_after_ms = 0;
+    route->forwarding.recall_after_ms = 0;
     on_role(route, false);
     recall_if_needed(route, router_now(route->router));
 }
@@ -249,9 +249,9 @@ void router_on_replica_removed(struct router *router, unsigned shard) {
     struct route *route = router_route(router, shard, false);
     route->applied = (struct log_position){0};
     router_route(router, shard, true)->applied = route->applied;
-    route->fresh_ms = 0;
-    route->fresh_time_ms = 0;
-    route->pending_contact.at_ms = 0;
+    route->local.fresh_ms = 0;
+    route->local.fresh_time_ms = 0;
+    route->local.pending_contact.at_ms = 0;
     outcomes_restart(router->outcomes, shard, route->applied);
 }
 
@@ -265,7 +265,7 @@ static bool wants_fence(const struct route *route, const struct op *op, uint64_t
         route->is_scripts || op->is_held ? ROUTER_SCRIPT_SILENCE_MS : ROUTER_SILENCE_MS;
     bool silent = op->link_epoch != epoch || now_ms >= op->sent_ms + silence_ms;
     return op->state == OP_FORWARDED && epoch != 0 && silent && op->term == route_term(route) &&
-           now_ms >= route->fence_sent_ms + ROUTER_FENCE_INTERVAL_MS;
+           now_ms >= route->forwarding.fence_sent_ms + ROUTER_FENCE_INTERVAL_MS;
 }
 
 void fence_if_needed(struct route *route, uint64_t now_ms) {
@@ -288,13 +288,14 @@ void fence_if_needed(struct route *route, uint64_t now_ms) {
     struct forward forward = {.term = op->term,
                               .stream = UINT64_MAX,
                               .boot = route->router->options.boot,
-                              .sequence = bits | (route->fences + 1),
+                              .sequence = bits | (route->forwarding.fences + 1),
                               .flags = (uint8_t)flags,
                               .command = buffer_slice(&encoded)};
-    if (router_send(route, leader, route->priority, &forward)) {
-        route->fences++;
-        route->fence_sent_ms = now_ms;
-        route->stream_broken = true; /* New operations must not overtake those to be resent. */
+    if (router_send(route, leader, route->forwarding.priority, &forward)) {
+        route->forwarding.fences++;
+        route->forwarding.fence_sent_ms = now_ms;
+        route->forwarding.stream_broken =
+            true; /* New operations must not overtake those to be resent. */
     }
     buffer_free(&encoded);
 }
@@ -314,8 +315,8 @@ void router_on_link(struct router *router, uint64_t node, bool up) {
             continue;
         }
         if (up) {
-            route->fence_sent_ms = 0;
-            route->recall_after_ms = 0;
+            route->forwarding.fence_sent_ms = 0;
+            route->forwarding.recall_after_ms = 0;
             fence_if_needed(route, now_ms);
         } else {
             send_again(route, is_forwarded_read, 0);
@@ -325,9 +326,9 @@ void router_on_link(struct router *router, uint64_t node, bool up) {
 }
 
 static void receive_fence_reply(struct route *route, uint64_t fence) {
-    if (fence > route->last_applied_fence) {
-        route->last_applied_fence = fence;
-        route->recall_after_ms = 0;
+    if (fence > route->forwarding.last_applied_fence) {
+        route->forwarding.last_applied_fence = fence;
+        route->forwarding.recall_after_ms = 0;
         recall_if_needed(route, router_now(route->router));
     }
 }
@@ -364,7 +365,7 @@ static void receive_reply(struct router *router, unsigned shard, struct forward_
         return;
     }
     if (reply->kind == FORWARD_REPLY_REFUSED) {
-        route->stream_broken = true;
+        route->forwarding.stream_broken = true;
         route->retry_at_ms = router_now(router) + ROUTER_RETRY_MS;
         router_park(route, op);
         return;

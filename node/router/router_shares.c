@@ -60,7 +60,7 @@ static uint64_t later(uint64_t a, uint64_t b) {
 }
 
 static struct share *find_share(const struct route *route, uint64_t project) {
-    LIST_EACH(struct share, share, &route->shares, link) {
+    LIST_EACH(struct share, share, &route->shares.list, link) {
         if (share->project == project) {
             return share;
         }
@@ -111,7 +111,8 @@ static bool must_rest(struct route *route, const struct share *share, enum work_
     uint64_t now_ms = router_now(route->router);
     bool rests = now_ms < share->rest_until_us[kind] / 1000 &&
                  now_ms < later(others_active_ms(route, share), share->ended_ms) + SHARE_ACTIVE_MS;
-    route->contended_until_ms = rests ? now_ms + SHARE_KEEP_MS : route->contended_until_ms;
+    route->shares.contended_until_ms =
+        rests ? now_ms + SHARE_KEEP_MS : route->shares.contended_until_ms;
     return rests;
 }
 
@@ -134,7 +135,7 @@ static void share_free(struct share *share) {
 static struct share *add_share(struct route *route, uint64_t project) {
     struct share *idlest = NULL;
     unsigned n = 0;
-    LIST_EACH(struct share, other, &route->shares, link) {
+    LIST_EACH(struct share, other, &route->shares.list, link) {
         idlest = n++ == 0 || idle_since_ms(other) < idle_since_ms(idlest) ? other : idlest;
     }
     if (n == SHARES_MAX) {
@@ -142,7 +143,7 @@ static struct share *add_share(struct route *route, uint64_t project) {
     }
     struct share *share = mem_zalloc(1, sizeof *share);
     share->project = project;
-    list_push(&route->shares, &share->link);
+    list_push(&route->shares.list, &share->link);
     return share;
 }
 
@@ -180,11 +181,11 @@ static void charge(struct route *route, const struct extra_work *work, enum work
 void shares_on_job(struct route *route, const struct job *job) {
     const struct router_port *port = &route->router->options.port;
     bool is_write = job->kind == JOB_APPLY;
-    LIST_EACH(struct share, share, &route->shares, link) {
+    LIST_EACH(struct share, share, &route->shares.list, link) {
         share->reading = share->reading == job ? NULL : share->reading;
     }
     /* All replicas apply a write, but only the leader that has proposed it counts it. */
-    if (is_write && job->reply_term != job->entries[0].term) {
+    if (is_write && job->reply_term != job->apply.entries[0].term) {
         return;
     }
     for (unsigned i = 0; i < job->work.n_extra; i++) {
@@ -211,12 +212,12 @@ static bool is_of_script(const struct op *op) {
 
 /* The decision is made once for each pass over the waiting reads, which keeps them in order. */
 bool shares_begin_reads(struct route *route) {
-    LIST_EACH(struct share, share, &route->shares, link) {
+    LIST_EACH(struct share, share, &route->shares.list, link) {
         share->may_read = share->reading == NULL && !must_rest(route, share, WORK_READS) &&
                           !are_others_stalled(route, share);
         share->may_read_rows = !must_rest(route, share, WORK_SCRIPT_ROWS);
     }
-    return !list_empty(&route->shares);
+    return !list_empty(&route->shares.list);
 }
 
 bool shares_delay_read(const struct route *route, const struct op *op) {
@@ -225,9 +226,9 @@ bool shares_delay_read(const struct route *route, const struct op *op) {
 }
 
 void shares_submit_reads(struct route *route, const struct job *job) {
-    for (unsigned i = 0; i < job->n_reads && !list_empty(&route->shares); i++) {
-        struct share *share = share_of_read(route, job->reads[i].data);
-        if (share != NULL && !is_of_script(job->reads[i].data)) {
+    for (unsigned i = 0; i < job->reads.count && !list_empty(&route->shares.list); i++) {
+        struct share *share = share_of_read(route, job->reads.items[i].data);
+        if (share != NULL && !is_of_script(job->reads.items[i].data)) {
             share->reading = job;
             share->may_read = false;
         }
@@ -315,35 +316,35 @@ bool shares_deny_grant(struct route *route, uint64_t gateway, struct slice comma
 
 bool router_take_script_turn(struct router *router, unsigned shard, struct slice project) {
     struct route *route = router_route(router, shard, false);
-    struct share *share = list_empty(&route->shares) ? NULL : find_paced(route, project);
+    struct share *share = list_empty(&route->shares.list) ? NULL : find_paced(route, project);
     return share == NULL || take_turn(route, share, 0);
 }
 
 /* ---- time ---- */
 
 void shares_tick(struct route *route, uint64_t now_ms) {
-    LIST_EACH_SAFE(struct share, share, &route->shares, link) {
+    LIST_EACH_SAFE(struct share, share, &route->shares.list, link) {
         watch_others(route, share, now_ms);
         if (now_ms > idle_since_ms(share) + SHARE_KEEP_MS &&
             !router_runs_long_request(route->router, route->number)) {
             share_free(share);
         }
     }
-    if (now_ms >= route->renew_reads_ms && route->shard->state.level >= MACHINE_LEVEL_6) {
-        route->renew_reads_ms = now_ms + router_renewal_ms(route->router);
-        renew_reads(route, &route->reading, now_ms);
+    if (now_ms >= route->shares.renew_reads_ms && route->shard->state.level >= MACHINE_LEVEL_6) {
+        route->shares.renew_reads_ms = now_ms + router_renewal_ms(route->router);
+        renew_reads(route, &route->lead.reading, now_ms);
         renew_reads(route, &route->executing, now_ms);
-        renew_reads(route, &route->local, now_ms);
+        renew_reads(route, &route->local.reads, now_ms);
     }
 }
 
 bool router_is_contended(const struct router *router, unsigned shard) {
     const struct route *route = router_route(router, shard, false);
-    return router_now(router) < route->contended_until_ms && router_leads(route);
+    return router_now(router) < route->shares.contended_until_ms && router_leads(route);
 }
 
 void shares_free(struct route *route) {
-    LIST_DRAIN(struct share, share, &route->shares, link) {
+    LIST_DRAIN(struct share, share, &route->shares.list, link) {
         share_free(share);
     }
 }

@@ -10,7 +10,7 @@ static void fail_timed_out(struct route *route, struct list_node *late) {
         bool sent = op->state == OP_PROPOSED || op->state == OP_FORWARDED;
         if (sent && op->is_write) {
             router_fail_uncertain(router, op);
-        } else if (op->state == OP_PARKED && (route->window_ops >= ROUTER_WINDOW_MIN_OPS ||
+        } else if (op->state == OP_PARKED && (route->window.ops >= ROUTER_WINDOW_MIN_OPS ||
                                               fair_queue_is_paused(&route->queue, op->project))) {
             router->stats.busy++;
             router_fail(router, op, ERROR_BUSY,
@@ -28,7 +28,7 @@ void router_note_held(struct route *route, struct op *op) {
     uint64_t now_ms = router_now(route->router);
     op->deadline_ms = now_ms + route->router->options.request_timeout_ms;
     /* A broken stream blocks other projects until it is empty, so its fence must not be put off. */
-    op->sent_ms = route->stream_broken ? op->sent_ms : now_ms;
+    op->sent_ms = route->forwarding.stream_broken ? op->sent_ms : now_ms;
     fair_queue_hold(&route->queue, op);
     if (op->backlog != NULL) {
         backlog_note_progress(route->router, op->backlog);
@@ -71,17 +71,17 @@ void router_expire(struct route *route, uint64_t now_ms) {
     expire_waiting(route, now_ms);
     expire_list(route, &route->parked, now_ms);
     expire_list(route, &route->inflight, now_ms);
-    expire_list(route, &route->reading, now_ms);
-    expire_list(route, &route->deferred.reads, now_ms);
+    expire_list(route, &route->lead.reading, now_ms);
+    expire_list(route, &route->lead.deferred.reads, now_ms);
     local_expire(route, now_ms);
     lead_expire_executing(route, now_ms);
     uint64_t at_ms = now_ms + route->router->options.request_timeout_ms;
     at_ms = fair_queue_deadline(&route->queue, at_ms);
     at_ms = earliest_deadline(&route->parked, at_ms);
     at_ms = earliest_deadline(&route->inflight, at_ms);
-    at_ms = earliest_deadline(&route->reading, at_ms);
-    at_ms = earliest_deadline(&route->deferred.reads, at_ms);
-    at_ms = earliest_deadline(&route->local, at_ms);
+    at_ms = earliest_deadline(&route->lead.reading, at_ms);
+    at_ms = earliest_deadline(&route->lead.deferred.reads, at_ms);
+    at_ms = earliest_deadline(&route->local.reads, at_ms);
     at_ms = earliest_deadline(&route->remote_reads.sent, at_ms);
     route->timeouts.earliest_ms = earliest_deadline(&route->executing, at_ms);
 }
@@ -103,8 +103,8 @@ static void postpone_all(struct route *route, uint64_t now_ms) {
     struct router *router = route->router;
     uint64_t by_ms = now_ms - route->timeouts.postponed_ms;
     uint64_t latest_ms = now_ms + router->options.request_timeout_ms;
-    const struct list_node *reads[] = {&route->reading, &route->executing, &route->deferred.reads,
-                                       &route->local};
+    const struct list_node *reads[] = {&route->lead.reading, &route->executing,
+                                       &route->lead.deferred.reads, &route->local.reads};
     by_ms = by_ms < LONG_REQUEST_GAP_MS ? by_ms : LONG_REQUEST_GAP_MS;
     route->timeouts.postponed_ms = now_ms;
     LIST_EACH(struct op, op, &router->ops, all_link) {

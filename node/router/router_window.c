@@ -77,8 +77,8 @@ bool router_is_sole_project(const struct route *route, uint64_t project) {
 /* Even the only active project has a limit, because the next project's first write has to wait for
  * everything that is in flight. */
 static bool fits_sole_project_window(const struct route *route, const struct op *op) {
-    uint64_t bytes = route->window_bytes - (uint64_t)route->window_ops * FAIR_QUEUE_OP_BYTES;
-    return route->window_ops < ROUTER_WINDOW_ALONE_OPS &&
+    uint64_t bytes = route->window.bytes - (uint64_t)route->window.ops * FAIR_QUEUE_OP_BYTES;
+    return route->window.ops < ROUTER_WINDOW_ALONE_OPS &&
            bytes + op->bytes <= THRESHOLD(ROUTER_WINDOW_ALONE_BYTES);
 }
 
@@ -87,8 +87,8 @@ static bool fits_sole_project_window(const struct route *route, const struct op 
  * Two writes are always admitted, so that a write larger than the window can proceed. */
 bool router_window_admits(const struct route *route, const struct op *op) {
     const struct router *router = route->router;
-    if (!op->is_write || route->window_ops < ROUTER_WINDOW_MIN_OPS ||
-        route->window_bytes + fair_queue_weight(op) <= router->options.window_bytes) {
+    if (!op->is_write || route->window.ops < ROUTER_WINDOW_MIN_OPS ||
+        route->window.bytes + fair_queue_weight(op) <= router->options.window_bytes) {
         return true;
     }
     return router_is_sole_project(route, op->project) && fits_sole_project_window(route, op);
@@ -97,15 +97,15 @@ bool router_window_admits(const struct route *route, const struct op *op) {
 void router_enter_window(struct route *route, struct op *op) {
     ASSERT(op->is_write && !op->in_window);
     op->in_window = true;
-    route->window_bytes += fair_queue_weight(op);
-    route->window_ops++;
+    route->window.bytes += fair_queue_weight(op);
+    route->window.ops++;
 }
 
 void router_leave_window(struct route *route, struct op *op) {
     if (op->in_window) {
-        ASSERT(route->window_ops > 0 && route->window_bytes >= fair_queue_weight(op));
+        ASSERT(route->window.ops > 0 && route->window.bytes >= fair_queue_weight(op));
         op->in_window = false;
-        route->window_bytes -= fair_queue_weight(op);
-        route->window_ops--;
+        route->window.bytes -= fair_queue_weight(op);
+        route->window.ops--;
     }
 }

@@ -51,10 +51,10 @@ static bool hears_majority(const struct server *server, uint64_t now_ms) {
  * readers of the local replica are still useful. */
 static bool needs_leader(const struct session *session) {
     const struct verb *verb = session->last_verb;
-    bool uses_keys = session->consumer != NULL || session->writes > 0 ||
+    bool uses_keys = session->consumer != NULL || session->ops.writes > 0 ||
                      (verb != NULL && (verb_has_keys(verb) || (verb->flags & VERB_SCRIPT) != 0));
     return session->waiter != NULL || (uses_keys && session->subscriptions == NULL &&
-                                       session->consistency == READ_LINEARIZABLE);
+                                       session->consistency.level == READ_LINEARIZABLE);
 }
 
 static bool may_disconnect(const struct session *session, uint64_t now_ms) {

@@ -71,8 +71,8 @@ static void on_applied(struct server *server, unsigned shard, const struct shard
         server_update_restored_id(server);
         return;
     }
-    if (event->job->digest.index > 0) {
-        digests_on_applied(server->digests, shard, event->job->digest);
+    if (event->job->applied.digest.index > 0) {
+        digests_on_applied(server->digests, shard, event->job->applied.digest);
     }
     job_free(event->job);
 }

@@ -76,9 +76,9 @@ static const struct form {
 };
 
 static const struct form *form_of(const struct session *session) {
-    const struct resp_command *command = &session->pending;
+    const struct resp_command *command = &session->pending.command;
     for (size_t i = 0; i < sizeof forms / sizeof forms[0]; i++) {
-        if (strcmp(forms[i].verb, session->pending_leaf_verb->name) == 0 &&
+        if (strcmp(forms[i].verb, session->pending.leaf_verb->name) == 0 &&
             (forms[i].word == NULL ||
              (command->argc > 2 && slice_equal_nocase(command->argv[2], forms[i].word)))) {
             return &forms[i];
@@ -88,11 +88,11 @@ static const struct form *form_of(const struct session *session) {
 }
 
 static bool configures_project(const struct session *session) {
-    if (session->pending_leaf_verb->operation != COMMAND_SET_NOTIFICATIONS) {
+    if (session->pending.leaf_verb->operation != COMMAND_SET_NOTIFICATIONS) {
         return false;
     }
-    for (unsigned i = 2; i < session->pending.argc; i += 2) {
-        if (project_setting_find(session->pending.argv[i], SETTING_IN_CONFIG) != NULL) {
+    for (unsigned i = 2; i < session->pending.command.argc; i += 2) {
+        if (project_setting_find(session->pending.command.argv[i], SETTING_IN_CONFIG) != NULL) {
             return true;
         }
     }
@@ -100,7 +100,7 @@ static bool configures_project(const struct session *session) {
 }
 
 static inline bool is_action(const struct session *session) {
-    if ((session->pending_leaf_verb->flags & (VERB_ADMIN | VERB_AUDITED)) == 0) {
+    if ((session->pending.leaf_verb->flags & (VERB_ADMIN | VERB_AUDITED)) == 0) {
         return configures_project(session);
     }
     const struct form *form = form_of(session);
@@ -109,7 +109,7 @@ static inline bool is_action(const struct session *session) {
 
 /* Other parameters of CONFIG SET, such as requirepass, may have secret values. */
 static void describe_settings(struct audit_record *record, const struct session *session) {
-    const struct resp_command *command = &session->pending;
+    const struct resp_command *command = &session->pending.command;
     set_target(session->host, record, session_project(session));
     snprintf(record->detail, sizeof record->detail, "DB %u", session->access.database);
     for (unsigned i = 2; i + 1 < command->argc; i += 2) {
@@ -122,8 +122,8 @@ static void describe_settings(struct audit_record *record, const struct session 
 
 /* Only the arguments of administrative actions are logged: others may be keys or values. */
 static void describe(struct audit_record *record, const struct session *session) {
-    const struct resp_command *command = &session->pending;
-    const struct verb *verb = session->pending_leaf_verb;
+    const struct resp_command *command = &session->pending.command;
+    const struct verb *verb = session->pending.leaf_verb;
     const struct form *form = form_of(session);
     unsigned first = form != NULL ? 3 : 2;
     bool names_project =
@@ -183,13 +183,13 @@ void audit_end(const struct session_host *host, struct audit_record *record,
 
 /* Client libraries send PING and similar commands to find out whether they have to log in. */
 static bool is_probe(const struct session *session) {
-    unsigned flags = session->pending_leaf_verb->flags;
+    unsigned flags = session->pending.leaf_verb->flags;
     return session->access.role == ROLE_NONE && !session->is_http &&
            (flags & (VERB_MONITOR | VERB_NO_AUTH)) != 0 && (flags & VERB_SERVICE) == 0;
 }
 
 void audit_local_reply(struct session *session, struct slice reply) {
-    if (session->host->audit == NULL || session->pending_leaf_verb == NULL) {
+    if (session->host->audit == NULL || session->pending.leaf_verb == NULL) {
         return;
     }
     unsigned result = requests_result_of(reply);
@@ -200,7 +200,7 @@ void audit_local_reply(struct session *session, struct slice reply) {
     }
     /* The archiver reads continuously, so only its first successful read is recorded. */
     if (outcome != AUDIT_DENIED &&
-        strcmp(session->pending_leaf_verb->name, "cluster|archive") == 0) {
+        strcmp(session->pending.leaf_verb->name, "cluster|archive") == 0) {
         if (session->has_read_archive || outcome != AUDIT_OK) {
             return;
         }

@@ -17,10 +17,10 @@
 
 /* Local replies go straight to the output, or are queued after the last pending operation. */
 static struct buffer *session_reply(struct session *session) {
-    if (list_empty(&session->reply_slots)) {
-        return output_tail(&session->output);
+    if (list_empty(&session->replies.slots)) {
+        return output_tail(&session->replies.output);
     }
-    struct reply_slot *last = LIST_ENTRY(session->reply_slots.prev, struct reply_slot, link);
+    struct reply_slot *last = LIST_ENTRY(session->replies.slots.prev, struct reply_slot, link);
     if (last->is_op || last->is_silent) {
         last = slot_new(session, false);
     }
@@ -33,13 +33,14 @@ struct buffer *call_reply(struct call *call) {
         call->queueing->answered = true;
         return &call->queueing->reply;
     }
-    if (session->reply == NULL) {
-        ASSERT(!session->answered);
-        session->answered = true;
-        session->reply = session->is_silent ? &session->discarded : session_reply(session);
-        session->reply_start = session->reply->size;
+    if (session->replies.current == NULL) {
+        ASSERT(!session->replies.answered);
+        session->replies.answered = true;
+        session->replies.current =
+            session->replies.is_silent ? &session->replies.discarded : session_reply(session);
+        session->replies.current_start = session->replies.current->size;
     }
-    return session->reply;
+    return session->replies.current;
 }
 
 int call_resp_version(const struct call *call) {
@@ -90,15 +91,15 @@ void call_ok(struct call *call) {
 /* ---- pushes ---- */
 
 struct buffer *session_begin_push(struct session *session) {
-    ASSERT(session->reply == NULL);
-    session->push = output_tail(&session->output);
-    session->push_start = session->push->size;
-    return session->push;
+    ASSERT(session->replies.current == NULL);
+    session->replies.push = output_tail(&session->replies.output);
+    session->replies.push_start = session->replies.push->size;
+    return session->replies.push;
 }
 
 void session_end_push(struct session *session) {
-    session->unsent += session->push->size - session->push_start;
-    session->push = NULL;
+    session->replies.unsent += session->replies.push->size - session->replies.push_start;
+    session->replies.push = NULL;
     session_count_replies(session);
     session_notify(session);
 }
@@ -108,16 +109,18 @@ void session_end_push(struct session *session) {
 /* Records the metrics and audit event of a command that was answered without an operation. */
 static void session_count_local(struct session *session) {
     struct session_host *host = session->host;
-    if (session->reply != NULL && host->requests != NULL) {
-        struct slice reply = slice_make(session->reply->data + session->reply_start,
-                                        session->reply->size - session->reply_start);
+    if (session->replies.current != NULL && host->requests != NULL) {
+        struct slice reply =
+            slice_make(session->replies.current->data + session->replies.current_start,
+                       session->replies.current->size - session->replies.current_start);
         audit_local_reply(session, reply);
-        struct counted_command done = {.key = session->project_key,
+        struct counted_command done = {.key = session->usage.project_key,
                                        .verb = sent_command_of(session).verb,
                                        .result = requests_result_of(reply),
-                                       .took_us = session_host_now_us(host) - session->pending_us};
+                                       .took_us =
+                                           session_host_now_us(host) - session->pending.parsed_us};
         done.bucket =
-            requests_count(host->requests, requests_verb_index(session->pending_leaf_verb),
+            requests_count(host->requests, requests_verb_index(session->pending.leaf_verb),
                            done.result, done.took_us);
         if (host->statistics != NULL && !sent_command_is_setup(session, done.verb)) {
             statistics_count(host->statistics, done);
@@ -127,21 +130,21 @@ static void session_count_local(struct session *session) {
 
 /* The reply is either in the output or in the last slot; see session_reply(). */
 void session_count_reply(struct session *session) {
-    if (session->reply == NULL) {
+    if (session->replies.current == NULL) {
         return;
     }
-    if (session->reply == &session->discarded) {
-        buffer_free(&session->discarded);
-    } else if (list_empty(&session->reply_slots)) {
-        session->unsent += session->reply->size - session->reply_start;
+    if (session->replies.current == &session->replies.discarded) {
+        buffer_free(&session->replies.discarded);
+    } else if (list_empty(&session->replies.slots)) {
+        session->replies.unsent += session->replies.current->size - session->replies.current_start;
     } else {
-        slot_count(LIST_ENTRY(session->reply_slots.prev, struct reply_slot, link));
+        slot_count(LIST_ENTRY(session->replies.slots.prev, struct reply_slot, link));
     }
-    session->reply = NULL;
+    session->replies.current = NULL;
 }
 
 void call_end(struct session *session) {
-    ASSERT(session->answered);
+    ASSERT(session->replies.answered);
     session_count_local(session);
     session_count_reply(session);
 }

@@ -53,7 +53,7 @@ static bool encode_around_value(struct call *call, struct op *op, const struct c
     struct buffer head = {0};
     encode(call, &head, command, args, submission->n_args, value.size);
     bytes_put_u32(head.data + head.size - sizeof(uint32_t), (uint32_t)value.size);
-    op->holder = resp_parser_take_payload(call->session->parser, value, head.size);
+    op->holder = resp_parser_take_payload(call->session->input.parser, value, head.size);
     if (op->holder != NULL) {
         bool fits = payload_extend_front(op->holder, head.size);
         ASSERT(fits);

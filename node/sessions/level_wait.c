@@ -12,13 +12,13 @@ bool level_wait_begin(struct session *session, unsigned level) {
         return false;
     }
     uint64_t now_ms = session_host_now_ms(host);
-    if (session->level_deadline_ms == 0) {
-        session->level_deadline_ms = now_ms + LEVEL_WAIT_MS;
+    if (session->pending.level_deadline_ms == 0) {
+        session->pending.level_deadline_ms = now_ms + LEVEL_WAIT_MS;
     }
-    if (now_ms >= session->level_deadline_ms) {
+    if (now_ms >= session->pending.level_deadline_ms) {
         return false;
     }
-    session->awaited_level = level;
+    session->pending.awaited_level = level;
     host->has_level_waiters = true;
     return true;
 }
@@ -34,14 +34,15 @@ void level_wait_update(struct session_host *host) {
     host->is_level_rising = host->is_level_rising && is_unsure && level < status->level_newest;
     host->has_level_waiters = false;
     LIST_EACH_SAFE(struct session, session, &host->sessions, link) {
-        if (session->awaited_level == 0) {
+        if (session->pending.awaited_level == 0) {
             continue;
         }
-        bool is_unknown = host->is_level_rising || (is_unsure && level < session->awaited_level);
-        if (is_unknown && now_ms < session->level_deadline_ms) {
+        bool is_unknown =
+            host->is_level_rising || (is_unsure && level < session->pending.awaited_level);
+        if (is_unknown && now_ms < session->pending.level_deadline_ms) {
             host->has_level_waiters = true;
         } else {
-            session->awaited_level = 0;
+            session->pending.awaited_level = 0;
             session_notify(session);
         }
     }

@@ -25,24 +25,25 @@ __attribute__((noinline)) static bool switch_meter(struct session *session) {
     if (session->host->meters == NULL) {
         return false;
     }
-    meter_release(&session->meter);
-    session->meter = meters_get(session->host->meters, session_project(session));
-    if (session->meter != NULL) {
-        session->meter->references++;
+    meter_release(&session->usage.meter);
+    session->usage.meter = meters_get(session->host->meters, session_project(session));
+    if (session->usage.meter != NULL) {
+        session->usage.meter->references++;
     }
-    return session->meter != NULL;
+    return session->usage.meter != NULL;
 }
 
-/* Points session->meter at the current project. Returns false if it has no meter. */
+/* Points session->usage.meter at the current project. Returns false if it has no meter. */
 static inline bool attach_meter(struct session *session) {
-    return (session->meter != NULL && session->meter->node.hash == session->project_key) ||
+    return (session->usage.meter != NULL &&
+            session->usage.meter->node.hash == session->usage.project_key) ||
            switch_meter(session);
 }
 
 void session_limits_count_refusal(struct session *session) {
-    session->is_metered = false;
+    session->usage.is_metered = false;
     if (permission_of(session->access.role, 0) == PERMISSION_GRANTED && attach_meter(session)) {
-        session->meter->counts[USAGE_REFUSED]++;
+        session->usage.meter->counts[USAGE_REFUSED]++;
     }
 }
 
@@ -52,17 +53,17 @@ static void meter_command(struct session *session, const struct verb *verb, size
     if (!attach_meter(session)) {
         return;
     }
-    session->meter->is_used = true;
+    session->usage.meter->is_used = true;
     if (session->transaction.is_open) {
         session->transaction.request_bytes += bytes;
     } else if ((verb->flags & VERB_UNMETERED) == 0) {
-        session->request_bytes = bytes;
-        session->is_metered = true;
+        session->usage.request_bytes = bytes;
+        session->usage.is_metered = true;
     }
 }
 
 static unsigned rate_limit(const struct session *session) {
-    const struct meter *meter = session->meter;
+    const struct meter *meter = session->usage.meter;
     return meter != NULL ? meter->rate : session->host->limits.requests_per_second;
 }
 
@@ -76,8 +77,8 @@ static uint64_t now_us(const struct session *session) {
 /* A session joins its project only with its first complete command, which for an HTTP request is
  * the very command that is being received. */
 static uint64_t input_key(const struct session *session) {
-    if (session->project_key != 0) {
-        return session->project_key;
+    if (session->usage.project_key != 0) {
+        return session->usage.project_key;
     }
     if (session->access.role == ROLE_NONE) {
         return PROJECT_LIMITS_NO_PROJECT;
@@ -89,25 +90,25 @@ static uint64_t input_key(const struct session *session) {
 
 void session_limits_count_input(struct session *session, size_t memory) {
     struct session_host *host = session->host;
-    if (session->input_key != 0) {
-        project_limits_charge_input(host->projects, session->input_key,
-                                    -(int64_t)session->input_memory, now_us(session));
-        session->input_key = 0;
+    if (session->input.project_key != 0) {
+        project_limits_charge_input(host->projects, session->input.project_key,
+                                    -(int64_t)session->input.memory, now_us(session));
+        session->input.project_key = 0;
     }
     if (memory > SESSION_INPUT_SLACK && host->projects != NULL) {
-        session->input_key = input_key(session);
-        project_limits_charge_input(host->projects, session->input_key, (int64_t)memory,
+        session->input.project_key = input_key(session);
+        project_limits_charge_input(host->projects, session->input.project_key, (int64_t)memory,
                                     now_us(session));
     }
-    host->input_bytes += memory - session->input_memory;
-    session->input_memory = memory;
+    host->input_bytes += memory - session->input.memory;
+    session->input.memory = memory;
 }
 
 /* Returns the input of the session that closing it would reclaim. Small buffers are never
  * reclaimed, so counting them would let one project's connections displace another's commands. */
 static uint64_t reclaimable_input(const struct session *session, const struct session *growing,
                                   uint64_t growth) {
-    uint64_t memory = session->input_memory + (session == growing ? growth : 0);
+    uint64_t memory = session->input.memory + (session == growing ? growth : 0);
     return session->closing || memory <= SESSION_INPUT_SLACK ? 0 : memory;
 }
 
@@ -117,7 +118,7 @@ static uint64_t project_input(const struct session *session, const struct sessio
     }
     uint64_t key = input_key(session);
     uint64_t held = project_limits_input_bytes(session->host->projects, key);
-    return exempt != NULL && exempt->input_key == key ? held - exempt->input_memory : held;
+    return exempt != NULL && exempt->input.project_key == key ? held - exempt->input.memory : held;
 }
 
 struct session *session_limits_choose_victim(struct session *session, uint64_t held) {
@@ -157,14 +158,14 @@ struct session *session_limits_choose_victim(struct session *session, uint64_t h
 
 /* Also transfers the charge for the session's input to the new project. */
 static void set_project(struct session *session, uint64_t key) {
-    session->project_key = key;
-    session_limits_count_input(session, session->input_memory);
+    session->usage.project_key = key;
+    session_limits_count_input(session, session->input.memory);
 }
 
 void session_limits_leave(struct session *session) {
-    if (session->project_key != 0) {
-        if (!session->is_connection_exempt) {
-            project_limits_disconnect(session->host->projects, session->project_key);
+    if (session->usage.project_key != 0) {
+        if (!session->usage.is_connection_exempt) {
+            project_limits_disconnect(session->host->projects, session->usage.project_key);
         }
         set_project(session, 0);
     }
@@ -180,7 +181,7 @@ static int shown_size(struct slice name) {
 static void refuse_connection(struct session *session, struct slice project, unsigned connections,
                               unsigned limit, struct error *error) {
     bool is_own_limit = limit > 0 && connections >= limit;
-    session->closing = session->closing || (!is_own_limit && session->project_key == 0);
+    session->closing = session->closing || (!is_own_limit && session->usage.project_key == 0);
     error_set(error, ERROR_GENERIC,
               "max number of clients reached: project '%.*s' has %u connections to this node (%s)",
               shown_size(project), (const char *)project.data, connections,
@@ -197,15 +198,15 @@ enum error_code session_limits_enter(struct session *session, struct slice proje
         return ERROR_NONE;
     }
     uint64_t key = project_limits_key(host->projects, project);
-    if (key == session->project_key) {
+    if (key == session->usage.project_key) {
         return ERROR_NONE;
     }
     struct meter *meter = host->meters != NULL ? meters_get(host->meters, project) : NULL;
     unsigned limit = meter != NULL && meter->connections >= 0
                          ? (unsigned)meter->connections
                          : host->limits.max_project_connections;
-    if (!session->is_connection_exempt &&
-        !project_limits_move_connection(host->projects, session->project_key, key, limit,
+    if (!session->usage.is_connection_exempt &&
+        !project_limits_move_connection(host->projects, session->usage.project_key, key, limit,
                                         now_us(session))) {
         refuse_connection(session, project, project_limits_connections(host->projects, key), limit,
                           error);
@@ -215,7 +216,7 @@ enum error_code session_limits_enter(struct session *session, struct slice proje
         }
         return error->code;
     }
-    if (session->project_key == 0 && !session->is_http) {
+    if (session->usage.project_key == 0 && !session->is_http) {
         statistics_count_connection(host->statistics, key);
     }
     set_project(session, key);
@@ -253,18 +254,18 @@ static bool admit_rate(const struct call *call, const struct verb *verb, uint64_
         return true;
     }
     unsigned *charged =
-        session->is_one_request ? &session->rate_charged : &transaction->rate_charged;
-    bool is_grouped = session->is_one_request || transaction->is_open;
+        session->usage.is_one_request ? &session->usage.rate_charged : &transaction->rate_charged;
+    bool is_grouped = session->usage.is_one_request || transaction->is_open;
     if (is_grouped && *charged >= rate) {
         return true;
     }
     /* A connection can stay in WATCH forever, so its credit has to end. */
     if (*charged > 0 && (*charged < rate || *charged < WATCHING_COMMANDS_MIN)) {
-        project_limits_force_request(projects, session->project_key, rate, now_us(session));
+        project_limits_force_request(projects, session->usage.project_key, rate, now_us(session));
         ++*charged;
         return true;
     }
-    if (!project_limits_take_request(projects, session->project_key, rate, now_us(session),
+    if (!project_limits_take_request(projects, session->usage.project_key, rate, now_us(session),
                                      wait_us)) {
         return false;
     }
@@ -275,7 +276,7 @@ static bool admit_rate(const struct call *call, const struct verb *verb, uint64_
 static bool admit_operation(struct call *call, uint64_t bytes) {
     struct session *session = call->session;
     struct session_host *host = session->host;
-    if (project_limits_may_begin(host->projects, session->project_key, bytes)) {
+    if (project_limits_may_begin(host->projects, session->usage.project_key, bytes)) {
         return true;
     }
     struct slice project = session_project(session);
@@ -283,7 +284,7 @@ static bool admit_operation(struct call *call, uint64_t bytes) {
                "project '%.*s' has %u operations in flight, its fair share while the node is "
                "near its limit (max_memory_inflight); try again",
                shown_size(project), (const char *)project.data,
-               project_limits_ops(host->projects, session->project_key));
+               project_limits_ops(host->projects, session->usage.project_key));
     session_limits_count_refusal(session);
     session_limits_reached(host, CLIENT_LIMIT_INFLIGHT, session->peer, project, NULL);
     return false;
@@ -293,9 +294,9 @@ static bool admit_operation(struct call *call, uint64_t bytes) {
  * transaction. */
 static bool admit_exec(struct call *call) {
     struct transaction *transaction = &call->session->transaction;
-    call->session->is_metered = attach_meter(call->session);
-    call->session->request_bytes = transaction->request_bytes;
-    if (call->session->project_key == 0 || transaction->is_broken ||
+    call->session->usage.is_metered = attach_meter(call->session);
+    call->session->usage.request_bytes = transaction->request_bytes;
+    if (call->session->usage.project_key == 0 || transaction->is_broken ||
         admit_operation(call, transaction_size(transaction))) {
         return true;
     }
@@ -305,7 +306,7 @@ static bool admit_exec(struct call *call) {
 
 /* After a limit was lowered, connections lose their place as they send commands. */
 static void uncharge_if_over_limit(struct session *session) {
-    const struct meter *meter = session->meter;
+    const struct meter *meter = session->usage.meter;
     if (meter != NULL && meter->connections > 0 &&
         project_limits_connections(session->host->projects, meter->node.hash) >
             (unsigned)meter->connections) {
@@ -324,7 +325,8 @@ admit_project(struct call *call, const struct verb *verb, size_t bytes) {
         return true;
     }
     uncharge_if_over_limit(session);
-    if (session->project_key == 0 && session_limits_enter(session, project, &error) != ERROR_NONE) {
+    if (session->usage.project_key == 0 &&
+        session_limits_enter(session, project, &error) != ERROR_NONE) {
         call_error(call, error_prefix(error.code), "%s", error.message);
         return false;
     }
@@ -347,7 +349,7 @@ admit_project(struct call *call, const struct verb *verb, size_t bytes) {
 bool session_limits_may_subscribe(struct call *call) {
     struct session *session = call->session;
     struct session_host *host = session->host;
-    uint64_t key = session->project_key;
+    uint64_t key = session->usage.project_key;
     if (key == 0 || project_limits_may_subscribe(host->projects, key)) {
         return true;
     }

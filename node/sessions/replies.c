@@ -49,8 +49,8 @@ static void render_array(struct session *session, const struct reply_slot *slot)
         render_result(&array, &view, slot->version);
     }
     reply_memory_note_array(session->host, array.size);
-    session->unsent += array.size;
-    output_move(&session->output, &array);
+    session->replies.unsent += array.size;
+    output_move(&session->replies.output, &array);
 }
 
 /* Writes a finished slot's reply to the session's output. A large value is moved, not copied. */
@@ -59,13 +59,13 @@ static void slot_render(struct session *session, struct reply_slot *slot) {
         return;
     }
     if (!slot->is_op) {
-        session->unsent += slot->local.size;
-        output_move(&session->output, &slot->local);
+        session->replies.unsent += slot->local.size;
+        output_move(&session->replies.output, &slot->local);
         return;
     }
     if (slot->result.kind == RESULT_REPLY) {
-        session->unsent += slot->result.data.size;
-        output_move(&session->output, &slot->result.data);
+        session->replies.unsent += slot->result.data.size;
+        output_move(&session->replies.output, &slot->result.data);
         return;
     }
     if (slot->result.kind == RESULT_ARRAY || slot->result.kind == RESULT_RESULTS || slot->is_exec ||
@@ -73,15 +73,15 @@ static void slot_render(struct session *session, struct reply_slot *slot) {
         render_array(session, slot);
         return;
     }
-    struct buffer *tail = output_tail(&session->output);
+    struct buffer *tail = output_tail(&session->replies.output);
     size_t before = tail->size;
     struct result_view view = result_view_of(&slot->result);
     render_result(tail, &view, slot->version);
-    session->unsent += tail->size - before;
+    session->replies.unsent += tail->size - before;
     if (slot->result.kind == RESULT_BULK) {
-        session->unsent += slot->result.data.size + 2;
-        output_move(&session->output, &slot->result.data);
-        buffer_append(output_tail(&session->output), "\r\n", 2);
+        session->replies.unsent += slot->result.data.size + 2;
+        output_move(&session->replies.output, &slot->result.data);
+        buffer_append(output_tail(&session->replies.output), "\r\n", 2);
     }
 }
 
@@ -164,9 +164,9 @@ struct reply_slot *slot_new(struct session *session, bool is_op) {
     slot->host = session->host;
     slot->is_op = is_op;
     slot->done = !is_op;
-    slot->is_silent = session->is_silent;
+    slot->is_silent = session->replies.is_silent;
     slot->version = session->is_http ? RESP2_SHORT_DOUBLES : session->version;
-    list_push(&session->reply_slots, &slot->link);
+    list_push(&session->replies.slots, &slot->link);
     return slot;
 }
 
@@ -191,20 +191,20 @@ void slot_free(struct reply_slot *slot, size_t reply_bytes) {
 
 void slot_count(struct reply_slot *slot) {
     size_t size = slot->local.size + slot->result.data.size + slot->plan.parts.size;
-    slot->session->queued += size - slot->counted;
+    slot->session->replies.queued += size - slot->counted;
     slot->counted = size;
 }
 
 void session_flush_slots(struct session *session) {
-    LIST_DRAIN(struct reply_slot, slot, &session->reply_slots, link) {
+    LIST_DRAIN(struct reply_slot, slot, &session->replies.slots, link) {
         if (!slot->done) {
             return;
         }
         list_remove(&slot->link);
-        ASSERT(session->queued >= slot->counted);
-        session->queued -= slot->counted;
-        size_t unsent = session->unsent;
+        ASSERT(session->replies.queued >= slot->counted);
+        session->replies.queued -= slot->counted;
+        size_t unsent = session->replies.unsent;
         slot_render(session, slot);
-        slot_free(slot, session->unsent - unsent);
+        slot_free(slot, session->replies.unsent - unsent);
     }
 }

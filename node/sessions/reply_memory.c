@@ -12,8 +12,8 @@ enum {
 };
 
 static uint64_t key_of(const struct session *session) {
-    if (session->project_key != 0) {
-        return session->project_key;
+    if (session->usage.project_key != 0) {
+        return session->usage.project_key;
     }
     return session->access.role == ROLE_ADMIN ? PROJECT_LIMITS_ADMINS : PROJECT_LIMITS_NO_PROJECT;
 }
@@ -29,7 +29,8 @@ static bool is_within_share(const struct session *session) {
 }
 
 bool reply_memory_has_room(const struct session *session, size_t size) {
-    return session->unsent + session->queued + size <= REPLY_SLACK || is_within_share(session);
+    return session->replies.unsent + session->replies.queued + size <= REPLY_SLACK ||
+           is_within_share(session);
 }
 
 /* --- accounting --- */
@@ -62,8 +63,9 @@ static void set_charge(struct session *session, size_t bytes) {
 static void update_charge(struct session *session) {
     const struct reply_memory *memory = &session->reply_memory;
     /* The converted response includes the replies that the HTTP thread has not acknowledged. */
-    size_t unsent = memory->converted > session->unsent ? memory->converted : session->unsent;
-    size_t bytes = unsent + session->queued + memory->reserved;
+    size_t unsent =
+        memory->converted > session->replies.unsent ? memory->converted : session->replies.unsent;
+    size_t bytes = unsent + session->replies.queued + memory->reserved;
     if (bytes <= REPLY_SLACK || memory->is_evicted || session->host->limits.max_replies == 0) {
         bytes = 0;
     }
@@ -106,10 +108,10 @@ __attribute__((noinline)) static void count_backlog(struct session *session, boo
 }
 
 void session_count_replies(struct session *session) {
-    size_t before = session->reply_bytes;
-    size_t bytes = session->unsent + session->queued;
+    size_t before = session->replies.counted_bytes;
+    size_t bytes = session->replies.unsent + session->replies.queued;
     session->host->reply_bytes += bytes - before;
-    session->reply_bytes = bytes;
+    session->replies.counted_bytes = bytes;
     if (bytes > REPLY_SLACK || session->reply_memory.charged > 0) {
         count_backlog(session, bytes > before);
     }
@@ -162,7 +164,7 @@ static void report_write_wait(struct session *session) {
 }
 
 bool reply_memory_holds_writes(struct session *session) {
-    if (session->reply_memory.n_writes + session->scripts == 0) {
+    if (session->reply_memory.n_writes + session->ops.scripts == 0) {
         return false;
     }
     if (!has_room_for_write(session)) {
@@ -170,7 +172,7 @@ bool reply_memory_holds_writes(struct session *session) {
         return true;
     }
     session->reply_memory.is_wait_reported = false;
-    return session->unsent >= session->host->limits.max_output;
+    return session->replies.unsent >= session->host->limits.max_output;
 }
 
 static bool try_enter_window(struct session *session, struct write_window *window,
@@ -196,8 +198,8 @@ enum reservation reply_memory_admit_write(struct session *session, struct write_
         memory->window = NULL;
         return RESERVATION_GRANTED;
     }
-    uint64_t key = session->project_key != 0
-                       ? session->project_key
+    uint64_t key = session->usage.project_key != 0
+                       ? session->usage.project_key
                        : project_limits_key(host->projects, session_project(session));
     struct write_window *found = write_window_get(host, key, now_ms);
     if (found->n_waiting == 0 && try_enter_window(session, found, now_ms)) {
@@ -277,8 +279,8 @@ void reply_memory_init(struct session *session) {
 }
 
 void reply_memory_free(struct session *session) {
-    ASSERT(session->host->reply_bytes >= session->reply_bytes);
-    session->host->reply_bytes -= session->reply_bytes;
+    ASSERT(session->host->reply_bytes >= session->replies.counted_bytes);
+    session->host->reply_bytes -= session->replies.counted_bytes;
     struct reply_memory *memory = &session->reply_memory;
     if (memory->window != NULL && list_empty(&memory->waiting)) {
         write_window_leave(session->host, memory->window, 0);

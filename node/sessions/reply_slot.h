@@ -12,13 +12,13 @@
 /* A slot in a session's reply queue. It holds the reply of one operation, or the local replies that
  * follow an operation. It outlives its session if the operation is still in flight. */
 struct reply_slot {
-    struct list_node link;   /* in session->reply_slots */
+    struct list_node link;   /* in session->replies.slots */
     struct session *session; /* NULL after a disconnect */
     struct session_host *host;
     bool is_op;
     bool done;        /* the reply is known */
     bool is_deferred; /* a read that has to run again */
-    bool is_silent;   /* see session.is_silent */
+    bool is_silent;   /* see session.replies.is_silent */
     int version;
     size_t deferred_size; /* of its discarded result */
     size_t op_bytes;
@@ -27,7 +27,7 @@ struct reply_slot {
     struct meter *meter;         /* NULL if the request does not count toward usage */
     uint32_t request_bytes;
     enum usage_metric figure; /* reads or writes */
-    size_t counted;           /* this slot's part of session->queued */
+    size_t counted;           /* this slot's part of session->replies.queued */
     struct buffer local;
     struct result result;
     struct call_step *step;     /* processes the result; may be NULL */
@@ -64,8 +64,8 @@ static inline unsigned op_runs_script(const struct op *op) {
 __attribute__((always_inline)) static inline void slot_note_command(struct reply_slot *slot,
                                                                     const struct call *call) {
     const struct session *session = call->session;
-    slot->verb = requests_verb_index(session->pending_leaf_verb);
-    slot->started_us = session->pending_us;
+    slot->verb = requests_verb_index(session->pending.leaf_verb);
+    slot->started_us = session->pending.parsed_us;
     if (session->host->requests != NULL) {
         slot->sent_verb = sent_command_copy(&slot->sent, session, call->once != NULL);
     }
@@ -78,7 +78,7 @@ struct reply_slot *slot_new(struct session *session, bool is_op);
 void slot_audit(struct reply_slot *slot, const struct result *result, const char *error);
 /* `reply_bytes` is the size of the reply that the client receives. */
 void slot_free(struct reply_slot *slot, size_t reply_bytes);
-/* Updates session->queued with the slot's current size. */
+/* Updates session->replies.queued with the slot's current size. */
 void slot_count(struct reply_slot *slot);
 /* Moves the finished replies at the head of the queue to the output. */
 void session_flush_slots(struct session *session);

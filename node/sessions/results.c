@@ -42,14 +42,14 @@ __attribute__((noinline)) static void count_usage_early(struct reply_slot *slot,
  * reads cannot far exceed max_output. */
 static void session_adapt_window(struct session *session, size_t reply_size) {
     if (reply_size <= SESSION_LARGE_REPLY) {
-        if (session->read_window < SESSION_READ_WINDOW_MAX) {
-            session->read_window++;
+        if (session->ops.read_window < SESSION_READ_WINDOW_MAX) {
+            session->ops.read_window++;
         }
         return;
     }
     size_t fitting = session->host->limits.max_output / reply_size;
-    if (fitting < session->read_window) {
-        session->read_window = fitting > 1 ? (unsigned)fitting : 1;
+    if (fitting < session->ops.read_window) {
+        session->ops.read_window = fitting > 1 ? (unsigned)fitting : 1;
     }
 }
 
@@ -76,15 +76,15 @@ static void slot_take_step(struct reply_slot *slot) {
     step->seen_index = slot->op.seen_index;
     bool replies = step->done != NULL && step->done(step, session, &slot->result, &reply);
     if (step->again || step->suspends) {
-        ASSERT(step->blocks && session->again == NULL);
+        ASSERT(step->blocks && session->ops.again == NULL);
         slot->done = false;
-        *(step->again ? &session->again : &session->suspended) = slot;
+        *(step->again ? &session->ops.again : &session->ops.suspended) = slot;
         result_free(&slot->result);
         return;
     }
     if (step->blocks) {
-        ASSERT(session->blocked);
-        session->blocked = false;
+        ASSERT(session->ops.blocked);
+        session->ops.blocked = false;
     }
     if (replies) {
         slot->is_op = false;
@@ -229,9 +229,9 @@ void slot_finish(struct reply_slot *slot, struct result *result) {
         slot_free(slot, 0); /* the router frees what it still holds of the result */
         return;
     }
-    session->deferred -= slot->is_deferred;
+    session->ops.deferred -= slot->is_deferred;
     slot->is_deferred = false;
-    session->scripts -= op_runs_script(op);
+    session->ops.scripts -= op_runs_script(op);
     slot_free_command(slot);
     if (slot->is_exec) {
         check_exec(slot, result);
@@ -256,10 +256,10 @@ void slot_finish(struct reply_slot *slot, struct result *result) {
 
     session_note_seen(session, op->shard, op->seen_index,
                       op->is_write || op->level == READ_LINEARIZABLE);
-    unsigned *in_flight = op->is_write ? &session->writes : &session->reads;
-    ASSERT(*in_flight > 0 && session->op_bytes >= slot->op_bytes);
+    unsigned *in_flight = op->is_write ? &session->ops.writes : &session->ops.reads;
+    ASSERT(*in_flight > 0 && session->ops.bytes >= slot->op_bytes);
     --*in_flight;
-    session->op_bytes -= slot->op_bytes;
+    session->ops.bytes -= slot->op_bytes;
     if (!op->is_write) {
         session_adapt_window(session, slot->result.data.size);
     }

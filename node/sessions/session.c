@@ -45,8 +45,8 @@ const struct slot_map *session_slots(const struct session *session) {
 static bool has_seen_related_shard(const struct session *session, unsigned shard) {
     const struct slot_map *slots = session_slots(session);
     unsigned ancestor = slot_map_initial_ancestor(slots, shard);
-    for (unsigned i = 0; i < session->n_seen && slots->n_splits > 0; i++) {
-        if (session->seen[i] != 0 && slot_map_initial_ancestor(slots, i) == ancestor) {
+    for (unsigned i = 0; i < session->consistency.n_seen && slots->n_splits > 0; i++) {
+        if (session->consistency.seen[i] != 0 && slot_map_initial_ancestor(slots, i) == ancestor) {
             return true;
         }
     }
@@ -54,7 +54,7 @@ static bool has_seen_related_shard(const struct session *session, unsigned shard
 }
 
 uint64_t session_seen_index(const struct session *session, unsigned shard) {
-    uint64_t seen = shard < session->n_seen ? session->seen[shard] : 0;
+    uint64_t seen = shard < session->consistency.n_seen ? session->consistency.seen[shard] : 0;
     return seen == 0 && has_seen_related_shard(session, shard) ? SESSION_SEEN_UNKNOWN : seen;
 }
 
@@ -63,13 +63,14 @@ void session_note_seen(struct session *session, unsigned shard, uint64_t index, 
     if (seen == SESSION_SEEN_UNKNOWN ? index == 0 || !is_newest : index <= seen) {
         return;
     }
-    if (shard >= session->n_seen) {
-        session->seen = mem_realloc(session->seen, (shard + 1) * sizeof *session->seen);
-        memset(session->seen + session->n_seen, 0,
-               (shard + 1 - session->n_seen) * sizeof *session->seen);
-        session->n_seen = shard + 1;
+    if (shard >= session->consistency.n_seen) {
+        session->consistency.seen =
+            mem_realloc(session->consistency.seen, (shard + 1) * sizeof *session->consistency.seen);
+        memset(session->consistency.seen + session->consistency.n_seen, 0,
+               (shard + 1 - session->consistency.n_seen) * sizeof *session->consistency.seen);
+        session->consistency.n_seen = shard + 1;
     }
-    session->seen[shard] = index;
+    session->consistency.seen[shard] = index;
 }
 
 void session_set_name(struct session *session, struct slice name) {
@@ -84,9 +85,9 @@ unsigned session_shard(const struct session *session) {
 void session_set_defaults(struct session *session) {
     transaction_end(&session->transaction);
     session->version = 2;
-    session->reply_mode = REPLIES_ON;
-    session->consistency = READ_LINEARIZABLE;
-    session->max_stale_ms = 0;
+    session->replies.mode = REPLIES_ON;
+    session->consistency.level = READ_LINEARIZABLE;
+    session->consistency.max_stale_ms = 0;
     session->name[0] = '\0';
     session->reset_ms = session_host_now_ms(session->host);
     session->redirect = session->host->limits.redirect;

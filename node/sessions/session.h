@@ -5,7 +5,9 @@
 #include "node/sessions/auth/access.h"
 #include "node/sessions/client_quirks.h"
 #include "node/sessions/host.h"
-#include "node/sessions/output.h"
+#include "node/sessions/in_flight.h"
+#include "node/sessions/input.h"
+#include "node/sessions/reply_queue.h"
 #include "node/sessions/shared/level.h"
 #include "node/sessions/transaction.h"
 #include "protocol/resp.h"
@@ -40,6 +42,17 @@ struct monitoring {
     uint64_t repeated_command; /* the value of session.commands when a postponed command reruns */
 };
 
+/* What the session's project is charged for. */
+struct session_usage {
+    uint64_t project_key;      /* the project that is charged in host->projects, or 0 */
+    bool is_connection_exempt; /* does not count as one of its project's connections */
+    bool is_one_request;       /* requests_per_second admits all of its commands or none */
+    unsigned rate_charged;     /* commands of that request that were charged */
+    struct meter *meter;       /* of the project that was last used, or NULL */
+    bool is_metered;           /* The current command counts as a request. */
+    size_t request_bytes;      /* the size of its arguments */
+};
+
 struct session {
     struct list_node link; /* in host->sessions */
     struct session_host *host;
@@ -50,17 +63,11 @@ struct session {
     uint64_t id;
     char peer[SESSION_ADDRESS_SIZE];
     char local[SESSION_ADDRESS_SIZE];
-    bool is_http;              /* serves a request of the HTTP API */
-    bool is_one_request;       /* requests_per_second admits all of its commands or none */
-    unsigned rate_charged;     /* commands of that request that were charged */
-    bool has_read_archive;     /* the first archive read has been audited */
-    int version;               /* RESP 2 or 3 */
-    bool is_connection_exempt; /* does not count as one of its project's connections */
+    bool is_http;          /* serves a request of the HTTP API */
+    bool has_read_archive; /* the first archive read has been audited */
+    int version;           /* RESP 2 or 3 */
     struct session_access access;
-    uint64_t project_key; /* the project that is charged in host->projects, or 0 */
-    struct meter *meter;  /* of the project that was last used, or NULL */
-    bool is_metered;      /* The current command counts as a request. */
-    size_t request_bytes; /* the size of its arguments */
+    struct session_usage usage;
     char name[SESSION_CLIENT_NAME_MAX + 1];
     char queued_name[SESSION_CLIENT_NAME_MAX + 1]; /* see transaction.sets_name */
     uint64_t since_ms;
@@ -73,16 +80,7 @@ struct session {
     struct subscriptions *subscriptions; /* NULL before the first one */
     struct monitoring monitoring;
 
-    /* The consistency of reads: see docs/guarantees.md. */
-    enum read_level consistency;
-    uint64_t max_stale_ms; /* READ_EVENTUAL: the maximum age, or 0 for no limit */
-    uint64_t *seen;        /* indexed by shard; see session_seen_index() */
-    unsigned n_seen;
-
-    /* CLIENT REPLY. */
-    enum reply_mode { REPLIES_ON, REPLIES_OFF, REPLIES_SKIP_NEXT } reply_mode;
-    bool is_silent; /* the current command's reply is discarded */
-    struct buffer discarded;
+    struct session_consistency consistency;
 
     bool redirect;            /* reply with -MOVED instead of forwarding to the leader */
     bool has_chosen_redirect; /* `redirect` is from CLUSTER REDIRECT, not the configuration */
@@ -91,54 +89,17 @@ struct session {
     struct transaction transaction; /* MULTI and WATCH */
     struct incomplete_reports incomplete_reports; /* CLUSTER ARCHIVE */
 
-    /* Input. */
-    struct resp_parser *parser;
-    struct resp_command pending; /* parsed but not yet executed; valid if `has_pending` */
-    const struct verb *pending_verb;
-    const struct verb *pending_leaf_verb; /* the subcommand, or else `pending_verb` */
-    uint64_t pending_us;                  /* when the pending command was parsed */
-    bool has_pending;
-    bool input_ended;
-    bool running;        /* session_resume() is running */
-    uint64_t run_us;     /* when its latest call began */
-    uint64_t input_key;  /* the project that is charged for input_memory, or 0 */
-    size_t input_memory; /* counted in host->input_bytes */
+    struct session_input input;
+    struct pending_command pending;
+    bool running;    /* session_resume() is running */
+    uint64_t run_us; /* when its latest call began */
 
-    /* See level_wait.h. */
-    unsigned awaited_level;     /* of the pending command, or 0 */
-    uint64_t level_deadline_ms; /* shared by the commands of a pipeline; 0 before the first wait */
+    struct session_ops ops;
+    struct waiter *waiter;     /* the blocking command in progress, or NULL */
+    struct consumer *consumer; /* NULL before the first blocking command */
 
-    /* See standalone.h. */
-    uint64_t settings_deadline_ms; /* 0 unless the pending command is waiting */
-    bool has_awaited_settings;     /* for the pending command */
-
-    /* Operations in flight. */
-    struct list_node reply_slots; /* replies not yet in `output`, in order of the commands */
-    unsigned reads;
-    unsigned writes;
-    unsigned scripts;     /* how many of these reads and writes are scripts */
-    unsigned read_window; /* the limit for `reads` */
-    size_t op_bytes;
-    bool blocked;                 /* the next command waits for a call_step to finish */
-    struct reply_slot *again;     /* a call that has to submit its next operation */
-    struct reply_slot *suspended; /* see call_step.suspends */
-    struct waiter *waiter;        /* the blocking command in progress, or NULL */
-    struct consumer *consumer;    /* NULL before the first blocking command */
-    unsigned deferred;            /* reads that have to run again; see reply_memory.h */
-    struct reply_slot *rerun;     /* the deferred read that is running */
-
-    /* Replies. */
-    struct output output;
-    size_t unsent;        /* bytes in `output` and in the transport */
-    size_t queued;        /* in reply_slots */
-    size_t reply_bytes;   /* their sum, as last added to host->reply_bytes */
-    struct buffer *reply; /* the current command's output, or NULL before it writes any */
-    size_t reply_start;
-    bool answered;       /* the current command has replied or submitted */
-    struct buffer *push; /* where a push is being written, else NULL */
-    size_t push_start;
+    struct session_replies replies;
     struct reply_memory reply_memory;
-    struct reply_slot *waiting_write; /* see reply_memory_admit_write() */
 };
 
 /* Resets everything that a client can change, except its subscriptions. */
@@ -167,7 +128,7 @@ void session_note_seen(struct session *session, unsigned shard, uint64_t index, 
 
 /* Whether the pending command has not been executed, and will be dispatched again later. */
 static inline bool session_is_postponed(const struct session *session) {
-    return (session->awaited_level | session->settings_deadline_ms) != 0;
+    return (session->pending.awaited_level | session->pending.settings_deadline_ms) != 0;
 }
 
 static inline struct slice session_project(const struct session *session) {

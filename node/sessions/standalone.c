@@ -23,17 +23,17 @@ bool session_is_standalone(const struct session *session) {
 bool standalone_wait_begin(struct session *session) {
     struct session_host *host = session->host;
     struct meter *meter = meter_of(session);
-    if (session->has_awaited_settings || meter == NULL ||
+    if (session->pending.has_awaited_settings || meter == NULL ||
         !session_has_level(session, project_settings[PROJECT_SETTING_CLUSTER_ENABLED].level)) {
-        session->has_awaited_settings = false;
+        session->pending.has_awaited_settings = false;
         return false;
     }
     meters_refresh(host->meters, meter);
     if (!meter->is_reading || session_host_now_ms(host) >= meter->read_ms + WAIT_MS) {
         return false;
     }
-    session->settings_deadline_ms = meter->read_ms + WAIT_MS;
-    session->has_awaited_settings = true;
+    session->pending.settings_deadline_ms = meter->read_ms + WAIT_MS;
+    session->pending.has_awaited_settings = true;
     host->has_settings_waiters = true;
     return true;
 }
@@ -45,14 +45,14 @@ void standalone_wait_update(struct session_host *host) {
     uint64_t now_ms = session_host_now_ms(host);
     host->has_settings_waiters = false;
     LIST_EACH_SAFE(struct session, session, &host->sessions, link) {
-        if (session->settings_deadline_ms == 0) {
+        if (session->pending.settings_deadline_ms == 0) {
             continue;
         }
         const struct meter *meter = meter_of(session);
-        if (meter != NULL && meter->is_reading && now_ms < session->settings_deadline_ms) {
+        if (meter != NULL && meter->is_reading && now_ms < session->pending.settings_deadline_ms) {
             host->has_settings_waiters = true;
         } else {
-            session->settings_deadline_ms = 0;
+            session->pending.settings_deadline_ms = 0;
             session_notify(session);
         }
     }

@@ -23,7 +23,7 @@ static void slot_end_locally(struct reply_slot *slot) {
     struct session *session = slot->session;
     slot->is_op = false;
     slot->done = true;
-    session->blocked = false;
+    session->ops.blocked = false;
     slot_count(slot);
     session_flush_slots(session);
     session_count_replies(session);
@@ -37,7 +37,7 @@ static void slot_send_step(struct reply_slot *slot) {
     slot->op = (struct op){.command = step->command,
                            .shard = step->shard,
                            .is_write = step->is_write,
-                           .after_writes = !step->is_write && session->writes > 0,
+                           .after_writes = !step->is_write && session->ops.writes > 0,
                            .level = step->is_eventual ? READ_EVENTUAL
                                     : step->is_local  ? READ_SESSION
                                                       : READ_LINEARIZABLE,
@@ -46,19 +46,19 @@ static void slot_send_step(struct reply_slot *slot) {
                            .done = session_op_done,
                            .data = slot};
     step->command = (struct buffer){0};
-    session->blocked = session->blocked || step->blocks;
+    session->ops.blocked = session->ops.blocked || step->blocks;
     slot_charge(slot);
     slot_admit(slot, step->returns_values);
 }
 
 void call_submit_step(struct call *call, struct call_step *step) {
     struct session *session = call->session;
-    ASSERT(!session->answered && (!step->is_write || session->reads == 0));
-    session->answered = true;
+    ASSERT(!session->replies.answered && (!step->is_write || session->ops.reads == 0));
+    session->replies.answered = true;
     struct reply_slot *slot = slot_new(session, true);
     slot->step = step;
     /* Whether a subscription needs an operation depends on the node, so it never counts. */
-    if (session->is_metered && (call->verb->flags & VERB_SUBSCRIBED) == 0) {
+    if (session->usage.is_metered && (call->verb->flags & VERB_SUBSCRIBED) == 0) {
         slot_attach_meter(slot, (call->verb->flags & VERB_WRITE) != 0);
     }
     slot->audit = audit_begin(session, false);
@@ -67,17 +67,17 @@ void call_submit_step(struct call *call, struct call_step *step) {
 }
 
 void session_continue_step(struct session *session) {
-    ASSERT(session->suspended != NULL && session->again == NULL);
-    session->again = session->suspended;
-    session->suspended = NULL;
+    ASSERT(session->ops.suspended != NULL && session->ops.again == NULL);
+    session->ops.again = session->ops.suspended;
+    session->ops.suspended = NULL;
     /* The time that a client chooses to wait is not latency. */
-    session->again->started_us = session_host_now_us(session->host);
+    session->ops.again->started_us = session_host_now_us(session->host);
     session_notify(session);
 }
 
 void session_end_step(struct session *session, struct buffer *reply) {
-    struct reply_slot *slot = session->suspended;
-    session->suspended = NULL;
+    struct reply_slot *slot = session->ops.suspended;
+    session->ops.suspended = NULL;
     slot->is_silent |= reply->size == 0;
     slot->local = *reply;
     *reply = (struct buffer){0};
@@ -87,14 +87,14 @@ void session_end_step(struct session *session, struct buffer *reply) {
 }
 
 bool session_has_to_send_again(const struct session *session) {
-    return session->again != NULL || session_may_rerun(session) ||
+    return session->ops.again != NULL || session_may_rerun(session) ||
            session_may_resume_write(session);
 }
 
 void session_send_again(struct session *session) {
-    if (session->again != NULL) {
-        struct reply_slot *slot = session->again;
-        session->again = NULL;
+    if (session->ops.again != NULL) {
+        struct reply_slot *slot = session->ops.again;
+        session->ops.again = NULL;
         slot_send_step(slot);
     } else if (session_may_rerun(session)) {
         session_rerun(session);

@@ -9,10 +9,10 @@
 
 void slot_attach_meter(struct reply_slot *slot, bool is_write) {
     const struct session *session = slot->session;
-    if (session->is_metered) {
-        slot->meter = session->meter;
+    if (session->usage.is_metered) {
+        slot->meter = session->usage.meter;
         slot->meter->references++;
-        slot->request_bytes = (uint32_t)session->request_bytes;
+        slot->request_bytes = (uint32_t)session->usage.request_bytes;
         slot->figure = is_write ? USAGE_WRITES : USAGE_READS;
     }
 }
@@ -23,15 +23,15 @@ void slot_attach_meter(struct reply_slot *slot, bool is_write) {
  * run again after it, or they could see an older state than it does. */
 static void slot_defer(struct reply_slot *slot, size_t size) {
     struct session *session = slot->session;
-    if (session->deferred == 0) {
+    if (session->ops.deferred == 0) {
         session->reply_memory.until_ms = 0;
         session_limits_reached(session->host, CLIENT_LIMIT_OUTPUT, session->peer,
                                session_project(session), NULL);
-        LIST_EACH(struct reply_slot, other, &session->reply_slots, link) {
+        LIST_EACH(struct reply_slot, other, &session->replies.slots, link) {
             other->op.is_withdrawn = !other->op.is_write;
         }
     }
-    session->deferred += !slot->is_deferred;
+    session->ops.deferred += !slot->is_deferred;
     slot->is_deferred = true;
     slot->deferred_size = size;
     session_notify(session);
@@ -48,8 +48,8 @@ static void slot_refuse_busy(struct reply_slot *slot) {
 
 static bool may_keep_result(const struct reply_slot *slot, size_t size) {
     struct session *session = slot->session;
-    if (slot == session->rerun) {
-        session->rerun = NULL;
+    if (slot == session->ops.rerun) {
+        session->ops.rerun = NULL;
         if (size <= reply_memory_release(session) + REPLY_SLACK) {
             return true;
         }
@@ -88,13 +88,14 @@ static void slot_route(struct reply_slot *slot) {
 }
 
 bool session_may_rerun(const struct session *session) {
-    return session->deferred > 0 && session->deferred == session->reads + session->writes &&
-           session->rerun == NULL && session->unsent <= REPLY_SLACK &&
+    return session->ops.deferred > 0 &&
+           session->ops.deferred == session->ops.reads + session->ops.writes &&
+           session->ops.rerun == NULL && session->replies.unsent <= REPLY_SLACK &&
            list_empty(&session->reply_memory.waiting);
 }
 
 void session_rerun(struct session *session) {
-    struct reply_slot *slot = LIST_ENTRY(session->reply_slots.next, struct reply_slot, link);
+    struct reply_slot *slot = LIST_ENTRY(session->replies.slots.next, struct reply_slot, link);
     ASSERT(slot->is_deferred);
     enum reservation reservation = reply_memory_reserve(session, slot->deferred_size);
     if (reservation == RESERVATION_EXPIRED) {
@@ -110,7 +111,7 @@ void session_rerun(struct session *session) {
                                .client = before.client,
                                .done = before.done,
                                .data = slot};
-        session->rerun = slot;
+        session->ops.rerun = slot;
         slot_route(slot);
     }
 }
@@ -133,17 +134,17 @@ static bool returns_values(const struct submission *submission) {
 }
 
 bool session_may_resume_write(const struct session *session) {
-    return session->waiting_write != NULL && list_empty(&session->reply_memory.waiting);
+    return session->ops.waiting_write != NULL && list_empty(&session->reply_memory.waiting);
 }
 
 void session_resume_write(struct session *session) {
-    struct reply_slot *slot = session->waiting_write;
+    struct reply_slot *slot = session->ops.waiting_write;
     enum reservation reservation = reply_memory_admit_write(session, &slot->window);
     if (reservation == RESERVATION_WAITING) {
         return;
     }
-    session->waiting_write = NULL;
-    session->blocked = slot->step != NULL;
+    session->ops.waiting_write = NULL;
+    session->ops.blocked = slot->step != NULL;
     if (reservation == RESERVATION_GRANTED) {
         slot_route(slot);
     } else {
@@ -166,13 +167,13 @@ void slot_charge(struct reply_slot *slot) {
     struct session *session = slot->session;
     struct session_host *host = session->host;
     slot->op_bytes = slot->op.command.size;
-    slot->project_key = session->project_key;
+    slot->project_key = session->usage.project_key;
     if (slot->project_key != 0) {
         project_limits_begin_op(host->projects, slot->project_key, slot->op_bytes, session->run_us);
     }
-    *(slot->op.is_write ? &session->writes : &session->reads) += 1;
-    session->scripts += op_runs_script(&slot->op);
-    session->op_bytes += slot->op_bytes;
+    *(slot->op.is_write ? &session->ops.writes : &session->ops.reads) += 1;
+    session->ops.scripts += op_runs_script(&slot->op);
+    session->ops.bytes += slot->op_bytes;
     host->n_operations++;
 }
 
@@ -180,8 +181,8 @@ void slot_admit(struct reply_slot *slot, bool needs_window) {
     struct session *session = slot->session;
     if (needs_window && session->host->limits.max_replies > 0 &&
         reply_memory_admit_write(session, &slot->window) != RESERVATION_GRANTED) {
-        session->waiting_write = slot;
-        session->blocked = true; /* later commands must not overtake it */
+        session->ops.waiting_write = slot;
+        session->ops.blocked = true; /* later commands must not overtake it */
         return;
     }
     slot_route(slot);
@@ -189,8 +190,8 @@ void slot_admit(struct reply_slot *slot, bool needs_window) {
 
 void call_submit_as(struct call *call, struct submission *submission) {
     struct session *session = call->session;
-    ASSERT(!session->answered && call->queueing == NULL);
-    session->answered = true;
+    ASSERT(!session->replies.answered && call->queueing == NULL);
+    session->replies.answered = true;
 
     struct reply_slot *slot = slot_new(session, true);
     slot->is_exec = submission->is_exec;
@@ -206,13 +207,13 @@ void call_submit_as(struct call *call, struct submission *submission) {
     slot_attach_meter(slot, slot->op.is_write);
     call_encode(call, &slot->op, &complete, submission);
     slot->op.shard = slot_map_owner(session_slots(session), session->access.slot);
-    slot->op.after_writes = !slot->op.is_write && session->writes > 0;
+    slot->op.after_writes = !slot->op.is_write && session->ops.writes > 0;
     slot->op.level = submission->level;
-    slot->op.max_stale_ms = session->max_stale_ms;
+    slot->op.max_stale_ms = session->consistency.max_stale_ms;
     slot->op.client = session->id;
     slot->op.done = session_op_done;
     slot->op.data = slot;
-    ASSERT(!slot->op.is_write || session->reads == 0);
+    ASSERT(!slot->op.is_write || session->ops.reads == 0);
 
     slot_charge(slot);
     slot_admit(slot, slot->op.is_write && returns_values(submission));
@@ -226,16 +227,17 @@ static void slot_abandon(struct reply_slot *slot) {
 }
 
 void session_abandon_operations(struct session *session) {
-    LIST_DRAIN(struct reply_slot, slot, &session->reply_slots, link) {
+    LIST_DRAIN(struct reply_slot, slot, &session->replies.slots, link) {
         list_remove(&slot->link);
         if (slot->done) {
             slot_free(slot, 0);
-        } else if (slot == session->again || slot == session->suspended) {
+        } else if (slot == session->ops.again || slot == session->ops.suspended) {
             meter_release(&slot->meter);
             slot_free(slot, 0);
         } else {
             slot_abandon(slot);
-            if (slot == session->waiting_write || (slot->is_deferred && slot != session->rerun)) {
+            if (slot == session->ops.waiting_write ||
+                (slot->is_deferred && slot != session->ops.rerun)) {
                 slot_refuse_busy(slot);
             }
         }

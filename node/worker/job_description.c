@@ -93,11 +93,11 @@ static void add_entry(struct summary *summary, const struct job_entry *entry) {
 
 void job_describe(const struct job *job, char *text, size_t size) {
     struct summary summary = {0};
-    for (unsigned i = 0; i < job->n_entries; i++) {
-        add_entry(&summary, &job->entries[i]);
+    for (unsigned i = 0; i < job->apply.n_entries; i++) {
+        add_entry(&summary, &job->apply.entries[i]);
     }
-    for (unsigned i = 0; i < job->n_done; i++) {
-        add_command(&summary, command_view(job->reads[i].command));
+    for (unsigned i = 0; i < job->reads.n_done; i++) {
+        add_command(&summary, command_view(job->reads.items[i].command));
     }
     if (summary.n_commands == 0) {
         snprintf(text, size, "shard %u: %s", job->shard, job_activity(job->kind));

@@ -25,36 +25,36 @@ struct job *job_new(enum job_kind kind, unsigned shard, void (*done)(struct job 
 }
 
 void job_free(struct job *job) {
-    for (unsigned i = 0; i < job->n_entries; i++) {
-        payload_unref(job->entries[i].payload);
+    for (unsigned i = 0; i < job->apply.n_entries; i++) {
+        payload_unref(job->apply.entries[i].payload);
     }
-    for (unsigned i = 0; i < job->n_results; i++) {
-        result_free(&job->results[i].result);
+    for (unsigned i = 0; i < job->applied.n_results; i++) {
+        result_free(&job->applied.results[i].result);
     }
-    for (unsigned i = 0; i < job->n_reads; i++) {
-        result_free(&job->reads[i].result);
-        buffer_free(&job->reads[i].kept);
+    for (unsigned i = 0; i < job->reads.count; i++) {
+        result_free(&job->reads.items[i].result);
+        buffer_free(&job->reads.items[i].kept);
     }
     mem_free(job->work.extra);
-    mem_free(job->entries);
-    mem_free(job->results);
-    mem_free(job->reads);
+    mem_free(job->apply.entries);
+    mem_free(job->applied.results);
+    mem_free(job->reads.items);
     mem_free(job->path);
     mem_free(job->top);
-    snapshot_file_close(job->snapshot_file);
-    machine_export_end(job->export);
+    snapshot_file_close(job->snapshot.file);
+    machine_export_end(job->snapshot.export);
     lsm_metadata_free(job->file_metadata);
     buffer_free(&job->purge);
     buffer_free(&job->config);
     buffer_free(&job->splits);
-    machine_events_free(&job->events);
+    machine_events_free(&job->applied.events);
     mem_free(job);
 }
 
 void job_add_read(struct job *job, struct slice command, uint64_t index, void *data) {
-    ARRAY_GROW(job->reads, job->n_reads, job->reads_capacity, FIRST_CAPACITY);
-    job->reads[job->n_reads++] = (struct job_read){.command = command, .data = data};
-    job->read_index = index > job->read_index ? index : job->read_index;
+    ARRAY_GROW(job->reads.items, job->reads.count, job->reads.capacity, FIRST_CAPACITY);
+    job->reads.items[job->reads.count++] = (struct job_read){.command = command, .data = data};
+    job->reads.min_index = index > job->reads.min_index ? index : job->reads.min_index;
 }
 
 void job_read_abandon(struct job_read *read, struct buffer *command) {
@@ -64,7 +64,7 @@ void job_read_abandon(struct job_read *read, struct buffer *command) {
 }
 
 static uint64_t term_of(const struct job *job, uint64_t index) {
-    return job->entries[index - job->entries[0].index].term;
+    return job->apply.entries[index - job->apply.entries[0].index].term;
 }
 
 /* A few kilobytes of GETEX can return gigabytes before the event loop sees the first result. Below
@@ -73,19 +73,19 @@ static uint64_t term_of(const struct job *job, uint64_t index) {
 static void limit_result(const struct job *job, struct job_result *last) {
     enum { SMALL_RESULT_BYTES = 4096 };
     last->running_bytes = 0;
-    if (last->result.data.size <= SMALL_RESULT_BYTES || job->max_result_bytes == 0) {
+    if (last->result.data.size <= SMALL_RESULT_BYTES || job->apply.max_result_bytes == 0) {
         return;
     }
     uint64_t before = 0;
-    for (unsigned i = job->n_results - 1; i > 0 && before == 0; i--) {
-        const struct job_result *other = &job->results[i - 1];
+    for (unsigned i = job->applied.n_results - 1; i > 0 && before == 0; i--) {
+        const struct job_result *other = &job->applied.results[i - 1];
         if (other->running_bytes > 0 && other->request_id.node == last->request_id.node &&
             slice_equal(other->project, last->project)) {
             before = other->running_bytes;
         }
     }
     last->running_bytes = before + last->result.data.size;
-    if (before > job->max_result_bytes) {
+    if (before > job->apply.max_result_bytes) {
         result_set_error(&last->result, ERROR_UNCERTAIN,
                          "the command ran, but its result was discarded because this project's "
                          "concurrent writes returned too much data (max_memory_inflight)");
@@ -96,17 +96,18 @@ static void keep_result(void *data, uint64_t index, struct gateway_request_id re
                         struct result *result) {
     struct job *job = data;
     uint64_t term = term_of(job, index);
-    bool own = request_id.node == job->self && request_id.boot == job->boot;
-    bool remote = request_id.node != 0 && request_id.node != job->self;
+    bool own = request_id.node == job->apply.self && request_id.boot == job->apply.boot;
+    bool remote = request_id.node != 0 && request_id.node != job->apply.self;
     bool is_awaited = own || (remote && term == job->reply_term);
     bool is_kept = remote && result->kind != RESULT_SCRIPT_CONFLICT &&
-                   !job_voters_have(&job->voters, request_id.node);
+                   !job_voters_have(&job->apply.voters, request_id.node);
     bool is_remote_pop = remote && job->work.is_pop;
-    if ((!is_awaited && !is_kept && !is_remote_pop) || index <= job->settled) {
+    if ((!is_awaited && !is_kept && !is_remote_pop) || index <= job->apply.settled) {
         return;
     }
-    ARRAY_GROW(job->results, job->n_results, job->results_capacity, FIRST_CAPACITY);
-    struct job_result *kept = &job->results[job->n_results++];
+    ARRAY_GROW(job->applied.results, job->applied.n_results, job->applied.results_capacity,
+               FIRST_CAPACITY);
+    struct job_result *kept = &job->applied.results[job->applied.n_results++];
     kept->index = index;
     kept->term = term;
     kept->request_id = request_id;
@@ -120,12 +121,12 @@ static void keep_result(void *data, uint64_t index, struct gateway_request_id re
 }
 
 static void note_projects(struct job *job, struct command_batch *batch) {
-    for (unsigned i = 0; i < batch->count && !job->several_projects; i++) {
+    for (unsigned i = 0; i < batch->count && !job->applied.several_projects; i++) {
         struct slice command = command_batch_next_bytes(batch);
         struct slice project = command_project(command);
-        if (!slice_equal(project, job->project) && !command_is_housekeeping(command)) {
-            job->several_projects = job->project.data != NULL;
-            job->project = project;
+        if (!slice_equal(project, job->applied.project) && !command_is_housekeeping(command)) {
+            job->applied.several_projects = job->applied.project.data != NULL;
+            job->applied.project = project;
         }
     }
 }
@@ -133,21 +134,21 @@ static void note_projects(struct job *job, struct command_batch *batch) {
 /* Records the batches' latest time and their projects before they are applied. */
 static void note_batches(struct job *job) {
     enum { PREFETCH_BYTES_MAX = 64 << 10 }; /* a larger entry is usually a single value */
-    for (unsigned i = 0; i < job->n_entries; i++) {
-        struct slice bytes = payload_slice(job->entries[i].payload);
+    for (unsigned i = 0; i < job->apply.n_entries; i++) {
+        struct slice bytes = payload_slice(job->apply.entries[i].payload);
         struct command_batch batch;
         /* Prefetch the entry. Each command's position depends on the previous one, so cache misses
          * would otherwise occur one after another. */
         memory_touch(bytes.data, bytes.size < PREFETCH_BYTES_MAX ? bytes.size : PREFETCH_BYTES_MAX);
-        if (job->entries[i].kind != MACHINE_COMMANDS ||
+        if (job->apply.entries[i].kind != MACHINE_COMMANDS ||
             command_batch_decode(bytes, &batch, NULL) != ERROR_NONE) {
             continue;
         }
-        job->batch_lag_ms = batch.lag_ms;
-        job->batch_time_ms =
-            batch.time_ms > job->batch_time_ms ? batch.time_ms : job->batch_time_ms;
+        job->apply.batch_lag_ms = batch.lag_ms;
+        job->applied.batch_time_ms =
+            batch.time_ms > job->applied.batch_time_ms ? batch.time_ms : job->applied.batch_time_ms;
         if (machine_entry_is_purge(bytes)) {
-            job->has_purge = true;
+            job->applied.has_purge = true;
         } else {
             note_projects(job, &batch);
         }
@@ -158,7 +159,7 @@ static void note_batches(struct job *job) {
 static bool apply_range(struct job *job, struct machine *machine, unsigned from, unsigned n) {
     struct machine_entry *entries = mem_zalloc(n, sizeof *entries);
     for (unsigned i = 0; i < n; i++) {
-        const struct job_entry *entry = &job->entries[from + i];
+        const struct job_entry *entry = &job->apply.entries[from + i];
         entries[i] = (struct machine_entry){.index = entry->index,
                                             .term = entry->term,
                                             .kind = entry->kind,
@@ -167,22 +168,22 @@ static bool apply_range(struct job *job, struct machine *machine, unsigned from,
     job->code = machine_apply_until_full(machine, entries, n, keep_result, job, &job->error);
     mem_free(entries);
     return job->code == ERROR_NONE &&
-           machine_applied_index(machine) == job->entries[from + n - 1].index;
+           machine_applied_index(machine) == job->apply.entries[from + n - 1].index;
 }
 
 /* Ranges end where a digest is due, so that every replica takes it at the same index. */
 static void run_apply(struct job *job, struct machine *machine) {
     unsigned from = 0;
-    if (job->entries[0].index > machine_applied_index(machine) + 1) {
+    if (job->apply.entries[0].index > machine_applied_index(machine) + 1) {
         return; /* An earlier job has stopped at a full memtable. */
     }
     note_batches(job);
-    if (job->knows_time) {
-        machine_set_wall_offset(machine, job->wall_offset_ms);
+    if (job->apply.knows_time) {
+        machine_set_wall_offset(machine, job->apply.wall_offset_ms);
     }
-    for (unsigned i = 0; i < job->n_entries; i++) {
-        bool boundary = job->entries[i].index % JOB_DIGEST_EVERY == 0;
-        if (!boundary && i + 1 < job->n_entries) {
+    for (unsigned i = 0; i < job->apply.n_entries; i++) {
+        bool boundary = job->apply.entries[i].index % JOB_DIGEST_EVERY == 0;
+        if (!boundary && i + 1 < job->apply.n_entries) {
             continue;
         }
         if (!apply_range(job, machine, from, i + 1 - from)) {
@@ -190,8 +191,8 @@ static void run_apply(struct job *job, struct machine *machine) {
         }
         from = i + 1;
         if (boundary) {
-            job->digest.index = job->entries[i].index;
-            job->digest.digest = machine_state(machine).digest;
+            job->applied.digest.index = job->apply.entries[i].index;
+            job->applied.digest.digest = machine_state(machine).digest;
         }
     }
 }
@@ -201,10 +202,11 @@ static uint64_t read_some(struct job *job, struct machine *machine) {
     enum { READS_PER_CALL = 64 };
     struct command commands[READS_PER_CALL];
     struct result results[READS_PER_CALL];
-    struct job_read *reads = &job->reads[job->n_done];
+    struct job_read *reads = &job->reads.items[job->reads.n_done];
     /* After a pause the next read is likely to pause too, which would waste the rest of a batch. */
     unsigned most = machine_read_has_paused(machine) ? 1 : READS_PER_CALL;
-    unsigned n = job->n_reads - job->n_done < most ? job->n_reads - job->n_done : most;
+    unsigned n =
+        job->reads.count - job->reads.n_done < most ? job->reads.count - job->reads.n_done : most;
     n = job->code == ERROR_CORRUPT ? 1 : n; /* An error fails all commands of one call. */
     unsigned n_done = 0;
     uint64_t bytes = 0;
@@ -217,8 +219,8 @@ static uint64_t read_some(struct job *job, struct machine *machine) {
         for (unsigned i = 0; i < n_done; i++) {
             result_free(&results[i]);
         }
-        job->behind = !job->is_last_resort;
-        if (job->behind || n > 1) {
+        job->reads.behind = !job->reads.is_last_resort;
+        if (job->reads.behind || n > 1) {
             return 0;
         }
         results[0] = (struct result){0};
@@ -239,20 +241,21 @@ static uint64_t read_some(struct job *job, struct machine *machine) {
     }
     reads[n_done - 1].overdue_ms = machine_read_overdue_ms(machine);
     reads[n_done - 1].has_paused = machine_read_has_paused(machine);
-    job->n_done += n_done;
+    job->reads.n_done += n_done;
     return bytes;
 }
 
 static void run_read(struct job *job, struct machine *machine) {
     uint64_t bytes = 0;
-    if (machine_state(machine).applied_index < job->read_index) {
-        job->behind = true;
+    if (machine_state(machine).applied_index < job->reads.min_index) {
+        job->reads.behind = true;
         return;
     }
     machine_set_read_time(machine, job->time_ms);
     machine_allow_pauses(machine, true);
-    machine_expect_reads(machine, job->n_reads);
-    while (job->n_done < job->n_reads && !job->behind && bytes < THRESHOLD(MACHINE_READ_BYTES)) {
+    machine_expect_reads(machine, job->reads.count);
+    while (job->reads.n_done < job->reads.count && !job->reads.behind &&
+           bytes < THRESHOLD(MACHINE_READ_BYTES)) {
         bytes += read_some(job, machine);
     }
     machine_allow_pauses(machine, false);
@@ -268,7 +271,7 @@ static void run_end_flush(struct job *job, struct machine *machine) {
 }
 
 static void run_pin(struct job *job, struct machine *machine) {
-    job->code = machine_export_begin(machine, &job->export, &job->error);
+    job->code = machine_export_begin(machine, &job->snapshot.export, &job->error);
     if (job->code == ERROR_NONE) {
         job->room = machine_disk_usage(machine);
         job->flushed = machine_flushed(machine);
@@ -291,18 +294,18 @@ static uint64_t legacy_snapshot_bytes(const struct job *job) {
  * it. */
 static bool is_mostly_deleted(const struct job *job) {
     uint64_t live = legacy_snapshot_bytes(job);
-    return job->room.file_bytes > 3 * live + MIB && live <= job->snapshot_space_bytes;
+    return job->room.file_bytes > 3 * live + MIB && live <= job->snapshot.space_bytes;
 }
 
 static enum error_code write_legacy_snapshot(struct job *job, const char *path) {
     uint64_t wanted = legacy_snapshot_bytes(job);
-    if (wanted > job->snapshot_space_bytes) {
+    if (wanted > job->snapshot.space_bytes) {
         return error_set(
             &job->error, ERROR_NOSPACE,
             "not enough disk space for a snapshot of about %llu bytes: only %llu bytes are free",
-            (unsigned long long)wanted, (unsigned long long)job->snapshot_space_bytes);
+            (unsigned long long)wanted, (unsigned long long)job->snapshot.space_bytes);
     }
-    return machine_export_write(job->export, path, &job->error);
+    return machine_export_write(job->snapshot.export, path, &job->error);
 }
 
 /* Returns a temporary path. Files with such names are removed at startup. */
@@ -310,7 +313,7 @@ static char *temporary_path(const struct job *job, const struct machine_options 
                             const char *end) {
     char suffix[64];
     snprintf(suffix, sizeof suffix, SNAPSHOT_SUFFIX "%llu%s",
-             (unsigned long long)job->snapshot_number, end);
+             (unsigned long long)job->snapshot.number, end);
     return files_path_with_suffix(options->path, suffix);
 }
 
@@ -318,17 +321,18 @@ static void run_export(struct job *job, const struct machine_options *options) {
     struct bundle_parts parts = {0};
     bool is_linked = false;
     char *path = temporary_path(job, options, "");
-    if (!job->wants_legacy_format && !is_mostly_deleted(job)) {
-        job->code = machine_export_link(job->export, path, &parts, &is_linked, &job->error);
+    if (!job->snapshot.wants_legacy_format && !is_mostly_deleted(job)) {
+        job->code =
+            machine_export_link(job->snapshot.export, path, &parts, &is_linked, &job->error);
     }
     if (job->code == ERROR_NONE && !is_linked) {
         job->code = write_legacy_snapshot(job, path);
     }
-    machine_export_end(job->export); /* unpins the files */
-    job->export = NULL;
+    machine_export_end(job->snapshot.export); /* unpins the files */
+    job->snapshot.export = NULL;
     if (job->code == ERROR_NONE) {
         job->code =
-            snapshot_file_take(&job->snapshot_file, path, is_linked ? &parts : NULL, &job->error);
+            snapshot_file_take(&job->snapshot.file, path, is_linked ? &parts : NULL, &job->error);
     }
     mem_free(path);
 }
@@ -367,10 +371,10 @@ static void run_install(struct job *job, struct machine **machine,
 }
 
 static void run_make_child(struct job *job, struct machine *machine) {
-    const struct machine_entry entry = {.index = job->entries[0].index,
-                                        .term = job->entries[0].term,
+    const struct machine_entry entry = {.index = job->apply.entries[0].index,
+                                        .term = job->apply.entries[0].term,
                                         .kind = MACHINE_COMMANDS,
-                                        .payload = payload_slice(job->entries[0].payload)};
+                                        .payload = payload_slice(job->apply.entries[0].payload)};
     job->code = machine_make_child(machine, job->path, &entry, &job->error);
 }
 
@@ -420,14 +424,15 @@ static void run_concurrent(struct job *job, struct machine *machine,
         job->code = machine_write_flush(machine, &job->error);
         break;
     case JOB_COMPACT:
-        machine_set_compaction_rate(machine, job->bytes_per_s);
-        job->code = machine_compact(machine, job->is_idle, &job->did_work, &job->error);
+        machine_set_compaction_rate(machine, job->compaction.bytes_per_s);
+        job->code = machine_compact(machine, job->compaction.is_idle, &job->compaction.did_work,
+                                    &job->error);
         break;
     case JOB_COPY_FILE_METADATA:
         job->file_metadata = machine_copy_metadata(machine);
         break;
     case JOB_SCRUB:
-        job->code = machine_scrub(machine, job->scrub, job->export, &job->error);
+        job->code = machine_scrub(machine, job->scrub, job->snapshot.export, &job->error);
         break;
     case JOB_EXPORT:
         run_export(job, options);
@@ -441,7 +446,8 @@ static void run_concurrent(struct job *job, struct machine *machine,
 static void run(struct job *job, struct machine **machine, const struct machine_options *options) {
     switch (job->kind) {
     case JOB_APPLY:
-        machine_record_events(*machine, job->events.limit_bytes > 0 ? &job->events : NULL);
+        machine_record_events(*machine,
+                              job->applied.events.limit_bytes > 0 ? &job->applied.events : NULL);
         machine_count_work(*machine, &job->work);
         run_apply(job, *machine);
         machine_count_work(*machine, NULL);
@@ -502,7 +508,7 @@ void job_run(struct job *job, struct machine **machine, const struct machine_opt
     run(job, machine, options);
     job->has_halted = halts_machine(job, *machine);
     if (job->has_halted) {
-        job->n_done = 0;
+        job->reads.n_done = 0;
     } else if (*machine != NULL) {
         job->state = machine_state(*machine);
         if (job->state.split_steps > steps) {

@@ -51,7 +51,7 @@ struct job_result {
     struct slice project;   /* in the payload of the entry */
     uint64_t running_bytes; /* see limit_result(); 0 for a small result */
     bool is_awaited;        /* this node replies, as the gateway or as the leader */
-    bool is_kept;           /* see job.voters */
+    bool is_kept;           /* see job.apply.voters */
     bool is_remote_pop;     /* see node/router/recent_pops.h */
 };
 
@@ -87,6 +87,67 @@ struct job_digest {
 
 enum { JOB_DIGEST_EVERY = 512 /* entries between two digests */ };
 
+/* The input of JOB_APPLY. JOB_MAKE_CHILD has one entry. */
+struct job_apply {
+    struct job_entry *entries;
+    unsigned n_entries;
+    struct death_watch *watch; /* may be NULL */
+    uint32_t self;             /* this node's ID; results of its own commands are returned */
+    uint64_t boot;             /* restricts those results to the current boot */
+    uint64_t settled;          /* entries up to this index are replays and return no results */
+    uint64_t max_result_bytes; /* per project and gateway; 0 means unlimited */
+    /* Results are retained for gateways not in this set; see outcomes.h. */
+    struct job_voters voters;
+    bool is_on_all_nodes; /* every node has a replica, so few outcomes are needed */
+    int64_t batch_lag_ms; /* of the last batch: see struct command_batch */
+    bool knows_time;      /* wall_offset_ms is valid; see machine_set_wall_offset() */
+    int64_t wall_offset_ms;
+};
+
+/* The output of JOB_APPLY. */
+struct job_applied {
+    struct job_result *results;
+    unsigned n_results;
+    unsigned results_capacity;
+    uint64_t batch_time_ms;       /* largest time among the batches */
+    struct slice project;         /* one command's project; points into its entry */
+    bool several_projects;        /* the commands belong to more than one project */
+    bool has_purge;               /* see machine_entry_is_purge() */
+    struct job_digest digest;     /* its index is 0 if no digest was taken */
+    struct machine_events events; /* set limit_bytes to record events */
+};
+
+/* The input and output of JOB_READ. */
+struct job_reads {
+    struct job_read *items;
+    unsigned count;
+    unsigned capacity;
+    uint64_t min_index; /* in: minimum applied index */
+    /* JOB_READ in: a read of corrupt data gets an error. Otherwise the job ends as if `behind`. */
+    bool is_last_resort;
+    unsigned n_done; /* out: number of reads executed */
+    bool behind;     /* out: read_index is not applied, for lack of disk space */
+};
+
+struct job_compaction {
+    /* JOB_COMPACT in: whether to do optional work, and the rate limit. Out: whether any work was
+     * done. */
+    bool is_idle;
+    uint64_t bytes_per_s;
+    bool did_work;
+};
+
+struct job_snapshot {
+    /* JOB_PIN_SNAPSHOT out, JOB_EXPORT in: owned by the job. */
+    struct machine_export *export;
+    /* JOB_EXPORT in: */
+    uint64_t number;      /* unique within this process; also used by JOB_REMOVE_REPLICA */
+    uint64_t space_bytes; /* disk space that the snapshot may use */
+    bool wants_legacy_format;
+    /* JOB_EXPORT out; owned by the job. */
+    struct snapshot_file *file;
+};
+
 struct job {
     struct list_node link; /* for the queue's own use */
     enum job_kind kind;
@@ -97,40 +158,11 @@ struct job {
     /* JOB_APPLY and JOB_READ measure their work here. The worker thread sets the yield callback. */
     struct machine_work work;
 
-    /* JOB_APPLY in; JOB_MAKE_CHILD has one entry: */
-    struct job_entry *entries;
-    unsigned n_entries;
-    struct death_watch *watch; /* may be NULL */
-    uint32_t self;             /* this node's ID; results of its own commands are returned */
-    uint64_t boot;             /* restricts those results to the current boot */
-    uint64_t reply_term;       /* also return other nodes' results from this term, unless 0 */
-    uint64_t settled;          /* entries up to this index are replays and return no results */
-    uint64_t max_result_bytes; /* per project and gateway; 0 means unlimited */
-    /* Results are retained for gateways not in this set; see outcomes.h. */
-    struct job_voters voters;
-    bool is_on_all_nodes; /* every node has a replica, so few outcomes are needed */
-    int64_t batch_lag_ms; /* of the last batch: see struct command_batch */
-    bool knows_time;      /* wall_offset_ms is valid; see machine_set_wall_offset() */
-    int64_t wall_offset_ms;
-    /* JOB_APPLY out: */
-    struct job_result *results;
-    unsigned n_results;
-    unsigned results_capacity;
-    uint64_t batch_time_ms;       /* largest time among the batches */
-    struct slice project;         /* one command's project; points into its entry */
-    bool several_projects;        /* the commands belong to more than one project */
-    bool has_purge;               /* see machine_entry_is_purge() */
-    struct job_digest digest;     /* its index is 0 if no digest was taken */
-    struct machine_events events; /* set limit_bytes to record events */
-
-    /* JOB_READ in and out; a leader also sets `reply_term`: */
-    struct job_read *reads;
-    unsigned n_reads;
-    unsigned reads_capacity;
-    uint64_t time_ms;    /* in: see machine_set_read_time() */
-    uint64_t read_index; /* in: minimum applied index */
-    unsigned n_done;     /* out: number of reads executed */
-    bool behind;         /* out: read_index is not applied, for lack of disk space */
+    struct job_apply apply;
+    uint64_t reply_term; /* a leader's term, or 0; JOB_APPLY also returns its forwarded results */
+    struct job_applied applied;
+    struct job_reads reads;
+    uint64_t time_ms; /* JOB_READ in: see machine_set_read_time() */
 
     /* JOB_PLAN_PURGE in, with `time_ms`, and out. */
     bool restarts;
@@ -142,14 +174,8 @@ struct job {
     /* JOB_WRITE_FLUSH in: how long the flush may be throttled. */
     uint64_t throttle_ms;
 
-    /* JOB_COMPACT in: whether to do optional work, and the rate limit. Out: whether any work was
-     * done. */
-    bool is_idle;
-    uint64_t bytes_per_s;
-    bool did_work;
+    struct job_compaction compaction;
 
-    /* JOB_READ in: a read of corrupt data gets an error. Otherwise the job ends as if `behind`. */
-    bool is_last_resort;
     /* JOB_SCRUB in and out; borrowed. */
     struct scrub_cursor *scrub;
     /* JOB_INSTALL in: if not 0, the old files are kept; see quarantine_dir_add(). */
@@ -170,14 +196,7 @@ struct job {
     /* JOB_COPY_FILE_METADATA out, JOB_OPEN_CHILD in; owned by the job. */
     struct lsm_metadata *file_metadata;
 
-    /* JOB_PIN_SNAPSHOT out, JOB_EXPORT in: owned by the job. */
-    struct machine_export *export;
-    /* JOB_EXPORT in: */
-    uint64_t snapshot_number;      /* unique within this process; also used by JOB_REMOVE_REPLICA */
-    uint64_t snapshot_space_bytes; /* disk space that the snapshot may use */
-    bool wants_legacy_format;
-    /* JOB_EXPORT out; owned by the job. */
-    struct snapshot_file *snapshot_file;
+    struct job_snapshot snapshot;
 
     /* All, out: */
     enum error_code code;
@@ -201,8 +220,8 @@ void job_free(struct job *job);
 
 /* Returns NULL if the job does not have the entry. */
 static inline const struct job_entry *job_find_entry(const struct job *job, uint64_t index) {
-    uint64_t at = index - job->entries[0].index;
-    return at < job->n_entries ? &job->entries[at] : NULL;
+    uint64_t at = index - job->apply.entries[0].index;
+    return at < job->apply.n_entries ? &job->apply.entries[at] : NULL;
 }
 
 /* Adds a read that must see the entry `index`. The job must not have been submitted yet. */

@@ -181,12 +181,12 @@ static void run_unless_halted(struct workers *workers, struct job *job) {
         job->has_halted = true;
         return;
     }
-    if (job->watch != NULL) {
-        death_watch_begin(job->watch, job);
+    if (job->apply.watch != NULL) {
+        death_watch_begin(job->apply.watch, job);
     }
     job_run(job, &workers->machines[job->shard], &workers->options[job->shard]);
-    if (job->watch != NULL) {
-        death_watch_end(job->watch);
+    if (job->apply.watch != NULL) {
+        death_watch_end(job->apply.watch);
     }
     if (job->has_halted || job_replaces_state(job->kind)) {
         jobs->is_halted = job->has_halted;
@@ -287,12 +287,12 @@ static void yield_to_other_shards(void *data) {
 static uint64_t estimate_ordinary_us(const struct job *job) {
     enum { BYTES_PER_US = 8 };
     uint64_t bytes = 0;
-    for (unsigned i = 0; i < job->n_entries; i++) {
-        const struct job_entry *entry = &job->entries[i];
+    for (unsigned i = 0; i < job->apply.n_entries; i++) {
+        const struct job_entry *entry = &job->apply.entries[i];
         bytes += entry->kind == MACHINE_COMMANDS ? entry->payload->size : 0;
     }
-    for (unsigned i = 0; i < job->n_done; i++) {
-        bytes += job->reads[i].command.size;
+    for (unsigned i = 0; i < job->reads.n_done; i++) {
+        bytes += job->reads.items[i].command.size;
     }
     return bytes / BYTES_PER_US;
 }
@@ -443,7 +443,7 @@ static void on_woken(void *data) {
     for (unsigned i = 0; i < COMPLETIONS_PER_ITERATION && results < RESULTS_PER_ITERATION &&
                          (job = take_completed_job(workers)) != NULL;
          i++) {
-        results += job->n_results + job->n_done;
+        results += job->applied.n_results + job->reads.n_done;
         workers->jobs[job->shard].n_dispatched--;
         workers->jobs[job->shard].has_heavy = false;
         (job->kind == JOB_INSTALL ? begin_install : end_job)(workers, job);
@@ -682,11 +682,11 @@ void workers_submit(struct workers *workers, struct job *job) {
  * budget. */
 static size_t inline_cost(const struct job *job) {
     size_t size = job->kind == JOB_APPLY || job->kind == JOB_READ ? 0 : INLINE_DURING_IO_BYTES + 1;
-    for (unsigned i = 0; i < job->n_entries && size <= INLINE_DURING_IO_BYTES; i++) {
-        size += job->entries[i].payload->size;
+    for (unsigned i = 0; i < job->apply.n_entries && size <= INLINE_DURING_IO_BYTES; i++) {
+        size += job->apply.entries[i].payload->size;
     }
-    for (unsigned i = 0; i < job->n_reads && size <= INLINE_DURING_IO_BYTES; i++) {
-        size_t read = job->reads[i].command.size; /* can be large for a multi-key read */
+    for (unsigned i = 0; i < job->reads.count && size <= INLINE_DURING_IO_BYTES; i++) {
+        size_t read = job->reads.items[i].command.size; /* can be large for a multi-key read */
         size += read > READ_COST_MIN_BYTES ? read : READ_COST_MIN_BYTES;
     }
     return size;
@@ -694,18 +694,19 @@ static size_t inline_cost(const struct job *job) {
 
 /* Returns true if the job needs no disk I/O. */
 static bool needs_memory_only(const struct job *job, const struct machine *machine) {
-    for (unsigned i = 0; i < job->n_entries; i++) {
-        if (job->entries[i].kind != MACHINE_COMMANDS ||
-            !machine_changes_memory_only(machine, payload_slice(job->entries[i].payload))) {
+    for (unsigned i = 0; i < job->apply.n_entries; i++) {
+        if (job->apply.entries[i].kind != MACHINE_COMMANDS ||
+            !machine_changes_memory_only(machine, payload_slice(job->apply.entries[i].payload))) {
             return false;
         }
     }
     struct slice reads[INLINE_DURING_IO_BYTES / READ_COST_MIN_BYTES];
-    ASSERT(job->n_reads <= INLINE_DURING_IO_BYTES / READ_COST_MIN_BYTES); /* see inline_cost() */
-    for (unsigned i = 0; i < job->n_reads; i++) {
-        reads[i] = job->reads[i].command;
+    ASSERT(job->reads.count <=
+           INLINE_DURING_IO_BYTES / READ_COST_MIN_BYTES); /* see inline_cost() */
+    for (unsigned i = 0; i < job->reads.count; i++) {
+        reads[i] = job->reads.items[i].command;
     }
-    return machine_reads_memory_only(machine, reads, job->n_reads);
+    return machine_reads_memory_only(machine, reads, job->reads.count);
 }
 
 /* Returns true if all waiting jobs can run inline. Checks the sizes first, because looking up rows

@@ -122,10 +122,10 @@ BUGS: dict[str, tuple[str, ...]] = {
     "script-after-fence": (
         "a leader proposes what a script did although its origin sends it again",
         "scenario/before_a_fence", "node/router/router_scripts.c",
-        "    bool wanted = script->ticket >= route->valid_from;\n",
+        "    bool wanted = script->ticket >= route->scripts.valid_from;\n",
         "    bool wanted = true;\n",
-        "        wanted = wanted && (route->fenced[i].node != script->request_id.node ||\n"
-        "                            script->ticket >= route->fenced[i].valid_from);\n",
+        "        wanted = wanted && (route->scripts.fenced[i].node != script->request_id.node ||\n"
+        "                            script->ticket >= route->scripts.fenced[i].valid_from);\n",
         "        wanted = wanted || script->ticket > 0;\n"),
     "apply-twice": (
         "the last entry is applied again after a restart", "node/machine/persist/load.c",
@@ -384,8 +384,9 @@ BUGS: dict[str, tuple[str, ...]] = {
     "maxstale-ignored": (
         "a bounded read is answered however old the replica is",
         "scenario/how_old", "node/router/router_local.c",
-        "           (route->fresh_ms == 0 || now_ms > route->fresh_ms + op->max_stale_ms);\n",
-        "           now_ms == 0 && route->fresh_ms == 0;\n"),
+        "           (route->local.fresh_ms == 0 || "
+        "now_ms > route->local.fresh_ms + op->max_stale_ms);\n",
+        "           now_ms == 0 && route->local.fresh_ms == 0;\n"),
     "level-too-soon": (
         "a new feature level is used a while after the first upgrade, not the last one",
         "node/cluster/upgrade/controller.c",
@@ -670,7 +671,7 @@ BUGS: dict[str, tuple[str, ...]] = {
     "merges-hurry": (
         "merges run at full speed beside a few writes",
         "scenario/merges_take_their_time", "node/worker/jobs.c",
-        "        machine_set_compaction_rate(machine, job->bytes_per_s);\n", ""),
+        "        machine_set_compaction_rate(machine, job->compaction.bytes_per_s);\n", ""),
     "parent-keeps-writing": (
         "a parent carries out writes for projects that it has given away",
         "scenario/pipelined_writes_keep", "node/machine/catalog/access.c",

@@ -192,7 +192,7 @@ static void receive_poll(struct relay *relay, unsigned shard, const struct feed_
 void relay_on_applied(struct relay *relay, unsigned shard, const struct shard_event *event) {
     struct relay_shard *state = &relay->states[shard];
     uint64_t now_ms = clock_monotonic_ms();
-    uint64_t before = event->job != NULL ? event->job->entries[0].index - 1 : event->index;
+    uint64_t before = event->job != NULL ? event->job->apply.entries[0].index - 1 : event->index;
     state->replica_index = event->index;
     split_feeds_before_index(relay, shard, event->job != NULL ? event->index : event->index + 1);
     if (!state->is_following) {
@@ -200,7 +200,8 @@ void relay_on_applied(struct relay *relay, unsigned shard, const struct shard_ev
     }
     uint64_t has = feed_index(relay->feed, shard);
     if (event->job != NULL && before <= has && has < event->index) {
-        feed_add_applied_events(relay->feed, shard, &event->job->events, event->index, now_ms);
+        feed_add_applied_events(relay->feed, shard, &event->job->applied.events, event->index,
+                                now_ms);
     }
     split_feeds_if_due(relay, now_ms);
     if (state->n_polls > 0) {

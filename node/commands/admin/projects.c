@@ -109,7 +109,7 @@ void verb_project_begin_export(struct call *call) {
         call_submit(call, &command, NULL, 0);
         return;
     }
-    struct submission submission = {.command = &command, .level = call->session->consistency};
+    struct submission submission = {.command = &command, .level = call->session->consistency.level};
     call_submit_as(call, &submission);
 }
 
@@ -146,7 +146,7 @@ void verb_project_databases(struct call *call) {
         command_for(call, COMMAND_PROJECT_INFO, session_project(call->session));
     struct call_step *step = mem_zalloc(1, sizeof *step);
     step->done = write_databases;
-    step->is_eventual = call->session->consistency == READ_EVENTUAL;
+    step->is_eventual = call->session->consistency.level == READ_EVENTUAL;
     call_step_prepare(step, call->session, &command, NULL, 0);
     call_submit_step(call, step);
 }

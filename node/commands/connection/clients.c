@@ -25,13 +25,13 @@ static void put_project(struct buffer *out, struct slice name) {
 /* Some clients fail if one of Redis's memory fields is missing. Only the total size of the
  * input is tracked. */
 static void describe_memory(struct buffer *out, const struct session *session) {
-    size_t replies = session->unsent + session->queued;
+    size_t replies = session->replies.unsent + session->replies.queued;
     buffer_printf(out,
                   "qbuf=%zu qbuf-free=0 argv-mem=0 multi-mem=%zu rbs=0 rbp=0 obl=0 oll=%u omem=%zu "
                   "tot-mem=%zu events=r ",
-                  session->input_memory, transaction_memory(&session->transaction),
-                  session->reads + session->writes, replies,
-                  sizeof *session + session->input_memory + replies);
+                  session->input.memory, transaction_memory(&session->transaction),
+                  session->ops.reads + session->ops.writes, replies,
+                  sizeof *session + session->input.memory + replies);
 }
 
 /* Returns the name of the connection's role, as used in docs/commands.md. */
@@ -61,7 +61,7 @@ static void describe_session(struct buffer *out, const struct session *session, 
         subscriptions_count(session, CHANNEL_SHARDED), transaction->n_watched);
     describe_memory(out, session);
     buffer_printf(out, "ops=%u cmd=%s redir=-1 resp=%d fd=-1 lib-name= lib-ver= access=%s ",
-                  session->reads + session->writes,
+                  session->ops.reads + session->ops.writes,
                   session->last_verb != NULL ? session->last_verb->name : "NULL", session->version,
                   access_name(&session->access));
     if (session->access.credential_id != 0) {

@@ -161,8 +161,8 @@ void verb_client_reply(struct call *call) {
         call_error(call, "ERR", "CLIENT REPLY is not available over HTTP");
         return;
     }
-    bool is_off = mode == 1 || session->reply_mode == REPLIES_OFF;
-    session->reply_mode = mode == 0 ? REPLIES_ON : is_off ? REPLIES_OFF : REPLIES_SKIP_NEXT;
-    session->is_silent = mode != 0;
+    bool is_off = mode == 1 || session->replies.mode == REPLIES_OFF;
+    session->replies.mode = mode == 0 ? REPLIES_ON : is_off ? REPLIES_OFF : REPLIES_SKIP_NEXT;
+    session->replies.is_silent = mode != 0;
     call_ok(call);
 }

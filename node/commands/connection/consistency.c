@@ -8,8 +8,8 @@
 #include "protocol/resp.h"
 
 static void set_level(struct call *call, enum read_level level, uint64_t max_stale_ms) {
-    call->session->consistency = level;
-    call->session->max_stale_ms = max_stale_ms;
+    call->session->consistency.level = level;
+    call->session->consistency.max_stale_ms = max_stale_ms;
     call_ok(call);
 }
 
@@ -69,7 +69,7 @@ static void set_eventual(struct call *call) {
 static void reply_with_level(struct call *call) {
     const struct session *session = call->session;
     char text[64];
-    switch (session->consistency) {
+    switch (session->consistency.level) {
     case READ_LINEARIZABLE:
         snprintf(text, sizeof text, "LINEARIZABLE");
         break;
@@ -77,9 +77,9 @@ static void reply_with_level(struct call *call) {
         snprintf(text, sizeof text, "SESSION");
         break;
     case READ_EVENTUAL:
-        if (session->max_stale_ms > 0) {
+        if (session->consistency.max_stale_ms > 0) {
             snprintf(text, sizeof text, "EVENTUAL MAXSTALE %llu",
-                     (unsigned long long)session->max_stale_ms);
+                     (unsigned long long)session->consistency.max_stale_ms);
         } else {
             snprintf(text, sizeof text, "EVENTUAL");
         }

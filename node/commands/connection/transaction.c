@@ -22,7 +22,7 @@ void verb_multi(struct call *call) {
         call_error(call, "ERR", "MULTI calls can not be nested");
         return;
     }
-    if (call->session->reads + call->session->writes == 0) {
+    if (call->session->ops.reads + call->session->ops.writes == 0) {
         call->session->transaction.has_dry_run = false;
     }
     transaction_open(&call->session->transaction);
@@ -69,7 +69,7 @@ static void submit_transaction(struct call *call) {
     struct submission submission = {
         .command = &command,
         /* A lagging replica cannot validate the watched versions. */
-        .level = transaction->n_watched > 0 ? READ_LINEARIZABLE : session->consistency,
+        .level = transaction->n_watched > 0 ? READ_LINEARIZABLE : session->consistency.level,
         .is_exec = true,
         .settle = transaction->sets_name ? set_queued_name : NULL,
         .plan = transaction->plan,

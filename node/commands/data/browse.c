@@ -39,7 +39,7 @@ static bool parse_options(struct call *call, struct browse_options *options) {
 /* ---- fallback for a leader whose release lacks BROWSE ---- */
 
 static bool may_have_old_leader(const struct session *session) {
-    return session->consistency == READ_LINEARIZABLE &&
+    return session->consistency.level == READ_LINEARIZABLE &&
            !session_has_level(session, MACHINE_LEVEL_2) && session_status(session)->n_nodes > 1;
 }
 

@@ -57,7 +57,7 @@ static bool may_leave_database(struct call *call) {
 static bool check_select_level(struct call *call) {
     bool has_level;
     if (!check_level_5(call, &has_level)) {
-        call->session->closing = call->session->awaited_level == 0;
+        call->session->closing = call->session->pending.awaited_level == 0;
         return false;
     }
     return has_level || call_check_level(call, MACHINE_LEVEL_5);

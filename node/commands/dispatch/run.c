@@ -167,7 +167,7 @@ static void queue(struct call *call, const struct verb *leaf) {
  * changes after that, EXEC is forwarded. */
 static bool redirect(struct call *call, const struct verb *verb) {
     bool needs_leader =
-        (verb->flags & VERB_WRITE) != 0 || call->session->consistency == READ_LINEARIZABLE;
+        (verb->flags & VERB_WRITE) != 0 || call->session->consistency.level == READ_LINEARIZABLE;
     return verb_has_keys(verb) && call_redirect(call, needs_leader);
 }
 

@@ -128,8 +128,8 @@ static void start_session(struct tunnel *tunnel) {
     list_push(&bridge->live, &tunnel->live);
     tunnel->session = session_new(bridge->sessions, tunnel->peer, "http", mark, tunnel);
     tunnel->session->is_http = true;
-    tunnel->session->is_one_request = tunnel->is_one_request;
-    tunnel->session->is_connection_exempt = tunnel->is_connection_exempt;
+    tunnel->session->usage.is_one_request = tunnel->is_one_request;
+    tunnel->session->usage.is_connection_exempt = tunnel->is_connection_exempt;
     tunnel->session->redirect = false; /* HTTP clients cannot follow -MOVED */
     apply_identity(tunnel->session, &tunnel->who);
 }

@@ -169,7 +169,7 @@ static void run_verb(struct stage *stage, const struct verb *verb, const struct 
     struct session *session = stage->session;
     struct call call = {.session = session, .argc = argc, .argv = argv};
     session->version = version;
-    session->answered = false;
+    session->replies.answered = false;
     stage->host.stats.commands++; /* seeds random commands */
     verb_run(&call, verb);
     call_end(session);

@@ -179,7 +179,7 @@ bool consumer_awaits_delivery(const struct session *session) {
 }
 
 bool consumer_delays_quit(const struct session *session) {
-    return session->closing && !session->is_silent && !session->is_http &&
+    return session->closing && !session->replies.is_silent && !session->is_http &&
            !list_empty(&session->consumer->sent) && session->last_verb != NULL &&
            strcmp(session->last_verb->name, "quit") == 0;
 }
@@ -205,8 +205,8 @@ void consumer_on_reply(struct session *session) {
     struct consumer *consumer = session->consumer;
     ASSERT(!list_empty(&consumer->queued));
     struct open_receipt *receipt = LIST_ENTRY(consumer->queued.next, struct open_receipt, link);
-    receipt->end = consumer->sent_bytes + session->unsent;
-    receipt->is_pipelined = session->has_pending || !resp_parser_is_idle(session->parser);
+    receipt->end = consumer->sent_bytes + session->replies.unsent;
+    receipt->is_pipelined = session->pending.exists || !resp_parser_is_idle(session->input.parser);
     list_move(&consumer->unsent, &receipt->link);
     consumer_on_sent(session, 0); /* CLIENT REPLY may have suppressed the reply. */
 }

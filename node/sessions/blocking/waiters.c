@@ -46,7 +46,7 @@ static void join_queues(struct waiter *waiter, const struct slice *args) {
         waiter->memory += sizeof *entry + wait_queue_join(entry, buffer_slice(&encoded));
     }
     buffer_free(&encoded);
-    waiter->project_key = waiter->session->project_key;
+    waiter->project_key = waiter->session->usage.project_key;
     session_limits_charge_pubsub(waiter->session, waiter->project_key, (int64_t)waiter->memory);
 }
 
@@ -60,7 +60,7 @@ static void detach(struct waiter *waiter) {
     list_remove(&waiter->ready);
     timers_stop(&waiter->waiters->timers, &waiter->timer);
     waiter->waiters->n_blocked -= waiter->is_blocked;
-    meter_count_blocked(waiter->session->meter, -(int)waiter->is_blocked);
+    meter_count_blocked(waiter->session->usage.meter, -(int)waiter->is_blocked);
     session_limits_charge_pubsub(waiter->session, waiter->project_key, -(int64_t)waiter->memory);
     waiter->session->waiter = NULL;
     waiter->session = NULL;
@@ -204,7 +204,7 @@ static bool take_probes(struct waiter *waiter, const struct result *result) {
 
 static void mark_blocked(struct waiter *waiter) {
     waiter->waiters->n_blocked += !waiter->is_blocked;
-    meter_count_blocked(waiter->session->meter, !waiter->is_blocked);
+    meter_count_blocked(waiter->session->usage.meter, !waiter->is_blocked);
     waiter->is_blocked = true;
 }
 
@@ -427,7 +427,7 @@ void waiter_start(struct call *call, const struct command *attempt, const struct
         prepare_first(waiter, command_is_write(attempt->kind));
     }
     session->waiter = waiter;
-    session->closing |= session->input_ended;
+    session->closing |= session->input.has_ended;
     call_submit_step(call, &waiter->step);
 }
 

@@ -91,7 +91,7 @@ static inline bool waiter_is_paused(const struct waiter *waiter) {
 /* A stopping node that is already closing its connections leaves no time for a follow-up. */
 static inline bool waiter_has_lost_client(const struct waiter *waiter) {
     const struct session *session = waiter->session;
-    return session == NULL || session->input_ended ||
+    return session == NULL || session->input.has_ended ||
            (session->closing && waiter->waiters->is_stopping);
 }
 

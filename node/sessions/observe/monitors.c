@@ -152,7 +152,7 @@ static void on_collected(struct op *op, struct result *result) {
     if (monitor->session == NULL || result->kind != RESULT_BULK) {
         return;
     }
-    size_t backlog = monitor->session->unsent + monitor->lines.size;
+    size_t backlog = monitor->session->replies.unsent + monitor->lines.size;
     enum tap_status status = take_answers(monitor, result);
     monitor->poll_ms = monitor->lines.size > 0 ? now_ms : now_ms + QUIET_POLL_MS;
     if (status != TAP_OK || backlog >= monitor->host->limits.max_output) {

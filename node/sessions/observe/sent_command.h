@@ -14,8 +14,8 @@ struct sent_command sent_command_unwrap(struct sent_command once);
 
 /* Returns the session's pending command, without a prefix of ONCE. */
 static inline struct sent_command sent_command_of(const struct session *session) {
-    const struct sent_command sent = {session->pending_leaf_verb, session->pending.argc,
-                                      session->pending.argv};
+    const struct sent_command sent = {session->pending.leaf_verb, session->pending.command.argc,
+                                      session->pending.command.argv};
     return sent.verb != NULL && sent.verb->operation == COMMAND_ONCE ? sent_command_unwrap(sent)
                                                                      : sent;
 }
@@ -34,10 +34,10 @@ void sent_command_copy_words(struct buffer *copy, struct sent_command sent);
 /* Appends a copy of the pending command, and returns its verb. */
 static inline const struct verb *sent_command_copy(struct buffer *copy,
                                                    const struct session *session, bool is_in_once) {
-    struct slice wire = session->pending.wire;
+    struct slice wire = session->pending.command.wire;
     if (wire.size > 0 && wire.size <= SENT_WORD_BYTES && !is_in_once) {
         buffer_append_slice(copy, wire);
-        return session->pending_leaf_verb;
+        return session->pending.leaf_verb;
     }
     const struct sent_command sent = sent_command_of(session);
     sent_command_copy_words(copy, sent);

@@ -68,7 +68,7 @@ struct subscriptions *subscriptions_of(struct session *session) {
 bool subscriptions_may_push(const struct session *session) {
     size_t limit = session->host->limits.max_output;
     limit = limit < SUBSCRIPTIONS_UNSENT_BYTES ? limit : SUBSCRIPTIONS_UNSENT_BYTES;
-    return session->unsent + session->queued < limit;
+    return session->replies.unsent + session->replies.queued < limit;
 }
 
 /* Delivery costs the product of events, subscribers and patterns. Once all sessions together have
@@ -355,7 +355,7 @@ static struct subscriber *new_subscriber(struct session *session) {
     list_init(&subscriber->requested);
     list_init(&subscriber->unrequested);
     buffer_append_slice(&subscriber->project, session_project(session));
-    subscriber->project_key = session->project_key;
+    subscriber->project_key = session->usage.project_key;
     subscriber->token = session_access_token(&session->access);
     charge_subscriber(subscriber, sizeof *subscriber + subscriber->project.size);
     list_push(&session->subscriptions->subscribers, &subscriber->link);
@@ -474,7 +474,7 @@ bool subscriptions_reserve(struct session *session, enum channel_kind kind,
     if (count > SUBSCRIPTIONS_MAX || bytes > SUBSCRIPTIONS_BYTES) {
         return false;
     }
-    take_charge(session, &subscriptions->reservation, session->project_key, cost);
+    take_charge(session, &subscriptions->reservation, session->usage.project_key, cost);
     return true;
 }
 

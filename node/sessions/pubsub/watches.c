@@ -158,7 +158,7 @@ enum watch_start subscriptions_watch(struct session *session, struct slice prefi
     buffer_append_slice(&watch->prefix, prefix);
     feed_interest_add(&watch->reader, &watch->interest, (struct feed_topic){FEED_KEYS, prefix},
                       true);
-    watch->project_key = session->project_key;
+    watch->project_key = session->usage.project_key;
     count_watch(watch, 1);
     watch->start = *index;
     watch->settled = *index;

@@ -44,10 +44,10 @@ static void note_end(struct job *job) {
     EXPECT(n_ended + 1 < sizeof ended);
     ended[n_ended++] = job->code == ERROR_NONE ? *(const char *)job->data : '!';
     ended[n_ended] = '\0';
-    if (job->n_done > 0) {
-        const struct buffer *values = &job->reads[0].result.data;
+    if (job->reads.n_done > 0) {
+        const struct buffer *values = &job->reads.items[0].result.data;
         read_last = values->data[values->size - 1];
-        result_free(&job->reads[0].result);
+        result_free(&job->reads.items[0].result);
     }
     job_free(job);
 }
@@ -64,12 +64,12 @@ static void submit_sets(char *name, unsigned from, unsigned to) {
         batch_set(&f.batch, "p", slice_of(key), slice_make(value, size), 0, COMMAND_EXPIRY_NONE, 0);
     }
     struct job *job = job_new(JOB_APPLY, 0, note_end, name);
-    job->entries = mem_alloc(sizeof *job->entries);
-    job->entries[0] = (struct job_entry){.index = ++applied,
-                                         .term = 1,
-                                         .kind = MACHINE_COMMANDS,
-                                         .payload = payload_copy(buffer_slice(&f.batch))};
-    job->n_entries = 1;
+    job->apply.entries = mem_alloc(sizeof *job->apply.entries);
+    job->apply.entries[0] = (struct job_entry){.index = ++applied,
+                                               .term = 1,
+                                               .kind = MACHINE_COMMANDS,
+                                               .payload = payload_copy(buffer_slice(&f.batch))};
+    job->apply.n_entries = 1;
     workers_submit(workers, job);
 }
 

@@ -76,8 +76,9 @@ static unsigned count_batched(uint64_t sync_ns) {
         (void)continue_writing();
         run_for_ms(1);
         for (unsigned i = 0; i < 3 * SHARDS && ms >= 200; i++) {
-            writes +=
-                cluster_node(1 + i / SHARDS)->server->router->routes[i % SHARDS].batch_commands;
+            writes += cluster_node(1 + i / SHARDS)
+                          ->server->router->routes[i % SHARDS]
+                          .lead.batch_commands;
         }
     }
     return writes;

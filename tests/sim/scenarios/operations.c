@@ -78,7 +78,7 @@ SCENARIO(writes_gather_behind_others) {
     }
     run_for_ms(2 * ROUTER_BATCH_WAIT_MS);
     EXPECT(last_of(leader) > before + 1 && last_of(leader) < before + MANY / 3);
-    EXPECT(leader->server->router->routes[0].batch.size == 0);
+    EXPECT(leader->server->router->routes[0].lead.batch.size == 0);
     partition_network(0);
     expect_all_ok(conn, MANY);
 }
@@ -416,7 +416,7 @@ SCENARIO(a_gathering_write_is_late) {
     struct conn *conn = conn_open(leader->id);
     conn_send(conn, "SET late value");
     run_for_ms(2);
-    EXPECT(leader->server->router->routes[0].batch_commands == 1);
+    EXPECT(leader->server->router->routes[0].lead.batch_commands == 1);
     process_pause(leader->process, (TIMEOUT_MS + 1000) * SIM_MS);
     EXPECT(text_starts_with(conn_next_reply(conn), "UNCERTAIN"));
 }

@@ -126,8 +126,8 @@ SCENARIO(a_gateway_that_loses_its_replica_does_not_throttle_copies) {
     /* The write must stay in flight for long enough to be observed. */
     net_path(gateway->id, leader_of(SHARD)->id)->propagation_ns = 50 * SIM_MS;
     conn_send(conn, "APPEND small x");
-    UNTIL(route->window_ops > 0);
-    EXPECT(route->window_bytes < FAIR_QUEUE_OP_BYTES + 256);
+    UNTIL(route->window.ops > 0);
+    EXPECT(route->window.bytes < FAIR_QUEUE_OP_BYTES + 256);
     EXPECT_NEXT("1", conn);
 }
 

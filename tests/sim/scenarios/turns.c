@@ -98,7 +98,7 @@ SCENARIO(a_flood_beside_another_shard) {
                 kernel_run_until(kernel_now() + 20 * SIM_US);
             }
             EXPECT(is_alone == 0 ? most <= 6 : most > 6);
-            EXPECT(router->routes[0].window_ops + router->routes[1].window_ops == 0);
+            EXPECT(router->routes[0].window.ops + router->routes[1].window.ops == 0);
         }
     }
 }
@@ -179,8 +179,8 @@ static void expect_cheap_copies(struct conn *conn, const struct route *route) {
     for (unsigned i = 0; i < MANY; i++) {
         conn_send(conn, "SETRANGE small 0 value");
     }
-    UNTIL(route->window_ops > 0);
-    EXPECT(route->window_bytes / route->window_ops < FAIR_QUEUE_OP_BYTES + 256);
+    UNTIL(route->window.ops > 0);
+    EXPECT(route->window.bytes / route->window.ops < FAIR_QUEUE_OP_BYTES + 256);
     for (unsigned i = 0; i < MANY; i++) {
         EXPECT_NEXT("5", conn);
     }
@@ -202,10 +202,10 @@ SCENARIO(renames_of_large_values_fill_the_window) {
         for (unsigned i = 0; i < MANY; i++) {
             conn_send(loud, "RENAME %s", i % 2 == 0 ? "a b" : "b a");
         }
-        UNTIL(route->window_ops > 0);
+        UNTIL(route->window.ops > 0);
         /* The estimate from the SET is half the cost of a RENAME, which also reads the value. */
         const unsigned window = (8 << 20) / sizeof value;
-        EXPECT(route->window_ops <= window);
+        EXPECT(route->window.ops <= window);
         EXPECT_OF("OK", quiet, "SET key value");
         EXPECT(conn_unread_replies(loud) <= window + ROUTER_WINDOW_MIN_OPS);
         for (unsigned i = 0; i < MANY; i++) {
@@ -214,7 +214,7 @@ SCENARIO(renames_of_large_values_fill_the_window) {
         for (unsigned i = 0; i < MANY; i++) {
             EXPECT_OF("5", loud, "SETRANGE small 0 value");
         }
-        EXPECT(route->window_bytes == 0);
+        EXPECT(route->window.bytes == 0);
         expect_cheap_copies(loud, route);
     }
 }
@@ -243,7 +243,7 @@ struct race {
 
 static void race_job_done(struct job *job) {
     struct race *race = job->data;
-    EXPECT((job->n_reads > 0) == (race->n_done == SHORT_JOBS));
+    EXPECT((job->reads.count > 0) == (race->n_done == SHORT_JOBS));
     race->n_done++;
     job_free(job);
 }

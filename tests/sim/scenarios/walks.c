@@ -158,8 +158,8 @@ struct crowd {
 
 static void crowd_done(struct job *job) {
     struct crowd *crowd = job->data;
-    for (unsigned i = 0; i < job->n_done; i++) {
-        crowd->n_answered += !job->reads[i].has_paused;
+    for (unsigned i = 0; i < job->reads.n_done; i++) {
+        crowd->n_answered += !job->reads.items[i].has_paused;
     }
     job_free(job);
 }

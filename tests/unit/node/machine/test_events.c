@@ -362,16 +362,17 @@ TEST_WITH(job, setup, teardown) {
         begin(r, START_MS);
         add_set(r, "p", i == 0 ? "told" : "untold");
         struct job *job = job_new(JOB_APPLY, 0, NULL, NULL);
-        job->entries = mem_zalloc(1, sizeof *job->entries);
-        job->n_entries = 1;
-        job->entries[0] = (struct job_entry){.index = i + 1,
-                                             .term = 1,
-                                             .kind = MACHINE_COMMANDS,
-                                             .payload = payload_copy(buffer_slice(&r->f.batch))};
-        job->events.limit_bytes = i == 0 ? 4096 : 0;
+        job->apply.entries = mem_zalloc(1, sizeof *job->apply.entries);
+        job->apply.n_entries = 1;
+        job->apply.entries[0] =
+            (struct job_entry){.index = i + 1,
+                               .term = 1,
+                               .kind = MACHINE_COMMANDS,
+                               .payload = payload_copy(buffer_slice(&r->f.batch))};
+        job->applied.events.limit_bytes = i == 0 ? 4096 : 0;
         job_run(job, &r->f.machine, &r->f.options);
         assert_int_equal(job->code, ERROR_NONE);
-        assert_string_equal(listing(&job->events), i == 0 ? "1 p set told\n" : "");
+        assert_string_equal(listing(&job->applied.events), i == 0 ? "1 p set told\n" : "");
         job_free(job);
     }
 }

@@ -35,9 +35,9 @@ static void apply(uint32_t node, uint64_t sequence, size_t size) {
         buffer_put_u8(&result.result.data, 'x');
     }
     const struct job job = {.shard = 1,
-                            .voters = t.voters,
-                            .results = &result,
-                            .n_results = 1,
+                            .apply.voters = t.voters,
+                            .applied.results = &result,
+                            .applied.n_results = 1,
                             .state = {.applied_index = t.index, .applied_term = TERM}};
     outcomes_cache_results(t.outcomes, &job, t.now_ms);
     result_free(&result.result);

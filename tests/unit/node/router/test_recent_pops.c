@@ -10,7 +10,7 @@ static void add(struct recent_pops *pops, uint32_t node, uint64_t sequence, size
     for (size_t i = 0; i < size; i++) {
         buffer_put_u8(&result.result.data, 'x');
     }
-    recent_pops_add(pops, &(struct job){.results = &result, .n_results = 1});
+    recent_pops_add(pops, &(struct job){.applied.results = &result, .applied.n_results = 1});
     result_free(&result.result);
 }
 

@@ -42,8 +42,8 @@ static int setup(void **state) {
     command_batch_add(&batch, (struct gateway_request_id){0}, buffer_slice(&command));
     const struct job_entry entry = {7, 1, MACHINE_COMMANDS, payload_copy(buffer_slice(&batch))};
     job = job_new(JOB_APPLY, 0, NULL, NULL);
-    job->entries = mem_dup(&entry, sizeof entry);
-    job->n_entries = 1;
+    job->apply.entries = mem_dup(&entry, sizeof entry);
+    job->apply.n_entries = 1;
     job->work.index = 7;
     job->work.operation = 1;
     buffer_free(&command);
@@ -106,7 +106,7 @@ TEST_WITH(each_kill_for_memory_counts_once_against_its_entry, setup, teardown) {
     put("proc/vmstat", "oom_kill 5\n");
     assert_int_equal(deaths_at_restart(), 1);
     assert_int_equal(deaths_at_restart(), 1);
-    job->work.index = ++job->entries[0].index;
+    job->work.index = ++job->apply.entries[0].index;
     for (unsigned deaths = 1; deaths <= DEATHS_TO_HALT; deaths++) {
         run_job(100, 1900, false);
         struct death_record *record = death_record_open(&options, 0);

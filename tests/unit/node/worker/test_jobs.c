@@ -47,16 +47,16 @@ static void never_done(struct job *job) {
 
 static struct job *apply_job(unsigned capacity, uint64_t reply_term) {
     struct job *job = job_new(JOB_APPLY, 0, never_done, NULL);
-    job->entries = mem_zalloc(capacity, sizeof *job->entries);
-    job->self = SELF;
-    job->boot = BOOT;
+    job->apply.entries = mem_zalloc(capacity, sizeof *job->apply.entries);
+    job->apply.self = SELF;
+    job->apply.boot = BOOT;
     job->reply_term = reply_term;
     return job;
 }
 
 /* Takes over the payload. */
 static void add(struct job *job, uint64_t index, uint64_t term, struct payload *payload) {
-    job->entries[job->n_entries++] = (struct job_entry){
+    job->apply.entries[job->apply.n_entries++] = (struct job_entry){
         .index = index, .term = term, .kind = MACHINE_COMMANDS, .payload = payload};
 }
 
@@ -68,7 +68,7 @@ static void run(struct fixture *f, struct job *job) {
 TEST_WITH(results_that_somebody_waits_for, setup, teardown) {
     struct fixture *f = *state;
     struct job *job = apply_job(8, 5);
-    job->voters.ids[0] = OTHER;
+    job->apply.voters.ids[0] = OTHER;
     add(job, 1, 4, batch_of(START_MS, SELF, BOOT, 10, "a", "v"));
     add(job, 2, 4, batch_of(START_MS, SELF, BOOT - 1, 11, "b", "v")); /* an earlier boot */
     add(job, 3, 4, batch_of(START_MS, OTHER, 1, 12, "c", "v"));       /* an earlier term */
@@ -80,14 +80,14 @@ TEST_WITH(results_that_somebody_waits_for, setup, teardown) {
     assert_int_equal(job->state.applied_index, 6);
     assert_int_equal(job->state.applied_term, 5);
     assert_int_equal(job->state.keys, 6);
-    assert_int_equal(job->batch_time_ms, START_MS + 7);
-    assert_int_equal(job->n_results, 3);
+    assert_int_equal(job->applied.batch_time_ms, START_MS + 7);
+    assert_int_equal(job->applied.n_results, 3);
     const uint64_t sequences[] = {10, 13, 14};
     const uint64_t terms[] = {4, 5, 5};
     for (unsigned i = 0; i < 3; i++) {
-        assert_int_equal(job->results[i].request_id.sequence, sequences[i]);
-        assert_int_equal(job->results[i].term, terms[i]);
-        assert_int_equal(job->results[i].result.kind, RESULT_OK);
+        assert_int_equal(job->applied.results[i].request_id.sequence, sequences[i]);
+        assert_int_equal(job->applied.results[i].term, terms[i]);
+        assert_int_equal(job->applied.results[i].result.kind, RESULT_OK);
     }
     job_free(job);
 }
@@ -110,14 +110,14 @@ TEST_WITH(large_results_are_limited_per_project, setup, teardown) {
         buffer_free(&encoded);
     }
     struct job *job = apply_job(1, 0);
-    job->max_result_bytes = sizeof value;
+    job->apply.max_result_bytes = sizeof value;
     add(job, 1, 1, payload_copy(buffer_slice(&batch)));
     run(*state, job);
-    assert_int_equal(job->n_results, sizeof projects - 1);
-    for (unsigned i = 0; i < job->n_results; i++) {
-        assert_int_equal(job->results[i].result.kind, expected[i]);
+    assert_int_equal(job->applied.n_results, sizeof projects - 1);
+    for (unsigned i = 0; i < job->applied.n_results; i++) {
+        assert_int_equal(job->applied.results[i].result.kind, expected[i]);
     }
-    assert_int_equal(job->results[4].result.code, ERROR_UNCERTAIN);
+    assert_int_equal(job->applied.results[4].result.code, ERROR_UNCERTAIN);
     job_free(job);
     buffer_free(&batch);
 }
@@ -138,11 +138,11 @@ TEST_WITH(digests_do_not_depend_on_the_jobs, setup, teardown) {
         add(single, index, 1, batch_of(START_MS, OTHER, 1, index, key, "v"));
         run(g, single);
         assert_int_equal(single->code, ERROR_NONE);
-        two = single->digest.index > 0 ? single->digest : two;
+        two = single->applied.digest.index > 0 ? single->applied.digest : two;
         job_free(single);
     }
     run(f, whole);
-    one = whole->digest;
+    one = whole->applied.digest;
     assert_int_equal(whole->state.applied_index, n);
     assert_int_equal(one.index, JOB_DIGEST_EVERY);
     assert_int_equal(two.index, JOB_DIGEST_EVERY);
@@ -179,17 +179,17 @@ TEST_WITH(reads, setup, teardown) {
         commands[i] = get_command(i % 2 == 0 ? "key" : "missing");
         job_add_read(job, buffer_slice(&commands[i]), i % 2, &commands[i]);
     }
-    assert_int_equal(job->read_index, 1);
-    job_read_abandon(&job->reads[0], &commands[0]);
+    assert_int_equal(job->reads.min_index, 1);
+    job_read_abandon(&job->reads.items[0], &commands[0]);
     assert_int_equal(commands[0].size, 0);
     run(f, job);
-    assert_false(job->behind);
-    assert_null(job->reads[0].data);
+    assert_false(job->reads.behind);
+    assert_null(job->reads.items[0].data);
     char doing[128];
     job_describe(job, doing, sizeof doing);
     assert_string_equal(doing, "shard 0: reading, 40 commands including GET in project 'p'");
     for (unsigned i = 0; i < READS; i++) {
-        assert_int_equal(job->reads[i].result.kind, i % 2 == 0 ? RESULT_BULK : RESULT_NIL);
+        assert_int_equal(job->reads.items[i].result.kind, i % 2 == 0 ? RESULT_BULK : RESULT_NIL);
         buffer_free(&commands[i]);
     }
     job_free(job);
@@ -213,9 +213,9 @@ TEST_WITH(a_pipeline_of_multi_key_reads_takes_several_steps, setup, teardown) {
             job_add_read(job, buffer_slice(i < READS ? &many : &single), 1, f);
         }
         run(f, job);
-        assert_int_equal(job->reads[0].result.integer, KEYS);
-        assert_true(job->reads[READS / 2].has_paused);
-        result_assert_bulk(&job->reads[READS].result, slice_of("value"));
+        assert_int_equal(job->reads.items[0].result.integer, KEYS);
+        assert_true(job->reads.items[READS / 2].has_paused);
+        result_assert_bulk(&job->reads.items[READS].result, slice_of("value"));
         job_free(job);
     }
     buffer_free(&many);
@@ -230,18 +230,19 @@ TEST_WITH(reads_ahead_of_the_machine, setup, teardown) {
     struct job *job = job_new(JOB_READ, 0, never_done, NULL);
     job_add_read(job, buffer_slice(&command), 2, &command);
     run(f, job);
-    assert_true(job->behind);
-    assert_int_equal(job->reads[0].result.data.size, 0);
+    assert_true(job->reads.behind);
+    assert_int_equal(job->reads.items[0].result.data.size, 0);
     job_free(job);
     buffer_free(&command);
 }
 
 static void apply_config(struct fixture *f, uint64_t index, const char *config) {
     struct job *job = apply_job(1, 0);
-    job->entries[job->n_entries++] = (struct job_entry){.index = index,
-                                                        .term = 1,
-                                                        .kind = MACHINE_CONFIG,
-                                                        .payload = payload_copy(slice_of(config))};
+    job->apply.entries[job->apply.n_entries++] =
+        (struct job_entry){.index = index,
+                           .term = 1,
+                           .kind = MACHINE_CONFIG,
+                           .payload = payload_copy(slice_of(config))};
     run(f, job);
     assert_int_equal(job->code, ERROR_NONE);
     job_free(job);
@@ -295,12 +296,12 @@ TEST_WITH(an_older_state_is_described_as_it_is, setup, teardown) {
     assert_true(slice_equal(buffer_slice(&pin->config), slice_of("servers")));
     flush(f);
     struct job *export = job_new(JOB_EXPORT, 0, never_done, NULL);
-    export->export = pin->export;
-    pin->export = NULL;
+    export->snapshot.export = pin->snapshot.export;
+    pin->snapshot.export = NULL;
     run(f, export);
     assert_int_equal(export->code, ERROR_NONE);
     snprintf(copy, sizeof copy, "%s/staged", f->directory);
-    snapshot_copy(export->snapshot_file, copy);
+    snapshot_copy(export->snapshot.file, copy);
     job_free(pin);
     job_free(export);
     struct job *verify = job_new(JOB_VERIFY, 0, never_done, NULL);
@@ -338,10 +339,10 @@ TEST_WITH(merges_end_when_all_is_merged, setup, teardown) {
     }
     for (; did_work; steps++) {
         struct job *merge = job_new(JOB_COMPACT, 0, never_done, NULL);
-        merge->is_idle = true;
+        merge->compaction.is_idle = true;
         run(f, merge);
         assert_int_equal(merge->code, ERROR_NONE);
-        did_work = merge->did_work;
+        did_work = merge->compaction.did_work;
         job_free(merge);
         job_free(run_simple(f, JOB_SAVE_MANIFEST));
     }
@@ -430,9 +431,9 @@ static unsigned run_walks(struct fixture *f, const char *pattern) {
     }
     run(f, job);
     assert_int_equal(job->code, ERROR_NONE);
-    assert_int_equal(job->n_done, 3);
+    assert_int_equal(job->reads.n_done, 3);
     for (unsigned i = 0; i < 3; i++) {
-        paused |= (unsigned)job->reads[i].has_paused << i;
+        paused |= (unsigned)job->reads.items[i].has_paused << i;
         buffer_free(&commands[i]);
     }
     job_free(job);

@@ -52,11 +52,11 @@ static int teardown(void **state) {
 static void read_done(struct job *job) {
     struct reading *reading = job->data;
     assert_int_equal(job->code, ERROR_NONE);
-    assert_int_equal(job->n_done, 1);
-    assert_int_equal(job->reads[0].result.kind, RESULT_ARRAY);
-    reading->n_values = bytes_get_u32(job->reads[0].result.data.data);
+    assert_int_equal(job->reads.n_done, 1);
+    assert_int_equal(job->reads.items[0].result.kind, RESULT_ARRAY);
+    reading->n_values = bytes_get_u32(job->reads.items[0].result.data.data);
     reading->is_done = true;
-    result_free(&job->reads[0].result);
+    result_free(&job->reads.items[0].result);
     job_free(job);
 }
 
@@ -130,12 +130,12 @@ static void submit_entry(struct reading *reading, uint64_t index, unsigned keys)
         batch_set(batch, "p", slice_of(key), slice_make(value, sizeof value), 0,
                   COMMAND_EXPIRY_NONE, 0);
     }
-    job->entries = mem_alloc(sizeof *job->entries);
-    job->entries[0] = (struct job_entry){.index = index,
-                                         .term = 1,
-                                         .kind = MACHINE_COMMANDS,
-                                         .payload = payload_copy(buffer_slice(batch))};
-    job->n_entries = 1;
+    job->apply.entries = mem_alloc(sizeof *job->apply.entries);
+    job->apply.entries[0] = (struct job_entry){.index = index,
+                                               .term = 1,
+                                               .kind = MACHINE_COMMANDS,
+                                               .payload = payload_copy(buffer_slice(batch))};
+    job->apply.n_entries = 1;
     workers_submit(reading->workers, job);
 }
 

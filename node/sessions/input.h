@@ -1,0 +1,29 @@
+/* A session's input, and the command that it executes next. */
+#pragma once
+
+#include "protocol/resp.h"
+
+struct verb;
+
+struct session_input {
+    struct resp_parser *parser;
+    bool has_ended;
+    uint64_t project_key; /* the project that is charged for `memory`, or 0 */
+    size_t memory;        /* counted in host->input_bytes */
+};
+
+struct pending_command {
+    bool exists;
+    struct resp_command command; /* parsed but not yet executed; valid if `exists` */
+    const struct verb *verb;
+    const struct verb *leaf_verb; /* the subcommand, or else `verb` */
+    uint64_t parsed_us;           /* when the pending command was parsed */
+
+    /* See level_wait.h. */
+    unsigned awaited_level;     /* of the pending command, or 0 */
+    uint64_t level_deadline_ms; /* shared by the commands of a pipeline; 0 before the first wait */
+
+    /* See standalone.h. */
+    uint64_t settings_deadline_ms; /* 0 unless the pending command is waiting */
+    bool has_awaited_settings;     /* for the pending command */
+};
