@@ -282,7 +282,9 @@ SCENARIO_SEEDS(a_machine_keeps_every_promise, 2) {
     struct disk *disk = standalone_disk();
     unsigned failed_syncs = 0;
     begin_with_digests();
-    for (unsigned life = 0; life < RESTARTS; life++) {
+    /* Failed syncs are random, so some seeds need more restarts to meet enough of them. */
+    for (unsigned life = 0; life < RESTARTS || failed_syncs <= RESTARTS / 20; life++) {
+        EXPECT(life < 4 * RESTARTS);
         uint64_t calls = kernel_random(3) == 0 ? 1 + kernel_random(200) : 0;
         bool is_lucky = !disk->has_failed_database_sync && kernel_random(3) == 0;
         if (kernel_random(2) == 0) { /* Otherwise, a start with many syncs might never succeed. */
