@@ -1,5 +1,6 @@
 """The rows of `bench/run fairness` in which the neighbor sends few but costly requests."""
 
+import ctypes
 import itertools
 import multiprocessing
 import os
@@ -83,7 +84,8 @@ class Load:
 
     def __init__(self, cluster: Cluster, requests: list[list[Command]]) -> None:
         self.cluster, self.requests = cluster, requests
-        self.stop, self.finished = FORK.Event(), FORK.Value("q")
+        self.stop, self.lock = FORK.Event(), FORK.Lock()
+        self.finished = FORK.RawValue(ctypes.c_int64)
         self.process = FORK.Process(target=self.run)
 
     def send(self, number: int) -> Counter[str]:
@@ -95,7 +97,7 @@ class Load:
                 if self.stop.is_set():
                     break
                 outcomes[reply.code if isinstance(reply, resp.ReplyError) else "OK"] += 1
-                with self.finished.get_lock():
+                with self.lock:
                     self.finished.value += 1
         return outcomes
 
