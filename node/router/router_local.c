@@ -67,10 +67,14 @@ static void fail_stale(struct route *route, struct op *op, const char *text) {
     router_fail(route->router, op, ERROR_STALE, text);
 }
 
-static bool replica_is_readable(const struct route *route) {
+static bool replica_is_running(const struct route *route) {
     const struct shard *shard = route->shard;
     return !route->location.is_remote && !shard->stopped && group_is_started(shard->group) &&
-           shard->state.applied_index > 0 && !group_is_installing(shard->group);
+           !group_is_installing(shard->group);
+}
+
+static bool replica_is_readable(const struct route *route) {
+    return replica_is_running(route) && route->shard->state.applied_index > 0;
 }
 
 bool router_replica_is_readable(const struct router *router, unsigned shard) {
@@ -123,10 +127,13 @@ static bool is_too_old(const struct route *route, const struct op *op, uint64_t 
 
 /* Returns false if the read was refused. */
 static bool admit_eventual(struct route *route, struct op *op) {
-    if (!replica_is_readable(route)) {
+    bool is_replaying = replica_is_running(route) && shard_is_applying(route->shard);
+    if (!replica_is_readable(route) && !is_replaying) {
         fail_stale(route, op, ROUTER_NOT_READABLE);
         return false;
     }
+    /* Just after a restart, the read waits for the first entries to be replayed. */
+    op->index = op->index > 0 ? op->index : 1;
     uint64_t now_ms = router_now(route->router);
     local_update_freshness(route);
     if (is_too_old(route, op, now_ms)) {

@@ -244,3 +244,21 @@ SCENARIO(reads_behind_a_stalled_machine) {
     hold_entries(leader, false);
     EXPECT_NEXT("new", read);
 }
+
+SCENARIO(an_eventual_read_waits_for_the_first_replay_after_a_crash) {
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3});
+    struct node *follower = other_node(leader_of(0)->id, 0);
+    EXPECT_OF("OK", conn_open(follower->id), "SET k v");
+    EXPECT_OF("OK", conn_open(follower->id), "SET k v");
+    node_kill(follower, false);
+    node_start(follower);
+    hold_jobs(follower, true);
+    run_for_ms(1000);
+    EXPECT(shards_get(follower->server->shards, 0)->state.applied_index == 0);
+    struct conn *conn = conn_open(follower->id);
+    EXPECT_OF("OK", conn, "CONSISTENCY EVENTUAL");
+    conn_send(conn, "GET k");
+    run_for_ms(100);
+    hold_jobs(follower, false);
+    EXPECT_NEXT("v", conn);
+}
