@@ -1,9 +1,9 @@
 /* The router's state for one shard. Only router_internal.h includes this. */
 #pragma once
 
-#include "node/router/fair_queue.h"
 #include "node/router/forward.h"
 #include "node/router/router.h"
+#include "node/router/schedule/fair_queue.h"
 
 enum { ROUTER_BATCHES_MAX = 256 }; /* entries proposed at once */
 

@@ -1,13 +1,13 @@
 /* Shared by router*.c only. */
 #pragma once
 
-#include "node/router/commit_delay.h"
-#include "node/router/fair_queue.h"
 #include "node/router/forward.h"
-#include "node/router/outcomes.h"
-#include "node/router/recent_pops.h"
+#include "node/router/outcomes/outcomes.h"
+#include "node/router/outcomes/recent_pops.h"
+#include "node/router/outcomes/unsent_replies.h"
 #include "node/router/route.h"
-#include "node/router/unsent_replies.h"
+#include "node/router/schedule/commit_delay.h"
+#include "node/router/schedule/fair_queue.h"
 
 enum {
     ROUTER_FORWARDED_READS = 1 << 17, /* the limit for forwarded reads in flight */

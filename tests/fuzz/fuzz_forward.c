@@ -8,7 +8,7 @@
 #include "base/assert.h"
 #include "node/machine/keyspace/events.h"
 #include "node/router/forward.h"
-#include "node/router/outcomes.h"
+#include "node/router/outcomes/outcomes.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 

@@ -117,7 +117,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         ": delivery != DELIVERY_CONFIRMED;", ": true;"),
     "return-during-hold": (
         "an expired receipt changes a key that a script has read without a version check",
-        "scenario/ends_the_hold", "node/router/router_holds.c",
+        "scenario/ends_the_hold", "node/router/schedule/router_holds.c",
         "route->shard->before_purge = before_purge;", "(void)before_purge;"),
     "script-after-fence": (
         "a leader proposes what a script did although its origin sends it again",
@@ -399,7 +399,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    return level < newest;\n", "    return level <= newest;\n"),
     "retry-too-soon": (
         "a write is sent again before the outcome of its first attempt is known",
-        "scenario/link_breaks", "node/router/router_settle.c",
+        "scenario/link_breaks", "node/router/outcomes/router_settle.c",
         "    return op->state == OP_FORWARDED && op->fence < fence;\n",
         "    (void)fence;\n    return op->state == OP_FORWARDED;\n"),
     "revoked-token-reads": (
@@ -540,20 +540,20 @@ BUGS: dict[str, tuple[str, ...]] = {
         "                    !is_refused(route, from, forward);", "                    true;"),
     "late-refusal-counts": (
         "a late refusal of an earlier attempt is taken for the answer to the present one",
-        "scenario/a_late_refusal", "node/router/router_settle.c",
+        "scenario/a_late_refusal", "node/router/outcomes/router_settle.c",
         "(op->state != OP_FORWARDED || op->term != reply->term || op->stream != reply->stream)",
         "op->state != OP_FORWARDED"),
     "gathering-is-refused": (
         "a write whose time is over is called not carried out, and then proposed",
-        "scenario/a_gathering_write", "node/router/router_timeouts.c",
+        "scenario/a_gathering_write", "node/router/outcomes/router_timeouts.c",
         "op->deadline_ms <= now_ms && op->state != OP_BATCHED", "op->deadline_ms <= now_ms"),
     "one-project-floods": (
         "a project's flood goes on its way at once although others use the shard",
-        "scenario/a_flood_beside_another_project", "node/router/router_window.c",
+        "scenario/a_flood_beside_another_project", "node/router/schedule/router_window.c",
         "is_sole_recent_user(&route->projects, project, now_ms);", "project != 0;"),
     "costly-reads-never-rest": (
         "a project's costly reads run without a rest although others use the shard",
-        "scenario/a_costly_project_rests", "node/router/router_shares.c",
+        "scenario/a_costly_project_rests", "node/router/schedule/router_shares.c",
         "share->may_read_rows : share->may_read);",
         "share->may_read_rows : share->reading == NULL);"),
     "purge-outruns-followers": (
@@ -585,7 +585,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         ".can_wait = is_placed && is_usable,", ".can_wait = !is_placed && is_usable,"),
     "forgotten-is-not-done": (
         "a far node sends a write again of which the replicas remember nothing",
-        "scenario/no_replica_remembers", "node/router/router_recall.c",
+        "scenario/no_replica_remembers", "node/router/outcomes/router_recall.c",
         "op->outcome_lost = op->index < recall->since;", "op->outcome_lost = false;"),
     "followers-keep-no-outcomes": (
         "only the leader remembers what became of far nodes' writes",
@@ -594,7 +594,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    bool is_kept = is_awaited &&\n"),
     "pops-not-resent": (
         "a gateway does not learn the outcome of a pop after a long partition",
-        "scenario/after_a_long_partition", "node/router/router_settle.c",
+        "scenario/after_a_long_partition", "node/router/outcomes/router_settle.c",
         "legacy_resend_pops(router, node);", ""),
     "far-read-overtakes": (
         "a far node answers a session's read while the one before it may be sent again",

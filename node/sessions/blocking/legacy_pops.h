@@ -1,8 +1,8 @@
 /* Blocking pops below feature level 6, which have no receipts. The gateway waits for the result
  * even if the client does not, and puts the undelivered elements back with further writes.
  *
- * A release that no longer runs at level 5 can delete this module, node/router/recent_pops.c and
- * node/router/router_legacy_pops.c. */
+ * A release that no longer runs at level 5 can delete this module,
+ * node/router/outcomes/recent_pops.c and node/router/outcomes/router_legacy_pops.c. */
 #pragma once
 
 #include "node/sessions/blocking/waiters_internal.h"

@@ -1,4 +1,4 @@
-/* Pipelines that the shard postpones: see node/router/router_backlog.c. */
+/* Pipelines that the shard postpones: see node/router/schedule/router_backlog.c. */
 #include <stdio.h>
 
 #include "node/server/server_internal.h"

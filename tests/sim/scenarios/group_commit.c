@@ -1,4 +1,4 @@
-/* Group commit across shards: see node/router/commit_delay.h. */
+/* Group commit across shards: see node/router/schedule/commit_delay.h. */
 #include <stdio.h>
 
 #include "node/router/router_internal.h"

@@ -1,4 +1,4 @@
-/* Writes that the leader holds behind a project's scripts: see node/router/router_holds.c. */
+/* Writes that the leader holds behind a project's scripts: see router_holds.c. */
 #include "node/server/server_internal.h"
 #include "tests/sim/scenario.h"
 

@@ -1,4 +1,4 @@
-#include "node/router/commit_delay.h"
+#include "node/router/schedule/commit_delay.h"
 #include "tests/unit/test.h"
 
 enum { START_MS = 1000 };

@@ -1,5 +1,5 @@
 /* Projects that wait for the same shard: who goes next. */
-#include "node/router/fair_queue.h"
+#include "node/router/schedule/fair_queue.h"
 #include "tests/unit/test.h"
 
 enum { MANY = 1000, LOUD = 1, QUIET = 2, SMALL = 100, MIB = 1 << 20 };

@@ -1,5 +1,5 @@
 /* What a replica can say of the writes of nodes that have none, and from which entry on. */
-#include "node/router/outcomes.h"
+#include "node/router/outcomes/outcomes.h"
 #include "tests/unit/test.h"
 
 enum { KEEP_MS = 1000, FAR = 9, BOOT = 4, TERM = 2 };

@@ -1,6 +1,6 @@
 /* The limits on the popped elements that a replica keeps for other gateways. */
 #include "base/limits.h"
-#include "node/router/recent_pops.h"
+#include "node/router/outcomes/recent_pops.h"
 #include "tests/unit/test.h"
 
 static void add(struct recent_pops *pops, uint32_t node, uint64_t sequence, size_t size) {

@@ -1,6 +1,6 @@
 /* The results of writes reach a gateway without a replica, however large they are. */
 #include "node/router/forward.h"
-#include "node/router/unsent_replies.h"
+#include "node/router/outcomes/unsent_replies.h"
 #include "tests/unit/test.h"
 
 enum { SLOW = 2, FAST = 3 };

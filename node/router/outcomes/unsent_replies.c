@@ -1,4 +1,4 @@
-#include "node/router/unsent_replies.h"
+#include "node/router/outcomes/unsent_replies.h"
 
 #include "base/assert.h"
 #include "base/mem.h"

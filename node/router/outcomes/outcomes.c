@@ -1,4 +1,4 @@
-#include "node/router/outcomes.h"
+#include "node/router/outcomes/outcomes.h"
 
 #include <string.h>
 

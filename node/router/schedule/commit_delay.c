@@ -1,4 +1,4 @@
-#include "node/router/commit_delay.h"
+#include "node/router/schedule/commit_delay.h"
 
 /* A wait was wasted if no write joined during its last QUIET_MS. That adds a penalty, and a useful
  * wait takes 1 off, so the limit is reached if more than one wait in five is wasted. */

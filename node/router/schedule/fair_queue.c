@@ -1,4 +1,4 @@
-#include "node/router/fair_queue.h"
+#include "node/router/schedule/fair_queue.h"
 
 #include "base/mem.h"
 

@@ -1,4 +1,4 @@
-#include "node/router/recent_pops.h"
+#include "node/router/outcomes/recent_pops.h"
 
 #include "base/limits.h"
 #include "base/mem.h"
