@@ -342,7 +342,8 @@ void shard_note_committed(struct shard *shard, struct log_position entry);
 void shard_catch_up(struct shard *shard);
 /* Deletes the quarantined files if they are unused. Peers must have healthy copies. */
 void shard_discard_files(struct shard *shard);
-/* For a while, this replica caches the results of that voter's writes (node/router/outcomes.h). */
+/* For a while, this replica caches the results of that voter's writes
+ * (node/router/outcomes/outcomes.h). */
 void shard_keep_outcomes_of(struct shard *shard, uint64_t node);
 
 /* Bad entries: see shard_bad_entry.c. */

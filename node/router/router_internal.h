@@ -120,7 +120,7 @@ void router_resubmit(struct router *router, struct op *op);
 /* Lets a running read job keep the command of an operation that will be sent again. */
 void router_detach_job(struct op *op);
 
-/* router_backlog.c */
+/* schedule/router_backlog.c */
 /* Returns true if a new operation now waits in its project's backlog. */
 bool backlog_hold(struct router *router, struct op *op);
 /* Returns true if an operation that was about to be sent has returned to its backlog instead. */
@@ -136,7 +136,7 @@ void backlog_note_progress(const struct router *router, struct backlog *backlog)
 void backlogs_close(struct router *router);
 void backlogs_free(struct router *router);
 
-/* router_shares.c */
+/* schedule/router_shares.c */
 /* Call this for each finished read or apply job, while its commands still exist. */
 void shares_on_job(struct route *route, const struct job *job);
 /* A pass over the waiting reads calls these at its start, for each read, and for each job. The
@@ -161,7 +161,7 @@ bool moves_requeue_if_moved(struct router *router, struct op *op, const struct r
 void moves_resume(struct router *router);
 void moves_close(struct router *router);
 
-/* router_settle.c */
+/* outcomes/router_settle.c */
 /* Sends a fence after operations whose replies are overdue. */
 void fence_if_needed(struct route *route, uint64_t now_ms);
 /* Finishes a local client's write with its result from the log, whose data it takes. */
@@ -171,7 +171,7 @@ void router_settle_fence(struct route *route, uint64_t fence);
 /* Call this when all results up to an entry of `term` have been processed. */
 void router_settle_terms(struct route *route, uint64_t term);
 
-/* router_recall.c */
+/* outcomes/router_recall.c */
 /* Asks the leader for the outcome of the writes in flight, once the log has decided it. */
 void recall_if_needed(struct route *route, uint64_t now_ms);
 /* Handles a RECALL or RECALLED message. Returns false if it is malformed. */
@@ -194,7 +194,7 @@ static inline bool router_skip_withdrawn(struct router *router, struct op *op) {
     return op->is_withdrawn;
 }
 
-/* router_timeouts.c */
+/* outcomes/router_timeouts.c */
 /* Restarts the timeouts of an operation that waits at the leader behind working scripts, and of the
  * project's operations that are queued after it. */
 void router_note_held(struct route *route, struct op *op);
@@ -205,7 +205,7 @@ bool timeouts_receive(struct router *router, uint64_t from, struct slice header)
 /* Fails the operations whose deadline has passed. */
 void router_expire(struct route *route, uint64_t now_ms);
 
-/* router_window.c */
+/* schedule/router_window.c */
 /* These record that a client of any gateway is using a shard or a project. */
 void router_note_shard_use(struct router *router, unsigned shard, uint64_t now_ms);
 void router_note_project(struct route *route, uint64_t project, uint64_t now_ms);
@@ -223,6 +223,15 @@ bool router_window_admits(const struct route *route, const struct op *op);
 void router_enter_window(struct route *route, struct op *op);
 /* Does nothing if the operation is not in the window. */
 void router_leave_window(struct route *route, struct op *op);
+
+/* router_admission.c */
+bool lead_lacks_space(const struct route *route, struct slice command);
+void lead_set_no_space(struct result *result);
+/* Sets an error and returns true if there is no disk space for the effects of scripts. */
+bool lead_refuses_script(const struct route *route, bool grows, struct result *result);
+/* Whether a write has more words than the shard's feature level allows. */
+bool lead_lacks_level(const struct route *route, struct slice bytes);
+bool lead_lacks_memory(const struct route *route, const struct forward *forward);
 
 /* router_lead.c */
 enum lead_answer { LEAD_TAKEN, LEAD_LATER, LEAD_ANSWERED };
@@ -252,8 +261,6 @@ void lead_reply(struct route *route, const struct job_result *result);
 /* Replies to a forwarded command that had no effect. The reply is valid only for this attempt. */
 void lead_reply_without_effect(struct route *route, uint64_t node, const struct forward *forward,
                                const struct result *result);
-/* Sets an error and returns true if there is no disk space for the effects of scripts. */
-bool lead_refuses_script(const struct route *route, bool grows, struct result *result);
 /* Proposes a complete batch, independently of the pending ones. */
 bool lead_propose(struct route *route, struct payload *batch, uint64_t time_ms, uint64_t *index);
 
@@ -269,7 +276,7 @@ void lead_reply_held(struct route *route, uint64_t node, const struct forward *f
 /* Tells the gateway of a forwarded read to keep waiting. */
 void lead_renew_read(const struct op *op);
 
-/* router_holds.c */
+/* schedule/router_holds.c */
 /* These return true if a hold has taken the operation. */
 bool holds_take(struct route *route, struct op *op);
 bool holds_take_forward(struct route *route, uint64_t node, const struct forward *forward);
@@ -320,7 +327,7 @@ bool deferred_resume(struct route *route);
 /* Returns them at once. */
 void deferred_release(struct route *route);
 
-/* router_legacy_pops.c */
+/* outcomes/router_legacy_pops.c */
 
 bool legacy_extend_deadline(struct route *route, struct op *op, uint64_t now_ms);
 void legacy_resend_pops(struct router *router, uint64_t node);

@@ -89,35 +89,14 @@ void lead_reply_held(struct route *route, uint64_t node, const struct forward *f
     send_reply(route, node, &reply);
 }
 
-/* --- space ------------------------------------------------------------------------------------ */
-
-static bool refuses_growth(const struct route *route, bool grows) {
-    struct router_port *port = &route->router->options.port;
-    if (!log_has_space(route->shard->options.log) || group_needs_full_voter(route->shard->group)) {
-        return true;
-    }
-    return grows &&
-           (port->disk_is_low(port->data, route->number) ||
-            shard_cannot_write_files(route->shard) || !group_quorum_has_space(route->shard->group));
-}
-
-/* Deletions and clears are still accepted on a nearly full disk, because they free space. */
-static bool refuses_for_space(const struct route *route, struct slice command) {
-    return refuses_growth(route, command_includes_trait(command, TRAIT_GROWS));
-}
-
-static void set_no_space(struct result *result) {
-    result_set_error(result, ERROR_NOSPACE,
-                     "the disk of this shard's leader or of a replica that its quorum needs is "
-                     "nearly full; this attempt had no effect");
-}
+/* --- admission -------------------------------------------------------------------------------- */
 
 /* Initializes `result` only if it returns true. */
 static inline bool refuses_write(struct route *route, uint64_t gateway, struct slice command,
                                  struct result *result) {
-    if (refuses_for_space(route, command)) {
+    if (lead_lacks_space(route, command)) {
         *result = (struct result){0};
-        set_no_space(result);
+        lead_set_no_space(result);
         return true;
     }
     if (!list_empty(&route->shares.list) && shares_deny_grant(route, gateway, command)) {
@@ -126,22 +105,6 @@ static inline bool refuses_write(struct route *route, uint64_t gateway, struct s
         return true;
     }
     return false;
-}
-
-/* A gateway can learn of a new level before this shard has applied it. Each word has a length
- * prefix, so only large writes need decoding. */
-static bool is_too_long_for_level(const struct route *route, struct slice bytes) {
-    struct command command;
-    return bytes.size > LIMIT_RESP_ARGS && route->shard->state.level < MACHINE_LEVEL_6 &&
-           command_decode(bytes, &command, NULL) == ERROR_NONE && command.is_long;
-}
-
-bool lead_refuses_script(const struct route *route, bool grows, struct result *result) {
-    if (!refuses_growth(route, grows)) {
-        return false;
-    }
-    set_no_space(result);
-    return true;
 }
 
 /* --- batches ---------------------------------------------------------------------------------- */
@@ -378,7 +341,7 @@ enum lead_answer lead_submit(struct route *route, struct op *op) {
         return LEAD_ANSWERED;
     }
     if (op->is_write && (group_is_transferring(route->shard->group) || !can_batch_more(route) ||
-                         is_too_long_for_level(route, buffer_slice(&op->command)))) {
+                         lead_lacks_level(route, buffer_slice(&op->command)))) {
         return LEAD_LATER;
     }
     bool is_held = !list_empty(&route->lead.holds) && holds_take(route, op);
@@ -461,17 +424,6 @@ static void record_batched_forward(struct route *route, uint64_t from,
         (struct batched_forward){from, reply_to(forward, FORWARD_REPLY_REFUSED)};
 }
 
-/* Under memory pressure, a forwarded operation fails immediately, as a local one does. Fences are
- * exempt, because they are tiny and resolve unknown outcomes. */
-static bool lacks_memory(const struct route *route, const struct forward *forward) {
-    const struct router_port *port = &route->router->options.port;
-    if (is_fence(forward)) {
-        return false;
-    }
-    bool is_write = (forward->flags & FORWARD_WRITE) != 0;
-    return port->memory(port->data) >= (is_write ? MEMORY_NO_WRITES : MEMORY_NO_READS_OR_WRITES);
-}
-
 void lead_reply_without_effect(struct route *route, uint64_t node, const struct forward *forward,
                                const struct result *result) {
     struct forward_reply reply = reply_to(forward, FORWARD_REPLY_FAILED);
@@ -498,7 +450,8 @@ static void fail_for_memory(struct route *route, uint64_t from, const struct for
 
 struct op *lead_take_read(struct route *route, uint64_t from, const struct forward *forward) {
     const struct router_port *port = &route->router->options.port;
-    if (route->router->forwarded_reads >= ROUTER_FORWARDED_READS || lacks_memory(route, forward) ||
+    if (route->router->forwarded_reads >= ROUTER_FORWARDED_READS ||
+        lead_lacks_memory(route, forward) ||
         port->queued_bytes(port->data, from) > THRESHOLD(ROUTER_REPLY_QUEUE)) {
         fail_for_memory(route, from, forward, "the nearest replica");
         return NULL;
@@ -547,11 +500,11 @@ void lead_receive(struct route *route, uint64_t from, const struct forward *forw
                          : router->forwarded_reads < ROUTER_FORWARDED_READS;
     if (!can_take || !room ||
         (is_write && (unsent_replies_exist(&router->unsent, from) ||
-                      is_too_long_for_level(route, forward->command)))) {
+                      lead_lacks_level(route, forward->command)))) {
         lead_refuse(route, from, forward);
         return;
     }
-    if (lacks_memory(route, forward)) {
+    if (lead_lacks_memory(route, forward)) {
         fail_for_memory(route, from, forward, "the leader");
         return;
     }

@@ -52,7 +52,7 @@ struct job_result {
     uint64_t running_bytes; /* see limit_result(); 0 for a small result */
     bool is_awaited;        /* this node replies, as the gateway or as the leader */
     bool is_kept;           /* see job.apply.voters */
-    bool is_remote_pop;     /* see node/router/recent_pops.h */
+    bool is_remote_pop;     /* see node/router/outcomes/recent_pops.h */
 };
 
 /* The node IDs of a shard's voters, up to LIMIT_VOTERS. */

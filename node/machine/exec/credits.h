@@ -5,7 +5,7 @@
  * free, and a costly one uses the credit up. The project is then *paused*: its further writes from
  * that gateway are *postponed*, which means that they have no effect. The pause extends across
  * entries, so no write overtakes an earlier one. It ends when the gateway logs GRANT_CREDIT and
- * resends the writes (node/router/router_backlog.c).
+ * resends the writes (node/router/schedule/router_backlog.c).
  *
  * A new term ends all pauses, because a gateway sends nothing in it until it knows the outcome of
  * its earlier writes.

@@ -1,0 +1,51 @@
+/* Decides whether the leader has the disk space, memory and feature level for an operation. The
+ * operation itself has been validated by then (node/machine/codec/admission.h). */
+#include "node/router/router_internal.h"
+
+static bool refuses_growth(const struct route *route, bool grows) {
+    struct router_port *port = &route->router->options.port;
+    if (!log_has_space(route->shard->options.log) || group_needs_full_voter(route->shard->group)) {
+        return true;
+    }
+    return grows &&
+           (port->disk_is_low(port->data, route->number) ||
+            shard_cannot_write_files(route->shard) || !group_quorum_has_space(route->shard->group));
+}
+
+/* Deletions and clears are still accepted on a nearly full disk, because they free space. */
+bool lead_lacks_space(const struct route *route, struct slice command) {
+    return refuses_growth(route, command_includes_trait(command, TRAIT_GROWS));
+}
+
+void lead_set_no_space(struct result *result) {
+    result_set_error(result, ERROR_NOSPACE,
+                     "the disk of this shard's leader or of a replica that its quorum needs is "
+                     "nearly full; this attempt had no effect");
+}
+
+/* A gateway can learn of a new level before this shard has applied it. Each word has a length
+ * prefix, so only large writes need decoding. */
+bool lead_lacks_level(const struct route *route, struct slice bytes) {
+    struct command command;
+    return bytes.size > LIMIT_RESP_ARGS && route->shard->state.level < MACHINE_LEVEL_6 &&
+           command_decode(bytes, &command, NULL) == ERROR_NONE && command.is_long;
+}
+
+bool lead_refuses_script(const struct route *route, bool grows, struct result *result) {
+    if (!refuses_growth(route, grows)) {
+        return false;
+    }
+    lead_set_no_space(result);
+    return true;
+}
+
+/* Under memory pressure, a forwarded operation fails immediately, as a local one does. Fences are
+ * exempt, because they are tiny and resolve unknown outcomes. */
+bool lead_lacks_memory(const struct route *route, const struct forward *forward) {
+    const struct router_port *port = &route->router->options.port;
+    if ((forward->flags & FORWARD_FENCE) != 0) {
+        return false;
+    }
+    bool is_write = (forward->flags & FORWARD_WRITE) != 0;
+    return port->memory(port->data) >= (is_write ? MEMORY_NO_WRITES : MEMORY_NO_READS_OR_WRITES);
+}
