@@ -227,7 +227,7 @@ static bool keeps_script_order(const struct session *session, unsigned flags) {
  * response is sent only after its last command, so it cannot wait. */
 static bool pop_must_wait(const struct session *session) {
     enum command_kind kind = session->pending.leaf_verb->operation;
-    return (kind == COMMAND_LMPOP || kind == COMMAND_ZMPOP) && !session->is_http &&
+    return command_has_trait(kind, TRAIT_WORKER_POP) && !session->is_http &&
            (session->replies.unsent > 0 || !list_empty(&session->replies.slots));
 }
 

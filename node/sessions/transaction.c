@@ -87,8 +87,9 @@ static enum error_code check_compatible(const struct transaction *transaction,
         return error_set(error, ERROR_GENERIC,
                          "KEYS, SCAN and GETVER cannot be used in a transaction that writes");
     }
-    if (kind == COMMAND_EVAL ? transaction->excludes_scripts
-                             : transaction->has_script && !command_may_join_script(kind)) {
+    if (command_has_trait(kind, TRAIT_RUNS_SCRIPT)
+            ? transaction->excludes_scripts
+            : transaction->has_script && !command_may_join_script(kind)) {
         return error_set(error, ERROR_GENERIC,
                          "FLUSHDB, FLUSHALL, RANDOMKEY and commands on other databases cannot be "
                          "used in a transaction that runs a script");
@@ -116,7 +117,7 @@ enum error_code transaction_add_command(struct transaction *transaction,
     buffer_put_u8(&transaction->plan.parts, PART_RESULT);
     transaction->plan.count++;
     transaction->plan.results++;
-    transaction->has_script |= command->kind == COMMAND_EVAL;
+    transaction->has_script |= command_has_trait(command->kind, TRAIT_RUNS_SCRIPT);
     transaction->excludes_scripts |= !command_may_join_script(command->kind);
     if (command_is_write(command->kind)) {
         transaction->writes = true;

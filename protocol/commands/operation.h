@@ -46,6 +46,7 @@ enum operation_trait {
     TRAIT_IN_ATOMIC = 1 << 7,
     TRAIT_IN_SCRIPT = 1 << 8,    /* may be among the logged effects of a script */
     TRAIT_RUNS_SCRIPT = 1 << 30, /* makes the leader run the whole request in a script process */
+    TRAIT_NO_SCRIPT = 1 << 25,   /* needs state that a script process does not have */
 
     /* Scope and effect. */
     TRAIT_PROJECTLESS = 1 << 9,  /* applies to the shard, not to a project */
@@ -56,6 +57,7 @@ enum operation_trait {
     TRAIT_CLEARS = 1 << 14,      /* deletes all keys, which the audit log records */
     TRAIT_MAINTAINS = 1 << 28,   /* also runs in a read-only or suspended project */
     TRAIT_PUBLISHES = 1 << 15,   /* sends a message and changes no key */
+    TRAIT_WORKER_POP = 1 << 26,  /* is the pop behind a blocking command, without a receipt */
 
     /* Cost. */
     TRAIT_IN_MEMORY = 1 << 16,   /* may run on the event loop if its keys are cached and small */
@@ -68,6 +70,7 @@ enum operation_trait {
     /* Result. */
     TRAIT_RETURNS_VALUE = 1 << 21, /* a write that returns a key's value */
     TRAIT_RETURNS_FLOAT = 1 << 22,
+    TRAIT_INTEGER_IS_HIT = 1 << 27,   /* a read that returns nil, not 0, if it finds nothing */
     TRAIT_RETURNS_INTEGERS = 1 << 23, /* a write whose array is no larger than its arguments */
     TRAIT_RETURNS_VERSIONS = 1 << 24  /* no write may follow it in the same log entry */
 };

@@ -4,9 +4,9 @@
 
 void verb_random_members(struct call *call) {
     enum command_kind kind = call->verb->operation;
-    const char *option = kind == COMMAND_HRANDFIELD ? "WITHVALUES" : "WITHSCORES";
-    bool has_values =
-        call->argc == 4 && kind != COMMAND_SRANDMEMBER && slice_equal_nocase(call->argv[3], option);
+    const char *option = command_rules[kind].type == KEY_HASH ? "WITHVALUES" : "WITHSCORES";
+    bool has_values = call->argc == 4 && command_rules[kind].type != KEY_SET &&
+                      slice_equal_nocase(call->argv[3], option);
     const struct slice words[] = {call->argv[1], call->argc > 2 ? call->argv[2] : slice_of("1")};
     int64_t count;
     if (!args_negatable(call, words[1], &count) ||

@@ -4,8 +4,8 @@
 
 static bool parse_side(struct call *call, struct slice word, uint8_t flag,
                        struct command *command) {
-    int side = command->kind == COMMAND_ZMPOP ? ARGS_KEYWORD(word, "MIN", "MAX")
-                                              : ARGS_KEYWORD(word, "LEFT", "RIGHT");
+    int side = command_rules[command->kind].type == KEY_ZSET ? ARGS_KEYWORD(word, "MIN", "MAX")
+                                                             : ARGS_KEYWORD(word, "LEFT", "RIGHT");
     command->flags |= side == 1 ? flag : 0;
     return args_require(call, side >= 0);
 }
@@ -54,7 +54,7 @@ void verb_pop(struct call *call) {
     const struct command command = call_operation(call, call->argc == 2 ? POP_FLAT : 0);
     const struct slice words[] = {call->argv[1], call->argc > 2 ? call->argv[2] : slice_of("1")};
     int64_t count;
-    if (call->argc > 3 && command.kind == COMMAND_LPOP) {
+    if (call->argc > 3 && command_rules[command.kind].type == KEY_LIST) {
         args_wrong_count(call);
     } else if (args_require(call, call->argc <= 3) &&
                args_at_least(call, words[1], 0, &count,

@@ -53,7 +53,7 @@ static bool parse_range_options(struct call *call, unsigned at, unsigned *flags,
         at += 3;
     }
     bool has_scores = (*flags & REPLY_WITH_VALUES) != 0;
-    if (at < call->argc || (has_scores && call->verb->operation == COMMAND_ZRANGESTORE)) {
+    if (at < call->argc || (has_scores && command_is_write(call->verb->operation))) {
         return args_require(call, false);
     }
     if ((*flags & RANGE_BY) == 0 && !slice_equal(limit[1], slice_of("-1"))) {
@@ -65,7 +65,7 @@ static bool parse_range_options(struct call *call, unsigned at, unsigned *flags,
 }
 
 void verb_zrange(struct call *call) {
-    unsigned n = call->verb->operation == COMMAND_ZRANGESTORE ? 4 : 3, flags;
+    unsigned n = command_is_write(call->verb->operation) ? 4 : 3, flags;
     struct slice words[6];
     memcpy(words, call->argv + 1, n * sizeof words[0]);
     words[n] = slice_of("0");

@@ -36,8 +36,7 @@ static bool check_token(struct catalog *catalog, const struct project *project,
 /* Maintenance continues in every state. ONCE still returns the result of a write that was applied
  * earlier, and its nested write is checked separately. */
 static bool ignores_state(enum command_kind kind) {
-    return command_has_trait(kind, TRAIT_ADMINISTERS | TRAIT_PROJECTLESS | TRAIT_MAINTAINS) ||
-           kind == COMMAND_ONCE || kind == COMMAND_ONCE_OPEN || kind == COMMAND_ONCE_CLOSE;
+    return command_has_trait(kind, TRAIT_ADMINISTERS | TRAIT_PROJECTLESS | TRAIT_MAINTAINS);
 }
 
 static bool check_state(const struct catalog *catalog, const struct project *project,

@@ -74,14 +74,10 @@ static bool read_watch_count(struct reader *args, uint32_t n_args, uint32_t *n_w
     return true;
 }
 
-static bool is_script_effects(unsigned kind) {
-    return kind == COMMAND_SCRIPT || kind == COMMAND_SCRIPT_REPLAY;
-}
-
 /* Skips the reply that precedes a SCRIPT's transaction arguments. Returns how many arguments
  * remain. */
 static uint32_t skip_reply(struct reader *args, unsigned kind, uint32_t n_args) {
-    if (!is_script_effects(kind) || n_args == 0) {
+    if (!command_is_script_effects(kind) || n_args == 0) {
         return n_args;
     }
     (void)reader_bytes(args);
@@ -123,7 +119,7 @@ bool command_includes_trait(struct slice bytes, unsigned traits) {
 }
 
 bool command_only_reads(const struct command *command) {
-    if (!is_script_effects(command->kind)) {
+    if (!command_is_script_effects(command->kind)) {
         return !command_is_write(command->kind);
     }
     struct reader args = reader_make(command->args);
@@ -153,10 +149,8 @@ struct slice command_unwrap_once(const struct command *once) {
 }
 
 bool command_may_join_script(enum command_kind kind) {
-    return !command_has_trait(kind,
-                              TRAIT_PROJECTLESS | TRAIT_ADMINISTERS | TRAIT_CLEARS | TRAIT_SEEKS) &&
-           kind != COMMAND_COPY_TO_DATABASE && kind != COMMAND_USAGE &&
-           kind != COMMAND_INFO_COUNTS && kind != COMMAND_STAGE;
+    return !command_has_trait(kind, TRAIT_PROJECTLESS | TRAIT_ADMINISTERS | TRAIT_CLEARS |
+                                        TRAIT_SEEKS | TRAIT_NO_SCRIPT);
 }
 
 bool command_may_nest(enum command_kind outer, enum command_kind kind) {
@@ -171,7 +165,7 @@ bool command_may_nest(enum command_kind outer, enum command_kind kind) {
     case COMMAND_ONCE:
         return command_has_trait(kind, TRAIT_IN_ONCE) || (is_plain && command_is_write(kind));
     case COMMAND_TRANSACTION:
-        return kind == COMMAND_EVAL ||
+        return command_has_trait(kind, TRAIT_RUNS_SCRIPT) ||
                (is_plain && !command_has_trait(kind, TRAIT_WALKS | TRAIT_RETURNS_VERSIONS));
     default:
         return outer == COMMAND_READ_TRANSACTION && is_plain && !command_is_write(kind);
@@ -438,7 +432,7 @@ static enum error_code check_transaction(struct command *command, struct error *
                          command->n_args);
     }
     uint32_t n_nested = n_args - 1 - 2 * n_watched;
-    bool may_be_empty = is_script_effects(command->kind);
+    bool may_be_empty = command_is_script_effects(command->kind);
     /* A read-only transaction may consist only of watched keys. */
     if (n_nested == 0 && !may_be_empty &&
         (n_watched == 0 || command->kind == COMMAND_TRANSACTION)) {

@@ -158,6 +158,19 @@ static inline char command_arg_letter(const struct command_rule *rule, uint32_t 
 }
 /* Whether a write returns a key's value, which may be large. */
 bool command_returns_value(const struct command *command);
+/* Whether that value is a whole string, as opposed to elements of a collection. */
+static inline bool command_returns_string(const struct command *command) {
+    enum key_type type = command_rules[command->kind].type;
+    return command_returns_value(command) && (type == KEY_STRING || type == KEY_ANY);
+}
+/* Whether a write changes only a key's expiry, and not its value. */
+static inline bool command_changes_only_expiry(enum command_kind kind) {
+    enum machine_event_kind event = command_rules[kind].event;
+    return event == MACHINE_EVENT_EXPIRE || event == MACHINE_EVENT_PERSIST;
+}
+static inline bool command_is_script_effects(unsigned kind) {
+    return kind == COMMAND_SCRIPT || kind == COMMAND_SCRIPT_REPLAY;
+}
 static inline bool command_keeps_expiry(const struct command *command) {
     return command->kind == COMMAND_SET && (command->flags & COMMAND_FLAG_KEEPTTL) != 0;
 }

@@ -77,7 +77,7 @@ static void advance_clock(struct operation_context *context, uint64_t time_ms) {
 }
 
 static bool has_script_effects(const struct command *command) {
-    return command->kind == COMMAND_SCRIPT || command->kind == COMMAND_SCRIPT_REPLAY ||
+    return command_is_script_effects(command->kind) ||
            (command->kind == COMMAND_ONCE &&
             command_is(command_unwrap_once(command), COMMAND_SCRIPT_REPLAY));
 }
@@ -137,7 +137,7 @@ static void apply_next(struct operation_context *context, struct gateway_request
     struct machine_work *work = context->keyspace->work;
     if (work != NULL) {
         work->project = project_owner(command->project);
-        work->is_pop = command->kind == COMMAND_LMPOP || command->kind == COMMAND_ZMPOP;
+        work->is_pop = command_has_trait(command->kind, TRAIT_WORKER_POP);
     }
     keyspace_begin_request(context->keyspace, context->budget_bytes, command->args.size);
     if (has_script_effects(command)) {

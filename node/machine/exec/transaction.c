@@ -25,7 +25,7 @@ static uint64_t reply_size(const struct operation *op, const struct command *wri
     if (!command_returns_value(write)) {
         return command_has_trait(write->kind, TRAIT_RETURNS_FLOAT) ? FLOAT_REPLY_MAX : 0;
     }
-    if (write->kind != COMMAND_SET && command_rules[write->kind].type != KEY_STRING) {
+    if (!command_returns_string(write)) {
         return 0; /* The handler checks keyspace_max_reply_size(). */
     }
     struct operation lookup = operation_make(op->context, write, NULL);

@@ -306,8 +306,7 @@ static void on_change(void *data, struct row_name name, bool is_string) {
     if (name.space == ROW_OF_PAGE) { /* A new page is written without a lookup. */
         row->state = row->state == ROW_GUESSED ? ROW_GUESSED : ROW_LOADED;
         row->is_too_new = false;
-    } else if (set->kind == COMMAND_EXPIRE || set->kind == COMMAND_PERSIST ||
-               set->kind == COMMAND_GETEX) {
+    } else if (command_changes_only_expiry(set->kind)) {
         row->is_expiry_changed = true;
     } else {
         row->is_set = true;

@@ -30,8 +30,7 @@ static void add_each_value(struct lookups *lookups, struct slice array) {
 /* Scans, which take a pattern, and pops do not look for a particular value. */
 static bool is_lookup(const struct command *command) {
     const struct command_rule *rule = &command_rules[command->kind];
-    return rule->is_write ? command_returns_value(command) &&
-                                (rule->type == KEY_STRING || rule->type == KEY_ANY)
+    return rule->is_write ? command_returns_string(command)
                           : rule->args[0] == 'k' && strchr(rule->args, 'p') == NULL;
 }
 
@@ -50,9 +49,8 @@ static void add_command(struct lookups *lookups, const struct command *command,
         add(lookups, kind == RESULT_BULK);
     } else if (kind == RESULT_ARRAY || kind == RESULT_ELEMENT) {
         add(lookups, has_value(result));
-    } else if (command->kind == COMMAND_ZRANK || command->kind == COMMAND_LPOS ||
-               command->kind == COMMAND_INSPECT) {
-        add(lookups, true); /* Their misses are nil. */
+    } else if (command_has_trait(command->kind, TRAIT_INTEGER_IS_HIT)) {
+        add(lookups, true);
     }
 }
 
