@@ -122,11 +122,7 @@ struct shard_stats {
 };
 
 /* What the connected peers can do for a quarantined replica. */
-enum shard_repair {
-    REPAIR_POSSIBLE,
-    REPAIR_NEEDS_UPGRADE, /* Only peers that run an older release have a healthy copy. */
-    REPAIR_NO_COPY
-};
+enum shard_repair { REPAIR_POSSIBLE, REPAIR_NO_COPY };
 
 /* See shard_recovery.c. */
 struct shard_recovery {

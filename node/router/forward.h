@@ -26,17 +26,17 @@ enum {
     PEER_MESSAGE_DIGEST = 18,
     PEER_MESSAGE_CHANGE = 19,
     PEER_MESSAGE_HEALTH = 20,
-    PEER_MESSAGE_LOAD = 21, /* This and the following types need feature level 3. */
+    PEER_MESSAGE_LOAD = 21,
     PEER_MESSAGE_LEADERS = 22,
     PEER_MESSAGE_RECALL = 23,
     PEER_MESSAGE_RECALLED = 24,
     PEER_MESSAGE_FOLLOW = 25,
     PEER_MESSAGE_EVENTS = 26,
     PEER_MESSAGE_SPLITS = 27,
-    PEER_MESSAGE_CENSUS = 29, /* this and its reply need feature level 4: see census.c */
+    PEER_MESSAGE_CENSUS = 29, /* see census.c */
     PEER_MESSAGE_CENSUS_REPLY = 30,
-    PEER_MESSAGE_REBUILD = 31, /* to nodes that support feature level 4: see healer.c */
-    PEER_MESSAGE_FENCES = 40,  /* these three at feature level 4: see docs/recovery.md */
+    PEER_MESSAGE_REBUILD = 31, /* see healer.c */
+    PEER_MESSAGE_FENCES = 40,  /* these three: see docs/recovery.md */
     PEER_MESSAGE_SURVEY = 41,
     PEER_MESSAGE_INVENTORY = 42,
     PEER_MESSAGE_WORKING = 56, /* u64 shard, at feature level 6: see router_timeouts.c */
@@ -77,7 +77,7 @@ enum forward_reply_kind {
     /* The attempt that `stream` identifies had no effect. */
     FORWARD_REPLY_REFUSED = 2, /* The gateway resends it when a leader is ready. */
     FORWARD_REPLY_FAILED = 3,  /* The result is final: an error, or the reply of a script. */
-    /* The attempt was accepted and waits: see router_holds.c. Needs feature level 5. */
+    /* The attempt was accepted and waits: see router_holds.c. */
     FORWARD_REPLY_HELD = 4
 };
 

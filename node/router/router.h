@@ -182,7 +182,6 @@ struct router_hold {
 
     struct list_node link;
     struct slice project;
-    bool covers_shard;
     uint64_t until_ms;
     uint64_t bytes;
     struct list_node ops;

@@ -3,10 +3,7 @@
 
 void commit_hold_if_contended(struct lane *lane, const struct run *first) {
     struct router *router = lane->scripts->options.router;
-    bool is_contended =
-        router_level(router, lane->shard) >= MACHINE_LEVEL_5
-            ? first->tries > 0 || scripts_now(lane->scripts) < lane->contended_until_ms
-            : first->tries > 1;
+    bool is_contended = first->tries > 0 || scripts_now(lane->scripts) < lane->contended_until_ms;
     if (is_contended && !lane->is_read_only) {
         router_hold(router, lane->shard, lane_project(lane), &lane->hold);
     }

@@ -283,7 +283,7 @@ bool batch_handle_results(struct lane *lane, struct slice done);
 /* commit.c */
 
 /* Holds the project's other writes if the batch that starts with `first` is likely to conflict with
- * them. Below feature level 5, a hold delays other projects too, so it is a last resort. */
+ * them. */
 void commit_hold_if_contended(struct lane *lane, const struct run *first);
 /* Scripts take effect in order, so a batch waits for the outcome of the previous one, and runs
  * again if part of that has to. */

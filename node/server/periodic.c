@@ -82,7 +82,7 @@ static void expire_credentials(struct server *server) {
 }
 
 /* A quarantined replica of shard 0 applies no revocations. It may not know the feature level
- * either, but older releases must not receive the command. */
+ * either, so the leader's level shows whether credentials can exist. */
 static void poll_credentials(struct server *server) {
     uint64_t leader = locator_leader(server->locator, 0);
     const struct node_info *report = shard_is_bypassed(shards_get(server->shards, 0))

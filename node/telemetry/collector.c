@@ -80,10 +80,7 @@ static enum shard_fault fault_of(const struct collector *collector, unsigned sha
         if (is_stuck || (status->leader == 0 && status->successor == 0)) {
             return SHARD_NO_LEADER;
         }
-        /* A replica that still votes must not block the rolling upgrade that will repair it. */
-        return replica->repair == REPAIR_NEEDS_UPGRADE && !shard_is_halted(replica)
-                   ? SHARD_HEALTHY
-                   : SHARD_QUARANTINED;
+        return SHARD_QUARANTINED;
     }
     if (group_is_installing(shards_group(collector->shards, shard)) ||
         shards_get(collector->shards, shard)->is_replacing || status->snapshot.receiving) {

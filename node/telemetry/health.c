@@ -266,8 +266,8 @@ static void send_load(struct health *health, uint64_t now_ms) {
     if (slow.size > 0 || busy.size > 0) {
         buffer_put_bytes(&header, buffer_slice(&slow));
         buffer_put_bytes(&header, buffer_slice(&busy));
-        registry_broadcast(health->registry, MACHINE_LEVEL_3, PEER_PRIORITY_NORMAL,
-                           PEER_MESSAGE_LOAD, buffer_slice(&header));
+        registry_broadcast(health->registry, 0, PEER_PRIORITY_NORMAL, PEER_MESSAGE_LOAD,
+                           buffer_slice(&header));
     }
     buffer_free(&slow);
     buffer_free(&busy);

@@ -563,7 +563,7 @@ static void check_halted_shards(struct evaluation *evaluation) {
 
 static void check_corrupt_replicas(struct evaluation *evaluation, const struct node_info *node) {
     struct numbers shards = {0};
-    /* A node stays ready if only the upgrade of a peer can repair its replicas. */
+    /* A node of release 4 stays ready if only the upgrade of a peer can repair its replicas. */
     bool may_proceed = evaluation->criteria->is_for_maintenance && node->is_ready;
     for (unsigned i = 0; i < evaluation->cluster->n_shards && node->is_up; i++) {
         if (node_info_shard(node, i)->corrupt != 0 && node_info_shard(node, i)->bad_entry == 0) {

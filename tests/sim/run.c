@@ -92,7 +92,6 @@ static void plan_upgrades(uint64_t seed, struct plan *plan, const struct run_lim
     const uint64_t bit = (uint64_t)1 << FAULT_UPGRADE;
     struct prng prng;
     prng_seed(&prng, seed ^ 0x75706772);
-    upgrades_set_level(MACHINE_LEVEL_MAX);
     plan->cluster.upgrades = prng_below(&prng, 3) == 0 && (limits->faults_off & bit) == 0;
     plan->faults = plan->cluster.upgrades ? plan->faults | bit : plan->faults & ~bit;
 }

@@ -8,7 +8,7 @@
 
 enum { AUTO_FINALIZE_MS = 5000 };
 
-static unsigned upgrade_level = MACHINE_LEVEL_4;
+static unsigned upgrade_level = MACHINE_LEVEL_MAX;
 static unsigned old_level;
 static unsigned new_level = MACHINE_LEVEL_MAX;
 static bool enabled;

@@ -3,7 +3,7 @@
 
 #include "tests/sim/cluster.h"
 
-/* Sets the feature level that an upgrade leads to, by default 4. Call this first. */
+/* Sets the feature level that an upgrade leads to, by default the newest. Call this first. */
 void upgrades_set_level(unsigned level);
 /* Call this before the cluster starts. `wanted` means that the run includes an upgrade. */
 void upgrades_start(bool wanted);

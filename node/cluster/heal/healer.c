@@ -80,11 +80,8 @@ struct healer *healer_new(struct local_node *local, struct shards *shards,
     return healer;
 }
 
-/* Older releases neither answer rebuild requests nor verify the snapshots that they offer. */
 static bool can_provide_snapshot(const struct healer *healer, uint64_t node) {
-    return node != 0 && node != healer->local->id &&
-           registry_is_connected(healer->registry, node) &&
-           registry_get(healer->registry, node)->handshake.level >= MACHINE_LEVEL_4;
+    return node != 0 && node != healer->local->id && registry_is_connected(healer->registry, node);
 }
 
 /* A corrupt leader sends no snapshots, so only a follower that its log reaches can catch up. */
@@ -127,9 +124,7 @@ static struct copies find_copies(const struct healer *healer, unsigned shard) {
         }
         uint64_t applied = node_info_shard(report, shard)->applied;
         if (applied > 0) {
-            enum shard_repair repair =
-                can_provide_snapshot(healer, id) ? REPAIR_POSSIBLE : REPAIR_NEEDS_UPGRADE;
-            copies.repair = repair < copies.repair ? repair : copies.repair;
+            copies.repair = REPAIR_POSSIBLE;
             copies.n_current += applied >= index;
         }
     }
@@ -245,7 +240,7 @@ void healer_request_snapshot(const struct registry *registry, unsigned shard, ui
     buffer_put_u32(&header, (uint32_t)source);
     buffer_put_u64(&header, least.index);
     buffer_put_u64(&header, least.term);
-    registry_broadcast(registry, MACHINE_LEVEL_4, PEER_PRIORITY_NORMAL, PEER_MESSAGE_REBUILD,
+    registry_broadcast(registry, 0, PEER_PRIORITY_NORMAL, PEER_MESSAGE_REBUILD,
                        buffer_slice(&header));
     buffer_free(&header);
 }
@@ -257,8 +252,8 @@ static void send_request(const struct healer *healer, unsigned shard, uint64_t s
     healer_request_snapshot(healer->registry, shard, source, least);
 }
 
-/* A peer of an earlier release may not know that its copy is corrupt, and would send it forever. It
- * is asked again at growing intervals, because the fault may also be in this node's disk. */
+/* A peer whose snapshot arrived corrupt could send the same one forever. It is asked again at
+ * growing intervals, because the fault may also be in this node's disk. */
 static void update_rejected_sources(struct healer *healer, unsigned shard, uint64_t now_ms) {
     struct rebuild *rebuild = &healer->rebuilds[shard];
     uint64_t source = shard_take_corrupt_source(shards_get(healer->shards, shard));
@@ -297,9 +292,6 @@ static void advance_rebuild(struct healer *healer, unsigned shard, uint64_t now_
     update_rejected_sources(healer, shard, now_ms);
     const struct copies copies = find_copies(healer, shard);
     shard_set_repair(replica, copies.repair);
-    if (copies.repair == REPAIR_NEEDS_UPGRADE) {
-        shard_catch_up(replica); /* A rolling upgrade waits for replicas that lag. */
-    }
     bool is_wanted =
         !is_arriving && now_ms >= rebuild->no_space_until_ms && !has_moved_away(healer, shard);
     uint64_t source = is_wanted ? choose_source(healer, shard, &copies, waited_ms) : 0;

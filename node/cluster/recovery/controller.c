@@ -300,7 +300,7 @@ static void consider_log(const struct census *census, const struct inventory *no
                          struct planned_shard *best) {
     const struct shard_inventory *own = shard_at(node, best->step.shard);
     struct planned_shard option = *best;
-    if ((own->flags & REPLICA_CORRUPT) == 0 || !node->is_extended) {
+    if ((own->flags & REPLICA_CORRUPT) == 0) {
         return;
     }
     option.step.source = SOURCE_REPLICA;
@@ -594,19 +594,12 @@ enum error_code recovery_decide(const struct census *census, struct recovery_con
     return ERROR_NONE;
 }
 
-/* An older release can neither verify a copy on request, which the plan shows, nor halt one. */
 static enum error_code check_source(const struct inventory *node, const struct planned_shard *shard,
                                     struct error *error) {
     const struct recovery_step *step = &shard->step;
     const struct shard_inventory *own = shard_at(node, step->shard);
     if (step->source == SOURCE_HALTED_REPLICA && !node->knows_bad_entries) {
         return REFUSE(error, REASON_DISCARD_NEEDS_UPGRADE, .node = node->node);
-    }
-    if (!node->is_extended) {
-        return step->mode == MODE_SUPERSEDE && is_usable(own) && !is_intact(own)
-                   ? REFUSE(error, REASON_RECOVERY_NEEDS_UPGRADE, .node = node->node,
-                            .shard = step->shard)
-                   : ERROR_NONE;
     }
     uint64_t copied = shard->is_staged && node->node == step->node ? own->staged_bytes : 0;
     bool writes = step->mode != MODE_REPAIR || node->node == step->node;

@@ -118,15 +118,13 @@ static void send_survey(struct coordinator *coordinator) {
     for (unsigned i = 0; i < config->n_nodes; i++) {
         uint64_t id = config->nodes[i].id;
         unsigned level = registry_get(coordinator->registry, id)->handshake.level;
-        if (id != config->node_id && level >= MACHINE_LEVEL_4) {
+        if (id != config->node_id && registry_is_connected(coordinator->registry, id)) {
             struct buffer header = {0};
-            survey->is_extended = level >= MACHINE_LEVEL_5;
             survey->knows_bad_entries = level >= MACHINE_LEVEL_6;
             survey_encode(survey, &header);
             registry_send(coordinator->registry, id, PEER_MESSAGE_SURVEY, &header);
         }
     }
-    survey->is_extended = true;
     survey->knows_bad_entries = true;
     record_inventory(coordinator, participant_answer(coordinator->participant, survey));
 }

@@ -2,6 +2,7 @@
 
 #include "node/cluster/join/restore_base.h"
 
+/* Flags in a survey's kind. The first is always set, because release 5 expects it. */
 enum { SURVEY_EXTENDED = 0x100, SURVEY_BAD_ENTRIES = 0x200 };
 
 static void put_position(struct buffer *out, struct log_position position) {
@@ -52,7 +53,6 @@ static void put_shard(struct buffer *out, const struct shard_inventory *shard) {
 static void read_shard(struct reader *reader, struct shard_inventory *shard) {
     *shard = (struct shard_inventory){0};
     read_copy(reader, &shard->replica);
-    shard->log_last = shard->replica.last;
     read_copy(reader, &shard->staged);
     shard->floor = read_position(reader);
     shard->term = reader_u64(reader);
@@ -138,9 +138,7 @@ void inventory_encode(const struct inventory *inventory, struct buffer *out) {
     for (unsigned i = 0; i < inventory->n_shards; i++) {
         put_shard(out, &inventory->shards[i]);
     }
-    if (inventory->is_extended) {
-        put_inventory_extension(out, inventory);
-    }
+    put_inventory_extension(out, inventory);
     if (inventory->knows_bad_entries) {
         put_bad_entries(out, inventory);
     }
@@ -172,12 +170,7 @@ bool inventory_decode(struct slice bytes, struct inventory *inventory) {
     for (unsigned i = 0; i < inventory->n_shards; i++) {
         read_shard(&reader, &inventory->shards[i]);
     }
-    inventory->is_extended = reader.rest.size > 0;
-    inventory->lacks_space = inventory->cannot_verify = false;
-    inventory->free_bytes = UINT64_MAX;
-    if (inventory->is_extended) {
-        read_inventory_extension(&reader, inventory);
-    }
+    read_inventory_extension(&reader, inventory);
     inventory->knows_bad_entries = reader.rest.size > 0;
     if (inventory->knows_bad_entries) {
         read_bad_entries(&reader, inventory);
@@ -212,7 +205,7 @@ static void read_survey_extension(struct reader *reader, struct survey *survey) 
 
 void survey_encode(const struct survey *survey, struct buffer *out) {
     buffer_put_u64(out, survey->round);
-    buffer_put_u16(out, (uint16_t)(survey->kind | (survey->is_extended ? SURVEY_EXTENDED : 0) |
+    buffer_put_u16(out, (uint16_t)(survey->kind | SURVEY_EXTENDED |
                                    (survey->knows_bad_entries ? SURVEY_BAD_ENTRIES : 0)));
     buffer_put_u64(out, survey->ballot);
     put_position(out, survey->point);
@@ -223,9 +216,7 @@ void survey_encode(const struct survey *survey, struct buffer *out) {
         buffer_put_u32(out, survey->steps[i].node);
         buffer_put_u32(out, survey->steps[i].leader);
     }
-    if (survey->is_extended) {
-        put_survey_extension(out, survey);
-    }
+    put_survey_extension(out, survey);
     fence_list_encode(&survey->fences, out);
 }
 
@@ -233,9 +224,8 @@ bool survey_decode(struct slice bytes, struct survey *survey) {
     struct reader reader = reader_make(bytes);
     *survey = (struct survey){.round = reader_u64(&reader)};
     unsigned kind = read_at_most(&reader, SURVEY_BAD_ENTRIES | SURVEY_EXTENDED | SURVEY_CLEAN_UP);
-    survey->is_extended = (kind & SURVEY_EXTENDED) != 0;
+    reader.failed |= (kind & SURVEY_EXTENDED) == 0;
     survey->knows_bad_entries = (kind & SURVEY_BAD_ENTRIES) != 0;
-    reader.failed |= survey->knows_bad_entries && !survey->is_extended;
     survey->kind = (enum survey_kind)(kind % SURVEY_EXTENDED);
     reader.failed |= survey->kind > SURVEY_CLEAN_UP;
     survey->ballot = reader_u64(&reader);
@@ -250,9 +240,7 @@ bool survey_decode(struct slice bytes, struct survey *survey) {
         reader.failed |=
             step->source == SOURCE_NONE || (i > 0 && step->shard <= survey->steps[i - 1].shard);
     }
-    if (survey->is_extended) {
-        read_survey_extension(&reader, survey);
-    }
+    read_survey_extension(&reader, survey);
     bool has_point = restore_base_is_valid(survey->point.index) && survey->point.term > 0;
     return !reader.failed && (survey->n_steps == 0 || has_point) &&
            fence_list_decode(reader.rest, &survey->fences);

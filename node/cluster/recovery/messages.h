@@ -1,9 +1,9 @@
 /* The messages of a recovery. The coordinator sends a survey to every node, and each node answers
  * with an inventory. Fields are encoded in the order of their declaration. No I/O.
  *
- * Fields that are marked "extended" are exchanged only between nodes whose release supports feature
- * level 5. The level does not have to be enabled, because these fields change no replicated state.
- * The fields about bad entries follow the same rule with level 6. */
+ * Fields that are marked "extended" follow the lists of shards or steps. The fields about bad
+ * entries are exchanged only between nodes whose release supports feature level 6. The level does
+ * not have to be enabled, because these fields change no replicated state. */
 #pragma once
 
 #include "node/cluster/state/fences.h"
@@ -76,7 +76,6 @@ struct inventory {
     uint16_t n_shards; /* 0 if the node has no data */
     struct shard_inventory shards[LIMIT_SHARDS];
     /* Extended. */
-    bool is_extended;
     bool lacks_space; /* The fences or the steps are waiting for disk space. */
     bool cannot_verify;
     uint64_t free_bytes;
@@ -125,12 +124,11 @@ struct survey {
     struct log_position point; /* from which the shards continue */
     uint16_t n_steps;
     struct recovery_step steps[LIMIT_SHARDS]; /* by ascending shard */
-    /* Extended, which is encoded as a flag in `kind`. */
-    bool is_extended;
-    bool knows_bad_entries; /* another such flag */
+    /* Extended. */
+    bool knows_bad_entries; /* encoded as a flag in `kind` */
     uint64_t max_age_ms;    /* An older verification has to be repeated. */
     struct shard_set to_verify;
-    /* This is last in both forms, because it has no length. */
+    /* This is last, because it has no length. */
     struct fence_list fences;
 };
 

@@ -232,7 +232,7 @@ static void remove_staged(const struct participant *participant) {
 struct inventory *participant_answer(struct participant *participant, const struct survey *survey) {
     fences_add(participant->fences, &survey->fences);
     bool is_enforced = fences_are_enforced(participant->fences);
-    bool can_explain = survey->is_extended && fences_lack_space(participant->fences);
+    bool can_explain = fences_lack_space(participant->fences);
     if ((!is_enforced && !can_explain) || participant->local->is_stopping) {
         return NULL;
     }
@@ -250,7 +250,6 @@ struct inventory *participant_answer(struct participant *participant, const stru
         }
     }
     struct inventory *inventory = take_inventory(participant, survey->round);
-    inventory->is_extended = survey->is_extended;
     inventory->knows_bad_entries = survey->knows_bad_entries;
     verifier_answer(participant->verifier, survey, inventory);
     if (survey->kind == SURVEY_CLEAN_UP && survey->ballot >= participant->promised_ballot) {

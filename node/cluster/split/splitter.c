@@ -161,7 +161,7 @@ bool splitter_receive(struct splitter *splitter, uint64_t from, struct slice lis
 static void ask_next_peer(struct splitter *splitter, const struct cluster_view *view) {
     for (unsigned i = 0; i < view->n_nodes; i++) {
         uint64_t id = view->nodes[splitter->n_peers_asked++ % view->n_nodes].id;
-        if (id != view->self && view_supported_level(view, id) >= MACHINE_LEVEL_4) {
+        if (id != view->self && view_node(view, id)->is_connected) {
             splitter_send_split_list(splitter, id);
             return;
         }

@@ -12,7 +12,7 @@ enum {
     DISMISS_MS = 5000,           /* the interval between dismissals, and how long one is valid */
     BALANCING_PAUSE_MS = 600000, /* CLUSTER TRANSFER pauses leader balancing for this long */
     FORCED_BALANCING_MS = 30000, /* CLUSTER REBALANCE forces it for this long */
-    DISMISSAL = CLUSTER_REBALANCE + 1 /* a message kind that older releases ignore */
+    DISMISSAL = CLUSTER_REBALANCE + 1 /* a message kind that is not a cluster command */
 };
 
 /* PEER_MESSAGE_CHANGE, in wire order. */

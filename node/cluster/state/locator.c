@@ -379,8 +379,8 @@ void locator_announce(struct locator *locator) {
             put_announcement(locator, i, &header);
         }
     }
-    registry_broadcast(locator->registry, MACHINE_LEVEL_3, PEER_PRIORITY_URGENT,
-                       PEER_MESSAGE_LEADERS, buffer_slice(&header));
+    registry_broadcast(locator->registry, 0, PEER_PRIORITY_URGENT, PEER_MESSAGE_LEADERS,
+                       buffer_slice(&header));
     (void)locator_receive(locator, config->node_id, buffer_slice(&header));
     buffer_free(&header);
 }

@@ -20,5 +20,5 @@ struct upgrade_timer {
 /* Of two concurrent settings, the one that waits longer wins. */
 bool upgrade_timer_is_newer(const struct upgrade_timer *timer, const struct upgrade_timer *than);
 void upgrade_timer_write(const struct upgrade_timer *timer, struct buffer *report);
-/* Returns false if the report has no timer, as in older releases. */
+/* Returns false if the report has no valid timer. */
 bool upgrade_timer_read(struct slice report, struct upgrade_timer *timer);

@@ -2,7 +2,6 @@
 #include "base/number.h"
 #include "node/commands/handlers.h"
 #include "node/machine/machine.h"
-#include "node/metrics/status.h"
 
 struct browse_options {
     struct slice delimiter;
@@ -36,53 +35,6 @@ static bool parse_options(struct call *call, struct browse_options *options) {
     return true;
 }
 
-/* ---- fallback for a leader whose release lacks BROWSE ---- */
-
-static bool may_have_old_leader(const struct session *session) {
-    return session->consistency.level == READ_LINEARIZABLE &&
-           !session_has_level(session, MACHINE_LEVEL_2) && session_status(session)->n_nodes > 1;
-}
-
-struct local_browse {
-    struct call_step step;
-    struct buffer command; /* runs after the leader has returned its index */
-};
-
-static bool continue_locally(struct call_step *step, struct session *session,
-                             const struct result *result, struct buffer *out) {
-    struct local_browse *browse = (struct local_browse *)step;
-    (void)session;
-    (void)out;
-    if (!step->is_local && result->kind != RESULT_ERROR) {
-        step->command = browse->command;
-        browse->command = (struct buffer){0};
-        step->is_local = true;
-        step->again = true;
-    }
-    return false;
-}
-
-static void release_local(struct call_step *step) {
-    buffer_free(&((struct local_browse *)step)->command);
-}
-
-/* Any read returns the leader's log index. Once this node has applied that index, a local read
- * is linearizable. */
-static void submit_locally(struct call *call, const struct command *command,
-                           const struct slice *args, uint32_t n_args) {
-    struct local_browse *browse = mem_zalloc(1, sizeof *browse);
-    struct command complete = call_with_project_and_token(call->session, command);
-    command_encode(&browse->command, &complete, args, n_args);
-    complete = (struct command){.kind = COMMAND_EXISTS};
-    complete = call_with_project_and_token(call->session, &complete);
-    struct slice key = slice_of("-");
-    browse->step.done = continue_locally;
-    browse->step.release = release_local;
-    browse->step.blocks = true;
-    call_step_prepare(&browse->step, call->session, &complete, &key, 1);
-    call_submit_step(call, &browse->step);
-}
-
 void verb_browse(struct call *call) {
     struct browse_options options;
     if (!parse_options(call, &options)) {
@@ -99,9 +51,5 @@ void verb_browse(struct call *call) {
     const struct slice args[] = {call->argv[1], options.delimiter, options.pattern, options.from,
                                  count};
     struct command command = {.kind = COMMAND_BROWSE};
-    if (may_have_old_leader(call->session)) {
-        submit_locally(call, &command, args, COUNT(args));
-    } else {
-        call_submit(call, &command, args, COUNT(args));
-    }
+    call_submit(call, &command, args, COUNT(args));
 }

@@ -2,15 +2,13 @@
  *
  * A held operation has been accepted, and only its place in the log is still open. Operations of
  * other projects overtake it. Its gateway is told so, because the gateway would otherwise conclude
- * from their results that the operation has failed. Gateways below feature level 5 do not know that
- * message, so a hold then covers the whole shard, and is short. */
+ * from their results that the operation has failed. */
 #include "base/mem.h"
 #include "node/machine/codec/project_name.h"
 #include "node/router/router_internal.h"
 
 enum {
     HOLD_MS = 2500,
-    HOLD_SHARD_MS = 100,
     /* A hold ends early if its operations exceed this size. Gateways pause a project long before,
      * unless its values are huge: see fair_queue_hold(). */
     HOLD_BYTES = 64 << 20
@@ -37,7 +35,7 @@ static void before_proposal(void *data) {
 static struct router_hold *find_hold(struct route *route, struct slice command, bool is_write) {
     struct slice project = project_owner(command_project(command));
     LIST_EACH(struct router_hold, hold, &route->lead.holds, link) {
-        if (hold->covers_shard || slice_equal(hold->project, project)) {
+        if (slice_equal(hold->project, project)) {
             return is_write || hold->bytes > 0 ? hold : NULL;
         }
     }
@@ -58,9 +56,9 @@ static void before_purge(void *data, struct slice bytes) {
     }
 }
 
-static uint64_t deadline_after(const struct router *router, uint64_t limit_ms) {
+static uint64_t hold_deadline_ms(const struct router *router) {
     uint64_t patience_ms = router->options.request_timeout_ms / 2;
-    return router_now(router) + (limit_ms < patience_ms ? limit_ms : patience_ms);
+    return router_now(router) + (HOLD_MS < patience_ms ? HOLD_MS : patience_ms);
 }
 
 void router_hold(struct router *router, unsigned shard, struct slice project,
@@ -69,13 +67,10 @@ void router_hold(struct router *router, unsigned shard, struct slice project,
     if (hold->route != NULL || !shard_is_ready(route->shard) || !lead_flush(route)) {
         return;
     }
-    bool covers_shard = route->shard->state.level < MACHINE_LEVEL_5;
-    *hold = (struct router_hold){
-        .route = route,
-        .index = group_last_index(route->shard->group),
-        .project = project,
-        .covers_shard = covers_shard,
-        .until_ms = deadline_after(router, covers_shard ? HOLD_SHARD_MS : HOLD_MS)};
+    *hold = (struct router_hold){.route = route,
+                                 .index = group_last_index(route->shard->group),
+                                 .project = project,
+                                 .until_ms = hold_deadline_ms(router)};
     list_init(&hold->ops);
     list_init(&hold->forwards);
     list_push(&route->lead.holds, &hold->link);
@@ -86,10 +81,10 @@ void router_hold(struct router *router, unsigned shard, struct slice project,
 
 void router_renew_hold(struct router_hold *hold) {
     struct route *route = hold->route;
-    if (route == NULL || route->shard->state.level < MACHINE_LEVEL_6 || hold->covers_shard) {
+    if (route == NULL || route->shard->state.level < MACHINE_LEVEL_6) {
         return;
     }
-    hold->until_ms = deadline_after(route->router, HOLD_MS);
+    hold->until_ms = hold_deadline_ms(route->router);
     list_move(&route->lead.holds, &hold->link);
     LIST_EACH(struct op, op, &hold->ops, link) {
         router_note_held(route, op);
@@ -185,9 +180,7 @@ bool holds_take_forward(struct route *route, uint64_t node, const struct forward
     held->forward.command = slice_make(held->command, command.size);
     held->forward.holder = NULL;
     list_push(&hold->forwards, &held->link);
-    if (!hold->covers_shard) {
-        lead_reply_held(route, node, forward);
-    }
+    lead_reply_held(route, node, forward);
     charge(hold, command.size);
     return true;
 }

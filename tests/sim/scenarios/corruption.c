@@ -370,37 +370,13 @@ SCENARIO(both_shards_of_a_split_replace_a_shared_corrupt_file) {
     expect_rebuilt(node, COLD_VALUE);
 }
 
-SCENARIO(a_corrupt_replica_waits_for_a_peer_of_this_release) {
+SCENARIO(a_corrupt_replica_is_rebuilt_during_an_upgrade) {
     bootstrap_cluster((struct cluster_options){.n_nodes = 3, .upgrades = true});
     EXPECT_ANSWER("OK", 1, "SET cold " COLD_VALUE);
     struct node *node = cluster_node(1);
     upgrades_heal(); /* Each node now restarts with the new release. */
     restart_with_corrupt_database(node);
     EXPECT_ANSWER(COLD_VALUE, node->id, "GET cold");
-    run_for_ms(3000);
-    EXPECT(shard_is_quarantined(replica_of(node)));
-    stop(cluster_node(2));
-    start(cluster_node(2));
-    expect_rebuilt(node, COLD_VALUE);
-}
-
-SCENARIO(a_corrupt_replica_that_votes_does_not_block_the_upgrade_that_repairs_it) {
-    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .upgrades = true});
-    EXPECT_ANSWER("OK", 1, "SET cold " COLD_VALUE);
-    struct node *node = cluster_node(1);
-    run_for_ms(500);
-    upgrades_heal();
-    stop(node);
-    start(node);
-    settle_cluster();
-    corrupt_cold_key(node);
-    EXPECT_OF(COLD_VALUE, connect_eventual(node), "GET cold");
-    EXPECT_ANSWER("OK", 2, "SET z 1");
-    expect_readiness(node, true, true);
-    EXPECT(shard_is_quarantined(replica_of(node)));
-    EXPECT(replica_of(node)->state.applied_index == group_commit_index(group_of(leader_of(0), 0)));
-    stop(cluster_node(2));
-    start(cluster_node(2));
     expect_rebuilt(node, COLD_VALUE);
 }
 

@@ -6,6 +6,7 @@
 
 #include "node/server/server_internal.h"
 #include "tests/sim/held.h"
+#include "tests/sim/upgrades.h"
 #include "tests/sim/uv.h"
 
 enum { NODE_1 = 2, NODES_2_3 = 4 | 8 };
@@ -89,6 +90,7 @@ SCENARIO(quorum_loss_is_not_assumed_while_a_survivor_reaches_the_others) {
 }
 
 SCENARIO(quorum_loss_recovery_needs_level_4) {
+    upgrades_set_level(MACHINE_LEVEL_4);
     bootstrap_cluster((struct cluster_options){.n_nodes = 3, .upgrades = true});
     EXPECT(has(call_node(1, "CLUSTER RECOVER PLAN"), "[recovery_needs_level"));
 }

@@ -1,5 +1,4 @@
-/* Commands that nodes of the release before do not know, while those may still lead: a new cluster
- * is past that in a moment, so what can be answered in another way is. */
+/* Commands whose feature level is not enabled, or not known yet. */
 #include "node/machine/machine.h"
 #include "node/sessions/level_wait.h"
 #include "tests/unit/node/sessions/session_fixture.h"
@@ -18,26 +17,7 @@ static void complete_reply(unsigned i, const char *text) {
     complete(i, result);
 }
 
-TEST_WITH(browse_is_answered_here, setup, session_fixture_end) {
-    feed("BROWSE a\r\n");
-    assert_int_equal(command_of(0).kind, COMMAND_EXISTS);
-    assert_int_equal(t.ops[0]->level, READ_LINEARIZABLE);
-    t.ops[0]->seen_index = 77;
-    complete_integer(0, 0);
-    resume();
-    assert_int_equal(command_of(1).kind, COMMAND_BROWSE);
-    assert_int_equal(t.ops[1]->level, READ_SESSION);
-    assert_int_equal(t.ops[1]->min_index, 77);
-    complete_reply(1, "*0\r\n");
-    assert_string_equal(sent(), "*0\r\n");
-
-    feed("BROWSE a\r\n");
-    complete_error(2, ERROR_NOLEADER, "nobody leads");
-    assert_string_equal(sent(), "-NOLEADER nobody leads\r\n");
-}
-
-TEST_WITH(browse_asks_a_leader_that_knows_it, setup, session_fixture_end) {
-    t.status.level = MACHINE_LEVEL_2;
+TEST_WITH(browse_asks_the_leader_at_every_level, setup, session_fixture_end) {
     feed("BROWSE a\r\n");
     assert_int_equal(command_of(0).kind, COMMAND_BROWSE);
     assert_int_equal(t.ops[0]->level, READ_LINEARIZABLE);
