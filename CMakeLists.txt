@@ -27,7 +27,7 @@ find_package(PkgConfig REQUIRED)
 find_package(Threads REQUIRED)
 pkg_check_modules(UV REQUIRED IMPORTED_TARGET libuv>=1.44)
 pkg_check_modules(SQLITE REQUIRED IMPORTED_TARGET sqlite3>=3.40)
-# Older libraft is unsafe (docs/replication.md): Debian 12 has 0.22 in bookworm-backports.
+# Older libraft is unsafe (raft/README.md): Debian 12 has 0.22 in bookworm-backports.
 pkg_check_modules(RAFT REQUIRED IMPORTED_TARGET raft>=0.22)
 # raft/core/libraft.c writes private fields, whose meaning can change in any version.
 set(IKV_TESTED_RAFT 0.22.1)

@@ -98,7 +98,7 @@ static void write_entries(struct group *group, const struct raft_update *update)
         entries[i].payload =
             own != NULL ? own : group->step_payloads[(batch - group->step_entries) + (long)i];
     }
-    /* From here on libraft has no use for the batch's memory: see docs/replication.md. */
+    /* From here on libraft has no use for the batch's memory: see raft/README.md. */
     raft_free(batch[0].batch);
 
     uint64_t first = update->entries.index;

@@ -9,7 +9,7 @@
  * only.
  *
  * The design follows Ongaro's Raft dissertation and the event model of libraft 0.22.
- * docs/replication.md lists libraft's pitfalls. */
+ * raft/README.md lists libraft's pitfalls. */
 #pragma once
 
 #include <stdbool.h>

@@ -8,7 +8,7 @@
  * is the exception: it is detected while the next segment is prepared, before anything has been
  * acknowledged. See log_has_space().
  *
- * raft/log/log_format.h describes the format, and docs/storage.md explains recovery. */
+ * raft/log/log_format.h describes the format, and raft/README.md explains recovery. */
 #pragma once
 
 #include <stdbool.h>

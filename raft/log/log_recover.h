@@ -1,5 +1,5 @@
 /* Log recovery at startup. It replays the segments into the index, finds the write position, and
- * distinguishes a torn tail from corruption. docs/storage.md explains the rules. */
+ * distinguishes a torn tail from corruption. raft/README.md explains the rules. */
 #pragma once
 
 #include <stdbool.h>

@@ -1,5 +1,5 @@
 /* The peer protocol's wire format, with encoders and incremental decoders that do no I/O. All
- * integers are little-endian. docs/replication.md explains the protocol.
+ * integers are little-endian. peers.h explains the protocol.
  *
  * A handshake frame has the same header layout in every version:
  *

@@ -1,7 +1,7 @@
 /* Carries out the placement controller's decisions: refreshes the map, deletes replicas that have
  * moved away, and transfers leaderships.
  *
- * A replica is deleted only after its vote floor is durable (docs/architecture.md). Event loop
+ * A replica is deleted only after its vote floor is durable (node/cluster/README.md). Event loop
  * only. */
 #pragma once
 

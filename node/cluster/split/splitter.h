@@ -1,5 +1,5 @@
 /* Learns of splits, opens the child shards, and carries out the split controller's decisions.
- * docs/architecture.md lists the steps of a split.
+ * node/cluster/README.md lists the steps of a split.
  *
  * A fact about a split never changes, so the node accepts it from whichever source is first: a
  * local replica, shard 0 or a peer. Event loop only. */

@@ -1,6 +1,6 @@
 /* What a Raft configuration says of a member behind its address, which nobody reads: nodes are
  * found by their ids. So it is replicated, durable and part of snapshots like the members
- * themselves. docs/replication.md has the meaning of each. Pure.
+ * themselves. node/cluster/README.md has the meaning of each. Pure.
  *
  *     10.0.0.4:7201#812@00c0ffee12345678~!<=3:a5:eu-1 */
 #pragma once
