@@ -43,9 +43,9 @@ enum error_code offline_apply_entry(struct machine *machine, unsigned shard,
         kept.payload = payload_slice(filtered);
     }
     machine_count_work(machine, &progress.work);
-    crash_push_observer(&observer);
+    crash_set_observer(&observer);
     enum error_code code = machine_apply(machine, &kept, 1, NULL, NULL, error);
-    crash_pop_observer(&observer);
+    crash_set_observer(NULL);
     machine_count_work(machine, NULL);
     mem_free(progress.work.extra);
     payload_unref(filtered);

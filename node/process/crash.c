@@ -70,15 +70,10 @@ const char *crash_build_id(void) {
 /* --- the report ------------------------------------------------------------------------------- */
 
 static bool is_installed;
-static _Thread_local const struct crash_observer *volatile innermost;
+static _Thread_local const struct crash_observer *volatile thread_observer;
 
-void crash_push_observer(struct crash_observer *observer) {
-    observer->outer = innermost;
-    innermost = observer;
-}
-
-void crash_pop_observer(const struct crash_observer *observer) {
-    innermost = observer->outer;
+void crash_set_observer(const struct crash_observer *observer) {
+    thread_observer = observer;
 }
 
 void *crash_enter_thread(void) {
@@ -158,9 +153,9 @@ static void on_crash(int number, siginfo_t *info, void *context) {
     void *frames[FRAMES];
     size_t used = 0;
     (void)context;
-    const struct crash_observer *observer = innermost;
+    const struct crash_observer *observer = thread_observer;
     bool is_own = info->si_code > 0 || info->si_pid == getpid();
-    if (is_own && observer != NULL && observer->on_crash != NULL) {
+    if (is_own && observer != NULL) {
         observer->on_crash(observer->data);
     }
     used = append(line, used, sizeof line, "level=error event=crash signal=");

@@ -19,14 +19,13 @@ const char *crash_build_id(void);
 void *crash_enter_thread(void);
 void crash_leave_thread(void *stack);
 
-/* A thread's innermost observer is called if that thread crashes, but not for a signal from another
- * process. `on_crash` must be async-signal-safe, and may be NULL to hide the outer observers. */
+/* A thread's observer is called if that thread crashes, but not for a signal from another process.
+ * `on_crash` must be async-signal-safe. */
 struct crash_observer {
     void (*on_crash)(void *data);
     void *data;
-    const struct crash_observer *outer;
 };
-void crash_push_observer(struct crash_observer *observer);
-void crash_pop_observer(const struct crash_observer *observer);
+/* NULL removes the calling thread's observer. */
+void crash_set_observer(const struct crash_observer *observer);
 /* Prints a line of text and comma-separated numbers to stderr. Async-signal-safe. */
 void crash_print_numbers(const char *text, const uint64_t *numbers, size_t n);

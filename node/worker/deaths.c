@@ -186,11 +186,11 @@ void death_watch_free(struct death_watch *watch) {
 
 void death_watch_begin(struct death_watch *watch, const struct job *job) {
     atomic_store_explicit(&watch->job, job, memory_order_release);
-    crash_push_observer(&watch->observer);
+    crash_set_observer(&watch->observer);
 }
 
 void death_watch_end(struct death_watch *watch) {
-    crash_pop_observer(&watch->observer);
+    crash_set_observer(NULL);
     atomic_store_explicit(&watch->job, NULL, memory_order_release);
 }
 

@@ -8,7 +8,6 @@
 #include "base/mem.h"
 #include "base/threshold.h"
 #include "node/machine/persist/ownership.h"
-#include "node/process/crash.h"
 #include "node/process/slow_steps.h"
 #include "node/worker/deaths.h"
 #include "os/clock.h"
@@ -26,23 +25,6 @@ enum { COMPLETIONS_PER_ITERATION = 8, RESULTS_PER_ITERATION = 256 };
  * READ_COST_MIN_BYTES. */
 enum { HERE_BYTES = 8192, INLINE_DURING_IO_BYTES = 256 << 10, READ_COST_MIN_BYTES = 128 };
 
-/* A long job lets other shards run after each slice of its work (node/lsm/row/work_meter.h). Their
- * jobs run on top of it, on the same stack. */
-enum { YIELD_SLICE_US = 2048, YIELD_DEPTH_MAX = 4 };
-
-struct worker {
-    struct workers *workers;
-    pthread_t thread;
-    pthread_mutex_t mutex;
-    pthread_cond_t wake;
-    struct list_node *queues; /* under mutex: jobs of each shard, in order */
-    struct shard_set queued;  /* under mutex: shards whose queue may be non-empty */
-    unsigned n_queued;        /* under mutex: total jobs in all queues */
-    unsigned next;            /* under mutex: next shard in round-robin order */
-    bool needs_maintenance;   /* under mutex: a machine needs machine_maintain() */
-    bool stop;                /* under mutex */
-};
-
 /* The event loop's bookkeeping for a shard's jobs. */
 struct shard_jobs {
     struct list_node waiting; /* submitted since the last workers_dispatch() */
@@ -52,7 +34,6 @@ struct shard_jobs {
     struct list_node held;
     atomic_bool is_installing; /* The thread has handed the machine over to that job. */
     atomic_bool is_halted;     /* see job.has_halted */
-    atomic_uint long_steps;    /* see workers_long_steps() */
     char *corruption;          /* see workers_corruption() */
 };
 
@@ -67,8 +48,8 @@ struct lane {
 enum { LANE_FLUSHES, LANE_COMPACTIONS, LANE_SNAPSHOTS, LANES };
 
 struct workers {
-    struct worker *threads;
-    unsigned n_threads;
+    struct worker **pool;
+    unsigned n_workers;
     struct machine **machines;
     struct ownership *ownerships; /* one per machine */
     struct machine_options *options;
@@ -108,55 +89,6 @@ static bool maintain_shard(const struct workers *workers, unsigned shard) {
     bool more = machine_maintain(machine);
     ownership_end_maintenance(&workers->ownerships[shard]);
     return more;
-}
-
-static bool run_maintenance(struct worker *worker) {
-    const struct workers *workers = worker->workers;
-    unsigned me = (unsigned)(worker - workers->threads);
-    bool more = false;
-    for (unsigned shard = me; shard < workers->n_shards; shard += workers->n_threads) {
-        more = maintain_shard(workers, shard) || more;
-    }
-    return more;
-}
-
-/* Takes the next job in round-robin order, so that a busy shard delays the others by at most one
- * job or time slice. The caller must hold the mutex. */
-static struct job *next_job(struct worker *worker) {
-    while (worker->n_queued > 0) {
-        unsigned shard = shard_set_next(&worker->queued, worker->next);
-        shard = shard < LIMIT_SHARDS ? shard : shard_set_next(&worker->queued, 0);
-        struct list_node *node = list_first(&worker->queues[shard]);
-        worker->next = shard + 1;
-        if (node != NULL) {
-            list_remove(node);
-            worker->n_queued--;
-            return LIST_ENTRY(node, struct job, link);
-        }
-        shard_set_remove(&worker->queued, shard);
-    }
-    return NULL;
-}
-
-/* Waits for work. Sets *job to NULL if only maintenance is due. Returns false if the thread should
- * exit. */
-static bool take_job(struct worker *worker, struct job **job) {
-    pthread_mutex_lock(&worker->mutex);
-    while (worker->n_queued == 0 && !worker->needs_maintenance && !worker->stop) {
-        pthread_cond_wait(&worker->wake, &worker->mutex);
-    }
-    *job = next_job(worker);
-    bool should_continue = !worker->stop || *job != NULL;
-    worker->needs_maintenance = worker->needs_maintenance && *job != NULL;
-    pthread_mutex_unlock(&worker->mutex);
-    return should_continue;
-}
-
-static void request_maintenance(struct worker *worker) {
-    pthread_mutex_lock(&worker->mutex);
-    worker->needs_maintenance = true;
-    pthread_cond_signal(&worker->wake);
-    pthread_mutex_unlock(&worker->mutex);
 }
 
 /* Closes the empty machine that JOB_REMOVE_REPLICA created, and renames its files so that they are
@@ -225,63 +157,23 @@ static void report_if_slow(const struct job *job, uint64_t began_ms) {
     }
 }
 
-struct running_job {
-    struct worker *worker;
-    unsigned depth;
-    struct shard_set excluded; /* shards that must not run while this job yields */
-    uint64_t step_began_ms;
-};
-
-static bool run_job(struct running_job running, struct job *job);
-
-/* Takes the first job of the first eligible shard from `from` on, or returns NULL. */
-static struct job *take_other_job(const struct running_job *running, unsigned from) {
-    struct worker *worker = running->worker;
-    struct job *job = NULL;
-    pthread_mutex_lock(&worker->mutex);
-    for (unsigned shard = shard_set_next(&worker->queued, from);
-         shard < LIMIT_SHARDS && job == NULL; shard = shard_set_next(&worker->queued, shard + 1)) {
-        struct list_node *node = list_first(&worker->queues[shard]);
-        if (node != NULL && !shard_set_has(&running->excluded, shard)) {
-            list_remove(node);
-            worker->n_queued--;
-            job = LIST_ENTRY(node, struct job, link);
-        }
+static bool run_maintenance(void *data, unsigned worker_number) {
+    const struct workers *workers = data;
+    uint64_t began_ms = clock_coarse_ms();
+    bool more = false;
+    for (unsigned shard = worker_number; shard < workers->n_shards; shard += workers->n_workers) {
+        more = maintain_shard(workers, shard) || more;
     }
-    pthread_mutex_unlock(&worker->mutex);
-    return job;
+    report_if_slow(NULL, began_ms);
+    return more;
 }
 
-static void count_long_step(struct running_job *running) {
-    uint64_t now_ms = clock_coarse_ms();
-    if (now_ms >= running->step_began_ms + WORKERS_LONG_STEP_MS) {
-        running->step_began_ms = now_ms;
-        SHARD_SET_EACH (shard, &running->excluded) {
-            running->worker->workers->jobs[shard].long_steps++;
-        }
-    }
+static struct worker *worker_of(const struct workers *workers, unsigned shard) {
+    return workers->pool[shard % workers->n_workers];
 }
 
 unsigned workers_long_steps(const struct workers *workers, unsigned shard) {
-    return workers->jobs[shard].long_steps;
-}
-
-/* Gives every other shard one turn. A shard whose own job proves to be long gets no further turn,
- * because the interrupted job would otherwise wait for a long job after each of its slices. */
-static void yield_to_other_shards(void *data) {
-    struct running_job *running = data;
-    struct job *job = take_other_job(running, 0);
-    struct crash_observer nobody = {0}; /* The interrupted job is not to blame for the others. */
-    count_long_step(running);
-    crash_push_observer(&nobody);
-    while (job != NULL) {
-        unsigned shard = job->shard;
-        if (run_job(*running, job)) {
-            shard_set_add(&running->excluded, shard);
-        }
-        job = take_other_job(running, shard + 1);
-    }
-    crash_pop_observer(&nobody);
+    return worker_long_steps(worker_of(workers, shard), shard);
 }
 
 static uint64_t estimate_ordinary_us(const struct job *job) {
@@ -309,53 +201,20 @@ static void measure_extra_work(struct job *job, uint64_t duration_ms) {
     }
 }
 
-/* Runs the job and hands it back. `running` describes the jobs that it interrupts. Returns whether
- * it was long. */
-static bool run_job(struct running_job running, struct job *job) {
-    enum { LONG_SLICES = 16 };
-    struct worker *worker = running.worker;
+static void run_job(void *data, struct job *job) {
+    struct workers *workers = data;
     uint64_t began_ms = clock_coarse_ms();
-    running.step_began_ms = began_ms;
-    running.depth++;
-    shard_set_add(&running.excluded, job->shard);
-    job->work.meter =
-        (struct work_meter){.slice_us = THRESHOLD(YIELD_SLICE_US),
-                            .yield = running.depth < YIELD_DEPTH_MAX ? yield_to_other_shards : NULL,
-                            .data = &running};
-    run_on_thread(worker->workers, job);
+    run_on_thread(workers, job);
     report_if_slow(job, began_ms);
     if (job->work.n_extra > 0 && clock_coarse_ms() > began_ms) {
         measure_extra_work(job, clock_coarse_ms() - began_ms);
     }
-    bool is_long = job->work.meter.total_us >= LONG_SLICES * job->work.meter.slice_us;
     job->work.meter = (struct work_meter){0};
     /* A flush leaves rows to evict, and a new child has Bloom filters to load. */
-    bool needs_maintenance = job->kind == JOB_END_FLUSH || job->kind == JOB_OPEN_CHILD;
-    post_completion(worker->workers, job);
-    if (needs_maintenance) {
-        request_maintenance(worker);
+    if (job->kind == JOB_END_FLUSH || job->kind == JOB_OPEN_CHILD) {
+        worker_request_maintenance(worker_of(workers, job->shard));
     }
-    return is_long;
-}
-
-static void *worker_main(void *data) {
-    struct worker *worker = data;
-    struct job *job;
-    void *signal_stack = crash_enter_thread();
-    while (take_job(worker, &job)) {
-        if (job != NULL) {
-            (void)run_job((struct running_job){.worker = worker}, job);
-            continue;
-        }
-        uint64_t began_ms = clock_coarse_ms();
-        bool needs_maintenance = run_maintenance(worker);
-        report_if_slow(NULL, began_ms);
-        if (needs_maintenance) {
-            request_maintenance(worker);
-        }
-    }
-    crash_leave_thread(signal_stack);
-    return NULL;
+    post_completion(workers, job);
 }
 
 static void free_all(struct workers *workers) {
@@ -363,14 +222,11 @@ static void free_all(struct workers *workers) {
         ownership_destroy(&workers->ownerships[i]);
         mem_free(workers->jobs[i].corruption);
     }
-    for (unsigned i = 0; i < workers->n_threads; i++) {
-        mem_free(workers->threads[i].queues);
-    }
     mem_free(workers->jobs);
     mem_free(workers->machines);
     mem_free(workers->ownerships);
     mem_free(workers->options);
-    mem_free(workers->threads);
+    mem_free(workers->pool);
     mem_free(workers);
 }
 
@@ -383,15 +239,8 @@ static void waker_closed(void *context) {
 }
 
 static void finish_close(struct workers *workers) {
-    for (unsigned i = 0; i < workers->n_threads; i++) {
-        struct worker *worker = &workers->threads[i];
-        pthread_mutex_lock(&worker->mutex);
-        worker->stop = true;
-        pthread_cond_signal(&worker->wake);
-        pthread_mutex_unlock(&worker->mutex);
-        pthread_join(worker->thread, NULL);
-        pthread_cond_destroy(&worker->wake);
-        pthread_mutex_destroy(&worker->mutex);
+    for (unsigned i = 0; i < workers->n_workers; i++) {
+        worker_stop(workers->pool[i]);
     }
     for (unsigned i = 0; i < workers->n_shards; i++) {
         bool must_not_flush = workers->jobs[i].is_halted && workers->machines[i] != NULL;
@@ -457,19 +306,6 @@ static void on_woken(void *data) {
     }
 }
 
-static void start_threads(struct workers *workers) {
-    for (unsigned i = 0; i < workers->n_threads; i++) {
-        struct worker *worker = &workers->threads[i];
-        worker->workers = workers;
-        pthread_mutex_init(&worker->mutex, NULL);
-        pthread_cond_init(&worker->wake, NULL);
-        int rv = pthread_create(&worker->thread, NULL, worker_main, worker);
-        if (rv != 0) {
-            assert_fatal("cannot start a state machine thread: error %d", rv);
-        }
-    }
-}
-
 /* Wakes the event loop when a job starts waiting for the disk, because later jobs may now run
  * inline. */
 static void on_machine_released(void *data) {
@@ -489,7 +325,6 @@ enum error_code workers_add(struct workers *workers, const struct machine_option
     ownership_init(&workers->ownerships[shard], on_machine_released, workers);
     list_init(&workers->jobs[shard].waiting);
     list_init(&workers->jobs[shard].held);
-    list_init(&workers->threads[shard % workers->n_threads].queues[shard]);
     struct error reason = {0};
     enum error_code code =
         opens ? machine_open(&workers->machines[shard], &workers->options[shard], &reason)
@@ -512,13 +347,10 @@ void workers_halt_shard(struct workers *workers, unsigned shard, const char *rea
     workers->jobs[shard].corruption = mem_strdup(reason);
 }
 
-static struct workers *workers_new(unsigned n_threads) {
+static struct workers *workers_new(unsigned n_workers) {
     struct workers *workers = mem_zalloc(1, sizeof *workers);
-    workers->n_threads = n_threads;
-    workers->threads = mem_zalloc(n_threads, sizeof *workers->threads);
-    for (unsigned i = 0; i < n_threads; i++) {
-        workers->threads[i].queues = mem_zalloc(LIMIT_SHARDS, sizeof(struct list_node));
-    }
+    workers->n_workers = n_workers;
+    workers->pool = mem_zalloc(n_workers, sizeof(struct worker *));
     workers->machines = mem_zalloc(LIMIT_SHARDS, sizeof *workers->machines);
     workers->ownerships = mem_alloc(LIMIT_SHARDS * sizeof *workers->ownerships);
     workers->options = mem_alloc(LIMIT_SHARDS * sizeof *workers->options);
@@ -526,10 +358,10 @@ static struct workers *workers_new(unsigned n_threads) {
     return workers;
 }
 
-enum error_code workers_open(struct workers **out, struct uv_loop_s *loop, unsigned n_threads,
+enum error_code workers_open(struct workers **out, struct uv_loop_s *loop, unsigned n_workers,
                              const struct machine_options *options, unsigned n_shards,
                              const struct shard_set *wanted, struct error *error) {
-    struct workers *workers = workers_new(n_threads);
+    struct workers *workers = workers_new(n_workers);
     *out = NULL;
     workers->drops_empty = wanted != NULL;
     for (unsigned i = 0; i < n_shards; i++) {
@@ -550,7 +382,9 @@ enum error_code workers_open(struct workers **out, struct uv_loop_s *loop, unsig
     pthread_mutex_init(&workers->done_mutex, NULL);
     workers->loop = loop;
     workers->waker = waker_new(loop, on_woken, workers);
-    start_threads(workers);
+    for (unsigned i = 0; i < n_workers; i++) {
+        workers->pool[i] = worker_start(i, (struct worker_port){workers, run_job, run_maintenance});
+    }
     *out = workers;
     return ERROR_NONE;
 }
@@ -655,8 +489,8 @@ void workers_unthrottle_flushes(struct workers *workers) {
 }
 
 void workers_release_memory(struct workers *workers) {
-    for (unsigned i = 0; i < workers->n_threads; i++) {
-        request_maintenance(&workers->threads[i]);
+    for (unsigned i = 0; i < workers->n_workers; i++) {
+        worker_request_maintenance(workers->pool[i]);
     }
 }
 
@@ -730,13 +564,9 @@ static bool all_are_light(const struct workers *workers, unsigned shard, size_t 
 static void reclaim_queued_jobs(struct workers *workers, struct worker *worker, unsigned shard) {
     struct shard_jobs *jobs = &workers->jobs[shard];
     struct list_node taken;
-    unsigned n = 0;
     list_init(&taken);
-    pthread_mutex_lock(&worker->mutex);
-    list_splice_tail(&taken, &worker->queues[shard]);
-    n += list_count(&taken);
-    worker->n_queued -= n;
-    pthread_mutex_unlock(&worker->mutex);
+    worker_reclaim(worker, shard, &taken);
+    unsigned n = list_count(&taken);
     jobs->n_dispatched -= n;
     workers->n_waiting += n;
     list_splice_tail(&taken, &jobs->waiting);
@@ -793,20 +623,12 @@ static void send_to_thread(struct workers *workers, struct worker *worker, unsig
     unsigned n = list_count(&jobs->waiting);
     jobs->n_dispatched += n;
     workers->n_waiting -= n;
-    pthread_mutex_lock(&worker->mutex);
-    list_splice_tail(&worker->queues[shard], &jobs->waiting);
-    shard_set_add(&worker->queued, shard);
-    bool was_idle = worker->n_queued == 0;
-    worker->n_queued += n;
-    pthread_mutex_unlock(&worker->mutex);
-    if (was_idle) {
-        pthread_cond_signal(&worker->wake); /* after unlocking, so that the thread need not block */
-    }
+    worker_enqueue(worker, shard, &jobs->waiting);
 }
 
 void workers_dispatch(struct workers *workers, bool may_run_inline) {
     SHARD_SET_EACH (shard, &workers->with_jobs) {
-        struct worker *worker = &workers->threads[shard % workers->n_threads];
+        struct worker *worker = worker_of(workers, shard);
         const struct shard_jobs *jobs = &workers->jobs[shard];
         bool has_more = !list_empty(&jobs->waiting) || jobs->n_dispatched > 1;
         bool is_done = has_more && may_run_inline && try_run_inline(workers, worker, shard);

@@ -1,18 +1,18 @@
-/* The state machine threads: a small pool; a shard always runs on the same thread. */
+/* Runs the jobs of all state machines. A shard always uses the same worker (worker.h). */
 #pragma once
 
 #include "base/error.h"
 #include "base/shard_set.h"
-#include "node/worker/jobs.h"
+#include "node/worker/worker.h"
 
 struct uv_loop_s;
 struct workers;
 
-/* Opens `n_shards` state machines and starts `n_threads` threads. The strings in `options` must
+/* Opens `n_shards` state machines and starts `n_workers` workers. The strings in `options` must
  * outlive the workers. If `wanted` is not NULL, only those shards are opened: others are created at
  * their first job, and JOB_REMOVE_REPLICA leaves neither a machine nor files. On error, *workers is
  * NULL and nothing stays open. */
-enum error_code workers_open(struct workers **workers, struct uv_loop_s *loop, unsigned n_threads,
+enum error_code workers_open(struct workers **workers, struct uv_loop_s *loop, unsigned n_workers,
                              const struct machine_options *options, unsigned n_shards,
                              const struct shard_set *wanted, struct error *error);
 
@@ -46,9 +46,7 @@ void workers_dispatch(struct workers *workers, bool may_run_inline);
 /* Returns true if jobs are waiting for workers_dispatch(). */
 bool workers_have_waiting(const struct workers *workers);
 
-/* This counter advances about once per WORKERS_LONG_STEP_MS while the shard waits for a long job
- * that is making progress. Neither a series of short jobs nor a stuck job advances it. */
-enum { WORKERS_LONG_STEP_MS = 100 };
+/* See worker_long_steps(). */
 unsigned workers_long_steps(const struct workers *workers, unsigned shard);
 
 /* Stops throttling the submitted flushes, because an operation is waiting for one. */

@@ -5,7 +5,7 @@ set(SIM_WRAPPED
   open close read pread write pwrite pwritev fsync fdatasync sync_file_range ftruncate fallocate flock fstat stat
   access mkdir rmdir rename link unlink statvfs opendir readdir closedir
   clock_gettime usleep getrandom getpid getrusage _Exit
-  pthread_create pthread_join pthread_mutex_init pthread_mutex_destroy pthread_mutex_lock
+  pthread_create pthread_join sched_yield pthread_mutex_init pthread_mutex_destroy pthread_mutex_lock
   pthread_mutex_unlock pthread_cond_init pthread_cond_destroy pthread_cond_signal
   pthread_cond_wait
   # Of the server itself: what nodes tell each other, and when a log begins anew, see messages.h;

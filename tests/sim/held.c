@@ -105,7 +105,7 @@ unsigned __wrap_workers_long_steps(const struct workers *workers, unsigned shard
     (void)workers;
     (void)shard;
     return node != NULL && held_of(node)->feigns_long_job
-               ? (unsigned)(kernel_now() / SIM_MS / WORKERS_LONG_STEP_MS)
+               ? (unsigned)(kernel_now() / SIM_MS / WORKER_LONG_STEP_MS)
                : 0;
 }
 

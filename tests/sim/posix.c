@@ -402,6 +402,11 @@ int __wrap_pthread_create(pthread_t *thread, const pthread_attr_t *attributes,
     return 0;
 }
 
+int __wrap_sched_yield(void) {
+    thread_sleep(SIM_US);
+    return 0;
+}
+
 int __wrap_pthread_join(pthread_t thread, void **result) {
     (void)result;
     thread_join((struct thread *)(uintptr_t)thread);

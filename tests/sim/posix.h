@@ -49,6 +49,7 @@ int __wrap_getrusage(int who, struct rusage *usage);
 int __real_getrusage(int who, struct rusage *usage);
 int __wrap_pthread_create(pthread_t *thread, const pthread_attr_t *attributes,
                           void *(*main)(void *data), void *data);
+int __wrap_sched_yield(void);
 int __wrap_pthread_join(pthread_t thread, void **result);
 int __wrap_pthread_mutex_init(pthread_mutex_t *mutex, const pthread_mutexattr_t *attributes);
 int __wrap_pthread_mutex_destroy(pthread_mutex_t *mutex);

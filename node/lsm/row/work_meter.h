@@ -1,4 +1,4 @@
-/* Counts the work of one job, and lets its thread serve other shards at regular intervals.
+/* Counts the work of one job, and tells its worker at regular intervals that it is still running.
  *
  * The unit is a microsecond on a slow processor, estimated from rows and bytes. The count depends
  * on the replica's files, so it may affect scheduling but never the result of a command. */

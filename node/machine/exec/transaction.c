@@ -55,7 +55,6 @@ static void run_next(struct operation *op, uint64_t *stage) {
         buffer_free(&reply.data);
         reply.integer = 0;
     }
-    keyspace_prepare_reply(op, reply.data.size);
     result_add_result(op->result, &reply);
     result_free(&reply);
 }

@@ -69,8 +69,6 @@ bool keyspace_requested_expiry(struct operation *op, const char *name, uint64_t 
 struct key keyspace_find(struct operation *op, struct slice name);
 /* Looks up a key of any type. `value` receives a string, and is emptied for a collection. */
 struct key keyspace_get_any(struct operation *op, struct slice name, struct buffer *value);
-/* Call this before adding a value that may be large to the result, so that the copy yields. */
-void keyspace_prepare_reply(struct operation *op, size_t size);
 /* Looks up a string, and replaces the contents of `value` with it unless that is NULL. A collection
  * reads as missing, and the command then writes nothing and fails with WRONGTYPE. */
 struct key keyspace_get(struct operation *op, struct slice name, struct buffer *value);

@@ -221,10 +221,6 @@ struct key keyspace_get(struct operation *op, struct slice name, struct buffer *
     return key;
 }
 
-void keyspace_prepare_reply(struct operation *op, size_t size) {
-    keyspace_prepare_copy(op->context->keyspace, &op->result->data, size);
-}
-
 uint64_t keyspace_length(struct operation *op, const struct key *key) {
     struct buffer value = {0};
     struct head head;

@@ -93,20 +93,10 @@ static inline void set_key_metadata(struct key *key, const struct row *row) {
     key->hash = row->hash;
 }
 
-void keyspace_touch_pages(struct keyspace *keyspace, struct buffer *buffer, size_t size) {
-    enum { PAGE_BYTES = 4096 };
-    buffer_reserve(buffer, size + PAGE_BYTES); /* The copy may have a header. */
-    for (size_t at = 0; at < size; at += PAGE_BYTES) {
-        buffer->data[buffer->size + at] = 0;
-        keyspace_note_progress(keyspace, PAGE_BYTES / FOREST_BYTES_PER_COST);
-    }
-}
-
 static enum error_code read_value(struct keyspace *keyspace, const struct project *project,
                                   struct slice name, struct memtable_row *cached,
                                   struct buffer *value, struct error *error) {
     keyspace_count_work(keyspace, 0, cached->row.size);
-    keyspace_prepare_copy(keyspace, value, cached->row.size);
     if (cached->has_value) {
         buffer_append_slice(value, memtable_row_value(cached));
         return ERROR_NONE;
@@ -114,7 +104,6 @@ static enum error_code read_value(struct keyspace *keyspace, const struct projec
     const struct row row = cached->row;
     size_t at = value->size;
     enum error_code code = lsm_get_value(keyspace->lsm, &cached, value, error);
-    keyspace_note_progress(keyspace, row.size / FOREST_BYTES_PER_COST);
     if (code == ERROR_NONE &&
         !hash_matches(project, name, &row, slice_make(value->data + at, value->size - at))) {
         code = corrupt_value(project, name, error);
@@ -226,7 +215,7 @@ enum error_code row_view_page(struct keyspace *keyspace, const struct project *c
     struct memtable_row *cached;
     enum error_code code = find_stored(keyspace, companion, name, &cached, error);
     *exists = code == ERROR_NONE && cached != NULL;
-    if (*exists && cached->has_value && cached->row.size < KEYSPACE_LARGE_COPY) {
+    if (*exists && cached->has_value) {
         keyspace_count_work(keyspace, 0, cached->row.size);
         *page = memtable_row_value(cached);
     } else if (*exists) {

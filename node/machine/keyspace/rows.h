@@ -89,7 +89,7 @@ static inline void keyspace_end_request(struct keyspace *keyspace) {
     }
 }
 
-/* Counts work toward the current job. Other shards may run before this returns. */
+/* Counts work toward the current job. */
 static inline void keyspace_meter_work(struct keyspace *keyspace, uint64_t us) {
     work_meter_add(keyspace->work != NULL ? &keyspace->work->meter : NULL, us);
 }
@@ -102,21 +102,10 @@ static inline void keyspace_count_work(struct keyspace *keyspace, uint64_t us, u
     }
 }
 
-/* Lets other shards run during work that the budget has been charged for. */
+/* Tells the worker about progress in work that the budget has been charged for. */
 static inline void keyspace_note_progress(struct keyspace *keyspace, uint64_t units) {
     if (keyspace->work != NULL) {
         work_meter_note_progress(&keyspace->work->meter, units / BUDGET_UNITS_PER_US);
-    }
-}
-
-/* Call this before appending `size` bytes. Page faults take most of the time of a large copy, so
- * this takes them in steps, between which other shards can run. */
-enum { KEYSPACE_LARGE_COPY = 2 << 20 };
-void keyspace_touch_pages(struct keyspace *keyspace, struct buffer *buffer, size_t size);
-static inline void keyspace_prepare_copy(struct keyspace *keyspace, struct buffer *buffer,
-                                         size_t size) {
-    if (size >= KEYSPACE_LARGE_COPY) {
-        keyspace_touch_pages(keyspace, buffer, size);
     }
 }
 

@@ -107,7 +107,7 @@ static double aggregate(const struct operation *op, double total, double score) 
 static struct item *add_item(struct combination *all, const struct source *source,
                              const struct element *element) {
     double score = weighted_score(source, element);
-    if (all->names.capacity == 0) { /* Growing a large buffer would copy it without yielding. */
+    if (all->names.capacity == 0) { /* Growing a large buffer would copy it. */
         uint64_t bytes = tree_bytes(source->tree) + tree_count(source->tree) * sizeof(uint32_t);
         buffer_reserve(&all->names, bytes < LIMIT_REPLY_SIZE ? bytes : LIMIT_REPLY_SIZE);
     }

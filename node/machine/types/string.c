@@ -173,12 +173,10 @@ static void reply_values(struct operation *op, bool with_metadata) {
             result_add_nil(result);
         } else if (with_metadata) {
             result_add_array(result, 3);
-            keyspace_prepare_reply(op, value.size);
             result_add_bulk(result, buffer_slice(&value));
             result_add_integer(result, (int64_t)key.version);
             result_add_integer(result, (int64_t)key.expires_at_ms);
         } else {
-            keyspace_prepare_reply(op, value.size);
             result_add_bulk(result, buffer_slice(&value));
         }
     }

@@ -89,7 +89,7 @@ void router_expire(struct route *route, uint64_t now_ms) {
 /* ---- long requests ---- */
 
 /* Reports that are closer together than this belong to one period of work. */
-enum { LONG_REQUEST_GAP_MS = 3 * WORKERS_LONG_STEP_MS };
+enum { LONG_REQUEST_GAP_MS = 3 * WORKER_LONG_STEP_MS };
 
 static void postpone(struct op *op, uint64_t by_ms, uint64_t latest_ms) {
     op->deadline_ms = op->deadline_ms + by_ms < latest_ms ? op->deadline_ms + by_ms : latest_ms;
