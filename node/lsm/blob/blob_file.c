@@ -46,10 +46,13 @@ void blob_file_writer_abandon(struct blob_file_writer *writer) {
     btree_writer_abandon(&writer->file);
 }
 
+/* SQLite would assemble a large value in a buffer of its own, so the query omits it. */
+#define SELECT_VALUE "SELECT CASE WHEN length(value) <= 65536 THEN value END, length(value), "
+
 static enum error_code prepare(struct blob_file *file, struct error *error) {
     file->get = immutable_db_prepare(&file->file,
-                                     file->salt != 0 ? "SELECT value, sum FROM large WHERE id = ?1"
-                                                     : "SELECT value, 0 FROM large WHERE id = ?1",
+                                     file->salt != 0 ? SELECT_VALUE "sum FROM large WHERE id = ?1"
+                                                     : SELECT_VALUE "0 FROM large WHERE id = ?1",
                                      error);
     file->next = immutable_db_prepare(
         &file->file, "SELECT id FROM large WHERE id >= ?1 ORDER BY id LIMIT 1", error);
@@ -105,6 +108,26 @@ void blob_file_close(struct blob_file *file) {
     *file = (struct blob_file){0};
 }
 
+/* Appends a value in pieces, which are still in the processor's cache when `sum` is extended. */
+static enum error_code read_large(struct blob_file *file, uint64_t number, size_t size,
+                                  struct buffer *value, uint32_t *sum, struct error *error) {
+    enum { PIECE_BYTES = 128 << 10 };
+    sqlite3_blob *blob = NULL;
+    int rc =
+        sqlite3_blob_open(file->file.handle, "main", "large", "value", (int64_t)number, 0, &blob);
+    buffer_reserve(value, size);
+    for (size_t at = 0; rc == SQLITE_OK && at < size; at += PIECE_BYTES) {
+        size_t piece = size - at < PIECE_BYTES ? size - at : PIECE_BYTES;
+        rc = sqlite3_blob_read(blob, value->data + value->size, (int)piece, (int)at);
+        *sum = rc == SQLITE_OK ? crc32c(*sum, value->data + value->size, piece) : 0;
+        value->size += piece;
+    }
+    enum error_code code = rc == SQLITE_OK ? ERROR_NONE : database_error(&file->file, rc, error);
+    (void)sqlite3_blob_close(blob);
+    return code;
+}
+
+/* The copy is what gets verified, because a mapped page can change between two reads. */
 static enum error_code read_pinned(struct blob_file *file, uint64_t number, struct buffer *value,
                                    struct error *error) {
     struct slice data;
@@ -112,15 +135,19 @@ static enum error_code read_pinned(struct blob_file *file, uint64_t number, stru
     if (code != ERROR_NONE) {
         return code;
     }
-    uint32_t sum = (uint32_t)sqlite3_column_int64(file->get, 1);
-    /* The copy is what gets verified, because a mapped page can change between two reads. */
-    size_t before = value->size;
-    buffer_append_slice(value, data);
-    data.data = data.size > 0 ? value->data + before : data.data;
-    if (file->salt != 0 && crc32c_salted(file->salt, number, data) != sum) {
-        code = immutable_db_corrupt_error(&file->file, "value", number, error);
-        value->size = before;
+    size_t before = value->size, size = (size_t)sqlite3_column_int64(file->get, 1);
+    uint32_t sum = crc32c_salted(file->salt, number, slice_of(""));
+    if (data.size > 0) {
+        buffer_append_slice(value, data);
+        sum = crc32c(sum, value->data + before, data.size);
+    } else if (size > 0) {
+        code = read_large(file, number, size, value, &sum, error);
     }
+    if (code == ERROR_NONE && file->salt != 0 &&
+        sum != (uint32_t)sqlite3_column_int64(file->get, 2)) {
+        code = immutable_db_corrupt_error(&file->file, "value", number, error);
+    }
+    value->size = code == ERROR_NONE ? value->size : before;
     (void)sqlite3_reset(file->get);
     return code;
 }

@@ -213,20 +213,20 @@ TEST(damage_is_found_and_named) {
     assert_true(is_found_damaged(salt));
 }
 
-TEST(a_damaged_value_is_found_and_named) {
-    enum { VALUES = 20, SIZE = 9000 };
+static void expect_one_damaged_value(size_t size) {
+    enum { VALUES = 20 };
     struct blob_file_writer writer;
     struct blob_file_meta meta;
     struct blob_file file;
     struct buffer value = {0};
     struct error error = {0};
     unsigned n_damaged = 0;
-    uint8_t bytes[SIZE];
+    uint8_t *bytes = mem_alloc(size);
     snprintf(path, sizeof path, "/tmp/test-rows-file-%d", (int)getpid());
     assert_int_equal(blob_file_writer_begin(&writer, path, NULL), ERROR_NONE);
     for (uint64_t number = 1; number <= VALUES; number++) {
-        memset(bytes, (int)number, SIZE);
-        struct slice written = slice_make(bytes, SIZE);
+        memset(bytes, (int)number, size);
+        struct slice written = slice_make(bytes, size);
         assert_int_equal(blob_file_writer_add(&writer, number, written, NULL), ERROR_NONE);
     }
     assert_int_equal(blob_file_writer_end(&writer, &meta, NULL), ERROR_NONE);
@@ -240,14 +240,23 @@ TEST(a_damaged_value_is_found_and_named) {
         if (blob_file_read(&file, number, &value, &error) != ERROR_NONE) {
             assert_int_equal(error.code, ERROR_CORRUPT);
             assert_non_null(strstr(error.message, path));
+            assert_int_equal(value.size, 0);
             n_damaged++;
             continue;
         }
-        memset(bytes, (int)number, SIZE);
-        assert_true(slice_equal(buffer_slice(&value), slice_make(bytes, SIZE)));
+        memset(bytes, (int)number, size);
+        assert_true(slice_equal(buffer_slice(&value), slice_make(bytes, size)));
     }
     assert_int_equal(n_damaged, 1);
     blob_file_close(&file);
     buffer_free(&value);
+    mem_free(bytes);
     unlink(path);
+}
+
+TEST(a_damaged_value_is_found_and_named) {
+    const size_t sizes[] = {9000, 65536, 65537, 300000};
+    for (size_t i = 0; i < sizeof sizes / sizeof sizes[0]; i++) {
+        expect_one_damaged_value(sizes[i]);
+    }
 }
