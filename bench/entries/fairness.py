@@ -26,7 +26,7 @@ from common import benchmark_command, project_in, redis_benchmark, say, serving
 
 QUIET, FLOODED = project_in(1), project_in(4)
 ROWS = ["flood", "costly", "sizes", "alone"]
-ROUNDS = 5
+COMMANDS = ["get", "set"]
 WARM_UP_S = 10  # the log makes new files until there are old ones to use again
 MEMORY = "/dev/shm"
 GOAL = 3  # times the p99 on a busy machine
@@ -35,7 +35,7 @@ GOAL = 3  # times the p99 on a busy machine
 def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rows", nargs="+", choices=ROWS, default=ROWS)
     parser.add_argument(
-        "--baseline", metavar="SERVER", help="repeats the flood with this invoke-kvd"
+        "--baseline", metavar="SERVER", help="compares the flood with this invoke-kvd"
     )
     parser.add_argument(
         "--alone-baseline", metavar="SERVER", help="an invoke-kvd for the row `alone`"
@@ -44,6 +44,8 @@ def add_options(parser: argparse.ArgumentParser) -> None:
         "--members", type=int, default=1_000_000, help="in the costly project's sorted set"
     )
     parser.add_argument("--seconds", type=float, default=60, help="for each row of `costly`")
+    parser.add_argument("--rounds", type=int, default=5, help="for each row of `flood`")
+    parser.add_argument("--commands", nargs="+", choices=COMMANDS, default=COMMANDS)
     parser.add_argument("--nodes", type=int)
     parser.add_argument(
         "--clients",
@@ -69,48 +71,63 @@ def beside(programs: Sequence[Sequence[str]]) -> Iterator[None]:
             process.wait()
 
 
-def p99s_ms(port: int, clients: int, test: str, flood: list[str]) -> list[float]:
-    """Medians: idle, busy and flooded."""
-    busy = [["sh", "-c", "while :; do :; done"]] * (os.cpu_count() or 1)
-    scenes: list[list[list[str]]] = [[], busy, [flood]]
-    results: list[list[float]] = [[] for _ in scenes]
-    for _ in range(ROUNDS):
-        for programs, found in zip(scenes, results):
-            with beside(programs):
-                words = ["--user", QUIET, "-a", "any", "-t", test]
-                figures = redis_benchmark(port, clients, 10000, 4000 + 1000 * clients, *words)
-                found.append(figures[test.upper()].p99_ms)
-    return [statistics.median(found) for found in results]
+def flood_command(port: int) -> list[str]:
+    words = ["--user", FLOODED, "-a", "any", "-t", "set", "-P", "200", "-l"]
+    return benchmark_command(port, 50, 10000, *words)
 
 
-def compare(nodes: int, directory: str, connections: list[int], binary: str | None) -> float:
+def p99_ms(port: int, clients: int, test: str, programs: list[list[str]]) -> float:
+    with beside(programs):
+        words = ["--user", QUIET, "-a", "any", "-t", test]
+        figures = redis_benchmark(port, clients, 10000, 4000 + 1000 * clients, *words)
+    return figures[test.upper()].p99_ms
+
+
+def measure_row(title: str, ports: list[int], clients: int, test: str, rounds: int) -> float:
+    """Returns the ratio of the flooded p99 to the busy one. A second port is the baseline's, which
+    takes its turn in each round, because the machine's speed varies too much between runs."""
+    loops = [["sh", "-c", "while :; do :; done"]] * (os.cpu_count() or 1)
+    scenes: list[tuple[int, list[list[str]]]] = [(ports[0], []), (ports[0], loops)]
+    scenes += [(port, [flood_command(port)]) for port in ports]
+    results = [
+        [p99_ms(port, clients, test, programs) for port, programs in scenes] for _ in range(rounds)
+    ]
+    idle, busy, flooded, *baseline = map(statistics.median, zip(*results))
+    say(
+        f"{title}, {clients:2} connections, {test.upper()} p99: "
+        f"idle {idle:.2f} ms, busy {busy:.2f} ms, "
+        f"beside the flood {flooded:.2f} ms, {flooded / busy:.1f} times"
+    )
+    if baseline:
+        ratios = [ours / theirs for *_, ours, theirs in results]
+        say(
+            f"    {statistics.median(ratios):.2f} times the baseline's {baseline[0]:.2f} ms "
+            f"(rounds: {min(ratios):.2f} to {max(ratios):.2f})"
+        )
+    return float(flooded / busy)
+
+
+def compare(nodes: int, directory: str, options: argparse.Namespace) -> float:
     """Prints a line for each command and number of connections; returns the largest ratio."""
-    worst = 0.0
-    with serving(directory, nodes, binary=binary) as cluster:
-        port = cluster.leader_of(QUIET).port
-        words = ["--user", FLOODED, "-a", "any", "-t", "set", "-P", "200", "-l"]
-        flood = benchmark_command(port, 50, 10000, *words)
-        with beside([flood]):
-            time.sleep(WARM_UP_S)
-        for clients in connections:
-            for test in ("get", "set"):
-                idle, busy, flooded = p99s_ms(port, clients, test, flood)
-                worst = max(worst, flooded / busy)
-                say(
-                    f"{nodes} nodes, {clients:2} connections, {test.upper()} p99: "
-                    f"idle {idle:.2f} ms, busy {busy:.2f} ms, "
-                    f"beside the flood {flooded:.2f} ms, {flooded / busy:.1f} times"
-                )
-    return worst
+    with contextlib.ExitStack() as stack:
+        ports = []
+        for binary in [None, options.baseline] if options.baseline else [None]:
+            cluster = stack.enter_context(serving(directory, nodes, binary=binary))
+            ports.append(cluster.leader_of(QUIET).port)
+            with beside([flood_command(ports[-1])]):
+                time.sleep(WARM_UP_S)
+        return max(
+            measure_row(f"{nodes} nodes", ports, clients, test, options.rounds)
+            for clients in options.clients
+            for test in options.commands
+        )
 
 
-def measure_flood(directory: str, options: argparse.Namespace, binary: str | None) -> bool:
-    if options.nodes:
-        worst = compare(options.nodes, directory, options.clients, binary)
-    else:
-        worst = compare(1, directory, options.clients, binary)
+def measure_flood(directory: str, options: argparse.Namespace) -> bool:
+    worst = compare(options.nodes or 1, directory, options)
+    if not options.nodes:
         with tempfile.TemporaryDirectory(prefix="ikv-bench-", dir=MEMORY) as memory:
-            worst = max(worst, compare(3, memory, options.clients, binary))
+            worst = max(worst, compare(3, memory, options))
     say(f"at most {worst:.1f} times; the goal is {GOAL}")
     return worst <= GOAL
 
@@ -118,10 +135,7 @@ def measure_flood(directory: str, options: argparse.Namespace, binary: str | Non
 def measure(directory: str, options: argparse.Namespace) -> bool:
     results = []
     if "flood" in options.rows:
-        results.append(measure_flood(directory, options, None))
-        if options.baseline:
-            say("The baseline:")
-            measure_flood(directory, options, options.baseline)
+        results.append(measure_flood(directory, options))
     with tempfile.TemporaryDirectory(prefix="ikv-bench-", dir=MEMORY) as memory:
         if "costly" in options.rows:
             results.append(costly_neighbor.compare_waits(memory, options.members, options.seconds))
