@@ -12,7 +12,7 @@
 #include "node/router/router_internal.h"
 
 enum {
-    SHARE_DIVISOR = 4,        /* A project gets this part of the time, ... */
+    SHARE_DIVISOR = 5,        /* A project gets this part of the time, ... */
     SHARE_BURST_US = 1 << 20, /* ... but it can save up this much rest in advance. */
     SHARE_KEEP_MS = 10000,    /* After this time, a project's next costly request is free again. */
     SHARE_ACTIVE_MS = 2000,   /* Another project counts as active for this long after a request. */
@@ -37,11 +37,12 @@ struct share {
     bool may_read_rows;
     const struct job *reading; /* the only job that may contain its reads, or NULL */
 
-    /* Other projects send nothing while they wait for an entry, but they are still active. */
+    /* Other projects send nothing while they wait for an entry or a long job, but they are still
+     * active. */
     struct {
         uint64_t request_ms; /* of their latest request that this struct covers */
         uint64_t index;      /* That request waits for this entry at most. */
-        uint64_t waited_ms;  /* the last time at which the entry was not yet applied */
+        uint64_t waited_ms;  /* the last time at which they had to wait */
     } others;
 
     /* Gateways take turns to write. The project's scripts count as gateway 0. */
@@ -324,9 +325,13 @@ bool router_take_script_turn(struct router *router, unsigned shard, struct slice
 
 void shares_tick(struct route *route, uint64_t now_ms) {
     LIST_EACH_SAFE(struct share, share, &route->shares.list, link) {
+        bool is_blocked = router_runs_long_request(route->router, route->number);
+        uint64_t other_ms = others_active_ms(route, share);
+        if (is_blocked && other_ms != 0 && now_ms < other_ms + SHARE_ACTIVE_MS) {
+            share->others.waited_ms = now_ms;
+        }
         watch_others(route, share, now_ms);
-        if (now_ms > idle_since_ms(share) + SHARE_KEEP_MS &&
-            !router_runs_long_request(route->router, route->number)) {
+        if (now_ms > idle_since_ms(share) + SHARE_KEEP_MS && !is_blocked) {
             share_free(share);
         }
     }

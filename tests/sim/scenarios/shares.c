@@ -176,3 +176,24 @@ SCENARIO(a_costly_project_rests_while_its_neighbor_waits_for_an_entry) {
     hold_entries(leader, false);
     EXPECT_NEXT("OK", neighbor);
 }
+
+SCENARIO(a_costly_project_still_rests_after_a_long_job_has_silenced_its_neighbor) {
+    enum { READS = 200 };
+    start_with_large_value();
+    struct conn *neighbor = open_neighbor();
+    struct node *leader = leader_of(0);
+    struct conn *costly = conn_open(leader->id);
+    for (unsigned i = 0; i < READS; i++) {
+        conn_send(costly, "BITCOUNT large");
+    }
+    UNTIL(has_replies(costly, READS / 10, neighbor));
+    hold_jobs(leader, true);
+    feign_long_job(leader, true);
+    conn_send(neighbor, "GET k");
+    run_for_ms(4000);
+    feign_long_job(leader, false);
+    hold_jobs(leader, false);
+    run_for_ms(1000);
+    EXPECT(conn_unread_replies(costly) < READS);
+    EXPECT_NEXT("v", neighbor);
+}
