@@ -3,15 +3,51 @@
 #include "base/assert.h"
 #include "base/mem.h"
 
+static struct payload *allocate(size_t inline_bytes) {
+    struct payload *payload = mem_alloc(sizeof(struct payload) + inline_bytes);
+    atomic_init(&payload->refs, 1);
+    return payload;
+}
+
 struct payload *payload_new(size_t size) {
     ASSERT(size <= SIZE_MAX - sizeof(struct payload) - PAYLOAD_HEADROOM);
     uint32_t room = size >= PAYLOAD_LARGE ? PAYLOAD_HEADROOM : 0;
-    struct payload *payload = mem_alloc(sizeof(struct payload) + room + size);
-    atomic_init(&payload->refs, 1);
-    payload->room = room;
+    struct payload *payload = allocate(size < MEM_LARGE ? room + size : 0);
+    payload->room = (uint16_t)room;
     payload->size = size;
-    payload->data = payload->memory + room;
+    payload->has_own_block = size >= MEM_LARGE;
+    payload->data =
+        (payload->has_own_block ? (uint8_t *)mem_alloc(room + size) : payload->memory) + room;
     return payload;
+}
+
+struct payload *payload_from_buffer(struct buffer *bytes) {
+    ASSERT(bytes->data != NULL);
+    struct payload *payload = allocate(0);
+    payload->room = 0;
+    payload->size = bytes->size;
+    payload->has_own_block = true;
+    payload->data = bytes->data;
+    *bytes = (struct buffer){0};
+    return payload;
+}
+
+struct buffer payload_extract(struct payload *payload, struct slice part) {
+    struct buffer bytes = {0};
+    if (payload == NULL || !payload->has_own_block || part.size < MEM_LARGE ||
+        atomic_load_explicit(&payload->refs, memory_order_acquire) != 1) {
+        buffer_append_slice(&bytes, part);
+        return bytes;
+    }
+    bytes = (struct buffer){.data = payload->data - payload->room,
+                            .size = part.size,
+                            .capacity = payload->room + payload->size};
+    memmove(bytes.data, part.data, part.size);
+    payload->room = 0;
+    payload->size = 0;
+    payload->has_own_block = false;
+    payload->data = payload->memory;
+    return bytes;
 }
 
 struct payload *payload_copy(struct slice slice) {
@@ -37,6 +73,9 @@ void payload_unref(struct payload *payload) {
     unsigned before = atomic_fetch_sub_explicit(&payload->refs, 1, memory_order_acq_rel);
     ASSERT(before > 0);
     if (before == 1) {
+        if (payload->has_own_block) {
+            mem_free(payload->data - payload->room);
+        }
         mem_free(payload);
     }
 }
@@ -46,7 +85,7 @@ bool payload_extend_front(struct payload *payload, size_t n) {
     if (atomic_load_explicit(&payload->refs, memory_order_acquire) != 1 || payload->room < n) {
         return false;
     }
-    payload->room -= (uint32_t)n;
+    payload->room = (uint16_t)(payload->room - n);
     payload->data -= n;
     payload->size += n;
     return true;

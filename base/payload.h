@@ -11,7 +11,8 @@
 
 struct payload {
     atomic_uint refs;
-    uint32_t room; /* unused bytes in front of `data` */
+    uint16_t room;      /* unused bytes in front of `data` */
+    bool has_own_block; /* `data` is not in `memory`, so it can move to or from a buffer. */
     size_t size;
     uint8_t *data;
     uint8_t memory[];
@@ -24,6 +25,11 @@ enum { PAYLOAD_LARGE = 64 * 1024, PAYLOAD_HEADROOM = 1024 };
 /* Allocates `size` uninitialized bytes with one reference. Fill them before sharing the payload. */
 struct payload *payload_new(size_t size);
 struct payload *payload_copy(struct slice slice);
+/* Takes the memory of a buffer that is not empty. */
+struct payload *payload_from_buffer(struct buffer *bytes);
+/* Returns a part of the payload as a buffer. A large payload that is not shared gives up its memory
+ * and becomes empty. Otherwise, or if `payload` is NULL, the part is copied. */
+struct buffer payload_extract(struct payload *payload, struct slice part);
 struct payload *payload_ref(struct payload *payload);
 /* Drops a reference, and frees the payload if it was the last. NULL is ignored. */
 void payload_unref(struct payload *payload);

@@ -173,12 +173,29 @@ struct result_view result_view_of(const struct result *result) {
  *     u8   error code
  *     u64  integer
  *     u32+ data */
+static void put_header(uint8_t *at, const struct result *result) {
+    ASSERT(result->data.size <= UINT32_MAX);
+    at[0] = (uint8_t)(result->kind | (result->is_replay ? KIND_IS_REPLAY : 0));
+    at[1] = (uint8_t)result->code;
+    bytes_put_u64(at + 2, (uint64_t)result->integer);
+    bytes_put_u32(at + 2 + sizeof(uint64_t), (uint32_t)result->data.size);
+}
+
 void result_encode(struct buffer *out, const struct result *result) {
     buffer_reserve(out, RESULT_HEADER_SIZE + result->data.size);
-    buffer_put_u8(out, (uint8_t)(result->kind | (result->is_replay ? KIND_IS_REPLAY : 0)));
-    buffer_put_u8(out, (uint8_t)result->code);
-    buffer_put_u64(out, (uint64_t)result->integer);
-    buffer_put_bytes(out, buffer_slice(&result->data));
+    put_header(out->data + out->size, result);
+    out->size += RESULT_HEADER_SIZE;
+    buffer_append_slice(out, buffer_slice(&result->data));
+}
+
+struct buffer result_encode_in_place(struct result *result) {
+    struct buffer bytes = result->data;
+    buffer_reserve(&bytes, RESULT_HEADER_SIZE);
+    memmove(bytes.data + RESULT_HEADER_SIZE, bytes.data, bytes.size);
+    put_header(bytes.data, result);
+    bytes.size += RESULT_HEADER_SIZE;
+    *result = (struct result){0};
+    return bytes;
 }
 
 /* Walks the elements; each array adds to the number that must still come, so that their depth does
@@ -289,7 +306,8 @@ static bool result_is_valid(const struct result_view *view) {
     return false;
 }
 
-enum error_code result_decode(struct slice bytes, struct result *result, struct error *error) {
+enum error_code result_parse(struct slice bytes, struct result *result, struct slice *data,
+                             struct error *error) {
     *result = (struct result){0};
     struct result_view view;
     if (!read_result(bytes, &view)) {
@@ -308,8 +326,15 @@ enum error_code result_decode(struct slice bytes, struct result *result, struct 
     result->code = view.code;
     result->integer = view.integer;
     result->is_replay = is_replay;
-    buffer_append_slice(&result->data, view.data);
+    *data = view.data;
     return ERROR_NONE;
+}
+
+enum error_code result_decode(struct slice bytes, struct result *result, struct error *error) {
+    struct slice data = {0};
+    enum error_code code = result_parse(bytes, result, &data, error);
+    buffer_append_slice(&result->data, data);
+    return code;
 }
 
 /* ---- RESP ---- */
@@ -338,21 +363,28 @@ static void write_array_header(struct buffer *out, unsigned tag, struct reader *
     }
 }
 
-/* The elements are already in the order of RESP. */
-static void write_elements(struct buffer *out, const struct result_view *result, int version) {
-    struct reader reader = reader_make(result->data);
-    buffer_reserve(out, result->data.size);
-    if (result->kind == RESULT_ARRAY) {
-        resp_write_array(out, reader_u32(&reader));
+static void write_string(struct buffer *out, struct slice bytes, struct unrendered *rest,
+                         size_t limit) {
+    if (out->size + bytes.size <= limit) {
+        resp_write_bulk(out, bytes);
+    } else {
+        resp_write_bulk_header(out, bytes.size);
+        rest->bytes = bytes;
+        rest->needs_line_end = true;
     }
-    while (reader.rest.size > 0) {
+}
+
+/* The elements are already in the order of RESP. A string that would pass `limit` is only begun. */
+static void write_elements(struct buffer *out, struct unrendered *rest, int version, size_t limit) {
+    struct reader reader = reader_make(rest->elements);
+    while (reader.rest.size > 0 && out->size < limit && !rest->needs_line_end) {
         unsigned tag = reader_u8(&reader);
         switch (tag) {
         case RESULT_TAG_NIL:
             resp_write_null(out, version);
             break;
         case RESULT_TAG_BULK:
-            resp_write_bulk(out, reader_bytes(&reader));
+            write_string(out, reader_bytes(&reader), rest, limit);
             break;
         case RESULT_TAG_INTEGER:
             resp_write_integer(out, (int64_t)reader_u64(&reader));
@@ -378,6 +410,33 @@ static void write_elements(struct buffer *out, const struct result_view *result,
             break;
         }
     }
+    rest->elements = reader.rest;
+}
+
+bool render_more(struct buffer *out, struct unrendered *rest, int version, size_t limit) {
+    while (rest->bytes.size > 0 || rest->needs_line_end || rest->elements.size > 0) {
+        if (out->size >= limit) {
+            return false;
+        }
+        if (rest->bytes.size > 0) {
+            size_t size =
+                rest->bytes.size < limit - out->size ? rest->bytes.size : limit - out->size;
+            buffer_append(out, rest->bytes.data, size);
+            rest->bytes = slice_make(rest->bytes.data + size, rest->bytes.size - size);
+        } else if (rest->needs_line_end) {
+            buffer_append(out, "\r\n", 2);
+            rest->needs_line_end = false;
+        } else {
+            write_elements(out, rest, version, limit);
+        }
+    }
+    return true;
+}
+
+static void write_whole(struct buffer *out, const struct result_view *result, int version) {
+    buffer_reserve(out, result->data.size);
+    struct unrendered rest = render_begin(out, result, version);
+    (void)render_more(out, &rest, version, SIZE_MAX);
 }
 
 static void write_status(struct buffer *out, struct slice word) {
@@ -400,7 +459,8 @@ static void write_results(struct buffer *out, struct slice results, int version)
     buffer_reserve(out, results.size);
     resp_write_array(out, count);
     for (uint32_t i = 0; i < count; i++) {
-        render_next_result(out, &reader, version);
+        const struct result_view element = result_next(&reader);
+        write_whole(out, &element, version);
     }
 }
 
@@ -426,7 +486,7 @@ void render_result(struct buffer *out, const struct result_view *result, int ver
         return;
     case RESULT_ARRAY:
     case RESULT_ELEMENT:
-        write_elements(out, result, version);
+        write_whole(out, result, version);
         return;
     case RESULT_STATUS:
         write_status(out, result->data);
@@ -443,11 +503,21 @@ void render_result(struct buffer *out, const struct result_view *result, int ver
     ASSERT(false);
 }
 
-void render_next_result(struct buffer *out, struct reader *results, int version) {
-    struct result_view element = result_next(results);
-    render_result(out, &element, version);
-    if (element.kind == RESULT_BULK) {
-        buffer_append_slice(out, element.data);
-        buffer_append(out, "\r\n", 2);
+struct unrendered render_begin(struct buffer *out, const struct result_view *result, int version) {
+    struct reader reader = reader_make(result->data);
+    switch (result->kind) {
+    case RESULT_ARRAY:
+        resp_write_array(out, reader_u32(&reader));
+        return (struct unrendered){.elements = reader.rest};
+    case RESULT_ELEMENT:
+        return (struct unrendered){.elements = result->data};
+    case RESULT_REPLY:
+        return (struct unrendered){.bytes = result->data};
+    case RESULT_BULK:
+        resp_write_bulk_header(out, result->data.size);
+        return (struct unrendered){.bytes = result->data, .needs_line_end = true};
+    default:
+        render_result(out, result, version);
+        return (struct unrendered){0};
     }
 }

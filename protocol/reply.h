@@ -107,11 +107,24 @@ void result_add_result(struct result *result, const struct result *element);
  * after the count. The view points into the results. */
 struct result_view result_next(struct reader *elements);
 void result_encode(struct buffer *out, const struct result *result);
+/* Returns the encoding in the result's own memory, and empties the result. */
+struct buffer result_encode_in_place(struct result *result);
+/* Decodes all fields but the data, which stays in `bytes`. */
+enum error_code result_parse(struct slice bytes, struct result *result, struct slice *data,
+                             struct error *error);
 /* The result owns a copy of its data. */
 enum error_code result_decode(struct slice bytes, struct result *result, struct error *error);
 
 /* Appends the result in RESP `version`, from which the Lua and REST replies are derived. For a
  * RESULT_BULK it writes only the header, so that the caller can move the bytes. */
 void render_result(struct buffer *out, const struct result_view *result, int version);
-/* Appends the whole next element of a RESULT_RESULTS. */
-void render_next_result(struct buffer *out, struct reader *results, int version);
+
+/* These two render a whole result in steps. The struct points into the result. */
+struct unrendered {
+    struct slice bytes;
+    bool needs_line_end; /* after `bytes` */
+    struct slice elements;
+};
+struct unrendered render_begin(struct buffer *out, const struct result_view *result, int version);
+/* Continues until `out` has about `limit` bytes. Returns true if nothing remains. */
+bool render_more(struct buffer *out, struct unrendered *rest, int version, size_t limit);

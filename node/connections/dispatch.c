@@ -236,7 +236,8 @@ static bool session_may_dispatch(const struct session *session) {
     unsigned flags = session->pending.leaf_verb != NULL
                          ? transaction_flags(&session->transaction, session->pending.leaf_verb)
                          : 0;
-    if (session->ops.blocked || session->ops.deferred > 0 || !reply_memory_has_room(session, 0)) {
+    if (session->ops.blocked || session->ops.deferred > 0 || session->replies.rendering != NULL ||
+        !reply_memory_has_room(session, 0)) {
         return false;
     }
     if (session->ops.reads + session->ops.writes >= limits->max_pipeline ||
@@ -315,6 +316,7 @@ void session_resume(struct session *session) {
     ASSERT(!session->running);
     session->running = true;
     session->run_us = session_host_now_us(session->host);
+    session_continue_rendering(session);
     session_send_again(session);
     session_take_commands(session);
     subscriptions_run(session);
@@ -368,7 +370,7 @@ bool session_wants_read(const struct session *session) {
 }
 
 bool session_needs_resume(const struct session *session) {
-    return session_has_to_send_again(session) ||
+    return session_has_to_send_again(session) || session_may_render(session) ||
            (session->closing && session->ops.suspended != NULL) ||
            (session->pending.exists && !session->closing && session_may_dispatch(session)) ||
            subscriptions_are_due(session);

@@ -20,6 +20,9 @@ void session_host_init(struct session_host *host, const struct session_limits *l
     list_init(&host->sessions);
     list_init(&host->backlogged);
     list_init(&host->reply_waiters);
+    for (unsigned i = 0; i < RENDERING_QUEUES; i++) {
+        list_init(&host->renderings[i]);
+    }
     list_init(&host->idle_write_windows);
     list_init(&host->watches);
     list_init(&host->monitors);

@@ -89,20 +89,35 @@ static bool is_result(unsigned kind) {
     return kind == FORWARD_REPLY_RESULT || kind == FORWARD_REPLY_BULK;
 }
 
+/* The event loop does this, where copying a large result would delay every project. */
+static struct buffer encode_body(const struct forward_reply *reply, bool is_raw) {
+    struct buffer body = {0};
+    if (reply->kind != FORWARD_REPLY_RESULT && reply->kind != FORWARD_REPLY_FAILED) {
+        return body;
+    }
+    if (reply->owner != NULL && is_raw) {
+        body = reply->owner->data;
+        *reply->owner = (struct result){0};
+    } else if (reply->owner != NULL) {
+        body = result_encode_in_place(reply->owner);
+    } else if (is_raw) {
+        buffer_append_slice(&body, buffer_slice(&reply->result.data));
+    } else {
+        result_encode(&body, &reply->result);
+    }
+    return body;
+}
+
 enum peer_priority forward_reply_encode(const struct forward_reply *reply, uint16_t shard,
                                         struct buffer *header, struct payload **attachment,
                                         struct peer_message *message) {
-    struct buffer encoded = {0};
     bool large = reply->kind == FORWARD_REPLY_RESULT && reply->result.kind == RESULT_BULK &&
                  !reply->result.is_replay &&
                  reply->result.data.size > THRESHOLD(FORWARD_INLINE_MAX);
-    struct slice body = {0};
-    if (large) {
-        body = buffer_slice(&reply->result.data);
-    } else if (reply->kind == FORWARD_REPLY_RESULT || reply->kind == FORWARD_REPLY_FAILED) {
-        result_encode(&encoded, &reply->result);
-        body = buffer_slice(&encoded);
-    }
+    struct buffer encoded = encode_body(reply, large);
+    const struct slice body = buffer_slice(&encoded);
+    struct payload *holder =
+        body.size > THRESHOLD(FORWARD_INLINE_MAX) ? payload_from_buffer(&encoded) : NULL;
     buffer_put_u64(header, reply->term);
     buffer_put_u64(header, reply->stream);
     buffer_put_u64(header, reply->boot);
@@ -118,10 +133,10 @@ enum peer_priority forward_reply_encode(const struct forward_reply *reply, uint1
     } else {
         buffer_put_u8(header, (uint8_t)kind);
     }
-    enum peer_priority priority =
-        forward_put_body(PEER_MESSAGE_REPLY, shard, body, header, attachment, message);
+    finish(PEER_MESSAGE_REPLY, shard, body, holder, header, attachment, message);
+    payload_unref(holder);
     buffer_free(&encoded);
-    return priority;
+    return *attachment != NULL ? PEER_PRIORITY_BULK : PEER_PRIORITY_NORMAL;
 }
 
 bool forward_reply_decode(const struct peer_message *message, struct forward_reply *reply) {
@@ -146,12 +161,17 @@ bool forward_reply_decode(const struct peer_message *message, struct forward_rep
         return false;
     }
     reply->kind = (enum forward_reply_kind)kind;
+    struct payload *holder = message->n_attachments > 0 ? message->attachments[0] : NULL;
     switch (kind) {
     case FORWARD_REPLY_RESULT:
-        return result_decode(body, &reply->result, NULL) == ERROR_NONE;
+        if (result_parse(body, &reply->result, &body, NULL) != ERROR_NONE) {
+            return false;
+        }
+        reply->result.data = payload_extract(holder, body);
+        return true;
     case FORWARD_REPLY_BULK:
         reply->result.kind = RESULT_BULK;
-        buffer_append_slice(&reply->result.data, body);
+        reply->result.data = payload_extract(holder, body);
         return true;
     case FORWARD_REPLY_REFUSED:
     case FORWARD_REPLY_HELD:

@@ -90,6 +90,7 @@ struct forward_reply {
     uint64_t index;       /* for RESULT and BULK; 0 if unknown */
     uint64_t age_ms;      /* for a read with FORWARD_EVENTUAL and a bound */
     struct result result; /* owned; empty when REFUSED */
+    struct result *owner; /* If set, `result` is a shallow copy of it, and encoding empties it. */
 };
 
 /* Builds the peer message in `header` and `attachment`. The caller frees both, and the attachment
@@ -104,7 +105,7 @@ bool forward_decode(const struct peer_message *message, struct forward *forward)
 enum peer_priority forward_reply_encode(const struct forward_reply *reply, uint16_t shard,
                                         struct buffer *header, struct payload **attachment,
                                         struct peer_message *message);
-/* Fills reply->result, which the caller frees. */
+/* Fills reply->result, which the caller frees. It may take the memory of a large attachment. */
 bool forward_reply_decode(const struct peer_message *message, struct forward_reply *reply);
 
 /* A request for the outcome of writes. Only the response uses the last three fields. */

@@ -360,6 +360,7 @@ static void forwarded_read_done(struct op *op, struct result *result) {
     read->reply.index = op->seen_index;
     read->reply.age_ms = op->age_ms;
     read->reply.result = *result;
+    read->reply.owner = result->data.size >= PAYLOAD_LARGE ? result : NULL;
     send_reply(read->route, read->node, &read->reply);
     read->route->router->forwarded_reads--;
     buffer_free(&op->command);

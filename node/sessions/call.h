@@ -140,3 +140,6 @@ bool session_has_to_send_again(const struct session *session);
 void session_host_free_spares(struct session_host *host);
 /* Detaches the operations in flight from a closing session. Their results are discarded. */
 void session_abandon_operations(struct session *session);
+/* A large reply advances by one step each time that its session resumes (rendering.h). */
+bool session_may_render(const struct session *session);
+void session_continue_rendering(struct session *session);

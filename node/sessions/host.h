@@ -243,6 +243,8 @@ struct session_port {
 
 struct reply_slot;
 
+enum { RENDERING_QUEUES = 4 };
+
 /* The host must outlive its sessions and their operations. Set its optional modules before creating
  * the first session. */
 struct session_host {
@@ -292,7 +294,8 @@ struct session_host {
     struct list_node backlogged;
     struct list_node reply_waiters;
     uint64_t grant_at_ms;
-    struct hash_table write_windows; /* see write_window.h */
+    struct list_node renderings[RENDERING_QUEUES]; /* see rendering.h */
+    struct hash_table write_windows;               /* see write_window.h */
     struct list_node idle_write_windows;
     /* Returns the bytes that a RESP connection has written, and that the client's host has not
      * acknowledged. The listener sets this. */

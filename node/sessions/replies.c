@@ -4,74 +4,44 @@
 #include "node/router/op.h"
 #include "node/sessions/audit.h"
 #include "node/sessions/call.h"
+#include "node/sessions/rendering.h"
 #include "node/sessions/reply_memory.h"
 #include "node/sessions/reply_slot.h"
 #include "protocol/resp.h"
 
 /* ---- replies ---- */
 
-/* Interleaves a transaction's results with the replies that were computed while queueing. */
-static void write_planned(struct buffer *out, const struct reply_slot *slot) {
-    struct reader results = reader_make(buffer_slice(&slot->result.data));
-    struct reader parts = reader_make(buffer_slice(&slot->plan.parts));
-    uint32_t count = reader_u32(&results);
-    ASSERT(count == slot->plan.results);
-    buffer_reserve(out, slot->result.data.size + slot->plan.parts.size);
-    resp_write_array(out, slot->plan.count);
-    for (uint32_t i = 0; i < slot->plan.count; i++) {
-        struct slice reply;
-        if (transaction_plan_next(&parts, &reply)) {
-            buffer_append_slice(out, reply);
-        } else {
-            render_next_result(out, &results, slot->version);
-        }
-    }
-}
-
-static void write_exec(struct buffer *out, const struct reply_slot *slot) {
-    struct result_view view = result_view_of(&slot->result);
-    if (view.kind == RESULT_RESULTS) {
-        write_planned(out, slot);
-    } else if (view.kind == RESULT_NIL) {
-        resp_write_null_array(out, slot->version);
-    } else {
-        render_result(out, &view, slot->version);
-    }
-}
-
 /* An array may be large, so it is rendered into its own buffer, which is moved to the output. */
-static void render_array(struct session *session, const struct reply_slot *slot) {
-    struct buffer array = {0};
-    struct result_view view = result_view_of(&slot->result);
-    if (slot->is_exec) {
-        write_exec(&array, slot);
-    } else {
-        render_result(&array, &view, slot->version);
+static bool render_array(struct session *session, const struct reply_slot *slot) {
+    struct buffer array;
+    if (!rendering_step(slot, &array)) {
+        return false;
     }
     reply_memory_note_array(session->host, array.size);
     session->replies.unsent += array.size;
     output_move(&session->replies.output, &array);
+    return true;
 }
 
-/* Writes a finished slot's reply to the session's output. A large value is moved, not copied. */
-static void slot_render(struct session *session, struct reply_slot *slot) {
+/* Writes a finished slot's reply to the session's output. A large value is moved, not copied.
+ * Returns false if that needs further steps. */
+static bool slot_render(struct session *session, struct reply_slot *slot) {
     if (slot->is_silent) {
-        return;
+        return true;
     }
     if (!slot->is_op) {
         session->replies.unsent += slot->local.size;
         output_move(&session->replies.output, &slot->local);
-        return;
+        return true;
     }
     if (slot->result.kind == RESULT_REPLY) {
         session->replies.unsent += slot->result.data.size;
         output_move(&session->replies.output, &slot->result.data);
-        return;
+        return true;
     }
     if (slot->result.kind == RESULT_ARRAY || slot->result.kind == RESULT_RESULTS || slot->is_exec ||
         (slot->result.data.size > REPLY_SLACK && slot->result.kind != RESULT_BULK)) {
-        render_array(session, slot);
-        return;
+        return render_array(session, slot);
     }
     struct buffer *tail = output_tail(&session->replies.output);
     size_t before = tail->size;
@@ -83,6 +53,7 @@ static void slot_render(struct session *session, struct reply_slot *slot) {
         output_move(&session->replies.output, &slot->result.data);
         buffer_append(output_tail(&session->replies.output), "\r\n", 2);
     }
+    return true;
 }
 
 static void step_free(struct call_step *step) {
@@ -195,16 +166,31 @@ void slot_count(struct reply_slot *slot) {
     slot->counted = size;
 }
 
-void session_flush_slots(struct session *session) {
+static void render_finished_slots(struct session *session) {
     LIST_DRAIN(struct reply_slot, slot, &session->replies.slots, link) {
-        if (!slot->done) {
+        size_t unsent = session->replies.unsent;
+        if (!slot->done || !slot_render(session, slot)) {
             return;
         }
         list_remove(&slot->link);
         ASSERT(session->replies.queued >= slot->counted);
         session->replies.queued -= slot->counted;
-        size_t unsent = session->replies.unsent;
-        slot_render(session, slot);
         slot_free(slot, session->replies.unsent - unsent);
+    }
+}
+
+void session_flush_slots(struct session *session) {
+    if (session->replies.rendering == NULL) {
+        render_finished_slots(session);
+    }
+}
+
+bool session_may_render(const struct session *session) {
+    return session->replies.rendering != NULL && rendering_has_turn(session);
+}
+
+void session_continue_rendering(struct session *session) {
+    if (session_may_render(session)) {
+        render_finished_slots(session);
     }
 }

@@ -6,10 +6,11 @@
 
 struct session_replies {
     struct output output;
-    struct list_node slots; /* replies not yet in `output`, in order of the commands */
-    size_t unsent;          /* bytes in `output` and in the transport */
-    size_t queued;          /* in `slots` */
-    size_t counted_bytes;   /* their sum, as last added to host->reply_bytes */
+    struct list_node slots;      /* replies not yet in `output`, in order of the commands */
+    size_t unsent;               /* bytes in `output` and in the transport */
+    size_t queued;               /* in `slots` */
+    size_t counted_bytes;        /* their sum, as last added to host->reply_bytes */
+    struct rendering *rendering; /* of the first slot, if it is large; see rendering.h */
 
     struct buffer *current; /* the current command's output, or NULL before it writes any */
     size_t current_start;

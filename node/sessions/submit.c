@@ -3,6 +3,7 @@
 #include "node/sessions/audit.h"
 #include "node/sessions/call.h"
 #include "node/sessions/observe/meters.h"
+#include "node/sessions/rendering.h"
 #include "node/sessions/reply_memory.h"
 #include "node/sessions/reply_slot.h"
 #include "node/sessions/shared/project_limits.h"
@@ -88,7 +89,7 @@ static void slot_route(struct reply_slot *slot) {
 }
 
 bool session_may_rerun(const struct session *session) {
-    return session->ops.deferred > 0 &&
+    return session->ops.deferred > 0 && session->replies.rendering == NULL &&
            session->ops.deferred == session->ops.reads + session->ops.writes &&
            session->ops.rerun == NULL && session->replies.unsent <= REPLY_SLACK &&
            list_empty(&session->reply_memory.waiting);
@@ -227,6 +228,9 @@ static void slot_abandon(struct reply_slot *slot) {
 }
 
 void session_abandon_operations(struct session *session) {
+    if (session->replies.rendering != NULL) {
+        rendering_end(session);
+    }
     LIST_DRAIN(struct reply_slot, slot, &session->replies.slots, link) {
         list_remove(&slot->link);
         if (slot->done) {

@@ -307,6 +307,13 @@ class ScriptDataTest(ClusterTest):
         self.assertEqual(counts(shop), ["0", "0", "2"])
 
     @quick
+    @asan
+    def test_a_script_gets_a_reply_that_is_rendered_in_steps(self):
+        elements = [bytes([n]) * 100_000 for n in range(10)]
+        self.call("RPUSH", "wide", *elements)
+        self.assertEqual(self.eval("return redis.call('LRANGE', 'wide', 0, -1)"), elements)
+
+    @quick
     def test_a_change_to_a_library_ends_with_its_script(self):
         self.eval("table.insert(redis, 1) table.insert(_G, 1)")
         self.assertEqual(self.eval("return #redis + #_G"), 0)

@@ -174,6 +174,9 @@ static void run_verb(struct stage *stage, const struct verb *verb, const struct 
     verb_run(&call, verb);
     call_end(session);
     run_ops(stage, verb, line);
+    while (session_may_render(session)) {
+        session_continue_rendering(session);
+    }
     take_output(stage);
 }
 

@@ -277,3 +277,34 @@ TEST(large_command_is_not_copied) {
     sent_free(&sent);
     buffer_free(&encoded);
 }
+
+static void check_moved_reply(enum result_kind kind, bool is_shared) {
+    struct result result = {.kind = kind};
+    struct forward_reply decoded;
+    struct sent sent;
+    buffer_reserve(&result.data, 3 * MIB);
+    for (uint32_t i = 0; i < MIB / 2; i++) {
+        buffer_put_u32(&result.data, i);
+    }
+    const uint8_t *memory = result.data.data;
+    send_reply(&sent, &(struct forward_reply){.result = result, .owner = &result});
+    assert_null(result.data.data);
+    struct payload *other = is_shared ? payload_ref(sent.attachment) : NULL;
+    assert_true(forward_reply_decode(&sent.message, &decoded));
+    assert_int_equal(decoded.result.data.data != memory, is_shared);
+    payload_unref(other);
+    sent_free(&sent);
+    assert_int_equal(decoded.result.kind, kind);
+    struct reader reader = reader_make(buffer_slice(&decoded.result.data));
+    for (uint32_t i = 0; i < MIB / 2; i++) {
+        assert_int_equal(reader_u32(&reader), i);
+    }
+    assert_true(reader_done(&reader));
+    result_free(&decoded.result);
+}
+
+TEST(a_large_result_keeps_its_memory_unless_that_is_shared) {
+    check_moved_reply(RESULT_BULK, false);
+    check_moved_reply(RESULT_INTEGERS, false);
+    check_moved_reply(RESULT_INTEGERS, true);
+}
