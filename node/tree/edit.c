@@ -315,6 +315,37 @@ bool tree_delete(struct tree *tree, struct slice key) {
     return at.exists;
 }
 
+void tree_remove_matching(struct tree *tree, uint64_t count,
+                          bool (*matches)(const struct element *element, void *data), void *data) {
+    struct buffer kept = {0};
+    for (uint64_t rank = 0; count > 0 && rank < tree_count(tree);) {
+        const struct tree_position at = tree_seek_rank(tree, rank);
+        if (at.leaf == NULL) {
+            break;
+        }
+        const struct page *page = &at.leaf->page;
+        size_t n_removed = 0, end = at.index; /* `end` follows the last match. */
+        kept.size = 0;
+        for (size_t i = at.index; i < page->n && n_removed < count; i++) {
+            const struct page_entry entry = page_entry(page, i);
+            if (matches(&(struct element){entry.key, entry.value, rank}, data)) {
+                buffer_append_slice(&kept, page_entries(page, end, i));
+                end = i + 1;
+                n_removed++;
+            } else {
+                rank++;
+            }
+        }
+        if (forest_spend(tree->forest, (page->n - at.index) * FOREST_COST_STEP) && n_removed > 0) {
+            count -= n_removed;
+            tree->removed += n_removed;
+            splice(tree, at.leaf, at.index, end, buffer_slice(&kept), end - at.index - n_removed);
+            rebalance(tree, at.leaf, MERGE_IF_SHRUNK);
+        }
+    }
+    buffer_free(&kept);
+}
+
 /* Descends to the highest page in which whole entries start the range, and removes those entries.
  * Reduces *count accordingly, and returns the page, or NULL after a failure. */
 static struct tree_node *remove_prefix(struct tree *tree, uint64_t first, uint64_t *count) {

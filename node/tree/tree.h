@@ -37,6 +37,10 @@ bool tree_at(struct tree *tree, uint64_t rank, struct element *element);
 void tree_set_at(struct tree *tree, uint64_t rank, struct slice value);
 /* Removes a range of ranks, which is clipped. It reads only the pages at the range's ends. */
 void tree_remove_range(struct tree *tree, uint64_t first, uint64_t count);
+/* Removes the first `count` elements that match. It reads the tree up to the last of them, and
+ * changes each leaf once. `matches` must not use the tree. */
+void tree_remove_matching(struct tree *tree, uint64_t count,
+                          bool (*matches)(const struct element *element, void *data), void *data);
 
 /* ---- lists ---- */
 

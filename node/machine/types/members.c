@@ -64,7 +64,12 @@ void zset_put(struct collection *zset, struct slice member, double score) {
 /* ---- many members ---- */
 
 /* These numbers determine the pages, so a change needs a feature level. */
-enum { EDIT_SORTED_MIN = 64, EDIT_PENDING_BYTES = 16 << 20 };
+enum {
+    EDIT_SORTED_MIN = 64,
+    EDIT_PENDING_BYTES = 16 << 20,
+    SWEEP_FACTOR = 8,
+    SWEEP_BYTES = 64 << 20
+};
 
 struct zset_change {
     uint64_t prefix; /* of the key in the other tree, which decides most comparisons */
@@ -156,6 +161,51 @@ void zset_end_edit(struct zset_edit *edit) {
     mem_free(edit->changes);
 }
 
+/* The first and the last key of a range of one tree. */
+struct key_range {
+    unsigned tree;
+    struct buffer low, high;
+};
+
+/* Compares an element of MEMBER_TREE with a key of SCORE_TREE. */
+static int compare_by_score(const struct element *member, const struct buffer *key) {
+    struct reader score = reader_make(member->value), bound = reader_make(buffer_slice(key));
+    uint64_t a = __builtin_bswap64(reader_u64(&score)), b = __builtin_bswap64(reader_u64(&bound));
+    return a < b ? -1 : a > b ? 1 : slice_compare(member->key, bound.rest);
+}
+
+static bool is_counterpart(const struct element *element, void *data) {
+    const struct key_range *range = data;
+    if (range->tree == SCORE_TREE) {
+        return compare_by_score(element, &range->high) <= 0 &&
+               compare_by_score(element, &range->low) >= 0;
+    }
+    struct slice member = element_in(MEMBER_TREE, element->key).key;
+    return slice_compare(member, buffer_slice(&range->high)) <= 0 &&
+           slice_compare(member, buffer_slice(&range->low)) >= 0;
+}
+
+/* Reading the whole other tree is cheaper than sorting and finding a large share of its members. A
+ * script keeps all that it reads, so a very large tree qualifies only if that is no more. */
+static bool prefers_sweep(struct tree *tree, uint64_t first, uint64_t count) {
+    uint64_t factor = tree_bytes(tree) <= SWEEP_BYTES ? SWEEP_FACTOR : 2;
+    return tree_count(tree) <= factor * count &&
+           tree_bytes(tree) <= factor * tree_range_bytes(tree, first, count);
+}
+
+static void sweep_counterparts(struct collection *zset, unsigned tree, uint64_t first,
+                               uint64_t count) {
+    struct key_range range = {.tree = tree};
+    struct element element;
+    (void)tree_at(collection_tree(zset, tree), first, &element);
+    buffer_assign(&range.low, element.key);
+    (void)tree_at(collection_tree(zset, tree), first + count - 1, &element);
+    buffer_assign(&range.high, element.key);
+    tree_remove_matching(collection_tree(zset, other_than(tree)), count, is_counterpart, &range);
+    buffer_free(&range.low);
+    buffer_free(&range.high);
+}
+
 static void remove_counterparts(struct operation *op, struct collection *zset, unsigned tree,
                                 uint64_t first, uint64_t count) {
     struct tree *from = collection_tree(zset, tree);
@@ -165,6 +215,10 @@ static void remove_counterparts(struct operation *op, struct collection *zset, u
         return;
     }
     struct zset_edit edit = zset_begin_edit(op, zset, tree, count);
+    if (edit.sorts && prefers_sweep(from, first, count)) {
+        sweep_counterparts(zset, tree, first, count);
+        return;
+    }
     struct element element;
     edit.removes = true;
     for (uint64_t i = 0; i < count && tree_at(from, first + i, &element); i++) {

@@ -230,6 +230,31 @@ TREE_TEST(a_list_matches_the_model) {
     run_model(false, tests_rounds(15, 100));
 }
 
+static bool has_shorter_value(const struct element *element, void *size) {
+    return element->value.size < *(const size_t *)size;
+}
+
+TREE_TEST(removing_the_matching_elements_matches_the_model) {
+    for (unsigned round = 0; round < 20; round++) {
+        while (f.n_items < 1500) {
+            insert_random(true, 0);
+        }
+        commit();
+        size_t size = round % 5 == 0 ? SIZE_MAX : below(250), count = below(3000);
+        tree_remove_matching(f.tree, count, has_shorter_value, &size);
+        for (size_t rank = 0; rank < f.n_items;) {
+            if (count > 0 && f.items[rank].value.size < size) {
+                model_remove(rank, 1);
+                count--;
+            } else {
+                check_rank(rank++);
+            }
+        }
+        verify();
+        assert_int_equal(tree_count(f.tree), f.n_items);
+    }
+}
+
 /* Replicas compare pages, so a change to this checksum needs a new feature level. */
 TREE_TEST(the_page_layout_is_stable) {
     prng_seed(&f.prng, 7);
