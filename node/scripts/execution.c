@@ -145,6 +145,17 @@ static void kill_timed_out(struct lane *lane) {
     lane->until_ms = scripts_now(lane->scripts) + LIMIT_SCRIPT_WALL_MS;
 }
 
+/* A script that asks for rows is not stuck, however long it has waited for the CPU or for its
+ * project's share of the shard. It occupies a process meanwhile, so the extensions are limited. */
+static void extend_deadline(struct lane *lane, uint64_t now_ms) {
+    enum { EXTENSIONS_MAX = 5 };
+    uint64_t limit_ms = lane_wall_limit_ms(lane);
+    if (!lane->is_signaled && lane_has_level_6(lane) &&
+        now_ms <= lane->started_ms + EXTENSIONS_MAX * limit_ms) {
+        lane->until_ms = now_ms + limit_ms;
+    }
+}
+
 /* Returns true if the batch has become long, has no slot, and blocks another project. */
 static bool must_yield(struct lane *lane, uint64_t now_ms) {
     struct scripts *scripts = lane->scripts;
@@ -176,6 +187,9 @@ static void watch_running(struct lane *lane) {
         lane->until_ms = now_ms + lane_wall_limit_ms(lane);
     }
     lane->progress_ms = lane->index == 0 ? now_ms : lane->progress_ms;
+    if (lane->request != 0) {
+        extend_deadline(lane, now_ms);
+    }
     if (lane->request != 0 && lane->index != 0 && lane->rows_read.kind == RESULT_ERROR) {
         abort_batch(lane); /* The read has timed out behind the proposed batch. */
     } else if (now_ms > lane->until_ms) {
@@ -217,10 +231,11 @@ static void describe_stop(const struct lane *lane, char text[ERROR_MESSAGE_SIZE]
         snprintf(text, ERROR_MESSAGE_SIZE,
                  "Script killed by user with SCRIPT KILL... Nothing was written");
     } else {
-        snprintf(text, ERROR_MESSAGE_SIZE,
-                 "this script was terminated: it took more than %u ms of processor time, or %u ms "
-                 "in total (script_time_ms); nothing was written",
-                 lane->cpu_limit_ms, (unsigned)lane_wall_limit_ms(lane));
+        snprintf(
+            text, ERROR_MESSAGE_SIZE,
+            "this script was terminated: it took more than %u ms of processor time, or too long "
+            "in total (script_time_ms); nothing was written",
+            lane->cpu_limit_ms);
     }
 }
 

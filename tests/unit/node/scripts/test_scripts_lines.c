@@ -560,6 +560,20 @@ TEST_WITH(waiting_for_the_previous_batch_does_not_count_as_run_time, setup_overl
     assert_int_equal(w.told + w.killed, 0);
 }
 
+TEST_WITH(a_script_that_keeps_fetching_rows_gets_more_time_up_to_a_limit, setup_overlap, teardown) {
+    w.level = MACHINE_LEVEL_6;
+    call_from(1);
+    run(3);
+    for (unsigned i = 0; i < 7; i++) {
+        assert_int_equal(w.told, 0);
+        w.now_ms += LIMIT_SCRIPT_WALL_MS;
+        buffer_put_u8(&w.says, SCRIPT_REQUEST_ROWS);
+        row_name_encode(&w.says, (struct row_name){ROW_OF_KEY, slice_of("key")});
+        run(2);
+    }
+    assert_int_equal(w.told, 1);
+}
+
 TEST_WITH(a_sandbox_gets_no_rows_of_a_project_that_was_created_again, setup_overlap, teardown) {
     call_behind_a_proposed_script();
     request_a_row();
