@@ -23,20 +23,23 @@ const queue = new Queue('large', { connection });
 const STORE_JOBS = `
   local prefix, state, kind = ARGV[1], ARGV[2], ARGV[3]
   local ids, scored = {}, {}
+  local padding = kind == 'large' and ('x'):rep(2000) or ''
   local function store(id, ...)
-    redis.call('HSET', prefix .. id, 'name', 'job', 'data', string.format('"%-99s"', id), 'opts', '{}',
+    redis.call('HSET', prefix .. id, 'name', 'job', 'data', string.format('"%-99s%s"', id, padding), 'opts', '{}',
                'timestamp', 1, 'delay', 0, 'priority', 0, ...)
   end
   for i = ARGV[4], ARGV[5] do
-    local id, other = 'job-' .. i, redis.sha1hex(i):sub(1, 16)
+    local id = kind == 'flows' and redis.sha1hex(i) or 'job-' .. i
     if kind == 'deduplicated' then
+      local other = redis.sha1hex(i):sub(1, 16)
       store(id, 'deid', other)
       redis.call('SET', prefix .. 'de:' .. other, id)
-    elseif kind == 'children' then
-      store(id, 'parentKey', prefix .. 'parent')
-      store('parent')
-      redis.call('SADD', prefix .. 'parent:dependencies', prefix .. id)
-      redis.call('ZADD', prefix .. 'waiting-children', 1, 'parent')
+    elseif kind == 'children' or kind == 'flows' then
+      local parent = kind == 'flows' and redis.sha1hex(-math.ceil(i / 10)) or 'parent'
+      store(id, 'parentKey', prefix .. parent)
+      store(parent)
+      redis.call('SADD', prefix .. parent .. ':dependencies', prefix .. id)
+      redis.call('ZADD', prefix .. 'waiting-children', 1, parent)
     elseif kind ~= 'members' then
       store(id)
     end
@@ -77,8 +80,9 @@ async function finishOne(outcome) {
 async function addFlow() {
   const flows = new FlowProducer({ connection });
   const job = { name: 'job', queueName: queue.name };
-  await flows.add({ ...job, children: new Array(children).fill(job) });
+  const parent = await flows.add({ ...job, children: new Array(children).fill(job) });
   await flows.close();
+  return parent.job.id;
 }
 
 /** A sliding-window rate limiter drops all but its ten latest requests. */
@@ -160,11 +164,18 @@ const groups = {
     drainDelayed: [{ state: 'delayed' }, () => queue.drain(true), 0],
     drainDeduplicated: [{ state: 'wait', kind: 'deduplicated' }, () => queue.drain(), 0],
     drainChildren: [{ state: 'wait', kind: 'children' }, () => queue.drain(), 0],
-    removeParent: [{ state: 'wait', kind: 'children', count: Math.ceil(total / 25) }, () => queue.remove('parent'), 0],
+    drainFlows: [{ state: 'wait', kind: 'flows' }, () => queue.drain(), 0],
+    removeParent: [{ state: 'wait', kind: 'children', count: children }, () => queue.remove('parent'), 0],
+    removeFlow: [{ state: 'wait', count: 0 }, async () => queue.remove(await addFlow()), 0],
     cleanActive: [{ state: 'active' }, () => queue.clean(0, 0, 'active'), 0],
+    cleanLargeJobs: [{ state: 'wait', kind: 'large' }, () => queue.clean(0, 0, 'wait'), 0],
+    cleanDeduplicated: [{ state: 'wait', kind: 'deduplicated' }, () => queue.clean(0, 0, 'wait'), 0],
+    cleanChildren: [{ state: 'wait', kind: 'children' }, () => queue.clean(0, 0, 'wait'), 0],
+    cleanFlows: [{ state: 'wait', kind: 'flows' }, () => queue.clean(0, 0, 'wait'), 0],
     cleanPrioritized: [{ state: 'prioritized' }, () => queue.clean(0, 0, 'prioritized'), 0],
     removeOnFail: [{ state: 'failed' }, () => finishOne('failed'), 10],
     removeOrphanedJobs: [{ state: 'wait', kind: 'orphans' }, async () => assert.equal(await queue.removeOrphanedJobs(), total), 0],
+    findNoOrphans: [{ state: 'wait' }, async () => assert.equal(await queue.removeOrphanedJobs(), 0), total],
     addAndProcess: [{ state: 'wait', count: 10 * total }, addAndProcess, 10 * total],
   },
   board: {

@@ -3,6 +3,7 @@
 #include "node/machine/codec/project_name.h"
 #include "node/machine/keyspace/pages.h"
 #include "node/machine/persist/instance.h"
+#include "node/tree/small_tree.h"
 
 /* A mirror does not know its projects' totals. They start at a value that no deletions exhaust. */
 #define TOTAL_BASE (INT64_C(1) << 56)
@@ -78,6 +79,10 @@ void mirror_set_level(struct mirror *mirror, unsigned level) {
     mirror->machine->catalog.state.level = level > MACHINE_LEVEL_5 ? level : MACHINE_LEVEL_5;
 }
 
+unsigned mirror_level(const struct mirror *mirror) {
+    return mirror->machine->catalog.state.level;
+}
+
 static struct internal_key internal_key_for(const struct mirror *mirror, struct row_name name) {
     return internal_key_of(name.space == ROW_OF_PAGE ? mirror->database->pages : mirror->database,
                            name.key);
@@ -105,6 +110,15 @@ void mirror_put(struct mirror *mirror, struct row_name name, const struct script
     } else if (mirror_get(mirror, name).exists) {
         lsm_delete(lsm, internal_key_for(mirror, name), false);
     }
+}
+
+void mirror_prefetch(const struct mirror *mirror, const struct row_name names[MIRROR_PREFETCH]) {
+    struct internal_key keys[MIRROR_PREFETCH];
+    const uint64_t seeds[MIRROR_PREFETCH] = {0}; /* Only rows in files need them. */
+    for (unsigned i = 0; i < MIRROR_PREFETCH; i++) {
+        keys[i] = internal_key_for(mirror, names[i]);
+    }
+    lsm_prefetch(mirror->machine->keyspace.lsm, keys, seeds, MIRROR_PREFETCH, false);
 }
 
 static void copy_keys(struct mirror *to, const struct mirror *from, uint64_t max_bytes) {
@@ -165,10 +179,83 @@ void mirror_begin_script(struct mirror *mirror) {
     mirror->database->used_bytes = TOTAL_BASE;
 }
 
+/* ---- small hashes ---- */
+
+struct small_hash {
+    struct mirror *mirror;
+    struct slice key;
+    struct head head; /* `forest` is empty until it is read, and after any other lookup */
+};
+
+/* The row is missing if the command has to be aborted. */
+static struct script_row look_up(struct mirror *mirror, struct row_name name) {
+    return mirror->port.before_lookup(mirror->port.data, name) ? mirror_get(mirror, name)
+                                                               : (struct script_row){0};
+}
+
+static struct slice get_page(void *data, uint64_t number) {
+    struct small_hash *hash = data;
+    uint8_t bytes[PAGE_KEY_SIZE];
+    hash->head.forest.size = 0;
+    return look_up(hash->mirror,
+                   (struct row_name){ROW_OF_PAGE, page_key(hash->head.id, number, bytes)})
+        .value;
+}
+
+static enum small_tree_lookup find_field(struct small_hash *hash, struct slice field,
+                                         struct slice *value) {
+    if (hash->head.forest.size == 0) {
+        const struct script_row row =
+            look_up(hash->mirror, (struct row_name){ROW_OF_KEY, hash->key});
+        if (row.type != KEY_HASH || !head_decode_prefix(row.value, &hash->head)) {
+            return SMALL_TREE_NEEDS_FOREST;
+        }
+    }
+    return small_tree_find(hash->head.forest, field, get_page, hash, value);
+}
+
+/* Most commands of a loop over jobs are HGET or HMGET on a small hash. No replica repeats them, so
+ * they need not be charged as their handlers would. Returns false if the handler has to run. */
+static bool read_small_hash(struct mirror *mirror, const struct command *command,
+                            struct result *result) {
+    enum { ARGS_MAX = 16 };
+    struct budget *budget = &mirror->machine->keyspace.budget;
+    bool is_single = command->kind == COMMAND_HGET;
+    if ((!is_single && command->kind != COMMAND_HMGET) || command->n_args > ARGS_MAX ||
+        budget->total.work == 0 || budget_is_spent(budget) ||
+        !slice_equal(command->project, project_name(mirror->database))) {
+        return false;
+    }
+    struct reader args = reader_make(command->args);
+    struct small_hash hash = {mirror, .key = command_next_arg(&args)};
+    struct result reply = {.kind = RESULT_NIL};
+    if (!is_single) {
+        result_begin_array(&reply, command->n_args - 1);
+    }
+    for (struct slice value; args.rest.size > 0;) {
+        enum small_tree_lookup lookup = find_field(&hash, command_next_arg(&args), &value);
+        if (lookup == SMALL_TREE_NEEDS_FOREST) {
+            result_free(&reply);
+            return false;
+        }
+        if (lookup == SMALL_TREE_FOUND) {
+            (is_single ? result_set_bulk : result_add_bulk)(&reply, value);
+        } else if (!is_single) {
+            result_add_nil(&reply);
+        }
+    }
+    budget_charge_work(budget, (uint64_t)(command->n_args - 1) * FOREST_COST_SEARCH);
+    *result = reply;
+    return true;
+}
+
+/* ---- commands ---- */
+
 bool mirror_execute(struct mirror *mirror, const struct command *command, struct result *result) {
     struct error error;
-    return executor_execute(&mirror->machine->executor, command, VERSION_PENDING, result, &error) ==
-           ERROR_NONE;
+    return read_small_hash(mirror, command, result) ||
+           executor_execute(&mirror->machine->executor, command, VERSION_PENDING, result, &error) ==
+               ERROR_NONE;
 }
 
 bool mirror_peek(struct mirror *mirror, const struct command *command, struct result *result) {
@@ -176,6 +263,10 @@ bool mirror_peek(struct mirror *mirror, const struct command *command, struct re
     bool has_run = mirror_execute(mirror, command, result);
     mirror->machine->keyspace.budget = budget;
     return has_run;
+}
+
+uint64_t mirror_work_left(const struct mirror *mirror) {
+    return mirror->machine->keyspace.budget.total.work;
 }
 
 int64_t mirror_growth(const struct mirror *mirror) {

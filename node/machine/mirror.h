@@ -5,6 +5,8 @@
 #include "node/machine/codec/command.h"
 #include "node/machine/codec/script_rows.h"
 
+enum { MIRROR_PREFETCH = 32 };
+
 struct mirror;
 
 struct mirror_port {
@@ -25,7 +27,10 @@ void mirror_trim(struct mirror *mirror, uint64_t max_bytes);
 void mirror_select(struct mirror *mirror, struct slice database, uint64_t time_ms);
 /* Commands must have the results that they will have on the replicas. */
 void mirror_set_level(struct mirror *mirror, unsigned level);
+unsigned mirror_level(const struct mirror *mirror);
 void mirror_put(struct mirror *mirror, struct row_name name, const struct script_row *row);
+/* Loads what the lookups of these names need into the CPU cache. */
+void mirror_prefetch(const struct mirror *mirror, const struct row_name names[MIRROR_PREFETCH]);
 /* The value is valid until the next change. */
 struct script_row mirror_get(const struct mirror *mirror, struct row_name name);
 /* Whether the row is the head of a collection that has pages. */
@@ -42,6 +47,7 @@ void mirror_begin_script(struct mirror *mirror);
 bool mirror_execute(struct mirror *mirror, const struct command *command, struct result *result);
 /* Does the same for a read, without charging the script's budget. */
 bool mirror_peek(struct mirror *mirror, const struct command *command, struct result *result);
+uint64_t mirror_work_left(const struct mirror *mirror);
 /* Returns by how much the commands have changed the database's quota usage. */
 int64_t mirror_growth(const struct mirror *mirror);
 uint64_t mirror_memory(const struct mirror *mirror);

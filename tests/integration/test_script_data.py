@@ -2,6 +2,7 @@
 
 import hashlib
 import os
+import random
 import signal
 
 from harness.case import ClusterTest, asan, quick
@@ -223,6 +224,90 @@ class ScriptDataTest(ClusterTest):
             return sum"""
         self.assertEqual(self.call("EVAL", script, 0), sum(range(3001)) - 3000)
         self.assertLess(self.round_trips() - before, 600)
+
+    @quick
+    @asan
+    def test_a_loop_fetches_the_small_fields_of_large_jobs_together(self):
+        self.call("RPUSH", "wait", *range(2000))
+        self.client.pipeline(
+            [("HSET", f"job:{i}", "data", "x" * 2000, "n", i) for i in range(2000)])
+        script = """local sum = 0
+            for _, id in ipairs(redis.call('LRANGE', 'wait', 0, -1)) do
+                sum = sum + redis.call('HINCRBY', 'job:' .. id, 'n', 1)
+            end
+            return sum"""
+        self.assertEqual(self.eval(script), sum(range(2001)))
+        self.assertLess(self.round_trips(), 600)
+
+    @quick
+    @asan
+    def test_hashes_of_every_shape_have_the_same_fields_in_a_script(self):
+        rng = random.Random(1)
+        fields = ["", *map(str, range(45))]
+        for size in range(1, 40):
+            self.call("HSET", size, *(
+                word for field in rng.sample(fields, size)
+                for word in (field, field * rng.choice((0, 1, 9, 90, 900)))
+            ))
+            reads = [("HGET", size, field) for field in fields]
+            reads += [("HMGET", key, *rng.choices(fields, k=3)) for key in (size, size, "", "no")]
+            self.assertEqual(self.client.pipeline([("EVAL", CALL, 0, *read) for read in reads]),
+                             self.client.pipeline(reads))
+        self.call("SADD", "s", "member")
+        with self.assertRaisesRegex(ReplyError, "WRONGTYPE"):
+            self.eval(CALL, "HGET", "s", "member")
+
+    @quick
+    def test_searching_a_list_for_each_job_takes_linear_work(self):
+        self.call("RPUSH", "wait", *range(30000))
+        self.call("PROJECT", "SET-LIMITS", "default", "work", 2000000)
+        script = """for i = 29000, 28001, -1 do
+            assert(redis.call('LPOS', 'wait', i) == i and redis.call('LREM', 'wait', 1, i) == 1)
+        end"""
+        self.eval(script)
+        self.assertEqual(self.call("LRANGE", "wait", 28000, 28001), [b"28000", b"29001"])
+
+    @quick
+    @asan
+    def test_repeated_searches_have_the_results_of_plain_commands(self):
+        rng = random.Random(1)
+        searches = ["LREM @ 1 #", "LREM @ -2 #", "LREM @ 0 #", "LPOS @ #", "LPOS @ # RANK -1",
+                    "LPOS @ # RANK 2", "LPOS @ # MAXLEN 500", "LPOS @ # COUNT 0"]
+        script = """local replies = {}
+            for i, line in ipairs(ARGV) do
+                local words = {}
+                for word in line:gmatch('%S+') do words[#words + 1] = word end
+                replies[i] = redis.call(unpack(words))
+            end
+            return replies"""
+        elements = " ".join(map(str, [*range(0, 1000, 100), *rng.sample(range(1200), 1000)]))
+        for change in ("LPUSH @ #", "LREM @ -1 100", "LTRIM @ 9 -1", "RENAME a b", "DEL @"):
+            lines = [
+                line.replace("@", rng.choice("ab")).replace("#", str(rng.randrange(1200)))
+                for line in [
+                    f"RPUSH a {elements}", f"LPUSH b {elements}", *rng.choices(searches, k=300),
+                    change, *rng.choices(searches, k=300),
+                ]
+            ]
+            ending = [("LRANGE", "a", 0, -1), ("LRANGE", "b", 0, -1), ("DEL", "a", "b")]
+            expected = self.client.pipeline([*map(str.split, lines), *ending])
+            self.assertEqual(self.eval(script, *lines) + self.client.pipeline(ending), expected)
+
+    @quick
+    @asan
+    def test_a_large_trim_removes_the_same_members_from_both_trees(self):
+        members = [b"%04d" % i for i in range(3000)]
+        for n_scores, *trim, count in (
+            (7, "ZREMRANGEBYRANK", 100, 2000, 1901), (7, "ZREMRANGEBYRANK", 0, -3, 2998),
+            (10, "ZREMRANGEBYSCORE", -2, "(2", 1200), (7, "ZREMRANGEBYRANK", 50, 149, 100),
+            (1, "ZREMRANGEBYLEX", "(0100", "[2000", 1900),
+        ):
+            self.call("ZADD", "z", *(word for m in members for word in (int(m) % n_scores - 3, m)))
+            self.assertEqual(self.eval(CALL, trim[0], "z", *trim[1:]), count)
+            scores = self.call("ZMSCORE", "z", *members)
+            self.assertEqual(sorted(self.call("ZRANGE", "z", 0, -1)),
+                             [member for member, score in zip(members, scores) if score])
+            self.assertEqual(scores.count(None), count)
 
     @quick
     @asan

@@ -81,6 +81,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a script sees a deleted row that its process has kept from an earlier batch",
         "integration/keys_that_its_jobs_refer_to", "node/sandbox/engine/working_set.c",
         "        mirror_put(set->mirror, name, &(struct script_row){0});\n", ""),
+    "stale-list-index": (
+        "a script keeps using the index of a list that it has changed",
+        "integration/repeated_searches_have_the_results", "node/sandbox/engine/working_set.c",
+        "    row->is_indexed = false;\n", ""),
     "limit-keeps-writes": (
         "a script that fails at a limit keeps its earlier writes",
         "integration/a_limit_fails_a_transaction", "node/sandbox/engine/runner.c",

@@ -136,6 +136,21 @@ void verb_run(struct call *call, const struct verb *verb) {
     }
 }
 
+bool verb_only_submits(const struct call *call, const struct verb *verb) {
+    if (handlers[verb->row] != verb_submit || (verb->flags & VERB_CONTAINER) != 0 ||
+        permission_of(call->session->access.role, verb->flags) != PERMISSION_GRANTED) {
+        return false;
+    }
+    struct verb_keys keys;
+    (void)verb_keys_begin(&keys, verb, call->argc, call->argv);
+    for (unsigned at; (at = verb_keys_next(&keys)) != 0;) {
+        if (call->argv[at].size == 0) {
+            return false;
+        }
+    }
+    return true;
+}
+
 /* ---- MULTI ---- */
 
 /* Runs the handler now, and queues the operation or reply that it produces. */

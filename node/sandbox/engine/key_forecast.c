@@ -1,23 +1,15 @@
 #include "node/sandbox/engine/key_forecast.h"
 
-#include "base/crc32c.h"
 #include "base/limits.h"
-#include "base/mem.h"
 
-enum { IDS_MIN = 64, ID_BYTES_MAX = 256, PARTS_MAX = 8, SEPARATOR = ':' };
-
-struct forecast_id {
-    struct hash_node node;
-    struct slice text;
-};
+enum { IDS_MIN = 64, PARTS_MAX = 8, SEPARATOR = ':' };
 
 void key_forecast_clear(struct key_forecast *forecast) {
     buffer_free(&forecast->reply);
     buffer_free(&forecast->reference);
     buffer_free(&forecast->read);
-    mem_free(forecast->ids);
-    hash_table_free(&forecast->by_text);
-    *forecast = (struct key_forecast){0};
+    buffer_free(&forecast->neighbors);
+    string_set_free(&forecast->ids);
 }
 
 static struct slice key_of(const struct command *command) {
@@ -27,19 +19,18 @@ static struct slice key_of(const struct command *command) {
 
 static void observe_string(struct key_forecast *forecast, const struct command *command,
                            struct slice text) {
-    struct key_pattern pattern;
-    if (text.size > 0 && text.size <= ID_BYTES_MAX && !command_is_write(command->kind) &&
-        command_rules[command->kind].args[0] == 'k' &&
-        key_forecast_match(forecast, key_of(command), &pattern)) {
+    if (text.size > 0 && text.size <= FORECAST_ID_BYTES && !command_is_write(command->kind) &&
+        command_rules[command->kind].args[0] == 'k') {
         buffer_assign(&forecast->reference, text);
         forecast->read.size = 0;
+        forecast->neighbors.size = 0;
         command_copy(&forecast->read, command);
     }
 }
 
 void key_forecast_observe(struct key_forecast *forecast, const struct command *command,
-                          const struct result *result) {
-    if (result->kind == RESULT_BULK) {
+                          bool key_has_id, const struct result *result) {
+    if (result->kind == RESULT_BULK && key_has_id) {
         observe_string(forecast, command, buffer_slice(&result->data));
         return;
     }
@@ -47,45 +38,31 @@ void key_forecast_observe(struct key_forecast *forecast, const struct command *c
     uint8_t tag = result->kind == RESULT_ELEMENT ? reader_u8(&reply) : RESULT_TAG_NIL;
     bool is_list = result->kind == RESULT_ARRAY || tag == RESULT_TAG_ARRAY || tag == RESULT_TAG_SET;
     size_t count = is_list ? bytes_get_u32(reply.rest.data) : 0;
-    if (count >= IDS_MIN && reply.rest.size <= count * ID_BYTES_MAX) {
+    if (count >= IDS_MIN && reply.rest.size <= count * FORECAST_ID_BYTES) {
         key_forecast_clear(forecast);
         buffer_assign(&forecast->reply, reply.rest);
     }
 }
 
-static const struct forecast_id *find(const struct key_forecast *forecast, struct slice text) {
-    uint32_t hash = crc32c(0, text.data, text.size);
-    HASH_EACH_MATCH(struct forecast_id, id, &forecast->by_text, node, hash) {
-        if (slice_equal(id->text, text)) {
-            return id;
-        }
-    }
-    return NULL;
-}
-
 static void build_index(struct key_forecast *forecast) {
     struct reader reply = reader_make(buffer_slice(&forecast->reply));
     uint32_t count = reader_u32(&reply);
-    forecast->ids = mem_zalloc(count, sizeof forecast->ids[0]);
+    forecast->ids = string_set_make(count);
     for (uint32_t i = 0; i < count && reader_u8(&reply) == RESULT_TAG_BULK; i++) {
-        struct slice text = reader_bytes(&reply);
-        if (find(forecast, text) == NULL) {
-            struct forecast_id *id = &forecast->ids[forecast->n_ids++];
-            id->text = text;
-            hash_table_insert(&forecast->by_text, &id->node, crc32c(0, text.data, text.size));
-        }
+        (void)string_set_add(&forecast->ids, reader_bytes(&reply));
     }
+    buffer_free(&forecast->reply);
 }
 
 /* An ID may span several parts of the key. The search starts at the end, because a prefix may
  * happen to contain a numeric ID. */
 bool key_forecast_match(struct key_forecast *forecast, struct slice key,
                         struct key_pattern *pattern) {
-    if (forecast->reply.size == 0) {
-        return false;
-    }
-    if (forecast->ids == NULL) {
+    if (forecast->reply.size > 0) {
         build_index(forecast);
+    }
+    if (forecast->ids.count == 0) {
+        return false;
     }
     size_t ends[PARTS_MAX + 1] = {key.size};
     for (unsigned n = 1; n <= PARTS_MAX && ends[n - 1] > 0; n++) {
@@ -93,12 +70,12 @@ bool key_forecast_match(struct key_forecast *forecast, struct slice key,
         ends[n] = separator != NULL ? (size_t)(separator - key.data) : 0;
         size_t start = ends[n] + (separator != NULL);
         for (unsigned i = 0; i < n; i++) {
-            const struct forecast_id *id =
-                find(forecast, slice_make(key.data + start, ends[i] - start));
-            if (id != NULL) {
+            uint32_t position;
+            if (string_set_find(&forecast->ids, slice_make(key.data + start, ends[i] - start),
+                                &position)) {
                 *pattern = (struct key_pattern){slice_make(key.data, start),
                                                 slice_make(key.data + ends[i], key.size - ends[i]),
-                                                (uint32_t)(id - forecast->ids)};
+                                                position};
                 return true;
             }
         }
@@ -143,6 +120,6 @@ bool key_pattern_fill(const struct key_pattern *pattern, struct slice id, struct
 
 bool key_forecast_build(const struct key_forecast *forecast, const struct key_pattern *pattern,
                         uint32_t position, struct buffer *key) {
-    return position < forecast->n_ids &&
-           key_pattern_fill(pattern, forecast->ids[position].text, key);
+    return position < forecast->ids.count &&
+           key_pattern_fill(pattern, string_set_at(&forecast->ids, position), key);
 }

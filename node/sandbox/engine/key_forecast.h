@@ -8,17 +8,18 @@
  * and build further keys from it. A wrong forecast only fetches rows in vain. */
 #pragma once
 
-#include "base/hash_table.h"
 #include "node/machine/codec/command.h"
+#include "node/sandbox/engine/string_set.h"
+
+enum { FORECAST_ID_BYTES = 256 };
 
 /* A zero-initialized forecast is empty. */
 struct key_forecast {
-    struct buffer reply;
-    struct forecast_id *ids;
-    uint32_t n_ids;
-    struct hash_table by_text; /* built on first use */
-    struct buffer reference;   /* the latest short string that was read from a key with an ID */
-    struct buffer read;        /* the encoded command that returned it */
+    struct buffer reply; /* Its first use moves its elements to `ids`. */
+    struct string_set ids;
+    struct buffer reference; /* the latest short string that was read from a key with an ID */
+    struct buffer read;      /* the encoded command that returned it */
+    struct buffer neighbors; /* what it has returned for the neighboring IDs, u32+ each */
 };
 
 struct key_pattern {
@@ -29,7 +30,7 @@ struct key_pattern {
 
 /* Remembers the result if it is a long list or a possible reference. */
 void key_forecast_observe(struct key_forecast *forecast, const struct command *command,
-                          const struct result *result);
+                          bool key_has_id, const struct result *result);
 /* Returns false if the key contains no ID. The pattern points into the key. */
 bool key_forecast_match(struct key_forecast *forecast, struct slice key,
                         struct key_pattern *pattern);

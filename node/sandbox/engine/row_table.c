@@ -2,8 +2,11 @@
 
 #include "base/crc32c.h"
 #include "base/mem.h"
+#include "node/lsm/memtable/row_memory.h"
+#include "node/lsm/row/prefetch.h"
 
-enum { SLOTS_MIN = 64, CHUNK_BYTES = 32 << 10 };
+/* Chunks of this size come from a pool that gives a large table huge pages. */
+enum { SLOTS_MIN = 64, CHUNK_BYTES = 4 << 10 };
 
 struct row_slot {
     uint32_t hash;
@@ -64,8 +67,10 @@ void *row_table_allocate(struct row_table *table, size_t size) {
     size_t n_words = (size + sizeof(uint64_t) - 1) / sizeof(uint64_t);
     struct row_chunk *chunk = table->chunk;
     if (chunk == NULL || n_words > chunk->capacity - chunk->n_used) {
-        size_t capacity = size > CHUNK_BYTES ? n_words : CHUNK_BYTES / sizeof(uint64_t);
-        chunk = mem_alloc(sizeof *chunk + capacity * sizeof(uint64_t));
+        size_t bytes = sizeof *chunk + size > CHUNK_BYTES ? row_memory_size(sizeof *chunk + size)
+                                                          : CHUNK_BYTES;
+        size_t capacity = (bytes - sizeof *chunk) / sizeof(uint64_t);
+        chunk = row_memory_alloc(bytes);
         *chunk = (struct row_chunk){.previous = table->chunk, .capacity = capacity};
         table->chunk = chunk;
     }
@@ -78,7 +83,24 @@ struct batch_row *row_table_find(const struct row_table *table, struct row_name 
     return number != 0 ? table->rows[number - 1] : NULL;
 }
 
+/* A loop uses the rows that were fetched ahead in their order of insertion. */
+static void prefetch_from(const struct row_table *table, uint32_t position) {
+    const void *places[ROW_TABLE_PREFETCH];
+    unsigned n = 0;
+    for (; n < ROW_TABLE_PREFETCH && position + n < table->count; n++) {
+        places[n] = table->rows[position + n];
+    }
+    memory_touch_each(places, n, sizeof(struct batch_row));
+    for (unsigned i = 0; i < n; i++) {
+        places[i] = &table->slots[table->rows[position + i]->hash & (table->n_slots - 1)];
+    }
+    memory_touch_each(places, n, 1);
+}
+
 struct batch_row *row_table_find_or_add(struct row_table *table, struct row_name name) {
+    if (table->latest != NULL && has_name(table->latest, name)) {
+        return table->latest;
+    }
     if (table->count == capacity_of(table)) {
         grow(table);
     }
@@ -86,26 +108,34 @@ struct batch_row *row_table_find_or_add(struct row_table *table, struct row_name
     struct row_slot *slot = probe(table, name, hash);
     if (slot->number == 0) {
         struct batch_row *row = row_table_allocate(table, sizeof *row + name.key.size);
-        *row =
-            (struct batch_row){.space = (uint8_t)name.space, .key_size = (uint32_t)name.key.size};
+        *row = (struct batch_row){
+            .hash = hash, .space = (uint8_t)name.space, .key_size = (uint32_t)name.key.size};
         memcpy(row->key, name.key.data, name.key.size);
         table->rows[table->count++] = row;
         *slot = (struct row_slot){hash, table->count};
     }
-    return table->rows[slot->number - 1];
+    table->latest = table->rows[slot->number - 1];
+    if (slot->number % ROW_TABLE_PREFETCH == 0 && table->latest->is_forecast &&
+        !table->latest->is_touched) {
+        prefetch_from(table, slot->number);
+    }
+    return table->latest;
 }
 
-void row_table_prefetch(const struct row_table *table, struct row_name name) {
-    if (table->count > 0) {
-        __builtin_prefetch(&table->slots[hash_of(name) & (table->n_slots - 1)]);
+void row_table_prefetch(const struct row_table *table, const struct row_name *names, unsigned n) {
+    const void *slots[ROW_TABLE_PREFETCH] = {0};
+    ASSERT(table->count > 0 && n <= ROW_TABLE_PREFETCH);
+    for (unsigned i = 0; i < n; i++) {
+        slots[i] = &table->slots[hash_of(names[i]) & (table->n_slots - 1)];
     }
+    memory_touch_each(slots, n, 1);
 }
 
 void row_table_free(struct row_table *table) {
     while (table->chunk != NULL) {
         struct row_chunk *chunk = table->chunk;
         table->chunk = chunk->previous;
-        mem_free(chunk);
+        row_memory_free(chunk, sizeof *chunk + chunk->capacity * sizeof(uint64_t));
     }
     mem_free(table->rows);
     mem_free(table->slots);

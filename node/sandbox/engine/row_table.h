@@ -7,6 +7,8 @@
 
 #include "node/machine/codec/script_rows.h"
 
+enum { ROW_TABLE_PREFETCH = 32 };
+
 enum row_state {
     ROW_UNKNOWN,
     ROW_WANTED,  /* The next round trip fetches it. */
@@ -28,26 +30,31 @@ struct batch_row {
     uint64_t version;        /* of the shard's row */
     uint32_t watch_at; /* where its version is in the batch's results, or 0 if it is not watched */
     uint32_t key_size;
+    uint32_t hash;
     uint8_t space; /* enum row_space */
     uint8_t state; /* enum row_state */
 
     /* The shard's row. */
-    bool existed;
     uint8_t type;
-    bool is_too_new;    /* It may not match the collection's other rows, which were read earlier. */
-    bool is_pinned;     /* It was read while other writes are held, and has no expiry time. */
-    bool is_replayed;   /* A write has looked it up, and may do so again on the replicas. */
-    bool is_forecast;   /* It belongs to a loop over many IDs. */
-    bool is_unmirrored; /* It is missing, but the mirror may still have it from an earlier batch. */
+    bool existed : 1;
+    bool
+        is_too_new : 1; /* It may not match the collection's other rows, which were read earlier. */
+    bool is_pinned : 1; /* It was read while other writes are held, and has no expiry time. */
+    bool is_replayed : 1;   /* A write has looked it up, and may do so again on the replicas. */
+    bool is_forecast : 1;   /* It belongs to a loop over many IDs. */
+    bool has_id : 1;        /* Its name contains one of those IDs. */
+    bool is_unmirrored : 1; /* It is missing, but the mirror may still have it from an earlier
+                               batch. */
 
-    bool is_changed; /* by any script of the batch */
+    bool is_changed : 1; /* by any script of the batch */
 
     /* Its state within the current script. */
-    bool is_touched;
-    bool is_set; /* Its value was written, or it was removed. */
-    bool is_expiry_changed;
-    bool was_present; /* when the script first used it */
-    bool may_expire;  /* An earlier script had left it with an expiry time. */
+    bool is_touched : 1;
+    bool is_set : 1; /* Its value was written, or it was removed. */
+    bool is_expiry_changed : 1;
+    bool was_present : 1; /* when the script first used it */
+    bool is_indexed : 1;  /* Its list_index matches it. */
+    bool may_expire : 1;  /* An earlier script had left it with an expiry time. */
 
     uint8_t key[];
 };
@@ -59,6 +66,7 @@ struct row_table {
     uint32_t n_slots; /* 0 or a power of two */
     struct row_slot *slots;
     struct row_chunk *chunk;
+    struct batch_row *latest; /* A command looks up the same row several times. */
 };
 
 static inline struct row_name batch_row_name(const struct batch_row *row) {
@@ -68,8 +76,8 @@ static inline struct row_name batch_row_name(const struct batch_row *row) {
 /* Returns NULL if the table has no such row. */
 struct batch_row *row_table_find(const struct row_table *table, struct row_name name);
 struct batch_row *row_table_find_or_add(struct row_table *table, struct row_name name);
-/* Starts loading the name's slot into the CPU cache. */
-void row_table_prefetch(const struct row_table *table, struct row_name name);
+/* Loads the slots of up to ROW_TABLE_PREFETCH names into the CPU cache. */
+void row_table_prefetch(const struct row_table *table, const struct row_name *names, unsigned n);
 /* Allocates memory that is freed with the table. */
 void *row_table_allocate(struct row_table *table, size_t size);
 /* Leaves the table empty. */

@@ -137,6 +137,7 @@ void runner_run(struct runner *runner, struct reader *batch, uint32_t position) 
     working_set_begin_script(&runner->set, position);
     effects_begin_script(&runner->effects, &command);
     (is_transaction ? run_transaction : run_script)(runner, &command, &result);
+    stage_end_request(runner->stage);
     if (runner->is_aborted) {
         effects_discard_writes(&runner->effects, &runner->set);
     }

@@ -4,18 +4,23 @@
 #include "base/mem.h"
 #include "base/number.h"
 #include "base/prng.h"
+#include "node/commands/args.h"
 #include "node/commands/data/other_types.h"
 #include "node/commands/dispatch/run.h"
 #include "node/connections/dispatch.h"
 #include "node/machine/codec/project_name.h"
 #include "node/machine/codec/state.h"
 #include "node/sandbox/engine/key_scan.h"
+#include "node/sandbox/engine/list_index.h"
 #include "node/sessions/call.h"
 #include "protocol/resp.h"
+
+enum { DIRECT_ARGS_MAX = 16 };
 
 struct stage {
     struct working_set *set;
     struct effects *effects;
+    struct list_indexes lists;
     struct prng prng;
     uint32_t script; /* a hash of the script's SHA-1 */
     bool is_read_only;
@@ -25,6 +30,7 @@ struct stage {
     struct session_host host;
     struct session *session;
     struct list_node ops; /* submitted operations that have not run yet */
+    struct buffer args;
     struct buffer reply;
 };
 
@@ -101,9 +107,11 @@ static void execute(struct stage *stage, const struct command *command, uint64_t
                          command->kind == COMMAND_GET_VERSION ? "GETVER" : "ELEMENTS");
     } else {
         bool uses_version = returns_version || (command->flags & COMMAND_FLAG_IFVER) != 0;
-        working_set_execute(stage->set, command, uses_version ? 0 : site, result);
+        struct command logged = *command;
+        list_indexes_execute(&stage->lists, stage->set, &logged, uses_version ? 0 : site, result);
+        key_forecast_observe(&stage->set->forecast, command, stage->set->has_id_key, result);
         if (stage->set->has_changed || command_has_trait(command->kind, TRAIT_PUBLISHES)) {
-            effects_add(stage->effects, without_missing_keys(stage, *command));
+            effects_add(stage->effects, without_missing_keys(stage, logged));
         }
     }
 }
@@ -138,16 +146,20 @@ static void wake(void *data) {
     (void)data;
 }
 
+static void run_operation(struct stage *stage, const struct verb *verb,
+                          const struct command *command, int line, struct result *result) {
+    uint64_t site = (uint64_t)stage->script << 32 | (uint32_t)line << 8 | (uint32_t)command->kind;
+    if (check_level(stage, verb, command->kind, result)) {
+        execute(stage, command, site, result);
+    }
+}
+
 static void run_ops(struct stage *stage, const struct verb *verb, int line) {
     LIST_DRAIN(struct op, op, &stage->ops, link) {
         const struct command command = command_view(buffer_slice(&op->command));
-        uint64_t site =
-            (uint64_t)stage->script << 32 | (uint32_t)line << 8 | (uint32_t)command.kind;
         struct result result = {0};
         list_remove(&op->link);
-        if (check_level(stage, verb, command.kind, &result)) {
-            execute(stage, &command, site, &result);
-        }
+        run_operation(stage, verb, &command, line, &result);
         op->done(op, &result);
         result_free(&result);
     }
@@ -164,14 +176,52 @@ static void take_output(struct stage *stage) {
     }
 }
 
+static void take_result(struct stage *stage, struct result *result, int version) {
+    const struct result_view view = result_view_of(result);
+    stage->reply.size = 0;
+    render_result(&stage->reply, &view, version);
+    if (result->kind == RESULT_BULK) { /* Only its header has been rendered. */
+        buffer_append_slice(&stage->reply, buffer_slice(&result->data));
+        buffer_append(&stage->reply, "\r\n", 2);
+    }
+    result_free(result);
+}
+
+/* Bypasses the session's reply queue, which costs as much as a simple command. Returns false if the
+ * session has refused an argument. */
+static bool run_directly(struct stage *stage, struct call *call, int line) {
+    struct slice args[DIRECT_ARGS_MAX];
+    uint64_t numbers[DIRECT_ARGS_MAX];
+    struct result result = {0};
+    struct command command = call_with_project_and_token(
+        stage->session,
+        &(struct command){.kind = call->verb->operation, .flags = call->verb->operation_flags});
+    if (!args_convert(call, &command, call->argv + 1, call->argc - 1, args, numbers,
+                      &command.n_args)) {
+        return false;
+    }
+    stage->args.size = 0;
+    for (uint32_t i = 0; i < command.n_args; i++) {
+        buffer_put_bytes(&stage->args, args[i]);
+    }
+    command.args = buffer_slice(&stage->args);
+    run_operation(stage, call->verb, &command, line, &result);
+    take_result(stage, &result, stage->session->version);
+    return true;
+}
+
 static void run_verb(struct stage *stage, const struct verb *verb, const struct slice *argv,
                      unsigned argc, int version, int line) {
     struct session *session = stage->session;
-    struct call call = {.session = session, .argc = argc, .argv = argv};
+    struct call call = {.session = session, .verb = verb, .argc = argc, .argv = argv};
     session->version = version;
     session->replies.answered = false;
     stage->host.stats.commands++; /* seeds random commands */
-    verb_run(&call, verb);
+    if (argc > DIRECT_ARGS_MAX || !verb_only_submits(&call, verb)) {
+        verb_run(&call, verb);
+    } else if (run_directly(stage, &call, line)) {
+        return;
+    }
     call_end(session);
     run_ops(stage, verb, line);
     while (session_may_render(session)) {
@@ -227,10 +277,7 @@ static struct slice publish(struct stage *stage, enum command_kind operation, st
     } else {
         stage_note_limit(stage);
     }
-    const struct result_view view = result_view_of(&result);
-    stage->reply.size = 0;
-    render_result(&stage->reply, &view, 2);
-    result_free(&result);
+    take_result(stage, &result, 2);
     return buffer_slice(&stage->reply);
 }
 
@@ -339,6 +386,11 @@ void stage_begin_script(struct stage *stage, const struct script_call *call) {
     stage->is_read_only = (call->flags & SCRIPT_CALL_READ_ONLY) != 0;
     stage->published_bytes = 0;
     stage->has_met_limit = false;
+}
+
+void stage_end_request(struct stage *stage) {
+    list_indexes_clear(&stage->lists);
+    buffer_free(&stage->args);
 }
 
 bool stage_is_read_only(const struct stage *stage) {

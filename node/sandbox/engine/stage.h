@@ -14,6 +14,8 @@ void stage_seed(struct stage *stage, uint64_t seed);
 
 void stage_begin_batch(struct stage *stage, struct slice database, uint64_t max_value);
 void stage_begin_script(struct stage *stage, const struct script_call *call);
+/* Follows each script or transaction. */
+void stage_end_request(struct stage *stage);
 bool stage_is_read_only(const struct stage *stage);
 /* Makes the current script read-only, for the `no-writes` shebang flag. */
 void stage_forbid_writes(struct stage *stage);

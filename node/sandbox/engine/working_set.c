@@ -92,6 +92,28 @@ static void verify_guess(struct working_set *set, struct batch_row *row,
 
 /* ---- fetching ---- */
 
+/* A large payload moves all fields of a job out of its head. A loop over such jobs usually reads
+ * only the small fields. */
+static void note_small_leaves(struct working_set *set, const struct script_row *row) {
+    enum { PAGES_MAX = 8, LARGE_ELEMENT_BYTES = 512, NAMES_BYTES = 128 << 10 };
+    struct buffer list = {0};
+    struct head head;
+    bool has_few = head_decode_prefix(row->value, &head) && head.id != 0 &&
+                   page_list_of_head(&list, head.forest) &&
+                   list.size <= (size_t)PAGES_MAX * PAGE_REF_SIZE;
+    if (set->forecast_pages.size > NAMES_BYTES) {
+        set->forecast_pages.size = 0;
+    }
+    for (struct page_ref ref; has_few && page_list_pop(&list, &ref);) {
+        uint8_t bytes[PAGE_KEY_SIZE];
+        if (ref.height == 0 && (ref.count > 1 || ref.bytes < LARGE_ELEMENT_BYTES)) {
+            row_name_encode(&set->forecast_pages,
+                            (struct row_name){ROW_OF_PAGE, page_key(head.id, ref.number, bytes)});
+        }
+    }
+    buffer_free(&list);
+}
+
 static void load(struct working_set *set, struct batch_row *row, struct reader *rows,
                  uint64_t index) {
     struct script_row actual = script_row_read(rows);
@@ -111,6 +133,9 @@ static void load(struct working_set *set, struct batch_row *row, struct reader *
     if (!row->is_changed && !row->is_unmirrored) {
         mirror_put(set->mirror, batch_row_name(row), &actual);
     }
+    if (row->has_id && actual.type == KEY_HASH) {
+        note_small_leaves(set, &actual);
+    }
     row->state = ROW_LOADED;
     row->version = actual.version;
     row->existed = actual.exists;
@@ -123,6 +148,18 @@ static void load_all(struct working_set *set, struct slice names, struct reader 
     struct reader list = reader_make(names);
     for (struct row_name name; rows->rest.size > 0 && row_name_next(&list, &name);) {
         load(set, find_or_add(set, name), rows, index);
+    }
+}
+
+/* Rows that are fetched together tend to be all present or all missing. */
+static void prefetch_wanted(const struct working_set *set, struct reader rows) {
+    if (script_row_read(&rows).exists) {
+        struct row_name names[MIRROR_PREFETCH];
+        const struct batch_row *row = set->wanted;
+        for (unsigned i = 0; i < MIRROR_PREFETCH; i++, row = row->next_wanted) {
+            names[i] = batch_row_name(row);
+        }
+        mirror_prefetch(set->mirror, names);
     }
 }
 
@@ -150,6 +187,9 @@ static void fetch(struct working_set *set, struct slice extra) {
     set->is_held = reader_u8(&rows) != 0;
     ASSERT(rows.rest.size > 0);
     for (; n_wanted > 0 && rows.rest.size > 0; n_wanted--) {
+        if (n_wanted % MIRROR_PREFETCH == 0) {
+            prefetch_wanted(set, rows);
+        }
         load(set, set->wanted, &rows, index);
         set->wanted = set->wanted->next_wanted;
     }
@@ -178,20 +218,50 @@ static bool queue_row_fetch(struct working_set *set, struct batch_row *row) {
     return true;
 }
 
-/* Repeats the forecast's latest read on the key of another ID, and replaces `key` with the key that
- * the script would build from the reply. */
-static bool follow_reference(struct working_set *set, const struct key_pattern *pattern,
-                             struct buffer *key) {
+/* Repeats the forecast's latest read on the key of another ID. */
+static void read_reference(struct working_set *set, struct slice key) {
     struct buffer args = {0};
     struct result result = {0};
-    const struct command read = key_forecast_read(&set->forecast, buffer_slice(key), &args);
+    const struct command read = key_forecast_read(&set->forecast, key, &args);
     set->is_peeking = true;
-    bool is_built = mirror_peek(set->mirror, &read, &result) && result.kind == RESULT_BULK &&
-                    key_pattern_fill(pattern, buffer_slice(&result.data), key);
+    bool is_read = mirror_peek(set->mirror, &read, &result) && result.kind == RESULT_BULK &&
+                   result.data.size <= FORECAST_ID_BYTES;
     set->is_peeking = false;
+    buffer_put_bytes(&set->forecast.neighbors,
+                     is_read ? buffer_slice(&result.data) : (struct slice){0});
     buffer_free(&args);
     result_free(&result);
-    return is_built;
+}
+
+/* Replaces a neighbor's key with the one that the script would build from its reference. A script
+ * builds several, so the references are kept, and `offset` is that of the next one. */
+static bool follow_reference(struct working_set *set, const struct key_pattern *pattern,
+                             size_t *offset, struct buffer *key) {
+    const struct buffer *known = &set->forecast.neighbors;
+    if (*offset == known->size) {
+        read_reference(set, buffer_slice(key));
+    }
+    struct reader next = reader_make(slice_make(known->data + *offset, known->size - *offset));
+    struct slice reference = reader_bytes(&next);
+    *offset = known->size - next.rest.size;
+    return reference.size > 0 && key_pattern_fill(pattern, reference, key);
+}
+
+static void queue_next_keys(struct working_set *set, struct reader *list, bool have_ids) {
+    struct row_name names[ROW_TABLE_PREFETCH];
+    unsigned n = 0;
+    while (n < ROW_TABLE_PREFETCH && row_name_next(list, &names[n])) {
+        n++;
+    }
+    row_table_prefetch(&set->table, names, n);
+    for (unsigned i = 0; i < n; i++) {
+        struct batch_row *row = find_or_add(set, names[i]);
+        if (queue_row_fetch(set, row)) {
+            row->is_forecast = true;
+            row->has_id = have_ids;
+            set->n_forecast++;
+        }
+    }
 }
 
 /* Queues the keys of neighboring IDs, or with a `reference`, the keys that those refer to. A script
@@ -199,46 +269,51 @@ static bool follow_reference(struct working_set *set, const struct key_pattern *
 static void queue_neighbors(struct working_set *set, const struct key_pattern *pattern,
                             const struct key_pattern *reference) {
     struct buffer key = {0}, keys = {0};
+    size_t offset = 0;
     for (uint32_t i = 1;
          i < FORECAST_KEYS && i <= set->n_touched / 8 &&
          set->n_forecast + i <= 2 * set->n_touched && keys.size < SCRIPT_NAMES_BYTES;
          i++) {
         if (key_forecast_build(&set->forecast, pattern, pattern->position ^ i, &key) &&
-            (reference == NULL || follow_reference(set, reference, &key))) {
-            row_table_prefetch(&set->table, (struct row_name){ROW_OF_KEY, buffer_slice(&key)});
-            buffer_put_bytes(&keys, buffer_slice(&key));
+            (reference == NULL || follow_reference(set, reference, &offset, &key))) {
+            row_name_encode(&keys, (struct row_name){ROW_OF_KEY, buffer_slice(&key)});
         }
     }
     for (struct reader list = reader_make(buffer_slice(&keys)); list.rest.size > 0;) {
-        struct batch_row *row =
-            find_or_add(set, (struct row_name){ROW_OF_KEY, reader_bytes(&list)});
-        if (queue_row_fetch(set, row)) {
-            row->is_forecast = true;
-            set->n_forecast++;
-        }
+        queue_next_keys(set, &list, reference == NULL);
     }
     buffer_free(&key);
     buffer_free(&keys);
 }
 
 /* Returns false if the key does not belong to a loop over many IDs. No command may be running. */
-static bool fetch_ahead(struct working_set *set, struct slice key) {
+static bool fetch_ahead(struct working_set *set, struct batch_row *row) {
+    struct slice key = batch_row_name(row).key;
     struct key_pattern pattern, reference;
-    bool has_id = key_forecast_match(&set->forecast, key, &pattern);
-    if ((!has_id && !key_forecast_match_reference(&set->forecast, key, &pattern, &reference)) ||
-        mirror_memory(set->mirror) > WORKING_SET_BYTES / 4 * 3) {
+    row->has_id = key_forecast_match(&set->forecast, key, &pattern);
+    if ((!row->has_id &&
+         !key_forecast_match_reference(&set->forecast, key, &pattern, &reference)) ||
+        mirror_memory(set->mirror) > WORKING_SET_AHEAD_BYTES) {
         return false;
     }
-    queue_neighbors(set, &pattern, has_id ? NULL : &reference);
+    queue_neighbors(set, &pattern, row->has_id ? NULL : &reference);
     return true;
 }
 
 /* A loop over many IDs does not guess, because one exception would waste the whole run. */
 static void queue_fetch_or_guess(struct working_set *set, struct batch_row *row,
                                  uint32_t argument) {
-    if (queue_row_fetch(set, row) && set->site != 0 && !row->is_forecast) {
+    if (queue_row_fetch(set, row) && set->site != 0 && !row->is_forecast && !set->has_id_key) {
         guess(set, row, argument);
     }
+}
+
+static void queue_forecast_pages(struct working_set *set) {
+    struct reader names = reader_make(buffer_slice(&set->forecast_pages));
+    for (struct row_name name; row_name_next(&names, &name);) {
+        (void)queue_row_fetch(set, find_or_add(set, name));
+    }
+    set->forecast_pages.size = 0;
 }
 
 /* A command that keeps missing pages reads a large part of its collection, so it gets ever larger
@@ -281,6 +356,9 @@ static bool before_lookup(void *data, struct row_name name) {
     queue_fetch_or_guess(set, row, 0);
     if (name.space == ROW_OF_PAGE && row->state == ROW_WANTED) {
         read_ahead(set, row);
+        if (set->has_id_key) {
+            queue_forecast_pages(set);
+        }
     }
     while (row->state == ROW_WANTED) {
         fetch(set, set->unread_names);
@@ -301,6 +379,7 @@ static void on_change(void *data, struct row_name name, bool is_string) {
     struct working_set *set = data;
     struct batch_row *row = find_or_add(set, name);
     row->is_changed = true;
+    row->is_indexed = false;
     set->has_changed = true;
     set->changes_collections = set->changes_collections || !is_string;
     if (name.space == ROW_OF_PAGE) { /* A new page is written without a lookup. */
@@ -319,9 +398,10 @@ static void on_change(void *data, struct row_name name, bool is_string) {
 static struct batch_row *request_key(struct working_set *set, struct slice key, uint32_t argument) {
     struct batch_row *row = find_or_add(set, (struct row_name){ROW_OF_KEY, key});
     if (row->state == ROW_UNKNOWN) {
-        row->is_forecast = fetch_ahead(set, key);
+        row->is_forecast = fetch_ahead(set, row);
         queue_fetch_or_guess(set, row, argument);
     }
+    set->has_id_key |= row->has_id;
     return row;
 }
 
@@ -337,7 +417,7 @@ static void request_keys(struct working_set *set, const struct command *command)
     }
 }
 
-/* Does the same for a DELETE, and drops later keys that are known to be missing. Job queues delete
+/* Does the same for a DELETE, and drops the keys that are known to be missing. Job queues delete
  * several optional keys with each job. */
 static void request_deleted_keys(struct working_set *set, struct command *command) {
     struct reader args = reader_make(command->args);
@@ -345,7 +425,7 @@ static void request_deleted_keys(struct working_set *set, struct command *comman
     for (uint32_t i = 0; args.rest.size > 0; i++) {
         struct slice key = command_next_arg(&args);
         struct batch_row *row = request_key(set, key, i);
-        if (i > 0 && row->is_unmirrored && !row->is_touched) {
+        if (row->is_unmirrored && !row->is_touched) {
             touch(set, row);
             command->n_args--;
         } else {
@@ -362,6 +442,7 @@ void working_set_execute(struct working_set *set, const struct command *command,
     }
     set->site = set->flags == SCRIPT_BATCH_LEVEL_5 ? site : 0;
     set->page_misses = 0;
+    set->has_id_key = false;
     set->has_changed = false;
     set->kind = command->kind;
     set->deleted.size = 0;
@@ -375,7 +456,6 @@ void working_set_execute(struct working_set *set, const struct command *command,
         working_set_discard_script(set);
         result_set_error(result, ERROR_BUSY, "the script has to run again");
     }
-    key_forecast_observe(&set->forecast, command, result);
 }
 
 /* ---- lifecycle ---- */
@@ -412,6 +492,7 @@ void working_set_begin_script(struct working_set *set, uint32_t position) {
     set->n_touched = 0;
     set->changes_collections = false;
     set->n_forecast = 0;
+    set->forecast_pages.size = 0;
     key_forecast_clear(&set->forecast);
     mirror_begin_script(set->mirror);
 }
@@ -419,6 +500,7 @@ void working_set_begin_script(struct working_set *set, uint32_t position) {
 bool working_set_end_batch(struct working_set *set) {
     row_table_free(&set->table);
     buffer_free(&set->needed);
+    buffer_free(&set->forecast_pages);
     key_forecast_clear(&set->forecast);
     buffer_free(&set->deleted);
     set->wanted = NULL;

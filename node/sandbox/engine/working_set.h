@@ -19,7 +19,8 @@
 
 enum {
     WORKING_SET_SITES = 4096,
-    WORKING_SET_BYTES = 256 << 20 /* Commands fail once the mirror exceeds this size. */
+    WORKING_SET_BYTES = 256 << 20,      /* Commands fail once the mirror exceeds this size. */
+    WORKING_SET_AHEAD_BYTES = 192 << 20 /* Beyond it, only needed rows are fetched. */
 };
 
 struct working_set {
@@ -45,7 +46,8 @@ struct working_set {
     unsigned n_touched;
     bool changes_collections;
     struct key_forecast forecast;
-    unsigned n_forecast; /* keys that were fetched ahead */
+    unsigned n_forecast;          /* keys that were fetched ahead */
+    struct buffer forecast_pages; /* the NAMEs of the small leaves of the latest such keys */
 
     /* The command. */
     uint64_t site; /* 0 if it must not guess */
@@ -53,6 +55,7 @@ struct working_set {
     struct buffer deleted; /* the keys that a DELETE has removed, u32+ each */
     struct buffer needed;  /* the keys of a DELETE that may exist, u32+ each */
     bool is_peeking;       /* It runs for the forecast, and not for the script. */
+    bool has_id_key;       /* One of its keys has `has_id`. */
     bool has_changed;
     unsigned page_misses;
 };

@@ -9,7 +9,7 @@
 
 static_assert(LUA_VERSION_NUM == 501, "the structs below are those of Lua 5.1");
 
-enum { FULLY_HASHED_BYTES = 31, WHITE_COLORS = 3 };
+enum { FULLY_HASHED_BYTES = 31, WHITE_COLORS = 3, PHASE_SWEEP_STRINGS = 2 };
 
 struct interned_string {
     struct interned_string *next;
@@ -27,6 +27,8 @@ struct shared_state {
     lua_Alloc allocate;
     void *allocate_data;
     uint8_t live_white;
+    uint8_t collector_phase;
+    unsigned next_swept_bucket;
 };
 
 struct coroutine_state {
@@ -59,11 +61,42 @@ static void rehash(const struct shared_state *shared, struct interned_string *st
     *bucket_of(shared, hash) = string;
 }
 
+/* The collector would wait for memory at every string of a large table. Reading the chains of its
+ * next step side by side overlaps those waits. */
+static void prefetch_for_sweep(const struct shared_state *shared) {
+    enum { LARGE_TABLE = 1 << 15, STEP_BUCKETS = 256 };
+    static unsigned first;
+    if (shared->n_buckets < LARGE_TABLE || first == shared->next_swept_bucket) {
+        return;
+    }
+    first = shared->next_swept_bucket;
+    const volatile struct interned_string *strings[STEP_BUCKETS];
+    unsigned n = 0;
+    for (unsigned i = 0; i < STEP_BUCKETS; i++) {
+        strings[n] = *bucket_of(shared, first + i);
+        n += strings[n] != NULL;
+    }
+    while (n > 0) {
+        for (unsigned i = 0; i < n; i++) {
+            strings[i] = strings[i]->next;
+        }
+        unsigned n_chains = n;
+        n = 0;
+        for (unsigned i = 0; i < n_chains; i++) {
+            strings[n] = strings[i];
+            n += strings[n] != NULL;
+        }
+    }
+}
+
 struct interned_string *intern(lua_State *lua, const char *bytes, size_t size) {
+    const struct shared_state *shared = shared_state_of(lua);
+    if (shared->collector_phase == PHASE_SWEEP_STRINGS) {
+        prefetch_for_sweep(shared);
+    }
     if (size <= FULLY_HASHED_BYTES) {
         return intern_sampled(lua, bytes, size);
     }
-    const struct shared_state *shared = shared_state_of(lua);
     unsigned hash = crc32c(0, bytes, size);
     struct interned_string *string = *bucket_of(shared, hash);
     while (string != NULL && (string->hash != hash || string->size != size ||
