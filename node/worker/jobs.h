@@ -119,6 +119,7 @@ struct job_applied {
 
 /* The input and output of JOB_READ. */
 struct job_reads {
+    unsigned long_reads_seen; /* see workers_uv.c */
     struct job_read *items;
     unsigned count;
     unsigned capacity;

@@ -7,6 +7,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/threshold.h"
+#include "node/lsm/row/digest.h"
 #include "node/machine/persist/ownership.h"
 #include "node/process/slow_steps.h"
 #include "node/worker/deaths.h"
@@ -35,6 +36,13 @@ struct shard_jobs {
     atomic_bool is_installing; /* The thread has handed the machine over to that job. */
     atomic_bool is_halted;     /* see job.has_halted */
     char *corruption;          /* see workers_corruption() */
+    /* The router paces a project once it has seen a long read. The jobs that it has submitted
+     * before then skip that project, or others would wait for one long read in each of them. */
+    struct {
+        uint64_t project; /* worker: of the latest one */
+        unsigned n_run;   /* worker */
+        unsigned n_seen;  /* event loop */
+    } long_reads;
 };
 
 /* A queue of concurrent jobs for libuv's thread pool. Each lane runs one job at a time, to leave
@@ -184,7 +192,7 @@ static uint64_t estimate_ordinary_us(const struct job *job) {
         bytes += entry->kind == MACHINE_COMMANDS ? entry->payload->size : 0;
     }
     for (unsigned i = 0; i < job->reads.n_done; i++) {
-        bytes += job->reads.items[i].command.size;
+        bytes += job->reads.items[i].has_paused ? 0 : job->reads.items[i].command.size;
     }
     return bytes / BYTES_PER_US;
 }
@@ -201,13 +209,32 @@ static void measure_extra_work(struct job *job, uint64_t duration_ms) {
     }
 }
 
+static const struct extra_work *find_long_read(const struct job *job) {
+    enum { LONG_READ_US = 32768 };
+    for (unsigned i = 0; i < job->work.n_extra && job->kind == JOB_READ; i++) {
+        if (job->work.extra[i].us >= THRESHOLD(LONG_READ_US)) {
+            return &job->work.extra[i];
+        }
+    }
+    return NULL;
+}
+
 static void run_job(void *data, struct job *job) {
     struct workers *workers = data;
+    struct shard_jobs *jobs = &workers->jobs[job->shard];
+    if (job->reads.long_reads_seen != jobs->long_reads.n_run) {
+        job->work.paused_project = jobs->long_reads.project;
+    }
     uint64_t began_ms = clock_coarse_ms();
     run_on_thread(workers, job);
     report_if_slow(job, began_ms);
     if (job->work.n_extra > 0 && clock_coarse_ms() > began_ms) {
         measure_extra_work(job, clock_coarse_ms() - began_ms);
+    }
+    const struct extra_work *long_read = find_long_read(job);
+    if (long_read != NULL) {
+        jobs->long_reads.project = digest_seed(long_read->project);
+        jobs->long_reads.n_run++;
     }
     job->work.meter = (struct work_meter){0};
     /* A flush leaves rows to evict, and a new child has Bloom filters to load. */
@@ -295,6 +322,7 @@ static void on_woken(void *data) {
         results += job->applied.n_results + job->reads.n_done;
         workers->jobs[job->shard].n_dispatched--;
         workers->jobs[job->shard].has_heavy = false;
+        workers->jobs[job->shard].long_reads.n_seen += find_long_read(job) != NULL;
         (job->kind == JOB_INSTALL ? begin_install : end_job)(workers, job);
     }
     if (has_done(workers)) {
@@ -452,6 +480,7 @@ static void enqueue(struct workers *workers, struct job *job) {
         return;
     }
     jobs->has_install = job->kind == JOB_INSTALL;
+    job->reads.long_reads_seen = jobs->long_reads.n_seen;
     list_push(&jobs->waiting, &job->link);
     workers->n_waiting++;
     shard_set_add(&workers->with_jobs, job->shard);

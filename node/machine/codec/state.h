@@ -96,6 +96,7 @@ struct machine_work {
     struct extra_work *extra; /* The owner frees this. */
     unsigned n_extra;
     unsigned extra_capacity;
+    uint64_t paused_project; /* The reads of the project with this digest_seed() pause; may be 0. */
     /* The entry that is being applied, and its operation (from 1; 0 between operations). Other
      * threads and signal handlers read them. */
     _Atomic uint64_t index;

@@ -3,6 +3,7 @@
 #include <stdatomic.h>
 
 #include "base/threshold.h"
+#include "node/lsm/row/digest.h"
 #include "node/machine/codec/project_name.h"
 #include "node/machine/exec/dispatch.h"
 #include "node/machine/exec/once_store.h"
@@ -288,8 +289,12 @@ static bool fits_step(struct keyspace *keyspace, const struct command *command) 
 
 static bool has_used_step(const struct keyspace *keyspace, const struct command *command) {
     enum { STEP_EXTRA_US = 8192 };
-    if (keyspace->work == NULL || keyspace->work->n_extra == 0 || !keyspace->walks.may_pause) {
+    if (keyspace->work == NULL || !keyspace->walks.may_pause) {
         return false;
+    }
+    if (keyspace->work->paused_project != 0 &&
+        keyspace->work->paused_project == digest_seed(project_owner(command->project))) {
+        return true;
     }
     const struct extra_work *extra = find_extra_work(keyspace->work, command->project);
     return extra != NULL && extra->us >= THRESHOLD(STEP_EXTRA_US);

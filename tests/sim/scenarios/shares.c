@@ -197,3 +197,44 @@ SCENARIO(a_costly_project_still_rests_after_a_long_job_has_silenced_its_neighbor
     EXPECT(conn_unread_replies(costly) < READS);
     EXPECT_NEXT("v", neighbor);
 }
+
+SCENARIO(a_costly_project_gains_no_turn_from_urgent_writes) {
+    enum { URGENT = 36 };
+    start_with_large_value();
+    struct conn *neighbor = open_neighbor();
+    struct conn *costly = send_copies(1), *admin = conn_open(1);
+    UNTIL(has_replies(costly, 10, neighbor));
+    uint64_t began = kernel_now();
+    size_t before = conn_unread_replies(costly);
+    for (unsigned i = 0; i < URGENT; i++) {
+        EXPECT_OF("OK", admin, "PROJECT SET-QUOTA default %u", 10000000 + i);
+        run_for_ms(20);
+    }
+    uint64_t turns = 2 + (kernel_now() - began) / (100 * SIM_MS);
+    EXPECT(turns < URGENT && conn_unread_replies(costly) - before <= 2 * turns);
+    expect_copies(costly);
+}
+
+SCENARIO(a_costly_read_pauses_those_of_its_project_that_are_already_queued) {
+    enum { JOBS = 4 };
+    start_with_large_value();
+    struct conn *neighbor = open_neighbor(), *costly[JOBS];
+    struct node *leader = leader_of(0);
+    size_t n_replies = 0;
+    hold_jobs(leader, true);
+    for (unsigned i = 0; i < JOBS; i++) {
+        costly[i] = send_through(leader, "BITCOUNT large");
+        run_for_ms(50);
+    }
+    conn_send(neighbor, "GET k");
+    run_for_ms(50);
+    hold_jobs(leader, false);
+    EXPECT_NEXT("v", neighbor);
+    for (unsigned i = 0; i < JOBS; i++) {
+        n_replies += conn_unread_replies(costly[i]);
+    }
+    EXPECT(n_replies <= 2);
+    for (unsigned i = 0; i < JOBS; i++) {
+        EXPECT_NEXT("0", costly[i]);
+    }
+}
