@@ -82,10 +82,16 @@ void credits_renew(struct credits *credits, uint64_t before_ms, uint64_t now_ms)
 
 /* ---- writes ---- */
 
-static bool has_credit(const struct credits *credits, const struct credit_account *account) {
+/* A credit of 1, as granted for an urgent write, admits only that write even if it is free. */
+static bool take_admission(struct credits *credits, const struct credit_account *account) {
     size_t at;
     if (find(credits, account, &at)) {
-        return credits->accounts[at].credit > 0;
+        uint64_t credit = credits->accounts[at].credit;
+        if (credit == 1) {
+            credits->accounts[at].credit = 0;
+            credits->is_changed = true;
+        }
+        return credit > 0;
     }
     return account->gateway >= CREDIT_OF_SCRIPTS ||
            !find(credits, &(struct credit_account){.project = account->project}, &at);
@@ -97,7 +103,7 @@ bool credits_admit(struct credits *credits, uint64_t gateway, const struct comma
         return true;
     }
     const struct credit_account account = new_account(gateway, command->project);
-    if (!is_entry_full && has_credit(credits, &account)) {
+    if (!is_entry_full && take_admission(credits, &account)) {
         return true;
     }
     struct credit_account *paused = open_account(credits, account);

@@ -26,7 +26,7 @@ struct backlog {
     unsigned shard;
     uint64_t project;
     bool is_scripts;
-    bool is_resting;         /* The last grant was denied, or was only for an urgent write. */
+    bool is_resting;         /* The leader has denied the last grant. */
     bool is_granted;         /* The next round needs no further grant. */
     bool is_grant_uncertain; /* It might still end a pause between two scripts. */
     struct list_node ops;    /* waiting and in flight */
@@ -71,8 +71,6 @@ static void on_granted(struct op *grant, struct result *result) {
     if (is_denied) {
         backlog->is_resting = true;
         backlog_note_progress(backlog->router, backlog);
-    } else if (command_view(buffer_slice(&grant->command)).flags == COMMAND_FLAG_URGENT) {
-        backlog->is_resting = true; /* Its unused credit would otherwise admit a costly write. */
     } else if (backlog->is_resting && result->kind == RESULT_OK) {
         backlog->is_resting = false;
         backlog->is_granted = true;
@@ -253,7 +251,7 @@ static void run_round(struct router *router, struct backlog *backlog) {
     unsigned size = ROUND_OPS_MIN + backlog->n_finished * (backlog->is_paused ? 1 : 4);
     unsigned n_waiting = prepare_round(router, backlog), n_sent = 0;
     if (!backlog->is_grant_uncertain &&
-        (n_waiting == 0 || (!backlog->is_paused && !backlog->is_resting && n_waiting <= size))) {
+        (n_waiting == 0 || (!backlog->is_paused && n_waiting <= size))) {
         backlog_end(router, backlog);
         return;
     }

@@ -32,6 +32,7 @@ struct share {
     uint64_t rest_until_us[WORK_KINDS];
     uint64_t began_ms, ended_ms; /* of its latest costly job */
     uint64_t long_until_ms;
+    uint64_t unblocked_ms; /* the last time at which the shard was running no long job */
     bool has_writes;
     bool may_read;
     bool may_read_rows;
@@ -170,6 +171,7 @@ static void charge(struct route *route, const struct extra_work *work, enum work
     share = is_first ? add_share(route, project) : share;
     share->began_ms = before(now_us, work->us) / 1000;
     share->ended_ms = now_us / 1000;
+    share->unblocked_ms = is_first ? share->began_ms : share->unblocked_ms;
     share->has_writes = share->has_writes || kind == WORK_WRITES;
     share->long_until_ms =
         work->us >= LONG_JOB_US ? share->ended_ms + SHARE_KEEP_MS : share->long_until_ms;
@@ -326,8 +328,10 @@ bool router_take_script_turn(struct router *router, unsigned shard, struct slice
 void shares_tick(struct route *route, uint64_t now_ms) {
     LIST_EACH_SAFE(struct share, share, &route->shares.list, link) {
         bool is_blocked = router_runs_long_request(route->router, route->number);
-        uint64_t other_ms = others_active_ms(route, share);
-        if (is_blocked && other_ms != 0 && now_ms < other_ms + SHARE_ACTIVE_MS) {
+        uint64_t request_ms = router_other_project_ms(route, share->project);
+        if (!is_blocked) {
+            share->unblocked_ms = now_ms;
+        } else if (request_ms != 0 && request_ms + SHARE_ACTIVE_MS > share->unblocked_ms) {
             share->others.waited_ms = now_ms;
         }
         watch_others(route, share, now_ms);

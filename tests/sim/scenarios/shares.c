@@ -238,3 +238,19 @@ SCENARIO(a_costly_read_pauses_those_of_its_project_that_are_already_queued) {
         EXPECT_NEXT("0", costly[i]);
     }
 }
+
+SCENARIO(a_costly_project_stops_resting_after_its_neighbor_has_left) {
+    enum { READS = 200 };
+    start_with_large_value();
+    (void)open_neighbor();
+    struct node *leader = leader_of(0);
+    struct conn *costly = conn_open(leader->id);
+    for (unsigned i = 0; i < READS; i++) {
+        conn_send(costly, "BITCOUNT large");
+    }
+    for (unsigned i = 0; i < 12; i++) {
+        feign_long_job(leader, i % 2 == 0);
+        run_for_ms(i % 2 == 0 ? 250 : 1000);
+    }
+    EXPECT(conn_unread_replies(costly) == READS);
+}
