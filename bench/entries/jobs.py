@@ -14,6 +14,7 @@ import statistics
 import subprocess
 from collections.abc import Iterator
 
+import delays
 from common import ROOT, Processes, free_ports, give_up, lift_quota, resp, say, serving, verdict
 from entries.nodejs import prepare
 from harness.wait import wait_for
@@ -31,6 +32,7 @@ Rates = dict[str, float]
 def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--only", choices=["bullmq", "large", "queue"])
     parser.add_argument("--large", type=int, default=100000, help="jobs that a large call affects")
+    parser.add_argument("--slow-disk", action="store_true", help="delay every sync by 2 ms")
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--jobs", type=int, default=20000, help="per round")
     parser.add_argument("--backlog", type=int, default=1000000, help="delayed jobs of kv.queue")
@@ -107,6 +109,8 @@ def measure_queue(port: int, redis_port: int, options: argparse.Namespace) -> bo
 
 def measure(directory: str, options: argparse.Namespace) -> bool:
     prepare("client/nodejs", "tests/jobs")
+    if options.slow_disk:
+        delays.delay_syncs()
     is_met = True
     with serving(directory) as cluster, durable_redis(f"{directory}/redis") as redis_port:
         lift_quota(cluster)
