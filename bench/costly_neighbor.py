@@ -158,9 +158,11 @@ def compare_waits(directory: str, members: int, seconds: float) -> bool:
         ):
             quiet, load = neighbor(cluster, shares_shard), Load(cluster, MANY_MEMBERS + GENERATED)
             limit_work(cluster, work)
-            idle = observe(load, quiet, worker, seconds / 6)
+            # One rest can take a minute, and a share of throughput has to span several.
+            duration = seconds if max_ms else 4 * seconds
+            idle = observe(load, quiet, worker, duration / 8)
             with load:
-                waits = observe(load, quiet, worker, seconds)
+                waits = observe(load, quiet, worker, duration)
                 load.stop.set()
                 limit_work(cluster, SHARED_PLAN_WORK)  # This shortens the remaining requests.
             share = waits.rate / idle.rate

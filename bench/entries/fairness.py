@@ -43,7 +43,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--members", type=int, default=1_000_000, help="in the costly project's sorted set"
     )
-    parser.add_argument("--seconds", type=float, default=60, help="for each row of `costly`")
+    parser.add_argument("--seconds", type=float, default=60, help="for the short rows of `costly`")
     parser.add_argument("--rounds", type=int, default=5, help="for each row of `flood`")
     parser.add_argument("--commands", nargs="+", choices=COMMANDS, default=COMMANDS)
     parser.add_argument("--nodes", type=int)
