@@ -8,6 +8,7 @@
 #include "base/json.h"
 #include "base/nearest.h"
 #include "base/number.h"
+#include "base/plural.h"
 #include "formats/input/field.h"
 
 enum { DETECT_BYTES = 64 * 1024 };
@@ -486,9 +487,12 @@ static enum error_code end_lines(struct entries *entries, const struct line *lin
                                  struct error *error) {
     if (line->number < 0 || (uint64_t)line->number != entries->count + entries->n_refused) {
         return error_set(error, ERROR_INVALID,
-                         "line %" PRIu64 ": the file says that it has %" PRId64
-                         " keys, but %" PRIu64 " were found: a part of it is missing",
-                         entries->window.line, line->number, entries->count + entries->n_refused);
+                         "line %" PRIu64 ": the file says that it has %" PRId64 " %s, but %" PRIu64
+                         " %s found: a part of it is missing",
+                         entries->window.line, line->number,
+                         plural((uint64_t)line->number, "key", "keys"),
+                         entries->count + entries->n_refused,
+                         plural(entries->count + entries->n_refused, "was", "were"));
     }
     entries->is_done = true;
     entries->is_whole = true;

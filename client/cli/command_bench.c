@@ -330,7 +330,7 @@ int run_bench(struct cli *cli, const struct arguments *arguments) {
     int code = read_options(cli, arguments, &bench->options);
     if (code == EXIT_OK) {
         code = progress_start(&progress, cli, argument_option(arguments, "progress"), "done",
-                              "operations");
+                              "operation");
     }
     if (code == EXIT_OK && getrandom(&seed, sizeof seed, 0) != (ssize_t)sizeof seed) {
         code = cli_fail(cli, EXIT_LOCAL_ERROR, "cannot get random bytes");

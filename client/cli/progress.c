@@ -4,6 +4,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/plural.h"
 #include "client/cli/units.h"
 #include "os/clock.h"
 
@@ -55,14 +56,15 @@ void progress_format(char *line, const struct progress *progress,
     char rate[UNITS_TEXT_SIZE];
     char speed[UNITS_TEXT_SIZE];
     double seconds = (double)(elapsed_ms > 0 ? elapsed_ms : 1) / 1000;
+    uint64_t per_second = (uint64_t)((double)state->count / seconds);
     line[0] = '\0';
     if (state->total > 0 && progress->is_bar) {
         append_bar(line, state);
     }
-    snprintf(text, sizeof text, "%s %s %s, %s; %s %s/s, %s/s", progress->verb,
-             units_format_count(state->count, count), progress->noun,
-             units_format_size(state->bytes, bytes),
-             units_format_count((uint64_t)((double)state->count / seconds), rate), progress->noun,
+    snprintf(text, sizeof text, "%s %s %s%s, %s; %s %s%s/s, %s/s", progress->verb,
+             units_format_count(state->count, count), progress->noun, plural(state->count, "", "s"),
+             units_format_size(state->bytes, bytes), units_format_count(per_second, rate),
+             progress->noun, plural(per_second, "", "s"),
              units_format_size((uint64_t)((double)state->bytes / seconds), speed));
     append(line, text);
     if (state->total > 0 && state->done > 0 && state->done < state->total) {

@@ -13,7 +13,7 @@ struct progress {
     bool is_off;
     bool is_bar;
     const char *verb; /* "exported" */
-    const char *noun; /* "keys" */
+    const char *noun; /* "key" */
     uint64_t started_ns;
     uint64_t next_ns; /* time of the next report */
 };

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "base/plural.h"
 #include "client/src/backoff.h"
 #include "client/src/connection.h"
 #include "client/src/project.h"
@@ -201,8 +202,8 @@ static void log_changes(const ikv_client *client, const struct topology *topolog
                         unsigned n_nodes) {
     const struct topology *known = &client->topology;
     if (!known->known) {
-        client_log(client, IKV_LOG_INFO, "cluster %.100s: %u nodes, %u shards", topology->cluster,
-                   n_nodes, topology->n_shards);
+        client_log(client, IKV_LOG_INFO, "cluster %.100s: %s, %s", topology->cluster,
+                   COUNTED(n_nodes, "node"), COUNTED(topology->n_shards, "shard"));
     } else if (known->n_shards != topology->n_shards) {
         client_log(client, IKV_LOG_INFO, "the cluster has %u shards", topology->n_shards);
     }

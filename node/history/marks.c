@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "base/crc32c.h"
+#include "base/plural.h"
 
 enum {
     CLOCK_STEP_S = 5, /* tolerance for rounding and clock adjustments in start times */
@@ -82,7 +83,7 @@ static void compare_many_leads(struct seen *seen, const struct node_info *info,
     unsigned n = marks_count_leads(info);
     char text[MARK_TEXT_MAX + 1];
     if (n > seen->leads) {
-        snprintf(text, sizeof text, "%u shard%s", n, n == 1 ? "" : "s");
+        snprintf(text, sizeof text, "%s", COUNTED(n, "shard"));
         emit(emitter, MARK_BECAME_LEADER, 0, text);
     }
     seen->leads = n;

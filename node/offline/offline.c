@@ -10,6 +10,7 @@
 #include "backup/format/backup.h"
 #include "base/assert.h"
 #include "base/mem.h"
+#include "base/plural.h"
 #include "base/prng.h"
 #include "node/cluster/join/initial_members.h"
 #include "node/cluster/join/restore_file.h"
@@ -271,8 +272,8 @@ static enum error_code restore(const char *backup_dir, bool moves, const struct 
                    : code;
         code = code == ERROR_NONE ? verify_installed_shard(config, manifest, i, error) : code;
         if (code == ERROR_NONE) {
-            printf("shard %u: %" PRIu64 " keys as of entry %" PRIu64 "\n", i,
-                   manifest->shards[i].keys, manifest->shards[i].index);
+            printf("shard %u: %s as of entry %" PRIu64 "\n", i,
+                   COUNTED(manifest->shards[i].keys, "key"), manifest->shards[i].index);
         }
     }
     code = code == ERROR_NONE ? init_raft_logs(config, manifest, &identity, error) : code;
@@ -292,8 +293,8 @@ static enum error_code restore_resharded(const char *backup_dir, const struct co
                                          struct error *error) {
     char dir[CONFIG_PATH_SIZE + 16];
     snprintf(dir, sizeof dir, "%s/resharding", config->data_dir);
-    printf("distributing the projects of %u shards over %u shards\n", manifest->n_shards,
-           config->shards);
+    printf("distributing the projects of %s over %s\n", COUNTED(manifest->n_shards, "shard"),
+           COUNTED(config->shards, "shard"));
     backups_drop_fetched(dir); /* left by an interrupted restore */
     enum error_code code = reshard(backup_dir, manifest, layout, dir, initial_local_shards(config),
                                    config->shards, error);

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/number.h"
+#include "base/plural.h"
 #include "node/lsm/lsm.h"
 #include "node/machine/machine.h"
 #include "node/offline/log_tool.h"
@@ -126,8 +127,8 @@ static enum error_code export_shard(const char *dir, const struct identity *iden
     code = code == ERROR_NONE ? machine_export(machine, selection->file, error) : code;
     if (code == ERROR_NONE) {
         struct machine_state state = machine_state(machine);
-        printf("shard %u: %" PRIu64 " keys as of entry %" PRIu64 ": sqlite3 %s\n", (unsigned)shard,
-               state.keys, state.applied_index, selection->file);
+        printf("shard %u: %s as of entry %" PRIu64 ": sqlite3 %s\n", (unsigned)shard,
+               COUNTED(state.keys, "key"), state.applied_index, selection->file);
     }
     machine_close(machine);
     return code;

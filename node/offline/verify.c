@@ -10,6 +10,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/plural.h"
 #include "node/cluster/join/restore_file.h"
 #include "node/machine/machine.h"
 #include "node/offline/offline.h"
@@ -131,7 +132,7 @@ static int verify_log(const char *dir, const struct identity *identity, struct l
     if (log_recover(&files, identity->boot > 0, index, recovery, &error) != ERROR_NONE) {
         return report("log", &error);
     }
-    printf("log: %u segments: OK\n", recovery->n_segments);
+    printf("log: %s: OK\n", COUNTED(recovery->n_segments, "segment"));
     return VERIFY_OK;
 }
 
@@ -300,10 +301,11 @@ static int verify_shard(const char *dir, const struct identity *identity, unsign
     /* The last entry, not the current term, shows which of two replicas is more up to date. */
     const struct log_index_entry *last =
         log.last > state.applied_index ? log_index_get(index, shard, log.last) : NULL;
-    printf("%s: term %" PRIu64 ", log up to entry %" PRIu64 ", database at %" PRIu64 ", %" PRIu64
-           " keys, %" PRIu64 " bytes, digest %016" PRIx64 ", last entry's term %" PRIu64 ": OK\n",
-           name, log.term, log.last, state.applied_index, state.keys, state.used_bytes,
-           state.digest, last != NULL ? last->term : state.applied_term);
+    printf("%s: term %" PRIu64 ", log up to entry %" PRIu64 ", database at %" PRIu64
+           ", %s, %s, digest %016" PRIx64 ", last entry's term %" PRIu64 ": OK\n",
+           name, log.term, log.last, state.applied_index, COUNTED(state.keys, "key"),
+           COUNTED(state.used_bytes, "byte"), state.digest,
+           last != NULL ? last->term : state.applied_term);
     return VERIFY_OK;
 }
 
@@ -376,9 +378,9 @@ int offline_verify(const char *dir) {
         fprintf(stderr, "invoke-kvd: %s\n", error.message);
         return VERIFY_INCOMPLETE;
     }
-    printf(
-        "identity: cluster %s (%016" PRIx64 "), node %" PRIu64 ", %u shards, %" PRIu64 " starts\n",
-        identity.cluster, identity.cluster_id, identity.node_id, identity.n_shards, identity.boot);
+    printf("identity: cluster %s (%016" PRIx64 "), node %" PRIu64 ", %s, %s\n", identity.cluster,
+           identity.cluster_id, identity.node_id, COUNTED(identity.n_shards, "shard"),
+           COUNTED(identity.boot, "start"));
     int status = verify_locked_directory(dir, &identity);
     close(lock);
     return status;

@@ -2,6 +2,7 @@
 #include <stdio.h>
 #include <sys/resource.h>
 
+#include "base/plural.h"
 #include "node/cluster/join/restore_base.h"
 #include "node/metrics/readiness.h"
 #include "node/process/release.h"
@@ -122,8 +123,8 @@ void server_update_restored_id(struct server *server) {
 /* The status line for the service manager. */
 static void describe(const struct server *server, char *text, size_t size) {
     if (readiness_is_ready(collector_status(server->collector))) {
-        snprintf(text, size, "serving; leads %u of %u shards", shards_count_led(server->shards),
-                 shards_count(server->shards));
+        snprintf(text, size, "serving; leads %u of %s", shards_count_led(server->shards),
+                 COUNTED(shards_count(server->shards), "shard"));
         return;
     }
     struct buffer reasons = {0};

@@ -58,7 +58,7 @@ class FilesTest(CliTest):
         self.assertEqual(json.loads(self.run_cli("export", "--prefix", "n").out), {"n": None})
         self.assertEqual(self.run_cli("export", "-p", "empty").out, b"{}\n")
         self.run_cli("set", "n", "1", "--ttl", "1h")
-        self.assertIn("1 keys have an expiry", self.run_cli("export").err)
+        self.assertIn("1 key has an expiry", self.run_cli("export").err)
         path = self.path("kept.json", "before")
         for key, value, words in ((b"t", b"plain", 'the value of "t" is not JSON'), (b"\xff", b"1", "is not UTF-8")):
             cluster[1].call("SET", key, value)

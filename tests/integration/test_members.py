@@ -342,7 +342,7 @@ class InterruptedChangeTest(CliTest):
         cluster.add_node()  # and never started
         cluster.reload()
         adding = self.spawn("cluster", "add", 2)
-        self.assertEqual(adding.stderr.readline(), b"node 2: membership change done in 0 of 1 shards\n")
+        self.assertEqual(adding.stderr.readline(), b"node 2: membership change done in 0 of 1 shard\n")
         adding.send_signal(signal.SIGINT)
         self.assertEqual(adding.wait(30), 1)
         self.assertIn(b"no node has confirmed the change", adding.stderr.read())

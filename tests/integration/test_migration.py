@@ -170,7 +170,7 @@ class FollowTest(MoveTest):
         process = self.follow()
         self.redis.end()
         self.redis.start()
-        self.assertIn("0 of its 1 keys", self.finish(process, REFUSED)[1])
+        self.assertIn("0 of its 1 key;", self.finish(process, REFUSED)[1])
         self.assertEqual(self.copy.call("GET", "k"), b"1")
 
     def test_keyspace_notifications_replace_tracking(self):

@@ -238,7 +238,7 @@ class MovingInTest(ImportTest):
         with open(table, "w", encoding="utf-16") as file:
             file.write('shop:d,"{""value"":""\u00e4""}"\nshop:e,"{""value"":1,""expires"":1000}"\n')
         _, err = self.run_import(table, "--keyv", "kv", "-p", "shop")
-        self.assertIn("1 keys had expired", err)
+        self.assertIn("1 key had expired", err)
         self.assertEqual(alone.call("MGET", "d", "e"), ['"\u00e4"'.encode(), None])
 
     def test_tls(self):

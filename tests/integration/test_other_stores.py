@@ -112,7 +112,7 @@ class CloudflareTest(CliTest):
             self.assertEqual(json.loads(answer)["left_out_columns"], ["metadata"])
         err = self.run_cli("import", self.path("plain.json")).err
         self.assertIn('fields that were skipped: "metadata"', err)
-        self.assertIn("1 keys had expired", err)
+        self.assertIn("1 key had expired and was skipped", err)
 
     @quick
     def test_what_has_no_values_is_refused(self):
@@ -155,7 +155,7 @@ class CloudflareTest(CliTest):
             values = cluster[1].call("MGET", "a", "values", "none", project=f"p{number}")
             self.assertEqual(values, [b"1", b"text", None])
         binary = '{\n"b": {"value": "\ufffd"}\n}\n\nSuccess!\n'.encode()
-        self.assertIn("1 values contain U+FFFD", self.run_cli("import", stdin=binary).err)
+        self.assertIn("1 value contains U+FFFD", self.run_cli("import", stdin=binary).err)
         other = self.path("other.json", '{"a": {"b": 1}}')
         result = self.run_cli("import", other, "--format", "wrangler", expect=LOCAL)
         self.assertIn("--format object", result.err)

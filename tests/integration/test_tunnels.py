@@ -34,7 +34,7 @@ class TunnelTest(Archives):
     def check_backup(self, cluster, nodes):
         code, out, err = invoke_kv(nodes, "backup", os.path.join(cluster.directory, "backup"))
         self.assertEqual(code, 0, err)
-        self.assertRegex(out, r"complete: .* 1 keys")
+        self.assertRegex(out, r"complete: .* 1 key,")
 
     @asan
     def test_all_ports_are_published(self):

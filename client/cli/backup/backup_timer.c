@@ -10,6 +10,7 @@
 #include "backup/schedule.h"
 #include "backup/store/settings.h"
 #include "base/mem.h"
+#include "base/plural.h"
 #include "client/cli/backup/archive_source.h"
 #include "client/cli/backup/backup_partial.h"
 #include "client/cli/backup/backup_prune.h"
@@ -279,8 +280,8 @@ static void report_corruption(const struct job *job, const struct backups *backu
     for (size_t i = 0; i < backups->n; i++) {
         if (backups->entries[i].corruption_found_s != 0) {
             n++;
-            snprintf(reason, sizeof reason, "%u corrupt backup%s in the backup target (newest: %s)",
-                     n, n > 1 ? "s" : "", strrchr(backups->entries[i].path, '/') + 1);
+            snprintf(reason, sizeof reason, "%s in the backup target (newest: %s)",
+                     COUNTED(n, "corrupt backup"), strrchr(backups->entries[i].path, '/') + 1);
         }
     }
     send_failure(job->cli, "backup", BACKUP_TARGET_HOST, reason);
@@ -416,9 +417,9 @@ int backup_timer(struct cli *cli, const struct timer_options *options) {
     }
     if (code == EXIT_OK && job.n_corrupt > 0) {
         code = cli_fail(cli, EXIT_NEGATIVE_RESULT,
-                        "found %u corrupt backup%s; check the storage of the backup target, then "
+                        "found %s; check the storage of the backup target, then "
                         "run: invoke-kv backup --remove-corrupt %s",
-                        job.n_corrupt, job.n_corrupt > 1 ? "s" : "", options->settings);
+                        COUNTED(job.n_corrupt, "corrupt backup"), options->settings);
     }
     backup_settings_free(&job.settings);
     return code;

@@ -6,6 +6,7 @@
 #include "backup/store/settings.h"
 #include "base/json.h"
 #include "base/mem.h"
+#include "base/plural.h"
 #include "client/cli/backup/backup_partial.h"
 #include "client/cli/backup/backup_target.h"
 #include "client/cli/backup/backup_timer.h"
@@ -174,8 +175,9 @@ static void report(struct cli *cli, const struct backup_manifest *manifest, cons
         json_put_unsigned(&cli->out, "bytes", bytes);
         cli_json_close(cli);
     } else {
-        cli_print(cli, "%s: cluster %s at %s, %u shards, %" PRIu64 " keys, %" PRIu64 " bytes\n",
-                  what, manifest->cluster, manifest->created, n_shards, keys, bytes);
+        cli_print(cli, "%s: cluster %s at %s, %s, %s, %s\n", what, manifest->cluster,
+                  manifest->created, COUNTED(n_shards, "shard"), COUNTED(keys, "key"),
+                  COUNTED(bytes, "byte"));
     }
 }
 

@@ -4,6 +4,7 @@
 #include <stdio.h>
 
 #include "base/json.h"
+#include "base/plural.h"
 #include "client/cli/cluster/gather.h"
 #include "client/cli/commands.h"
 #include "os/clock.h"
@@ -286,7 +287,7 @@ static void print_copy(const struct recovery *recovery, const ikv_value *shard) 
     char time[64];
     clock_format(time, sizeof time, CLOCK_ISO_8601,
                  (time_t)(cli_field_number(shard, "time_ms") / 1000));
-    cli_print(cli, "  keeps:    %" PRIu64 " keys", cli_field_number(shard, "keys"));
+    cli_print(cli, "  keeps:    %s", COUNTED(cli_field_number(shard, "keys"), "key"));
     if (cli_field_number(shard, "time_ms") > 0) {
         cli_print(cli, " as of %s", time);
     }

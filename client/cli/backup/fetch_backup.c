@@ -835,7 +835,7 @@ int fetch_backup(struct cli *cli, const char *dir, const struct fetch_options *o
     all->dir = dir;
     all->began_ns = clock_monotonic_ns();
     all->options = options;
-    int code = progress_start(&all->progress, cli, options->progress, "backed up", "shards");
+    int code = progress_start(&all->progress, cli, options->progress, "backed up", "shard");
     if (code == EXIT_OK) {
         cli_catch_signals();
         code = fetch_all(all);

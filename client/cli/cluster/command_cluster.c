@@ -4,6 +4,7 @@
 #include <time.h>
 
 #include "base/json.h"
+#include "base/plural.h"
 #include "base/shard_set.h"
 #include "client/cli/cluster/gather.h"
 #include "client/cli/commands.h"
@@ -171,9 +172,10 @@ static void print_totals(struct cli *cli, const struct cluster_info *cluster,
     }
     cli_print(cli,
               "\n"
-              "%u shards with %s keys, %s; %u empty, %u need attention; use --json to list all\n",
-              cluster->n_shards, units_format_count(keys, texts[0]),
-              units_format_size(bytes, texts[1]), n_empty, n_unhealthy);
+              "%u shards with %s %s, %s; %u empty, %u %s attention; use --json to list all\n",
+              cluster->n_shards, units_format_count(keys, texts[0]), plural(keys, "key", "keys"),
+              units_format_size(bytes, texts[1]), n_empty, n_unhealthy,
+              plural(n_unhealthy, "needs", "need"));
 }
 
 static void print_shard_header(struct cli *cli, const struct cluster_info *cluster) {
@@ -295,10 +297,10 @@ static void print_text(struct cli *cli, const struct cluster_info *cluster) {
     static const char *const verdicts[] = {"healthy", "DEGRADED:", "UNAVAILABLE shards:"};
     enum health health = cluster_health(cluster, &health_for_status, NULL, NULL);
     unsigned replicas = cluster_replicas(cluster);
-    cli_print(cli, "cluster %s: %u nodes, %u shards", cluster->name, cluster->n_nodes,
-              cluster->n_shards);
+    cli_print(cli, "cluster %s: %s, %s", cluster->name, COUNTED(cluster->n_nodes, "node"),
+              COUNTED(cluster->n_shards, "shard"));
     if (replicas > 0) {
-        cli_print(cli, " with %u replicas", replicas);
+        cli_print(cli, " with %s", COUNTED(replicas, "replica"));
     }
     cli_print(cli, "; %s\n", verdicts[health]);
     (void)cluster_health(cluster, &health_for_status, print_problem, cli);

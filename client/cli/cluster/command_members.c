@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/json.h"
+#include "base/plural.h"
 #include "base/shard_set.h"
 #include "client/cli/cluster/gather.h"
 #include "client/cli/commands.h"
@@ -253,11 +254,12 @@ static int fail_timeout(struct cli *cli, const struct pending_change *change) {
                         "; see invoke-kv cluster status, and run the command again",
                         change->id);
     }
-    return cli_fail(
-        cli, EXIT_NEGATIVE_RESULT,
-        "node %" PRIu64 ": stopped waiting with %u of %u shards done; the change continues in the "
-        "background, see invoke-kv cluster %s",
-        change->id, change->n_done, change->n_shards, change->is_placed ? "plan" : "status");
+    return cli_fail(cli, EXIT_NEGATIVE_RESULT,
+                    "node %" PRIu64
+                    ": stopped waiting with %u of %s done; the change continues in the "
+                    "background, see invoke-kv cluster %s",
+                    change->id, change->n_done, COUNTED(change->n_shards, "shard"),
+                    change->is_placed ? "plan" : "status");
 }
 
 /* Polls the nodes until the goal is reached. */
@@ -275,8 +277,8 @@ static int poll_until_goal(struct cli *cli, struct pending_change *change) {
             return print_done(cli, change->goal, change->id);
         }
         if (change->n_done != last_reported) {
-            cli_note(cli, "node %" PRIu64 ": membership change done in %u of %u shards", change->id,
-                     change->n_done, change->n_shards);
+            cli_note(cli, "node %" PRIu64 ": membership change done in %u of %s", change->id,
+                     change->n_done, COUNTED(change->n_shards, "shard"));
             last_reported = change->n_done;
         }
         if ((int64_t)clock_monotonic_ms() >= change->deadline_ms || cli_interrupted) {

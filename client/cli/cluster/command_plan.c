@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/json.h"
+#include "base/plural.h"
 #include "base/shard_set.h"
 #include "client/cli/commands.h"
 #include "client/cli/units.h"
@@ -75,7 +76,7 @@ static const char *format_shards(const struct shard_set *shards, bool are_many,
     size_t used = 0;
     unsigned n = shard_set_count(shards);
     if (are_many && n > 0) {
-        snprintf(text, SHARDS_TEXT_SIZE, "%u shard%s", n, n == 1 ? "" : "s");
+        snprintf(text, SHARDS_TEXT_SIZE, "%s", COUNTED(n, "shard"));
         return text;
     }
     snprintf(text, SHARDS_TEXT_SIZE, "-");
@@ -153,10 +154,10 @@ static void print_verdict(struct cli *cli, uint64_t replicas, const ikv_value *m
     if (replicas == 0) {
         cli_print(cli, "every node has every shard: the `replicas` setting is not in effect\n");
     } else if (moves->size == 0) {
-        cli_print(cli, "%" PRIu64 " replicas of each shard; no moves are pending\n", replicas);
+        cli_print(cli, "%s of each shard; no moves are pending\n", COUNTED(replicas, "replica"));
     } else {
-        cli_print(cli, "%" PRIu64 " replicas of each shard; %s%zu move%s, %s to copy\n", replicas,
-                  is_whole ? "" : "more than ", moves->size, moves->size == 1 ? "" : "s",
+        cli_print(cli, "%s of each shard; %s%s, %s to copy\n", COUNTED(replicas, "replica"),
+                  is_whole ? "" : "more than ", COUNTED(moves->size, "move"),
                   units_format_size(bytes, text));
     }
 }

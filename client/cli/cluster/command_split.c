@@ -1,6 +1,7 @@
 /* cluster split and cluster isolate: docs/splits.md. */
 
 #include "base/json.h"
+#include "base/plural.h"
 #include "client/cli/cluster/gather.h"
 #include "client/cli/commands.h"
 #include "client/cli/units.h"
@@ -158,8 +159,8 @@ static void print_text(struct cli *cli, const struct splitting *splitting) {
         cli_print(cli, "the project's hash slot is already isolated in shard %u\n",
                   splitting->shard);
     } else {
-        cli_print(cli, "created shard %u with %u slot%s from shard %u\n", splitting->shard, n,
-                  n == 1 ? "" : "s",
+        cli_print(cli, "created shard %u with %s from shard %u\n", splitting->shard,
+                  COUNTED(n, "slot"),
                   slot_map_find_split(&splitting->slots, splitting->shard)->parent);
     }
 }

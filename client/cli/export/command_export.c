@@ -8,6 +8,7 @@
 
 #include "base/json.h"
 #include "base/mem.h"
+#include "base/plural.h"
 #include "client/cli/commands.h"
 #include "client/cli/export/resp_file.h"
 #include "client/cli/export/snapshot.h"
@@ -194,14 +195,15 @@ static void report(struct export_job *export_job, const char *path) {
     struct cli *cli = export_job->cli;
     if (export_job->exporter.n_dropped_expiries > 0) {
         cli_note(cli,
-                 "invoke-kv: %llu keys have an expiry, which this format cannot store; --format "
+                 "invoke-kv: %s %s an expiry, which this format cannot store; --format "
                  "lines keeps it",
-                 (unsigned long long)export_job->exporter.n_dropped_expiries);
+                 COUNTED(export_job->exporter.n_dropped_expiries, "key"),
+                 plural(export_job->exporter.n_dropped_expiries, "has", "have"));
     }
     if (export_job->exporter.n_torn > 0) {
-        cli_note(cli,
-                 "invoke-kv: %llu collections changed while they were read, and are marked as torn",
-                 (unsigned long long)export_job->exporter.n_torn);
+        cli_note(cli, "invoke-kv: %s changed while being read, and %s marked as torn",
+                 COUNTED(export_job->exporter.n_torn, "collection"),
+                 plural(export_job->exporter.n_torn, "is", "are"));
     }
     if (cli->json && export_job->target.path != NULL) {
         json_open(&cli->out, NULL, '{');
@@ -271,7 +273,7 @@ int run_export(struct cli *cli, const struct arguments *arguments) {
     int code = choose_format(cli, arguments, &export_job->exporter);
     if (code == EXIT_OK) {
         code = progress_start(&export_job->progress, cli, argument_option(arguments, "progress"),
-                              "exported", "keys");
+                              "exported", "key");
     }
     if (code == EXIT_OK) {
         cli_catch_signals();

@@ -8,6 +8,7 @@
 
 #include "base/glob.h"
 #include "base/json.h"
+#include "base/plural.h"
 #include "client/cli/commands.h"
 #include "client/cli/diff/fingerprint.h"
 #include "client/cli/keys/walk.h"
@@ -289,8 +290,8 @@ static int compare_all_databases(struct comparison *job) {
             ((ours | theirs.used) >> database & 1) != 0 ? compare_database(job, database) : EXIT_OK;
     }
     if (theirs.n_keys_in_unsupported_dbs > 0) {
-        cli_note(job->cli, "Redis has %" PRIu64 " keys in databases that the project lacks",
-                 theirs.n_keys_in_unsupported_dbs);
+        cli_note(job->cli, "Redis has %s in databases that the project lacks",
+                 COUNTED(theirs.n_keys_in_unsupported_dbs, "key"));
         job->n_differences += theirs.n_keys_in_unsupported_dbs;
     }
     return code;
@@ -327,7 +328,7 @@ int run_compare(struct cli *cli, const struct arguments *arguments) {
                    : cli_fail(cli, EXIT_USAGE, "%s", job->error.message);
     code = code == EXIT_OK
                ? progress_start(&job->progress, cli, argument_option(arguments, "progress"),
-                                "compared", "keys")
+                                "compared", "key")
                : code;
     code =
         code == EXIT_OK

@@ -2,6 +2,7 @@
 
 #include <inttypes.h>
 
+#include "base/plural.h"
 #include "client/cli/migration/scan.h"
 #include "client/cli/redis/redis_info.h"
 #include "client/cli/units.h"
@@ -86,9 +87,8 @@ static int print_status(struct migration *migration, uint64_t round_ms, uint64_t
     *next_ms = clock_monotonic_ms() + STATUS_MS + 10 * groups_ms;
     if (code == EXIT_OK) {
         cli_note(
-            migration->cli,
-            "%" PRIu64 " changes copied, %zu waiting; a cutover would take about %s",
-            migration->changes, migration->source.changed.count,
+            migration->cli, "%s copied, %zu waiting; a cutover would take about %s",
+            COUNTED(migration->changes, "change"), migration->source.changed.count,
             units_format_duration((work_ms > quiet_ms ? work_ms : quiet_ms) + groups_ms, expected));
     }
     return code;

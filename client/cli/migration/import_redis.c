@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include "base/json.h"
+#include "base/plural.h"
 #include "client/cli/migration/findings.h"
 #include "client/cli/migration/follow.h"
 #include "client/cli/migration/scan.h"
@@ -153,9 +154,9 @@ static int reconnect(struct migration *migration) {
     /* After a restart without persistence, the project has the only copy. */
     if (code == EXIT_OK && !update_run_id(migration) && 2 * migration->n_source_keys < n_keys) {
         return cli_fail(migration->cli, EXIT_REFUSED,
-                        "%s has come back with %" PRIu64 " of its %" PRIu64
-                        " keys; the import stops so that the project keeps its copy",
-                        migration->url.label, migration->n_source_keys, n_keys);
+                        "%s has come back with %" PRIu64
+                        " of its %s; the import stops so that the project keeps its copy",
+                        migration->url.label, migration->n_source_keys, COUNTED(n_keys, "key"));
     }
     return code == EXIT_OK ? loader_clean_up(&migration->loader) : code;
 }
@@ -210,8 +211,8 @@ static int conclude(const struct migration *migration, bool is_file) {
                  label);
     }
     if (left > 0) {
-        return cli_fail(cli, EXIT_NEGATIVE_RESULT, "%" PRIu64 " keys of %s cannot be imported%s",
-                        left, label,
+        return cli_fail(cli, EXIT_NEGATIVE_RESULT, "%s of %s cannot be imported%s",
+                        COUNTED(left, "key"), label,
                         migration->mode.is_dry || !is_exact ? ""
                         : migration->mode.replaces
                             ? "; all others are copied, and have replaced the project's keys"
@@ -284,7 +285,7 @@ static int read_options(struct migration *migration, const struct arguments *arg
                : code;
     return code == EXIT_OK
                ? progress_start(&migration->progress, cli, argument_option(arguments, "progress"),
-                                migration->mode.is_dry ? "checked" : "imported", "keys")
+                                migration->mode.is_dry ? "checked" : "imported", "key")
                : code;
 }
 

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/json.h"
+#include "base/plural.h"
 #include "base/search.h"
 #include "client/cli/read_file.h"
 
@@ -80,10 +81,10 @@ static int report_refusal(void *data, enum import_refusal cause, uint64_t line,
                           "--keyv projects stores it unchanged");
     }
     if (cause == IMPORT_QUOTA) {
-        return refuse_row(
-            file, EXIT_REFUSED, line, "project %s would exceed its quota of %" PRIu64 " bytes%s",
-            project->name, project->target.quota_bytes,
-            project->is_new ? " (default_quota); create it with a larger quota first" : "");
+        return refuse_row(file, EXIT_REFUSED, line, "project %s would exceed its quota of %s%s",
+                          project->name, COUNTED(project->target.quota_bytes, "byte"),
+                          project->is_new ? " (default_quota); create it with a larger quota first"
+                                          : "");
     }
     if (cause == IMPORT_TRIAL_WRITE_FAILED) {
         return refuse_row(file, EXIT_REFUSED, line, "%.*s; nothing was changed", (int)message.size,
@@ -301,7 +302,7 @@ int import_file_open(struct import_file *file, struct cli *cli, const struct arg
                                        .transaction_bytes_max = IMPORT_TRANSACTION_BYTES,
                                        .seen_bytes_max = SEEN_KEYS_BYTES};
     int code = progress_start(&file->progress, cli, argument_option(arguments, "progress"),
-                              is_dry ? "checked" : "imported", "keys");
+                              is_dry ? "checked" : "imported", "key");
     return code == EXIT_OK ? open_input(file, arguments, path) : code;
 }
 
@@ -379,31 +380,32 @@ void import_file_print_notes(const struct import_file *file) {
     print_column_notes(file);
     if (file->importer.entries.n_non_json_values > 0) {
         cli_note(file->cli,
-                 "%" PRIu64 " values had types that JSON lacks: dates and bytes became strings, "
+                 "%s had types that JSON lacks: dates and bytes became strings, "
                  "maps and sets became arrays, and large integers became numbers",
-                 file->importer.entries.n_non_json_values);
+                 COUNTED(file->importer.entries.n_non_json_values, "value"));
     }
     if (file->importer.entries.n_lossy > 0) {
         cli_note(file->cli,
-                 "warning: %" PRIu64
-                 " values contain U+FFFD, which `wrangler kv bulk get` prints in place of binary "
+                 "warning: %s %s U+FFFD, which `wrangler kv bulk get` prints in place of binary "
                  "data; copy binary values with `wrangler kv key get`",
-                 file->importer.entries.n_lossy);
+                 COUNTED(file->importer.entries.n_lossy, "value"),
+                 plural(file->importer.entries.n_lossy, "contains", "contain"));
     }
     if (file->importer.entries.n_torn > 0) {
-        cli_note(file->cli,
-                 "warning: %" PRIu64
-                 " collections changed during their export, and may be inconsistent",
-                 file->importer.entries.n_torn);
+        cli_note(file->cli, "warning: %s changed during the export, and may be inconsistent",
+                 COUNTED(file->importer.entries.n_torn, "collection"));
     }
     if (file->importer.n_expired > 0) {
-        cli_note(file->cli, "%" PRIu64 " keys had expired and were skipped",
-                 file->importer.n_expired);
+        cli_note(file->cli, "%s had expired and %s skipped",
+                 COUNTED(file->importer.n_expired, "key"),
+                 plural(file->importer.n_expired, "was", "were"));
     }
     if (file->importer.n_other_namespace > 0) {
         cli_note(file->cli,
-                 "%" PRIu64 " keys are not in the namespace %s and were skipped; --all-projects "
+                 "%s outside the namespace %s %s skipped; --all-projects "
                  "imports every namespace",
-                 file->importer.n_other_namespace, file->importer.keyv_converter.project);
+                 COUNTED(file->importer.n_other_namespace, "key"),
+                 file->importer.keyv_converter.project,
+                 plural(file->importer.n_other_namespace, "was", "were"));
     }
 }

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/json.h"
+#include "base/plural.h"
 #include "client/cli/commands.h"
 #include "client/cli/transfer/import_file.h"
 
@@ -122,9 +123,9 @@ static int check_quota(struct import_file *file) {
 
 static int confirm(const struct import_file *file, uint64_t n_keys) {
     return cli_confirm(file->cli, file->mode.is_confirmed || file->mode.is_dry,
-                       "Replace all keys of %sproject %s with the %" PRIu64 " keys in the file?",
+                       "Replace all keys of %sproject %s with the %s in the file?",
                        file->cli->has_database ? "this database of " : "",
-                       ikv_project_name(file->cli->project), n_keys);
+                       ikv_project_name(file->cli->project), COUNTED(n_keys, "key"));
 }
 
 static const char *size_refusal(const struct import_file *file) {
@@ -201,9 +202,10 @@ static int merge(struct import_file *file) {
     code = code == EXIT_OK ? cleaned : code;
     if (code != EXIT_OK && !file->importer.is_dry) {
         cli_note(file->cli,
-                 "invoke-kv: %" PRIu64 " keys were imported. Fix the cause and run the import "
+                 "invoke-kv: %s %s imported. Fix the cause and run the import "
                  "again; --dry-run lists the rows that would be refused",
-                 file->importer.n_keys);
+                 COUNTED(file->importer.n_keys, "key"),
+                 plural(file->importer.n_keys, "was", "were"));
     }
     return code;
 }

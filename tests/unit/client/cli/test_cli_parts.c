@@ -335,7 +335,7 @@ TEST(lines_form) {
                   "a=b@0;line 3: the export is truncated: its last line is missing");
     check_entries(
         "{\"invoke_kv_lines\":1}\n{\"invoke_kv_end\":1}\n", ENTRIES_AUTO,
-        "line 2: the file says that it has 1 keys, but 0 were found: a part of it is missing");
+        "line 2: the file says that it has 1 key, but 0 were found: a part of it is missing");
     check_entries("{\"invoke_kv_lines\":1}\n{\"invoke_kv_end\":0}\n{\"key\":\"a\",\"value\":\"b\"}",
                   ENTRIES_AUTO,
                   "line 3: unexpected data after the last line: were two files concatenated?");
@@ -626,7 +626,7 @@ TEST(histogram) {
 
 TEST(progress_lines) {
     char line[PROGRESS_LINE_SIZE];
-    struct progress progress = {.is_bar = true, .verb = "imported", .noun = "keys"};
+    struct progress progress = {.is_bar = true, .verb = "imported", .noun = "key"};
     struct progress_state now = {.done = 25, .total = 100, .count = 5000, .bytes = 2048};
     progress_format(line, &progress, &now, 2000);
     assert_string_equal(line, " 25 % [######..................] imported 5,000 keys, 2.0 KiB; "
@@ -635,6 +635,8 @@ TEST(progress_lines) {
     now.total = 0;
     progress_format(line, &progress, &now, 0);
     assert_string_equal(line, "imported 5,000 keys, 2.0 KiB; 5,000,000 keys/s, 2.0 MiB/s");
+    progress_format(line, &progress, &(struct progress_state){.count = 1}, 1000);
+    assert_string_equal(line, "imported 1 key, 0 B; 1 key/s, 0 B/s");
     progress.is_bar = true;
     now = (struct progress_state){.done = 500, .total = 100};
     progress_format(line, &progress, &now, 1000);
