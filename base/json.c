@@ -515,6 +515,13 @@ void json_put_message(struct buffer *out, const char *name, struct slice words) 
     json_append_string(out, slice_make(words.data, utf8_valid_size(words)));
 }
 
+void json_put_readable(struct buffer *out, const char *name, struct slice bytes) {
+    struct buffer text = {0};
+    utf8_append_escaped(&text, bytes, true);
+    json_put_message(out, name, buffer_slice(&text));
+    buffer_free(&text);
+}
+
 void json_put_bytes(struct buffer *out, const char *name, struct slice bytes) {
     char encoded_name[64];
     if (utf8_is_valid(bytes)) {

@@ -71,6 +71,8 @@ void json_put_text(struct buffer *out, const char *name, const char *text);
 void json_put_bytes(struct buffer *out, const char *name, struct slice bytes);
 /* Writes a human-readable message, truncated at the first invalid UTF-8 sequence. */
 void json_put_message(struct buffer *out, const char *name, struct slice words);
+/* Writes data for display. Bytes that are not UTF-8 appear as \xNN. */
+void json_put_readable(struct buffer *out, const char *name, struct slice bytes);
 void json_put_unsigned(struct buffer *out, const char *name, uint64_t number);
 void json_put_integer(struct buffer *out, const char *name, int64_t number);
 void json_put_bool(struct buffer *out, const char *name, bool truth);

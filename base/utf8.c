@@ -87,3 +87,17 @@ bool utf8_is_control(const uint8_t *character) {
     return character[0] < ' ' || character[0] == 0x7f ||
            (character[0] == 0xc2 && character[1] < 0xa0);
 }
+
+void utf8_append_escaped(struct buffer *out, struct slice bytes, bool keeps_controls) {
+    while (bytes.size > 0) {
+        bool cut;
+        size_t size = utf8_character_size(bytes, &cut);
+        if (size > 0 && (keeps_controls || !utf8_is_control(bytes.data))) {
+            buffer_append(out, bytes.data, size);
+        } else {
+            buffer_printf(out, "\\x%02x", (unsigned)bytes.data[0]);
+            size = 1;
+        }
+        bytes = slice_make(bytes.data + size, bytes.size - size);
+    }
+}

@@ -13,3 +13,6 @@ bool utf8_is_valid(struct slice text);
 /* Returns the size of the longest valid prefix. */
 size_t utf8_valid_size(struct slice text);
 void utf8_append(struct buffer *out, uint32_t code);
+/* Appends the bytes as valid text. Malformed bytes become \xNN, and so do control characters unless
+ * they are to be kept. */
+void utf8_append_escaped(struct buffer *out, struct slice bytes, bool keeps_controls);

@@ -344,22 +344,27 @@ bool cli_is_terminal(void) {
     return isatty(STDOUT_FILENO) == 1;
 }
 
+void cli_put_cell(struct cli *cli, struct slice bytes) {
+    struct buffer text = {0};
+    utf8_append_escaped(&text, bytes, false);
+    cli_put(cli, text.data, text.size);
+    buffer_free(&text);
+}
+
 void cli_put_readable(struct cli *cli, struct slice bytes) {
-    if (!cli_is_terminal()) {
+    if (!cli_is_terminal() || bytes.size == 0) {
         cli_put(cli, bytes.data, bytes.size);
         return;
     }
-    bool is_text = utf8_is_valid(bytes);
+    size_t start = 0;
     for (size_t i = 0; i < bytes.size; i++) {
-        uint8_t c = bytes.data[i];
-        /* Terminals also interpret the C1 control characters above U+007F. */
-        bool is_c1 = c == 0xC2 && i + 1 < bytes.size && bytes.data[i + 1] < 0xA0;
-        if (c == '\n' || c == '\t' || (c >= 0x20 && c < 0x7F) || (c >= 0x80 && is_text && !is_c1)) {
-            cli_put(cli, &c, 1);
-        } else {
-            cli_print(cli, "\\x%02x", (unsigned)c);
+        if (bytes.data[i] == '\n' || bytes.data[i] == '\t') {
+            cli_put_cell(cli, slice_make(bytes.data + start, i - start));
+            cli_put(cli, bytes.data + i, 1);
+            start = i + 1;
         }
     }
+    cli_put_cell(cli, slice_make(bytes.data + start, bytes.size - start));
 }
 
 int cli_confirm(const struct cli *cli, bool is_confirmed, const char *format, ...) {

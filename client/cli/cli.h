@@ -86,6 +86,8 @@ void cli_json_close(struct cli *cli);
 
 /* Writes bytes to the output. On a terminal, unprintable bytes are escaped as in C. */
 void cli_put_readable(struct cli *cli, struct slice bytes);
+/* Writes a cell of a table. It also escapes newlines and tabs, and does so on any output. */
+void cli_put_cell(struct cli *cli, struct slice bytes);
 bool cli_is_terminal(void);
 
 /* Asks a question on the terminal unless `is_confirmed`. Returns an exit code if the answer is no

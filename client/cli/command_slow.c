@@ -36,13 +36,17 @@ static void print_operation(struct cli *cli, const ikv_value *operation) {
               cli_field_number(operation, "node"));
     for (size_t i = 0; words != NULL && i < words->size; i++) {
         cli_put(cli, " ", 1);
-        cli_put_readable(cli, cli_slice(&words->elements[i]));
+        cli_put_cell(cli, cli_slice(&words->elements[i]));
+    }
+    uint64_t cpu_ms = cli_field_number(operation, "script_cpu_ms");
+    if (cpu_ms > 0) {
+        cli_print(cli, "  (%" PRIu64 " ms of CPU time)", cpu_ms);
     }
     cli_print(cli, "%s\n", cli_field_number(operation, "failed") > 0 ? "  (failed)" : "");
 }
 
 static void print_operation_json(struct cli *cli, const ikv_value *operation) {
-    static const char *const numbers[] = {"at_ms", "duration_us", "node"};
+    static const char *const numbers[] = {"at_ms", "duration_us", "script_cpu_ms", "node"};
     const ikv_value *words = cli_field(operation, "words");
     struct buffer *out = &cli->out;
     json_open(out, NULL, '{');
@@ -54,7 +58,7 @@ static void print_operation_json(struct cli *cli, const ikv_value *operation) {
     json_put_bytes(out, "name", cli_field_text(operation, "name"));
     json_open(out, "words", '[');
     for (size_t i = 0; words != NULL && i < words->size; i++) {
-        json_put_message(out, NULL, cli_slice(&words->elements[i]));
+        json_put_readable(out, NULL, cli_slice(&words->elements[i]));
     }
     json_close(out, ']');
     cli_json_close(cli);
@@ -94,7 +98,7 @@ static void print_key(struct cli *cli, const ikv_value *key) {
         return;
     }
     cli_print(cli, "%10.*s /s  ", (int)rate->size, rate->data);
-    cli_put_readable(cli, cli_slice(name));
+    cli_put_cell(cli, cli_slice(name));
     cli_print(cli, "%s\n", is_truncated ? "..." : "");
 }
 

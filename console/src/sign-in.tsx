@@ -4,6 +4,7 @@ import { useState } from "preact/hooks";
 import { signIn } from "./api/client";
 import type { Session } from "./api/types";
 import { clock } from "./format";
+import { parse } from "./route";
 import { useAction, useTitle } from "./ui/hooks";
 import { unsealKept } from "./ui/kept";
 import { Failure, Notice, TextField } from "./ui/parts";
@@ -24,8 +25,11 @@ export function SignIn(props: {
     onSignedIn: (session: Session) => void;
 }): JSX.Element {
     useTitle("Sign in");
-    const [kind, setKind] = useState<Kind>("admin");
-    const [name, setName] = useState("");
+    const page = parse(location.hash);
+    const project = "project" in page ? page.project : "";
+    const [kind, setKind] = useState<Kind>(project === "" ? "admin" : "project");
+    const [typed_name, setName] = useState<string | null>(null);
+    const name = typed_name ?? (kind === "project" ? project : "");
     const [secret, setSecret] = useState("");
     const { busy, error, run } = useAction();
     const has_name = kind === "project" || kind === "named";

@@ -21,7 +21,8 @@ struct counter {
     uint32_t size;     /* size of the whole key */
     uint64_t index;    /* the highest of its samples */
     float count;
-    float error; /* the part of `count` inherited from evicted keys */
+    float error;      /* the part of `count` inherited from evicted keys */
+    bool is_repeated; /* One sample can hit any key, so it says nothing about the key's rate. */
     struct buffer key;
 };
 
@@ -131,12 +132,14 @@ static struct counter *find_counter(struct busy_project *project, struct slice k
         struct counter *counter = &project->keys[i];
         if (counter->checksum == checksum && counter->size == key.size &&
             slice_equal(buffer_slice(&counter->key), begin)) {
+            counter->is_repeated = true;
             return counter;
         }
     }
     struct counter *counter = add_counter(project);
     counter->checksum = checksum;
     counter->index = 0;
+    counter->is_repeated = false;
     counter->size = (uint32_t)key.size;
     buffer_assign(&counter->key, begin);
     return counter;
@@ -185,7 +188,8 @@ static void put_project(const struct busy_project *project, float span_s, bool w
         const struct counter *counter = &project->keys[i];
         buffer_put_u32(out, counter->size);
         buffer_put_bytes(out, buffer_slice(&counter->key));
-        buffer_put_u64(out, rate_of(counter->count - counter->error, span_s));
+        float count = counter->is_repeated ? counter->count - counter->error : 0;
+        buffer_put_u64(out, rate_of(count, span_s));
         if (with_indexes) {
             buffer_put_u64(out, counter->index);
         }

@@ -89,9 +89,22 @@ static struct slice copy(uint8_t **to, struct slice from) {
     return copied;
 }
 
+/* The many calls that wait for one slow script must not displace it from the log. */
+static bool has_waited_for(const struct slow_operation *operation,
+                           const struct slow_operation *script) {
+    uint64_t waited_ms = operation->duration_us / 1000;
+    return operation->script_cpu_ms == 0 && script->script_cpu_ms > 0 &&
+           operation->at_ms <= script->at_ms + waited_ms &&
+           script->at_ms <= operation->at_ms + waited_ms;
+}
+
 static void store_operation(struct slow_log *log, const struct slow_operation *operation) {
     struct slow_project *project = find_or_add(log, operation->project);
-    struct stored_operation **place = &project->ring[project->n++ % SLOW_LOG_PER_PROJECT];
+    struct stored_operation **place = &project->ring[project->n % SLOW_LOG_PER_PROJECT];
+    if (*place != NULL && has_waited_for(operation, &(*place)->operation)) {
+        return;
+    }
+    project->n++;
     size_t size = operation->client.size + operation->name.size + operation->words.size;
     mem_free(*place);
     struct stored_operation *stored_operation = mem_zalloc(1, sizeof *stored_operation + size);
@@ -106,6 +119,13 @@ static void store_operation(struct slow_log *log, const struct slow_operation *o
     *place = stored_operation;
 }
 
+void slow_operation_hide_service(struct slow_operation *operation) {
+    if (operation->is_of_service) {
+        operation->client = slice_of(HIDDEN_CLIENT_ADDRESS);
+        operation->name = slice_of("");
+    }
+}
+
 /* ---- exchange with peers ---- */
 
 static void put_operation(struct buffer *out, const struct slow_operation *operation,
@@ -114,6 +134,8 @@ static void put_operation(struct buffer *out, const struct slow_operation *opera
     buffer_put_bytes(out, operation->project);
     if (with_index) {
         buffer_put_u64(out, operation->index);
+        buffer_put_u32(out, operation->script_cpu_ms);
+        buffer_put_u8(out, operation->is_of_service);
     }
     buffer_put_u64(out, operation->at_ms);
     buffer_put_u64(out, operation->duration_us);
@@ -152,7 +174,11 @@ static bool encode_next_unsent(struct slow_project *project, uint32_t self, bool
         const struct stored_operation *stored_operation =
             project->ring[project->n_sent_or_skipped++ % SLOW_LOG_PER_PROJECT];
         if (stored_operation->operation.node == self) {
-            put_operation(out, &stored_operation->operation, with_index);
+            struct slow_operation sent = stored_operation->operation;
+            if (!with_index) { /* The receiver will not know the client's role. */
+                slow_operation_hide_service(&sent);
+            }
+            put_operation(out, &sent, with_index);
             return true;
         }
     }
@@ -210,6 +236,8 @@ bool slow_log_receive(struct slow_log *log, uint32_t node, struct slice news) {
         }
         if (kind == RECORD_INDEXED_OPERATION) {
             operation.index = reader_u64(&reader);
+            operation.script_cpu_ms = reader_u32(&reader);
+            operation.is_of_service = reader_u8(&reader) != 0;
             kind = RECORD_OPERATION;
         }
         if (kind == RECORD_RESET) {

@@ -9,7 +9,7 @@
  *
  *     u8   kind: 1 or 3 for an operation, 2 for a reset of the project's log
  *     u32+ project
- *     u64  log index, only in kind 3, which nodes send from feature level 6 on
+ *     in kind 3, which needs feature level 6: u64 log index, u32 script_cpu_ms, u8 is_of_service
  *     for an operation: u64 Unix time in ms, u64 microseconds, u8 failed, u32+ client address,
  *     u32+ client name, u32 argument count, u32+ each
  *
@@ -40,6 +40,8 @@ struct slow_operation {
     uint64_t at_ms; /* when it was answered, since the Unix epoch */
     uint64_t index; /* see node/machine/codec/incarnation.h */
     uint64_t duration_us;
+    uint32_t script_cpu_ms; /* of its own scripts, or 0 */
+    bool is_of_service;     /* The client was a service or an administrator. */
     bool failed;
     struct slice project;
     struct slice client;
@@ -47,6 +49,13 @@ struct slow_operation {
     uint32_t n_words;
     struct slice words; /* u32+ each */
 };
+
+/* Tenants see this in place of the address of a service or an administrator. Client libraries
+ * expect the form of an address. */
+#define HIDDEN_CLIENT_ADDRESS "service:0"
+
+/* Removes the client's address and name if a tenant must not see them. */
+void slow_operation_hide_service(struct slow_operation *operation);
 
 /* Records a slow operation of a local client. Copies all its data, without truncating `words`. */
 void slow_log_add(struct slow_log *log, const struct slow_operation *operation);

@@ -92,6 +92,9 @@ static bool is_result(unsigned kind) {
 /* The event loop does this, where copying a large result would delay every project. */
 static struct buffer encode_body(const struct forward_reply *reply, bool is_raw) {
     struct buffer body = {0};
+    if (reply->kind == FORWARD_REPLY_SCRIPT_TIME) {
+        buffer_put_u32(&body, reply->script_cpu_ms);
+    }
     if (reply->kind != FORWARD_REPLY_RESULT && reply->kind != FORWARD_REPLY_FAILED) {
         return body;
     }
@@ -176,6 +179,10 @@ bool forward_reply_decode(const struct peer_message *message, struct forward_rep
     case FORWARD_REPLY_REFUSED:
     case FORWARD_REPLY_HELD:
         return body.size == 0;
+    case FORWARD_REPLY_SCRIPT_TIME:
+        reader = reader_make(body);
+        reply->script_cpu_ms = reader_u32(&reader);
+        return reader_done(&reader);
     case FORWARD_REPLY_FAILED:
         return result_decode(body, &reply->result, NULL) == ERROR_NONE &&
                (reply->result.kind == RESULT_ERROR || reply->result.kind == RESULT_REPLY);

@@ -59,8 +59,9 @@ struct op {
     /* Reads only. The owner sets this at any time once it has no use for the result. The router
      * may then fail the read instead of executing it. */
     bool is_withdrawn;
-    bool needs_feed; /* waits until this node has the shard's change feed */
-    uint64_t client; /* identifies the connection */
+    bool needs_feed;        /* waits until this node has the shard's change feed */
+    uint32_t script_cpu_ms; /* starts at 0, and is set when a long script has run */
+    uint64_t client;        /* identifies the connection */
     op_done done;
     /* Optional, for writes. At the deadline, the router calls this instead of failing the write
      * with -UNCERTAIN, and keeps waiting for the outcome until a leader has been reachable for a

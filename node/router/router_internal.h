@@ -273,6 +273,8 @@ bool lead_ensure_batch_slots(struct route *route);
 /* Makes the gateway resend this operation and the rest of its stream. */
 void lead_refuse(struct route *route, uint64_t node, const struct forward *forward);
 void lead_reply_held(struct route *route, uint64_t node, const struct forward *forward);
+void lead_reply_script_time(struct route *route, uint64_t node, const struct forward *forward,
+                            uint32_t cpu_ms);
 /* Tells the gateway of a forwarded read to keep waiting. */
 void lead_renew_read(const struct op *op);
 

@@ -84,6 +84,13 @@ void lead_refuse(struct route *route, uint64_t node, const struct forward *forwa
     send_reply(route, node, &reply);
 }
 
+void lead_reply_script_time(struct route *route, uint64_t node, const struct forward *forward,
+                            uint32_t cpu_ms) {
+    struct forward_reply reply = reply_to(forward, FORWARD_REPLY_SCRIPT_TIME);
+    reply.script_cpu_ms = cpu_ms;
+    send_reply(route, node, &reply);
+}
+
 void lead_reply_held(struct route *route, uint64_t node, const struct forward *forward) {
     const struct forward_reply reply = reply_to(forward, FORWARD_REPLY_HELD);
     send_reply(route, node, &reply);

@@ -175,6 +175,18 @@ void router_renew_script(struct router *router, const struct router_script *scri
     }
 }
 
+void router_report_script_time(struct router *router, const struct router_script *script,
+                               uint32_t cpu_ms) {
+    struct op *op = local_op_of(router, script);
+    if (script->request_id.node != router->options.self) {
+        const struct forward attempt = attempt_of(script);
+        lead_reply_script_time(router_route(router, script->shard, true), script->request_id.node,
+                               &attempt, cpu_ms);
+    } else if (op != NULL) {
+        op->script_cpu_ms = cpu_ms;
+    }
+}
+
 void router_answer_script(struct router *router, const struct router_script *script,
                           struct result *result) {
     struct op *op = local_op_of(router, script);

@@ -129,10 +129,23 @@ static uint32_t take_cpu_us(void) {
     return (uint32_t)(taken_us - before_us);
 }
 
+/* A run takes one tick more, on average, than the time between its first tick and its last. The
+ * frame is small enough for one write, so a signal handler's frame cannot split it. */
+static void report_script_time(void) {
+    if (script_ms > 0) {
+        uint8_t frame[4 + 1 + 4 + 4] = {[4] = SCRIPT_TIME};
+        bytes_put_u32(frame, sizeof frame - 4);
+        bytes_put_u32(frame + 5, (uint32_t)script_number);
+        bytes_put_u32(frame + 9, (uint32_t)script_ms + TICK_MS);
+        node_link_write(slice_make(frame, sizeof frame));
+    }
+}
+
 /* Exits directly from the signal handler, because a single library call can run for minutes. */
 static void end_script(int number) {
     (void)number;
     if (script_number >= 0) {
+        report_script_time();
         uint8_t frame[4 + 1 + 4 + 1 + 4];
         bytes_put_u32(frame, sizeof frame - 4);
         frame[4] = SCRIPT_KILLED;
@@ -189,6 +202,7 @@ static void run_batch(struct reader batch) {
         script_ms = -1;
         script_number = (sig_atomic_t)i;
         runner_run(&runner, &batch, i);
+        report_script_time();
     }
     script_number = -1;
     bool has_freed_rows = runner_end_batch(&runner, take_cpu_us());

@@ -61,6 +61,7 @@ static void answer_delegated(struct lane *lane) {
         result_set_error(&lane->rows_read, ERROR_NOLEADER,
                          "the leader did not answer this read-only script in time; try again");
     }
+    lane_first(lane)->op->script_cpu_ms = lane->rows.script_cpu_ms;
     run_answer(lane, lane_first(lane), &lane->rows_read);
 }
 
@@ -243,23 +244,45 @@ static void pause_lane(struct lane *lane) {
     lane->not_before_ms = scripts_now(lane->scripts) + SCRIPTS_PAUSE_MS;
 }
 
-/* Fails the killed script at position `number`. The batch had no effect, and its other scripts are
+/* Returns NULL if the batch has no such position. */
+static struct run *run_at(struct lane *lane, uint32_t position) {
+    LIST_EACH(struct run, run, &lane->batch, link) {
+        if (position-- == 0) {
+            return run;
+        }
+    }
+    return NULL;
+}
+
+/* Passes a run's CPU time to its gateway, for the slow log. Returns false if the report is invalid.
+ */
+static bool take_run_time(struct lane *lane, struct reader *report) {
+    struct run *run = run_at(lane, reader_u32(report));
+    uint32_t cpu_ms = reader_u32(report);
+    if (run == NULL || !reader_done(report)) {
+        return false;
+    }
+    if (run->op != NULL) {
+        run->op->script_cpu_ms = cpu_ms;
+    } else if (lane_has_level_6(lane)) {
+        router_report_script_time(lane->scripts->options.router, &run->script, cpu_ms);
+    }
+    return true;
+}
+
+/* Fails the killed script that the report names. The batch had no effect, and its other scripts are
  * retried. So is the script itself, once, if wrong rows may have caused its timeout. */
 static void fail_killed_script(struct lane *lane, struct reader *report) {
-    uint32_t number = reader_u32(report);
+    struct run *run = run_at(lane, reader_u32(report));
     bool has_doubt = reader_u8(report) != 0;
     char text[ERROR_MESSAGE_SIZE];
-    struct list_node *at = lane->batch.next;
-    for (uint32_t i = 0; i < number && at != &lane->batch; i++) {
-        at = at->next;
-    }
-    if (at == &lane->batch || (has_doubt && !lane->is_killed && lane_first(lane)->tries++ == 0)) {
+    if (run == NULL || (has_doubt && !lane->is_killed && lane_first(lane)->tries++ == 0)) {
         return;
     }
     describe_stop(lane, text);
     pause_lane(lane);
     lane->n_timeouts += !lane->is_killed;
-    run_fail(lane, LIST_ENTRY(at, struct run, link), ERROR_GENERIC, text);
+    run_fail(lane, run, ERROR_GENERIC, text);
 }
 
 /* Fails the script if it was alone in its batch. Otherwise retries the scripts individually to find
@@ -308,6 +331,9 @@ static bool answer_admission(struct lane *lane, struct reader *question) {
 static bool take_frame(struct lane *lane, struct slice frame) {
     struct reader reader = reader_make(frame);
     uint8_t kind = reader_u8(&reader);
+    if (kind == SCRIPT_TIME && take_run_time(lane, &reader)) {
+        return false;
+    }
     if (lane->request != 0 && kind != SCRIPT_KILLED) {
         kind = 0; /* A sandbox must wait for the answer to its request. */
     }

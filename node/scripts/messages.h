@@ -23,6 +23,7 @@
  *
  *   u8 'r'                             ready for batches; sent once
  *   u8 'm', u64 bytes                  its memory has changed; sent at any time
+ *   u8 't', u32 index, u32 ms          the CPU time of a run that was long enough to measure
  *   u8 'a', NAMEs                      requests ROWS, and gets at least one
  *   u8 's', a command                  requests the result of a command of script_is_scan()
  *   u8 'p', u8 operation, u32+ name,   asks whether the script may use an operation; see
@@ -97,6 +98,7 @@ void script_frame_end(struct buffer *out);
 enum sandbox_message_kind {
     SCRIPT_READY = 'r',
     SCRIPT_MEMORY = 'm',
+    SCRIPT_TIME = 't',
     SCRIPT_REQUEST_ROWS = 'a',
     SCRIPT_REQUEST_SCAN = 's',
     SCRIPT_REQUEST_ADMISSION = 'p',

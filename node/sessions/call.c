@@ -114,15 +114,17 @@ static void session_count_local(struct session *session) {
             slice_make(session->replies.current->data + session->replies.current_start,
                        session->replies.current->size - session->replies.current_start);
         audit_local_reply(session, reply);
+        const struct sent_command sent = sent_command_of(session);
         struct counted_command done = {.key = session->usage.project_key,
-                                       .verb = sent_command_of(session).verb,
+                                       .verb = sent.verb,
                                        .result = requests_result_of(reply),
                                        .took_us =
                                            session_host_now_us(host) - session->pending.parsed_us};
         done.bucket =
             requests_count(host->requests, requests_verb_index(session->pending.leaf_verb),
                            done.result, done.took_us);
-        if (host->statistics != NULL && !sent_command_is_setup(session, done.verb)) {
+        if (host->statistics != NULL && !sent_command_is_setup(session, done.verb) &&
+            (done.result == 0 || !sent_command_is_probe(sent))) {
             statistics_count(host->statistics, done);
         }
     }

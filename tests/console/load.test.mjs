@@ -3,7 +3,7 @@ import { test } from "node:test";
 
 import { Redis } from "ioredis";
 
-import { button, close, inspectLayouts, open, sees, signInAs } from "./browser.mjs";
+import { button, close, inspectLayouts, open, sees } from "./browser.mjs";
 import { ask, nodes } from "./nodes.mjs";
 
 const SLOW_SCRIPT = "for i = 1, 3e7 do end return redis.call('INCR', KEYS[1])";
@@ -23,12 +23,14 @@ test("the Load tab shows the traffic of another node", async (context) => {
     await repeat(2, () => redis.eval(SLOW_SCRIPT, 1, "reports"));
 
     const page = await open(`${first.url}/#/projects/shop/load`);
-    await signInAs(page, "Project", reader.token, "shop");
+    await page.getByLabel("Token", { exact: true }).fill(reader.token); // The link has selected the project.
+    await button(page, "Sign in").click();
     const card = (name) => page.getByRole("region", { name, exact: true });
     await sees(card("Slow operations").locator("li", { hasText: `${SLOW_SCRIPT} 1 reports` }), "2 slow calls");
+    await sees(card("Slow operations").locator("li").first().locator("> div"), /used .* of CPU time/);
     await card("Most requested keys").locator("li:first-child", { hasText: "config:flags" }).waitFor();
     await card("Commands").getByRole("row", { name: /^GET 2,000 0 0 / }).waitFor();
-    await sees(card("Commands"), "1 WRONGTYPE");
+    await sees(card("Commands"), "(1 WRONGTYPE)");
     await inspectLayouts(page, "load");
 
     await button(page, "app:").click();

@@ -272,6 +272,8 @@ class BrowsingTest(ToolsTest):
         ])
         self.assertEqual(self.json("prefixes", "--db", 2, "--separators", "#")["prefixes"], [])
         self.assertEqual(self.json("prefixes")["total"]["keys"], 0)
+        self.run_cli("set", "two\nlines:1", "v")
+        self.assertRegex(self.run_cli("prefixes").text, r"%  two\\x0alines:\n")
         self.run_cli("prefixes", "--separators", "é", expect=USAGE)
         self.run_cli("prefixes", "--limit", 101, expect=USAGE)
         self.assertEqual(code(self.ask("GET", "prefixes", after="00")), (400, "ERR"))

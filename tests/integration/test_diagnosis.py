@@ -168,6 +168,30 @@ class RecordingTest(DiagnosisCase):
         for hidden in (token[21:], secret[:8], "other"):
             self.assertNotIn(hidden, text)
 
+    @asan
+    def test_a_token_sees_which_script_was_slow_but_not_which_service_sent_it(self):
+        self.start(2, slowlog_ms=1)
+        for node in (1, 2):
+            client = self.connect(node, self.service)
+            client.call("CLIENT", "SETNAME", "internal")
+            for command in ("EVAL", "EVAL_RO"):
+                scripts = ("return 1", "for i = 1, 3e7 do end", "return 2")
+                client.pipeline([(command, text, 0, b"a\xffb") for text in scripts])
+        api = Api(self.cluster[1], login=self.shop)
+
+        def entries_of(text):
+            return [each for each in api.get("slowlog")["operations"] if text in each["words"]]
+
+        wait_for(lambda: len(entries_of(scripts[2])) == 4, "the entries of both nodes")
+        self.assertEqual([each["script_cpu_ms"] > 0 for each in entries_of(scripts[1])], [True] * 4)
+        for each in entries_of(scripts[2]):
+            self.assertEqual((each["script_cpu_ms"], each["words"][3]), (0, r"a\xffb"))
+            self.assertEqual((each["client"], each["name"]), ("service:0", ""))
+        for login, shown in (self.shop, "service:0', b''"), (self.service, r"\.1:\d+', b'internal"):
+            entries = self.connect(1, login).call("SLOWLOG", "GET", -1)
+            for entry in (each for each in entries if each[3][0] == b"eval"):
+                self.assertRegex(str(entry[4:]), shown)
+
     @quick
     def test_hot_keys_include_scripts_and_atomic(self):
         self.start(1)
@@ -195,6 +219,7 @@ class StatisticsTest(DiagnosisCase):
         self.start(2)
         self.connect(1, self.other).pipeline([("GET", "k"), ("LLEN", "k"), ("NOSUCH",)])
         first, second = self.connect(1), self.connect(2)
+        first.pipeline([("CLIENT", "MAINT_NOTIFICATIONS", "ON")])  # ioredis ignores the error.
         first.call("ONCE", first.call("ONCE", "OPEN"), 1, "SET", "k", "v")
         lines = """HSET h f 1; GET k; GET no; MGET k no no; EXISTS k no; HGETALL h; HGETALL no;
             HMGET h no no; GETEX k; GET h; MULTI; GET k; SMEMBERS no; EXEC"""

@@ -5,8 +5,10 @@ import random
 
 import test_upgrade
 from harness.case import ClusterTest, big
+from harness.cli import invoke_kv
 from harness.resp import ReplyError
 from harness.wait import wait_for
+from test_api import Api
 from test_members import as_map
 
 QUOTA = 200
@@ -254,6 +256,24 @@ class MixedCommandsTest(ClusterTest):
         self.assertEqual([client.call(*once), client.call(*once)], [300, 300])
         self.assertEqual(client.pipeline([("SCRIPT", "KILL")])[0].code, "NOTBUSY")
 
+    def check_diagnosis(self, nodes, project):
+        """Each tool either works with the previous release, or names the level that it needs."""
+        with nodes[0].client(project) as old, nodes[1].client(project) as new:
+            old.pipeline([("SET", "a:1", "v", "EX", 9999), ("ZADD", "a:z", 1, "x", 2, "y")])
+            for line in ("MONITOR", "CLIENT KILL TYPE normal", "PROJECT STATS",
+                         "ELEMENTS a:z REVERSE", "ELEMENTS a:z CONTAINS x"):
+                self.assertIn("feature level 6", str(new.pipeline([line.split()])), line)
+                self.assertIsInstance(old.pipeline([line.split()])[0], ReplyError, line)
+            self.assertEqual(old.call("ELEMENTS", "a:z"), new.call("ELEMENTS", "a:z"))
+            for client in (old, new):
+                self.assertEqual(client.call("EVAL", "for i = 1, 6e6 do end return 1", 0), 1)
+            self.assertIn(b"cmdstat_elements:", new.call("INFO", "all"))
+        expected = Api(nodes[1]).get("prefixes", project=project)["prefixes"]
+        self.assertEqual([(each["keys"], each["keys_without_ttl"]) for each in expected], [(2, 1)])
+        for node in nodes:
+            output = invoke_kv([node], "--json", "--project", project, "prefixes")[1]
+            self.assertEqual(json.loads(output)["prefixes"], expected)
+
     def run_rounds(self, rounds):
         cluster = self.make_cluster(shards=1)
         nodes = cluster.nodes[:2]
@@ -267,6 +287,7 @@ class MixedCommandsTest(ClusterTest):
             for node in nodes:
                 self.check_scripts(node, f"scripts-{number}-{node.id}")
             self.compare_pipelines(nodes, number)
+            self.check_diagnosis(nodes, f"diagnosis-{number}")
             self.check_long_commands_are_refused(nodes[1])
             stored[f"once-{number}"] = self.compare_stored_results(nodes, f"once-{number}")
         for error in ("QUOTA project", "QUOTA part", "not an integer", "invalid expire time"):
@@ -288,6 +309,27 @@ class MixedCommandsTest(ClusterTest):
             with nodes[0].client(project) as client:
                 for commands, replies in requests:
                     self.assertEqual(comparable(client.pipeline(commands)), replies, commands)
+
+    def test_a_token_gets_info_and_the_slow_log_from_both_releases(self):
+        cluster = self.make_cluster(2, shards=1, slowlog_ms=1)
+        cluster[1].binary = test_upgrade.release_before()
+        cluster.require_authentication()
+        cluster.start()
+        self.wait_for_level(cluster, test_upgrade.LEVEL - 1)
+        login = "shop", cluster[1].call("PROJECT", "CREATE", "shop", "TOKEN", "READWRITE").decode()
+        cluster.wait_caught_up()
+        for node in cluster.nodes:
+            with node.client(credentials=login) as client:
+                client.call("EVAL", "for i = 1, 6e6 do end redis.call('SET', KEYS[1], 1)", 1, "k")
+                cluster.wait_caught_up()
+                info = client.call("INFO", "all")
+                self.assertIn(b"db0:keys=1,", info)
+                self.assertNotIn(b"cmdstat_", info, "the counts of one node would be misleading")
+
+        def logged_nodes(node):
+            return {each["node"] for each in Api(node, login=login).get("slowlog")["operations"]}
+
+        wait_for(lambda: all(logged_nodes(node) == {1, 2} for node in cluster.nodes), "both logs")
 
     def test_random_commands(self):
         self.run_rounds(2)

@@ -61,7 +61,7 @@ static void print_row(struct cli *cli, const struct prefix_totals *totals, struc
     char keys[UNITS_TEXT_SIZE], size[UNITS_TEXT_SIZE];
     cli_print(cli, "%13s %11s %7" PRIu64 "%%  ", units_format_count(totals->keys, keys),
               units_format_size(totals->bytes, size), percent_without_ttl(totals));
-    cli_put_readable(cli, name);
+    cli_put_cell(cli, name);
     cli_put(cli, "\n", 1);
 }
 

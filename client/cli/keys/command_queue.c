@@ -36,7 +36,7 @@ static void print_counts(struct cli *cli, struct slice name, const ikv_value *in
         cli_json_close(cli);
         return;
     }
-    cli_put_readable(cli, name);
+    cli_put_cell(cli, name);
     for (unsigned i = 0; i < QUEUE_STATES; i++) {
         cli_print(cli, "%s %" PRIu64 " %s", i == 0 ? ":" : ",", cli_field_number(info, states[i]),
                   states[i]);

@@ -270,6 +270,8 @@ export interface SlowOperation {
     at_ms: number;
     node: number;
     duration_us: number;
+    /** Nodes of earlier releases omit it. */
+    script_cpu_ms?: number;
     failed: boolean;
     client: string;
     name: string;

@@ -37,7 +37,7 @@ function Hot({ project }: { project: string }): JSX.Element {
         return error === null ? <Waiting /> : <Failure error={error} />;
     }
     return data.keys.length === 0 ? (
-        <p class="hint">No keys were requested in the last minute.</p>
+        <p class="hint">No key was requested often in the last minute.</p>
     ) : (
         <ol class="ranked">
             {data.keys.map((entry) => (

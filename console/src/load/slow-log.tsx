@@ -13,6 +13,11 @@ interface Group {
     slowest: SlowOperation;
     operations: SlowOperation[];
     total_us: number;
+    cpu_us: number;
+}
+
+function cpuUs(operation: SlowOperation): number {
+    return 1000 * (operation.script_cpu_ms ?? 0);
 }
 
 /** Groups operations by their command, and scripts also by their source or hash. */
@@ -21,13 +26,15 @@ function groupsOf(operations: SlowOperation[]): Group[] {
     for (const operation of operations) {
         const command = operation.words[0]?.toUpperCase() ?? "";
         const name = command.startsWith("EVAL") ? `${command} ${operation.words[1] ?? ""}` : command;
-        const group = groups.get(name) ?? { name, slowest: operation, operations: [], total_us: 0 };
+        const group = groups.get(name) ?? { name, slowest: operation, operations: [], total_us: 0, cpu_us: 0 };
         group.operations.push(operation);
         group.total_us += operation.duration_us;
-        group.slowest = operation.duration_us > group.slowest.duration_us ? operation : group.slowest;
+        group.cpu_us += cpuUs(operation);
+        const excess_us = cpuUs(operation) - cpuUs(group.slowest) || operation.duration_us - group.slowest.duration_us;
+        group.slowest = excess_us > 0 ? operation : group.slowest;
         groups.set(name, group);
     }
-    return [...groups.values()].sort((one, other) => other.total_us - one.total_us);
+    return [...groups.values()].sort((one, other) => other.cpu_us - one.cpu_us || other.total_us - one.total_us);
 }
 
 function Operation({ operation, now }: { operation: SlowOperation; now: number }): JSX.Element {
@@ -38,6 +45,7 @@ function Operation({ operation, now }: { operation: SlowOperation; now: number }
                 <p class="hint">
                     {ago(now - operation.at_ms)}, by {operation.name === "" ? operation.client : operation.name} through node {operation.node}
                     {operation.failed && ", with an error"}
+                    {cpuUs(operation) > 0 && <strong>, used {latency(cpuUs(operation))} of CPU time</strong>}
                 </p>
             </div>
             <span class={operation.failed ? "failed" : ""}>{latency(operation.duration_us)}</span>
@@ -58,8 +66,8 @@ export function SlowLog({ project, every_ms }: { project: string; every_ms: numb
     return (
         <>
             <p class="hint">
-                Commands and scripts are sorted by their total time, and shown with their slowest call. Times include waiting, so one
-                slow script can bring other calls into this list.
+                Each command or script is shown with its slowest call. Scripts that used much CPU time come first. The other calls may
+                only have waited for them.
             </p>
             <ol class="ranked">
                 {groupsOf(data.operations).map(({ name, slowest, operations, total_us }) => (

@@ -92,7 +92,7 @@ static void write_entry(struct buffer *out, const struct slow_operation *operati
 
 static void write_detailed_entry(struct buffer *out, const struct slow_operation *operation,
                                  int version) {
-    resp_write_map(out, 9, version);
+    resp_write_map(out, 10, version);
     resp_write_number_field(out, "id", operation->id);
     resp_write_number_field(out, "at_ms", operation->at_ms);
     resp_write_number_field(out, "node", operation->node);
@@ -106,6 +106,7 @@ static void write_detailed_entry(struct buffer *out, const struct slow_operation
     resp_write_bulk(out, operation->name);
     resp_write_bulk(out, slice_of("words"));
     write_words(out, operation);
+    resp_write_number_field(out, "script_cpu_ms", operation->script_cpu_ms);
 }
 
 /* `operations` must hold query.count entries, and at least SLOW_LOG_PER_PROJECT. A project sees no
@@ -137,6 +138,9 @@ static void write_list(const struct session *session, struct query query, struct
     unsigned n = list_operations(session->host, query, operations);
     resp_write_array(out, n);
     for (unsigned i = 0; i < n; i++) {
+        if (session->access.role == ROLE_TOKEN) {
+            slow_operation_hide_service(&operations[i]);
+        }
         write(out, &operations[i], session->version);
     }
     mem_free(operations);

@@ -114,7 +114,7 @@ static bool get_history(struct exchange *exchange) {
 
 static void put_argument(struct buffer *out, struct slice *reply) {
     struct slice word = reply_next(reply).text;
-    json_put_message(out, NULL, word);
+    json_put_readable(out, NULL, word);
 }
 
 static void put_operation(struct buffer *out, struct slice *reply) {
@@ -350,6 +350,8 @@ static const struct api_field operation_fields[] = {
     API_FIELD("node", NUMBER, "the node that the client was connected to", .is_required = true),
     API_ALWAYS("project", API_TEXT),
     API_ALWAYS("duration_us", API_NUMBER),
+    API_FIELD("script_cpu_ms", NUMBER, "CPU time of its own scripts; 0 if too short to measure",
+              .is_required = true),
     API_FIELD("failed", FLAG, "whether the reply was an error", .is_required = true),
     API_FIELD("client", TEXT, "the client's address", .is_required = true),
     API_FIELD("name", TEXT, "the name that the client set", .is_required = true),

@@ -345,6 +345,10 @@ static void receive_reply(struct router *router, unsigned shard, struct forward_
     if (op == NULL || op->shard != shard) {
         return;
     }
+    if (reply->kind == FORWARD_REPLY_SCRIPT_TIME) {
+        op->script_cpu_ms = reply->script_cpu_ms;
+        return;
+    }
     struct route *route = router_route_of(router, op);
     route->location.commit =
         reply->index > route->location.commit ? reply->index : route->location.commit;

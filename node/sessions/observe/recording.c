@@ -156,11 +156,13 @@ void observe_slow_request(struct observed_request request, uint64_t took_us) {
     struct slow_operation slow = {.at_ms = host->port.wall_ms(host->port.data),
                                   .index = origin_index(&request, &command),
                                   .duration_us = took_us,
+                                  .script_cpu_ms = request.op->script_cpu_ms,
                                   .failed = result_is_error(request.result),
                                   .project = project_owner(command.project),
                                   .client = slice_of(session != NULL ? session->peer : ""),
                                   .name = slice_of(session != NULL ? session->name : "")};
     slow.name = redaction_public_part(NULL, slow.name);
+    slow.is_of_service = session != NULL && session->access.role != ROLE_TOKEN;
     if (request.is_step) {
         slow.project = redaction_public_part(host->credentials, slow.project);
     }

@@ -28,6 +28,11 @@ bool sent_command_is_setup(const struct session *session, const struct verb *ver
            ((verb->flags & context) == VERB_CONNECTION || strcmp(verb->name, "client|info") == 0);
 }
 
+bool sent_command_is_probe(struct sent_command sent) {
+    return sent.argc > 1 && slice_equal_nocase(sent.argv[0], "CLIENT") &&
+           slice_equal_nocase(sent.argv[1], "MAINT_NOTIFICATIONS");
+}
+
 /* ---- copies ---- */
 
 static size_t copied_size(size_t size) {

@@ -22,6 +22,9 @@ static inline struct sent_command sent_command_of(const struct session *session)
 
 /* The HTTP server sets up each request's session with commands that its client has not sent. */
 bool sent_command_is_setup(const struct session *session, const struct verb *verb);
+/* Libraries test each connection for a feature of Redis Enterprise, and expect an error elsewhere.
+ */
+bool sent_command_is_probe(struct sent_command sent);
 
 /* ---- keeping a command until it has finished ---- */
 

@@ -3,6 +3,7 @@
 #include <inttypes.h>
 
 #include "base/mem.h"
+#include "node/history/slow_log.h"
 #include "node/sessions/observe/sent_command.h"
 #include "protocol/slot.h"
 
@@ -85,8 +86,7 @@ static void put_words(const struct session *session, struct sent_command sent, s
 
 static void add_line(struct taps *taps, struct tap *tap, const struct session *session,
                      struct slice words) {
-    /* As in CLIENT LIST, a tenant does not learn the addresses of services. Client libraries expect
-     * the form of an address. */
+    /* As in CLIENT LIST, a tenant does not learn the addresses of services. */
     bool hides_peer = tap->is_for_token && session->access.role != ROLE_TOKEN;
     struct buffer *out = &tap->lines;
     size_t before = out->size;
@@ -96,7 +96,7 @@ static void add_line(struct taps *taps, struct tap *tap, const struct session *s
     size_t start = out->size;
     buffer_printf(out, "+%" PRIu64 ".%03u000 [%u %s]", taps->wall_ms / 1000,
                   (unsigned)(taps->wall_ms % 1000), session->access.database,
-                  hides_peer ? "service:0" : session->peer);
+                  hides_peer ? HIDDEN_CLIENT_ADDRESS : session->peer);
     buffer_append_slice(out, words);
     bytes_put_u32(out->data + start - sizeof(uint32_t), (uint32_t)(out->size - start));
     taps->bytes += out->size - before;

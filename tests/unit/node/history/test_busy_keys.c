@@ -59,6 +59,13 @@ static void work(struct fixture *f, unsigned seconds, unsigned rate) {
     }
 }
 
+static void request(struct busy_keys *busy, const char *project, const char *key, uint64_t index,
+                    uint32_t times) {
+    for (unsigned i = 0; i < 2; i++) {
+        busy_keys_record_sample(busy, slice_of(project), slice_of(key), index, times / 2);
+    }
+}
+
 static unsigned list(struct fixture *f, struct busy_keys *busy, const char *project,
                      uint64_t *rate) {
     return busy_keys_list(busy, slice_of(project), 0, f->now_us / 1000, f->keys,
@@ -93,6 +100,18 @@ TEST_WITH(a_quiet_node_looks_at_more, setup, teardown) {
     assert_true(f->looked_at > 200 * 100 / 20 && f->looked_at < 200 * 100 / 13);
 }
 
+TEST_WITH(keys_that_a_burst_writes_once_are_not_hot, setup, teardown) {
+    struct fixture *f = *state;
+    uint64_t total;
+    for (unsigned i = 0; i < 100; i++) {
+        busy_keys_record_sample(f->busy, slice_of("a"), slice_make(&i, sizeof i), 1, 4096);
+    }
+    request(f->busy, "a", "hot", 1, 32);
+    assert_int_equal(list(f, f->busy, "a", &total), 1);
+    check_key(&f->keys[0], "hot", 32);
+    assert_true(total > (uint64_t)100 * 4096 * 1000);
+}
+
 TEST_WITH(what_ended_fades, setup, teardown) {
     struct fixture *f = *state;
     uint64_t all;
@@ -110,8 +129,8 @@ TEST_WITH(projects_are_apart_and_bounded, setup, teardown) {
     struct fixture *f = *state;
     uint64_t all;
     char name[600];
-    busy_keys_record_sample(f->busy, slice_of("a"), slice_of("secret"), 1, 1000);
-    busy_keys_record_sample(f->busy, slice_of("b"), slice_of("mine"), 1, 1000);
+    request(f->busy, "a", "secret", 1, 1000);
+    request(f->busy, "b", "mine", 1, 1000);
     assert_int_equal(list(f, f->busy, "b", &all), 1);
     assert_memory_equal(f->keys[0].key.data, "mine", 4);
     for (unsigned i = 0; i < 5000; i++) {
@@ -127,9 +146,9 @@ TEST_WITH(nodes_are_added_up, setup, teardown) {
     struct fixture *f = *state;
     uint64_t all;
     f->now_us = 10000000;
-    busy_keys_record_sample(f->busy, slice_of("a"), slice_of("x"), 1, 100);
-    busy_keys_record_sample(f->busy, slice_of("a"), slice_of("y"), 1, 90);
-    busy_keys_record_sample(f->other, slice_of("a"), slice_of("y"), 1, 50);
+    request(f->busy, "a", "x", 1, 100);
+    request(f->busy, "a", "y", 1, 90);
+    request(f->other, "a", "y", 1, 50);
     busy_keys_write_report(f->busy, f->now_us / 1000, true, &f->news);
     assert_true(busy_keys_receive_report(f->other, 1, f->now_us / 1000, buffer_slice(&f->news)));
     assert_int_equal(list(f, f->other, "a", &all), 2);
@@ -143,7 +162,7 @@ TEST_WITH(nodes_are_added_up, setup, teardown) {
 TEST_WITH(malformed_news_are_refused, setup, teardown) {
     struct fixture *f = *state;
     uint64_t all;
-    busy_keys_record_sample(f->busy, slice_of("a"), slice_of("x"), 1, 100);
+    request(f->busy, "a", "x", 1, 100);
     busy_keys_write_report(f->busy, 9000, true, &f->news);
     for (size_t size = 1; size < f->news.size; size++) {
         assert_false(busy_keys_receive_report(f->other, 1, 9000, slice_make(f->news.data, size)));
@@ -159,8 +178,8 @@ TEST_WITH(malformed_news_are_refused, setup, teardown) {
 TEST_WITH(a_reused_name_shows_only_keys_that_are_known_to_be_newer, setup, teardown) {
     struct fixture *f = *state;
     uint64_t total;
-    busy_keys_record_sample(f->busy, slice_of("a"), slice_of("old"), 7, 100);
-    busy_keys_record_sample(f->busy, slice_of("a"), slice_of("new"), 8, 10);
+    request(f->busy, "a", "old", 7, 100);
+    request(f->busy, "a", "new", 8, 10);
     for (unsigned with_indexes = 0; with_indexes < 2; with_indexes++) {
         f->news.size = 0;
         busy_keys_write_report(f->busy, 1000, with_indexes, &f->news);

@@ -113,6 +113,31 @@ TEST_WITH(others_hear_of_it, setup, teardown) {
     assert_int_equal(list(f, f->log, "a"), 0);
 }
 
+TEST_WITH(waiting_calls_do_not_displace_a_slow_script, setup, teardown) {
+    struct fixture *f = *state;
+    slow_log_add(f->log, &(struct slow_operation){
+                             .at_ms = 6900, .script_cpu_ms = 500, .project = slice_of("a")});
+    for (unsigned i = 0; i < 200; i++) {
+        add(f, "a", "waited", 300000);
+    }
+    assert_int_equal(list(f, f->log, "a"), SLOW_LOG_PER_PROJECT);
+    assert_int_equal(f->found[SLOW_LOG_PER_PROJECT - 1].script_cpu_ms, 500);
+    add(f, "a", "later", 50000);
+    assert_int_equal(list(f, f->log, "a"), SLOW_LOG_PER_PROJECT);
+    check_word(&f->found[0], 1, "later");
+}
+
+TEST_WITH(an_older_peer_does_not_learn_the_address_of_a_service, setup, teardown) {
+    struct fixture *f = *state;
+    slow_log_add(f->log, &(struct slow_operation){.is_of_service = true,
+                                                  .client = slice_of("10.0.0.1:5"),
+                                                  .project = slice_of("a")});
+    slow_log_take_unsent(f->log, false, &f->news);
+    assert_true(slow_log_receive(f->other, 1, buffer_slice(&f->news)));
+    assert_int_equal(list(f, f->other, "a"), 1);
+    assert_true(slice_equal(f->found[0].client, slice_of("service:0")));
+}
+
 TEST_WITH(a_loud_project_silences_no_other, setup, teardown) {
     struct fixture *f = *state;
     for (unsigned i = 0; i < 10000; i++) {

@@ -132,6 +132,14 @@ void router_renew_hold(struct router_hold *hold) {
     (void)hold;
 }
 
+void router_report_script_time(struct router *router, const struct router_script *script,
+                               uint32_t cpu_ms) {
+    (void)router;
+    (void)script;
+    (void)cpu_ms;
+    assert_true(w.level >= MACHINE_LEVEL_6);
+}
+
 void router_renew_script(struct router *router, const struct router_script *script) {
     (void)router;
     (void)script;
