@@ -1,22 +1,5 @@
 #include "node/machine/catalog/expiring.h"
 
-/* Later times count as this one, in the year 2242, so that the sum cannot overflow. */
-#define LATEST_S (UINT64_C(1) << 33)
-
-struct expiring_keys expiring_of_key(uint64_t expires_at_ms) {
-    uint64_t at_s = expires_at_ms / 1000;
-    return (struct expiring_keys){expires_at_ms != 0, at_s < LATEST_S ? at_s : LATEST_S};
-}
-
-void expiring_add(struct catalog *catalog, struct project *project, struct expiring_keys added) {
-    project->expiring.count += added.count;
-    project->expiring.sum_s += added.sum_s;
-    if (!project->is_internal) {
-        catalog->state.expiring.count += added.count;
-        catalog->state.expiring.sum_s += added.sum_s;
-    }
-}
-
 void expiring_subtract(struct catalog *catalog, struct project *project,
                        struct expiring_keys removed) {
     expiring_add(catalog, project, (struct expiring_keys){-removed.count, -removed.sum_s});
@@ -33,8 +16,11 @@ static bool is_counted(const struct catalog *catalog, const struct project *proj
 void expiring_note_change(struct catalog *catalog, struct project *project, struct slice key,
                           uint64_t old_ms, uint64_t new_ms) {
     if (expiring_applies_to(project) && is_counted(catalog, project, key)) {
-        expiring_subtract(catalog, project, expiring_of_key(old_ms));
-        expiring_add(catalog, project, expiring_of_key(new_ms));
+        const struct expiring_keys before = expiring_of_key(old_ms),
+                                   after = expiring_of_key(new_ms);
+        expiring_add(
+            catalog, project,
+            (struct expiring_keys){after.count - before.count, after.sum_s - before.sum_s});
     }
 }
 

@@ -11,9 +11,26 @@ static inline bool expiring_applies_to(const struct project *project) {
     return project->kind == PROJECT_OF_USER || project->kind == PROJECT_OF_DATABASE;
 }
 
+/* Later times count as this one, in the year 2242, so that the sum cannot overflow. */
+#define EXPIRING_LATEST_S (UINT64_C(1) << 33)
+
 /* Returns the counts of a single key, which are zero if the time is 0. */
-struct expiring_keys expiring_of_key(uint64_t expires_at_ms);
-void expiring_add(struct catalog *catalog, struct project *project, struct expiring_keys added);
+static inline struct expiring_keys expiring_of_key(uint64_t expires_at_ms) {
+    uint64_t at_s = expires_at_ms / 1000;
+    return (struct expiring_keys){expires_at_ms != 0,
+                                  at_s < EXPIRING_LATEST_S ? at_s : EXPIRING_LATEST_S};
+}
+
+static inline void expiring_add(struct catalog *catalog, struct project *project,
+                                struct expiring_keys added) {
+    project->expiring.count += added.count;
+    project->expiring.sum_s += added.sum_s;
+    if (!project->is_internal) {
+        catalog->state.expiring.count += added.count;
+        catalog->state.expiring.sum_s += added.sum_s;
+    }
+}
+
 void expiring_subtract(struct catalog *catalog, struct project *project,
                        struct expiring_keys removed);
 /* Records that a key's expiry time has changed. A missing key has the time 0. */

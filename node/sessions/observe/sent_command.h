@@ -34,12 +34,16 @@ enum { SENT_WORD_BYTES = 384 };
 
 void sent_command_copy_words(struct buffer *copy, struct sent_command sent);
 
-/* Appends a copy of the pending command, and returns its verb. */
+/* Copies the pending command into an empty buffer, and returns its verb. */
 static inline const struct verb *sent_command_copy(struct buffer *copy,
                                                    const struct session *session, bool is_in_once) {
     struct slice wire = session->pending.command.wire;
     if (wire.size > 0 && wire.size <= SENT_WORD_BYTES && !is_in_once) {
-        buffer_append_slice(copy, wire);
+        if (__builtin_expect(wire.size > copy->capacity, 0)) {
+            buffer_reserve(copy, wire.size);
+        }
+        copy->size = wire.size;
+        memcpy(copy->data, wire.data, wire.size);
         return session->pending.leaf_verb;
     }
     const struct sent_command sent = sent_command_of(session);

@@ -28,6 +28,7 @@ static void free_counters(struct statistics *statistics, struct project_statisti
     while (project->commands != NULL) {
         struct command_statistics *command = project->commands;
         project->commands = command->next;
+        hash_table_remove(&statistics->commands, &command->node);
         statistics->bytes -= sizeof *command;
         mem_free(command);
     }
@@ -46,6 +47,7 @@ void statistics_free(struct statistics *statistics) {
         remove_project(statistics, project);
     }
     hash_table_free(&statistics->by_key);
+    hash_table_free(&statistics->commands);
     mem_free(statistics);
 }
 
@@ -53,8 +55,12 @@ void statistics_tick(struct statistics *statistics) {
     for (unsigned n = 0; n < VISITS_PER_TICK && is_full(statistics); n++) {
         struct project_statistics *project =
             LIST_ENTRY(statistics->eviction_order.next, struct project_statistics, link);
-        if (project->is_used) {
-            project->is_used = false;
+        bool is_used = false;
+        for (struct command_statistics *at = project->commands; at != NULL; at = at->next) {
+            is_used = is_used || at->is_used;
+            at->is_used = false;
+        }
+        if (is_used) {
             list_move(&statistics->eviction_order, &project->link);
         } else {
             remove_project(statistics, project);
@@ -98,7 +104,7 @@ static bool belongs_to_project(const struct verb *verb, unsigned result) {
                            strcmp(requests_result_name(result), "NOPROJECT") != 0);
 }
 
-struct project_statistics *statistics_prepare(struct statistics *statistics, uint64_t key,
+struct command_statistics *statistics_prepare(struct statistics *statistics, uint64_t key,
                                               const struct verb *verb, unsigned result,
                                               uint64_t index) {
     struct project_statistics *project =
@@ -106,26 +112,28 @@ struct project_statistics *statistics_prepare(struct statistics *statistics, uin
     if (project == NULL) {
         return NULL;
     }
-    struct command_statistics **link = &project->commands;
-    while (*link != NULL && (*link)->verb != verb) {
-        link = &(*link)->next;
-    }
-    struct command_statistics *command = *link;
-    if (command != NULL) {
-        *link = command->next;
-    } else if (statistics->bytes < COMMANDS_BYTES) {
+    uint64_t hash = statistics_command_hash(key, verb);
+    struct command_statistics *command =
+        HASH_FIND(struct command_statistics, &statistics->commands, node, hash);
+    if (command == NULL) {
+        if (statistics->bytes >= COMMANDS_BYTES) {
+            return NULL;
+        }
         command = mem_zalloc(1, sizeof *command);
         command->verb = verb;
+        command->next = project->commands;
+        project->commands = command;
+        hash_table_insert(&statistics->commands, &command->node, hash);
         statistics->bytes += sizeof *command;
         project->index = project->index != 0 ? project->index : index;
-    } else {
-        return NULL;
     }
-    if (result != 0 && project->errors == NULL) {
-        project->errors = mem_zalloc(1, ERRORS_BYTES);
-        statistics->bytes += ERRORS_BYTES;
+    if (result != 0) {
+        if (project->errors == NULL) {
+            project->errors = mem_zalloc(1, ERRORS_BYTES);
+            statistics->bytes += ERRORS_BYTES;
+        }
+        project->errors[result]++;
+        command->failed++;
     }
-    command->next = project->commands;
-    project->commands = command;
-    return project;
+    return command;
 }

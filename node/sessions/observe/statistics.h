@@ -24,18 +24,21 @@ enum project_total {
 };
 
 struct command_statistics {
+    struct hash_node node; /* see statistics_command_hash() */
     struct command_statistics *next;
     const struct verb *verb; /* NULL for unknown commands */
+    bool is_used;            /* since eviction last considered its project */
     uint64_t failed;
+    uint64_t hits;
+    uint64_t misses;
     uint64_t max_us;
     struct histogram duration;
 };
 
 struct project_statistics {
-    struct hash_node node;               /* The hash is the project_limits_key(). */
-    struct command_statistics *commands; /* most recently used first */
-    bool is_used;                        /* since eviction last considered it */
-    uint64_t totals[PROJECT_TOTALS];     /* statistics_report.c adds what it can derive */
+    struct hash_node node; /* The hash is the project_limits_key(). */
+    struct command_statistics *commands;
+    uint64_t totals[PROJECT_TOTALS]; /* statistics_report.c adds what it can derive */
     uint64_t index;    /* of the first use of data; see node/machine/codec/incarnation.h */
     uint64_t since_ms; /* Unix time */
     struct list_node link;
@@ -45,6 +48,7 @@ struct project_statistics {
 struct statistics {
     struct session_host *host;
     struct hash_table by_key;
+    struct hash_table commands; /* of all projects */
     struct list_node eviction_order;
     size_t bytes;
 };
@@ -63,9 +67,14 @@ static inline struct project_statistics *statistics_find(const struct statistics
 /* `statistics` may be NULL. */
 void statistics_count_connection(struct statistics *statistics, uint64_t key);
 
-/* Returns the project with the command's counters in first place, or NULL if the command is not
- * counted. */
-struct project_statistics *statistics_prepare(struct statistics *statistics, uint64_t key,
+/* Project keys are random, so the sum identifies the project and the command with one lookup. */
+static inline uint64_t statistics_command_hash(uint64_t key, const struct verb *verb) {
+    return key + requests_verb_index(verb);
+}
+
+/* Creates a command's counters if necessary, and counts its error. Returns NULL if the command is
+ * not counted. */
+struct command_statistics *statistics_prepare(struct statistics *statistics, uint64_t key,
                                               const struct verb *verb, unsigned result,
                                               uint64_t index);
 
@@ -81,24 +90,20 @@ struct counted_command {
 
 __attribute__((always_inline)) static inline void statistics_count(struct statistics *statistics,
                                                                    struct counted_command done) {
-    struct project_statistics *project = statistics_find(statistics, done.key);
-    if (project == NULL || project->commands == NULL || project->commands->verb != done.verb ||
-        done.result != 0) {
-        project = statistics_prepare(statistics, done.key, done.verb, done.result, done.index);
-        if (project == NULL) {
+    uint64_t hash = statistics_command_hash(done.key, done.verb);
+    struct command_statistics *command =
+        HASH_FIND(struct command_statistics, &statistics->commands, node, hash);
+    if (__builtin_expect(command == NULL || done.result != 0, 0)) {
+        command = statistics_prepare(statistics, done.key, done.verb, done.result, done.index);
+        if (command == NULL) {
             return;
         }
-        if (done.result != 0) {
-            project->errors[done.result]++;
-            project->commands->failed++;
-        }
     }
-    struct command_statistics *command = project->commands;
     histogram_add_to(&command->duration, done.bucket, done.took_us);
     if (done.took_us > command->max_us) {
         command->max_us = done.took_us;
     }
-    project->totals[TOTAL_HITS] += done.lookups.hits;
-    project->totals[TOTAL_MISSES] += done.lookups.misses;
-    project->is_used = true;
+    command->hits += done.lookups.hits;
+    command->misses += done.lookups.misses;
+    command->is_used = true;
 }

@@ -39,6 +39,8 @@ static void put_totals(const struct session_host *host, uint64_t key,
         for (const struct command_statistics *at = project->commands; at != NULL; at = at->next) {
             totals[TOTAL_CALLS] += histogram_count(&at->duration);
             totals[TOTAL_FAILED] += at->failed;
+            totals[TOTAL_HITS] += at->hits;
+            totals[TOTAL_MISSES] += at->misses;
         }
         totals[TOTAL_BYTES_RECEIVED] += meter != NULL ? meter->counts[USAGE_BYTES_RECEIVED] : 0;
         totals[TOTAL_BYTES_SENT] += meter != NULL ? meter->counts[USAGE_BYTES_SENT] : 0;
