@@ -27,7 +27,7 @@ struct payload *payload_from_buffer(struct buffer *bytes) {
     payload->room = 0;
     payload->size = bytes->size;
     payload->has_own_block = true;
-    payload->data = bytes->data;
+    payload->data = mem_realloc(bytes->data, bytes->size); /* Only the size counts toward limits. */
     *bytes = (struct buffer){0};
     return payload;
 }
@@ -97,4 +97,17 @@ struct slice payload_slice(const struct payload *payload) {
 
 bool payload_is_same_memory(const struct payload *payload, struct slice bytes) {
     return payload != NULL && payload->data == bytes.data && payload->size == bytes.size;
+}
+
+struct buffer buffer_reuse(struct buffer *source, struct slice head, struct slice part) {
+    struct buffer result = *source;
+    size_t offset = (size_t)(part.data - source->data);
+    ASSERT(part.size > 0 && offset + part.size <= source->size);
+    *source = (struct buffer){0};
+    buffer_reserve(&result, head.size);
+    memmove(result.data + head.size, result.data + offset, part.size);
+    result.size = 0;
+    buffer_append_slice(&result, head);
+    result.size += part.size;
+    return result;
 }

@@ -39,3 +39,8 @@ bool payload_extend_front(struct payload *payload, size_t n);
 struct slice payload_slice(const struct payload *payload);
 /* Returns true if `bytes` has the payload's address and size. Returns false for a NULL payload. */
 bool payload_is_same_memory(const struct payload *payload, struct slice bytes);
+
+/* Returns `head` followed by `part`, which lies within `source`. The result reuses the memory of
+ * `source`, which becomes empty. A copy would be several times slower, because of its page faults.
+ */
+struct buffer buffer_reuse(struct buffer *source, struct slice head, struct slice part);

@@ -5,6 +5,7 @@
 
 #include "base/assert.h"
 #include "base/number.h"
+#include "base/payload.h"
 #include "protocol/resp.h"
 
 /* Bytes of an encoded result besides its data. */
@@ -189,11 +190,10 @@ void result_encode(struct buffer *out, const struct result *result) {
 }
 
 struct buffer result_encode_in_place(struct result *result) {
-    struct buffer bytes = result->data;
-    buffer_reserve(&bytes, RESULT_HEADER_SIZE);
-    memmove(bytes.data + RESULT_HEADER_SIZE, bytes.data, bytes.size);
-    put_header(bytes.data, result);
-    bytes.size += RESULT_HEADER_SIZE;
+    uint8_t header[RESULT_HEADER_SIZE];
+    put_header(header, result);
+    struct buffer bytes =
+        buffer_reuse(&result->data, slice_make(header, sizeof header), buffer_slice(&result->data));
     *result = (struct result){0};
     return bytes;
 }

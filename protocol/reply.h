@@ -107,7 +107,7 @@ void result_add_result(struct result *result, const struct result *element);
  * after the count. The view points into the results. */
 struct result_view result_next(struct reader *elements);
 void result_encode(struct buffer *out, const struct result *result);
-/* Returns the encoding in the result's own memory, and empties the result. */
+/* Returns the encoding in the memory of a result that has data, and empties the result. */
 struct buffer result_encode_in_place(struct result *result);
 /* Decodes all fields but the data, which stays in `bytes`. */
 enum error_code result_parse(struct slice bytes, struct result *result, struct slice *data,

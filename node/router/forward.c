@@ -98,10 +98,11 @@ static struct buffer encode_body(const struct forward_reply *reply, bool is_raw)
     if (reply->kind != FORWARD_REPLY_RESULT && reply->kind != FORWARD_REPLY_FAILED) {
         return body;
     }
-    if (reply->owner != NULL && is_raw) {
+    bool moves = reply->owner != NULL && reply->result.data.size > THRESHOLD(FORWARD_INLINE_MAX);
+    if (moves && is_raw) {
         body = reply->owner->data;
         *reply->owner = (struct result){0};
-    } else if (reply->owner != NULL) {
+    } else if (moves) {
         body = result_encode_in_place(reply->owner);
     } else if (is_raw) {
         buffer_append_slice(&body, buffer_slice(&reply->result.data));
@@ -118,9 +119,9 @@ enum peer_priority forward_reply_encode(const struct forward_reply *reply, uint1
                  !reply->result.is_replay &&
                  reply->result.data.size > THRESHOLD(FORWARD_INLINE_MAX);
     struct buffer encoded = encode_body(reply, large);
-    const struct slice body = buffer_slice(&encoded);
     struct payload *holder =
-        body.size > THRESHOLD(FORWARD_INLINE_MAX) ? payload_from_buffer(&encoded) : NULL;
+        encoded.size > THRESHOLD(FORWARD_INLINE_MAX) ? payload_from_buffer(&encoded) : NULL;
+    const struct slice body = holder != NULL ? payload_slice(holder) : buffer_slice(&encoded);
     buffer_put_u64(header, reply->term);
     buffer_put_u64(header, reply->stream);
     buffer_put_u64(header, reply->boot);

@@ -93,7 +93,8 @@ struct forward_reply {
     uint64_t index;         /* for RESULT and BULK; 0 if unknown */
     uint64_t age_ms;        /* for a read with FORWARD_EVENTUAL and a bound */
     struct result result;   /* owned; empty when REFUSED */
-    struct result *owner;   /* If set, `result` is a shallow copy of it, and encoding empties it. */
+    /* If this is set, `result` is a shallow copy of it, and encoding may take its data. */
+    struct result *owner;
 };
 
 /* Builds the peer message in `header` and `attachment`. The caller frees both, and the attachment

@@ -256,8 +256,8 @@ void lead_return_read(struct route *route, struct op *op);
 void lead_on_applied(struct route *route, const struct job *job, uint64_t index);
 /* Fails the reads that have timed out in the state machine. */
 void lead_expire_executing(struct route *route, uint64_t now_ms);
-/* Sends the result of a forwarded write to its gateway. */
-void lead_reply(struct route *route, const struct job_result *result);
+/* Sends the result of a forwarded write to its gateway. See forward_reply for `owner`. */
+void lead_reply(struct route *route, const struct job_result *result, struct result *owner);
 /* Replies to a forwarded command that had no effect. The reply is valid only for this attempt. */
 void lead_reply_without_effect(struct route *route, uint64_t node, const struct forward *forward,
                                const struct result *result);

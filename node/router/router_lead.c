@@ -39,12 +39,13 @@ static struct forward_reply reply_to(const struct forward *forward, enum forward
                                   .kind = kind};
 }
 
-void lead_reply(struct route *route, const struct job_result *result) {
+void lead_reply(struct route *route, const struct job_result *result, struct result *owner) {
     struct forward_reply reply = {.boot = result->request_id.boot,
                                   .sequence = result->request_id.sequence,
                                   .kind = FORWARD_REPLY_RESULT,
                                   .index = result->index,
-                                  .result = result->result};
+                                  .result = result->result,
+                                  .owner = owner};
     send_or_hold_reply(route, result->request_id.node, &reply, result->is_kept);
 }
 
@@ -367,7 +368,7 @@ static void forwarded_read_done(struct op *op, struct result *result) {
     read->reply.index = op->seen_index;
     read->reply.age_ms = op->age_ms;
     read->reply.result = *result;
-    read->reply.owner = result->data.size >= PAYLOAD_LARGE ? result : NULL;
+    read->reply.owner = result;
     send_reply(read->route, read->node, &read->reply);
     read->route->router->forwarded_reads--;
     buffer_free(&op->command);

@@ -1,4 +1,5 @@
 /* Encodes a batch for its sandbox, and turns the sandbox's results into replies and a log entry. */
+#include "base/threshold.h"
 #include "node/machine/codec/reserve.h"
 #include "node/scripts/scripts_internal.h"
 
@@ -69,6 +70,8 @@ bool batch_encode(struct lane *lane, struct buffer *frame) {
 
 /* ---- validation ---- */
 
+enum { LARGE_RESULT_BYTES = 256 << 10 };
+
 /* The sandbox is untrusted, so this returns false unless `bytes` are the effects of a script with
  * the run's own project and token. */
 static bool parse_effects(const struct lane *lane, struct run *run, struct slice bytes) {
@@ -90,7 +93,8 @@ static bool parse_effects(const struct lane *lane, struct run *run, struct slice
     return command.kind == COMMAND_SCRIPT_REPLAY && run->op == NULL;
 }
 
-static bool parse_results(struct lane *lane, struct reader *done, uint32_t count) {
+static bool parse_results(struct lane *lane, struct buffer *frame, struct reader *done,
+                          uint32_t count) {
     struct list_node *at = lane->batch.next;
     for (uint32_t i = 0; i < count; i++, at = at->next) {
         if (at == &lane->batch) {
@@ -101,6 +105,9 @@ static bool parse_results(struct lane *lane, struct reader *done, uint32_t count
         if (!parse_effects(lane, run, reader_bytes(done))) {
             return false;
         }
+        /* Copying a large result could block the event loop for longer than an election timeout. */
+        run->frame =
+            i + 1 == count && run->effects.size >= THRESHOLD(LARGE_RESULT_BYTES) ? frame : NULL;
     }
     for (uint32_t i = 0; i < lane->n_texts; i++) {
         lane->batch_sources[i].is_valid = reader_u8(done) != 0;
@@ -112,7 +119,11 @@ static bool parse_results(struct lane *lane, struct reader *done, uint32_t count
 
 static void answer(struct lane *lane, struct run *run) {
     struct result result = {.kind = RESULT_REPLY};
-    buffer_append_slice(&result.data, run->reply);
+    if (run->frame != NULL && run->reply.size > run->effects.size / 2) {
+        result.data = buffer_reuse(run->frame, (struct slice){0}, run->reply);
+    } else {
+        buffer_append_slice(&result.data, run->reply);
+    }
     run_answer(lane, run, &result);
 }
 
@@ -170,10 +181,18 @@ static void add_effects(struct lane *lane, const struct run *run, struct buffer 
     }
     if (run->once.size > 0) {
         buffer_append_slice(&once, run->once);
-        buffer_put_bytes(&once, run->effects);
+        buffer_put_u32(&once, (uint32_t)run->effects.size);
     }
-    command_batch_add(entry, run->script.request_id,
-                      once.size > 0 ? buffer_slice(&once) : run->effects);
+    size_t size_at = entry->size;
+    command_batch_add(entry, run->script.request_id, buffer_slice(&once));
+    if (run->frame != NULL) {
+        struct buffer head = *entry;
+        *entry = buffer_reuse(run->frame, buffer_slice(&head), run->effects);
+        buffer_free(&head);
+    } else {
+        buffer_append_slice(entry, run->effects);
+    }
+    bytes_put_u32(entry->data + size_at, (uint32_t)(entry->size - size_at - sizeof(uint32_t)));
     buffer_free(&once);
     lane->grows = lane->grows || run->grows;
 }
@@ -247,15 +266,14 @@ static void build_entry(struct lane *lane, uint32_t count) {
         rest = rest->next;
     }
     requeue_runs(lane, rest);
-    lane->effects = entry.size > 0 ? payload_copy(buffer_slice(&entry)) : NULL;
-    buffer_free(&entry);
+    lane->effects = entry.size > 0 ? payload_from_buffer(&entry) : NULL;
     result_free(&no_space);
 }
 
-bool batch_handle_results(struct lane *lane, struct slice bytes) {
+bool batch_handle_results(struct lane *lane, struct buffer *frame, struct slice bytes) {
     struct reader done = reader_make(bytes);
     uint32_t count = reader_u32(&done);
-    if (!parse_results(lane, &done, count)) {
+    if (!parse_results(lane, frame, &done, count)) {
         return false;
     }
     if (lane->is_read_only) {
@@ -289,6 +307,7 @@ static void add_empty_effects(struct lane *lane, struct run *run, struct buffer 
     result_encode(&summary, &result);
     command_encode(&effects, &replay, (struct slice[]){buffer_slice(&summary), SLICE_U64(0)}, 2);
     run->effects = buffer_slice(&effects);
+    run->frame = NULL;
     add_effects(lane, run, entry);
     buffer_free(&summary);
     buffer_free(&effects);
@@ -310,7 +329,6 @@ bool batch_skip_decided(struct lane *lane) {
     }
     lane->grows = false;
     lane->ahead_ms = 0;
-    lane->effects = payload_copy(buffer_slice(&entry));
-    buffer_free(&entry);
+    lane->effects = payload_from_buffer(&entry);
     return true;
 }

@@ -328,8 +328,8 @@ static bool answer_admission(struct lane *lane, struct reader *question) {
 }
 
 /* Returns whether the batch has ended. */
-static bool take_frame(struct lane *lane, struct slice frame) {
-    struct reader reader = reader_make(frame);
+static bool take_frame(struct lane *lane, struct buffer *frame) {
+    struct reader reader = reader_make(buffer_slice(frame));
     uint8_t kind = reader_u8(&reader);
     if (kind == SCRIPT_TIME && take_run_time(lane, &reader)) {
         return false;
@@ -348,7 +348,7 @@ static bool take_frame(struct lane *lane, struct slice frame) {
     if (kind == SCRIPT_KILLED) {
         sandboxes_kill(lane->scripts->options.sandboxes, lane, true); /* it is about to end */
         fail_killed_script(lane, &reader);
-    } else if (kind != SCRIPT_DONE || !batch_handle_results(lane, reader.rest)) {
+    } else if (kind != SCRIPT_DONE || !batch_handle_results(lane, frame, reader.rest)) {
         sandboxes_kill(lane->scripts->options.sandboxes, lane, true);
         on_died(lane,
                 "this script touched more keys than a log entry can hold; nothing was written");
@@ -367,7 +367,7 @@ void execution_take_event(struct scripts *scripts, struct sandbox_event *event) 
                                     event->cpu_us);
     }
     if (event->kind == SANDBOX_FRAME_RECEIVED) {
-        ended = take_frame(lane, buffer_slice(&event->frame));
+        ended = take_frame(lane, &event->frame);
     } else if (event->kind == SANDBOX_DIED) {
         char text[ERROR_MESSAGE_SIZE] =
             "this script was terminated: its process crashed or was killed; nothing was written";

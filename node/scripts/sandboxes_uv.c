@@ -7,6 +7,7 @@
 #include "base/limits.h"
 #include "base/list.h"
 #include "base/mem.h"
+#include "base/payload.h"
 #include "node/scripts/fork_server_uv.h"
 #include "node/scripts/messages.h"
 
@@ -53,10 +54,9 @@ struct sandboxes {
 /* ---- events ---- */
 
 static void push_event(struct sandboxes *all, enum sandbox_event_kind kind, void *work,
-                       struct slice frame) {
+                       struct buffer frame) {
     struct event *event = mem_zalloc(1, sizeof *event);
-    event->event = (struct sandbox_event){.kind = kind, .work = work};
-    buffer_append_slice(&event->event.frame, frame);
+    event->event = (struct sandbox_event){.kind = kind, .work = work, .frame = frame};
     list_push(&all->events, &event->link);
 }
 
@@ -97,7 +97,7 @@ static void stop(struct sandbox *sandbox) {
     struct sandboxes *all = sandbox->all;
     if (sandbox->work != NULL) {
         push_event(all, sandbox->is_ready ? SANDBOX_DIED : SANDBOX_START_FAILED, sandbox->work,
-                   (struct slice){0});
+                   (struct buffer){0});
     }
     fork_server_signal(&all->server, sandbox->slot, SIGKILL);
     all->is_taken[sandbox->slot] = false;
@@ -133,7 +133,7 @@ static void evict_busy(struct sandboxes *all) {
         victim = sandbox->bytes > all->max_bytes / LIMIT_SCRIPTS_RUNNING ? sandbox : victim;
     }
     push_event(all, victim->bytes > all->max_bytes ? SANDBOX_TOO_LARGE : SANDBOX_EVICTED,
-               victim->work, (struct slice){0});
+               victim->work, (struct buffer){0});
     victim->work = NULL;
     stop(victim);
 }
@@ -156,6 +156,21 @@ static void limit_memory(struct sandboxes *all) {
 
 enum { MEMORY_FRAME_SIZE = 1 + sizeof(uint64_t) };
 
+/* Returns the frame that ends at *end. A large one keeps its memory, and the input starts anew. */
+static struct buffer extract_frame(struct buffer *input, size_t *end, size_t size) {
+    const struct slice frame = slice_make(input->data + *end - size, size);
+    struct buffer copy = {0};
+    if (size <= KEPT_SIZE) {
+        buffer_append_slice(&copy, frame);
+        return copy;
+    }
+    buffer_append(&copy, input->data + *end, input->size - *end);
+    const struct buffer moved = buffer_reuse(input, (struct slice){0}, frame);
+    *input = copy;
+    *end = 0;
+    return moved;
+}
+
 static void take_frames(struct sandbox *sandbox) {
     struct buffer *input = &sandbox->input;
     size_t at = 0;
@@ -169,15 +184,15 @@ static void take_frames(struct sandbox *sandbox) {
             break;
         }
         const uint8_t *frame = input->data + at + sizeof(uint32_t);
+        at += sizeof(uint32_t) + size;
         if (size == 1 && frame[0] == SCRIPT_READY) {
             sandbox->is_ready = true;
         } else if (size == MEMORY_FRAME_SIZE && frame[0] == SCRIPT_MEMORY) {
             note_memory(sandbox, bytes_get_u64(frame + 1));
         } else if (sandbox->work != NULL) {
             push_event(sandbox->all, SANDBOX_FRAME_RECEIVED, sandbox->work,
-                       slice_make(frame, size));
+                       extract_frame(input, &at, size));
         }
-        at += sizeof(uint32_t) + size;
     }
     buffer_consume(input, at);
     if (input->size == 0 && input->capacity > KEPT_SIZE) {
@@ -290,7 +305,7 @@ void sandboxes_begin_batch(struct sandboxes *all, struct slice tenant, void *wor
                            struct buffer *frame) {
     struct sandbox *sandbox = find_or_start(all, tenant);
     if (sandbox == NULL) {
-        push_event(all, SANDBOX_START_FAILED, work, (struct slice){0});
+        push_event(all, SANDBOX_START_FAILED, work, (struct buffer){0});
         buffer_free(frame);
         return;
     }

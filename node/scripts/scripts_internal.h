@@ -53,6 +53,7 @@ struct run {
     bool was_batched;    /* has been part of a batch */
 
     /* The sandbox's result, valid only during batch_handle_results(). */
+    struct buffer *frame; /* set if the result is large, and may take the memory that it lies in */
     struct slice effects; /* a SCRIPT or SCRIPT_REPLAY command */
     struct slice reply;
     bool is_pure; /* the script accessed no key and published nothing */
@@ -278,7 +279,7 @@ void batch_delegate(struct lane *lane);
 /* Handles the sandbox's results. Replies to scripts that need no log entry, collects the other
  * effects in lane->effects, and requeues scripts that did not run. Returns false if the results are
  * invalid. */
-bool batch_handle_results(struct lane *lane, struct slice done);
+bool batch_handle_results(struct lane *lane, struct buffer *frame, struct slice done);
 
 /* commit.c */
 

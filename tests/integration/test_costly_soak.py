@@ -52,6 +52,21 @@ class CostlySoakTest(Placed):
         self.assertEqual(replies[-1], [20000] * 201)
 
     @big
+    def test_the_largest_replies_cause_no_election(self):
+        cluster = self.start_cluster(3, shards=1)
+        cluster.wait_newest_level()
+        elements = [os.urandom(10000)] * 6000
+        shops = [self.connect(node, "shop") for node in cluster.nodes]
+        for _ in range(60):
+            shops[0].call("RPUSH", "list", *elements[:100])
+        script = ("return redis.call('lrange', 'list', 0, -1)", 0)
+        term = cluster.leader_of().shards()[0]["term"]
+        for shop in shops:
+            for command in (("LRANGE", "list", 0, -1), ("EVAL_RO", *script), ("EVAL", *script)):
+                self.assertTrue(shop.call(*command) == elements)
+        self.assertEqual(cluster.leader_of().shards()[0]["term"], term)
+
+    @big
     def test_a_resting_pipeline_keeps_its_order_while_its_leader_is_drained(self):
         cluster = self.make_placed("abcd").start()
         cluster.wait_newest_level()

@@ -60,6 +60,7 @@ static const struct {
     {"HERE_BYTES", 128},
     {"LISTING_STEP_WORK", 4},
     {"YIELD_SLICE_US", 2},
+    {"LARGE_RESULT_BYTES", 16},
     {"LONG_READ_US", 2},
     {"RENDER_STEP_BYTES", 16},
     /* The log and its retention. */

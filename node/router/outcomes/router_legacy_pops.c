@@ -26,6 +26,6 @@ void legacy_resend_pops(struct router *router, uint64_t node) {
         return;
     }
     LIST_EACH(const struct recent_pop, pop, pops, link) {
-        lead_reply(router_route(router, pop->shard, false), &pop->result);
+        lead_reply(router_route(router, pop->shard, false), &pop->result, NULL);
     }
 }

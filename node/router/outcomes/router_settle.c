@@ -116,7 +116,7 @@ static void settle_results(struct route *route, struct job *job) {
         if (result->result.kind == RESULT_SCRIPT_CONFLICT) {
             lead_record_lost_script(route, result->request_id);
         } else if (result->request_id.node != router->options.self) {
-            lead_reply(route, result);
+            lead_reply(route, result, &result->result);
         } else if ((sequence & ROUTER_FENCE_BIT) != 0) {
             router_settle_fence(router_route_of_fence(router, route->number, sequence),
                                 router_fence_number(sequence));

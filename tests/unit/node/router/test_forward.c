@@ -286,9 +286,9 @@ static void check_moved_reply(enum result_kind kind, bool is_shared) {
     for (uint32_t i = 0; i < MIB / 2; i++) {
         buffer_put_u32(&result.data, i);
     }
-    const uint8_t *memory = result.data.data;
     send_reply(&sent, &(struct forward_reply){.result = result, .owner = &result});
     assert_null(result.data.data);
+    const uint8_t *memory = sent.attachment->data;
     struct payload *other = is_shared ? payload_ref(sent.attachment) : NULL;
     assert_true(forward_reply_decode(&sent.message, &decoded));
     assert_int_equal(decoded.result.data.data != memory, is_shared);
