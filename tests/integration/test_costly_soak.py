@@ -53,7 +53,7 @@ class CostlySoakTest(Placed):
 
     @big
     def test_the_largest_replies_cause_no_election(self):
-        cluster = self.start_cluster(3, shards=1)
+        cluster = self.start_cluster(3, shards=1, election_ms=250)
         cluster.wait_newest_level()
         elements = [os.urandom(10000)] * 6000
         shops = [self.connect(node, "shop") for node in cluster.nodes]
