@@ -33,15 +33,25 @@ unsigned slot_map_owner(const struct slot_map *map, unsigned slot) {
 
 static uint16_t *all_owners(const struct slot_map *map) {
     uint16_t *owners = mem_alloc(SLOT_COUNT * sizeof *owners);
+    /* No shard owns a slot at or above its end. A split's range often reaches far beyond that. */
+    uint16_t *ends = mem_zalloc(slot_map_shards(map), sizeof *ends);
     for (unsigned slot = 0; slot < SLOT_COUNT; slot++) {
         owners[slot] = (uint16_t)slot_shard(slot, map->n_bootstrap_shards);
+        ends[owners[slot]] = (uint16_t)(slot + 1);
     }
     for (unsigned child = map->n_bootstrap_shards; child < slot_map_shards(map); child++) {
         const struct split *split = slot_map_find_split(map, child);
-        for (unsigned slot = split->first; slot <= split->last; slot++) {
+        unsigned parent_end = ends[split->parent];
+        unsigned end = split->last < parent_end ? split->last + 1U : parent_end;
+        for (unsigned slot = split->first; slot < end; slot++) {
             owners[slot] = owners[slot] == split->parent ? (uint16_t)child : owners[slot];
         }
+        ends[child] = (uint16_t)end;
+        if (end == parent_end && split->first < end) {
+            ends[split->parent] = (uint16_t)split->first;
+        }
     }
+    mem_free(ends);
     return owners;
 }
 

@@ -35,7 +35,8 @@ struct audit_log {
     uint64_t since_ms;         /* event loop only */
     uint64_t sources_since_ms; /* event loop only */
     atomic_uint refusals[BUDGETS];
-    pthread_mutex_t mutex; /* protects `sources` */
+    pthread_mutex_t mutex; /* protects the fields below */
+    bool has_sources;      /* The table is large, so its pages stay untouched until it is used. */
     struct source_budget sources[SOURCE_SETS][SOURCES_PER_SET];
 };
 
@@ -100,7 +101,7 @@ static void renew_source(struct source_budget *budget) {
 
 static void renew_sources(struct audit_log *log) {
     pthread_mutex_lock(&log->mutex);
-    for (unsigned i = 0; i < SOURCE_SETS * SOURCES_PER_SET; i++) {
+    for (unsigned i = 0; log->has_sources && i < SOURCE_SETS * SOURCES_PER_SET; i++) {
         renew_source(&log->sources[i / SOURCES_PER_SET][i % SOURCES_PER_SET]);
     }
     pthread_mutex_unlock(&log->mutex);
@@ -110,6 +111,7 @@ static void renew_sources(struct audit_log *log) {
 static struct source_budget *budget_of(struct audit_log *log, const struct source *source) {
     struct source_budget *set = log->sources[crc32c(0, source, sizeof *source) % SOURCE_SETS];
     struct source_budget *quietest = set;
+    log->has_sources = true;
     for (unsigned i = 0; i < SOURCES_PER_SET; i++) {
         if (memcmp(&set[i].source, source, sizeof *source) == 0) {
             return &set[i];

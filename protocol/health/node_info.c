@@ -20,8 +20,10 @@ static void copy_text(char *to, struct slice text) {
     to[size] = '\0';
 }
 
+/* Each line is compared with dozens of words, most of which differ in their first letter. */
 static bool equals_word(struct slice text, const char *word) {
-    return slice_equal(text, slice_of(word));
+    return (text.size == 0 || text.data[0] == (uint8_t)word[0]) &&
+           slice_equal(text, slice_of(word));
 }
 
 static void parse_shard(struct shard_info *shard, struct slice fields) {
@@ -275,7 +277,8 @@ static void keep_metric(struct node_info *node, struct slice name, struct slice 
     }
     copy_text(metric.name, name);
     unsigned i = 0;
-    while (i < node->n_metrics && strcmp(node->metrics[i].name, metric.name) != 0) {
+    while (i < node->n_metrics && (node->metrics[i].name[0] != metric.name[0] ||
+                                   strcmp(node->metrics[i].name, metric.name) != 0)) {
         i++;
     }
     if (i < INFO_METRICS) {
