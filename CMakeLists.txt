@@ -124,6 +124,11 @@ add_library(ikv_version OBJECT ${PROJECT_BINARY_DIR}/version.c)
 target_link_libraries(ikv_version PRIVATE ikv_flags)
 
 add_subdirectory(base)
+# Static sanitizer runtimes, which are clang's default, start and run faster. The shared client library
+# and its programs need the shared runtimes, and do not link `base`.
+if(IKV_SANITIZE MATCHES "address" AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
+  target_link_options(base INTERFACE -static-libasan -static-libubsan)
+endif()
 add_subdirectory(os)
 add_subdirectory(protocol)
 add_subdirectory(backup)

@@ -20,6 +20,11 @@ endforeach()
 
 file(GLOB SIM_SOURCES CONFIGURE_DEPENDS *.c scenarios/*.c)
 add_library(sim_objects OBJECT ${SIM_SOURCES})
+# Scenarios spend their time in the server, so optimizing them takes longer than it saves.
+if(CMAKE_BUILD_TYPE STREQUAL "Release")
+  file(GLOB SCENARIO_SOURCES scenarios/*.c)
+  set_source_files_properties(${SCENARIO_SOURCES} PROPERTIES COMPILE_OPTIONS -Og)
+endif()
 # The fortified longjmp() refuses to change stacks.
 set_source_files_properties(kernel.c PROPERTIES COMPILE_OPTIONS "-U_FORTIFY_SOURCE")
 target_link_libraries(sim_objects PUBLIC ikv_flags PkgConfig::RAFT PkgConfig::SQLITE)

@@ -1,6 +1,7 @@
 #include "tests/sim/disk.h"
 
 #include <errno.h>
+#include <malloc.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -290,12 +291,15 @@ void disk_wait_while_held(const struct disk *disk) {
     }
 }
 
+/* The allocation doubles, but `capacity` counts only the initialized bytes. The remaining pages are
+ * neither touched nor cloned. */
 static void grow(uint8_t **data, uint64_t *capacity, uint64_t size) {
     if (size > *capacity) {
-        uint64_t larger = size > 2 * *capacity ? size : 2 * *capacity;
-        *data = sim_realloc(*data, larger);
-        memset(*data + *capacity, 0, larger - *capacity);
-        *capacity = larger;
+        if (size > malloc_usable_size(*data)) {
+            *data = sim_realloc(*data, 2 * size);
+        }
+        memset(*data + *capacity, 0, size - *capacity);
+        *capacity = size;
     }
 }
 

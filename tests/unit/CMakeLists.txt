@@ -3,6 +3,10 @@
 file(GLOB_RECURSE UNIT_SOURCES CONFIGURE_DEPENDS *.c)
 add_library(unit_test STATIC test.c)
 target_link_libraries(unit_test PUBLIC protocol PkgConfig::CMOCKA)
+# Most of these programs link the whole server, which lld does several times faster.
+include(CheckLinkerFlag)
+check_linker_flag(C -fuse-ld=lld IKV_HAS_LLD)
+target_link_options(unit_test INTERFACE $<$<BOOL:${IKV_HAS_LLD}>:-fuse-ld=lld>)
 
 # These longer tests start no thread and do not depend on real time. ThreadSanitizer skips them, and
 # scripts/test runs them at low priority, which is why their timeout is longer.
@@ -46,7 +50,7 @@ foreach(source ${UNIT_TESTS} base process protocol)
   set_tests_properties(unit/${name} PROPERTIES TIMEOUT 600)
   if(name IN_LIST ONE_THREAD)
     set_tests_properties(unit/${name} PROPERTIES LABELS one-thread TIMEOUT 1800)
-  elseif(CMAKE_BUILD_TYPE STREQUAL "Release" AND source IN_LIST UNIT_TESTS)
+  elseif((CMAKE_BUILD_TYPE STREQUAL "Release" OR IKV_SANITIZE) AND source IN_LIST UNIT_TESTS)
     # Optimizing a short test takes longer than running it. The libraries that it tests stay optimized.
     set_source_files_properties(${source} PROPERTIES COMPILE_OPTIONS -Og)
   endif()
@@ -61,7 +65,7 @@ endforeach()
 target_link_options(test_client_requests PRIVATE LINKER:--wrap=clock_gettime)
 target_link_options(test_client_routes PRIVATE LINKER:--wrap=clock_gettime)
 # These begin first, also where ctest remembers no earlier run, so that none runs alone at the end.
-set_tests_properties(unit/client_requests unit/machine_model unit/rows PROPERTIES COST 100)
+set_tests_properties(unit/client_requests unit/machine_model unit/page_sweeps unit/rows PROPERTIES COST 100)
 # For scripts/test --full.
 set_tests_properties(unit/machine_replace PROPERTIES LABELS long TIMEOUT 1800)
 
