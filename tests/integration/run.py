@@ -10,6 +10,7 @@ one by one. The first lines of each file tell what it covers.
 """
 
 import argparse
+import gc
 import os
 import shutil
 import signal
@@ -163,6 +164,8 @@ def main():
         print("--jobs takes a number from 1")
         return 1
 
+    # Otherwise each test's process would copy all inherited objects when it collects garbage.
+    gc.freeze()
     runner = Runner(len(tests), limit_s)
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: runner.interrupt())

@@ -409,7 +409,9 @@ class ArchiveTest(Archives):
         time.sleep(0.3)
         archiver.process.send_signal(signal.SIGCONT)
         archiver.wait_says("cannot write")
-        time.sleep(0.6)  # the page is half a second old
+        failed = time.time()
+        age = "invokekv_snapshot_age_seconds"
+        wait_for(lambda: time.time() - metric(cluster[1], age) > failed, "newer metrics")
         self.assertLess(archived_until(cluster[1]), moment)
         target = self.make_cluster(1, shards=1, name=cluster.name)
         words = ("restore", place, "--config", target[1].config_path, "--until", text_of(moment))

@@ -2,6 +2,7 @@
 
 import os
 import random
+import socket
 import time
 
 from harness.case import ClusterTest, asan, quick
@@ -143,7 +144,8 @@ class BadInputTest(ClusterTest):
                 self.assertEqual(client.read(), "OK")
         with self.node.client() as client:
             client.send_raw(encode("DEL", "slow")[:-1])
-        time.sleep(0.2)
+            client.socket.shutdown(socket.SHUT_WR)
+            self.assertEqual(client.read_rest(), b"")
         self.assertEqual(self.node.call("EXISTS", "slow"), 1, "a command that never ended took effect")
 
     def test_byte_by_byte(self):

@@ -63,10 +63,10 @@ class ChaosWorkloadsTest(ClusterTest):
         cluster = self.start_cluster()
         rate = "200" if Options.sanitizer() else "800"
         process = self.start_workload(cluster, "--seconds", "8", "--rate", rate, "--seed", "7")
-        time.sleep(3)
+        time.sleep(3)  # This chooses the moment of the crash in a run of 8 s.
         leader = max(cluster.nodes, key=lambda node: len(node.led_shards()))
         leader.kill()
-        time.sleep(1)
+        cluster.wait_ready()
         leader.start()
         output = self.finish(process)
         self.assertRegex(output, r"t=\d+ register ok=[1-9]\d* fail=\d+ unknown=\d+")

@@ -1,5 +1,6 @@
 """Export and import by the command line: nothing gets lost, and a bad file changes nothing."""
 
+import glob
 import json
 import os
 import re
@@ -7,7 +8,6 @@ import signal
 import socket
 import subprocess
 import threading
-import time
 
 from harness.case import asan, quick
 from harness.cli import INTERRUPTED, LOCAL, NO, OK, REFUSED, UNREACHABLE, USAGE, CliTest
@@ -216,9 +216,12 @@ class FilesTest(CliTest):
             for i in range(60000):
                 file.write(json.dumps({"key": f"key-{i:06d}", "value": "x" * 200}) + "\n")
         out = self.path("out.jsonl")
-        for arguments in (("import", path), ("export", out)):
+        for arguments, has_begun in (
+            (("import", path), lambda: cluster[1].call("DBSIZE")),
+            (("export", out), lambda: any(map(os.path.getsize, glob.glob(f"{out}*")))),
+        ):
             process = self.spawn(*arguments)
-            time.sleep(0.15)
+            wait_for(has_begun, f"the {arguments[0]} to begin", 60, pause_s=0.01)
             victim = cluster.leader_of()
             victim.kill()
             _, err = process.communicate(timeout=120 * Options.slowdown())

@@ -13,6 +13,8 @@ from harness.cluster import ROOT, Options
 from harness.server import REPORTS
 from harness.wait import wait_for
 
+ENTRIES_BETWEEN_FAULTS = 1000
+
 
 def build_directory():
     return os.path.dirname(os.path.dirname(Options.binary))
@@ -133,11 +135,16 @@ class ClientLibraryTest(ClusterTest):
         kills = 2
         cluster = self.start_cluster()
         moving = Running(self, program("atomic"), seeds(cluster), 4, 4 * kills)
+
+        def moves():
+            return int(cluster[1].call("GET", "moves", project="atomic") or 0)
+
         for _ in range(kills):
-            time.sleep(1)
+            goal = moves() + 50
+            wait_for(lambda: not moving.is_running() or moves() >= goal, "more moves", 60)
             leader = cluster.leader_of("atomic")
             leader.kill()
-            time.sleep(1)
+            cluster.wait_ready()
             leader.start()
             cluster.wait_ready()
         output = moving.wait()
@@ -173,7 +180,7 @@ class ClientLibraryTest(ClusterTest):
         wait_for(writes, "the first write, which follows the watch's beginning")
         for _ in range(rounds):
             for node in cluster.nodes:
-                time.sleep(0.5)
+                cluster.wait_commits(50)
                 node.kill()
                 node.start()
                 cluster.wait_ready()
@@ -219,13 +226,15 @@ class ClientLibraryTest(ClusterTest):
         wait_for(lambda: self._ask(asking, "old")[:2] == done, "a leader")
         asking.wait()
 
-    def _load_with(self, disturb, seconds, projects=24):
+    def _load_with(self, disturb, projects=24):
         """Runs the counters while disturb(cluster, load) does its work; they must end exact."""
         cluster = self.start_cluster()
         load = Running(
-            self, program("load"), seeds(cluster), "load", projects, 4, seconds, timeout_s=200
+            self, program("load"), seeds(cluster), "load", projects, 4, 0, timeout_s=200
         )
         disturb(cluster, load)
+        cluster.wait_commits(ENTRIES_BETWEEN_FAULTS)
+        load.process.terminate()
         self.check_load(load.wait())
 
     @long
@@ -235,38 +244,38 @@ class ClientLibraryTest(ClusterTest):
 
         def kill(cluster, load):
             for _ in range(kills):
-                time.sleep(1)
+                cluster.wait_commits(ENTRIES_BETWEEN_FAULTS)
                 victim = max(cluster.nodes, key=lambda node: len(node.led_shards()))
                 victim.kill()
-                time.sleep(1)
+                cluster.wait_ready()
                 victim.start()
                 cluster.wait_ready()
 
-        self._load_with(kill, seconds=kills * 4)
+        self._load_with(kill)
 
     @long
     def test_counters_are_exact_when_leaders_are_paused(self):
         def pause(cluster, load):
             for _ in range(3):
-                time.sleep(1)
+                cluster.wait_commits(ENTRIES_BETWEEN_FAULTS)
                 victim = max(cluster.nodes, key=lambda node: len(node.led_shards()))
                 victim.pause()
-                time.sleep(4)
+                time.sleep(4)  # The length of the pause is the fault.
                 victim.resume()
                 cluster.wait_ready()
 
-        self._load_with(pause, seconds=18)
+        self._load_with(pause)
 
     @long
     def test_counters_are_exact_through_a_rolling_restart(self):
         def restart(cluster, load):
             for node in cluster.nodes:
-                time.sleep(1)
+                cluster.wait_commits(ENTRIES_BETWEEN_FAULTS)
                 node.stop()
                 node.start()
                 cluster.wait_ready()
 
-        self._load_with(restart, seconds=15)
+        self._load_with(restart)
 
 
 class ClientPackageTest(ClusterTest):

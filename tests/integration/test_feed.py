@@ -247,7 +247,7 @@ class FeedTest(ClusterTest):
             cluster.leader_of()
             for watcher in watchers[:2]:
                 watcher.hop.set()
-            time.sleep(0.2)
+            wait_for(lambda: not any(w.hop.is_set() for w in watchers[:2]), "the watchers to move")
             victim.start()
             cluster.wait_ready()
             # A restarted node knows nothing of what was before: everybody has to catch up first.

@@ -27,6 +27,8 @@ PLAIN = {
     "auth-fetch", "fetch-suite", "bundlers", "contract", "examples", "sandbox", "timers", "trace", "kv-local",
     "tls-fetch",
 }
+# If this names a file, every Node.js process parses all root certificates as it starts. Only npm needs them.
+OFFLINE = {"NODE_EXTRA_CA_CERTS": ""}
 HEADERS = os.path.join(DIRECTORY, "node_modules/node-api-headers/include")
 CLIENTS = Package(os.path.join(ROOT, "tests/clients"), node_minimum=18)
 BUN = os.path.join(CLIENTS.directory, "node_modules/@oven/bun-linux-x64/bin/bun")
@@ -36,7 +38,7 @@ def build(*options):
     """The addon, built once in a run, with N-API's headers from npm: every Node.js has the same."""
 
     def run():
-        environment = {"NODE_INCLUDE_DIR": HEADERS}
+        environment = {"NODE_INCLUDE_DIR": HEADERS, "CFLAGS": f"-g1 {os.environ.get('CFLAGS', '')}"}
         if "CC" not in os.environ and os.path.exists(CACHING_COMPILER):
             environment.update(CC=CACHING_COMPILER, CCACHE_BASEDIR=ROOT, CCACHE_NOHASHDIR="1")
         result = PACKAGE.run_tool("node", "scripts/build.js", *options, timeout_s=300, environment=environment)
@@ -71,7 +73,7 @@ class NodePackage(ClusterTest):
         self.assertTrue(names)
         result = PACKAGE.run_tool(
             "node", "--test", "--test-reporter=tap", *names, timeout_s=200,
-            environment={"IKV_ADDON": os.path.join(folder, "addon.cjs")},
+            environment={"IKV_ADDON": os.path.join(folder, "addon.cjs"), **OFFLINE},
         )
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
         self.assertRegex(result.stdout, r"(?m)^# pass [1-9]")
@@ -110,7 +112,10 @@ class NodePackage(ClusterTest):
         os.symlink(DIRECTORY, os.path.join(modules, "invoke-kv"))
         for name in ("@types", "undici-types", "keyv", "typescript"):
             os.symlink(os.path.join(DIRECTORY, "node_modules", name), os.path.join(modules, name))
-        tsc = [os.path.join(DIRECTORY, "node_modules/.bin/tsc"), "--noEmit", "--strict", "--preserveSymlinks"]
+        # These runs are too short to repay V8's optimizing compiler.
+        node = ["node", "--no-opt", "--min-semi-space-size=64"]
+        tsc = [*node, os.path.join(DIRECTORY, "node_modules/.bin/tsc"), "--noEmit", "--strict", "--preserveSymlinks"]
+        tsc.append("--skipDefaultLibCheck")  # This skips only the compiler's own declarations.
         for options in (
             "--module nodenext --target es2022 --lib es2022,esnext.disposable --types node "
             "module.mts function.cts earlier.mts doubtful.mts",
@@ -124,7 +129,7 @@ class NodePackage(ClusterTest):
         doubtful = os.path.join(folder, "doubtful.mts")
         with open(doubtful, encoding="utf-8") as file:
             marked = [number for number, line in enumerate(file, 1) if line.endswith("// deprecated\n")]
-        shown = PACKAGE.run_tool("node", os.path.join(folder, "editor.cjs"), doubtful, timeout_s=240)
+        shown = PACKAGE.run_tool(*node, os.path.join(folder, "editor.cjs"), doubtful, timeout_s=240)
         self.assertEqual([int(line) for line in shown.stdout.split()], marked, shown.stderr)
 
     @quick
@@ -186,7 +191,7 @@ class NodeClient(NodeTest):
             environment["IKV_CHECK_SPEED"] = "1"
         if sanitize:
             environment.update(sanitizer_environment())
-        self.run_file(name, *command, prepare=prepare, environment=environment)
+        self.run_file(name, *command, prepare=prepare, environment={**OFFLINE, **environment})
 
     @big
     def test_large_values_over_fetch(self):

@@ -1,6 +1,5 @@
 """Writes through any node reach all nodes; reads are never stale."""
 
-import time
 from concurrent.futures import ThreadPoolExecutor
 
 from harness.case import ClusterTest, asan, big, quick, sanitizer
@@ -72,7 +71,7 @@ class ReplicationTest(ClusterTest):
         survivor = cluster[3]
         cluster[1].kill()
         cluster[2].kill()
-        time.sleep(1)
+        wait_for(lambda: survivor.shards()[0]["leader"] == 0, "the survivor to miss its leader")
         with survivor.client() as client:
             for command in (("SET", "k", "w"), ("GET", "k")):
                 reply = client.pipeline([command])[0]

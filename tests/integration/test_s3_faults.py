@@ -3,7 +3,6 @@ lists, keep versions."""
 
 import os
 import re
-import time
 from unittest import mock
 
 from harness.case import big, long, quick
@@ -149,7 +148,7 @@ class ArchivesTest(Archives):
         self.wait_archived(cluster)
         store.key = "new"
         cluster[1].call("SET", "after", "1")
-        time.sleep(1)
+        wait_for(lambda: store.refused_keys, "a request with the old key")
         write_keys()
         self.wait_archived(cluster)
         with open(archiver.log, encoding="utf-8") as log:

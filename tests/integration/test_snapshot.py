@@ -6,7 +6,6 @@ import os
 import re
 import sqlite3
 import threading
-import time
 
 from harness.case import ClusterTest, big, quick, sanitizer
 from harness.cluster import Options, Stopwatch, run_server
@@ -103,7 +102,12 @@ class SnapshotTest(ClusterTest):
         with cluster.running()[0].client("large") as client:
             client.call("FLUSHDB")
         cluster.running()[0].call("SET", "new", "1")
-        time.sleep(2)  # old rows go in the background
+
+        def row_bytes(node):
+            paths = glob.glob(f"{node.data}/*-rows-*") + glob.glob(f"{node.data}/*-values-*")
+            return sum(map(os.path.getsize, paths))
+
+        wait_for(lambda: max(map(row_bytes, cluster.running())) < 1 << 20, "the old rows to go")
         follower.start()
         cluster.wait_ready()
         cluster.wait_caught_up()

@@ -28,8 +28,8 @@ def expand(command, number=1):
     words = []
     for count, group, word in PART.findall(command):
         part = [RUN.sub(lambda run: run[2] * int(run[1]), each) for each in (group + word).split()]
-        for n in range(1, int(count) + 1) if count else [number]:
-            words += [each.replace("#", str(n)) for each in part]
+        numbers = map(str, range(1, int(count) + 1) if count else [number])
+        words += [each.replace("#", n) for n in numbers for each in part]
     return words
 
 

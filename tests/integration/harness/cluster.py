@@ -290,10 +290,11 @@ class Cluster:
             seen = count_reloads(node)
 
             def reads_again(node=node, seen=seen):
+                if count_reloads(node) > seen:
+                    return True
                 # A node that is still starting ignores the signal.
                 node.process.send_signal(signal.SIGHUP)
-                time.sleep(0.05)
-                return count_reloads(node) > seen
+                return False
 
             wait_for(reads_again, f"{node} to read its file again")
 
@@ -418,6 +419,16 @@ class Cluster:
             return None
 
         return wait_for(find, f"a leader of shard {shard}", timeout_s * Options.slowdown())
+
+    def wait_commits(self, n: int) -> None:
+        """Waits until a load has committed n more entries in all shards together."""
+        node = self.running()[0]
+
+        def committed() -> int:
+            return sum(shard["commit"] for shard in node.shards().values())
+
+        goal = committed() + n
+        wait_for(lambda: committed() >= goal, f"{n} more entries", 60 * Options.slowdown())
 
     def wait_newest_level(self):
         """Waits until an upgrade is finalized."""

@@ -29,6 +29,7 @@ class OddStore:
         self.files: dict[str, bytes] = {}
         self.uploads: dict[str, dict[int, bytes]] = {}
         self.key = "key"  # the access key that is good now
+        self.refused_keys = 0
         # Pattern of a request, status, code: once each. Status 0: the connection ends, after as
         # many seconds as the code says.
         self.failures: list[tuple[str, int, str]] = []
@@ -86,6 +87,7 @@ class OddStore:
                             time.sleep(float(failure[2]))
                         return
                 if f"Credential={store.key}/" not in self.headers["Authorization"]:
+                    store.refused_keys += 1
                     self.answer(400, refusal("ExpiredToken"))
                     return
                 digest = base64.b64encode(hashlib.md5(body).digest()).decode()

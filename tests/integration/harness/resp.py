@@ -1,5 +1,6 @@
 """A small RESP2/RESP3 client over a plain socket, with a deadline on everything it does."""
 
+import binascii
 import socket
 
 
@@ -184,12 +185,7 @@ def shards_of(client):
 
 def slot_of(project):
     """CRC16 (XMODEM) of the name modulo 16384: the slot that a project lives in."""
-    crc = 0
-    for byte in project.encode():
-        crc ^= byte << 8
-        for _ in range(8):
-            crc = ((crc << 1) ^ 0x1021 if crc & 0x8000 else crc << 1) & 0xFFFF
-    return crc % 16384
+    return binascii.crc_hqx(project.encode(), 0) % 16384
 
 
 def shard_of(project, n_shards):
