@@ -41,6 +41,11 @@ jobs_count() {
     nproc 2>/dev/null || echo 2
 }
 
+# Trades memory for speed in programs that allocate heavily. Never use it for a real node, whose memory tests measure.
+use_fast_malloc() {
+    export GLIBC_TUNABLES=glibc.malloc.hugetlb=1:glibc.malloc.top_pad=16777216:glibc.malloc.tcache_count=1000
+}
+
 # Objects that were compiled before, in any clone, are taken from ccache where it is installed.
 use_ccache() {
     if command -v ccache >/dev/null; then

@@ -22,9 +22,10 @@ ctest_in() {
     return $status
 }
 
+# Debian's Python is built with profile-guided optimization, which one from pyenv or similar tools usually lacks.
 integration() {
     # shellcheck disable=SC2086
-    ${WRAP:-} python3 tests/integration/run.py --counts "$COUNTS" "$@"
+    ${WRAP:-} /usr/bin/python3 tests/integration/run.py --counts "$COUNTS" "$@"
 }
 
 # chaos MINUTES SEED: injects mixed faults into real processes. Without the privileges for network

@@ -48,10 +48,14 @@ self_test_python() {
 
 check_types_of_python() {
     local file status=0 folder sources tests
-    for folder in $(for file in "$@"; do import_root "$file"; done | sort -u); do
+    local -A roots
+    for file in "$@"; do
+        roots[$file]=$(import_root "$file")
+    done
+    for folder in $(printf '%s\n' "${roots[@]}" | sort -u); do
         sources=() tests=()
         for file in "$@"; do
-            [ "$(import_root "$file")" = "$folder" ] || continue
+            [ "${roots[$file]}" = "$folder" ] || continue
             if is_test "$file"; then tests+=("$file"); else sources+=("$file"); fi
         done
         [ ${#sources[@]} -eq 0 ] || run_mypy --disallow-untyped-defs "${sources[@]}" || status=1
@@ -81,11 +85,16 @@ install_lint() {
     cp "$LINT/package-lock.json" "$LINT/node_modules/.installed"
 }
 
+# node_tool NAME ARGUMENT...: these runs allocate heavily, and are too short to repay V8's optimizing compiler.
+node_tool() {
+    node --no-opt --min-semi-space-size=64 "$LINT/node_modules/.bin/$1" "${@:2}"
+}
+
 # tsc also judges what a file imports; only what it says of the files themselves counts, and not that a
 # package is missing: a test installs what it needs when it runs.
 run_tsc() {
     local file findings
-    findings=$("$LINT/node_modules/.bin/tsc" --noEmit --allowJs --checkJs --strict --skipLibCheck \
+    findings=$(node_tool tsc --noEmit --allowJs --checkJs --strict --skipLibCheck \
         --target es2022 --module nodenext --pretty false --types node --typeRoots "$LINT/node_modules/@types" "$@") &&
         return 0
     # Without a file: it could not do its work.
@@ -103,8 +112,8 @@ check_console() {
         install_lint
         [ "$ROOT/console/node_modules/.package-lock.json" -nt "$ROOT/console/package-lock.json" ] ||
             (cd "$ROOT/console" && npm ci --silent --no-audit --no-fund) || fail "npm could not install the console's packages"
-        "$LINT/node_modules/.bin/eslint" --config "$LINT/eslint.config.mjs" "${files[@]}" || status=1
-        "$LINT/node_modules/.bin/tsc" --project "$ROOT/console" --pretty false || status=1
+        node_tool eslint --config "$LINT/eslint.config.mjs" "${files[@]}" || status=1
+        node_tool tsc --project "$ROOT/console" --pretty false || status=1
     fi
     say "eslint, tsc: ${#files[@]} files of the console"
     return $status
@@ -118,7 +127,7 @@ check_javascript() {
     done
     if [ ${#FILES[@]} -gt 0 ]; then
         install_lint
-        "$LINT/node_modules/.bin/eslint" --config "$LINT/eslint.config.mjs" "${FILES[@]}" || status=1
+        node_tool eslint --config "$LINT/eslint.config.mjs" "${FILES[@]}" || status=1
         [ ${#sources[@]} -eq 0 ] || run_tsc "${sources[@]}" || status=1
         [ ${#tests[@]} -eq 0 ] || run_tsc --noImplicitAny false "${tests[@]}" || status=1
     fi
@@ -132,7 +141,7 @@ self_test_javascript() {
     printf 'var count = "1";\nmodule.exports = count * missing;\n' >"$1/planted.js"
     (
         cd "$1" && FILES=(planted.js)
-        ("$LINT/node_modules/.bin/eslint" --config "$LINT/eslint.config.mjs" planted.js || true) |
+        (node_tool eslint --config "$LINT/eslint.config.mjs" planted.js || true) |
             grep no-var >/dev/null &&
             run_tsc planted.js | grep TS2304
     )
