@@ -189,8 +189,10 @@ struct small_hash {
 
 /* The row is missing if the command has to be aborted. */
 static struct script_row look_up(struct mirror *mirror, struct row_name name) {
-    return mirror->port.before_lookup(mirror->port.data, name) ? mirror_get(mirror, name)
-                                                               : (struct script_row){0};
+    if (!mirror->port.before_lookup(mirror->port.data, name)) {
+        return (struct script_row){0};
+    }
+    return mirror_get(mirror, name);
 }
 
 static struct slice get_page(void *data, uint64_t number) {

@@ -19,7 +19,8 @@ static struct page_ref find_child(struct slice page, struct slice key) {
         }
         found = next;
     }
-    return entries.failed ? (struct page_ref){0} : found;
+    found.number = entries.failed ? 0 : found.number;
+    return found;
 }
 
 static enum small_tree_lookup find_value(struct slice page, struct slice key, struct slice *value) {
