@@ -85,9 +85,9 @@ install_lint() {
     cp "$LINT/package-lock.json" "$LINT/node_modules/.installed"
 }
 
-# node_tool NAME ARGUMENT...: these runs allocate heavily, and are too short to repay V8's optimizing compiler.
+# node_tool NAME ARGUMENT...: these tools allocate heavily, so a large young generation saves garbage collections.
 node_tool() {
-    node --no-opt --min-semi-space-size=64 "$LINT/node_modules/.bin/$1" "${@:2}"
+    node --min-semi-space-size=64 --max-semi-space-size=64 "$LINT/node_modules/.bin/$1" "${@:2}"
 }
 
 # tsc also judges what a file imports; only what it says of the files themselves counts, and not that a
