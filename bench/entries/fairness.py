@@ -92,7 +92,8 @@ def measure_row(title: str, ports: list[int], clients: int, test: str, rounds: i
     results = [
         [p99_ms(port, clients, test, programs) for port, programs in scenes] for _ in range(rounds)
     ]
-    idle, busy, flooded, *baseline = map(statistics.median, zip(*results))
+    medians = [statistics.median(each[n] for each in results) for n in range(len(scenes))]
+    idle, busy, flooded, *baseline = medians
     say(
         f"{title}, {clients:2} connections, {test.upper()} p99: "
         f"idle {idle:.2f} ms, busy {busy:.2f} ms, "
@@ -104,7 +105,7 @@ def measure_row(title: str, ports: list[int], clients: int, test: str, rounds: i
             f"    {statistics.median(ratios):.2f} times the baseline's {baseline[0]:.2f} ms "
             f"(rounds: {min(ratios):.2f} to {max(ratios):.2f})"
         )
-    return float(flooded / busy)
+    return flooded / busy
 
 
 def compare(nodes: int, directory: str, options: argparse.Namespace) -> float:
@@ -116,11 +117,12 @@ def compare(nodes: int, directory: str, options: argparse.Namespace) -> float:
             ports.append(cluster.leader_of(QUIET).port)
             with beside([flood_command(ports[-1])]):
                 time.sleep(WARM_UP_S)
-        return max(
+        worst = max(
             measure_row(f"{nodes} nodes", ports, clients, test, options.rounds)
             for clients in options.clients
             for test in options.commands
         )
+    return worst
 
 
 def measure_flood(directory: str, options: argparse.Namespace) -> bool:
