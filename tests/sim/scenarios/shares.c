@@ -254,3 +254,23 @@ SCENARIO(a_costly_project_stops_resting_after_its_neighbor_has_left) {
     }
     EXPECT(conn_unread_replies(costly) == READS);
 }
+
+/* The script's source is read like a key, so it waits behind the project's other reads. */
+SCENARIO(a_script_of_a_costly_project_waits_for_its_first_reads_without_a_timeout) {
+    enum { READERS = 12 };
+    start_with_large_value();
+    struct conn *neighbor = open_neighbor();
+    struct node *leader = leader_of(0);
+    for (unsigned i = 0; i < READERS; i++) {
+        struct conn *reader = conn_open(leader->id);
+        for (unsigned k = 0; k < REQUESTS; k++) {
+            conn_send(reader, "BITCOUNT large");
+        }
+    }
+    run_for_ms(500);
+    uint64_t began = kernel_now();
+    struct conn *script = send_through(other_node(leader->id, 0), "EVAL add 1 n 1");
+    UNTIL(has_replies(script, 1, neighbor));
+    EXPECT_NEXT("1", script);
+    EXPECT(kernel_now() - began > 6 * SIM_S);
+}
