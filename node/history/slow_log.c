@@ -98,6 +98,19 @@ static bool has_waited_for(const struct slow_operation *operation,
            script->at_ms <= operation->at_ms + waited_ms;
 }
 
+bool slow_log_admits(struct slow_log *log, const struct slow_operation *operation) {
+    const struct slow_project *project = find(log, operation->project);
+    if (project == NULL || project->n < SLOW_LOG_PER_PROJECT || operation->script_cpu_ms > 0) {
+        return true;
+    }
+    const struct slow_operation *oldest =
+        &project->ring[project->n % SLOW_LOG_PER_PROJECT]->operation;
+    bool is_in_burst = operation->at_ms < oldest->at_ms + SLOW_LOG_BURST_MS &&
+                       oldest->at_ms < operation->at_ms + SLOW_LOG_BURST_MS;
+    return !has_waited_for(operation, oldest) &&
+           (!is_in_burst || operation->duration_us > 2 * oldest->duration_us);
+}
+
 static void store_operation(struct slow_log *log, const struct slow_operation *operation) {
     struct slow_project *project = find_or_add(log, operation->project);
     struct stored_operation **place = &project->ring[project->n % SLOW_LOG_PER_PROJECT];

@@ -26,6 +26,7 @@ enum {
     SLOW_LOG_PER_PROJECT = 64, /* entries per project */
     SLOW_LOG_ARGS_MAX = 16,    /* arguments kept per command; the rest are only counted */
     SLOW_LOG_ARG_BYTES = 64,   /* bytes kept per argument */
+    SLOW_LOG_BURST_MS = 100,   /* see slow_log_admits() */
     SLOW_LOG_UPDATE_BYTES = 32 * 1024
 };
 
@@ -56,6 +57,11 @@ struct slow_operation {
 
 /* Removes the client's address and name if a tenant must not see them. */
 void slow_operation_hide_service(struct slow_operation *operation);
+
+/* Every command of a long pipeline can be slow, and describing them all would slow down the whole
+ * node. Within SLOW_LOG_BURST_MS, only a slow script or a much slower operation replaces an entry.
+ * This needs only the operation's project and times. */
+bool slow_log_admits(struct slow_log *log, const struct slow_operation *operation);
 
 /* Records a slow operation of a local client. Copies all its data, without truncating `words`. */
 void slow_log_add(struct slow_log *log, const struct slow_operation *operation);

@@ -146,32 +146,30 @@ static uint32_t put_words(struct buffer *words, const struct observed_request *r
 }
 
 void observe_slow_request(struct observed_request request, uint64_t took_us) {
-    /* Reading the log must not displace its entries. */
-    if (strstr(request.verb->name, "slowlog") != NULL) {
-        return;
-    }
     const struct session_host *host = request.host;
     const struct session *session = request.session;
     struct command command = command_of(&request);
     struct slow_operation slow = {.at_ms = host->port.wall_ms(host->port.data),
-                                  .index = origin_index(&request, &command),
                                   .duration_us = took_us,
                                   .script_cpu_ms = request.op->script_cpu_ms,
-                                  .failed = result_is_error(request.result),
-                                  .project = project_owner(command.project),
-                                  .client = slice_of(session != NULL ? session->peer : ""),
-                                  .name = slice_of(session != NULL ? session->name : "")};
-    slow.name = redaction_public_part(NULL, slow.name);
-    slow.is_of_service = session != NULL && session->access.role != ROLE_TOKEN;
+                                  .project = project_owner(command.project)};
     if (request.is_step) {
         slow.project = redaction_public_part(host->credentials, slow.project);
     }
+    /* Reading the log must not displace its entries. */
+    if (slow.project.size == 0 || !slow_log_admits(host->slow_log, &slow) ||
+        strstr(request.verb->name, "slowlog") != NULL) {
+        return;
+    }
+    slow.index = origin_index(&request, &command);
+    slow.failed = result_is_error(request.result);
+    slow.client = slice_of(session != NULL ? session->peer : "");
+    slow.name = redaction_public_part(NULL, slice_of(session != NULL ? session->name : ""));
+    slow.is_of_service = session != NULL && session->access.role != ROLE_TOKEN;
     struct buffer words = {0};
     slow.n_words = put_words(&words, &request, &command);
     slow.words = buffer_slice(&words);
-    if (slow.project.size > 0) {
-        slow_log_add(host->slow_log, &slow);
-    }
+    slow_log_add(host->slow_log, &slow);
     buffer_free(&words);
 }
 

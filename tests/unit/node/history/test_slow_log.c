@@ -127,6 +127,28 @@ TEST_WITH(waiting_calls_do_not_displace_a_slow_script, setup, teardown) {
     check_word(&f->found[0], 1, "later");
 }
 
+static bool admits(struct fixture *f, const char *project, uint64_t at_ms, uint64_t duration_us,
+                   uint32_t script_cpu_ms) {
+    return slow_log_admits(f->log, &(struct slow_operation){.at_ms = at_ms,
+                                                            .duration_us = duration_us,
+                                                            .script_cpu_ms = script_cpu_ms,
+                                                            .project = slice_of(project)});
+}
+
+TEST_WITH(a_burst_fills_the_log_only_once, setup, teardown) {
+    struct fixture *f = *state;
+    for (unsigned i = 0; i < SLOW_LOG_PER_PROJECT; i++) {
+        assert_true(admits(f, "loud", 7000, 1000, 0));
+        add(f, "loud", "key", 1000);
+    }
+    assert_false(admits(f, "loud", 7000 + SLOW_LOG_BURST_MS - 1, 2000, 0));
+    assert_true(admits(f, "loud", 7000 + SLOW_LOG_BURST_MS, 1000, 0));
+    assert_true(admits(f, "loud", 7000 - SLOW_LOG_BURST_MS, 1000, 0)); /* The clock went back. */
+    assert_true(admits(f, "loud", 7000, 2001, 0));
+    assert_true(admits(f, "loud", 7000, 1000, 20));
+    assert_true(admits(f, "quiet", 7000, 1000, 0));
+}
+
 TEST_WITH(an_older_peer_does_not_learn_the_address_of_a_service, setup, teardown) {
     struct fixture *f = *state;
     slow_log_add(f->log, &(struct slow_operation){.is_of_service = true,
