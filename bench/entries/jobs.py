@@ -3,7 +3,7 @@
 BullMQ adds jobs and then processes them at concurrency 50, with generated and with random job IDs.
 It connects to a follower. The systems take turns, and the medians of all rounds are printed.
 kv.queue does the same, without and with a backlog of delayed jobs. The large calls, such as
-drain(), each affect a whole backlog of BullMQ jobs, and run once.
+drain(), each affect a whole backlog of BullMQ jobs.
 """
 
 import argparse
@@ -25,6 +25,8 @@ QUEUE_GOAL = 1.0
 BACKLOG_GOAL = 0.8  # of the rate without a backlog
 START_GOAL_MS = 100
 PHASES = ("add", "process")
+LARGE_CALLS = ["getJobs", "drain", "clean", "cleanWaiting", "removeOnComplete", "retryJobs"]
+LARGE_CALLS += ["promoteJobs", "obliterate", "flow", "trim"]
 
 Rates = dict[str, float]
 
@@ -76,15 +78,21 @@ def compare(
     return is_met
 
 
-def measure_large(port: int, redis_port: int, jobs: int) -> bool:
-    own, redis = (run_node("nodejs/bullmq_large.mjs", each, jobs) for each in (port, redis_port))
-    ratios = {name: ms / redis[name] for name, ms in own.items()}
-    for name, ratio in ratios.items():
+def measure_large(port: int, redis_port: int, options: argparse.Namespace) -> bool:
+    is_met = True
+    for name in LARGE_CALLS:
+        own, redis = [], []
+        for _ in range(options.rounds):
+            own.append(run_node("nodejs/bullmq_large.mjs", port, options.large, name)[name])
+            redis.append(run_node("nodejs/bullmq_large.mjs", redis_port, options.large, name)[name])
+        ratio = statistics.median(a / b for a, b in zip(own, redis))
         say(
-            f"BullMQ, {name:23} {own[name]:6,.0f} ms   Redis {redis[name]:6,.0f} ms   "
+            f"BullMQ, {name:23} {statistics.median(own):6,.0f} ms   "
+            f"Redis {statistics.median(redis):6,.0f} ms   "
             f"ratio {ratio:.2f}   goal {LARGE_GOAL}: {verdict(ratio <= LARGE_GOAL)}"
         )
-    return max(ratios.values()) <= LARGE_GOAL
+        is_met &= ratio <= LARGE_GOAL
+    return is_met
 
 
 def measure_queue(port: int, redis_port: int, options: argparse.Namespace) -> bool:
@@ -122,7 +130,7 @@ def measure(directory: str, options: argparse.Namespace) -> bool:
                 redis.append(run_node("nodejs/bullmq.mjs", redis_port, options.jobs, ids))
             is_met &= compare(f"BullMQ, {ids} IDs", own, redis, BULLMQ_GOAL)
         if options.only in (None, "large"):
-            is_met &= measure_large(port, redis_port, options.large)
+            is_met &= measure_large(port, redis_port, options)
         if options.only in (None, "queue"):
             is_met &= measure_queue(port, redis_port, options)
     return is_met
