@@ -131,6 +131,7 @@ class RecordingTest(DiagnosisCase):
                     client.call("CLIENT", "SETNAME", label)
                     client.pipeline([DELAY, (*prefix, *sent)])
                 logged = self.slow_words(observer, label)
+                observer.call("SLOWLOG", "RESET")
                 self.assertIn(logged, ([], [shown]), name)
                 if flags[3] and not logged:
                     without_operation.add(name)
@@ -167,6 +168,14 @@ class RecordingTest(DiagnosisCase):
         self.assertIn('[0 service:0] "get" ""', text)
         for hidden in (token[21:], secret[:8], "other"):
             self.assertNotIn(hidden, text)
+
+    @quick
+    def test_the_slow_log_samples_a_burst(self):
+        self.start(1, slowlog_ms=1)
+        client = self.connect()
+        client.pipeline([("SET", "k", "v")] * 20_000)
+        newest_id = client.call("SLOWLOG", "GET", 1)[0][0]
+        self.assertLess(newest_id, 10_000)
 
     @asan
     def test_a_token_sees_which_script_was_slow_but_not_which_service_sent_it(self):
