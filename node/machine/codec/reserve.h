@@ -4,7 +4,7 @@
 
 #include "node/machine/codec/command.h"
 
-/* Each step of draining a queue may exceed the quota by this much more than the step before it. */
+/* The ceilings for the three steps of draining a queue lie this far apart, above the quota. */
 enum { RESERVE_STEP_BYTES = 64 << 10 };
 
 /* Both functions take a decoded SCRIPT_REPLAY. This one returns its change in quota usage. */
