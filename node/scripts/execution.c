@@ -44,6 +44,7 @@ void execution_begin(struct lane *lane) {
         lane->min_index = lane->hold.index;
     }
     lane_set_state(lane, LANE_READING);
+    lane->until_ms = scripts_now(lane->scripts) + SCRIPTS_RESERVED_MS;
     /* In this order, the sources cannot belong to a later project than the one whose ID is read. */
     sources_read(lane);
     reads_begin(lane);
@@ -180,13 +181,28 @@ static bool is_running_in_vain(const struct lane *lane, uint64_t now_ms) {
 
 /* The time limit starts when the sandbox is ready, because starting a process can be slow on a busy
  * machine. */
-static void watch_running(struct lane *lane) {
-    uint64_t now_ms = scripts_now(lane->scripts);
+static void start_clock_if_ready(struct lane *lane, uint64_t now_ms) {
     if (!lane->has_begun && sandboxes_is_ready(lane->scripts->options.sandboxes, lane)) {
         lane->has_begun = true;
         lane->started_ms = now_ms;
         lane->until_ms = now_ms + lane_wall_limit_ms(lane);
     }
+}
+
+/* A script that waits for a busy shard occupies its process just as a long one does. */
+static void watch_waiting(struct lane *lane) {
+    uint64_t now_ms = scripts_now(lane->scripts);
+    start_clock_if_ready(lane, now_ms);
+    if (must_yield(lane, now_ms)) {
+        lane->scripts->has_waiter = false;
+        stop_sandbox(lane);
+        lane_set_state(lane, LANE_FINISHING);
+    }
+}
+
+static void watch_running(struct lane *lane) {
+    uint64_t now_ms = scripts_now(lane->scripts);
+    start_clock_if_ready(lane, now_ms);
     lane->progress_ms = lane->index == 0 ? now_ms : lane->progress_ms;
     if (lane->request != 0) {
         extend_deadline(lane, now_ms);
@@ -211,10 +227,13 @@ void execution_advance(struct lane *lane) {
     struct scripts *scripts = lane->scripts;
     commit_settle(lane);
     if (!reads_are_done(lane)) {
+        if (lane->state == LANE_RUNNING) {
+            watch_waiting(lane);
+        }
         return;
     }
     if (lane->state == LANE_READING) {
-        /* The reserved sandbox may since have been killed for a protocol error. */
+        /* The reservation may have expired, or its sandbox been killed for a protocol error. */
         if (sandboxes_available(scripts->options.sandboxes) > 0) {
             start_sandbox(lane);
         }

@@ -76,6 +76,8 @@ void lane_set_state(struct lane *lane, enum lane_state state) {
     struct scripts *scripts = lane->scripts;
     scripts->n_reading -= lane->state == LANE_READING;
     scripts->n_reading += state == LANE_READING;
+    scripts->n_reading_in_shard[lane->shard] -= lane->state == LANE_READING;
+    scripts->n_reading_in_shard[lane->shard] += state == LANE_READING;
     if (lane->is_long && state != LANE_READING && state != LANE_RUNNING) {
         lane->is_long = false;
         scripts->n_long--;

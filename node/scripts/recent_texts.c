@@ -30,7 +30,7 @@ struct recent_texts *recent_texts_new(size_t bytes) {
     return texts;
 }
 
-static unsigned slot_of(struct slice project, struct slice sha) {
+static unsigned cache_slot_of(struct slice project, struct slice sha) {
     ASSERT(sha.size == SCRIPT_SHA_SIZE);
     return crc32c(crc32c(0, project.data, project.size), sha.data, sha.size) % CACHE_SLOTS;
 }
@@ -40,8 +40,8 @@ static size_t size_of(const struct recent_text *text) {
 }
 
 static void evict(struct recent_texts *texts, struct recent_text *text) {
-    texts->slots[slot_of(buffer_slice(&text->project), slice_make(text->sha, sizeof text->sha))] =
-        NULL;
+    texts->slots[cache_slot_of(buffer_slice(&text->project),
+                               slice_make(text->sha, sizeof text->sha))] = NULL;
     texts->bytes -= size_of(text);
     list_remove(&text->link);
     buffer_free(&text->project);
@@ -66,7 +66,7 @@ void recent_texts_add(struct recent_texts *texts, struct slice project, struct s
     if (recent_texts_find(texts, project, sha, &known)) {
         return;
     }
-    struct recent_text **slot = &texts->slots[slot_of(project, sha)];
+    struct recent_text **slot = &texts->slots[cache_slot_of(project, sha)];
     if (*slot != NULL) {
         evict(texts, *slot);
     }
@@ -84,7 +84,7 @@ void recent_texts_add(struct recent_texts *texts, struct slice project, struct s
 
 bool recent_texts_find(const struct recent_texts *texts, struct slice project, struct slice sha,
                        struct slice *text) {
-    const struct recent_text *found = texts->slots[slot_of(project, sha)];
+    const struct recent_text *found = texts->slots[cache_slot_of(project, sha)];
     if (found == NULL || !slice_equal(slice_make(found->sha, sizeof found->sha), sha) ||
         !slice_equal(buffer_slice(&found->project), project)) {
         return false;

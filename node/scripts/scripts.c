@@ -173,7 +173,7 @@ static void renew_lanes(struct scripts *scripts) {
     scripts->renewed_ms = now_ms;
     HASH_EACH(struct lane, lane, &scripts->lanes, link) {
         /* A read may wait for its project's rest to end, and has a timeout of its own. */
-        bool awaits_reads = lane->index == 0 && lane->n_reads > 0;
+        bool awaits_reads = lane->index == 0 && (lane->n_reads > 0 || lane->state == LANE_READING);
         if (awaits_reads || router_runs_long_request(router, lane->shard)) {
             lane->progress_ms = now_ms > lane->progress_ms ? now_ms : lane->progress_ms;
         }
@@ -190,19 +190,33 @@ static void renew_lanes(struct scripts *scripts) {
  */
 static bool may_overlap(const struct lane *lane, unsigned free) {
     return lane->bytes >= lane->overlap_bytes &&
-           free >
-               lane->scripts->n_reading + sandboxes_capacity(lane->scripts->options.sandboxes) / 2;
+           free > sandboxes_capacity(lane->scripts->options.sandboxes) / 2;
+}
+
+/* Returns the number of sandboxes that are neither running nor reserved. A reservation expires,
+ * so that a shard that is slow to answer does not stop the scripts of other shards. */
+static unsigned count_free_sandboxes(struct scripts *scripts, uint64_t now_ms) {
+    unsigned free = sandboxes_available(scripts->options.sandboxes);
+    LIST_EACH(const struct lane, lane, &scripts->busy, queued) {
+        if (lane->state == LANE_READING && (lane->n_reads == 0 || now_ms < lane->until_ms)) {
+            scripts->has_waiter |= free == 0;
+            free -= free > 0;
+        }
+    }
+    return free;
 }
 
 /* If the lane has to wait for other projects, this also records what it waits for. */
 static bool may_begin(struct lane *lane, unsigned free, uint64_t now_ms) {
     struct scripts *scripts = lane->scripts;
     if (list_empty(&lane->waiting) || lane->not_before_ms > now_ms ||
+        scripts->n_reading >= SCRIPTS_READING_MAX ||
+        scripts->n_reading_in_shard[lane->shard] >= SCRIPTS_READING_PER_SHARD ||
         !cluster_supports_scripts(lane)) {
         return false;
     }
     bool has_slot = !lane->expects_long || scripts_have_long_slot(scripts);
-    if (has_slot && scripts->n_reading < free) {
+    if (has_slot && free > 0) {
         return lane->is_read_only || router_take_script_turn(scripts->options.router, lane->shard,
                                                              project_owner(lane_project(lane)));
     }
@@ -214,9 +228,9 @@ static bool may_begin(struct lane *lane, unsigned free, uint64_t now_ms) {
 /* Starts a batch for each waiting lane in queue order, while sandboxes are available. */
 static void start_lanes(struct scripts *scripts) {
     uint64_t now_ms = scripts_now(scripts);
-    unsigned free = sandboxes_available(scripts->options.sandboxes);
     scripts->has_waiter = false;
     scripts->has_long_waiter = false;
+    unsigned free = count_free_sandboxes(scripts, now_ms);
     LIST_EACH_SAFE(struct lane, lane, &scripts->queue, queued) {
         commit_settle(lane);
         if (lane->index == 0) {
@@ -232,6 +246,7 @@ static void start_lanes(struct scripts *scripts) {
             lane_free(lane);
         } else if (may_begin(lane, free, now_ms)) {
             execution_begin(lane);
+            free--;
         } else {
             router_release_hold(&lane->hold);
         }

@@ -11,10 +11,14 @@ enum {
     SCRIPTS_PER_BATCH = 256, /* maximum scripts per batch */
     /* Limit on a batch's calls, and on its effects; a single script may exceed it. */
     SCRIPTS_BATCH_BYTES = 1 << 20,
-    SCRIPTS_WAIT_MS = 3000, /* how long a script waits without progress */
-    SCRIPTS_ATTEMPTS = 6,   /* of one script, which count as progress */
-    SCRIPTS_PAUSE_MS = 500, /* after a project's process had to be stopped */
-    SCRIPTS_LONG_MS = 250,  /* A batch that has run for this time needs a slot for long ones. */
+    SCRIPTS_WAIT_MS = 3000,   /* how long a script waits without progress */
+    SCRIPTS_ATTEMPTS = 6,     /* of one script, which count as progress */
+    SCRIPTS_PAUSE_MS = 500,   /* after a project's process had to be stopped */
+    SCRIPTS_LONG_MS = 250,    /* A batch that has run for this time needs a slot for long ones. */
+    SCRIPTS_RESERVED_MS = 20, /* A batch reserves a sandbox for this long while it reads. */
+    /* These limit the batches that are reading, and therefore the memory for their rows. */
+    SCRIPTS_READING_PER_SHARD = LIMIT_SCRIPTS_RUNNING,
+    SCRIPTS_READING_MAX = 4 * LIMIT_SCRIPTS_RUNNING,
     SCRIPTS_CONTENDED_MS = 1000, /* after a conflict, batches hold other writes for this long */
     SCRIPTS_READ_TRIES = 3       /* attempts of a read-only script before the leader runs it */
 };
@@ -81,7 +85,7 @@ struct lane {
     struct list_node waiting; /* struct run */
     uint64_t bytes;           /* memory charged to the project's fair share */
     uint64_t not_before_ms;   /* delays the next batch after a script was killed */
-    uint64_t until_ms;        /* deadline for the sandbox in LANE_RUNNING */
+    uint64_t until_ms;        /* when the reservation (LANE_READING) or the run has to end */
     uint64_t contended_until_ms;
     uint64_t progress_ms; /* when the lane was last known or expected to be working */
     unsigned n_timeouts;  /* of consecutive batches */
@@ -158,7 +162,8 @@ struct scripts {
     unsigned n_long;                         /* lanes with `is_long` */
     bool has_long_waiter;                    /* A lane waits for a slot for long batches. */
     bool has_waiter;                         /* A lane waits only for a sandbox. */
-    unsigned n_reading; /* lanes that are preparing a batch and have reserved a sandbox */
+    unsigned n_reading;                      /* lanes in LANE_READING */
+    unsigned n_reading_in_shard[LIMIT_SHARDS];
 };
 
 static inline struct slice lane_project(const struct lane *lane) {

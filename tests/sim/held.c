@@ -10,7 +10,7 @@ static struct held {
     struct list_node jobs;
     uint64_t starts; /* the node's start count, to detect jobs of an earlier process */
     bool is_held;
-    bool holds_entries;
+    job_filter_fn selects;
     unsigned failing_job_kinds;
     bool feigns_long_job;
     bool holds_flush;
@@ -72,7 +72,7 @@ bool hold_flush(struct node *node, bool is_held) {
 }
 
 static bool is_held(const struct held *held, const struct job *job) {
-    return held->is_held || (held->holds_entries && job->kind == JOB_APPLY);
+    return held->is_held || (held->selects != NULL && held->selects(job));
 }
 
 void delay_compactions_after_splits(uint64_t ns) {
@@ -156,9 +156,17 @@ void hold_jobs(struct node *node, bool held) {
     uv_loop_signal(node->process, release, node);
 }
 
-void hold_entries(struct node *node, bool held) {
-    held_of(node)->holds_entries = held;
+void hold_selected_jobs(struct node *node, job_filter_fn selects) {
+    held_of(node)->selects = selects;
     uv_loop_signal(node->process, release, node);
+}
+
+static bool applies_entries(const struct job *job) {
+    return job->kind == JOB_APPLY;
+}
+
+void hold_entries(struct node *node, bool held) {
+    hold_selected_jobs(node, held ? applies_entries : NULL);
 }
 
 void fail_jobs(struct node *node, unsigned kinds) {

@@ -9,6 +9,9 @@
 void hold_jobs(struct node *node, bool held);
 /* Makes the node believe that its suspended jobs wait for a long one, which makes progress. */
 void feign_long_job(struct node *node, bool is_running);
+/* Suspends the jobs that the function selects. NULL resumes them. */
+typedef bool (*job_filter_fn)(const struct job *job);
+void hold_selected_jobs(struct node *node, job_filter_fn selects);
 /* Suspends or resumes only the jobs that apply entries. */
 void hold_entries(struct node *node, bool held);
 /* Delays the completion of flush writes while `held` is true. Returns true if a flush is

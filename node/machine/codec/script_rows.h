@@ -7,6 +7,8 @@
 
 #include "base/bytes.h"
 #include "base/limits.h"
+#include "node/machine/codec/command.h"
+#include "node/machine/codec/project_name.h"
 
 /* Whether a row belongs to the script's database or to its companion. */
 enum row_space { ROW_OF_KEY, ROW_OF_PAGE };
@@ -64,4 +66,11 @@ static inline struct script_row script_row_read(struct reader *reader) {
         row.expires_at_ms = reader_u64(reader);
     }
     return row;
+}
+
+/* Whether the read fetches the rows or the sources of scripts. SCRIPT EXISTS is a client's read. */
+static inline bool command_reads_for_script(const struct command *command) {
+    return command_reads_script_rows(command->kind) ||
+           (project_kind_of(command->project) == PROJECT_OF_SCRIPTS &&
+            command->kind != COMMAND_VERSIONS);
 }

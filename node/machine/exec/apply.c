@@ -5,6 +5,7 @@
 #include "base/threshold.h"
 #include "node/lsm/row/digest.h"
 #include "node/machine/codec/project_name.h"
+#include "node/machine/codec/script_rows.h"
 #include "node/machine/exec/dispatch.h"
 #include "node/machine/exec/once_store.h"
 #include "node/machine/exec/prefetch.h"
@@ -51,7 +52,7 @@ static void record_extra_work(struct operation_context *context, const struct co
         extra = &work->extra[work->n_extra++];
         *extra = (struct extra_work){.project = project_owner(database)};
     }
-    extra->has_client_read |= !command_reads_script_rows(command->kind);
+    extra->has_client_read |= !command_reads_for_script(command);
     extra->units += units;
     extra->us = extra->units / BUDGET_UNITS_PER_US;
     request_rate_add(&owner->work_rate, (uint32_t)(units / UNITS_PER_REQUEST),

@@ -9,6 +9,7 @@
  * and a running script waits only briefly for its next rows. */
 #include "base/mem.h"
 #include "base/threshold.h"
+#include "node/machine/codec/script_rows.h"
 #include "node/router/router_internal.h"
 
 enum {
@@ -210,7 +211,8 @@ static struct share *share_of_read(const struct route *route, const struct op *o
 }
 
 static bool is_of_script(const struct op *op) {
-    return command_reads_script_rows(command_view(buffer_slice(&op->command)).kind);
+    const struct command command = command_view(buffer_slice(&op->command));
+    return command_reads_for_script(&command);
 }
 
 /* The decision is made once for each pass over the waiting reads, which keeps them in order. */

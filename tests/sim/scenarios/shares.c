@@ -2,7 +2,9 @@
  * these scenarios counts as 20 ms of extra work. */
 #include <stdio.h>
 
+#include "node/metrics/readiness.h"
 #include "node/server/server_internal.h"
+#include "protocol/slot.h"
 #include "tests/sim/held.h"
 #include "tests/sim/scenario.h"
 #include "tests/sim/thresholds.h"
@@ -255,15 +257,14 @@ SCENARIO(a_costly_project_stops_resting_after_its_neighbor_has_left) {
     EXPECT(conn_unread_replies(costly) == READS);
 }
 
-/* The script's source is read like a key, so it waits behind the project's other reads. */
-SCENARIO(a_script_of_a_costly_project_waits_for_its_first_reads_without_a_timeout) {
-    enum { READERS = 12 };
+SCENARIO(only_a_script_that_scans_waits_behind_costly_reads_and_it_does_not_time_out) {
+    enum { READERS = 24 };
     start_with_large_value();
     struct conn *neighbor = open_neighbor();
     struct node *leader = leader_of(0);
     for (unsigned i = 0; i < READERS; i++) {
         struct conn *reader = conn_open(leader->id);
-        for (unsigned k = 0; k < REQUESTS; k++) {
+        for (unsigned k = 0; k < REQUESTS / 4; k++) {
             conn_send(reader, "BITCOUNT large");
         }
     }
@@ -272,5 +273,94 @@ SCENARIO(a_script_of_a_costly_project_waits_for_its_first_reads_without_a_timeou
     struct conn *script = send_through(other_node(leader->id, 0), "EVAL add 1 n 1");
     UNTIL(has_replies(script, 1, neighbor));
     EXPECT_NEXT("1", script);
+    EXPECT(kernel_now() - began < 5 * SIM_S);
+    began = kernel_now();
+    conn_send(script, "EVAL call 0 DBSIZE");
+    UNTIL(has_replies(script, 1, neighbor));
+    EXPECT_NEXT("2", script);
     EXPECT(kernel_now() - began > 6 * SIM_S);
+}
+
+/* ---- one busy shard of two ---- */
+
+enum { FREE_SHARD, BUSY_SHARD, SHARDS };
+
+/* Connects to the next project of the shard, counting from `number`. */
+static struct conn *open_project(unsigned shard, unsigned *number) {
+    char project[16];
+    do {
+        snprintf(project, sizeof project, "p%u", (*number)++);
+    } while (slot_shard(slot_of(slice_of(project)), SHARDS) != shard);
+    struct conn *conn = conn_open(1);
+    EXPECT_OF("OK", conn, "AUTH %s open", project);
+    EXPECT_OF("OK", conn, "SET k v");
+    return conn;
+}
+
+static bool is_of_busy_shard(const struct job *job) {
+    return job->shard == BUSY_SHARD;
+}
+
+static bool is_scan(const struct job *job) {
+    return job->reads.count > 0 && command_is(job->reads.items[0].command, COMMAND_DBSIZE);
+}
+
+static void expect_other_shard_to_run_scripts(job_filter_fn selects) {
+    enum { PROJECTS = 60 };
+    struct conn *waiting[PROJECTS];
+    unsigned number = 0;
+    bootstrap_cluster((struct cluster_options){.n_nodes = 1, .n_shards = SHARDS});
+    settle_levels();
+    struct node *node = cluster_node(1);
+    struct conn *other = open_project(FREE_SHARD, &number);
+    for (unsigned i = 0; i < PROJECTS; i++) {
+        waiting[i] = open_project(BUSY_SHARD, &number);
+    }
+    feign_long_job(node, true);
+    hold_selected_jobs(node, selects);
+    for (unsigned i = 0; i < PROJECTS; i++) {
+        conn_send(waiting[i], "EVAL call 0 DBSIZE");
+    }
+    run_for_ms(100);
+    conn_send(other, "EVAL add 1 n 1");
+    UNTIL(conn_unread_replies(other) == 1);
+    EXPECT_NEXT("1", other);
+    hold_selected_jobs(node, NULL);
+    for (unsigned i = 0; i < PROJECTS; i++) {
+        UNTIL(conn_unread_replies(waiting[i]) == 1);
+        EXPECT_NEXT("1", waiting[i]);
+    }
+}
+
+SCENARIO(a_busy_shard_reserves_no_script_processes) {
+    expect_other_shard_to_run_scripts(is_of_busy_shard);
+}
+
+SCENARIO(a_busy_shard_gives_up_the_processes_of_waiting_scripts) {
+    expect_other_shard_to_run_scripts(is_scan);
+}
+
+static bool can_serve(const struct node *node) {
+    return readiness_can_serve(collector_status(node->server->collector));
+}
+
+SCENARIO(a_busy_shard_makes_a_node_unready_only_if_a_peer_is_ahead) {
+    unsigned number = 0;
+    bootstrap_cluster((struct cluster_options){.n_nodes = NODES, .n_shards = SHARDS});
+    settle_levels();
+    struct conn *conn = open_project(BUSY_SHARD, &number);
+    run_for_ms(1000);
+    for (unsigned id = 1; id <= NODES; id++) {
+        feign_long_job(cluster_node(id), true);
+        hold_selected_jobs(cluster_node(id), is_of_busy_shard);
+    }
+    conn_send(conn, "SET k w");
+    run_for_ms(2 * STATUS_STALE_MS);
+    EXPECT(can_serve(cluster_node(1)) && can_serve(cluster_node(2)) && can_serve(cluster_node(3)));
+    struct node *leader = leader_of(BUSY_SHARD), *late = other_node(leader->id, 0);
+    hold_selected_jobs(leader, NULL);
+    hold_selected_jobs(other_node(leader->id, late->id), NULL);
+    UNTIL(can_serve(leader) && !can_serve(late));
+    hold_selected_jobs(late, NULL);
+    UNTIL(can_serve(late));
 }
