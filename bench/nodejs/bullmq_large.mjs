@@ -40,6 +40,8 @@ const STORE_JOBS = `
       store(parent)
       redis.call('SADD', prefix .. parent .. ':dependencies', prefix .. id)
       redis.call('ZADD', prefix .. 'waiting-children', 1, parent)
+    elseif kind == 'schedulers' then
+      store('repeat:' .. id, 'every', 1000)
     elseif kind ~= 'members' then
       store(id)
     end
@@ -83,6 +85,11 @@ async function addFlow() {
   const parent = await flows.add({ ...job, children: new Array(children).fill(job) });
   await flows.close();
   return parent.job.id;
+}
+
+async function getDependencies() {
+  const { jobs } = await queue.getDependencies('parent', 'pending', total - 100, total - 1);
+  assert.equal(jobs.length, 100);
 }
 
 /** A sliding-window rate limiter drops all but its ten latest requests. */
@@ -161,6 +168,8 @@ const groups = {
     inspect: [{ state: 'wait' }, inspect, total - 2],
     addBulk: [{ state: 'wait', count: 0 }, () => queue.addBulk(new Array(total).fill({ name: 'job' })), total],
     getFailed: [{ state: 'failed' }, () => returnsAll(queue.getFailed()), total],
+    getJobSchedulers: [{ state: 'repeat', kind: 'schedulers' }, () => returnsAll(queue.getJobSchedulers()), total],
+    getDependencies: [{ state: 'wait', kind: 'children' }, getDependencies, total],
     drainDelayed: [{ state: 'delayed' }, () => queue.drain(true), 0],
     drainDeduplicated: [{ state: 'wait', kind: 'deduplicated' }, () => queue.drain(), 0],
     drainChildren: [{ state: 'wait', kind: 'children' }, () => queue.drain(), 0],
