@@ -363,7 +363,8 @@ class EachLimitTest(Tenants):
         def action(protocol):
             with self.node.client(credentials=self.loud) as client:
                 client.pipeline([("GETDEL", "missing")] * 1000)  # This widens the write window.
-            self.stall(protocol, "GETEX", 2, value=b"PERSIST", times=60)
+            # With fewer connections, max_output would stop them below the project's limit.
+            self.stall(protocol, "GETEX", 6, value=b"PERSIST", times=60)
 
         self.exhaust(action, ["resp"])
 
