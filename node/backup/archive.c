@@ -10,6 +10,7 @@
 
 #include "backup/format/archive.h"
 #include "node/backup/log_ranges.h"
+#include "node/replica/wall_time.h"
 #include "os/clock.h"
 #include "protocol/resp.h"
 
@@ -19,6 +20,9 @@ enum {
     CHUNK_EXPIRY_MS = 2000, /* a piece that is not fetched within this time may be replaced */
     /* A follower's estimate of cluster time may be ahead of its leader's by this. */
     CLOCK_SLACK_MS = 100,
+    /* A restore converts the covered time to wall time with the last logged lag. That lag may be
+     * one step too small, and the restore subtracts another step. */
+    RESTORE_SLACK_MS = CLOCK_SLACK_MS + 2 * WALL_TIME_LOG_STEP_MS,
     MARKER_SIZE = 24,
     MARKER_RETRY_MS = 1000,
     ARCHIVER_ACTIVE_MS = 15000, /* an archiver counts as running for this long after a report */
@@ -219,11 +223,11 @@ static uint64_t leader_uncertainty_ms(const struct archive *archive, unsigned sh
     return shards_is_leader(archive->shards, shard) ? 0 : 2 * archive->local->config->election_ms;
 }
 
-/* Returns an upper bound on how stale this node's copy of the shard's log is. */
+/* A restore from this node's copy of the shard's log reaches at least this close to `now_ms`. */
 static uint64_t age_ms(const struct archive *archive, unsigned shard, uint64_t now_ms) {
     uint64_t fresh_ms = router_fresh_ms(archive->router, shard);
     return now_ms - (fresh_ms > 0 ? fresh_ms : archive->local->started_ms) +
-           leader_uncertainty_ms(archive, shard);
+           leader_uncertainty_ms(archive, shard) + RESTORE_SLACK_MS;
 }
 
 /* This node has all writes that were acknowledged before the returned cluster time; 0: unknown. */

@@ -153,7 +153,7 @@ class Archives(CommandLineTest):
 
     def wait_archived(self, cluster: Cluster, timeout_s: float = 60) -> None:
         """Until all that is committed by now is archived."""
-        until = time.time() + 0.1  # a file covers that much less than the age says
+        until = time.time() + 0.1  # the age omits the transit time of the archiver's report
         node = cluster.running()[0]
 
         def has_all() -> bool:

@@ -25,10 +25,11 @@ enum {
     TAKEOVER_JITTER_MS = 1000,      /* maximum jitter, to avoid simultaneous takeovers */
     SETTINGS_MIN_AGE_S = 2,         /* a newer settings file may still be incomplete */
     EMPTY_FILE_INTERVAL_MS = 30000, /* interval of the empty files that record idle periods */
-    LOG_REPEAT_MS = 60000,          /* interval for repeating the same error */
-    FAILURE_REPORT_MS = 10000,      /* interval for reporting it to the nodes */
-    GAP_DELAY_MS = 60000,           /* for a node that is down and may have the missing entries */
-    STORE_TIMEOUT_MS = 8000         /* another host may reach a store that this one does not */
+    COVER_MARGIN_MS = 500,     /* how far past the last entry the archive reaches before it idles */
+    LOG_REPEAT_MS = 60000,     /* interval for repeating the same error */
+    FAILURE_REPORT_MS = 10000, /* interval for reporting it to the nodes */
+    GAP_DELAY_MS = 60000,      /* for a node that is down and may have the missing entries */
+    STORE_TIMEOUT_MS = 8000    /* another host may reach a store that this one does not */
 };
 /* The modification times of the backup settings and the client configuration. */
 struct config_times {
@@ -65,9 +66,9 @@ struct archiver {
     /* The next archive file, which is not written yet. */
     struct archive_file file;
     struct buffer entries[LIMIT_SHARDS];
-    uint64_t bytes;          /* total size of `entries` */
-    uint64_t last_upload_ms; /* when the last file was written, or 0 */
-    bool last_file_had_entries;
+    uint64_t bytes;           /* total size of `entries` */
+    uint64_t last_upload_ms;  /* when the last file was written, or 0 */
+    uint64_t last_entries_ms; /* when the last file with entries was written */
 };
 
 static void report_failure(struct archiver *archiver, const char *what, const char *why) {
@@ -114,9 +115,10 @@ static bool put_file(struct archiver *archiver) {
     struct error error = {0};
     uint64_t now = clock_monotonic_ms();
     bool is_new = archiver->bytes > 0 || archiver->last_upload_ms == 0;
-    /* New entries may be later than the time that their file covers, so one more file follows. */
-    if (!is_new && !archiver->last_file_had_entries &&
-        now < archiver->last_upload_ms + EMPTY_FILE_INTERVAL_MS) {
+    /* New entries may be later than the time that their file covers, by seconds after a failover.
+     * Empty files therefore follow until every shard can be restored to a time after them. */
+    bool is_covered = archiver->archived_until_ms >= archiver->last_entries_ms + COVER_MARGIN_MS;
+    if (!is_new && is_covered && now < archiver->last_upload_ms + EMPTY_FILE_INTERVAL_MS) {
         return true;
     }
     for (unsigned i = 0; i < archiver->file.n_shards; i++) {
@@ -128,7 +130,7 @@ static bool put_file(struct archiver *archiver) {
         return false;
     }
     archiver->last_upload_ms = now;
-    archiver->last_file_had_entries = is_new;
+    archiver->last_entries_ms = is_new ? now : archiver->last_entries_ms;
     next_file(archiver);
     return true;
 }
