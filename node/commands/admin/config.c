@@ -29,12 +29,9 @@ static const struct {
     const char *name;
     const char *value; /* NULL: see value_of() */
 } settings[] = {
-    {"appendonly", "yes"}, {"databases", "16"},
-    {"maxmemory", "0"},    {"maxmemory-policy", "noeviction"},
-    {EVENTS, NULL},        {"save", ""},
-    {SLOWER_THAN, NULL},   {"slowlog-max-len", "64"},
-    {"timeout", "0"},      {HTTP_URL, NULL},
-    {DEFAULT_QUOTA, NULL},
+    {"appendonly", "yes"}, {"databases", "16"},   {"maxmemory", "0"},        {EVENTS, NULL},
+    {"save", ""},          {SLOWER_THAN, NULL},   {"slowlog-max-len", "64"}, {"timeout", "0"},
+    {HTTP_URL, NULL},      {DEFAULT_QUOTA, NULL},
 };
 static_assert(SLOW_LOG_PER_PROJECT == 64, "as slowlog-max-len says");
 

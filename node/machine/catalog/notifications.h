@@ -17,6 +17,7 @@ enum notification_flag {
     NOTIFY_HASH = 1 << 4,
     NOTIFY_ZSET = 1 << 5,
     NOTIFY_EXPIRED = 1 << 6,
+    NOTIFY_EVICTED = 1 << 7,
     NOTIFY_STREAM = 1 << 8,
     NOTIFY_KEYSPACE = 1 << 10,
     NOTIFY_KEYEVENT = 1 << 11,

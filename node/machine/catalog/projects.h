@@ -92,6 +92,7 @@ struct project {
     struct request_rate rate;
     struct request_rate work_rate; /* its extra work, as a number of ordinary requests */
     uint64_t expired_keys;     /* in all databases since this replica was opened; not replicated */
+    uint64_t evicted_keys;     /* counted in the same way */
     uint64_t no_jobs_until_ms; /* a local cache; see exec/due_queues.c */
     struct {
         uint64_t next_key_hash;

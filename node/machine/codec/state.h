@@ -44,6 +44,7 @@ struct machine_state {
     uint64_t keys;            /* in all projects, including expired keys that are not purged yet */
     uint64_t used_bytes;      /* the size of those keys and their values */
     uint64_t expired_keys;    /* purged since this replica was opened; not replicated */
+    uint64_t evicted_keys;    /* counted in the same way */
     uint64_t page_bytes;      /* the size of the rows of companions and of usage */
     uint64_t garbage_ms;      /* when the last unfinished garbage row or receipt is due again */
     uint64_t projects;        /* includes the projects that hold scripts */
