@@ -54,7 +54,11 @@ bool batch_encode(struct lane *lane, struct buffer *frame) {
     buffer_put_u8(frame, (uint8_t)((lane->has_level_5 ? SCRIPT_BATCH_LEVEL_5 : 0) |
                                    (lane->is_read_only ? SCRIPT_BATCH_UNLOGGED : 0) |
                                    (lane->is_retry ? SCRIPT_BATCH_RETRY : 0)));
-    buffer_put_u8(frame, (uint8_t)router_level(options->router, lane->shard));
+    unsigned level = router_level(options->router, lane->shard);
+    buffer_put_u8(frame, (uint8_t)level);
+    if (lane->has_level_5) {
+        lane_admit_level(lane, level); /* The sandbox asks only about operations above it. */
+    }
     buffer_put_bytes(frame, lane_first(lane)->command.project);
     buffer_put_bytes(frame, buffer_slice(&lane->names));
     buffer_free(&lane->names);

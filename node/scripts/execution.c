@@ -14,7 +14,10 @@ static void fill_batch(struct lane *lane, const struct run *first) {
             break;
         }
         /* Its gateway has checked the level, and may have learned of it before this replica. */
-        lane->has_level_5 = lane->has_level_5 || run_is_nested(run);
+        if (run_is_nested(run)) {
+            lane->has_level_5 = true;
+            lane_admit_level(lane, command_level(buffer_slice(&run->script.command)));
+        }
         run->was_batched = true;
         list_move(&lane->batch, &run->link);
     }
@@ -35,7 +38,7 @@ void execution_begin(struct lane *lane) {
     if (lane->has_level_5 || lane->admitted_level >= MACHINE_LEVEL_5 ||
         router_level(router, lane->shard) >= MACHINE_LEVEL_5) {
         lane->has_level_5 = true;
-        lane->admitted_level = MACHINE_LEVEL_5;
+        lane_admit_level(lane, MACHINE_LEVEL_5);
     }
     commit_hold_if_contended(lane, first);
     lane->began_held = lane->hold.route != NULL;
@@ -335,8 +338,8 @@ static bool answer_admission(struct lane *lane, struct reader *question) {
         return false;
     }
     options->admit(options->data, rule->kind, lane_project(lane), name, size_bytes, &result);
-    if (result.kind != RESULT_ERROR && rule->level > lane->admitted_level) {
-        lane->admitted_level = rule->level;
+    if (result.kind != RESULT_ERROR) {
+        lane_admit_level(lane, rule->level);
     }
     script_frame_begin(&frame);
     result_encode(&frame, &result);

@@ -190,6 +190,10 @@ static inline bool scripts_have_long_slot(const struct scripts *scripts) {
     return scripts->n_long < sandboxes_capacity(scripts->options.sandboxes) / 2;
 }
 
+static inline void lane_admit_level(struct lane *lane, unsigned level) {
+    lane->admitted_level = level > lane->admitted_level ? level : lane->admitted_level;
+}
+
 static inline bool lane_has_level_6(const struct lane *lane) {
     return router_level(lane->scripts->options.router, lane->shard) >= MACHINE_LEVEL_6;
 }

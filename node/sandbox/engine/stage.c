@@ -49,11 +49,18 @@ static void admit(const struct stage *stage, enum command_kind operation, struct
     buffer_free(&question);
 }
 
-/* Scripts have always been able to use the operations on strings. For the others, the node words
- * the refusal. If it has reached the level meanwhile, the script runs again with all kinds of rows.
+/* Scripts have always been able to use the operations below level 5. For the others, the node words
+ * the refusal. If it has reached level 5 meanwhile, the script runs again with all kinds of rows.
  */
 static bool check_level(struct stage *stage, const struct verb *verb, enum command_kind kind,
                         struct result *result) {
+    if (command_rules[kind].level > mirror_level(stage->set->mirror)) {
+        admit(stage, kind, slice_of(verb->name), 0, result);
+        if (result->kind == RESULT_ERROR) {
+            stage_note_limit(stage);
+            return false;
+        }
+    }
     if ((stage->set->flags & SCRIPT_BATCH_LEVEL_5) != 0 ||
         (command_rules[kind].level < MACHINE_LEVEL_5 && !script_is_scan(kind))) {
         return true;
