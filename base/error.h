@@ -36,7 +36,8 @@
     X(ERROR_ELSEWHERE, 27, "ERR", "the project has moved to another shard")                        \
     X(ERROR_WRONGTYPE, 28, "WRONGTYPE", "the key holds another type of value")                     \
     X(ERROR_NOGROUP, 29, "NOGROUP", "there is no such consumer group")                             \
-    X(ERROR_BUSYGROUP, 30, "BUSYGROUP", "the consumer group already exists")
+    X(ERROR_BUSYGROUP, 30, "BUSYGROUP", "the consumer group already exists")                       \
+    X(ERROR_INVALIDOBJ, 31, "INVALIDOBJ", "the HyperLogLog is corrupt")
 
 enum error_code {
 #define ERROR_ENUM(symbol, number, prefix, description) symbol = number,

@@ -31,6 +31,7 @@ static const struct prefix_class prefixes[] = {
     {"ERR", {IKV_ERR_REFUSED, ERROR_FINAL, true}},
     {"NOGROUP", {IKV_ERR_REFUSED, ERROR_FINAL, true}},
     {"BUSYGROUP", {IKV_ERR_REFUSED, ERROR_FINAL, true}},
+    {"INVALIDOBJ", {IKV_ERR_REFUSED, ERROR_FINAL, true}},
     {"WRONGTYPE", {IKV_ERR_REFUSED, ERROR_FINAL, true}},
 };
 

@@ -53,9 +53,9 @@ static const char *const create_nothing[] = {"blmpop",
                                              "zremrangebyrank",
                                              "zremrangebyscore",
                                              NULL};
-static const char *const create_first[] = {"bitop",       "sdiffstore",  "sinterstore",
-                                           "sunionstore", "zdiffstore",  "zinterstore",
-                                           "zrangestore", "zunionstore", NULL};
+static const char *const create_first[] = {
+    "bitop",      "pfmerge",     "sdiffstore",  "sinterstore", "sunionstore",
+    "zdiffstore", "zinterstore", "zrangestore", "zunionstore", NULL};
 static const char *const create_second[] = {"blmove",   "brpoplpush", "copy",  "lmove", "rename",
                                             "renamenx", "rpoplpush",  "smove", NULL};
 

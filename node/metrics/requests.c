@@ -33,6 +33,7 @@ static const char *const result_names[] = {
     "WRONGTYPE",
     "NOGROUP",
     "BUSYGROUP",
+    "INVALIDOBJ",
 };
 
 enum { RESULT_NAMES = sizeof result_names / sizeof result_names[0] };

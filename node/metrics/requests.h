@@ -10,7 +10,7 @@
 #include "base/histogram.h"
 #include "protocol/commands/table.h"
 
-enum { REQUESTS_VERBS = 1 + VERB_COUNT, REQUESTS_RESULTS = 24 };
+enum { REQUESTS_VERBS = 1 + VERB_COUNT, REQUESTS_RESULTS = 25 };
 
 struct requests_verb {
     uint64_t results[REQUESTS_RESULTS];

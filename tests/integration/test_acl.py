@@ -45,7 +45,7 @@ EXAMPLES.update({name: tuple(words.split()) for name, words in {
 }.items()})  # fmt: skip
 
 # Commands on collections get a missing key, because `s` is a string.
-COLLECTIONS = (b"list", b"hash", b"set", b"sorted-set", b"queue")
+COLLECTIONS = (b"list", b"hash", b"set", b"sorted-set", b"queue", b"hyperloglog")
 COLLECTION_WORDS = WORDS | {
     "key": "c", "source": "c", "numkeys": "1", "count": "1", "stop": "1", "score": "1", "min": "(0", "max": "(1",
 }  # fmt: skip

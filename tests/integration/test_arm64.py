@@ -6,7 +6,7 @@ import shutil
 import subprocess
 import tempfile
 
-from harness import conversations
+from harness import conversations, hyperloglogs
 from harness.case import ClusterTest, big
 from harness.cluster import ROOT, Options
 from harness.resp import Client
@@ -36,6 +36,9 @@ def commands(rng):
         ("ZUNIONSTORE", "u", 2, "y", "y", "WEIGHTS", a, rng.random()),
         ("SADD", "s", member, a, b), ("SPOP", "s"), ("RPUSH", "l", member),
         ("XADD", "x", "MAXLEN", "~", 500, "*", member, a),
+        # The transaction writes, so its count is in the log.
+        hyperloglogs.random_command(rng),
+        ("MULTI",), ("DEL", "n"), ("PFCOUNT", rng.choice(hyperloglogs.KEYS)), ("EXEC",),
     ]
 
 

@@ -11,7 +11,7 @@ FUTURE = 4_000_000_000
 SETUP = f"""
     FLUSHALL; SET s 10; SET t 1 EXAT {FUTURE}; RPUSH l a b c; RPUSH l1 a; HSET h a 1 b 2;
     SADD e a b; SADD e1 a; ZADD z 1 a 2 b; ZADD z1 1 a; XADD x 1 f v; XADD x 2 f v;
-    XGROUP CREATE x g 0; XREADGROUP GROUP g c COUNT 1 STREAMS x >"""
+    XGROUP CREATE x g 0; XREADGROUP GROUP g c COUNT 1 STREAMS x >; PFADD p a"""
 # Each command runs on the data of SETUP, in which the key n is missing.
 CASES = f"""
     APPEND s x; APPEND n x; APPEND s ''; DECR s; DECRBY s 2; INCR n; INCR t; INCR l; INCRBY s 0;
@@ -40,6 +40,7 @@ CASES = f"""
     XDEL x 1 2; XDEL x 9; XGROUP CREATE n g 0 MKSTREAM; XGROUP CREATECONSUMER x g d;
     XGROUP DELCONSUMER x g c; XGROUP DELCONSUMER x g d; XGROUP DESTROY x g; XGROUP SETID x g 0;
     XREADGROUP GROUP g d STREAMS x >; XSETID x 9; XTRIM x MAXLEN 0; XTRIM x MAXLEN 9;
+    PFADD n; PFADD p a; PFADD p b; PFADD s a; PFMERGE n p; PFMERGE p n; PFMERGE p l;
     EVAL "redis.call('RENAME', 's', 'n')" 0;
     EVAL "redis.call('INCR', 's') redis.call('RPOPLPUSH', 'l1', 'n')" 0"""
 

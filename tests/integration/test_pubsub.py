@@ -87,7 +87,7 @@ class PubSubTest(ClusterTest):
         self.assert_refused("read-only", client, "EVAL_RO", PUBLISH, 0, "c", "refused")
         self.assert_refused("reserved", client, "EVAL", PUBLISH, 0, "__keyspace@0__:k", "del")
         self.assert_refused(
-            "does not support", client, "EVAL", "return redis.call('PFADD', 'h', 'f')", 0
+            "does not support", client, "EVAL", "return redis.call('GEOPOS', 'h', 'f')", 0
         )
         client.call("PROJECT", "SET-QUOTA", "default", 2)
         self.assert_refused(

@@ -26,7 +26,7 @@ LIMITS = {
     "redis.call('PUBSUB', 'NUMPAT')": "not allowed",
     "redis.call('PUBLISH', '__keyspace@0__:k', 'm')": "ERR",
     "redis.call('SELECT', 1)": "another database",
-    "redis.call('PFADD', 'h', 1)": "HyperLogLog",
+    "redis.call('GEOPOS', 'h', 1)": "geospatial",
 }
 
 

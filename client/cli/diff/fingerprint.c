@@ -45,11 +45,22 @@ uint64_t fingerprint_element(const struct element_type *type, const struct eleme
     return hash;
 }
 
+/* Skips the cached count of a dense or sparse HyperLogLog, which Redis changes on a read. */
+static uint64_t fingerprint_string(struct slice value) {
+    enum { COUNT_AT = 8, REGISTERS_AT = 16 };
+    if (value.size <= REGISTERS_AT || (memcmp(value.data, "HYLL\0\0\0\0", COUNT_AT) != 0 &&
+                                       memcmp(value.data, "HYLL\1\0\0\0", COUNT_AT) != 0)) {
+        return fingerprint_bytes(0, value);
+    }
+    return fingerprint_bytes(bytes_get_u64(value.data),
+                             slice_make(value.data + REGISTERS_AT, value.size - REGISTERS_AT));
+}
+
 void fingerprint_add(struct fingerprint *fingerprint, const struct entry *entry) {
     const struct element_type *type = entry->chunk.type;
     if (type == NULL) {
         *fingerprint = (struct fingerprint){.length = entry->value.size,
-                                            .value = fingerprint_bytes(0, entry->value)};
+                                            .value = fingerprint_string(entry->value)};
         return;
     }
     bool is_ordered = strcmp(type->name, "list") == 0;

@@ -5,7 +5,6 @@
 #include "base/json.h"
 #include "client/cli/redis/redis_info.h"
 #include "client/cli/units.h"
-#include "protocol/commands/table.h"
 
 static void report_count(struct cli *cli, uint64_t count, const char *member, const char *label) {
     if (count > 0) {
@@ -57,10 +56,10 @@ void findings_report(struct migration *migration, bool in_json) {
     redis_source_libraries(&migration->source, &libraries);
     names_report(cli, &libraries, in_json ? "function_libraries" : NULL,
                  "warning: function libraries are not copied");
-    if (verb_find(slice_of("pfcount")) == NULL) {
+    if (migration->hyperloglogs.count > 0 && migration_target_refuses(migration, "PFCOUNT")) {
         names_report(
             cli, &migration->hyperloglogs, in_json ? "hyperloglogs" : NULL,
-            "warning: HyperLogLogs become strings that PFADD and PFCOUNT cannot use, including");
+            "warning: HyperLogLogs are unusable until the cluster has feature level 6, including");
     }
     if (migration->mode.is_dry) {
         report_usage(migration, &info);

@@ -56,11 +56,15 @@ static void add_example(struct key_set *names, struct slice key) {
 
 /* --- into the project ------------------------------------------------------------------------- */
 
+bool migration_target_refuses(const struct migration *migration, const char *command) {
+    const ikv_bytes argv[] = {
+        ikv_text(command), ikv_bytes_of(ENTRIES_INTERNAL_PREFIX, sizeof ENTRIES_INTERNAL_PREFIX)};
+    return ikv_command(migration->cli->project, 2, argv, 0, NULL) == IKV_ERR_REFUSED;
+}
+
 bool migration_has_collections(struct migration *migration) {
     if (migration->target == TARGET_UNKNOWN) {
-        const ikv_bytes argv[] = {ikv_text("HLEN"), ikv_bytes_of(ENTRIES_INTERNAL_PREFIX,
-                                                                 sizeof ENTRIES_INTERNAL_PREFIX)};
-        bool is_refused = ikv_command(migration->cli->project, 2, argv, 0, NULL) == IKV_ERR_REFUSED;
+        bool is_refused = migration_target_refuses(migration, "HLEN");
         migration->target = is_refused ? TARGET_HAS_ONLY_STRINGS : TARGET_HAS_COLLECTIONS;
         if (is_refused) {
             cli_note(migration->cli, "this cluster accepts only strings in database 0: %s",

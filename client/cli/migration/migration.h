@@ -56,6 +56,8 @@ struct migration {
 
 /* Prints an error of the source, and returns the exit code. */
 int migration_fail(const struct migration *migration, const struct error *error);
+/* Tests whether the cluster lacks a command that reads one key. */
+bool migration_target_refuses(const struct migration *migration, const char *command);
 /* Returns false if the cluster's release or feature level lacks collections and databases. */
 bool migration_has_collections(struct migration *migration);
 static inline bool migration_is_staged(const struct migration *migration) {

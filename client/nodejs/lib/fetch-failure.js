@@ -48,7 +48,7 @@ class Failure extends Error {
   static ofReply(text) {
     const [prefix] = text.split(' ', 1);
     const failure = new Failure(CODES.get(prefix) ?? 'REFUSED', text, prefix === 'UNCERTAIN');
-    return Object.assign(failure, { prefix, isResult: ['ERR', 'QUOTA', 'WRONGTYPE', 'NOGROUP', 'BUSYGROUP'].includes(prefix) });
+    return Object.assign(failure, { prefix, isResult: ['ERR', 'QUOTA', 'WRONGTYPE', 'NOGROUP', 'BUSYGROUP', 'INVALIDOBJ'].includes(prefix) });
   }
 
   /**

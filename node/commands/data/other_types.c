@@ -9,7 +9,7 @@ static const struct {
     {"the expiry of hash fields",
      "hexpire hexpireat hexpiretime hgetex hpersist hpexpire hpexpireat "
      "hpexpiretime hpttl hsetex httl"},
-    {"HyperLogLog", "pfadd pfcount pfdebug pfmerge pfselftest"},
+    {"the debugging commands of HyperLogLog", "pfdebug pfselftest"},
     {"this command of Redis 8", "hgetdel xackdel xdelex"},
     {"geospatial indexes", "geoadd geodist geohash geopos georadius georadius_ro georadiusbymember "
                            "georadiusbymember_ro geosearch geosearchstore"},

@@ -59,7 +59,7 @@ struct machine_event {
 enum { MUTED_FOR_WATCHES = 1 << 15 };
 
 static inline bool machine_event_edits_string(enum machine_event_kind kind) {
-    return kind >= MACHINE_EVENT_INCRBY && kind <= MACHINE_EVENT_SETBIT;
+    return kind >= MACHINE_EVENT_INCRBY && kind <= MACHINE_EVENT_PFADD;
 }
 
 /* Returns the kind that watches report. */

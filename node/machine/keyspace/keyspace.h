@@ -76,6 +76,9 @@ struct key keyspace_get(struct operation *op, struct slice name, struct buffer *
  * only `examined_bytes` of it. The slice is valid until the next lookup, and empty after a failure.
  */
 struct slice keyspace_view(struct operation *op, const struct key *key, uint64_t examined_bytes);
+/* Charges for a computation on strings, outside a batch, and lets other requests run in between.
+ * Returns false once the command has failed for any reason. */
+bool keyspace_charge_string_work(struct operation *op, uint64_t units);
 /* Returns the number of members of a stored collection. */
 uint64_t keyspace_length(struct operation *op, const struct key *key);
 /* Returns the TTL in milliseconds, -1 if the key never expires, or -2 if it is missing. */

@@ -87,6 +87,20 @@ struct slice keyspace_view(struct operation *op, const struct key *key, uint64_t
     return value;
 }
 
+bool keyspace_charge_string_work(struct operation *op, uint64_t units) {
+    struct keyspace *keyspace = op->context->keyspace;
+    ASSERT(op->batch == NULL);
+    budget_charge_work(&keyspace->budget, units);
+    keyspace_count_work(keyspace, units / BUDGET_UNITS_PER_US, 0);
+    if (op->project != NULL) {
+        (void)key_walk_admit(op, (unsigned)(units / BUDGET_UNITS_PER_US));
+    }
+    if (keyspace->budget.total.work == 0 && operation_may_continue(op)) {
+        op->failure = REFUSAL_WORK;
+    }
+    return operation_may_continue(op);
+}
+
 uint8_t *keyspace_edit(struct operation *op, const struct key *key, uint64_t size) {
     ASSERT(size >= key->size);
     if (!keyspace_admit_value(op, key, size)) {

@@ -345,7 +345,8 @@ static struct slice call_command(struct stage *stage, const struct slice *argv, 
 
 /* The data commands of Redis have only these error codes, so any other one reports a limit. */
 static bool is_limit_error(struct slice reply) {
-    static const char *const codes[] = {"-ERR", "-WRONGTYPE", "-NOGROUP", "-BUSYGROUP"};
+    static const char *const codes[] = {"-ERR", "-WRONGTYPE", "-NOGROUP", "-BUSYGROUP",
+                                        "-INVALIDOBJ"};
     if (reply.data[0] != '-') {
         return false;
     }

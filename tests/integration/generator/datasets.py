@@ -11,6 +11,7 @@ MARKER = "~"
 # For each group of commands: the command that adds elements, and the arguments of one element.
 TYPES = {
     "string": ("SET k", "{text}"),
+    "hyperloglog": ("PFADD k", "{text}"),
     "list": ("RPUSH k", "{text}"),
     "hash": ("HSET k", "{text} 1"),
     "set": ("SADD k", "{text}"),
@@ -59,13 +60,14 @@ def make_datasets(max_value, scale):
         return max(2, int(length * scale))
 
     datasets = {name: Dataset(name, 8) for name in TYPES}
-    for name in list(TYPES)[1:]:
+    for name in list(TYPES)[2:]:
         limit = "LIMIT_STREAM_BATCH" if name in ("stream", "queue") else "LIMIT_ELEMENTS_CHANGED"
         datasets[f"{name}-long"] = Dataset(name, scaled(LIMITS[limit]))
         datasets[f"{name}-wide"] = Dataset(name, scaled(56), MIB)
     entry_size = min(max_value, LIMITS["LIMIT_STREAM_ENTRY"]) - 64
     return datasets | {
         "string-huge": Dataset("string", 1, max_value),
+        "hyperloglog-dense": Dataset("hyperloglog", 20000),
         "list-huge": Dataset("list", scaled(3), max_value),
         "hash-huge": Dataset("hash", scaled(3), max_value, ("HSET k", MARKER + "{n} {text}")),
         "stream-huge": Dataset("stream", scaled(3), entry_size),

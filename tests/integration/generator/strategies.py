@@ -61,7 +61,7 @@ class Strategies:
     def examples_for(self, data):
         """Returns the commands of the dataset's type, or sometimes those for any type."""
         kind = self.target.datasets[data].type
-        groups = ("string", "bitmap") if kind == "string" else (kind,)
+        groups = ("string", "bitmap", "hyperloglog") if kind == "string" else (kind,)
         if kind == "keys" or self.rng.random() < 0.25:
             groups = ("generic", "transactions", "scripting")
         return [example for example in self.survey.examples if example.form.group in groups]

@@ -32,6 +32,7 @@ def _commands(generator):
         ("APPEND", key, value), ("SETRANGE", key, number % 5000, value), ("GETRANGE", key, number, -1),
         ("SETBIT", key, number % 5000, 1), ("BITPOS", key, 0, number, -1, "BIT"),
         ("BITOP", "XOR", key, key, "b"), ("BITFIELD", key, "INCRBY", "i64", "#3", number),
+        ("PFADD", key, value), ("PFCOUNT", key, "h"), ("PFMERGE", "h", key),
         ("EXPIRE", key, number), ("PEXPIREAT", key, number), ("SCAN", number, "MATCH", "*[a-", "COUNT", "9"),
         ("KEYS", "*" * 20 + "x"), ("RENAME", key, "z"), ("COPY", key, "z", "REPLACE"), ("FLUSHDB",),
         ("MULTI",), ("EXEC",), ("DISCARD",), ("WATCH", key), ("WATCHVER", key, number), ("HELLO", 3),
