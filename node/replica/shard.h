@@ -152,8 +152,8 @@ struct shard {
     /* Unless NULL, this may propose a batch with an earlier time before one with the current time.
      */
     void (*before_proposal)(void *data);
-    /* Likewise before a purge, with its batch. */
-    void (*before_purge)(void *data, struct slice batch);
+    /* Likewise before a purge, from whose batch it may take operations. */
+    void (*before_purge)(void *data, struct buffer *batch);
     void *before_proposal_data;
     struct machine_state state;   /* as of the newest finished job */
     struct machine_state durable; /* as of the last flush */

@@ -1,4 +1,4 @@
-/* The leader's expiry steps, which advance the shard's clock and purge expired keys.
+/* The leader's expiry steps, which advance the shard's clock, purge expired keys and evict keys.
  *
  * From feature level 4 on, a step searches for expired keys on the state machine's thread, and then
  * proposes an entry that lists them (node/machine/keyspace/expiry.c). Below that level, a step is
@@ -128,7 +128,7 @@ static void search_done(struct job *job) {
     }
     shard_adopt_job_state(shard, job);
     if (shard->before_purge != NULL && job->purge.size > 0) {
-        shard->before_purge(shard->before_proposal_data, buffer_slice(&job->purge));
+        shard->before_purge(shard->before_proposal_data, &job->purge);
     }
     bool is_usable = expiry->search_term == shard_lead_term(shard) && may_propose(shard) &&
                      log_has_space(shard->options.log);
@@ -157,10 +157,18 @@ static void begin_search(struct shard *shard, uint64_t now_ms) {
     workers_submit(shard->options.workers, job);
 }
 
+static bool eviction_is_due(const struct shard *shard, uint64_t now_ms) {
+    const struct shard_expiry *expiry = shard->expiry;
+    uint64_t due_ms = shard->state.next_eviction_ms;
+    return due_ms != 0 &&
+           (due_ms <= expiry->time_ms ||
+            (now_ms > expiry->began_ms && due_ms <= cluster_time_estimate(&shard->clock, now_ms)));
+}
+
 /* Steps follow each other without a pause only while the previous one has left a backlog. */
 static bool step_is_due(const struct shard *shard, uint64_t now_ms) {
     const struct shard_expiry *expiry = shard->expiry;
-    return clock_is_awaited(shard) || expiry->must_restart ||
+    return clock_is_awaited(shard) || expiry->must_restart || eviction_is_due(shard, now_ms) ||
            shard_may_need_purge(shard, expiry->time_ms) ||
            ((now_ms >= expiry->began_ms + shard->options.tick_ms ||
              shard->state.garbage_ms > expiry->time_ms) &&

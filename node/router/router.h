@@ -189,6 +189,7 @@ struct router_hold {
     uint64_t bytes;
     struct list_node ops;
     struct list_node forwards;
+    struct buffer eviction; /* the latest EVICT, or empty */
 };
 /* Queues the project's writes at this leader, so that its scripts cannot conflict with them. The
  * name must outlive the hold. The router may refuse the hold, or end it at any time. */

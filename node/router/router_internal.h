@@ -268,6 +268,8 @@ bool lead_propose(struct route *route, struct payload *batch, uint64_t time_ms, 
  * read cannot begin. */
 bool lead_accept(struct route *route, struct op *op);
 void lead_accept_forward(struct route *route, uint64_t from, const struct forward *forward);
+/* Batches a write that the leader has created, and whose result nobody awaits. */
+void lead_accept_own(struct route *route, struct slice command);
 /* Ensures that one more write can be batched. Otherwise cancels all batches and returns false. */
 bool lead_ensure_batch_slots(struct route *route);
 /* Makes the gateway resend this operation and the rest of its stream. */

@@ -165,6 +165,10 @@ static void add_to_batch(struct route *route, struct gateway_request_id request_
     }
 }
 
+void lead_accept_own(struct route *route, struct slice command) {
+    add_to_batch(route, (struct gateway_request_id){0}, command, NULL);
+}
+
 /* Every request checks the total of all shards, so it is kept up to date. */
 static void set_uncommitted(struct route *route, uint64_t bytes) {
     route->router->stats.uncommitted_bytes -= route->lead.uncommitted_bytes;

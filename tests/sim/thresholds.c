@@ -49,6 +49,8 @@ static const struct {
     {"ENTRY_BYTES_MAX", 2048},
     {"STEP_ROWS_MIN", 4},
     {"STEP_ROWS_MAX", 16},
+    {"EVICTION_WORK_MIN", 8},
+    {"EVICTION_WORK_MAX", 64},
     {"WATERMARK_WORK", 4},
     {"RECOUNT_STEP_BYTES", 16384},
     {"STEP_BYTES", 512},

@@ -1,6 +1,7 @@
 /* A shard's metadata in memory: its totals, clock, projects, tokens and splits. */
 #pragma once
 
+#include "base/list.h"
 #include "node/machine/catalog/projects.h"
 #include "node/machine/catalog/token_table.h"
 #include "node/machine/codec/state.h"
@@ -14,6 +15,13 @@ struct expiring_progress {
     struct buffer key;
 };
 
+/* See evictor.h. */
+struct evictors {
+    struct list_node queue; /* zeroed until its first use */
+    uint64_t counter_bytes;
+    uint64_t counter_bytes_max;
+};
+
 struct catalog {
     unsigned shard;
     struct machine_state state; /* as of the last applied entry */
@@ -22,6 +30,7 @@ struct catalog {
     struct projects projects;
     struct tokens tokens;
     struct expiring_progress expiring;
+    struct evictors evictors;
     struct buffer statements; /* queued for the next flush */
     uint64_t read_time_ms;    /* see machine_set_read_time() */
     uint64_t overdue_ms;      /* see machine_read_overdue_ms() */
@@ -33,7 +42,7 @@ void catalog_free(struct catalog *catalog);
 struct project *catalog_add_project(struct catalog *catalog, struct slice name, uint64_t quota);
 void catalog_set_quota(struct catalog *catalog, struct project *project, uint64_t quota);
 /* Removes an empty project from the digest and the database, but not from `projects`. */
-void catalog_retire_project(struct catalog *catalog, const struct project *project);
+void catalog_retire_project(struct catalog *catalog, struct project *project);
 /* Whether the project belongs to this shard, which must know of a split. */
 bool catalog_owns(const struct catalog *catalog, struct slice project);
 /* Encodes the refusal as the shard's feature level requires, and returns false. */

@@ -76,7 +76,8 @@ struct project {
         uint64_t last_collection_id; /* of a companion */
         uint64_t packed_settings;    /* of a holder; see settings.h */
     };
-    struct buffer settings; /* the record of protocol/project_settings.h */
+    struct buffer settings;  /* the record of protocol/project_settings.h */
+    struct evictor *evictor; /* NULL unless a database of this owner has an eviction policy */
     uint64_t used_bytes;
     uint64_t keys;
     uint64_t digest;      /* sum of digest_row() over the live rows */

@@ -2,6 +2,7 @@
 
 #include "base/mem.h"
 #include "node/lsm/row/digest.h"
+#include "node/machine/catalog/evictor.h"
 #include "node/machine/catalog/notifications.h"
 #include "node/machine/codec/project_name.h"
 
@@ -26,6 +27,7 @@ static uint64_t record_digest(const struct project *project) {
 static void activate(struct catalog *catalog, struct project *owner) {
     owner->muted = (uint16_t)(~settings_value(owner, PROJECT_SETTING_NOTIFICATIONS) & NOTIFY_ALL);
     owner->state = (uint8_t)settings_value(owner, PROJECT_SETTING_STATE);
+    evictor_configure(catalog, owner);
     catalog->state.limits += record_digest(owner);
 }
 
@@ -119,7 +121,7 @@ void settings_migrate(struct catalog *catalog) {
     struct projects *projects = &catalog->projects;
     bool *is_holder = mem_zalloc(projects->count, sizeof *is_holder);
     for (size_t i = 0; i < projects->count; i++) {
-        const struct project *project = projects->by_id[i];
+        struct project *project = projects->by_id[i];
         add_row(catalog, project);
         is_holder[i] = project->kind == PROJECT_OF_SETTINGS;
         if (is_holder[i]) {

@@ -84,6 +84,8 @@ static uint32_t skip_reply(struct reader *args, unsigned kind, uint32_t n_args) 
     return n_args - 1;
 }
 
+static void add_nested_rules(const struct command *command, struct command_rule *sum);
+
 /* Adds the traits and level of an encoded operation, and of those nested in it, to `sum`. The bytes
  * may be malformed. No operation nests inside its own kind, so the recursion ends. */
 static void add_rules(struct slice bytes, struct command_rule *sum) {
@@ -93,11 +95,19 @@ static void add_rules(struct slice bytes, struct command_rule *sum) {
     if ((rule->traits & TRAIT_NESTS) == 0) {
         return;
     }
-    struct reader args = reader_make(bytes);
+    struct reader reader = reader_make(bytes);
     unsigned kind, mode;
-    uint32_t n_args = read_header(&args, &kind, &mode).n_args;
-    uint32_t n_watched = 0;
-    n_args = skip_reply(&args, kind, n_args);
+    struct command command = read_header(&reader, &kind, &mode);
+    command.kind = rule->kind;
+    if (!reader.failed) {
+        add_nested_rules(&command, sum);
+    }
+}
+
+static void add_nested_rules(const struct command *command, struct command_rule *sum) {
+    const struct command_rule *rule = &command_rules[command->kind];
+    struct reader args = reader_make(command->args);
+    uint32_t n_args = skip_reply(&args, command->kind, command->n_args), n_watched = 0;
     bool watches =
         (rule->traits & TRAIT_WATCHES) != 0 && read_watch_count(&args, n_args, &n_watched);
     for (uint32_t i = watches; i < n_args && !args.failed; i++) {
@@ -107,6 +117,14 @@ static void add_rules(struct slice bytes, struct command_rule *sum) {
             add_rules(arg, sum);
         }
     }
+}
+
+unsigned command_all_traits(const struct command *command) {
+    struct command_rule sum = {.traits = command_rules[command->kind].traits};
+    if ((sum.traits & TRAIT_NESTS) != 0) {
+        add_nested_rules(command, &sum);
+    }
+    return sum.traits;
 }
 
 bool command_includes_trait(struct slice bytes, unsigned traits) {

@@ -176,6 +176,8 @@ static inline bool command_keeps_expiry(const struct command *command) {
 }
 /* Whether an encoded operation, or one nested in it, has any of these traits. */
 bool command_includes_trait(struct slice bytes, unsigned traits);
+/* Returns the traits of a decoded operation and of those nested in it. */
+unsigned command_all_traits(const struct command *command);
 /* Returns the feature level that an encoded operation and those nested in it require. */
 unsigned command_level(struct slice bytes);
 /* Whether an encoded command is of that kind. */

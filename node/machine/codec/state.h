@@ -35,29 +35,30 @@ struct machine_state {
     uint64_t applied_term;
     uint64_t config_index; /* index of the entry that `config` came from, 0 when none */
     uint64_t clock_ms;
-    unsigned level;           /* feature level */
-    unsigned split_steps;     /* slot_map_steps() of machine_slots() */
-    uint64_t digest;          /* order-independent digest of all live rows and projects */
-    uint64_t credentials;     /* the part of the digest that covers named credentials */
-    uint64_t limits;          /* the sum of the digests of all projects' settings */
-    uint64_t next_expiry_ms;  /* this replica's lower bound; 0 when nothing expires */
-    uint64_t keys;            /* in all projects, including expired keys that are not purged yet */
-    uint64_t used_bytes;      /* the size of those keys and their values */
-    uint64_t expired_keys;    /* purged since this replica was opened; not replicated */
-    uint64_t evicted_keys;    /* counted in the same way */
-    uint64_t page_bytes;      /* the size of the rows of companions and of usage */
-    uint64_t garbage_ms;      /* when the last unfinished garbage row or receipt is due again */
-    uint64_t projects;        /* includes the projects that hold scripts */
-    uint64_t sessions;        /* idempotency sessions */
-    uint64_t session_bytes;   /* their size, as counted toward the limit */
-    uint64_t unflushed_rows;  /* rows that the next flush writes */
-    bool has_many_rows;       /* unflushed rows use much of the row memory */
-    bool is_full;             /* entries should wait for the running flush to free memory */
-    uint64_t flushed_index;   /* of the last flush */
-    uint64_t replay_us;       /* see machine_apply() */
-    uint64_t change_us;       /* growth of replay_us if every unflushed row changes again */
-    uint64_t unflushed_bytes; /* of the unflushed entries or pages, which predicts file growth */
-    int64_t wall_offset_ms;   /* see machine_set_wall_offset(); not replicated */
+    unsigned level;            /* feature level */
+    unsigned split_steps;      /* slot_map_steps() of machine_slots() */
+    uint64_t digest;           /* order-independent digest of all live rows and projects */
+    uint64_t credentials;      /* the part of the digest that covers named credentials */
+    uint64_t limits;           /* the sum of the digests of all projects' settings */
+    uint64_t next_expiry_ms;   /* this replica's lower bound; 0 when nothing expires */
+    uint64_t next_eviction_ms; /* when a leader should search for victims, or 0; not replicated */
+    uint64_t keys;             /* in all projects, including expired keys that are not purged yet */
+    uint64_t used_bytes;       /* the size of those keys and their values */
+    uint64_t expired_keys;     /* purged since this replica was opened; not replicated */
+    uint64_t evicted_keys;     /* counted in the same way */
+    uint64_t page_bytes;       /* the size of the rows of companions and of usage */
+    uint64_t garbage_ms;       /* when the last unfinished garbage row or receipt is due again */
+    uint64_t projects;         /* includes the projects that hold scripts */
+    uint64_t sessions;         /* idempotency sessions */
+    uint64_t session_bytes;    /* their size, as counted toward the limit */
+    uint64_t unflushed_rows;   /* rows that the next flush writes */
+    bool has_many_rows;        /* unflushed rows use much of the row memory */
+    bool is_full;              /* entries should wait for the running flush to free memory */
+    uint64_t flushed_index;    /* of the last flush */
+    uint64_t replay_us;        /* see machine_apply() */
+    uint64_t change_us;        /* growth of replay_us if every unflushed row changes again */
+    uint64_t unflushed_bytes;  /* of the unflushed entries or pages, which predicts file growth */
+    int64_t wall_offset_ms;    /* see machine_set_wall_offset(); not replicated */
 
     uint64_t scripts; /* the part of `keys` that is cached scripts */
     struct expiring_keys expiring;

@@ -7,6 +7,7 @@
 #include "node/machine/codec/project_name.h"
 #include "node/machine/codec/script_rows.h"
 #include "node/machine/exec/dispatch.h"
+#include "node/machine/exec/eviction.h"
 #include "node/machine/exec/once_store.h"
 #include "node/machine/exec/prefetch.h"
 #include "node/machine/keyspace/expiry.h"
@@ -90,6 +91,30 @@ static bool is_entry_full(const struct operation_context *context) {
     return context->entry_bytes > (int64_t)THRESHOLD(ENTRY_BYTES_MAX);
 }
 
+/* `account` selects the credit that pauses if the write has to wait. 0 means that it cannot. */
+static void run_in_cache(struct operation *op, uint64_t account) {
+    struct operation_context *context = op->context;
+    uint64_t before_bytes = project_total_bytes(operation_owner(op));
+    if (account != 0 && !eviction_admits(op)) {
+        credits_pause(&context->executor->credits, account, op->command->project);
+        result_set_refusal(op->result, &(struct refusal){.id = REFUSAL_POSTPONED}, false);
+        return;
+    }
+    operation_execute(op);
+    eviction_after_write(context, op->command, before_bytes);
+}
+
+static inline void run_write(struct operation_context *context, uint64_t account,
+                             const struct command *command, struct result *result) {
+    struct operation op = operation_make(context, command, result);
+    const struct project *owner = operation_owner(&op);
+    if (owner != NULL && owner->evictor != NULL) {
+        run_in_cache(&op, account);
+    } else {
+        operation_execute(&op);
+    }
+}
+
 static void run_with_credit(struct operation_context *context, uint32_t gateway,
                             const struct command *command, struct result *result) {
     struct credits *credits = &context->executor->credits;
@@ -97,7 +122,7 @@ static void run_with_credit(struct operation_context *context, uint32_t gateway,
     if (command->kind == COMMAND_GRANT_CREDIT) {
         credits_grant(credits, gateway, command);
     } else if ((credits->n == 0 && !is_full) || credits_admit(credits, gateway, command, is_full)) {
-        operation_run(context, command, result);
+        run_write(context, gateway, command, result);
         credits_charge(credits, gateway, command, &context->keyspace->budget, result->data.size);
     } else {
         result_set_refusal(result, &(struct refusal){.id = REFUSAL_POSTPONED}, false);
@@ -109,12 +134,12 @@ static void run_script_effects(struct operation_context *context, uint32_t gatew
     struct budget *budget = &context->keyspace->budget;
     struct credits *credits = &context->executor->credits;
     if (!budget_covers_all_types(budget)) {
-        operation_run(context, command, result);
+        run_write(context, 0, command, result);
     } else if (credits_admit(credits, gateway + CREDIT_OF_SCRIPTS, command, false)) {
         const struct budget unused = *budget; /* The leader paces the work of scripts. */
         budget_allow_replay(budget);
         context->script_lost = context->script_lost || is_entry_full(context); /* It runs again. */
-        operation_run(context, command, result);
+        run_write(context, gateway + CREDIT_OF_SCRIPTS, command, result);
         credits_charge(credits, gateway + CREDIT_OF_SCRIPTS, command, &unused, result->data.size);
     } else {
         result_set_refusal(result, &(struct refusal){.id = REFUSAL_POSTPONED}, false);
@@ -147,7 +172,7 @@ static void apply_next(struct operation_context *context, struct gateway_request
     } else if (context->budget_bytes != 0 && request_id.node != 0) {
         run_with_credit(context, request_id.node, command, &result);
     } else {
-        operation_run(context, command, &result);
+        run_write(context, 0, command, &result);
     }
     context->entry_bytes += context->keyspace->budget.row_bytes + (int64_t)result.data.size -
                             (int64_t)command->args.size;

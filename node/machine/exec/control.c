@@ -36,13 +36,7 @@ void apply_purge(struct operation *op) {
     operation_follow_staged_rows(op, apply_purge);
     while (op->project != NULL && op->args.rest.size > 0 && context->code == ERROR_NONE) {
         struct internal_key keys[PREFETCH_COMMANDS];
-        uint64_t seeds[PREFETCH_COMMANDS];
-        unsigned n = 0;
-        for (; n < PREFETCH_COMMANDS && op->args.rest.size > 0; n++) {
-            keys[n] = internal_key_of(op->project, next_arg(op));
-            seeds[n] = op->project->seed;
-        }
-        lsm_prefetch(context->keyspace->lsm, keys, seeds, n, true);
+        unsigned n = prefetch_keys(context->keyspace, op->project, &op->args, keys);
         for (unsigned i = 0; i < n && context->code == ERROR_NONE; i++) {
             context->code = row_purge(context->keyspace, op->project, keys[i].key,
                                       context->catalog->state.clock_ms, context->error);

@@ -106,10 +106,14 @@ bool credits_admit(struct credits *credits, uint64_t gateway, const struct comma
     if (!is_entry_full && take_admission(credits, &account)) {
         return true;
     }
-    struct credit_account *paused = open_account(credits, account);
+    credits_pause(credits, gateway, command->project);
+    return false;
+}
+
+void credits_pause(struct credits *credits, uint64_t gateway, struct slice project) {
+    struct credit_account *paused = open_account(credits, new_account(gateway, project));
     paused->credit = 0;
     paused->is_paused = true;
-    return false;
 }
 
 void credits_grant(struct credits *credits, uint64_t gateway, const struct command *command) {
@@ -158,6 +162,40 @@ bool credits_are_paused(const struct credits *credits, uint64_t gateway, struct 
     const struct credit_account account = new_account(gateway, project);
     size_t at;
     return find(credits, &account, &at) && credits->accounts[at].is_paused;
+}
+
+/* ---- allowances ---- */
+
+/* The account has a signed credit, and counts as paused so that renewals keep it. */
+static struct credit_account allowance_account(struct slice project) {
+    return (struct credit_account){
+        .project = digest_seed(project_owner(project)), .gateway = UINT64_MAX, .is_paused = true};
+}
+
+static bool find_allowance(const struct credits *credits, struct slice project, size_t *at) {
+    if (credits->n == 0) {
+        return false;
+    }
+    const struct credit_account account = allowance_account(project);
+    return find(credits, &account, at);
+}
+
+int64_t credits_allowance(const struct credits *credits, struct slice project) {
+    size_t at;
+    return find_allowance(credits, project, &at) ? (int64_t)credits->accounts[at].credit : 0;
+}
+
+void credits_add_allowance(struct credits *credits, struct slice project, int64_t bytes) {
+    open_account(credits, allowance_account(project))->credit += (uint64_t)bytes;
+}
+
+void credits_end_allowance(struct credits *credits, struct slice project) {
+    size_t at;
+    if (find_allowance(credits, project, &at)) {
+        memmove(&credits->accounts[at], &credits->accounts[at + 1],
+                (--credits->n - at) * sizeof credits->accounts[0]);
+        credits->is_changed = true;
+    }
 }
 
 /* ---- storage ---- */

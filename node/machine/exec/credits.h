@@ -48,9 +48,15 @@ void credits_renew(struct credits *credits, uint64_t before_ms, uint64_t now_ms)
  * credit. */
 bool credits_admit(struct credits *credits, uint64_t gateway, const struct command *command,
                    bool is_entry_full);
+void credits_pause(struct credits *credits, uint64_t gateway, struct slice project);
 /* Applies GRANT_CREDIT. */
 void credits_grant(struct credits *credits, uint64_t gateway, const struct command *command);
 /* Charges for a write that has used `budget`. */
 void credits_charge(struct credits *credits, uint64_t gateway, const struct command *command,
                     const struct budget *budget, size_t reply_bytes);
 bool credits_are_paused(const struct credits *credits, uint64_t gateway, struct slice project);
+
+/* A project's allowance (eviction.c) is one more account, which all gateways share. */
+int64_t credits_allowance(const struct credits *credits, struct slice project);
+void credits_add_allowance(struct credits *credits, struct slice project, int64_t bytes);
+void credits_end_allowance(struct credits *credits, struct slice project);

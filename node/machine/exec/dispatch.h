@@ -50,11 +50,11 @@ static inline void limit_work(struct operation_context *context, const struct pr
 }
 
 /* Authorizes, counts and executes a command. */
-static inline void operation_run(struct operation_context *context, const struct command *command,
-                                 struct result *result) {
-    struct operation op = operation_make(context, command, result);
-    struct project *owner = operation_owner(&op);
-    if (!access_is_allowed(context->catalog, owner, command, result)) {
+static inline void operation_execute(struct operation *op) {
+    struct operation_context *context = op->context;
+    const struct command *command = op->command;
+    struct project *owner = operation_owner(op);
+    if (!access_is_allowed(context->catalog, owner, command, op->result)) {
         return;
     }
     if (owner != NULL && owner->settings.size > 0) {
@@ -62,7 +62,7 @@ static inline void operation_run(struct operation_context *context, const struct
     }
     bool is_counted = owner != NULL && !command_has_trait(command->kind, TRAIT_UNCOUNTED);
     if (!command_is_write(command->kind)) {
-        operation_call(&op);
+        operation_call(op);
         if (is_counted && context->code != ERROR_BUSY) { /* A paused read runs again. */
             request_rate_add(&owner->rate, 1, catalog_now_ms(context->catalog));
         }
@@ -71,5 +71,11 @@ static inline void operation_run(struct operation_context *context, const struct
     if (is_counted) { /* The write may delete the project. */
         request_rate_add(&owner->rate, 1, context->catalog->state.clock_ms);
     }
-    operation_call(&op);
+    operation_call(op);
+}
+
+static inline void operation_run(struct operation_context *context, const struct command *command,
+                                 struct result *result) {
+    struct operation op = operation_make(context, command, result);
+    operation_execute(&op);
 }

@@ -1,5 +1,6 @@
 /* Determines which commands can run without file access. */
 #include "base/threshold.h"
+#include "node/machine/catalog/evictor.h"
 #include "node/machine/codec/script_rows.h"
 #include "node/machine/exec/executor.h"
 #include "node/machine/exec/prefetch.h"
@@ -98,7 +99,7 @@ bool executor_reads_memory_only(const struct executor *executor, const struct sl
  * loop applies in one go at most. */
 static bool may_reach_quota(const struct project *project) {
     enum { MARGIN_BYTES = 256 << 10 };
-    return project_total_bytes(project) + MARGIN_BYTES > project->owner->quota;
+    return project_charged_bytes(project->owner) + MARGIN_BYTES > project->owner->quota;
 }
 
 static bool reads_large_value(const struct command *command, uint64_t size) {

@@ -56,3 +56,17 @@ enum error_code prefetch_next(const struct keyspace *keyspace, struct command_ba
     }
     return code;
 }
+
+unsigned prefetch_keys(const struct keyspace *keyspace, const struct project *project,
+                       struct reader *names, struct internal_key keys[PREFETCH_COMMANDS]) {
+    uint64_t seeds[PREFETCH_COMMANDS];
+    unsigned n = 0;
+    while (n < PREFETCH_COMMANDS && names->rest.size > 0 && !names->failed) {
+        struct slice name = reader_bytes(names);
+        keys[n] = internal_key_of(project, name);
+        seeds[n] = project->seed;
+        n += !names->failed && name.size <= LIMIT_KEY_SIZE;
+    }
+    lsm_prefetch(keyspace->lsm, keys, seeds, n, true);
+    return n;
+}

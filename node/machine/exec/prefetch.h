@@ -19,3 +19,6 @@ enum error_code prefetch_next(const struct keyspace *keyspace, struct command_ba
  */
 void prefetch_rows(const struct keyspace *keyspace, const struct command *commands, unsigned n,
                    bool may_wait);
+/* Reads the next few of a sequence of u32+ keys, and loads their rows. Returns their number. */
+unsigned prefetch_keys(const struct keyspace *keyspace, const struct project *project,
+                       struct reader *names, struct internal_key keys[PREFETCH_COMMANDS]);

@@ -2,7 +2,7 @@
 #include "node/machine/codec/script_rows.h"
 #include "node/machine/catalog/settings.h"
 #include "node/machine/exec/executor.h"
-#include "node/machine/keyspace/context.h"
+#include "node/machine/keyspace/eviction.h"
 
 /* The result ends before the row that would exceed this size, unless that is the first one. */
 enum { ROWS_BYTES = 16 << 20 };
@@ -18,6 +18,8 @@ static struct script_row find(struct operation *op, struct row_name name, struct
     }
     if (name.space == ROW_OF_PAGE) { /* No tree charges for this page. */
         budget_charge_bytes(&context->keyspace->budget, value->size);
+    } else if (key.exists && project_has_policy(project)) {
+        eviction_note_lookup(op, &key);
     }
     return (struct script_row){.exists = key.exists,
                                .type = key.type,

@@ -2,6 +2,7 @@
 #include "node/machine/catalog/settings.h"
 #include "node/machine/catalog/access.h"
 #include "node/machine/catalog/notifications.h"
+#include "node/machine/exec/eviction.h"
 #include "node/machine/keyspace/context.h"
 
 static bool check_changes(struct operation *op, struct slice changes, unsigned flags) {
@@ -25,6 +26,7 @@ static bool check_changes(struct operation *op, struct slice changes, unsigned f
 
 static void store(struct operation *op, struct slice changes) {
     struct project *owner = op->project->owner;
+    eviction_set_exhausted(op->context->catalog, owner, false); /* A new policy may help. */
     if (!settings_change(op->context->catalog, owner, changes)) {
         OP_REFUSE(op, REFUSAL_PROJECT_COUNT, .numbers = {LIMIT_PROJECTS});
     } else if (owner->state == PROJECT_SUSPENDED) {

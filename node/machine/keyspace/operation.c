@@ -1,6 +1,7 @@
 /* Implements keyspace.h: the quota, direct writes and batches. */
 #include "node/lsm/row/digest.h"
 #include "node/machine/keyspace/batch.h"
+#include "node/machine/keyspace/eviction.h"
 #include "node/machine/keyspace/expiry.h"
 
 /* ---- checks ---- */
@@ -77,7 +78,7 @@ struct operation keyspace_in_database(struct operation *op, unsigned database) {
 static bool may_grow(struct operation *op, uint64_t growth) {
     struct operation_context *context = op->context;
     const struct project *project = operation_owner(op);
-    uint64_t used = project != NULL ? project_total_bytes(project) : 0;
+    uint64_t used = project != NULL ? project_charged_bytes(project) : 0;
     uint64_t quota = project != NULL ? project->quota : initial_quota(op, op->command->project);
     bool fits = used + growth <= quota || context->ignores_quota;
     if (!fits && context->catalog->state.level >= MACHINE_LEVEL_5) {
@@ -85,7 +86,8 @@ static bool may_grow(struct operation *op, uint64_t growth) {
     }
     if (!fits && project != NULL) {
         context->code = expiry_reclaim(context->keyspace, project, growth, &fits, context->error);
-        used = project_total_bytes(project);
+        used = project_charged_bytes(project);
+        fits = fits || used + growth <= quota;
     }
     if (!fits) {
         const struct project_label label = project_label(op->command->project);
@@ -99,9 +101,17 @@ bool keyspace_has_quota_left(const struct operation *op, uint64_t bytes) {
     return keyspace_has_reserve(op, bytes, 0);
 }
 
+/* An exhausted project has usually used its overdraft, and its queues must still drain. */
+static bool fits_above_overdraft(const struct project *owner, uint64_t bytes, uint64_t reserve) {
+    return project_retained_bytes(owner) + bytes <= owner->quota + reserve &&
+           project_total_bytes(owner) + bytes <=
+               owner->quota + 2 * project_overdraft_bytes(owner) + reserve;
+}
+
 bool keyspace_has_reserve(const struct operation *op, uint64_t bytes, uint64_t reserve) {
     const struct project *project = operation_owner(op);
-    return project != NULL && project_total_bytes(project) + bytes <= project->quota + reserve;
+    return project != NULL && (project_charged_bytes(project) + bytes <= project->quota + reserve ||
+                               (reserve > 0 && fits_above_overdraft(project, bytes, reserve)));
 }
 
 /* A project above its quota can still make writes that do not increase its usage. */
@@ -148,6 +158,8 @@ static inline struct key find_stored(struct operation *op, struct slice name,
         context->code = row_find(context->keyspace, op->project, &key, value, context->error);
         if (context->code != ERROR_NONE) {
             key = (struct key){.name = name};
+        } else if (project_has_policy(op->project)) {
+            eviction_note_lookup(op, &key);
         }
     }
     return key;

@@ -6,6 +6,7 @@
 #include "node/lsm/expiry_index.h"
 #include "node/machine/codec/project_name.h"
 #include "node/machine/codec/receipt.h"
+#include "node/machine/keyspace/eviction.h"
 #include "node/machine/keyspace/expiry.h"
 
 enum {
@@ -146,12 +147,20 @@ enum error_code expiry_plan_purge(struct keyspace *keyspace, uint64_t now_ms, bo
     expiry->unlogged_work += lsm_expiry_work(keyspace->lsm) - work;
     expiry->has_backlog = sweep.complete_ms < now_ms;
     expiry->n_written = 0;
-    if (code == ERROR_NONE && is_worth_an_entry(keyspace, &sweep)) {
+    struct buffer evictions = {0};
+    if (code == ERROR_NONE) {
+        code = eviction_plan(keyspace, now_ms, restarts, &evictions, error);
+    }
+    if (code == ERROR_NONE && (evictions.size > 0 || is_worth_an_entry(keyspace, &sweep))) {
         expiry->unlogged_work = 0;
         command_batch_begin(batch, now_ms, LIMIT_QUOTA_DEFAULT);
         add_watermark(keyspace, sweep.complete_ms, batch);
         code = add_keys(keyspace, &sweep, batch, error);
+        for (struct reader each = reader_make(buffer_slice(&evictions)); each.rest.size > 0;) {
+            command_batch_add(batch, (struct gateway_request_id){0}, reader_bytes(&each));
+        }
     }
+    buffer_free(&evictions);
     expiry->n_new_pages = 0;
     expiry->searched_ms = now_ms;
     expiry_sweep_free(&sweep);

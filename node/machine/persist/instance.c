@@ -10,11 +10,12 @@
 
 /* ---- opening ---- */
 
-/* Decoded pages take a small part of the memory for rows. */
+/* Decoded pages and the counters for eviction take a part of the memory for rows. */
 static void set_rows_limit(struct machine *machine, uint64_t limit) {
     enum { DECODED_PAGES_BYTES = 256 * KIB, DECODED_PAGES_DIVISOR = 8 };
     uint64_t part = limit / DECODED_PAGES_DIVISOR, most = THRESHOLD(DECODED_PAGES_BYTES);
     machine->rows_limit = limit;
+    machine->catalog.evictors.counter_bytes_max = limit / 2;
     page_cache_resize(&machine->keyspace.page_cache, part < most ? part : most);
 }
 
@@ -176,9 +177,11 @@ static void adjust_rows_limit(struct machine *machine, uint64_t bytes) {
 void machine_enforce_memory_limit(struct machine *machine) {
     if (!machine->is_busy) {
         (void)lsm_mark_flushed_clean(machine->keyspace.lsm);
-        const struct page_cache *pages = &machine->keyspace.page_cache;
-        adjust_rows_limit(machine, lsm_memory(machine->keyspace.lsm).bytes + pages->bytes);
-        lsm_shrink(machine->keyspace.lsm, machine->rows_limit - pages->bytes);
+        uint64_t others =
+            machine->keyspace.page_cache.bytes + machine->catalog.evictors.counter_bytes;
+        adjust_rows_limit(machine, lsm_memory(machine->keyspace.lsm).bytes + others);
+        lsm_shrink(machine->keyspace.lsm,
+                   machine->rows_limit > others ? machine->rows_limit - others : 0);
     }
 }
 

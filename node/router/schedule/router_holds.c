@@ -42,18 +42,27 @@ static struct router_hold *find_hold(struct route *route, struct slice command, 
     return NULL;
 }
 
-/* An expired receipt can add elements to a key, so scripts must no longer rely on the hold. */
-static void before_purge(void *data, struct slice bytes) {
+/* An expired receipt can add elements to a key, so scripts must no longer rely on the hold. A full
+ * cache would end every hold in that way, so an eviction is held like the project's own writes. */
+static void before_purge(void *data, struct buffer *entry) {
     struct command_batch batch;
-    (void)command_batch_decode(bytes, &batch, NULL);
+    struct buffer rest = {0};
+    (void)command_batch_decode(buffer_slice(entry), &batch, NULL);
+    command_batch_begin(&rest, batch.time_ms, batch.default_quota);
     for (unsigned i = 0; i < batch.count; i++) {
         struct slice command = command_batch_next_bytes(&batch);
-        struct router_hold *hold =
-            command_is(command, COMMAND_EXPIRE_RECEIPTS) ? find_hold(data, command, true) : NULL;
-        if (hold != NULL) {
+        struct router_hold *hold = find_hold(data, command, true);
+        if (hold != NULL && command_is(command, COMMAND_EVICT)) {
+            buffer_assign(&hold->eviction, command);
+            continue;
+        }
+        if (hold != NULL && command_is(command, COMMAND_EXPIRE_RECEIPTS)) {
             router_release_hold(hold);
         }
+        command_batch_add(&rest, (struct gateway_request_id){0}, command);
     }
+    buffer_free(entry);
+    *entry = rest;
 }
 
 static uint64_t hold_deadline_ms(const struct router *router) {
@@ -101,6 +110,11 @@ void router_release_hold(struct router_hold *hold) {
         return;
     }
     hold->before_proposal = NULL;
+    if (hold->eviction.size > 0 && lead_ensure_batch_slots(route)) {
+        lead_accept_own(route, buffer_slice(&hold->eviction));
+        hold->bytes += hold->eviction.size;
+    }
+    buffer_free(&hold->eviction);
     while (!list_empty(&hold->ops) && lead_ensure_batch_slots(route)) {
         struct op *op = LIST_ENTRY(hold->ops.next, struct op, link);
         route->timeouts.earliest_ms = 0;
@@ -133,6 +147,7 @@ void holds_cancel(struct route *route) {
             lead_refuse(route, held->node, &held->forward);
             mem_free(held);
         }
+        buffer_free(&hold->eviction);
         list_remove(&hold->link);
         hold->route = NULL;
     }
