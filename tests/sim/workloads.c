@@ -260,6 +260,7 @@ void workloads_start(const struct workload_options *wanted) {
     options = *wanted;
     add(&worker_bank, options.bank ? 3 : 0);
     add(&worker_quota, options.quota ? 1 : 0);
+    add(&worker_eviction, options.quota ? 1 : 0);
     add(&worker_scan, options.scan ? 1 : 0);
     add(&worker_feed_writer, options.feed ? 1 : 0);
     add(&worker_feed_reader, options.feed ? 2 : 0);

@@ -1,7 +1,7 @@
 /* Clients that each check one property, in addition to those of client.h.
  *
  *   bank    Transactions move money without changing the total, and readers see that total.
- *   quota   A project's usage and quota are exact to the byte.
+ *   quota   A project's usage and quota are exact to the byte, and a full cache accepts writes.
  *   scan    Every scan returns the keys that exist throughout.
  *   feed    WATCHKEYS delivers events in order, without gaps or duplicates, across nodes.
  *   tokens  Only valid tokens can access a project. This needs authentication.

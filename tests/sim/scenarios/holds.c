@@ -126,3 +126,36 @@ SCENARIO(a_redelivered_pop_ends_the_hold) {
     UNTIL(shards_get(leader->server->shards, 0)->state.returned_elements == 1);
     EXPECT(hold.route == NULL);
 }
+
+/* Returns once the hold has taken an EVICT for both keys. */
+static struct node *leader_with_held_eviction(void) {
+    struct node *leader = leader_with_hold();
+    run_in_node(leader, end_hold, NULL);
+    EXPECT_ANSWER("OK", leader->id, "MSET a 12345 b 12345");
+    EXPECT_ANSWER("OK", leader->id, "PROJECT SET-QUOTA default 1");
+    uint64_t last = group_last_index(group_of(leader, 0));
+    partition_network(bit(leader));
+    conn_send(conn_open(leader->id), "PROJECT SET-LIMITS default MAXMEMORY-POLICY allkeys-lru");
+    UNTIL(group_last_index(group_of(leader, 0)) > last);
+    run_in_node(leader, begin_hold, leader);
+    partition_network(0);
+    UNTIL(hold.eviction.size > 0);
+    run_for_ms(100);
+    EXPECT_ANSWER("2", leader->id, "DBSIZE");
+    EXPECT(hold.route != NULL);
+    return leader;
+}
+
+SCENARIO(an_eviction_waits_for_the_hold) {
+    struct node *leader = leader_with_held_eviction();
+    run_in_node(leader, end_hold, NULL);
+    run_for_ms(100);
+    EXPECT_ANSWER("0", leader->id, "DBSIZE");
+}
+
+SCENARIO(the_next_leader_repeats_a_held_eviction) {
+    struct node *leader = leader_with_held_eviction();
+    partition_network(bit(leader));
+    UNTIL(shards_get(other_node(leader->id, 0)->server->shards, 0)->state.keys == 0);
+    UNTIL(hold.route == NULL);
+}

@@ -1,0 +1,187 @@
+"""Databases with an eviction policy stay within the quota without refusing writes."""
+
+import os
+import uuid
+from concurrent.futures import ThreadPoolExecutor
+
+from harness.case import ClusterTest, quick, sanitizer
+from harness.resp import ReplyError
+from harness.wait import wait_for
+
+QUOTA = 1 << 20
+VALUE = b"v" * 1000
+
+
+def used_bytes(client):
+    fields = client.call("PROJECT", "INFO")
+    return fields[fields.index(b"used_bytes") + 1]
+
+
+def sets(prefix, numbers, *options, value=VALUE):
+    return [("SET", f"{prefix}{n}", value, *options) for n in numbers]
+
+
+class Caches(ClusterTest):
+    def begin(self, policy="allkeys-lru", nodes=1, quota=QUOTA):
+        """Returns connections to database 1, which has the policy, and to database 0."""
+        self.cluster = self.start_cluster(nodes, shards=1)
+        return self.create_cache(policy, quota)
+
+    def create_cache(self, policy, quota):
+        self.cluster.wait_newest_level()
+        self.quota = quota
+        self.cluster[1].call("PROJECT", "CREATE", "shop", "QUOTA", quota)
+        cache = self.connect(self.cluster[1], 1)
+        cache.call("CONFIG", "SET", "maxmemory-policy", policy)
+        return cache, self.connect(self.cluster[1], 0)
+
+    def connect(self, node, database):
+        client = self.enterContext(node.client("shop", timeout_s=120))
+        client.call("SELECT", database)
+        return client
+
+    def write(self, client, commands):
+        replies = client.pipeline(commands)
+        flat = [one for reply in replies for one in (reply if isinstance(reply, list) else [reply])]
+        self.assertEqual([str(one) for one in flat if isinstance(one, ReplyError)][:3], [])
+        return replies
+
+    def wait_within_quota(self, client):
+        wait_for(lambda: used_bytes(client) <= self.quota, "the usage to fall to the quota", 120)
+
+
+class EvictionTest(Caches):
+    @quick
+    @sanitizer
+    def test_pipelines_from_all_nodes_wait_while_another_database_keeps_its_data(self):
+        cache, durable = self.begin(nodes=3)
+        floods = [
+            (self.connect(node, 1), sets(node.id, range(4000))) for node in self.cluster.nodes
+        ]
+        with ThreadPoolExecutor() as pool:
+            running = [pool.submit(self.write, *flood) for flood in floods]
+            for n in range(1, 101):
+                self.assertEqual(durable.call("RPUSH", "jobs", VALUE), n)
+                self.assertLess(used_bytes(durable), QUOTA * 1.26)
+        for flood in running:
+            flood.result()
+        self.wait_within_quota(cache)
+        self.assertGreater(used_bytes(cache), QUOTA * 0.98)
+        self.assertEqual(durable.call("LLEN", "jobs"), 100)
+        self.cluster.wait_caught_up()
+
+    def test_keys_that_are_read_outlive_those_that_are_only_listed(self):
+        cache, _ = self.begin()
+        self.write(cache, sets("read", range(20)) + sets("listed", range(20)))
+        self.write(cache, [("HSET", "hash", "f", VALUE), ("SET", "scripted", VALUE)])
+        for start in range(0, 8000, 100):
+            self.write(cache, sets("k", range(start, start + 100)))
+            self.assertEqual(cache.call("MGET", *[f"read{n}" for n in range(20)]), [VALUE] * 20)
+            self.assertEqual(cache.call("HGET", "hash", "f"), VALUE)
+            self.assertEqual(cache.call("EVAL", "return redis.call('get', 'scripted')", 0), VALUE)
+            listed = cache.call("KEYS", "listed*")
+            self.write(cache, [(verb, key) for key in listed for verb in ("TTL", "TYPE")])
+            cache.call("BROWSE", "listed")
+        self.assertLess(len(listed), 3)  # A key can share its counter with one that is read.
+
+    @sanitizer
+    def test_every_kind_of_write_is_paced_and_every_type_is_evicted(self):
+        cache, _ = self.begin()
+        members = [b"%04d" % n * 25 for n in range(600)]
+        pairs = [word for member in members for word in (1, member)]
+        script = "return redis.call(ARGV[1], KEYS[1], string.rep('x', 60000))"
+        kinds = {
+            "list": lambda key: [("RPUSH", key, *members)],
+            "set": lambda key: [("SADD", key, *members)],
+            "hash": lambda key: [("HSET", key, *members)],
+            "zset": lambda key: [("ZADD", key, *pairs)],
+            "stream": lambda key: [("XADD", key, "*", *members)],
+            "sparse": lambda key: [("SETRANGE", key, 60000, "x")],
+            "name": lambda key: [("SET", key + "k" * 60000, "x")],
+            "multi": lambda key: [("MULTI",), *sets(key + ":", range(60)), ("EXEC",)],
+            "effects": lambda key: [("EVAL", script, 1, key, "set")],
+            "replay": lambda key: [("EVAL", script, 1, key, "rpush")],
+            "one key": lambda key: [("RPUSH", "growing", *members)],
+        }
+        for name, commands in kinds.items():
+            with self.subTest(name):
+                self.write(cache, [one for n in range(50) for one in commands(f"{name}{n}")])
+                self.assertLess(used_bytes(cache), QUOTA * 1.32)
+                self.wait_within_quota(cache)
+
+    def test_a_value_may_replace_the_whole_cache_but_not_the_other_databases(self):
+        cache, durable = self.begin()
+        self.write(cache, sets("k", range(1500)))
+        self.write(cache, sets("large", range(5), value=os.urandom(QUOTA - 100)))
+        self.wait_within_quota(cache)
+        self.assertGreater(cache.call("DBSIZE"), 0)
+        durable.call("SET", "half", b"x" * (QUOTA // 2))
+        for client in (cache, durable):
+            with self.assertRaisesRegex(ReplyError, "^QUOTA"):
+                client.call("SET", "other half", b"x" * (QUOTA // 2))
+
+    def test_queues_locks_and_internal_keys_are_never_evicted(self):
+        cache, _ = self.begin()
+        kept = [
+            ("QADD", "queue", "job"),
+            ("SET", "lock", f'"kv.lock:{uuid.uuid4()}"', "EX", 86400),
+            ("SET", "lock of an earlier release", f'"{uuid.uuid4()}"', "EX", 60),
+            ("SET", b"\0stream:upload", VALUE, "EX", 600),
+        ]
+        self.write(cache, [*kept, ("SET", "cached id", f'"{uuid.uuid4()}"', "EX", 600)])
+        cache.call("PROJECT", "SET-QUOTA", "shop", 0)
+        self.assertEqual(cache.pipeline([("SET", "k", 1)])[0].code, "QUOTA")
+        wait_for(lambda: cache.call("DBSIZE") <= len(kept), "an eviction")
+        cache.call("PROJECT", "SET-QUOTA", "shop", QUOTA)
+        self.write(cache, sets("k", range(8000)))
+        self.assertEqual(cache.call("EXISTS", *[command[1] for command in kept]), len(kept))
+
+    def exhaust(self, cache):
+        replies = cache.pipeline(sets("kept", range(3000)))
+        self.assertEqual({getattr(reply, "code", reply) for reply in replies}, {"OK", "QUOTA"})
+        self.assertLess(used_bytes(cache), QUOTA * 1.26)
+        self.assertEqual(len(cache.call("KEYS", "kept*")), replies.count("OK"))
+
+    @sanitizer
+    def test_the_quota_applies_to_keys_that_cannot_be_evicted(self):
+        cache, _ = self.begin("volatile-lru")
+        cache.call("RPUSH", "wait", "job")
+        self.exhaust(cache)
+        self.assertEqual(cache.call("LMOVE", "wait", "a longer name", "LEFT", "LEFT"), b"job")
+        self.cluster[1].stop()
+        self.cluster.start()
+        cache = self.connect(self.cluster[1], 1)
+        self.assertEqual(cache.pipeline([("SET", "k", 1)])[0].code, "QUOTA")
+        self.write(cache, [("FLUSHDB",), *sets("k", range(3000), "EX", 600)])
+        self.exhaust(cache)
+        self.write(cache, [("EXPIRE", f"kept{n}", 600) for n in range(500)])
+        self.wait_within_quota(cache)
+        self.exhaust(cache)
+        cache.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lfu")
+        self.write(cache, sets("k", range(3000)))
+        self.wait_within_quota(cache)
+        cache.call("CONFIG", "SET", "maxmemory-policy", "noeviction")
+        self.assertEqual(cache.pipeline(sets("more", range(100)))[-1].code, "QUOTA")
+
+    def test_a_lowered_quota_takes_effect_once_the_project_is_active(self):
+        cache, durable = self.begin(quota=100 * QUOTA)
+        self.write(cache, sets("k", range(20000), value=b"v" * 200))
+        cache.call("PROJECT", "SET-LIMITS", "shop", "STATE", "readonly")
+        cache.call("PROJECT", "SET-QUOTA", "shop", QUOTA)
+        self.quota = QUOTA
+        self.cluster[1].kill()
+        self.cluster.start()
+        cache, durable = (self.connect(self.cluster[1], database) for database in (1, 0))
+        self.assertEqual(cache.call("DBSIZE"), 20000)
+        cache.call("PROJECT", "SET-LIMITS", "shop", "STATE", "active")
+        self.assertEqual(self.write(durable, [("INCR", "n")] * 100), list(range(1, 101)))
+        self.wait_within_quota(cache)
+        self.assertGreater(used_bytes(cache), QUOTA * 0.98)
+
+    def test_a_new_project_with_the_same_name_has_no_policy(self):
+        cache, _ = self.begin()
+        self.write(cache, [*sets("k", range(3000)), ("PROJECT", "DELETE", "shop")])
+        self.cluster[1].call("PROJECT", "CREATE", "shop", "QUOTA", QUOTA)
+        cache = self.connect(self.cluster[1], 1)
+        self.exhaust(cache)
+        self.assertLessEqual(used_bytes(cache), QUOTA)
