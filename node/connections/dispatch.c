@@ -10,6 +10,7 @@
 #include "node/sessions/observe/taps.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "node/sessions/reply_memory.h"
+#include "node/sessions/tracking/tracking.h"
 
 /* A blocked session reads ahead until its input uses this much memory. Otherwise a pipelined
  * command would hide the client's disconnect. */
@@ -81,6 +82,9 @@ static void session_dispatch(struct session *session) {
     if (session->host->taps != NULL && session->commands != session->monitoring.repeated_command) {
         taps_record(session);
     }
+    if (session->tracking != NULL) {
+        tracking_before_command(session);
+    }
     if (!session_admit_size(&call)) {
         if (session->transaction.is_open && !session_is_postponed(session)) {
             transaction_mark_failed(&session->transaction);
@@ -101,6 +105,9 @@ static void session_dispatch(struct session *session) {
         return;
     }
     call_end(session);
+    if (session->tracking != NULL) {
+        tracking_after_command(session);
+    }
 }
 
 /* Sends a final error, and stops accepting commands. */
@@ -320,6 +327,9 @@ void session_resume(struct session *session) {
     session_send_again(session);
     session_take_commands(session);
     subscriptions_run(session);
+    if (session->tracking != NULL) {
+        tracking_run(session);
+    }
     if (session->closing) {
         waiter_on_closing(session);
     }
@@ -373,6 +383,7 @@ bool session_needs_resume(const struct session *session) {
     return session_has_to_send_again(session) || session_may_render(session) ||
            (session->closing && session->ops.suspended != NULL) ||
            (session->pending.exists && !session->closing && session_may_dispatch(session)) ||
+           (session->tracking != NULL && tracking_is_due(session)) ||
            subscriptions_are_due(session);
 }
 

@@ -11,6 +11,7 @@
 #include "node/sessions/observe/monitors.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "node/sessions/reply_memory.h"
+#include "node/sessions/tracking/tracking.h"
 
 void session_host_init(struct session_host *host, const struct session_limits *limits,
                        const struct session_port *port) {
@@ -65,6 +66,7 @@ void session_free(struct session *session) {
         consumer_close(session, session->replies.unsent, DELIVERY_UNKNOWN);
     }
     session_abandon_operations(session);
+    tracking_end(session);
     subscriptions_free(session);
     monitor_end(session);
     list_remove(&session->link);

@@ -11,6 +11,7 @@
 #include "node/sessions/observe/statistics.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "node/sessions/standalone.h"
+#include "node/sessions/tracking/tracking.h"
 #include "os/clock.h"
 #include "protocol/health/node_info.h"
 
@@ -100,6 +101,7 @@ static void run_period(struct server *server, uint64_t now_ms) {
     shards_reclaim_memory(server->shards);
     disk_update_reserve(server->disk);
     subscriptions_tick(&server->sessions, now_ms);
+    tracking_tick(&server->sessions, now_ms);
     if (!server->local.is_started) {
         join_retry(server->join); /* a write may have failed the last time */
     } else {

@@ -125,6 +125,14 @@ struct command call_with_project_and_token(const struct session *session,
 struct buffer *session_begin_push(struct session *session);
 void session_end_push(struct session *session);
 
+/* Runs right after a reply has entered the output, so its pushes precede the next reply. It does
+ * not run after a disconnect. `index` is op.seen_index, and the result's data may be gone. */
+typedef void (*reply_observer)(struct session *session, const struct result *result,
+                               uint64_t index);
+/* Call this after every command of the session. Returns false if the command has already replied,
+ * and is therefore not observed. */
+bool session_observe_reply(struct session *session, reply_observer observer);
+
 /* For connections/dispatch.c. */
 
 /* Call this after the handler has replied or submitted. Updates metrics and output accounting. */

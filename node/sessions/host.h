@@ -274,6 +274,7 @@ struct session_host {
     struct list_node sessions;      /* of struct session */
     struct list_node watches;       /* for node/sessions/pubsub/subscriptions.c */
     struct channel_index channels;
+    struct trie freshness_probes;   /* by project; see tracking/freshness.h */
     struct waiters *waiters;        /* NULL where commands never block, as in scripts */
     bool subscribers_need_tick;     /* see subscriptions_tick() */
     uint64_t subscriptions_tick_ms; /* the time of that function's last call */

@@ -175,8 +175,24 @@ static void render_finished_slots(struct session *session) {
         list_remove(&slot->link);
         ASSERT(session->replies.queued >= slot->counted);
         session->replies.queued -= slot->counted;
-        slot_free(slot, session->replies.unsent - unsent);
+        size_t reply_bytes = session->replies.unsent - unsent;
+        if (slot->observer != NULL) {
+            slot->observer(session, &slot->result, slot->op.seen_index);
+        }
+        slot_free(slot, reply_bytes);
     }
+}
+
+bool session_observe_reply(struct session *session, reply_observer observer) {
+    if (list_empty(&session->replies.slots)) {
+        return false;
+    }
+    struct reply_slot *last = LIST_ENTRY(session->replies.slots.prev, struct reply_slot, link);
+    if (!last->is_op || last->observer != NULL) {
+        return false;
+    }
+    last->observer = observer;
+    return true;
 }
 
 void session_flush_slots(struct session *session) {

@@ -37,6 +37,8 @@ struct reply_slot {
     struct transaction_plan plan;
     void (*settle)(struct session *session, uint32_t number, struct result *result);
     uint32_t settle_number;
+    /* See session_observe_reply(). May be NULL. */
+    void (*observer)(struct session *session, const struct result *result, uint64_t index);
     unsigned verb;       /* its number in host->requests */
     uint64_t started_us; /* when the command was received */
     struct reply_slot *next_spare;

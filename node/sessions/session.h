@@ -16,6 +16,7 @@ struct consumer;
 struct meter;
 struct monitor;
 struct subscriptions;
+struct tracking;
 struct verb;
 struct waiter;
 
@@ -78,6 +79,7 @@ struct session {
     bool closing;        /* accepts no more commands, and ends once all replies are sent */
     const char *dropped; /* the reason given to session_drop(), or NULL */
     struct subscriptions *subscriptions; /* NULL before the first one */
+    struct tracking *tracking;           /* NULL unless CLIENT TRACKING is on */
     struct monitoring monitoring;
 
     struct session_consistency consistency;

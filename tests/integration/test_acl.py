@@ -68,6 +68,7 @@ OWN_ERRORS = {
     "cluster drain": "no node", "cluster transfer": "no shard", "config set": "settings cannot be changed", "discard": "without MULTI",
     "exec": "without MULTI", "evalsha": "NOSCRIPT", "evalsha_ro": "NOSCRIPT", "object freq": "LFU", "script kill": "NOTBUSY", "unwatchkeys": "",
     "cluster split": "not a number from", "cluster isolate": "project", "cluster recover": "nothing to recover",
+    "client tracking": "RESP3", "client caching": "OPTIN",
     "lset": "no such key", "stage commit": "not in progress", "stage use": "not in progress",
 }  # fmt: skip
 

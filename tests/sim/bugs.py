@@ -618,6 +618,18 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a new subscription on a lagging replica receives messages that were published before it",
         "scenario/pubsub_a_lagging", "node/sessions/pubsub/subscriptions.c",
         "event->index <= name->barrier", "event->index == 0"),
+    "outdated-reply-is-cached": (
+        "a reply that an event has overtaken gets no invalidation",
+        "node/sessions/tracking/invalidator.c",
+        "key == NULL || index < key->changed_index", "key == NULL"),
+    "silent-feed-is-trusted": (
+        "client caches stay valid while their node gets no events",
+        "node/sessions/tracking/tracking.c",
+        "UNCONFIRMED_MAX_MS = 3000", "UNCONFIRMED_MAX_MS = 3000000"),
+    "cache-awaits-purge": (
+        "clients keep expired keys until they are purged",
+        "scenario/tracking_does_not_wait_for_a_late", "node/sessions/tracking/freshness.c",
+        " && result->integer <= PURGE_DELAY_MAX_MS", ""),
     "commit-of-any-term": (
         "a replica without a leader applies its own entry at an index that another term committed",
         "scenario/a_commit_of_another_term", "node/replica/shard_quarantine.c",

@@ -110,7 +110,14 @@ static bool take_value(struct line *line, struct slice in, size_t *at) {
             *at += (size_t)value->integer + 2;
         }
         break;
+    case '_':
+        value->kind = LINE_NIL;
+        break;
+    case '%':
+    case '>':
     case '*':
+        value->is_push = type == '>';
+        value->integer *= type == '%' ? 2 : 1;
         value->kind = value->integer < 0 ? LINE_NIL : LINE_ARRAY;
         for (int64_t i = 0; i < value->integer; i++) {
             if (!take_value(line, in, at)) {

@@ -1,4 +1,4 @@
-/* A simulated client's RESP2 connection, which parses replies into trees. */
+/* A simulated client's connection, which parses replies into trees. Maps become arrays. */
 #pragma once
 
 #include <stdbool.h>
@@ -14,6 +14,7 @@ enum line_kind { LINE_NIL, LINE_TEXT, LINE_ERROR, LINE_INTEGER, LINE_BULK, LINE_
 /* `text` is valid only during the callback. */
 struct reply_value {
     enum line_kind kind;
+    bool is_push;    /* RESP3 only */
     int64_t integer; /* for an array, the number of items that follow */
     struct slice text;
     const struct reply_value *next; /* the value after this one and all of its items */

@@ -67,6 +67,7 @@ static struct workload_options plan_workloads(uint64_t seed, const struct client
     options.tokens = prng_below(&prng, 4) == 0;
     options.collections = prng_below(&prng, 2) == 0;
     options.waiters = prng_below(&prng, 4) == 0;
+    options.caches = prng_below(&prng, 4) == 0;
     return options;
 }
 

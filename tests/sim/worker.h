@@ -73,4 +73,4 @@ extern const struct worker_kind worker_eviction;
 
 extern const struct worker_kind worker_bank, worker_quota, worker_scan, worker_feed_writer,
     worker_feed_reader, worker_publisher, worker_subscriber, worker_projects, worker_tokens,
-    worker_collections, worker_producer, worker_consumer;
+    worker_collections, worker_producer, worker_consumer, worker_cache_writer, worker_cache_reader;

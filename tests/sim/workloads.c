@@ -8,7 +8,7 @@
 #include "tests/sim/cluster.h"
 #include "tests/sim/worker.h"
 
-enum { WORKERS_MAX = 24, CONNECT_TIMEOUT_S = 3, LISTEN_TIMEOUT_S = 12 };
+enum { WORKERS_MAX = 32, CONNECT_TIMEOUT_S = 3, LISTEN_TIMEOUT_S = 12 };
 
 static struct workload_options options;
 static struct worker *workers[WORKERS_MAX];
@@ -102,7 +102,7 @@ static void login_answered(struct worker *worker, const struct reply_value *valu
 static void on_reply(void *data, const struct reply_value *value) {
     struct worker *worker = data;
     worker->last_reply_ns = kernel_now();
-    if (!is_in_flight(worker)) {
+    if (value->is_push || !is_in_flight(worker)) {
         if (worker->kind->pushed == NULL) {
             worker_fail(worker, "a reply that it did not ask for", value);
         }
@@ -271,6 +271,8 @@ void workloads_start(const struct workload_options *wanted) {
     add(&worker_collections, options.collections ? 1 : 0);
     add(&worker_producer, options.waiters ? 2 : 0);
     add(&worker_consumer, options.waiters ? 4 : 0);
+    add(&worker_cache_writer, options.caches ? 2 : 0);
+    add(&worker_cache_reader, options.caches ? 3 : 0);
 }
 
 const char *workloads_some_project(void) {

@@ -4,6 +4,7 @@
  *   quota   A project's usage and quota are exact to the byte, and a full cache accepts writes.
  *   scan    Every scan returns the keys that exist throughout.
  *   feed    WATCHKEYS delivers events in order, without gaps or duplicates, across nodes.
+ *   caches  CLIENT TRACKING invalidates every outdated value in time.
  *   tokens  Only valid tokens can access a project. This needs authentication.
  *   collections  Long-lived collections of all types match a model; see journal.h.
  *   waiters  Blocking pops deliver each element to exactly one client. */
@@ -20,6 +21,7 @@ struct workload_options {
     bool tokens;
     bool collections;
     bool waiters;
+    bool caches;
     uint64_t think_ns;         /* mean pause between operations */
     uint64_t reply_timeout_ns; /* reply timeout, after which a worker tries another node */
 };

@@ -99,8 +99,13 @@ static void note_key(struct redis_source *source, struct slice key) {
 static void note_notification(struct redis_source *source, struct slice channel,
                               struct slice text) {
     bool is_keyspace = slice_has_prefix(slice_cut(&channel, ':'), "__keyspace@");
+    struct slice event = is_keyspace ? text : channel;
+    if (slice_equal(event, slice_of("clear"))) { /* The source is an invoke-kv cluster. */
+        source->was_flushed = true;
+        return;
+    }
     /* A miss changes nothing, and the import's own reads cause some. */
-    if (!slice_equal(is_keyspace ? text : channel, slice_of("keymiss"))) {
+    if (!slice_equal(event, slice_of("keymiss"))) {
         note_key(source, is_keyspace ? channel : text);
     }
 }

@@ -54,15 +54,17 @@ static void describe_session(struct buffer *out, const struct session *session, 
         : session->waiter != NULL             ? "b"
         : session->monitoring.monitor != NULL ? "O"
         : subscriptions_exist(session)        ? "P"
+        : session->tracking != NULL           ? "t"
                                               : "N",
         session->access.database, subscriptions_count(session, CHANNEL_PLAIN),
         subscriptions_count(session, CHANNEL_PATTERN),
         transaction->is_open ? (int)transaction->plan.count : -1,
         subscriptions_count(session, CHANNEL_SHARDED), transaction->n_watched);
     describe_memory(out, session);
-    buffer_printf(out, "ops=%u cmd=%s redir=-1 resp=%d fd=-1 lib-name= lib-ver= access=%s ",
+    buffer_printf(out, "ops=%u cmd=%s redir=%d resp=%d fd=-1 lib-name= lib-ver= access=%s ",
                   session->ops.reads + session->ops.writes,
-                  session->last_verb != NULL ? session->last_verb->name : "NULL", session->version,
+                  session->last_verb != NULL ? session->last_verb->name : "NULL",
+                  session->tracking != NULL ? 0 : -1, session->version,
                   access_name(&session->access));
     if (session->access.credential_id != 0) {
         buffer_printf(out, "credential=%s credential-id=%016llx ", session->access.credential,

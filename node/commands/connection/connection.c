@@ -5,6 +5,7 @@
 #include "node/sessions/limits.h"
 #include "node/sessions/observe/monitors.h"
 #include "node/sessions/pubsub/subscriptions.h"
+#include "node/sessions/tracking/tracking.h"
 #include "protocol/resp.h"
 
 void verb_ping(struct call *call) {
@@ -32,6 +33,7 @@ void verb_quit(struct call *call) {
 }
 
 void verb_reset(struct call *call) {
+    tracking_end(call->session);
     subscriptions_free(call->session);
     monitor_end(call->session);
     session_limits_leave(call->session);
@@ -69,6 +71,9 @@ static bool parse_hello(struct call *call, struct hello_options *options,
     if (version != 2 && version != 3) {
         call_error(call, "NOPROTO", "unsupported protocol version");
         return false;
+    }
+    if (version == 2 && call->session->tracking != NULL) {
+        return REJECT(call, "RESP2 cannot carry invalidations; send CLIENT TRACKING OFF first");
     }
     options->version = (int)version;
     for (unsigned i = 2; i < call->argc; i++) {

@@ -82,7 +82,7 @@ static void count_work(struct session *session, uint64_t work) {
 }
 
 bool subscriptions_have_budget(struct session *session) {
-    struct subscriptions *subscriptions = session->subscriptions;
+    struct subscriptions *subscriptions = subscriptions_of(session);
     if (subscriptions->turn != session->host->turn) {
         subscriptions->turn = session->host->turn;
         subscriptions->work = 0;

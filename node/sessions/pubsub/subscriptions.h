@@ -77,6 +77,12 @@ bool subscriptions_is_watching(const struct session *session);
 struct slice subscriptions_watched_prefix(const struct session *session);
 uint64_t subscriptions_unwatch(struct session *session);
 
+/* Whether a push may be added to the session's output. */
+bool subscriptions_may_push(const struct session *session);
+/* Whether the session may compare an event with one more subscription in this turn of the loop.
+ * If not, its events wait in the feed's history, and the session is resumed. */
+bool subscriptions_have_budget(struct session *session);
+
 /* For connections/dispatch.c. */
 
 /* While this is true, a RESP2 connection accepts only subscription commands. */

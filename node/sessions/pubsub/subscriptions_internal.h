@@ -44,11 +44,6 @@ struct subscriptions {
 
 /* Returns the session's subscription state, which is created on first use. */
 struct subscriptions *subscriptions_of(struct session *session);
-/* Whether a push may be added to the session's output. */
-bool subscriptions_may_push(const struct session *session);
-/* Whether the session may compare an event with one more subscription in this turn of the loop.
- * If not, its events wait in the feed's history, and the session is resumed. */
-bool subscriptions_have_budget(struct session *session);
 /* Ends the session if the revocation event is for `token`. */
 void subscriptions_revoke(struct session *session, uint64_t token, uint64_t incarnation,
                           const struct machine_event *event);

@@ -261,6 +261,11 @@ bool project_limits_may_subscribe(const struct project_limits *limits, uint64_t 
     return all == 0 || fair_share_allows(all, limits->taken.names, find(limits, key)->names);
 }
 
+bool project_limits_may_track(const struct project_limits *limits, uint64_t key) {
+    uint64_t half = limits->all.names / 2;
+    return half == 0 || fair_share_allows(half, limits->taken.names, find(limits, key)->names);
+}
+
 void project_limits_charge_pubsub(struct project_limits *limits, uint64_t key, int64_t bytes,
                                   uint64_t now_us) {
     struct entry *entry = find_or_add(limits, key, now_us * NS_PER_US);

@@ -79,6 +79,9 @@ uint64_t project_limits_input_bytes(const struct project_limits *limits, uint64_
 
 /* Returns whether the project's subscriptions are within their fair share. */
 bool project_limits_may_subscribe(const struct project_limits *limits, uint64_t key);
+/* Tracked keys fill whatever they are given, so they get only half of that memory. The rest stays
+ * available to subscribers and blocking commands. */
+bool project_limits_may_track(const struct project_limits *limits, uint64_t key);
 /* Adjusts the memory of the project's subscriptions by `bytes`. */
 void project_limits_charge_pubsub(struct project_limits *limits, uint64_t key, int64_t bytes,
                                   uint64_t now_us);

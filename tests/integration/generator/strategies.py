@@ -12,6 +12,8 @@ from generator.survey import small_dataset
 SETUPS = (
     (), (), ("HELLO 3",), ("CONSISTENCY EVENTUAL",), ("CONSISTENCY SESSION",), ("WATCH k",),
     ("HELLO 3", "PSUBSCRIBE * *<1000*?>y"), ("HELLO 3", "WATCHKEYS <0*x>"),
+    ("HELLO 3", "CLIENT TRACKING ON", "TYPE k"), ("HELLO 3", "CLIENT TRACKING ON BCAST NOLOOP"),
+    ("HELLO 3", "CLIENT TRACKING ON OPTIN", "CLIENT CACHING YES"),
 )
 # Only its length limits the cost of a pipeline, so the generator keeps it to about this CPU time.
 PIPELINE_CPU_S = 2

@@ -8,6 +8,10 @@ from generator.request import Request
 
 # A command that stores this much from a few bytes of input is an amplifier.
 AMPLIFIED_BYTES = 1 << 16
+REQUIRED_SETUPS = {
+    "client tracking": ("HELLO 3",),
+    "client caching": ("HELLO 3", "CLIENT TRACKING ON OPTIN"),
+}
 
 
 def small_dataset(example):
@@ -38,7 +42,8 @@ class Survey:
         self.find_amplifiers()
 
     def try_alone(self, example, **options):
-        return self.run(Request(small_dataset(example), (str(example),), **options))
+        setup = REQUIRED_SETUPS.get(example.form.name, ())
+        return self.run(Request(small_dataset(example), (str(example),), setup=setup, **options))
 
     def find_examples(self, forms):
         covered = set()
