@@ -67,8 +67,8 @@ class HyperLogLogTest(CliTest):
         client.call("PFADD", "dense", *range(5000))
         client.call("PFMERGE", "union", *["dense"] * 9999)
         self.assertEqual(client.call("PFCOUNT", "union", "slow"), client.call("PFCOUNT", "dense"))
-        for name in "PFCOUNT", "PFMERGE":
-            self.assertIn("at most 10000 keys", client.pipeline([(name, *range(10001))])[0].text)
+        for name, n in ("PFCOUNT", 10001), ("PFMERGE", 10001), ("PFMERGE", 2**20 - 1):
+            self.assertIn("at most 10000 keys", client.pipeline([(name, *[b"k"] * n)])[0].text)
         node.call("PROJECT", "SET-LIMITS", "default", "WORK", 1000000)
         # Reading the huge value would use half of the budget.
         commands = [("PFADD", "huge", 1), ("PFCOUNT", "huge"), ("PFMERGE", "new", "huge")] * 500

@@ -1,4 +1,5 @@
 /* Parses the HyperLogLog writes. Their lists may be empty, unlike those of an operation. */
+#include "base/limits.h"
 #include "base/mem.h"
 #include "node/commands/handlers.h"
 
@@ -8,7 +9,10 @@ void verb_pfadd(struct call *call) {
 }
 
 void verb_pfmerge(struct call *call) {
-    struct slice *words = args_prepend(call->argv[1], call->argv + 1, call->argc - 1);
-    call_submit_words(call, &(struct command){.kind = COMMAND_PFMERGE}, words, call->argc);
+    /* One key too many gets the refusal, whereas all of them might not fit in an operation. */
+    unsigned n_keys =
+        call->argc - 1 > LIMIT_COMBINED_KEYS ? LIMIT_COMBINED_KEYS + 1 : call->argc - 1;
+    struct slice *words = args_prepend(call->argv[1], call->argv + 1, n_keys);
+    call_submit_words(call, &(struct command){.kind = COMMAND_PFMERGE}, words, 1 + n_keys);
     mem_free(words);
 }

@@ -11,6 +11,7 @@
 enum {
     WORK_PER_KEY = 8,
     WORK_PER_PASS = 512, /* over all registers */
+    WORK_PER_ENCODING = 1024,
     SPARSE_BYTES_PER_WORK = 8,
     HASHED_BYTES_PER_WORK = 16
 };
@@ -92,7 +93,7 @@ static void add_to_sparse(struct operation *op, const struct stored_hll *stored,
         const struct hll_sample sample = hll_sample_of(next_arg(op));
         has_changed |= hll_raise(&sketch, sample.index, sample.rank);
     }
-    if (!has_changed || !keyspace_charge_string_work(op, WORK_PER_PASS)) {
+    if (!has_changed || !keyspace_charge_string_work(op, WORK_PER_ENCODING)) {
         return;
     }
     struct buffer value = hll_encode(&sketch, HLL_SPARSE);
@@ -170,7 +171,7 @@ void apply_pfmerge(struct operation *op) {
     enum hll_encoding encoding;
     struct stored_hll destination;
     if (!merge_keys(op, op->command->n_args - 2, &sketch, &encoding) ||
-        !keyspace_charge_string_work(op, UINT64_C(2) * WORK_PER_PASS) ||
+        !keyspace_charge_string_work(op, WORK_PER_ENCODING + WORK_PER_PASS) ||
         !look_up(op, name, &destination)) {
         return;
     }

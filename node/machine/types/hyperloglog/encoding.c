@@ -76,12 +76,28 @@ void hll_dense_set(uint8_t *value, unsigned index, unsigned rank) {
     value[STALE_AT] |= STALE_BIT;
 }
 
+/* Each half of the word holds a group. This gives each of their registers a byte. */
+static uint64_t unpack_groups(uint64_t groups) {
+    const uint64_t first = REGISTER_MASK | (uint64_t)REGISTER_MASK << 32;
+    return (groups & first) | (groups << 2 & first << 8) | (groups << 4 & first << 16) |
+           (groups << 6 & first << 24);
+}
+
+/* All bytes must be below 128, so that no subtraction borrows from the next byte. */
+static uint64_t max_of_each_byte(uint64_t left, uint64_t right) {
+    const uint64_t high_bits = UINT64_C(0x8080808080808080);
+    uint64_t left_wins = ((left | high_bits) - right) & high_bits;
+    uint64_t mask = left_wins - (left_wins >> 7);
+    return (left & mask) | (right & ~mask);
+}
+
+/* A union spends most of its time here, so this merges eight registers at a time. */
 static void merge_dense(struct hll_sketch *sketch, const uint8_t *value) {
-    for (unsigned index = 0; index < HLL_REGISTERS; index += GROUP_REGISTERS) {
-        uint32_t group = get_group(value, index);
-        for (unsigned i = 0; i < GROUP_REGISTERS; i++, group >>= HLL_REGISTER_BITS) {
-            (void)hll_raise(sketch, index + i, group & REGISTER_MASK);
-        }
+    for (unsigned index = 0; index < HLL_REGISTERS; index += 2 * GROUP_REGISTERS) {
+        uint64_t second = get_group(value, index + GROUP_REGISTERS);
+        uint64_t ranks = unpack_groups(get_group(value, index) | second << 32);
+        uint8_t *registers = sketch->registers + index;
+        bytes_put_u64(registers, max_of_each_byte(bytes_get_u64(registers), ranks));
     }
 }
 
