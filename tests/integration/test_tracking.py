@@ -301,7 +301,8 @@ class NodeRedisTest(ClusterTest):
     @big
     def test_faults_of_nodes_with_and_without_a_replica(self):
         self.start(5, shards=2, replicas=3)
-        faults = list(itertools.product((self.kill, self.partition, self.clear), self.cluster.nodes))
+        kinds = (self.kill, self.partition, self.clear)
+        faults = list(itertools.product(kinds, self.cluster.nodes))
         random.shuffle(faults)
         for fault, node in [*faults, (self.split, self.cluster[1]), *faults]:
             self.wait_filled()
@@ -312,12 +313,13 @@ class NodeRedisTest(ClusterTest):
     def test_keys_that_expire_after_many_others(self):
         self.start(3, shards=1, default_quota="1GiB")
         at_ms = int(time.time() + 90) * 1000
+        # These come first, because keys that are still in the memtable would be purged at once.
+        for key in self.KEYS:
+            self.cluster[1].call("PEXPIREAT", key, at_ms + 1)
         with self.cluster.leader_of().client("neighbor") as client:
             for first in range(0, 3_000_000, 5000):
                 if time.time() < at_ms / 1000 - 10:
                     client.pipeline([("SET", first + i, "", "PXAT", at_ms) for i in range(5000)])
-            for key in self.KEYS:
-                self.cluster[1].call("PEXPIREAT", key, at_ms + 1)
             self.wait_filled()
             time.sleep(max(0, at_ms / 1000 - time.time()))
             self.value = None

@@ -624,7 +624,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "key == NULL || index < key->changed_index", "key == NULL"),
     "silent-feed-is-trusted": (
         "client caches stay valid while their node gets no events",
-        "node/sessions/tracking/tracking.c",
+        "scenario/tracking_a_partition", "node/sessions/tracking/tracking.c",
         "UNCONFIRMED_MAX_MS = 3000", "UNCONFIRMED_MAX_MS = 3000000"),
     "cache-awaits-purge": (
         "clients keep expired keys until they are purged",

@@ -25,8 +25,8 @@ struct prefix {
 /* ---- prefixes ---- */
 
 static void charge_prefix(struct session *session, const struct prefix *prefix, int sign) {
-    size_t bytes = sizeof *prefix + 2 * trie_cost(prefix->member.node->name.size);
-    session_limits_charge_pubsub(session, prefix->project_key, sign * (int64_t)bytes);
+    int64_t bytes = (int64_t)(sizeof *prefix + 2 * trie_cost(prefix->member.node->name.size));
+    session_limits_charge_pubsub(session, prefix->project_key, sign * bytes);
 }
 
 void invalidator_add_prefix(struct invalidator *invalidator, struct slice name) {
