@@ -350,6 +350,20 @@ static const char *parse_foreign_member(struct entries *entries, struct line *li
     return NULL;
 }
 
+/* Returns false for any metadata but that of entries_write_policy_header(). */
+static bool parse_policies(struct entries *entries, struct slice metadata) {
+    struct json_cursor cursor = json_cursor_make(metadata, true);
+    struct slice name, list;
+    if (json_expect(&cursor, '{') != JSON_OK || json_skip_string(&cursor, &name) != JSON_OK ||
+        !is_name(name, "maxmemory_policy") || json_expect(&cursor, ':') != JSON_OK ||
+        json_skip_string(&cursor, &list) != JSON_OK) {
+        return false;
+    }
+    slice_to_text(slice_make(list.data + 1, list.size - 2), entries->eviction_policies,
+                  sizeof entries->eviction_policies);
+    return true;
+}
+
 static const char *parse_member(struct entries *entries, struct line *line, struct slice name,
                                 struct slice value) {
     static const char twice[] = "duplicate field";
@@ -389,6 +403,9 @@ static const char *parse_member(struct entries *entries, struct line *line, stru
         return number_parse_integer(value, &line->number)
                    ? NULL
                    : "invoke_kv_lines and invoke_kv_end must be integers";
+    }
+    if (line->kind == LINE_HEADER && is_name(name, "metadata") && parse_policies(entries, value)) {
+        return NULL;
     }
     const char *reason = typed_line_parse_member(&line->typed, name, value, &is_known);
     reason = is_known ? reason : parse_foreign_member(entries, line, name, value, &is_known);

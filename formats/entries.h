@@ -81,6 +81,8 @@ size_t entry_largest_value(const struct entry *entry);
 /* Returns the bytes that the quota charges, which is an estimate for a collection. */
 size_t entry_charged_bytes(const struct entry *entry);
 
+enum { ENTRIES_POLICIES_SIZE = 512 };
+
 struct entries {
     struct window window;
     enum entries_format format; /* AUTO until the first entry */
@@ -89,6 +91,7 @@ struct entries {
     uint64_t n_non_json_values; /* entries that contained a type that JSON lacks */
     uint64_t n_lossy;           /* wrangler values that contain U+FFFD in place of binary data */
     uint64_t n_refused;
+    char eviction_policies[ENTRIES_POLICIES_SIZE]; /* from the header, or empty */
     uint64_t n_torn;    /* collections that the export has marked as torn */
     struct chunk chunk; /* of the previous entry, whose key and database follow if it has more */
     struct buffer chunk_key;
@@ -133,4 +136,6 @@ void entries_write_header(struct buffer *out, enum entries_format format);
 /* Returns ERROR_INVALID if the format cannot represent the entry. */
 enum error_code entries_write(struct buffer *out, enum entries_format format,
                               const struct entry *entry, bool is_first, struct error *error);
+/* Writes a header of ENTRIES_LINES with eviction policies, such as `1=allkeys-lru`. */
+void entries_write_policy_header(struct buffer *out, struct slice policies);
 void entries_write_end(struct buffer *out, enum entries_format format, uint64_t count);

@@ -37,6 +37,13 @@ void entries_write_header(struct buffer *out, enum entries_format format) {
     }
 }
 
+/* Earlier releases refuse unknown fields, but skip "metadata". */
+void entries_write_policy_header(struct buffer *out, struct slice policies) {
+    buffer_put_text(out, "{\"" ENTRIES_HEADER "\":1,\"metadata\":{\"maxmemory_policy\":");
+    json_append_string(out, policies);
+    buffer_put_text(out, "}}\n");
+}
+
 void entries_write_end(struct buffer *out, enum entries_format format, uint64_t count) {
     if (format == ENTRIES_LINES) {
         buffer_printf(out, "{\"" ENTRIES_END "\":%" PRIu64 "}\n", count);

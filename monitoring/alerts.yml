@@ -304,7 +304,10 @@ groups:
           runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
           summary: "{{ $labels.instance }}: logins are throttled after repeated failures: see the log"
       - alert: InvokeKvProjectNearQuota
-        expr: invokekv_project_used_bytes / invokekv_project_quota_bytes > 0.9
+        # A full cache is normal. Earlier releases do not report evictable bytes.
+        expr: |
+          (invokekv_project_used_bytes - invokekv_project_evictable_bytes or invokekv_project_used_bytes)
+            / invokekv_project_quota_bytes > 0.9
         for: 10m
         labels: {severity: ticket}
         annotations:

@@ -99,6 +99,15 @@ void setting_add_change(const struct project_setting *setting, struct buffer *ch
                                 (is_implied ? 0 : ((uint64_t)value + 1) & VALUE_MASK));
 }
 
+unsigned setting_changed_databases(const struct project_setting *setting, struct slice record) {
+    unsigned databases = 0;
+    for (unsigned i = 0; i < count_databases(setting); i++) {
+        int64_t value = setting_get(setting, record, i);
+        databases |= (unsigned)(value != SETTING_UNSET && value != setting->fixed_default) << i;
+    }
+    return databases;
+}
+
 bool setting_entry_read(struct reader *entries, struct setting_entry *entry) {
     uint64_t bits = reader_u64(entries);
     if (entries->failed || bits >> ID_SHIFT >= PROJECT_SETTING_COUNT) {

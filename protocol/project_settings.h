@@ -59,6 +59,8 @@ const struct project_setting *project_setting_find(struct slice word, unsigned f
 int64_t setting_get(const struct project_setting *setting, struct slice record, unsigned database);
 void setting_add_change(const struct project_setting *setting, struct buffer *changes,
                         unsigned database, int64_t value);
+/* Returns a bit for each database whose value differs from the FIXED default. */
+unsigned setting_changed_databases(const struct project_setting *setting, struct slice record);
 
 struct setting_entry {
     const struct project_setting *setting;

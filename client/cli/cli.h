@@ -33,6 +33,7 @@ struct cli {
     ikv_client *client; /* from cli_connect() on */
     ikv_project *project;
     bool has_database; /* --db was given, and `project` uses that database */
+    unsigned database; /* that of --db, or 0 */
     struct buffer out; /* what cli_flush() writes */
     bool out_failed;
     /* An optional buffer of CLI_FAILURE_SIZE bytes for the first message of cli_fail(). */

@@ -278,6 +278,11 @@ static void print_info(struct cli *cli, const ikv_value *map) {
         json_append_double(&cli->out, percent);
         json_put_unsigned(&cli->out, "shard", cli_field_number(map, "shard"));
         json_put_unsigned(&cli->out, "leader", cli_field_number(map, "leader"));
+        if (cli_field(map, "evicted_keys") != NULL) {
+            json_put_unsigned(&cli->out, "evictable_bytes",
+                              cli_field_number(map, "evictable_bytes"));
+            json_put_unsigned(&cli->out, "evicted_keys", cli_field_number(map, "evicted_keys"));
+        }
         cli_json_close(cli);
         return;
     }
@@ -286,6 +291,11 @@ static void print_info(struct cli *cli, const ikv_value *map) {
     cli_print(cli, "\nkeys     %s\n", units_format_count(keys, count));
     cli_print(cli, "used     %s of %s (%.1f %%)\n", units_format_size(used, used_text),
               units_format_size(quota, quota_text), percent);
+    if (cli_field(map, "evicted_keys") != NULL) {
+        cli_print(cli, "cache    %s; evicted keys: %s\n",
+                  units_format_size(cli_field_number(map, "evictable_bytes"), used_text),
+                  units_format_count(cli_field_number(map, "evicted_keys"), count));
+    }
     cli_print(cli, "shard    %" PRIu64 ", led by node %" PRIu64 "\n",
               cli_field_number(map, "shard"), cli_field_number(map, "leader"));
 }

@@ -9,7 +9,7 @@
 
 static const char *const metric_names[] = {"reads",        "writes",        "bytes_received",
                                            "bytes_sent",   "script_cpu_us", "refused",
-                                           "stored_bytes", "extra_work"};
+                                           "stored_bytes", "extra_work",    "evicted_keys"};
 enum { N_METRICS = sizeof metric_names / sizeof metric_names[0] };
 
 /* Appends the option as a keyword and a value if it was given. Returns the new number of words. */

@@ -547,10 +547,11 @@ IKV_API int ikv_transaction_run_async(ikv_transaction *transaction, uint32_t tim
 /* --- watching keys --------------------------------------------------------------------------- */
 
 enum ikv_event_type {
-    IKV_EVENT_READY = 1,  /* changes after `index` follow; repeated after each failover */
-    IKV_EVENT_CHANGE = 2, /* `kind` happened to `key`: "set", "del", "expired", "expire", "persist",
-                             "change" (the elements of a collection), "clear" (all keys; `key` is
-                             empty) and others that the server names */
+    IKV_EVENT_READY = 1, /* changes after `index` follow; repeated after each failover */
+    IKV_EVENT_CHANGE =
+        2, /* `kind` happened to `key`: "set", "del", "expired", "expire", "persist",
+              "change" (the elements of a collection), "clear" (all keys; `key` is
+              empty), "evicted" (removed from a full cache) and others that the server names */
     IKV_EVENT_PROGRESS =
         3, /* all changes up to `index` were delivered; also sent every few seconds when idle */
     IKV_EVENT_GAP = 4, /* changes were missed because the history is no longer available; reload any

@@ -115,6 +115,7 @@ static void begin(struct ikv_watch *watch) {
         return;
     }
     watch->state = WATCH_CONNECTING;
+    watch->lacks_eviction = false;
     if (watch->resumes && watch->failures < client->n_nodes) {
         wheel_arm(&client->wheel, &watch->timer, client->now_ms + RESUME_MS);
     }
@@ -154,11 +155,15 @@ static void authorise(struct ikv_watch *watch, struct connection *connection) {
 
 static void send_watchkeys(struct ikv_watch *watch, struct connection *connection) {
     char index[24];
-    ikv_bytes argv[] = {ikv_text("WATCHKEYS"), watch->prefix, ikv_text("FROM"), {index, 0}};
+    ikv_bytes argv[5] = {ikv_text("WATCHKEYS"), watch->prefix, ikv_text("FROM"), {index, 0}};
     argv[3].size =
         (size_t)snprintf(index, sizeof index, "%llu", (unsigned long long)watch->complete_index);
     watch->state = WATCH_STARTING;
-    put(connection, watch->resumes ? 4 : 2, argv);
+    size_t argc = watch->resumes ? 4 : 2;
+    if (!watch->lacks_eviction) {
+        argv[argc++] = ikv_text("EVICTED");
+    }
+    put(connection, argc, argv);
 }
 
 static void select_database(struct ikv_watch *watch, struct connection *connection) {
@@ -290,6 +295,10 @@ static void on_error_reply(struct ikv_watch *watch, const ikv_value *value) {
     } else if (reason_of(value->data) == REASON_NO_PROJECT_COMMAND) {
         watch->lacks_project_use = true;
         authorise(watch, watch->connection);
+    } else if (watch->state == WATCH_STARTING && !watch->lacks_eviction &&
+               value_has_prefix(value, "ERR")) {
+        watch->lacks_eviction = true;
+        send_watchkeys(watch, watch->connection);
     } else if (classified.action == ERROR_FINAL) {
         end_watch(watch, classified.error, value->data);
     } else {

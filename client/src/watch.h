@@ -37,6 +37,7 @@ struct ikv_watch {
     unsigned failures;          /* number of consecutive failures */
     unsigned n_without_history; /* consecutive nodes that no longer had the required history */
     bool resumes;            /* resume after `complete_index` instead of starting at the present */
+    bool lacks_eviction;     /* this connection's node has refused the option EVICTED */
     bool lacks_project_use;  /* the server does not support PROJECT USE */
     uint64_t complete_index; /* all events up to this log index have been delivered */
     uint64_t partial_index;  /* log index of the last delivered event */

@@ -62,24 +62,33 @@ static bool is_repeated(struct importer *importer, const struct import_row *row)
     return !is_new;
 }
 
+static unsigned database_bit(const struct importer *importer, const struct import_row *row) {
+    return 1U << (importer->has_one_database ? importer->database : row->database);
+}
+
 /* `old_size` is the size of the key and value that the row would overwrite. A collection needs
  * space beside the old value until it is complete. */
 static int charge_quota(struct importer *importer, const struct import_row *row,
                         uint64_t old_size) {
-    struct import_target *target = row->target;
+    struct project_space *space = &row->target->space;
     bool is_last = chunk_completes_key(&row->chunk);
-    if (!importer->is_staged && target->quota_bytes != UINT64_MAX &&
+    if (!importer->is_staged && space->quota_bytes != UINT64_MAX &&
         !(is_last && is_repeated(importer, row))) {
         uint64_t size =
             (row->chunk.number > 0 ? importer->unfinished_bytes : 0) + row->charged_bytes;
-        uint64_t before = target->used_bytes;
+        uint64_t before = space->used_bytes;
         uint64_t after = (before > old_size ? before - old_size : 0) + size;
         uint64_t peak = row->chunk.type != NULL ? before + size : after;
-        if (peak > target->quota_bytes && peak > before) {
+        bool is_evictable = (space->evicting_databases & database_bit(importer, row)) != 0;
+        if (!is_evictable && peak > space->quota_bytes + space->evictable_bytes && peak > before) {
             return importer->callbacks->refuse(importer->data, IMPORT_QUOTA, row->line,
                                                slice_of(""));
         }
-        target->used_bytes = is_last ? after : before;
+        space->used_bytes = is_last ? after : before;
+        if (is_last && is_evictable) {
+            space->evictable_bytes =
+                (space->evictable_bytes > old_size ? space->evictable_bytes - old_size : 0) + size;
+        }
     }
     importer->loader.next_piece = row->chunk.has_more ? row->chunk.number + 1 : 0;
     count_row(importer, row);
@@ -196,6 +205,7 @@ static int enqueue(void *data, const struct entry *entry) {
         memcpy(row.bytes + row.key_size, entry->value.data, value_size);
     }
     row.request_size = loader_request_size(entry, row.target->name_size);
+    row.target->written_databases |= database_bit(importer, &row);
     row.sequence = importer->n_admitted++;
     ARRAY_GROW(importer->rows, importer->n_rows, importer->capacity, 64);
     importer->rows[importer->n_rows++] = row;
@@ -315,6 +325,17 @@ bool importer_replacement_fits(const struct importer *importer, uint64_t used_by
     return *bytes <= quota_bytes ||
            (importer->is_staged &&
             (!importer->is_dry || importer->stage.overdraws || *bytes <= used_bytes));
+}
+
+struct project_space importer_predict_space(const struct importer *importer,
+                                            const struct import_target *target) {
+    struct project_space space = target->space;
+    if (importer->replaces) {
+        space.used_bytes = importer->bytes;
+        space.evictable_bytes =
+            (space.evicting_databases & target->written_databases) != 0 ? importer->bytes : 0;
+    }
+    return space;
 }
 
 int importer_commit(struct importer *importer) {

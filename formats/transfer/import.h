@@ -8,6 +8,7 @@
 
 #include "formats/input/text_input.h"
 #include "formats/keyv.h"
+#include "formats/transfer/evictions.h"
 #include "formats/transfer/loader.h"
 #include "formats/transfer/stage.h"
 
@@ -19,13 +20,13 @@ enum {
     IMPORT_REPLACE_ARGUMENTS = 65000 /* below LIMIT_RESP_ARGS, which also limits a transaction */
 };
 
-/* A project that receives rows. Only a dry run needs its usage, to which it adds accepted rows. */
+/* A project that receives rows. A dry run adds the accepted rows to `space`. */
 struct import_target {
     uint64_t id;
     size_t name_size;
     bool has_keys;
-    uint64_t used_bytes;
-    uint64_t quota_bytes; /* UINT64_MAX if unknown */
+    struct project_space space; /* before the first change to its live keys */
+    unsigned written_databases;
 };
 
 /* A string, or a piece of a collection (see loader.h). */
@@ -92,6 +93,7 @@ struct importer {
     bool is_dry;
     bool replaces;
     bool has_one_database; /* the user has chosen a database, so the file must not name any */
+    unsigned database;     /* the chosen one, or 0 */
     size_t queue_rows_max;
     size_t queue_bytes_max;
     size_t transaction_bytes_max; /* a larger row is sent alone */
@@ -133,6 +135,9 @@ void importer_use_stage(struct importer *importer, bool overdraws);
  * exact size of staged keys, so those pass unless this is a dry run. Sets *bytes to their size. */
 bool importer_replacement_fits(const struct importer *importer, uint64_t used_bytes,
                                uint64_t quota_bytes, uint64_t *bytes);
+/* Returns the target's state after the import that a dry run has checked. */
+struct project_space importer_predict_space(const struct importer *importer,
+                                            const struct import_target *target);
 /* Completes a staged replacement after the last step. */
 int importer_commit(struct importer *importer);
 

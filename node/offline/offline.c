@@ -174,7 +174,7 @@ static enum error_code verify_installed_shard(const struct config *config,
                                               const struct backup_manifest *manifest,
                                               unsigned shard, struct error *error) {
     struct error found = {0};
-    if (shard_check(config->data_dir, config->cluster, manifest, shard, SHARD_CHECK_RECOUNT, NULL,
+    if (shard_check(config->data_dir, config->cluster, manifest, shard, SHARD_CHECK_RESTORED, NULL,
                     &found) == ERROR_NONE) {
         return ERROR_NONE;
     }

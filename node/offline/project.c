@@ -9,6 +9,7 @@
 #include "base/number.h"
 #include "formats/transfer/export.h"
 #include "node/http/api/session_runner.h"
+#include "node/machine/codec/limits.h"
 #include "node/machine/codec/project_name.h"
 #include "node/machine/machine.h"
 #include "node/offline/offline.h"
@@ -17,6 +18,7 @@
 #include "node/offline/source.h"
 #include "node/offline/until.h"
 #include "node/process/release.h"
+#include "protocol/project_settings.h"
 #include "protocol/slot.h"
 
 enum { SCAN_KEYS = 200 };
@@ -150,6 +152,30 @@ static enum error_code check_project(struct exporting *exporting, struct error *
     return code;
 }
 
+/* A restored cache would refuse writes at its quota if it lost its policy. */
+static enum error_code put_header(struct exporting *exporting, struct exporter *exporter) {
+    struct result limits = {0};
+    struct buffer policies = {0};
+    enum error_code code = ERROR_NONE;
+    if (machine_state(exporting->machine).level >= MACHINE_LEVEL_6) {
+        code = read_one(exporting, COMMAND_PROJECT_LIMITS, NULL, 0, &limits, exporting->error);
+    }
+    if (code == ERROR_NONE && limits.kind == RESULT_INTEGERS) {
+        struct buffer record = limits_decode(buffer_slice(&limits.data));
+        setting_format(&project_settings[PROJECT_SETTING_EVICTION], buffer_slice(&record),
+                       &policies);
+        buffer_free(&record);
+    }
+    if (policies.size > 0) {
+        entries_write_policy_header(&exporter->out, buffer_slice(&policies));
+    } else {
+        exporter_begin(exporter);
+    }
+    buffer_free(&policies);
+    result_free(&limits);
+    return code;
+}
+
 static enum error_code put_keys(struct exporting *exporting, struct error *error) {
     static const struct exporter_callbacks callbacks = {.write = write_output, .fail = fail_export};
     struct exporter exporter = {.runner = &exporting->runner,
@@ -157,8 +183,7 @@ static enum error_code put_keys(struct exporting *exporting, struct error *error
                                 .data = error,
                                 .format = ENTRIES_LINES,
                                 .has_collections = true};
-    int code = 0;
-    exporter_begin(&exporter);
+    int code = (int)put_header(exporting, &exporter);
     for (unsigned database = 0; database < LIMIT_DATABASES && code == 0; database++) {
         exporting->runner.database = database;
         code = put_database(exporting, &exporter);

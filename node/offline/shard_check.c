@@ -5,6 +5,9 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "base/mem.h"
+#include "base/plural.h"
+#include "node/machine/catalog/top.h"
 #include "node/process/release.h"
 
 static bool matches(const struct machine_state *state, const struct backup_shard *described) {
@@ -13,6 +16,21 @@ static bool matches(const struct machine_state *state, const struct backup_shard
     /* With too early a time, the backup would be chosen for a restore to before it was taken. */
     return state->applied_index == described->index && state->applied_term == described->term &&
            state->clock_ms <= described->clock_ms && strcmp(digest, described->digest) == 0;
+}
+
+static void warn_about_evictions(const struct machine *machine, unsigned shard) {
+    struct machine_top *top = mem_zalloc(1, sizeof *top);
+    while (!top->done) {
+        machine_top_step(machine, top);
+    }
+    if (top->overfull_caches > 0) {
+        fprintf(stderr,
+                "invoke-kvd: warning: shard %u has %s with an eviction policy above the quota; all "
+                "keys are restored, but about %s will be evicted once writes are possible\n",
+                shard, COUNTED(top->overfull_caches, "project"),
+                COUNTED(top->excess_bytes, "byte"));
+    }
+    mem_free(top);
 }
 
 enum error_code shard_check(const char *dir, const char *cluster,
@@ -31,7 +49,10 @@ enum error_code shard_check(const char *dir, const char *cluster,
     if (code != ERROR_NONE) {
         return code;
     }
-    code = depth == SHARD_CHECK_RECOUNT ? machine_check(machine, error) : ERROR_NONE;
+    code = depth != SHARD_CHECK_METADATA ? machine_check(machine, error) : ERROR_NONE;
+    if (code == ERROR_NONE && depth == SHARD_CHECK_RESTORED) {
+        warn_about_evictions(machine, shard);
+    }
     const struct machine_state found = machine_state(machine);
     machine_abandon(machine);
     if (state != NULL) {

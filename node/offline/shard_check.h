@@ -7,7 +7,11 @@
 #include "backup/format/backup.h"
 #include "node/machine/machine.h"
 
-enum shard_check_depth { SHARD_CHECK_METADATA, SHARD_CHECK_RECOUNT };
+enum shard_check_depth {
+    SHARD_CHECK_METADATA,
+    SHARD_CHECK_RECOUNT,
+    SHARD_CHECK_RESTORED /* recounts, and warns if the shard will evict keys when it starts */
+};
 
 /* Checks the shard in `dir`, which must belong to `cluster`. `state` may be NULL. */
 enum error_code shard_check(const char *dir, const char *cluster,

@@ -10,7 +10,10 @@
 #include "base/mem.h"
 #include "node/process/logging.h"
 
-static_assert(4 * sizeof(struct audit_record) + 256 <= SAY_LINE_SIZE,
+/* The detail is cut to this size only beside a target of the maximum length. */
+enum { DETAIL_SIZE_MIN = 200 };
+static_assert(4 * (sizeof(struct audit_record) - AUDIT_DETAIL_SIZE + DETAIL_SIZE_MIN) + 256 <=
+                  SAY_LINE_SIZE,
               "a record fits in a line even if each byte is escaped");
 
 enum { BY_ANONYMOUS, BY_TOKEN, BY_CREDENTIAL, BUDGETS };
@@ -184,6 +187,9 @@ void audit_log_write(struct audit_log *log, const struct audit_record *record) {
     if (!take_source_budget(log, record, id) || (is_refusal(record) && !take_budget(log, record))) {
         return;
     }
+    char detail[AUDIT_DETAIL_SIZE];
+    size_t room = DETAIL_SIZE_MIN + LIMIT_PROJECT_NAME - strlen(record->target);
+    slice_to_text(slice_of(record->detail), detail, room < sizeof detail ? room : sizeof detail);
     /* The key `peer` also keeps the line out of health reports: see recent.h. Text that a client
      * chooses comes last. */
     say(is_denied ? SAY_WARN : SAY_INFO, "audit",
@@ -191,7 +197,7 @@ void audit_log_write(struct audit_log *log, const struct audit_record *record) {
         "target=%s detail=%s",
         or_dash(record->credential), or_dash(id), or_dash(record->role), or_dash(record->peer),
         or_dash(record->protocol), outcomes[record->outcome], or_dash(record->error),
-        record->action, or_dash(record->target), or_dash(record->detail));
+        record->action, or_dash(record->target), or_dash(detail));
 }
 
 enum audit_outcome audit_outcome_of(const char *error) {

@@ -15,7 +15,7 @@
 enum {
     AUDIT_REFUSALS_PER_SECOND = 100,
     AUDIT_SOURCE_RECORDS_PER_MINUTE = 60,
-    AUDIT_DETAIL_SIZE = 200
+    AUDIT_DETAIL_SIZE = 512 /* holds all project settings, with a policy for each database */
 };
 
 enum audit_outcome { AUDIT_OK, AUDIT_UNCHANGED, AUDIT_UNKNOWN, AUDIT_FAILED, AUDIT_DENIED };

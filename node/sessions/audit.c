@@ -107,13 +107,23 @@ static inline bool is_action(const struct session *session) {
     return form == NULL || form->action != NULL;
 }
 
-/* Other parameters of CONFIG SET, such as requirepass, may have secret values. */
+/* Other parameters of CONFIG SET, such as requirepass, may have secret values. Only the last value
+ * of a setting is recorded, so that repetitions cannot push a change out of the record. */
 static void describe_settings(struct audit_record *record, const struct session *session) {
     const struct resp_command *command = &session->pending.command;
     set_target(session->host, record, session_project(session));
     snprintf(record->detail, sizeof record->detail, "DB %u", session->access.database);
+    unsigned last[PROJECT_SETTING_COUNT] = {0};
     for (unsigned i = 2; i + 1 < command->argc; i += 2) {
-        if (project_setting_find(command->argv[i], SETTING_IN_CONFIG) != NULL) {
+        const struct project_setting *setting =
+            project_setting_find(command->argv[i], SETTING_IN_CONFIG);
+        if (setting != NULL) {
+            last[setting->id] = i;
+        }
+    }
+    PROJECT_SETTINGS_EACH (setting) {
+        unsigned i = last[setting->id];
+        if (i != 0) {
             append_word(session->host, record->detail, sizeof record->detail, command->argv[i]);
             append_word(session->host, record->detail, sizeof record->detail, command->argv[i + 1]);
         }

@@ -13,11 +13,15 @@ static struct meter *meter_of(const struct session *session) {
                : NULL;
 }
 
-bool session_is_standalone(const struct session *session) {
+int64_t session_cached_setting(const struct session *session, enum project_setting_id id) {
     const struct meter *meter = meter_of(session);
     struct slice record = meter != NULL ? buffer_slice(&meter->settings) : (struct slice){0};
+    return session_setting(session->host, id, record, session->access.database);
+}
+
+bool session_is_standalone(const struct session *session) {
     return client_quirks_hide_cluster(&session->quirks) ||
-           session_setting(session->host, PROJECT_SETTING_CLUSTER_ENABLED, record, 0) == 0;
+           session_cached_setting(session, PROJECT_SETTING_CLUSTER_ENABLED) == 0;
 }
 
 bool standalone_wait_begin(struct session *session) {

@@ -6,7 +6,11 @@
 #pragma once
 
 #include "node/sessions/session.h"
+#include "protocol/project_settings.h"
 
+/* Returns the cached value of any setting for the selected database. The wait refreshes them all.
+ */
+int64_t session_cached_setting(const struct session *session, enum project_setting_id id);
 /* Uses the cached setting. */
 bool session_is_standalone(const struct session *session);
 /* Returns true if the current command has to wait for the setting. Its handler must then return

@@ -80,3 +80,60 @@ test("the platform changes limits without undoing a concurrent suspension", asyn
     assert.deepEqual([state, requests_per_second], ["readonly", null]);
     await close(page);
 });
+
+test("one database becomes a cache after a confirmation, and a full cache shows no warning", async () => {
+    const name = "cache";
+    const token = await create(name);
+    await ask("PATCH", "project", { name }, { quota_bytes: 20_000 });
+    const page = await open(`${url}/#/projects/cache/usage`);
+    await signInAs(page, "Named", process.env.IKV_PLATFORM, "invoke");
+    await button(page, "Change an eviction policy…").click();
+    const [database, policy] = ["Database", "Policy"].map((label) => page.getByRole("combobox", { name: label }));
+    assert.ok(await policy.isDisabled());
+    for (const db of ["1", "0"]) {
+        await database.selectOption(db);
+        await policy.selectOption("allkeys-lru");
+        await sees(page, `Keys of database ${db} will be deleted`);
+        assert.ok(await button(page, "Save").isDisabled());
+        await page.getByLabel(`Database ${db} is a cache`).check();
+    }
+    await inspectLayouts(page, "eviction-policy");
+    await ask("PATCH", "project/limits", { name }, { maxmemory_policy: "5=volatile-lru" });
+    await button(page, "Save").click();
+    await sees(page, "Database 0: allkeys-lru");
+    assert.equal((await ask("GET", "project/limits", { name })).maxmemory_policy, "0=allkeys-lru,5=volatile-lru");
+
+    for (let at = 0; at < 100; at++) {
+        assert.match(await call(`cache:${token}`, `set/k${at}/${"v".repeat(500)}`), /OK/);
+    }
+    await page.reload();
+    await sees(chart(page, "Evicted keys"), /total [1-9]\d*$/);
+    const meter = page.getByRole("meter", { name: "Stored" });
+    assert.ok(Number(await meter.getAttribute("aria-valuenow")) > 85);
+    assert.equal(await page.locator(".bar.warning, .bar.critical").count(), 0);
+    await inspectLayouts(page, "full-cache");
+    await close(page);
+});
+
+test("the import dialog and the list of changes report evictions", async () => {
+    const page = await open(`${url}/#/projects/cache/keys`);
+    await signInAs(page, "Named", process.env.IKV_PLATFORM, "invoke");
+    await page.getByRole("button", { name: /^Import/ }).first().click();
+    const choose = (db) => page.getByLabel("File", { exact: true }).setInputFiles({
+        name: `${db}.jsonl`,
+        mimeType: "application/x-ndjson",
+        buffer: Buffer.from(`{"invoke_kv_lines":1}\n${JSON.stringify({ key: "large", db, value: "v".repeat(2000) })}\n{"invoke_kv_end":1}\n`),
+    });
+    const dialog = page.getByRole("dialog");
+    await choose(0);
+    await sees(dialog, "imported keys may be among them");
+    assert.ok(await button(dialog, "Import").isDisabled());
+    await choose(1);
+    await sees(dialog, "will be evicted from other databases");
+    await button(dialog, "Import").click();
+    await sees(dialog, "1 key imported");
+    await sees(dialog, "The import takes space");
+    await button(dialog, "Done").click();
+    await page.locator(".changes .kind.evicted").first().waitFor();
+    await close(page);
+});

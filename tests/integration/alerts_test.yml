@@ -538,3 +538,25 @@ tests:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#disks-and-corruption
               summary: "a: a corrupt replica has not been rebuilt"
               description: "Do not delete any data directory. See docs/corruption.md."
+
+  - name: a full cache is not near its quota
+    interval: 1m
+    input_series:
+      - series: 'invokekv_project_used_bytes{project="cache"}'
+        values: "100x20"
+      - series: 'invokekv_project_evictable_bytes{project="cache"}'
+        values: "80x20"
+      - series: 'invokekv_project_quota_bytes{project="cache"}'
+        values: "100x20"
+      - series: 'invokekv_project_used_bytes{project="old"}'
+        values: "95x20"
+      - series: 'invokekv_project_quota_bytes{project="old"}'
+        values: "100x20"
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: InvokeKvProjectNearQuota
+        exp_alerts:
+          - exp_labels: {severity: ticket, project: old}
+            exp_annotations:
+              runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#performance-limits-and-security
+              summary: "Project old has used 95% of its quota"

@@ -25,7 +25,7 @@ CACHING_COMPILER = "/usr/lib/ccache/cc"
 # What the addon does there, others do with AddressSanitizer.
 PLAIN = {
     "auth-fetch", "fetch-suite", "bundlers", "contract", "examples", "sandbox", "timers", "trace", "kv-local",
-    "tls-fetch",
+    "tls-fetch", "auth-eviction",
 }
 # If this names a file, every Node.js process parses all root certificates as it starts. Only npm needs them.
 OFFLINE = {"NODE_EXTRA_CA_CERTS": ""}
@@ -92,6 +92,15 @@ class NodePackage(ClusterTest):
         cluster.wait_newest_level()
         url = f"http://{cluster[1].host}:{cluster[1].http_port}"
         result = PACKAGE.run_tool("node", "test/beside-collections.cjs", self.earlier_lib(), url)
+        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+
+    def test_an_earlier_release_beside_eviction(self):
+        cluster = self.start_cluster(1, shards=1)
+        cluster.wait_newest_level()
+        cluster[1].call("PROJECT", "CREATE", "cache", "QUOTA", 20000)
+        cluster[1].call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru", project="cache")
+        url = f"http://{cluster[1].host}:{cluster[1].http_port}"
+        result = PACKAGE.run_tool("node", "test/beside-eviction.cjs", self.earlier_lib(), url)
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
 
     def test_sandbox_sessions_with_an_earlier_release(self):

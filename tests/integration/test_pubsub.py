@@ -158,7 +158,7 @@ class PubSubTest(ClusterTest):
         self.assertEqual(node.call("PROJECT", "LIST")[1], [b"a", b"b"])
         node.call("PROJECT", "DELETE", "a")
         self.assertEqual(notifications("a"), everything)
-        self.assertEqual(node.call("CONFIG", "GET", EVENTS, project="a")[1], b"g$lshzxtKE")
+        self.assertEqual(node.call("CONFIG", "GET", EVENTS, project="a")[1], b"g$lshzxetKE")
 
     def test_notification_setting_waits_for_the_feature_level_of_a_new_cluster(self):
         cluster = self.make_cluster(shards=1)
@@ -173,7 +173,7 @@ class PubSubTest(ClusterTest):
         cluster.start()
         self.assertEqual(writer.read(), "OK")
         self.assertEqual(writer.read()[1], b"xE")
-        self.assertEqual(reader.read()[1], b"g$lshzxtKE")
+        self.assertEqual(reader.read()[1], b"g$lshzxetKE")
 
     def test_100000_subscriptions_fit_but_not_beyond_the_share_of_memory(self):
         node = self.start_cluster(1, shards=1)[1]

@@ -114,7 +114,7 @@ static int choose_mode(struct cli *cli, const struct arguments *arguments,
 /* --- into a new project ----------------------------------------------------------------------- */
 
 static int pipe_restore_into_import(struct cli *cli, const struct arguments *arguments,
-                                    const struct import_mode *mode) {
+                                    const struct import_mode *mode, bool *is_restored) {
     int ends[2];
     pid_t child = -1;
     if (pipe2(ends, O_CLOEXEC) != 0) {
@@ -128,6 +128,8 @@ static int pipe_restore_into_import(struct cli *cli, const struct arguments *arg
         code = import(cli, mode);
         close(STDIN_FILENO); /* ends the child, if the import ended before it */
         int ended = server_tool_wait(child);
+        /* Only evictions give this import a negative result, and a cache is still usable then. */
+        *is_restored = ended == EXIT_OK && (code == EXIT_OK || code == EXIT_NEGATIVE_RESULT);
         code = code == EXIT_OK ? ended : code;
     }
     return code;
@@ -146,10 +148,12 @@ static int restore_into_new_project(struct cli *cli, const struct arguments *arg
         return code;
     }
     struct import_mode mode;
+    bool is_restored = false;
     code = open_project(cli, project);
     code = code == EXIT_OK ? choose_mode(cli, arguments, &mode) : code;
-    code = code == EXIT_OK ? pipe_restore_into_import(cli, arguments, &mode) : code;
-    if (code != EXIT_OK) {
+    mode.restores_policies = true;
+    code = code == EXIT_OK ? pipe_restore_into_import(cli, arguments, &mode, &is_restored) : code;
+    if (!is_restored) {
         remove_project(cli, project);
     }
     return code;
@@ -193,7 +197,7 @@ static int rehearse(struct cli *cli, const char *project, const struct import_mo
     int code = import_limits_get_usage(&(struct import_limits){.cli = cli}, cli->project,
                                        cli->connection.user == NULL, &usage);
     snprintf(trial, sizeof trial, "restore-trial-%" PRIu64 "-%ld", clock_wall_ms(), (long)getpid());
-    snprintf(quota, sizeof quota, "%" PRIu64, usage.quota_bytes);
+    snprintf(quota, sizeof quota, "%" PRIu64, usage.space.quota_bytes);
     code = code == EXIT_OK ? create(cli, trial, quota) : code;
     if (code != EXIT_OK) {
         return code;

@@ -22,7 +22,8 @@ const struct exit_meaning exit_meanings[] = {
     {EXIT_OK, "success; for cluster status: the cluster is healthy"},
     {EXIT_NEGATIVE_RESULT,
      "the key or project does not exist, a condition was not met, or a prompt was "
-     "declined; for import from a server: some keys were skipped; for cluster status: the "
+     "declined; for import from a server: some keys were skipped; for import and project restore: "
+     "eviction may have removed imported keys; for cluster status: the "
      "cluster is degraded, but every shard has a leader"},
     {EXIT_USAGE, "invalid usage or settings"},
     {EXIT_REFUSED, "the server refused the request because of a quota, limit, permission or token"},
@@ -545,7 +546,9 @@ const struct command command_table[] = {
      "show or set a project's limits and state",
      "Changes only what the options name, and prints the result. A LIMIT is a number. The word "
      "default removes the project's own value, except for the state. A read-only or suspended "
-     "project keeps its keys and tokens.",
+     "project keeps its keys and tokens. --maxmemory-policy replaces the policies of all "
+     "databases: 1=allkeys-lru makes only database 1 a cache, while a policy without DB= applies "
+     "to every database, including those of job queues.",
      1,
      1,
      run_project_limits,

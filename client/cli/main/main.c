@@ -42,6 +42,7 @@ static int choose_database(struct cli *cli, const struct arguments *arguments) {
                         text);
     }
     cli->has_database = true;
+    cli->database = (unsigned)database;
     return cli_select(cli, (unsigned)database);
 }
 

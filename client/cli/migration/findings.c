@@ -21,12 +21,15 @@ static void report_usage(struct migration *migration, const struct buffer *info)
     struct slice policy = redis_info_field(info, "maxmemory_policy");
     if (policy.size == 0) {
         cli_note(cli, "warning: the source does not report its eviction policy");
+    } else if (slice_equal(policy, slice_of("noeviction"))) {
+        cli_note(cli, "eviction policy of the source: noeviction");
     } else {
-        cli_note(cli, "eviction policy of the source: %.*s%s", (int)policy.size,
-                 (const char *)policy.data,
-                 slice_equal(policy, slice_of("noeviction"))
-                     ? ""
-                     : "; invoke-kv does not evict keys, and refuses writes at the quota");
+        cli_note(
+            cli,
+            "eviction policy of the source: %.*s; it is not copied, so set it for the database DB "
+            "that holds the cache: invoke-kv project limits %s --maxmemory-policy DB=%.*s",
+            (int)policy.size, (const char *)policy.data, ikv_project_name(cli->project),
+            (int)policy.size, (const char *)policy.data);
     }
     if (cli->json) {
         json_put_message(&cli->out, "eviction_policy", policy);
@@ -82,25 +85,35 @@ int findings_check_quota(struct migration *migration) {
     struct import_usage usage;
     uint64_t bytes = migration->state.bytes;
     int code = import_limits_get_usage(&migration->limits, cli->project, false, &usage);
-    if (code != EXIT_OK || usage.quota_bytes == UINT64_MAX) {
+    if (code != EXIT_OK || usage.space.quota_bytes == UINT64_MAX) {
         return code;
     }
     cli_note(cli, "the keys need about %s; project %s uses %s of its quota of %s",
              units_format_size(bytes, size), ikv_project_name(cli->project),
-             units_format_size(usage.used_bytes, used),
-             units_format_size(usage.quota_bytes, quota));
+             units_format_size(usage.space.used_bytes, used),
+             units_format_size(usage.space.quota_bytes, quota));
     if (cli->json) {
-        json_put_unsigned(&cli->out, "used_bytes", usage.used_bytes);
-        json_put_unsigned(&cli->out, "quota_bytes", usage.quota_bytes);
+        json_put_unsigned(&cli->out, "used_bytes", usage.space.used_bytes);
+        json_put_unsigned(&cli->out, "quota_bytes", usage.space.quota_bytes);
     }
-    if (bytes > usage.quota_bytes && bytes > usage.used_bytes &&
+    unsigned written = migration_written_databases(migration);
+    bool evicts = (usage.space.evicting_databases & written) != 0;
+    if (evicts && (!mode->replaces || mode->overdraft != OVERDRAFT_NEVER) &&
+        bytes > usage.space.quota_bytes) {
+        struct project_space after = usage.space;
+        after.used_bytes = after.evictable_bytes = bytes;
+        import_evictions_add(&migration->evictions, &usage.space, &after, written);
+        return EXIT_OK;
+    }
+    if (bytes > usage.space.quota_bytes && bytes > usage.space.used_bytes &&
         mode->overdraft == OVERDRAFT_NEVER) {
         return cli_fail(cli, EXIT_REFUSED,
                         "the keys do not fit; raise the quota: invoke-kv project quota");
     }
     if (!(mode->replaces && migration->copies_all_databases) &&
-        bytes + usage.used_bytes > usage.quota_bytes) {
-        cli_note(cli, "warning: the keys fit only if they overwrite enough of the project's keys");
+        bytes + usage.space.used_bytes > usage.space.quota_bytes) {
+        cli_note(cli, "warning: the keys fit only if they overwrite enough of the project's keys%s",
+                 usage.space.evicting_databases != 0 ? "; otherwise keys will be evicted" : "");
     }
     return EXIT_OK;
 }

@@ -5,6 +5,7 @@
 #include "base/plural.h"
 #include "client/cli/migration/scan.h"
 #include "client/cli/redis/redis_info.h"
+#include "client/cli/transfer/import_eviction.h"
 #include "client/cli/units.h"
 #include "os/clock.h"
 
@@ -85,7 +86,10 @@ static int print_status(struct migration *migration, uint64_t round_ms, uint64_t
     uint64_t groups_ms = clock_monotonic_ms() - began_ms;
     uint64_t work_ms = round_ms + groups_ms, quiet_ms = (uint64_t)migration->quiet_ms;
     *next_ms = clock_monotonic_ms() + STATUS_MS + 10 * groups_ms;
+    code = code == EXIT_OK ? migration_count_evictions(migration) : code;
     if (code == EXIT_OK) {
+        /* The user must know before the cutover, but may accept a cache that lacks some keys. */
+        (void)import_eviction_report(migration->cli, &migration->evictions, false);
         cli_note(
             migration->cli, "%s copied, %zu waiting; a cutover would take about %s",
             COUNTED(migration->changes, "change"), migration->source.changed.count,

@@ -10,6 +10,7 @@
 #include "client/cli/migration/scan.h"
 #include "client/cli/redis/rdb_server.h"
 #include "client/cli/redis/redis_info.h"
+#include "client/cli/transfer/import_eviction.h"
 #include "client/cli/units.h"
 #include "os/clock.h"
 
@@ -105,6 +106,9 @@ static int start(struct migration *migration) {
         cli_note(migration->cli, "%s %s", migration->url.label, warning);
     }
     int code = migration->is_untracked ? EXIT_OK : start_following(migration);
+    if (code == EXIT_OK && !migration->mode.is_dry) {
+        code = migration_read_space(migration, &migration->space);
+    }
     return code == EXIT_OK && migration->mode.replaces && !migration->mode.is_dry
                ? begin_replacement(migration)
                : code;
@@ -183,6 +187,12 @@ static int copy(struct migration *migration) {
         is_connected = code == EXIT_OK;
         code = is_connected ? copy_while_connected(migration) : code;
     }
+    /* An import that has stopped halfway may have caused evictions too. */
+    if (code != EXIT_OK && migration->space.evicting_databases != 0 &&
+        !migration_is_staged(migration) && !migration->runner.base.has_failed &&
+        migration_count_evictions(migration) == EXIT_OK) {
+        (void)import_eviction_report(migration->cli, &migration->evictions, false);
+    }
     if (code == EXIT_INTERRUPTED) {
         return cli_fail(migration->cli, code, "interrupted: not all keys are copied");
     }
@@ -198,6 +208,7 @@ static int conclude(const struct migration *migration, bool is_file) {
     const char *label = migration->url.label;
     uint64_t left = skipped_keys_count(&migration->skipped_keys) + migration->n_in_other_databases;
     bool is_exact = migration->late_keys.count == 0;
+    int code = import_eviction_report(cli, &migration->evictions, migration->mode.is_dry);
     if (!is_exact && migration->follows) {
         return cli_fail(cli, EXIT_NEGATIVE_RESULT,
                         "%s is still receiving writes, so do not switch. Stop its writers, and run "
@@ -213,21 +224,21 @@ static int conclude(const struct migration *migration, bool is_file) {
     if (left > 0) {
         return cli_fail(cli, EXIT_NEGATIVE_RESULT, "%s of %s cannot be imported%s",
                         COUNTED(left, "key"), label,
-                        migration->mode.is_dry || !is_exact ? ""
+                        migration->mode.is_dry || !is_exact || code != EXIT_OK ? ""
                         : migration->mode.replaces
                             ? "; all others are copied, and have replaced the project's keys"
                             : "; all others are copied");
     }
     bool is_assumed = migration->source.uses_notifications &&
                       migration->notifications.mode == NOTIFICATIONS_ASSUME;
-    if (!migration->mode.is_dry && is_exact) {
+    if (!migration->mode.is_dry && is_exact && code == EXIT_OK) {
         cli_note(cli, "all keys of %s are copied%s", label,
                  migration->is_untracked && !is_file
                      ? ", but changes made during the import may be missing"
                  : is_assumed ? " if its notifications were complete; check with invoke-kv compare"
                               : "");
     }
-    return EXIT_OK;
+    return code;
 }
 
 static int report(struct migration *migration, bool is_file) {
@@ -243,8 +254,10 @@ static int report(struct migration *migration, bool is_file) {
     }
     findings_report(migration, true);
     follow_report_writers(migration, true);
-    int code = migration->mode.is_dry ? findings_check_quota(migration) : EXIT_OK;
+    int code = migration->mode.is_dry ? findings_check_quota(migration)
+                                      : migration_count_evictions(migration);
     if (cli->json) {
+        import_evictions_put(&migration->evictions, &cli->out);
         cli_json_close(cli);
     }
     return code == EXIT_OK ? conclude(migration, is_file) : code;

@@ -33,6 +33,23 @@ int migration_select(struct migration *migration, unsigned database) {
                : migration_fail(migration, &error);
 }
 
+int migration_read_space(struct migration *migration, struct project_space *space) {
+    int code = import_limits_get_space(&migration->limits, migration->cli->project, space);
+    migration->runner.base.has_failed |= code == EXIT_UNREACHABLE;
+    return code;
+}
+
+int migration_count_evictions(struct migration *migration) {
+    struct project_space now;
+    int code = migration_read_space(migration, &now);
+    if (code == EXIT_OK) {
+        migration->evictions = (struct import_evictions){0};
+        import_evictions_add(&migration->evictions, &migration->space, &now,
+                             migration_written_databases(migration));
+    }
+    return code;
+}
+
 int migration_listen(struct migration *migration, int wait_ms) {
     struct error error = {0};
     if (!migration->is_untracked &&

@@ -32,6 +32,8 @@ struct migration {
 
     struct cli_runner runner;
     struct import_limits limits;
+    struct project_space space; /* before the first change to the live keys */
+    struct import_evictions evictions;
     struct stage stage;
     struct loader loader; /* its runner is the stage until a replacement is committed */
     enum { TARGET_UNKNOWN, TARGET_HAS_COLLECTIONS, TARGET_HAS_ONLY_STRINGS } target;
@@ -63,6 +65,9 @@ bool migration_has_collections(struct migration *migration);
 static inline bool migration_is_staged(const struct migration *migration) {
     return migration->loader.runner == &migration->stage.base;
 }
+static inline unsigned migration_written_databases(const struct migration *migration) {
+    return migration->copies_all_databases ? migration->databases : 1U << migration->cli->database;
+}
 /* Before the import has caught up, a signal aborts it. Afterwards it starts the cutover. */
 static inline bool migration_is_aborted(const struct migration *migration) {
     return cli_interrupted && migration->phase < PHASE_FOLLOW;
@@ -77,4 +82,8 @@ int migration_copy(struct migration *migration, const struct key_set *names);
 /* Copies changes to consumer groups, which Redis does not report. With `copies_times`, it also
  * copies groups that differ at most in their idle times. */
 int migration_copy_groups(struct migration *migration, bool copies_times);
+/* Reads the project's usage. A failure to reach the cluster permits a reconnection. */
+int migration_read_space(struct migration *migration, struct project_space *space);
+/* Updates migration->evictions. */
+int migration_count_evictions(struct migration *migration);
 void migration_free(struct migration *migration);

@@ -89,8 +89,12 @@ static int prune_database(struct migration *migration, unsigned database) {
 /* --- all databases ---------------------------------------------------------------------------- */
 
 static int commit_replacement(struct migration *migration) {
-    struct slice refusal;
-    int code = stage_commit(&migration->stage, !migration->copies_all_databases, &refusal);
+    struct slice refusal = {0};
+    /* Evictions before the commit cannot affect the staged keys. */
+    int code = migration_read_space(migration, &migration->space);
+    code = code == EXIT_OK
+               ? stage_commit(&migration->stage, !migration->copies_all_databases, &refusal)
+               : code;
     if (refusal.size > 0) {
         return cli_fail(migration->cli, EXIT_REFUSED, "%.*s; nothing was changed",
                         (int)refusal.size, (const char *)refusal.data);

@@ -82,7 +82,7 @@ static int report_refusal(void *data, enum import_refusal cause, uint64_t line,
     }
     if (cause == IMPORT_QUOTA) {
         return refuse_row(file, EXIT_REFUSED, line, "project %s would exceed its quota of %s%s",
-                          project->name, COUNTED(project->target.quota_bytes, "byte"),
+                          project->name, COUNTED(project->target.space.quota_bytes, "byte"),
                           project->is_new ? " (default_quota); create it with a larger quota first"
                                           : "");
     }
@@ -186,23 +186,23 @@ static int admit_entry(void *data, const struct entry *entry, struct import_targ
 }
 
 static int load_usage(struct import_file *file, struct destination *project) {
+    if (!file->importer.is_dry && !file->has_all_projects) {
+        int code =
+            import_limits_get_space(&file->limits, file->runner.project, &project->target.space);
+        project->has_usage = code == EXIT_OK;
+        return code;
+    }
     struct import_usage usage;
     int code = import_limits_get_usage(&file->limits, file->runner.project, true, &usage);
     project->has_usage = true;
     project->is_new = usage.is_missing;
-    project->target.has_keys = usage.used_bytes > 0;
-    project->target.used_bytes = usage.used_bytes;
-    project->target.quota_bytes = usage.quota_bytes;
+    project->target.has_keys = usage.space.used_bytes > 0;
+    project->target.space = usage.space;
     file->n_new_projects += usage.is_missing;
     return code;
 }
 
-static int before_batch(void *data, const struct import_row *rows, size_t count) {
-    struct import_file *file = data;
-    struct destination *project = (struct destination *)rows->target;
-    file->batch_project = project;
-    snprintf(file->batch_label, sizeof file->batch_label, "%s: %sline %" PRIu64, file->name,
-             count > 1 ? "batch starting at " : "", rows->line);
+static int use_project(struct import_file *file, const struct destination *project) {
     if (file->has_all_projects) {
         ikv_project_close(file->batch_handle);
         int error = ikv_project_open(file->cli->client, project->name, NULL, IKV_LINEARIZABLE, 0,
@@ -212,8 +212,17 @@ static int before_batch(void *data, const struct import_row *rows, size_t count)
         }
         file->runner.project = file->batch_handle;
     }
-    bool needs_usage = file->importer.is_dry || file->has_all_projects;
-    return needs_usage && !project->has_usage ? load_usage(file, project) : EXIT_OK;
+    return EXIT_OK;
+}
+
+static int before_batch(void *data, const struct import_row *rows, size_t count) {
+    struct import_file *file = data;
+    struct destination *project = (struct destination *)rows->target;
+    file->batch_project = project;
+    snprintf(file->batch_label, sizeof file->batch_label, "%s: %sline %" PRIu64, file->name,
+             count > 1 ? "batch starting at " : "", rows->line);
+    int code = use_project(file, project);
+    return code == EXIT_OK && !project->has_usage ? load_usage(file, project) : code;
 }
 
 static int after_batch(void *data) {
@@ -297,6 +306,7 @@ int import_file_open(struct import_file *file, struct cli *cli, const struct arg
                                        .is_dry = is_dry,
                                        .replaces = replaces,
                                        .has_one_database = cli->has_database,
+                                       .database = cli->database,
                                        .queue_rows_max = n_batches * IMPORT_BATCH_ROWS,
                                        .queue_bytes_max = n_batches * IMPORT_BATCH_BYTES,
                                        .transaction_bytes_max = IMPORT_TRANSACTION_BYTES,
@@ -328,6 +338,31 @@ int import_file_step(struct import_file *file) {
     return code == EXIT_OK && was_skipped && cli_interrupted
                ? cli_fail(file->cli, EXIT_INTERRUPTED, "interrupted")
                : code;
+}
+
+/* --- evictions -------------------------------------------------------------------------------- */
+
+/* A replacement has at most one project. */
+int import_file_ignore_past_evictions(struct import_file *file) {
+    return file->n_projects > 0 && !file->importer.is_dry ? load_usage(file, file->projects[0])
+                                                          : EXIT_OK;
+}
+
+int import_file_count_evictions(struct import_file *file) {
+    int code = EXIT_OK;
+    for (size_t i = 0; i < file->n_projects && code == EXIT_OK; i++) {
+        const struct destination *project = file->projects[i];
+        struct project_space after = importer_predict_space(&file->importer, &project->target);
+        if (project->has_usage && !project->is_new && !file->importer.is_dry) {
+            code = use_project(file, project);
+            code = code == EXIT_OK
+                       ? import_limits_get_space(&file->limits, file->runner.project, &after)
+                       : code;
+        }
+        import_evictions_add(&file->evictions, &project->target.space, &after,
+                             project->target.written_databases);
+    }
+    return code;
 }
 
 /* --- the summary ------------------------------------------------------------------------------ */

@@ -14,6 +14,7 @@ struct import_mode {
     bool is_dry;
     bool is_confirmed;
     enum overdraft overdraft;
+    bool restores_policies; /* A staged replacement sets the eviction policies of its header. */
     /* Optional. Returns false for an entry that must be left out. */
     bool (*selects)(void *data, const struct entry *entry);
     void *data;
@@ -38,6 +39,7 @@ struct import_file {
     const struct destination *batch_project;
     ikv_project *batch_handle; /* only with has_all_projects */
     char batch_label[512];
+    struct import_evictions evictions;
     uint64_t n_refused; /* rows that were reported without ending the import */
     int refused_code;   /* the exit code of the first one */
 };
@@ -54,6 +56,10 @@ int import_file_run(struct cli *cli, const struct arguments *arguments,
 
 /* Like importer_step(), but also stops for a signal while entries are being skipped. */
 int import_file_step(struct import_file *file);
+/* Call this just before a commit, because earlier evictions cannot affect the staged keys. */
+int import_file_ignore_past_evictions(struct import_file *file);
+/* Sets file->evictions after the last write. */
+int import_file_count_evictions(struct import_file *file);
 /* Prints notes about the data that was deliberately skipped. */
 void import_file_print_notes(const struct import_file *file);
 /* Adds the skipped columns, if any, to the JSON object in cli->out. */

@@ -104,9 +104,37 @@ static uint64_t request_default_quota(struct cli *cli) {
     return quota;
 }
 
+static struct project_space space_of(const ikv_value *info) {
+    struct project_space space = {0};
+    for (size_t i = 0; info->type == IKV_ARRAY && i + 1 < info->size; i += 2) {
+        if (info->elements[i + 1].type == IKV_INTEGER) {
+            project_space_set(&space, cli_slice(&info->elements[i]),
+                              (uint64_t)info->elements[i + 1].integer);
+        }
+    }
+    return space;
+}
+
+int import_limits_get_space(struct import_limits *limits, ikv_project *project,
+                            struct project_space *space) {
+    ikv_reply *reply = NULL;
+    ikv_bytes argv[] = {ikv_text("PROJECT"), ikv_text("INFO")};
+    int error = ikv_command(project, 2, argv, limits->timeout_ms, &reply);
+    int code = EXIT_OK;
+    if (error == IKV_OK) {
+        *space = space_of(ikv_reply_value(reply));
+    } else if (cli_reason(reply) == REASON_NO_PROJECT) {
+        *space = (struct project_space){0};
+    } else {
+        code = cli_fail_reply(limits->cli, error, reply, "cannot read the project's usage");
+    }
+    ikv_reply_free(reply);
+    return code;
+}
+
 int import_limits_get_usage(struct import_limits *limits, ikv_project *project, bool may_create,
                             struct import_usage *usage) {
-    *usage = (struct import_usage){.quota_bytes = UINT64_MAX};
+    *usage = (struct import_usage){.space.quota_bytes = UINT64_MAX};
     if (limits->is_unavailable) {
         return EXIT_OK;
     }
@@ -115,14 +143,13 @@ int import_limits_get_usage(struct import_limits *limits, ikv_project *project, 
     int error = ikv_command(project, 2, argv, 0, &reply);
     int code = EXIT_OK;
     if (error == IKV_OK) {
-        usage->used_bytes = cli_field_number(ikv_reply_value(reply), "used_bytes");
-        usage->quota_bytes = cli_field_number(ikv_reply_value(reply), "quota_bytes");
+        usage->space = space_of(ikv_reply_value(reply));
     } else if (cli_reason(reply) == REASON_NO_PROJECT && limits->is_optional) {
         if (limits->default_quota == 0) {
             limits->default_quota = request_default_quota(limits->cli);
         }
         usage->is_missing = true;
-        usage->quota_bytes = limits->default_quota;
+        usage->space.quota_bytes = limits->default_quota;
     } else if (cli_reason(reply) == REASON_NO_PROJECT && may_create) {
         code = create_project(limits, project, usage);
     } else {

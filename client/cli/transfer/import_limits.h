@@ -2,6 +2,7 @@
 #pragma once
 
 #include "client/cli/cli.h"
+#include "formats/transfer/evictions.h"
 
 /* Starts as {.cli = cli, .timeout_ms = ..., .is_optional = ...}. */
 struct import_limits {
@@ -16,8 +17,7 @@ struct import_limits {
 
 struct import_usage {
     bool is_missing; /* the project did not exist when it was looked up */
-    uint64_t used_bytes;
-    uint64_t quota_bytes; /* UINT64_MAX if unknown */
+    struct project_space space;
 };
 
 /* A dry run never creates a project, and gets the default quota for a missing one.
@@ -25,6 +25,9 @@ struct import_usage {
 int import_limits_check_value(struct import_limits *limits, size_t size, bool *fits);
 int import_limits_get_usage(struct import_limits *limits, ikv_project *project, bool may_create,
                             struct import_usage *usage);
+/* Reads the figures that reveal evictions. A missing project has zeros, and is not created. */
+int import_limits_get_space(struct import_limits *limits, ikv_project *project,
+                            struct project_space *space);
 
 enum overdraft { OVERDRAFT_NEVER, OVERDRAFT_IF_PERMITTED, OVERDRAFT_REQUIRED };
 enum staging { STAGING_UNAVAILABLE, STAGING_WITHIN_QUOTA, STAGING_OVERDRAWS };

@@ -5,6 +5,7 @@
 #include "base/json.h"
 #include "base/plural.h"
 #include "client/cli/commands.h"
+#include "client/cli/transfer/import_eviction.h"
 #include "client/cli/transfer/import_file.h"
 
 /* The client library limits a transaction's commands, and each key with a TTL needs its own. */
@@ -102,13 +103,13 @@ static int check_quota(struct import_file *file) {
     struct import_usage usage;
     int code =
         import_limits_get_usage(&file->limits, cli->project, cli->connection.user == NULL, &usage);
-    uint64_t quota = usage.quota_bytes;
+    uint64_t quota = usage.space.quota_bytes;
     file->n_new_projects = usage.is_missing;
     if (code != EXIT_OK) {
         return code;
     }
     uint64_t bytes;
-    if (!importer_replacement_fits(&file->importer, usage.used_bytes, quota, &bytes)) {
+    if (!importer_replacement_fits(&file->importer, usage.space.used_bytes, quota, &bytes)) {
         return cli_fail(cli, EXIT_REFUSED,
                         "%s has %" PRIu64
                         " bytes of keys and values, but the quota of project %s is %" PRIu64
@@ -147,9 +148,11 @@ static int replace_in_one_transaction(struct import_file *file) {
     return code == CLI_RUNNER_TOO_BIG ? fail_size(file, size_refusal(file)) : code;
 }
 
-static void warn_about_overdraft(const struct cli *cli) {
-    ikv_usage usage;
-    if (ikv_get_usage(cli->project, 0, &usage) == IKV_OK && usage.used_bytes > usage.quota_bytes) {
+static void warn_about_overdraft(struct import_file *file) {
+    const struct cli *cli = file->cli;
+    struct project_space usage;
+    if (import_limits_get_space(&file->limits, cli->project, &usage) == EXIT_OK &&
+        usage.used_bytes - usage.evictable_bytes > usage.quota_bytes) {
         cli_note(cli,
                  "warning: project %s has %" PRIu64
                  " bytes, and cannot grow until you raise its quota of %" PRIu64
@@ -167,12 +170,17 @@ static int replace_with_stage(struct import_file *file) {
     code = code == EXIT_OK ? check_not_empty(file) : code;
     code = code == EXIT_OK && importer->is_dry ? check_quota(file) : code;
     code = code == EXIT_OK ? confirm(file, importer->n_keys) : code;
+    if (code == EXIT_OK && file->mode.restores_policies) {
+        code =
+            import_eviction_set_policies(file->cli, slice_of(importer->entries.eviction_policies));
+    }
+    code = code == EXIT_OK ? import_file_ignore_past_evictions(file) : code;
     code = code == EXIT_OK ? importer_commit(importer) : code;
     if (code == CLI_RUNNER_TOO_BIG) {
         code = cli_fail(file->cli, EXIT_REFUSED, "%s: %s; nothing was changed", file->batch_label,
                         size_refusal(file));
     } else if (code == EXIT_OK && !importer->is_dry) {
-        warn_about_overdraft(file->cli);
+        warn_about_overdraft(file);
     }
     stage_abort(&importer->stage);
     return code;
@@ -222,6 +230,7 @@ static void report(struct import_file *file, bool replaces, bool is_dry) {
             json_put_unsigned(&cli->out, "new_projects", file->n_new_projects);
         }
         import_file_put(file, cli);
+        import_evictions_put(&file->evictions, &cli->out);
         cli_json_close(cli);
     }
 }
@@ -256,13 +265,20 @@ static int import(struct import_file *file) {
     file->state.bytes = file->importer.bytes;
     file->state.done = file->state.total;
     progress_end(&file->progress, &file->state, code != EXIT_OK);
+    /* A merge that has stopped halfway may have caused evictions too. */
+    if (code == EXIT_OK ||
+        (!file->mode.replaces && file->importer.n_keys > 0 && !file->runner.base.has_failed)) {
+        int counted = import_file_count_evictions(file);
+        code = code == EXIT_OK ? counted : code;
+    }
     if (code == EXIT_OK) {
         import_file_print_notes(file);
         report_projects(file);
         report(file, file->mode.replaces, file->mode.is_dry);
         code = report_refused(file);
     }
-    return code;
+    int evicted = import_eviction_report(file->cli, &file->evictions, file->mode.is_dry);
+    return code == EXIT_OK ? evicted : code;
 }
 
 int import_file_run(struct cli *cli, const struct arguments *arguments,

@@ -37,8 +37,8 @@ function eventParser(onEvent) {
 
 function parseData(text = '') {
   try {
-    const { key = '', key_base64: base64, message = '' } = JSON.parse(text);
-    return { key: base64 === undefined ? String(key) : toText(fromBase64(base64)), message: String(message) };
+    const { key = '', key_base64: base64, message = '', evicted } = JSON.parse(text);
+    return { key: base64 === undefined ? String(key) : toText(fromBase64(base64)), message: String(message), isEviction: evicted === true };
   } catch {
     throw malformed();
   }
@@ -120,9 +120,9 @@ class ChangeStream {
   /**
    * @param {string} kind
    * @param {number} index
-   * @param {{ key: string, message: string }} data
+   * @param {{ key: string, message: string, isEviction: boolean }} data
    */
-  #take(kind, index, { key, message }) {
+  #take(kind, index, { key, message, isEviction }) {
     if (kind === 'gone' || kind === 'end') {
       throw Failure.ofReply(message);
     }
@@ -146,7 +146,7 @@ class ChangeStream {
       }
       if (this.#toSkip-- <= 0) {
         this.#reported++;
-        this.#emit(EventType.CHANGE, index, kind, key);
+        this.#emit(EventType.CHANGE, index, isEviction ? 'evicted' : kind, key);
       }
     }
   }

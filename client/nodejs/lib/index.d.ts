@@ -252,7 +252,13 @@ export interface DailyUsage {
   storedBytes: number;
   /** The units of work that costly requests needed beyond those of ordinary ones. */
   extraWork: number;
+  evictedKeys: number;
 }
+
+export type EvictionPolicy =
+  | 'noeviction'
+  | 'allkeys-lru' | 'allkeys-lfu' | 'allkeys-random'
+  | 'volatile-lru' | 'volatile-lfu' | 'volatile-random' | 'volatile-ttl';
 
 /** Each node enforces the two numbers separately. 0 means unlimited, and null means the node's configured default. */
 export interface ProjectLimits {
@@ -264,6 +270,8 @@ export interface ProjectLimits {
   maxWork?: number | null;
   /** Whether a blocking pop is undone unless its delivery is confirmed. Jobs can then run twice. */
   redeliver?: boolean;
+  /** The eviction policies by database number, such as `{ 1: 'allkeys-lru' }`. Databases that are left out never evict. */
+  maxmemoryPolicy?: Record<number, EvictionPolicy>;
   state: 'active' | 'readonly' | 'suspended';
 }
 
@@ -302,8 +310,8 @@ export type WatchEvent =
   | {
       type: 'change';
       /**
-       * Names the change, such as 'set', 'del', 'expired', 'expire', 'persist', 'change' (of a collection or a queue) or
-       * 'clear' (all keys; `key` is empty).
+       * Names the change, such as 'set', 'del', 'expired', 'evicted', 'expire', 'persist', 'change' (of a collection or a
+       * queue) or 'clear' (all keys; `key` is empty).
        */
       kind: string;
       key: string;

@@ -7,6 +7,7 @@ const { KvError } = require('./errors.js');
 const { optionsOf } = require('./options.js');
 const { AbortController, clearTimeout, now, setTimeout, uniqueId } = require('./runtime.js');
 
+const VALUE_PREFIX = 'kv.lock:'; // The server never evicts a short, expiring JSON string with this prefix.
 const TTL = 30000;
 const TTL_MIN = 100;
 const DAY = 86400000; // no request waits longer, and timers not much
@@ -225,7 +226,7 @@ async function takeLock({ kv, queues, track }, name, options, patience) {
   check.signal(signal);
   const stop = new AbortController();
   const forgetSignal = signal && onAbort(signal, () => stop.abort(signal.reason));
-  const lock = new Lock(kv, name, JSON.stringify(uniqueId()), ttlMs);
+  const lock = new Lock(kv, name, JSON.stringify(VALUE_PREFIX + uniqueId()), ttlMs);
   const waiter = queues.join(name);
   const take = (limits = {}) => !stop.signal.aborted && lock.take(track, limits, waiter.ticket);
   const takeIfFree = async () => !(await kv.has(name)) && (await waiter.isNext()) && take();

@@ -31,6 +31,25 @@ function limitWords(keyword, limit, name) {
   return limit === undefined ? [] : [keyword, limit === null ? 'DEFAULT' : check.integer(limit, name)];
 }
 
+/**
+ * A policy without a database is refused, because it would also apply to the databases of job queues.
+ * @param {Record<number, string> | undefined} policies
+ */
+function policyWords(policies) {
+  if (policies === undefined) {
+    return [];
+  }
+  const isObject = Object.prototype.toString.call(policies) === '[object Object]';
+  const items = isObject ? Object.entries(policies).map(([database, policy]) => `${database}=${policy}`) : [];
+  if (!isObject || !items.every((item) => /^\d+=[\w-]+$/.test(item))) {
+    throw new TypeError("maxmemoryPolicy must map database numbers to policies, as in { 1: 'allkeys-lru' }");
+  }
+  return ['MAXMEMORY-POLICY', items.join() || 'DEFAULT'];
+}
+
+/** @param {string | null | undefined} text */
+const toPolicies = (text) => Object.fromEntries(text?.split(',').map((item) => item.split('=')) ?? []);
+
 /** @param {any[]} pairs names and values in turn */
 function toTokenInfo(pairs) {
   const field = (/** @type {string} */ name) => pairs[pairs.indexOf(name) + 1];
@@ -172,6 +191,7 @@ class Projects {
       scriptTimeMs: fields.script_time_ms ?? null,
       maxWork: fields.max_work ?? null,
       redeliver: fields.redeliver === 'yes',
+      maxmemoryPolicy: toPolicies(fields.maxmemory_policy),
     };
   }
 
@@ -181,8 +201,8 @@ class Projects {
    * @param {CallOptions} [options]
    */
   async setLimits(name, limits, options) {
-    const { requestsPerSecond, maxConnections, state, scriptTimeMs, maxWork, redeliver } =
-      optionsOf(limits, ['requestsPerSecond', 'maxConnections', 'state', 'scriptTimeMs', 'maxWork', 'redeliver']) ?? {};
+    const { requestsPerSecond, maxConnections, state, scriptTimeMs, maxWork, redeliver, maxmemoryPolicy } =
+      optionsOf(limits, ['requestsPerSecond', 'maxConnections', 'state', 'scriptTimeMs', 'maxWork', 'redeliver', 'maxmemoryPolicy']) ?? {};
     if (redeliver !== undefined && typeof redeliver !== 'boolean') throw new TypeError('redeliver must be a boolean');
     await this.#run([
       'SET-LIMITS', check.projectName(name),
@@ -191,6 +211,7 @@ class Projects {
       ...limitWords('SCRIPT-TIME', scriptTimeMs, 'scriptTimeMs'),
       ...limitWords('WORK', maxWork, 'maxWork'),
       ...(redeliver === undefined ? [] : ['REDELIVER', redeliver ? 'yes' : 'no']),
+      ...policyWords(maxmemoryPolicy),
       ...(state === undefined ? [] : ['STATE', state]),
     ], options);
   }

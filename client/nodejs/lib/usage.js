@@ -40,6 +40,7 @@ function toDays(reply) {
     refused: day.refused,
     storedBytes: day.stored_bytes,
     extraWork: day.extra_work ?? 0,
+    evictedKeys: day.evicted_keys ?? 0,
   }));
 }
 

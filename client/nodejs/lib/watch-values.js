@@ -11,7 +11,7 @@ const KEYS_MAX = 1000;
 const PREFIX_MAX = 100; // characters: what is common to keys bounds what is told, no more
 const PAUSE_MS = 100; // before a value is asked for again
 const MISSING = /** @type {const} */ ({ value: null, version: 0 });
-const GONE = new Set(['del', 'expired', 'clear']);
+const GONE = new Set(['del', 'expired', 'evicted', 'clear']);
 
 /** @typedef {{ value: any, version: number }} Versioned */
 /** @typedef {{ getVersioned: (key: string) => Promise<Versioned | null> }} Reader reads at the shard's leader */

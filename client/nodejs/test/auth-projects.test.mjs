@@ -42,7 +42,7 @@ test('limits are set, and usage is read by day', async () => {
   await projects.setLimits(name, { requestsPerSecond: 500, maxConnections: 9, scriptTimeMs: 200, maxWork: 2e6 });
   await projects.setLimits(name, { maxConnections: null, state: 'readonly', redeliver: true });
   assert.deepEqual(await projects.limits(name), {
-    requestsPerSecond: 500, maxConnections: null, state: 'readonly', scriptTimeMs: 200, maxWork: 2e6, redeliver: true,
+    requestsPerSecond: 500, maxConnections: null, state: 'readonly', scriptTimeMs: 200, maxWork: 2e6, redeliver: true, maxmemoryPolicy: {},
   });
   await assert.rejects(kv.set('a', 2), { code: 'PERMISSION', message: /read-only/ });
   await assert.rejects(kv.usage({ from: 'today' }), TypeError);
@@ -56,7 +56,7 @@ test('limits are set, and usage is read by day', async () => {
   await projects.delete(name);
   const { date } = (await projects.dailyUsage(name))[9];
   assert.deepEqual(await projects.dailyUsage(name, { from: date, to: date }), [
-    { date, reads: 0, writes: 0, bytesReceived: 0, bytesSent: 0, scriptCpuMicroseconds: 0, refused: 0, storedBytes: 0, extraWork: 0 },
+    { date, reads: 0, writes: 0, bytesReceived: 0, bytesSent: 0, scriptCpuMicroseconds: 0, refused: 0, storedBytes: 0, extraWork: 0, evictedKeys: 0 },
   ]);
 });
 

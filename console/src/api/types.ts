@@ -168,6 +168,8 @@ export interface Project {
     keys: number;
     used_bytes: number;
     quota_bytes: number;
+    /** The part of used_bytes that eviction can free. */
+    evictable_bytes?: number;
     shard: number;
     leader: number;
     requests_per_second?: number | null;
@@ -357,6 +359,8 @@ export interface UsageDay {
     refused: number;
     stored_bytes: number;
     extra_work: number;
+    /** Nodes of earlier releases omit this. */
+    evicted_keys?: number;
 }
 
 /** Limits apply per node. Null selects the default, and 0 means unlimited. */

@@ -13,6 +13,7 @@ const WORDS: Record<string, string> = {
     change: "changed",
     del: "deleted",
     expired: "expired",
+    evicted: "evicted",
     expire: "expiry set",
     persist: "expiry removed",
     clear: "all keys deleted",

@@ -92,9 +92,9 @@ async function followOnce(scope: Record<string, string>, place: Place, follower:
             } else {
                 place.seen++;
                 place.skipped++;
-                const { key, key_base64 } = JSON.parse(data || "{}") as { key?: string; key_base64?: string };
+                const { key, key_base64, evicted } = JSON.parse(data || "{}") as { key?: string; key_base64?: string; evicted?: boolean };
                 const name = event === "clear" ? null : either(key, key_base64);
-                follower.onChange({ id, kind: event, key: name, at_ms: Date.now() });
+                follower.onChange({ id, kind: evicted === true ? "evicted" : event, key: name, at_ms: Date.now() });
             }
         }
     } finally {

@@ -22,6 +22,8 @@ import { Expiry } from "./expiry";
 import { LargeValue } from "./large-value";
 import { ValueView } from "./value-view";
 
+const REMOVALS: Record<string, string> = { expired: "It has expired.", evicted: "It was evicted because the project reached its quota." };
+
 interface Known {
     type: CollectionType | undefined;
     length: number | undefined;
@@ -118,7 +120,7 @@ export function KeyPanel(props: {
                 {error.code === "NOKEY" ? (
                     <>
                         <Empty title="This key no longer exists">
-                            <p>{is_mine && change.kind === "expired" ? "It has expired." : "It was deleted or has expired."}</p>
+                            <p>{(is_mine ? REMOVALS[change.kind] : undefined) ?? "It was deleted or has expired."}</p>
                             <a data-focus href={link({ name: "keys", project, ...database })}>
                                 Back to the list
                             </a>

@@ -14,6 +14,19 @@ interface Counted {
     bytes: number;
     torn?: number;
     left_out_columns?: string[];
+    evicted_keys?: number;
+    bytes_to_evict?: number;
+}
+
+/** Reports evictions from other databases. The import fails if its own keys may be evicted. */
+function Evictions({ counted }: { counted: Counted }): JSX.Element | null {
+    const { evicted_keys = 0, bytes_to_evict = 0 } = counted;
+    return evicted_keys + bytes_to_evict === 0 ? null : (
+        <Notice tone="warning" title="The import takes space from the project's cache">
+            {evicted_keys > 0 && <p>It has evicted {plural(evicted_keys, "key")} from other databases.</p>}
+            {bytes_to_evict > 0 && <p>About {bytes(bytes_to_evict)} will be evicted from other databases.</p>}
+        </Notice>
+    );
 }
 
 const FORMATS = [
@@ -122,6 +135,7 @@ export function Import(props: { project: string; onClose: () => void; onDone: ()
         return (
             <Dialog title="Import keys" onClose={props.onClose}>
                 <Notice tone="good" title={`${plural(done.keys, "key")} imported`} role="status" />
+                <Evictions counted={done} />
                 <div class="buttons">
                     <button type="button" class="primary" onClick={props.onClose}>
                         Done
@@ -179,6 +193,7 @@ export function Import(props: { project: string; onClose: () => void; onDone: ()
                         )}
                     </Notice>
                 )}
+                {checked !== null && error === null && <Evictions counted={checked} />}
                 {error !== null && <Failure error={error} />}
                 <div class="buttons">
                     <button

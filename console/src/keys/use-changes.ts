@@ -58,7 +58,7 @@ export function useChanges(options: {
                 latest.current.reread();
             } else {
                 for (const change of [...news].reverse()) {
-                    tree.apply(change.key ?? "", change.kind === "del" || change.kind === "expired");
+                    tree.apply(change.key ?? "", ["del", "expired", "evicted"].includes(change.kind));
                 }
             }
             setLive((before) => ({

@@ -7,6 +7,7 @@ import type { Limits, Project, Setting } from "../api/types";
 import { bytes, number } from "../format";
 import { useAction, useLoaded } from "../ui/hooks";
 import { Dialog, Failure, Meter, TextField, Waiting } from "../ui/parts";
+import { EVICTION_SETTING, EvictionDialog, EvictionSummary } from "./eviction";
 
 const STATES = {
     active: { label: "Active", tone: "good", effect: "Clients can read and write." },
@@ -66,7 +67,8 @@ function SettingField(props: { setting: Setting; limits: Limits; text: string; o
 }
 
 function LimitsDialog(props: { name: string; limits: Limits; settings: Setting[]; onClose: () => void }): JSX.Element {
-    const { limits, settings } = props;
+    const { limits } = props;
+    const settings = props.settings.filter((each) => each.name !== EVICTION_SETTING);
     // Only edited fields are sent, so that saving cannot undo a concurrent suspension.
     const [state, setState] = useState<Limits["state"]>();
     const [texts, setTexts] = useState<Record<string, string>>({});
@@ -131,7 +133,11 @@ function LimitList({ limits, settings }: { limits: Limits; settings: Setting[] }
                 <div key={setting.name}>
                     <dt>{setting.label}</dt>
                     <dd>
-                        {valueText(setting, limits[setting.name] ?? limits[`default_${setting.name}`])}
+                        {setting.name === EVICTION_SETTING ? (
+                            <EvictionSummary limits={limits} />
+                        ) : (
+                            valueText(setting, limits[setting.name] ?? limits[`default_${setting.name}`])
+                        )}
                         {limits[setting.name] === null && " (default)"}
                     </dd>
                 </div>
@@ -152,9 +158,10 @@ async function load(name: string, signal: AbortSignal): Promise<{ limits: Limits
 export function LimitsCard(props: { name: string; project: Project | null; may_change: boolean }): JSX.Element {
     const { name, project } = props;
     const { data, error, reload } = useLoaded(name, (signal) => load(name, signal), 5000);
-    const [is_editing, setEditing] = useState(false);
+    const [editing, setEditing] = useState<"limits" | "eviction" | null>(null);
+    const policies = data?.settings.find((each) => each.name === EVICTION_SETTING)?.choices?.split(" ");
     const close = (): void => {
-        setEditing(false);
+        setEditing(null);
         reload();
     };
     return (
@@ -164,6 +171,7 @@ export function LimitsCard(props: { name: string; project: Project | null; may_c
                 <Meter
                     label="Stored"
                     used={project.used_bytes}
+                    evictable={project.evictable_bytes}
                     limit={project.quota_bytes}
                     text={`${bytes(project.used_bytes)} of ${bytes(project.quota_bytes)}`}
                 />
@@ -171,11 +179,21 @@ export function LimitsCard(props: { name: string; project: Project | null; may_c
             {error !== null && <Failure error={error} />}
             {data === null ? error === null && <Waiting /> : <LimitList {...data} />}
             {data !== null && props.may_change && (
-                <button type="button" class="start" onClick={() => setEditing(true)}>
-                    Change the limits…
-                </button>
+                <div class="buttons">
+                    <button type="button" onClick={() => setEditing("limits")}>
+                        Change the limits…
+                    </button>
+                    {policies !== undefined && (
+                        <button type="button" onClick={() => setEditing("eviction")}>
+                            Change an eviction policy…
+                        </button>
+                    )}
+                </div>
             )}
-            {data !== null && is_editing && <LimitsDialog name={name} {...data} onClose={close} />}
+            {data !== null && editing === "limits" && <LimitsDialog name={name} {...data} onClose={close} />}
+            {data !== null && policies !== undefined && editing === "eviction" && (
+                <EvictionDialog name={name} limits={data.limits} policies={policies} onClose={close} />
+            )}
         </section>
     );
 }

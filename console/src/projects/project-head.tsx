@@ -47,6 +47,7 @@ export function ProjectHead(props: {
                     <Meter
                         label="Quota"
                         used={project.used_bytes}
+                        evictable={project.evictable_bytes}
                         limit={project.quota_bytes}
                         text={`${bytes(project.used_bytes)} of ${bytes(project.quota_bytes)}`}
                     />

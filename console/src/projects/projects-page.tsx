@@ -87,7 +87,7 @@ function useProjects(search: string): Projects {
 }
 
 function Line({ project, id, is_active }: { project: Project; id: string; is_active: boolean }): JSX.Element {
-    const part = project.quota_bytes > 0 ? project.used_bytes / project.quota_bytes : 0;
+    const part = project.quota_bytes > 0 ? (project.used_bytes - (project.evictable_bytes ?? 0)) / project.quota_bytes : 0;
     return (
         <div
             id={id}

@@ -32,7 +32,11 @@ function Quota({ project, onDone }: { project: Project; onDone: () => void }): J
             <QuotaField label="Maximum size of keys and values" text={text} hint={`in use: ${bytes(project.used_bytes)}`} onText={setText} />
             {is_changed && quota_bytes < project.used_bytes && (
                 <Notice tone="warning" title="This quota is below the current usage">
-                    <p>Existing keys are kept, but the project cannot grow until its usage is below the quota.</p>
+                    {(project.evictable_bytes ?? 0) > 0 ? (
+                        <p>Keys of the databases that have an eviction policy will be deleted until the project fits.</p>
+                    ) : (
+                        <p>Existing keys are kept, but the project cannot grow until its usage is below the quota.</p>
+                    )}
                 </Notice>
             )}
             {error !== null && <Failure error={error} />}

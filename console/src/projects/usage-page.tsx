@@ -27,6 +27,7 @@ const CHARTS: Chart[] = [
     { title: "Script CPU time", field: "script_cpu_us", format: (us) => (us === 0 ? "0" : latency(us)) },
     { title: "Refused requests", field: "refused", format: number },
     { title: "Extra work of costly requests", field: "extra_work", format: number },
+    { title: "Evicted keys", field: "evicted_keys", format: number },
     { title: "Stored size", field: "stored_bytes", format: bytes },
 ];
 
@@ -34,7 +35,7 @@ const compact = new Intl.NumberFormat("en", { notation: "compact" });
 
 function Bars(props: { chart: Chart; days: UsageDay[]; at: number; onAt: (at: number) => void }): JSX.Element {
     const { title, field, format } = props.chart;
-    const values = props.days.map((day) => day[field]);
+    const values = props.days.map((day) => day[field] ?? 0);
     const peak = Math.max(0, ...values);
     const top = axisTop(peak, format === bytes);
     const is_size = field === "stored_bytes";

@@ -221,8 +221,8 @@ void verb_config_get(struct call *call) {
     } else if (check_level(session->host, &error) == ERROR_NONE) {
         read_flags(call, (struct config_step){.base.done = finish_get, .wanted = wanted});
     } else if (error.code != ERROR_NOLEADER) {
-        write_settings(session, wanted, NOTIFY_DEFAULT & ~NOTIFY_COLLECTIONS, (struct slice){0},
-                       call_reply(call));
+        write_settings(session, wanted, NOTIFY_DEFAULT & ~(NOTIFY_COLLECTIONS | NOTIFY_EVICTED),
+                       (struct slice){0}, call_reply(call));
     } else if (level_wait_begin(call->session, MACHINE_LEVEL_5)) {
         return;
     } else if ((wanted & ~stored) != 0) {
@@ -260,8 +260,11 @@ static bool is_satisfied(const struct session *session, struct setting_entry cha
                          const struct result *current) {
     bool may_write = session_access_may_write(&session->access);
     if (change.setting->id == PROJECT_SETTING_NOTIFICATIONS) {
+        bool evicts = setting_changed_databases(&project_settings[PROJECT_SETTING_EVICTION],
+                                                record_of(current)) != 0;
+        unsigned possible = evicts ? NOTIFY_DEFAULT : NOTIFY_DEFAULT & ~NOTIFY_EVICTED;
         return may_write ? change.value == flags_of(current)
-                         : (change.value & NOTIFY_DEFAULT & ~flags_of(current)) == 0;
+                         : (change.value & possible & ~flags_of(current)) == 0;
     }
     int64_t own = setting_get(change.setting, record_of(current), change.database);
     int64_t fallback = may_write ? change.setting->fixed_default

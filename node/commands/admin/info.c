@@ -38,7 +38,24 @@ static void write_memory(struct buffer *out, const struct status *status) {
     write_size(out, "maxmemory", status->memory.max);
     /* used_memory is the resident size, so the ratio between the two is constant. */
     buffer_put_text(out, "mem_fragmentation_ratio:1.00\r\nmem_allocator:libc\r\n");
-    buffer_append_slice(out, slice_of("maxmemory_policy:noeviction\r\n"));
+}
+
+static void write_policy(struct buffer *out, int64_t policy) {
+    buffer_put_text(out, "maxmemory_policy:");
+    setting_format_value(&project_settings[PROJECT_SETTING_EVICTION], policy, out);
+    buffer_put_text(out, "\r\n");
+}
+
+static void write_evicted_keys(struct buffer *out, uint64_t count) {
+    buffer_printf(out, "evicted_keys:%" PRIu64 "\r\n", count);
+}
+
+static uint64_t evicted_keys_of_node(const struct status *status) {
+    uint64_t count = 0;
+    for (unsigned i = 0; i < status->n_shards; i++) {
+        count += status->shards[i].state.evicted_keys;
+    }
+    return count;
 }
 
 static void write_persistence(struct buffer *out, const struct status *status) {
@@ -46,7 +63,6 @@ static void write_persistence(struct buffer *out, const struct status *status) {
 }
 
 static void write_stats(struct buffer *out, const struct status *status) {
-    buffer_append_slice(out, slice_of("evicted_keys:0\r\n"));
     for (unsigned i = 0; i < CLIENT_LIMIT_KINDS; i++) {
         buffer_printf(out, "limit_reached_%s:%" PRIu64 "\r\n",
                       client_limit_name((enum client_limit)i), status->bounds.reached[i]);
@@ -89,6 +105,7 @@ struct counts {
     uint64_t scripts;
     uint64_t script_bytes;
     uint64_t expired_keys;
+    uint64_t evicted_keys;
     struct database_counts {
         uint64_t keys;
         uint64_t expiring;
@@ -107,6 +124,7 @@ static void write_script_cache(struct buffer *out, const struct counts *counts) 
 
 static void write_stats_counts(struct buffer *out, const struct counts *counts) {
     project_stats_write_fields(out, &counts->report, SECTION_STATS);
+    write_evicted_keys(out, counts->evicted_keys);
     if (counts->has_expired_keys) {
         buffer_printf(out, "expired_keys:%" PRIu64 "\r\n", counts->expired_keys);
     }
@@ -160,7 +178,7 @@ static const struct {
 enum { SECTIONS = sizeof sections / sizeof sections[0] };
 
 static void write_section(struct buffer *out, const struct status *status, unsigned i,
-                          bool is_standalone) {
+                          bool is_standalone, int64_t policy) {
     if (sections[i].number == SECTION_CLUSTER) {
         buffer_printf(out, "cluster_enabled:%d\r\n", !is_standalone);
     }
@@ -172,6 +190,9 @@ static void write_section(struct buffer *out, const struct status *status, unsig
     if (sections[i].write != NULL) {
         sections[i].write(out, status);
     }
+    if (sections[i].number == SECTION_MEMORY) {
+        write_policy(out, policy);
+    }
     if (!has_metrics_first) {
         metrics_write_info(status, sections[i].number, out);
     }
@@ -180,8 +201,12 @@ static void write_section(struct buffer *out, const struct status *status, unsig
 void info_write(struct buffer *out, const struct status *status, const char *section) {
     for (unsigned i = 0; i < SECTIONS; i++) {
         if (strcmp(sections[i].name, section) == 0) {
-            write_section(out, status, i, false);
+            write_section(out, status, i, false,
+                          project_settings[PROJECT_SETTING_EVICTION].fixed_default);
         }
+    }
+    if (strcmp(section, "Stats") == 0) {
+        write_evicted_keys(out, evicted_keys_of_node(status));
     }
 }
 
@@ -251,7 +276,7 @@ static void write_reply(struct buffer *out, const struct draft *draft,
 }
 
 static struct counts counts_of_node(const struct session_host *host, const struct status *status) {
-    struct counts counts = {.has_expired_keys = true};
+    struct counts counts = {.has_expired_keys = true, .evicted_keys = evicted_keys_of_node(status)};
     struct expiring_keys expiring = {0};
     for (unsigned i = 0; i < status->n_shards; i++) {
         const struct machine_state *state = &status->shards[i].state;
@@ -282,6 +307,7 @@ static void take_counts(struct counts_step *step, struct reader reader) {
     struct counts *counts = &step->counts;
     bool is_extended = step->read == COMMAND_INFO_KEYSPACE;
     step->incarnation = is_extended ? reader_u64(&reader) : 0;
+    counts->evicted_keys = is_extended ? reader_u64(&reader) : 0;
     counts->has_scripts = counts->has_expired_keys = true;
     counts->scripts = reader_u64(&reader);
     counts->script_bytes = reader_u64(&reader);
@@ -385,10 +411,13 @@ static void remove_node_totals(struct draft *draft, size_t start) {
 
 void verb_info(struct call *call) {
     bool shows_mode = is_wanted(call, "Cluster");
-    if (shows_mode && standalone_wait_begin(call->session)) {
+    bool shows_policy = is_wanted(call, "Memory");
+    if ((shows_mode || shows_policy) && standalone_wait_begin(call->session)) {
         return;
     }
     bool is_standalone = shows_mode && session_is_standalone(call->session);
+    int64_t policy =
+        shows_policy ? session_cached_setting(call->session, PROJECT_SETTING_EVICTION) : 0;
     bool has_statistics = call->session->access.role == ROLE_TOKEN &&
                           call->session->host->statistics != NULL &&
                           session_has_level(call->session, MACHINE_LEVEL_6);
@@ -399,7 +428,7 @@ void verb_info(struct call *call) {
         if (is_wanted(call, sections[i].name) && is_allowed(call, sections[i].name)) {
             write_heading(&draft.text, sections[i].name);
             size_t start = draft.text.size;
-            write_section(&draft.text, status, i, is_standalone);
+            write_section(&draft.text, status, i, is_standalone, policy);
             if (has_statistics) {
                 remove_node_totals(&draft, start);
             }

@@ -127,6 +127,9 @@ static bool write_databases(struct call_step *step, struct session *session,
     for (size_t i = TOTALS; i < n_numbers; i++) {
         uint64_t database =
             bytes_get_u64(result->data.data + i * sizeof(uint64_t)) % LIMIT_DATABASES;
+        if (database == 0) { /* The figures of eviction follow. */
+            break;
+        }
         n_used += !is_used[database];
         is_used[database] = true;
     }
@@ -193,6 +196,15 @@ static void format_percent(char *text, size_t size, uint64_t used, uint64_t quot
     snprintf(text, size, "%" PRIu64 ".%02" PRIu64, hundredths / 100, hundredths % 100);
 }
 
+/* Returns whether the figures of eviction follow the list of databases. */
+static bool skip_databases(struct reader *numbers) {
+    uint64_t database;
+    do {
+        database = reader_u64(numbers);
+    } while (database != 0);
+    return !numbers->failed;
+}
+
 static bool write_info(struct call_step *base, struct session *session, const struct result *result,
                        struct buffer *out) {
     struct slice project = buffer_slice(&((struct info_step *)base)->project);
@@ -213,7 +225,8 @@ static bool write_info(struct call_step *base, struct session *session, const st
     unsigned shard = slot_map_owner(session_slots(session), slot_of(project));
     char percent[32];
     format_percent(percent, sizeof percent, used, quota);
-    resp_write_map(out, 7 + with_rate, session->version);
+    bool has_eviction = skip_databases(&numbers);
+    resp_write_map(out, (has_eviction ? 10U : 7U) + with_rate, session->version);
     resp_write_bulk(out, slice_of("name"));
     resp_write_bulk(out, project);
     resp_write_number_field(out, "keys", keys);
@@ -226,6 +239,11 @@ static bool write_info(struct call_step *base, struct session *session, const st
         char text[32];
         snprintf(text, sizeof text, "%" PRIu64 ".%03u", rate / 1000, (unsigned)(rate % 1000));
         resp_write_text_field(out, "requests_per_second", text);
+    }
+    if (has_eviction) {
+        resp_write_number_field(out, "evicting_databases", reader_u64(&numbers));
+        resp_write_number_field(out, "evictable_bytes", reader_u64(&numbers));
+        resp_write_number_field(out, "evicted_keys", reader_u64(&numbers));
     }
     return true;
 }

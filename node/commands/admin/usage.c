@@ -94,13 +94,16 @@ static bool write_usage(struct call_step *base, struct session *session,
     for (int64_t day = from; day <= to; day++) {
         char date[DATE_SIZE];
         size_t age = (size_t)(step->today - day);
-        resp_write_map(out, 2 + USAGE_METRIC_COUNT, session->version);
+        resp_write_map(out, 3 + USAGE_METRIC_COUNT, session->version);
         resp_write_text_field(out, "date", format_date(day, date));
         for (unsigned i = 0; i < USAGE_METRIC_COUNT; i++) {
             resp_write_number_field(out, names[i], number_at(result, age * USAGE_METRIC_COUNT + i));
         }
         resp_write_number_field(out, "extra_work",
                                 number_at(result, (size_t)USAGE_DAYS * USAGE_METRIC_COUNT + age));
+        resp_write_number_field(
+            out, "evicted_keys",
+            number_at(result, (size_t)USAGE_DAYS * (USAGE_METRIC_COUNT + 1) + age));
     }
     return true;
 }

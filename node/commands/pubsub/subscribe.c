@@ -44,6 +44,7 @@ struct feed_step {
     bool is_watch;
     enum channel_kind kind;
     bool from_now;
+    bool names_evictions;
     uint64_t index; /* of FROM */
     uint64_t since;
     uint64_t incarnation;
@@ -77,6 +78,9 @@ static void watch(struct session *session, const struct feed_step *step, struct 
     switch (subscriptions_watch(session, prefix, step->from_now, &index, step->since,
                                 step->incarnation)) {
     case WATCH_STARTED:
+        if (step->names_evictions) {
+            subscriptions_name_evictions(session);
+        }
         write_confirmation(session, out, "watchkeys", &prefix, index);
         break;
     case WATCH_OFF:
@@ -257,18 +261,23 @@ void verb_ssubscribe(struct call *call) {
     subscribe_to(call, CHANNEL_SHARDED);
 }
 
-static bool parse_watch(struct call *call, bool *from_now, uint64_t *index) {
+static bool parse_watch(struct call *call, struct feed_step *step) {
+    enum { FROM = 1, EVICTED = 2 };
+    unsigned flags = 0;
     struct slice text = slice_of("0");
-    *from_now = call->argc == 2;
-    return args_single_option(call, 2, "FROM", &text) &&
-           (number_parse_range(text, 0, INT64_MAX, index) ||
-            REJECT(call, "FROM must be a non-negative log index"));
+    bool is_valid = args_options(call, 2, &flags,
+                                 OPTIONS({"FROM", .flag = FROM, .excludes = FROM, .text = &text},
+                                         {"EVICTED", .flag = EVICTED}));
+    step->from_now = (flags & FROM) == 0;
+    step->names_evictions = (flags & EVICTED) != 0;
+    return is_valid && (number_parse_range(text, 0, INT64_MAX, &step->index) ||
+                        REJECT(call, "FROM must be a non-negative log index"));
 }
 
 void verb_watchkeys(struct call *call) {
     struct feed_step wanted = {.is_watch = true};
     size_t size = call->argv[1].size;
-    if (!parse_watch(call, &wanted.from_now, &wanted.index)) {
+    if (!parse_watch(call, &wanted)) {
         return;
     }
     if (size > LIMIT_KEY_SIZE) {

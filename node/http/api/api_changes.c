@@ -33,20 +33,27 @@ static bool start_watch(struct exchange *exchange, struct slice *reply, bool *is
     }
     int size = snprintf(from, sizeof from, "%" PRIu64, index);
     const struct slice argv[] = {slice_of("WATCHKEYS"), api_param(exchange, "prefix")->text,
-                                 slice_of("FROM"), slice_make(from, (size_t)size)};
-    if (api_call(exchange, has_from ? 4 : 2, argv, reply)) {
+                                 slice_of("EVICTED"), slice_of("FROM"),
+                                 slice_make(from, (size_t)size)};
+    if (api_call(exchange, has_from ? 5 : 3, argv, reply)) {
         return true;
     }
     *is_gone = continues && exchange->reply.status == 410;
-    return *is_gone && api_call(exchange, 2, argv, reply);
+    return *is_gone && api_call(exchange, 3, argv, reply);
 }
 
+/* An EventSource ignores events that it has no listener for, so an eviction is a marked `del`. */
 static void put_event(struct buffer *out, int64_t index, struct slice kind, struct slice key) {
+    bool is_eviction = slice_equal(kind, slice_of("evicted"));
+    kind = is_eviction ? slice_of("del") : kind;
     buffer_printf(out, "id: %" PRId64 "\nevent: %.*s\ndata: ", index, (int)kind.size,
                   (const char *)kind.data);
     json_open(out, NULL, '{');
     if (key.size > 0) {
         json_put_bytes(out, "key", key);
+    }
+    if (is_eviction) {
+        json_put_bool(out, "evicted", true);
     }
     json_end_line(out);
     buffer_put_u8(out, '\n');

@@ -170,15 +170,21 @@ static bool fail_import(struct import *import, uint64_t line, const char *messag
                     message, unchanged, stored);
 }
 
+/* Responds with the summary as an error, and leaves the JSON object open for details. */
+static void begin_failure(struct import *import) {
+    struct buffer *out = &import->exchange->reply.body;
+    api_fail_reply(import->exchange, buffer_slice(&import->summary)); /* sets the status */
+    out->size = 0;
+    json_open(out, NULL, '{');
+    api_put_error(out, buffer_slice(&import->summary));
+}
+
 /* Responds with the refused rows. `is_complete` says whether the whole file was read. */
 static bool fail_dry_run(struct import *import, bool is_complete) {
     struct buffer *out = &import->exchange->reply.body;
     buffer_printf(&import->summary, "rows that would be refused: %s%u",
                   is_complete ? "" : "at least ", import->n_refused);
-    api_fail_reply(import->exchange, buffer_slice(&import->summary)); /* sets the status */
-    out->size = 0;
-    json_open(out, NULL, '{');
-    api_put_error(out, buffer_slice(&import->summary));
+    begin_failure(import);
     json_open(out, "refused", '[');
     buffer_append_slice(out, buffer_slice(&import->refused));
     json_close(out, ']');
@@ -273,9 +279,9 @@ static int admit_entry(void *data, const struct entry *entry, struct import_targ
     return 0;
 }
 
-static bool read_usage(struct import *import) {
+static bool read_space(struct import *import, struct project_space *space) {
     struct slice reply;
-    import->target.quota_bytes = UINT64_MAX;
+    *space = (struct project_space){.quota_bytes = UINT64_MAX};
     link_send_strings(&import->exchange->link, "PROJECT", "INFO");
     if (!link_receive(&import->exchange->link, LINK_WAIT_MS, &reply)) {
         return api_fail_link(import->exchange);
@@ -288,12 +294,7 @@ static bool read_usage(struct import *import) {
     for (int64_t n = reply_next(&reply).integer / 2; n > 0; n--) {
         struct slice name = reply_next(&reply).text;
         struct reply value = reply_next(&reply);
-        if (slice_equal(name, slice_of("quota_bytes"))) {
-            import->target.quota_bytes = (uint64_t)value.integer;
-        } else if (slice_equal(name, slice_of("used_bytes"))) {
-            import->target.used_bytes = (uint64_t)value.integer;
-            import->target.has_keys = value.integer > 0;
-        }
+        project_space_set(space, name, (uint64_t)value.integer);
     }
     return true;
 }
@@ -306,13 +307,13 @@ static bool check_replacement(struct import *import) {
         return api_fail(import->exchange, 400, "ERR",
                         "the file is empty: did the export fail? Nothing was changed");
     }
-    return importer_replacement_fits(&import->importer, import->target.used_bytes,
-                                     import->target.quota_bytes, &bytes) ||
+    return importer_replacement_fits(&import->importer, import->target.space.used_bytes,
+                                     import->target.space.quota_bytes, &bytes) ||
            api_fail(import->exchange, 507, "QUOTA",
                     "the file has %" PRIu64
                     " bytes of keys and values, but the project's quota is %" PRIu64
                     "; nothing was changed",
-                    bytes, import->target.quota_bytes);
+                    bytes, import->target.space.quota_bytes);
 }
 
 static bool choose_stage(struct import *import) {
@@ -342,7 +343,9 @@ static bool choose_stage(struct import *import) {
 static bool finish_replacement(struct import *import) {
     struct importer *importer = &import->importer;
     if (importer->is_staged) {
-        return check_replacement(import) && importer_commit(importer) == 0;
+        /* Evictions before the commit cannot affect the staged keys. */
+        return check_replacement(import) && read_space(import, &import->target.space) &&
+               importer_commit(importer) == 0;
     }
     return importer_try_replacement(importer) == 0 && check_replacement(import) &&
            importer_replace(importer) == 0;
@@ -361,7 +364,6 @@ static void put_skipped_columns(const struct key_set *names, struct buffer *out)
 }
 
 static void put_totals(const struct importer *importer, struct buffer *out) {
-    json_open(out, NULL, '{');
     json_put_unsigned(out, "keys", importer->n_keys);
     json_put_unsigned(out, "bytes", importer->bytes);
     json_put_bool(out, "stored", !importer->is_dry);
@@ -372,15 +374,41 @@ static void put_totals(const struct importer *importer, struct buffer *out) {
     if (importer->entries.n_non_json_values > 0) {
         json_put_unsigned(out, "converted", importer->entries.n_non_json_values);
     }
+}
+
+static bool count_evictions(struct import *import, struct import_evictions *evictions) {
+    struct project_space after = importer_predict_space(&import->importer, &import->target);
+    bool ok = import->importer.is_dry || read_space(import, &after);
+    import_evictions_add(evictions, &import->target.space, &after,
+                         import->target.written_databases);
+    return ok;
+}
+
+static bool respond_with_totals(struct import *import) {
+    struct import_evictions evictions = {0};
+    if (!count_evictions(import, &evictions)) {
+        return false;
+    }
+    struct buffer *out = api_json(import->exchange);
+    if (evictions.may_lack_keys) {
+        buffer_assign(&import->summary, slice_of("QUOTA "));
+        import_evictions_describe(&evictions, import->importer.is_dry, &import->summary);
+        begin_failure(import);
+    } else {
+        json_open(out, NULL, '{');
+    }
+    put_totals(&import->importer, out);
+    import_evictions_put(&evictions, out);
     json_end_line(out);
+    return !evictions.may_lack_keys;
 }
 
 static bool run_import(struct import *import) {
     struct importer *importer = &import->importer;
     importer->entries.window.text_max = ESCAPED_MAX * import->exchange->http->max_value + MIB;
     importer->entries.window.yield = fiber_yield_if_due;
-    bool ok =
-        (!(importer->is_dry || importer->replaces) || read_usage(import)) && choose_stage(import);
+    bool ok = read_space(import, &import->target.space) && choose_stage(import);
+    import->target.has_keys = import->target.space.used_bytes > 0;
     while (ok && !importer->is_done) {
         fiber_yield_if_due();
         ok = importer_step(importer) == 0;
@@ -389,10 +417,7 @@ static bool run_import(struct import *import) {
     ok = ok && (import->n_refused == 0 || fail_dry_run(import, true)) &&
          (!importer->replaces || finish_replacement(import));
     stage_abort(&importer->stage);
-    if (ok) {
-        put_totals(importer, api_json(import->exchange));
-    }
-    return ok;
+    return ok && respond_with_totals(import);
 }
 
 /* Returns a copy for mem_free(), or NULL if the parameter is absent or empty. */
@@ -415,6 +440,7 @@ static bool import_keys(struct exchange *exchange) {
                                         .is_dry = is_dry,
                                         .replaces = api_param(exchange, "strategy")->number == 1,
                                         .has_one_database = api_param(exchange, "db")->is_given,
+                                        .database = (unsigned)api_param(exchange, "db")->number,
                                         .queue_rows_max = is_dry ? DRY_RUN_ROWS : IMPORT_BATCH_ROWS,
                                         .queue_bytes_max = IMPORT_BATCH_BYTES,
                                         .transaction_bytes_max =
@@ -444,6 +470,10 @@ static const struct api_field import_response[] = {
     API_ALWAYS("stored", API_FLAG),
     API_FIELD("left_out_columns", LIST, NULL),
     API_FIELD("torn", NUMBER, "number of collections that changed during their export"),
+    API_FIELD("evicted_keys", NUMBER, "number of keys that were evicted during the import"),
+    API_FIELD("bytes_to_evict", NUMBER, "size of the keys that will be evicted to fit the quota"),
+    API_FIELD("may_lack_keys", FLAG,
+              "whether imported keys may be evicted; the status is then 507"),
     API_FIELD("converted", NUMBER,
               "number of values that were converted because JSON does not support their type"),
     {.name = NULL}};

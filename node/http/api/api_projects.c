@@ -397,14 +397,18 @@ static const struct api_field token_fields[] = {TOKEN_FIELDS, {.name = NULL}};
 #define REQUIRED_NAME(parameter)                                                                   \
     API_FIELD(parameter, TEXT, "name of the project", .is_required = true)
 
-static const struct api_field project_response[] = {API_ALWAYS("name", API_TEXT),
-                                                    API_ALWAYS("keys", API_NUMBER),
-                                                    API_ALWAYS("used_bytes", API_NUMBER),
-                                                    API_ALWAYS("quota_bytes", API_NUMBER),
-                                                    API_ALWAYS("shard", API_NUMBER),
-                                                    API_ALWAYS("leader", API_NUMBER),
-                                                    API_FIELD("requests_per_second", DECIMAL, NULL),
-                                                    {.name = NULL}};
+static const struct api_field project_response[] = {
+    API_ALWAYS("name", API_TEXT),
+    API_ALWAYS("keys", API_NUMBER),
+    API_ALWAYS("used_bytes", API_NUMBER),
+    API_ALWAYS("quota_bytes", API_NUMBER),
+    API_ALWAYS("shard", API_NUMBER),
+    API_ALWAYS("leader", API_NUMBER),
+    API_FIELD("requests_per_second", DECIMAL, NULL),
+    API_FIELD("evicting_databases", NUMBER, "bit N is set if database N has an eviction policy"),
+    API_FIELD("evictable_bytes", NUMBER, "the part of used_bytes that eviction can free"),
+    API_FIELD("evicted_keys", NUMBER, "keys evicted since the project was created"),
+    {.name = NULL}};
 static const struct api_field projects_response[] = {
     API_FIELD("projects", LIST, NULL, .members = project_response, .is_required = true),
     API_ALWAYS("found", API_NUMBER),

@@ -135,12 +135,17 @@ static const struct api_field setting_response[] = {
 static const struct api_field settings_response[] = {
     API_FIELD("settings", LIST, NULL, .members = setting_response, .is_required = true),
     {.name = NULL}};
-static const struct api_field day_response[] = {
-    API_ALWAYS("date", API_TEXT),         API_ALWAYS("reads", API_NUMBER),
-    API_ALWAYS("writes", API_NUMBER),     API_ALWAYS("bytes_received", API_NUMBER),
-    API_ALWAYS("bytes_sent", API_NUMBER), API_ALWAYS("script_cpu_us", API_NUMBER),
-    API_ALWAYS("refused", API_NUMBER),    API_ALWAYS("stored_bytes", API_NUMBER),
-    API_ALWAYS("extra_work", API_NUMBER), {.name = NULL}};
+static const struct api_field day_response[] = {API_ALWAYS("date", API_TEXT),
+                                                API_ALWAYS("reads", API_NUMBER),
+                                                API_ALWAYS("writes", API_NUMBER),
+                                                API_ALWAYS("bytes_received", API_NUMBER),
+                                                API_ALWAYS("bytes_sent", API_NUMBER),
+                                                API_ALWAYS("script_cpu_us", API_NUMBER),
+                                                API_ALWAYS("refused", API_NUMBER),
+                                                API_ALWAYS("stored_bytes", API_NUMBER),
+                                                API_ALWAYS("extra_work", API_NUMBER),
+                                                API_ALWAYS("evicted_keys", API_NUMBER),
+                                                {.name = NULL}};
 static const struct api_field usage_response[] = {
     API_ALWAYS("name", API_TEXT),
     API_FIELD("days", LIST, "oldest first", .members = day_response, .is_required = true),

@@ -27,5 +27,5 @@ enum notification_flag {
     NOTIFY_ALL = NOTIFY_CLASSES | NOTIFY_KEYSPACE | NOTIFY_KEYEVENT,
     /* Everything that can occur. A project without the setting gets all of it. */
     NOTIFY_DEFAULT = NOTIFY_GENERIC | NOTIFY_STRING | NOTIFY_COLLECTIONS | NOTIFY_EXPIRED |
-                     NOTIFY_KEYSPACE | NOTIFY_KEYEVENT
+                     NOTIFY_EVICTED | NOTIFY_KEYSPACE | NOTIFY_KEYEVENT
 };

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "node/machine/catalog/evictor.h"
 #include "node/machine/catalog/projects.h"
 #include "node/machine/codec/project_name.h"
 
@@ -38,13 +39,20 @@ static void rank_project(struct machine_top *top, const struct project *project)
         return;
     }
     uint64_t used_bytes = project_total_bytes(project);
+    uint64_t charged_bytes = project_charged_bytes(project);
     top->projects++;
-    top->near_quota += used_bytes >= project->quota - project->quota / 10 ? 1 : 0;
+    top->near_quota += charged_bytes >= project->quota - project->quota / 10 ? 1 : 0;
+    if (used_bytes > project->quota && used_bytes > charged_bytes) {
+        top->overfull_caches++;
+        top->excess_bytes +=
+            used_bytes - (charged_bytes > project->quota ? charged_bytes : project->quota);
+    }
     struct machine_top_entry *slot = slot_for(top, used_bytes);
     if (slot == NULL) {
         return;
     }
     slot->used_bytes = used_bytes;
+    slot->evictable_bytes = used_bytes - charged_bytes;
     slot->quota = project->quota;
     slot->keys = project_total_keys(project);
     slot->shard = top->shard;

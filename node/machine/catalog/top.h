@@ -15,6 +15,7 @@ enum {
 
 struct machine_top_entry {
     uint64_t used_bytes;
+    uint64_t evictable_bytes;
     uint64_t quota;
     uint64_t keys;
     unsigned shard;
@@ -30,7 +31,9 @@ struct machine_top {
     unsigned smallest;   /* index of the smallest entry */
     uint64_t after;      /* id of the last project that was looked at */
     uint64_t projects;   /* number of projects scanned */
-    uint64_t near_quota; /* scanned projects that use at least 90% of their quota */
+    uint64_t near_quota; /* scanned projects that use at least 90% of their quota, without caches */
+    uint64_t overfull_caches; /* scanned projects that will evict keys to return to their quota */
+    uint64_t excess_bytes;    /* what they will evict */
     bool done;
     struct machine_top_entry entries[MACHINE_TOP_MAX];
 };

@@ -9,6 +9,7 @@
 #include "node/machine/catalog/settings.h"
 #include "node/machine/exec/executor.h"
 #include "node/machine/exec/prefetch.h"
+#include "node/machine/exec/usage.h"
 
 /* ---- writes ---- */
 
@@ -121,6 +122,7 @@ void apply_evict(struct operation *op) {
                              : 0;
     owner->evicted_keys += n_evicted;
     op->context->catalog->state.evicted_keys += n_evicted;
+    usage_note_evictions(op, n_evicted);
     owner->evictor->due_ms = owner->evictor->resume_ms;
     if (n_evicted > 0) {
         owner->evictor->n_failures = 0;

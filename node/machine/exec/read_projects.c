@@ -2,6 +2,7 @@
 #include "base/limits.h"
 #include "node/machine/catalog/access.h"
 #include "node/machine/catalog/credentials.h"
+#include "node/machine/catalog/evictor.h"
 #include "node/machine/codec/project_name.h"
 #include "node/machine/exec/usage.h"
 #include "node/machine/keyspace/context.h"
@@ -39,6 +40,19 @@ void read_project_list(struct operation *op) {
     }
 }
 
+static void put_eviction(struct operation *op) {
+    const struct project *owner = op->project->owner;
+    unsigned databases = owner->evictor != NULL ? owner->evictor->databases : 0;
+    uint64_t evicted_keys = usage_evicted_keys(op);
+    if (databases != 0 || evicted_keys != 0) {
+        buffer_put_u64(&op->result->data, 0);
+        buffer_put_u64(&op->result->data, databases);
+        buffer_put_u64(&op->result->data,
+                       project_total_bytes(owner) - project_charged_bytes(owner));
+        buffer_put_u64(&op->result->data, evicted_keys);
+    }
+}
+
 void read_project_info(struct operation *op) {
     op->result->kind = RESULT_NIL;
     if (op->project != NULL) {
@@ -53,6 +67,9 @@ void read_project_info(struct operation *op) {
         if (each->database > 0 && each->keys > 0) {
             buffer_put_u64(&op->result->data, each->database);
         }
+    }
+    if (op->project != NULL && op->context->catalog->state.level >= MACHINE_LEVEL_6) {
+        put_eviction(op);
     }
 }
 
@@ -104,6 +121,7 @@ void read_info_counts(struct operation *op) {
     bool is_extended = op->command->kind == COMMAND_INFO_KEYSPACE;
     if (is_extended) {
         buffer_put_u64(&op->result->data, usage_deleted_index(op));
+        buffer_put_u64(&op->result->data, owner != NULL ? owner->evicted_keys : 0);
     }
     buffer_put_u64(&op->result->data, scripts != NULL ? scripts->keys : 0);
     buffer_put_u64(&op->result->data, scripts != NULL ? scripts->used_bytes : 0);

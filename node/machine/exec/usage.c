@@ -15,6 +15,7 @@ struct summary {
     uint64_t stored_bytes;  /* as last measured */
     uint64_t deleted_index; /* of the latest deletion of a project with this name, or 0 */
     uint64_t deleted_ms;
+    uint64_t evicted_keys; /* since that deletion */
 };
 
 struct day {
@@ -27,6 +28,7 @@ struct day {
         uint64_t sequence;  /* of its last report */
     } senders[SENDERS_MAX]; /* the most recent first */
     uint64_t all_work, own_work;
+    uint64_t all_evicted, own_evicted;
 };
 
 /* ---- rows ---- */
@@ -90,6 +92,7 @@ struct report {
     struct sender sender; /* zeros for the shard's own measurement */
     bool is_own;          /* All of it happened after the latest deletion. */
     uint64_t figures[USAGE_WORK + 1];
+    uint64_t evicted_keys;
 };
 
 /* Returns false for a report that was added before. A sender waits for each report's result before
@@ -121,6 +124,7 @@ static void forget_deleted(struct day *day, const struct summary *summary) {
         day->deleted_index = summary->deleted_index;
         memset(day->own, 0, sizeof day->own);
         day->own_work = 0;
+        day->own_evicted = 0;
     }
 }
 
@@ -133,10 +137,12 @@ static void add_report(const struct operation *op, const struct summary *summary
         day.idle_bytes = key.exists ? day.idle_bytes : summary->stored_bytes;
         merge(day.all, report->figures);
         day.all_work += report->figures[USAGE_WORK];
+        day.all_evicted += report->evicted_keys;
         forget_deleted(&day, summary);
         if (report->is_own && summary->deleted_index != 0) {
             merge(day.own, report->figures);
             day.own_work += report->figures[USAGE_WORK];
+            day.own_evicted += report->evicted_keys;
         }
         store(op, &key, &day, sizeof day, key.exists ? key.expires_at_ms : end_of_retention(op));
     }
@@ -188,7 +194,32 @@ void usage_note_deletion(struct operation *op) {
     store(op, &key, &summary, sizeof summary, end_of_retention(op));
 }
 
+void usage_note_evictions(const struct operation *op, uint64_t n_keys) {
+    if (n_keys == 0) {
+        return;
+    }
+    struct command command = *op->command;
+    struct operation of_owner = *op;
+    command.project = project_owner(command.project);
+    of_owner.command = &command;
+    struct summary summary;
+    const struct key key = load(&of_owner, command.project, &summary, sizeof summary);
+    struct report report = {
+        .day = op->context->now_ms / USAGE_DAY_MS, .is_own = true, .evicted_keys = n_keys};
+    report.figures[USAGE_STORED_BYTES] = project_total_bytes(op->project);
+    add_report(&of_owner, &summary, &report);
+    summary.stored_bytes = report.figures[USAGE_STORED_BYTES];
+    summary.evicted_keys += n_keys;
+    store(&of_owner, &key, &summary, sizeof summary, 0);
+}
+
 /* ---- reading ---- */
+
+uint64_t usage_evicted_keys(const struct operation *op) {
+    struct summary summary;
+    (void)load(op, project_owner(op->command->project), &summary, sizeof summary);
+    return summary.evicted_keys;
+}
 
 uint64_t usage_deleted_index(const struct operation *op) {
     struct summary summary;
@@ -207,7 +238,7 @@ void read_usage_days(struct operation *op) {
         next_number(op) != 0 || (token != COMMAND_TOKEN_OPEN && token != COMMAND_TOKEN_SERVICE);
     bool hides_deleted = is_tenant && summary.deleted_index != 0;
     uint64_t idle_bytes = summary.stored_bytes;
-    struct buffer name = {0}, work = {0};
+    struct buffer name = {0}, work = {0}, evicted = {0};
     op->result->kind = RESULT_INTEGERS;
     for (unsigned age = 0; age < USAGE_DAYS; age++) {
         struct day day;
@@ -229,8 +260,11 @@ void read_usage_days(struct operation *op) {
             buffer_put_u64(&op->result->data, figures[i]);
         }
         buffer_put_u64(&work, hides_deleted ? day.own_work : day.all_work);
+        buffer_put_u64(&evicted, hides_deleted ? day.own_evicted : day.all_evicted);
     }
     buffer_append_slice(&op->result->data, buffer_slice(&work));
+    buffer_append_slice(&op->result->data, buffer_slice(&evicted));
+    buffer_free(&evicted);
     buffer_free(&work);
     buffer_free(&name);
 }

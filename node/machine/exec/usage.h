@@ -9,6 +9,10 @@
 
 /* Call this before the operation deletes its project. */
 void usage_note_deletion(struct operation *op);
+/* Adds keys that the operation has evicted from its project. */
+void usage_note_evictions(const struct operation *op, uint64_t n_keys);
+/* Returns how many keys were evicted from the operation's project since it was created. */
+uint64_t usage_evicted_keys(const struct operation *op);
 /* Returns the index at which a project with the name of the operation's project was last deleted,
  * or 0. A deletion is remembered for at least USAGE_DAYS. */
 uint64_t usage_deleted_index(const struct operation *op);

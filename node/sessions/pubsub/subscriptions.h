@@ -71,6 +71,8 @@ enum watch_start { WATCH_STARTED, WATCH_OFF, WATCH_GONE };
  * starting point or, with WATCH_GONE, to the oldest possible one. */
 enum watch_start subscriptions_watch(struct session *session, struct slice prefix, bool from_now,
                                      uint64_t *index, uint64_t since, uint64_t incarnation);
+/* Makes the started watch report an eviction as `evicted` instead of `del`. */
+void subscriptions_name_evictions(struct session *session);
 bool subscriptions_is_watching(const struct session *session);
 /* These return the watched prefix, and the index up to which the ended watch has delivered
  * events. */

@@ -11,6 +11,7 @@ struct watch {
     struct feed_reader reader;
     struct feed_interest interest;
     uint8_t database;
+    bool names_evictions;
     struct buffer prefix;
     uint64_t project_key; /* the project charged in host->projects, or 0 */
     uint64_t token;

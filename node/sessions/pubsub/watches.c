@@ -39,6 +39,15 @@ static bool is_watched(const struct watch *watch, const struct machine_event *ev
             slice_equal(slice_make(event->key.data, prefix.size), prefix));
 }
 
+/* A program that was written before eviction existed must still see that the key is gone. */
+static enum machine_event_kind reported_kind(const struct watch *watch,
+                                             const struct machine_event *event) {
+    if (event->kind == MACHINE_EVENT_EVICTED) {
+        return watch->names_evictions ? MACHINE_EVENT_EVICTED : MACHINE_EVENT_DELETE;
+    }
+    return machine_event_effect(event);
+}
+
 static bool watch_on_event(void *data, const struct machine_event *event) {
     struct watch *watch = data;
     if (event->kind == MACHINE_EVENT_REVOKED) {
@@ -60,7 +69,7 @@ static bool watch_on_event(void *data, const struct machine_event *event) {
     if (!subscriptions_may_push(watch->session)) {
         return false;
     }
-    push_watched(watch, event->index, feed_event_name(machine_event_effect(event)), event->key);
+    push_watched(watch, event->index, feed_event_name(reported_kind(watch, event)), event->key);
     meters_add(watch->session->host->meters, event->project, event->index, USAGE_BYTES_SENT,
                event->key.size);
     watch->needs_progress = true;
@@ -166,6 +175,11 @@ enum watch_start subscriptions_watch(struct session *session, struct slice prefi
     list_push(&session->host->watches, &watch->link);
     subscriptions->watch = watch;
     return WATCH_STARTED;
+}
+
+void subscriptions_name_evictions(struct session *session) {
+    ASSERT(subscriptions_is_watching(session));
+    session->subscriptions->watch->names_evictions = true;
 }
 
 bool subscriptions_is_watching(const struct session *session) {
