@@ -5,9 +5,11 @@
 
 Redis limits memory instead of data, so it runs first, and invoke-kv gets a quota for as many keys
 as Redis has held. Both receive the same requests, of which the first third only warms the cache.
+Redis records the time of use in whole seconds, which a fast load blurs, so exact LRU is shown too.
 """
 
 import argparse
+import functools
 import itertools
 import random
 import statistics
@@ -56,6 +58,17 @@ def hit_percentage(client: resp.Client, requests: list[bytes]) -> float:
     return 100 * (1 - statistics.mean(misses[len(misses) // 3 :]))
 
 
+def exact_lru_percentage(requests: list[bytes], room: int) -> float:
+    cache = functools.lru_cache(room)(len)
+    warm = len(requests) // 3
+    hits = []
+    for part in (requests[:warm], requests[warm:]):
+        for key in part:
+            cache(key)
+        hits.append(cache.cache_info().hits)
+    return 100 * (hits[1] - hits[0]) / (len(requests) - warm)
+
+
 def measure_hits(directory: str, options: argparse.Namespace) -> Iterator[bool]:
     with (
         contestants.invoke_kv("invoke-kv", f"{directory}/ours") as cluster,
@@ -72,7 +85,8 @@ def measure_hits(directory: str, options: argparse.Namespace) -> Iterator[bool]:
             expected, room = hit_percentage(redis, requests), redis.call("DBSIZE")
             ours.call("PROJECT", "SET-QUOTA", PROJECT, room * (KEY_BYTES + len(VALUE)))
             hits = hit_percentage(ours, requests)
-            figures = f"{hits:.1f}% hits, Redis {expected:.1f}%, with room for {room:,} keys"
+            exact = exact_lru_percentage(requests, room)
+            figures = f"{hits:.1f}%, Redis {expected:.1f}%, exact LRU {exact:.1f}%, {room:,} keys"
             say(f"Zipf {exponent:<6}{figures}: {verdict(hits >= expected - 1)}")
             yield hits >= expected - 1
 

@@ -120,6 +120,21 @@ class EvictionTest(Caches):
             with self.assertRaisesRegex(ReplyError, "^QUOTA"):
                 client.call("SET", "other half", b"x" * (QUOTA // 2))
 
+    def test_neither_one_string_nor_one_request_outgrows_the_quota(self):
+        cache, _ = self.begin("volatile-lru")
+        third = b"x" * (QUOTA // 3)
+        self.assertEqual(cache.pipeline([("APPEND", "upload", third)] * 3)[-1].code, "QUOTA")
+        cache.call("DEL", "upload")
+        replies = cache.pipeline([("MULTI",), *sets("k", range(4), value=third), ("EXEC",)])[-1]
+        self.assertEqual([getattr(one, "code", one) for one in replies], ["OK"] * 2 + ["QUOTA"] * 2)
+
+    def test_a_queue_drains_beside_a_cache_that_cannot_shrink(self):
+        cache, durable = self.begin("volatile-lru")
+        durable.call("RPUSH", "wait", "job")
+        self.write(cache, sets("kept", range(2), value=b"x" * (QUOTA - 100)))
+        self.assertEqual(cache.pipeline([("SET", "k", 1)])[0].code, "QUOTA")
+        self.assertEqual(durable.call("LMOVE", "wait", "a longer name", "LEFT", "LEFT"), b"job")
+
     def test_queues_locks_and_internal_keys_are_never_evicted(self):
         cache, _ = self.begin()
         kept = [

@@ -87,6 +87,19 @@ class EvictionSoakTest(Caches, Placed):
         self.assertEqual(cache.call("DBSIZE") - len(cache.call("KEYS", "cached*")), 500000)
 
     @big
+    def test_the_largest_values_replace_many_small_keys(self):
+        cache, durable = self.begin(nodes=3, quota=40 * MIB)
+        for start in range(0, 1000000, 10000):
+            self.write(cache, sets("k", range(start, start + 10000), value="x" * 35))
+        large = sets("large", range(6), value=os.urandom(16 * MIB))
+        with ThreadPoolExecutor(1) as pool:
+            running, counter = pool.submit(self.write, cache, large), itertools.count(1)
+            while not running.done():
+                self.assertEqual(durable.call("INCR", "n"), next(counter))
+        running.result()
+        self.wait_within_quota(cache)
+
+    @big
     def test_a_thousand_full_caches_share_a_shard(self):
         cache, _ = self.begin(nodes=3, quota=20000)
         names = [f"p{n}" for n in range(1000)]

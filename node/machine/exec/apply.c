@@ -100,7 +100,9 @@ static void run_in_cache(struct operation *op, uint64_t account) {
         result_set_refusal(op->result, &(struct refusal){.id = REFUSAL_POSTPONED}, false);
         return;
     }
+    context->cached_bytes = before_bytes - project_charged_bytes(operation_owner(op));
     operation_execute(op);
+    context->cached_bytes = 0;
     eviction_after_write(context, op->command, before_bytes);
 }
 

@@ -2,8 +2,7 @@
  *
  * Such a project can be far above its quota, for example after that was lowered, so its writes
  * cannot wait until it is back within the overdraft. They may instead use an *allowance*, which is
- * half of what evictions have freed. Only the size of a write is known in advance, so one that adds
- * more than that leaves a debt. */
+ * half of what evictions have freed. A write that adds more than is left causes a debt. */
 #include "node/machine/exec/eviction.h"
 
 #include "node/machine/catalog/settings.h"
@@ -34,8 +33,7 @@ bool eviction_admits(const struct operation *op) {
     return !exceeds_overdraft(owner, project_total_bytes(owner)) || owner->evictor->is_exhausted ||
            owner->state != PROJECT_ACTIVE ||
            (command_all_traits(op->command) & (TRAIT_GROWS | TRAIT_ADMINISTERS)) != TRAIT_GROWS ||
-           credits_allowance(&op->context->executor->credits, op->command->project) >=
-               (int64_t)op->command->args.size;
+           credits_allowance(&op->context->executor->credits, op->command->project) > 0;
 }
 
 void eviction_after_write(struct operation_context *context, const struct command *command,

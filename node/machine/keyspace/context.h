@@ -15,6 +15,7 @@ struct operation_context {
     uint64_t default_quota;
     uint64_t budget_bytes; /* of each request */
     int64_t entry_bytes;   /* by which the rows and results of the entry exceed its commands */
+    uint64_t cached_bytes; /* of the databases with an eviction policy, before the request */
     bool ignores_quota;
     const struct result *transaction; /* the results so far of the running transaction, or NULL */
     /* The first storage error, or ERROR_BUSY if a read has paused. It ends all the operations. */

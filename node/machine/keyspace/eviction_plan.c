@@ -18,7 +18,7 @@ enum {
 enum {
     SPARSE_DIVISOR = 16, /* A step is sparse if less than this part of its keys may be evicted. */
     SPARSE_REST_MS = 10,
-    EXHAUSTED_REST_MS = 250,
+    EXHAUSTED_REST_MS = 50,
     LOST_STEP_MS = 1000 /* An EVICT that has not been applied by then is planned again. */
 };
 
@@ -113,10 +113,18 @@ static enum error_code visit_next(struct step *step, struct lsm_iterator *iterat
     return code;
 }
 
+static bool writes_are_waiting(const struct evictor *evictor) {
+    const struct project *owner = evictor->owner;
+    return !evictor->is_exhausted &&
+           project_total_bytes(owner) > owner->quota + project_overdraft_bytes(owner);
+}
+
 /* Small steps keep the latency of other projects low, so a step grows only with the writes. */
 static uint64_t work_limit(const struct evictor *evictor) {
     uint64_t work = THRESHOLD(EVICTION_WORK_MIN) + WORK_PER_WRITE * evictor->n_written;
-    return work < THRESHOLD(EVICTION_WORK_MAX) ? work : THRESHOLD(EVICTION_WORK_MAX);
+    return work < THRESHOLD(EVICTION_WORK_MAX) && !writes_are_waiting(evictor)
+               ? work
+               : THRESHOLD(EVICTION_WORK_MAX);
 }
 
 /* An iterator that meets many tombstones pauses, and gets further in the next step. */
@@ -179,12 +187,6 @@ static bool end_pass(struct evictor *evictor) {
 
 /* ---- steps ---- */
 
-static bool writes_are_waiting(const struct evictor *evictor) {
-    const struct project *owner = evictor->owner;
-    return !evictor->is_exhausted &&
-           project_total_bytes(owner) > owner->quota + project_overdraft_bytes(owner);
-}
-
 /* A search for a few evictable keys among many others must not occupy the shard. */
 static uint64_t rest_ms(const struct step *step) {
     bool is_sparse = step->n_evictable * SPARSE_DIVISOR <= step->n_visited;
@@ -240,11 +242,11 @@ static bool has_work(const struct project *owner) {
     return owner->state == PROJECT_ACTIVE && project_total_bytes(owner) > owner->quota;
 }
 
-/* Live keys are not evicted while a purge may still make room, unless writes have to wait. */
+/* Live keys are not evicted while a purge may still make room, unless writes wait or fail. */
 static bool is_due(const struct keyspace *keyspace, const struct evictor *evictor,
                    uint64_t now_ms) {
     return evictor->due_ms <= now_ms &&
-           (!keyspace->expiry.has_backlog || writes_are_waiting(evictor));
+           (!keyspace->expiry.has_backlog || evictor->is_exhausted || writes_are_waiting(evictor));
 }
 
 enum error_code eviction_plan(struct keyspace *keyspace, uint64_t now_ms, bool restarts,

@@ -74,11 +74,26 @@ struct operation keyspace_in_database(struct operation *op, unsigned database) {
     return other;
 }
 
+/* Eviction is expected to free only what was cached before the request. */
+static inline uint64_t charged_bytes(const struct operation *op, const struct project *owner) {
+    uint64_t total = project_total_bytes(owner);
+    if (owner->evictor == NULL) {
+        return total;
+    }
+    uint64_t cached = total - project_charged_bytes(owner);
+    return total - (cached < op->context->cached_bytes ? cached : op->context->cached_bytes);
+}
+
+static bool refuse_quota(struct operation *op, uint64_t wanted, uint64_t quota) {
+    const struct project_label label = project_label(op->command->project);
+    return OP_REFUSE(op, REFUSAL_QUOTA, .name = slice_of(label.text), .numbers = {wanted, quota});
+}
+
 /* Purges expired keys as needed to stay within the quota. */
 static bool may_grow(struct operation *op, uint64_t growth) {
     struct operation_context *context = op->context;
     const struct project *project = operation_owner(op);
-    uint64_t used = project != NULL ? project_charged_bytes(project) : 0;
+    uint64_t used = project != NULL ? charged_bytes(op, project) : 0;
     uint64_t quota = project != NULL ? project->quota : initial_quota(op, op->command->project);
     bool fits = used + growth <= quota || context->ignores_quota;
     if (!fits && context->catalog->state.level >= MACHINE_LEVEL_5) {
@@ -86,15 +101,10 @@ static bool may_grow(struct operation *op, uint64_t growth) {
     }
     if (!fits && project != NULL) {
         context->code = expiry_reclaim(context->keyspace, project, growth, &fits, context->error);
-        used = project_charged_bytes(project);
+        used = charged_bytes(op, project);
         fits = fits || used + growth <= quota;
     }
-    if (!fits) {
-        const struct project_label label = project_label(op->command->project);
-        OP_REFUSE(op, REFUSAL_QUOTA, .name = slice_of(label.text),
-                  .numbers = {used + growth, quota});
-    }
-    return fits && context->code == ERROR_NONE;
+    return (fits || refuse_quota(op, used + growth, quota)) && context->code == ERROR_NONE;
 }
 
 bool keyspace_has_quota_left(const struct operation *op, uint64_t bytes) {
@@ -102,16 +112,19 @@ bool keyspace_has_quota_left(const struct operation *op, uint64_t bytes) {
 }
 
 /* An exhausted project has usually used its overdraft, and its queues must still drain. */
-static bool fits_above_overdraft(const struct project *owner, uint64_t bytes, uint64_t reserve) {
-    return project_retained_bytes(owner) + bytes <= owner->quota + reserve &&
-           project_total_bytes(owner) + bytes <=
-               owner->quota + 2 * project_overdraft_bytes(owner) + reserve;
+static bool fits_above_overdraft(const struct operation *op, uint64_t bytes, uint64_t reserve) {
+    const struct project *owner = op->project->owner;
+    uint64_t limit = owner->quota + reserve;
+    return project_retained_bytes(owner) + bytes <= limit &&
+           (!project_has_policy(op->project) ||
+            project_total_bytes(owner) + bytes <= limit + 2 * project_overdraft_bytes(owner));
 }
 
 bool keyspace_has_reserve(const struct operation *op, uint64_t bytes, uint64_t reserve) {
     const struct project *project = operation_owner(op);
-    return project != NULL && (project_charged_bytes(project) + bytes <= project->quota + reserve ||
-                               (reserve > 0 && fits_above_overdraft(project, bytes, reserve)));
+    return project != NULL &&
+           (charged_bytes(op, project) + bytes <= project->quota + reserve ||
+            (reserve > 0 && op->project != NULL && fits_above_overdraft(op, bytes, reserve)));
 }
 
 /* A project above its quota can still make writes that do not increase its usage. */
@@ -139,8 +152,19 @@ static inline bool afford_memory(struct operation *op, int64_t bytes) {
            OP_REFUSE(op, REFUSAL_MEMORY);
 }
 
+/* A string that outgrows a cache piece by piece would otherwise evict all other keys. */
+static bool fits_empty_cache(struct operation *op, uint64_t usage) {
+    if (op->batch != NULL || !project_has_policy(op->project) || op->context->ignores_quota) {
+        return true;
+    }
+    const struct project *owner = op->project->owner;
+    uint64_t wanted = project_retained_bytes(owner) + usage;
+    return wanted <= owner->quota || refuse_quota(op, wanted, owner->quota);
+}
+
 static inline bool admit_value(struct operation *op, const struct key *key, uint64_t size) {
     return admit_write(op, growth_of(key, true, size)) &&
+           (size <= key->size || !key->exists || fits_empty_cache(op, key->name.size + size)) &&
            afford_memory(op, (int64_t)size - key->fresh_bytes);
 }
 

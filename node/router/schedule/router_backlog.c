@@ -20,22 +20,29 @@
 /* Other projects wait for at most one grant, whereas a larger one saves round trips. */
 enum { GRANT_SHARED = 2 << 20, GRANT_ALONE = OP_GRANT_BYTES_MAX, ROUND_OPS_MIN = 4 };
 
+/* A round that has credit but executes nothing waits for evictions. Repeating it at once would fill
+ * the log with copies of its writes. */
+enum { RESEND_BYTES_PER_MS = 64 << 10, RESEND_DELAY_MIN_MS = 8, RESEND_DELAY_MAX_MS = 500 };
+
 struct backlog {
     struct list_node link;
     const struct router *router;
     unsigned shard;
     uint64_t project;
     bool is_scripts;
-    bool is_resting;         /* The leader has denied the last grant. */
-    bool is_granted;         /* The next round needs no further grant. */
-    bool is_grant_uncertain; /* It might still end a pause between two scripts. */
-    struct list_node ops;    /* waiting and in flight */
-    unsigned n_in_flight;    /* includes the grant */
-    unsigned n_finished;     /* in this round */
-    uint64_t first_client;   /* of this round */
-    bool is_paused;          /* The shard has postponed an operation of this round. */
-    bool awaits_tick;        /* The grant has failed, and an immediate retry would fail too. */
-    bool is_changed;         /* Another round may have become possible. */
+    bool is_resting;          /* The leader has denied the last grant. */
+    bool is_granted;          /* The next round needs no further grant. */
+    bool is_grant_uncertain;  /* It might still end a pause between two scripts. */
+    struct list_node ops;     /* waiting and in flight */
+    unsigned n_in_flight;     /* includes the grant */
+    unsigned n_finished;      /* in this round */
+    uint64_t postponed_bytes; /* in this round */
+    uint64_t resend_ms;       /* No round begins before this time. */
+    bool has_credit;          /* The last grant has succeeded. */
+    uint64_t first_client;    /* of this round */
+    bool is_paused;           /* The shard has postponed an operation of this round. */
+    bool awaits_tick;         /* An immediate retry would fail too. */
+    bool is_changed;          /* Another round may have become possible. */
     uint64_t
         deadline_ms; /* Each result from the shard extends the time that the others may wait. */
     struct op grant;
@@ -78,7 +85,8 @@ static void on_granted(struct op *grant, struct result *result) {
     op_free_command(grant);
     backlog->n_in_flight--;
     backlog->is_changed = true;
-    backlog->awaits_tick = result->kind != RESULT_OK;
+    backlog->has_credit = result->kind == RESULT_OK;
+    backlog->awaits_tick = !backlog->has_credit;
 }
 
 static struct backlog *backlog_new(struct router *router, const struct op *first) {
@@ -126,6 +134,16 @@ void backlog_note_progress(const struct router *router, struct backlog *backlog)
     backlog->deadline_ms = router_now(router) + router->options.request_timeout_ms;
 }
 
+static void await_evictions(const struct router *router, struct backlog *backlog) {
+    uint64_t delay_ms = backlog->postponed_bytes / RESEND_BYTES_PER_MS;
+    backlog_note_progress(router, backlog);
+    if (delay_ms >= RESEND_DELAY_MIN_MS) {
+        backlog->awaits_tick = true;
+        backlog->resend_ms =
+            router_now(router) + (delay_ms < RESEND_DELAY_MAX_MS ? delay_ms : RESEND_DELAY_MAX_MS);
+    }
+}
+
 bool backlog_on_result(struct router *router, struct op *op, const struct result *result) {
     bool is_postponed = result->kind == RESULT_ERROR && result->integer == REFUSAL_POSTPONED;
     if (op->backlog == NULL && !is_postponed) {
@@ -139,6 +157,10 @@ bool backlog_on_result(struct router *router, struct op *op, const struct result
         op->state = OP_POSTPONED;
         op->seen_index = 0;
         backlog->is_paused = true;
+        backlog->postponed_bytes += op->command.size;
+        if (backlog->has_credit && backlog->n_finished == 0 && backlog->n_in_flight == 0) {
+            await_evictions(router, backlog);
+        }
         return true;
     }
     if (op->seen_index != 0) {
@@ -211,6 +233,7 @@ static bool begin_round(struct router *router, struct backlog *backlog, const st
     backlog->is_granted = false;
     backlog->is_paused = false;
     backlog->n_finished = 0;
+    backlog->postponed_bytes = 0;
     return true;
 }
 
@@ -311,7 +334,7 @@ void backlogs_tick(struct router *router) {
     LIST_EACH(struct backlog, backlog, &router->backlogs, link) {
         expire(router, backlog);
         backlog->is_changed = true;
-        backlog->awaits_tick = false;
+        backlog->awaits_tick = router_now(router) < backlog->resend_ms;
     }
 }
 
