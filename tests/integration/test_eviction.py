@@ -135,6 +135,14 @@ class EvictionTest(Caches):
         self.assertEqual(cache.pipeline([("SET", "k", 1)])[0].code, "QUOTA")
         self.assertEqual(durable.call("LMOVE", "wait", "a longer name", "LEFT", "LEFT"), b"job")
 
+    def test_a_full_cache_makes_room_for_the_replacement_of_another_database(self):
+        cache, durable = self.begin()
+        self.write(cache, sets("k", range(1500)))
+        staged = [("MULTI",), ("STAGE", "USE", 1), *sets("k", range(500)), ("EXEC",)]
+        self.write(durable, [("STAGE", "BEGIN", 1), *staged, ("STAGE", "COMMIT", 1, "DB")])
+        self.wait_within_quota(cache)
+        self.assertEqual(durable.call("DBSIZE"), 500)
+
     def test_queues_locks_and_internal_keys_are_never_evicted(self):
         cache, _ = self.begin()
         kept = [

@@ -1,13 +1,9 @@
 #include "node/machine/catalog/catalog.h"
 
 #include "node/lsm/row/digest.h"
-#include "node/machine/catalog/evictor.h"
 #include "node/machine/codec/project_name.h"
 
 void catalog_free(struct catalog *catalog) {
-    for (size_t i = 0; i < catalog->projects.count; i++) {
-        evictor_free(catalog, catalog->projects.by_id[i]);
-    }
     projects_free(&catalog->projects);
     slot_map_free(&catalog->slots);
     mem_free(catalog->tokens.heap);
@@ -34,8 +30,7 @@ void catalog_set_quota(struct catalog *catalog, struct project *project, uint64_
     projects_mark_dirty(&catalog->projects, project);
 }
 
-void catalog_retire_project(struct catalog *catalog, struct project *project) {
-    evictor_free(catalog, project);
+void catalog_retire_project(struct catalog *catalog, const struct project *project) {
     STATEMENT_QUEUE(&catalog->statements, STATEMENT_PROJECT_REMOVE, SQL_NUMBER(project->id));
     catalog->state.digest -= digest_project(project->seed, project->quota);
 }

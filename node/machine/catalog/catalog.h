@@ -42,7 +42,7 @@ void catalog_free(struct catalog *catalog);
 struct project *catalog_add_project(struct catalog *catalog, struct slice name, uint64_t quota);
 void catalog_set_quota(struct catalog *catalog, struct project *project, uint64_t quota);
 /* Removes an empty project from the digest and the database, but not from `projects`. */
-void catalog_retire_project(struct catalog *catalog, struct project *project);
+void catalog_retire_project(struct catalog *catalog, const struct project *project);
 /* Whether the project belongs to this shard, which must know of a split. */
 bool catalog_owns(const struct catalog *catalog, struct slice project);
 /* Encodes the refusal as the shard's feature level requires, and returns false. */

@@ -121,7 +121,7 @@ void settings_migrate(struct catalog *catalog) {
     struct projects *projects = &catalog->projects;
     bool *is_holder = mem_zalloc(projects->count, sizeof *is_holder);
     for (size_t i = 0; i < projects->count; i++) {
-        struct project *project = projects->by_id[i];
+        const struct project *project = projects->by_id[i];
         add_row(catalog, project);
         is_holder[i] = project->kind == PROJECT_OF_SETTINGS;
         if (is_holder[i]) {

@@ -1,5 +1,6 @@
 #include "node/machine/exec/stage.h"
 
+#include "node/machine/catalog/evictor.h"
 #include "node/machine/keyspace/key_walk.h"
 
 /* Replicas must agree on these two. The slack is for temporary keys, and ends with the commit. */
@@ -95,14 +96,25 @@ static uint64_t future_bytes(const struct project *owner, unsigned replaced) {
     return bytes;
 }
 
+/* Returns the size of the caches that remain, and that can make room for the replacement. */
+static uint64_t evictable_bytes(const struct project *owner, unsigned replaced) {
+    uint64_t bytes = 0;
+    for (const struct project *each = owner; each != NULL; each = project_next_live(each)) {
+        bool is_cache = project_has_policy(each) && !owner->evictor->is_exhausted;
+        bytes += is_cache && (replaced >> each->database & 1) == 0 ? each->used_bytes : 0;
+    }
+    return bytes;
+}
+
 /* Like any write, a replacement may stay above the quota if it does not increase the usage. One
  * that does not fit is discarded, which bounds the size of the staged keys. */
 static bool check_quota(struct operation *op, const struct lease *lease, unsigned replaced,
                         uint64_t slack) {
     const struct project *owner = operation_owner(op);
-    uint64_t bytes = future_bytes(owner, replaced);
+    uint64_t evictable = evictable_bytes(owner, replaced);
+    uint64_t bytes = future_bytes(owner, replaced) - evictable;
     if (lease->overdraws || bytes <= owner->quota + slack ||
-        bytes <= project_total_bytes(owner) + slack) {
+        bytes <= project_total_bytes(owner) - evictable + slack) {
         return true;
     }
     const struct project_label label = project_label(op->command->project);

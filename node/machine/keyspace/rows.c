@@ -3,6 +3,7 @@
 #include "base/assert.h"
 #include "base/threshold.h"
 #include "node/lsm/row/digest.h"
+#include "node/machine/catalog/evictor.h"
 #include "node/machine/catalog/expiring.h"
 #include "node/machine/catalog/settings.h"
 #include "node/machine/catalog/tokens.h"
@@ -627,5 +628,6 @@ void keyspace_retire_project(struct keyspace *keyspace, struct project *project)
     keyspace_revoke_tokens(keyspace, project);
     expiring_save(catalog, project);
     settings_retire(catalog, project);
+    evictor_free(catalog, project);
     catalog_retire_project(catalog, project);
 }

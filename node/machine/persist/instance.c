@@ -1,6 +1,7 @@
 #include "node/machine/persist/instance.h"
 
 #include "base/threshold.h"
+#include "node/machine/catalog/evictor.h"
 
 /* The target size of an SSTable. A compaction needs free space for a few of them. */
 #define FILE_BYTES (64 * MIB)
@@ -75,6 +76,9 @@ void machine_free(struct machine *machine) {
     tables_close(&machine->tables);
     row_share_update(&machine->share, 0);
     row_share_update(&machine->filters, 0);
+    for (size_t i = 0; i < machine->catalog.projects.count; i++) {
+        evictor_free(&machine->catalog, machine->catalog.projects.by_id[i]);
+    }
     catalog_free(&machine->catalog);
     credits_free(&machine->executor.credits);
     once_free(&machine->executor.once);
