@@ -227,8 +227,10 @@ class CacheTest(ImportTest):
     def test_a_file_import_reports_evictions(self):
         small, large = self.path("small.jsonl", lines(50)), self.path("large.jsonl", lines(300))
         self.assertNotIn("evicted_keys", self.json("import", small, "--db", 1))
+        self.cache.call("FLUSHDB")
+        fill(self.cache, 90)
         for dry in (["--dry-run"], []):
-            self.assert_evicts(self.json("import", large, "--db", 1, *dry, expect=NO), True)
+            self.assert_evicts(self.json("import", small, "--db", 1, *dry, expect=NO), True)
         for dry in (["--dry-run"], []):
             self.assert_evicts(self.json("import", small, *dry), False)
         self.assertEqual(self.node.call("DBSIZE"), 50)
@@ -245,8 +247,9 @@ class CacheTest(ImportTest):
         self.assertNotIn("evicted_keys", self.json("import", small, "--db", 1, *REPLACE))
 
     def test_an_http_import_reports_evictions(self):
+        fill(self.cache, 90)
         for count, query, expected in (
-            (300, "db=1", 507),
+            (50, "db=1", 507),
             (50, "db=0", 200),
             (300, "db=1&strategy=replace&ignore_quota=1", 507),
         ):
@@ -255,6 +258,9 @@ class CacheTest(ImportTest):
                 status, _, body = self.api.raw("POST", path, lines(count))
                 self.assertEqual(status, expected, body)
                 self.assert_evicts(json.loads(body), expected == 507)
+        for text in (lines(300), lines(50) + "{"):
+            body = self.api.raw("POST", "/api/v1/import?project=default&format=lines&db=1", text)[2]
+            self.assertIn("may have evicted keys", json.loads(body)["error"]["message"])
 
     def test_an_import_from_redis_reports_evictions(self):
         redis = Redis(self, f"--{POLICY}", "allkeys-lfu")
@@ -267,14 +273,16 @@ class CacheTest(ImportTest):
         )
         process = self.start_import(redis.url, "--json")
         self.wait_until_caught_up(process)
-        fill(source, 300)
+        for i in range(80):
+            self.cache.call("SET", f"other{i}", VALUE)
+        fill(source, 80)
         process.send_signal(signal.SIGINT)
         results = [self.finish(process, NO)]
-        for words in (
-            ["--dry-run"],
-            ["--until-caught-up"],
-            ["--until-caught-up", *REPLACE, "--ignore-quota"],
-        ):
+        self.cache.call("FLUSHDB")
+        self.cache.call("SET", "other", VALUE * 80)
+        results.append(self.run_import(redis.url, "--json", "--until-caught-up", expect=NO))
+        fill(source, 300)
+        for words in (["--dry-run"], ["--until-caught-up", *REPLACE, "--ignore-quota"]):
             results.append(self.run_import(redis.url, "--json", *words, expect=NO))
         for out, err in results:
             self.assert_evicts(json.loads(out), True)

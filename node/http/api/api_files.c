@@ -155,6 +155,20 @@ static ssize_t read_body(void *data, void *buffer, size_t size) {
     return import->is_out_of_memory ? -1 : http_read_body(import->exchange, buffer, size);
 }
 
+/* A failed import may have requests in flight, so it cannot count the evictions. */
+static const char *eviction_warning(const struct import *import) {
+    bool has_written = !import->importer.replaces && !import->importer.is_dry;
+    return has_written && import->target.space.evicting_databases != 0
+               ? "; the import may have evicted keys, which PROJECT INFO counts"
+               : "";
+}
+
+static bool fail_write(struct import *import, struct slice reply) {
+    buffer_assign(&import->summary, reply);
+    buffer_append_slice(&import->summary, slice_of(eviction_warning(import)));
+    return api_fail_reply(import->exchange, buffer_slice(&import->summary));
+}
+
 /* The message also says how many keys were stored before the error. */
 static bool fail_import(struct import *import, uint64_t line, const char *message) {
     const char *unchanged = import->importer.replaces ? "nothing was changed" : "";
@@ -166,8 +180,8 @@ static bool fail_import(struct import *import, uint64_t line, const char *messag
         message = "memory limit for large values reached; try again later";
     }
     return api_fail(import->exchange, import->is_out_of_memory ? 429 : 400,
-                    import->is_out_of_memory ? "BUSY" : "ERR", "line %" PRIu64 ": %s; %s%s", line,
-                    message, unchanged, stored);
+                    import->is_out_of_memory ? "BUSY" : "ERR", "line %" PRIu64 ": %s; %s%s%s", line,
+                    message, unchanged, stored, eviction_warning(import));
 }
 
 /* Responds with the summary as an error, and leaves the JSON object open for details. */
@@ -243,7 +257,7 @@ static int report_refusal(void *data, enum import_refusal cause, uint64_t line,
         return to_code(record_refusal(import, line, "QUOTA", "the project would exceed its quota"));
     }
     return to_code(cause == IMPORT_REPLY || cause == IMPORT_TRIAL_WRITE_FAILED
-                       ? api_fail_reply(import->exchange, message)
+                       ? fail_write(import, message)
                        : report_parse_error(import, line, message));
 }
 
