@@ -161,7 +161,9 @@ class TrackingTest(ClusterTest):
                 cache.read(*(f"{first + i:<1000}" for i in range(500)))
             self.assertLess(len(cache.held()), most)
             self.assertIsNone(self.node.call("BLPOP", "list", 0.001, credentials=login))
-            self.admin.call("MSET", "k", 1, *(word for key in cache.keys for word in (key, "")))
+            words = [word for key in ("k", *cache.keys) for word in (key, "")]
+            for first in range(0, len(words), 1000):
+                self.admin.call("MSET", *words[first : first + 1000])
             cache.wait_empty()
         cache.read(*map(str, range(10001)))
         self.assertFalse(cache.held())
