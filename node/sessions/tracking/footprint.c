@@ -33,6 +33,7 @@ static bool is_among(const struct verb *verb, const char *const *names) {
 void footprint_add(struct footprint *footprint, struct sent_command sent, bool tracks_reads) {
     const struct verb *verb = sent.verb;
     footprint->is_write |= (verb->flags & VERB_WRITE) != 0;
+    footprint->has_script |= (verb->flags & VERB_SCRIPT) != 0;
     if ((verb->flags & VERB_CONTROL) != 0 || verb->keys.are_channels) {
         return;
     }

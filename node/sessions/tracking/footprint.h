@@ -17,6 +17,7 @@ struct footprint {
     struct key_list read;
     struct key_list written;
     bool is_write; /* It may run as part of a log entry. */
+    bool has_script;
 };
 
 void footprint_add(struct footprint *footprint, struct sent_command sent, bool tracks_reads);

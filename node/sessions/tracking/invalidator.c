@@ -265,8 +265,11 @@ void invalidator_on_reply(struct invalidator *invalidator, const struct result *
     /* An error with an index, such as WRONGTYPE, describes the keys and may be cached too. */
     if (result->kind != RESULT_ERROR || index != 0) {
         /* Another write can follow in the same log entry, so a write's index is too high for what
-         * it has read. A stored result of ONCE can be of any age. */
-        uint64_t read_index = footprint->is_write ? request->feed_index : index;
+         * it has read. So is that of a read-only script that the leader has run again. A stored
+         * result of ONCE can be of any age. */
+        bool is_too_high =
+            footprint->is_write || (footprint->has_script && index > request->feed_index);
+        uint64_t read_index = is_too_high ? request->feed_index : index;
         finish_reads(invalidator, &footprint->read, result->is_replay ? 0 : read_index);
         bool is_quiet = change_is_proven(request->proof, result);
         if (is_quiet || index > delivered_index) {

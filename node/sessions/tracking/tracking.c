@@ -85,11 +85,11 @@ static bool on_event(void *data, const struct machine_event *event) {
     if (tracking->session->closing || !has_same_login(tracking) || ends_access(tracking, event)) {
         stop_following(tracking);
     }
-    if (!tracking->is_following) {
-        return true;
-    }
     if (!subscriptions_have_budget(tracking->session)) {
         return false;
+    }
+    if (!tracking->is_following) {
+        return true;
     }
     if (event->kind == MACHINE_EVENT_CLEAR) {
         invalidator_flush(&tracking->invalidator);
