@@ -34,7 +34,6 @@ class EvictionSoakTest(Caches, Placed):
         for fault in running:
             fault.result()
         self.wait_within_quota(cache)
-        self.cluster.wait_caught_up(300)
         return peak
 
     @big
@@ -44,6 +43,7 @@ class EvictionSoakTest(Caches, Placed):
         gateway = self.cluster.others(leader)[0]
         faults = [leader.kill, leader.start, lambda: ask_for_split(gateway, "ISOLATE", "shop")]
         peak = self.flood(gateway, 10, faults)
+        self.cluster.wait_caught_up(300)
         self.assertEqual(shard_of(gateway, "shop"), 1)
         self.report(f"the files peaked at {peak / self.quota:.1f} times the quota")
         self.assertLess(peak, 6 * self.quota)
