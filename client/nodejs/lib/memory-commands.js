@@ -557,7 +557,7 @@ function encodingOf(value) {
 const ASPECTS = {
   encoding: ({ value }) => Buffer.from('jobs' in value ? 'queue' : encodingOf(value)),
   freq() {
-    throw refuse('per-key access frequency not tracked, even with an LFU maxmemory policy');
+    throw refuse('An LFU maxmemory policy is not selected, access frequency not tracked.');
   },
   idletime: () => 0n,
   refcount: () => 1n,
