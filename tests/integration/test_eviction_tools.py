@@ -157,7 +157,7 @@ class CacheTest(ImportTest):
             ("OBJECT", "FREQ"),
             ("EVAL", "return redis.call('OBJECT', 'FREQ', KEYS[1])", 1),
         ):
-            self.assertRaisesRegex(ReplyError, "even with an LFU", self.cache.call, *words, key)
+            self.assertRaisesRegex(ReplyError, "not tracked", self.cache.call, *words, key)
         self.node.stop()
         self.cluster.start().wait_newest_level()
         wait_for(
