@@ -1,5 +1,6 @@
 """What the benchmarks share: clusters, redis-benchmark, other servers, the disk."""
 
+import argparse
 import contextlib
 import csv
 import io
@@ -14,7 +15,7 @@ import subprocess
 import sys
 import time
 import urllib.request
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from types import TracebackType
 from typing import NoReturn
@@ -40,6 +41,19 @@ def give_up(text: str) -> NoReturn:
 
 def verdict(is_met: bool) -> str:
     return "met" if is_met else "NOT met"
+
+
+def run_parts(
+    parts: Mapping[str, Callable[[str, argparse.Namespace], Iterator[bool]]],
+    directory: str,
+    options: argparse.Namespace,
+) -> bool:
+    """Runs the parts that --only names, and returns whether they met all of their goals."""
+    outcomes: list[bool] = []
+    for name in options.only:
+        say(f"\n== {name}")
+        outcomes += parts[name](f"{directory}/{name}", options)
+    return all(outcomes)
 
 
 def build(*more: str) -> None:

@@ -23,7 +23,7 @@ from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 
-from common import ROOT, Cluster, give_up, lift_quota, resp, say, serving, verdict
+from common import ROOT, Cluster, give_up, lift_quota, resp, run_parts, say, serving, verdict
 from compare import contestants
 from compare.contestants import Contestant
 from compare.works import VALKEY
@@ -302,8 +302,4 @@ PARTS = {
 
 
 def measure(directory: str, options: argparse.Namespace) -> bool:
-    outcomes: list[bool] = []
-    for name in options.only:
-        say(f"\n== {name}")
-        outcomes += PARTS[name](f"{directory}/{name}", options)
-    return all(outcomes)
+    return run_parts(PARTS, directory, options)

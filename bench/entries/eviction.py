@@ -15,7 +15,7 @@ import random
 import statistics
 from collections.abc import Iterator
 
-from common import PROJECT, give_up, resp, say, verdict
+from common import PROJECT, give_up, resp, run_parts, say, verdict
 from compare import contestants
 from entries.collections import port_of, rate_of
 
@@ -116,8 +116,4 @@ PARTS = {"hits": measure_hits, "rate": measure_rate}
 
 
 def measure(directory: str, options: argparse.Namespace) -> bool:
-    outcomes: list[bool] = []
-    for name in options.only:
-        say(f"\n== {name}")
-        outcomes += PARTS[name](f"{directory}/{name}", options)
-    return all(outcomes)
+    return run_parts(PARTS, directory, options)
