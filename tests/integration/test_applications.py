@@ -5,6 +5,7 @@ import http.client
 from harness.case import ClusterTest, big, quick
 from harness.resp import Client, ReplyError
 from harness.wait import wait_for
+from test_splits import ask_for_split
 
 
 class ApplicationsTest(ClusterTest):
@@ -25,7 +26,7 @@ class ApplicationsTest(ClusterTest):
         self.connect(node, ("AUTH", "shop:eu", token), ("SET", "owner", "shop"))
         for words in ["AUTH"], ["AUTH", "default"], ["HELLO", 2, "AUTH", "default"]:
             self.assertEqual(self.connect(node, (*words, password)).call("GET", "owner"), b"shop")
-        passwords = [token], [f"other:{token}"], [f"%:{token}"], ["hunter2:x"]
+        passwords = ["default", token], [f"other:{token}"], [f"%:{token}"], ["hunter2:x"]
         for wrong in *passwords, ["other", password], [password, "x"]:
             with self.assertRaisesRegex(ReplyError, "WRONGPASS"):
                 self.connect(node, ("AUTH", *wrong))
@@ -36,6 +37,37 @@ class ApplicationsTest(ClusterTest):
         self.addCleanup(web.close)
         web.request("GET", "/get/owner", headers={"Authorization": f"Bearer default:{password}"})
         self.assertEqual(web.getresponse().status, 401)
+
+    @quick
+    def test_a_token_alone_selects_its_project(self):
+        cluster = self.make_cluster(shards=2, login_failures=0)
+        cluster.require_authentication()
+        cluster.start()
+        admin = cluster[1]
+        tokens = {
+            name: admin.call("PROJECT", "CREATE", name, "TOKEN", "READWRITE").decode()
+            for name in ("default", *(f"shop-{number}" for number in range(12)))
+        }
+        for name, token in tokens.items():
+            self.connect(cluster[2], ("AUTH", token), ("SET", "owner", name))
+        ask_for_split(admin, "SPLIT", 0)
+        for node in cluster.running():
+            for name, token in tokens.items():
+                for words in ["AUTH"], ["AUTH", name], ["HELLO", 2, "AUTH", "default"]:
+                    client = self.connect(node, (*words, token))
+                    self.assertEqual(client.call("GET", "owner").decode(), name)
+
+        token = admin.call("PROJECT", "TOKEN", "ADD", "shop-0", "READONLY").decode()
+        reader = self.connect(cluster[3], ("AUTH", token))
+        self.assertRaisesRegex(ReplyError, "NOPERM", reader.call, "DEL", "owner")
+        wrong = [token[:i] + "01"[c == "0"] + token[i + 1 :] for i, c in enumerate(token)]
+        wrong += [token[:21] + start + token[33:] for start in ("f" * 12, tokens["shop-1"][21:33])]
+        for each in wrong:
+            self.assertRaisesRegex(ReplyError, "WRONGPASS", reader.call, "AUTH", each)
+        admin.call("PROJECT", "TOKEN", "REVOKE", "shop-0", token[4:20])
+        self.assertRaisesRegex(ReplyError, "NOAUTH", reader.call, "GET", "owner")
+        self.assertRaisesRegex(ReplyError, "WRONGPASS", reader.call, "AUTH", token)
+        self.assertNotIn(token[33:], cluster[3].log())
 
     @quick
     def test_client_list_covers_all_nodes_without_authentication(self):

@@ -6,6 +6,7 @@
 #include "base/number.h"
 #include "node/commands/args.h"
 #include "node/machine/catalog/token_table.h"
+#include "node/sessions/auth/token_locator.h"
 
 /* A generated token: the arguments for the state machine, and the text that is shown once. */
 struct new_token {
@@ -37,7 +38,8 @@ static bool show_token(struct call_step *base, struct session *session, const st
     return true;
 }
 
-static bool generate_token(struct call *call, unsigned access, struct new_token *token) {
+static bool generate_token(struct call *call, struct slice project, unsigned access,
+                           struct new_token *token) {
     const struct session_port *port = &call->session->host->port;
     struct {
         uint64_t id;
@@ -54,6 +56,9 @@ static bool generate_token(struct call *call, unsigned access, struct new_token 
     token_text_write(token->text, generated.id, generated.secret);
     if (credential_role_is_valid(access)) {
         memcpy(token->text, CREDENTIAL_PREFIX, sizeof CREDENTIAL_PREFIX - 1);
+    } else if (!slice_equal(project, slice_of("default"))) {
+        /* A token without a locator selects the project `default` at every feature level. */
+        token_locator_write(token->text, project);
     }
     secret_digest(slice_of(token->text), digest);
     bytes_put_u64(token->id, generated.id);
@@ -67,7 +72,7 @@ static bool generate_token(struct call *call, unsigned access, struct new_token 
 void call_submit_token(struct call *call, const struct command *command, struct slice *args,
                        unsigned n_args, unsigned access) {
     struct new_token token;
-    if (!generate_token(call, access, &token)) {
+    if (!generate_token(call, command->project, access, &token)) {
         return;
     }
     args[n_args++] = slice_make(token.id, sizeof token.id);

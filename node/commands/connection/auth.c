@@ -8,6 +8,8 @@
 #include "node/metrics/status.h"
 #include "node/sessions/auth/logins.h"
 #include "node/sessions/auth/redaction.h"
+#include "node/sessions/auth/token_locator.h"
+#include "node/sessions/level_wait.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "node/sessions/sign_in.h"
@@ -88,7 +90,7 @@ static void end_login(struct session_host *host, const struct login *login,
 }
 
 static enum login_outcome outcome_of(const struct result *result) {
-    if (result->kind == RESULT_INTEGER) {
+    if (result->kind == RESULT_INTEGER || result->kind == RESULT_BULK) {
         return LOGIN_GOOD;
     }
     bool wrong = result->kind == RESULT_ERROR && result->code == ERROR_WRONGPASS;
@@ -154,9 +156,15 @@ static bool done(struct call_step *base, struct session *session, const struct r
         return false;
     }
     struct slice project = buffer_slice(&step->project);
+    int64_t access = result->integer;
+    if (result->kind == RESULT_BULK) {
+        struct reader owner = reader_make(buffer_slice(&result->data));
+        access = reader_u8(&owner);
+        project = owner.rest;
+    }
     enum error_code code = session_limits_enter(session, project, &error);
     if (code == ERROR_NONE) {
-        bool may_write = result->integer == COMMAND_ACCESS_READWRITE;
+        bool may_write = access == COMMAND_ACCESS_READWRITE;
         code = session_access_add(&session->access, project, step->token, may_write,
                                   base->seen_index, &error);
     }
@@ -197,6 +205,19 @@ static void check_with_shard(struct call *call, struct auth_step *step) {
                                     .project = buffer_slice(&step->project)};
     step->base.done = done;
     call_step_prepare(&step->base, call->session, &command, args, 2);
+    call_submit_step(call, &step->base);
+}
+
+static void check_with_slot(struct call *call, struct auth_step *step,
+                            const struct token_locator *locator) {
+    uint8_t name[PROJECT_OF_USAGE_SIZE];
+    const struct slice args[] = {SLICE_U64(locator->name_hash), SLICE_U64(step->token),
+                                 slice_make(step->digest, sizeof step->digest)};
+    const struct command command = {.kind = COMMAND_TOKEN_OWNER,
+                                    .token = COMMAND_TOKEN_OPEN,
+                                    .project = project_of_slot(locator->slot, name)};
+    step->base.done = done;
+    call_step_prepare(&step->base, call->session, &command, args, 3);
     call_submit_step(call, &step->base);
 }
 
@@ -268,8 +289,10 @@ static bool is_required(const struct credentials *credentials) {
     return credentials != NULL && credentials->required;
 }
 
+/* With a `locator`, the token selects the project instead of `user`. */
 static void authenticate(struct call *call, struct slice user, bool is_user_secret,
-                         struct slice secret, const struct hello_options *hello) {
+                         struct slice secret, const struct token_locator *locator,
+                         const struct hello_options *hello) {
     struct session *session = call->session;
     const struct credentials *credentials = session->host->credentials;
     if (!call_check_project(call, user)) {
@@ -326,6 +349,8 @@ static void authenticate(struct call *call, struct slice user, bool is_user_secr
     }
     if (is_named) {
         authenticate_named(call, step);
+    } else if (locator != NULL) {
+        check_with_slot(call, step, locator);
     } else {
         check_with_shard(call, step);
     }
@@ -357,11 +382,24 @@ static void wipe(struct slice word) {
     }
 }
 
+/* HELLO cannot omit the user, so clients send `default`. AUTH with that user means the project: the
+ * client library must not reach another one through a misplaced token. */
+static bool omits_user(const struct call *call, struct slice user,
+                       const struct hello_options *hello) {
+    return hello != NULL ? slice_equal(user, slice_of("default")) : call->argc == 2;
+}
+
 void call_authenticate(struct call *call, struct slice user, struct slice secret,
                        const struct hello_options *hello) {
     const struct credentials *credentials = call->session->host->credentials;
     const struct slice password = secret;
     char name[LIMIT_PROJECT_NAME + 1];
+    struct token_locator locator;
+    bool is_located = is_required(credentials) && omits_user(call, user, hello) &&
+                      token_locator_read(secret, &locator);
+    if (is_located && level_wait_begin(call->session, MACHINE_LEVEL_6)) {
+        return;
+    }
     /* The HTTP server splits its own tokens, and takes the user that it sent as the identity. */
     if (!call->session->is_http && slice_equal(user, slice_of("default")) &&
         split_password(credentials, &secret, name)) {
@@ -370,7 +408,9 @@ void call_authenticate(struct call *call, struct slice user, struct slice secret
     bool is_user_secret =
         is_required(credentials) && (redaction_is_file_secret(credentials, user) ||
                                      redaction_public_part(credentials, user).size < user.size);
-    authenticate(call, user, is_user_secret, secret, hello);
+    if (!is_located || call_check_level(call, MACHINE_LEVEL_6)) {
+        authenticate(call, user, is_user_secret, secret, is_located ? &locator : NULL, hello);
+    }
     if (is_user_secret) {
         wipe(user);
     }

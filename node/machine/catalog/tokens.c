@@ -7,6 +7,17 @@
 #include "base/mem.h"
 #include "node/machine/codec/project_name.h"
 
+const struct project *token_owner(const struct catalog *catalog, uint32_t name_hash, uint64_t id) {
+    for (struct hash_node *node = hash_table_chain(&catalog->projects.by_name, name_hash);
+         node != NULL; node = node->next) {
+        const struct project *project = LIST_ENTRY(node, struct project, node);
+        if (project->kind == PROJECT_OF_USER && token_find(project, id) != NULL) {
+            return project;
+        }
+    }
+    return NULL;
+}
+
 /* --- when tokens expire ---------------------------------------------------------------------- */
 
 static bool is_earlier(const struct token_expiry *a, const struct token_expiry *b) {

@@ -15,5 +15,8 @@ void token_add(struct catalog *catalog, struct project *project, const struct to
 void token_load(struct catalog *catalog, struct project *project, const struct token *token);
 /* The token must exist. Commands use keyspace_revoke_token(), which also informs subscribers. */
 void token_remove(struct catalog *catalog, struct project *project, uint64_t id);
+/* Returns the user's project that has this token, or NULL. `name_hash` is the low half of its
+ * digest_seed(). */
+const struct project *token_owner(const struct catalog *catalog, uint32_t name_hash, uint64_t id);
 /* Returns the earliest expiry of an existing token, or NULL. */
 const struct token_expiry *tokens_first_expiring(struct catalog *catalog);

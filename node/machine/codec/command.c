@@ -297,8 +297,8 @@ static bool may_use_hidden(struct slice name, const struct command_rule *rule) {
         return !(rule->is_write && rule->level > 0);
     case ACCEPTS_FREE_PAGES:
         return rule->kind == COMMAND_FREE_PAGES;
-    case ACCEPTS_PURGE:
-        return rule->kind == COMMAND_PURGE;
+    case ACCEPTS_SLOT_COMMANDS:
+        return rule->kind == COMMAND_PURGE || rule->kind == COMMAND_TOKEN_OWNER;
     default:
         return false;
     }

@@ -37,7 +37,7 @@ enum project_operations {
     ACCEPTS_DATA,    /* all but administration */
     ACCEPTS_STRINGS, /* reads, and the writes of the first release */
     ACCEPTS_FREE_PAGES,
-    ACCEPTS_PURGE
+    ACCEPTS_SLOT_COMMANDS
 };
 
 /* The default quota of the log entry that creates the project. */

@@ -93,10 +93,14 @@ struct slice project_replaced_by(struct slice name, uint8_t bytes[PROJECT_NAME_M
     return name.data[0] == PROJECT_OF_PAGES ? project_of_pages(database, bytes) : database;
 }
 
-struct slice project_of_usage(struct slice project, uint8_t bytes[PROJECT_OF_USAGE_SIZE]) {
+struct slice project_of_slot(unsigned slot, uint8_t bytes[PROJECT_OF_USAGE_SIZE]) {
     bytes[0] = PROJECT_OF_USAGE;
-    bytes_put_u16(bytes + 1, (uint16_t)project_slot(project));
+    bytes_put_u16(bytes + 1, (uint16_t)slot);
     return slice_make(bytes, PROJECT_OF_USAGE_SIZE);
+}
+
+struct slice project_of_usage(struct slice project, uint8_t bytes[PROJECT_OF_USAGE_SIZE]) {
+    return project_of_slot(project_slot(project), bytes);
 }
 
 struct project_label project_label(struct slice name) {

@@ -66,6 +66,9 @@ struct slice project_of_database(struct slice project, unsigned database,
 struct slice project_of_pages(struct slice database, uint8_t bytes[PROJECT_NAME_MAX]);
 /* Returns the database or companion that a staged one replaces, or else the name itself. */
 struct slice project_replaced_by(struct slice name, uint8_t bytes[PROJECT_NAME_MAX]);
+/* Returns the name of a slot's usage records. A command with this name follows the slot's splits.
+ */
+struct slice project_of_slot(unsigned slot, uint8_t bytes[PROJECT_OF_USAGE_SIZE]);
 struct slice project_of_usage(struct slice project, uint8_t bytes[PROJECT_OF_USAGE_SIZE]);
 
 /* ERROR_TOOBIG: too long; ERROR_INVALID: empty, not UTF-8, or with a control character. */

@@ -3,6 +3,7 @@
 #include "node/machine/catalog/access.h"
 #include "node/machine/catalog/credentials.h"
 #include "node/machine/catalog/evictor.h"
+#include "node/machine/catalog/tokens.h"
 #include "node/machine/codec/project_name.h"
 #include "node/machine/exec/usage.h"
 #include "node/machine/keyspace/context.h"
@@ -93,14 +94,31 @@ void read_token_list(struct operation *op) {
 
 /* Does the same work whether the project, token or secret is wrong, so that timing reveals
  * nothing. */
-void read_authenticate(struct operation *op) {
-    const struct token *token = token_find(op->project, next_number(op));
+static bool check_secret(struct operation *op, const struct token *token) {
     if (!token_matches(token, next_arg(op)) ||
         expiry_has_passed(op->context->catalog, token->expires_at_ms)) {
         result_set_error(op->result, ERROR_WRONGPASS, "%s", error_describe(ERROR_WRONGPASS));
-        return;
+        return false;
     }
-    result_set_integer(op->result, token->access);
+    return true;
+}
+
+void read_authenticate(struct operation *op) {
+    const struct token *token = token_find(op->project, next_number(op));
+    if (check_secret(op, token)) {
+        result_set_integer(op->result, token->access);
+    }
+}
+
+void read_token_owner(struct operation *op) {
+    uint32_t name_hash = (uint32_t)next_number(op);
+    uint64_t id = next_number(op);
+    const struct project *owner = token_owner(op->context->catalog, name_hash, id);
+    const struct token *token = token_find(owner, id);
+    if (check_secret(op, token)) {
+        result_set_bulk(op->result, slice_make(&token->access, 1));
+        buffer_append_slice(&op->result->data, project_name(owner));
+    }
 }
 
 void read_usage(struct operation *op) {

@@ -2,8 +2,8 @@
  *
  * Each of the two credentials is a secret in a file that only the server's user may read, and is
  * the same on every node. A token has the form ikv_ID_SECRET, where ID is 16 lowercase hexadecimal
- * digits and SECRET is 32 random bytes in unpadded base64url. The secret of a named credential
- * (keyring.h) has the same form, with CREDENTIAL_PREFIX.
+ * digits and SECRET is 32 random bytes in unpadded base64url, of which token_locator.h replaces a
+ * part. The secret of a named credential (keyring.h) has the same form, with CREDENTIAL_PREFIX.
  *
  * Only the SHA-256 digest of a secret is stored or forwarded, and neither is ever logged. */
 #pragma once
@@ -32,8 +32,9 @@ enum {
     CREDENTIAL_SIZE_MIN = 16, /* bytes of a secret in a file */
     CREDENTIAL_SIZE_MAX = 256,
     TOKEN_SECRET_BYTES = 32,
-    TOKEN_ID_SIZE = 16, /* hexadecimal digits */
-    TOKEN_TEXT_SIZE = 4 + TOKEN_ID_SIZE + 1 + 43,
+    TOKEN_ID_SIZE = 16,     /* hexadecimal digits */
+    TOKEN_SECRET_SIZE = 43, /* characters */
+    TOKEN_TEXT_SIZE = 4 + TOKEN_ID_SIZE + 1 + TOKEN_SECRET_SIZE,
     SECRET_HASHED_MAX = 512, /* see secret_digest() */
     SECRET_DIGEST_SIZE = COMMAND_HASH_SIZE
 };
