@@ -76,7 +76,8 @@ static void capture_member(const struct observer *observer, unsigned shard,
     to->is_joining = group_peer_is_joining(group, to->id);
     to->reads_only =
         role == GROUP_PEER_READ_REPLICA || (role == GROUP_PEER_UNKNOWN && marks.is_reader);
-    to->has_space = space_may_lead(observer->space, group, to->id, observer->view.now_ms);
+    to->may_lead = !group_peer_lags(group, to->id) &&
+                   space_may_lead(observer->space, group, to->id, observer->view.now_ms);
     to->is_caught_up = group_is_caught_up(group, to->id, observer->view.now_ms);
     to->membership = marks.membership;
     to->directory = marks.directory;

@@ -227,6 +227,7 @@ bool shard_take_event(struct shard *shard, struct shard_event *event) {
 }
 
 void shard_tick(struct shard *shard, uint64_t now_ms) {
+    group_set_applied(shard->group, shard->state.applied_index);
     shard_update_last_resort(shard);
     shard_limit_halted_log(shard);
     shard_reopen_if_due(shard);

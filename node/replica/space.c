@@ -40,7 +40,7 @@ static uint64_t choose_transfer_target(const struct space *space, const struct g
     for (unsigned i = 0; i < n; i++) {
         uint64_t match = group_match_index(group, voters[i]);
         bool is_new = voters[i] != space->shards[shard].tried;
-        if (group_is_caught_up(group, voters[i], now_ms) &&
+        if (group_is_caught_up(group, voters[i], now_ms) && !group_peer_lags(group, voters[i]) &&
             space_may_lead(space, group, voters[i], now_ms) &&
             (best == 0 || (is_new && !best_is_new) ||
              (is_new == best_is_new && match > best_match))) {

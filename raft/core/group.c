@@ -644,6 +644,7 @@ uint64_t group_best_successor(const struct group *group, enum group_condition wo
     unsigned n = group_voters(group, voters);
     uint64_t best = 0;
     uint64_t best_match = 0;
+    bool best_lags = true;
     for (unsigned i = 0; i < group->n_peers; i++) {
         const struct group_peer *peer = &group->peers[i];
         bool votes = false;
@@ -651,10 +652,12 @@ uint64_t group_best_successor(const struct group *group, enum group_condition wo
             votes = votes || voters[k] == peer->id;
         }
         uint64_t match = group_match_index(group, peer->id);
+        bool is_better = peer->lags == best_lags ? match > best_match : best_lags && match > 0;
         if (votes && !peer->stopping && peer->condition <= worst && peer->heard_ms > 0 &&
-            group->now_ms < peer->heard_ms + group->options.election_ms && match > best_match) {
+            group->now_ms < peer->heard_ms + group->options.election_ms && is_better) {
             best = peer->id;
             best_match = match;
+            best_lags = peer->lags;
         }
     }
     return best;

@@ -286,6 +286,11 @@ bool group_is_installing(const struct group *group);
 uint64_t group_match_index(const struct group *group, uint64_t node);
 /* Whether the follower responds to this leader and lags by less than an election timeout. */
 bool group_is_caught_up(const struct group *group, uint64_t node, uint64_t now_ms);
+/* Reports the progress of the state machine. Call this periodically. */
+void group_set_applied(struct group *group, uint64_t index);
+/* Whether the follower's state machine is an election timeout behind. Its log may be complete, but
+ * as the leader it could serve nothing until it had applied that log. */
+bool group_peer_lags(const struct group *group, uint64_t node);
 /* Whether this leader and the voters that are caught up form a quorum. */
 bool group_quorum_is_caught_up(const struct group *group, uint64_t now_ms);
 /* Returns the lowest match index among followers that have replied recently. Returns UINT64_MAX if

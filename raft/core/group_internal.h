@@ -63,6 +63,7 @@ struct group_peer {
     bool disk_low;             /* as the peer last reported */
     bool disk_full;            /* as the peer last reported */
     bool stopping;             /* as the peer last reported */
+    bool lags;                 /* as the peer last reported */
     bool joining;              /* as the peer last reported */
     bool needs_snapshot;       /* a GROUP_SNAPSHOT_NEEDED event is pending */
     enum group_peer_role role;
@@ -116,7 +117,14 @@ struct group {
     bool is_config_current;
     bool refilling; /* must not campaign; see group_discard_log() */
     bool stopping;  /* see group_prepare_stop() */
-    bool stepping;  /* raft_step() is not re-entrant */
+    /* The lag of a follower's state machine, which is measured in rounds like that of a log. */
+    struct {
+        uint64_t index;       /* see group_set_applied() */
+        uint64_t round_index; /* the leader's commit index at round_ms */
+        uint64_t round_ms;
+        uint64_t current_ms; /* Everything that was committed by then is applied. */
+    } applying;
+    bool stepping; /* raft_step() is not re-entrant */
     uint64_t now_ms;
     uint64_t heard_until_ms; /* see group_set_received_until() */
 

@@ -127,6 +127,15 @@ static void note_clock(struct group *group, uint64_t from, const struct group_cl
     }
 }
 
+static void measure_apply_lag(struct group *group, uint64_t commit) {
+    if (group->applying.index >= group->applying.round_index) {
+        group->applying.current_ms =
+            group->applying.index >= commit ? group->now_ms : group->applying.round_ms;
+        group->applying.round_index = commit;
+        group->applying.round_ms = group->now_ms;
+    }
+}
+
 static void note_leader_contact(struct group *group, uint64_t from, const struct raft_wire *wire) {
     uint64_t time_ms = wire->append.time_ms;
     if (libraft_state(&group->raft) != RAFT_FOLLOWER || group_leader(group) != from) {
@@ -135,6 +144,7 @@ static void note_leader_contact(struct group *group, uint64_t from, const struct
     group->contact_ms = group->now_ms;
     uint64_t since_ms = earliest_send_ms(group, wire->append.heard_ms);
     note_freshness(group, wire->append.commit, since_ms);
+    measure_apply_lag(group, wire->append.commit);
     if (time_ms > 0) {
         struct group_clock clock = {.time_ms = time_ms,
                                     .age_max_ms =
@@ -310,6 +320,8 @@ static void receive_append_result(struct group *group, struct raft_message *mess
         peer->disk_low = (wire->sender_flags & RAFT_SENDER_DISK_LOW) != 0;
         peer->disk_full = (wire->sender_flags & RAFT_SENDER_DISK_FULL) != 0;
         peer->stopping = (wire->sender_flags & RAFT_SENDER_STOPPING) != 0;
+        peer->lags =
+            wire->append_result.rejected > 0 || (wire->sender_flags & RAFT_SENDER_LAGS) != 0;
         peer->joining = (wire->sender_flags & RAFT_SENDER_JOINING) != 0;
         peer->condition = (wire->sender_flags & RAFT_SENDER_HALTED) != 0    ? GROUP_HALTED
                           : (wire->sender_flags & RAFT_SENDER_CORRUPT) != 0 ? GROUP_CORRUPT

@@ -7,8 +7,9 @@
 
 enum { USUAL_HEADER_SIZE = 128 };
 
-static uint8_t sender_flags(const struct group *group, uint8_t kind) {
+static uint8_t sender_flags(const struct group *group, const struct raft_wire *wire) {
     const struct group_port *port = &group->options.port;
+    uint8_t kind = wire->kind;
     unsigned flags = port->disk_low(port->data, group->options.number) ? RAFT_SENDER_DISK_LOW : 0;
     if (kind == PEER_MESSAGE_APPEND_RESULT && !group_reserve_space(group, 0)) {
         flags |= RAFT_SENDER_DISK_FULL;
@@ -18,7 +19,12 @@ static uint8_t sender_flags(const struct group *group, uint8_t kind) {
     }
     flags |= group->stopping ? RAFT_SENDER_STOPPING : 0;
     flags |= group_may_campaign(group) ? 0 : RAFT_SENDER_JOINING;
-    flags |= group->refilling ? RAFT_SENDER_REFILLS : 0;
+    if (kind == PEER_MESSAGE_APPEND_RESULT && wire->append_result.rejected == 0) {
+        bool lags = group->now_ms >= group->applying.current_ms + group->options.election_ms;
+        flags |= lags ? RAFT_SENDER_LAGS : 0;
+    } else {
+        flags |= group->refilling ? RAFT_SENDER_REFILLS : 0;
+    }
     flags |= group->options.reads_only ? RAFT_SENDER_READ_REPLICA : 0;
     flags |= group->condition != GROUP_HEALTHY ? RAFT_SENDER_CORRUPT | RAFT_SENDER_JOINING : 0;
     flags |= group->condition == GROUP_HALTED ? RAFT_SENDER_HALTED : 0;
@@ -28,7 +34,7 @@ static uint8_t sender_flags(const struct group *group, uint8_t kind) {
 static bool send_encoded(struct group *group, uint64_t to, enum peer_priority priority,
                          struct raft_wire *wire, struct payload **payloads, unsigned n) {
     struct group_port *port = &group->options.port;
-    wire->sender_flags = sender_flags(group, wire->kind);
+    wire->sender_flags = sender_flags(group, wire);
     struct buffer header = {0};
     buffer_reserve(&header, USUAL_HEADER_SIZE);
     raft_wire_encode(&header, wire);

@@ -207,6 +207,15 @@ enum group_space group_peer_space(const struct group *group, uint64_t node) {
     return peer->disk_low ? GROUP_SPACE_LOW : GROUP_SPACE_FINE;
 }
 
+void group_set_applied(struct group *group, uint64_t index) {
+    group->applying.index = index;
+}
+
+bool group_peer_lags(const struct group *group, uint64_t node) {
+    const struct group_peer *peer = responsive_peer(group, node);
+    return peer != NULL && peer->lags;
+}
+
 uint64_t group_elections(const struct group *group) {
     return group->elections;
 }

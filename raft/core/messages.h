@@ -44,6 +44,8 @@ enum raft_sender_flags {
     RAFT_SENDER_CORRUPT = 16,     /* see enum group_condition; older releases ignore these flags */
     RAFT_SENDER_HALTED = 32,
     RAFT_SENDER_STOPPING = 64, /* it must not be given the leadership */
+    /* In an APPEND_RESULT without a rejection, where earlier releases ignore REFILLS. */
+    RAFT_SENDER_LAGS = RAFT_SENDER_REFILLS, /* see group_peer_lags() */
     /* The last bit depends on the message. */
     RAFT_SENDER_DISK_FULL = 128,       /* APPEND_RESULT: it discards entries for lack of space */
     RAFT_SENDER_NEEDS_FULL_VOTER = 128 /* APPEND: see group_needs_full_voter() */

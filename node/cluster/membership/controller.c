@@ -171,7 +171,7 @@ static struct member make_goal_member(const struct cluster_view *view, unsigned 
                            .is_current = view_is_reachable(view, shard, id) &&
                                          is_caught_up(view, shard, member),
                            .reads_only = member->reads_only,
-                           .has_space = member->has_space,
+                           .may_lead = member->may_lead,
                            .is_spare = may_be_spare && !placement_assigns(view->map, shard, id),
                            .can_wait = is_placed && is_usable,
                            .is_leaving = view_member(view, 0, id)->is_leaving};

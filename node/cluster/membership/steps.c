@@ -131,7 +131,7 @@ uint64_t membership_successor(const struct membership_goal *goal) {
     for (unsigned i = 0; i < goal->n_members; i++) {
         const struct member *member = &goal->members[i];
         if (member->id != goal->self && member->voter && should_vote(goal, member) &&
-            member->is_current && member->has_space) {
+            member->is_current && member->may_lead) {
             return member->id;
         }
     }

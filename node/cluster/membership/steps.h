@@ -16,7 +16,7 @@ struct member {
     bool voter;
     bool is_current; /* connected and caught up */
     bool reads_only;
-    bool has_space;  /* enough to lead */
+    bool may_lead;   /* see view_member */
     bool is_spare;   /* should keep its replica, but without a vote */
     bool can_wait;   /* keeps its vote until all wanted members have theirs */
     bool is_leaving; /* leaves the cluster, even if fewer than `replicas` voters remain */

@@ -179,7 +179,7 @@ static bool may_transfer(const struct cluster_view *view, const struct placement
     uint64_t delay_ms = view->now_ms < view->change.balance_until_ms ? 0 : BALANCE_AFTER_MS;
     return shard->is_leader && view->now_ms >= shard->leading_since_ms + delay_ms &&
            to->id != view->self && to->is_voter && view_node(view, to->id)->is_connected &&
-           to->is_caught_up && to->has_space;
+           to->is_caught_up && to->may_lead;
 }
 
 /* All other nodes may be transferring to the same node, so this one transfers only its share. */

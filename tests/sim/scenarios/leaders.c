@@ -4,6 +4,7 @@
 #include "node/machine/codec/command.h"
 #include "node/server/server_internal.h"
 #include "os/clock.h"
+#include "tests/sim/held.h"
 #include "tests/sim/messages.h"
 #include "tests/sim/scenario.h"
 
@@ -315,4 +316,26 @@ SCENARIO(a_transfer_that_fails_is_given_up) {
     run_for_ms(2 * ELECTION_MS);
     EXPECT(!group_is_transferring(group_of(leader, 0)));
     EXPECT_ANSWER("OK", leader->id, "SET a 1");
+}
+
+/* A restarted node receives a long log much faster than it applies it. */
+SCENARIO_SEEDS(leadership_avoids_a_follower_that_has_not_applied_its_log, 2) {
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .rebalance = true});
+    settle_levels();
+    struct node *preferred = cluster_node(1);
+    node_kill(preferred, false);
+    struct node *leader = next_leader(preferred);
+    node_start(preferred);
+    hold_entries(preferred, true);
+    for (unsigned i = 0; i < 20; i++) {
+        EXPECT_ANSWER("OK", leader->id, "SET a 1");
+        run_for_ms(500);
+        EXPECT(group_role(group_of(leader, 0)) == GROUP_LEADER);
+    }
+    if (scenario_seed() % 2 == 0) {
+        node_stop(leader);
+        EXPECT(next_leader(leader) != preferred);
+    }
+    hold_entries(preferred, false);
+    UNTIL(cluster_leader(0) == preferred->id);
 }

@@ -86,7 +86,7 @@ static void add_member(unsigned shard, uint64_t id, bool is_voter) {
                              .is_leaving = marks.is_leaving,
                              .is_drained = marks.is_drained,
                              .is_wiped = is(id, WIPED),
-                             .has_space = !is(id, FULL | WIPED),
+                             .may_lead = !is(id, FULL | WIPED),
                              .directory = id,
                              .is_caught_up = true,
                              .match = COMMIT};

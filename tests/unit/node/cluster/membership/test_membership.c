@@ -85,7 +85,7 @@ TEST(next_steps) {
                                     .voter = has(now.voters, id),
                                     .is_current = has(now.connected, id) && has(now.caught_up, id),
                                     .reads_only = reads_only,
-                                    .has_space = true,
+                                    .may_lead = true,
                                     .is_spare = spares != NULL && has(spares, id),
                                     .can_wait = now.wanted[0] == '+'};
             }
