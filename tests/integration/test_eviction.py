@@ -148,16 +148,22 @@ class EvictionTest(Caches):
         kept = [
             ("QADD", "queue", "job"),
             ("SET", "lock", f'"kv.lock:{uuid.uuid4()}"', "EX", 86400),
-            ("SET", "lock of an earlier release", f'"{uuid.uuid4()}"', "EX", 60),
+            ("SET", "lock of an earlier release", f'"{uuid.uuid4()}"', "EX", 86400),
             ("SET", b"\0stream:upload", VALUE, "EX", 600),
         ]
-        self.write(cache, [*kept, ("SET", "cached id", f'"{uuid.uuid4()}"', "EX", 600)])
+        self.write(cache, [*kept, ("SET", "cached", VALUE, "EX", 600)])
         cache.call("PROJECT", "SET-QUOTA", "shop", 0)
         self.assertEqual(cache.pipeline([("SET", "k", 1)])[0].code, "QUOTA")
         wait_for(lambda: cache.call("DBSIZE") <= len(kept), "an eviction")
         cache.call("PROJECT", "SET-QUOTA", "shop", QUOTA)
         self.write(cache, sets("k", range(8000)))
         self.assertEqual(cache.call("EXISTS", *[command[1] for command in kept]), len(kept))
+
+    def test_a_cache_of_values_that_resemble_locks_is_evicted(self):
+        cache, durable = self.begin(quota=100000)
+        self.write(cache, sets("csrf", range(10000), "EX", 60, value=f'"{uuid.uuid4()}"'))
+        self.write(durable, sets("job", range(80)))
+        self.wait_within_quota(cache)
 
     def exhaust(self, cache):
         replies = cache.pipeline(sets("kept", range(3000)))

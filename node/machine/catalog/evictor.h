@@ -22,8 +22,9 @@ struct evictor {
     struct eviction_pass {
         unsigned database;
         struct buffer next_key;
-        uint64_t kept_bytes; /* of the visited keys that cannot be evicted */
-        bool must_repeat;    /* It has met an evictable key, or the project has had a write. */
+        uint64_t kept_bytes;          /* of the visited keys that cannot be evicted */
+        uint64_t unmarked_lock_bytes; /* of the visited keys that may be such locks */
+        bool must_repeat; /* It has met an evictable key, or the project has had a write. */
     } pass;
 };
 

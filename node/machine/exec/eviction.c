@@ -70,7 +70,7 @@ static bool evict_key(struct operation *op, struct slice name, uint64_t max_vers
         (void)keyspace_get(op, name, value);
     }
     if (!key.exists || key.version > max_version || context->code != ERROR_NONE ||
-        !eviction_allows(op->project, &key, buffer_slice(value), context->now_ms) ||
+        !eviction_allows(op->project, &key, buffer_slice(value)) ||
         !eviction_is_needed(op->project->owner, project_total_bytes(op->project),
                             key_usage(&key))) {
         return false;

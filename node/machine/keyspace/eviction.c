@@ -28,27 +28,15 @@ void eviction_note_lookup(const struct operation *op, const struct key *key) {
 
 /* ---- protected keys ---- */
 
-enum { LOCK_BYTES_MAX = 128, UNMARKED_LOCK_TTL_MS = 60000 };
-
-static bool is_quoted_uuid(struct slice value) {
-    static const char shape[] = "\"........-....-4...-....-............\"";
-    bool matches = value.size == sizeof shape - 1;
-    for (size_t i = 0; matches && i < value.size; i++) {
-        matches = shape[i] == '.' || value.data[i] == (uint8_t)shape[i];
-    }
-    return matches;
-}
+enum { LOCK_BYTES_MAX = 128 };
 
 bool eviction_needs_value(const struct key *key) {
     return key->type == KEY_STRING && key->expires_at_ms != 0 && key->size <= LOCK_BYTES_MAX;
 }
 
-/* kv.lock() marks its value. Earlier releases store a bare UUID, which caches do too, so that
- * counts as a lock only with a TTL of up to twice the default of a lock. */
-static bool is_lock(const struct key *key, struct slice value, uint64_t now_ms) {
-    return eviction_needs_value(key) &&
-           (slice_has_prefix(value, "\"kv.lock:") ||
-            (key->expires_at_ms <= now_ms + UNMARKED_LOCK_TTL_MS && is_quoted_uuid(value)));
+/* kv.lock() marks its value. The planner spares the unmarked locks of earlier releases. */
+static bool is_lock(const struct key *key, struct slice value) {
+    return eviction_needs_value(key) && slice_has_prefix(value, "\"kv.lock:");
 }
 
 /* These keys hold unfinished uploads and imports, and the tickets of lock waiters. */
@@ -57,11 +45,10 @@ static bool is_internal(struct slice name) {
     return name.size >= sizeof prefix - 1 && memcmp(name.data, prefix, sizeof prefix - 1) == 0;
 }
 
-bool eviction_allows(const struct project *database, const struct key *key, struct slice value,
-                     uint64_t now_ms) {
+bool eviction_allows(const struct project *database, const struct key *key, struct slice value) {
     bool needs_ttl = (database->owner->evictor->volatile_databases >> database->database & 1) != 0;
     return key->type != KEY_QUEUE && !(needs_ttl && key->expires_at_ms == 0) &&
-           !is_internal(key->name) && !is_lock(key, value, now_ms);
+           !is_internal(key->name) && !is_lock(key, value);
 }
 
 /* ---- the target ---- */

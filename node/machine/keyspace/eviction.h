@@ -26,8 +26,7 @@ void eviction_note_lookup(const struct operation *op, const struct key *key);
 /* Returns whether eviction_allows() has to see the key's value. */
 bool eviction_needs_value(const struct key *key);
 /* Returns whether an existing key of a database that has a policy may be evicted. */
-bool eviction_allows(const struct project *database, const struct key *key, struct slice value,
-                     uint64_t now_ms);
+bool eviction_allows(const struct project *database, const struct key *key, struct slice value);
 /* Returns whether a key of `key_bytes` should be evicted while the project uses `used_bytes`. */
 bool eviction_is_needed(const struct project *owner, uint64_t used_bytes, uint64_t key_bytes);
 

@@ -67,6 +67,27 @@ static bool is_unused(struct step *step, struct slice name) {
     return count == 0 || count + USE_COUNT_MAX <= step->evictor->n_failures;
 }
 
+static bool is_quoted_uuid(struct slice value) {
+    static const char shape[] = "\"........-....-4...-....-............\"";
+    bool matches = value.size == sizeof shape - 1;
+    for (size_t i = 0; matches && i < value.size; i++) {
+        matches = shape[i] == '.' || value.data[i] == (uint8_t)shape[i];
+    }
+    return matches;
+}
+
+/* In earlier releases, kv.lock() stores a bare UUID with a TTL. A cache can consist of such values
+ * too, but locks are few, so each pass spares them up to a small part of the quota. */
+static bool spare_unmarked_lock(struct step *step, const struct key *key) {
+    enum { QUOTA_DIVISOR = 64, SPARED_BYTES_MIN = 4096 };
+    uint64_t *spared = &step->evictor->pass.unmarked_lock_bytes;
+    if (!eviction_needs_value(key) || !is_quoted_uuid(buffer_slice(&step->value))) {
+        return false;
+    }
+    *spared += key_usage(key);
+    return *spared <= SPARED_BYTES_MIN || *spared <= step->evictor->owner->quota / QUOTA_DIVISOR;
+}
+
 static void visit(struct step *step, const struct key *key) {
     struct eviction_pass *pass = &step->evictor->pass;
     bool has_expired = expiry_is_due(key->expires_at_ms, step->now_ms);
@@ -74,8 +95,8 @@ static void visit(struct step *step, const struct key *key) {
     buffer_put_u8(&pass->next_key, 0);
     step->n_visited++;
     step->work += 1 + key->name.size / BYTES_PER_WORK;
-    if (!has_expired &&
-        !eviction_allows(step->database, key, buffer_slice(&step->value), step->now_ms)) {
+    if (!has_expired && (!eviction_allows(step->database, key, buffer_slice(&step->value)) ||
+                         spare_unmarked_lock(step, key))) {
         pass->kept_bytes += key_usage(key);
         return;
     }
@@ -181,6 +202,7 @@ static bool end_pass(struct evictor *evictor) {
         dequeue(evictor);
     }
     evictor->pass.kept_bytes = 0;
+    evictor->pass.unmarked_lock_bytes = 0;
     evictor->pass.must_repeat = false;
     return is_exhausted && !evictor->is_exhausted;
 }
