@@ -215,6 +215,12 @@ static void report_loss(struct feed_reader *reader, enum feed_loss loss, uint64_
     listener->on_lost(data, loss, index);
 }
 
+static bool deliver_event(const struct feed_reader *reader, const struct machine_event *event) {
+    const struct feed_listener *listener = reader->listener;
+    return (listener->has_budget == NULL || listener->has_budget(reader->data)) &&
+           listener->on_event(reader->data, event);
+}
+
 /* --- catching up ------------------------------------------------------------------------------ */
 
 /* Delivers the rest of the reader's block. Returns false if the reader declines an event or the
@@ -226,7 +232,7 @@ static bool run_block(struct feed_reader *reader, size_t *budget) {
     while (machine_event_next(bytes, &next, &event)) {
         size_t size = next.offset - reader->at.offset;
         event.project = feed_reader_project(reader);
-        if (event.index > reader->after && !reader->listener->on_event(reader->data, &event)) {
+        if (event.index > reader->after && !deliver_event(reader, &event)) {
             return false;
         }
         reader->at = next;
@@ -270,7 +276,7 @@ static void offer_to_reader(const struct offer *offer, struct feed_reader *reade
         return;
     }
     reader->offered = reader->audience->offers;
-    if (!reader->listener->on_event(reader->data, offer->event)) {
+    if (!deliver_event(reader, offer->event)) {
         set_behind(reader, offer->block, &offer->at);
     } else if (list_empty(&reader->touched)) {
         list_push(offer->touched, &reader->touched);

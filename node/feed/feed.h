@@ -44,6 +44,9 @@ struct feed_listener {
     /* The reader has lost its undelivered events up to `index`. It is already closed, unless
      * may_skip is set and the loss is FEED_GAP, in which case it continues after `index`. */
     void (*on_lost)(void *data, enum feed_loss loss, uint64_t index);
+    /* Optional. Precedes every on_event, and returns false to decline the event. Events that the
+     * reader ignores therefore count toward its budget too. */
+    bool (*has_budget)(void *data);
 };
 
 /* Embedded by its owner; zeroed before it is opened. */

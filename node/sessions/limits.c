@@ -372,6 +372,12 @@ void session_limits_charge_pubsub(struct session *session, uint64_t key, int64_t
     }
 }
 
+void session_limits_charge_tracking(struct session *session, uint64_t key, int64_t bytes) {
+    if (key != 0) {
+        project_limits_charge_tracking(session->host->projects, key, bytes, now_us(session));
+    }
+}
+
 /* ---- memory ---- */
 
 enum error_code session_limits_check_memory(const struct session_host *host, bool is_write,

@@ -40,6 +40,8 @@ void session_limits_leave(struct session *session);
 bool session_limits_may_subscribe(struct call *call);
 /* Adjusts the subscription memory of the project with this key. Does nothing for key 0. */
 void session_limits_charge_pubsub(struct session *session, uint64_t key, int64_t bytes);
+/* Does the same for the memory of tracked keys. */
+void session_limits_charge_tracking(struct session *session, uint64_t key, int64_t bytes);
 
 /* Records how much memory the session's incomplete commands use now. */
 void session_limits_count_input(struct session *session, size_t memory);

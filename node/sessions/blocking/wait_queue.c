@@ -88,7 +88,7 @@ static void on_lost(void *data, enum feed_loss loss, uint64_t index) {
     note_change(data);
 }
 
-static const struct feed_listener listener = {on_event, on_settled, on_lost};
+static const struct feed_listener listener = {on_event, on_settled, on_lost, NULL};
 
 /* Returns false if the feed is not on this node yet. */
 static bool follow_feed(struct wait_queue *queue, const struct session *session) {

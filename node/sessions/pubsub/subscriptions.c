@@ -261,9 +261,6 @@ static bool subscriber_on_event(void *data, const struct machine_event *event) {
     if (session->closing || event->index <= subscriber->start) {
         return true;
     }
-    if (!subscriptions_have_budget(session)) {
-        return false;
-    }
     struct feed_message messages[FEED_MESSAGES_MAX];
     unsigned n = feed_event_messages(event, messages);
     for (; subscriber->n_delivered < n; subscriber->n_delivered++) {
@@ -301,10 +298,16 @@ static void subscriber_on_lost(void *data, enum feed_loss loss, uint64_t index) 
     }
 }
 
+static bool subscriber_has_budget(void *data) {
+    const struct subscriber *subscriber = data;
+    return subscriptions_have_budget(subscriber->session);
+}
+
 static const struct feed_listener subscriber_listener = {
     subscriber_on_event,
     subscriber_on_settled,
     subscriber_on_lost,
+    subscriber_has_budget,
 };
 
 static struct subscriber *find_subscriber(struct subscriptions *subscriptions,

@@ -60,9 +60,6 @@ static bool watch_on_event(void *data, const struct machine_event *event) {
         machine_event_is_message(event) || (event->muted & MUTED_FOR_WATCHES) != 0) {
         return true;
     }
-    if (!subscriptions_have_budget(watch->session)) {
-        return false;
-    }
     if (event->database != watch->database || !is_watched(watch, event)) {
         return true;
     }
@@ -123,10 +120,16 @@ static void watch_on_lost(void *data, enum feed_loss loss, uint64_t index) {
     watch_free(watch);
 }
 
+static bool watch_has_budget(void *data) {
+    const struct watch *watch = data;
+    return subscriptions_have_budget(watch->session);
+}
+
 static const struct feed_listener watch_listener = {
     watch_on_event,
     watch_on_settled,
     watch_on_lost,
+    watch_has_budget,
 };
 
 /* Returns false if the history does not reach back to the starting index. */

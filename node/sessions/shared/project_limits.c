@@ -30,6 +30,7 @@ struct project_limits {
     uint64_t seed;
     struct project_shares all;   /* the node's limits; 0 means unlimited */
     struct project_shares taken; /* the usage of all projects together */
+    uint64_t tracked;            /* the part of taken.names that tracked keys use */
     /* The one operation in flight that is exempt from all.op_bytes; see is_oversized(). */
     uint64_t exempt_key; /* 0 if there is none */
     size_t exempt_bytes;
@@ -263,7 +264,14 @@ bool project_limits_may_subscribe(const struct project_limits *limits, uint64_t 
 
 bool project_limits_may_track(const struct project_limits *limits, uint64_t key) {
     uint64_t half = limits->all.names / 2;
-    return half == 0 || fair_share_allows(half, limits->taken.names, find(limits, key)->names);
+    return half == 0 || (fair_share_allows(half, limits->tracked, find(limits, key)->names) &&
+                         project_limits_may_subscribe(limits, key));
+}
+
+void project_limits_charge_tracking(struct project_limits *limits, uint64_t key, int64_t bytes,
+                                    uint64_t now_us) {
+    limits->tracked += (uint64_t)bytes;
+    project_limits_charge_pubsub(limits, key, bytes, now_us);
 }
 
 void project_limits_charge_pubsub(struct project_limits *limits, uint64_t key, int64_t bytes,

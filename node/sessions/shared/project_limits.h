@@ -82,6 +82,8 @@ bool project_limits_may_subscribe(const struct project_limits *limits, uint64_t 
 /* Tracked keys fill whatever they are given, so they get only half of that memory. The rest stays
  * available to subscribers and blocking commands. */
 bool project_limits_may_track(const struct project_limits *limits, uint64_t key);
+void project_limits_charge_tracking(struct project_limits *limits, uint64_t key, int64_t bytes,
+                                    uint64_t now_us);
 /* Adjusts the memory of the project's subscriptions by `bytes`. */
 void project_limits_charge_pubsub(struct project_limits *limits, uint64_t key, int64_t bytes,
                                   uint64_t now_us);

@@ -272,7 +272,9 @@ void invalidator_on_reply(struct invalidator *invalidator, const struct result *
         uint64_t read_index = is_too_high ? request->feed_index : index;
         finish_reads(invalidator, &footprint->read, result->is_replay ? 0 : read_index);
         bool is_quiet = change_is_proven(request->proof, result);
-        if (is_quiet || index > delivered_index) {
+        /* In broadcast mode, the client may cache what a write returns or stores, and the push for
+         * a later change may have preceded this reply. */
+        if (is_quiet || index > delivered_index || broadcasts(invalidator)) {
             finish_writes(invalidator, &footprint->written, index, is_quiet);
         }
     }

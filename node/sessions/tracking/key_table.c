@@ -20,7 +20,7 @@ void key_table_init(struct key_table *table, struct session *session, struct fee
 
 static void charge(struct key_table *table, const struct tracked_key *key, int64_t bytes) {
     table->bytes += (size_t)bytes;
-    session_limits_charge_pubsub(table->session, key->project_key, bytes);
+    session_limits_charge_tracking(table->session, key->project_key, bytes);
 }
 
 /* The table and the feed each store the name. */

@@ -85,9 +85,6 @@ static bool on_event(void *data, const struct machine_event *event) {
     if (tracking->session->closing || !has_same_login(tracking) || ends_access(tracking, event)) {
         stop_following(tracking);
     }
-    if (!subscriptions_have_budget(tracking->session)) {
-        return false;
-    }
     if (!tracking->is_following) {
         return true;
     }
@@ -112,7 +109,12 @@ static void on_lost(void *data, enum feed_loss loss, uint64_t index) {
     stop_following(data);
 }
 
-static const struct feed_listener listener = {on_event, on_settled, on_lost};
+static bool has_budget(void *data) {
+    const struct tracking *tracking = data;
+    return subscriptions_have_budget(tracking->session);
+}
+
+static const struct feed_listener listener = {on_event, on_settled, on_lost, has_budget};
 
 void tracking_follow(struct session *session, uint64_t index) {
     struct tracking *tracking = session->tracking;

@@ -59,7 +59,7 @@ static void on_lost(void *data, enum feed_loss loss, uint64_t index) {
     witness->lost_at = index;
 }
 
-static const struct feed_listener listener = {on_event, on_settled, on_lost};
+static const struct feed_listener listener = {on_event, on_settled, on_lost, NULL};
 
 static int setup(void **state) {
     (void)state;
@@ -666,8 +666,8 @@ static void model_on_lost(void *data, enum feed_loss loss, uint64_t index) {
     reader->lost = true;
 }
 
-static const struct feed_listener model_listener = {model_on_event, model_on_settled,
-                                                    model_on_lost};
+static const struct feed_listener model_listener = {model_on_event, model_on_settled, model_on_lost,
+                                                    NULL};
 
 static void model_portion(struct prng *prng) {
     static uint8_t key[3000];

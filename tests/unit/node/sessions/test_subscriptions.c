@@ -801,3 +801,110 @@ TEST_WITH(a_failed_subscribe_on_a_stale_feed_closes_the_connection, setup, teard
     assert_string_equal(sent(), "");
     assert_true(session_is_finished(t.session));
 }
+
+/* ---- CLIENT TRACKING, where the test chooses the order of replies and events ---- */
+
+#define INVALIDATE_K ">2 $10 invalidate *1 $1 k "
+
+static void complete_at_current_index(void) {
+    assert_non_null(t.op);
+    t.op->seen_index = t.index;
+    complete_nil();
+    session_resume(t.session);
+}
+
+static void start_tracking(const char *command) {
+    t.host.level = MACHINE_LEVEL_6;
+    happen(MACHINE_EVENT_SET, "earlier");
+    feed_text("HELLO 3\r\n");
+    sent();
+    feed_text(command);
+    complete_at_current_index();
+    assert_string_equal(sent(), "+OK ");
+}
+
+TEST_WITH(a_broadcast_is_repeated_after_the_reply_that_it_overtook, setup, teardown) {
+    static const char *const cases[][2] = {{"GETEX k EX 100\r\n", "_ " INVALIDATE_K},
+                                           {"SET k 1 PXAT 9000000000000\r\n", "_ " INVALIDATE_K},
+                                           {"MULTI\r\nSET k 1\r\nEXEC\r\n", "_ " INVALIDATE_K},
+                                           {"ATOMIC SET a 1 GET k\r\n", "_ >2 $10 invalidate _ "},
+                                           {"GETEX other EX 100\r\n", "_ "}};
+    start_tracking("CLIENT TRACKING ON BCAST NOLOOP PREFIX k\r\n");
+    for (unsigned i = 0; i < sizeof cases / sizeof cases[0]; i++) {
+        feed_text(cases[i][0]);
+        sent();
+        happen(MACHINE_EVENT_SET, "k");
+        assert_string_equal(sent(), INVALIDATE_K);
+        complete_at_current_index();
+        assert_string_equal(sent(), cases[i][1]);
+    }
+}
+
+/* A leader that reruns the script reports the index of its reply, which includes the write. */
+TEST_WITH(a_write_during_a_read_only_script_invalidates_its_reply, setup, teardown) {
+    start_tracking("CLIENT TRACKING ON\r\n");
+    feed_text("EVAL_RO script 1 k\r\n");
+    happen(MACHINE_EVENT_SET, "k");
+    complete_at_current_index();
+    assert_string_equal(sent(), "_ " INVALIDATE_K);
+    feed_text("EVAL_RO script 1 k\r\n");
+    happen(MACHINE_EVENT_SET, "other");
+    complete_at_current_index();
+    assert_string_equal(sent(), "_ ");
+}
+
+TEST_WITH(another_projects_subscriptions_leave_room_for_tracked_keys, setup, teardown) {
+    struct session *unlimited = t.session;
+    struct project_limits *limits = t.host.projects = project_limits_new(7);
+    uint64_t project = project_limits_key(limits, slice_of("default"));
+    project_limits_set_totals(limits, &(struct project_shares){.names = MIB});
+    project_limits_charge_pubsub(limits, project_limits_key(limits, slice_of("other")), MIB / 3, 0);
+    t.session = session_new(&t.host, "client", "node", on_wake, NULL);
+    start_tracking("CLIENT TRACKING ON\r\n");
+    unsigned n_keys = 0;
+    do {
+        char command[32];
+        snprintf(command, sizeof command, "GET k%u\r\n", n_keys);
+        feed_text(command);
+        complete_at_current_index();
+    } while (strcmp(sent(), "_ ") == 0 && ++n_keys < 1000);
+    assert_in_range(n_keys, 300, 600);
+    assert_true(project_limits_may_subscribe(limits, project));
+    session_free(t.session);
+    assert_true(project_limits_may_track(limits, project));
+    project_limits_free(limits);
+    t.host.projects = NULL;
+    t.session = unlimited;
+}
+
+/* ---- closing sessions ---- */
+
+/* Ignoring an event costs time too, so it is charged, and stops once the budget is used up. */
+static void assert_closing_reader_is_budgeted(void) {
+    enum { EVENTS = 1000, EXHAUSTED = 1 << 30 };
+    feed_text("QUIT\r\n");
+    assert_true(t.session->closing);
+    t.host.iteration_feed_work = EXHAUSTED;
+    for (unsigned i = 0; i < EVENTS; i++) {
+        happen(MACHINE_EVENT_SET, "k");
+    }
+    uint64_t n_handled = (t.host.iteration_feed_work - EXHAUSTED) / CHANNEL_COMPARISON_WORK;
+    assert_in_range(n_handled, 1, EVENTS / 10);
+    sent();
+    assert_true(session_is_finished(t.session));
+}
+
+TEST_WITH(a_closing_subscriber_is_budgeted, setup, teardown) {
+    feed_text("SUBSCRIBE __keyspace@0__:k\r\n");
+    assert_closing_reader_is_budgeted();
+}
+
+TEST_WITH(a_closing_watch_is_budgeted, setup, teardown) {
+    feed_text("WATCHKEYS k\r\n");
+    assert_closing_reader_is_budgeted();
+}
+
+TEST_WITH(a_stopped_tracking_reader_is_budgeted, setup, teardown) {
+    start_tracking("CLIENT TRACKING ON BCAST\r\n");
+    assert_closing_reader_is_budgeted();
+}
