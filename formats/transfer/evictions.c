@@ -1,6 +1,8 @@
 #include "formats/transfer/evictions.h"
 
 #include "base/json.h"
+#include "base/limits.h"
+#include "base/number.h"
 #include "base/plural.h"
 
 void project_space_set(struct project_space *space, struct slice field, uint64_t value) {
@@ -15,6 +17,29 @@ void project_space_set(struct project_space *space, struct slice field, uint64_t
     } else if (slice_equal(field, slice_of("evicting_databases"))) {
         space->evicting_databases = (unsigned)value;
     }
+}
+
+void project_space_set_policies(struct project_space *space, struct slice list) {
+    while (list.size > 0) {
+        struct slice policy = slice_cut(&list, ',');
+        uint64_t database;
+        if (number_parse_range(slice_cut(&policy, '='), 0, LIMIT_DATABASES - 1, &database) &&
+            slice_has_prefix(policy, "volatile-")) {
+            space->volatile_databases |= 1U << database;
+        }
+    }
+}
+
+uint64_t project_space_cache_bytes(const struct project_space *space) {
+    uint64_t retained =
+        space->used_bytes > space->evictable_bytes ? space->used_bytes - space->evictable_bytes : 0;
+    return space->quota_bytes > retained ? space->quota_bytes - retained : 0;
+}
+
+/* The other half is a margin for concurrent writes to the databases without a policy. */
+size_t project_space_batch_bytes(const struct project_space *space, size_t bytes_max) {
+    uint64_t half = project_space_cache_bytes(space) / 2;
+    return half < bytes_max ? (size_t)half : bytes_max;
 }
 
 void import_evictions_add(struct import_evictions *evictions, const struct project_space *before,

@@ -14,10 +14,20 @@ struct project_space {
     uint64_t evictable_bytes;
     uint64_t evicted_keys; /* replicated, so it is exact across a failover */
     unsigned evicting_databases;
+    unsigned volatile_databases; /* evict only keys with a TTL; from PROJECT LIMITS, in a dry run */
 };
 
 /* Ignores the fields that the struct lacks. */
 void project_space_set(struct project_space *space, struct slice field, uint64_t value);
+/* Takes the maxmemory_policy of PROJECT LIMITS, such as `1=volatile-lru`. */
+void project_space_set_policies(struct project_space *space, struct slice list);
+/* Returns the most that one key or one transaction can add to a database with a policy. */
+uint64_t project_space_cache_bytes(const struct project_space *space);
+/* Returns the size limit of a batch for such a database, which is at most `bytes_max`. */
+size_t project_space_batch_bytes(const struct project_space *space, size_t bytes_max);
+
+/* A failed import says this if it cannot count the evictions. */
+#define IMPORT_EVICTIONS_UNKNOWN "the import may have evicted keys, which PROJECT INFO counts"
 
 /* Starts zeroed. The figures include evictions that other clients caused at the same time. */
 struct import_evictions {

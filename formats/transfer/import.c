@@ -66,6 +66,12 @@ static unsigned database_bit(const struct importer *importer, const struct impor
     return 1U << (importer->has_one_database ? importer->database : row->database);
 }
 
+/* Staged keys are not evicted. */
+static bool goes_to_cache(const struct importer *importer, const struct import_row *row) {
+    return !importer->is_staged &&
+           (row->target->space.evicting_databases & database_bit(importer, row)) != 0;
+}
+
 /* `old_size` is the size of the key and value that the row would overwrite. A collection needs
  * space beside the old value until it is complete. */
 static int charge_quota(struct importer *importer, const struct import_row *row,
@@ -79,15 +85,20 @@ static int charge_quota(struct importer *importer, const struct import_row *row,
         uint64_t before = space->used_bytes;
         uint64_t after = (before > old_size ? before - old_size : 0) + size;
         uint64_t peak = row->chunk.type != NULL ? before + size : after;
-        bool is_evictable = (space->evicting_databases & database_bit(importer, row)) != 0;
-        if (!is_evictable && peak > space->quota_bytes + space->evictable_bytes && peak > before) {
+        bool is_cached = goes_to_cache(importer, row);
+        bool needs_ttl = (space->volatile_databases & database_bit(importer, row)) != 0;
+        bool is_evictable = is_cached && (row->ttl_ms > 0 || !needs_ttl);
+        bool fits = is_cached ? size <= project_space_cache_bytes(space)
+                              : peak <= space->quota_bytes + space->evictable_bytes;
+        if (!fits && peak > space->quota_bytes && peak > before) {
             return importer->callbacks->refuse(importer->data, IMPORT_QUOTA, row->line,
                                                slice_of(""));
         }
         space->used_bytes = is_last ? after : before;
-        if (is_last && is_evictable) {
+        if (is_last && is_cached) {
             space->evictable_bytes =
-                (space->evictable_bytes > old_size ? space->evictable_bytes - old_size : 0) + size;
+                (space->evictable_bytes > old_size ? space->evictable_bytes - old_size : 0) +
+                (is_evictable ? size : 0);
         }
     }
     importer->loader.next_piece = row->chunk.has_more ? row->chunk.number + 1 : 0;
@@ -111,25 +122,6 @@ static int check_batch(struct importer *importer, const struct import_row *rows,
     return code;
 }
 
-static int run_batch(struct importer *importer, struct import_row *rows, size_t count) {
-    const struct importer_callbacks *callbacks = importer->callbacks;
-    if (!loader_accepts(&importer->loader, &rows->chunk)) {
-        return 0;
-    }
-    /* A collection whose last pieces were refused must not occupy the quota. */
-    int code = rows->chunk.number == 0 ? loader_clean_up(&importer->loader) : 0;
-    if (code == 0 && callbacks->before_batch != NULL) {
-        code = callbacks->before_batch(importer->data, rows, count);
-    }
-    if (code == 0) {
-        importer->runner->database = rows->database;
-        code = importer->is_dry ? check_batch(importer, rows, count)
-                                : write_batch(importer, rows, count);
-    }
-    return code == 0 && callbacks->after_batch != NULL ? callbacks->after_batch(importer->data)
-                                                       : code;
-}
-
 static bool may_share_batch(const struct import_row *a, const struct import_row *b) {
     return a->target == b->target && a->database == b->database && chunk_is_whole(&a->chunk) &&
            chunk_is_whole(&b->chunk);
@@ -142,12 +134,50 @@ static size_t batch_length(const struct import_row *rows, size_t count, size_t b
     for (; n < count && n < IMPORT_BATCH_ROWS; n++) {
         bytes += rows[n].request_size;
         /* The smaller limit keeps the number of arguments in range. */
-        size_t limit = rows[n].chunk.type != NULL ? IMPORT_TRANSACTION_BYTES : bytes_max;
+        size_t limit = rows[n].chunk.type != NULL && bytes_max > IMPORT_TRANSACTION_BYTES
+                           ? IMPORT_TRANSACTION_BYTES
+                           : bytes_max;
         if (n > 0 && (bytes > limit || !may_share_batch(rows, &rows[n]))) {
             break;
         }
     }
     return n;
+}
+
+/* The usage is read for each batch, because the import's other databases shrink the cache. */
+static int fit_batch_to_cache(struct importer *importer, const struct import_row *rows,
+                              size_t *count) {
+    if (importer->is_dry || *count == 1 || !goes_to_cache(importer, rows)) {
+        return 0;
+    }
+    struct project_space space;
+    int code = importer->callbacks->read_space(importer->data, &space);
+    if (code == 0) {
+        *count = batch_length(rows, *count,
+                              project_space_batch_bytes(&space, importer->transaction_bytes_max));
+    }
+    return code;
+}
+
+/* Lowers *count if it leaves some of the rows for the next batch. */
+static int run_batch(struct importer *importer, struct import_row *rows, size_t *count) {
+    const struct importer_callbacks *callbacks = importer->callbacks;
+    if (!loader_accepts(&importer->loader, &rows->chunk)) {
+        return 0;
+    }
+    /* A collection whose last pieces were refused must not occupy the quota. */
+    int code = rows->chunk.number == 0 ? loader_clean_up(&importer->loader) : 0;
+    if (code == 0 && callbacks->before_batch != NULL) {
+        code = callbacks->before_batch(importer->data, rows, *count);
+    }
+    code = code == 0 ? fit_batch_to_cache(importer, rows, count) : code;
+    if (code == 0) {
+        importer->runner->database = rows->database;
+        code = importer->is_dry ? check_batch(importer, rows, *count)
+                                : write_batch(importer, rows, *count);
+    }
+    return code == 0 && callbacks->after_batch != NULL ? callbacks->after_batch(importer->data)
+                                                       : code;
 }
 
 /* Keeps the file's order within a project, so that the last value of a repeated key wins. */
@@ -169,7 +199,7 @@ int importer_flush(struct importer *importer) {
     for (size_t i = 0; i < importer->n_rows && code == 0;) {
         size_t count =
             batch_length(importer->rows + i, importer->n_rows - i, importer->transaction_bytes_max);
-        code = run_batch(importer, importer->rows + i, count);
+        code = run_batch(importer, importer->rows + i, &count);
         i += count;
     }
     clear_queue(importer);

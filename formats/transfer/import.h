@@ -1,7 +1,7 @@
 /* Imports a file in any supported format and encoding. Results are described in runner.h.
  *
- * A merge queues rows and writes them in batches. Its dry run forms the same batches and checks
- * them against the quota. A replacement is a merge into a stage (stage.h). Below feature level 6,
+ * A merge queues rows and writes them in batches. Its dry run checks the rows
+ * against the quota. A replacement is a merge into a stage (stage.h). Below feature level 6,
  * it queues the whole file for importer_replace() instead. The caller supplies the limits and words
  * the errors. */
 #pragma once
@@ -82,6 +82,8 @@ struct importer_callbacks {
     /* Optional. These surround each batch of a merge, whose rows all have the same target. */
     int (*before_batch)(void *data, const struct import_row *rows, size_t count);
     int (*after_batch)(void *data);
+    /* Reads the current usage of the batch's project. */
+    int (*read_space)(void *data, struct project_space *space);
 };
 
 struct importer {

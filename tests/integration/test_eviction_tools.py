@@ -34,6 +34,11 @@ def lines(count, **members):
     )
 
 
+def long_list(count, **members):
+    entry = {"key": "list", "type": "list", "elements": [VALUE] * count, **members}
+    return json.dumps(entry) + "\n"
+
+
 def settled(node, project="default"):
     def within_quota():
         info = fields(node.call("PROJECT", "INFO", project))
@@ -87,6 +92,25 @@ class TokenTest(CliTest):
         self.assertRaisesRegex(
             ReplyError, "NOPERM", client.call, "CONFIG", "SET", POLICY, "allkeys-lru"
         )
+
+    def test_an_import_that_cannot_count_evictions_warns(self):
+        cluster = self.make_cluster(1, shards=1)
+        cluster.require_authentication()
+        cluster.start().wait_newest_level()
+        node = cluster[1]
+        node.call("PROJECT", "CREATE", "shop", "QUOTA", QUOTA)
+        set_limits(node, "shop", POLICY, "volatile-lru")
+        token = node.call("PROJECT", "TOKEN", "ADD", "shop", "READWRITE").decode()
+        self.environment["INVOKE_KV_TOKEN"] = token
+        words = ("import", "--server", f"{node.host}:{node.port}", "--project", "shop")
+        self.run_cli(*words, self.path("keys.jsonl", lines(300)), "--dry-run", expect=REFUSED)
+        process = self.spawn(*words, "--format", "lines", stdin=subprocess.PIPE)
+        process.stdin.write(lines(1500, ttl_ms=3_600_000).encode())
+        process.stdin.flush()
+        wait_for(lambda: settled(node, "shop")["evicted_keys"] > 0, "an eviction")
+        node.call("PROJECT", "TOKEN", "REVOKE", "shop", token[4:20])
+        self.assertIn(b"may have evicted keys", process.communicate(timeout=60)[1])
+        self.assertNotEqual(process.returncode, OK)
 
 
 class EarlierReleaseTest(CliTest):
@@ -258,9 +282,69 @@ class CacheTest(ImportTest):
                 status, _, body = self.api.raw("POST", path, lines(count))
                 self.assertEqual(status, expected, body)
                 self.assert_evicts(json.loads(body), expected == 507)
-        for text in (lines(300), lines(50) + "{"):
+        for text in (lines(1, value="v" * QUOTA), lines(1, key="k" * 70_000), lines(50) + "{"):
             body = self.api.raw("POST", "/api/v1/import?project=default&format=lines&db=1", text)[2]
             self.assertIn("may have evicted keys", json.loads(body)["error"]["message"])
+
+    def post(self, text, dry):
+        path = f"/api/v1/import?project=default&format=lines&dry_run={dry}"
+        return json.loads(self.api.raw("POST", path, text)[2])
+
+    def test_a_failed_import_reports_evictions(self):
+        self.node.call("PROJECT", "SET-QUOTA", "default", 1_000_000)
+        redis = Redis(self)
+        redis.client().call("RPUSH", "list", *[VALUE] * 3000)
+        path = self.path("list.jsonl", long_list(3000))
+        for source in ([path], [redis.url, "--until-caught-up"]):
+            fill(self.cache, 900)
+            replaced = self.run_cli("import", *source, "--db", 0, *REPLACE, expect=REFUSED)
+            self.assertNotIn("evicted", replaced.err)
+            self.assertEqual(self.cache.call("DBSIZE"), 900)
+            merged = self.run_cli("import", *source, "--db", 1, expect=REFUSED)
+            self.assertIn(f"{900 - self.cache.call('DBSIZE')} keys were evicted", merged.err)
+
+    def test_a_dry_run_refuses_what_eviction_cannot_make_room_for(self):
+        set_limits(self.node, "default", POLICY, "1=allkeys-lru,2=volatile-lru")
+        for text in (
+            lines(1, db=1, value="v" * QUOTA),
+            long_list(300, db=1),
+            lines(60) + lines(1, db=1, value=VALUE * 50),
+            lines(300, db=2),
+        ):
+            path = self.path("keys.jsonl", text)
+            self.assertEqual(self.post(text, 1)["refused"][0]["code"], "QUOTA")
+            result = self.run_cli("import", path, "--dry-run", expect=REFUSED)
+            self.assertIn("would exceed its quota", result.err)
+            self.assertIn("QUOTA", self.run_cli("import", path, expect=REFUSED).err)
+            self.cache.call("FLUSHALL")
+        self.assert_evicts(self.post(lines(300, db=2, ttl_ms=3_600_000), 1), True)
+        redis = Redis(self)
+        source = redis.client()
+        fill(source, 60)
+        source.call("SELECT", 1)
+        source.call("SET", "large", VALUE * 50)
+        for option in ("--dry-run", "--until-caught-up"):
+            self.run_import(redis.url, option, expect=REFUSED)
+        fill(source, 300)
+        self.cache.call("FLUSHALL")
+        for db, status in ((1, NO), (2, REFUSED)):
+            self.run_import(f"{redis.url}/1", "--db", db, "--dry-run", expect=status)
+
+    def test_batches_fit_beside_the_other_databases(self):
+        text = lines(80) + lines(300, db=1)
+        redis = Redis(self)
+        source = redis.client()
+        fill(source, 80)
+        source.call("SELECT", 1)
+        fill(source, 300)
+        for words in ([self.path("keys.jsonl", text)], [redis.url, "--until-caught-up"]):
+            self.assertEqual(self.json("import", *words, "--dry-run", expect=NO)["checked"], 380)
+            self.assertEqual(self.json("import", *words, expect=NO)["imported"], 380)
+            self.cache.call("FLUSHALL")
+        for dry in (1, 0):
+            report = self.post(text, dry)
+            self.assertEqual((report["keys"], report["stored"]), (380, not dry))
+            self.assert_evicts(report, True)
 
     def test_an_import_from_redis_reports_evictions(self):
         redis = Redis(self, f"--{POLICY}", "allkeys-lfu")

@@ -78,6 +78,25 @@ void findings_report(struct migration *migration, bool in_json) {
     buffer_free(&info);
 }
 
+/* Each evictable key must fit beside the old keys that stay, and beside the new ones. */
+static bool fits_with_eviction(const struct migration *migration,
+                               const struct project_space *space) {
+    uint64_t retained = 0, largest = 0;
+    for (unsigned i = 0; i < LIMIT_DATABASES; i++) {
+        for (unsigned has_ttl = 0; has_ttl <= 1; has_ttl++) {
+            const struct key_sizes *size = &migration->sizes[i][has_ttl];
+            unsigned evicting =
+                space->evicting_databases & ~(has_ttl ? 0 : space->volatile_databases);
+            if ((evicting >> i & 1) == 0) {
+                retained += size->bytes;
+            } else if (size->largest_key_bytes > largest) {
+                largest = size->largest_key_bytes;
+            }
+        }
+    }
+    return largest <= project_space_cache_bytes(space) && retained + largest <= space->quota_bytes;
+}
+
 int findings_check_quota(struct migration *migration) {
     struct cli *cli = migration->cli;
     const struct import_mode *mode = &migration->mode;
@@ -98,17 +117,18 @@ int findings_check_quota(struct migration *migration) {
     }
     unsigned written = migration_written_databases(migration);
     bool evicts = (usage.space.evicting_databases & written) != 0;
-    if (evicts && (!mode->replaces || mode->overdraft != OVERDRAFT_NEVER) &&
-        bytes > usage.space.quota_bytes) {
+    bool fits = evicts && !mode->replaces
+                    ? fits_with_eviction(migration, &usage.space)
+                    : bytes <= usage.space.quota_bytes || bytes <= usage.space.used_bytes;
+    if (!fits && mode->overdraft == OVERDRAFT_NEVER) {
+        return cli_fail(cli, EXIT_REFUSED,
+                        "the keys do not fit; raise the quota: invoke-kv project quota");
+    }
+    if (evicts && bytes > usage.space.quota_bytes) {
         struct project_space after = usage.space;
         after.used_bytes = after.evictable_bytes = bytes;
         import_evictions_add(&migration->evictions, &usage.space, &after, written);
         return EXIT_OK;
-    }
-    if (bytes > usage.space.quota_bytes && bytes > usage.space.used_bytes &&
-        mode->overdraft == OVERDRAFT_NEVER) {
-        return cli_fail(cli, EXIT_REFUSED,
-                        "the keys do not fit; raise the quota: invoke-kv project quota");
     }
     if (!(mode->replaces && migration->copies_all_databases) &&
         bytes + usage.space.used_bytes > usage.space.quota_bytes) {

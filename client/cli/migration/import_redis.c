@@ -187,11 +187,14 @@ static int copy(struct migration *migration) {
         is_connected = code == EXIT_OK;
         code = is_connected ? copy_while_connected(migration) : code;
     }
-    /* An import that has stopped halfway may have caused evictions too. */
+    /* A replacement evicts only after its commit. */
     if (code != EXIT_OK && migration->space.evicting_databases != 0 &&
-        !migration_is_staged(migration) && !migration->runner.base.has_failed &&
-        migration_count_evictions(migration) == EXIT_OK) {
-        (void)import_eviction_report(migration->cli, &migration->evictions, false);
+        (!migration_is_staged(migration) || code == EXIT_OUTCOME_UNKNOWN)) {
+        if (!migration->runner.base.has_failed && migration_count_evictions(migration) == EXIT_OK) {
+            (void)import_eviction_report(migration->cli, &migration->evictions, false);
+        } else {
+            cli_note(migration->cli, "warning: " IMPORT_EVICTIONS_UNKNOWN);
+        }
     }
     if (code == EXIT_INTERRUPTED) {
         return cli_fail(migration->cli, code, "interrupted: not all keys are copied");

@@ -158,6 +158,21 @@ static struct runner_result deletion_result(struct migration *migration,
     return runner->next(runner);
 }
 
+static unsigned target_database(const struct migration *migration) {
+    return migration->copies_all_databases ? migration->loader.runner->database
+                                           : migration->cli->database;
+}
+
+/* Records a key that has raised state.bytes from `before_bytes`. */
+static void note_size(struct migration *migration, const struct redis_item *item,
+                      uint64_t before_bytes) {
+    struct key_sizes *size =
+        &migration->sizes[target_database(migration)][redis_item_ttl_ms(item) > 0];
+    uint64_t bytes = migration->state.bytes - before_bytes;
+    size->bytes += bytes;
+    size->largest_key_bytes = bytes > size->largest_key_bytes ? bytes : size->largest_key_bytes;
+}
+
 /* What a dry run does instead of a write. The quota charges 8 bytes for any score. */
 static int check_entry(struct migration *migration, const struct entry *entry) {
     struct element_view element;
@@ -341,11 +356,13 @@ static int copy_differences(struct migration *migration, struct redis_item *item
 }
 
 static int copy_large(struct migration *migration, struct redis_item *item) {
+    uint64_t before_bytes = migration->state.bytes;
     migration->runner.returns_too_big = true;
     note_copy(migration, name_of(migration, item));
     int code = finish_item(migration, item,
                            migration->patches ? copy_differences(migration, item)
                                               : copy_whole(migration, item));
+    note_size(migration, item, before_bytes);
     return code == EXIT_OK && !is_copied(item) && !migration->mode.is_dry
                ? delete_item(migration, item)
                : code;
@@ -400,9 +417,24 @@ int migration_copy_groups(struct migration *migration, bool copies_times) {
 
 /* --- from the source -------------------------------------------------------------------------- */
 
+/* The usage is read for each batch, because the import's other databases shrink a cache. */
+static int limit_group_bytes(struct migration *migration, size_t *bytes_max) {
+    if (migration_is_staged(migration) ||
+        (migration->space.evicting_databases >> target_database(migration) & 1) == 0) {
+        return EXIT_OK;
+    }
+    struct project_space space;
+    int code = migration_read_space(migration, &space);
+    if (code == EXIT_OK) {
+        *bytes_max = project_space_batch_bytes(&space, *bytes_max);
+    }
+    return code;
+}
+
 /* Returns how many items to copy in one batch. A large value is copied alone, because with others
  * it could exceed the size limit of a transaction. */
-static size_t group_size(const struct cli *cli, const struct redis_item *items, size_t count) {
+static size_t group_size(const struct cli *cli, const struct redis_item *items, size_t count,
+                         size_t bytes_max) {
     size_t name_size = strlen(ikv_project_name(cli->project));
     size_t bytes = 0;
     size_t n = 0;
@@ -410,7 +442,7 @@ static size_t group_size(const struct cli *cli, const struct redis_item *items, 
         bytes += loader_request_size(&items[n].entry, name_size) +
                  (items[n].kind == REDIS_STRING ? items[n].size : 0) + items[n].entry.key.size +
                  name_size; /* A deletion has two commands. */
-        if (n > 0 && (bytes > IMPORT_TRANSACTION_BYTES || items->is_large || items[n].is_large)) {
+        if (n > 0 && (bytes > bytes_max || items->is_large || items[n].is_large)) {
             break;
         }
         n++;
@@ -422,8 +454,10 @@ static int check_group(struct migration *migration, struct redis_item *items, si
     int code = EXIT_OK;
     for (struct redis_item *item = items; item < items + count && code == EXIT_OK; item++) {
         const struct entry entry = convert_item(migration, item);
+        uint64_t before_bytes = migration->state.bytes;
         code = is_copied(item) ? finish_item(migration, item, check_entry(migration, &entry))
                                : EXIT_OK;
+        note_size(migration, item, before_bytes);
     }
     return code;
 }
@@ -496,8 +530,10 @@ static int copy_batch(struct migration *migration, struct redis_item *items, siz
     int code = redis_collections_read_small(&migration->source, items, count, &error) == ERROR_NONE
                    ? EXIT_OK
                    : migration_fail(migration, &error);
+    size_t bytes_max = IMPORT_TRANSACTION_BYTES;
+    code = code == EXIT_OK && count > 1 ? limit_group_bytes(migration, &bytes_max) : code;
     for (size_t i = 0; i < count && code == EXIT_OK;) {
-        size_t n = group_size(migration->cli, items + i, count - i);
+        size_t n = group_size(migration->cli, items + i, count - i, bytes_max);
         code = items[i].is_large ? copy_large(migration, items + i)
                                  : copy_group(migration, items + i, n);
         redis_items_free(items + i, n);

@@ -3,6 +3,7 @@
  * code. */
 #pragma once
 
+#include "base/limits.h"
 #include "client/cli/diff/copied_keys.h"
 #include "client/cli/diff/patch.h"
 #include "client/cli/migration/skipped_keys.h"
@@ -50,6 +51,10 @@ struct migration {
     struct progress progress;
     struct progress_state state;
     uint64_t changes; /* copied after the scan */
+    struct key_sizes {
+        uint64_t bytes;
+        uint64_t largest_key_bytes;
+    } sizes[LIMIT_DATABASES][2]; /* for a dry run, by target database and by having a TTL */
     struct skipped_keys skipped_keys;
     struct key_set hyperloglogs; /* the first few, like `late_keys` */
     struct key_set late_keys;

@@ -185,10 +185,16 @@ static int admit_entry(void *data, const struct entry *entry, struct import_targ
                                       file->name, entry->line, PROJECTS_MAX);
 }
 
+static int read_space(void *data, struct project_space *space) {
+    struct import_file *file = data;
+    int code = import_limits_get_space(&file->limits, file->runner.project, space);
+    file->runner.base.has_failed |= code == EXIT_UNREACHABLE;
+    return code;
+}
+
 static int load_usage(struct import_file *file, struct destination *project) {
     if (!file->importer.is_dry && !file->has_all_projects) {
-        int code =
-            import_limits_get_space(&file->limits, file->runner.project, &project->target.space);
+        int code = read_space(file, &project->target.space);
         project->has_usage = code == EXIT_OK;
         return code;
     }
@@ -260,7 +266,8 @@ static ssize_t read_bytes(void *data, void *buffer, size_t size) {
 }
 
 static const struct importer_callbacks callbacks = {read_bytes,       admit_entry,  report_refusal,
-                                                    select_namespace, before_batch, after_batch};
+                                                    select_namespace, before_batch, after_batch,
+                                                    read_space};
 
 static int open_input(struct import_file *file, const struct arguments *arguments,
                       const char *path) {
@@ -350,17 +357,25 @@ int import_file_ignore_past_evictions(struct import_file *file) {
 
 int import_file_count_evictions(struct import_file *file) {
     int code = EXIT_OK;
-    for (size_t i = 0; i < file->n_projects && code == EXIT_OK; i++) {
+    bool is_unknown = false;
+    for (size_t i = 0; i < file->n_projects; i++) {
         const struct destination *project = file->projects[i];
         struct project_space after = importer_predict_space(&file->importer, &project->target);
         if (project->has_usage && !project->is_new && !file->importer.is_dry) {
-            code = use_project(file, project);
-            code = code == EXIT_OK
-                       ? import_limits_get_space(&file->limits, file->runner.project, &after)
-                       : code;
+            if (code == EXIT_OK && !file->runner.base.has_failed) {
+                code = use_project(file, project);
+                code = code == EXIT_OK ? read_space(file, &after) : code;
+            }
+            if (code != EXIT_OK || file->runner.base.has_failed) {
+                is_unknown |= project->target.space.evicting_databases != 0;
+                continue;
+            }
         }
         import_evictions_add(&file->evictions, &project->target.space, &after,
                              project->target.written_databases);
+    }
+    if (is_unknown) {
+        cli_note(file->cli, "warning: " IMPORT_EVICTIONS_UNKNOWN);
     }
     return code;
 }

@@ -58,7 +58,7 @@ int import_file_run(struct cli *cli, const struct arguments *arguments,
 int import_file_step(struct import_file *file);
 /* Call this just before a commit, because earlier evictions cannot affect the staged keys. */
 int import_file_ignore_past_evictions(struct import_file *file);
-/* Sets file->evictions after the last write. */
+/* Sets file->evictions after the last write, or warns that the cluster cannot be asked. */
 int import_file_count_evictions(struct import_file *file);
 /* Prints notes about the data that was deliberately skipped. */
 void import_file_print_notes(const struct import_file *file);

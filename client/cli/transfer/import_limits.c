@@ -132,6 +132,21 @@ int import_limits_get_space(struct import_limits *limits, ikv_project *project,
     return code;
 }
 
+static int read_policies(struct import_limits *limits, ikv_project *project,
+                         struct project_space *space) {
+    ikv_reply *reply = NULL;
+    ikv_bytes argv[] = {ikv_text("PROJECT"), ikv_text("LIMITS")};
+    int error = ikv_command(project, 2, argv, 0, &reply);
+    const ikv_value *list =
+        error == IKV_OK ? cli_field(ikv_reply_value(reply), "maxmemory_policy") : NULL;
+    if (list != NULL) {
+        project_space_set_policies(space, cli_slice(list));
+    }
+    int code = error == IKV_OK ? EXIT_OK : fail_request(limits, error, reply);
+    ikv_reply_free(reply);
+    return code;
+}
+
 int import_limits_get_usage(struct import_limits *limits, ikv_project *project, bool may_create,
                             struct import_usage *usage) {
     *usage = (struct import_usage){.space.quota_bytes = UINT64_MAX};
@@ -144,6 +159,9 @@ int import_limits_get_usage(struct import_limits *limits, ikv_project *project, 
     int code = EXIT_OK;
     if (error == IKV_OK) {
         usage->space = space_of(ikv_reply_value(reply));
+        if (limits->is_optional && usage->space.evicting_databases != 0) {
+            code = read_policies(limits, project, &usage->space);
+        }
     } else if (cli_reason(reply) == REASON_NO_PROJECT && limits->is_optional) {
         if (limits->default_quota == 0) {
             limits->default_quota = request_default_quota(limits->cli);

@@ -265,9 +265,8 @@ static int import(struct import_file *file) {
     file->state.bytes = file->importer.bytes;
     file->state.done = file->state.total;
     progress_end(&file->progress, &file->state, code != EXIT_OK);
-    /* A merge that has stopped halfway may have caused evictions too. */
-    if (code == EXIT_OK ||
-        (!file->mode.replaces && file->importer.n_keys > 0 && !file->runner.base.has_failed)) {
+    /* Even a merge that completes no key can evict. A replacement evicts only after its commit. */
+    if (!file->mode.replaces || code == EXIT_OK || code == EXIT_OUTCOME_UNKNOWN) {
         int counted = import_file_count_evictions(file);
         code = code == EXIT_OK ? counted : code;
     }

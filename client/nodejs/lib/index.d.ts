@@ -270,8 +270,8 @@ export interface ProjectLimits {
   maxWork?: number | null;
   /** Whether a blocking pop is undone unless its delivery is confirmed. Jobs can then run twice. */
   redeliver?: boolean;
-  /** The eviction policies by database number, such as `{ 1: 'allkeys-lru' }`. Databases that are left out never evict. */
-  maxmemoryPolicy?: Record<number, EvictionPolicy>;
+  /** The eviction policies by database number, such as `{ 1: 'allkeys-lru' }`. Databases that are left out never evict, and null removes all policies. */
+  maxmemoryPolicy?: Record<number, EvictionPolicy> | null;
   state: 'active' | 'readonly' | 'suspended';
 }
 

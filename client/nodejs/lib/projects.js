@@ -33,11 +33,14 @@ function limitWords(keyword, limit, name) {
 
 /**
  * A policy without a database is refused, because it would also apply to the databases of job queues.
- * @param {Record<number, string> | undefined} policies
+ * @param {Record<number, string> | null | undefined} policies
  */
 function policyWords(policies) {
   if (policies === undefined) {
     return [];
+  }
+  if (policies === null) {
+    return policyWords({});
   }
   const isObject = Object.prototype.toString.call(policies) === '[object Object]';
   const items = isObject ? Object.entries(policies).map(([database, policy]) => `${database}=${policy}`) : [];

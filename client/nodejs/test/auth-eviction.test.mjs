@@ -33,12 +33,12 @@ async function createCache() {
 test('policies are set by database, but not by a guest', async (t) => {
   const name = await createCache();
   const setPolicy = (maxmemoryPolicy) => projects.setLimits(name, { maxmemoryPolicy });
-  for (const maxmemoryPolicy of [{ 1: 'volatile-ttl', 15: 'allkeys-lfu' }, {}]) {
+  for (const maxmemoryPolicy of [null, { 1: 'volatile-ttl', 15: 'allkeys-lfu' }, {}]) {
     await setPolicy(maxmemoryPolicy);
     await projects.setLimits(name, { redeliver: true });
-    assert.deepEqual((await projects.limits(name)).maxmemoryPolicy, maxmemoryPolicy);
+    assert.deepEqual((await projects.limits(name)).maxmemoryPolicy, maxmemoryPolicy ?? {});
   }
-  for (const maxmemoryPolicy of ['allkeys-lru', ['allkeys-lru'], new Map(), null, { 1: 'noeviction,0=allkeys-lru' }]) {
+  for (const maxmemoryPolicy of ['allkeys-lru', ['allkeys-lru'], new Map(), { 1: 'noeviction,0=allkeys-lru' }]) {
     await assert.rejects(setPolicy(maxmemoryPolicy), TypeError);
   }
   await assert.rejects(setPolicy({ 1: 'lru' }), /must be one of/);

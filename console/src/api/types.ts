@@ -168,7 +168,7 @@ export interface Project {
     keys: number;
     used_bytes: number;
     quota_bytes: number;
-    /** The part of used_bytes that eviction can free. */
+    /** The part of used_bytes in databases with an eviction policy, including keys that cannot be evicted; 0 while those exceed the quota. */
     evictable_bytes?: number;
     shard: number;
     leader: number;

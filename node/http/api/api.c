@@ -99,6 +99,10 @@ bool api_fail(struct exchange *exchange, unsigned status, const char *code, cons
     va_start(arguments, format);
     vsnprintf(message + used, sizeof message - used, format, arguments);
     va_end(arguments);
+    if (exchange->error_suffix != NULL) {
+        used = strlen(message);
+        snprintf(message + used, sizeof message - used, "%s", exchange->error_suffix);
+    }
     api_refuse(exchange, status, code, message);
     return false;
 }

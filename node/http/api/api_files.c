@@ -156,17 +156,17 @@ static ssize_t read_body(void *data, void *buffer, size_t size) {
 }
 
 /* A failed import may have requests in flight, so it cannot count the evictions. */
-static const char *eviction_warning(const struct import *import) {
-    bool has_written = !import->importer.replaces && !import->importer.is_dry;
-    return has_written && import->target.space.evicting_databases != 0
-               ? "; the import may have evicted keys, which PROJECT INFO counts"
-               : "";
+static void warn_of_evictions_on_failure(struct import *import) {
+    if (!import->importer.is_dry && import->target.space.evicting_databases != 0) {
+        import->exchange->error_suffix = "; " IMPORT_EVICTIONS_UNKNOWN;
+    }
 }
 
 static bool fail_write(struct import *import, struct slice reply) {
-    buffer_assign(&import->summary, reply);
-    buffer_append_slice(&import->summary, slice_of(eviction_warning(import)));
-    return api_fail_reply(import->exchange, buffer_slice(&import->summary));
+    if (import->importer.is_staged) { /* A refused commit has changed nothing. */
+        import->exchange->error_suffix = NULL;
+    }
+    return api_fail_reply(import->exchange, reply);
 }
 
 /* The message also says how many keys were stored before the error. */
@@ -180,8 +180,8 @@ static bool fail_import(struct import *import, uint64_t line, const char *messag
         message = "memory limit for large values reached; try again later";
     }
     return api_fail(import->exchange, import->is_out_of_memory ? 429 : 400,
-                    import->is_out_of_memory ? "BUSY" : "ERR", "line %" PRIu64 ": %s; %s%s%s", line,
-                    message, unchanged, stored, eviction_warning(import));
+                    import->is_out_of_memory ? "BUSY" : "ERR", "line %" PRIu64 ": %s; %s%s", line,
+                    message, unchanged, stored);
 }
 
 /* Responds with the summary as an error, and leaves the JSON object open for details. */
@@ -313,6 +313,27 @@ static bool read_space(struct import *import, struct project_space *space) {
     return true;
 }
 
+static bool read_policies(struct import *import) {
+    const struct slice argv[] = {slice_of("PROJECT"), slice_of("LIMITS")};
+    struct slice reply;
+    if (!import->importer.is_dry || import->target.space.evicting_databases == 0) {
+        return true;
+    }
+    bool ok = api_call(import->exchange, 2, argv, &reply);
+    for (int64_t n = ok ? reply_next(&reply).integer / 2 : 0; n > 0; n--) {
+        struct slice name = reply_next(&reply).text;
+        struct slice value = reply_next(&reply).text;
+        if (slice_equal(name, slice_of("maxmemory_policy"))) {
+            project_space_set_policies(&import->target.space, value);
+        }
+    }
+    return ok;
+}
+
+static int read_batch_space(void *data, struct project_space *space) {
+    return to_code(read_space(data, space));
+}
+
 /* A failed export leaves an empty file, which must not delete every key. The quota is checked in
  * advance, because the transaction deletes the old keys even if it refuses new ones. */
 static bool check_replacement(struct import *import) {
@@ -358,8 +379,9 @@ static bool finish_replacement(struct import *import) {
     struct importer *importer = &import->importer;
     if (importer->is_staged) {
         /* Evictions before the commit cannot affect the staged keys. */
-        return check_replacement(import) && read_space(import, &import->target.space) &&
-               importer_commit(importer) == 0;
+        bool ok = check_replacement(import) && read_space(import, &import->target.space);
+        warn_of_evictions_on_failure(import);
+        return ok && importer_commit(importer) == 0;
     }
     return importer_try_replacement(importer) == 0 && check_replacement(import) &&
            importer_replace(importer) == 0;
@@ -421,8 +443,12 @@ static bool run_import(struct import *import) {
     struct importer *importer = &import->importer;
     importer->entries.window.text_max = ESCAPED_MAX * import->exchange->http->max_value + MIB;
     importer->entries.window.yield = fiber_yield_if_due;
-    bool ok = read_space(import, &import->target.space) && choose_stage(import);
+    bool ok =
+        read_space(import, &import->target.space) && read_policies(import) && choose_stage(import);
     import->target.has_keys = import->target.space.used_bytes > 0;
+    if (!importer->replaces) {
+        warn_of_evictions_on_failure(import);
+    }
     while (ok && !importer->is_done) {
         fiber_yield_if_due();
         ok = importer_step(importer) == 0;
@@ -441,8 +467,10 @@ static char *copy_parameter(const struct exchange *exchange, const char *name) {
 }
 
 static bool import_keys(struct exchange *exchange) {
-    static const struct importer_callbacks callbacks = {
-        .read = read_body, .admit = admit_entry, .refuse = report_refusal};
+    static const struct importer_callbacks callbacks = {.read = read_body,
+                                                        .admit = admit_entry,
+                                                        .refuse = report_refusal,
+                                                        .read_space = read_batch_space};
     bool is_dry = api_param(exchange, "dry_run")->number == 1;
     struct session_runner runner = session_runner_make(exchange);
     struct import import = {.exchange = exchange,

@@ -406,7 +406,9 @@ static const struct api_field project_response[] = {
     API_ALWAYS("leader", API_NUMBER),
     API_FIELD("requests_per_second", DECIMAL, NULL),
     API_FIELD("evicting_databases", NUMBER, "bit N is set if database N has an eviction policy"),
-    API_FIELD("evictable_bytes", NUMBER, "the part of used_bytes that eviction can free"),
+    API_FIELD("evictable_bytes", NUMBER,
+              "the part of used_bytes in databases with an eviction policy, including keys that "
+              "cannot be evicted; 0 while those exceed the quota"),
     API_FIELD("evicted_keys", NUMBER, "keys evicted since the project was created"),
     {.name = NULL}};
 static const struct api_field projects_response[] = {

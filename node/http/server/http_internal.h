@@ -126,7 +126,8 @@ struct exchange {
     const struct api_route *route; /* NULL outside /api/ */
     struct api_value *params;      /* the values of the route's fields */
     unsigned n_params;
-    unsigned element; /* the list element that is being read, from 1, for error messages */
+    unsigned element;         /* the list element that is being read, from 1, for error messages */
+    const char *error_suffix; /* a static text that api_fail() appends to its message, or NULL */
 
     struct buffer received; /* the decoded body, or its current part */
     size_t received_at;     /* how much of that part http_read_body() has returned */
