@@ -68,7 +68,7 @@ class Application:
         self.test.assertEqual(worker.read(), [b"jobs", member])
         self.test.assertEqual(worker.read(), [b"delayed", member, b"1"])
         self.test.assertEqual(worker.read(), [[b"stream", [[entry, [b"field", member]]]]])
-        (job,) = worker.call("BQTAKE", "queue", 0, "LEASE", 3600000)
+        _, (job,) = worker.call("BQTAKE", "queue", 0, "LEASE", 3600000)
         self.test.assertIn(member, job)
 
     def check(self):
