@@ -69,6 +69,8 @@ static void check_usage(struct full_cache *cache, const struct reply_value *valu
 static void eviction_reply(struct worker *worker, unsigned at, const struct reply_value *value) {
     struct full_cache *cache = (struct full_cache *)worker;
     bool has_failed = value->kind == LINE_ERROR;
+    /* Some runs stay at an earlier feature level, where this refusal is the final answer. */
+    worker->n_recent_ops += has_failed && reply_needs_feature_level(value);
     if (has_failed && worker_is_refusal(value) && !reply_has_error(value, "QUOTA")) {
         return;
     }
