@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 
 from generator.arguments import LIMITS
 from generator.datasets import MARKER
+from generator.request import PIPELINES
 from generator.syntax import forms_of_table
 from generator.watchdog import STALL_S, Fault, Watchdog, WatchedClient
 from harness.cluster import Cluster, Options
@@ -150,7 +151,8 @@ class Target:
         if session:
             self.call("ONCE", "CLOSE", session)
         state = self.read_state()
-        project.is_changed = state != project.original
+        # A request that was abandoned may still take effect.
+        project.is_changed = state != project.original or self.may_block(request)
         removed = project.original.length - state.length
         if request.only_pops and removed != outcome.delivered:
             # Across a change of leader, only results of up to 1 MiB reach a node without a replica.
@@ -171,11 +173,15 @@ class Target:
     def term(self):
         return max(shards_of(client)[SHARD]["term"] for client in self.clients.values())
 
+    def may_block(self, request):
+        """No command blocks inside a transaction or a script."""
+        names = {command.split()[0] for command in request.commands}
+        return bool(names & self.blocking) and request.mode in PIPELINES and not request.only_pops
+
     def exchange(self, request, data):
         """Sends and receives concurrently. Abandons a blocking command that stays silent."""
         node = max(self.roles, key=lambda node: self.roles[node] == request.via)
-        names = {command.split()[0] for command in request.commands}
-        may_block = names & self.blocking and not request.only_pops
+        may_block = self.may_block(request)
         outcome, unsent, active = Outcome(), memoryview(data), time.monotonic()
         port = node.http_port if request.is_http else node.port
         with socket.create_connection((node.host, port)) as link:
