@@ -77,7 +77,7 @@ async function sendDuring(action) {
 }
 
 async function shard() {
-  const info = await admin.call('PROJECT', 'INFO');
+  const info = /** @type {any[]} */ (await admin.call('PROJECT', 'INFO'));
   return info[info.indexOf('shard') + 1];
 }
 
@@ -97,7 +97,7 @@ test('a split loses no message', () =>
 
 test('a leader kill loses no message', () =>
   sendDuring(async () => {
-    const leads = async () => (await admin.call('CLUSTER', 'SLOTS'))[0]?.[2][1] === victim.port;
+    const leads = async () => /** @type {any[]} */ (await admin.call('CLUSTER', 'SLOTS'))[0]?.[2][1] === victim.port;
     await until(leads, 'the preferred node to lead the new shard', 120000);
     kill(victim);
     await admin.set('after', 'failover');

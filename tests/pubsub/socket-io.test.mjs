@@ -33,7 +33,7 @@ async function exchange(servers, namespace = '/') {
 }
 
 async function changeLeader() {
-  const leaderPort = async () => (await admin.call('CLUSTER', 'SLOTS'))[0][2][1];
+  const leaderPort = async () => /** @type {any[]} */ (await admin.call('CLUSTER', 'SLOTS'))[0][2][1];
   const before = await leaderPort();
   const next = nodes().findLast(({ port }) => port !== before);
   await admin.call('CLUSTER', 'TRANSFER', 0, next.id);
