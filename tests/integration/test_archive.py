@@ -51,7 +51,8 @@ def archived_until(node: Node) -> float:
 
 def clocks_apart(cluster: Cluster) -> float:
     """A moment is one of cluster time, which changes of leader leave behind the wall clock: on a
-    busy machine by more than a message usually takes."""
+    busy machine by more than a message usually takes. The leader corrects the offset by 2 ms a
+    second, so a later measurement alone understates it."""
     offset = "invokekv_cluster_time_offset_seconds"
     return max(abs(metric(node, offset)) for node in cluster.running()) + 0.005
 
@@ -185,6 +186,7 @@ class ArchiveTest(Archives):
             counter.start()
         self.wait_backups(place, 1)
         wait_for_steps(*counters)
+        margin = clocks_apart(cluster)
         moments = [time.time()]
         wait_for_steps(*counters)
         writing.process.kill()
@@ -196,7 +198,7 @@ class ArchiveTest(Archives):
             counter.stopping.set()
             counter.join()
         moments.append(time.time())
-        margin = clocks_apart(cluster)
+        margin = max(margin, clocks_apart(cluster))
         self.wait_archived(cluster)
         # One project, beside itself in the cluster that goes on.
         words = ("project", "restore", place, "project-0", "before", "--until", text_of(moments[0]))
@@ -220,6 +222,7 @@ class ArchiveTest(Archives):
         counter = Counter("shop", cluster.nodes[:2])
         counter.start()
         wait_for_steps(counter)
+        margin = clocks_apart(cluster)
         moments = [time.time()]
         wait_for_steps(counter)
         joining = cluster.add_node()
@@ -234,7 +237,7 @@ class ArchiveTest(Archives):
         counter.stopping.set()
         counter.join()
         moments.append(time.time())
-        margin = clocks_apart(cluster)
+        margin = max(margin, clocks_apart(cluster))
         self.wait_archived(cluster)
         for node in cluster.nodes:
             node.discard()
@@ -270,11 +273,12 @@ class ArchiveTest(Archives):
         self.wait_archived(cluster)
         archiver.process.kill()  # another goes on where this one was
         Archiver(self, cluster, conf).wait_says("archiving cluster")
+        margin = clocks_apart(cluster)
         moment = time.time()
         wait_for_steps(counter)
         counter.stopping.set()
         counter.join()
-        margin = clocks_apart(cluster)
+        margin = max(margin, clocks_apart(cluster))
         self.wait_archived(cluster)
         node = self.restore(cluster, conf, text_of(moment))
         self.assertEqual(counter.wrong(node, moment, margin), [])

@@ -131,6 +131,7 @@ class ArchiveTest(SplitBackups, Archives):
         for counter in counters:
             counter.start()
         wait_for_steps(*counters)
+        margin = clocks_apart(self.cluster)
         moments = [time.time()]
         for words in (("SPLIT", 0), ("SPLIT", 1), ("ISOLATE", PROJECTS[0])):
             n = len(splits_of(node))
@@ -143,7 +144,7 @@ class ArchiveTest(SplitBackups, Archives):
             counter.stopping.set()
             counter.join()
         moments.append(time.time())
-        margin = clocks_apart(self.cluster)
+        margin = max(margin, clocks_apart(self.cluster))
         self.wait_archived(self.cluster)
         with open(archiver.log, encoding="utf-8") as log:
             self.assertNotIn("gap", log.read())
