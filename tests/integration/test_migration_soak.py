@@ -14,6 +14,7 @@ from test_job_libraries import PACKAGE, Application, spawn
 from test_migration import MoveTest
 
 SIZE = int(1_000_000 * float(os.environ.get("MIGRATION_SCALE", 1)))
+JOBS_PER_S = 50
 QUIET_S = 2
 FIXED_S = 0.5  # for polling and exiting, which dominate at a small scale
 FILL = """for i = tonumber(ARGV[1]), tonumber(ARGV[2]) - 1 do
@@ -45,12 +46,12 @@ class MigrationSoakTest(MoveTest):
         self.start_source()
         for first in range(0, SIZE, 10_000):
             self.source.call("EVAL", FILL, 0, first, min(first + 10_000, SIZE))
-        stopping, before = threading.Event(), Application("bullmq", self.redis.url)
+        stopping, before = threading.Event(), Application("bullmq", self.redis.url, JOBS_PER_S)
         writer = spawn(self.write_until, stopping)
         try:
-            before.wait_progress()
+            before.wait_for_runs(JOBS_PER_S)
             process = self.follow("--quiet-period", f"{QUIET_S}s")
-            before.wait_progress()
+            before.wait_for_runs(len(before.runs) + JOBS_PER_S)
         finally:
             before.close()
             stopping.set()
@@ -63,7 +64,7 @@ class MigrationSoakTest(MoveTest):
         self.report(f"cutover {cutover_s:.1f} s, one read {read_s:.1f} s, CLI {peak_mib} MiB")
         self.assertEqual(self.differences(self.redis), {})
 
-        after = Application("bullmq", f"redis://127.0.0.1:{self.cluster[1].port}")
+        after = Application("bullmq", f"redis://127.0.0.1:{self.cluster[1].port}", JOBS_PER_S)
         after.stopping.set()  # It only runs the jobs that the old workers have left.
         try:
             wait_for(
