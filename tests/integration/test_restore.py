@@ -1,10 +1,12 @@
 """Restoring from a place: into a cluster of another name, as root, and a project that is there."""
 
 import os
+import shutil
 import unittest
 
 from harness.cli import LOCAL, REFUSED, USAGE
 from harness.cluster import Options, run_server
+from harness.resp import Client
 from test_backup_places import Places
 
 NOBODY = 65534
@@ -76,14 +78,37 @@ class RestoreTest(Places):
         self.back_up("first", place)
         self.assert_belongs_to_nobody(place)
 
-    def test_a_project_under_its_old_name(self):
-        place = f"file://{self.folder}/all"
+    def start_with_authentication(self):
         cluster = self.make_cluster(1, shards=2)
         cluster.require_authentication()
         cluster.start()
         self.use(cluster)
         self.environment["INVOKE_KV_USER"] = "admin"
         self.environment["INVOKE_KV_SECRET_FILE"] = cluster.settings["admin_token_file"]
+        return cluster
+
+    def test_a_token_alone_finds_its_project_in_a_resharded_cluster(self):
+        cluster = self.start_with_authentication()
+        node, backup, tokens = cluster[1], f"{self.folder}/backup", {}
+        for name in (f"shop-{number}" for number in range(12)):
+            tokens[name] = node.call("PROJECT", "CREATE", name, "TOKEN", "READWRITE")
+            node.call("SET", "owner", name, credentials=(name, tokens[name]))
+        self.run_cli("backup", backup)
+        node.stop()
+        shutil.rmtree(node.data)
+        cluster.n_shards = cluster.settings["shards"] = 5
+        cluster.write_configs()
+        status, out, err = run_server("restore", backup, "--config", node.config_path, timeout_s=60)
+        self.assertEqual(status, 0, out + err)
+        cluster.start()
+        for name, token in tokens.items():
+            with Client(node.port) as client:
+                client.call("AUTH", token)
+                self.assertEqual(client.call("GET", "owner").decode(), name)
+
+    def test_a_project_under_its_old_name(self):
+        place = f"file://{self.folder}/all"
+        cluster = self.start_with_authentication()
         told = self.run_cli("project", "create", "shop", "--access", "readwrite").text
         token = next(word for word in told.split() if word.startswith("ikv_"))
         keys = {f"key-{i}": f"{i}".encode() for i in range(500)}
