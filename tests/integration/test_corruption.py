@@ -25,6 +25,16 @@ def files_of(node, kind):
     return list(Path(node.data).glob(f"shard-0.db-{kind}-*"))
 
 
+def live_files(node):
+    """Returns the database, an SSTable and a blob file of a stopped node. The manifest must name
+    them, because a node leaves obsolete files for its next start to delete."""
+    path = Path(node.data, "shard-0.db")
+    with contextlib.closing(sqlite3.connect(f"{path.as_uri()}?immutable=1", uri=True)) as database:
+        query = "SELECT row_parts.file, row_values.file FROM row_parts, row_values"
+        rows, values = database.execute(query).fetchone()
+    return path, f"{path}-rows-{rows}", f"{path}-values-{values}"
+
+
 def flip(node, kind, text):
     paths = [path for path in files_of(node, kind) if text in path.read_bytes()]
     assert paths, f"{node} has no file with {text}"
@@ -118,11 +128,11 @@ class CorruptionTest(ClusterTest):
         trigger = Path(cluster.directory, "unreadable")
         node.environment = DiskFaults(cluster.directory).environment()
         node.environment["UNREADABLE_FILE"] = str(trigger)
-        for count, suffix in enumerate(["", "-rows-*", "-values-*"], 1):
+        for index in range(3):
             node.stop()
-            os.link(next(Path(node.data).glob(f"shard-0.db{suffix}")), trigger)
+            os.link(live_files(node)[index], trigger)
             node.start()
-            self.wait_for_rebuilds(node, count)
+            self.wait_for_rebuilds(node, index + 1)
             trigger.unlink()
         os.link(files_of(node, "values")[0], trigger)
         ask_for_split(node, "SPLIT", 0)
