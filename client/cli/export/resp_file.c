@@ -5,6 +5,7 @@
 #include <inttypes.h>
 #include <stdlib.h>
 
+#include "base/assert.h"
 #include "base/number.h"
 #include "os/clock.h"
 #include "protocol/resp.h"
@@ -17,19 +18,26 @@ struct pending_id {
 };
 
 /* Writes a command whose words are separated by spaces. Each ? stands for the next argument. */
-static void put(struct resp_file *file, const char *words, const struct slice *arguments) {
+static void put(struct resp_file *file, const char *words, const struct slice *arguments,
+                size_t n_arguments) {
     struct buffer *out = &file->exporter->out;
-    size_t count = 0;
+    size_t count = 0, used = 0;
     for (struct slice rest = slice_of(words); rest.size > 0; count++) {
         (void)slice_cut(&rest, ' ');
     }
     resp_write_array(out, count);
     for (struct slice rest = slice_of(words); rest.size > 0;) {
         struct slice word = slice_cut(&rest, ' ');
-        resp_write_bulk(out, word.data[0] == '?' ? *arguments++ : word);
+        if (word.data[0] == '?') {
+            ASSERT(used < n_arguments);
+            word = arguments[used++];
+        }
+        resp_write_bulk(out, word);
     }
 }
-#define PUT(file, words, ...) put(file, words, (const struct slice[]){__VA_ARGS__})
+#define PUT(file, words, ...)                                                                      \
+    put(file, words, (const struct slice[]){__VA_ARGS__},                                          \
+        sizeof((const struct slice[]){__VA_ARGS__}) / sizeof(struct slice))
 
 static struct slice format_number(char text[ID_SIZE], uint64_t number) {
     snprintf(text, ID_SIZE, "%" PRIu64, number);

@@ -50,7 +50,7 @@ static int scan(struct cli *cli, struct prefix_usage *usage) {
 
 /* The share is 0% or 100% only if that is exact. */
 static uint64_t percent_without_ttl(const struct prefix_totals *totals) {
-    if (totals->keys_without_ttl == 0) {
+    if (totals->keys == 0 || totals->keys_without_ttl == 0) {
         return 0;
     }
     uint64_t percent = 100 * totals->keys_without_ttl / totals->keys;
