@@ -1,6 +1,7 @@
 /* Leadership moves to nodes that have disk space. */
 #include "node/server/server_internal.h"
 #include "os/clock.h"
+#include "tests/sim/held.h"
 #include "tests/sim/scenario.h"
 
 static const struct cluster_options three = {.n_nodes = 3};
@@ -49,6 +50,26 @@ SCENARIO_SEEDS(a_node_with_a_full_disk_is_not_chosen, 3) {
     set_full(leader, true);
     UNTIL(cluster_leader(0) != 0 && cluster_leader(0) != leader->id);
     EXPECT(leader_of(0) != full);
+}
+
+SCENARIO(a_full_leader_waits_for_a_follower_to_apply_its_log) {
+    bootstrap_cluster(three);
+    settle_levels();
+    struct node *leader = leader_of(0);
+    struct node *slow = other_node(leader->id, 0);
+    struct node *successor = other_node(leader->id, slow->id);
+    hold_entries(slow, true);
+    hold_entries(successor, true);
+    EXPECT_ANSWER("OK", leader->id, "SET a 1");
+    run_for_ms(2000);
+    set_full(leader, true);
+    run_for_ms(5000);
+    EXPECT(leader_of(0) == leader);
+    EXPECT_ANSWER("1", leader->id, "EXISTS a");
+    hold_entries(successor, false);
+    UNTIL(cluster_leader(0) == successor->id);
+    EXPECT_ANSWER("OK", leader->id, "SET a 2");
+    hold_entries(slow, false);
 }
 
 SCENARIO(a_leader_stays_when_most_disks_are_full) {
