@@ -18,7 +18,7 @@ from harness.remedies import expect_remedy
 from harness.wait import wait_for
 from harness.walls import HOUR_S, Walls
 from test_backup_places import Places
-from test_corruption import files_of
+from test_corruption import files_of, problems
 from test_recovery import Recoveries
 from test_tls_protocol import make_certificate
 from test_upgrade import LEVEL, RELEASES, build_release, release_before
@@ -233,6 +233,10 @@ class BackupRemedies(Places):
         walls.set(cluster[1], 50 * HOUR_S)
         expect_remedy(self, cluster, "backup_overdue")
         self.run_cli("backup", "--forget", conf)
+
+        # Resetting the clock would also end the backup problem, so that must have ended first.
+        wait_for(lambda: problems(cluster) == {"clock_offset"}, "only the clock's warning")
+        walls.set(cluster[1], 0)
 
     @big
     def test_a_missing_archive_target(self):
