@@ -11,7 +11,8 @@ uint64_t tree_bytes(const struct tree *tree) {
 
 struct tree_position tree_seek_key(struct tree *tree, struct slice key) {
     struct tree_position at = {0};
-    forest_spend_bytes(tree->forest, key.size);
+    /* Keys with a long common prefix make the tree tall, and are compared in full at each level. */
+    forest_spend_bytes(tree->forest, key.size * (tree->root.page.height + 1U));
     for (struct tree_node *node = tree_root(tree); node != NULL;) {
         bool is_equal;
         size_t index = page_search(&node->page, key, &is_equal);

@@ -435,3 +435,27 @@ TREE_TEST(the_budget_can_run_out_at_any_point) {
     verify();
     assert_int_equal(tree_count(f.tree), 10);
 }
+
+/* Returns the work of a lookup whose pages have already been read. */
+static uint64_t lookup_cost(struct slice key, int64_t max_bytes) {
+    struct element element;
+    f.budget.max_bytes = max_bytes;
+    assert_true(tree_find(f.tree, key, &element));
+    uint64_t before = f.budget.work;
+    assert_true(tree_find(f.tree, key, &element));
+    return before - f.budget.work;
+}
+
+TREE_TEST(a_long_common_prefix_is_charged_at_every_level) {
+    static uint8_t bytes[4096];
+    const struct slice key = slice_make(bytes, sizeof bytes);
+    (void)tree_put(f.tree, key, (struct slice){0});
+    uint64_t in_one_page = lookup_cost(key, INT32_MAX);
+    for (unsigned i = 1; i < 256; i++) {
+        bytes[sizeof bytes - 1] = (uint8_t)i;
+        (void)tree_put(f.tree, key, (struct slice){0});
+    }
+    commit();
+    assert_true(lookup_cost(key, INT32_MAX) > 3 * in_one_page);
+    assert_int_equal(lookup_cost(key, 0), FOREST_COST_SEARCH); /* the rules of feature level 5 */
+}
