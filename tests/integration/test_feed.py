@@ -416,9 +416,10 @@ class FeedTest(ClusterTest):
     @sanitizer
     def test_a_snapshot_is_a_gap(self):
         """A node that got a snapshot: its watch ends in words, its subscribers go on."""
-        # This holds only if the snapshot arrives before the feed is stale, here after 15 s.
+        # This holds only if the snapshot arrives before the feed is stale, after five election timeouts.
         cluster, leader, (one, _) = self._start(
-            segment_size="1MiB", snapshot_log_bytes="256KiB", trailing_entries=16, election_ms=3000
+            segment_size="1MiB", snapshot_log_bytes="256KiB", trailing_entries=16,
+            election_ms=3000 * min(Options.slowdown(), 5),
         )
         patient = {"timeout_s": 60}
         with (
