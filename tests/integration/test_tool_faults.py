@@ -50,13 +50,14 @@ class ToolFaultsTest(ClusterTest):
         shutil.copytree(self.original, self.data)
 
     def contents(self, _output=None):
-        """Returns each shard's digest, which `verify` has compared with its rows."""
+        """Returns each shard's members and digest, which `verify` has compared with its rows."""
         self.succeeds("verify", self.data)
         found = {}
         for path in self.data.glob("shard-*.db"):
             with contextlib.closing(sqlite3.connect(path)) as database:
-                found[path.name] = database.execute("SELECT keys, digest FROM meta").fetchone()
-        self.assertTrue(any(keys for keys, _ in found.values()), found)
+                query = "SELECT keys, digest, config FROM meta"
+                found[path.name] = database.execute(query).fetchone()
+        self.assertTrue(any(keys for keys, *_ in found.values()), found)
         return found
 
     def choose_faults(self, trace):
@@ -73,12 +74,12 @@ class ToolFaultsTest(ClusterTest):
         self.report(f"{len(chosen)} of {len(groups)} faults")
         return [(group[0], group[1], random.choice(groups[group])) for group in chosen]
 
-    def check_faults(self, words, result, after_failure=lambda: None):
+    def check_faults(self, words, result, after_failure=lambda: None, choose=None):
         self.reset()
         status, out, trace = self.run_tool(words, self.faults.at_call("count", 0, self.data))
         self.assertEqual(status, 0, trace[-1000:])
         expected = result(out)
-        for kind, call, number in self.choose_faults(trace):
+        for kind, call, number in (choose or self.choose_faults)(trace):
             with self.subTest(f"{kind} at call {number}: {call}"):
                 self.reset()
                 fault = self.faults.at_call(kind, number, self.data)
@@ -97,7 +98,7 @@ class ToolFaultsTest(ClusterTest):
             self.assertEqual(status, -signal.SIGABRT if "fatal: " in err else 1, err)
             self.assertRegex(err, "(?i)Input/output error|I/O error|space|full")
 
-    def check_restore(self, *source):
+    def check_restore(self, *source, choose=None):
         def after_failure():
             if (self.data / "identity").exists():
                 if not (self.data / "restore-incomplete").exists():
@@ -105,11 +106,26 @@ class ToolFaultsTest(ClusterTest):
                 shutil.rmtree(self.data)
 
         words = ("restore", *source, "--tell-damage", *self.config)
-        self.check_faults(words, self.contents, after_failure)
+        self.check_faults(words, self.contents, after_failure, choose)
 
     def test_restore_of_a_backup(self):
         self.unpack(LEVEL_5, "backup")
         self.check_restore(self.folder / "backup")
+
+    def test_restore_reports_a_failed_checkpoint(self):
+        """SQLite ignores the errors of the checkpoint that it runs when a database is closed."""
+
+        def page_writes(trace):
+            faults = [
+                ("error", call, number)
+                for number, call in enumerate(re.findall(r"disk call: (.*)", trace), 1)
+                if re.fullmatch(r"pwrite64 .*/shard-1\.db\.restored", call)
+            ]
+            self.assertTrue(faults, trace)
+            return faults
+
+        self.unpack(LEVEL_5, "backup")
+        self.check_restore(self.folder / "backup", choose=page_writes)
 
     def test_point_in_time_recovery_into_fewer_shards(self):
         self.unpack(LEVEL_3, "place", shards=2)

@@ -134,6 +134,10 @@ enum error_code database_execute(const struct database *database, const char *sq
     return rc == SQLITE_OK ? ERROR_NONE : database_error(database, rc, error);
 }
 
+enum error_code database_checkpoint(const struct database *database, struct error *error) {
+    return database_execute(database, "PRAGMA wal_checkpoint(TRUNCATE)", error);
+}
+
 enum error_code database_query(const struct database *database, const char *sql, int64_t *number,
                                struct error *error) {
     sqlite3_stmt *statement = NULL;

@@ -26,6 +26,10 @@ enum error_code database_connect_immutable(struct database *database, const char
 void database_disconnect(struct database *database);
 /* Finalizes all statements first. Harmless on a zeroed struct. */
 void database_close(struct database *database);
+/* Checkpoints the WAL into the database file, which must happen before that file is renamed or
+ * copied. Closing also checkpoints, but ignores errors. The WAL remains if another process is
+ * reading the database. */
+enum error_code database_checkpoint(const struct database *database, struct error *error);
 
 /* Translates the SQLite result code `rc`. A failed fsync ends the process, because the kernel may
  * have dropped data and a later fsync would report success. */

@@ -82,10 +82,7 @@ static enum error_code record_split(const struct machine_options *child,
     code = code == ERROR_NONE ? database_execute(&database, sql, error) : code;
     code = code == ERROR_NONE ? put_entry(&database, entry, error) : code;
     code = code == ERROR_NONE ? checksum_end_transaction(&database, &transaction, error) : code;
-    /* Closing would also checkpoint, but would not report errors. */
-    code = code == ERROR_NONE
-               ? database_execute(&database, "PRAGMA wal_checkpoint(TRUNCATE)", error)
-               : code;
+    code = code == ERROR_NONE ? database_checkpoint(&database, error) : code;
     database_close(&database);
     return code;
 }

@@ -129,5 +129,5 @@ enum error_code machine_copy_projects(struct machine *machine, struct machine *f
     }
     code = code == ERROR_NONE ? machine_force_flush(machine, error) : code;
     /* Closing would also checkpoint, but would not report a full disk. */
-    return code == ERROR_NONE ? tables_checkpoint_wal(&machine->tables, error) : code;
+    return code == ERROR_NONE ? database_checkpoint(&machine->tables.database, error) : code;
 }

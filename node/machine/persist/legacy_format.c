@@ -69,7 +69,7 @@ static enum error_code build_converted_database(struct machine *machine,
     code = code == ERROR_NONE ? machine_save_manifest(machine, error) : code;
     code = code == ERROR_NONE ? machine_load_legacy(machine, old, error) : code;
     code = code == ERROR_NONE ? machine_flush_now(machine, error) : code;
-    return code == ERROR_NONE ? tables_checkpoint_wal(&machine->tables, error) : code;
+    return code == ERROR_NONE ? database_checkpoint(&machine->tables.database, error) : code;
 }
 
 /* Makes sure that a closed database has no WAL. SQLite silently leaves it behind if another process

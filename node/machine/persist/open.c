@@ -22,7 +22,7 @@ static enum error_code open_tables(struct machine *machine, const struct machine
         code = machine_check_identity(machine, options, error);
     }
     if (code == ERROR_NONE && machine->tables.is_legacy) {
-        code = tables_checkpoint_wal(&machine->tables, error);
+        code = database_checkpoint(&machine->tables.database, error);
         tables_close(&machine->tables);
         code = code == ERROR_NONE ? legacy_format_convert(options, error) : code;
         code = code == ERROR_NONE ? tables_open(&machine->tables, &tables, error) : code;

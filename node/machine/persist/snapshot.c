@@ -218,6 +218,7 @@ enum error_code machine_set_identity(const struct machine_options *options, stru
         code = rc == SQLITE_DONE ? ERROR_NONE : database_error(&database, rc, error);
     }
     code = code == ERROR_NONE ? checksum_end_transaction(&database, &transaction, error) : code;
+    code = code == ERROR_NONE ? database_checkpoint(&database, error) : code;
     database_close(&database);
     code = code == ERROR_NONE ? files_sync(options->path, error) : code;
     return code == ERROR_NONE ? files_sync_directory_of(options->path, error) : code;

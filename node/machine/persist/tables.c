@@ -208,10 +208,6 @@ enum error_code tables_open_to_read(struct tables *tables, const char *path, uns
     return code;
 }
 
-enum error_code tables_checkpoint_wal(const struct tables *tables, struct error *error) {
-    return database_execute(&tables->database, "PRAGMA wal_checkpoint(TRUNCATE)", error);
-}
-
 void tables_close(struct tables *tables) {
     buffer_free(&tables->frozen);
     database_close(&tables->database);

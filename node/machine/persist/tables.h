@@ -38,9 +38,6 @@ enum error_code tables_open(struct tables *tables, const struct tables_options *
 /* Opens an immutable database of either format. It must have no WAL. */
 enum error_code tables_open_to_read(struct tables *tables, const char *path, unsigned level_max,
                                     struct error *error);
-/* Checkpoints the WAL into the database file. Closing does that too, but cannot report a full disk.
- * The WAL remains if another process is reading the database. */
-enum error_code tables_checkpoint_wal(const struct tables *tables, struct error *error);
 /* Harmless on a zeroed struct. */
 void tables_close(struct tables *tables);
 /* Verifies the checksum, the format and the pages of tables->database, as opening does. */
