@@ -13,6 +13,7 @@ import time
 
 from harness.case import ClusterTest, asan, big, sanitizer
 from harness.cli import invoke_kv
+from harness.cluster import Options
 from harness.resp import ReplyError, encode
 from harness.wait import wait_for
 from test_api import Api
@@ -136,7 +137,7 @@ class Tenants(ClusterTest):
             lambda: self.figure("connected_clients") <= 2
             and self.figure("operations_under_way") == 0,
             "the loud project's requests to end",
-            60,
+            60 * Options.slowdown(),
         )
 
 
