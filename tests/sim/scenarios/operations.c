@@ -451,24 +451,21 @@ SCENARIO(a_snapshot_hides_the_outcome) {
     settle_cluster();
 }
 
-/* The connection breaks while a script is queued at the leader. A fence shows the gateway that the
+/* The connection breaks while a script runs at the leader. A fence shows the gateway that the
  * script is not in the log, so it is resent. The first attempt must have no effect. */
 SCENARIO(a_script_before_a_fence_has_no_effect) {
-    static const char counts[] = "EVAL add 1 n 1";
     bootstrap_cluster((struct cluster_options){.n_nodes = 3});
     struct node *leader = leader_of(0);
     struct node *gateway = other_node(leader->id, 0);
     struct conn *conn = conn_open(gateway->id);
-    conn_send(conn, "%s", counts);
+    conn_send(conn, "EVAL add 1 n 1");
     EXPECT_NEXT("1", conn);
-    hold_jobs(leader, true);
-    conn_send(conn, "%s", counts);
+    conn_send(conn, "EVAL slow 1 n 1 1500");
     run_for_ms(20);
     while (net_reset_some(leader->id, gateway->id)) {
     }
-    run_for_ms(400);
-    hold_jobs(leader, false);
-    (void)conn_next_reply(conn);
+    EXPECT_NEXT("2", conn);
+    run_for_ms(5000); /* A duplicate would finish after the reply. */
     settle_cluster();
     EXPECT_ANSWER("2", leader->id, "GET n");
 }
