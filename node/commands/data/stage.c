@@ -31,6 +31,6 @@ void verb_stage(struct call *call) {
 void verb_stage_commit(struct call *call) {
     bool has_one_database = call->argc == 4 && slice_equal_nocase(call->argv[3], "DB");
     if (args_require(call, call->argc == 3 || has_one_database)) {
-        submit(call, COMMAND_STAGE_COMMIT, has_one_database);
+        submit(call, COMMAND_STAGE_COMMIT, has_one_database ? 1 : 0);
     }
 }
