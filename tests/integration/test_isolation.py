@@ -10,6 +10,7 @@ import socket
 import tempfile
 import threading
 import time
+from concurrent.futures import ThreadPoolExecutor, wait
 
 from harness.case import ClusterTest, asan, big, sanitizer
 from harness.cli import invoke_kv
@@ -170,6 +171,23 @@ class ReplyMemoryTest(Tenants):
         self.check_quiet()
         self.assertLess(self.figure("reply_bytes"), 65 * MIB)
         self.await_release()
+
+    def test_postponed_scripts_are_not_run_many_times(self):
+        self.start(max_memory=0)
+        self.node.call("SET", "large", b"v" * 3 * MIB, credentials=self.loud)
+        script = "return {redis.call('incr', 'n'), redis.call('get', 'large')}"
+        scripts = 20
+        quiet = self.enterContext(self.node.client(credentials=self.quiet))
+        loud = [self.enterContext(self.node.client(credentials=self.loud, timeout_s=60)) for _ in range(scripts)]
+        with ThreadPoolExecutor(scripts) as pool:
+            calls = [pool.submit(client.call, "EVAL", script, 0) for client in loud]
+            # While the shard is shared, a grant of credit covers only one of these replies.
+            while wait(calls, timeout=0.02).not_done:
+                quiet.call("INCR", "n")
+        self.assertEqual(sorted(call.result()[0] for call in calls), list(range(1, scripts + 1)))
+        resent = self.figure("requests_resent_total")
+        self.assertGreater(resent, 0)
+        self.assertLessEqual(resent, 3 * scripts)
 
     @asan
     def test_a_read_that_waited_keeps_its_place(self):

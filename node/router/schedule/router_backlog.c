@@ -269,9 +269,18 @@ static void backlog_end(struct router *router, struct backlog *backlog) {
     mem_free(backlog);
 }
 
-/* What a round does not execute is logged again, so its size follows that of the previous one. */
+/* What a round does not execute is logged again, so its size follows that of the previous one. A
+ * surplus script costs more, because the leader runs it and logs its reply before it is postponed.
+ */
+static unsigned round_size(const struct backlog *backlog) {
+    if (backlog->is_scripts) {
+        return 1 + backlog->n_finished * (backlog->is_paused ? 1 : 2);
+    }
+    return ROUND_OPS_MIN + backlog->n_finished * (backlog->is_paused ? 1 : 4);
+}
+
 static void run_round(struct router *router, struct backlog *backlog) {
-    unsigned size = ROUND_OPS_MIN + backlog->n_finished * (backlog->is_paused ? 1 : 4);
+    unsigned size = round_size(backlog);
     unsigned n_waiting = prepare_round(router, backlog), n_sent = 0;
     if (!backlog->is_grant_uncertain &&
         (n_waiting == 0 || (!backlog->is_paused && n_waiting <= size))) {
