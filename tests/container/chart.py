@@ -96,9 +96,12 @@ def options(_engine):
 
 def reused_values(engine):
     """the chart needs only the previous release's values, as in `helm upgrade --reuse-values`"""
-    expected = render()
+    require("helm")
     chart = shutil.copytree(CHART, engine.directory / "chart")
-    (chart / "values.yaml").write_text(released_file("values.yaml", CHART.relative_to(ROOT)))
+    released = chart / "values.yaml"
+    released.write_text(released_file("values.yaml", CHART.relative_to(ROOT)))
+    # The installed values stay in effect, and those that were added since get their defaults.
+    expected = parse(run("helm", "template", "kv", CHART, "--values", released))
     assert parse(run("helm", "template", "kv", chart)) == expected
 
 
