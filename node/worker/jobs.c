@@ -214,6 +214,7 @@ static uint64_t read_some(struct job *job, struct machine *machine) {
         commands[i] = command_view(reads[i].command); /* validated when created or received */
     }
     enum error_code code = machine_read(machine, commands, n, results, &n_done, &job->error);
+    ASSERT(n_done <= n);
     job->code = job->code == ERROR_CORRUPT ? job->code : code;
     if (code == ERROR_CORRUPT) {
         for (unsigned i = 0; i < n_done; i++) {

@@ -486,6 +486,14 @@ static enum error_code check_transaction(struct command *command, struct error *
     return ERROR_NONE;
 }
 
+static enum error_code check_nested(struct command *outer, struct slice bytes,
+                                    struct error *error) {
+    struct command nested = {0};
+    enum error_code code = command_decode_nested(outer, bytes, &nested, error);
+    outer->is_long |= nested.is_long;
+    return code;
+}
+
 static enum error_code check_args(struct command *command, const struct command_rule *rule,
                                   struct error *error) {
     if (rule->traits & TRAIT_WATCHES) {
@@ -508,14 +516,10 @@ static enum error_code check_args(struct command *command, const struct command_
         if (letter == '\0') {
             letter = *added++;
         }
-        struct command nested;
-        enum error_code code = letter == 'c' ? command_decode_nested(command, arg, &nested, error)
-                                             : check_arg(letter, arg, error);
+        enum error_code code =
+            letter == 'c' ? check_nested(command, arg, error) : check_arg(letter, arg, error);
         if (code != ERROR_NONE) {
             return code;
-        }
-        if (letter == 'c') {
-            command->is_long |= nested.is_long;
         }
     }
     if (!reader_done(&args)) {

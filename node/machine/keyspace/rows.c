@@ -367,6 +367,7 @@ uint8_t *row_edit(struct keyspace *keyspace, struct project *project, const stru
     struct memtable_row *cached = lsm_get_cached(keyspace->lsm, place);
     if (old->fresh_bytes == 0 || !lsm_resize(keyspace->lsm, cached, size)) {
         struct buffer padded = {0};
+        ASSERT(value.size <= size && size < SIZE_MAX);
         buffer_reserve(&padded, size + 1);
         buffer_append_slice(&padded, value);
         memset(padded.data + value.size, 0, size - value.size);

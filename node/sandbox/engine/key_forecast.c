@@ -37,10 +37,11 @@ void key_forecast_observe(struct key_forecast *forecast, const struct command *c
     struct reader reply = reader_make(buffer_slice(&result->data));
     uint8_t tag = result->kind == RESULT_ELEMENT ? reader_u8(&reply) : RESULT_TAG_NIL;
     bool is_list = result->kind == RESULT_ARRAY || tag == RESULT_TAG_ARRAY || tag == RESULT_TAG_SET;
-    size_t count = is_list ? bytes_get_u32(reply.rest.data) : 0;
-    if (count >= IDS_MIN && reply.rest.size <= count * FORECAST_ID_BYTES) {
+    struct slice list = reply.rest;
+    size_t count = is_list ? reader_u32(&reply) : 0;
+    if (count >= IDS_MIN && list.size <= count * FORECAST_ID_BYTES) {
         key_forecast_clear(forecast);
-        buffer_assign(&forecast->reply, reply.rest);
+        buffer_assign(&forecast->reply, list);
     }
 }
 

@@ -347,7 +347,7 @@ static struct slice call_command(struct stage *stage, const struct slice *argv, 
 static bool is_limit_error(struct slice reply) {
     static const char *const codes[] = {"-ERR", "-WRONGTYPE", "-NOGROUP", "-BUSYGROUP",
                                         "-INVALIDOBJ"};
-    if (reply.data[0] != '-') {
+    if (reply.size == 0 || reply.data[0] != '-') {
         return false;
     }
     struct slice code = slice_cut(&reply, ' ');

@@ -225,6 +225,7 @@ static int unpack(lua_State *lua) {
     struct format format = format_begin(lua);
     size_t size;
     const char *bytes = luaL_checklstring(lua, 2, &size);
+    ASSERT(bytes != NULL);
     struct reader data = reader_make(slice_make(bytes, size));
     lua_Integer start = luaL_optinteger(lua, 3, 1);
     luaL_argcheck(lua, start != 0, 3, "offset must be 1 or greater");
