@@ -71,6 +71,12 @@ static void note(const struct logged_write *logged_write) {
     }
 }
 
+static bool has_script_effects(const struct command *command) {
+    return command_is_script_effects(command->kind == COMMAND_ONCE
+                                         ? command_view(command_unwrap_once(command)).kind
+                                         : command->kind);
+}
+
 void origins_note_split(unsigned child, uint64_t index, uint64_t time_ms) {
     newest[child] = (struct newest){index, time_ms};
 }
@@ -96,7 +102,7 @@ void origins_note_committed(unsigned shard, uint64_t index, struct slice entry) 
         }
         /* A script's effects are proposed again if they were not applied. */
         if (logged_write.request_id.node != 0 && command.kind != COMMAND_FENCE &&
-            command.kind != COMMAND_SCRIPT && command.kind != COMMAND_SCRIPT_REPLAY) {
+            !has_script_effects(&command)) {
             note(&logged_write);
         }
     }
