@@ -126,9 +126,15 @@ class CostlySoakTest(Placed):
         quiet.call("INCR", "n")
         cluster.wait_ready()
 
+        def readiness():
+            return [Api(node).raw("GET", "/readyz")[::2] for node in followers]
+
+        # /readyz reports a periodic sample, which may have been taken during the election.
+        wait_for(lambda: "no leader known" not in str(readiness()), "a sample after the election", 5)
+
         def is_freed():
             quiet.call("INCR", "n")
-            self.assertEqual([Api(node).raw("GET", "/readyz")[0] for node in followers], [200, 200])
+            self.assertEqual(readiness(), [(200, b"ok\n")] * 2)
             return all(shard_bytes(node) < 200 << 20 for node in followers)
 
         wait_for(is_freed, "the disk space to be freed", 600)
