@@ -130,7 +130,7 @@ class CostlySoakTest(Placed):
             return [Api(node).raw("GET", "/readyz")[::2] for node in followers]
 
         # /readyz reports a periodic sample, which may have been taken during the election.
-        wait_for(lambda: "no leader known" not in str(readiness()), "a sample after the election", 5)
+        wait_for(lambda: "no leader known" not in str(readiness()), "a later sample", 5)
 
         def is_freed():
             quiet.call("INCR", "n")

@@ -178,7 +178,10 @@ class ReplyMemoryTest(Tenants):
         script = "return {redis.call('incr', 'n'), redis.call('get', 'large')}"
         scripts = 20
         quiet = self.enterContext(self.node.client(credentials=self.quiet))
-        loud = [self.enterContext(self.node.client(credentials=self.loud, timeout_s=60)) for _ in range(scripts)]
+        loud = [
+            self.enterContext(self.node.client(credentials=self.loud, timeout_s=60))
+            for _ in range(scripts)
+        ]
         with ThreadPoolExecutor(scripts) as pool:
             calls = [pool.submit(client.call, "EVAL", script, 0) for client in loud]
             # While the shard is shared, a grant of credit covers only one of these replies.
