@@ -5,6 +5,7 @@
 #include "node/sessions/blocking/consumer.h"
 #include "node/sessions/blocking/waiters.h"
 #include "node/sessions/call.h"
+#include "node/sessions/context.h"
 #include "node/sessions/level_wait.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/observe/taps.h"
@@ -103,6 +104,10 @@ static void session_dispatch(struct session *session) {
         session->host->stats.commands--;
         session->monitoring.repeated_command = session->commands + 1;
         return;
+    }
+    const struct verb *leaf = session->pending.leaf_verb;
+    if (leaf != NULL && (leaf->flags & VERB_SETS_CONTEXT) != 0) {
+        context_after_command(session);
     }
     call_end(session);
     if (session->tracking != NULL) {

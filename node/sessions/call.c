@@ -110,9 +110,7 @@ void session_end_push(struct session *session) {
 static void session_count_local(struct session *session) {
     struct session_host *host = session->host;
     if (session->replies.current != NULL && host->requests != NULL) {
-        struct slice reply =
-            slice_make(session->replies.current->data + session->replies.current_start,
-                       session->replies.current->size - session->replies.current_start);
+        struct slice reply = session_local_reply(session);
         audit_local_reply(session, reply);
         const struct sent_command sent = sent_command_of(session);
         struct counted_command done = {.key = session->usage.project_key,

@@ -22,7 +22,7 @@ static bool uses_project(const struct verb *verb) {
 /* ---- usage ---- */
 
 __attribute__((noinline)) static bool switch_meter(struct session *session) {
-    if (session->host->meters == NULL) {
+    if (session->host->meters == NULL || !session_access_has_project(&session->access)) {
         return false;
     }
     meter_release(&session->usage.meter);
@@ -42,7 +42,7 @@ static inline bool attach_meter(struct session *session) {
 
 void session_limits_count_refusal(struct session *session) {
     session->usage.is_metered = false;
-    if (permission_of(session->access.role, 0) == PERMISSION_GRANTED && attach_meter(session)) {
+    if (attach_meter(session)) {
         session->usage.meter->counts[USAGE_REFUSED]++;
     }
 }
@@ -163,10 +163,11 @@ static void set_project(struct session *session, uint64_t key) {
 }
 
 void session_limits_leave(struct session *session) {
-    if (session->usage.project_key != 0) {
+    if (session->usage.connection_key != 0) {
         if (!session->usage.is_connection_exempt) {
-            project_limits_disconnect(session->host->projects, session->usage.project_key);
+            project_limits_disconnect(session->host->projects, session->usage.connection_key);
         }
+        session->usage.connection_key = 0;
         set_project(session, 0);
     }
 }
@@ -176,51 +177,73 @@ static int shown_size(struct slice name) {
     return (int)(name.size < LIMIT_PROJECT_CHARACTERS ? name.size : LIMIT_PROJECT_CHARACTERS);
 }
 
+static struct meter *meter_of(const struct session_host *host, struct slice project) {
+    return host->meters != NULL ? meters_get(host->meters, project) : NULL;
+}
+
+static unsigned connection_limit(const struct session_host *host, const struct meter *meter) {
+    return meter != NULL && meter->connections >= 0 ? (unsigned)meter->connections
+                                                    : host->limits.max_project_connections;
+}
+
 /* On a nearly full node, even an idle connection beyond the project's share keeps others out. It is
  * therefore closed, unless it already belongs to another project. */
-static void refuse_connection(struct session *session, struct slice project, unsigned connections,
-                              unsigned limit, struct error *error) {
+static enum error_code refuse_connection(struct session *session, struct slice project,
+                                         struct error *error) {
+    struct session_host *host = session->host;
+    struct meter *meter = meter_of(host, project);
+    unsigned limit = connection_limit(host, meter);
+    unsigned connections =
+        project_limits_connections(host->projects, project_limits_key(host->projects, project));
     bool is_own_limit = limit > 0 && connections >= limit;
-    session->closing = session->closing || (!is_own_limit && session->usage.project_key == 0);
-    error_set(error, ERROR_GENERIC,
-              "max number of clients reached: project '%.*s' has %u connections to this node (%s)",
-              shown_size(project), (const char *)project.data, connections,
-              is_own_limit ? "max_connections_per_project"
-                           : "its fair share of max_connections while the node is near that limit");
-    session_limits_reached(session->host, CLIENT_LIMIT_PROJECT_CONNECTIONS, session->peer, project,
-                           NULL);
+    session->closing = session->closing || (!is_own_limit && session->usage.connection_key == 0);
+    if (meter != NULL) {
+        meter->is_used = true;
+        meter->counts[USAGE_REFUSED]++;
+    }
+    session_limits_reached(host, CLIENT_LIMIT_PROJECT_CONNECTIONS, session->peer, project, NULL);
+    return error_set(
+        error, ERROR_GENERIC,
+        "max number of clients reached: project '%.*s' has %u connections to this node (%s)",
+        shown_size(project), (const char *)project.data, connections,
+        is_own_limit ? "max_connections_per_project"
+                     : "its fair share of max_connections while the node is near that limit");
+}
+
+/* Returns false, and changes nothing, if the project is at its connection limit. */
+static bool try_enter(struct session *session, struct slice project) {
+    struct session_host *host = session->host;
+    struct session_usage *usage = &session->usage;
+    if (host->projects == NULL || session->access.role == ROLE_ADMIN) {
+        return true;
+    }
+    uint64_t key = project_limits_key(host->projects, project);
+    if (key != usage->connection_key) {
+        unsigned limit = connection_limit(host, meter_of(host, project));
+        if (!usage->is_connection_exempt &&
+            !project_limits_move_connection(host->projects, usage->connection_key, key, limit,
+                                            now_us(session))) {
+            return false;
+        }
+        if (usage->connection_key == 0 && !session->is_http) {
+            statistics_count_connection(host->statistics, key);
+        }
+        usage->connection_key = key;
+    }
+    set_project(session, key);
+    return true;
 }
 
 enum error_code session_limits_enter(struct session *session, struct slice project,
                                      struct error *error) {
-    struct session_host *host = session->host;
-    if (host->projects == NULL || session->access.role == ROLE_ADMIN) {
-        return ERROR_NONE;
+    return try_enter(session, project) ? ERROR_NONE : refuse_connection(session, project, error);
+}
+
+void session_limits_follow_project(struct session *session) {
+    struct slice project = session_project(session);
+    if (project.size == 0 || !try_enter(session, project)) {
+        set_project(session, 0);
     }
-    uint64_t key = project_limits_key(host->projects, project);
-    if (key == session->usage.project_key) {
-        return ERROR_NONE;
-    }
-    struct meter *meter = host->meters != NULL ? meters_get(host->meters, project) : NULL;
-    unsigned limit = meter != NULL && meter->connections >= 0
-                         ? (unsigned)meter->connections
-                         : host->limits.max_project_connections;
-    if (!session->usage.is_connection_exempt &&
-        !project_limits_move_connection(host->projects, session->usage.project_key, key, limit,
-                                        now_us(session))) {
-        refuse_connection(session, project, project_limits_connections(host->projects, key), limit,
-                          error);
-        if (meter != NULL) {
-            meter->is_used = true;
-            meter->counts[USAGE_REFUSED]++;
-        }
-        return error->code;
-    }
-    if (session->usage.project_key == 0 && !session->is_http) {
-        statistics_count_connection(host->statistics, key);
-    }
-    set_project(session, key);
-    return ERROR_NONE;
 }
 
 static size_t arguments_size(const struct call *call) {
@@ -308,6 +331,7 @@ static bool admit_exec(struct call *call) {
 static void uncharge_if_over_limit(struct session *session) {
     const struct meter *meter = session->usage.meter;
     if (meter != NULL && meter->connections > 0 &&
+        meter->node.hash == session->usage.connection_key &&
         project_limits_connections(session->host->projects, meter->node.hash) >
             (unsigned)meter->connections) {
         session_limits_leave(session);

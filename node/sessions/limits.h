@@ -2,7 +2,8 @@
  * Applies the node's limits to a session: decides whether a command is admitted, and which project
  * the connection is charged to.
  *
- * A connection is charged to a project from the first command that uses or selects that project.
+ * A connection is charged to a project from the first command that uses or selects that project,
+ * until another project admits it.
  * Administrators belong to no project and have no rate limit. Commands about the node or the
  * connection (such as PING, INFO, CLIENT, CLUSTER and AUTH) are always admitted, so that an
  * overloaded node can be inspected.
@@ -23,10 +24,13 @@ struct verb;
  * with an error and returns false. */
 bool session_limits_admit(struct call *call, const struct verb *verb);
 
-/* Charges the connection to the project that it is about to select. On an error, the connection
- * must stay in its current project. */
+/* Charges the connection to the project that it is about to select, unless that project is at its
+ * connection limit. */
 enum error_code session_limits_enter(struct session *session, struct slice project,
                                      struct error *error);
+/* Call this after selecting a project without session_limits_enter(), or none. If the project is at
+ * its connection limit, the commands that use it are refused until it has room. */
+void session_limits_follow_project(struct session *session);
 /* Counts a refused request, if the session may use its project. */
 void session_limits_count_refusal(struct session *session);
 /* Returns ERROR_BUSY while the node is close to max_memory. */

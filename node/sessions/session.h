@@ -45,7 +45,8 @@ struct monitoring {
 
 /* What the session's project is charged for. */
 struct session_usage {
-    uint64_t project_key;      /* the project that is charged in host->projects, or 0 */
+    uint64_t project_key;      /* the selected project once it has admitted the session, or 0 */
+    uint64_t connection_key;   /* the last project that admitted it, where it counts, or 0 */
     bool is_connection_exempt; /* does not count as one of its project's connections */
     bool is_one_request;       /* requests_per_second admits all of its commands or none */
     unsigned rate_charged;     /* commands of that request that were charged */
@@ -131,6 +132,14 @@ void session_note_seen(struct session *session, unsigned shard, uint64_t index, 
 /* Whether the pending command has not been executed, and will be dispatched again later. */
 static inline bool session_is_postponed(const struct session *session) {
     return (session->pending.awaited_level | session->pending.settings_deadline_ms) != 0;
+}
+
+/* Returns the reply of the command that is being dispatched, which is empty if the command has
+ * submitted an operation. */
+static inline struct slice session_local_reply(const struct session *session) {
+    const struct buffer *out = session->replies.current;
+    size_t start = session->replies.current_start;
+    return out != NULL ? slice_make(out->data + start, out->size - start) : (struct slice){0};
 }
 
 static inline struct slice session_project(const struct session *session) {

@@ -5,10 +5,10 @@
 
 enum { WAIT_MS = 500 }; /* from the start of the read, so that a stuck read delays few commands */
 
-/* Returns NULL for the roles that have no project. */
+/* Returns NULL if the session has no project. */
 static struct meter *meter_of(const struct session *session) {
     struct meters *meters = session->host->meters;
-    return meters != NULL && permission_of(session->access.role, 0) == PERMISSION_GRANTED
+    return meters != NULL && session_access_has_project(&session->access)
                ? meters_get(meters, session_project(session))
                : NULL;
 }

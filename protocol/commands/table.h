@@ -42,6 +42,7 @@ enum verb_flag {
     /* Its arguments may be secret or may name another project, so the slow log and MONITOR hide
      * them. VERB_ADMIN and VERB_SERVICE imply this. */
     VERB_PRIVATE = 1 << 29,
+    VERB_SETS_CONTEXT = 1 << 30, /* later commands rely on it; see node/sessions/context.h */
 
     /* Hints for clients. */
     VERB_FAST = 1 << 19,

@@ -153,7 +153,8 @@ class LimitsTest(ClusterTest):
         node = self.start_one(max_connections_per_project=20)
         clients = [self.connect("p") for _ in range(20)]
         refused = self.connect()
-        for command in (("AUTH", "p", "x"), ("PROJECT", "USE", "p"), ("HELLO", 3, "AUTH", "p", "x")):
+        self.assertEqual(refused.call("PROJECT", "USE", "p"), "OK")
+        for command in (("SET", "k", "v"), ("AUTH", "p", "x"), ("HELLO", 3, "AUTH", "p", "x")):
             with self.assertRaises(ReplyError) as caught:
                 refused.call(*command)
             self.assertEqual(
@@ -161,7 +162,10 @@ class LimitsTest(ClusterTest):
                 "ERR max number of clients reached: project 'p' has 20 connections to this node "
                 "(max_connections_per_project)",
             )
-        # It goes on where it was; and one that leaves, by whatever way, makes room.
+        with self.assertRaisesRegex(ReplyError, "NOPROJECT"):
+            refused.call("SET", "k", "v")
+        # A connection that leaves, by whatever way, makes room.
+        self.assertEqual(refused.call("RESET"), "RESET")
         self.assertEqual(refused.call("SET", "k", "v"), "OK")
         clients[0].call("AUTH", "q", "x")
         self.assertEqual(refused.call("AUTH", "p", "x"), "OK")

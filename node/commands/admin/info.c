@@ -438,11 +438,13 @@ void verb_info(struct call *call) {
         }
     }
     add_request_sections(call, has_statistics, &draft);
-    if (draft.needs_statistics || (needs_counts && has_own_counts(call))) {
+    bool describes_project = draft.needs_statistics || (needs_counts && has_own_counts(call));
+    if (describes_project && session_access_has_project(&call->session->access)) {
         submit_counts_step(call, &draft);
         return;
     }
-    const struct counts counts = counts_of_node(call->session->host, status);
+    const struct counts counts =
+        describes_project ? (struct counts){0} : counts_of_node(call->session->host, status);
     write_reply(call_reply(call), &draft, &counts);
     buffer_free(&draft.text);
 }

@@ -156,6 +156,9 @@ void verb_project_databases(struct call *call) {
 
 /* ---- PROJECT USE ---- */
 
+/* Released client libraries pipeline requests behind this command, and treat its failure as that of
+ * the shared connection. A project is therefore selected even at its connection limit, which then
+ * refuses only its own requests. An HTTP request is refused as a whole instead. */
 void verb_project_use(struct call *call) {
     if (!call_check_project(call, call->argv[2])) {
         return;
@@ -168,11 +171,13 @@ void verb_project_use(struct call *call) {
                    "this connection has not authenticated for project '%s'; send AUTH with its "
                    "token first",
                    project_label(call->argv[2]).text);
-    } else if (session_limits_enter(session, call->argv[2], &error) != ERROR_NONE) {
+    } else if (session->is_http &&
+               session_limits_enter(session, call->argv[2], &error) != ERROR_NONE) {
         call_error(call, error_prefix(error.code), "%s", error.message);
     } else {
         session->access.token = token;
         session_access_set_project(&session->access, call->argv[2]);
+        session_limits_follow_project(session);
         call_ok(call);
     }
 }

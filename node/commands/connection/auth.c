@@ -9,6 +9,7 @@
 #include "node/sessions/auth/logins.h"
 #include "node/sessions/auth/redaction.h"
 #include "node/sessions/auth/token_locator.h"
+#include "node/sessions/context.h"
 #include "node/sessions/level_wait.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/pubsub/subscriptions.h"
@@ -152,6 +153,9 @@ static bool done(struct call_step *base, struct session *session, const struct r
     struct error error;
     enum login_outcome outcome = outcome_of(result);
     record_outcome(step, session, outcome);
+    if (outcome == LOGIN_UNKNOWN) {
+        context_deselect_project(session);
+    }
     if (outcome != LOGIN_GOOD) {
         return false;
     }
@@ -169,7 +173,7 @@ static bool done(struct call_step *base, struct session *session, const struct r
                                   base->seen_index, &error);
     }
     if (code != ERROR_NONE) {
-        session_limits_leave(session); /* Its next command registers it again. */
+        context_deselect_project(session);
         resp_write_error(out, error_prefix(code), error.message);
     } else {
         reply_success(session, step->greets ? &step->hello : NULL, out);
@@ -253,6 +257,7 @@ static bool on_leader_table(struct call_step *base, struct session *session,
     const struct named_credential *found = find_named(step);
     if (found == NULL && result->kind == RESULT_ERROR) {
         report_refusal(session, step->login.kind, buffer_slice(&step->project), step->token, 0);
+        context_deselect_project(session);
         return false;
     }
     finish_named(step, session, found, out);

@@ -141,7 +141,6 @@ void verb_watch(struct call *call) {
         return;
     }
     if (!args_keys(call, 1, call->argc) || call_redirect(call, true)) {
-        transaction->watch_failed = true;
         return;
     }
     uint32_t first = transaction->n_watched;
@@ -158,8 +157,6 @@ void verb_watch(struct call *call) {
         }
     }
     if (code != ERROR_NONE) {
-        /* EXEC must fail even if the client ignores this error. */
-        transaction->watch_failed = true;
         call_error(call, error_prefix(code), "%s", error.message);
     } else if (n_keys == 0) {
         call_ok(call);
@@ -208,12 +205,9 @@ static bool watch_versions(struct call *call) {
  * error, including that of a server without this command, then aborts EXEC. */
 void verb_watchver(struct call *call) {
     if (call->argc % 2 == 0) {
-        call->session->transaction.watch_failed = true;
         args_wrong_count(call);
     } else if (watch_versions(call)) {
         call_ok(call);
-    } else {
-        call->session->transaction.watch_failed = true;
     }
 }
 

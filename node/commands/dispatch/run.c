@@ -7,6 +7,7 @@
 #include "node/commands/data/other_types.h"
 #include "node/commands/empty_key.h"
 #include "node/commands/handlers.h"
+#include "node/sessions/context.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "node/sessions/standalone.h"
@@ -55,10 +56,20 @@ static void refuse_subcommand(struct call *call, const struct verb *container) {
     call_error(call, "ERR", "unknown subcommand '%.*s'. Try %s HELP.", EXCERPT(name, 128), upper);
 }
 
+static bool lacks_project(const struct call *call, const struct verb *verb) {
+    return session_project(call->session).size == 0 && context_needs_project(verb);
+}
+
+static bool refuse_without_project(struct call *call) {
+    call_error(call, "NOPROJECT",
+               "no project is selected, because the last AUTH or PROJECT USE failed; repeat it");
+    return false;
+}
+
 static bool check_permission(struct call *call, const struct verb *verb) {
     switch (permission_of(call->session->access.role, verb->flags)) {
     case PERMISSION_GRANTED:
-        return true;
+        return !lacks_project(call, verb) || refuse_without_project(call);
     case PERMISSION_NOAUTH:
         call_error(call, "NOAUTH", "authentication required: AUTH project token");
         return false;
@@ -138,7 +149,8 @@ void verb_run(struct call *call, const struct verb *verb) {
 
 bool verb_only_submits(const struct call *call, const struct verb *verb) {
     if (handlers[verb->row] != verb_submit || (verb->flags & VERB_CONTAINER) != 0 ||
-        permission_of(call->session->access.role, verb->flags) != PERMISSION_GRANTED) {
+        permission_of(call->session->access.role, verb->flags) != PERMISSION_GRANTED ||
+        lacks_project(call, verb)) {
         return false;
     }
     struct verb_keys keys;

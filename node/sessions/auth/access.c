@@ -56,6 +56,10 @@ void session_access_free(struct session_access *access) {
     access->known_capacity = 0;
 }
 
+bool session_access_has_project(const struct session_access *access) {
+    return access->project_size > 0 && is_permitted(access->role, 0);
+}
+
 uint64_t session_access_token(const struct session_access *access) {
     switch (access->role) {
     case ROLE_OPEN:
@@ -77,8 +81,10 @@ uint64_t session_access_token(const struct session_access *access) {
 
 void session_access_select(struct session_access *access, unsigned database) {
     access->database = (uint8_t)database;
-    (void)project_of_database(slice_make(access->project, access->project_size), database,
-                              access->database_name);
+    if (access->project_size > 0) {
+        (void)project_of_database(slice_make(access->project, access->project_size), database,
+                                  access->database_name);
+    }
 }
 
 void session_access_set_project(struct session_access *access, struct slice name) {
@@ -87,6 +93,10 @@ void session_access_set_project(struct session_access *access, struct slice name
     access->project_size = (uint16_t)name.size;
     access->slot = (uint16_t)slot_of(name);
     session_access_select(access, access->database);
+}
+
+void session_access_deselect(struct session_access *access) {
+    access->project_size = 0;
 }
 
 static struct known_project *find_known(const struct session_access *access, struct slice name) {

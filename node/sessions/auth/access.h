@@ -27,10 +27,10 @@ struct known_project {
 
 struct session_access {
     enum session_role role;
-    uint64_t token; /* ROLE_TOKEN: the token ID for the current project */
-    uint16_t project_size;
-    uint16_t slot;    /* of the project */
-    uint8_t database; /* SELECT */
+    uint64_t token;        /* ROLE_TOKEN: the token ID for the current project */
+    uint16_t project_size; /* 0 if no project is selected */
+    uint16_t slot;         /* of the project */
+    uint8_t database;      /* SELECT */
     uint8_t project[LIMIT_PROJECT_NAME];
     uint8_t database_name[PROJECT_NAME_MAX]; /* unless `database` is 0 */
     struct known_project *known;
@@ -49,12 +49,17 @@ enum permission permission_of(enum session_role role, unsigned flags);
 void session_access_reset(struct session_access *access, bool required);
 void session_access_free(struct session_access *access);
 
-/* Returns the token ID for commands in the current project. */
+/* Whether a project is selected, and the role may use it. */
+bool session_access_has_project(const struct session_access *access);
+/* Returns the token ID for commands in the current project. The role must be one that may use
+ * projects. */
 uint64_t session_access_token(const struct session_access *access);
 
 void session_access_select(struct session_access *access, unsigned database);
 /* Selects a project without checking permissions. The database number stays the same. */
 void session_access_set_project(struct session_access *access, struct slice name);
+/* Leaves no project selected. The logins and the database number stay the same. */
+void session_access_deselect(struct session_access *access);
 /* Records a verified token and selects its project. Fails with ERROR_TOOBIG if the connection
  * already has SESSION_PROJECTS_MAX others. */
 enum error_code session_access_add(struct session_access *access, struct slice project,

@@ -44,7 +44,7 @@ static void clear_lines(struct taps *taps, struct tap *tap) {
 static bool is_shown(const struct session *session, const struct verb *verb) {
     enum session_role role = session->access.role;
     if (verb == NULL || (verb->flags & (VERB_ADMIN | VERB_SERVICE)) != 0 ||
-        sent_command_is_setup(session, verb) || permission_of(role, 0) != PERMISSION_GRANTED) {
+        sent_command_is_setup(session, verb) || !session_access_has_project(&session->access)) {
         return false;
     }
     return role == ROLE_TOKEN || role == ROLE_OPEN ||

@@ -171,8 +171,7 @@ static void on_access_checked(struct op *op, struct result *result) {
 static void check_access(struct tracking *tracking) {
     const struct session *session = tracking->session;
     feed_reader_close(&tracking->reader);
-    if (tracking->access_check != NULL ||
-        permission_of(tracking->role, VERB_READONLY) != PERMISSION_GRANTED) {
+    if (tracking->access_check != NULL || !session_access_has_project(&session->access)) {
         return;
     }
     struct op *op = freshness_read_new(session->host, session_project(session), tracking->token);

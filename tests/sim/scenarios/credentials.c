@@ -97,3 +97,30 @@ SCENARIO(credentials_are_revoked_on_a_node_whose_shard_0_is_corrupt) {
     EXPECT_OF("gone", former, "PING");
     EXPECT(text_starts_with(call_node(node->id, "%s", revoked.text), "WRONGPASS"));
 }
+
+/* An ordinary Redis client sends its commands without waiting for the reply to AUTH. */
+SCENARIO(a_login_that_times_out_leaves_no_project_selected) {
+    struct conn *admin = start();
+    struct node *node = other_node(leader_of(0)->id, 0);
+    conn_send(admin, "PROJECT CREATE other TOKEN READWRITE");
+    struct auth_command by_token;
+    snprintf(by_token.text, sizeof by_token.text, "AUTH other %s", conn_next_reply(admin));
+    EXPECT_OF("OK", admin, "PROJECT CREATE default");
+    struct conn *conns[2];
+    for (size_t i = 0; i < sizeof conns / sizeof conns[0]; i++) {
+        conns[i] = sign_in(node->id, "AUTH service " CLUSTER_SERVICE_SECRET);
+    }
+    partition_network(bit(node));
+    conn_send(conns[0], "%s", by_token.text);
+    conn_send(conns[1], "%s", create(admin, "host", "PLATFORM").text);
+    for (size_t i = 0; i < sizeof conns / sizeof conns[0]; i++) {
+        conn_send(conns[i], "SET k v");
+        EXPECT(text_starts_with(conn_next_reply(conns[i]), "NOLEADER"));
+        EXPECT(text_starts_with(conn_next_reply(conns[i]), "NOPROJECT no project is selected"));
+    }
+    partition_network(0);
+    settle_cluster();
+    EXPECT_OF("OK", conns[0], "%s", by_token.text);
+    EXPECT_OF("OK", conns[0], "SET k v");
+    EXPECT_OF("nil", admin, "GET k");
+}

@@ -386,6 +386,10 @@ static const char *ask(struct session *session, const char *text) {
     "-ERR max number of clients reached: project '" name "' has " n                                \
     " connections to this node (max_connections_per_project)\r\n"
 
+#define NO_PROJECT                                                                                 \
+    "-NOPROJECT no project is selected, because the last AUTH or PROJECT USE failed; "             \
+    "repeat it\r\n"
+
 static unsigned count_in(const char *project) {
     uint64_t key = project_limits_key(t.host.projects, slice_of(project));
     return project_limits_connections(t.host.projects, key);
@@ -414,9 +418,11 @@ TEST(a_connection_counts_where_it_works) {
     assert_int_equal(count_in("default"), 1);
     assert_int_equal(count_in("other"), 2);
     assert_string_equal(ask(s[3], "AUTH default x\r\n"), "+OK\r\n");
-    /* Refused: it stays where it is, and counts there. */
-    assert_string_equal(ask(s[3], "PROJECT USE other\r\n"), FULL("other", "2"));
-    assert_string_equal(ask(s[3], "HELLO 2 AUTH other x\r\n"), FULL("other", "2"));
+    /* No command runs in the previous project, where the connection still counts. */
+    assert_string_equal(ask(s[3], "PROJECT USE other\r\nFLUSHDB\r\n"),
+                        "+OK\r\n" FULL("other", "2"));
+    assert_string_equal(ask(s[3], "AUTH default x\r\nHELLO 2 AUTH other x\r\nFLUSHDB\r\n"),
+                        "+OK\r\n" FULL("other", "2") NO_PROJECT);
     assert_int_equal(count_in("default"), 2);
     assert_string_equal(ask(s[3], "AUTH default x\r\nAUTH default y\r\n"), "+OK\r\n+OK\r\n");
     assert_int_equal(count_in("default"), 2);
@@ -427,6 +433,33 @@ TEST(a_connection_counts_where_it_works) {
     }
     assert_int_equal(count_in("default"), 0);
     assert_int_equal(count_in("other"), 0);
+    end();
+}
+
+TEST(a_shared_connection_survives_a_project_that_has_its_share_of_the_node) {
+    begin(false, 0, 0);
+    project_limits_set_totals(t.host.projects, &(struct project_shares){.connections = 10});
+    struct session *greedy[9], *shared = dial();
+    for (unsigned i = 0; i < sizeof greedy / sizeof greedy[0]; i++) {
+        greedy[i] = dial();
+        assert_string_equal(ask(greedy[i], "AUTH greedy x\r\n"), "+OK\r\n");
+    }
+    assert_string_equal(ask(shared, "PROJECT USE other\r\n"), "+OK\r\n");
+    const char *reply = ask(shared, "PROJECT USE greedy\r\nFLUSHDB\r\nPROJECT USE other\r\n");
+    assert_non_null(strstr(reply, "+OK\r\n-ERR max number of clients reached: project 'greedy'"));
+    assert_non_null(strstr(reply, "near that limit)\r\n+OK\r\n"));
+    assert_false(session_is_finished(shared));
+    assert_int_equal(count_in("other"), 1);
+    /* A selected project admits the connection as soon as it has room. */
+    assert_string_equal(ask(shared, "PROJECT USE greedy\r\n"), "+OK\r\n");
+    for (unsigned i = 0; i < sizeof greedy / sizeof greedy[0]; i++) {
+        session_free(greedy[i]);
+    }
+    assert_string_equal(ask(shared, "GET k\r\n"), "");
+    complete_all();
+    assert_int_equal(count_in("other"), 0);
+    assert_int_equal(count_in("greedy"), 1);
+    session_free(shared);
     end();
 }
 
@@ -608,7 +641,8 @@ TEST(administrators_are_not_counted) {
         assert_string_equal(ask(admin, "SET k v\r\n"), "");
     }
     assert_string_equal(ask(second, "AUTH service service-secret\r\nPROJECT USE shop\r\n"),
-                        "+OK\r\n" FULL("shop", "1"));
+                        "+OK\r\n+OK\r\n");
+    assert_string_equal(ask(second, "GET k\r\n"), FULL("shop", "1"));
     assert_int_equal(count_in("shop"), 1);
     /* From a service to an administrator, who counts no more. */
     assert_string_equal(ask(service, "AUTH admin admin-secret\r\n"), "+OK\r\n");
