@@ -408,10 +408,11 @@ static void take_slot_requests(struct connection *connection, uint64_t slot, str
     }
 }
 
+/* The requests go first, because pending ones of their project were submitted later. */
 static void requeue(struct connection *connection, struct list_node *requests) {
-    LIST_DRAIN(struct request, request, requests, link) {
-        pipeline_push(connection, request);
-    }
+    list_splice_tail(requests, &connection->pending);
+    list_splice_tail(&connection->pending, requests);
+    pipeline_mark_dirty(connection);
 }
 
 /* The server replies -NOPERM if a project has no token and other projects have authenticated on the
@@ -435,6 +436,7 @@ static void on_authorise_reply(struct connection *connection, uint64_t name) {
     list_init(&others);
     identity_map_remove(&connection->authorising, name);
     take_project_requests(&connection->awaiting_auth, name, identity, &waiting, &others);
+    requeue(connection, &others);
     if (value->type != IKV_ERROR) {
         /* If this allocation fails, the next request authenticates again. */
         bool known = identity_map_put(&connection->authorised, name, identity);
@@ -449,7 +451,15 @@ static void on_authorise_reply(struct connection *connection, uint64_t name) {
     } else {
         refuse_identity(connection, &waiting);
     }
-    requeue(connection, &others);
+}
+
+/* A connection that has not logged in yet repeats the test with its next switch. */
+static void on_client_info_reply(struct connection *connection) {
+    const ikv_value *value = &connection->builder.root;
+    bool is_safe = value->type == IKV_STRING && strstr(value->data, " safe-switch=1 ") != NULL;
+    connection->switching = is_safe                             ? SWITCH_SAFE
+                            : value_has_prefix(value, "NOAUTH") ? SWITCH_UNTESTED
+                                                                : SWITCH_UNSAFE;
 }
 
 static void on_prime_reply(struct connection *connection, uint64_t slot) {
@@ -531,6 +541,9 @@ static struct request *handle_reply(struct connection *connection) {
         break;
     case ENTRY_AUTHORISE:
         on_authorise_reply(connection, done.subject);
+        break;
+    case ENTRY_CLIENT_INFO:
+        on_client_info_reply(connection);
         break;
     case ENTRY_USE:
         if (connection->builder.root.type == IKV_ERROR) {

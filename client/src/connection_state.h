@@ -6,7 +6,12 @@
  *
  * The first requests of a project wait for the reply to AUTH or PROJECT USE. If they were pipelined
  * and that command failed, they would run in the previously selected project. The same holds for
- * the first SELECT, which a server without databases refuses. */
+ * the first SELECT, which a server without databases refuses.
+ *
+ * Later requests are pipelined behind PROJECT USE only if the server reports safe-switch=1, which
+ * means that it leaves no project selected when the command fails. Other servers refuse it at a
+ * connection limit and stay in the previous project, so nothing is sent to them until it has
+ * succeeded. */
 #pragma once
 
 #include "client/src/identity_map.h"
@@ -27,7 +32,8 @@ enum entry_kind {
     ENTRY_REQUEST,
     ENTRY_HANDSHAKE_AUTH, /* the AUTH of the handshake; an error closes the connection */
     ENTRY_PING,           /* the PING that completes the handshake */
-    ENTRY_AUTHORISE,
+    ENTRY_AUTHORISE,      /* an AUTH or PROJECT USE whose requests wait for its reply */
+    ENTRY_CLIENT_INFO,    /* finds out whether the server switches projects safely */
     ENTRY_USE,     /* selects an authorized project or a supported database, so it must succeed */
     ENTRY_SELECT,  /* finds out whether the server supports databases */
     ENTRY_SETTING, /* changes a setting; errors are ignored because they only cost speed */
@@ -104,6 +110,7 @@ struct connection {
     bool used_token;                 /* AUTH with a project's token was sent */
     bool needs_no_token;    /* the server accepted a project without a token, so it accepts all */
     bool lacks_project_use; /* the server does not support PROJECT USE */
+    enum { SWITCH_UNTESTED, SWITCH_TESTING, SWITCH_UNSAFE, SWITCH_SAFE } switching;
     int redirect; /* CLUSTER REDIRECT setting: 1 is on, 0 is off, -1 is the node's default */
     int database; /* -1 if unknown */
     enum { DATABASES_UNTESTED, DATABASES_TESTING, DATABASES_SUPPORTED } databases;

@@ -104,10 +104,6 @@ static void on_open_error(struct shard_writes *shard, const struct identity *ide
         return;
     }
     switch (error) {
-    case IKV_ERR_AUTH:
-    case IKV_ERR_PERMISSION:
-        refuse_waiting(shard, identity, error, text);
-        return;
     case IKV_ERR_BUSY:
         postpone_waiting(shard, identity, error, text);
         return;
@@ -119,8 +115,8 @@ static void on_open_error(struct shard_writes *shard, const struct identity *ide
         set_waiting_writes_error(shard,
                                  error); /* each write keeps retrying until its own deadline */
         return;
-    default:
-        refuse_waiting(shard, NULL, error, text);
+    default: /* The error may concern only this project, so the others try for themselves. */
+        refuse_waiting(shard, identity, error, text);
         return;
     }
 }

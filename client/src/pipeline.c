@@ -86,17 +86,16 @@ bool pipeline_put_command(struct connection *connection, size_t argc, const ikv_
 }
 
 static bool put_project_switch(struct connection *connection, enum entry_kind kind,
-                               const struct identity *identity) {
+                               const struct identity *identity, bool is_authorised) {
     const char *use[] = {"PROJECT", "USE", identity->name};
     const char *auth[] = {"AUTH", identity->name, identity->token != NULL ? identity->token : "-"};
-    bool first = kind == ENTRY_AUTHORISE;
-    bool by_auth = connection->lacks_project_use || (first && identity->token != NULL);
+    bool by_auth = connection->lacks_project_use || (!is_authorised && identity->token != NULL);
     if (by_auth && identity->token != NULL) {
         connection->used_token = true;
         connection->needs_no_token = false;
     }
     connection->last_requested_identity = identity->id;
-    connection->current_identity = first ? 0 : identity->id;
+    connection->current_identity = kind == ENTRY_AUTHORISE ? 0 : identity->id;
     if (connection->databases != DATABASES_UNTESTED) {
         connection->database = -1; /* A SELECT fails if the previous project's token is revoked. */
     }
@@ -125,30 +124,68 @@ static bool put_reset(struct connection *connection) {
             put_internal_command(connection, ENTRY_HANDSHAKE_AUTH, 0, 3, auth));
 }
 
+static bool is_authorised(const struct connection *connection, const struct identity *identity) {
+    return identity_map_get(&connection->authorised, identity->name_id) == identity->id ||
+           (connection->needs_no_token && identity->token == NULL);
+}
+
+static bool put_switch_test(struct connection *connection) {
+    static const char *const argv[] = {"CLIENT", "INFO"};
+    connection->switching = SWITCH_TESTING;
+    return put_internal_command(connection, ENTRY_CLIENT_INFO, 0, 2, argv);
+}
+
 static bool put_authorise(struct connection *connection, const struct identity *identity) {
+    /* A connection that serves only one project does not need the test. */
+    bool tests =
+        connection->switching == SWITCH_UNTESTED && connection->last_requested_identity != 0;
     if (connection->authorised.table.count >= TOKENS_MAX &&
         connection->authorising.table.count == 0 && connection->priming.table.count == 0 &&
         !put_reset(connection)) {
         return false;
     }
-    identity_map_remove(&connection->authorised, identity->name_id);
+    bool is_known = is_authorised(connection, identity);
+    if (!is_known) {
+        identity_map_remove(&connection->authorised, identity->name_id);
+    }
     return identity_map_put(&connection->authorising, identity->name_id, identity->id) &&
-           put_project_switch(connection, ENTRY_AUTHORISE, identity);
+           put_project_switch(connection, ENTRY_AUTHORISE, identity, is_known) &&
+           (!tests || put_switch_test(connection));
 }
 
-/* Selects the request's project, or makes the request wait until the project is authorized. */
+static bool awaits_switch(const struct connection *connection) {
+    return connection->switching != SWITCH_SAFE && connection->authorising.table.count > 0;
+}
+
+/* Lets all pending requests of the identity share one round trip for their switch. They do not
+ * overtake a request that uses the same project with another token. */
+static void gather_requests(struct connection *connection, const struct identity *identity) {
+    LIST_EACH_SAFE(struct request, request, &connection->pending, link) {
+        const struct identity *other = request->project != NULL ? request->project->identity : NULL;
+        if (other == identity) {
+            request_wait(request, &connection->awaiting_auth);
+        } else if (other != NULL && other->name_id == identity->name_id) {
+            return;
+        }
+    }
+}
+
+/* Selects the request's project, or makes the request wait until the project is selected. */
 static enum step use_project(struct connection *connection, struct request *request) {
     const struct identity *identity = request->project->identity;
     if (connection->current_identity == identity->id) {
         return STEP_READY;
     }
-    if (identity_map_get(&connection->authorised, identity->name_id) == identity->id ||
-        (connection->needs_no_token && identity->token == NULL)) {
-        return put_project_switch(connection, ENTRY_USE, identity) ? STEP_READY : STEP_NO_MEMORY;
+    if (connection->switching == SWITCH_SAFE && is_authorised(connection, identity)) {
+        return put_project_switch(connection, ENTRY_USE, identity, true) ? STEP_READY
+                                                                         : STEP_NO_MEMORY;
     }
     request_wait(request, &connection->awaiting_auth);
     if (identity_map_get(&connection->authorising, identity->name_id) != 0) {
         return STEP_WAITS;
+    }
+    if (connection->switching != SWITCH_SAFE) {
+        gather_requests(connection, identity);
     }
     return put_authorise(connection, identity) ? STEP_WAITS : STEP_NO_MEMORY;
 }
@@ -315,7 +352,8 @@ static bool put_request(struct connection *connection, struct request *request) 
 /* Moves one batch of pending requests to the output buffer. Returns false if out of memory. */
 static bool fill_output(struct connection *connection) {
     while (connection->state == CONNECTION_READY && !list_empty(&connection->pending) &&
-           connection->large_body == NULL && connection->out.size < OUTPUT_BATCH_SIZE &&
+           !awaits_switch(connection) && connection->large_body == NULL &&
+           connection->out.size < OUTPUT_BATCH_SIZE &&
            connection->ring_tail - connection->ring_head < IN_FLIGHT_COMMANDS_MAX) {
         struct request *request =
             LIST_ENTRY(list_first(&connection->pending), struct request, link);

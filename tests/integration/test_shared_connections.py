@@ -1,0 +1,56 @@
+"""A project at its connection limit must not reach the project that used the client's connection before it."""
+
+import os
+
+from harness.case import ClusterTest, asan, quick
+from harness.cluster import Options
+from harness.resp import Client, ReplyError
+from test_client_library import Running, program, seeds
+from test_upgrade import release_before
+
+LIMIT = 4
+
+
+class SharedConnectionsTest(ClusterTest):
+    def connect(self, node, *credentials):
+        client = Client(node.port, credentials=credentials)
+        self.addCleanup(client.close)
+        return client
+
+    def fill(self, node, token):
+        with self.assertRaisesRegex(ReplyError, "max number of clients"):
+            for _ in range(LIMIT + 1):
+                client = Client(node.port)
+                self.addCleanup(client.close)
+                client.call("AUTH", "limited", token)
+
+    def share(self, server, library):
+        """The arguments are servers. The program uses the client library that was built with the second."""
+        environment = {"LD_LIBRARY_PATH": os.path.realpath(os.path.join(os.path.dirname(library), "../client"))}
+        for login in ("credential", "tokens"):
+            with self.subTest(login=login):
+                cluster = self.make_cluster(1, shards=1, max_connections_per_project=LIMIT)
+                cluster.require_authentication()
+                cluster[1].binary = server
+                cluster.start()
+                admin = self.connect(cluster[1], "admin", cluster.admin_secret)
+                tokens = [admin.call("PROJECT", "CREATE", name, "TOKEN", "READWRITE") for name in ("limited", "neighbor")]
+                arguments = tokens if login == "tokens" else (b"service", cluster.service_secret.encode())
+                host = Running(self, program("sharing"), seeds(cluster), *map(bytes.decode, arguments), environment=environment)
+                self.assertEqual(host.process.stdout.readline(), "ready\n")
+                self.fill(cluster[1], tokens[0])
+                host.wait()
+                for name, count in (("limited", None), ("neighbor", b"200")):
+                    admin.call("PROJECT", "USE", name)
+                    self.assertEqual(admin.call("MGET", "owner", "count"), [name.encode(), count])
+
+    @quick
+    @asan
+    def test_this_release(self):
+        self.share(Options.binary, Options.binary)
+
+    def test_a_released_library(self):
+        self.share(Options.binary, release_before())
+
+    def test_a_released_server(self):
+        self.share(release_before(), Options.binary)

@@ -1,0 +1,119 @@
+/* Projects share connections, which must never run a request in the wrong project. */
+#include "tests/unit/client/client_fixture.h"
+#include "tests/unit/test.h"
+
+enum { REQUESTS = 300 };
+
+struct model {
+    bool switches_safely;
+    atomic_bool refuses_q;
+};
+
+static enum fake_action serve(struct fake_server *server, struct fake_command *command) {
+    struct model *model = server->data;
+    if (fake_is2(command, "CLIENT", "INFO")) {
+        return fake_say(command, model->switches_safely ? "$24\r\nid=1 safe-switch=1 user=\r\n"
+                                                        : "$10\r\nid=1 user=\r\n");
+    }
+    if (fake_is2(command, "PROJECT", "USE") && strcmp(command->argv[2], "q") == 0 &&
+        atomic_load(&model->refuses_q)) {
+        return fake_say(command, "-ERR max number of clients reached\r\n");
+    }
+    if (fake_is(command, "GET")) {
+        snprintf(command->reply, sizeof command->reply, "+%s %s\r\n", command->project,
+                 command->argv[1]);
+        return FAKE_REPLY;
+    }
+    return FAKE_DEFAULT;
+}
+
+struct tenant {
+    ikv_project *project;
+    unsigned submitted;
+    unsigned answered;
+};
+
+static void check_order(void *data, ikv_reply *reply) {
+    struct tenant *tenant = data;
+    char expected[64];
+    snprintf(expected, sizeof expected, "%s %u", ikv_project_name(tenant->project),
+             tenant->answered++);
+    assert_int_equal(ikv_reply_error(reply), IKV_OK);
+    assert_string_equal(ikv_reply_value(reply)->data, expected);
+    atomic_fetch_add(&answers, 1);
+}
+
+static ikv_project *open_q(const struct fixture *fixture) {
+    ikv_project *project;
+    assert_int_equal(ikv_project_open(fixture->client, "q", NULL, IKV_LINEARIZABLE, 0, &project),
+                     IKV_OK);
+    return project;
+}
+
+/* Submits one batch that alternates between two projects. Returns how often the client switched. */
+static unsigned count_switches(bool switches_safely) {
+    struct model model = {.switches_safely = switches_safely};
+    struct fixture fixture;
+    start(&fixture, serve, &model);
+    atomic_store(&answers, 0);
+    struct tenant tenants[] = {{.project = fixture.project}, {.project = open_q(&fixture)}};
+    for (unsigned i = 0; i < 4; i++) {
+        assert_int_equal(ikv_get(tenants[i % 2].project, ikv_text("key"), 30000, NULL), IKV_OK);
+    }
+    unsigned before = fake_count(&fixture.servers[0], "PROJECT USE");
+    ikv_cork(fixture.client);
+    for (unsigned i = 0; i < REQUESTS; i++) {
+        struct tenant *tenant = &tenants[i % 2];
+        char key[16];
+        snprintf(key, sizeof key, "%u", tenant->submitted++);
+        assert_int_equal(ikv_get_async(tenant->project, ikv_text(key), 30000, check_order, tenant),
+                         IKV_OK);
+    }
+    ikv_uncork(fixture.client);
+    wait_for_answers(REQUESTS);
+    unsigned switches = fake_count(&fixture.servers[0], "PROJECT USE") - before;
+    assert_int_equal(fake_count(&fixture.servers[0], "CLIENT INFO"), 1);
+    ikv_project_close(tenants[1].project);
+    stop(&fixture);
+    return switches;
+}
+
+TEST(requests_are_pipelined_behind_a_safe_switch) {
+    assert_int_equal(count_switches(true), REQUESTS);
+}
+
+TEST(requests_share_the_round_trip_of_an_unsafe_switch) {
+    assert_true(count_switches(false) < REQUESTS / 4);
+}
+
+TEST(nothing_follows_a_switch_that_an_earlier_server_refuses) {
+    struct model model = {0};
+    struct fixture fixture;
+    start(&fixture, serve, &model);
+    ikv_project *limited = open_q(&fixture);
+    assert_int_equal(ikv_set(limited, ikv_text("k"), ikv_text("v"), NULL, 30000, NULL), IKV_OK);
+    assert_int_equal(set(&fixture, 30000), IKV_OK);
+    atomic_store(&model.refuses_q, true);
+    assert_int_equal(ikv_clear(limited, 30000), IKV_ERR_REFUSED);
+    assert_int_equal(set(&fixture, 30000), IKV_OK);
+    assert_int_equal(fake_count(&fixture.servers[0], "FLUSHDB"), 0);
+    ikv_project_close(limited);
+    stop(&fixture);
+}
+
+TEST(a_project_that_cannot_open_an_idempotency_session_fails_alone) {
+    struct model model = {.refuses_q = true};
+    int refused = IKV_ERR_REFUSED, ok = IKV_OK;
+    struct fixture fixture;
+    start(&fixture, serve, &model);
+    ikv_project *limited = open_q(&fixture);
+    assert_int_equal(ikv_get(fixture.project, ikv_text("key"), 30000, NULL), IKV_OK);
+    atomic_store(&answers, 0);
+    ikv_cork(fixture.client);
+    assert_int_equal(ikv_clear_async(limited, 30000, count_answer, &refused), IKV_OK);
+    assert_int_equal(ikv_clear_async(fixture.project, 30000, count_answer, &ok), IKV_OK);
+    ikv_uncork(fixture.client);
+    wait_for_answers(2);
+    ikv_project_close(limited);
+    stop(&fixture);
+}
