@@ -93,6 +93,7 @@ static bool take_value(struct line *line, struct slice in, size_t *at) {
     value->integer = strtoll((const char *)text.data, NULL, 10);
     switch (type) {
     case '+':
+    case ',':
         break;
     case '-':
         value->kind = LINE_ERROR;
@@ -114,6 +115,7 @@ static bool take_value(struct line *line, struct slice in, size_t *at) {
         value->kind = LINE_NIL;
         break;
     case '%':
+    case '~':
     case '>':
     case '*':
         value->is_push = type == '>';
@@ -126,7 +128,7 @@ static bool take_value(struct line *line, struct slice in, size_t *at) {
         }
         break;
     default:
-        sim_fail("REPLY not RESP: 0x%02x", (unsigned)in.data[0]);
+        sim_fail("REPLY not RESP: 0x%02x", (unsigned)type);
     }
     value->next = &line->values[line->n_values];
     return true;

@@ -7,7 +7,7 @@
 
 #include "base/bytes.h"
 
-enum { REPLY_VALUES_MAX = 4096 /* values of one reply, nested ones included */ };
+enum { REPLY_VALUES_MAX = 16384 /* values of one reply, nested ones included */ };
 
 enum line_kind { LINE_NIL, LINE_TEXT, LINE_ERROR, LINE_INTEGER, LINE_BULK, LINE_ARRAY };
 

@@ -66,7 +66,9 @@ static bool interpret(void *data, const struct script_call *call, struct buffer 
     for (uint32_t i = 0; i < n; i++) {
         words[i] = reader_bytes(i < call->n_keys ? &keys : &args);
     }
-    if (slice_equal(call->text, slice_of("call"))) {
+    if (n == 0) { /* SCRIPT LOAD only checks the script. */
+        resp_write_simple(reply, "OK");
+    } else if (slice_equal(call->text, slice_of("call"))) {
         buffer_append_slice(reply, stage_call(stage, words, n, 2, 0));
     } else if (slice_equal(call->text, slice_of("tell"))) {
         buffer_append_slice(

@@ -9,12 +9,13 @@
 
 enum { LISTED_KEYS = 32, SEARCHED_ARGS = 128, NOTED_KEYS = 4 };
 
-/* The state machine keeps the command of a read that has timed out. */
+/* The state machine keeps the command of a read that has timed out. A login may come from a session
+ * that has no project to stand in for it. */
 static struct command command_of(const struct observed_request *request) {
     struct command command = {0};
     if (request->op->command.size > 0) {
         command = command_view(buffer_slice(&request->op->command));
-    } else if (request->session != NULL) {
+    } else if (request->session != NULL && session_access_has_project(&request->session->access)) {
         command.project = session_project(request->session);
         command.token = session_access_token(&request->session->access);
     }
