@@ -189,6 +189,84 @@ class FollowTest(MoveTest):
         self.assertIn("SWAPDB", self.finish(process, UNREACHABLE)[1])
 
 
+class DatabasesTest(MoveTest):
+    """Redis reports a changed name without its database, but the project must keep its own keys."""
+
+    def write(self, client, database, *commands):
+        client.call("SELECT", database)
+        for command in commands:
+            client.call(*command)
+
+    def read(self, database, key):
+        self.copy.call("SELECT", database)
+        return self.copy.call("GET", key)
+
+    def wait_copied(self, database, key, value):
+        wait_for(lambda: self.read(database, key) == value, f"{key} in database {database}")
+
+    def check_all_databases(self, *settings):
+        self.start_source(*settings)
+        names = ("set", "deleted", "moved", "copied", "renamed", "expired")
+        for database in (0, 1, 2):
+            self.write(self.copy, database, ("SET", "own", 1))
+        self.write(self.copy, 0, *(("SET", name, "own") for name in names))
+        self.write(self.source, 1, *(("SET", name, "old") for name in names))
+        process = self.follow()
+        self.write(
+            self.source, 1,
+            ("SET", "set", "new"), ("DEL", "deleted"), ("MOVE", "moved", 2),
+            ("COPY", "copied", "copied", "DB", 2), ("RENAME", "renamed", "other"),
+            ("PEXPIRE", "expired", 1),
+        )  # fmt: skip
+        self.write(self.source, 3, ("SET", "own", "theirs"))
+        self.source.call("SELECT", 1)
+        wait_for(lambda: self.source.call("GET", "expired") is None, "the expiry")
+        self.cut_over(process)
+        kept = [(0, name) for name in names] + [(database, "own") for database in (0, 1, 2)]
+        self.assertEqual(self.differences(self.redis), dict.fromkeys(kept, "extra"))
+
+    @asan
+    def test_a_change_deletes_nothing_in_other_databases(self):
+        self.check_all_databases()
+
+    def test_a_notification_deletes_nothing_in_other_databases(self):
+        self.check_all_databases(*NO_TRACKING, "--notify-keyspace-events", "EA")
+
+    def test_a_database_that_is_not_imported_has_no_effect(self):
+        self.start_source()
+        self.write(self.copy, 5, ("SET", "jobs", "own"))
+        self.write(self.source, 1, ("SET", "deleted", 1))
+        process = self.start_import(f"{self.redis.url}/1", "--db", "5", "--quiet-period", "3s")
+        self.wait_until_caught_up(process)
+        self.write(self.source, 1, ("DEL", "deleted"))
+        process.send_signal(signal.SIGINT)
+        next(line for line in process.stderr if line.startswith(b"checking that"))
+        self.write(self.source, 0, ("SET", "jobs", "theirs"))
+        self.finish(process, OK)
+        self.assertEqual([self.read(5, "jobs"), self.read(5, "deleted")], [b"own", None])
+
+    def test_a_name_is_released_when_its_copy_is_deleted(self):
+        self.start_source()
+        self.source.call("SET", "jobs", "old")
+        process = self.follow()
+        self.source.call("MOVE", "jobs", 1)
+        self.wait_copied(0, "jobs", None)
+        self.write(self.copy, 0, ("SET", "jobs", "own"))
+        self.write(self.source, 1, ("SET", "jobs", "new"))
+        self.cut_over(process)
+        self.assertEqual([self.read(0, "jobs"), self.read(1, "jobs")], [b"own", b"new"])
+
+    def test_flushes_and_swaps_delete_nothing(self):
+        self.start_source()
+        self.write(self.copy, 0, ("SET", "jobs", "own"))
+        for command in (("FLUSHDB",), ("FLUSHALL",), ("SWAPDB", 1, 2)):
+            self.write(self.source, 1, ("SET", "jobs", "theirs"))
+            process = self.follow()
+            self.source.call(*command)
+            self.assertIn(command[0], self.finish(process, UNREACHABLE)[1])
+            self.assertEqual([self.read(0, "jobs"), self.read(1, "jobs")], [b"own", b"theirs"])
+
+
 class CheckAndReturnTest(MoveTest):
     def test_the_dry_run_reports_what_would_not_work(self):
         self.start_source("--maxmemory-policy", "allkeys-lru")

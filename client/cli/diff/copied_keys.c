@@ -2,7 +2,7 @@
 
 #include "client/cli/diff/fingerprint.h"
 
-enum { STALE = 1, USED = 2, SLOTS_MIN = 1024, SLOTS_MAX = 8 << 20 };
+enum { STALE = 1, USED = 2, SLOTS_MIN = 1024 };
 
 static uint64_t hash_of(unsigned database, struct slice key) {
     return fingerprint_key(database, key) << 2 | USED;
@@ -31,16 +31,32 @@ static void grow(struct copied_keys *keys) {
 
 void copied_keys_add(struct copied_keys *keys, unsigned database, struct slice key) {
     if (keys->count >= keys->n_slots / 8 * 7) {
-        keys->has_overflowed = keys->n_slots == SLOTS_MAX;
-        if (keys->has_overflowed) {
-            return;
-        }
         grow(keys);
     }
     uint64_t hash = hash_of(database, key);
     uint64_t *slot = find_slot(keys, hash);
     keys->count += *slot == 0;
     *slot = hash;
+}
+
+void copied_keys_remove(struct copied_keys *keys, unsigned database, struct slice key) {
+    if (!copied_keys_has(keys, database, key)) {
+        return;
+    }
+    size_t mask = keys->n_slots - 1;
+    size_t i = (size_t)(find_slot(keys, hash_of(database, key)) - keys->slots);
+    keys->slots[i] = 0;
+    keys->count--;
+    /* A search stops at a free slot, so the hashes that follow it must be inserted again. */
+    for (i = (i + 1) & mask; keys->slots[i] != 0; i = (i + 1) & mask) {
+        uint64_t hash = keys->slots[i];
+        keys->slots[i] = 0;
+        *find_slot(keys, hash) = hash;
+    }
+}
+
+bool copied_keys_has(const struct copied_keys *keys, unsigned database, struct slice key) {
+    return keys->count > 0 && *find_slot(keys, hash_of(database, key)) != 0;
 }
 
 void copied_keys_mark_all_stale(struct copied_keys *keys) {

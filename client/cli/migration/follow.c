@@ -36,7 +36,8 @@ static int check_feed(struct migration *migration) {
 }
 
 /* Copies every write from before the call. The source does not report in which database a key has
- * changed, so each name is copied from all of them. */
+ * changed, so each name is looked up in all of them. A name that a database lacks is deleted in the
+ * project only if the import has copied it from that database. */
 static int run_round(struct migration *migration, struct round *round) {
     struct error error = {0};
     uint64_t began_ms = clock_monotonic_ms();

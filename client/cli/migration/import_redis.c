@@ -124,8 +124,7 @@ static bool may_reconnect(const struct migration *migration, int code) {
     return (code == EXIT_UNREACHABLE || code == EXIT_OUTCOME_UNKNOWN) &&
            (source->data.is_lost || source->feed.is_lost ||
             (migration->runner.base.has_failed && has_written)) &&
-           !migration->is_untracked && !source->was_flushed && !migration->copied.has_overflowed &&
-           migration->n_failures < FAILURES_MAX;
+           !migration->is_untracked && !source->was_flushed && migration->n_failures < FAILURES_MAX;
 }
 
 static bool try_to_connect(struct migration *migration, struct error *error) {

@@ -135,9 +135,17 @@ static void note_copy(struct migration *migration, struct slice key) {
     }
 }
 
-/* A key that is missing or has an unsupported type is deleted, so that no older value remains. */
+/* A key that is missing or has an unsupported type is deleted, so that no older value remains.
+ * However, the name of a missing key may have been reported for another database. Unless the import
+ * has copied it from this one, the project's key of that name is not a copy, and must stay. */
 static void add_item(struct migration *migration, struct redis_item *item) {
     const struct entry entry = convert_item(migration, item);
+    item->is_ignored =
+        item->kind == REDIS_MISSING &&
+        !copied_keys_has(&migration->copied, migration->loader.runner->database, entry.key);
+    if (item->is_ignored) {
+        return;
+    }
     if (is_copied(item)) {
         note_copy(migration, entry.key);
         loader_add(&migration->loader, &entry);
@@ -155,7 +163,11 @@ static struct runner_result deletion_result(struct migration *migration,
     if (migration->expects_quiet && (ttl_ms == -1 || ttl_ms > EXPIRY_SLACK_MS)) {
         add_example(&migration->late_keys, item->entry.key);
     }
-    return runner->next(runner);
+    struct runner_result result = runner->next(runner);
+    if (result.type == RUNNER_INTEGER) {
+        copied_keys_remove(&migration->copied, runner->database, name_of(migration, item));
+    }
+    return result;
 }
 
 static unsigned target_database(const struct migration *migration) {
@@ -237,7 +249,7 @@ static int write_group(struct migration *migration, struct redis_item *items, si
     migration->runner.returns_too_big = count == 1;
     int code = migration->runner.n_commands > 0 ? runner->exec(runner) : EXIT_OK;
     for (struct redis_item *item = items; item < items + count && code == EXIT_OK; item++) {
-        if (item->kind != REDIS_BAD_KEY) {
+        if (item->kind != REDIS_BAD_KEY && !item->is_ignored) {
             struct runner_result result =
                 is_copied(item) ? loader_result(&migration->loader, &item->entry.chunk)
                                 : deletion_result(migration, item);

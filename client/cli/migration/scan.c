@@ -118,12 +118,7 @@ int scan_copy_all(struct migration *migration) {
             continue;
         }
         code = copy_database(migration, database);
-        if (code == EXIT_OK && is_repeated) {
-            code = migration->copied.has_overflowed
-                       ? cli_fail(migration->cli, EXIT_UNREACHABLE,
-                                  "the import has too many keys to resume")
-                       : prune_database(migration, database);
-        }
+        code = code == EXIT_OK && is_repeated ? prune_database(migration, database) : code;
     }
     migration->patches = true;
     return code == EXIT_OK && migration_is_staged(migration) ? commit_replacement(migration) : code;

@@ -49,6 +49,7 @@ struct redis_item {
     bool omits_entries;     /* of a stream, only the state and the groups are read */
     bool is_large;          /* the collection must be read in pages */
     bool is_refused;        /* the project has refused the value as too large */
+    bool is_ignored;        /* the import leaves the project's key of this name alone */
 };
 
 static inline bool redis_item_is_collection(const struct redis_item *item) {
