@@ -38,6 +38,12 @@ static inline int64_t clock_wall_s(void) {
     return (int64_t)(clock_wall_ms() / 1000);
 }
 
+/* The Unix time at which the host booted. It moves when the wall clock is set. */
+static inline uint64_t clock_boot_s(void) {
+    uint64_t uptime_ns = clock_read_ns(CLOCK_BOOTTIME);
+    return (clock_read_ns(CLOCK_REALTIME) - uptime_ns) / 1000000000;
+}
+
 #define CLOCK_ISO_8601 "%Y-%m-%dT%H:%M:%SZ"
 /* Formats a Unix time in UTC, like strftime(). Returns 0 and leaves `text` unchanged if the time is
  * out of range. */

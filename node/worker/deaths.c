@@ -14,6 +14,7 @@
 #include "node/process/crash.h"
 #include "node/process/logging.h"
 #include "node/process/memory_size.h"
+#include "os/clock.h"
 #include "os/fs.h"
 #include "os/whole_file.h"
 
@@ -59,12 +60,14 @@ static bool read_proc_line(const char *root, const char *name, const char *prefi
     return is_found;
 }
 
-/* Returns a number that changes when the host boots, or 0 if it is unknown. */
+/* Returns a number that changes when the host boots. A sandbox such as systemd's ProcSubset=pid
+ * hides the boot ID, and the time of the boot then stands in for it. That time also changes when
+ * the clock is set, which merely leaves one death uncounted. */
 static uint32_t read_host_boot(const char *root) {
     char line[LINE_SIZE];
     return read_proc_line(root, "sys/kernel/random/boot_id", "", line)
                ? crc32c(0, line, strlen(line))
-               : 0;
+               : (uint32_t)clock_boot_s();
 }
 
 /* The host's counter includes kills in containers, and outlives their cgroups. */

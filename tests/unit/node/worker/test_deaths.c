@@ -101,6 +101,19 @@ TEST_WITH(a_power_loss_does_not_count, setup, teardown) {
     assert_int_equal(deaths_at_restart(), 0);
 }
 
+/* The systemd units of earlier releases have ProcSubset=pid. */
+TEST_WITH(a_kill_near_the_limit_counts_without_the_files_of_the_host, setup, teardown) {
+    assert_int_equal(rename("proc", "hidden"), 0);
+    run_job(100, 1000, false);
+    assert_int_equal(deaths_at_restart(), 0);
+    run_job(100, 1900, false);
+    assert_int_equal(deaths_at_restart(), 1);
+    /* A counter that has merely become visible does not indicate a new kill. */
+    run_job(100, 1000, false);
+    assert_int_equal(rename("hidden", "proc"), 0);
+    assert_int_equal(deaths_at_restart(), 1);
+}
+
 TEST_WITH(each_kill_for_memory_counts_once_against_its_entry, setup, teardown) {
     run_job(100, 1000, false);
     put("proc/vmstat", "oom_kill 5\n");
