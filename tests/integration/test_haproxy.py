@@ -28,6 +28,7 @@ class Haproxy:
         edits = {
             "\nglobal\n": f"\nglobal\n    stats socket {self.stats}\n",
             "maxconn 8000": "maxconn 100",
+            "default-server check-ssl verify none": "",  # These nodes have no TLS.
             "bind :7101": f"bind 127.0.0.1:{self.port}",
             "bind :7301": f"bind 127.0.0.1:{self.http_port}",
         }

@@ -44,6 +44,7 @@ def haproxy_config(nodes, port):
     recipe = Path(ROOT, "packaging/haproxy.cfg").read_text().partition("    server kv1")[0]
     servers = [f"    server kv{n.id} {n.host}:{n.port} port {n.http_port}\n" for n in nodes]
     recipe = recipe.replace("maxconn 8000", "maxconn 400")
+    recipe = recipe.replace("default-server check-ssl verify none", "")  # These nodes have no TLS.
     return recipe.replace("bind :7101", f"bind 127.0.0.1:{port}") + "".join(servers)
 
 

@@ -18,6 +18,10 @@ invoke_kv_settings:
 # invoke_kv_firewall: true
 # invoke_kv_client_sources: [10.0.1.0/24]
 
+# A load balancer checks the HTTP port, which listens only on loopback by default. See docs/operations.md#load-balancing.
+# invoke_kv_http_listen: "{{ invoke_kv_own_host }}:7301"
+# invoke_kv_certificate_names: [kv.example.org]
+
 # If invoke_kv_http_listen is not a loopback address, Prometheus must use TLS and its own credential.
 invoke_kv_metrics_auth: true
 
