@@ -6,6 +6,7 @@
 
 #include "base/bytes.h"
 #include "base/number.h"
+#include "base/redact.h"
 #include "base/utf8.h"
 
 enum { PROJECT_NAME_CHARACTERS = 128 };
@@ -35,7 +36,8 @@ static bool is_host_byte(char byte) {
 }
 
 static bool copy_host(const char *text, size_t size, struct url_seed *seed) {
-    if (size < 1 || size >= sizeof seed->host) {
+    /* A token in place of a host name would reach the DNS resolver and the log. */
+    if (size < 1 || size >= sizeof seed->host || redact_has_token(slice_make(text, size))) {
         return false;
     }
     for (size_t i = 0; i < size; i++) {

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/number.h"
+#include "base/redact.h"
 
 enum { VALUE_ELEMENTS_MAX = 1 << 22, BLOCK_SIZE = 4000 };
 
@@ -185,8 +186,18 @@ void value_move(struct value_builder *builder, struct ikv_reply *reply) {
     value_builder_clear(builder);
 }
 
+/* A server's error may quote an argument, such as a token that was passed as a project name. */
+static char *copy_message(const char *text) {
+    size_t size = redact_copy(NULL, 0, text) + 1;
+    char *message = malloc(size);
+    if (message != NULL) {
+        redact_copy(message, size, text);
+    }
+    return message;
+}
+
 void reply_set_error(struct ikv_reply *reply, int error, const char *text) {
-    char *message = text != NULL ? strdup(text) : NULL;
+    char *message = text != NULL ? copy_message(text) : NULL;
     free(reply->message);
     free_blocks(reply->blocks);
     reply->blocks = NULL;

@@ -42,6 +42,8 @@ TEST(bad_seeds) {
     static const char *const bad[] = {"",
                                       ",",
                                       "a,",
+                                      "ikv_0123456789abcdef_c2VjcmV0",
+                                      "redis://ikc_0123456789abcdef_c2VjcmV0:7101",
                                       "a:0",
                                       "a:65536",
                                       "a:x",
@@ -450,6 +452,14 @@ TEST(identity_map) {
         assert_int_equal(identity_map_get(&map, other), in[other]);
     }
     identity_map_free(&map);
+}
+
+TEST(a_reply_omits_a_token_that_the_server_quotes) {
+    struct ikv_reply reply = {0};
+    reply_set_error(&reply, IKV_ERR_AUTH, "NOPROJECT no project 'ikv_0123456789abcdef_c2VjcmV0'");
+    assert_string_equal(ikv_reply_message(&reply),
+                        "NOPROJECT no project 'ikv_0123456789abcdef_(redacted)'");
+    reply_clear(&reply);
 }
 
 TEST(options) {
