@@ -200,7 +200,8 @@ enum ikv_option {
     /* 1 (the default) runs a background thread. For 0, see ikv_descriptor(). */
     IKV_OPTION_THREAD = 10,
 
-    /* String options. The default is NULL, which means unset. */
+    /* String options. The default is NULL, which means unset. Each _FILE option takes a path, or
+     * the PEM text itself, which is recognized by its BEGIN line. */
     IKV_OPTION_USER = 32,      /* "service", "admin" or the name of a credential */
     IKV_OPTION_SECRET = 33,    /* that user's secret; a seed URL can also set both */
     IKV_OPTION_CA_FILE = 34,   /* TLS: PEM file of trusted CAs; default: the system's */

@@ -8,14 +8,17 @@
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <time.h>
 #include <unistd.h>
 
 #include <openssl/err.h>
+#include <openssl/pem.h>
 #include <openssl/ssl.h>
 #include <openssl/x509v3.h>
 
 #include "base/errno_text.h"
+#include "base/redact.h"
 
 /* OpenSSL frees its global state in an atexit() handler while this library's threads may still be
  * running. The guard below keeps them from calling OpenSSL after that point. */
@@ -137,11 +140,124 @@ static bool can_read(const char *path, const char *what, const struct error_buff
     FILE *file = fopen(path, "re");
     if (file == NULL) {
         char reason[128];
-        return report_error(errors, "%s %s: %s", what, path,
-                            errno_text(errno, reason, sizeof reason));
+        const char *text = errno_text(errno, reason, sizeof reason);
+        const char *shown = redact_value(path);
+        return report_error(errors, "%s %s: %s%s", what, shown, text,
+                            shown != path ? "; expected a path, or PEM text with its BEGIN line"
+                                          : "");
     }
     fclose(file);
     return true;
+}
+
+static const char pem_begin[] = "-----BEGIN";
+
+/* An option holds either PEM text or a path. Comments may precede the first block of PEM text. */
+static bool is_pem_text(const char *value) {
+    return strstr(value, pem_begin) != NULL;
+}
+
+/* Keeps OpenSSL from prompting on the terminal for the password of encrypted PEM text. */
+static int no_password(char *text, int size, int writing, void *data) {
+    (void)text;
+    (void)size;
+    (void)writing;
+    (void)data;
+    return -1;
+}
+
+/* OpenSSL can read across a missing END line, and then ignores the block that follows. */
+static bool has_truncated_block(const char *text) {
+    const char *begin = strstr(text, pem_begin);
+    while (begin != NULL) {
+        const char *end = strstr(begin, "-----END");
+        begin = strstr(begin + 1, pem_begin);
+        if (end == NULL || (begin != NULL && begin < end)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* Explains why PEM text could not be loaded, without quoting it. */
+static bool refuse_pem(const char *text, const char *what, const struct error_buffer *errors) {
+    const char *reason = "is damaged, or contains no usable block of that type";
+    if (strstr(text, "-----\\n") != NULL || strstr(text, "-----\\r") != NULL) {
+        reason = "contains the characters \\n instead of line breaks";
+    } else if (has_truncated_block(text)) {
+        reason = "is truncated: an END line is missing";
+    } else if (strstr(text, "BEGIN ENCRYPTED") != NULL || strstr(text, "4,ENCRYPTED") != NULL) {
+        reason = "is encrypted; decrypt the key first";
+    } else if (strchr(text, '\n') == NULL) {
+        reason = "has no line breaks";
+    }
+    return report_error(errors, "the PEM text of %s %s", what, reason);
+}
+
+/* Returns a stream that reads `text` in place, or NULL after reporting an error. */
+static BIO *open_pem(const char *text, const char *what, const struct error_buffer *errors) {
+    if (has_truncated_block(text)) {
+        refuse_pem(text, what, errors);
+        return NULL;
+    }
+    ERR_clear_error();
+    BIO *bio = BIO_new_mem_buf(text, -1);
+    if (bio == NULL) {
+        report_error(errors, "out of memory while setting up TLS");
+    }
+    return bio;
+}
+
+/* Takes a reference to the certificate. `index` is its position in the text. */
+typedef bool add_certificate_fn(SSL_CTX *ctx, X509 *certificate, size_t index);
+
+static bool add_trusted(SSL_CTX *ctx, X509 *certificate, size_t index) {
+    (void)index;
+    return X509_STORE_add_cert(SSL_CTX_get_cert_store(ctx), certificate) == 1;
+}
+
+static bool add_to_chain(SSL_CTX *ctx, X509 *certificate, size_t index) {
+    return index == 0 ? SSL_CTX_use_certificate(ctx, certificate) == 1
+                      : SSL_CTX_add1_chain_cert(ctx, certificate) == 1;
+}
+
+/* Passes each certificate in `text` to `add`. There must be at least one. */
+static bool load_pem_certificates(SSL_CTX *ctx, const char *text, add_certificate_fn *add,
+                                  const char *what, const struct error_buffer *errors) {
+    BIO *bio = open_pem(text, what, errors);
+    if (bio == NULL) {
+        return false;
+    }
+    size_t count = 0;
+    bool added = true;
+    X509 *certificate;
+    while (added && (certificate = PEM_read_bio_X509_AUX(bio, NULL, no_password, NULL)) != NULL) {
+        added = add(ctx, certificate, count++);
+        X509_free(certificate);
+    }
+    unsigned long code = ERR_peek_last_error();
+    bool is_at_end =
+        ERR_GET_LIB(code) == ERR_LIB_PEM && ERR_GET_REASON(code) == PEM_R_NO_START_LINE;
+    BIO_free(bio);
+    ERR_clear_error();
+    return (added && count > 0 && is_at_end) || refuse_pem(text, what, errors);
+}
+
+static bool load_pem_key(SSL_CTX *ctx, const char *text, const struct error_buffer *errors) {
+    static const char what[] = "the private key";
+    BIO *bio = open_pem(text, what, errors);
+    if (bio == NULL) {
+        return false;
+    }
+    EVP_PKEY *key = PEM_read_bio_PrivateKey(bio, NULL, no_password, NULL);
+    BIO_free(bio);
+    if (key == NULL) {
+        return refuse_pem(text, what, errors);
+    }
+    bool matches = SSL_CTX_use_PrivateKey(ctx, key) == 1 && SSL_CTX_check_private_key(ctx) == 1;
+    EVP_PKEY_free(key);
+    ERR_clear_error();
+    return matches || report_error(errors, "the private key does not match the certificate");
 }
 
 /* Returns the path of the system's CA bundle, or NULL to use OpenSSL's defaults. A statically
@@ -172,32 +288,46 @@ static bool load_trust(SSL_CTX *ctx, const char *path, const struct error_buffer
         return SSL_CTX_set_default_verify_paths(ctx) == 1 ||
                report_error(errors, "cannot load the system's CA certificates");
     }
+    if (is_pem_text(path)) {
+        return load_pem_certificates(ctx, path, add_trusted, "the CA certificates", errors);
+    }
     return can_read(path, what, errors) &&
            (SSL_CTX_load_verify_locations(ctx, path, NULL) == 1 ||
             report_error(errors, "%s %s: no certificate in PEM format found", what, path));
 }
 
-static bool load_certificate(SSL_CTX *ctx, const struct ikv_options *options,
-                             const struct error_buffer *errors) {
-    const char *path = options->cert_file;
-    const char *key = options->key_file != NULL ? options->key_file : path;
-    if (path == NULL) {
-        return true;
+static bool load_chain(SSL_CTX *ctx, const char *chain, const struct error_buffer *errors) {
+    static const char what[] = "the certificate file";
+    if (is_pem_text(chain)) {
+        return load_pem_certificates(ctx, chain, add_to_chain, "the certificate", errors);
     }
-    if (!can_read(path, "the certificate file", errors) ||
-        !can_read(key, "the private key file", errors)) {
+    return can_read(chain, what, errors) &&
+           (SSL_CTX_use_certificate_chain_file(ctx, chain) == 1 ||
+            report_error(errors, "%s %s: no certificate in PEM format found", what, chain));
+}
+
+static bool load_key(SSL_CTX *ctx, const char *key, const char *chain,
+                     const struct error_buffer *errors) {
+    static const char what[] = "the private key file";
+    if (is_pem_text(key)) {
+        return load_pem_key(ctx, key, errors);
+    }
+    if (!can_read(key, what, errors)) {
         return false;
-    }
-    if (SSL_CTX_use_certificate_chain_file(ctx, path) != 1) {
-        return report_error(errors, "the certificate file %s: no certificate in PEM format found",
-                            path);
     }
     if (SSL_CTX_use_PrivateKey_file(ctx, key, SSL_FILETYPE_PEM) != 1 ||
         SSL_CTX_check_private_key(ctx) != 1) {
-        return report_error(errors, "the private key file %s: no key in PEM format matches %s", key,
-                            path);
+        return report_error(errors, "%s %s: no key in PEM format matches %s", what, key,
+                            is_pem_text(chain) ? "the certificate" : chain);
     }
     return true;
+}
+
+static bool load_certificate(SSL_CTX *ctx, const struct ikv_options *options,
+                             const struct error_buffer *errors) {
+    const char *chain = options->cert_file;
+    const char *key = options->key_file != NULL ? options->key_file : chain;
+    return chain == NULL || (load_chain(ctx, chain, errors) && load_key(ctx, key, chain, errors));
 }
 
 static bool fill_context(struct tls_context *context, const struct ikv_options *options,

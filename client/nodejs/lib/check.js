@@ -4,6 +4,7 @@
 
 const { isBuffer } = require('./bytes.js');
 const { classOf, hasPrivateState, warnOnce } = require('./lost-content.js');
+const { redact } = require('./redact.js');
 
 const TTL_MAX = 2 ** 52; // milliseconds; the servers add it to their clock
 const TIMEOUT_MAX = 86400000;
@@ -14,6 +15,11 @@ function describe(value) {
     return String(value);
   }
   return Array.isArray(value) ? 'an array' : `a value of type ${typeof value}`;
+}
+
+// For a value that may be a secret, such as a password that a configuration file turned into a number.
+function describeType(value) {
+  return typeof value === 'number' ? 'a number' : describe(value);
 }
 
 function key(value) {
@@ -117,7 +123,7 @@ function json(value) {
 // How values are stored.
 function form(value = 'json') {
   if (value !== 'json' && value !== 'rich') {
-    throw new TypeError(`values must be 'json' or 'rich', not ${typeof value === 'string' ? JSON.stringify(value) : describe(value)}`);
+    throw new TypeError(`values must be 'json' or 'rich', not ${typeof value === 'string' ? JSON.stringify(redact(value)) : describe(value)}`);
   }
   return value;
 }
@@ -223,7 +229,7 @@ function addend(value) {
 
 function string(value, name) {
   if (typeof value !== 'string') {
-    throw new TypeError(`${name} must be a string, not ${describe(value)}`);
+    throw new TypeError(`${name} must be a string, not ${describeType(value)}`);
   }
   return value;
 }
@@ -261,6 +267,6 @@ function signal(value) {
 }
 
 module.exports = {
-  addend, bytes, describe, flag, form, integer, json, key, keys, KEYS_MAX, life, prefix, projectName, signal, source, string,
-  text, time, timeout, ttl, version,
+  addend, bytes, describe, describeType, flag, form, integer, json, key, keys, KEYS_MAX, life, prefix, projectName, signal,
+  source, string, text, time, timeout, ttl, version,
 };

@@ -5,6 +5,7 @@ const { EventEmitter } = require('node:events');
 
 const { Batch } = require('./batch.js');
 const check = require('./check.js');
+const { errorFor } = require('./errors.js');
 const { Option } = require('./native.js');
 const { refuseUnknown } = require('./options.js');
 const { connectOptions, defineStore, whenAnswered } = require('./store.js');
@@ -16,7 +17,7 @@ const NUMBERS = /** @type {const} */ ([
   'maxBytes', 'maxReply',
 ]);
 const KNOWN = ['nodes', 'user', 'secret', 'tls', 'exactlyOnce', ...NUMBERS];
-const TLS_FILES = /** @type {const} */ (['ca', 'cert', 'key', 'servername']);
+const TLS_OPTIONS = /** @type {const} */ (['ca', 'cert', 'key', 'servername']);
 
 const Store = defineStore(EventEmitter);
 
@@ -29,6 +30,40 @@ function seedsOf({ nodes, tls }) {
     throw new TypeError('nodes must list at least one address, such as 127.0.0.1:7101');
   }
   return list.map((node) => (tls && !node.includes('://') ? `rediss://${node}` : node)).join(',');
+}
+
+/**
+ * Converts a value that cannot be a path to PEM text. The C library would take text without a BEGIN line for a path.
+ * @param {unknown} value
+ * @param {string} name
+ */
+function pemOf(value, name) {
+  if (typeof value !== 'string' && !ArrayBuffer.isView(value)) {
+    throw new TypeError(`${name} must be a string or a Buffer, not ${check.describeType(value)}`);
+  }
+  const text = typeof value === 'string' ? value : new TextDecoder().decode(check.bytes(value));
+  if (!text.includes('-----BEGIN')) {
+    throw errorFor('TLS', `${name} is not PEM text: it has no BEGIN line`);
+  }
+  return text.replace(/^\uFEFF/, '');
+}
+
+/**
+ * @param {typeof TLS_OPTIONS[number]} option
+ * @param {unknown} value
+ */
+function tlsTextOf(option, value) {
+  const name = `tls.${option}`;
+  if (typeof value === 'string' || option === 'servername') {
+    return check.string(value, name);
+  }
+  if (option !== 'ca' || !Array.isArray(value)) {
+    return pemOf(value, name);
+  }
+  if (value.length === 0) {
+    throw new TypeError('tls.ca must not be an empty array');
+  }
+  return Array.from(value, (item, i) => pemOf(item, `${name}[${i}]`)).join('\n');
 }
 
 /**
@@ -52,9 +87,9 @@ function settingsOf(options) {
     }
   }
   const tls = options.tls === true || !options.tls ? {} : options.tls;
-  refuseUnknown('tls', tls, TLS_FILES);
-  for (const name of TLS_FILES.filter((file) => Object.hasOwn(tls, file))) {
-    settings.push(Option[name], `tls.${name}`, check.string(tls[name], `tls.${name}`));
+  refuseUnknown('tls', tls, TLS_OPTIONS);
+  for (const name of TLS_OPTIONS.filter((option) => Object.hasOwn(tls, option))) {
+    settings.push(Option[name], `tls.${name}`, tlsTextOf(name, tls[name]));
   }
   return settings;
 }

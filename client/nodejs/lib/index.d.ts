@@ -562,8 +562,16 @@ export interface ConnectOptions {
   /** Authenticates as 'service', 'admin' or a named credential. It requires `secret`. */
   user?: string;
   secret?: string;
-  /** Enables TLS for connections to all nodes. Certificate and key files must be in PEM format. */
-  tls?: boolean | { ca?: string; servername?: string; cert?: string; key?: string };
+  /**
+   * Enables TLS for connections to all nodes. `ca`, `cert` and `key` each take PEM text, as a string or a Buffer, or the
+   * path of a PEM file. `ca` also takes an array of PEM texts. The key must not be encrypted.
+   */
+  tls?: boolean | {
+    ca?: string | Uint8Array | readonly (string | Uint8Array)[];
+    servername?: string;
+    cert?: string | Uint8Array;
+    key?: string | Uint8Array;
+  };
   /** Calls fail after this many milliseconds unless they or their project set a timeout. The default is 5000. */
   timeout?: number;
   /** Limits each connection attempt, including its handshake, in milliseconds. The default is 2000. */

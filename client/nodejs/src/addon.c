@@ -283,24 +283,35 @@ static void on_notice(void *data, const ikv_notice *notice) {
 
 enum { MESSAGE_SIZE = 512 };
 
+/* PEM text can be as long as a bundle of all public CAs. */
+enum { TEXT_OPTION_MAX = 4094, PEM_OPTION_MAX = 16 << 20 };
+
+static int set_text_option(napi_env env, ikv_options *options, enum ikv_option option,
+                           napi_value value, const char *name, char *message) {
+    bool takes_pem = option == IKV_OPTION_CA_FILE || option == IKV_OPTION_CERT_FILE ||
+                     option == IKV_OPTION_KEY_FILE;
+    size_t max = takes_pem ? PEM_OPTION_MAX : TEXT_OPTION_MAX;
+    size_t size = 0;
+    bool fits = napi_get_value_string_utf8(env, value, NULL, 0, &size) == napi_ok && size <= max;
+    char *text = fits ? malloc(size + 1) : NULL;
+    int error = fits && text == NULL ? IKV_ERR_NOMEM : IKV_ERR_INVALID;
+    if (text != NULL && napi_get_value_string_utf8(env, value, text, size + 1, NULL) == napi_ok &&
+        strlen(text) == size)
+        error = ikv_options_set_text(options, option, text);
+    free(text);
+    if (error == IKV_ERR_INVALID)
+        snprintf(message, MESSAGE_SIZE,
+                 "the option %s must have at most %zu bytes and no NUL character", name, max);
+    return error;
+}
+
 /* `name` is the option's JavaScript name, which appears in error messages. */
 static int set_option(napi_env env, ikv_options *options, enum ikv_option option, napi_value value,
                       const char *name, char *message) {
-    char text[4096];
-    size_t size;
     int64_t number;
-    int error;
-    if (napi_get_value_int64(env, value, &number) == napi_ok) {
-        error = ikv_options_set_number(options, option, number);
-    } else if (napi_get_value_string_utf8(env, value, text, sizeof text, &size) == napi_ok &&
-               size + 1 < sizeof text && memchr(text, '\0', size) == NULL) {
-        error = ikv_options_set_text(options, option, text);
-    } else {
-        snprintf(message, MESSAGE_SIZE,
-                 "the option %s must have at most %zu bytes and no NUL character", name,
-                 sizeof text - 2);
-        return IKV_ERR_INVALID;
-    }
+    if (napi_get_value_int64(env, value, &number) != napi_ok)
+        return set_text_option(env, options, option, value, name, message);
+    int error = ikv_options_set_number(options, option, number);
     if (error != IKV_OK)
         snprintf(message, MESSAGE_SIZE, "cannot set the option %s: %s", name, ikv_last_message());
     return error;

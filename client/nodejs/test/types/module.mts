@@ -155,6 +155,12 @@ export async function use(): Promise<void> {
   invokeKv.connect;
 }
 
+export async function secured(pem: string, bytes: Buffer): Promise<void> {
+  await connect({ nodes: 'kv1:7101', tls: { ca: [pem, bytes], cert: bytes, key: pem } });
+  // @ts-expect-error only `ca` takes an array
+  await connect({ nodes: 'kv1:7101', tls: { key: [pem] } });
+}
+
 export async function local(): Promise<void> {
   await using cluster: LocalCluster = await startLocal({ config: { max_value: '1MiB' } });
   await connect(cluster.nodes);
