@@ -25,7 +25,7 @@ CACHING_COMPILER = "/usr/lib/ccache/cc"
 # What the addon does there, others do with AddressSanitizer.
 PLAIN = {
     "auth-fetch", "fetch-suite", "bundlers", "contract", "examples", "sandbox", "timers", "trace", "kv-local",
-    "tls-fetch", "auth-eviction",
+    "tls-fetch", "auth-eviction", "auth-secrets",
 }
 # If this names a file, every Node.js process parses all root certificates as it starts. Only npm needs them.
 OFFLINE = {"NODE_EXTRA_CA_CERTS": ""}

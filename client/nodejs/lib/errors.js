@@ -2,6 +2,7 @@
 
 const { ERROR_NUMBERS, ERRORS } = require('./protocol.js');
 const { reasonOf } = require('./reason.js');
+const { redact } = require('./redact.js');
 
 // What went wrong with a request. `code` is a word of ERRORS, or NOT_JSON; `retryable` tells
 // whether the same call may succeed later and cannot be carried out twice; `outcome` is 'unknown' when
@@ -13,7 +14,7 @@ class KvError extends Error {
    * @param {boolean} [retryable]
    */
   constructor(code, message, retryable = false) {
-    super(message);
+    super(typeof message === 'string' ? redact(message) : message);
     this.code = code === 'REFUSED' && this.message.startsWith('WRONGTYPE ') ? 'WRONG_TYPE' : code;
     this.reason = reasonOf(message);
     this.retryable = retryable;

@@ -10,6 +10,7 @@ const { isUtf8 } = require('node:buffer');
 const { EventEmitter } = require('node:events');
 const check = require('./check.js');
 const { nearest, refuseUnknown } = require('./options.js');
+const { redact } = require('./redact.js');
 const { connect } = require('./connect.js');
 
 const PAGE = 1000;
@@ -121,7 +122,7 @@ class KeyvInvoke extends EventEmitter {
     const isTaken = changes || (given !== undefined && this.#hasNameless);
     if (isTaken && this.#direct && this.#options.namespaces === 'projects') {
       const what = this.#hasNameless ? 'a Keyv without namespace' : `the project ${this.#namespace}`;
-      throw new Error(`this adapter is in use for ${what}: create a separate adapter for ${given}`);
+      throw new Error(redact(`this adapter is in use for ${what}: create a separate adapter for ${given}`));
     }
     this.#checkPrefix(given);
     this.#namespace = given;

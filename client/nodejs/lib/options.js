@@ -1,6 +1,8 @@
 // Options that callers give by name. One that nobody knows is refused: ignored, it would have a lock overwritten.
 'use strict';
 
+const { redact } = require('./redact.js');
+
 const CALL = ['timeout', 'signal'];
 // Of calls with a time to live before them.
 const WRITE = [...CALL];
@@ -63,7 +65,7 @@ function refuseUnknown(what, given, known) {
   if ((known === SET || known === WRITE) && TTL.test(unknown)) {
     hint = 'pass the ttl in milliseconds before the options';
   }
-  throw new TypeError(`${what} has no option ${unknown}; ${hint}`);
+  throw new TypeError(`${what} has no option ${redact(unknown)}; ${hint}`);
 }
 
 /**

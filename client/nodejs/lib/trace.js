@@ -4,6 +4,7 @@
 
 const { toText } = require('./bytes.js');
 const { Op } = require('./protocol.js');
+const { redact } = require('./redact.js');
 const { now } = require('./runtime.js');
 
 const NAME = 'invoke-kv';
@@ -80,9 +81,10 @@ const isDebugged = isNamed(debugSetting());
 
 /**
  * A text in quotes that can neither end a line nor steer a terminal.
- * @param {string} text
+ * @param {string} given
  */
-function quote(text) {
+function quote(given) {
+  const text = redact(given);
   const shown = text.length > KEY_SHOWN ? `${text.slice(0, KEY_SHOWN)}...` : text;
   return JSON.stringify(shown).replace(/[\p{C}\p{Zl}\p{Zp}]/gu, (character) =>
     Array.from({ length: character.length }, (_, i) => `\\u${character.charCodeAt(i).toString(16).padStart(4, '0')}`).join(''),
@@ -215,7 +217,7 @@ class Call {
         project === undefined ? '' : ` in ${quote(project)}`,
       ].join('');
     }
-    this.#span = tracerProvider() && startSpan(name, project, seeds);
+    this.#span = tracerProvider() && startSpan(name, project && redact(project), seeds);
   }
 
   /** @param {number} times */
