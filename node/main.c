@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <getopt.h>
+#include <limits.h>
 #include <signal.h>
 #include <stdbool.h>
 #include <stdio.h>
@@ -17,6 +18,7 @@
 #include "base/mem.h"
 #include "base/nearest.h"
 #include "base/number.h"
+#include "base/redact.h"
 #include "node/config/config.h"
 #include "node/config/tls_files.h"
 #include "node/local/descriptors.h"
@@ -263,9 +265,21 @@ static int run_tool(const struct arguments *given, const struct config *config) 
     return status == 0 || given->detailed_exit_code ? status : EXIT_CANNOT_START;
 }
 
-/* getopt_long() has said what is wrong with the option. */
-static void print_hint(const struct option *options, const char *word) {
+/* Replaces the messages of getopt_long(), which would print the value of an unknown option.
+ * `result` is what getopt_long() returned, and `word` is the last argument that it consumed. */
+static void print_option_error(const struct option *options, int result, const char *word) {
     struct nearest nearest = {.word = slice_make(word, strcspn(word, "="))};
+    struct redacted name = redact(word);
+    name.text[strcspn(name.text, "=")] = '\0';
+    if (result == ':') {
+        fprintf(stderr, "invoke-kvd: option '%s' requires an argument\n", name.text);
+    } else if (optopt > UCHAR_MAX) {
+        fprintf(stderr, "invoke-kvd: option '%s' does not take an argument\n", name.text);
+    } else if (optopt != 0) {
+        fprintf(stderr, "invoke-kvd: invalid option '-%c'\n", optopt);
+    } else {
+        fprintf(stderr, "invoke-kvd: unrecognized or ambiguous option '%s'\n", name.text);
+    }
     for (; optopt == 0 && options->name != NULL; options++) {
         nearest_try(&nearest, slice_of(options->name));
     }
@@ -373,7 +387,7 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
         {"help", no_argument, NULL, OPT_HELP},
         {NULL, 0, NULL, 0}};
     int option;
-    while ((option = getopt_long(argc, argv, "h", options, NULL)) != -1) {
+    while ((option = getopt_long(argc, argv, ":h", options, NULL)) != -1) {
         switch (option) {
         case OPT_CONFIG:
             given->config_path = optarg;
@@ -435,7 +449,7 @@ static int parse_arguments(int argc, char **argv, struct arguments *given) {
             print_usage(stdout);
             return EXIT_SUCCESS;
         default:
-            print_hint(options, argv[optind - 1]);
+            print_option_error(options, option, argv[optind - 1]);
             return EXIT_USAGE;
         }
     }
@@ -505,7 +519,7 @@ static void on_reload(uv_signal_t *handle, int number) {
     if (load_config(&arguments, fresh, &error) == ERROR_NONE) {
         server_reload(handle->data, fresh);
     } else {
-        say_error("configuration not reloaded", "reason=%s detail=%s", error.message,
+        say_error("configuration not reloaded", "reason=%s detail=%s", redact(error.message).text,
                   "the previous settings stay in use; fix the error and send SIGHUP again");
     }
     mem_free(fresh);
@@ -564,7 +578,7 @@ static int run(struct config *config) {
     config_warn_loopback_names(config);
     if (descriptors_ensure_limit(config, &error) != ERROR_NONE ||
         server_open(&server, &loop, config, &error) != ERROR_NONE) {
-        say_error("cannot start", "reason=%s", error.message);
+        say_error("cannot start", "reason=%s", redact(error.message).text);
         /* Nothing was promised to anybody yet: threads and files end with the process. */
         _Exit(EXIT_CANNOT_START);
     }
@@ -598,7 +612,7 @@ int main(int argc, char **argv) {
     /* Reading a project needs the configuration only to choose among the backups of clusters. */
     bool needs_config = arguments.project == NULL || arguments.config_path != NULL;
     if (status < 0 && needs_config && load_config(&arguments, config, &error) != ERROR_NONE) {
-        fprintf(stderr, "invoke-kvd: %s\n", error.message);
+        fprintf(stderr, "invoke-kvd: %s\n", redact(error.message).text);
         status = EXIT_CONFIG;
     }
     if (status < 0 && arguments.tool != NULL) {

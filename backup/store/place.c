@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "base/nearest.h"
 #include "base/number.h"
+#include "base/redact.h"
 
 static const char s3_scheme[] = "s3://";
 static const char file_scheme[] = "file://";
@@ -70,19 +71,21 @@ static char **parameter(struct target *target, struct slice name, struct nearest
     return NULL;
 }
 
-/* `text` follows the question mark. */
+/* `text` follows the question mark. Errors omit the values, which may be secrets. */
 static enum error_code parse_parameters(const char *text, struct target *target,
                                         struct error *error) {
     while (*text != '\0') {
         size_t size = strcspn(text, "&");
         size_t name = strcspn(text, "=&");
+        struct slice shown = slice_make(text, name);
+        shown = redact_looks_random(shown) ? slice_of(REDACTED) : shown;
         struct nearest nearest;
         char **value = parameter(target, slice_make(text, name), &nearest);
         if (value == NULL || *value != NULL || name == size) {
             return error_set(error, ERROR_INVALID,
                              "invalid URL parameter '%.*s': expected NAME=VALUE without "
                              "duplicates, where NAME is one of %s%s",
-                             (int)size, text,
+                             (int)shown.size, (const char *)shown.data,
                              target->is_s3 ? "endpoint, region, credentials, key_file, ca_file"
                                            : "key_file",
                              value == NULL ? nearest_hint(&nearest) : "");
@@ -90,7 +93,7 @@ static enum error_code parse_parameters(const char *text, struct target *target,
         *value = decode(text + name + 1, size - name - 1);
         if (*value == NULL || **value == '\0') {
             return error_set(error, ERROR_INVALID, "'%.*s' in the URL has an invalid value",
-                             (int)size, text);
+                             (int)name, text);
         }
         text += size;
         text += *text == '&';
@@ -111,7 +114,7 @@ static enum error_code check_endpoint(struct target *target, struct error *error
                  slice_has_prefix(slice_of(target->endpoint), "http://");
     if (!known || host[3] == '\0' || !has_only(target->endpoint, ":/.-_[]")) {
         return error_set(error, ERROR_INVALID, "endpoint=%s: expected https://HOST or http://HOST",
-                         target->endpoint);
+                         redact_value(target->endpoint));
     }
     size_t size = strlen(target->endpoint);
     while (target->endpoint[size - 1] == '/') {
@@ -169,6 +172,11 @@ static enum error_code parse_url(const char *text, struct target *target, struct
     target->is_s3 = slice_has_prefix(slice_of(text), s3_scheme);
     const char *rest = text + strlen(target->is_s3 ? s3_scheme : file_scheme);
     size_t size = strcspn(rest, "?");
+    if (target->is_s3 && strcspn(rest, ":@") < strcspn(rest, "/?")) {
+        return error_set(error, ERROR_INVALID,
+                         "an s3:// URL must not contain access keys or a port: expected "
+                         "s3://BUCKET/PREFIX?endpoint=https://HOST&credentials=FILE");
+    }
     enum error_code code = parse_parameters(rest + size + (rest[size] == '?'), target, error);
     if (code != ERROR_NONE) {
         return code;
@@ -190,7 +198,8 @@ enum error_code target_parse(const char *text, struct target *target, struct err
     if (text[0] == '\0' || strstr(text, "://") != NULL) {
         return error_set(
             error, ERROR_INVALID,
-            "'%s' is not a valid backup target: expected a directory, s3:// or file://", text);
+            "'%s' is not a valid backup target: expected a directory, s3:// or file://",
+            redact_value(text));
     }
     target->path = mem_strdup(text);
     return ERROR_NONE;

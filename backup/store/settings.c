@@ -6,6 +6,7 @@
 #include "base/mem.h"
 #include "base/nearest.h"
 #include "base/number.h"
+#include "base/redact.h"
 #include "base/settings_text.h"
 
 enum { SETTINGS_FILE_BYTES_MAX = 64 * 1024, KEEP_MAX = 1000 };
@@ -154,7 +155,8 @@ static enum error_code take_value(struct backup_settings *settings, const struct
 
 static enum error_code take(void *data, const struct assignment *line, struct error *error) {
     enum error_code code = take_value(data, line, error);
-    return code == ERROR_NONE
+    /* A file with a base64 secret looks like a key that is followed by an equals sign. */
+    return code == ERROR_NONE || redact_looks_random(line->key)
                ? code
                : error_wrap(error, "%.*s", (int)line->key.size, (const char *)line->key.data);
 }

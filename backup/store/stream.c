@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "base/mem.h"
+#include "base/redact.h"
 #include "os/clock.h"
 #include "os/fs.h"
 #include "os/throttle.h"
@@ -83,7 +84,7 @@ enum error_code file_source_open(struct file_source *source, const char *path,
     *source = (struct file_source){.source = {.read = read_file}, .path = path};
     source->file = open(path, O_RDONLY | O_CLOEXEC);
     if (source->file < 0) {
-        return stream_error(error, errno, "open", path);
+        return stream_error(error, errno, "open", redact_value(path));
     }
     if (fstat(source->file, &status) != 0 || !S_ISREG(status.st_mode)) {
         file_source_close(source);

@@ -8,9 +8,10 @@
 #include "base/assert.h"
 #include "base/json.h"
 #include "base/number.h"
+#include "base/redact.h"
 #include "os/fs.h"
 
-enum { FLUSH_SIZE = 64 * 1024 };
+enum { FLUSH_SIZE = 64 * 1024, MESSAGE_SIZE = 8192 };
 
 volatile sig_atomic_t cli_interrupted;
 
@@ -199,11 +200,19 @@ static void print_error(const struct cli *cli, int code, const char *text) {
     buffer_free(&line);
 }
 
+/* Formats a message for standard error. Its arguments may quote anything that the user typed. */
+__attribute__((format(printf, 3, 0))) static void
+format_message(char *text, size_t size, const char *format, va_list arguments) {
+    char raw[MESSAGE_SIZE];
+    vsnprintf(raw, sizeof raw, format, arguments);
+    redact_copy(text, size, raw);
+}
+
 int cli_fail(const struct cli *cli, int code, const char *format, ...) {
     char text[2048];
     va_list arguments;
     va_start(arguments, format);
-    vsnprintf(text, sizeof text, format, arguments);
+    format_message(text, sizeof text, format, arguments);
     va_end(arguments);
     if (cli->failure != NULL && cli->failure[0] == '\0') {
         snprintf(cli->failure, CLI_FAILURE_SIZE, "%.*s", CLI_FAILURE_SIZE - 1, text);
@@ -291,15 +300,15 @@ int cli_fail_reply(const struct cli *cli, int error, const ikv_reply *reply, con
 }
 
 void cli_note(const struct cli *cli, const char *format, ...) {
+    char text[MESSAGE_SIZE];
     va_list arguments;
     if (cli->quiet) {
         return;
     }
-    fputs(line_start(), stderr);
     va_start(arguments, format);
-    vfprintf(stderr, format, arguments);
+    format_message(text, sizeof text, format, arguments);
     va_end(arguments);
-    fputc('\n', stderr);
+    fprintf(stderr, "%s%s\n", line_start(), text);
 }
 
 /* --- output ----------------------------------------------------------------------------------- */
@@ -375,7 +384,7 @@ int cli_confirm(const struct cli *cli, bool is_confirmed, const char *format, ..
         return EXIT_OK;
     }
     va_start(arguments, format);
-    vsnprintf(question, sizeof question, format, arguments);
+    format_message(question, sizeof question, format, arguments);
     va_end(arguments);
     if (isatty(STDIN_FILENO) != 1) {
         return cli_fail(cli, EXIT_USAGE, "%s Pass --yes to confirm, because there is no terminal",

@@ -6,6 +6,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "base/redact.h"
+
 enum { CHUNK_SIZE = 64 * 1024 };
 
 static bool is_stdin(const char *path) {
@@ -17,7 +19,8 @@ int file_open(const struct cli *cli, const char *path, int *file, uint64_t *size
     *size = 0;
     *file = is_stdin(path) ? STDIN_FILENO : open(path, O_RDONLY | O_CLOEXEC);
     if (*file < 0) {
-        return cli_fail(cli, EXIT_LOCAL_ERROR, "cannot read %s: %s", path, strerror(errno));
+        return cli_fail(cli, EXIT_LOCAL_ERROR, "cannot read %s: %s", redact_value(path),
+                        strerror(errno));
     }
     if (fstat(*file, &status) == 0) {
         if (S_ISDIR(status.st_mode)) {

@@ -11,6 +11,7 @@
 
 #include "base/mem.h"
 #include "base/nearest.h"
+#include "base/redact.h"
 #include "base/settings_text.h"
 #include "client/cli/units.h"
 #include "client/include/invoke_kv.h"
@@ -89,8 +90,10 @@ static enum error_code take(void *data, const struct assignment *line, struct er
     }
     struct nearest nearest = find_nearest(line->key);
     const char *hint = nearest_hint(&nearest);
+    /* A file with a base64 secret looks like a key that is followed by an equals sign. */
+    struct slice key = redact_looks_random(line->key) ? slice_of(REDACTED) : line->key;
     return error_set(error, ERROR_SYNTAX, "unknown key '%.*s'%s",
-                     (int)(line->key.size < 64 ? line->key.size : 64), (const char *)line->key.data,
+                     (int)(key.size < 64 ? key.size : 64), (const char *)key.data,
                      *hint != '\0' ? hint : "; see invoke-kv --help");
 }
 
@@ -105,7 +108,7 @@ static enum error_code read_small_file(const char *path, size_t max, struct buff
     int file = open(path, O_RDONLY | O_CLOEXEC);
     *open_errno = file < 0 ? errno : 0;
     if (file < 0) {
-        return error_set_errno(error, errno, "cannot read %s", path);
+        return error_set_errno(error, *open_errno, "cannot read %s", redact_value(path));
     }
     enum error_code code = ERROR_NONE;
     if (fstat(file, status) != 0 || fs_read_all(file, max, out) != 0) {

@@ -10,6 +10,7 @@
 #include "base/assert.h"
 #include "base/nearest.h"
 #include "base/number.h"
+#include "base/redact.h"
 #include "base/settings_text.h"
 #include "node/config/config_internal.h"
 #include "node/machine/catalog/top.h"
@@ -86,10 +87,15 @@ static struct shown printable_value(struct slice value) {
     return shown;
 }
 
+/* Like printable_value(), for a rejected value. It may be a secret that was set by mistake. */
+static struct shown public_value(struct slice value) {
+    return printable_value(redact_may_be_secret(value) ? slice_of(REDACTED) : value);
+}
+
 static enum error_code refuse(struct error *error, enum config_key key, struct slice value,
                               const char *reason) {
     return error_set(error, ERROR_INVALID, "%s = '%s': %s", key_specs[key].name,
-                     printable_value(value).text, reason);
+                     public_value(value).text, reason);
 }
 
 /* Consumes the first word of `rest`. Returns an empty slice if there is none. */
@@ -409,7 +415,9 @@ static enum error_code refuse_unknown(struct error *error, struct slice name) {
     for (unsigned i = 0; i < CONFIG_KEYS; i++) {
         nearest_try(&nearest, slice_of(key_specs[i].name));
     }
-    return error_set(error, ERROR_INVALID, "unknown key '%s'%s", printable_value(name).text,
+    /* A file with a base64 secret looks like a key that is followed by an equals sign. */
+    struct slice shown = redact_looks_random(name) ? slice_of(REDACTED) : name;
+    return error_set(error, ERROR_INVALID, "unknown key '%s'%s", printable_value(shown).text,
                      nearest_hint(&nearest));
 }
 
@@ -484,7 +492,8 @@ enum error_code config_load(struct config *config, const char *path, struct erro
     config_init(config);
     int fd = open(path, O_RDONLY | O_CLOEXEC);
     if (fd < 0) {
-        return error_set_errno(error, errno, "%s:0: cannot open the configuration file", path);
+        return error_set_errno(error, errno, "%s:0: cannot open the configuration file",
+                               redact_value(path));
     }
     struct buffer text = {0};
     enum error_code code;
@@ -503,16 +512,26 @@ enum error_code config_load(struct config *config, const char *path, struct erro
 }
 
 enum error_code config_set(struct config *config, const char *assignment, struct error *error) {
-    struct slice text = slice_of(assignment);
-    const char *equals = strchr(assignment, '=');
-    size_t at = equals != NULL ? (size_t)(equals - assignment) : 0;
-    enum error_code code =
-        equals == NULL
-            ? error_set(error, ERROR_SYNTAX, "expected key=value")
-            : config_assign(config, settings_text_trim(slice_make(text.data, at)),
-                            settings_text_trim(slice_make(equals + 1, text.size - at - 1)), 0,
-                            error);
-    return code == ERROR_NONE ? code : error_wrap(error, "--set %s", printable_value(text).text);
+    struct slice value = slice_of(assignment);
+    struct slice name;
+    if (!slice_try_cut(&value, '=', &name)) {
+        error_set(error, ERROR_SYNTAX, "expected key=value");
+        error_wrap(error, "--set %s", public_value(value).text);
+        return ERROR_SYNTAX;
+    }
+    name = settings_text_trim(name);
+    value = settings_text_trim(value);
+    enum config_key key;
+    if (!find_key(name, &key)) {
+        /* The message omits the value, because the key may be one such as `password`. */
+        enum error_code code = refuse_unknown(error, name);
+        error_wrap(error, "--set");
+        return code;
+    }
+    enum error_code code = set_key(config, key, value, 0, error);
+    return code == ERROR_NONE ? code
+                              : error_wrap(error, "--set %s=%s", printable_value(name).text,
+                                           public_value(value).text);
 }
 
 const struct config_node *config_find_node(const struct config *config, uint32_t id) {

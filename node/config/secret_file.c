@@ -7,6 +7,8 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/redact.h"
+
 static const char prefix[] = "credential:";
 
 /* Resolves `credential:NAME` to a path. Sets `error` and returns false on failure. */
@@ -51,8 +53,11 @@ enum error_code secret_file_open(int *fd, enum config_key config_key, const char
         opened = resolved;
     }
     *fd = open(opened, O_RDONLY | O_CLOEXEC | O_NONBLOCK);
-    return *fd >= 0 ? ERROR_NONE
-                    : error_set_errno(error, errno, "%s = '%s': cannot open it", key, path);
+    if (*fd >= 0) {
+        return ERROR_NONE;
+    }
+    int errnum = errno;
+    return error_set_errno(error, errnum, "%s = '%s': cannot open it", key, redact_value(path));
 }
 
 bool secret_file_exists(const char *path) {

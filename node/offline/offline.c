@@ -12,6 +12,7 @@
 #include "base/mem.h"
 #include "base/plural.h"
 #include "base/prng.h"
+#include "base/redact.h"
 #include "node/cluster/join/initial_members.h"
 #include "node/cluster/join/restore_file.h"
 #include "node/cluster/upgrade/timer_file.h"
@@ -38,7 +39,7 @@ enum {
 };
 
 static int refuse(const struct error *error) {
-    fprintf(stderr, "invoke-kvd: %s\n", error->message);
+    fprintf(stderr, "invoke-kvd: %s\n", redact(error->message).text);
     return EXIT_FAILED;
 }
 

@@ -7,6 +7,7 @@
 
 #include "base/mem.h"
 #include "base/number.h"
+#include "base/redact.h"
 #include "formats/transfer/export.h"
 #include "node/http/api/session_runner.h"
 #include "node/machine/codec/limits.h"
@@ -255,7 +256,7 @@ int offline_restore_project(const struct source_request *selection, const char *
     source_close(source);
     mem_free(source);
     if (code != ERROR_NONE) {
-        fprintf(stderr, "invoke-kvd: %s\n", error.message);
+        fprintf(stderr, "invoke-kvd: %s\n", redact(error.message).text);
     }
     return code == ERROR_NONE ? 0 : 1;
 }

@@ -7,6 +7,7 @@
 
 #include "base/number.h"
 #include "base/plural.h"
+#include "base/redact.h"
 #include "node/lsm/lsm.h"
 #include "node/machine/machine.h"
 #include "node/offline/log_tool.h"
@@ -63,7 +64,7 @@ static int run_locked(const char *dir,
         (void)close(lock);
     }
     if (code != ERROR_NONE) {
-        fprintf(stderr, "invoke-kvd: %s\n", error.message);
+        fprintf(stderr, "invoke-kvd: %s\n", redact(error.message).text);
     }
     return code == ERROR_NONE ? EXIT_OK : EXIT_FAILED;
 }

@@ -6,6 +6,7 @@
 #include <stdlib.h>
 
 #include "base/mem.h"
+#include "base/redact.h"
 #include "node/machine/persist/recovery.h"
 #include "node/offline/offline.h"
 #include "node/offline/owner.h"
@@ -84,7 +85,7 @@ int offline_stage(const struct source_request *selection, struct replay_slot_fil
     source_close(source);
     mem_free(source);
     if (code != ERROR_NONE) {
-        fprintf(stderr, "invoke-kvd: %s\n", error.message);
+        fprintf(stderr, "invoke-kvd: %s\n", redact(error.message).text);
     }
     return code == ERROR_NONE ? 0 : 1;
 }

@@ -11,6 +11,7 @@
 
 #include "base/mem.h"
 #include "base/plural.h"
+#include "base/redact.h"
 #include "node/cluster/join/restore_file.h"
 #include "node/machine/machine.h"
 #include "node/offline/offline.h"
@@ -375,7 +376,7 @@ int offline_verify(const char *dir) {
     }
     code = code == ERROR_NONE ? identity_lock(dir, &lock, &error) : code;
     if (code != ERROR_NONE) {
-        fprintf(stderr, "invoke-kvd: %s\n", error.message);
+        fprintf(stderr, "invoke-kvd: %s\n", redact(error.message).text);
         return VERIFY_INCOMPLETE;
     }
     printf("identity: cluster %s (%016" PRIx64 "), node %" PRIu64 ", %s, %s\n", identity.cluster,

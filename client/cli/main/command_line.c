@@ -3,6 +3,7 @@
 
 #include "base/assert.h"
 #include "base/nearest.h"
+#include "base/redact.h"
 #include "client/cli/commands.h"
 
 const struct option setting_options[] = {
@@ -73,7 +74,7 @@ static void try_options(struct nearest *nearest, const struct option *options, s
     }
 }
 
-/* `size` is the length of the option's name in `text`. */
+/* `size` is the length of the option's name in `text`. The value after it may be a password. */
 static int unknown_option(const struct parser *parser, const struct command *command,
                           const char *text, size_t size) {
     struct nearest nearest = {.word = slice_make(text, size)};
@@ -83,11 +84,11 @@ static int unknown_option(const struct parser *parser, const struct command *com
     try_options(&nearest, common_options, SIZE_MAX);
     try_options(&nearest, setting_options, SIZE_MAX);
     bool is_near = text[1] == '-' && nearest.name[0] != '\0';
-    return is_near
-               ? cli_fail(parser->cli, EXIT_USAGE, "unknown option %.*s; did you mean --%s?",
-                          (int)size, text, nearest.name)
-               : cli_fail(parser->cli, EXIT_USAGE, "unknown option %s; see invoke-kv %s%s--help",
-                          text, command != NULL ? command->name : "", command != NULL ? " " : "");
+    return is_near ? cli_fail(parser->cli, EXIT_USAGE, "unknown option %.*s; did you mean --%s?",
+                              (int)size, text, nearest.name)
+                   : cli_fail(parser->cli, EXIT_USAGE,
+                              "unknown option %.*s; see invoke-kv %s%s--help", (int)size, text,
+                              command != NULL ? command->name : "", command != NULL ? " " : "");
 }
 
 /* Parses --name, --name=value or --name value. Advances *next if it uses the next argument. */
@@ -120,7 +121,7 @@ static int parse_short_option(struct parser *parser, const struct command *comma
     for (const char *c = text + 1; *c != '\0'; c++) {
         const struct option *option = find_option(command, NULL, 0, *c);
         if (option == NULL) {
-            return unknown_option(parser, command, text, strlen(text));
+            return unknown_option(parser, command, text, (size_t)(c - text) + 1);
         }
         const char *value = "";
         if (option->value != NULL) {
@@ -202,7 +203,7 @@ static int fail_unknown_command(const struct cli *cli, char **words, int n_words
         }
     }
     const char *hint = nearest_hint(&nearest);
-    return cli_fail(cli, EXIT_USAGE, "unknown command %s%s", words[0],
+    return cli_fail(cli, EXIT_USAGE, "unknown command %s%s", redact_value(words[0]),
                     *hint != '\0' ? hint : "; see invoke-kv --help");
 }
 
