@@ -9,11 +9,12 @@ The first host, which runs the tasks for the whole cluster, and the added one ha
 import json
 import re
 import shutil
+import subprocess
 import time
 from pathlib import Path
 
 from context import Context
-from lab import PREFIX, ROOT, Host
+from lab import PREFIX, ROOT, Host, run
 from releases import install, version_of
 from upgrades import package_versions, renamed
 
@@ -131,6 +132,34 @@ def check_restore(example: Example) -> None:
     assert host.cli("--project", "app", "get", "greeting").strip() == "hello"
 
 
+def check_load_balancer(example: Example) -> None:
+    """Enables the example's settings for a load balancer, and runs haproxy.cfg as it is shipped."""
+    variables = example.directory / "group_vars/invoke_kv.yml"
+    commented = r"# (?=invoke_kv_http_listen:|invoke_kv_certificate_names:)"
+    variables.write_text(re.sub(commented, "", variables.read_text()))
+    example.play("site.yml")
+    balancer, hub = "10.0.0.9", ["ip", "netns", "exec", example.context.lab.hub]
+    run(*hub, "ip", "address", "add", f"{balancer}/12", "dev", "bridge")
+    ca = Path(example.context.host(1).root, "etc/invoke-kv/tls/ca.pem")
+    login = ["--user", "app", "--pass", example.secrets()["app.token"].strip(), "--no-auth-warning"]
+    curl = ["curl", "--fail", "--noproxy", "*", "--cacert", ca, "--resolve", f"kv.example.org:7301:{balancer}"]
+    with subprocess.Popen([*hub, "haproxy", "-f", f"{ROOT}/packaging/haproxy.cfg"]) as haproxy:
+        try:
+            time.sleep(5)  # HAProxy considers a node healthy until its checks have failed.
+            reply = run(*hub, "redis-cli", "-h", balancer, "-p", 7101, "--tls", "--cacert", ca, *login, "GET", "greeting")
+            assert reply.strip() == "hello", reply
+            run(*hub, *curl, "https://kv.example.org:7301/readyz")
+        finally:
+            haproxy.terminate()
+
+
+def check_proc(host: Host) -> None:
+    """The node needs these files to recognize an out-of-memory kill."""
+    pid = host.execute("systemctl", "show", "-p", "MainPID", "--value", "invoke-kv").strip()
+    for name in ("vmstat", "sys/kernel/random/boot_id"):
+        assert host.execute("cat", f"/proc/{pid}/root/proc/{name}")
+
+
 def step_example(context: Context) -> None:
     """every playbook works with the example inventory as it is shipped"""
     example = Example(context)
@@ -141,10 +170,12 @@ def step_example(context: Context) -> None:
         check_misfit(example, "site.yml", other_architecture, "was built for hurd-")
         assert "The cluster prod is ready" in example.play("site.yml")
         context.host(1).cli("--project", "app", "set", "greeting", "hello")
+        check_proc(context.host(1))
         check_rotation(example)
         check_upgrade(example)
         check_membership(example)
         check_restore(example)
+        check_load_balancer(example)
         example.play("status.yml")
         untested = {path.name for path in PLAYBOOKS.glob("*.yml")} - example.played
         assert not untested, f"add these playbooks to this step: {untested}"
