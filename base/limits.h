@@ -61,8 +61,8 @@ enum {
 /* In a transaction, KEYS and SCAN count as this many extra arguments, because they examine many
  * keys. */
 #define LIMIT_TRANSACTION_SCAN_COST 4096
-/* The total size of a transaction's results. Beyond it, only integers and errors are added, so the
- * reply still fits in LIMIT_ENTRY_SIZE. */
+/* The total size of a transaction's results. Beyond it, only results without data are added. Very
+ * many of those can exceed a peer message; see forward_result_fits(). */
 #define LIMIT_TRANSACTION_REPLY (60 * MIB)
 /* The number of keys that KEYS may return and may examine. */
 #define LIMIT_KEYS_RETURNED 100000

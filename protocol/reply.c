@@ -8,9 +8,6 @@
 #include "base/payload.h"
 #include "protocol/resp.h"
 
-/* Bytes of an encoded result besides its data. */
-enum { RESULT_HEADER_SIZE = 1 + 1 + 8 + 4 };
-
 static bool result_is_valid(const struct result_view *view);
 
 enum { KIND_IS_REPLAY = 0x80 }; /* a flag in the encoded kind */

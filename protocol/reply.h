@@ -128,3 +128,7 @@ struct unrendered {
 struct unrendered render_begin(struct buffer *out, const struct result_view *result, int version);
 /* Continues until `out` has about `limit` bytes. Returns true if nothing remains. */
 bool render_more(struct buffer *out, struct unrendered *rest, int version, size_t limit);
+
+/* The bytes of an encoded result besides its data, alone and as an element of a RESULT_RESULTS. */
+#define RESULT_HEADER_SIZE (1 + 1 + 8 + 4)
+#define RESULT_NESTED_HEADER_SIZE (4 + RESULT_HEADER_SIZE)

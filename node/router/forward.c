@@ -8,6 +8,13 @@
 enum { KIND_WITH_INDEX = 0x80, KIND_WITH_AGE = 0x40 };
 enum { FOR_REPLICA = FORWARD_SESSION | FORWARD_EVENTUAL };
 
+static_assert(FORWARD_INLINE_MAX <= PEER_HEADER_MAX / 2, "an inline body leaves room for fields");
+/* See budget_reply_bytes(). */
+static_assert(RESULT_HEADER_SIZE + LIMIT_REPLY_SIZE + 2 * LIMIT_KEY_SIZE <= LIMIT_ENTRY_SIZE,
+              "the result of a single command fits in an attachment");
+static_assert(RESULT_HEADER_SIZE + LIMIT_VALUE_SIZE_MAX + 2 * LIMIT_KEY_SIZE <= LIMIT_ENTRY_SIZE,
+              "the largest value fits in an attachment, with its key and a cursor");
+
 static void finish(uint8_t type, uint16_t shard, struct slice body, struct payload *holder,
                    struct buffer *header, struct payload **attachment,
                    struct peer_message *message) {
@@ -87,6 +94,10 @@ bool forward_decode(const struct peer_message *message, struct forward *forward)
 
 static bool is_result(unsigned kind) {
     return kind == FORWARD_REPLY_RESULT || kind == FORWARD_REPLY_BULK;
+}
+
+bool forward_result_fits(const struct result *result) {
+    return RESULT_HEADER_SIZE + result->data.size <= LIMIT_ENTRY_SIZE;
 }
 
 /* The event loop does this, where copying a large result would delay every project. */

@@ -105,7 +105,9 @@ void forward_encode(const struct forward *forward, uint16_t shard, struct buffer
 /* Slices point into the message. */
 bool forward_decode(const struct peer_message *message, struct forward *forward);
 
-/* Returns the priority to use. Replies may overtake each other. */
+/* Whether a reply can carry the result. */
+bool forward_result_fits(const struct result *result);
+/* Returns the priority to use. Replies may overtake each other. The result must fit. */
 enum peer_priority forward_reply_encode(const struct forward_reply *reply, uint16_t shard,
                                         struct buffer *header, struct payload **attachment,
                                         struct peer_message *message);

@@ -46,7 +46,20 @@ void lead_reply(struct route *route, const struct job_result *result, struct res
                                   .index = result->index,
                                   .result = result->result,
                                   .owner = owner};
+    struct result instead = {0};
+    if (!forward_result_fits(&result->result)) {
+        if (!result->is_kept) {
+            return; /* The gateway takes the result from its own replica. */
+        }
+        result_set_error(&instead, ERROR_UNCERTAIN,
+                         "the write was applied, but its reply of %zu bytes is too large to send "
+                         "to this node",
+                         result->result.data.size);
+        reply.result = instead;
+        reply.owner = NULL;
+    }
     send_or_hold_reply(route, result->request_id.node, &reply, result->is_kept);
+    result_free(&instead);
 }
 
 /* Returns the position of `node` in route->lead.refused, or n_refused if it is not listed. */
@@ -116,6 +129,9 @@ static inline bool refuses_write(struct route *route, uint64_t gateway, struct s
 }
 
 /* --- batches ---------------------------------------------------------------------------------- */
+
+static_assert(COMMAND_BATCH_HEADER_SIZE + COMMAND_FRAME_SIZE + ROUTER_ALONE <= LIMIT_BATCH_SIZE,
+              "a command that has no entry of its own fits in a batch");
 
 static void add_closed_batch(struct route_batches *gathered, struct payload *batch) {
     ASSERT(gathered->n_closed < ROUTER_BATCHES_MAX);
@@ -369,6 +385,12 @@ struct forwarded_read {
 
 static void forwarded_read_done(struct op *op, struct result *result) {
     struct forwarded_read *read = op->data;
+    if (!forward_result_fits(result)) {
+        result_set_error(result, ERROR_TOOBIG,
+                         "the reply of %zu bytes is too large to send between nodes; read less "
+                         "at a time",
+                         result->data.size);
+    }
     read->reply.index = op->seen_index;
     read->reply.age_ms = op->age_ms;
     read->reply.result = *result;
