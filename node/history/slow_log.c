@@ -165,13 +165,25 @@ void slow_log_add(struct slow_log *log, const struct slow_operation *operation) 
     store_operation(log, &own);
 }
 
+static bool has_unsent_reset(const struct slow_log *log, struct slice project) {
+    for (struct reader resets = reader_make(buffer_slice(&log->resets)); !reader_done(&resets);) {
+        (void)reader_u8(&resets);
+        if (slice_equal(reader_bytes(&resets), project)) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void slow_log_reset(struct slow_log *log, struct slice project) {
     struct slow_project *known = find(log, project);
     if (known != NULL) {
         clear_project(known);
     }
-    /* Peers may have entries even if this node has none, for example after it restarted. */
-    if (known != NULL || log->resets.size < SLOW_LOG_UPDATE_BYTES) {
+    /* Peers may have entries even if this node has none, for example after it restarted. Resets are
+     * sent before all unsent operations, so one for each project suffices. */
+    size_t limit = known != NULL ? SLOW_LOG_RESETS_BYTES : SLOW_LOG_UPDATE_BYTES;
+    if (log->resets.size < limit && !has_unsent_reset(log, project)) {
         buffer_put_u8(&log->resets, RECORD_RESET);
         buffer_put_bytes(&log->resets, project);
     }

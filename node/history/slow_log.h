@@ -27,7 +27,8 @@ enum {
     SLOW_LOG_ARGS_MAX = 16,    /* arguments kept per command; the rest are only counted */
     SLOW_LOG_ARG_BYTES = 64,   /* bytes kept per argument */
     SLOW_LOG_BURST_MS = 100,   /* see slow_log_admits() */
-    SLOW_LOG_UPDATE_BYTES = 32 * 1024
+    SLOW_LOG_UPDATE_BYTES = 32 * 1024,
+    SLOW_LOG_RESETS_BYTES = 256 * 1024 /* of unsent resets; further ones affect only this node */
 };
 
 struct slow_log;
@@ -73,8 +74,8 @@ unsigned slow_log_list(const struct slow_log *log, struct slice project,
 /* Clears a project's log and queues the reset for the other nodes. */
 void slow_log_reset(struct slow_log *log, struct slice project);
 
-/* Appends up to about SLOW_LOG_UPDATE_BYTES bytes of unsent records. Later calls return the rest,
- * unless it is evicted first. */
+/* Appends all unsent resets, and unsent operations until the records have about
+ * SLOW_LOG_UPDATE_BYTES bytes. Later calls return the rest, unless it is evicted first. */
 void slow_log_take_unsent(struct slow_log *log, bool with_indexes, struct buffer *out);
 /* Applies a peer's records. Returns false if they are malformed. */
 bool slow_log_receive(struct slow_log *log, uint32_t node, struct slice news);

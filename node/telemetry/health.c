@@ -254,6 +254,11 @@ bool health_is_due(struct health *health, uint64_t now_ms) {
     return now_ms >= health->sent_ms + REPORT_INTERVAL_MS && now_ms >= health->quiet_until_ms;
 }
 
+/* The margin covers the lengths, and the record with which the slow log passes its limit. */
+static_assert(SLOW_LOG_RESETS_BYTES + SLOW_LOG_UPDATE_BYTES + BUSY_REPORT_BYTES_MAX <=
+                  PEER_HEADER_MAX / 2,
+              "a load report fits in a header");
+
 /* PEER_MESSAGE_LOAD: u32+ new slow operations, u32+ hot keys (empty: unchanged). */
 static void send_load(struct health *health, uint64_t now_ms) {
     struct buffer slow = {0}, busy = {0}, header = {0};

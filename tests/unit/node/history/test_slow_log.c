@@ -3,6 +3,7 @@
 
 #include <stdio.h>
 
+#include "raft/transport/peers.h"
 #include "tests/unit/test.h"
 
 struct fixture {
@@ -208,6 +209,41 @@ TEST_WITH(others_forget_what_this_one_does_not_know, setup, teardown) {
     f->news.size = 0;
     slow_log_take_unsent(f->other, true, &f->news);
     assert_true(f->news.size < SLOW_LOG_UPDATE_BYTES + 1024);
+}
+
+/* The records travel in the header of a peer message, which has a size limit. */
+TEST_WITH(resets_of_many_projects_with_entries_are_bounded, setup, teardown) {
+    struct fixture *f = *state;
+    char project[LIMIT_PROJECT_NAME + 1];
+    for (unsigned i = 0; i < PEER_HEADER_MAX / LIMIT_PROJECT_NAME; i++) {
+        snprintf(project, sizeof project, "%0*u", LIMIT_PROJECT_NAME, i);
+        add(f, project, "one", 100);
+        slow_log_reset(f->log, slice_of(project));
+    }
+    slow_log_take_unsent(f->log, true, &f->news);
+    assert_true(f->news.size < PEER_HEADER_MAX / 2);
+    assert_true(slow_log_receive(f->other, 1, buffer_slice(&f->news)));
+}
+
+TEST_WITH(repeated_resets_do_not_displace_those_of_other_projects, setup, teardown) {
+    struct fixture *f = *state;
+    add(f, "b", "one", 100);
+    add(f, "a", "before", 100);
+    slow_log_take_unsent(f->log, true, &f->news);
+    assert_true(slow_log_receive(f->other, 1, buffer_slice(&f->news)));
+    for (unsigned i = 0; i < SLOW_LOG_UPDATE_BYTES; i++) {
+        add(f, "a", "between", 100);
+        slow_log_reset(f->log, slice_of("a"));
+    }
+    add(f, "a", "after", 100);
+    slow_log_reset(f->log, slice_of("b"));
+    f->news.size = 0;
+    slow_log_take_unsent(f->log, true, &f->news);
+    assert_true(f->news.size < SLOW_LOG_UPDATE_BYTES);
+    assert_true(slow_log_receive(f->other, 1, buffer_slice(&f->news)));
+    assert_int_equal(list(f, f->other, "b"), 0);
+    assert_int_equal(list(f, f->other, "a"), 1);
+    check_word(&f->found[0], 1, "after");
 }
 
 TEST_WITH(malformed_news_are_refused, setup, teardown) {
