@@ -5,6 +5,8 @@
 
 /* The size limit for one script's effects. It leaves space in the entry for new sources. */
 enum { EFFECTS_MAX = LIMIT_ENTRY_SIZE - 2 * SCRIPTS_BATCH_BYTES };
+static_assert(RESULT_HEADER_SIZE + EFFECTS_MAX <= LIMIT_ENTRY_SIZE,
+              "a script's reply, which is a part of its effects, fits in an attachment");
 
 static void refuse_with(struct lane *lane, struct run *run, const struct result *why) {
     struct result result = {.kind = RESULT_ERROR, .code = why->code, .integer = why->integer};

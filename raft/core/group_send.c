@@ -7,6 +7,10 @@
 
 enum { USUAL_HEADER_SIZE = 128 };
 
+static_assert((int)RAFT_APPEND_ENTRIES_MAX <= (int)PEER_ATTACHMENTS_MAX &&
+                  GROUP_FRAME_BYTES <= PEER_ATTACHMENTS_SIZE_MAX,
+              "the entries of an APPEND fit in a peer message");
+
 static uint8_t sender_flags(const struct group *group, const struct raft_wire *wire) {
     const struct group_port *port = &group->options.port;
     uint8_t kind = wire->kind;

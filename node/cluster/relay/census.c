@@ -9,6 +9,7 @@
 
 /* CENSUS and CENSUS_REPLY: u64 boot number of the asking node, u64 sequence, and then a query or an
  * answer of channel_query.h, as an attachment if it is large. */
+static_assert(LIMIT_CHANNELS_BYTES <= LIMIT_ENTRY_SIZE, "a listing fits in an attachment");
 
 /* Unlike NUMSUB, a listing can need far more memory and time than its request suggests. */
 enum { LISTINGS_MAX = 32, PROJECT_LISTINGS_MAX = 8 };

@@ -15,6 +15,7 @@ enum {
     LINGER_MS = 30000,      /* polling outlasts the last subscriber, which may reconnect */
     ANSWER_BYTES = 32 << 20 /* a larger answer is replaced by a gap */
 };
+static_assert(ANSWER_BYTES <= LIMIT_ENTRY_SIZE, "an answer fits in an attachment");
 
 /* A feed becomes stale after 5 s by default, which is enough for an election with a split vote. */
 enum { STALE_MS = 3000, STALE_ELECTION_TIMEOUTS = 4, STALE_CHECK_MS = 200 };

@@ -6,6 +6,8 @@
 #include "protocol/resp.h"
 
 enum { NUMSUB_CHANNELS = 1024, NUMSUB_BYTES = 256 * 1024 };
+static_assert(NUMSUB_CHANNELS <= LIMIT_RESP_ARGS && NUMSUB_BYTES <= LIMIT_CHANNELS_BYTES,
+              "every node can receive and decode the query");
 
 void verb_publish(struct call *call) {
     enum command_kind operation = call->verb->operation;

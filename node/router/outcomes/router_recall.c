@@ -4,6 +4,9 @@
  * (outcomes.h), and proceeds as if it had applied the entries itself. */
 #include "node/router/router_internal.h"
 
+static_assert(OUTCOMES_BYTES <= LIMIT_ENTRY_SIZE && OUTCOMES_NO_PLACEMENT_BYTES <= LIMIT_ENTRY_SIZE,
+              "all cached results fit in an attachment");
+
 static void send_recall(struct route *route, uint64_t to, uint8_t type,
                         const struct forward_recall *recall) {
     const struct router_port *port = &route->router->options.port;
