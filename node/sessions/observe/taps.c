@@ -17,6 +17,9 @@ enum {
     SHOWN_WORD_BYTES = 256
 };
 
+static_assert(2 * (uint64_t)TAP_BYTES_MAX <= LIMIT_CHANNELS_BYTES,
+              "a tap's lines fit in one answer to a query");
+
 struct tap {
     struct hash_node node; /* The hash is the project's slot. */
     uint64_t id;
