@@ -73,6 +73,14 @@ BUGS: dict[str, tuple[str, ...]] = {
         "scripts of different databases share a batch",
         "scenario/two_databases_stay_apart", "node/scripts/execution.c",
         "!slice_equal(run->command.project, first->command.project)", "first == NULL"),
+    "failed-login-keeps-project": (
+        "commands run in the previous project after a login has timed out",
+        "scenario/leaves_no_project_selected", "node/sessions/context.c",
+        "    session_access_deselect(&session->access);\n", ""),
+    "slow-login-needs-token": (
+        "the slow log asks for the token of a connection that has none",
+        "scenario/times_out_behind_a_busy_shard", "node/sessions/observe/recording.c",
+        " && session_access_has_project(&request->session->access)", ""),
     "wrong-guess-counts": (
         "a script that has guessed a row wrongly is not discarded",
         "scenario/not_return_a_wrong_guess", "node/sandbox/engine/working_set.c",
