@@ -176,12 +176,15 @@ static enum step use_project(struct connection *connection, struct request *requ
     if (connection->current_identity == identity->id) {
         return STEP_READY;
     }
-    if (connection->switching == SWITCH_SAFE && is_authorised(connection, identity)) {
+    /* A request must not overtake earlier ones of its project that are waiting for a switch. */
+    bool is_waiting = identity_map_get(&connection->authorising, identity->name_id) != 0;
+    if (connection->switching == SWITCH_SAFE && !is_waiting &&
+        is_authorised(connection, identity)) {
         return put_project_switch(connection, ENTRY_USE, identity, true) ? STEP_READY
                                                                          : STEP_NO_MEMORY;
     }
     request_wait(request, &connection->awaiting_auth);
-    if (identity_map_get(&connection->authorising, identity->name_id) != 0) {
+    if (is_waiting) {
         return STEP_WAITS;
     }
     if (connection->switching != SWITCH_SAFE) {

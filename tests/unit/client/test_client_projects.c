@@ -7,10 +7,14 @@ enum { REQUESTS = 300 };
 struct model {
     bool switches_safely;
     atomic_bool refuses_q;
+    bool is_slow; /* Each reply then arrives alone. */
 };
 
 static enum fake_action serve(struct fake_server *server, struct fake_command *command) {
     struct model *model = server->data;
+    if (model->is_slow) {
+        usleep(5000);
+    }
     if (fake_is2(command, "CLIENT", "INFO")) {
         return fake_say(command, model->switches_safely ? "$24\r\nid=1 safe-switch=1 user=\r\n"
                                                         : "$10\r\nid=1 user=\r\n");
@@ -50,6 +54,13 @@ static ikv_project *open_q(const struct fixture *fixture) {
     return project;
 }
 
+static void submit(struct tenant *tenant) {
+    char key[16];
+    snprintf(key, sizeof key, "%u", tenant->submitted++);
+    assert_int_equal(ikv_get_async(tenant->project, ikv_text(key), 30000, check_order, tenant),
+                     IKV_OK);
+}
+
 /* Submits one batch that alternates between two projects. Returns how often the client switched. */
 static unsigned count_switches(bool switches_safely) {
     struct model model = {.switches_safely = switches_safely};
@@ -63,11 +74,7 @@ static unsigned count_switches(bool switches_safely) {
     unsigned before = fake_count(&fixture.servers[0], "PROJECT USE");
     ikv_cork(fixture.client);
     for (unsigned i = 0; i < REQUESTS; i++) {
-        struct tenant *tenant = &tenants[i % 2];
-        char key[16];
-        snprintf(key, sizeof key, "%u", tenant->submitted++);
-        assert_int_equal(ikv_get_async(tenant->project, ikv_text(key), 30000, check_order, tenant),
-                         IKV_OK);
+        submit(&tenants[i % 2]);
     }
     ikv_uncork(fixture.client);
     wait_for_answers(REQUESTS);
@@ -84,6 +91,24 @@ TEST(requests_are_pipelined_behind_a_safe_switch) {
 
 TEST(requests_share_the_round_trip_of_an_unsafe_switch) {
     assert_true(count_switches(false) < REQUESTS / 4);
+}
+
+TEST(requests_keep_their_order_while_the_client_learns_that_switches_are_safe) {
+    enum { COUNT = 40 };
+    struct model model = {.switches_safely = true, .is_slow = true};
+    struct fixture fixture;
+    start(&fixture, serve, &model);
+    atomic_store(&answers, 0);
+    struct tenant first = {.project = fixture.project}, second = {.project = open_q(&fixture)};
+    assert_int_equal(ikv_get(first.project, ikv_text("key"), 30000, NULL), IKV_OK);
+    submit(&second);
+    for (unsigned i = 1; i < COUNT; i++) {
+        submit(&first);
+        usleep(1000);
+    }
+    wait_for_answers(COUNT);
+    ikv_project_close(second.project);
+    stop(&fixture);
 }
 
 TEST(nothing_follows_a_switch_that_an_earlier_server_refuses) {
