@@ -78,14 +78,28 @@ static struct slice first_url(struct slice text) {
     return slice_make(text.data, find_any(text, " \t\r\n"));
 }
 
-/* The query of a presigned URL is a credential. With a login, only the scheme is kept. */
+static bool names_secret(struct slice query) {
+    static const char *const words[] = {"signature", "credential", "token", "secret", "password"};
+    for (; query.size > 0; query = skip(query, 1)) {
+        for (size_t i = 0; i < sizeof words / sizeof words[0]; i++) {
+            size_t size = strlen(words[i]);
+            if (size <= query.size && slice_equal_nocase(slice_make(query.data, size), words[i])) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+/* The query of a presigned URL is a credential, but a script's error may quote a harmless one.
+ * With a login, only the scheme is kept. */
 static struct match match_query(struct slice text) {
     if (!slice_has_prefix(text, "http://") && !slice_has_prefix(text, "https://")) {
         return (struct match){0};
     }
     struct slice url = first_url(text);
     size_t query = find_any(url, "?") + 1;
-    if (query >= url.size) {
+    if (query >= url.size || !names_secret(skip(url, query))) {
         return (struct match){0};
     }
     size_t kept = find_any(url, "@") < url.size ? find_end_of(url, 0, "://") : query;

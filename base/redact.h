@@ -1,9 +1,9 @@
 /* Keeps secrets out of error messages.
  *
- * Some secrets can be recognized anywhere: PEM text, tokens, the login of a URL and the query of an
- * HTTP URL. Code that emits a message removes them with redact() or redact_copy(). Other secrets,
- * such as the administrator's, are arbitrary strings. Code that quotes a file name or a setting
- * that it could not use passes the value through redact_value().
+ * Some secrets can be recognized anywhere: PEM text, tokens, the login of a URL and the signed
+ * query of an HTTP URL. Code that emits a message removes them with redact() or redact_copy().
+ * Other secrets, such as the administrator's, are arbitrary strings. Code that quotes a file name
+ * or a setting that it could not use passes the value through redact_value().
  *
  * No function allocates memory, and all are thread-safe. */
 #pragma once

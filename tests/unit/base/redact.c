@@ -18,6 +18,7 @@ TEST(recognizable_secrets_are_removed) {
     check("a -----BEGIN KEY-----\\nAAAA", "a (redacted)");
     check("'redis://u:p@h:1/0' failed", "'redis://(redacted)@h:1/0' failed");
     check("https://h/b?signature=x failed", "https://h/b?(redacted) failed");
+    check("see https://h/help?id=5", "see https://h/help?id=5");
     check("https://u:p@h/b?signature=x", "https://(redacted)");
     check("s3://id:a/b?c@d@bucket", "s3://(redacted)@bucket");
     check("s3://b?endpoint=https://secret@h", "s3://b?endpoint=https://(redacted)@h");
