@@ -64,11 +64,12 @@ void context_after_command(struct session *session) {
 }
 
 /* The exceptions are the commands of the monitor role, which has no project either, and those that
- * select a project, delimit a transaction, or administer the cluster. */
+ * administer the cluster or change only the connection. Refusing the latter would leave later
+ * commands in yet another context that the client does not expect. */
 bool context_needs_project(const struct verb *verb) {
     if ((verb->flags & (VERB_ADMIN | VERB_SERVICE)) != 0) {
         return (verb->flags & VERB_QUEUED) != 0; /* It is part of a project's transaction. */
     }
-    return (verb->flags & (VERB_READONLY | VERB_WRITE)) != 0 ||
-           (verb->flags & (VERB_MONITOR | VERB_NO_AUTH | VERB_CONTROL | VERB_SETS_CONTEXT)) == 0;
+    return (verb->flags & (VERB_READONLY | VERB_WRITE | VERB_OBSERVES)) != 0 ||
+           (verb->flags & (VERB_MONITOR | VERB_CONNECTION)) == 0;
 }

@@ -11,11 +11,12 @@
 /* Between WATCH and MULTI, this many commands are admitted even under a lower rate limit. */
 enum { WATCHING_COMMANDS_MIN = 64 };
 
-/* Returns whether the command uses the keys or channels of the connection's project. */
-static bool uses_project(const struct verb *verb) {
+/* Returns whether the command uses the keys or channels of the connection's project. A connection
+ * without a project can still unsubscribe. */
+static bool uses_project(const struct session *session, const struct verb *verb) {
     bool administers = (verb->flags & (VERB_ADMIN | VERB_SERVICE)) != 0;
     bool subscribes = (verb->flags & VERB_SUBSCRIBED) != 0 && (verb->flags & VERB_SETTLED) != 0 &&
-                      (verb->flags & VERB_NO_AUTH) == 0;
+                      (verb->flags & VERB_NO_AUTH) == 0 && session_project(session).size > 0;
     return !administers && ((verb->flags & (VERB_WRITE | VERB_READONLY)) != 0 || subscribes);
 }
 
@@ -451,7 +452,7 @@ static void note_watch(const struct call *call, bool is_admitted) {
 }
 
 bool session_limits_admit(struct call *call, const struct verb *verb) {
-    if (!uses_project(verb)) {
+    if (!uses_project(call->session, verb)) {
         bool is_exec = call->session->transaction.is_open && strcmp(verb->name, "exec") == 0;
         return !is_exec || admit_exec(call);
     }

@@ -43,6 +43,7 @@ enum verb_flag {
      * them. VERB_ADMIN and VERB_SERVICE imply this. */
     VERB_PRIVATE = 1 << 29,
     VERB_SETS_CONTEXT = 1 << 30, /* later commands rely on it; see node/sessions/context.h */
+    VERB_OBSERVES = 1 << 24,     /* reports on the project without being a read */
 
     /* Hints for clients. */
     VERB_FAST = 1 << 19,

@@ -235,7 +235,6 @@ class BadInputTest(ClusterTest):
     def test_bad_arguments(self):
         cases = [
             (("AUTH",), "wrong number of arguments"),
-            (("AUTH", "p" * 129, "x"), "128"),
             (("SELECT", "abc"), "ERR"),
             (("SELECT", "-1"), "ERR"),
             (("CLIENT", "NOSUCH"), "unknown subcommand"),
@@ -252,3 +251,6 @@ class BadInputTest(ClusterTest):
                     client.call(*command)
             self.assertEqual(client.call("PING"), "PONG")
             self.assertEqual(client.call("GET", "kept"), b"value")
+            for command, message in (("AUTH", "p" * 129, "x"), "128"), (("DEL", "kept"), "NOPROJECT"):
+                with self.assertRaisesRegex(ReplyError, message):
+                    client.call(*command)

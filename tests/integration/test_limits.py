@@ -153,8 +153,7 @@ class LimitsTest(ClusterTest):
         node = self.start_one(max_connections_per_project=20)
         clients = [self.connect("p") for _ in range(20)]
         refused = self.connect()
-        self.assertEqual(refused.call("PROJECT", "USE", "p"), "OK")
-        for command in (("SET", "k", "v"), ("AUTH", "p", "x"), ("HELLO", 3, "AUTH", "p", "x")):
+        for command in (("AUTH", "p", "x"), ("PROJECT", "USE", "p"), ("HELLO", 3, "AUTH", "p", "x")):
             with self.assertRaises(ReplyError) as caught:
                 refused.call(*command)
             self.assertEqual(

@@ -157,8 +157,9 @@ void verb_project_databases(struct call *call) {
 /* ---- PROJECT USE ---- */
 
 /* Released client libraries pipeline requests behind this command, and treat its failure as that of
- * the shared connection. A project is therefore selected even at its connection limit, which then
- * refuses only its own requests. An HTTP request is refused as a whole instead. */
+ * the shared connection. A connection that counts for another project therefore switches even at
+ * the connection limit, which then refuses only this project's requests. Any other connection is
+ * refused, or it could stay open without counting anywhere. */
 void verb_project_use(struct call *call) {
     if (!call_check_project(call, call->argv[2])) {
         return;
@@ -171,7 +172,7 @@ void verb_project_use(struct call *call) {
                    "this connection has not authenticated for project '%s'; send AUTH with its "
                    "token first",
                    project_label(call->argv[2]).text);
-    } else if (session->is_http &&
+    } else if (session->usage.connection_key == 0 &&
                session_limits_enter(session, call->argv[2], &error) != ERROR_NONE) {
         call_error(call, error_prefix(error.code), "%s", error.message);
     } else {

@@ -450,6 +450,11 @@ TEST(a_shared_connection_survives_a_project_that_has_its_share_of_the_node) {
     assert_non_null(strstr(reply, "near that limit)\r\n+OK\r\n"));
     assert_false(session_is_finished(shared));
     assert_int_equal(count_in("other"), 1);
+    /* A connection that counts for no project would only keep other projects out. */
+    struct session *surplus = dial();
+    assert_non_null(strstr(ask(surplus, "PROJECT USE greedy\r\n"), "-ERR max number of clients"));
+    assert_true(session_is_finished(surplus));
+    session_free(surplus);
     /* A selected project admits the connection as soon as it has room. */
     assert_string_equal(ask(shared, "PROJECT USE greedy\r\n"), "+OK\r\n");
     for (unsigned i = 0; i < sizeof greedy / sizeof greedy[0]; i++) {
@@ -641,8 +646,7 @@ TEST(administrators_are_not_counted) {
         assert_string_equal(ask(admin, "SET k v\r\n"), "");
     }
     assert_string_equal(ask(second, "AUTH service service-secret\r\nPROJECT USE shop\r\n"),
-                        "+OK\r\n+OK\r\n");
-    assert_string_equal(ask(second, "GET k\r\n"), FULL("shop", "1"));
+                        "+OK\r\n" FULL("shop", "1"));
     assert_int_equal(count_in("shop"), 1);
     /* From a service to an administrator, who counts no more. */
     assert_string_equal(ask(service, "AUTH admin admin-secret\r\n"), "+OK\r\n");
