@@ -15,7 +15,8 @@
 
 enum {
     TIMEOUT_MS = 1000,
-    SLOW_MS = 200, /* above the default of slowlog_ms */
+    SLOW_MS = 200,         /* above the default of slowlog_ms */
+    CONNECTS_AT_ONCE = 32, /* fits in the backlog of a simulated listener */
     LOGIN_SIZE = 200
 };
 enum { SEED_LEADER = 1, SEED_FOLLOWER, SEED_NO_AUTH, N_SEEDS = SEED_NO_AUTH };
@@ -119,6 +120,9 @@ static void open_probes(const char *login) {
     EACH_PROBE(probe) {
         start_waiting(probe);
         line_open(probe->line, test.gateway->id);
+        if (n_waiting == CONNECTS_AT_ONCE) {
+            await_probes();
+        }
     }
     await_probes();
     EACH_PROBE(probe) {
