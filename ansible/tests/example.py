@@ -142,11 +142,13 @@ def check_load_balancer(example: Example) -> None:
     run(*hub, "ip", "address", "add", f"{balancer}/12", "dev", "bridge")
     ca = Path(example.context.host(1).root, "etc/invoke-kv/tls/ca.pem")
     login = ["--user", "app", "--pass", example.secrets()["app.token"].strip(), "--no-auth-warning"]
-    curl = ["curl", "--fail", "--noproxy", "*", "--cacert", ca, "--resolve", f"kv.example.org:7301:{balancer}"]
+    redis_cli = ["redis-cli", "-h", balancer, "-p", "7101", "--tls", "--cacert", str(ca), *login]
+    curl = ["curl", "--fail", "--noproxy", "*", "--cacert", str(ca)]
+    curl += ["--resolve", f"kv.example.org:7301:{balancer}"]
     with subprocess.Popen([*hub, "haproxy", "-f", f"{ROOT}/packaging/haproxy.cfg"]) as haproxy:
         try:
             time.sleep(5)  # HAProxy considers a node healthy until its checks have failed.
-            reply = run(*hub, "redis-cli", "-h", balancer, "-p", 7101, "--tls", "--cacert", ca, *login, "GET", "greeting")
+            reply = run(*hub, *redis_cli, "GET", "greeting")
             assert reply.strip() == "hello", reply
             run(*hub, *curl, "https://kv.example.org:7301/readyz")
         finally:

@@ -1,4 +1,4 @@
-"""A project at its connection limit must not reach the project that used the client's connection before it."""
+"""A project at its connection limit must not reach another that shares the client's connection."""
 
 import os
 
@@ -25,24 +25,30 @@ class SharedConnectionsTest(ClusterTest):
                 client.call("AUTH", "limited", token)
 
     def share(self, server, library):
-        """The arguments are servers. The program uses the client library that was built with the second."""
-        environment = {"LD_LIBRARY_PATH": os.path.realpath(os.path.join(os.path.dirname(library), "../client"))}
-        for login in ("credential", "tokens"):
-            with self.subTest(login=login):
-                cluster = self.make_cluster(1, shards=1, max_connections_per_project=LIMIT)
-                cluster.require_authentication()
-                cluster[1].binary = server
-                cluster.start()
-                admin = self.connect(cluster[1], "admin", cluster.admin_secret)
-                tokens = [admin.call("PROJECT", "CREATE", name, "TOKEN", "READWRITE") for name in ("limited", "neighbor")]
-                arguments = tokens if login == "tokens" else (b"service", cluster.service_secret.encode())
-                host = Running(self, program("sharing"), seeds(cluster), *map(bytes.decode, arguments), environment=environment)
-                self.assertEqual(host.process.stdout.readline(), "ready\n")
-                self.fill(cluster[1], tokens[0])
-                host.wait()
-                for name, count in (("limited", None), ("neighbor", b"200")):
-                    admin.call("PROJECT", "USE", name)
-                    self.assertEqual(admin.call("MGET", "owner", "count"), [name.encode(), count])
+        """The program uses the client library that was built with the server `library`."""
+        libraries = os.path.realpath(os.path.join(os.path.dirname(library), "../client"))
+        for has_tokens in (False, True):
+            with self.subTest(has_tokens=has_tokens):
+                self.check(server, {"LD_LIBRARY_PATH": libraries}, has_tokens)
+
+    def check(self, server, environment, has_tokens):
+        cluster = self.make_cluster(1, shards=1, max_connections_per_project=LIMIT)
+        cluster.require_authentication()
+        cluster[1].binary = server
+        cluster.start()
+        admin = self.connect(cluster[1], "admin", cluster.admin_secret)
+        tokens = [
+            admin.call("PROJECT", "CREATE", name, "TOKEN", "READWRITE").decode()
+            for name in ("limited", "neighbor")
+        ]
+        login = tokens if has_tokens else ("service", cluster.service_secret)
+        host = Running(self, program("sharing"), seeds(cluster), *login, environment=environment)
+        self.assertEqual(host.process.stdout.readline(), "ready\n")
+        self.fill(cluster[1], tokens[0])
+        host.wait()
+        for name, count in (("limited", None), ("neighbor", b"200")):
+            admin.call("PROJECT", "USE", name)
+            self.assertEqual(admin.call("MGET", "owner", "count"), [name.encode(), count])
 
     @quick
     @asan

@@ -443,8 +443,10 @@ void verb_info(struct call *call) {
         submit_counts_step(call, &draft);
         return;
     }
-    const struct counts counts =
-        describes_project ? (struct counts){0} : counts_of_node(call->session->host, status);
+    struct counts counts = {0};
+    if (!describes_project) {
+        counts = counts_of_node(call->session->host, status);
+    }
     write_reply(call_reply(call), &draft, &counts);
     buffer_free(&draft.text);
 }
