@@ -170,7 +170,7 @@ static void on_data_reply(struct holder *holder, enum asked asked,
                           const struct reply_value *value) {
     bool is_refused = reply_has_error(value, "NOAUTH");
     if (holder->now == NULL) {
-        if (!is_refused) {
+        if (!is_refused && !reply_has_error(value, "NOPROJECT no project is selected")) {
             worker_fail(&holder->worker, "served without a token", value);
         }
         return;
@@ -191,6 +191,9 @@ static void holder_reply(struct worker *worker, unsigned at, const struct reply_
     struct holder *holder = (struct holder *)worker;
     enum asked asked = holder->asked[at];
     if (worker_is_refusal(value) || reply_has_error(value, "EXECABORT")) {
+        if (asked == ASKED_AUTH || asked == ASKED_WRONG_AUTH || asked == ASKED_USE) {
+            holder->now = NULL; /* The previous project must no longer be served. */
+        }
         return;
     }
     switch (asked) {
