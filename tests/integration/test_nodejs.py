@@ -13,6 +13,7 @@ from harness.checkout import skip_without_commit
 from harness.cluster import ROOT, Cluster, Options
 from harness.nodejs import NodeTest, Package
 from harness.once_per_run import once_per_run
+from test_upgrade import build_release
 
 DIRECTORY = os.path.join(ROOT, "client/nodejs")
 TESTS = os.path.join(DIRECTORY, "test")
@@ -102,6 +103,21 @@ class NodePackage(ClusterTest):
         url = f"http://{cluster[1].host}:{cluster[1].http_port}"
         result = PACKAGE.run_tool("node", "test/beside-eviction.cjs", self.earlier_lib(), url)
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+
+    def test_limits_round_trip_at_level_5(self):
+        """The old server does not know the newer settings, and the new one refuses them until the level rises."""
+        build()
+        cluster = self.make_cluster(2, shards=1)
+        cluster[1].binary = cluster[2].binary = build_release("ef068b1d")
+        cluster.start().wait_newest_level()
+        cluster[2].stop()
+        cluster[2].binary = None
+        cluster[2].start()
+        cluster.wait_settled()
+        for node in cluster.nodes:
+            for address in (f"{node.host}:{node.port}", f"http://{node.host}:{node.http_port}"):
+                result = PACKAGE.run_tool("node", "test/limits-round-trip.cjs", address)
+                self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
 
     def test_sandbox_sessions_with_an_earlier_release(self):
         folder = self.earlier_lib()

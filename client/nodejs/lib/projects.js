@@ -11,6 +11,7 @@ const { DATES, fieldsOf, rangeWords, toDays } = require('./usage.js');
 
 const PAGE = 1000;
 const RETRY_PAUSE_MS = 50;
+const LIMITS = ['requestsPerSecond', 'maxConnections', 'state', 'scriptTimeMs', 'maxWork', 'redeliver', 'maxmemoryPolicy'];
 
 /** @typedef {import('./index.js').CallOptions} CallOptions */
 
@@ -48,6 +49,22 @@ function policyWords(policies) {
     throw new TypeError("maxmemoryPolicy must map database numbers to policies, as in { 1: 'allkeys-lru' }");
   }
   return ['MAXMEMORY-POLICY', items.join() || 'DEFAULT'];
+}
+
+/**
+ * Returns the keyword and the value of each given setting that needs feature level 6.
+ * @param {Partial<import('./index.js').ProjectLimits>} limits
+ */
+function level6Options({ scriptTimeMs, maxWork, redeliver, maxmemoryPolicy }) {
+  if (redeliver !== undefined && typeof redeliver !== 'boolean') {
+    throw new TypeError('redeliver must be a boolean');
+  }
+  return [
+    limitWords('SCRIPT-TIME', scriptTimeMs, 'scriptTimeMs'),
+    limitWords('WORK', maxWork, 'maxWork'),
+    redeliver === undefined ? [] : ['REDELIVER', redeliver ? 'yes' : 'no'],
+    policyWords(maxmemoryPolicy),
+  ].filter((option) => option.length > 0);
 }
 
 /** @param {string | null | undefined} text */
@@ -204,19 +221,30 @@ class Projects {
    * @param {CallOptions} [options]
    */
   async setLimits(name, limits, options) {
-    const { requestsPerSecond, maxConnections, state, scriptTimeMs, maxWork, redeliver, maxmemoryPolicy } =
-      optionsOf(limits, ['requestsPerSecond', 'maxConnections', 'state', 'scriptTimeMs', 'maxWork', 'redeliver', 'maxmemoryPolicy']) ?? {};
-    if (redeliver !== undefined && typeof redeliver !== 'boolean') throw new TypeError('redeliver must be a boolean');
-    await this.#run([
+    const given = optionsOf(limits, LIMITS) ?? {};
+    const words = [
       'SET-LIMITS', check.projectName(name),
-      ...limitWords('RATE', requestsPerSecond, 'requestsPerSecond'),
-      ...limitWords('CONNECTIONS', maxConnections, 'maxConnections'),
-      ...limitWords('SCRIPT-TIME', scriptTimeMs, 'scriptTimeMs'),
-      ...limitWords('WORK', maxWork, 'maxWork'),
-      ...(redeliver === undefined ? [] : ['REDELIVER', redeliver ? 'yes' : 'no']),
-      ...policyWords(maxmemoryPolicy),
-      ...(state === undefined ? [] : ['STATE', state]),
-    ], options);
+      ...limitWords('RATE', given.requestsPerSecond, 'requestsPerSecond'),
+      ...limitWords('CONNECTIONS', given.maxConnections, 'maxConnections'),
+      ...(given.state === undefined ? [] : ['STATE', given.state]),
+    ];
+    const newer = level6Options(given);
+    const { timeout, signal } = optionsOf(options, CALL) ?? {};
+    const deadline = now() + (check.timeout(timeout) || this.#timeout);
+    const left = () => ({ timeout: Math.max(1, Math.floor(deadline - now())), signal });
+    try {
+      await this.#run([...words, ...newer.flat()], options);
+    } catch (error) {
+      if (newer.length === 0 || !(error instanceof KvError) || !['syntax_error', 'level_required'].includes(error.reason ?? '')) {
+        throw error;
+      }
+      // An older cluster refuses these options even with the values that limits() reports for it.
+      const current = level6Options(await this.limits(name, left())).map(String);
+      if (!newer.every((option) => current.includes(String(option)))) {
+        throw error;
+      }
+      await this.#run(words, left());
+    }
   }
 
   /**
