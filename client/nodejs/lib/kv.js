@@ -1,10 +1,10 @@
 // A project's keys: what functions know as the global `kv`, and more.
 'use strict';
 
-const { abortable, onAbort } = require('./abort.js');
+const { onAbort } = require('./abort.js');
 const { Atomic } = require('./atomic.js');
 const check = require('./check.js');
-const { errorOf, KvError, notJson } = require('./errors.js');
+const { KvError, notJson } = require('./errors.js');
 const { KeyChanges } = require('./key-changes.js');
 const { whenKnown } = require('./level.js');
 const { List } = require('./list.js');
@@ -15,8 +15,8 @@ const { Ordered } = require('./ordered.js');
 const { Op, SetFlag } = require('./protocol.js');
 const { Queue } = require('./queue.js');
 const rich = require('./rich.js');
-const { now } = require('./runtime.js');
 const { getStream, setStream } = require('./streams.js');
+const { update } = require('./update.js');
 const { DATES, rangeWords, toDays } = require('./usage.js');
 const { commonPrefix, EntryWatch, ValuedWatch } = require('./watch-values.js');
 const { Watch } = require('./watch.js');
@@ -390,22 +390,13 @@ class Kv {
     }
     const ttlMs = ttl == null ? KEEP : check.ttl(ttl);
     const { timeout, signal } = optionsOf(options, WRITE) ?? {};
-    const deadline = now() + (check.timeout(timeout) || this.#timeout || this.#batch.timeout);
-    let slowest = 0; // write; what has less time left than that would end in an unknown outcome
-    for (;;) {
-      const left = { signal, timeout: Math.max(1, deadline - now()) };
-      const old = await this.getVersioned(key, left);
-      const value = await abortable(change(old === null ? null : old.value), signal);
-      const began = now();
-      left.timeout = deadline - began;
-      if (left.timeout <= 2 * slowest) {
-        throw errorOf(10, `update() timed out because of concurrent writes or a slow function, on the key ${JSON.stringify(key)}`);
-      }
-      if (await this.#replace(key, old?.version ?? 0, this.#encode(value, key), ttlMs, left)) {
-        return value;
-      }
-      slowest = Math.max(slowest, now() - began);
-    }
+    return update({
+      link: this.#batch,
+      project: this.name,
+      key,
+      read: (limits) => this.getVersioned(key, limits),
+      write: (version, value, limits) => this.#replace(key, version, this.#encode(value, key), ttlMs, limits),
+    }, change, { signal: check.signal(signal), timeout: check.timeout(timeout) || this.#timeout || this.#batch.timeout });
   }
 
   #replace(key, version, text, ttlMs, options) {

@@ -40,7 +40,13 @@ export function changes({ fresh, later }) {
 
   test('update: nothing is lost', async () => {
     const kv = await fresh();
-    const sums = await Promise.all(Array.from({ length: 30 }, () => kv.update('n', (n) => (n ?? 0) + 1)));
+    let attempts = 0;
+    const add = (n) => {
+      attempts += 1;
+      return (n ?? 0) + 1;
+    };
+    const sums = await Promise.all(Array.from({ length: 30 }, () => kv.update('n', add, null, { timeout: 60000 })));
+    assert.ok(attempts <= 90, `${attempts} attempts`);
     assert.deepEqual(sums.sort((a, b) => a - b), Array.from({ length: 30 }, (_, i) => i + 1));
     // Another writer between the read and the write: the function sees what that one wrote.
     const seen = [];
