@@ -5,6 +5,9 @@
 // tables of this class.
 'use strict';
 
+const { setImmediate } = require('node:timers');
+const { promisify } = require('node:util');
+
 const { addon, FIELDS, Kind, META_FIELDS, META_RECORDS, STORE_EVENTS } = require('./native.js');
 const { errorOf, KvError, REQUEST_MAX, requestTooBig } = require('./errors.js');
 const { Call, isTraced, textsInArena } = require('./trace.js');
@@ -23,10 +26,11 @@ function forget() {}
 const tooManyHeld = () =>
   new KvError('BUSY', 'too many calls are queued while the client checks that the project exists (create: true); try again later', true);
 
-// What tests put in the place of timers must not hold requests back: the function is the one that was
-// there when this file was loaded, or, if that was a fake already, a microtask, which nothing replaces.
-const { nextTick } = process;
-const soon = 'clock' in nextTick ? (run) => void Promise.resolve().then(run) : nextTick.bind(process);
+// Each message of a sandbox is a separate event, so only setImmediate() collects the calls of many guests in one batch.
+// Fake timers must not hold requests back. If one was installed before this file was loaded, a microtask is used instead.
+// The fakes of Jest and Vitest have a clock, and those of node:test cannot be promisified.
+const isFake = 'clock' in setImmediate || !(promisify.custom in setImmediate);
+const soon = isFake ? (run) => void Promise.resolve().then(run) : setImmediate;
 
 class Batch {
   constructor() {
@@ -48,7 +52,7 @@ class Batch {
     this.held = new Map(); // by request number: requests that wait for a watch to start or a project to be confirmed
     this.heldBytes = 0;
     this.owners = []; // a WeakRef of each kv, by project number
-    this.dropped = new FinalizationRegistry((number) => this.handle !== null && addon.projectClose(this.handle, number));
+    this.dropped = new FinalizationRegistry((number) => this.closeProject(number));
     this.firstUses = []; // by project number, for projects that are created on first use
     this.retries = new Map(); // by request number, for requests to those projects
     // By number of the watch.
@@ -90,6 +94,14 @@ class Batch {
     this.owners[number] = new WeakRef(kv);
     this.dropped.register(kv, number);
     return kv;
+  }
+
+  // The next project reuses the number, so the requests that still carry it must be submitted first.
+  closeProject(number) {
+    if (this.handle !== null) {
+      this.flush();
+      addon.projectClose(this.handle, number);
+    }
   }
 
   // --- writing a request: texts first, then add() ----------------------------------------------
@@ -335,6 +347,7 @@ class Batch {
   // --- watches: a number, below 0 an error -------------------------------------------------------
 
   openWatch(project, prefix, from, isBarrier) {
+    this.flush(); // earlier requests reach the library before the watch
     const number = addon.watchOpen(this.handle, project, prefix, from);
     if (isBarrier && number >= 0) {
       this.gate.add(number, this.projects[project]);

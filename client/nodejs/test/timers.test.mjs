@@ -9,9 +9,9 @@ import { seeds, SLOW } from './lib/store.mjs';
 
 const PROGRAM = path.join(import.meta.dirname, 'lib/under-fakes.cjs');
 
-for (const from of ['load', 'open', 'use']) {
-  test(`calls finish under timers that are fake from the ${from} on`, async () => {
-    const run = promisify(execFile)(process.execPath, [PROGRAM, from, seeds().join()], { timeout: 15000 * SLOW });
+for (const [library, from] of [['sinon', 'load'], ['sinon', 'open'], ['sinon', 'use'], ['node:test', 'load']]) {
+  test(`calls finish under the fake timers of ${library} from the ${from} on`, async () => {
+    const run = promisify(execFile)(process.execPath, [PROGRAM, from, seeds().join(), library], { timeout: 15000 * SLOW });
     assert.equal((await run).stdout, 'fine\n');
   });
 }

@@ -3,10 +3,12 @@
 const assert = require('node:assert/strict');
 const FakeTimers = require('@sinonjs/fake-timers');
 
-const [from, nodes] = process.argv.slice(2);
+const [from, nodes, library] = process.argv.slice(2);
 
 function begin(step) {
-  if (step === from) {
+  if (step === from && library === 'node:test') {
+    require('node:test').mock.timers.enable();
+  } else if (step === from) {
     FakeTimers.install(); // all that Jest replaces, and Vitest at most
     assert.ok('clock' in process.nextTick && 'clock' in queueMicrotask && 'clock' in setImmediate);
   }
@@ -18,6 +20,7 @@ async function use(store) {
   await kv.clear();
   await kv.set('a', { n: 1 }, 3600000);
   assert.deepEqual(await kv.get('a'), { n: 1 });
+  await Promise.all([1, 2, 3].map((n) => kv.update('a', () => n)));
   const watch = kv.watch('');
   assert.equal((await watch.next()).value.type, 'ready');
   await kv.setMany({ b: 2, c: 3 });

@@ -111,3 +111,27 @@ test('a request that is aborted while it waits for a watch is not sent', () => {
   });
   assert.deepEqual(batches.map(({ bytes }) => String(bytes)), ['kept']);
 });
+
+test('the calls of separate events leave in one batch, in order', async () => {
+  addon.batches.length = 0;
+  const batch = new Batch();
+  const { port1, port2 } = new MessageChannel();
+  await new Promise((resolve) => {
+    port1.on('message', (text) => resolve(add(batch, batch.text(text), 0)));
+    [...'abc'].forEach((text) => port2.postMessage(text));
+  });
+  await new Promise(setImmediate);
+  port1.close();
+  assert.deepEqual(addon.batches.map(({ bytes }) => String(bytes)), ['abc']);
+});
+
+test('requests are submitted before a later watch opens and before their project closes', () => {
+  const steps = handedOver((batch) => {
+    batch.handle = {};
+    add(batch, batch.text('a'), 0);
+    batch.openWatch(0, '', 0, false);
+    add(batch, batch.text('b'), 0);
+    batch.closeProject(0);
+  });
+  assert.deepEqual(steps.map((step) => String(step.bytes ?? step)), ['a', 'watchOpen', 'b', 'projectClose']);
+});
