@@ -141,14 +141,27 @@ class FrameworksTest(ClusterTest):
             self.start(workerd, "serve", "config.capnp")
             self.check_visits(port, date)
 
+    def node_24(self):
+        """Returns a Node.js for which isolated-vm includes a binary."""
+        if subprocess.check_output(["node", "--version"]).startswith(b"v24."):
+            return shutil.which("node")
+        prefix = Path(os.environ.get("XDG_CACHE_HOME", Path.home() / ".cache"), "invoke-kv/node-24")
+        if not (prefix / "bin/node").exists():
+            if not shutil.which("micromamba"):
+                self.skipTest("needs Node.js 24, or micromamba to install it")
+            create = ["micromamba", "create", "-qy", "-p", str(prefix), "-c", "conda-forge"]
+            subprocess.run([*create, "nodejs=24"], check=True)
+        return prefix / "bin/node"
+
     @big
     def test_the_guest_in_isolated_vm(self):
+        node = self.node_24()
         self.prepare("isolated-vm")
         self.node.cluster.wait_newest_level()
         bundle = ("invoke-kv/guest", "--bundle", "--global-name=guest", "--outfile=guest.js")
         self.build(".bin/esbuild", *bundle)
         host = FRAMEWORKS / "isolated-vm/host.mjs"
-        self.build("node22/bin/node", "--no-node-snapshot", host, f"http://{self.address}")
+        self.build(node, "--no-node-snapshot", host, f"http://{self.address}")
 
     def test_the_lock_files_name_no_registry(self):
         for name in ("next-14", "next-current", "workerd", "isolated-vm"):

@@ -33,6 +33,7 @@ const CONTEXT = `
     const KeyvInvoke: typeof import('invoke-kv/keyv').KeyvInvoke, createKeyv: typeof import('invoke-kv/keyv').createKeyv;
     const sandbox: import('node:events').EventEmitter, ipc: typeof sandbox;
     const context: any, guestBundle: string, to: string, order: object, send: typeof log, startUnlessRunning: typeof log;
+    const isolate: any, code: string, timeLimitMs: number, port2: typeof sandbox, session: { close(): Promise<void> };
     const token: string, projectId: string, item: string, tokens: (project: string) => string;
     const log: (...values: unknown[]) => void, show: typeof log, use: typeof log, refresh: typeof log, refreshAll: typeof log;
   }`;

@@ -7,6 +7,7 @@ async function main() {
   const { projects } = store;
   const name = `shop-${process.pid}`;
   await projects.create(name);
+  /** @type {any} */
   const suspended = { ...(await projects.limits(name)), requestsPerSecond: 7, state: 'suspended' };
   await projects.setLimits(name, suspended);
   await projects.setLimits(name, { maxWork: null });
