@@ -17,15 +17,15 @@ static_assert(LOGINS_WINDOW_MS / LIMIT_LOGIN_FAILURES / LOGINS_ADDRESS_BUDGET_FA
 struct budget {
     uint64_t key;
     uint64_t full_at_ms;
-    uint64_t known_until_ms; /* Until then, the identity counts as recently successful. */
-    uint32_t in_flight;      /* admitted logins whose outcome is not known yet */
+    uint64_t secret_hash; /* of the last failure */
+    uint32_t in_flight;   /* admitted logins whose outcome is not known yet */
 };
 
 struct logins {
     uint64_t seed;
     uint64_t cost_ms[2]; /* of one failure, by IDENTITY and ADDRESS; 0 disables throttling */
     struct logins_stats stats;
-    struct budget table[SETS][WAYS];
+    struct budget tables[2][SETS][WAYS];
 };
 
 struct logins *logins_new(unsigned failures, uint64_t seed) {
@@ -102,42 +102,44 @@ static uint64_t used_ms(const struct budget *budget, uint64_t now_ms) {
     return budget->full_at_ms > now_ms ? budget->full_at_ms - now_ms : 0;
 }
 
-/* The budget with the lowest weight is evicted first. */
-static uint64_t weight(const struct budget *budget, uint64_t now_ms) {
-    return 2 * used_ms(budget, now_ms) + (budget->known_until_ms > now_ms);
+static struct budget *set_of(struct logins *logins, const struct login *login, unsigned which) {
+    bool is_reserved = login->kind == LOGIN_ADMIN || login->kind == LOGIN_SERVICE;
+    return logins->tables[is_reserved][login->keys[which] & (SETS - 1)];
 }
 
-static struct budget *find(struct logins *logins, uint64_t key) {
-    struct budget *set = logins->table[key & (SETS - 1)];
+static struct budget *find(struct logins *logins, const struct login *login, unsigned which) {
+    struct budget *set = set_of(logins, login, which);
     for (unsigned i = 0; i < WAYS; i++) {
-        if (set[i].key == key) {
+        if (set[i].key == login->keys[which]) {
             return &set[i];
         }
     }
     return NULL;
 }
 
-static struct budget *find_or_make(struct logins *logins, uint64_t key, uint64_t now_ms) {
-    struct budget *found = find(logins, key);
+static struct budget *find_or_make(struct logins *logins, const struct login *login,
+                                   unsigned which) {
+    struct budget *found = find(logins, login, which);
     if (found != NULL) {
         return found;
     }
-    struct budget *set = logins->table[key & (SETS - 1)];
+    struct budget *set = set_of(logins, login, which);
     struct budget *least = &set[0];
     for (unsigned i = 1; i < WAYS; i++) {
-        if (weight(&set[i], now_ms) < weight(least, now_ms)) {
+        if (set[i].full_at_ms < least->full_at_ms) {
             least = &set[i];
         }
     }
-    *least = (struct budget){.key = key};
+    *least = (struct budget){.key = login->keys[which]};
     return least;
 }
 
 /* Returns the time until the budget allows another failure, assuming that all logins in flight
  * fail. A full budget admits every login, because a starting service opens many connections at
  * once. */
-static uint64_t wait_ms(struct logins *logins, unsigned which, uint64_t key, uint64_t now_ms) {
-    const struct budget *budget = find(logins, key);
+static uint64_t wait_ms(struct logins *logins, const struct login *login, unsigned which,
+                        uint64_t now_ms) {
+    const struct budget *budget = find(logins, login, which);
     uint64_t used = budget != NULL ? used_ms(budget, now_ms) : 0;
     if (used == 0) {
         return 0;
@@ -147,11 +149,6 @@ static uint64_t wait_ms(struct logins *logins, unsigned which, uint64_t key, uin
     return needed > LOGINS_WINDOW_MS ? needed - LOGINS_WINDOW_MS : 0;
 }
 
-static bool is_known(struct logins *logins, const struct login *login, uint64_t now_ms) {
-    const struct budget *budget = find(logins, login->keys[IDENTITY]);
-    return budget != NULL && budget->known_until_ms > now_ms;
-}
-
 static uint64_t begin(struct logins *logins, uint64_t now_ms, const char *peer, struct slice user,
                       uint64_t token, struct login *login) {
     uint8_t bytes[NETWORK_SIZE];
@@ -159,22 +156,22 @@ static uint64_t begin(struct logins *logins, uint64_t now_ms, const char *peer, 
     uint64_t address = digest_bytes(logins->seed, network);
     login->keys[ADDRESS] = key_of(address);
     login->keys[IDENTITY] = key_of(digest_bytes(digest_mix(address ^ digest_mix(token)), user));
+    login->n_keys = login->kind == LOGIN_PROJECT && token == 0 ? 2 : 1;
+    login->secret_hash = 0;
     if (logins->cost_ms[IDENTITY] == 0) {
         return 0;
     }
     uint64_t longest_ms = 0;
-    /* A known identity skips ADDRESS. */
-    unsigned n_budgets = is_known(logins, login, now_ms) ? 1 : 2;
-    for (unsigned i = 0; i < n_budgets; i++) {
-        uint64_t each_ms = wait_ms(logins, i, login->keys[i], now_ms);
+    for (unsigned i = 0; i < login->n_keys; i++) {
+        uint64_t each_ms = wait_ms(logins, login, i, now_ms);
         longest_ms = each_ms > longest_ms ? each_ms : longest_ms;
     }
     if (longest_ms > 0) {
         logins->stats.counts[login->kind][LOGIN_THROTTLED]++;
         return longest_ms;
     }
-    for (unsigned i = 0; i < 2; i++) {
-        struct budget *budget = find(logins, login->keys[i]);
+    for (unsigned i = 0; i < login->n_keys; i++) {
+        struct budget *budget = find(logins, login, i);
         if (budget != NULL) {
             budget->in_flight++;
         }
@@ -194,16 +191,18 @@ uint64_t logins_begin_named(struct logins *logins, uint64_t now_ms, const char *
     return begin(logins, now_ms, peer, user, id, login);
 }
 
-static void charge(struct logins *logins, unsigned which, uint64_t key, uint64_t now_ms) {
-    struct budget *budget = find_or_make(logins, key, now_ms);
+static void charge(struct logins *logins, const struct login *login, unsigned which,
+                   uint64_t now_ms) {
+    struct budget *budget = find_or_make(logins, login, which);
+    budget->secret_hash = login->secret_hash;
     uint64_t used = used_ms(budget, now_ms) + logins->cost_ms[which];
     uint64_t max = LOGINS_WINDOW_MS + LOGINS_WAIT_MAX_MS - logins->cost_ms[which];
     budget->full_at_ms = now_ms + (used < max ? used : max);
 }
 
-static void remember(struct logins *logins, const struct login *login, uint64_t now_ms) {
-    struct budget *budget = find_or_make(logins, login->keys[IDENTITY], now_ms);
-    budget->known_until_ms = now_ms + LOGINS_KNOWN_MS;
+bool logins_is_repeated(struct logins *logins, const struct login *login) {
+    const struct budget *budget = find(logins, login, IDENTITY);
+    return budget != NULL && budget->secret_hash == login->secret_hash;
 }
 
 void logins_end(struct logins *logins, uint64_t now_ms, const struct login *login,
@@ -212,17 +211,14 @@ void logins_end(struct logins *logins, uint64_t now_ms, const struct login *logi
     if (outcome != LOGIN_UNKNOWN) {
         logins->stats.counts[login->kind][outcome]++;
     }
-    for (unsigned i = 0; i < 2 && logins->cost_ms[i] > 0; i++) {
-        struct budget *budget = find(logins, login->keys[i]);
+    for (unsigned i = 0; i < login->n_keys && logins->cost_ms[i] > 0; i++) {
+        struct budget *budget = find(logins, login, i);
         /* The budget may have been created, or evicted and recreated, since the login began. */
         if (budget != NULL && budget->in_flight > 0) {
             budget->in_flight--;
         }
         if (outcome == LOGIN_WRONG) {
-            charge(logins, i, login->keys[i], now_ms);
+            charge(logins, login, i, now_ms);
         }
-    }
-    if (outcome == LOGIN_GOOD && logins->cost_ms[IDENTITY] > 0) {
-        remember(logins, login, now_ms);
     }
 }

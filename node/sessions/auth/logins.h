@@ -1,17 +1,18 @@
 /* Throttles failed logins by their source, which is an IPv4 address or an IPv6 /64 network.
  *
  * An identity consists of the address, the user name and the token ID, if any. Each identity has a
- * budget of failures that refills evenly over a minute. Each address also has a budget for all of
- * its identities, which is LOGINS_ADDRESS_BUDGET_FACTOR times as large. While either budget is
- * exhausted, logins are refused without checking their secret.
+ * budget of failures that refills evenly over a minute. While it is exhausted, the identity's
+ * logins are refused without checking their secret. A successful login neither uses nor refills a
+ * budget, so a valid token allows no extra guesses.
  *
- * A client that guesses secrets therefore does not lock out other addresses, nor other projects or
- * tokens at its own address. If it exhausts the budget of the address, identities that have
- * recently succeeded can still log in within their own budgets. A successful login neither uses nor
- * refills a budget, so a valid token allows no extra guesses.
+ * Many tenants share the address of a runtime worker or a proxy, so a login that could succeed
+ * never depends on the failures of other identities. Logins to a project without a well-formed
+ * token cannot succeed. They also share a budget per address, which is
+ * LOGINS_ADDRESS_BUDGET_FACTOR times as large.
  *
- * The budgets are in a fixed-size, set-associative cache with seeded hashes. It evicts the budget
- * with the fewest failures, preferring identities without a recent success.
+ * The budgets are in fixed-size, set-associative caches with seeded hashes, which evict the budget
+ * with the fewest failures. Operators choose the secrets of `admin` and `service`, which may be
+ * weak. Those two have their own cache, so that invented identities cannot evict their budgets.
  *
  * This module does no I/O. Event loop only. */
 #pragma once
@@ -27,14 +28,15 @@ struct logins;
 enum {
     LOGINS_WINDOW_MS = 60000,
     LOGINS_WAIT_MAX_MS = 600000, /* the longest lockout, however many logins fail at once */
-    LOGINS_KNOWN_MS = 3600000, /* how long a success exempts an identity from the address budget */
     LOGINS_ADDRESS_BUDGET_FACTOR = 10
 };
 
 /* A login in progress. */
 struct login {
     enum login_kind kind;
-    uint64_t keys[2]; /* the keys of the identity's and the address's budgets */
+    uint64_t keys[2];     /* the keys of the identity's and the address's budgets */
+    unsigned n_keys;      /* how many of them apply */
+    uint64_t secret_hash; /* The caller may set this after beginning the login. */
 };
 
 /* `failures` is an identity's budget per minute, at most LIMIT_LOGIN_FAILURES. With 0, logins are
@@ -50,6 +52,8 @@ uint64_t logins_begin(struct logins *logins, uint64_t now_ms, const char *peer, 
 /* Like logins_begin(), for a named credential. */
 uint64_t logins_begin_named(struct logins *logins, uint64_t now_ms, const char *peer,
                             struct slice user, uint64_t id, struct login *login);
+/* Whether a throttled login has the `secret_hash` of its identity's last failure. */
+bool logins_is_repeated(struct logins *logins, const struct login *login);
 /* `outcome` must not be LOGIN_THROTTLED. */
 void logins_end(struct logins *logins, uint64_t now_ms, const struct login *login,
                 enum login_outcome outcome);

@@ -109,19 +109,18 @@ TEST_WITH(spraying, setup, teardown) {
     assert_int_equal(try("10.0.0.1:1", "anything", LOGIN_GOOD), 0);
 }
 
-/* Who behind the sprayer's address has logged in lately goes on, and is no way round either. */
-TEST_WITH(spraying_does_not_lock_out_who_is_known, setup, teardown) {
+TEST_WITH(failures_of_other_identities_neither_block_nor_unblock_a_login, setup, teardown) {
     char name[32];
-    assert_int_equal(try_token("10.0.0.1:1", "old", 6, LOGIN_GOOD), 0);
-    now_ms += LOGINS_KNOWN_MS;
-    assert_int_equal(try_token("10.0.0.1:1", "shop", 5, LOGIN_GOOD), 0);
-    for (unsigned i = 0; i < 1000; i++) {
-        snprintf(name, sizeof name, "p%u", i);
+    use_up("10.0.0.1:1", "service");
+    now_ms++;
+    for (unsigned i = 0; i < 20000 * FAILURES; i++) {
+        snprintf(name, sizeof name, "p%u", i / FAILURES);
         (void)try("10.0.0.1:1", name, LOGIN_WRONG);
+        (void)try_token("10.0.0.1:1", name, 100 + i / FAILURES, LOGIN_WRONG);
     }
-    assert_int_not_equal(try_token("10.0.0.1:1", "new", 7, LOGIN_GOOD), 0);
-    assert_int_not_equal(try_token("10.0.0.1:1", "old", 6, LOGIN_GOOD), 0);
-    assert_int_not_equal(try_token("10.0.0.1:1", "shop", 8, LOGIN_GOOD), 0);
+    assert_int_not_equal(try("10.0.0.1:1", "service", LOGIN_WRONG), 0);
+    assert_int_equal(try("10.0.0.1:1", "admin", LOGIN_GOOD), 0);
+    assert_int_equal(try_token("10.0.0.1:1", "p19999", 7, LOGIN_GOOD), 0);
     assert_int_equal(try_token("10.0.0.1:1", "shop", 5, LOGIN_GOOD), 0);
     for (unsigned i = 0; i < FAILURES; i++) {
         assert_int_equal(try_token("10.0.0.1:1", "shop", 5, LOGIN_WRONG), 0);
