@@ -238,6 +238,7 @@ static enum error_code open_clients(struct server *server, struct error *error) 
                                     .max_input = config->max_memory_inflight,
                                     .max_replies = config->max_memory_inflight,
                                     .redirect = config->redirect,
+                                    .has_plain_passwords = !config->project_in_password,
                                     .cluster_enabled = config->cluster_enabled,
                                     .slow_us = 1000 * config->slow_ms,
                                     .slowlog_us = 1000 * config->slowlog_ms,

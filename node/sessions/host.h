@@ -148,6 +148,7 @@ struct session_limits {
     uint64_t max_replies;             /* bytes of unsent replies that projects share; 0: no limit */
     bool cluster_enabled;             /* for projects without that setting */
     bool redirect;                    /* connections begin with CLUSTER REDIRECT ON */
+    bool has_plain_passwords;         /* without authentication, a password never names a project */
     uint64_t slow_us;                 /* the threshold for on_slow, or 0 to disable it */
     uint64_t slowlog_us;              /* the threshold for SLOWLOG */
     unsigned max_project_connections; /* for projects without a limit of their own */
@@ -270,9 +271,10 @@ struct session_host {
     unsigned level;                 /* see session_has_level() */
     bool is_level_rising;           /* a new cluster is passing through the older levels */
     bool has_settings_waiters;      /* see standalone.h */
-    bool has_level_waiters;         /* see level_wait.h */
-    struct list_node sessions;      /* of struct session */
-    struct list_node watches;       /* for node/sessions/pubsub/subscriptions.c */
+    bool has_logged_split_password;
+    bool has_level_waiters;    /* see level_wait.h */
+    struct list_node sessions; /* of struct session */
+    struct list_node watches;  /* for node/sessions/pubsub/subscriptions.c */
     struct channel_index channels;
     struct trie freshness_probes;   /* by project; see tracking/freshness.h */
     struct waiters *waiters;        /* NULL where commands never block, as in scripts */

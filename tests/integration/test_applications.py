@@ -39,6 +39,17 @@ class ApplicationsTest(ClusterTest):
         self.assertEqual(web.getresponse().status, 401)
 
     @quick
+    def test_an_old_password_with_a_colon_can_keep_the_default_project(self):
+        for settings, found, warnings in ({}, None, 1), ({"project_in_password": "no"}, b"default", 0):
+            node = self.start_cluster(1, shards=1, **settings)[1]
+            self.connect(node, ("SET", "owner", "default"))
+            for words in ["AUTH"], ["HELLO", 2, "AUTH", "default"]:
+                self.assertEqual(self.connect(node, (*words, "hunter2:x")).call("GET", "owner"), found)
+            node.stop()
+            self.assertEqual(node.log().count("password selected a project"), warnings)
+            self.assertNotIn("hunter2", node.log())
+
+    @quick
     def test_a_token_alone_selects_its_project(self):
         cluster = self.make_cluster(shards=2, login_failures=0)
         cluster.require_authentication()

@@ -6,6 +6,7 @@
 #include "node/commands/handlers.h"
 #include "node/machine/codec/project_name.h"
 #include "node/metrics/status.h"
+#include "node/process/logging.h"
 #include "node/sessions/auth/logins.h"
 #include "node/sessions/auth/redaction.h"
 #include "node/sessions/auth/token_locator.h"
@@ -380,6 +381,24 @@ static bool split_password(const struct credentials *credentials, struct slice *
     return true;
 }
 
+/* The HTTP server splits its own tokens, and takes the user that it sent as the identity. */
+static bool may_split_password(const struct session *session, struct slice user) {
+    const struct session_host *host = session->host;
+    return !session->is_http && slice_equal(user, slice_of("default")) &&
+           (is_required(host->credentials) || !host->limits.has_plain_passwords);
+}
+
+/* The password may be an old one that merely contains a colon, so no part of it is logged. */
+static void log_first_unchecked_split(const struct session *session) {
+    struct session_host *host = session->host;
+    if (!is_required(host->credentials) && !host->has_logged_split_password) {
+        host->has_logged_split_password = true;
+        say_warn("password selected a project", "peer=%s what=%s", session->peer,
+                 "the text before the password's colon is used as the project name; set "
+                 "project_in_password = no if such clients should use the project 'default'");
+    }
+}
+
 /* A secret would otherwise stay in the parser's buffer until that is reused. */
 static void wipe(struct slice word) {
     if (word.size > 0) {
@@ -405,10 +424,9 @@ void call_authenticate(struct call *call, struct slice user, struct slice secret
     if (is_located && level_wait_begin(call->session, MACHINE_LEVEL_6)) {
         return;
     }
-    /* The HTTP server splits its own tokens, and takes the user that it sent as the identity. */
-    if (!call->session->is_http && slice_equal(user, slice_of("default")) &&
-        split_password(credentials, &secret, name)) {
+    if (may_split_password(call->session, user) && split_password(credentials, &secret, name)) {
         user = slice_of(name);
+        log_first_unchecked_split(call->session);
     }
     bool is_user_secret =
         is_required(credentials) && (redaction_is_file_secret(credentials, user) ||
