@@ -101,6 +101,7 @@ void connection_close(struct connection *connection) {
     list_remove(&connection->mark);
     list_remove(&connection->link);
     connection_close_consumer(connection, false);
+    multiplexer_free(connection->multiplexer);
     session_free(connection->session);
     connection->session = NULL;
     uv_close((uv_handle_t *)&connection->tcp, connection_on_closed);
@@ -147,22 +148,9 @@ static bool connection_wants_read(const struct connection *connection) {
            tls_stream_needs_input(connection->tls) && session_wants_read(connection->session);
 }
 
-/* Times a partial command from its first input. `size` is 0 when reading resumes after a pause,
- * which restarts the timer. */
 static void connection_time_request(struct connection *connection, size_t size) {
-    const struct session *session = connection->session;
-    uint64_t number = session_command_count(session);
-    if (!session_is_mid_command(session)) {
-        connection->request_since_ms = 0;
-        return;
-    }
-    if (connection->request_since_ms == 0 || connection->request_number != number || size == 0) {
-        connection->request_since_ms = uv_now(connection->listener->loop);
-        connection->request_bytes = 0;
-        connection->request_number = number;
-        return;
-    }
-    connection->request_bytes += size;
+    receive_timer_update(&connection->receiving, connection->session, size,
+                         uv_now(connection->listener->loop));
 }
 
 void connection_update_reading(struct connection *connection) {
@@ -176,7 +164,6 @@ void connection_update_reading(struct connection *connection) {
         return;
     }
     /* A pause in reading does not count towards the client's timeout. */
-    connection->input_ms = uv_now(connection->listener->loop);
     connection_time_request(connection, 0);
     if (!connection->is_watched) {
         connection->is_watched = true;
@@ -231,6 +218,19 @@ static bool connection_check_tls(struct connection *connection) {
     return false;
 }
 
+/* `data` is the buffer from session_input_space(), which frames use only as scratch space. */
+static void connection_deliver(struct connection *connection, uint8_t *data, size_t size) {
+    if (connection->session->multiplexing == NULL) {
+        session_input_filled(connection->session, size);
+        return;
+    }
+    if (connection->multiplexer == NULL) {
+        connection->multiplexer = multiplexer_new(connection->session);
+    }
+    multiplexer_input(connection->multiplexer, slice_make(data, size));
+    explicit_bzero(data, size); /* The frames may contain tokens. */
+}
+
 bool connection_decrypt(struct connection *connection) {
     while (session_wants_read(connection->session)) {
         uint8_t *data;
@@ -240,7 +240,7 @@ bool connection_decrypt(struct connection *connection) {
         if (size == 0) {
             break;
         }
-        session_input_filled(connection->session, size);
+        connection_deliver(connection, data, size);
     }
     if (tls_stream_state(connection->tls) == TLS_STREAM_ENDED) {
         connection_end_input(connection);
@@ -283,18 +283,17 @@ static bool connection_detect_tls(struct connection *connection, uint8_t first) 
 }
 
 /* Returns false if the connection was closed. */
-static bool connection_take_input(struct connection *connection, struct slice input) {
-    connection->input_ms = uv_now(connection->listener->loop);
-    connection->listener->turn_bytes += input.size;
-    if (!connection->is_protocol_known && !connection_detect_tls(connection, input.data[0])) {
+static bool connection_take_input(struct connection *connection, uint8_t *data, size_t size) {
+    connection->listener->turn_bytes += size;
+    if (!connection->is_protocol_known && !connection_detect_tls(connection, data[0])) {
         connection_close(connection);
         return false;
     }
     if (connection->tls == NULL) {
-        session_input_filled(connection->session, input.size);
+        connection_deliver(connection, data, size);
         return true;
     }
-    tls_stream_feed(connection->tls, input);
+    tls_stream_feed(connection->tls, slice_make(data, size));
     return tls_stream_state(connection->tls) == TLS_STREAM_HANDSHAKING ||
            connection_decrypt(connection);
 }
@@ -314,7 +313,7 @@ static void connection_on_read(uv_stream_t *stream, ssize_t size, const uv_buf_t
     } else if (size < 0) {
         connection_close(connection);
         return;
-    } else if (!connection_take_input(connection, slice_make(buf->base, (size_t)size))) {
+    } else if (!connection_take_input(connection, (uint8_t *)buf->base, (size_t)size)) {
         return;
     } else {
         connection->is_trimmed = false;
@@ -338,12 +337,9 @@ bool connection_handshake(struct connection *connection) {
     return connection_check_tls(connection);
 }
 
-/* A chunk stays in memory, and so counts as unsent, until its last byte has been sent. */
 static void connection_sent(struct connection *connection, size_t size) {
-    size_t sent_before = connection->sending.offset;
-    output_consume(&connection->sending, size);
     connection->sent_ms = uv_now(connection->listener->loop);
-    session_sent(connection->session, sent_before + size - connection->sending.offset);
+    session_consume_output(connection->session, &connection->sending, size);
 }
 
 /* Runs when all of the ciphertext has been sent. */
@@ -456,6 +452,9 @@ bool connection_send(struct connection *connection) {
     uv_stream_t *stream = (uv_stream_t *)&connection->tcp;
     uv_buf_t bufs[WRITE_SLICES];
     size_t size;
+    if (connection->multiplexer != NULL) {
+        multiplexer_flush(connection->multiplexer);
+    }
     if (connection->is_writing) {
         return true; /* The chunks must not change during a write. */
     }
@@ -484,21 +483,6 @@ bool connection_send(struct connection *connection) {
     return connection_start_write(connection, bufs, n);
 }
 
-static bool has_elapsed(uint64_t now_ms, uint64_t since_ms, uint64_t limit_ms) {
-    return now_ms > since_ms && now_ms - since_ms >= limit_ms;
-}
-
-/* Whether a partial command has stalled or is arriving below the minimum rate. */
-static bool connection_is_too_slow(const struct connection *connection, uint64_t now_ms) {
-    uint64_t receive_ms = connection->listener->options.receive_ms;
-    if (connection->request_since_ms == 0 || !connection->is_reading) {
-        return false;
-    }
-    uint64_t earned_ms = connection->request_bytes * 1000 / LISTENER_RATE_MIN;
-    return has_elapsed(now_ms, connection->input_ms, receive_ms) ||
-           has_elapsed(now_ms, connection->request_since_ms, receive_ms + earned_ms);
-}
-
 static bool connection_send_timed_out(struct connection *connection, uint64_t now_ms) {
     if (!connection->is_writing) {
         return false;
@@ -515,7 +499,7 @@ static bool connection_is_idle(const struct connection *connection, uint64_t now
     uint64_t idle_ms = connection->listener->options.idle_ms;
     uint64_t since_ms = session_idle_since_ms(connection->session);
     since_ms = connection->sent_ms > since_ms ? connection->sent_ms : since_ms;
-    return idle_ms > 0 && connection->request_since_ms == 0 &&
+    return idle_ms > 0 && connection->receiving.since_ms == 0 &&
            has_elapsed(now_ms, since_ms, idle_ms);
 }
 
@@ -527,7 +511,12 @@ static bool connection_login_is_overdue(const struct connection *connection, uin
 void connection_check_timeouts(struct connection *connection, uint64_t now_ms) {
     const char *text;
     enum client_limit client_limit;
-    if (connection_is_too_slow(connection, now_ms)) {
+    const struct listener_options *options = &connection->listener->options;
+    if (connection->multiplexer != NULL) {
+        multiplexer_check_timeouts(connection->multiplexer, options->receive_ms, options->send_ms);
+    }
+    if (connection->is_reading &&
+        receive_timer_has_expired(&connection->receiving, options->receive_ms, now_ms)) {
         client_limit = CLIENT_LIMIT_RECEIVE;
         text = "closed: timed out receiving a command";
     } else if (connection_login_is_overdue(connection, now_ms)) {
@@ -541,7 +530,7 @@ void connection_check_timeouts(struct connection *connection, uint64_t now_ms) {
         text = "closed: idle timeout";
     } else {
         if (!connection->is_trimmed &&
-            has_elapsed(now_ms, connection->input_ms, LISTENER_TRIM_MS)) {
+            has_elapsed(now_ms, connection->receiving.input_ms, LISTENER_TRIM_MS)) {
             connection->is_trimmed = true;
             session_trim(connection->session);
         }

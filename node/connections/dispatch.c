@@ -2,6 +2,7 @@
 
 #include "base/assert.h"
 #include "node/commands/dispatch/run.h"
+#include "node/process/logging.h"
 #include "node/sessions/blocking/consumer.h"
 #include "node/sessions/blocking/waiters.h"
 #include "node/sessions/call.h"
@@ -86,7 +87,7 @@ static void session_dispatch(struct session *session) {
     if (session->tracking != NULL) {
         tracking_before_command(session);
     }
-    if (!session_admit_size(&call)) {
+    if ((session->parent != NULL && !context_admit_in_lane(&call)) || !session_admit_size(&call)) {
         if (session->transaction.is_open && !session_is_postponed(session)) {
             transaction_mark_failed(&session->transaction);
         }
@@ -156,12 +157,16 @@ static void session_refuse_http(struct session *session) {
     session->closing = true;
 }
 
-static void session_refuse_non_resp(struct session *session) {
+void session_report_wrong_protocol(const struct session *session) {
     struct session_host *host = session->host;
     host->stats.foreign++;
     if (host->port.on_wrong_protocol != NULL) {
         host->port.on_wrong_protocol(host->port.data, session->peer);
     }
+}
+
+static void session_refuse_non_resp(struct session *session) {
+    session_report_wrong_protocol(session);
     if (resp_parser_saw_http(session->input.parser)) {
         session_refuse_http(session);
     } else {
@@ -380,7 +385,9 @@ void session_input_end(struct session *session) {
 bool session_wants_read(const struct session *session) {
     bool has_room = !session->pending.exists ||
                     (session->waiter != NULL && session->input.memory < BLOCKED_INPUT_MAX);
-    return !session->closing && !session->input.has_ended && has_room &&
+    /* The lanes of a closing connection still need credit for their replies. */
+    return (!session->closing || session->multiplexing != NULL) && !session->input.has_ended &&
+           has_room &&
            session->replies.unsent + session->replies.queued < session->host->limits.max_output;
 }
 
@@ -402,8 +409,9 @@ uint64_t session_command_count(const struct session *session) {
 }
 
 uint64_t session_unauthenticated_since_ms(const struct session *session) {
-    bool is_unauthenticated =
-        session->access.role == ROLE_NONE && list_empty(&session->replies.slots);
+    bool is_unauthenticated = session->access.role == ROLE_NONE &&
+                              list_empty(&session->replies.slots) &&
+                              (session->multiplexing == NULL || !session->multiplexing->has_login);
     return is_unauthenticated ? session->reset_ms : UINT64_MAX;
 }
 
@@ -429,13 +437,20 @@ void session_sent(struct session *session, size_t size) {
     ASSERT(session->replies.unsent >= size);
     session->replies.unsent -= size;
     session_count_replies(session);
-    session->host->stats.bytes_out += size;
+    session->host->stats.bytes_out += session->parent == NULL ? size : 0;
     if (session->consumer != NULL) {
         consumer_on_sent(session, size);
     }
     if (session->subscriptions != NULL) {
         subscriptions_on_sent(session);
     }
+}
+
+/* A chunk stays in memory, and so counts as unsent, until its last byte has been sent. */
+void session_consume_output(struct session *session, struct output *taken, size_t size) {
+    size_t sent_before = taken->offset;
+    output_consume(taken, size);
+    session_sent(session, sent_before + size - taken->offset);
 }
 
 void session_drain(struct session *session) {
@@ -448,9 +463,17 @@ bool session_is_finished(const struct session *session) {
     }
     bool no_more = session->closing || (session->input.has_ended && !session->pending.exists);
     return no_more && list_empty(&session->replies.slots) && session->replies.unsent == 0 &&
-           (session->consumer == NULL || !consumer_delays_quit(session));
+           (session->consumer == NULL || !consumer_delays_quit(session)) &&
+           (session->multiplexing == NULL || session->multiplexing->n_lanes == 0);
 }
 
 const char *session_drop_reason(const struct session *session) {
     return session->dropped;
+}
+
+void session_log_drop(const struct session *session) {
+    const char *reason = session_drop_reason(session);
+    if (reason != NULL && reason[0] != '\0' && !session->reply_memory.is_evicted) {
+        say_warn("subscriber's connection closed", "peer=%s reason=%s", session->peer, reason);
+    }
 }

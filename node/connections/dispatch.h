@@ -63,6 +63,8 @@ void session_trim(struct session *session);
  * reports the bytes that it has sent with session_sent(). */
 struct output *session_output(struct session *session);
 void session_sent(struct session *session, size_t size);
+/* Removes `size` sent bytes from output that the transport has taken, and reports them. */
+void session_consume_output(struct session *session, struct output *taken, size_t size);
 
 /* Stops accepting commands for a shutdown. Operations in flight still get their replies. */
 void session_drain(struct session *session);
@@ -70,3 +72,7 @@ void session_drain(struct session *session);
 bool session_is_finished(const struct session *session);
 /* Returns the reason if the session was ended with undelivered output, and otherwise NULL. */
 const char *session_drop_reason(const struct session *session);
+/* Logs that reason, unless it is empty or was logged as a limit. */
+void session_log_drop(const struct session *session);
+/* Counts and logs that the client does not speak this port's protocol. */
+void session_report_wrong_protocol(const struct session *session);

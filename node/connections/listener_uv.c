@@ -7,7 +7,6 @@
 #include "base/mem.h"
 #include "node/connections/listener_uv_internal.h"
 #include "node/connections/loop_phase_uv.h"
-#include "node/process/logging.h"
 #include "node/sessions/blocking/waiters.h"
 #include "node/sessions/limits.h"
 
@@ -32,7 +31,9 @@ static void listener_on_check(uv_check_t *handle) {
         return;
     }
     LIST_EACH_SAFE(struct connection, connection, &listener->marked, mark) {
-        if (session_needs_resume(connection->session)) {
+        if (connection->multiplexer != NULL) {
+            multiplexer_resume(connection->multiplexer);
+        } else if (session_needs_resume(connection->session)) {
             session_resume(connection->session);
             connection_update_reading(connection);
         }
@@ -45,12 +46,9 @@ static void listener_on_check(uv_check_t *handle) {
     loop_phase_end(handle->loop, "resuming pipelines and subscriptions");
 }
 
-static void connection_log_dropped(const struct connection *connection) {
-    const char *reason = session_drop_reason(connection->session);
-    if (reason != NULL && reason[0] != '\0' && !connection->session->reply_memory.is_evicted) {
-        say_warn("subscriber's connection closed", "peer=%s reason=%s",
-                 session_peer(connection->session), reason);
-    }
+static bool connection_has_work(const struct connection *connection) {
+    return session_needs_resume(connection->session) || connection_has_tls_work(connection) ||
+           (connection->multiplexer != NULL && multiplexer_has_work(connection->multiplexer));
 }
 
 /* Sends this iteration's output just before the loop sleeps. */
@@ -66,14 +64,14 @@ static void listener_on_prepare(uv_prepare_t *handle) {
             continue;
         }
         if (!connection_send(connection) || session_is_finished(connection->session)) {
-            connection_log_dropped(connection);
+            session_log_drop(connection->session);
             connection_shutdown_tls(connection);
             connection_close(connection);
             continue;
         }
         connection_update_reading(connection);
-        if (session_needs_resume(connection->session) || connection_has_tls_work(connection)) {
-            list_push(&marked, &connection->mark); /* resumes in the next check phase */
+        if (connection_has_work(connection)) {
+            list_move(&marked, &connection->mark); /* resumes in the next check phase */
         }
     }
     list_splice_tail(&listener->marked, &marked);
@@ -185,8 +183,8 @@ static void connection_start(struct connection *connection, const char *peer, co
     struct listener *listener = connection->listener;
     connection->session =
         session_new(listener->sessions, peer, local, connection_on_wake, connection);
-    connection->input_ms = uv_now(listener->loop);
-    connection->sent_ms = connection->input_ms;
+    connection->receiving.input_ms = uv_now(listener->loop);
+    connection->sent_ms = connection->receiving.input_ms;
     list_push(&listener->connections, &connection->link);
 }
 

@@ -8,7 +8,7 @@
  * than the client, so only a few advance per iteration, which keeps heartbeats on time. The number
  * and the duration of incomplete handshakes are limited too.
  *
- * A client has receive_ms to send a request, plus one second for every LISTENER_RATE_MIN bytes that
+ * A client has receive_ms to send a request, plus one second for every RECEIVE_RATE_MIN bytes that
  * arrive. The time between requests is limited separately, by idle_ms. */
 #pragma once
 
@@ -22,7 +22,6 @@ struct listener;
 struct tls_keys;
 
 enum {
-    LISTENER_RATE_MIN = 16 * 1024, /* the minimum rate of a long request, in bytes per second */
     LISTENER_TRIM_MS = 2000,       /* idle time after which a connection frees its buffers */
     LISTENER_HANDSHAKE_MS = 10000, /* from the accept to the end of a TLS handshake */
     LISTENER_HANDSHAKES_MIN = 64   /* the lowest limit for incomplete handshakes */

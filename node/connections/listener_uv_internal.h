@@ -7,6 +7,8 @@
 #include "base/tls_stream.h"
 #include "node/connections/acceptor_uv.h"
 #include "node/connections/listener_uv.h"
+#include "node/connections/multiplexer.h"
+#include "node/connections/receive_timer.h"
 
 struct listener {
     uv_loop_t *loop;
@@ -41,8 +43,9 @@ struct connection {
     struct list_node mark; /* in listener->marked, or unlinked */
     uv_tcp_t tcp;
     struct session *session;
-    struct output sending; /* taken from the session, not yet accepted by the kernel */
-    size_t sending_size;   /* the bytes of `sending` in the current write request */
+    struct multiplexer *multiplexer; /* NULL before the first frame */
+    struct output sending;           /* taken from the session, not yet accepted by the kernel */
+    size_t sending_size;             /* the bytes of `sending` in the current write request */
     uv_write_t write;
     bool is_writing;
     bool is_reading; /* the session wants input */
@@ -56,13 +59,10 @@ struct connection {
     struct list_node handshake_link; /* in listener->handshakes, or unlinked */
     uint64_t handshake_since_ms;
 
-    uint64_t input_ms;         /* of the last input */
-    uint64_t request_since_ms; /* when the current partial command began, or 0 */
-    uint64_t request_bytes;    /* the bytes received since then */
-    uint64_t request_number;   /* the number of commands before it */
-    bool is_trimmed;           /* the session has freed its buffers since the last input */
-    uint64_t sent_ms;          /* when sending last began or made progress */
-    size_t write_queue_size;   /* the size of libuv's queue at the last check */
+    struct receive_timer receiving;
+    bool is_trimmed;         /* the session has freed its buffers since the last input */
+    uint64_t sent_ms;        /* when sending last began or made progress */
+    size_t write_queue_size; /* the size of libuv's queue at the last check */
 };
 
 /* Nothing to do: an active idle handle alone keeps the loop from sleeping. */

@@ -29,8 +29,7 @@ void session_host_init(struct session_host *host, const struct session_limits *l
     list_init(&host->monitors);
 }
 
-struct session *session_new(struct session_host *host, const char *peer, const char *local,
-                            void (*wake)(void *data), void *data) {
+static struct session *allocate(struct session_host *host, void (*wake)(void *data), void *data) {
     uint64_t max_value = host->limits.max_value;
     const struct resp_limits limits = {
         .max_args = LIMIT_LONG_COMMAND_ARGS,
@@ -43,8 +42,6 @@ struct session *session_new(struct session_host *host, const char *peer, const c
     session->wake = wake;
     session->wake_data = data;
     session->id = ++host->last_id;
-    snprintf(session->peer, sizeof session->peer, "%s", peer);
-    snprintf(session->local, sizeof session->local, "%s", local);
     session_set_defaults(session);
     session->since_ms = host->port.now_ms(host->port.data);
     session->active_ms = session->since_ms;
@@ -54,9 +51,45 @@ struct session *session_new(struct session_host *host, const char *peer, const c
     reply_memory_init(session);
     list_push(&host->sessions, &session->link);
     host->n_sessions++;
-    host->stats.connections++;
     session_limits_count_input(session, resp_parser_memory(session->input.parser));
     return session;
+}
+
+struct session *session_new(struct session_host *host, const char *peer, const char *local,
+                            void (*wake)(void *data), void *data) {
+    struct session *session = allocate(host, wake, data);
+    snprintf(session->peer, sizeof session->peer, "%s", peer);
+    snprintf(session->local, sizeof session->local, "%s", local);
+    host->stats.connections++;
+    return session;
+}
+
+struct session *session_new_lane(struct session *parent, void (*wake)(void *data), void *data) {
+    const struct session_access *access = &parent->access;
+    struct session *lane = allocate(parent->host, wake, data);
+    memcpy(lane->peer, parent->peer, sizeof lane->peer);
+    memcpy(lane->local, parent->local, sizeof lane->local);
+    lane->parent = parent;
+    lane->usage.is_connection_exempt = true;
+    if (access->role >= ROLE_SERVICE) {
+        session_access_set_role(&lane->access, access->role, access->credential,
+                                access->credential_id);
+    }
+    parent->multiplexing->n_lanes++;
+    parent->host->n_lanes++;
+    return lane;
+}
+
+static void end_multiplexing(struct session *session) {
+    if (session->parent != NULL) {
+        session->parent->multiplexing->n_lanes--;
+        session->host->n_lanes--;
+        buffer_free(&session->context_error);
+    } else if (session->multiplexing != NULL) {
+        ASSERT(session->multiplexing->n_lanes == 0);
+        token_cache_free(&session->multiplexing->tokens);
+        mem_free(session->multiplexing);
+    }
 }
 
 void session_free(struct session *session) {
@@ -81,6 +114,7 @@ void session_free(struct session *session) {
     meter_release(&session->usage.meter);
     session_access_free(&session->access);
     mem_free(session->consistency.seen);
+    end_multiplexing(session);
     mem_free(session);
     if (host->n_sessions == 0) {
         session_host_free_spares(host);

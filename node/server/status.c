@@ -18,7 +18,7 @@ static uint64_t expiry_of(const struct tls_keys *keys) {
 static void gather_clients(const struct server *server, struct status *to) {
     const struct session_host *host = &server->sessions;
     to->port = listener_port(server->listener);
-    to->connections = host->n_sessions;
+    to->connections = host->n_sessions - host->n_lanes;
     to->connections_max = server->local.config->max_connections;
     to->blocked_clients = waiters_count(host->waiters);
     to->operations = host->n_operations;

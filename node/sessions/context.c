@@ -2,6 +2,7 @@
 
 #include <string.h>
 
+#include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "protocol/commands/table.h"
 
@@ -42,9 +43,46 @@ static bool names_login(const struct resp_command *hello) {
     return found;
 }
 
-void context_deselect_project(struct session *session) {
+static void deselect_project(struct session *session) {
     session_access_deselect(&session->access);
     session_limits_follow_project(session);
+}
+
+void context_fail_login(struct session *session, struct slice reply) {
+    if (session->parent != NULL) {
+        buffer_assign(&session->context_error, reply);
+    }
+    if (session->parent != NULL || !slice_has_prefix(reply, "-WRONGPASS ")) {
+        deselect_project(session);
+    }
+}
+
+static bool sets_lane_context(const struct verb *verb) {
+    return (verb->flags & VERB_SETS_CONTEXT) != 0 && strcmp(verb->name, "client|context") == 0;
+}
+
+/* Transactions and subscriptions are the only state that a lane has besides its context. */
+static bool is_allowed_in_lane(const struct verb *verb) {
+    return (verb->flags & VERB_CONNECTION) == 0 ||
+           ((verb->flags & (VERB_CONTROL | VERB_SUBSCRIBED)) != 0 &&
+            (verb->flags & VERB_NO_AUTH) == 0);
+}
+
+bool context_admit_in_lane(struct call *call) {
+    struct session *session = call->session;
+    const struct verb *verb = session->pending.leaf_verb;
+    if (verb == NULL || sets_lane_context(verb)) {
+        return true;
+    }
+    if (session->context_error.size > 0) {
+        buffer_append_slice(call_reply(call), buffer_slice(&session->context_error));
+        return false;
+    }
+    if (!is_allowed_in_lane(verb)) {
+        call_error(call, "ERR", "'%s' is not available on a multiplexed connection", verb->name);
+        return false;
+    }
+    return true;
 }
 
 void context_after_command(struct session *session) {
@@ -53,13 +91,18 @@ void context_after_command(struct session *session) {
     if (!slice_has_prefix(reply, "-") || ((verb->flags & VERB_OWN) == 0 && is_redis_error(reply))) {
         return;
     }
+    if (session->context_error.size > 0) {
+        return; /* The command was not run. */
+    }
     if ((verb->flags & VERB_CONTROL) != 0) {
         session->transaction.watch_failed |= !is_admission_error(reply);
+    } else if (session->parent != NULL) {
+        context_fail_login(session, reply);
     } else if (strcmp(verb->name, "consistency") == 0) {
         session->consistency.level = READ_LINEARIZABLE;
         session->consistency.max_stale_ms = 0;
     } else if (strcmp(verb->name, "hello") != 0 || names_login(&session->pending.command)) {
-        context_deselect_project(session);
+        deselect_project(session);
     }
 }
 

@@ -282,6 +282,7 @@ struct session_host {
     uint64_t subscriptions_tick_ms; /* the time of that function's last call */
     uint64_t stale_grace_until_ms;  /* a stale feed disconnects nobody before this time */
     unsigned n_sessions;
+    unsigned n_lanes;               /* how many of the sessions are lanes rather than connections */
     unsigned n_operations;          /* in flight, including those of closed sessions */
     struct reply_slot *spare_slots; /* see replies.c */
     unsigned n_spare_slots;

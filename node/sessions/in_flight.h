@@ -11,6 +11,7 @@ struct session_consistency {
     uint64_t max_stale_ms; /* READ_EVENTUAL: the maximum age, or 0 for no limit */
     uint64_t *seen;        /* indexed by shard; see session_seen_index() */
     unsigned n_seen;
+    bool is_resumed; /* the client may have seen any shard on an earlier connection */
 };
 
 struct session_ops {

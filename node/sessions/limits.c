@@ -187,6 +187,22 @@ static unsigned connection_limit(const struct session_host *host, const struct m
                                                     : host->limits.max_project_connections;
 }
 
+/* A multiplexed connection serves many projects, so the limit of none applies to it. To keep one
+ * tenant from filling the node with them, its first project has a separate fair share for them. */
+static uint64_t multiplexed_key(uint64_t project_key) {
+    return digest_mix(project_key) | UINT64_C(1) << 63;
+}
+
+static bool try_charge_parent(const struct session *lane, uint64_t project_key) {
+    struct session_usage *usage = &lane->parent->usage;
+    uint64_t key = multiplexed_key(project_key);
+    if (usage->connection_key == 0 &&
+        project_limits_move_connection(lane->host->projects, 0, key, 0, now_us(lane))) {
+        usage->connection_key = key;
+    }
+    return usage->connection_key != 0;
+}
+
 /* On a nearly full node, even an idle connection beyond the project's share keeps others out. It is
  * therefore closed, unless it already belongs to another project. */
 static enum error_code refuse_connection(struct session *session, struct slice project,
@@ -194,10 +210,12 @@ static enum error_code refuse_connection(struct session *session, struct slice p
     struct session_host *host = session->host;
     struct meter *meter = meter_of(host, project);
     unsigned limit = connection_limit(host, meter);
-    unsigned connections =
-        project_limits_connections(host->projects, project_limits_key(host->projects, project));
-    bool is_own_limit = limit > 0 && connections >= limit;
-    session->closing = session->closing || (!is_own_limit && session->usage.connection_key == 0);
+    uint64_t key = project_limits_key(host->projects, project);
+    unsigned connections = project_limits_connections(
+        host->projects, session->parent != NULL ? multiplexed_key(key) : key);
+    bool is_own_limit = limit > 0 && connections >= limit && session->parent == NULL;
+    struct session *owner = session->parent != NULL ? session->parent : session;
+    owner->closing = owner->closing || (!is_own_limit && owner->usage.connection_key == 0);
     if (meter != NULL) {
         meter->is_used = true;
         meter->counts[USAGE_REFUSED]++;
@@ -219,7 +237,12 @@ static bool try_enter(struct session *session, struct slice project) {
         return true;
     }
     uint64_t key = project_limits_key(host->projects, project);
-    if (key != usage->connection_key) {
+    if (session->parent != NULL) {
+        if (!try_charge_parent(session, key)) {
+            return false;
+        }
+        usage->connection_key = key;
+    } else if (key != usage->connection_key) {
         unsigned limit = connection_limit(host, meter_of(host, project));
         if (!usage->is_connection_exempt &&
             !project_limits_move_connection(host->projects, usage->connection_key, key, limit,

@@ -3,7 +3,7 @@
  * the connection is charged to.
  *
  * A connection is charged to a project from the first command that uses or selects that project,
- * until another project admits it.
+ * until another project admits it. A lane is charged for everything except the connection.
  * Administrators belong to no project and have no rate limit. Commands about the node or the
  * connection (such as PING, INFO, CLIENT, CLUSTER and AUTH) are always admitted, so that an
  * overloaded node can be inspected.

@@ -265,6 +265,10 @@ void slot_finish(struct reply_slot *slot, struct result *result) {
     }
     if (result_is_error(&slot->result)) {
         session->host->stats.errors++;
+        if (session->parent != NULL && slot->result.code == ERROR_NOAUTH) {
+            /* A revoked token must not go on using the limits of its project's name. */
+            token_cache_forget(&session->parent->multiplexing->tokens, session->access.token);
+        }
     }
     session_flush_slots(session); /* may free the slot and its op */
     session_count_replies(session);

@@ -54,8 +54,11 @@ static bool has_seen_related_shard(const struct session *session, unsigned shard
 }
 
 uint64_t session_seen_index(const struct session *session, unsigned shard) {
+    session = session->parent != NULL ? session->parent : session;
     uint64_t seen = shard < session->consistency.n_seen ? session->consistency.seen[shard] : 0;
-    return seen == 0 && has_seen_related_shard(session, shard) ? SESSION_SEEN_UNKNOWN : seen;
+    return seen == 0 && (session->consistency.is_resumed || has_seen_related_shard(session, shard))
+               ? SESSION_SEEN_UNKNOWN
+               : seen;
 }
 
 void session_note_seen(struct session *session, unsigned shard, uint64_t index, bool is_newest) {
@@ -63,6 +66,7 @@ void session_note_seen(struct session *session, unsigned shard, uint64_t index, 
     if (seen == SESSION_SEEN_UNKNOWN ? index == 0 || !is_newest : index <= seen) {
         return;
     }
+    session = session->parent != NULL ? session->parent : session;
     if (shard >= session->consistency.n_seen) {
         session->consistency.seen =
             mem_realloc(session->consistency.seen, (shard + 1) * sizeof *session->consistency.seen);

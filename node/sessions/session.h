@@ -3,6 +3,7 @@
 
 #include "node/router/op.h"
 #include "node/sessions/auth/access.h"
+#include "node/sessions/auth/token_cache.h"
 #include "node/sessions/client_quirks.h"
 #include "node/sessions/host.h"
 #include "node/sessions/in_flight.h"
@@ -55,11 +56,23 @@ struct session_usage {
     size_t request_bytes;      /* the size of its arguments */
 };
 
+/* What the lanes of a connection share. See node/connections/multiplexer.h. */
+struct multiplexing {
+    uint32_t window; /* see protocol/frame.h */
+    unsigned n_lanes;
+    bool has_login; /* a lane has authenticated */
+    struct token_cache tokens;
+};
+
 struct session {
     struct list_node link; /* in host->sessions */
     struct session_host *host;
     void (*wake)(void *data);
     void *wake_data;
+
+    struct multiplexing *multiplexing; /* NULL unless the session has run CLIENT MULTIPLEX */
+    struct session *parent;            /* for a lane, the session of its connection; else NULL */
+    struct buffer context_error;       /* the reply of a lane's last CLIENT CONTEXT, if it failed */
 
     /* The state that commands report and change. */
     uint64_t id;
@@ -123,7 +136,8 @@ unsigned session_shard(const struct session *session);
 const struct slot_map *session_slots(const struct session *session);
 /* session_seen_index() returns the highest index of a shard that the session has written or read.
  * This value means that the session may have seen the shard's projects on the other side of a
- * split, so reads go to the leader until it has replied once. */
+ * split, or on an earlier connection, so reads go to the leader until it has replied once. The
+ * lanes of a connection share these indexes. */
 #define SESSION_SEEN_UNKNOWN UINT64_MAX
 uint64_t session_seen_index(const struct session *session, unsigned shard);
 /* `is_newest` means that `index` covers every write that was acknowledged before the operation. */

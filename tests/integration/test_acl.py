@@ -32,7 +32,7 @@ EXAMPLES = {
     "blmpop": ("0.001", "1", "l", "LEFT"), "bzmpop": ("0.001", "1", "z", "MIN"),
     **dict.fromkeys(("blpop", "brpop", "bzpopmin", "bzpopmax"), ("missing", "0.001")),
     **{f"stage {action}": (str(n),) for n, action in enumerate(("abort", "begin", "commit", "overdraw", "use"), 1)},
-    "command getkeys": ("GET", "s"), "client kill": ("ID", "999999"),
+    "command getkeys": ("GET", "s"), "client kill": ("ID", "999999"), "client multiplex": ("1",),
 }  # fmt: skip
 # `x` is a stream with the group `g`.
 EXAMPLES.update({name: tuple(words.split()) for name, words in {
@@ -68,7 +68,7 @@ OWN_ERRORS = {
     "cluster drain": "no node", "cluster transfer": "no shard", "config set": "settings cannot be changed", "discard": "without MULTI",
     "exec": "without MULTI", "evalsha": "NOSCRIPT", "evalsha_ro": "NOSCRIPT", "object freq": "LFU", "script kill": "NOTBUSY", "unwatchkeys": "",
     "cluster split": "not a number from", "cluster isolate": "project", "cluster recover": "nothing to recover",
-    "client tracking": "RESP3", "client caching": "OPTIN",
+    "client tracking": "RESP3", "client caching": "OPTIN", "client context": "MULTIPLEX", "client multiplex": "window",
     "lset": "no such key", "stage commit": "not in progress", "stage use": "not in progress",
 }  # fmt: skip
 

@@ -66,7 +66,7 @@ static void report_refusal(const struct session *session, enum login_kind kind, 
 
 /* Replies with an error and returns false if too many similar logins have failed. */
 static bool begin_login(struct call *call, struct slice user, uint64_t token, bool is_named,
-                        struct login *login) {
+                        const uint8_t *digest, struct login *login) {
     const struct session *session = call->session;
     struct logins *logins = session->host->logins;
     if (logins == NULL) {
@@ -74,12 +74,19 @@ static bool begin_login(struct call *call, struct slice user, uint64_t token, bo
     }
     uint64_t wait_ms = (is_named ? logins_begin_named : logins_begin)(
         logins, session_host_now_ms(session->host), session->peer, user, token, login);
+    login->secret_hash = bytes_get_u64(digest);
     if (wait_ms == 0) {
         return true;
     }
-    call_error(call, "BUSY",
-               "too many failed logins from your address (login_failures); try again in %llu ms",
-               (unsigned long long)wait_ms);
+    if (session->parent != NULL && logins_is_repeated(logins, login)) {
+        /* After -BUSY, the library would retry a revoked token until each call's deadline. */
+        call_error(call, error_prefix(ERROR_WRONGPASS), "%s", error_describe(ERROR_WRONGPASS));
+    } else {
+        call_error(
+            call, "BUSY",
+            "too many failed logins from your address (login_failures); try again in %llu ms",
+            (unsigned long long)wait_ms);
+    }
     report_refusal(session, login->kind, user, token, wait_ms);
     return false;
 }
@@ -128,6 +135,9 @@ void hello_greet(struct session *session, const struct hello_options *hello, str
 
 static void reply_success(struct session *session, const struct hello_options *hello,
                           struct buffer *out) {
+    if (session->parent != NULL) {
+        session->parent->multiplexing->has_login = true;
+    }
     if (hello != NULL) {
         hello_greet(session, hello, out);
     } else {
@@ -148,16 +158,59 @@ static void record_outcome(struct auth_step *step, const struct session *session
     }
 }
 
+static void fail_with_result(struct session *session, const struct result *result) {
+    const struct result_view view = result_view_of(result);
+    struct buffer reply = {0};
+    render_result(&reply, &view, session->version);
+    context_fail_login(session, buffer_slice(&reply));
+    buffer_free(&reply);
+}
+
+static void reply_failure(struct session *session, enum error_code code, const char *message,
+                          struct buffer *out) {
+    size_t start = out->size;
+    resp_write_error(out, error_prefix(code), message);
+    context_fail_login(session, slice_make(out->data + start, out->size - start));
+}
+
+static void prepare_check(struct auth_step *step, const struct session *session) {
+    const struct slice args[] = {SLICE_U64(step->token),
+                                 slice_make(step->digest, sizeof step->digest)};
+    const struct command command = {.kind = COMMAND_AUTHENTICATE,
+                                    .token = COMMAND_TOKEN_OPEN,
+                                    .project = buffer_slice(&step->project)};
+    call_step_prepare(&step->base, session, &command, args, 2);
+}
+
+static void enter_project(struct session *session, struct slice project,
+                          const struct verified_token *token, const struct hello_options *hello,
+                          struct buffer *out) {
+    struct error error;
+    enum error_code code = session_limits_enter(session, project, &error);
+    if (code == ERROR_NONE) {
+        code = session_access_add(&session->access, project, token->id, token->may_write,
+                                  token->login_index, &error);
+    }
+    if (code != ERROR_NONE) {
+        reply_failure(session, code, error.message, out);
+    } else {
+        reply_success(session, hello, out);
+    }
+}
+
 static bool done(struct call_step *base, struct session *session, const struct result *result,
                  struct buffer *out) {
     struct auth_step *step = (struct auth_step *)base;
-    struct error error;
     enum login_outcome outcome = outcome_of(result);
-    record_outcome(step, session, outcome);
-    if (outcome == LOGIN_UNKNOWN) {
-        context_deselect_project(session);
+    if (outcome != LOGIN_GOOD && base->is_eventual) { /* The replica may lack a new token. */
+        base->is_eventual = false;
+        base->again = true;
+        prepare_check(step, session);
+        return false;
     }
+    record_outcome(step, session, outcome);
     if (outcome != LOGIN_GOOD) {
+        fail_with_result(session, result);
         return false;
     }
     struct slice project = buffer_slice(&step->project);
@@ -167,18 +220,32 @@ static bool done(struct call_step *base, struct session *session, const struct r
         access = reader_u8(&owner);
         project = owner.rest;
     }
-    enum error_code code = session_limits_enter(session, project, &error);
-    if (code == ERROR_NONE) {
-        bool may_write = access == COMMAND_ACCESS_READWRITE;
-        code = session_access_add(&session->access, project, step->token, may_write,
-                                  base->seen_index, &error);
+    struct verified_token token = {.id = step->token,
+                                   .login_index = base->seen_index,
+                                   .may_write = access == COMMAND_ACCESS_READWRITE,
+                                   .is_confirmed = !base->is_eventual};
+    if (session->parent != NULL) {
+        memcpy(token.digest, step->digest, sizeof token.digest);
+        token_cache_put(&session->parent->multiplexing->tokens, project, &token);
     }
-    if (code != ERROR_NONE) {
-        context_deselect_project(session);
-        resp_write_error(out, error_prefix(code), error.message);
-    } else {
-        reply_success(session, step->greets ? &step->hello : NULL, out);
+    enter_project(session, project, &token, step->greets ? &step->hello : NULL, out);
+    return true;
+}
+
+/* The leader checks the token again with each write and linearizable read. A lane that sends only
+ * those saves two round trips by letting any replica check the secret. */
+static bool needs_confirmation(const struct session *session) {
+    return session->parent == NULL || session->consistency.level != READ_LINEARIZABLE;
+}
+
+static bool try_cached_token(struct call *call, struct slice project, struct slice secret) {
+    struct session *session = call->session;
+    const struct verified_token *token =
+        token_cache_find(&session->parent->multiplexing->tokens, project, secret);
+    if (token == NULL || (needs_confirmation(session) && !token->is_confirmed)) {
+        return false;
     }
+    enter_project(session, project, token, NULL, call_reply(call));
     return true;
 }
 
@@ -203,13 +270,12 @@ static struct auth_step *new_step(const struct session *session, struct slice us
 /* A wrong credential also takes this path, with a token ID that does not exist, so that all
  * refusals have the same reply and timing. */
 static void check_with_shard(struct call *call, struct auth_step *step) {
-    const struct slice args[] = {SLICE_U64(step->token),
-                                 slice_make(step->digest, sizeof step->digest)};
-    const struct command command = {.kind = COMMAND_AUTHENTICATE,
-                                    .token = COMMAND_TOKEN_OPEN,
-                                    .project = buffer_slice(&step->project)};
+    const struct session_port *port = &step->host->port;
     step->base.done = done;
-    call_step_prepare(&step->base, call->session, &command, args, 2);
+    prepare_check(step, call->session);
+    /* An isolated replica would accept a revoked token for as long as it is isolated. */
+    step->base.is_eventual = !needs_confirmation(call->session) && port->reaches_leader != NULL &&
+                             port->reaches_leader(port->data, step->base.shard);
     call_submit_step(call, &step->base);
 }
 
@@ -245,7 +311,7 @@ static void finish_named(struct auth_step *step, struct session *session,
         session_sign_in(session, found);
         reply_success(session, step->greets ? &step->hello : NULL, out);
     } else {
-        resp_write_error(out, error_prefix(ERROR_WRONGPASS), error_describe(ERROR_WRONGPASS));
+        reply_failure(session, ERROR_WRONGPASS, error_describe(ERROR_WRONGPASS), out);
     }
 }
 
@@ -258,7 +324,7 @@ static bool on_leader_table(struct call_step *base, struct session *session,
     const struct named_credential *found = find_named(step);
     if (found == NULL && result->kind == RESULT_ERROR) {
         report_refusal(session, step->login.kind, buffer_slice(&step->project), step->token, 0);
-        context_deselect_project(session);
+        fail_with_result(session, result);
         return false;
     }
     finish_named(step, session, found, out);
@@ -328,11 +394,11 @@ static void authenticate(struct call *call, struct slice user, bool is_user_secr
                      : is_reserved ? 0
                                    : token_text_id(secret);
     struct login login = {.kind = LOGIN_PROJECT};
-    if (!begin_login(call, user, token, is_named, &login)) {
-        return;
-    }
     uint8_t digest[SECRET_DIGEST_SIZE];
     secret_digest(secret, digest);
+    if (!begin_login(call, user, token, is_named, digest, &login)) {
+        return;
+    }
     enum session_role role = credentials_check(credentials, user, digest);
     if (role != ROLE_NONE) {
         end_login(session->host, &login, LOGIN_GOOD);
@@ -419,6 +485,10 @@ void call_authenticate(struct call *call, struct slice user, struct slice secret
     const struct slice password = secret;
     char name[LIMIT_PROJECT_NAME + 1];
     struct token_locator locator;
+    if (call->session->parent != NULL && try_cached_token(call, user, secret)) {
+        wipe(password);
+        return;
+    }
     bool is_located = is_required(credentials) && omits_user(call, user, hello) &&
                       token_locator_read(secret, &locator);
     if (is_located && level_wait_begin(call->session, MACHINE_LEVEL_6)) {

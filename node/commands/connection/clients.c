@@ -40,8 +40,7 @@ static const char *access_name(const struct session_access *access) {
                              session_access_may_write(access));
 }
 
-/* Writes one line with Redis's fields and the connection's role. The field safe-switch tells the
- * client library that it may pipeline requests behind PROJECT USE; see node/sessions/context.h. */
+/* Writes one line with Redis's fields and the connection's role. */
 static void describe_session(struct buffer *out, const struct session *session, uint64_t now_ms) {
     const struct transaction *transaction = &session->transaction;
     buffer_printf(
@@ -62,13 +61,14 @@ static void describe_session(struct buffer *out, const struct session *session, 
         transaction->is_open ? (int)transaction->plan.count : -1,
         subscriptions_count(session, CHANNEL_SHARDED), transaction->n_watched);
     describe_memory(out, session);
-    buffer_printf(out,
-                  "ops=%u cmd=%s redir=%d resp=%d fd=-1 lib-name= lib-ver= safe-switch=1 "
-                  "access=%s ",
+    buffer_printf(out, "ops=%u cmd=%s redir=%d resp=%d fd=-1 lib-name= lib-ver= access=%s ",
                   session->ops.reads + session->ops.writes,
                   session->last_verb != NULL ? session->last_verb->name : "NULL",
                   session->tracking != NULL ? 0 : -1, session->version,
                   access_name(&session->access));
+    if (session->parent != NULL) {
+        buffer_printf(out, "lane-of=%llu ", (unsigned long long)session->parent->id);
+    }
     if (session->access.credential_id != 0) {
         buffer_printf(out, "credential=%s credential-id=%016llx ", session->access.credential,
                       (unsigned long long)session->access.credential_id);

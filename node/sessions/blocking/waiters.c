@@ -410,6 +410,10 @@ void waiter_start(struct call *call, const struct command *attempt, const struct
                   unsigned n_args, const struct blocking *blocking) {
     struct session *session = call->session;
     ASSERT(session->waiter == NULL && command_rules[blocking->probe].n_letters <= 2);
+    if (session->parent != NULL) { /* A receipt needs the acknowledgments of its own socket. */
+        call_error(call, "ERR", "a command cannot block on a multiplexed connection");
+        return;
+    }
     consumer_open(session);
     struct waiter *waiter = waiter_new(session, blocking);
     const struct command complete = call_with_project_and_token(session, attempt);

@@ -24,7 +24,7 @@ struct sent_command sent_command_unwrap(struct sent_command once) {
 
 bool sent_command_is_setup(const struct session *session, const struct verb *verb) {
     const unsigned context = VERB_CONNECTION | VERB_CONTROL | VERB_SUBSCRIBED;
-    return session->is_http && verb != NULL &&
+    return (session->is_http || session->parent != NULL) && verb != NULL &&
            ((verb->flags & context) == VERB_CONNECTION || strcmp(verb->name, "client|info") == 0);
 }
 

@@ -280,14 +280,15 @@ TEST_WITH(who_may_give_what, setup_required, teardown) {
     static const char *const of_services[] = {"cluster|health",  "cluster|history", "cluster|plan",
                                               "cluster|slowlog", "project|create",  "project|list",
                                               "cluster|splits"};
-    static const char *const of_anybody[] = {"auth", "hello", "quit", "reset"};
+    static const char *const of_anybody[] = {"auth",  "hello",          "quit",
+                                             "reset", "client|context", "client|multiplex"};
     const struct {
         unsigned flag;
         const char *const *names;
         unsigned n;
     } lists[] = {{VERB_ADMIN, of_admins, sizeof of_admins / sizeof of_admins[0]},
                  {VERB_SERVICE, of_services, 7},
-                 {VERB_NO_AUTH, of_anybody, 4}};
+                 {VERB_NO_AUTH, of_anybody, 6}};
     const struct verb *verbs = verb_table();
     for (unsigned l = 0; l < 3; l++) {
         for (unsigned i = 0; i < VERB_COUNT; i++) {
