@@ -17,7 +17,7 @@ get_filename_component(CLIENT_ROOT ${CMAKE_CURRENT_SOURCE_DIR} DIRECTORY)
 
 file(GLOB CLIENT_SOURCES CONFIGURE_DEPENDS src/*.c)
 set(CLIENT_BASE_SOURCES base/assert base/bytes base/hash_table base/mem base/number base/prng
-                        base/redact base/utf8 protocol/slot protocol/slot_map
+                        base/redact base/utf8 protocol/frame protocol/slot protocol/slot_map
                         protocol/health/reason protocol/commands/table)
 list(TRANSFORM CLIENT_BASE_SOURCES PREPEND ${CLIENT_ROOT}/)
 list(TRANSFORM CLIENT_BASE_SOURCES APPEND .c)

@@ -3,7 +3,8 @@
  * A client handle (ikv_client) represents a cluster. Its background thread owns the connections,
  * discovers shard leaders, pipelines requests to them, follows failovers and retries requests
  * after a lost connection. A project handle (ikv_project) combines a project name, a token and a
- * read consistency level. All project handles of a client share its connections.
+ * read consistency level. All project handles of a client share its connections, but the
+ * requests of one project do not wait for those of another.
  *
  * Threads. Functions are thread-safe unless noted, but a handle must not be used during or after
  * the call that frees it. Callbacks run one at a time on the client's thread, with no lock held.
@@ -188,10 +189,10 @@ enum ikv_option {
      * errors. Range 100-3600000, default 30000. */
     IKV_OPTION_TOPOLOGY_MS = 5,
     /* New requests fail with IKV_ERR_BUSY while this many are in flight. Range 1-10000000,
-     * default 100000. */
+     * default 100000. A quarter more is reserved for projects that use at most 1/64 of it. */
     IKV_OPTION_MAX_REQUESTS = 6,
     /* New requests fail with IKV_ERR_BUSY if those in flight would exceed this total size. Range
-     * 64 KiB-1 TiB, default 256 MiB. */
+     * 64 KiB-1 TiB, default 256 MiB. It has the same reserve. */
     IKV_OPTION_MAX_BYTES = 7,
     /* 1 (the default) makes writes idempotent and retries them; 0 disables this. */
     IKV_OPTION_EXACTLY_ONCE = 8,
@@ -577,8 +578,8 @@ typedef struct ikv_watch ikv_watch;
 
 /* Watches the keys that begin with `prefix` (empty for all). After READY, each change is
  * delivered once and in order. If a node fails, the watch resumes on another node. The watch
- * starts after `from_index`, or now if that is 0. Each watch uses its own connection, and a
- * client can have 1000. Errors: IKV_ERR_INVALID, IKV_ERR_BUSY, IKV_ERR_NOMEM, IKV_ERR_CLOSED,
+ * starts after `from_index`, or now if that is 0. A client can have 1000 watches per project and
+ * token, and 16000 in total. Errors: IKV_ERR_INVALID, IKV_ERR_BUSY, IKV_ERR_NOMEM, IKV_ERR_CLOSED,
  * IKV_ERR_FORKED. */
 IKV_API int ikv_watch_open(ikv_project *project, ikv_bytes prefix, uint64_t from_index,
                            ikv_watch_callback callback, void *data, ikv_watch **watch);

@@ -7,8 +7,9 @@
  *   request.c      creates the request and adds it to the inbox
  *   route.c        selects a node and a connection, or delays the request
  *   once.c         assigns a sequence number to a write
- *   pipeline.c     authenticates the project and sends the request
- *   connection.c   reads the reply
+ *   lane.c         adds the request's context; switching.c does this for older servers
+ *   pipeline.c     encodes the request and records that it awaits a reply
+ *   connection.c   sends the output and reads the reply
  *   route.c        completes or retries the request
  *
  * Only route.c routes and completes requests. The lower layers pass requests back to it through the
@@ -31,7 +32,8 @@
 enum {
     CLIENT_SHARDS_MAX = LIMIT_SHARDS,
     CLIENT_NODES_MAX = 164, /* 132 members, plus 32 seeds that use other addresses */
-    CLIENT_WATCHES_MAX = 1000,
+    CLIENT_WATCHES_MAX = 16000,
+    CLIENT_PROJECT_WATCHES_MAX = 1000,
     CLIENT_ADDRESS_SIZE = 272, /* buffer size for "host:port" */
     CLIENT_KEY_SIZE_MAX = 64 * 1024,
     CLIENT_ARGUMENTS_MAX = 65536 - 16, /* the server's argument limit, minus room for ONCE */
@@ -43,9 +45,10 @@ enum {
  * options. */
 #define CLIENT_REQUEST_SIZE_MAX ((size_t)65 * 1024 * 1024)
 
-/* The client opens at most one connection per node for each class of traffic. This separates
- * requests that would block each other (the server starts a write only after it has answered the
- * preceding reads) and requests that need different connection settings. */
+/* The classes of traffic. They separate requests that would block each other (the server starts a
+ * write only after it has answered the preceding reads) and requests that need different settings.
+ * A project has one lane for each class. The control connection carries the lanes of all classes
+ * except follower reads. A server without lanes needs one connection for each class. */
 enum purpose {
     PURPOSE_WRITE,    /* writes; uses redirects instead of forwarding if the leader is known */
     PURPOSE_READ,     /* linearizable reads */
@@ -136,11 +139,11 @@ struct ikv_client {
     bool needs_topology_refresh; /* the topology may be outdated and needs a refresh */
     unsigned n_topology_queries; /* number of topology queries in flight */
     unsigned topology_failures;
-    bool topology_needs_auth; /* the server requires authentication for topology queries */
     /* The project that authenticates topology queries, or NULL. Holds a reference. */
     struct ikv_project *topology_project;
-    uint64_t topology_received_ms; /* when the last topology arrived */
-    uint64_t topology_next_ms;     /* earliest time for the next topology query */
+    bool has_topology_project_failed; /* the next project that is offered replaces it */
+    uint64_t topology_received_ms;    /* when the last topology arrived */
+    uint64_t topology_next_ms;        /* earliest time for the next topology query */
     struct timer topology_timer;
     /* The node for PURPOSE_SESSION or PURPOSE_EVENTUAL, or NULL if none is chosen yet. */
     struct node *nearest[PURPOSE_COUNT];
@@ -151,6 +154,7 @@ struct ikv_client {
     struct list_node connections;
     struct list_node dirty;              /* connections that have output to flush */
     struct list_node closed_connections; /* closed connections, freed at the end of the iteration */
+    struct list_node closed_lanes;       /* likewise */
     struct list_node watches;
     bool stopping;
     bool has_run_callback; /* an application callback ran in this iteration */

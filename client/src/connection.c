@@ -7,19 +7,19 @@
 #include <sys/epoll.h>
 
 #include "client/src/errors.h"
-#include "client/src/pipeline.h"
-#include "client/src/project.h"
+#include "client/src/lane.h"
 #include "client/src/resolve.h"
+#include "client/src/socket.h"
+#include "client/src/switching.h"
 #include "client/src/tls.h"
-#include "protocol/health/reason.h"
 
 enum {
-    READS_PER_EVENT = 16, /* keeps one connection from starving the others */
-    PARSER_CHUNK_BYTES =
-        16 * 1024,           /* small, because hiredis moves the unparsed input after each reply */
-    WATCH_SILENCE_MS = 6000, /* the server sends a progress event every 5 s */
-    HTTP_PORT_BACKOFF_MS =
-        10000 /* long enough to try all other seeds before retrying an HTTP port */
+    READS_PER_EVENT = 16,          /* keeps one connection from starving the others */
+    OUTPUT_BATCH_SIZE = 64 * 1024, /* requests are batched up to this size before sending */
+    /* A larger window lets one lane put more data ahead of another lane's reply, and a smaller one
+     * limits a lane's throughput. The window therefore grows with the round-trip time. */
+    WINDOW_BYTES_PER_MS = 128 * 1024,
+    WATCH_SILENCE_MS = 6000 /* the server sends a progress event every 5 s */
 };
 
 static void connect_first(struct connection *connection);
@@ -35,26 +35,26 @@ static struct connection *connection_new(struct node *node, enum purpose purpose
     if (connection == NULL) {
         return NULL;
     }
-    connection->reader = value_reader_new(&connection->builder, (size_t)client->options.max_reply);
-    if (connection->reader == NULL) {
+    connection->client = client;
+    if (!pipeline_init(&connection->pipeline, client, connection)) {
         free(connection);
         return NULL;
     }
-    connection->client = client;
     connection->node = node;
     connection->purpose = purpose;
-    connection->watch = watch;
+    connection->pipeline.watch = watch;
     connection->fd = -1;
     connection->redirect = -1;
     list_init(&connection->dirty_link);
-    list_init(&connection->pending);
+    list_init(&connection->lanes.senders);
+    list_init(&connection->lanes.idle);
     list_init(&connection->awaiting_auth);
     list_init(&connection->awaiting_priming_read);
     list_init(&connection->awaiting_select);
-    list_init(&connection->refused);
+    list_init(&connection->answered);
     timer_init(&connection->timer, on_timer);
     list_push(&client->connections, &connection->link);
-    connection->needs_priming = purpose == PURPOSE_SESSION && client->session_used;
+    connection->resumes_session = purpose == PURPOSE_SESSION && client->session_used;
     return connection;
 }
 
@@ -72,7 +72,7 @@ static void start_connecting(struct connection *connection) {
     }
 }
 
-struct connection *connection_get(struct node *node, enum purpose purpose) {
+static struct connection *get_dedicated(struct node *node, enum purpose purpose) {
     if (node->connections[purpose] != NULL) {
         return node->connections[purpose];
     }
@@ -85,6 +85,41 @@ struct connection *connection_get(struct node *node, enum purpose purpose) {
     node->connections[purpose] = connection;
     start_connecting(connection);
     return node->connections[purpose]; /* NULL if the attempt failed immediately */
+}
+
+static bool serves_follower_reads(enum purpose purpose) {
+    return purpose == PURPOSE_SESSION || purpose == PURPOSE_EVENTUAL;
+}
+
+bool connection_lacks_lanes(const struct connection *connection) {
+    return connection->state == CONNECTION_READY && !connection_is_multiplexed(connection);
+}
+
+struct connection *connection_get(struct node *node, enum purpose purpose) {
+    const struct connection *control = node->connections[PURPOSE_CONTROL];
+    bool is_dedicated = node->connections[purpose] != NULL || serves_follower_reads(purpose) ||
+                        (control != NULL && connection_lacks_lanes(control));
+    return get_dedicated(node, is_dedicated ? purpose : PURPOSE_CONTROL);
+}
+
+void connection_push(struct connection *connection, struct request *request) {
+    if (connection_is_multiplexed(connection)) {
+        lanes_push(connection, request);
+        return;
+    }
+    request_wait(request, &connection->pipeline.pending);
+    if (connection->state == CONNECTION_READY) {
+        connection_mark_dirty(connection);
+    }
+}
+
+bool connection_is_idle(const struct connection *connection) {
+    HASH_EACH(const struct lane, lane, &connection->lanes.by_id, id_node) {
+        if (pipeline_in_flight(&lane->pipeline) > 0) {
+            return false;
+        }
+    }
+    return pipeline_in_flight(&connection->pipeline) == 0;
 }
 
 struct connection *connection_new_watch(struct node *node, struct ikv_watch *watch) {
@@ -110,11 +145,11 @@ static const char *purpose_name(const struct connection *connection) {
 static void release_unsent(struct connection *connection) {
     struct list_node unsent;
     list_init(&unsent);
-    list_splice_tail(&unsent, &connection->refused);
+    list_splice_tail(&unsent, &connection->answered);
     list_splice_tail(&unsent, &connection->awaiting_auth);
     list_splice_tail(&unsent, &connection->awaiting_priming_read);
     list_splice_tail(&unsent, &connection->awaiting_select);
-    list_splice_tail(&unsent, &connection->pending);
+    list_splice_tail(&unsent, &connection->pipeline.pending);
     LIST_DRAIN(struct request, request, &unsent, link) {
         if (connection->error == IKV_ERR_AUTH && !request->maybe_applied) {
             request_end(request, connection->error, connection->error_text);
@@ -125,14 +160,24 @@ static void release_unsent(struct connection *connection) {
 }
 
 static void release_sent(struct connection *connection) {
-    while (connection->ring_head < connection->ring_tail) {
-        struct entry *entry = pipeline_entry(connection, connection->ring_head);
-        struct request *request = entry->request;
-        bool sent = connection->sent > entry->start;
-        connection->ring_head++;
-        if (entry->kind == ENTRY_REQUEST && request != NULL) {
-            request_on_connection_lost(request, sent, connection->error, connection->error_text);
-        }
+    struct request *request;
+    bool is_sent;
+    while ((request = pipeline_pop_request(&connection->pipeline, &is_sent)) != NULL) {
+        request_on_connection_lost(request, is_sent, connection->error, connection->error_text);
+    }
+}
+
+static void close_lanes(struct connection *connection) {
+    HASH_EACH(struct lane, lane, &connection->lanes.by_id, id_node) {
+        lane_close(lane, connection->error, connection->error_text);
+    }
+}
+
+/* Makes the node's next connection use another address, unless a failure has done so already. */
+static void skip_address(const struct connection *connection) {
+    struct node *node = connection->node;
+    if (node->n_addresses > 0 && node->next_address == connection->address) {
+        node->next_address = (connection->address + 1) % node->n_addresses;
     }
 }
 
@@ -168,6 +213,7 @@ static void close_with_error(struct connection *connection, int error, const cha
     list_move(&client->closed_connections, &connection->link);
     if (error != IKV_ERR_CLOSED) { /* IKV_ERR_CLOSED is a deliberate close */
         log_failure(connection, was_ready);
+        skip_address(connection);
         if (!was_ready || error == IKV_ERR_PROTOCOL) {
             node_record_failure(node, error, connection->is_refused, connection->error_text);
         }
@@ -179,6 +225,7 @@ static void close_with_error(struct connection *connection, int error, const cha
     }
     release_sent(connection);
     release_unsent(connection);
+    close_lanes(connection);
 }
 
 void connection_fail(struct connection *connection, int error, const char *text) {
@@ -196,17 +243,12 @@ void connection_drop(struct connection *connection) {
 }
 
 void connection_free(struct connection *connection) {
-    redisReaderFree(connection->reader);
-    value_builder_clear(&connection->builder);
+    pipeline_free(&connection->pipeline);
+    hash_table_free(&connection->lanes.by_id);
+    hash_table_free(&connection->lanes.by_key);
     tls_free(connection->tls);
     text_free(&connection->ciphertext);
-    text_free(&connection->out);
-    free(connection->large_memory);
-    free(connection->ring);
-    free(connection->transaction_error);
-    free(connection->reported_error);
     identity_map_free(&connection->authorised);
-    identity_map_free(&connection->authorising);
     identity_map_free(&connection->primed);
     identity_map_free(&connection->priming);
     free(connection);
@@ -244,9 +286,7 @@ void connection_resolved(struct node *node) {
 static void connect_failed(struct connection *connection, const struct socket_failure *failure) {
     struct node *node = connection->node;
     connection->addresses_left--;
-    if (node->n_addresses > 0) {
-        node->next_address = (node->next_address + 1) % node->n_addresses;
-    }
+    skip_address(connection);
     if (connection->addresses_left == 0) {
         node->resolved_until_ms = 0; /* resolve again, because the DNS records may have changed */
         connection->is_refused = failure->is_refused;
@@ -257,28 +297,58 @@ static void connect_failed(struct connection *connection, const struct socket_fa
     connect_next(connection);
 }
 
+/* A silent address must leave time for the others, so it gets only a part of what remains. */
+static uint64_t attempt_deadline_ms(const struct connection *connection) {
+    const ikv_client *client = connection->client;
+    uint64_t early_ms = client->now_ms + client->options.connect_timeout_ms / 4;
+    return connection->addresses_left > 1 && early_ms < connection->handshake_deadline_ms
+               ? early_ms
+               : connection->handshake_deadline_ms;
+}
+
 static void connect_next(struct connection *connection) {
     struct socket_failure failure;
+    wheel_arm(&connection->client->wheel, &connection->timer, attempt_deadline_ms(connection));
+    connection->address = connection->node->next_address;
     connection->state = CONNECTION_CONNECTING;
     if (socket_connect(connection, &failure) != SOCKET_OK) {
         connect_failed(connection, &failure);
     }
 }
 
+static bool offer_lanes(struct connection *connection) {
+    uint64_t size = (socket_round_trip_ms(connection) + 2) * WINDOW_BYTES_PER_MS;
+    char window[16];
+    const char *argv[] = {"CLIENT", "MULTIPLEX", window};
+    snprintf(window, sizeof window, "%d", size < FRAME_WINDOW_MAX ? (int)size : FRAME_WINDOW_MAX);
+    return pipeline_put_internal(&connection->pipeline, ENTRY_MULTIPLEX, 0, 3, argv);
+}
+
+/* A node ignores the empty line. An HTTP server takes it for the end of the request headers and
+ * responds, which reveals that the port is wrong. */
+static bool put_handshake(struct connection *connection) {
+    const struct ikv_options *options = &connection->client->options;
+    struct pipeline *pipeline = &connection->pipeline;
+    const char *auth[] = {"AUTH", options->user, options->secret};
+    const char *ping[] = {"PING"};
+    return (options->secret == NULL ||
+            pipeline_put_internal(pipeline, ENTRY_HANDSHAKE_AUTH, 0, 3, auth)) &&
+           pipeline_put_internal(pipeline, ENTRY_PING, 0, 1, ping) &&
+           text_append(&pipeline->out, "\r\n", 2) &&
+           (pipeline->watch != NULL || offer_lanes(connection));
+}
+
 static void start_handshake(struct connection *connection) {
-    ikv_client *client = connection->client;
     connection->state = CONNECTION_HANDSHAKE;
-    wheel_arm(&client->wheel, &connection->timer,
-              connection->handshake_deadline_ms - client->options.connect_timeout_ms / 2);
-    if (!pipeline_put_handshake(connection)) {
+    if (!put_handshake(connection)) {
         connection_fail(connection, IKV_ERR_NOMEM, "out of memory while creating a connection");
         return;
     }
-    pipeline_mark_dirty(connection);
+    connection_mark_dirty(connection);
 }
 
 /* Treats TLS errors as permanent, because a retry would be rejected in the same way. */
-static void fail_socket(struct connection *connection, const struct socket_failure *failure) {
+void connection_fail_socket(struct connection *connection, const struct socket_failure *failure) {
     if (failure->error == IKV_ERR_TLS) {
         connection_fail_permanently(connection, failure->error, failure->text);
     } else {
@@ -295,11 +365,15 @@ static void continue_tls_handshake(struct connection *connection) {
     case SOCKET_BLOCKED:
         return;
     case SOCKET_ENDED:
-        connection_fail(connection, IKV_ERR_TLS,
+        /* Once TLS has worked with the cluster, this is an outage and not a misconfiguration. */
+        connection_fail(connection,
+                        connection->node->has_connected || connection->client->topology.known
+                            ? IKV_ERR_UNREACHABLE
+                            : IKV_ERR_TLS,
                         "the node closed the connection during the TLS handshake");
         return;
     case SOCKET_FAILED:
-        fail_socket(connection, &failure);
+        connection_fail_socket(connection, &failure);
         return;
     }
 }
@@ -311,6 +385,7 @@ static void on_connected(struct connection *connection) {
         return;
     }
     socket_want_output(connection, false);
+    wheel_arm(&connection->client->wheel, &connection->timer, connection->handshake_deadline_ms);
     if (!connection->client->tls) {
         start_handshake(connection);
         return;
@@ -326,15 +401,16 @@ static void on_connected(struct connection *connection) {
 
 /* --- replies ---------------------------------------------------------------------------------- */
 
-static void fail_with_reply(struct connection *connection, int error, const char *what) {
+static void fail_with_reply(struct pipeline *pipeline, int error, const char *what) {
+    struct connection *connection = pipeline->connection;
     char text[CLIENT_TEXT_SIZE];
-    const ikv_value *value = &connection->builder.root;
+    const ikv_value *value = &pipeline->builder.root;
     snprintf(text, sizeof text, "%.70s: %s: %.110s", connection->node->name, what,
              value->data != NULL ? value->data : "unexpected reply");
     if (error == IKV_ERR_AUTH) {
         connection_fail_permanently(connection, error, text);
     } else {
-        connection_fail(connection, error, text);
+        connection_fail_pipeline(pipeline, error, text);
     }
 }
 
@@ -362,323 +438,142 @@ static void mark_ready(struct connection *connection) {
     wheel_arm(&client->wheel, &connection->timer, client->now_ms + client->options.probe_ms);
     node_connection_ready(connection->node, connection->purpose);
     client->session_used |= connection->purpose == PURPOSE_SESSION;
-    if (connection->purpose == PURPOSE_SESSION || connection->purpose == PURPOSE_EVENTUAL) {
+    if (serves_follower_reads(connection->purpose)) {
         choose_nearest(connection);
     }
-    pipeline_mark_dirty(connection);
+    connection_mark_dirty(connection);
+}
+
+/* The requests that have waited for the handshake now go to lanes, or to other connections. */
+static void distribute_pending(struct connection *connection) {
+    const ikv_client *client = connection->client;
+    struct list_node waiting;
+    list_init(&waiting);
+    list_splice_tail(&waiting, &connection->pipeline.pending);
+    LIST_DRAIN(struct request, request, &waiting, link) {
+        struct connection *target = connection_get(connection->node, request->purpose);
+        if (target != NULL) {
+            connection_push(target, request);
+        } else {
+            request_on_connection_lost(request, false, client->last_error, client->last_error_text);
+        }
+    }
+}
+
+/* An earlier release replies with an error, and the connection then stays an ordinary one. */
+static void on_multiplex_reply(struct connection *connection) {
+    ikv_client *client = connection->client;
+    const ikv_value *value = &connection->pipeline.builder.root;
+    if (value->type != IKV_INTEGER) {
+        close_lanes(connection); /* Watches may have opened some in advance. */
+    } else if (value->integer < FRAME_WINDOW_MIN || value->integer > FRAME_WINDOW_MAX) {
+        fail_with_reply(&connection->pipeline, IKV_ERR_PROTOCOL,
+                        "invalid window for CLIENT MULTIPLEX");
+        return;
+    } else {
+        lanes_start(connection, (uint32_t)value->integer);
+        list_splice_tail(&client->to_route, &client->awaiting_topology); /* Reads can start now. */
+    }
+    mark_ready(connection);
+    distribute_pending(connection);
+}
+
+/* Applications test a new client with PING, for which the handshake's reply saves a round trip. */
+static void answer_waiting_ping(struct connection *connection) {
+    if (list_empty(&connection->pipeline.pending)) {
+        return;
+    }
+    struct request *first =
+        LIST_ENTRY(list_first(&connection->pipeline.pending), struct request, link);
+    if (first->project == NULL &&
+        slice_equal_nocase(slice_make(first->body, first->body_size), "$4\r\nPING\r\n")) {
+        list_move(&connection->answered, &first->link);
+    }
 }
 
 /* A -NOAUTH reply to PING also proves that the node is responding. */
 static void on_ping_reply(struct connection *connection) {
-    const ikv_value *value = &connection->builder.root;
-    if (value_is_text(value, "PONG") || value_has_prefix(value, "NOAUTH")) {
-        mark_ready(connection);
+    const ikv_value *value = &connection->pipeline.builder.root;
+    connection->requires_login = value_has_prefix(value, "NOAUTH");
+    if (value_is_text(value, "PONG") || connection->requires_login) {
+        answer_waiting_ping(connection);
+        if (connection->pipeline.watch != NULL) {
+            mark_ready(connection);
+        }
     } else if (value->type == IKV_ERROR) {
-        fail_with_reply(connection, IKV_ERR_UNREACHABLE, "handshake refused");
+        fail_with_reply(&connection->pipeline, IKV_ERR_UNREACHABLE, "handshake refused");
     } else {
-        fail_with_reply(connection, IKV_ERR_PROTOCOL, "unexpected reply to PING");
+        fail_with_reply(&connection->pipeline, IKV_ERR_PROTOCOL, "unexpected reply to PING");
     }
 }
 
 static void on_handshake_auth_reply(struct connection *connection) {
-    if (connection->builder.root.type == IKV_ERROR) {
-        struct error_class classified = error_classify(&connection->builder.root);
+    if (connection->pipeline.builder.root.type == IKV_ERROR) {
+        struct error_class classified = error_classify(&connection->pipeline.builder.root);
         bool refused = classified.error == IKV_ERR_AUTH || classified.error == IKV_ERR_PERMISSION;
-        fail_with_reply(connection, refused ? IKV_ERR_AUTH : IKV_ERR_UNREACHABLE,
+        fail_with_reply(&connection->pipeline, refused ? IKV_ERR_AUTH : IKV_ERR_UNREACHABLE,
                         "handshake refused");
     }
 }
 
-/* Moves a project's requests out of `from`: those of `identity` to `own`, the rest to `others`. */
-static void take_project_requests(struct list_node *from, uint64_t name, uint64_t identity,
-                                  struct list_node *own, struct list_node *others) {
-    LIST_EACH_SAFE(struct request, request, from, link) {
-        const struct identity *requester = request->project->identity;
-        if (requester->name_id == name) {
-            list_move(requester->id == identity ? own : others, &request->link);
-        }
-    }
-}
-
-static void take_slot_requests(struct connection *connection, uint64_t slot, struct list_node *to) {
-    LIST_EACH_SAFE(struct request, request, &connection->awaiting_priming_read, link) {
-        if (request->project->identity->slot + 1 == slot) {
-            list_move(to, &request->link);
-        }
-    }
-}
-
-/* The requests go first, because pending ones of their project were submitted later. */
-static void requeue(struct connection *connection, struct list_node *requests) {
-    list_splice_tail(requests, &connection->pending);
-    list_splice_tail(&connection->pending, requests);
-    pipeline_mark_dirty(connection);
-}
-
-/* The server replies -NOPERM if a project has no token and other projects have authenticated on the
- * connection. The client reports that as an authentication error. */
-static void refuse_identity(struct connection *connection, struct list_node *requests) {
-    const ikv_value *value = &connection->builder.root;
-    while (value_has_prefix(value, "NOPERM") && !list_empty(requests)) {
-        struct request *request = LIST_ENTRY(list_first(requests), struct request, link);
-        request_end(request, request->maybe_applied ? IKV_ERR_UNKNOWN_OUTCOME : IKV_ERR_AUTH,
-                    value->data);
-    }
-    list_splice_tail(&connection->refused, requests);
-}
-
-static void on_authorise_reply(struct connection *connection, uint64_t name) {
-    const ikv_value *value = &connection->builder.root;
-    uint64_t identity = identity_map_get(&connection->authorising, name);
-    struct list_node waiting;
-    struct list_node others;
-    list_init(&waiting);
-    list_init(&others);
-    identity_map_remove(&connection->authorising, name);
-    take_project_requests(&connection->awaiting_auth, name, identity, &waiting, &others);
-    requeue(connection, &others);
-    if (value->type != IKV_ERROR) {
-        /* If this allocation fails, the next request authenticates again. */
-        bool known = identity_map_put(&connection->authorised, name, identity);
-        if (known && connection->last_requested_identity == identity) {
-            connection->current_identity = identity;
-        }
-        connection->needs_no_token = !connection->used_token;
-        requeue(connection, &waiting);
-    } else if (reason_of(value->data) == REASON_NO_PROJECT_COMMAND) {
-        connection->lacks_project_use = true;
-        requeue(connection, &waiting);
+void connection_fail_pipeline(struct pipeline *pipeline, int error, const char *text) {
+    struct lane *lane = lane_of(pipeline);
+    if (lane != NULL) {
+        lane_close(lane, error, text);
     } else {
-        refuse_identity(connection, &waiting);
+        connection_fail(pipeline->connection, error, text);
     }
 }
 
-/* A connection that has not logged in yet repeats the test with its next switch. */
-static void on_client_info_reply(struct connection *connection) {
-    const ikv_value *value = &connection->builder.root;
-    bool is_safe = value->type == IKV_STRING && strstr(value->data, " safe-switch=1 ") != NULL;
-    connection->switching = is_safe                             ? SWITCH_SAFE
-                            : value_has_prefix(value, "NOAUTH") ? SWITCH_UNTESTED
-                                                                : SWITCH_UNSAFE;
-}
-
-static void on_prime_reply(struct connection *connection, uint64_t slot) {
-    struct list_node waiting;
-    list_init(&waiting);
-    identity_map_remove(&connection->priming, slot);
-    take_slot_requests(connection, slot, &waiting);
-    if (connection->builder.root.type == IKV_ERROR) {
-        list_splice_tail(&connection->refused, &waiting);
-    } else {
-        /* If this allocation fails, the slot is primed again. */
-        (void)identity_map_put(&connection->primed, slot, 1);
-        requeue(connection, &waiting);
+static void on_request_reply(struct pipeline *pipeline, const struct request *request) {
+    struct lane *lane = lane_of(pipeline);
+    pipeline->connection->node->failures = 0; /* a handshake alone does not reset the backoff */
+    if (request != NULL && request == pipeline->large_request) {
+        /* The node has refused the request before its end, and its body is about to be freed. */
+        connection_fail_pipeline(pipeline, IKV_ERR_BUSY, "the node stopped receiving a request");
+    } else if (lane != NULL) {
+        lane_on_reply(lane);
     }
 }
 
-/* An error may concern only the project that sent the SELECT, so other projects try again. */
-static void on_select_reply(struct connection *connection, uint64_t name) {
-    bool is_refused = connection->builder.root.type == IKV_ERROR;
-    connection->databases = is_refused ? DATABASES_UNTESTED : DATABASES_SUPPORTED;
-    LIST_EACH_SAFE(struct request, request, &connection->awaiting_select, link) {
-        if (is_refused && request->project->identity->name_id == name) {
-            list_move(&connection->refused, &request->link);
-        }
-    }
-    requeue(connection, &connection->awaiting_select);
-}
-
-static void note_queue_error(struct connection *connection) {
-    const ikv_value *value = &connection->builder.root;
-    if (value->type == IKV_ERROR && connection->transaction_error == NULL) {
-        connection->transaction_error = strdup(value->data);
-    }
-}
-
-/* Replaces the generic error of EXEC with the error of the first rejected command. */
-static void report_queue_error(struct connection *connection) {
-    ikv_value *value = &connection->builder.root;
-    if (connection->transaction_error == NULL) {
-        return;
-    }
-    free(connection->reported_error);
-    connection->reported_error = connection->transaction_error;
-    connection->transaction_error = NULL;
-    if (value->type == IKV_ERROR) {
-        value->data = connection->reported_error;
-        value->size = strlen(value->data);
-    }
-}
-
-/* Processes the reply in the builder. Returns the request that it answers, or NULL. */
-static struct request *handle_reply(struct connection *connection) {
-    if (connection->ring_head == connection->ring_tail) {
-        fail_with_reply(connection, IKV_ERR_PROTOCOL,
+struct request *connection_handle_reply(struct pipeline *pipeline) {
+    struct connection *connection = pipeline->connection;
+    struct entry done;
+    if (pipeline_in_flight(pipeline) == 0) {
+        fail_with_reply(pipeline, IKV_ERR_PROTOCOL,
                         "the server sent a reply although no request was pending");
         return NULL;
     }
-    struct entry *entry = pipeline_entry(connection, connection->ring_head);
-    if (--entry->replies > 0) {
-        note_queue_error(connection);
+    if (!pipeline_match_reply(pipeline, &done)) {
         return NULL;
     }
-    struct entry done = *entry;
-    connection->ring_head++;
-    connection->awaiting_reply_since_ms = connection->client->now_ms;
     switch (done.kind) {
     case ENTRY_REQUEST:
-        connection->node->failures = 0; /* a handshake alone does not reset the backoff */
-        report_queue_error(connection);
-        if (done.request != NULL) {
-            done.request->state = REQUEST_WAITING; /* the request has left the ring */
-        }
-        return done.request;
+        on_request_reply(pipeline, done.request);
+        break;
     case ENTRY_HANDSHAKE_AUTH:
         on_handshake_auth_reply(connection);
         break;
     case ENTRY_PING:
         on_ping_reply(connection);
         break;
-    case ENTRY_AUTHORISE:
-        on_authorise_reply(connection, done.subject);
-        break;
-    case ENTRY_CLIENT_INFO:
-        on_client_info_reply(connection);
+    case ENTRY_MULTIPLEX:
+        on_multiplex_reply(connection);
         break;
     case ENTRY_USE:
-        if (connection->builder.root.type == IKV_ERROR) {
-            fail_with_reply(connection, IKV_ERR_PROTOCOL,
+        if (pipeline->builder.root.type == IKV_ERROR) {
+            fail_with_reply(&connection->pipeline, IKV_ERR_PROTOCOL,
                             "the server refused to select the request's project or database");
         }
         break;
-    case ENTRY_SELECT:
-        on_select_reply(connection, done.subject);
-        break;
-    case ENTRY_SETTING:
-        break;
-    case ENTRY_PRIMING_READ:
-        on_prime_reply(connection, done.subject);
+    default:
+        switching_on_reply(connection, &done);
         break;
     }
-    return NULL;
+    return done.request;
 }
 
-static bool is_streaming_watch(const struct connection *connection) {
-    return connection->watch != NULL && connection->state == CONNECTION_READY &&
-           connection->ring_head == connection->ring_tail;
-}
-
-/* --- reading ---------------------------------------------------------------------------------- */
-
-static bool receive(struct connection *connection) {
-    ikv_client *client = connection->client;
-    struct socket_failure failure;
-    size_t got = 0;
-    switch (
-        socket_receive(connection, client->read_buffer, CLIENT_READ_BUFFER_SIZE, &got, &failure)) {
-    case SOCKET_OK:
-        if (got < CLIENT_READ_BUFFER_SIZE && connection->tls == NULL) {
-            connection->reads_left = 0; /* without TLS, a short read means the socket is drained */
-        }
-        connection->last_received_ms = client->now_ms;
-        connection->unread = client->read_buffer;
-        connection->unread_size = got;
-        return true;
-    case SOCKET_BLOCKED:
-        return false;
-    case SOCKET_ENDED:
-        failure.error = IKV_ERR_UNREACHABLE;
-        snprintf(failure.text, sizeof failure.text, "%.200s closed the connection",
-                 connection->node->name);
-        break;
-    case SOCKET_FAILED:
-        break;
-    }
-    fail_socket(connection, &failure);
-    return false;
-}
-
-static bool speaks_http(const struct connection *connection) {
-    static const char start[] = "HTTP/";
-    return connection->state == CONNECTION_HANDSHAKE && connection->unread_size >= strlen(start) &&
-           memcmp(connection->unread, start, strlen(start)) == 0;
-}
-
-/* Passes more input to the parser. Returns false if there is none or the connection has failed. */
-static bool feed_parser(struct connection *connection) {
-    if (connection->unread_size == 0 && !receive(connection)) {
-        return false;
-    }
-    if (speaks_http(connection)) {
-        char text[CLIENT_TEXT_SIZE];
-        snprintf(text, sizeof text,
-                 "%.120s speaks HTTP: connect to the node's client port, 7101 by default",
-                 connection->node->name);
-        connection_fail_permanently(connection, IKV_ERR_PROTOCOL, text);
-        connection->node->usable_at_ms = connection->client->now_ms + HTTP_PORT_BACKOFF_MS;
-        return false;
-    }
-    size_t piece =
-        connection->unread_size < PARSER_CHUNK_BYTES ? connection->unread_size : PARSER_CHUNK_BYTES;
-    const char *data = connection->unread;
-    connection->unread += piece;
-    connection->unread_size -= piece;
-    if (redisReaderFeed(connection->reader, data, piece) != REDIS_OK) {
-        connection_fail(connection, IKV_ERR_NOMEM, "out of memory while reading a reply");
-        return false;
-    }
-    return true;
-}
-
-static bool read_reply(struct connection *connection) {
-    char text[CLIENT_TEXT_SIZE];
-    const redisReader *reader = connection->reader;
-    switch (value_next(connection->reader, &connection->builder)) {
-    case VALUE_READY:
-        return true;
-    case VALUE_INCOMPLETE:
-        if (reader->len - reader->pos > connection->client->options.max_reply) {
-            connection_fail(connection, IKV_ERR_PROTOCOL,
-                            "a reply exceeds the client's limit (IKV_OPTION_MAX_REPLY, or maxReply "
-                            "in Node.js)");
-        }
-        return false;
-    case VALUE_BROKEN:
-        break;
-    }
-    snprintf(text, sizeof text, "%.80s does not speak the Redis protocol: %.120s",
-             connection->node->name, redisReaderGetError(connection->reader));
-    connection_fail(connection, IKV_ERR_PROTOCOL, text);
-    return false;
-}
-
-bool connection_next_reply(struct connection *connection) {
-    const redisReader *reader = connection->reader;
-    while (connection->state != CONNECTION_CLOSED) {
-        if (reader->pos < reader->len && read_reply(connection)) {
-            return true;
-        }
-        if (connection->state == CONNECTION_CLOSED || !feed_parser(connection)) {
-            return false;
-        }
-    }
-    return false;
-}
-
-struct request *connection_next_answer(struct connection *connection) {
-    struct request *request = NULL;
-    while (request == NULL) {
-        if (!list_empty(&connection->refused)) {
-            request = LIST_ENTRY(list_first(&connection->refused), struct request, link);
-            list_remove(&request->link);
-        } else if (!is_streaming_watch(connection) && connection_next_reply(connection)) {
-            request = handle_reply(connection);
-        } else {
-            return NULL;
-        }
-    }
-    return request;
-}
+/* --- events and output ------------------------------------------------------------------------ */
 
 void connection_event(struct connection *connection, uint32_t events) {
     switch (connection->state) {
@@ -700,15 +595,43 @@ void connection_event(struct connection *connection, uint32_t events) {
     if ((events & (EPOLLIN | EPOLLERR | EPOLLHUP)) != 0) {
         connection->reads_left = READS_PER_EVENT;
     }
-    pipeline_mark_dirty(connection); /* the socket or the ring may have space again */
+    connection_mark_dirty(connection); /* the socket or the ring may have space again */
+}
+
+static bool fill_output(struct connection *connection) {
+    if (connection->state != CONNECTION_READY) {
+        return true;
+    }
+    if (connection_is_multiplexed(connection)) {
+        return lanes_fill_output(connection, OUTPUT_BATCH_SIZE);
+    }
+    return pipeline_output(&connection->pipeline).size > 0 ||
+           switching_fill_output(connection, OUTPUT_BATCH_SIZE);
 }
 
 void connection_flush(struct connection *connection) {
     struct socket_failure failure;
+    enum socket_status status = SOCKET_OK;
+    while (status == SOCKET_OK &&
+           (connection->state == CONNECTION_READY || connection->state == CONNECTION_HANDSHAKE)) {
+        if (!fill_output(connection)) {
+            connection_fail(connection, IKV_ERR_NOMEM, "out of memory while queueing requests");
+            break;
+        }
+        struct slice next = pipeline_output(&connection->pipeline);
+        size_t sent = 0;
+        if (next.size == 0 && connection->ciphertext.size == connection->ciphertext_offset) {
+            socket_want_output(connection, false);
+            break;
+        }
+        status = socket_send(connection, (const char *)next.data, next.size, &sent, &failure);
+        if (sent > 0) {
+            pipeline_consume(&connection->pipeline, sent);
+        }
+    }
     list_remove(&connection->dirty_link);
-    if ((connection->state == CONNECTION_READY || connection->state == CONNECTION_HANDSHAKE) &&
-        pipeline_flush(connection, &failure) == SOCKET_FAILED) {
-        fail_socket(connection, &failure);
+    if (status == SOCKET_FAILED) {
+        connection_fail_socket(connection, &failure);
     }
 }
 
@@ -720,8 +643,9 @@ static void on_probe_reply(void *data, ikv_reply *reply) {
     int error = ikv_reply_error(reply);
     char text[CLIENT_TEXT_SIZE];
     node->probing = false;
-    if (error == IKV_ERR_CLOSED || error == IKV_OK || error == IKV_ERR_AUTH) {
-        return; /* even an authentication error proves that the node is alive */
+    if (error == IKV_ERR_CLOSED || error == IKV_OK || error == IKV_ERR_AUTH ||
+        error == IKV_ERR_BUSY) {
+        return; /* even a refusal proves that the node is alive */
     }
     snprintf(text, sizeof text, "%.120s does not answer: %.100s", node->name,
              ikv_reply_message(reply));
@@ -733,7 +657,7 @@ static void on_probe_reply(void *data, ikv_reply *reply) {
     }
 }
 
-/* Pings the node over the control connection, because another connection has gone silent. */
+/* Pings the node over the control connection, because a connection has gone silent. */
 static void probe(struct node *node) {
     ikv_client *client = node->client;
     ikv_bytes argv[] = {ikv_text("PING")};
@@ -746,40 +670,41 @@ static void probe(struct node *node) {
     request_submit_internal(client, request, client->options.probe_ms, on_probe_reply, node);
 }
 
-static uint64_t silent_since(const struct connection *connection) {
-    uint64_t waiting_since_ms = connection->awaiting_reply_since_ms;
-    return connection->last_received_ms > waiting_since_ms ? connection->last_received_ms
-                                                           : waiting_since_ms;
+/* A lane that is silent while others are not fails alone, and needs no probe. */
+static void check_pipeline(struct pipeline *pipeline, enum purpose purpose, uint64_t now_ms) {
+    struct connection *connection = pipeline->connection;
+    ikv_client *client = connection->client;
+    uint64_t silence_ms = now_ms - pipeline->silent_since_ms;
+    uint64_t socket_silence_ms = now_ms - connection->last_received_ms;
+    uint64_t probe_after_ms =
+        client->options.probe_ms + (pipeline->watch != NULL ? WATCH_SILENCE_MS : 0);
+    if (pipeline_in_flight(pipeline) == 0 && pipeline->watch == NULL) {
+        return;
+    }
+    if (silence_ms >= client->options.stall_ms) {
+        char text[CLIENT_TEXT_SIZE];
+        snprintf(text, sizeof text, "%.120s has not replied for %llu ms", connection->node->name,
+                 (unsigned long long)silence_ms);
+        connection_fail_pipeline(socket_silence_ms >= silence_ms ? &connection->pipeline : pipeline,
+                                 IKV_ERR_TIMEOUT, text);
+    } else if (silence_ms >= probe_after_ms && purpose != PURPOSE_CONTROL) {
+        client->needs_topology_refresh = true; /* the node may be waiting for a new leader */
+        if (socket_silence_ms >= client->options.probe_ms) {
+            probe(connection->node);
+        }
+    }
 }
 
 static void check_health(struct connection *connection, uint64_t now_ms) {
     ikv_client *client = connection->client;
-    bool expects_input =
-        connection->ring_head != connection->ring_tail || connection->watch != NULL;
-    uint64_t silence = now_ms - silent_since(connection);
-    uint64_t probe_after_ms =
-        client->options.probe_ms + (is_streaming_watch(connection) ? WATCH_SILENCE_MS : 0);
     wheel_arm(&client->wheel, &connection->timer, now_ms + client->options.probe_ms);
-    if (expects_input && silence >= client->options.stall_ms) {
-        char text[CLIENT_TEXT_SIZE];
-        snprintf(text, sizeof text, "%.120s has not replied for %llu ms", connection->node->name,
-                 (unsigned long long)silence);
-        connection_fail(connection, IKV_ERR_TIMEOUT, text);
-    } else if (expects_input && silence >= probe_after_ms &&
-               connection->purpose != PURPOSE_CONTROL) {
-        client->needs_topology_refresh = true; /* the node may be waiting for a new leader */
-        probe(connection->node);
-    }
-}
-
-/* Sends an empty line to detect an HTTP port. A node ignores the line, but an HTTP server treats it
- * as the end of the request headers and responds. */
-static void send_http_probe(struct connection *connection) {
-    connection->sent_http_probe = true;
-    wheel_arm(&connection->client->wheel, &connection->timer, connection->handshake_deadline_ms);
-    if (text_append(&connection->out, "\r\n", 2)) {
-        connection->written += 2;
-        pipeline_mark_dirty(connection);
+    lanes_close_unused(connection);
+    check_pipeline(&connection->pipeline, connection->purpose, now_ms);
+    HASH_EACH(struct lane, lane, &connection->lanes.by_id, id_node) {
+        check_pipeline(&lane->pipeline, lane->purpose, now_ms);
+        if (connection->state == CONNECTION_CLOSED) {
+            return;
+        }
     }
 }
 
@@ -789,13 +714,13 @@ static void on_timer(struct timer *timer, uint64_t now_ms) {
         check_health(connection, now_ms);
         return;
     }
-    if (connection->state == CONNECTION_HANDSHAKE && !connection->sent_http_probe) {
-        send_http_probe(connection);
-        return;
-    }
-    char text[CLIENT_TEXT_SIZE];
-    snprintf(text, sizeof text, "%.120s: connection attempt timed out after %llu ms",
-             connection->node->name,
+    struct socket_failure failure = {.error = IKV_ERR_UNREACHABLE};
+    snprintf(failure.text, sizeof failure.text,
+             "%.120s: connection attempt timed out after %llu ms", connection->node->name,
              (unsigned long long)connection->client->options.connect_timeout_ms);
-    connection_fail(connection, IKV_ERR_UNREACHABLE, text);
+    if (now_ms < connection->handshake_deadline_ms) {
+        connect_failed(connection, &failure);
+    } else {
+        connection_fail_socket(connection, &failure);
+    }
 }

@@ -1,23 +1,11 @@
-/* The state of one connection to a node.
- *
- * A request waits in `pending` until it is written to the output buffer, and then in the ring until
- * its reply arrives. Between requests, the client inserts commands that change the connection's
- * state: PROJECT USE, SELECT, CLUSTER REDIRECT and CONSISTENCY.
- *
- * The first requests of a project wait for the reply to AUTH or PROJECT USE. If they were pipelined
- * and that command failed, they would run in the previously selected project. The same holds for
- * the first SELECT, which a server without databases refuses.
- *
- * Later requests are pipelined behind PROJECT USE only if the server reports safe-switch=1, which
- * means that it leaves no project selected when the command fails. Other servers refuse it at a
- * connection limit and stay in the previous project, so nothing is sent to them until it has
- * succeeded. */
+/* The state of one connection to a node. After the handshake, it is either multiplexed (lane.h), or
+ * all projects share its one pipeline (switching.h). */
 #pragma once
 
 #include "client/src/identity_map.h"
 #include "client/src/node.h"
-#include "client/src/text.h"
-#include "client/src/value.h"
+#include "client/src/pipeline.h"
+#include "protocol/frame.h"
 
 enum connection_state {
     CONNECTION_RESOLVING,
@@ -28,27 +16,17 @@ enum connection_state {
     CONNECTION_CLOSED
 };
 
-enum entry_kind {
-    ENTRY_REQUEST,
-    ENTRY_HANDSHAKE_AUTH, /* the AUTH of the handshake; an error closes the connection */
-    ENTRY_PING,           /* the PING that completes the handshake */
-    ENTRY_AUTHORISE,      /* an AUTH or PROJECT USE whose requests wait for its reply */
-    ENTRY_CLIENT_INFO,    /* finds out whether the server switches projects safely */
-    ENTRY_USE,     /* selects an authorized project or a supported database, so it must succeed */
-    ENTRY_SELECT,  /* finds out whether the server supports databases */
-    ENTRY_SETTING, /* changes a setting; errors are ignored because they only cost speed */
-    ENTRY_PRIMING_READ /* a linearizable read that advances the session token; see
-                          put_priming_read() */
-};
-
-/* A command or transaction that is waiting for its reply. */
-struct entry {
-    enum entry_kind kind;
-    uint32_t replies;        /* number of replies still expected */
-    uint64_t start;          /* offset of the command in the connection's output stream */
-    struct request *request; /* for ENTRY_REQUEST; NULL if the request was abandoned */
-    /* The name ID for ENTRY_AUTHORISE and ENTRY_SELECT, or the slot + 1 for ENTRY_PRIMING_READ. */
-    uint64_t subject;
+struct lanes {
+    uint32_t window; /* see protocol/frame.h; 0 unless the connection is multiplexed */
+    uint32_t last_id;
+    struct hash_table by_id;
+    struct hash_table by_key;
+    struct list_node senders; /* lanes that have output and credit, in round-robin order */
+    struct list_node idle;    /* lanes without requests, least recently used first */
+    unsigned n_idle;
+    struct frame_decoder decoder;
+    struct lane *reading; /* the lane that received the last data, or NULL */
+    bool lacks_memory;    /* a frame could not be written, so the connection must be closed */
 };
 
 struct connection {
@@ -57,69 +35,57 @@ struct connection {
     ikv_client *client;
     struct node *node;
     enum purpose purpose;
-    struct ikv_watch *watch; /* the watch that owns this connection, or NULL */
     enum connection_state state;
     int error; /* why the connection was closed */
     char error_text[CLIENT_TEXT_SIZE];
     int fd;
     bool wants_output; /* the socket is registered for EPOLLOUT */
+    unsigned address;  /* the index in node->addresses */
     unsigned addresses_left;
     bool is_refused; /* connect() failed with ECONNREFUSED */
     uint64_t handshake_deadline_ms;
-    bool sent_http_probe;   /* an empty line was sent to detect an HTTP server */
+    bool requires_login;    /* the node answered the handshake with -NOAUTH */
     struct timer timer;     /* drives the handshake timeout, and later the health checks */
     struct tls *tls;        /* NULL without TLS */
     struct text ciphertext; /* encrypted output; the bytes from ciphertext_offset on are unsent */
     size_t ciphertext_offset;
 
-    redisReader *reader;
-    struct value_builder builder;
     unsigned reads_left;   /* socket reads still allowed for the current event */
     bool next_read_blocks; /* the next read blocks for up to SOCKET_READ_TIMEOUT_MS */
-    const char *unread;    /* received bytes that the parser has not seen yet */
-    size_t unread_size;
+    struct slice unread;   /* received bytes that no parser has seen yet */
     uint64_t last_received_ms;
-    uint64_t awaiting_reply_since_ms; /* when the wait for the next reply began */
 
-    /* `out` is sent first, followed by `large_body`, a request body that is sent without copying.
-     */
-    struct text out;
-    size_t out_offset;
-    const char *large_body;
-    size_t large_size;
-    struct request *large_request; /* the request that owns `large_body` */
-    char *large_memory;            /* owns the body if its request was abandoned */
-    uint64_t written;              /* total bytes added to the output */
-    uint64_t sent;                 /* total bytes passed to the socket or to TLS */
+    struct pipeline pipeline;  /* On a multiplexed connection, its output holds the frames. */
+    struct list_node answered; /* unsent requests to which the pipeline's last reply applies */
+    struct lanes lanes;
+    bool resumes_session; /* the session's reads must not be older than an earlier connection's */
 
-    struct list_node pending;
-    struct entry *ring; /* commands that await replies; the capacity is a power of two */
-    size_t ring_capacity;
-    uint64_t ring_head;       /* sequence number of the oldest entry */
-    uint64_t ring_tail;       /* sequence number of the next entry to add */
-    char *transaction_error;  /* the first error among the replies to the current transaction */
-    char *reported_error;     /* keeps the last reported transaction_error allocated */
-    struct list_node refused; /* requests to which the error in `builder` applies */
-
-    /* The state that the server will have once it has processed all output so far. */
-    uint64_t current_identity;        /* ID of the selected identity, or 0 if unknown */
-    uint64_t last_requested_identity; /* identity ID of the last AUTH or PROJECT USE */
+    /* Only switching.c uses the remaining fields. They describe the state that the server will have
+     * once it has processed all output so far. */
+    uint64_t current_identity; /* ID of the selected identity, or 0 if unknown */
+    uint64_t authorising;      /* the identity ID of the AUTH or PROJECT USE in flight, or 0 */
     struct identity_map authorised;
-    struct identity_map authorising; /* projects with an AUTH or PROJECT USE in flight */
-    struct list_node awaiting_auth;  /* requests that wait for their project's authorization */
-    bool used_token;                 /* AUTH with a project's token was sent */
-    bool needs_no_token;    /* the server accepted a project without a token, so it accepts all */
-    bool lacks_project_use; /* the server does not support PROJECT USE */
-    enum { SWITCH_UNTESTED, SWITCH_TESTING, SWITCH_UNSAFE, SWITCH_SAFE } switching;
+    struct list_node awaiting_auth; /* requests that wait for their project's authorization */
+    bool lacks_project_use;         /* the server does not support PROJECT USE */
     int redirect; /* CLUSTER REDIRECT setting: 1 is on, 0 is off, -1 is the node's default */
     int database; /* -1 if unknown */
     enum { DATABASES_UNTESTED, DATABASES_TESTING, DATABASES_SUPPORTED } databases;
     struct list_node awaiting_select; /* requests that wait for the reply to ENTRY_SELECT */
     bool is_consistency_set;
     uint32_t max_stale_ms;
-    bool needs_priming;
     /* The slots whose priming read has completed or is in flight. The keys are slot + 1. */
     struct identity_map primed;
     struct identity_map priming;
     struct list_node awaiting_priming_read; /* requests that wait for a priming read */
 };
+
+static inline bool connection_is_multiplexed(const struct connection *connection) {
+    return connection->lanes.window > 0;
+}
+
+/* Schedules a flush of the connection in the current loop iteration. */
+static inline void connection_mark_dirty(struct connection *connection) {
+    if (list_empty(&connection->dirty_link) && connection->state != CONNECTION_CLOSED) {
+        list_push(&connection->client->dirty, &connection->dirty_link);
+    }
+}

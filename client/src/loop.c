@@ -6,14 +6,17 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "client/src/lane.h"
 #include "client/src/once.h"
 #include "client/src/project.h"
+#include "client/src/receive.h"
 #include "client/src/resolve.h"
 #include "client/src/route.h"
 #include "client/src/topology.h"
 #include "client/src/watch.h"
 
 enum { EVENTS_MAX = 64, CLOSE_ROUND_MS = 10, CLOSE_TIMEOUT_MS = 300 };
+enum { PAUSE_MS = 50, CATCH_UP_POLLS_MAX = 256 }; /* see wait_for_events() */
 
 /* --- input ------------------------------------------------------------------------------------ */
 
@@ -58,23 +61,20 @@ static bool may_sleep(ikv_client *client) {
 
 static void handle_connection_event(struct connection *connection, uint32_t events) {
     connection_event(connection, events);
-    route_process_replies(connection);
-    if (connection->watch != NULL) {
-        watch_read(connection);
+    struct pipeline *pipeline;
+    while ((pipeline = receive_next_reply(connection)) != NULL) {
+        if (pipeline->watch != NULL && connection->state == CONNECTION_READY) {
+            watch_on_reply(pipeline->watch, &pipeline->builder.root);
+            continue;
+        }
+        route_process_reply(pipeline);
+        if (pipeline->watch != NULL && connection->state == CONNECTION_READY) {
+            watch_on_connected(pipeline->watch);
+        }
     }
 }
 
-static void wait_for_events(ikv_client *client, int max_wait_ms) {
-    struct epoll_event events[EVENTS_MAX];
-    int timeout_ms = 0;
-    if (may_sleep(client)) {
-        timeout_ms = wheel_wait_ms(&client->wheel, clock_now_ms());
-    }
-    if (max_wait_ms >= 0 && (timeout_ms < 0 || timeout_ms > max_wait_ms)) {
-        timeout_ms = max_wait_ms;
-    }
-    int n = epoll_wait(client->epoll_fd, events, EVENTS_MAX, timeout_ms);
-    client->now_ms = clock_now_ms();
+static void handle_events(ikv_client *client, const struct epoll_event *events, int n) {
     for (int i = 0; i < n; i++) {
         if (events[i].data.ptr == NULL) {
             reset_counter(client->wake_fd);
@@ -87,19 +87,50 @@ static void wait_for_events(ikv_client *client, int max_wait_ms) {
     }
 }
 
-/* --- output ----------------------------------------------------------------------------------- */
-
 static void flush_all(ikv_client *client) {
     while (!list_empty(&client->dirty)) {
         connection_flush(LIST_ENTRY(list_first(&client->dirty), struct connection, dirty_link));
     }
 }
 
+/* If the clock has jumped, the process may have been frozen. The replies that have arrived in the
+ * meantime are then all read before any timer runs. */
+static void wait_for_events(ikv_client *client, int max_wait_ms) {
+    struct epoll_event events[EVENTS_MAX];
+    uint64_t before_ms = client->now_ms;
+    int timeout_ms = 0;
+    if (may_sleep(client)) {
+        timeout_ms = wheel_wait_ms(&client->wheel, clock_now_ms());
+    }
+    if (max_wait_ms >= 0 && (timeout_ms < 0 || timeout_ms > max_wait_ms)) {
+        timeout_ms = max_wait_ms;
+    }
+    int n = epoll_wait(client->epoll_fd, events, EVENTS_MAX, timeout_ms);
+    client->now_ms = clock_now_ms();
+    handle_events(client, events, n);
+    bool may_have_more = n < 0 || client->now_ms - before_ms >= PAUSE_MS;
+    for (unsigned i = 0; may_have_more && i < CATCH_UP_POLLS_MAX; i++) {
+        flush_all(client);
+        n = epoll_wait(client->epoll_fd, events, EVENTS_MAX, 0);
+        handle_events(client, events, n);
+        may_have_more = n != 0;
+    }
+}
+
+/* --- output ----------------------------------------------------------------------------------- */
+
 static void free_closed_connections(ikv_client *client) {
+    LIST_DRAIN(struct lane, lane, &client->closed_lanes, link) {
+        list_remove(&lane->link);
+        if (lane->pipeline.watch != NULL) {
+            watch_lost(lane->pipeline.watch);
+        }
+        lane_free(lane);
+    }
     LIST_DRAIN(struct connection, connection, &client->closed_connections, link) {
         list_remove(&connection->link);
-        if (connection->watch != NULL) {
-            watch_lost(connection);
+        if (connection->pipeline.watch != NULL) {
+            watch_lost(connection->pipeline.watch);
         }
         connection_free(connection);
     }
@@ -213,11 +244,11 @@ void *loop_run(void *data) {
 /* If only one reply is outstanding, blocks in recv(), which is cheaper than using epoll. This
  * delays other users of the loop by at most SOCKET_READ_TIMEOUT_MS. */
 static void wait_for_answer(const struct request *request) {
-    struct connection *connection = request->connection;
-    if (request->state != REQUEST_SENT || connection->wants_output ||
-        connection->ring_tail - connection->ring_head != 1) {
+    if (request->state != REQUEST_SENT || request->pipeline->connection->wants_output ||
+        pipeline_in_flight(request->pipeline) != 1) {
         return;
     }
+    struct connection *connection = request->pipeline->connection;
     connection->next_read_blocks = true;
     handle_connection_event(connection, EPOLLIN);
     connection->next_read_blocks = false;

@@ -288,7 +288,7 @@ static bool leader_is_connected(const struct once *once) {
     const struct node *leader = project_shard(once->project, &shard)
                                     ? node_find_id(client, client->topology.leaders[shard])
                                     : NULL;
-    return leader != NULL && (leader->ready & (1U << PURPOSE_WRITE)) != 0;
+    return leader != NULL && leader->ready != 0;
 }
 
 void once_close_all(ikv_client *client, unsigned *left) {

@@ -127,7 +127,7 @@ static void init_lists(ikv_client *client) {
         &client->inbox,           &client->pending_watches,    &client->resolved,
         &client->active_requests, &client->awaiting_topology,  &client->connections,
         &client->dirty,           &client->closed_connections, &client->watches,
-        &client->to_route};
+        &client->to_route,        &client->closed_lanes};
     for (size_t i = 0; i < sizeof lists / sizeof lists[0]; i++) {
         list_init(lists[i]);
     }

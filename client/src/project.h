@@ -11,6 +11,11 @@ struct identity {
     uint64_t id;
     uint64_t name_id; /* shared by all identities with the same project name */
     uint64_t refs;
+    unsigned n_watches;
+    atomic_size_t n_requests; /* in flight */
+    atomic_size_t n_bytes;    /* the size of those requests */
+    /* Whether its last request has authenticated. Loop thread only. */
+    enum { IDENTITY_UNTESTED, IDENTITY_ACCEPTED, IDENTITY_REJECTED } state;
     unsigned slot;
     unsigned shard;            /* caches the shard that owns `slot`; loop thread only */
     uint64_t slot_map_version; /* the value of client->slot_map_version when `shard` was cached */

@@ -10,6 +10,10 @@
 enum {
     /* Larger bodies are allocated separately, so that they can be freed before the reply. */
     INLINE_BODY_BYTES_MAX = 16 * 1024,
+    /* At one of the client's limits, a quarter more is reserved for the projects that hold at most
+     * 1/64 of it. One project's backlog therefore does not fail the requests of the others. */
+    RESERVE_DIVISOR = 4,
+    SMALL_SHARE_DIVISOR = 64,
     RETRY_FIRST_MS = 10,
     RETRY_MAX_MS = 500
 };
@@ -136,21 +140,34 @@ void ikv_reply_free(ikv_reply *reply) {
 
 /* --- submission ------------------------------------------------------------------------------- */
 
-static int reserve_capacity(ikv_client *client, const struct request *request) {
-    size_t n = atomic_fetch_add(&client->n_requests, 1);
-    size_t bytes = atomic_fetch_add(&client->n_bytes, request->body_size);
-    if (n < client->options.max_requests &&
-        bytes + request->body_size <= client->options.max_bytes) {
-        return IKV_OK;
-    }
-    atomic_fetch_sub(&client->n_requests, 1);
-    atomic_fetch_sub(&client->n_bytes, request->body_size);
-    return IKV_ERR_BUSY;
+/* Adds `amount` to both counters, and returns whether that is within the limit. */
+static bool charge(atomic_size_t *total, atomic_size_t *own, size_t amount, uint64_t limit) {
+    size_t all = atomic_fetch_add(total, amount) + amount;
+    bool is_small =
+        own != NULL && atomic_fetch_add(own, amount) + amount <= limit / SMALL_SHARE_DIVISOR;
+    return all <= limit + (is_small ? limit / RESERVE_DIVISOR : 0);
 }
 
 static void release_capacity(ikv_client *client, const struct request *request) {
     atomic_fetch_sub(&client->n_requests, 1);
     atomic_fetch_sub(&client->n_bytes, request->body_size);
+    if (request->project != NULL) {
+        atomic_fetch_sub(&request->project->identity->n_requests, 1);
+        atomic_fetch_sub(&request->project->identity->n_bytes, request->body_size);
+    }
+}
+
+static int reserve_capacity(ikv_client *client, const struct request *request) {
+    struct identity *own = request->project != NULL ? request->project->identity : NULL;
+    bool count_fits = charge(&client->n_requests, own != NULL ? &own->n_requests : NULL, 1,
+                             client->options.max_requests);
+    bool size_fits = charge(&client->n_bytes, own != NULL ? &own->n_bytes : NULL,
+                            request->body_size, client->options.max_bytes);
+    if (count_fits && size_fits) {
+        return IKV_OK;
+    }
+    release_capacity(client, request);
+    return IKV_ERR_BUSY;
 }
 
 int request_admit(ikv_client *client, struct request *request, uint32_t timeout_ms,

@@ -8,7 +8,7 @@
 enum request_state {
     REQUEST_NEW,      /* not routed yet */
     REQUEST_WAITING,  /* waiting in a list or for its timer */
-    REQUEST_SENT,     /* in a connection's ring */
+    REQUEST_SENT,     /* in a pipeline's ring */
     REQUEST_COMPLETED /* the reply is set, and route.c will run the callback */
 };
 
@@ -41,11 +41,12 @@ struct request {
     void *data;
 
     /* Routing and retry state. */
-    struct connection *connection; /* valid in the state REQUEST_SENT */
-    uint64_t number;               /* identifies the request's entry in the connection's ring */
-    bool control;                  /* use the PURPOSE_CONTROL connection */
-    bool to_leader;                /* retry this read on the leader, because a replica was stale */
-    bool redirect;                 /* ask the node to reply -MOVED instead of forwarding */
+    enum purpose purpose;
+    struct pipeline *pipeline; /* valid in the state REQUEST_SENT */
+    uint64_t number;           /* identifies the request's entry in the pipeline's ring */
+    bool control;              /* use the PURPOSE_CONTROL connection */
+    bool to_leader;            /* retry this read on the leader, because a replica was stale */
+    bool redirect;             /* ask the node to reply -MOVED instead of forwarding */
     unsigned attempts;
     unsigned redirects;
     bool maybe_applied; /* an attempt ended with an unknown outcome */

@@ -91,7 +91,6 @@ enum resolve_status resolve_node(struct node *node) {
         return RESOLVE_STARTED;
     }
     snprintf(port, sizeof port, "%u", node->port);
-    node->next_address = 0;
     node->n_addresses = look_up(node->host, port, AI_NUMERICHOST | AI_NUMERICSERV, node->addresses,
                                 &node->lookup_error);
     if (node->n_addresses > 0) {
@@ -119,6 +118,18 @@ static struct resolution *pop_resolution(ikv_client *client) {
     return resolution;
 }
 
+/* A new lookup must not send the client back to an address that it has skipped. Returns 0 if the
+ * name no longer has the address. */
+static unsigned find_address(const struct resolution *resolution, const void *address) {
+    for (unsigned i = 0; i < resolution->n_addresses; i++) {
+        const void *other = &resolution->addresses[i];
+        if (memcmp(other, address, sizeof resolution->addresses[i]) == 0) {
+            return i;
+        }
+    }
+    return 0;
+}
+
 struct node *resolve_take_answer(ikv_client *client) {
     struct node *node = NULL;
     struct resolution *resolution;
@@ -128,8 +139,8 @@ struct node *resolve_take_answer(ikv_client *client) {
             node->resolution = NULL;
             node->n_addresses = resolution->n_addresses;
             node->lookup_error = resolution->error;
+            node->next_address = find_address(resolution, &node->addresses[node->next_address]);
             memcpy(node->addresses, resolution->addresses, sizeof node->addresses);
-            node->next_address = 0;
             node->resolved_until_ms = client->now_ms + DNS_CACHE_TTL_MS;
         }
         free(resolution);

@@ -5,8 +5,8 @@
 
 #include "client/src/errors.h"
 #include "client/src/once.h"
-#include "client/src/pipeline.h"
 #include "client/src/project.h"
+#include "client/src/switching.h"
 #include "client/src/topology.h"
 #include "client/src/tunnel.h"
 
@@ -53,7 +53,8 @@ static void park_without_node(struct request *request) {
 static void send_to(struct request *request, struct node *node, enum purpose purpose) {
     struct connection *connection = node != NULL ? connection_get(node, purpose) : NULL;
     if (connection != NULL) {
-        pipeline_push(connection, request);
+        request->purpose = purpose;
+        connection_push(connection, request);
     } else if (request->no_retry) {
         const ikv_client *client = request->client;
         int error = client->last_error != IKV_OK ? client->last_error : IKV_ERR_UNREACHABLE;
@@ -175,6 +176,22 @@ static void route_by_level(struct request *request) {
     }
 }
 
+/* Any node forwards a read, so a new client's reads need not wait for the topology. Writes need it
+ * for their idempotency session. */
+static void route_without_topology(struct request *request) {
+    ikv_client *client = request->client;
+    bool is_leader_read = !request->is_write && request->project->level == IKV_LINEARIZABLE;
+    for (unsigned i = 0; i < client->n_nodes && is_leader_read; i++) {
+        const struct connection *control = client->nodes[i]->connections[PURPOSE_CONTROL];
+        if (control != NULL && connection_is_multiplexed(control)) {
+            client->needs_topology_refresh = true;
+            send_to(request, client->nodes[i], PURPOSE_READ);
+            return;
+        }
+    }
+    topology_wait(request);
+}
+
 static void route(struct request *request) {
     ikv_client *client = request->client;
     wheel_arm(&client->wheel, &request->timer, request->deadline_ms);
@@ -186,8 +203,9 @@ static void route(struct request *request) {
         topology_answer(request);
         return;
     }
+    topology_offer_project(request->project);
     if (!client->topology.known && !client->topology.unsupported) {
-        topology_wait(request);
+        route_without_topology(request);
         return;
     }
     switch (once_prepare(request)) {
@@ -206,10 +224,10 @@ static void route(struct request *request) {
 
 /* --- completion and timeouts ------------------------------------------------------------------ */
 
-/* Returns true if the request has side effects and an attempt may have been executed. */
+/* Returns true if the request has side effects and an attempt may have been executed, or still may
+ * be: what is in a pipeline's output is sent even after the request has failed. */
 static bool is_outcome_unknown(const struct request *request) {
-    bool sent = request->state == REQUEST_SENT && pipeline_has_sent(request);
-    return !request->retry_safe && (sent || request->maybe_applied);
+    return !request->retry_safe && (request->state == REQUEST_SENT || request->maybe_applied);
 }
 
 /* Returns true if nodes are reachable but report no leader for the request's shard. */
@@ -245,7 +263,7 @@ static void expire(struct request *request) {
         fail_request(request, IKV_ERR_NO_LEADER, no_leader_message);
     } else if (request->state == REQUEST_SENT) {
         snprintf(text, sizeof text, "no answer from %s by the deadline",
-                 request->connection->node->name);
+                 request->pipeline->connection->node->name);
         fail_request(request, IKV_ERR_TIMEOUT, text);
     } else if (request->last_error != IKV_OK && request->last_error != IKV_ERR_UNREACHABLE) {
         fail_request(request, request->last_error, request->reply.message);
@@ -325,8 +343,9 @@ static void follow_redirect(struct request *request, const ikv_value *value) {
 
 static void on_final_error(struct request *request, struct connection *connection,
                            struct error_class classified, const ikv_value *value) {
-    if (classified.error == IKV_ERR_AUTH) {
-        pipeline_forget_identity(connection, request);
+    if (classified.error == IKV_ERR_AUTH && request->project != NULL) {
+        request->project->identity->state = IDENTITY_REJECTED;
+        switching_forget_identity(connection, request->project);
     }
     bool is_uncertain = is_outcome_unknown(request) && !classified.proves_no_effect;
     request_end(request, is_uncertain ? IKV_ERR_UNKNOWN_OUTCOME : classified.error, value->data);
@@ -399,15 +418,25 @@ static void on_error_reply(struct request *request, struct connection *connectio
     }
 }
 
-void route_process_replies(struct connection *connection) {
-    struct request *request;
-    while ((request = connection_next_answer(connection)) != NULL) {
-        struct value_builder *builder = &connection->builder;
-        if (builder->root.type == IKV_ERROR) {
-            on_error_reply(request, connection, &builder->root);
-        } else {
-            value_move(builder, &request->reply);
-            finish(request);
-        }
+static void on_reply(struct request *request, struct pipeline *pipeline) {
+    if (pipeline->builder.root.type == IKV_ERROR) {
+        on_error_reply(request, pipeline->connection, &pipeline->builder.root);
+        return;
+    }
+    if (request->project != NULL) {
+        request->project->identity->state = IDENTITY_ACCEPTED;
+    }
+    value_move(&pipeline->builder, &request->reply);
+    finish(request);
+}
+
+void route_process_reply(struct pipeline *pipeline) {
+    struct request *sent = connection_handle_reply(pipeline);
+    if (sent != NULL) {
+        on_reply(sent, pipeline);
+    }
+    LIST_DRAIN(struct request, request, &pipeline->connection->answered, link) {
+        list_remove(&request->link);
+        on_reply(request, pipeline);
     }
 }

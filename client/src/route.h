@@ -5,7 +5,7 @@
 
 /* Routes or completes the requests in client->to_route. */
 void route_queued_requests(ikv_client *client);
-/* Processes all replies that are available on the connection. */
-void route_process_replies(struct connection *connection);
+/* Completes or retries the requests that the reply in the pipeline's builder answers. */
+void route_process_reply(struct pipeline *pipeline);
 /* Fails a request because the client is closing. */
 void route_abandon(struct request *request);

@@ -56,7 +56,7 @@ static bool watch_socket(struct connection *connection) {
 
 enum socket_status socket_connect(struct connection *connection, struct socket_failure *failure) {
     struct node *node = connection->node;
-    const struct sockaddr_storage *address = &node->addresses[node->next_address];
+    const struct sockaddr_storage *address = &node->addresses[connection->address];
     int fd = socket(address->ss_family, SOCK_STREAM | SOCK_NONBLOCK | SOCK_CLOEXEC, 0);
     if (fd < 0) {
         return fail(connection, failure, IKV_ERR_UNREACHABLE, "cannot create a socket", errno);
@@ -99,6 +99,13 @@ enum socket_status socket_connected(struct connection *connection, struct socket
                ? SOCKET_OK
                : fail(connection, failure, IKV_ERR_UNREACHABLE,
                       "cannot configure the connected socket", errno);
+}
+
+uint64_t socket_round_trip_ms(const struct connection *connection) {
+    struct tcp_info info = {0};
+    socklen_t size = sizeof info;
+    (void)getsockopt(connection->fd, IPPROTO_TCP, TCP_INFO, &info, &size);
+    return info.tcpi_rtt / 1000;
 }
 
 void socket_close(struct connection *connection) {

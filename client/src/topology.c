@@ -172,7 +172,7 @@ static void close_departed(ikv_client *client) {
         for (unsigned purpose = 0; purpose < PURPOSE_COUNT && !node->is_member && !node->is_seed;
              purpose++) {
             struct connection *connection = node->connections[purpose];
-            if (connection != NULL && connection->ring_head == connection->ring_tail) {
+            if (connection != NULL && connection_is_idle(connection)) {
                 connection_fail(connection, IKV_ERR_CLOSED, "the node has left the cluster");
             }
         }
@@ -280,13 +280,18 @@ static void schedule_refresh(ikv_client *client, bool good, uint64_t max_delay_m
         backoff_ms(&client->prng, client->topology_failures + 1, REFRESH_FIRST_MS, max_delay_ms);
 }
 
-/* Fails the waiting requests of a project that could not authenticate for the topology query. The
- * next query uses another project's token. */
-static void refuse_project(ikv_client *client, const struct ikv_project *project, int error,
-                           const char *text) {
-    LIST_EACH_SAFE(struct request, request, &client->awaiting_topology, link) {
-        if (request->project != NULL && request->project->identity == project->identity) {
-            request_end(request, error, text);
+struct query {
+    ikv_client *client;
+    struct ikv_project *project; /* whose token it uses, or NULL; holds a reference */
+};
+
+/* Moves the waiting requests that would log in as the query did to `taken`. */
+static void take_waiting(const struct query *query, struct list_node *taken) {
+    LIST_EACH_SAFE(struct request, request, &query->client->awaiting_topology, link) {
+        const struct identity *own = request->project != NULL ? request->project->identity : NULL;
+        if (own != NULL &&
+            (query->project != NULL ? own == query->project->identity : own->token == NULL)) {
+            list_move(taken, &request->link);
         }
     }
 }
@@ -299,6 +304,18 @@ static void set_project(ikv_client *client, struct ikv_project *project) {
         project_unref(client->topology_project);
     }
     client->topology_project = project;
+    client->has_topology_project_failed = false;
+}
+
+void topology_offer_project(struct ikv_project *project) {
+    ikv_client *client = project->client;
+    const struct ikv_project *current = client->topology_project;
+    bool is_wanted = current == NULL || current->identity->state == IDENTITY_REJECTED ||
+                     (client->has_topology_project_failed && current != project);
+    if (is_wanted && project->identity->token != NULL &&
+        project->identity->state != IDENTITY_REJECTED && !client->stopping) {
+        set_project(client, project);
+    }
 }
 
 /* Retries sooner while there is no topology, so that waiting requests detect failure quickly. */
@@ -306,7 +323,18 @@ static void schedule_retry(ikv_client *client) {
     schedule_refresh(client, false, client->topology.known ? REFRESH_MAX_MS : REFRESH_FIRST_MAX_MS);
 }
 
-static void on_query_error(ikv_client *client, ikv_reply *reply) {
+static struct ikv_project *first_waiting_project(const ikv_client *client) {
+    LIST_EACH(struct request, request, &client->awaiting_topology, link) {
+        if (request->project != NULL) {
+            return request->project;
+        }
+    }
+    return NULL;
+}
+
+/* A query may fail because of its token or that token's shard, so the next one uses another. */
+static void on_query_error(const struct query *query, ikv_reply *reply) {
+    ikv_client *client = query->client;
     int error = ikv_reply_error(reply);
     const char *text = ikv_reply_message(reply);
     if (reason_of(text) == REASON_UNKNOWN_COMMAND || reason_of(text) == REASON_UNKNOWN_SUBCOMMAND) {
@@ -314,14 +342,25 @@ static void on_query_error(ikv_client *client, ikv_reply *reply) {
         list_splice_tail(&client->to_route, &client->awaiting_topology);
         return;
     }
-    if (error == IKV_ERR_AUTH && client->options.secret == NULL) {
-        if (client->topology_needs_auth && client->topology_project != NULL) {
-            refuse_project(client, client->topology_project, error, text);
-            set_project(client, NULL);
-        }
-        client->topology_needs_auth = true;
+    if (query->project == client->topology_project) {
+        set_project(client, error == IKV_ERR_AUTH ? NULL : query->project);
+        client->has_topology_project_failed = true;
     }
-    schedule_retry(client);
+    struct list_node affected;
+    list_init(&affected);
+    take_waiting(query, &affected);
+    bool is_refused = error == IKV_ERR_AUTH && client->options.secret == NULL;
+    if (is_refused) {
+        LIST_DRAIN(struct request, request, &affected, link) {
+            request_end(request, error, text);
+        }
+    } else {
+        list_splice_tail(&client->awaiting_topology, &affected);
+    }
+    /* Requests with other tokens need not wait before they try theirs. */
+    if (!is_refused || client->topology.known || first_waiting_project(client) == NULL) {
+        schedule_retry(client);
+    }
 }
 
 /* Returns true if there is no topology, no query is in flight or due, and no node is worth
@@ -343,8 +382,8 @@ void topology_wait(struct request *request) {
     client->needs_topology_refresh = true;
 }
 
-static void on_query_reply(void *data, ikv_reply *reply) {
-    ikv_client *client = data;
+static void handle_reply(const struct query *query, ikv_reply *reply) {
+    ikv_client *client = query->client;
     struct topology topology;
     struct topology_node nodes[CLIENT_NODES_MAX];
     unsigned n_nodes;
@@ -353,7 +392,7 @@ static void on_query_reply(void *data, ikv_reply *reply) {
         return;
     }
     if (ikv_reply_error(reply) != IKV_OK) {
-        on_query_error(client, reply);
+        on_query_error(query, reply);
     } else if (!topology_parse(ikv_reply_value(reply), &topology, nodes, &n_nodes)) {
         client_note_failure(client, IKV_ERR_PROTOCOL, "unexpected reply to CLUSTER TOPOLOGY");
         schedule_refresh(client, false, REFRESH_MAX_MS);
@@ -374,34 +413,39 @@ static void on_query_reply(void *data, ikv_reply *reply) {
     }
 }
 
-/* Returns the project that authenticates the topology query, or NULL if none is needed or known. */
-static struct ikv_project *project_for_query(ikv_client *client) {
-    if (!client->topology_needs_auth) {
-        return NULL;
+static void on_query_reply(void *data, ikv_reply *reply) {
+    struct query *query = data;
+    handle_reply(query, reply);
+    if (query->project != NULL) {
+        project_unref(query->project);
     }
-    if (client->topology_project == NULL) {
-        LIST_EACH(struct request, request, &client->awaiting_topology, link) {
-            if (request->project != NULL) {
-                set_project(client, request->project);
-                break;
-            }
-        }
-    }
-    return client->topology_project;
+    free(query);
 }
 
 static void query_node(ikv_client *client, const struct node *node) {
     ikv_bytes argv[] = {ikv_text("CLUSTER"), ikv_text("TOPOLOGY")};
-    struct request *request = request_new_control(node, project_for_query(client), 2, argv);
+    struct query *query = malloc(sizeof *query);
+    struct request *request =
+        query != NULL ? request_new_control(node, client->topology_project, 2, argv) : NULL;
     if (request == NULL) {
+        free(query);
         return;
     }
+    *query = (struct query){.client = client, .project = client->topology_project};
+    if (query->project != NULL) {
+        project_ref(query->project);
+    }
+    request->fails_on_busy = true;
     client->n_topology_queries++;
     request_submit_internal(client, request, client->options.connect_timeout_ms, on_query_reply,
-                            client);
+                            query);
 }
 
 static void start_queries(ikv_client *client) {
+    struct ikv_project *waiting = first_waiting_project(client);
+    if (waiting != NULL) {
+        set_project(client, waiting->identity->token != NULL ? waiting : NULL);
+    }
     client->next_node++;
     if (client->topology.known) {
         tunnel_retry_members(client);

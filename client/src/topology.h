@@ -25,3 +25,5 @@ void topology_answer(struct request *request);
 bool topology_parse(const ikv_value *value, struct topology *topology,
                     struct topology_node nodes[CLIENT_NODES_MAX], unsigned *n_nodes);
 void topology_free(struct topology *topology);
+/* Offers the token of a project that is in use, because topology queries need a login. */
+void topology_offer_project(struct ikv_project *project);

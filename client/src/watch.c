@@ -1,6 +1,6 @@
-/* Runs watches on the event loop. Each watch has its own connection, and resumes on another node if
- * that is lost. One log index can have many events. If only some were delivered, the new node sends
- * them all again, and the watch skips the duplicates. */
+/* Runs watches on the event loop. Each watch has a lane, or a connection if the node has no lanes,
+ * and resumes on another node if that is lost. One log index can have many events. If only some
+ * were delivered, the new node sends them all again, and the watch skips the duplicates. */
 #include "client/src/watch.h"
 
 #include <stdio.h>
@@ -9,8 +9,9 @@
 #include "client/src/backoff.h"
 #include "client/src/connection.h"
 #include "client/src/errors.h"
-#include "client/src/pipeline.h"
+#include "client/src/lane.h"
 #include "client/src/project.h"
+#include "client/src/topology.h"
 #include "protocol/health/reason.h"
 
 enum { RETRY_FIRST_MS = 20, RETRY_MAX_MS = 2000 };
@@ -48,12 +49,12 @@ static void deliver_index(struct ikv_watch *watch, enum ikv_event_type type, uin
     deliver(watch, &event);
 }
 
-static void drop_connection(struct ikv_watch *watch) {
-    if (watch->connection != NULL) {
-        struct connection *connection = watch->connection;
-        watch->connection = NULL;
-        connection->watch = NULL;
-        connection_drop(connection);
+static void close_pipeline(struct ikv_watch *watch) {
+    struct pipeline *pipeline = watch->pipeline;
+    if (pipeline != NULL) {
+        watch->pipeline = NULL;
+        pipeline->watch = NULL;
+        connection_fail_pipeline(pipeline, IKV_ERR_CLOSED, ikv_strerror(IKV_ERR_CLOSED));
     }
 }
 
@@ -67,7 +68,7 @@ static void end_watch(struct ikv_watch *watch, int error, const char *text) {
     ikv_event event = {
         .type = IKV_EVENT_END, .error = error, .index = watch->complete_index, .message = text};
     deliver(watch, &event);
-    drop_connection(watch);
+    close_pipeline(watch);
 }
 
 /* --- connecting ------------------------------------------------------------------------------- */
@@ -82,8 +83,8 @@ static void retry(struct ikv_watch *watch) {
 }
 
 static void try_another_node(struct ikv_watch *watch) {
-    watch->excluded_node = watch->connection->node;
-    drop_connection(watch);
+    watch->excluded_node = watch->pipeline->connection->node;
+    close_pipeline(watch);
     retry(watch);
 }
 
@@ -104,56 +105,29 @@ static struct node *next_node(const struct ikv_watch *watch) {
     return node_pick(client, watch->excluded_node);
 }
 
-static void begin(struct ikv_watch *watch) {
-    ikv_client *client = watch->client;
-    if (!client->topology.known && !client->topology.unsupported) {
-        client->needs_topology_refresh = true;
-    }
-    struct node *node = next_node(watch);
-    if (node == NULL) {
-        retry(watch);
-        return;
-    }
-    watch->state = WATCH_CONNECTING;
-    watch->lacks_eviction = false;
-    if (watch->resumes && watch->failures < client->n_nodes) {
-        wheel_arm(&client->wheel, &watch->timer, client->now_ms + RESUME_MS);
-    }
-    watch->connection = connection_new_watch(node, watch);
-    if (watch->connection == NULL) {
-        retry(watch);
-    }
-}
-
-static void fire(struct timer *timer, uint64_t now_ms) {
-    struct ikv_watch *watch = LIST_ENTRY(timer, struct ikv_watch, timer);
-    (void)now_ms;
-    if (watch->connection != NULL) {
-        try_another_node(watch);
+static void put(const struct ikv_watch *watch, size_t argc, const ikv_bytes *argv) {
+    struct pipeline *pipeline = watch->pipeline;
+    struct lane *lane = lane_of(pipeline);
+    if (!request_append_command(&pipeline->out, argc, argv)) {
+        connection_fail_pipeline(pipeline, IKV_ERR_NOMEM, "out of memory while creating a watch");
+    } else if (lane != NULL) {
+        lane_schedule(lane);
     } else {
-        begin(watch);
+        connection_mark_dirty(pipeline->connection);
     }
 }
 
-static void put(struct connection *connection, size_t argc, const ikv_bytes *argv) {
-    if (!pipeline_put_command(connection, argc, argv)) {
-        connection_fail(connection, IKV_ERR_NOMEM, "out of memory while creating a watch");
-        return;
-    }
-    pipeline_mark_dirty(connection);
-}
-
-static void authorise(struct ikv_watch *watch, struct connection *connection) {
+static void authorise(struct ikv_watch *watch) {
     const struct identity *identity = watch->project->identity;
     bool by_auth = watch->lacks_project_use || identity->token != NULL;
     const char *token = identity->token != NULL ? identity->token : "-";
     ikv_bytes auth[] = {ikv_text("AUTH"), ikv_text(identity->name), ikv_text(token)};
     ikv_bytes use[] = {ikv_text("PROJECT"), ikv_text("USE"), ikv_text(identity->name)};
     watch->state = WATCH_AUTHORISING;
-    put(connection, 3, by_auth ? auth : use);
+    put(watch, 3, by_auth ? auth : use);
 }
 
-static void send_watchkeys(struct ikv_watch *watch, struct connection *connection) {
+static void send_watchkeys(struct ikv_watch *watch) {
     char index[24];
     ikv_bytes argv[5] = {ikv_text("WATCHKEYS"), watch->prefix, ikv_text("FROM"), {index, 0}};
     argv[3].size =
@@ -163,23 +137,77 @@ static void send_watchkeys(struct ikv_watch *watch, struct connection *connectio
     if (!watch->lacks_eviction) {
         argv[argc++] = ikv_text("EVICTED");
     }
-    put(connection, argc, argv);
+    put(watch, argc, argv);
 }
 
-static void select_database(struct ikv_watch *watch, struct connection *connection) {
+static void select_database(struct ikv_watch *watch) {
     char number[16];
     if (watch->project->database == 0) {
-        send_watchkeys(watch, connection);
+        send_watchkeys(watch);
         return;
     }
     snprintf(number, sizeof number, "%d", watch->project->database);
     watch->state = WATCH_SELECTING;
-    put(connection, 2, (const ikv_bytes[]){ikv_text("SELECT"), ikv_text(number)});
+    put(watch, 2, (const ikv_bytes[]){ikv_text("SELECT"), ikv_text(number)});
 }
 
-void watch_lost(struct connection *connection) {
-    struct ikv_watch *watch = connection->watch;
-    watch->connection = NULL;
+/* A lane is opened even before the handshake has shown whether the node supports lanes. */
+static void start_at(struct ikv_watch *watch, struct node *node) {
+    struct connection *shared = connection_get(node, PURPOSE_CONTROL);
+    watch->state = WATCH_CONNECTING;
+    watch->lacks_eviction = false;
+    if (shared != NULL && connection_lacks_lanes(shared)) {
+        struct connection *own = connection_new_watch(node, watch);
+        watch->pipeline = own != NULL ? &own->pipeline : NULL;
+    } else if (shared != NULL) {
+        watch->pipeline = lane_new_watch(shared, watch, watch->project);
+    }
+    if (watch->pipeline == NULL) {
+        watch->excluded_node = node;
+        retry(watch);
+    } else if (lane_of(watch->pipeline) != NULL) {
+        send_watchkeys(watch);
+    }
+}
+
+static void begin(struct ikv_watch *watch) {
+    ikv_client *client = watch->client;
+    topology_offer_project(watch->project);
+    if (!client->topology.known && !client->topology.unsupported) {
+        client->needs_topology_refresh = true;
+    }
+    struct node *node = next_node(watch);
+    if (node == NULL) {
+        retry(watch);
+        return;
+    }
+    if (watch->resumes && watch->failures < client->n_nodes) {
+        wheel_arm(&client->wheel, &watch->timer, client->now_ms + RESUME_MS);
+    }
+    start_at(watch, node);
+}
+
+static void fire(struct timer *timer, uint64_t now_ms) {
+    struct ikv_watch *watch = LIST_ENTRY(timer, struct ikv_watch, timer);
+    (void)now_ms;
+    if (watch->pipeline != NULL) {
+        try_another_node(watch);
+    } else {
+        begin(watch);
+    }
+}
+
+void watch_on_connected(struct ikv_watch *watch) {
+    authorise(watch);
+}
+
+void watch_lost(struct ikv_watch *watch) {
+    const struct connection *connection = watch->pipeline->connection;
+    watch->pipeline = NULL;
+    if (connection_lacks_lanes(connection)) {
+        start_at(watch, connection->node);
+        return;
+    }
     watch->excluded_node = connection->node;
     if (watch->state == WATCH_ENDED) {
         return;
@@ -194,7 +222,7 @@ void watch_lost(struct connection *connection) {
 /* --- events ----------------------------------------------------------------------------------- */
 
 static void fail_protocol(struct ikv_watch *watch, const char *text) {
-    connection_fail(watch->connection, IKV_ERR_PROTOCOL, text);
+    connection_fail_pipeline(watch->pipeline, IKV_ERR_PROTOCOL, text);
 }
 
 static void on_start_reply(struct ikv_watch *watch, const ikv_value *value) {
@@ -278,8 +306,8 @@ static void on_history_gone(struct ikv_watch *watch) {
     ikv_client *client = watch->client;
     bool was_running = watch->state == WATCH_RUNNING;
     watch->n_without_history += was_running ? 0 : 1;
-    watch->excluded_node = watch->connection->node;
-    drop_connection(watch);
+    watch->excluded_node = watch->pipeline->connection->node;
+    close_pipeline(watch);
     if (watch->n_without_history >= client->n_nodes) {
         watch->n_without_history = 0;
         watch->resumes = false;
@@ -294,11 +322,11 @@ static void on_error_reply(struct ikv_watch *watch, const ikv_value *value) {
         on_history_gone(watch);
     } else if (reason_of(value->data) == REASON_NO_PROJECT_COMMAND) {
         watch->lacks_project_use = true;
-        authorise(watch, watch->connection);
+        authorise(watch);
     } else if (watch->state == WATCH_STARTING && !watch->lacks_eviction &&
                value_has_prefix(value, "ERR")) {
         watch->lacks_eviction = true;
-        send_watchkeys(watch, watch->connection);
+        send_watchkeys(watch);
     } else if (classified.action == ERROR_FINAL) {
         end_watch(watch, classified.error, value->data);
     } else {
@@ -306,17 +334,17 @@ static void on_error_reply(struct ikv_watch *watch, const ikv_value *value) {
     }
 }
 
-static void on_reply(struct ikv_watch *watch, const ikv_value *value) {
+void watch_on_reply(struct ikv_watch *watch, const ikv_value *value) {
     if (value->type == IKV_ERROR) {
         on_error_reply(watch, value);
         return;
     }
     switch (watch->state) {
     case WATCH_AUTHORISING:
-        select_database(watch, watch->connection);
+        select_database(watch);
         return;
     case WATCH_SELECTING:
-        send_watchkeys(watch, watch->connection);
+        send_watchkeys(watch);
         return;
     case WATCH_STARTING:
         on_start_reply(watch, value);
@@ -327,19 +355,6 @@ static void on_reply(struct ikv_watch *watch, const ikv_value *value) {
     default:
         fail_protocol(watch, "unsolicited reply");
         return;
-    }
-}
-
-void watch_read(struct connection *connection) {
-    struct ikv_watch *watch = connection->watch;
-    if (connection->state != CONNECTION_READY) {
-        return;
-    }
-    if (watch->state == WATCH_CONNECTING) {
-        authorise(watch, connection);
-    }
-    while (watch->connection == connection && connection_next_reply(connection)) {
-        on_reply(watch, &connection->builder.root);
     }
 }
 
@@ -355,12 +370,13 @@ static void attach(ikv_client *client, struct ikv_watch *watch) {
 static void detach(ikv_client *client, struct ikv_watch *watch) {
     timer_disarm(&watch->timer);
     watch->state = WATCH_ENDED;
-    drop_connection(watch);
+    close_pipeline(watch);
     list_remove(&watch->link);
     pthread_mutex_lock(&client->mutex);
     list_remove(&watch->pending_link);
     watch->is_detached = true;
     client->n_watches--;
+    watch->project->identity->n_watches--;
     pthread_cond_broadcast(&watch->detached);
     pthread_mutex_unlock(&client->mutex);
     watch_unref(watch);

@@ -31,7 +31,7 @@ struct ikv_watch {
     struct list_node link; /* in client->watches */
     bool is_attached;
     enum watch_state state;
-    struct connection *connection;
+    struct pipeline *pipeline;  /* of its lane or its own connection, or NULL */
     struct node *excluded_node; /* the node that failed last; never dereferenced */
     struct timer timer;
     unsigned failures;          /* number of consecutive failures */
@@ -49,9 +49,11 @@ void watch_unref(struct ikv_watch *watch);
 
 /* Only the thread that runs the loop may call the functions below. */
 void watch_process_pending(ikv_client *client);
-/* Processes all replies and events that are available on a watch's connection. */
-void watch_read(struct connection *connection);
-/* Reconnects or ends a watch whose connection was closed. */
-void watch_lost(struct connection *connection);
+/* Continues a watch whose own connection has completed its handshake. */
+void watch_on_connected(struct ikv_watch *watch);
+/* Processes a reply or an event. */
+void watch_on_reply(struct ikv_watch *watch, const ikv_value *value);
+/* Restarts or ends a watch whose lane or connection was closed. */
+void watch_lost(struct ikv_watch *watch);
 /* Ends all watches with IKV_ERR_CLOSED. */
 void watch_end_all(ikv_client *client);

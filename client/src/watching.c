@@ -38,10 +38,12 @@ static int submit_watch(ikv_client *client, struct ikv_watch *watch) {
     pthread_mutex_lock(&client->mutex);
     if (client->closing) {
         error = IKV_ERR_CLOSED;
-    } else if (client->n_watches >= CLIENT_WATCHES_MAX) {
+    } else if (client->n_watches >= CLIENT_WATCHES_MAX ||
+               watch->project->identity->n_watches >= CLIENT_PROJECT_WATCHES_MAX) {
         error = IKV_ERR_BUSY;
     } else {
         client->n_watches++;
+        watch->project->identity->n_watches++;
         list_push(&client->pending_watches, &watch->pending_link);
         client_wake(client);
     }

@@ -4,7 +4,7 @@
  *     sharing SEEDS LIMITED-TOKEN NEIGHBOR-TOKEN
  *
  * The program uses both projects and prints a line. When its input ends, the project `limited` must
- * be at its limit. */
+ * be at its limit. Its requests must then be refused, or succeed if MULTIPLEXED is set. */
 #include "check.h"
 
 #include <semaphore.h>
@@ -15,10 +15,14 @@ enum { ROUNDS = 200, TIMEOUT_MS = 60000 };
 static sem_t answers;
 static int64_t counted; /* Callbacks run in one thread. */
 
-static void on_refusal(void *data, ikv_reply *reply) {
+static void on_limited(void *data, ikv_reply *reply) {
     (void)data;
-    CHECK(ikv_reply_error(reply) == IKV_ERR_REFUSED);
-    CHECK(strstr(ikv_reply_message(reply), "max number of clients") != NULL);
+    if (getenv("MULTIPLEXED") != NULL) {
+        CHECK_OK(ikv_reply_error(reply));
+    } else {
+        CHECK(ikv_reply_error(reply) == IKV_ERR_REFUSED);
+        CHECK(strstr(ikv_reply_message(reply), "max number of clients") != NULL);
+    }
     sem_post(&answers);
 }
 
@@ -74,10 +78,10 @@ int main(int argc, char **argv) {
     while (getchar() != EOF) {
     }
     for (int i = 0; i < ROUNDS; i++) {
-        submit(limited, "INCR", "count", on_refusal);
+        submit(limited, "INCR", "count", on_limited);
         submit(neighbor, "INCR", "count", on_count);
-        submit(limited, "GET", "owner", on_refusal);
-        submit(limited, "FLUSHDB", NULL, on_refusal);
+        submit(limited, "GET", "owner", on_limited);
+        submit(limited, "FLUSHDB", NULL, on_limited);
         submit(neighbor, "GET", "owner", on_owner);
     }
     await(5 * ROUNDS);

@@ -24,12 +24,12 @@ class SharedConnectionsTest(ClusterTest):
                 self.addCleanup(client.close)
                 client.call("AUTH", "limited", token)
 
-    def share(self, server, library):
+    def share(self, server, library, **environment):
         """The program uses the client library that was built with the server `library`."""
         libraries = os.path.realpath(os.path.join(os.path.dirname(library), "../client"))
         for has_tokens in (False, True):
             with self.subTest(has_tokens=has_tokens):
-                self.check(server, {"LD_LIBRARY_PATH": libraries}, has_tokens)
+                self.check(server, {"LD_LIBRARY_PATH": libraries, **environment}, has_tokens)
 
     def check(self, server, environment, has_tokens):
         cluster = self.make_cluster(1, shards=1, max_connections_per_project=LIMIT)
@@ -46,14 +46,15 @@ class SharedConnectionsTest(ClusterTest):
         self.assertEqual(host.process.stdout.readline(), "ready\n")
         self.fill(cluster[1], tokens[0])
         host.wait()
-        for name, count in (("limited", None), ("neighbor", b"200")):
+        limited = None if "MULTIPLEXED" in environment else b"limited"  # Its last request is FLUSHDB.
+        for name, *values in (("limited", limited, None), ("neighbor", b"neighbor", b"200")):
             admin.call("PROJECT", "USE", name)
-            self.assertEqual(admin.call("MGET", "owner", "count"), [name.encode(), count])
+            self.assertEqual(admin.call("MGET", "owner", "count"), values)
 
     @quick
     @asan
     def test_this_release(self):
-        self.share(Options.binary, Options.binary)
+        self.share(Options.binary, Options.binary, MULTIPLEXED="1")
 
     def test_a_released_library(self):
         self.share(Options.binary, release_before())

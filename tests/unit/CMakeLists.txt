@@ -62,6 +62,7 @@ foreach(source ${UNIT_TESTS} base process protocol)
     endif()
   endif()
 endforeach()
+target_link_options(test_client_addresses PRIVATE LINKER:--wrap=getaddrinfo,--wrap=freeaddrinfo)
 target_link_options(test_client_requests PRIVATE LINKER:--wrap=clock_gettime)
 target_link_options(test_client_routes PRIVATE LINKER:--wrap=clock_gettime)
 # These begin first, also where ctest remembers no earlier run, so that none runs alone at the end.

@@ -55,7 +55,58 @@ TEST(signals_are_left_to_the_process) {
     fake_stop(&server);
 }
 
+enum { FROZEN_TIMEOUT_MS = 4000 };
+
+static int set_while_frozen(const char *seed) {
+    ikv_client *client = NULL;
+    ikv_project *project = NULL;
+    ikv_options *options = ikv_options_new();
+    ikv_options_set_number(options, IKV_OPTION_PROBE_MS, 60000);
+    ikv_open(seed, options, &client, NULL, 0);
+    ikv_options_free(options);
+    ikv_project_open(client, "p", NULL, IKV_LINEARIZABLE, 0, &project);
+    ikv_clear(project, 30000);
+    int error = ikv_set(project, ikv_text("key"), ikv_text("v"), NULL, FROZEN_TIMEOUT_MS, NULL);
+    ikv_project_close(project);
+    ikv_close(client);
+    return error;
+}
+
+/* The pause lets the client reach epoll_wait(), which the freeze then interrupts. */
+static enum fake_action freeze_before_reply(struct fake_server *server,
+                                            struct fake_command *command) {
+    pid_t child = atomic_load((atomic_int *)server->data);
+    if (fake_is(command, "SET")) {
+        usleep(50000);
+        kill(child, SIGSTOP);
+        waitpid(child, NULL, WUNTRACED);
+        atomic_fetch_add(&answers, 1);
+    }
+    return FAKE_DEFAULT;
+}
+
+TEST(a_thawed_process_reads_its_replies_before_it_checks_deadlines) {
+    struct fake_server server;
+    int status = -1;
+    fake_bind(&server);
+    atomic_int child = fork();
+    if (child == 0) {
+        execl("/proc/self/exe", "frozen", server.seed, NULL);
+        _exit(127);
+    }
+    fake_serve(&server, freeze_before_reply, &child);
+    wait_for_answers(1);
+    sleep(FROZEN_TIMEOUT_MS / 1000 + 1);
+    kill(child, SIGCONT);
+    assert_int_equal(waitpid(child, &status, 0), child);
+    assert_int_equal(status, 0);
+    fake_stop(&server);
+}
+
 int main(int argc, char **argv) {
+    if (argc == 2 && strcmp(argv[0], "frozen") == 0) {
+        return set_while_frozen(argv[1]);
+    }
     if (argc == 3) {
         return take_signal(argv[1], atoi(argv[2]));
     }

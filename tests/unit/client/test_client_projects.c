@@ -1,11 +1,11 @@
-/* Projects share connections, which must never run a request in the wrong project. */
+/* Without lanes, projects share one pipeline, which must never run a request in the wrong project.
+ */
 #include "tests/unit/client/client_fixture.h"
 #include "tests/unit/test.h"
 
 enum { REQUESTS = 300 };
 
 struct model {
-    bool switches_safely;
     atomic_bool refuses_q;
     bool is_slow; /* Each reply then arrives alone. */
 };
@@ -14,10 +14,6 @@ static enum fake_action serve(struct fake_server *server, struct fake_command *c
     struct model *model = server->data;
     if (model->is_slow) {
         usleep(5000);
-    }
-    if (fake_is2(command, "CLIENT", "INFO")) {
-        return fake_say(command, model->switches_safely ? "$24\r\nid=1 safe-switch=1 user=\r\n"
-                                                        : "$10\r\nid=1 user=\r\n");
     }
     if (fake_is2(command, "PROJECT", "USE") && strcmp(command->argv[2], "q") == 0 &&
         atomic_load(&model->refuses_q)) {
@@ -61,9 +57,8 @@ static void submit(struct tenant *tenant) {
                      IKV_OK);
 }
 
-/* Submits one batch that alternates between two projects. Returns how often the client switched. */
-static unsigned count_switches(bool switches_safely) {
-    struct model model = {.switches_safely = switches_safely};
+TEST(requests_of_a_project_share_the_round_trip_of_a_switch) {
+    struct model model = {0};
     struct fixture fixture;
     start(&fixture, serve, &model);
     atomic_store(&answers, 0);
@@ -79,23 +74,14 @@ static unsigned count_switches(bool switches_safely) {
     ikv_uncork(fixture.client);
     wait_for_answers(REQUESTS);
     unsigned switches = fake_count(&fixture.servers[0], "PROJECT USE") - before;
-    assert_int_equal(fake_count(&fixture.servers[0], "CLIENT INFO"), 1);
+    assert_true(switches < REQUESTS / 4);
     ikv_project_close(tenants[1].project);
     stop(&fixture);
-    return switches;
 }
 
-TEST(requests_are_pipelined_behind_a_safe_switch) {
-    assert_int_equal(count_switches(true), REQUESTS);
-}
-
-TEST(requests_share_the_round_trip_of_an_unsafe_switch) {
-    assert_true(count_switches(false) < REQUESTS / 4);
-}
-
-TEST(requests_keep_their_order_while_the_client_learns_that_switches_are_safe) {
+TEST(requests_keep_their_order_during_a_switch) {
     enum { COUNT = 40 };
-    struct model model = {.switches_safely = true, .is_slow = true};
+    struct model model = {.is_slow = true};
     struct fixture fixture;
     start(&fixture, serve, &model);
     atomic_store(&answers, 0);
@@ -140,5 +126,28 @@ TEST(a_project_that_cannot_open_an_idempotency_session_fails_alone) {
     ikv_uncork(fixture.client);
     wait_for_answers(2);
     ikv_project_close(limited);
+    stop(&fixture);
+}
+
+TEST(one_project_cannot_use_up_the_limit_on_requests) {
+    enum { LIMIT = 128 };
+    int ok = IKV_OK;
+    struct fixture fixture = {.n = 1};
+    ikv_options *options = quick_options();
+    ikv_options_set_number(options, IKV_OPTION_MAX_REQUESTS, LIMIT);
+    ikv_options_set_number(options, IKV_OPTION_THREAD, 0);
+    fake_start(&fixture.servers[0], NULL, NULL);
+    open_client(&fixture, options);
+    ikv_project *quiet = open_q(&fixture);
+    atomic_store(&answers, 0);
+    for (unsigned i = 0; i <= LIMIT; i++) {
+        assert_int_equal(ikv_get_async(fixture.project, ikv_text("k"), 30000, count_answer, &ok),
+                         i < LIMIT ? IKV_OK : IKV_ERR_BUSY);
+    }
+    assert_int_equal(ikv_get(quiet, ikv_text("k"), 30000, NULL), IKV_OK);
+    while (atomic_load(&answers) < LIMIT) {
+        assert_int_equal(ikv_dispatch(fixture.client), IKV_OK);
+    }
+    ikv_project_close(quiet);
     stop(&fixture);
 }

@@ -100,6 +100,9 @@ static void talk(SSL *ssl) {
         resp_parser_filled(parser, (size_t)got);
         struct resp_command command;
         while (resp_parser_next(parser, &command) == RESP_COMMAND) {
+            if (command.argc == 0) {
+                continue;
+            }
             bool ping = slice_equal_nocase(command.argv[0], "PING");
             bool cluster = slice_equal_nocase(command.argv[0], "CLUSTER");
             const char *text = ping      ? "+PONG\r\n"

@@ -1,0 +1,64 @@
+/* A host name has several addresses, of which only the last one works. */
+#include <netdb.h>
+
+#include "tests/unit/client/client_fixture.h"
+#include "tests/unit/test.h"
+
+static struct sockaddr_in addresses[2];
+
+int __wrap_getaddrinfo(const char *host, const char *port, const struct addrinfo *hints,
+                       struct addrinfo **list);
+void __wrap_freeaddrinfo(struct addrinfo *list);
+
+int __wrap_getaddrinfo(const char *host, const char *port, const struct addrinfo *hints,
+                       struct addrinfo **list) {
+    (void)host;
+    (void)port;
+    if ((hints->ai_flags & AI_NUMERICHOST) != 0) {
+        return EAI_NONAME;
+    }
+    *list = calloc(2, sizeof **list);
+    for (unsigned i = 0; i < 2; i++) {
+        (*list)[i] = (struct addrinfo){.ai_addr = (struct sockaddr *)&addresses[i],
+                                       .ai_addrlen = sizeof addresses[i],
+                                       .ai_next = i == 0 ? *list + 1 : NULL};
+    }
+    return 0;
+}
+
+void __wrap_freeaddrinfo(struct addrinfo *list) {
+    free(list);
+}
+
+/* The silent socket never accepts. The kernel completes handshakes until its backlog is full. */
+static void connect_past_silent_address(int backlog) {
+    struct fixture fixture = {.n = 1};
+    socklen_t size = sizeof addresses[0];
+    struct sockaddr *first = (struct sockaddr *)&addresses[0];
+    int silent = socket(AF_INET, SOCK_STREAM, 0), filler = socket(AF_INET, SOCK_STREAM, 0);
+    addresses[0] =
+        (struct sockaddr_in){.sin_family = AF_INET, .sin_addr.s_addr = htonl(INADDR_LOOPBACK)};
+    assert_int_equal(bind(silent, first, size), 0);
+    assert_int_equal(listen(silent, backlog), 0);
+    assert_int_equal(getsockname(silent, first, &size), 0);
+    assert_int_equal(connect(filler, first, size), 0);
+
+    fake_bind(&fixture.servers[0]);
+    fake_serve(&fixture.servers[0], NULL, NULL);
+    addresses[1] = addresses[0];
+    addresses[1].sin_port = htons(fixture.servers[0].port);
+    snprintf(fixture.servers[0].seed, sizeof fixture.servers[0].seed, "kv.invalid:7101");
+    open_client(&fixture, NULL);
+    assert_int_equal(get(&fixture, 20000), IKV_OK);
+    stop(&fixture);
+    close(filler);
+    close(silent);
+}
+
+TEST(an_address_that_drops_packets_is_skipped) {
+    connect_past_silent_address(0);
+}
+
+TEST(an_address_that_connects_but_never_replies_is_skipped) {
+    connect_past_silent_address(128);
+}
