@@ -9,6 +9,7 @@ const { setImmediate } = require('node:timers');
 const { promisify } = require('node:util');
 
 const { addon, FIELDS, Kind, META_FIELDS, META_RECORDS, STORE_EVENTS } = require('./native.js');
+const { Budget } = require('./budget.js');
 const { errorOf, KvError, REQUEST_MAX, requestTooBig } = require('./errors.js');
 const { Call, isTraced, textsInArena } = require('./trace.js');
 const { WatchGate } = require('./watch-gate.js');
@@ -50,7 +51,7 @@ class Batch {
     this.free = [];
     this.pending = 0;
     this.held = new Map(); // by request number: requests that wait for a watch to start or a project to be confirmed
-    this.heldBytes = 0;
+    this.budget = new Budget(HELD_MAX, HELD_BYTES_MAX);
     this.owners = []; // a WeakRef of each kv, by project number
     this.dropped = new FinalizationRegistry((number) => this.closeProject(number));
     this.firstUses = []; // by project number, for projects that are created on first use
@@ -146,6 +147,9 @@ class Batch {
 
   // Appends bytes as they are.
   bytes(view) {
+    if (view.length === 0) {
+      return 0; // copying a detached buffer would throw, and leave half a request in front of the next one
+    }
     this.reserve(view.length);
     this.arena.set(view, this.used);
     this.used += view.length;
@@ -233,17 +237,16 @@ class Batch {
 
   // Removes the request from the arena and counts it as waiting. Returns false if that exceeds the store's limits.
   hold(id, project) {
-    const size = this.used - this.mark;
+    const release = this.budget.take(this.projects[project], this.used - this.mark);
     this.used = this.mark;
     // The project's handle is closed when its kv is garbage-collected, so the request keeps the kv alive.
-    this.held.set(id, { size, owner: this.owners[project]?.deref() });
-    this.heldBytes += size;
-    return this.held.size <= HELD_MAX && this.heldBytes <= HELD_BYTES_MAX;
+    this.held.set(id, { release, owner: this.owners[project]?.deref() });
+    return release !== null;
   }
 
   // Returns false if the request was aborted while it waited, and must not be sent.
   unhold(id) {
-    this.heldBytes -= this.held.get(id)?.size ?? 0;
+    this.held.get(id)?.release?.();
     this.held.delete(id);
     return this.rejects[id] !== forget;
   }

@@ -52,8 +52,8 @@ function keys(values) {
   if (values.length > KEYS_MAX) {
     throw new RangeError(`${values.length} keys exceed the limit of ${KEYS_MAX} per call`);
   }
-  values.forEach(key);
-  return values;
+  // Unlike forEach(), this visits holes. A request that lacked a key would take its bytes from the next one in the batch.
+  return Array.from(values, key);
 }
 
 // A Map, a Set, an Error or a promise is `{}` in JSON, and bytes are an object of numbers: stored all the same,

@@ -1,6 +1,7 @@
 // The transport over fetch(). It gives each call a deadline, and repeats failed attempts where that is safe.
 'use strict';
 
+const { Budget } = require('./budget.js');
 const { fromText, toText } = require('./bytes.js');
 const { CommandLink } = require('./command-link.js');
 const { errorOf, KvError } = require('./errors.js');
@@ -12,8 +13,9 @@ const { Pipeline } = require('./fetch-pipeline.js');
 const { Sessions } = require('./fetch-sessions.js');
 const { ChangeStream } = require('./fetch-watch.js');
 const { ERROR_NUMBERS, EventType, Op, WATCH_PREFIX_MAX } = require('./protocol.js');
+const { setReplyTimer } = require('./reply-timer.js');
 const { toResult } = require('./resp.js');
-const { clearTimeout, now, setTimeout } = require('./runtime.js');
+const { now } = require('./runtime.js');
 const trace = require('./trace.js');
 const { WatchGate } = require('./watch-gate.js');
 
@@ -28,7 +30,7 @@ class FetchLink extends CommandLink {
   #lastId = 0;
   /** @type {Map<number, Call>} */
   #calls = new Map(); // of the application
-  #size = 0;
+  #budget;
   /** @type {Map<Call, (error: unknown) => void>} */
   #running = new Map(); // also those that open and close sessions
   /** @type {Map<number, ChangeStream>} */
@@ -45,6 +47,7 @@ class FetchLink extends CommandLink {
     super();
     const { urls, user, secret, timeout } = settings;
     this.#settings = settings;
+    this.#budget = new Budget(settings.maxRequests, settings.maxBytes);
     this.#nodes = new Nodes(urls, settings.fetch, (type, node, reason) => this.tell(type, [0, 0, '', node, reason]));
     this.#cluster = { pipeline: new Pipeline(this.#nodes, { user, secret }, settings) };
     this.timeout = timeout;
@@ -101,12 +104,12 @@ class FetchLink extends CommandLink {
       if (op === Op.NODE_COMMAND && parts[0].length > 0) {
         this.#pin(call, toText(parts[0].subarray(0, -1)));
       }
-      this.#admit(id, call);
+      const release = this.#admit(id, call, project.pipeline.scope.name);
       const span = trace.isTraced() && new trace.Call(op, project.pipeline.scope.name, trace.textsOf(parts, size), this.#nodes.current);
       /** @param {unknown} [error] */
       const finish = (error) => {
         this.#calls.delete(id);
-        this.#size -= call.size;
+        release();
         if (span) {
           span.resent(Math.max(0, call.attempts - 1));
           span.end(error);
@@ -151,17 +154,18 @@ class FetchLink extends CommandLink {
   /**
    * @param {number} id
    * @param {Call} call
+   * @param {string} [project]
    */
-  #admit(id, call) {
-    const { maxRequests, maxBytes } = this.#settings;
+  #admit(id, call, project) {
     if (this.closed) {
       throw errorOf(4);
     }
-    if (this.#calls.size >= maxRequests || (this.#calls.size > 0 && this.#size + call.size > maxBytes)) {
+    const release = this.#budget.take(project, call.size);
+    if (release === null) {
       throw errorOf(3);
     }
     this.#calls.set(id, call);
-    this.#size += call.size;
+    return release;
   }
 
   /**
@@ -172,10 +176,10 @@ class FetchLink extends CommandLink {
    */
   #supervise(call, work) {
     return new Promise((resolve, reject) => {
-      const timer = setTimeout(() => fail(call.timeoutError()), call.timeout);
+      const cancelTimer = setReplyTimer(() => fail(call.timeoutError()), call.timeout);
       const ending = (/** @type {(value: unknown) => void} */ settle) => (/** @type {unknown} */ value) => {
         if (this.#running.delete(call)) {
-          clearTimeout(timer);
+          cancelTimer();
           call.end();
           settle(value);
         }
@@ -236,7 +240,7 @@ class FetchLink extends CommandLink {
       } catch (error) {
         const failure = /** @type {Failure} */ (error);
         if (call.sentTo !== undefined && (failure.isTransient || failure.isMisconfigured)) {
-          this.#nodes.avoid(call.sentTo);
+          pipeline.avoid(call.sentTo);
         }
         call.noteFailure(failure, this.#nodes.urls.length);
       }

@@ -5,7 +5,8 @@
 const { concat, toText } = require('./bytes.js');
 const { Failure } = require('./fetch-failure.js');
 const { StoreEvent } = require('./protocol.js');
-const { clearTimeout, setTimeout } = require('./runtime.js');
+const { setReplyTimer } = require('./reply-timer.js');
+const { setTimeout } = require('./runtime.js');
 
 const ERROR_BYTES_MAX = 64 * 1024;
 const BACKOFF_FIRST_MS = 10;
@@ -53,6 +54,8 @@ class Nodes {
   #uncached = uncachedOptions();
   /** @type {Set<string>} */
   #responding = new Set();
+  /** @type {Set<string>} */
+  #failed = new Set(); // nodes that were silent or unreachable, and have not responded since
 
   /**
    * @param {string[]} urls
@@ -71,10 +74,14 @@ class Nodes {
     return this.urls[(this.urls.indexOf(node) + 1) % this.urls.length];
   }
 
-  /** @param {string} node one that failed; concurrent failures advance only once */
+  /**
+   * The cause may be one project's own limit or timeout, so the store does not move to a node that is known to have failed.
+   * @param {string} node where an attempt failed; concurrent failures advance only once
+   */
   avoid(node) {
     if (this.current === node) {
-      this.current = this.after(node);
+      const at = this.urls.indexOf(node) + 1;
+      this.current = [...this.urls.slice(at), ...this.urls.slice(0, at)].find((url) => !this.#failed.has(url)) ?? this.after(node);
     }
   }
 
@@ -85,12 +92,11 @@ class Nodes {
    */
   async request(node, request) {
     const { abort, silenceMs } = request;
-    /** @type {NodeJS.Timeout | undefined} */
-    let timer;
+    let cancelTimer = () => {};
     const restartTimer = () => {
       const ms = silenceMs();
-      clearTimeout(timer);
-      timer = setTimeout(() => abort.abort(new Failure('TIMEOUT', `no answer from ${node} for ${ms} ms`, true)), ms);
+      cancelTimer();
+      cancelTimer = setReplyTimer(() => abort.abort(new Failure('TIMEOUT', `no answer from ${node} for ${ms} ms`, true)), ms);
     };
     try {
       restartTimer();
@@ -99,12 +105,15 @@ class Nodes {
       const error = abort.signal.aborted ? abort.signal.reason : thrown;
       const failure = error instanceof Failure ? error : Failure.ofNetwork(node, error);
       abort.abort(failure); // frees a response that was not read to its end
-      if (['TIMEOUT', 'UNREACHABLE', 'TLS'].includes(failure.code) && this.#responding.delete(node)) {
-        this.#onEvent(StoreEvent.DISCONNECT, node, failure.message);
+      if (['TIMEOUT', 'UNREACHABLE', 'TLS'].includes(failure.code)) {
+        this.#failed.add(node);
+        if (this.#responding.delete(node)) {
+          this.#onEvent(StoreEvent.DISCONNECT, node, failure.message);
+        }
       }
       throw failure;
     } finally {
-      clearTimeout(timer);
+      cancelTimer();
     }
   }
 
@@ -125,6 +134,7 @@ class Nodes {
     });
     if (response.status < 500 && !this.#responding.has(node)) {
       this.#responding.add(node);
+      this.#failed.delete(node);
       this.#onEvent(StoreEvent.CONNECT, node);
     }
     const reader = response.body?.getReader();

@@ -33,6 +33,8 @@ class Pipeline {
   /** @type {Set<Attempt>} */
   #queued = new Set();
   #inFlight = 0;
+  /** @type {string | undefined} */
+  #retryNode; // used instead of the store's node until a call succeeds
   #isScheduled = false;
   /** @type {Set<string>} */
   #tokens = new Set(); // Session tokens are opaque, so those of concurrent requests are all sent with the next one.
@@ -59,6 +61,17 @@ class Pipeline {
       call.cancelAttempt = () => this.#queued.delete(attempt) && reject(cancelled());
       this.#schedule();
     });
+  }
+
+  /**
+   * Retries visit every node in turn, including those that the store has given up.
+   * @param {string} node where an attempt failed
+   */
+  avoid(node) {
+    this.#nodes.avoid(node);
+    if ((this.#retryNode ?? node) === node) {
+      this.#retryNode = this.#nodes.after(node);
+    }
   }
 
   #schedule() {
@@ -89,7 +102,7 @@ class Pipeline {
 
   /** @param {Attempt[]} batch */
   async #run(batch) {
-    const node = batch[0].call.pinnedNode ?? this.#nodes.current;
+    const node = batch[0].call.pinnedNode ?? this.#retryNode ?? this.#nodes.current;
     this.#inFlight++;
     try {
       const replies = await this.#exchange(node, batch.map(({ call }) => call));
@@ -97,6 +110,7 @@ class Pipeline {
         const own = replies.splice(0, call.replyCount);
         // In a transaction, the first error explains why EXEC failed.
         if (own.at(-1)?.error === undefined) {
+          this.#retryNode = undefined;
           resolve(own.at(-1));
         } else {
           const { error } = own.at(-1).error.startsWith('EXECABORT') ? own.find((reply) => reply?.error) : own.at(-1);
@@ -161,7 +175,7 @@ class Pipeline {
       call.sentTo = node;
       call.cancelAttempt = () => {
         if (--waiting === 0) {
-          this.#nodes.avoid(node); // otherwise, calls with a short timeout would never leave a silent node
+          this.avoid(node); // otherwise, calls with a short timeout would never leave a silent node
           abort.abort(cancelled());
         }
       };

@@ -7,6 +7,7 @@ const { closed, NO_GUEST, openChannel, peekType, tooLong, VERSION } = require('.
 const { CommandLink } = require('./command-link.js');
 const { errorOf, KvError } = require('./errors.js');
 const { ERROR_NUMBERS, EventType, Op, WATCH_PREFIX_MAX } = require('./protocol.js');
+const { setReplyTimer } = require('./reply-timer.js');
 const { clearTimeout, hasTimers, now, seedIds, setTimeout } = require('./runtime.js');
 const { fromWire, toWire } = require('./wire.js');
 
@@ -28,6 +29,7 @@ let sessionCount = 0;
  * @property {number} deadline
  * @property {boolean} isRead
  * @property {NodeJS.Timeout} timer
+ * @property {() => void} [cancelGrace]
  * @property {(value: unknown) => void} resolve
  * @property {(error: unknown) => void} reject
  */
@@ -92,11 +94,11 @@ class GuestLink extends CommandLink {
    * @returns {Promise<{ project: string, values: string }>}
    */
   greet(timeout) {
-    const timer = setTimeout(() => this.close(new KvError('TIMEOUT', `no host answered within ${timeout} ms; check that the host calls serveKv() on this channel`, true)), timeout);
+    const cancelTimer = setReplyTimer(() => this.close(new KvError('TIMEOUT', `no host answered within ${timeout} ms; check that the host calls serveKv() on this channel`, true)), timeout);
     return new Promise((resolve, reject) => {
       this.#greeting = { resolve, reject };
       this.#post({ type: 'hello', version: VERSION });
-    }).finally(() => clearTimeout(timer));
+    }).finally(cancelTimer);
   }
 
   close(reason = closed()) {
@@ -261,7 +263,7 @@ class GuestLink extends CommandLink {
     if (call === undefined) {
       this.#remove(id)?.reject(error);
     } else {
-      call.timer = setTimeout(() => call.reject(unanswered(call, error)), GRACE_MS);
+      call.cancelGrace = setReplyTimer(() => call.reject(unanswered(call, error)), GRACE_MS);
     }
   }
 
@@ -270,6 +272,7 @@ class GuestLink extends CommandLink {
     const call = this.#queued.get(id) ?? this.#sent.get(id);
     if (call !== undefined) {
       clearTimeout(call.timer);
+      call.cancelGrace?.();
       this.#queuedBytes -= this.#queued.delete(id) ? call.bytes : 0;
       this.#sentBytes -= this.#sent.delete(id) ? call.bytes : 0;
     }

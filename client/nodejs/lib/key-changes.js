@@ -1,7 +1,7 @@
 // Wakes the callers that wait for a lock or a job when their key may have changed. They share one watch per key.
 'use strict';
 
-const WATCHES_MAX = 16; // per kv, because each watch takes a connection
+const WATCHES_MAX = 16; // per kv, because a store's watches are limited
 
 /** @typedef {import('./index.js').Watch} Watch */
 /** @typedef {{ listeners: Set<() => void>, watch?: Watch, isWatching: boolean }} Topic */

@@ -247,14 +247,14 @@ class Kv {
 
   #getMany(keys, options, decode) {
     return new Promise((resolve, reject) => {
-      check.keys(keys);
-      if (keys.length === 0) {
+      const checked = check.keys(keys);
+      if (checked.length === 0) {
         check.signal(options?.signal);
         resolve([]);
         return;
       }
-      const pieces = () => keys.forEach((key) => this.#batch.piece(key));
-      this.#requestPieces(Op.GET_MANY, keys.length, pieces, options, resolve, reject, decode);
+      const pieces = () => checked.forEach((key) => this.#batch.piece(key));
+      this.#requestPieces(Op.GET_MANY, checked.length, pieces, options, resolve, reject, decode);
     });
   }
 
@@ -306,14 +306,14 @@ class Kv {
 
   deleteMany(keys, options) {
     return new Promise((resolve, reject) => {
-      check.keys(keys);
-      if (keys.length === 0) {
+      const checked = check.keys(keys);
+      if (checked.length === 0) {
         check.signal(options?.signal);
         resolve(0);
         return;
       }
-      const pieces = () => keys.forEach((key) => this.#batch.piece(key));
-      this.#requestPieces(Op.DELETE_MANY, keys.length, pieces, options, resolve, reject, toSame);
+      const pieces = () => checked.forEach((key) => this.#batch.piece(key));
+      this.#requestPieces(Op.DELETE_MANY, checked.length, pieces, options, resolve, reject, toSame);
     });
   }
 
@@ -669,7 +669,7 @@ function commandWords(words) {
   if (!Array.isArray(words) || words.length === 0) {
     throw new TypeError('a command must be a non-empty array');
   }
-  return words.map((word) => {
+  return Array.from(words, (word) => {
     if (typeof word !== 'string' && typeof word !== 'number') {
       throw new TypeError(`command arguments must be strings or numbers, not ${check.describe(word)}`);
     }

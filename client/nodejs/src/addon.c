@@ -278,7 +278,7 @@ static void on_notice(void *data, const ikv_notice *notice) {
                        .index = notice->shard,
                        .key = ikv_text(notice->node),
                        .message = notice->message};
-    (void)queue_push_event(&store->queue, STORE_EVENTS, &event);
+    (void)queue_push_event(&store->queue, STORE_EVENTS, &store->notices, &event);
 }
 
 enum { MESSAGE_SIZE = 512 };
@@ -608,11 +608,11 @@ static void on_watch_event(void *data, const ikv_event *event) {
     struct queue *queue = &watch->store->queue;
     if (watch->lost && event->type != IKV_EVENT_END) {
         ikv_event gap = {.type = IKV_EVENT_GAP, .index = event->index, .message = ""};
-        watch->lost = !queue_push_event(queue, watch->id, &gap);
+        watch->lost = !queue_push_event(queue, watch->id, &watch->share, &gap);
     }
     if (watch->lost && event->type != IKV_EVENT_END)
         return;
-    watch->lost = !queue_push_event(queue, watch->id, event);
+    watch->lost = !queue_push_event(queue, watch->id, &watch->share, event);
 }
 
 /* Returns the table slot of the open watch with this ID, or NULL. */

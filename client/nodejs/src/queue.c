@@ -132,18 +132,24 @@ static struct event *copy_event(const ikv_event *event) {
     return copy;
 }
 
-bool queue_push_event(struct queue *queue, uint32_t id, const ikv_event *event) {
+bool queue_push_event(struct queue *queue, uint32_t id, struct event_share *share,
+                      const ikv_event *event) {
     (void)pthread_mutex_lock(&queue->lock);
     bool ends = event->type == IKV_EVENT_END; /* exempt from the limit; sent once per watch */
     bool pushed = false;
-    if (queue->n_events < QUEUE_EVENTS_MAX || ends) {
+    if (share->generation != queue->generation)
+        *share = (struct event_share){.generation = queue->generation};
+    if (queue->event_bytes < QUEUE_EVENT_BYTES_MAX || share->bytes < QUEUE_EVENT_SHARE_BYTES ||
+        ends) {
         struct event *copy = copy_event(event);
         if (copy != NULL) {
             struct record *record = push(&queue->pending);
             record->id = id;
             record->kind = RECORD_EVENT;
             record->event = copy;
-            queue->n_events++;
+            size_t size = sizeof *record + sizeof *copy + copy->key_size + copy->message_size;
+            queue->event_bytes += size;
+            share->bytes += size;
             pushed = true;
         }
     }
@@ -167,7 +173,8 @@ void queue_take(struct queue *queue, struct records *emptied) {
     (void)pthread_mutex_lock(&queue->lock);
     struct records taken = queue->pending;
     queue->pending = *emptied;
-    queue->n_events = 0;
+    queue->event_bytes = 0;
+    queue->generation++;
     queue->wakeup_pending = false;
     (void)pthread_mutex_unlock(&queue->lock);
     *emptied = taken;

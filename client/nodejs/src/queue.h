@@ -51,12 +51,22 @@ struct records {
 struct queue {
     pthread_mutex_t lock;
     struct records pending; /* the client's thread appends here while it holds `lock` */
-    size_t n_events;        /* number of events in `pending` */
+    size_t event_bytes;     /* memory of the events in `pending` */
+    uint64_t generation;    /* counts the calls of queue_take() */
     bool wakeup_pending;    /* a wake-up of the JavaScript thread is pending */
 };
 
+/* The part of `event_bytes` that one watch has queued. It starts zeroed. */
+struct event_share {
+    uint64_t generation;
+    size_t bytes;
+};
+
 /* Limits the queued watch events. Further events are dropped, and the watch reports a gap. */
-#define QUEUE_EVENTS_MAX 100000
+#define QUEUE_EVENT_BYTES_MAX ((size_t)16 << 20)
+/* A watch that has queued less than this is exempt, so that a busy project causes no gap in the
+ * watches of a quiet one. */
+#define QUEUE_EVENT_SHARE_BYTES ((size_t)64 << 10)
 /* ASCII values up to this size are copied into the shared text buffer. */
 #define QUEUE_TEXT_VALUE_MAX 16384
 
@@ -68,7 +78,8 @@ void queue_destroy(struct queue *queue);
 void queue_push_reply(struct queue *queue, uint32_t id, ikv_reply *reply, bool wants_bytes);
 
 /* Queues a copy of the event. Returns false if the event was dropped. */
-bool queue_push_event(struct queue *queue, uint32_t id, const ikv_event *event);
+bool queue_push_event(struct queue *queue, uint32_t id, struct event_share *share,
+                      const ikv_event *event);
 
 /* Returns true if the caller must wake the JavaScript thread, because records are queued and no
  * wake-up is pending. */

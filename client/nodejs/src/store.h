@@ -20,6 +20,7 @@ struct watch {
     struct store *store;
     ikv_watch *handle;
     uint32_t id;
+    struct event_share share;
     bool lost; /* events were dropped, and the gap has not been reported yet */
 };
 
@@ -28,6 +29,7 @@ enum close_state { OPEN, CLOSING, CLOSED };
 struct store {
     ikv_client *client;
     struct queue queue;
+    struct event_share notices;
     /* Only the JavaScript thread uses the fields from here on, except under `close_lock`. */
     struct records taken;
     struct request *requests[REQUEST_CHUNKS];

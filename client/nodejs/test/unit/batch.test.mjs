@@ -107,7 +107,7 @@ test('a request that is aborted while it waits for a watch is not sent', () => {
     add(batch, batch.text('kept'), 0);
     batch.abandon(0);
     batch.gate.remove(1);
-    assert.deepEqual([batch.pending, batch.heldBytes], [1, 0]);
+    assert.deepEqual([batch.pending, batch.budget.bytes], [1, 0]);
   });
   assert.deepEqual(batches.map(({ bytes }) => String(bytes)), ['kept']);
 });
@@ -134,4 +134,14 @@ test('requests are submitted before a later watch opens and before their project
     batch.closeProject(0);
   });
   assert.deepEqual(steps.map((step) => String(step.bytes ?? step)), ['a', 'watchOpen', 'b', 'projectClose']);
+});
+
+test('the waiting requests of one project leave room for those of another', () => {
+  const batch = new Batch();
+  batch.projects = ['busy', 'quiet'];
+  let id = 0;
+  while (batch.hold(id, 0)) {
+    id++;
+  }
+  assert.deepEqual([id, batch.hold(id + 1, 1)], [100000, true]);
 });

@@ -121,3 +121,29 @@ test('the error that stops prerendering reaches the caller unchanged', async () 
   await assert.rejects(kv.incr('a'), (error) => error === thrown);
   await assert.rejects(kv.watch().next(), { code: 'INVALID' });
 });
+
+test('a project that fills the limits of the store leaves room for the others', async () => {
+  for (const limit of [{ maxRequests: 8 }, { maxBytes: 65536 }]) {
+    const store = storeWith((_, init) => (init.body.includes('quiet') ? new Response(':1\r\n') : silence(init)), limit);
+    const flood = Array.from({ length: 5000 }, () => store.project('busy').has('a').catch(({ code }) => code));
+    assert.equal(await flood.at(-1), 'BUSY');
+    assert.equal(await store.project('quiet').has('quiet'), true);
+    await store.close();
+  }
+});
+
+test('the timeouts of one project do not lead the others to a node that has failed', async () => {
+  const asked = [];
+  const store = storeWith((url, init) => {
+    asked.push(new URL(url).host);
+    if (init.body.includes('slow')) {
+      return silence(init);
+    }
+    return url.includes('a.invalid') ? failWith('ECONNREFUSED') : new Response(':1\r\n');
+  });
+  const quiet = store.project('quiet');
+  await quiet.has('a');
+  await assert.rejects(store.project('slow').has('slow', { timeout: 5 }), { code: 'TIMEOUT' });
+  await quiet.has('a');
+  assert.deepEqual(asked, ['a.invalid', 'b.invalid', 'b.invalid', 'b.invalid']);
+});
