@@ -158,7 +158,8 @@ class Node(Server):
     # --- what it says --------------------------------------------------------------------------
 
     def client(self, project: str | None = None, **options: Any) -> Client:
-        return super().client(project, **{"timeout_s": 2, **options})
+        defaults = {"timeout_s": 2, "credentials": self.cluster.credentials}
+        return super().client(project, **{**defaults, **options})
 
 
 class Cluster:
@@ -180,6 +181,7 @@ class Cluster:
         self.n_shards = self.n_founded  # with those from splits, as far as nodes were heard to tell
         self.replicas = int(settings.get("replicas", 0))  # 0: every node has every shard
         self.clocks = False
+        self.credentials: tuple[str, str] | None = None
         self.can_split = False  # all releases of the run know splits
         self.base_port = 20000 + os.getpid() % 1000 * 10
         self.nodes = [Node(self, number) for number in range(1, n_nodes + 1)]

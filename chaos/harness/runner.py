@@ -10,7 +10,7 @@ import subprocess
 import sys
 import time
 
-from harness import corruption, figures, hosts, leftovers, net, schedule, verdict
+from harness import corruption, figures, hosts, leftovers, net, schedule, tenants, verdict
 from harness.disk import ChaosDisk, DiskError, terminate_with_parent
 from harness.faults import KINDS
 from harness.watch import FaultLog, Prober, Watch
@@ -196,6 +196,8 @@ class Run:
             self.directory, self.network, options.nodes, options.binary, settings
         )
         self.cluster.can_split = options.can_split
+        if options.workloads == tenants.NAME:
+            tenants.secure(self.cluster)
         for text in own:
             node, setting = text.split(".", 1)
             self.cluster.node(int(node[1:])).settings.update([setting.split("=", 1)])
@@ -283,6 +285,10 @@ class Run:
             *("--seed", str(options.seed), "--clients", str(options.clients)),
             *("--history", self.history, "--via", options.via, "--rate", str(options.rate)),
         ]
+        if options.workloads == tenants.NAME:
+            if not self.wait_until(lambda: all(map(tenants.has_level, self.cluster.nodes)), "the feature level", START_TIMEOUT_S):
+                raise Aborted()
+            command = tenants.configure(self.cluster, options, self.history)
         with open(os.path.join(self.directory, "workload.log"), "ab") as log:
             self.workload = subprocess.Popen(
                 command,
@@ -292,6 +298,10 @@ class Run:
                 preexec_fn=terminate_with_parent,
                 start_new_session=True,
             )
+        if options.workloads == tenants.NAME:
+            self.say(f"creating {options.projects} projects; see {self.directory}/workload.log ...")
+            if not self.wait_until(lambda: "ready" in tenants.output(self.directory), "the projects", tenants.START_TIMEOUT_S):
+                raise Aborted()
         self.load_begin = time.monotonic()
         self.load_begin_ns = time.monotonic_ns()
 
@@ -474,6 +484,10 @@ class Run:
                 shutil.copytree(node.data, target, dirs_exist_ok=True)
 
     def check(self):
+        if self.options.workloads == tenants.NAME:  # It has checked its own calls.
+            self.check_status = int(self.workload.returncode != 0)
+            self.check_output = "\n".join(line for line in tenants.output(self.directory) if line != "ready")
+            return
         self.say("checking the history ...")
         json_path = os.path.join(self.directory, "verdicts.json")
         self.check_status, self.check_output = verdict.check_histories(

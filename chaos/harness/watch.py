@@ -143,7 +143,9 @@ class _Probe:
         self.node = node
         self.shard = shard
         self.project = project
-        self.hello = resp.encode("AUTH", project, "open")
+        self.hello = [resp.encode("AUTH", project, "open")]
+        if credentials := prober.cluster.credentials:
+            self.hello = [resp.encode("AUTH", *credentials), resp.encode("PROJECT", "USE", project)]
         self.socket = None
         self.sent = 0.0
         self.next = 0.0
@@ -172,10 +174,10 @@ class _Probe:
         self.is_greeting = True
         self.prober.selector.register(self.socket, selectors.EVENT_WRITE, self)
 
-    def _send(self, data, now):
+    def _send(self, data, now, replies=1):
         self.number += 1
         self.next = now + PROBE_S
-        self.sent, self.waiting = now, 1
+        self.sent, self.waiting = now, replies
         try:
             self.socket.send(data)
         except OSError:
@@ -194,7 +196,7 @@ class _Probe:
                 self._drop(now)
                 return
             self.prober.selector.modify(self.socket, selectors.EVENT_READ, self)
-            self._send(self.hello, now)
+            self._send(b"".join(self.hello), now, len(self.hello))
             return
         try:
             data = self.socket.recv(65536)
@@ -209,6 +211,8 @@ class _Probe:
             self.waiting -= 1
             if line == b"+OK" and not self.is_greeting:
                 self.prober.note(self.shard)
+            elif line.startswith(b"-NOPROJECT"):
+                self._send(resp.encode("PROJECT", "CREATE", self.project), now)
 
     def close(self):
         if self.socket:

@@ -1,0 +1,177 @@
+// Judges the calls of each invocation against what is known about its tenant.
+'use strict';
+
+/** @typedef {import('./tenant.js').Tenant} Tenant */
+/** @typedef {{ code: string, message: string, outcome: string }} Failure */
+/** @typedef {{ op: string, beganNs: number, endedNs: number, value?: any, error?: Failure }} Call */
+
+const OUTAGES = ['TIMEOUT', 'UNREACHABLE', 'NO_LEADER', 'NO_SPACE', 'STALE', 'UNKNOWN_OUTCOME'];
+const VIOLATIONS_SHOWN = 5; // of each kind
+
+class Checker {
+  violations = 0;
+  /** @type {Record<string, number>} */
+  seen = {};
+
+  /** @param {string} what */
+  count(what) {
+    this.seen[what] = (this.seen[what] ?? 0) + 1;
+  }
+
+  /** @type {(complaint: string, details: string) => void} */
+  violate(complaint, details) {
+    const [kind] = complaint.toUpperCase().split(',');
+    this.violations++;
+    this.count(kind);
+    if (this.seen[kind] <= VIOLATIONS_SHOWN) {
+      console.log(`VIOLATION: ${complaint}: ${details}`.slice(0, 1000));
+    }
+  }
+}
+
+// Created before the invocation is sent, so that it records what was already certain then.
+class InvocationCheck {
+  #checker;
+  #tenant;
+  #token;
+  #id;
+  #period;
+  #wasRevoked;
+  #floors;
+  #lastUnawaited = 0;
+
+  /**
+   * @param {Checker} checker
+   * @param {Tenant} tenant
+   * @param {import('./tenant.js').Token | undefined} token
+   * @param {number} id
+   */
+  constructor(checker, tenant, token, id) {
+    this.#checker = checker;
+    this.#tenant = tenant;
+    this.#token = token;
+    this.#id = id;
+    this.#period = tenant.period;
+    this.#wasRevoked = token?.state === 'revoked';
+    this.#floors = Object.fromEntries(Object.entries(tenant.counters).map(([op, { highest }]) => [op, highest]));
+  }
+
+  /**
+   * Returns whether all results were acceptable.
+   * @param {Call[]} calls in the order in which they were made
+   */
+  judge(calls) {
+    const before = this.#checker.violations;
+    for (const call of calls) {
+      this.#account(call);
+      const complaint = call.error ? this.#judgeError(call.op, call.error) : this.#judgeAccess(call.op) ?? this.#judgeValue(call);
+      if (complaint !== undefined) {
+        this.#checker.violate(complaint, `${this.#tenant.owner} (${this.#tenant.kind}), invocation ${this.#id}: ${JSON.stringify(call)}`);
+      }
+    }
+    return this.#checker.violations === before;
+  }
+
+  /** @param {Call} call */
+  #account({ op, error }) {
+    const tenant = this.#tenant;
+    const mayHaveRun = error === undefined || error.outcome === 'unknown';
+    if (op in tenant.counters && mayHaveRun) {
+      tenant.counters[op].attempts++;
+    } else if (op === 'pay' && error) {
+      tenant.unpaid.set(this.#id, mayHaveRun);
+    } else if (op === 'pay') {
+      tenant.payments++;
+    }
+    if (error === undefined) {
+      this.#checker.count(op);
+    }
+  }
+
+  /** @param {string} state */
+  #stayed(state) {
+    return this.#period === this.#tenant.period && this.#period.state === state;
+  }
+
+  /** @type {(op: string, error: Failure) => string | undefined} */
+  #judgeError(op, { code, message }) {
+    const { name, owner, kind } = this.#tenant;
+    if (message.match(/tenant-\d+(#\d+)?/g)?.some((found) => found !== name && found !== owner)) {
+      return 'foreign error';
+    }
+    const [cause] = Object.entries({
+      outage: OUTAGES.includes(code),
+      revocation: code === 'AUTH' && this.#token !== undefined && this.#token.state !== 'valid',
+      'login limit': code === 'BUSY' && /login/.test(message) && this.#token !== undefined && this.#token.state !== 'valid',
+      suspension: code === 'PERMISSION' && !this.#stayed('active'),
+      quota: code === 'QUOTA' && kind === 'quota',
+      rate: code === 'BUSY' && kind === 'rate',
+      cost: kind === 'costly' && (code === 'BUSY' || op === 'spin'),
+      script: op === 'raise' && message.includes(owner),
+    }).find(([, applies]) => applies) ?? [];
+    if (cause === undefined) {
+      return `${code} without a cause in this project`;
+    }
+    this.#checker.count(`${cause} error`);
+    return undefined;
+  }
+
+  /** @param {string} op */
+  #judgeAccess(op) {
+    // A watch follows a replica, which may not have applied the change yet.
+    const isForbidden = op !== 'watch' && op !== 'events' && (this.#wasRevoked || this.#stayed('suspended'));
+    return isForbidden ? 'success despite a revocation or suspension' : undefined;
+  }
+
+  /** @param {Call} call */
+  #judgeValue({ op, value }) {
+    const { owner, counters } = this.#tenant;
+    const isOwn = (/** @type {string} */ key) => key === 'owner' || key === 'value' || key.startsWith(`${owner}:`);
+    switch (op) {
+      case 'get':
+        return value === owner ? undefined : 'foreign value';
+      case 'keys':
+      case 'events':
+        return value.every(isOwn) ? undefined : `foreign ${op}, ${value.filter((/** @type {string} */ key) => !isOwn(key))}`;
+      case 'incr':
+      case 'update': {
+        const counter = counters[op];
+        const isNew = value > this.#floors[op] && !counter.results.has(value);
+        counter.results.add(value);
+        counter.highest = Math.max(counter.highest, value);
+        return isNew ? undefined : 'lost increment';
+      }
+      case 'unawaited': {
+        const previous = this.#lastUnawaited;
+        this.#lastUnawaited = value;
+        // The client retries each write that a rate limit refused on its own, so a later one can overtake it.
+        return value > previous || this.#tenant.kind === 'rate' ? undefined : 'unawaited writes out of order';
+      }
+      case 'totals':
+        return this.#judgeTotals(value.map(Number));
+      case 'raise':
+      case 'spin':
+        return 'success of a script that must fail';
+      default:
+        return undefined;
+    }
+  }
+
+  /** @param {number[]} totals read after all other invocations have ended */
+  #judgeTotals([incr, update, paid, ...receipts]) {
+    const { counters, payments, unpaid } = this.#tenant;
+    for (const [op, total] of Object.entries({ incr, update })) {
+      const { highest, attempts } = counters[op];
+      if (!(total >= highest && total <= attempts)) {
+        return `wrong counter, expected ${op} from ${highest} to ${attempts}`;
+      }
+    }
+    if ([...unpaid.values()].some((mayHaveRun, i) => receipts[i] > Number(mayHaveRun))) {
+      return 'a payment was applied twice, or although it was refused';
+    }
+    const expected = receipts.reduce((sum, receipt) => sum + receipt, payments);
+    return paid === expected ? undefined : `wrong counter, expected ${expected} payments`;
+  }
+}
+
+module.exports = { Checker, InvocationCheck };

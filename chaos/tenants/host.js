@@ -1,0 +1,19 @@
+// A runtime worker. All of its tenants share one store for tokens, and one that has the platform's credential.
+'use strict';
+
+const { MessageChannel, Worker } = require('node:worker_threads');
+const { serveKv } = require('../../client/nodejs/lib/host.js');
+const { connect } = require('../../client/nodejs/lib/index.js');
+
+process.once('message', async (/** @type {import('../../client/nodejs/lib/index.js').ConnectOptions} */ options) => {
+  const stores = await Promise.all([connect({ ...options, user: undefined, secret: undefined }), connect(options)]);
+  const sandbox = new Worker(require.resolve('./sandbox.js'), { env: {} });
+  sandbox.on('message', (result) => process.send?.(result));
+  process.on('message', (/** @type {import('./host-process.js').Request} */ { project, access, ...invocation }) => {
+    const { port1, port2 } = new MessageChannel();
+    void serveKv(stores[access.token ? 0 : 1].project(project, access), port1).closed.then(() => port1.close());
+    sandbox.postMessage({ ...invocation, port: port2 }, [port2]);
+  });
+  process.on('disconnect', () => Promise.all([sandbox.terminate(), ...stores.map((store) => store.close())]));
+  process.send?.('ready');
+});
