@@ -63,12 +63,12 @@ def _count_packet_sockets() -> int:
 
 
 @contextlib.contextmanager
-def delayed_network(directory: str) -> Iterator[None]:
+def delayed_network(directory: str, delay_ms: float = ROUND_TRIP_MS) -> Iterator[None]:
     """Delays every packet, as if each process had its own host. It uses chaos-wire because some
     kernels lack netem. Requires root."""
     build("chaos-wire")
     command = [f"{ROOT}/build/chaos/chaos-wire", "wire-out", "wire-in"]
-    command += [str(ROUND_TRIP_MS / 2), "0", "0", "0.0.0.0"]
+    command += [str(delay_ms / 2), "0", "0", "0.0.0.0"]
     with private_network(), contextlib.ExitStack() as stack:
         _route_loopback_through_detour()
         wire = Processes(directory)
