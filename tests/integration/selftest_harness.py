@@ -18,7 +18,7 @@ from harness.case import big, long
 from harness.cluster import ROOT, free_port
 from harness.conversations import Conversation
 from harness.load import Key, Load
-from harness.nodejs import failures_in
+from harness.nodejs import check_skips, failures_in, passes_in
 from harness.resp import Client, ConnectionLost, ReplyError, encode, shard_of, slot_of
 from harness.segments import BLOCK, ENTRY, RECORD_HEADER, flip_bit, records
 from harness.server import REPORTS
@@ -37,6 +37,23 @@ class TapTest(unittest.TestCase):
             "  code: 'X'\n  ...\nnot ok 3 - short\n  ---\n  error: 'no'\n  ...\nnot ok 4 bare\n"
         )
         self.assertEqual(failures_in(tap), ["slow: Timeout. Call log", "short: 'no'", "bare"])
+
+    def test_a_skip_is_reported_and_fails_unless_it_is_expected(self):
+        class Skipping(unittest.TestCase):
+            def runTest(self):
+                self.counts = (len(passes_in(tap)), 0)
+                check_skips(self, tap)
+
+        for line, failed in (
+            ("ok 2 - b # SKIP needs network namespaces", 0),
+            ("ok 2 - b # SKIP", 1),
+            ("    ok 1 - nested # SKIP too slow", 1),
+            ("ok 2 - b # TODO", 1),
+        ):
+            tap = f"ok 1 - a\n{line}\n"
+            with contextlib.redirect_stdout(io.StringIO()):
+                result = Skipping().run(Result())
+            self.assertEqual((result.n_passed, len(result.skipped), result.n_failed()), (1, 1, failed))
 
 
 class FakeServer:

@@ -13,7 +13,7 @@ from harness.cli import program
 from harness.cluster import ROOT
 from harness.hosts import OtherHost
 from harness.nginx import start_nginx
-from harness.nodejs import NodeTest, Package, failures_in
+from harness.nodejs import NodeTest, Package, check_skips, failures_in
 
 SOURCE = Package(os.path.join(ROOT, "console"), node_minimum=20)
 TESTS = Package(os.path.join(ROOT, "tests/console"), node_minimum=20)
@@ -47,6 +47,7 @@ class Pages(unittest.TestCase):
         result = TESTS.run_tool("node", "--test-reporter=tap", *files, timeout_s=600, **options)
         failed = failures_in(result.stdout)
         self.assertEqual(result.returncode, 0, f"{failed}\n{result.stdout}{result.stderr}")
+        check_skips(self, result.stdout)
 
     @long
     def test_made_up_clusters_in_a_browser(self):

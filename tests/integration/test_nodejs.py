@@ -11,7 +11,7 @@ import tempfile
 from harness.case import ClusterTest, big, long, quick
 from harness.checkout import skip_without_commit
 from harness.cluster import ROOT, Cluster, Options
-from harness.nodejs import NodeTest, Package
+from harness.nodejs import NodeTest, Package, check_skips
 from harness.once_per_run import once_per_run
 from test_upgrade import build_release
 
@@ -78,6 +78,7 @@ class NodePackage(ClusterTest):
         )
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
         self.assertRegex(result.stdout, r"(?m)^# pass [1-9]")
+        check_skips(self, result.stdout)
 
     def earlier_lib(self):
         commit = "74194130"  # The last release without session tags and collections.

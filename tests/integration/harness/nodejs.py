@@ -12,12 +12,16 @@ import shutil
 import subprocess
 import tempfile
 import time
+import unittest
 
 from harness.case import ClusterTest
 from harness.once_per_run import once_per_run
 
 # A file with more tests than this is not told test by test.
 SHOWN_MAX = 50
+# The reasons for which a test may be skipped. Any other skip is a failure.
+EXPECTED_SKIPS = {"needs network namespaces"}
+DIRECTIVE = r"(?i: # (?:SKIP|TODO)\b)"
 
 
 def failures_in(tap: str) -> list[str]:
@@ -27,6 +31,19 @@ def failures_in(tap: str) -> list[str]:
         error = re.search(r"^  error: (?:\|-)?(.*(?:\n   .*)*)", details, re.M)
         failures.append(f"{name}: {' '.join(error[1].split())}" if error else name)
     return failures
+
+
+def passes_in(tap: str) -> list[str]:
+    """TAP also reports a skipped test as "ok"."""
+    return re.findall(rf"^ok \d+ (?!.*{DIRECTIVE})(?:- )?(.*)", tap, re.M)
+
+
+def check_skips(test: unittest.TestCase, tap: str) -> None:
+    """Reports the skipped tests, including nested ones, and fails unless all are expected."""
+    skips = re.findall(rf"^ *(?:not )?ok \d+ (?:- )?(.*?){DIRECTIVE} *(.*)", tap, re.M)
+    test.skips = [f"{name}: {reason or 'no reason given'}" for name, reason in skips]
+    unexpected = [name for name, reason in skips if reason not in EXPECTED_SKIPS]
+    test.assertFalse(unexpected, "these tests were skipped unexpectedly")
 
 
 class Package:
@@ -128,7 +145,7 @@ class NodeTest(ClusterTest):
         self.addCleanup(shutil.rmtree, self.directory, ignore_errors=True)
         self.tell_nodes()
         output = self.run_node(name, command or ("node", "--test-reporter=tap", name), environment)
-        passed = re.findall(r"^ok \d+ (?:- )?(.*)", output, re.M)
+        passed = passes_in(output)
         failed = failures_in(output)
         for line in re.findall(r"^(?:ok \d+ |# (?:longest|said:) ).*", output, re.M):
             if len(passed) <= SHOWN_MAX or not line.startswith("ok"):
@@ -136,6 +153,7 @@ class NodeTest(ClusterTest):
         self.counts = (len(passed), len(failed))
         if failed or not passed or self.status != 0:
             self.fail(f"{failed or 'the tests did not run'}\n{output}")
+        check_skips(self, output)
 
     def url_of(self, node):
         return f"http://{node.host}:{node.http_port}"

@@ -141,7 +141,7 @@ class Runner:
             self._show(item, outcome)
 
     def _show(self, item, outcome):
-        verdict = "FAILED" if outcome.failed else "skipped" if outcome.skipped else "ok"
+        verdict = "FAILED" if outcome.failed else "skipped" if outcome.skipped and not outcome.passed else "ok"
         print(
             f"[{time.monotonic() - self.started:4.0f} s] {len(self.outcomes)}/{self.n_tests} {verdict}: "
             f"{outcome.name} ({outcome.seconds:.1f} s)"

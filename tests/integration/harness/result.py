@@ -26,7 +26,7 @@ def reason_of(err):
 
 class Result(unittest.TestResult):
     """Prints how each test ends. A test that runs several, as those of the Node.js clients do, says how
-    many in its attribute `counts`: (passed, failed)."""
+    many in its attribute `counts`: (passed, failed). `skips` describes those that it skipped."""
 
     def __init__(self):
         super().__init__()
@@ -44,6 +44,8 @@ class Result(unittest.TestResult):
 
     def stopTest(self, test):
         super().stopTest(test)
+        for reason in getattr(test, "skips", ()):
+            self.addSkip(test, reason)
         if len(self.failures) + len(self.errors) > self.failed_before:
             self.n_passed += getattr(test, "counts", (0, 1))[0]
             self._line("FAILED")
