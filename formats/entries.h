@@ -90,6 +90,7 @@ struct entries {
     uint64_t count;             /* entries returned so far */
     uint64_t n_non_json_values; /* entries that contained a type that JSON lacks */
     uint64_t n_lossy;           /* wrangler values that contain U+FFFD in place of binary data */
+    uint64_t n_absent;          /* keys for which wrangler found no value */
     uint64_t n_refused;
     char eviction_policies[ENTRIES_POLICIES_SIZE]; /* from the header, or empty */
     uint64_t n_torn;    /* collections that the export has marked as torn */

@@ -71,6 +71,7 @@ const char *wrangler_parse_value(struct entries *entries, struct entry *entry, b
     }
     *found = raw.size > 0 && !slice_equal(raw, slice_of("null"));
     if (!*found) {
+        entries->n_absent++;
         return NULL; /* the requested key does not exist */
     }
     entries->value.size = 0;

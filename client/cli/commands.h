@@ -7,7 +7,7 @@
 
 #include "client/cli/cli.h"
 
-enum { COMMAND_OPTIONS_MAX = 20, COMMAND_WORDS_MAX = 3 };
+enum { COMMAND_OPTIONS_MAX = 28, COMMAND_WORDS_MAX = 3 };
 
 struct option {
     const char *name;    /* without the dashes; NULL ends a list */

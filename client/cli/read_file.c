@@ -63,3 +63,20 @@ int file_read_all(const struct cli *cli, const char *path, size_t max, struct bu
     }
     return code;
 }
+
+struct slice file_peek(const char *path, int64_t offset, void *data, size_t size) {
+    struct stat status;
+    bool is_regular = !is_stdin(path) && stat(path, &status) == 0 && S_ISREG(status.st_mode);
+    int file = is_regular ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+    if (file < 0) {
+        return slice_make(data, 0);
+    }
+    ssize_t n = pread(file, data, size, offset < 0 ? status.st_size + offset : offset);
+    close(file);
+    return slice_make(data, n > 0 ? (size_t)n : 0);
+}
+
+bool file_has_suffix(const char *name, const char *suffix) {
+    size_t size = strlen(name), suffix_size = strlen(suffix);
+    return size > suffix_size && strcasecmp(name + size - suffix_size, suffix) == 0;
+}

@@ -10,6 +10,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "client/cli/read_file.h"
 #include "os/fs.h"
 
 static const char prefix[] = "invoke-kv-scratch.";
@@ -98,4 +99,40 @@ void scratch_close(struct scratch *scratch) {
 
 bool scratch_has_space(const struct scratch *scratch, uint64_t bytes) {
     return fs_free_bytes(scratch->path) >= bytes + SCRATCH_RESERVE;
+}
+
+/* Returns 0 or an error number. */
+static int copy_bytes(const struct scratch *scratch, int input, int output) {
+    char bytes[64 * 1024];
+    while (!cli_interrupted) {
+        ssize_t n = file_read(input, bytes, sizeof bytes);
+        if (n <= 0) {
+            return n == 0 ? 0 : errno;
+        }
+        if (!scratch_has_space(scratch, (uint64_t)n)) {
+            return ENOSPC;
+        }
+        if (fs_write(output, slice_make(bytes, (size_t)n)) != 0) {
+            return errno;
+        }
+    }
+    return EINTR;
+}
+
+int scratch_append(const struct cli *cli, const struct scratch *scratch, const char *path,
+                   int input) {
+    int output = open(path, O_WRONLY | O_CREAT | O_APPEND | O_CLOEXEC, 0600);
+    int result = output >= 0 ? copy_bytes(scratch, input, output) : errno;
+    if (output >= 0) {
+        close(output);
+    }
+    if (cli_interrupted) {
+        return cli_fail(cli, EXIT_INTERRUPTED, "interrupted");
+    }
+    return result == 0 ? EXIT_OK
+                       : cli_fail(cli, EXIT_LOCAL_ERROR, "cannot make the temporary copy %s: %s%s",
+                                  path, strerror(result),
+                                  result == ENOSPC
+                                      ? " (512 MiB must stay free); set TMPDIR to a larger disk"
+                                      : "");
 }

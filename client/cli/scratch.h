@@ -20,6 +20,10 @@ void scratch_close(struct scratch *scratch);
 void scratch_remove(const char *path);
 /* Whether `bytes` fit on the disk in addition to the reserve. */
 bool scratch_has_space(const struct scratch *scratch, uint64_t bytes);
+/* Appends the rest of `input` to a file in the directory, which it creates if necessary. It fails
+ * rather than use the reserve. Returns an exit code. */
+int scratch_append(const struct cli *cli, const struct scratch *scratch, const char *path,
+                   int input);
 
 /* The disk space that is left free for other programs. */
 #define SCRATCH_RESERVE ((uint64_t)512 << 20)

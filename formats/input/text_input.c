@@ -44,6 +44,8 @@ static const struct {
     {"\x28\xB5\x2F\xFD", 4, "the file is compressed; run: zstd -dc FILE | invoke-kv import"},
     {"SQLite format 3", 16,
      "the file is a SQLite database; run: sqlite3 FILE .dump | invoke-kv import"},
+    {"REDIS00", 7, "this is a Redis dump; pass its path without --format: invoke-kv import FILE"},
+    {"VALKEY0", 7, "this is a Valkey dump; pass its path without --format: invoke-kv import FILE"},
     {"PGDMP", 5, "this is a PostgreSQL archive; run: pg_restore -f - FILE | invoke-kv import"},
     {"REDIS0", 6,
      "the file is a Redis RDB dump: load it into a redis-server, then import redis://HOST"},

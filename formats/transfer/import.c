@@ -1,5 +1,7 @@
 #include "formats/transfer/import.h"
 
+#include <inttypes.h>
+#include <stdio.h>
 #include <stdlib.h>
 
 #include "os/clock.h"
@@ -347,6 +349,39 @@ void importer_use_stage(struct importer *importer, bool overdraws) {
     importer->is_staged = true;
     importer->runner = &importer->stage.base;
     importer->loader = (struct loader){.runner = importer->runner, .has_level_6 = true};
+}
+
+uint64_t importer_queued_keys(const struct importer *importer) {
+    uint64_t n = 0;
+    for (size_t i = 0; i < importer->n_rows; i++) {
+        n += chunk_completes_key(&importer->rows[i].chunk);
+    }
+    return n;
+}
+
+struct import_tally importer_tally(const struct importer *importer) {
+    bool is_queued = importer->replaces && !importer->is_staged;
+    return (struct import_tally){.n_copied =
+                                     is_queued ? importer_queued_keys(importer) : importer->n_keys,
+                                 .n_expired = importer->n_expired + importer->entries.n_absent,
+                                 .n_excluded = importer->n_other_namespace};
+}
+
+const char *importer_check_replacement(const struct importer *importer,
+                                       char text[TALLY_TEXT_SIZE]) {
+    const struct entries *entries = &importer->entries;
+    const struct import_tally tally = importer_tally(importer);
+    struct import_consent consent = importer->consent;
+    /* The last line of this export states that its project had no keys. */
+    consent.allows_empty |=
+        entries->format == ENTRIES_LINES && entries->is_whole && entries->count == 0;
+    if (import_tally_check(&tally, consent) == OBJECTION_NONE) {
+        return NULL;
+    }
+    snprintf(text, TALLY_TEXT_SIZE,
+             "has no keys to import (%" PRIu64 " expired, %" PRIu64 " in other namespaces)",
+             tally.n_expired, tally.n_excluded);
+    return import_tally_total(&tally) == 0 ? "is empty" : text;
 }
 
 bool importer_replacement_fits(const struct importer *importer, uint64_t used_bytes,

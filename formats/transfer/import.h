@@ -11,6 +11,7 @@
 #include "formats/transfer/evictions.h"
 #include "formats/transfer/loader.h"
 #include "formats/transfer/stage.h"
+#include "formats/transfer/tally.h"
 
 enum {
     IMPORT_BATCH_ROWS = 1000,
@@ -94,6 +95,7 @@ struct importer {
     struct keyv_converter keyv_converter;
     bool is_dry;
     bool replaces;
+    struct import_consent consent;
     bool has_one_database; /* the user has chosen a database, so the file must not name any */
     unsigned database;     /* the chosen one, or 0 */
     size_t queue_rows_max;
@@ -133,6 +135,11 @@ void importer_free(struct importer *importer);
 
 /* Makes an opened replacement use a stage, after the caller has found that the server has them. */
 void importer_use_stage(struct importer *importer, bool overdraws);
+/* Counts the keys that were read. Refused rows are left out, because the caller reports them. */
+struct import_tally importer_tally(const struct importer *importer);
+/* Returns NULL if the keys that were read may replace those of the project, and otherwise a phrase
+ * that follows the file's name. */
+const char *importer_check_replacement(const struct importer *importer, char text[TALLY_TEXT_SIZE]);
 /* Whether the file can replace the keys of a project with this usage. Only the server knows the
  * exact size of staged keys, so those pass unless this is a dry run. Sets *bytes to their size. */
 bool importer_replacement_fits(const struct importer *importer, uint64_t used_bytes,

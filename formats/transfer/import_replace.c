@@ -51,14 +51,6 @@ void importer_drop_duplicates(struct importer *importer) {
     importer->has_unique_keys = true;
 }
 
-uint64_t importer_queued_keys(const struct importer *importer) {
-    uint64_t n = 0;
-    for (size_t i = 0; i < importer->n_rows; i++) {
-        n += chunk_completes_key(&importer->rows[i].chunk);
-    }
-    return n;
-}
-
 static void add_move(struct runner *runner, struct slice key, unsigned database) {
     char number[16];
     snprintf(number, sizeof number, "%u", database);

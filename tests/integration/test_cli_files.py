@@ -298,7 +298,7 @@ class FilesTest(CliTest):
         self.run_cli("import", *mine, stdin=json.dumps({f"k{i}": 1 for i in range(40000)}).encode())
         self.run_cli("import", *mine, "--format", "lines", stdin=lines.encode())
         self.assertEqual(self.json("usage", "-p", "p")["keys"], 9001)
-        self.run_cli("import", "-p", "p", "--strategy", "replace", stdin=b"{}", expect=USAGE)
+        self.run_cli("import", "-p", "p", "--strategy", "replace", stdin=b'{"a":1}', expect=USAGE)
 
     @quick
     def test_merge_stops_at_the_quota_and_says_where(self):

@@ -1,4 +1,5 @@
-"""A move with a million keys, a busy sorted set of a million members and running BullMQ workers.
+"""A move with a million keys, a busy sorted set of a million members and running BullMQ workers,
+and moves from a Redis Cluster that fails over and from dumps.
 
 MIGRATION_SCALE=0.01 shortens it, and IKV_REDIS=PATH selects another server, such as Valkey."""
 
@@ -9,7 +10,9 @@ import time
 from pathlib import Path
 
 from harness.case import big
+from harness.redis_server import RedisCluster
 from harness.wait import wait_for
+from test_import_rules import REPLACE, WITH_AOF, RulesTest
 from test_job_libraries import PACKAGE, Application, spawn
 from test_migration import MoveTest
 
@@ -80,3 +83,50 @@ class MigrationSoakTest(MoveTest):
         self.assertEqual(self.differences(back), {(0, "scores"): "value", (0, "key:7"): "extra"})
         self.assertLess(peak_mib, 512)
         self.assertLess(cutover_s, max(2 * read_s, FIXED_S) + QUIET_S)
+
+
+class OtherSourcesSoakTest(RulesTest):
+    def batches(self):
+        for first in range(0, SIZE // 10, 100):
+            yield [
+                command
+                for i in range(first, first + 100)
+                for command in (
+                    ("SET", f"key:{i}", i),
+                    ("RPUSH", f"list:{i}", *range(1 + i % 80)),
+                    ("XADD", f"stream:{i // 10}", "*", "n", i),
+                    ("XGROUP", "CREATE", f"stream:{i // 10}", f"g{i % 2}", 0),
+                )
+            ]
+
+    @big
+    def test_a_redis_cluster_loses_the_named_primary(self):
+        self.redis = RedisCluster(self, 3)
+        lost, replica = self.redis.nodes[0], self.redis.add_node()
+        self.redis.wait_agreed()
+        replica.client().call("CLUSTER", "REPLICATE", lost.id)
+        for batch in self.batches():
+            self.redis.write(*batch)
+        self.copy.call("SET", "own", 1)
+        process = self.follow()
+        n_keys = lost.client().call("DBSIZE")
+        wait_for(lambda: replica.client().pipeline([("DBSIZE",)]) == [n_keys], "the replica")
+        self.redis.nodes.pop(0).end()
+        replica.client().call("CLUSTER", "FAILOVER", "TAKEOVER")
+        self.redis.write(*(("DEL", f"key:{i}") for i in range(100)))
+        self.wait_until_caught_up(process)
+        self.redis.write(*(("RPOP", f"list:{i}") for i in range(100)))
+        self.cut_over(process)
+        self.assertEqual(self.differences(replica), {(0, "own"): "extra"})
+
+    @big
+    def test_each_kind_of_dump_replaces_the_project(self):
+        self.start_source(*WITH_AOF, "--auto-aof-rewrite-percentage", "0")
+        for number, batch in enumerate(self.batches()):
+            self.source.pipeline([("SELECT", number % 3), *batch])
+            if number == SIZE // 2000:
+                self.rewrite_aof()
+        for dump in self.sources()[1:]:
+            self.copy.call("MSET", "own", 1, "key:0", "outdated")
+            self.run_cli("import", dump, *REPLACE, timeout_s=900)
+            self.assertEqual(self.differences(self.redis), {})

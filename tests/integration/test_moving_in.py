@@ -121,7 +121,7 @@ class MovingInTest(ImportTest):
         self.assertIn("databases that the project lacks (1)", err)
         self.assertIn('max_value, or members over 1 MiB (1): "large list"', err)
         self.run_import(f"{redis.url}/17", "--db", 2, "--until-caught-up")
-        source.pipeline([("MOVE", "high", 2), ("SELECT", 0), ("DEL", "large list")])
+        source.pipeline([("MOVE", "high", 2), ("SELECT", 0), ("RPOP", "large list")])
         self.assertEqual(contents_of(copy), contents_of(source))
 
     def test_collections_that_change_while_they_are_copied(self):
@@ -198,7 +198,7 @@ class MovingInTest(ImportTest):
         process = self.start_import(redis.url)
         self.wait_until_caught_up(process)
         redis.client().call("FLUSHALL")
-        self.assertIn("--strategy replace", self.finish(process, UNREACHABLE)[1])
+        self.assertIn("the same import again", self.finish(process, UNREACHABLE)[1])
         process = self.start_import(redis.url)
         self.wait_until_caught_up(process)
         # Nobody tells changes any more, though the connection that they would come by is there.

@@ -4,7 +4,7 @@ import json
 import subprocess
 
 from harness.case import asan
-from harness.cli import NO, OK, REFUSED, USAGE
+from harness.cli import LOCAL, NO, OK, REFUSED, USAGE
 from harness.cluster import Options
 from harness.contents import contents_of, fill
 from harness.redis_server import Redis
@@ -130,6 +130,32 @@ class ReplacementTest(ToolsTest):
             self.restore("default", "--replace", expect=code)
             self.assertEqual(client.call("LRANGE", "k", 0, -1), [element])
             self.assertEqual(client.call("PROJECT", "LIST")[1], [b"default"])
+        redis = Redis(self)
+        move = ("import", redis.url, "--until-caught-up", "--quiet-period", "1ms", *REPLACE)
+        self.run_cli(*move, expect=REFUSED)
+        redis.client().call("MSET", "", "skipped", "new", 1)
+        self.run_cli(*move, expect=REFUSED)
+        self.run_cli("import", *REPLACE, stdin=b"{}", expect=LOCAL)
+        self.assertEqual(client.call("KEYS", "*"), [b"k"])
+        self.run_cli(*move, "--skip-refused", expect=NO)
+        self.assertEqual(client.call("KEYS", "*"), [b"new"])
+
+    def test_a_file_without_keys_replaces_nothing_unless_asked(self):
+        expired = b'key,value\nk,"{""value"":1,""expires"":1000}"\n'
+        route = "/api/v1/import?project=default&strategy=replace"
+        for text, n_expired in ((b"{}", 0), (expired, 1)):
+            self.client.call("SET", "own", 1)
+            refused = self.run_cli("import", *REPLACE, stdin=text, expect=LOCAL)
+            self.assertIn("--allow-empty", refused.err)
+            self.assertEqual(self.api.raw("POST", route, text)[0], 400)
+            self.assertEqual(self.client.call("DBSIZE"), 1)
+            result = self.json("import", *REPLACE, "--allow-empty", stdin=text)
+            self.assertEqual((result.get("expired", 0), self.client.call("DBSIZE")), (n_expired, 0))
+            self.client.call("SET", "own", 1)
+            result = json.loads(self.api.raw("POST", f"{route}&allow_empty=1", text)[2])
+            self.assertEqual((result.get("expired", 0), self.client.call("DBSIZE")), (n_expired, 0))
+        other = b"key,value\nother:k,1\n"
+        self.run_cli("import", *REPLACE, "--keyv", "projects", stdin=other, expect=LOCAL)
 
     def test_restored_keys_merge_into_a_live_project(self):
         fill(self.client)

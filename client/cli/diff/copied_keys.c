@@ -39,12 +39,8 @@ void copied_keys_add(struct copied_keys *keys, unsigned database, struct slice k
     *slot = hash;
 }
 
-void copied_keys_remove(struct copied_keys *keys, unsigned database, struct slice key) {
-    if (!copied_keys_has(keys, database, key)) {
-        return;
-    }
+static void clear_slot(struct copied_keys *keys, size_t i) {
     size_t mask = keys->n_slots - 1;
-    size_t i = (size_t)(find_slot(keys, hash_of(database, key)) - keys->slots);
     keys->slots[i] = 0;
     keys->count--;
     /* A search stops at a free slot, so the hashes that follow it must be inserted again. */
@@ -52,6 +48,20 @@ void copied_keys_remove(struct copied_keys *keys, unsigned database, struct slic
         uint64_t hash = keys->slots[i];
         keys->slots[i] = 0;
         *find_slot(keys, hash) = hash;
+    }
+}
+
+void copied_keys_remove(struct copied_keys *keys, unsigned database, struct slice key) {
+    if (copied_keys_has(keys, database, key)) {
+        clear_slot(keys, (size_t)(find_slot(keys, hash_of(database, key)) - keys->slots));
+    }
+}
+
+void copied_keys_remove_stale(struct copied_keys *keys) {
+    for (size_t i = 0; i < keys->n_slots; i++) {
+        while ((keys->slots[i] & STALE) != 0) {
+            clear_slot(keys, i);
+        }
     }
 }
 

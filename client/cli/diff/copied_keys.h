@@ -1,6 +1,6 @@
 /* Remembers a hash of each key that an import has written, together with its database. This tells
- * the keys that the source has deleted from those that the project got elsewhere. The set has no
- * size limit, because an import could neither keep nor delete a forgotten key safely. */
+ * the keys that the source has deleted from those that the project got elsewhere. An import could
+ * neither keep nor delete a forgotten key safely, so it stops when the set reaches --max-keys. */
 #pragma once
 
 #include "base/bytes.h"
@@ -19,4 +19,5 @@ void copied_keys_remove(struct copied_keys *keys, unsigned database, struct slic
 bool copied_keys_has(const struct copied_keys *keys, unsigned database, struct slice key);
 void copied_keys_mark_all_stale(struct copied_keys *keys);
 bool copied_keys_is_stale(const struct copied_keys *keys, unsigned database, struct slice key);
+void copied_keys_remove_stale(struct copied_keys *keys);
 void copied_keys_free(struct copied_keys *keys);

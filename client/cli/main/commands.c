@@ -34,6 +34,16 @@ const struct exit_meaning exit_meanings[] = {
     {EXIT_INTERRUPTED, "interrupted by SIGINT or SIGTERM"},
     {0, NULL}};
 
+/* The options that `import` and `compare` pass to source_options_read(). */
+/* clang-format off */
+#define REDIS_SOURCE_OPTIONS                                                                       \
+    {"source-db", 0, "NUMBER", NULL, "read only this database of Redis"},                          \
+    {"single-node", 0, NULL, NULL, "read only the named primary of a Redis Cluster"},              \
+    {"source-ca-file", 0, "FILE", "@file", "CA certificates to trust for Redis (PEM)"},            \
+    {"source-cert-file", 0, "FILE", "@file", "client certificate for Redis (PEM)"},                \
+    {"source-key-file", 0, "FILE", "@file", "private key of --source-cert-file"}
+/* clang-format on */
+
 const struct command command_table[] = {
     {"get",
      "KEY",
@@ -278,6 +288,7 @@ const struct command command_table[] = {
      NULL,
      {{"match", 0, "PATTERN", NULL, "compare only the keys that match this glob pattern"},
       {"db", 0, "NUMBER", NULL, "compare this database of the project with that of the URL"},
+      REDIS_SOURCE_OPTIONS,
       {"ttl-tolerance", 0, "TIME", NULL, "accepted difference between expiry times; default 5s"},
       {"progress", 0, "WHEN", "auto always never", "how to show progress, as for export"}}},
     {"import",
@@ -290,7 +301,7 @@ const struct command command_table[] = {
      "The merge strategy (the default) adds and overwrites keys in file order, in batches of up to "
      "1000. If it is interrupted, earlier batches remain stored, and it is safe to run again.\n\n"
      "The replace strategy atomically replaces all keys of the project with those in the file. If "
-     "it fails, the project keeps its old keys.\n\n"
+     "it fails, skips a key or finds none, the project keeps its old keys.\n\n"
      "Tables can be CSV with any separator (csv), the output of PostgreSQL's COPY (copy), or a "
      "dump from sqlite3, pg_dump, mysqldump or phpMyAdmin (sql; use mysql for a MySQL dump that "
      "does not identify itself). A table has either two columns, or columns named key, value and "
@@ -305,10 +316,13 @@ const struct command command_table[] = {
      "and follows changes until you press Ctrl-C. Stop the server's writers first. The command "
      "then reports whether the copy is complete, and exits with status 1 if it skipped keys or the "
      "server is still being written. "
-     "A URL without DB copies databases 0 to 15. "
+     "A URL without DB copies databases 0 to 15, and any node of a Redis Cluster stands for all of "
+     "its primaries. "
      "Pass the password in "
      "REDISCLI_AUTH, because other users can see the command line.\n\n"
-     "An RDB file is read by running the installed redis-server or valkey-server on it.",
+     "An RDB file, an append-only file or an append-only directory is read by running the "
+     "installed redis-server or valkey-server on it. Any FILE may be compressed with gzip, zstd, "
+     "xz, bzip2 or lz4.",
      0,
      1,
      run_import,
@@ -333,9 +347,15 @@ const struct command command_table[] = {
        "with --keyv kv or projects: import each namespace into the project of the same name, and "
        "create missing projects"},
       {"skip-refused", 0, NULL, NULL,
-       "report refused rows and import the others; the exit code is 1 if any were refused"},
+       "report the refused rows of a file and merge the others, or let Redis replace the project's "
+       "keys although some are skipped; the exit code is then 1"},
+      {"allow-empty", 0, NULL, NULL, "let a source without keys replace the project's keys"},
       {"match", 0, "PATTERN", NULL,
        "when importing from Redis: copy only keys that match this pattern, such as 'session:*'"},
+      REDIS_SOURCE_OPTIONS,
+      {"max-keys", 0, "NUMBER", NULL,
+       "how many keys of a running Redis to track, at up to 28 bytes of memory each; default "
+       "100000000"},
       {"quiet-period", 0, "TIME", NULL,
        "how long Redis must receive no writes before the copy counts as complete; default 2s"},
       {"within", 0, "TIME", NULL,

@@ -6,18 +6,19 @@
 #include <stdio.h>
 #include <stdlib.h>
 
-#include "base/glob.h"
 #include "base/json.h"
 #include "base/plural.h"
 #include "client/cli/commands.h"
 #include "client/cli/diff/fingerprint.h"
 #include "client/cli/keys/walk.h"
+#include "client/cli/migration/source_options.h"
 #include "client/cli/progress.h"
 #include "client/cli/redis/redis_collection.h"
 #include "client/cli/transfer/cli_runner.h"
 #include "formats/input/field.h"
 #include "formats/transfer/export.h"
 #include "os/clock.h"
+#include "protocol/slot.h"
 
 enum { TOLERANCE_MS = 5000, GROUP_BYTES = 1024 * 1024, DETAIL_SIZE = 128 };
 
@@ -30,9 +31,10 @@ struct summary {
 
 struct comparison {
     struct cli *cli;
-    struct redis_url url;
-    struct redis_source source;
-    struct error error; /* of the source */
+    struct redis_selection selection;
+    struct redis_nodes nodes;
+    struct redis_source *source; /* of the node that is being read */
+    struct error error;          /* of the source */
     struct cli_runner runner;
     struct exporter exporter; /* reads the project */
     int64_t tolerance_ms;
@@ -48,8 +50,7 @@ struct comparison {
 
 static int check_source(const struct comparison *job, enum error_code code) {
     if (code != ERROR_NONE) {
-        return cli_fail(job->cli, code == ERROR_NOAUTH ? EXIT_REFUSED : EXIT_UNREACHABLE, "%s: %s",
-                        job->url.label, job->error.message);
+        return source_fail(job->cli, job->selection.url.label, &job->error);
     }
     return cli_interrupted ? cli_fail(job->cli, EXIT_INTERRUPTED, "interrupted") : EXIT_OK;
 }
@@ -74,7 +75,7 @@ static enum error_code summarize_item(struct comparison *job, size_t i) {
     struct redis_item *item = &job->items[i];
     job->theirs[i] = (struct summary){0};
     if (item->is_large) {
-        return redis_collection_read(&job->source, item, summarize, &job->theirs[i], &job->error);
+        return redis_collection_read(job->source, item, summarize, &job->theirs[i], &job->error);
     }
     if (item->kind == REDIS_STRING || redis_item_is_collection(item)) {
         item->entry.ttl_ms = redis_item_ttl_ms(item);
@@ -87,16 +88,15 @@ static enum error_code summarize_item(struct comparison *job, size_t i) {
 
 static int read_source(struct comparison *job, size_t count) {
     struct redis_item *items = job->items;
-    enum error_code code = redis_source_measure(&job->source, items, count, &job->error);
-    code = code == ERROR_NONE
-               ? redis_collections_read_small(&job->source, items, count, &job->error)
-               : code;
+    enum error_code code = redis_source_measure(job->source, items, count, &job->error);
+    code = code == ERROR_NONE ? redis_collections_read_small(job->source, items, count, &job->error)
+                              : code;
     for (size_t i = 0, end = 0; i < count && code == ERROR_NONE; i++) {
         if (i == end) {
             for (size_t bytes = 0; end < count && bytes < GROUP_BYTES; end++) {
                 bytes += items[end].size;
             }
-            code = redis_source_read(&job->source, items + i, end - i, &job->error);
+            code = redis_source_read(job->source, items + i, end - i, &job->error);
         }
         code = code == ERROR_NONE ? summarize_item(job, i) : code;
         redis_items_free(items + i, 1);
@@ -184,7 +184,7 @@ static const char *find_difference(const struct comparison *job, size_t i,
 static void print_difference(struct comparison *job, struct slice key, const char *kind,
                              const char *detail) {
     struct cli *cli = job->cli;
-    unsigned database = job->url.db + job->source.database;
+    unsigned database = job->selection.url.db + job->runner.base.database;
     job->n_differences++;
     if (cli->json) {
         json_open(&cli->out, NULL, '{');
@@ -228,7 +228,7 @@ static int compare_source_keys(struct comparison *job) {
     int code = EXIT_OK;
     for (bool is_last = false; code == EXIT_OK && !is_last;) {
         struct key_set keys = {0}, suspects = {0};
-        code = check_source(job, redis_source_scan(&job->source, &keys, &is_last, &job->error));
+        code = check_source(job, redis_source_scan(job->source, &keys, &is_last, &job->error));
         code = code == EXIT_OK ? compare_keys(job, &keys, &suspects) : code;
         code = code == EXIT_OK ? compare_keys(job, &suspects, NULL) : code;
         job->state.count += keys.count;
@@ -245,49 +245,100 @@ static int collect_key(void *keys, struct slice key) {
     return EXIT_OK;
 }
 
-static int find_absent(struct comparison *job, const struct key_set *keys, struct key_set *absent) {
-    struct slice pattern = job->source.pattern, key;
-    enum error_code code = ERROR_NONE;
+static bool belongs_to_node(const struct comparison *job, struct slice key) {
+    return &redis_nodes_owner(&job->nodes, slot_of_key(key))->source == job->source &&
+           redis_source_matches(job->source, key);
+}
+
+/* Compares those of the project's keys that the current node should have, but lacks. */
+static int compare_absent(struct comparison *job, const struct key_set *keys) {
+    struct key_set absent = {0};
+    struct slice key;
+    int code = EXIT_OK;
     for (size_t at = 0; key_set_next(keys, &at, &key);) {
-        redis_client_add(&job->source.data, 2, (const struct slice[]){slice_of("EXISTS"), key});
+        if (belongs_to_node(job, key)) {
+            redis_client_add(&job->source->data, 2,
+                             (const struct slice[]){slice_of("EXISTS"), key});
+        }
     }
-    for (size_t at = 0; code == ERROR_NONE && key_set_next(keys, &at, &key);) {
+    for (size_t at = 0; code == EXIT_OK && key_set_next(keys, &at, &key);) {
         redisReply *reply = NULL;
-        code = redis_client_reply(&job->source.data, &reply, &job->error);
-        if (code == ERROR_NONE && reply->integer == 0 &&
-            (pattern.size == 0 || glob_match(pattern, key, false))) {
-            key_set_add(absent, key);
+        if (belongs_to_node(job, key)) {
+            code = check_source(job, redis_client_reply(&job->source->data, &reply, &job->error));
+        }
+        if (reply != NULL && reply->integer == 0 &&
+            !(job->selection.is_single_node && slice_has_prefix(redis_text(reply), "MOVED "))) {
+            key_set_add(&absent, key);
         }
         freeReplyObject(reply);
     }
-    return check_source(job, code);
+    code = code == EXIT_OK ? compare_keys(job, &absent, NULL) : code;
+    key_set_free(&absent);
+    return code;
+}
+
+static int print_extra(void *data, struct slice key) {
+    struct comparison *job = data;
+    if (redis_source_matches(job->source, key)) {
+        print_difference(job, key, "extra", "only in the project");
+    }
+    return cli_flush(job->cli);
+}
+
+/* Lists the keys in a database that a Redis Cluster lacks, and would refuse to select. */
+static int list_database(struct comparison *job, unsigned database) {
+    struct walk walk = {.prefix = slice_of(""), .database = database};
+    int code = EXIT_OK;
+    job->runner.base.database = database;
+    while (code == EXIT_OK && !walk.is_done) {
+        code = walk_next(job->cli, &walk, print_extra, job);
+        code = code == EXIT_OK ? check_source(job, ERROR_NONE) : code;
+    }
+    walk_free(&walk);
+    return code;
 }
 
 static int compare_database(struct comparison *job, unsigned database) {
     struct walk walk = {.prefix = slice_of(""), .database = database};
+    int code = EXIT_OK;
     job->runner.base.database = database;
-    int code = check_source(job, redis_source_select(&job->source, database, &job->error));
-    code = code == EXIT_OK ? compare_source_keys(job) : code;
+    for (size_t i = 0; i < job->nodes.count && code == EXIT_OK; i++) {
+        job->source = &job->nodes.all[i].source;
+        code = check_source(job, redis_source_select(job->source, database, &job->error));
+        code = code == EXIT_OK ? compare_source_keys(job) : code;
+    }
     while (code == EXIT_OK && !walk.is_done) {
-        struct key_set keys = {0}, absent = {0};
+        struct key_set keys = {0};
         code = walk_next(job->cli, &walk, collect_key, &keys);
-        code = code == EXIT_OK ? find_absent(job, &keys, &absent) : code;
-        code = code == EXIT_OK ? compare_keys(job, &absent, NULL) : code;
+        for (size_t i = 0; i < job->nodes.count && code == EXIT_OK; i++) {
+            job->source = &job->nodes.all[i].source;
+            code = compare_absent(job, &keys);
+        }
         key_set_free(&keys);
-        key_set_free(&absent);
     }
     walk_free(&walk);
     return code;
 }
 
 static int compare_all_databases(struct comparison *job) {
-    struct redis_databases theirs;
+    struct redis_databases theirs = {.used = 1};
     unsigned ours = 0;
-    int code = check_source(job, redis_source_databases(&job->source, &theirs, &job->error));
+    int code = EXIT_OK;
+    for (size_t i = 0; i < job->nodes.count && code == EXIT_OK; i++) {
+        struct redis_databases found;
+        code = check_source(job,
+                            redis_source_databases(&job->nodes.all[i].source, &found, &job->error));
+        theirs.used |= found.used;
+        theirs.n_keys_in_unsupported_dbs += found.n_keys_in_unsupported_dbs;
+    }
     code = code == EXIT_OK ? walk_find_databases(job->cli, &ours) : code;
     for (unsigned database = 0; database < LIMIT_DATABASES && code == EXIT_OK; database++) {
-        code =
-            ((ours | theirs.used) >> database & 1) != 0 ? compare_database(job, database) : EXIT_OK;
+        if ((theirs.used >> database & 1) != 0) {
+            code = compare_database(job, database);
+        } else if ((ours >> database & 1) != 0) {
+            code = job->nodes.is_cluster ? list_database(job, database)
+                                         : compare_database(job, database);
+        }
     }
     if (theirs.n_keys_in_unsupported_dbs > 0) {
         cli_note(job->cli, "Redis has %s in databases that the project lacks",
@@ -315,32 +366,32 @@ int run_compare(struct cli *cli, const struct arguments *arguments) {
     static const struct exporter_callbacks callbacks = {.fail = fail_read,
                                                         .encode = summarize_exported};
     struct comparison *job = mem_zalloc(1, sizeof *job);
-    bool has_all_databases = !cli->has_database;
+    job->selection.has_all_databases = !cli->has_database;
     job->cli = cli;
     job->tolerance_ms = TOLERANCE_MS;
     cli_runner_init(&job->runner, cli, true);
     job->exporter = (struct exporter){
         .runner = &job->runner.base, .callbacks = &callbacks, .data = job, .allows_torn = true};
     cli_catch_signals();
-    int code = redis_url_parse_source(arguments->words[0], &job->url, &has_all_databases,
-                                      &job->error) == ERROR_NONE
-                   ? argument_duration(cli, arguments, "ttl-tolerance", &job->tolerance_ms)
-                   : cli_fail(cli, EXIT_USAGE, "%s", job->error.message);
+    int code = source_options_read(&job->selection, cli, arguments, arguments->words[0]);
+    code = code == EXIT_OK ? argument_duration(cli, arguments, "ttl-tolerance", &job->tolerance_ms)
+                           : code;
     code = code == EXIT_OK
                ? progress_start(&job->progress, cli, argument_option(arguments, "progress"),
                                 "compared", "key")
                : code;
-    code =
-        code == EXIT_OK
-            ? check_source(job, redis_source_open(&job->source, &job->url,
-                                                  argument_option(arguments, "match"), &job->error))
-            : code;
+    code = code == EXIT_OK ? check_source(job, redis_nodes_open(&job->nodes, &job->selection,
+                                                                &job->selection.url, &job->error))
+                           : code;
     if (code == EXIT_OK) {
-        code = has_all_databases ? compare_all_databases(job) : compare_database(job, 0);
+        code = job->selection.has_all_databases ? compare_all_databases(job)
+                                                : compare_database(job, 0);
+        code =
+            code == EXIT_OK ? check_source(job, redis_nodes_check(&job->nodes, &job->error)) : code;
         progress_end(&job->progress, &job->state, code != EXIT_OK);
     }
     code = code == EXIT_OK ? report(job) : code;
-    redis_source_close(&job->source);
+    redis_nodes_close(&job->nodes);
     exporter_free(&job->exporter);
     cli_runner_free(&job->runner);
     mem_free(job);

@@ -36,16 +36,39 @@ static void report_usage(struct migration *migration, const struct buffer *info)
     }
     report_count(cli, redis_info_sum(info, "number_of_cached_scripts:"), "cached_scripts",
                  "cached scripts that clients must load again after NOSCRIPT");
-    redis_source_missing_commands(&migration->source, &commands);
+    REDIS_NODES_EACH(node, &migration->nodes) {
+        redis_source_missing_commands(&node->source, &commands);
+    }
     names_report(cli, &commands, "missing_commands",
                  "warning: commands that the source has run, but invoke-kv lacks");
     key_set_free(&commands);
 }
 
+void findings_report_skipped(const struct migration *migration) {
+    const struct cli *cli = migration->cli;
+    skipped_keys_print(&migration->skipped_keys, cli);
+    if (migration->has_unknown_databases) {
+        cli_note(cli,
+                 "warning: the source may have keys in other databases; permit INFO to find them");
+    }
+    if (migration->n_in_other_databases > 0) {
+        cli_note(cli,
+                 "skipped: keys in databases that the project lacks (%" PRIu64
+                 "); to copy such a database, name it with --source-db",
+                 migration->n_in_other_databases);
+    }
+}
+
 void findings_report(struct migration *migration, bool in_json) {
     struct cli *cli = migration->cli;
-    struct buffer info = redis_info(&migration->source, "default");
+    struct buffer info = {0};
     struct key_set libraries = {0};
+    REDIS_NODES_EACH(node, &migration->nodes) {
+        struct buffer part = redis_info(&node->source, "default");
+        buffer_append_slice(&info, buffer_slice(&part));
+        buffer_free(&part);
+        redis_source_libraries(&node->source, &libraries);
+    }
     if (info.size == 0) {
         cli_note(cli,
                  "warning: the source refuses INFO, so field TTLs and commands are not checked");
@@ -56,7 +79,6 @@ void findings_report(struct migration *migration, bool in_json) {
                      redis_info_sum(&info, ",keys_with_volatile_items="),
                  in_json ? "hashes_with_field_ttls" : NULL,
                  "hashes with field TTLs, whose fields never expire in invoke-kv");
-    redis_source_libraries(&migration->source, &libraries);
     names_report(cli, &libraries, in_json ? "function_libraries" : NULL,
                  "warning: function libraries are not copied");
     if (migration->hyperloglogs.count > 0 && migration_target_refuses(migration, "PFCOUNT")) {
@@ -67,13 +89,7 @@ void findings_report(struct migration *migration, bool in_json) {
     if (migration->mode.is_dry) {
         report_usage(migration, &info);
     }
-    skipped_keys_print(&migration->skipped_keys, cli);
-    if (migration->n_in_other_databases > 0) {
-        cli_note(cli,
-                 "skipped: keys in databases that the project lacks (%" PRIu64
-                 "); to copy such a database, name it in the URL",
-                 migration->n_in_other_databases);
-    }
+    findings_report_skipped(migration);
     key_set_free(&libraries);
     buffer_free(&info);
 }
@@ -130,7 +146,7 @@ int findings_check_quota(struct migration *migration) {
         import_evictions_add(&migration->evictions, &usage.space, &after, written);
         return EXIT_OK;
     }
-    if (!(mode->replaces && migration->copies_all_databases) &&
+    if (!(mode->replaces && migration->selection.has_all_databases) &&
         bytes + usage.space.used_bytes > usage.space.quota_bytes) {
         cli_note(cli, "warning: the keys fit only if they overwrite enough of the project's keys%s",
                  usage.space.evicting_databases != 0 ? "; otherwise keys will be evicted" : "");

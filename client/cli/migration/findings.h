@@ -6,5 +6,7 @@
 
 /* Covers data that is skipped or changed, and in a dry run also how the source is used. */
 void findings_report(struct migration *migration, bool in_json);
+/* Prints only the skipped keys. */
+void findings_report_skipped(const struct migration *migration);
 /* Compares the size that a dry run has found with the quota. Returns an exit code. */
 int findings_check_quota(struct migration *migration);

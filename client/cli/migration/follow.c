@@ -3,6 +3,8 @@
 #include <inttypes.h>
 
 #include "base/plural.h"
+#include "client/cli/migration/copy.h"
+#include "client/cli/migration/groups.h"
 #include "client/cli/migration/scan.h"
 #include "client/cli/redis/redis_info.h"
 #include "client/cli/transfer/import_eviction.h"
@@ -18,44 +20,63 @@ struct round {
 
 /* Fails if the source may have changed without naming the keys. */
 static int check_feed(struct migration *migration) {
-    struct redis_source *source = &migration->source;
-    uint64_t before = migration->n_flushes;
-    migration->n_flushes = redis_source_count_flushes(source);
-    if (source->was_flushed || migration->n_flushes > before) {
+    struct redis_source *source = &migration->node->source;
+    uint64_t before = migration->node->n_flushes;
+    migration->node->n_flushes = redis_source_count_flushes(source);
+    if (source->was_flushed || migration->node->n_flushes > before) {
         return cli_fail(migration->cli, EXIT_UNREACHABLE,
                         "%s: FLUSHALL, FLUSHDB or SWAPDB ran during the import, so the changed "
                         "keys are unknown",
-                        migration->url.label);
+                        migration->node->url.label);
     }
     if (source->uses_notifications && migration->notifications.mode != NOTIFICATIONS_ASSUME &&
         !redis_source_notifies(source)) {
         return cli_fail(migration->cli, EXIT_UNREACHABLE,
-                        "%s no longer sends keyspace notifications", migration->url.label);
+                        "%s no longer sends keyspace notifications", migration->node->url.label);
     }
     return EXIT_OK;
 }
 
-/* Copies every write from before the call. The source does not report in which database a key has
- * changed, so each name is looked up in all of them. A name that a database lacks is deleted in the
- * project only if the import has copied it from that database. */
-static int run_round(struct migration *migration, struct round *round) {
+/* Moves the names that the current node has reported into its element of `sets`. */
+static int take_changes(struct migration *migration, void *sets) {
+    struct redis_source *source = &migration->node->source;
     struct error error = {0};
-    uint64_t began_ms = clock_monotonic_ms();
-    if (redis_source_sync(&migration->source, &error) != ERROR_NONE) {
+    if (redis_source_sync(source, &error) != ERROR_NONE) {
         return migration_fail(migration, &error);
     }
-    struct key_set names = migration->source.changed;
-    migration->source.changed = (struct key_set){0};
-    int code = check_feed(migration);
-    code = code == EXIT_OK && names.count > 0 ? scan_find_databases(migration) : code;
-    for (unsigned database = 0; database < LIMIT_DATABASES && names.count > 0; database++) {
-        if (code == EXIT_OK && (migration->databases >> database & 1) != 0) {
-            code = migration_select(migration, database);
-            code = code == EXIT_OK ? migration_copy(migration, &names) : code;
-        }
+    ((struct key_set *)sets)[migration->node - migration->nodes.all] = source->changed;
+    source->changed = (struct key_set){0};
+    return check_feed(migration);
+}
+
+static int copy_names(struct migration *migration, void *names) {
+    return copy_keys(migration, names);
+}
+
+/* The source does not report in which database a key has changed, so each name is looked up in all
+ * of them. */
+static int copy_changes(struct migration *migration, void *sets) {
+    struct key_set *names = (struct key_set *)sets + (migration->node - migration->nodes.all);
+    return names->count > 0 ? migration_each_database(migration, copy_names, names) : EXIT_OK;
+}
+
+/* Copies every write from before the call. */
+static int run_round(struct migration *migration, struct round *round) {
+    uint64_t began_ms = clock_monotonic_ms();
+    struct key_set *sets = mem_zalloc(migration->nodes.count, sizeof *sets);
+    size_t n_keys = 0;
+    int code = migration_each_node(migration, take_changes, sets);
+    for (size_t i = 0; i < migration->nodes.count; i++) {
+        n_keys += sets[i].count;
     }
-    *round = (struct round){names.count, clock_monotonic_ms() - began_ms};
-    key_set_free(&names);
+    code = code == EXIT_OK ? migration_check_nodes(migration) : code;
+    code = code == EXIT_OK && n_keys > 0 ? scan_find_databases(migration) : code;
+    code = code == EXIT_OK ? migration_each_node(migration, copy_changes, sets) : code;
+    for (size_t i = 0; i < migration->nodes.count; i++) {
+        key_set_free(&sets[i]);
+    }
+    mem_free(sets);
+    *round = (struct round){n_keys, clock_monotonic_ms() - began_ms};
     return code;
 }
 
@@ -83,17 +104,21 @@ static int catch_up(struct migration *migration, struct round *round) {
 static int print_status(struct migration *migration, uint64_t round_ms, uint64_t *next_ms) {
     char expected[UNITS_TEXT_SIZE];
     uint64_t began_ms = clock_monotonic_ms();
-    int code = migration_copy_groups(migration, true);
+    int code = groups_copy(migration, true);
     uint64_t groups_ms = clock_monotonic_ms() - began_ms;
     uint64_t work_ms = round_ms + groups_ms, quiet_ms = (uint64_t)migration->quiet_ms;
     *next_ms = clock_monotonic_ms() + STATUS_MS + 10 * groups_ms;
     code = code == EXIT_OK ? migration_count_evictions(migration) : code;
     if (code == EXIT_OK) {
+        size_t n_waiting = 0;
+        REDIS_NODES_EACH(node, &migration->nodes) {
+            n_waiting += node->source.changed.count;
+        }
         /* The user must know before the cutover, but may accept a cache that lacks some keys. */
         (void)import_eviction_report(migration->cli, &migration->evictions, false);
         cli_note(
             migration->cli, "%s copied, %zu waiting; a cutover would take about %s",
-            COUNTED(migration->changes, "change"), migration->source.changed.count,
+            COUNTED(migration->changes, "change"), n_waiting,
             units_format_duration((work_ms > quiet_ms ? work_ms : quiet_ms) + groups_ms, expected));
     }
     return code;
@@ -107,7 +132,7 @@ static int follow_until_signal(struct migration *migration, struct round round) 
         cli_note(migration->cli,
                  "caught up with %s, and following its changes. To switch: stop its writers, press "
                  "Ctrl-C here, and start your applications with invoke-kv",
-                 migration->url.label);
+                 migration->selection.url.label);
     }
     while (code == EXIT_OK && !cli_interrupted) {
         /* The pause spares the source. A round with many keys gets none, or the next would have
@@ -135,19 +160,22 @@ static int try_cutover(struct migration *migration) {
     key_set_free(&migration->late_keys);
     key_set_free(&migration->late_clients);
     int code = run_round(migration, &round);
-    code = code == EXIT_OK ? migration_copy_groups(migration, true) : code;
+    code = code == EXIT_OK ? groups_copy(migration, true) : code;
     if (code == EXIT_OK) {
-        cli_note(migration->cli, "checking that %s receives no more writes", migration->url.label);
+        cli_note(migration->cli, "checking that %s receives no more writes",
+                 migration->selection.url.label);
     }
     code =
         code == EXIT_OK ? listen_until(migration, began_ms + (uint64_t)migration->quiet_ms) : code;
     migration->expects_quiet = true;
-    code = code == EXIT_OK ? migration_copy_groups(migration, false) : code;
+    code = code == EXIT_OK ? groups_copy(migration, false) : code;
     code = code == EXIT_OK ? run_round(migration, &round) : code;
     migration->expects_quiet = false;
     if (code == EXIT_OK && migration->late_keys.count > 0) {
-        redis_source_writers(&migration->source, (clock_monotonic_ms() - began_ms) / 1000 + 1,
-                             &migration->late_clients);
+        REDIS_NODES_EACH(node, &migration->nodes) {
+            redis_source_writers(&node->source, (clock_monotonic_ms() - began_ms) / 1000 + 1,
+                                 &migration->late_clients);
+        }
     }
     return code;
 }

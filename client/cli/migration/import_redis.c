@@ -4,83 +4,49 @@
 #include <unistd.h>
 
 #include "base/json.h"
+#include "base/number.h"
 #include "base/plural.h"
+#include "client/cli/dump/dump_server.h"
+#include "client/cli/migration/connect.h"
 #include "client/cli/migration/findings.h"
 #include "client/cli/migration/follow.h"
 #include "client/cli/migration/scan.h"
-#include "client/cli/redis/rdb_server.h"
-#include "client/cli/redis/redis_info.h"
+#include "client/cli/migration/source_options.h"
 #include "client/cli/transfer/import_eviction.h"
-#include "client/cli/units.h"
-#include "os/clock.h"
 
 enum {
     QUIET_MS = 2000,
     RECONNECT_MS = 5 * 60 * 1000,
-    RETRY_MS = 250,
-    FAILURES_MAX = 10,
-    INTERACTIVE_WITHIN_MS = 60 * 60 * 1000
+    INTERACTIVE_WITHIN_MS = 60 * 60 * 1000,
+    KEYS_MAX = 100 * 1000 * 1000 /* Their hashes fill a table of 1 GiB. */
 };
 
-/* --- connecting ------------------------------------------------------------------------------- */
+/* --- starting --------------------------------------------------------------------------------- */
 
-/* DBSIZE fails while the server is loading its data. */
-static enum error_code open_source(struct migration *migration, struct error *error) {
-    uint64_t n_keys;
-    redis_source_close(&migration->source);
-    enum error_code code =
-        redis_source_open(&migration->source, &migration->url, migration->pattern, error);
-    return code == ERROR_NONE ? redis_source_count(&migration->source, &n_keys, error) : code;
-}
-
-static enum error_code open_feed(struct migration *migration, struct error *error) {
-    migration->n_flushes = redis_source_count_flushes(&migration->source);
-    return redis_source_follow(&migration->source, &migration->url, &migration->notifications,
-                               error);
-}
-
-/* Returns whether the server is certainly the same process as at the previous call. */
-static bool update_run_id(struct migration *migration) {
-    struct buffer info = redis_info(&migration->source, "server");
-    struct slice id = redis_info_field(&info, "run_id");
-    bool is_same = id.size > 0 && slice_equal(id, slice_of(migration->run_id));
-    slice_to_text(id, migration->run_id, sizeof migration->run_id);
-    buffer_free(&info);
-    return is_same;
-}
-
-static int start_following(struct migration *migration) {
-    struct error error = {0};
-    enum error_code result = open_feed(migration, &error);
-    if (result != ERROR_NONE && result != ERROR_GENERIC) {
-        return migration_fail(migration, &error);
+/* Without a stage, the old keys are deleted first, so a dry run must find any objection before. */
+static int clear_project(struct migration *migration) {
+    ikv_bytes flush = ikv_text(migration->selection.has_all_databases ? "FLUSHALL" : "FLUSHDB");
+    migration->mode.is_dry = true;
+    int code = scan_copy_all(migration);
+    migration->mode.is_dry = false;
+    code = code == EXIT_OK ? scan_check_replacement(migration) : code;
+    if (code != EXIT_OK) {
+        return code;
     }
-    (void)update_run_id(migration);
-    migration->is_untracked = result != ERROR_NONE;
-    if (migration->is_untracked && migration->follows) {
-        return cli_fail(
-            migration->cli, EXIT_REFUSED,
-            "%s does not support change tracking (CLIENT TRACKING, since Redis 6: %s), and "
-            "notify-keyspace-events is unreadable or lacks EA. Pass --notifications enable to set "
-            "it during the import, or set it yourself and pass --notifications assume. Otherwise "
-            "stop its writers, and copy it with --until-caught-up",
-            migration->url.label, error.message);
-    }
-    if (migration->is_untracked || migration->source.uses_notifications) {
-        cli_note(migration->cli, "%s does not support change tracking: %s", migration->url.label,
-                 migration->is_untracked ? "do not write to it during the import"
-                                         : "using keyspace notifications");
-    }
-    return EXIT_OK;
+    int error = ikv_command(migration->cli->project, 1, &flush, migration->runner.timeout_ms, NULL);
+    return error == IKV_OK ? EXIT_OK : cli_fail_reply(migration->cli, error, NULL, "clear");
 }
 
 static int begin_replacement(struct migration *migration) {
     struct cli *cli = migration->cli;
     enum staging staging = STAGING_UNAVAILABLE;
+    char scope[32] = "";
+    if (!migration->selection.has_all_databases) {
+        snprintf(scope, sizeof scope, "database %u of ", cli->database);
+    }
     int code = cli_confirm(cli, migration->mode.is_confirmed,
-                           "Delete all keys of %sproject %s, and copy those of %s?",
-                           cli->has_database ? "this database of " : "",
-                           ikv_project_name(cli->project), migration->url.label);
+                           "Delete all keys of %sproject %s, and copy those of %s?", scope,
+                           ikv_project_name(cli->project), migration->selection.url.label);
     code = code == EXIT_OK
                ? import_limits_get_staging(&migration->limits, migration->mode.overdraft, &staging)
                : code;
@@ -89,79 +55,20 @@ static int begin_replacement(struct migration *migration) {
         migration->stage.overdraws = staging == STAGING_OVERDRAWS;
         migration->loader = (struct loader){.runner = &migration->stage.base, .has_level_6 = true};
     } else if (code == EXIT_OK) {
-        ikv_bytes flush = ikv_text(migration->copies_all_databases ? "FLUSHALL" : "FLUSHDB");
-        int error = ikv_command(cli->project, 1, &flush, migration->runner.timeout_ms, NULL);
-        code = error == IKV_OK ? EXIT_OK : cli_fail_reply(cli, error, NULL, "clear");
+        code = clear_project(migration);
     }
     return code;
 }
 
-static int start(struct migration *migration) {
-    struct error error = {0};
-    if (open_source(migration, &error) != ERROR_NONE) {
-        return migration_fail(migration, &error);
+static int prepare_writing(struct migration *migration) {
+    bool is_filtered =
+        migration->selection.pattern != NULL || migration->keyv_converter.kind != KEYV_NONE;
+    int code = migration->is_dump ? EXIT_OK : connect_feeds(migration);
+    if (code == EXIT_OK && !migration->is_untracked && !is_filtered) {
+        code = migration_check_key_count(migration, migration->n_source_keys);
     }
-    const char *warning = redis_source_warning(&migration->source);
-    if (warning != NULL) {
-        cli_note(migration->cli, "%s %s", migration->url.label, warning);
-    }
-    int code = migration->is_untracked ? EXIT_OK : start_following(migration);
-    if (code == EXIT_OK && !migration->mode.is_dry) {
-        code = migration_read_space(migration, &migration->space);
-    }
-    return code == EXIT_OK && migration->mode.replaces && !migration->mode.is_dry
-               ? begin_replacement(migration)
-               : code;
-}
-
-/* --- reconnecting ----------------------------------------------------------------------------- */
-
-/* An import that has never written anything probably has a wrong address. */
-static bool may_reconnect(const struct migration *migration, int code) {
-    const struct redis_source *source = &migration->source;
-    bool has_written = migration->phase > PHASE_SCAN || migration->state.count > 0 ||
-                       migration->loader.next_piece > 0 || migration->n_failures > 0;
-    return (code == EXIT_UNREACHABLE || code == EXIT_OUTCOME_UNKNOWN) &&
-           (source->data.is_lost || source->feed.is_lost ||
-            (migration->runner.base.has_failed && has_written)) &&
-           !migration->is_untracked && !source->was_flushed && migration->n_failures < FAILURES_MAX;
-}
-
-static bool try_to_connect(struct migration *migration, struct error *error) {
-    const ikv_bytes probe = ikv_text("DBSIZE");
-    int result = ikv_command(migration->cli->project, 1, &probe, 0, NULL);
-    if (result != IKV_OK) {
-        error_set(error, ERROR_IO, "the cluster: %s", ikv_strerror(result));
-        return false;
-    }
-    migration->runner.base.has_failed = false;
-    return open_source(migration, error) == ERROR_NONE && open_feed(migration, error) == ERROR_NONE;
-}
-
-static int reconnect(struct migration *migration) {
-    struct error error = {0};
-    char limit[UNITS_TEXT_SIZE];
-    uint64_t until_ms = clock_monotonic_ms() + (uint64_t)migration->reconnect_ms;
-    uint64_t n_keys = migration->n_source_keys;
-    migration->n_failures++;
-    cli_note(migration->cli, "reconnecting for up to %s; do not switch yet",
-             units_format_duration((uint64_t)migration->reconnect_ms, limit));
-    while (!try_to_connect(migration, &error)) {
-        if (cli_interrupted || clock_monotonic_ms() >= until_ms) {
-            return cli_fail(migration->cli, EXIT_UNREACHABLE, "cannot reconnect: %s",
-                            error.message);
-        }
-        clock_sleep_ms(RETRY_MS);
-    }
-    int code = scan_find_databases(migration);
-    /* After a restart without persistence, the project has the only copy. */
-    if (code == EXIT_OK && !update_run_id(migration) && 2 * migration->n_source_keys < n_keys) {
-        return cli_fail(migration->cli, EXIT_REFUSED,
-                        "%s has come back with %" PRIu64
-                        " of its %s; the import stops so that the project keeps its copy",
-                        migration->url.label, migration->n_source_keys, COUNTED(n_keys, "key"));
-    }
-    return code == EXIT_OK ? loader_clean_up(&migration->loader) : code;
+    code = code == EXIT_OK ? migration_read_space(migration, &migration->space) : code;
+    return code == EXIT_OK && migration->mode.replaces ? begin_replacement(migration) : code;
 }
 
 /* --- copying ---------------------------------------------------------------------------------- */
@@ -172,17 +79,27 @@ static int copy_while_connected(struct migration *migration) {
         migration->phase = PHASE_CATCH_UP;
         migration->state.done = migration->state.total;
         progress_end(&migration->progress, &migration->state, false);
-        if (migration->follows) { /* The user must know these before the applications stop. */
+        if (migration->follows &&
+            !migration->mode.is_dry) { /* The user must know these before the applications stop. */
             findings_report(migration, false);
         }
     }
-    return code == EXIT_OK && !migration->is_untracked ? follow_source(migration) : code;
+    return code == EXIT_OK && migration_is_tracking(migration) ? follow_source(migration) : code;
+}
+
+/* The advice is never another strategy, because a replacement would delete the project's own keys.
+ */
+static const char *repeat_advice(const struct migration *migration) {
+    return migration->mode.replaces || migration->is_dump
+               ? "run the same import again"
+               : "run the same import again. Keys that Redis deletes in between stay in the "
+                 "project, and invoke-kv compare lists them as extra";
 }
 
 static int copy(struct migration *migration) {
     int code = copy_while_connected(migration);
-    for (bool is_connected = true; is_connected && may_reconnect(migration, code);) {
-        code = reconnect(migration);
+    for (bool is_connected = true; is_connected && connect_may_retry(migration, code);) {
+        code = connect_again(migration);
         is_connected = code == EXIT_OK;
         code = is_connected ? copy_while_connected(migration) : code;
     }
@@ -199,23 +116,44 @@ static int copy(struct migration *migration) {
         return cli_fail(migration->cli, code, "interrupted: not all keys are copied");
     }
     if (code == EXIT_UNREACHABLE && !migration->mode.is_dry) {
-        cli_note(migration->cli,
-                 "not all keys are copied, so run the import again with --strategy replace");
+        cli_note(migration->cli, "not all keys are copied, so %s", repeat_advice(migration));
     }
     return code;
 }
 
-static int conclude(const struct migration *migration, bool is_file) {
+/* --- the report ------------------------------------------------------------------------------- */
+
+static void announce_success(const struct migration *migration) {
+    const char *scope = "all keys of", *doubt = "";
+    bool is_assumed = false;
+    REDIS_NODES_EACH(node, &migration->nodes) {
+        is_assumed |= node->source.uses_notifications &&
+                      migration->notifications.mode == NOTIFICATIONS_ASSUME;
+    }
+    if (migration->has_unknown_databases) {
+        scope = "the keys in the visible databases of";
+    } else if (migration->nodes.is_cluster && migration->selection.is_single_node) {
+        scope = "only the keys of the primary";
+    }
+    if (migration->is_untracked && !migration->is_dump) {
+        doubt = ", but changes made during the import may be missing";
+    } else if (is_assumed) {
+        doubt = " if its notifications were complete; check with invoke-kv compare";
+    }
+    cli_note(migration->cli, "%s %s are copied%s%s", scope, migration->selection.url.label,
+             migration->tally.n_excluded > 0 ? " (except those excluded on request)" : "", doubt);
+}
+
+static int conclude(const struct migration *migration) {
     const struct cli *cli = migration->cli;
-    const char *label = migration->url.label;
-    uint64_t left = skipped_keys_count(&migration->skipped_keys) + migration->n_in_other_databases;
+    const char *label = migration->selection.url.label;
+    uint64_t left = migration_tally(migration).n_skipped;
     bool is_exact = migration->late_keys.count == 0;
     int code = import_eviction_report(cli, &migration->evictions, migration->mode.is_dry);
     if (!is_exact && migration->follows) {
         return cli_fail(cli, EXIT_NEGATIVE_RESULT,
-                        "%s is still receiving writes, so do not switch. Stop its writers, and run "
-                        "the import again with --strategy replace",
-                        label);
+                        "%s is still receiving writes, so do not switch. Stop its writers, and %s",
+                        label, repeat_advice(migration));
     }
     if (!is_exact) {
         cli_note(cli,
@@ -231,19 +169,24 @@ static int conclude(const struct migration *migration, bool is_file) {
                             ? "; all others are copied, and have replaced the project's keys"
                             : "; all others are copied");
     }
-    bool is_assumed = migration->source.uses_notifications &&
-                      migration->notifications.mode == NOTIFICATIONS_ASSUME;
     if (!migration->mode.is_dry && is_exact && code == EXIT_OK) {
-        cli_note(cli, "all keys of %s are copied%s", label,
-                 migration->is_untracked && !is_file
-                     ? ", but changes made during the import may be missing"
-                 : is_assumed ? " if its notifications were complete; check with invoke-kv compare"
-                              : "");
+        announce_success(migration);
     }
     return code;
 }
 
-static int report(struct migration *migration, bool is_file) {
+/* Makes the checks of a real import at the end of a dry run, so that they hide no other finding. */
+static int predict_refusal(struct migration *migration) {
+    int code = migration->is_dump ? EXIT_OK : connect_feeds(migration);
+    if (code == EXIT_OK && !migration->is_untracked) {
+        code = migration_check_key_count(migration, migration->tally.n_copied);
+    }
+    return code == EXIT_OK && migration->mode.replaces ? scan_check_replacement(migration) : code;
+}
+
+static int report(struct migration *migration) {
+    const struct import_tally tally = migration_tally(migration);
+    char text[TALLY_TEXT_SIZE];
     struct cli *cli = migration->cli;
     if (cli->json) {
         json_open(&cli->out, NULL, '{');
@@ -252,9 +195,15 @@ static int report(struct migration *migration, bool is_file) {
         json_put_unsigned(&cli->out, "changes", migration->changes);
         json_put_unsigned(&cli->out, "bytes", migration->state.bytes);
         json_put_bool(&cli->out, "still_written", migration->late_keys.count > 0);
+        import_tally_put(&tally, &cli->out);
         skipped_keys_put(&migration->skipped_keys, cli);
     }
     findings_report(migration, true);
+    cli_note(cli, "the scan found %s",
+             import_tally_describe(&tally, !migration->mode.is_dry, text));
+    if (migration->changes > 0) {
+        cli_note(cli, "%s copied after the scan", COUNTED(migration->changes, "change"));
+    }
     follow_report_writers(migration, true);
     int code = migration->mode.is_dry ? findings_check_quota(migration)
                                       : migration_count_evictions(migration);
@@ -262,7 +211,9 @@ static int report(struct migration *migration, bool is_file) {
         import_evictions_put(&migration->evictions, &cli->out);
         cli_json_close(cli);
     }
-    return code == EXIT_OK ? conclude(migration, is_file) : code;
+    int predicted = migration->mode.is_dry ? predict_refusal(migration) : EXIT_OK;
+    code = code == EXIT_OK ? predicted : code;
+    return code == EXIT_OK ? conclude(migration) : code;
 }
 
 /* --- options ---------------------------------------------------------------------------------- */
@@ -281,13 +232,18 @@ static int choose_notifications(struct migration *migration, const char *text) {
 
 static int read_options(struct migration *migration, const struct arguments *arguments) {
     struct cli *cli = migration->cli;
-    migration->pattern = argument_option(arguments, "match");
+    const char *keys_max = argument_option(arguments, "max-keys");
+    if (keys_max != NULL &&
+        !number_parse_range(slice_of(keys_max), 1, INT64_MAX, &migration->keys_max)) {
+        return cli_fail(cli, EXIT_USAGE, "--max-keys must be a positive number, not '%s'",
+                        keys_max);
+    }
     migration->follows =
         !migration->is_untracked && argument_option(arguments, "until-caught-up") == NULL;
     migration->within_ms =
         migration->follows && isatty(STDERR_FILENO) == 1 ? INTERACTIVE_WITHIN_MS : 0;
     int code = keyv_choose(&migration->keyv_converter, cli, arguments);
-    migration->copies_all_databases =
+    migration->selection.has_all_databases =
         !cli->has_database && migration->keyv_converter.kind == KEYV_NONE;
     code = code == EXIT_OK ? argument_within(cli, arguments, &migration->within_ms) : code;
     code = code == EXIT_OK ? argument_duration(cli, arguments, "quiet-period", &migration->quiet_ms)
@@ -306,36 +262,36 @@ static int read_options(struct migration *migration, const struct arguments *arg
 
 int import_redis(struct cli *cli, const struct arguments *arguments, const char *source,
                  const struct import_mode *mode) {
-    bool is_file = !is_redis_url(source);
-    struct rdb_server server = {0};
-    struct error error = {0};
+    bool is_dump = !is_redis_url(source);
+    struct dump_server server = {0};
     struct migration migration = {.cli = cli,
                                   .mode = *mode,
-                                  .is_untracked = mode->is_dry || is_file,
+                                  .is_dump = is_dump,
+                                  .is_untracked = is_dump,
+                                  .notifications.is_dry = mode->is_dry,
+                                  .keys_max = KEYS_MAX,
                                   .quiet_ms = QUIET_MS,
                                   .reconnect_ms = RECONNECT_MS};
     cli_runner_init(&migration.runner, cli, false);
     migration.loader.runner = &migration.runner.base;
     migration.limits = (struct import_limits){
         .cli = cli, .is_optional = mode->is_dry, .timeout_ms = migration.runner.timeout_ms};
-    cli_catch_signals();
     int code = read_options(&migration, arguments);
-    if (code == EXIT_OK && is_file) {
-        code = rdb_server_start(&server, cli, source, &migration.url);
-    } else if (code == EXIT_OK &&
-               redis_url_parse_source(source, &migration.url, &migration.copies_all_databases,
-                                      &error) != ERROR_NONE) {
-        code = cli_fail(cli, EXIT_USAGE, "%s", error.message);
+    if (code == EXIT_OK) {
+        code = source_options_read(&migration.selection, cli, arguments, is_dump ? NULL : source);
     }
-    code = code == EXIT_OK ? start(&migration) : code;
+    if (code == EXIT_OK && is_dump) {
+        const char *path = mode->unpacked_path != NULL ? mode->unpacked_path : source;
+        code = dump_server_start(&server, cli, source, path, &migration.selection.url);
+        code = code == EXIT_OK ? source_choose_dump_database(&migration.selection, cli) : code;
+    }
+    code = code == EXIT_OK ? connect_source(&migration) : code;
+    code = code == EXIT_OK && !mode->is_dry ? prepare_writing(&migration) : code;
     code = code == EXIT_OK ? copy(&migration) : code;
-    code = code == EXIT_OK ? report(&migration, is_file) : code;
-    if (!redis_source_restore_notifications(&migration.source, &migration.notifications)) {
-        cli_note(cli, "warning: cannot set notify-keyspace-events of %s back to '%s'",
-                 migration.url.label, migration.notifications.original);
-    }
+    code = code == EXIT_OK ? report(&migration) : code;
+    connect_restore_settings(&migration);
     stage_abort(&migration.stage);
     migration_free(&migration);
-    rdb_server_stop(&server);
+    dump_server_stop(&server);
     return code;
 }

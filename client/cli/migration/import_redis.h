@@ -1,4 +1,4 @@
-/* Imports from a Redis URL or an RDB file: the options, the connection and the report. */
+/* Imports from a Redis URL or a dump: the options, the order of the steps and the report. */
 #pragma once
 
 #include "client/cli/transfer/import_file.h"

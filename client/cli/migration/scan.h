@@ -7,3 +7,5 @@
 int scan_find_databases(struct migration *migration);
 /* Also commits a replacement, and deletes earlier copies of keys that the source no longer has. */
 int scan_copy_all(struct migration *migration);
+/* Fails unless the scanned keys may replace those of the project. */
+int scan_check_replacement(const struct migration *migration);

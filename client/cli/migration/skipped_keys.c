@@ -22,18 +22,15 @@ static const struct {
 
 void skipped_keys_add(struct skipped_keys *skipped_keys, enum redis_kind kind, struct slice key) {
     struct key_set *keys = &skipped_keys->keys[kind];
-    if (key_set_memory(keys) < SKIPPED_KEYS_MEMORY) {
-        key.size = key.size < LIMIT_KEY_SIZE ? key.size : LIMIT_KEY_SIZE;
-        key_set_add(keys, key);
-    } else {
-        skipped_keys->has_overflowed[kind] = true;
-    }
+    skipped_keys->counts[kind] += key_set_memory(keys) < SKIPPED_KEYS_MEMORY
+                                      ? key_set_add(keys, key)
+                                      : !key_set_has(keys, key);
 }
 
 uint64_t skipped_keys_count(const struct skipped_keys *skipped_keys) {
     uint64_t count = 0;
     for (size_t i = 0; i < REDIS_KINDS; i++) {
-        count += skipped_keys->keys[i].count;
+        count += skipped_keys->counts[i];
     }
     return count;
 }
@@ -75,9 +72,9 @@ void skipped_keys_print(const struct skipped_keys *skipped_keys, const struct cl
         struct buffer names = {0};
         if (keys->count > 0) {
             put_names(keys, NAMES_SHOWN, NAME_BYTES, &names);
-            cli_note(cli, "skipped: %s (%s%s): %.*s%s", reasons[i].label,
-                     skipped_keys->has_overflowed[i] ? "more than " : "",
-                     units_format_count(keys->count, count), (int)names.size,
+            cli_note(cli, "skipped: %s (%s): %.*s%s", reasons[i].label,
+
+                     units_format_count(skipped_keys->counts[i], count), (int)names.size,
                      (const char *)names.data, keys->count > NAMES_SHOWN ? ", ..." : "");
         }
         buffer_free(&names);
@@ -88,9 +85,9 @@ void skipped_keys_put(const struct skipped_keys *skipped_keys, struct cli *cli) 
     struct buffer *out = &cli->out;
     json_open(out, "left_out", '{');
     for (size_t i = 0; i < REDIS_KINDS; i++) {
-        if (skipped_keys->keys[i].count > 0) {
+        if (skipped_keys->counts[i] > 0) {
             json_open(out, reasons[i].name, '{');
-            json_put_unsigned(out, "count", skipped_keys->keys[i].count);
+            json_put_unsigned(out, "count", skipped_keys->counts[i]);
             json_open(out, "first", '[');
             put_names(&skipped_keys->keys[i], NAMES_SHOWN, NAME_BYTES, out);
             json_close(out, ']');
@@ -103,5 +100,6 @@ void skipped_keys_put(const struct skipped_keys *skipped_keys, struct cli *cli) 
 void skipped_keys_free(struct skipped_keys *skipped_keys) {
     for (size_t i = 0; i < REDIS_KINDS; i++) {
         key_set_free(&skipped_keys->keys[i]);
+        skipped_keys->counts[i] = 0;
     }
 }

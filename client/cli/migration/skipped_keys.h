@@ -4,11 +4,11 @@
 #include "client/cli/cli.h"
 #include "client/cli/redis/redis_source.h"
 
-/* A zeroed struct is empty. Names beyond LEFT_OUT_MEMORY are not kept: the count is then a lower
- * bound. */
+/* A zeroed struct is empty. Names beyond a memory limit are only counted, so such a key counts
+ * again when it changes. */
 struct skipped_keys {
     struct key_set keys[REDIS_KINDS];
-    bool has_overflowed[REDIS_KINDS];
+    uint64_t counts[REDIS_KINDS];
 };
 
 void skipped_keys_add(struct skipped_keys *skipped_keys, enum redis_kind kind, struct slice key);

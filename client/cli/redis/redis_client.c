@@ -104,6 +104,12 @@ enum error_code redis_client_reply(struct redis_client *client, redisReply **rep
         }
         code = receive(client, error);
     }
+    if (*reply != NULL && (*reply)->type == REDIS_REPLY_ERROR) {
+        struct slice text = redis_text(*reply);
+        client->is_misrouted |= slice_has_prefix(text, "MOVED ") ||
+                                slice_has_prefix(text, "ASK ") ||
+                                slice_has_prefix(text, "CLUSTERDOWN ");
+    }
     client->is_lost |= code != ERROR_NONE;
     return code;
 }
@@ -196,31 +202,47 @@ static enum error_code connect_host(struct redis_client *client, const struct re
     return code;
 }
 
-static enum error_code start_tls(struct redis_client *client, const char *host,
+/* With TLS 1.3, a client learns only from its first read that the server has rejected it. */
+static bool is_answered(struct redis_client *client) {
+    redisReply *reply = NULL;
+    enum error_code code = redis_client_call(client, "PING", &reply, NULL);
+    freeReplyObject(reply);
+    return code == ERROR_NONE || code == ERROR_GENERIC;
+}
+
+static enum error_code start_tls(struct redis_client *client, const struct redis_url *url,
                                  struct error *error) {
     char message[256] = "out of memory";
-    client->tls_context = tls_context_new(&(struct ikv_options){0}, message, sizeof message);
-    client->tls = client->tls_context != NULL ? tls_new(client->tls_context, host) : NULL;
+    const struct ikv_options options = {.ca_file = (char *)url->ca_file,
+                                        .tls_name = (char *)url->tls_name,
+                                        .cert_file = (char *)url->cert_file,
+                                        .key_file = (char *)url->key_file};
+    client->tls_context = tls_context_new(&options, message, sizeof message);
+    client->tls = client->tls_context != NULL ? tls_new(client->tls_context, url->host) : NULL;
     if (client->tls == NULL) {
-        return error_set(error, ERROR_IO, "TLS: %s", message);
+        return error_set(error, ERROR_INVALID, "TLS: %s", message);
     }
     enum tls_status status;
     do {
         status = tls_handshake(client->tls);
     } while (send_all(client, NULL) == ERROR_NONE && status == TLS_MORE &&
              receive(client, NULL) == ERROR_NONE);
+    if (status == TLS_OK && is_answered(client)) {
+        return ERROR_NONE;
+    }
     struct tls_cause cause = tls_cause(client->tls);
     if (cause.is_certificate) {
         return error_set(error, ERROR_IO,
-                         "TLS: the server's certificate: %s; set SSL_CERT_FILE to the CA to trust",
+                         "TLS: the server's certificate: %s; name the CA to trust with "
+                         "--source-ca-file or SSL_CERT_FILE",
                          cause.text);
     }
-    return status == TLS_OK
-               ? ERROR_NONE
-               : error_set(error, ERROR_IO, "TLS: %s",
-                           cause.text != NULL
-                               ? cause.text
-                               : "handshake failed; does the server use TLS on this port?");
+    return error_set(error, ERROR_IO,
+                     "TLS: %s; %sthe server may require %s client certificate (--source-cert-file "
+                     "and --source-key-file)",
+                     cause.text != NULL ? cause.text : "handshake failed",
+                     status == TLS_OK ? "" : "the port may not use TLS, or ",
+                     url->cert_file != NULL ? "another" : "a");
 }
 
 enum error_code redis_client_open(struct redis_client *client, const struct redis_url *url,
@@ -234,7 +256,7 @@ enum error_code redis_client_open(struct redis_client *client, const struct redi
         url->is_socket
             ? set_context(client, redisConnectUnixWithTimeout(url->host, connect_timeout), error)
             : connect_host(client, url, error);
-    code = code == ERROR_NONE && url->has_tls ? start_tls(client, url->host, error) : code;
+    code = code == ERROR_NONE && url->has_tls ? start_tls(client, url, error) : code;
     code = code == ERROR_NONE ? log_in(client, url, error) : code;
     if (code == ERROR_NONE) {
         (void)redisSetTimeout(client->context, (struct timeval){.tv_sec = REDIS_CLIENT_TIMEOUT_S});

@@ -18,10 +18,11 @@ struct redis_client {
     struct tls *tls;
     struct buffer out; /* commands that are not sent yet */
     bool is_lost;      /* the connection has failed, so another one may succeed */
+    bool is_misrouted; /* a node of a Redis Cluster no longer serves the slots that it had */
 };
 
-/* Connects and authenticates. Certificates are verified against the system's CAs, or those in
- * SSL_CERT_FILE. */
+/* Connects and authenticates. Without url->ca_file, certificates are verified against the system's
+ * CAs, or those in SSL_CERT_FILE. */
 enum error_code redis_client_open(struct redis_client *client, const struct redis_url *url,
                                   struct error *error);
 void redis_client_close(struct redis_client *client);

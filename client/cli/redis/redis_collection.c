@@ -1,6 +1,7 @@
 #include "client/cli/redis/redis_collection.h"
 
 #include "client/cli/redis/redis_pager.h"
+#include "formats/transfer/loader.h"
 #include "os/clock.h"
 
 enum {
@@ -128,6 +129,7 @@ enum error_code redis_collection_read(struct redis_source *source, struct redis_
                           .error = error,
                           .count = FIRST_PAGE_ELEMENTS};
     item->entry.chunk.number = 0;
+    item->entry.value = slice_of("");
     item->elements.size = 0;
     if (item->kind == REDIS_STREAM) {
         redis_stream_read(&pager);
@@ -144,6 +146,37 @@ enum error_code redis_collection_read(struct redis_source *source, struct redis_
         (void)each(data, &item->entry);
     }
     return pager.code;
+}
+
+struct gathering {
+    struct buffer elements;
+    size_t bytes;
+    size_t bytes_max;
+};
+
+static bool gather_chunk(void *data, const struct entry *entry) {
+    struct gathering *gathering = data;
+    gathering->bytes += loader_request_size(entry, 0);
+    if (gathering->bytes > gathering->bytes_max) {
+        return false;
+    }
+    buffer_append_slice(&gathering->elements, entry->value);
+    return true;
+}
+
+enum error_code redis_collection_read_whole(struct redis_source *source, struct redis_item *item,
+                                            size_t bytes_max, struct error *error) {
+    struct gathering gathering = {.bytes_max = bytes_max};
+    enum error_code code = redis_collection_read(source, item, gather_chunk, &gathering, error);
+    item->is_large = item->is_paged = gathering.bytes > bytes_max;
+    if (item->is_paged || item->kind == REDIS_MISSING) {
+        buffer_free(&gathering.elements);
+    }
+    buffer_free(&item->elements);
+    item->elements = gathering.elements;
+    item->entry.value = buffer_slice(&item->elements);
+    item->entry.chunk.number = 0;
+    return code;
 }
 
 /* Estimates the memory that a reply with the whole list would need. */

@@ -15,6 +15,11 @@ enum error_code redis_collection_read(struct redis_source *source, struct redis_
                                       bool (*each)(void *data, const struct entry *entry),
                                       void *data, struct error *error);
 
+/* Reads a collection that has `is_large` into the item, and clears that flag. Sets `is_paged`
+ * instead if its share of a transaction would exceed `bytes_max`. */
+enum error_code redis_collection_read_whole(struct redis_source *source, struct redis_item *item,
+                                            size_t bytes_max, struct error *error);
+
 /* Reads a list with one command, because pushes and pops would shift its pages. `element_bytes` is
  * the expected size of an element. *list is NULL if the list is too large or has disappeared. */
 enum error_code redis_list_read_at_once(struct redis_source *source, struct redis_item *item,

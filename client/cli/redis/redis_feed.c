@@ -2,8 +2,6 @@
 
 #include <stdio.h>
 
-#include "base/glob.h"
-
 static enum error_code run(struct redis_client *client, const char *words, struct error *error) {
     redisReply *reply = NULL;
     enum error_code code = redis_client_call(client, words, &reply, error);
@@ -56,31 +54,47 @@ bool redis_source_notifies(struct redis_source *source) {
            (strchr(events, 'A') != NULL || strspn(classes, events) == strlen(classes));
 }
 
-static bool enable_events(struct redis_source *source, struct notifications *notifications) {
-    char events[sizeof notifications->original + 2];
-    if (!get_events(source, notifications->original, sizeof notifications->original)) {
+static bool enable_events(struct redis_source *source, const struct redis_url *url,
+                          struct notifications *notifications) {
+    struct changed_setting setting = {.url = *url};
+    char events[sizeof setting.original + 2];
+    if (!get_events(source, setting.original, sizeof setting.original)) {
         return false;
     }
-    snprintf(events, sizeof events, "%sEA", notifications->original);
-    notifications->was_changed = set_events(source, events);
-    return notifications->was_changed;
+    snprintf(events, sizeof events, "%s%s", setting.original, notifications->is_dry ? "" : "EA");
+    bool is_set = set_events(source, events);
+    if (is_set && !notifications->is_dry) {
+        ARRAY_GROW(notifications->changed, notifications->n_changed, notifications->capacity, 1);
+        notifications->changed[notifications->n_changed++] = setting;
+    }
+    return is_set;
 }
 
-bool redis_source_restore_notifications(struct redis_source *source,
-                                        const struct notifications *notifications) {
-    return !notifications->was_changed ||
-           (source->data.context != NULL && set_events(source, notifications->original));
+bool redis_restore_notifications(const struct changed_setting *setting) {
+    struct redis_source source;
+    bool is_set = redis_source_open(&source, &setting->url, NULL, NULL) == ERROR_NONE &&
+                  set_events(&source, setting->original);
+    redis_source_close(&source);
+    return is_set;
+}
+
+static bool start_notifications(struct redis_source *source, const struct redis_url *url,
+                                struct notifications *notifications) {
+    return run(&source->feed, "PSUBSCRIBE __keyevent@*__:* __keyspace@*__:*", NULL) == ERROR_NONE &&
+           (notifications->mode == NOTIFICATIONS_ASSUME || redis_source_notifies(source) ||
+            (notifications->mode == NOTIFICATIONS_ENABLE &&
+             enable_events(source, url, notifications)));
 }
 
 enum error_code redis_source_follow(struct redis_source *source, const struct redis_url *url,
                                     struct notifications *notifications, struct error *error) {
     enum error_code code = redis_client_open(&source->feed, url, error);
-    code = code == ERROR_NONE ? start_tracking(source, error) : code;
-    if (code == ERROR_GENERIC &&
-        (notifications->mode == NOTIFICATIONS_ASSUME || redis_source_notifies(source) ||
-         (notifications->mode == NOTIFICATIONS_ENABLE && enable_events(source, notifications)))) {
-        source->uses_notifications = true;
-        code = run(&source->feed, "PSUBSCRIBE __keyevent@*__:* __keyspace@*__:*", error);
+    code = code == ERROR_NONE ? run(&source->feed, "PING", error) : code; /* Each sync needs it. */
+    if (code == ERROR_NONE) {
+        code = start_tracking(source, error);
+        source->uses_notifications =
+            code == ERROR_GENERIC && start_notifications(source, url, notifications);
+        code = source->uses_notifications ? ERROR_NONE : code;
     }
     if (code != ERROR_NONE) {
         redis_client_close(&source->feed);
@@ -91,7 +105,7 @@ enum error_code redis_source_follow(struct redis_source *source, const struct re
 /* --- messages --------------------------------------------------------------------------------- */
 
 static void note_key(struct redis_source *source, struct slice key) {
-    if (source->pattern.size == 0 || glob_match(source->pattern, key, false)) {
+    if (redis_source_matches(source, key)) {
         key_set_add(&source->changed, key);
     }
 }

@@ -50,17 +50,33 @@ uint64_t redis_info_sum(const struct buffer *info, const char *label) {
     return sum;
 }
 
-const char *redis_source_warning(struct redis_source *source) {
-    struct buffer info = redis_info(source, "default");
-    const char *warning = NULL;
-    if (redis_info_sum(&info, "cluster_enabled:") > 0) {
-        warning =
-            "is a node of a Redis Cluster and has only some of its keys: import from each primary";
-    } else if (slice_equal(redis_info_field(&info, "role"), slice_of("slave"))) {
-        warning = "is a replica: changes that it has not received from its primary are not copied";
-    }
+uint64_t redis_info_keys(const struct buffer *info, unsigned database) {
+    char label[32];
+    snprintf(label, sizeof label, "db%u:keys=", database);
+    return redis_info_sum(info, label);
+}
+
+bool redis_source_is_replica(struct redis_source *source) {
+    struct buffer info = redis_info(source, "replication");
+    bool is_replica = slice_equal(redis_info_field(&info, "role"), slice_of("slave"));
     buffer_free(&info);
-    return warning;
+    return is_replica;
+}
+
+/* The field cluster_enabled would also match invoke-kv, where every node serves all keys. */
+bool redis_source_is_cluster_node(struct redis_source *source) {
+    const struct slice cluster = slice_of("cluster");
+    struct buffer info = redis_info(source, "server");
+    redisReply *hello = NULL;
+    bool is_node = slice_equal(redis_info_field(&info, "redis_mode"), cluster) ||
+                   slice_equal(redis_info_field(&info, "server_mode"), cluster);
+    /* No ACL can deny HELLO. */
+    if (info.size == 0 && redis_client_call(&source->data, "HELLO 2", &hello, NULL) == ERROR_NONE) {
+        is_node = slice_equal(redis_text(pager_field(hello, "mode")), cluster);
+    }
+    freeReplyObject(hello);
+    buffer_free(&info);
+    return is_node;
 }
 
 uint64_t redis_source_count_flushes(struct redis_source *source) {

@@ -11,8 +11,11 @@ struct slice redis_info_field(const struct buffer *info, const char *name);
 /* Adds up the numbers that follow each occurrence of `label`. */
 uint64_t redis_info_sum(const struct buffer *info, const char *label);
 
-/* Returns a warning about the server's role, or NULL. */
-const char *redis_source_warning(struct redis_source *source);
+/* Returns the number of keys in one database from the keyspace section. */
+uint64_t redis_info_keys(const struct buffer *info, unsigned database);
+
+bool redis_source_is_replica(struct redis_source *source);
+bool redis_source_is_cluster_node(struct redis_source *source);
 /* Counts the commands that have changed whole databases, which name no keys. */
 uint64_t redis_source_count_flushes(struct redis_source *source);
 

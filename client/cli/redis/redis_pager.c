@@ -63,3 +63,11 @@ const redisReply *pager_element(const redisReply *array, size_t index) {
     static const redisReply none = {.type = REDIS_REPLY_NIL};
     return index < array->elements ? array->element[index] : &none;
 }
+
+const redisReply *pager_field(const redisReply *map, const char *name) {
+    size_t i = 0;
+    while (i < map->elements && !slice_equal(redis_text(map->element[i]), slice_of(name))) {
+        i += 2;
+    }
+    return pager_element(map, i + 1);
+}

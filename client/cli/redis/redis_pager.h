@@ -26,6 +26,8 @@ void pager_emit(struct pager *pager);
 struct slice pager_number(char text[PAGER_NUMBER_SIZE], int64_t number);
 /* Returns an element of an array, or an empty reply if there is none. */
 const redisReply *pager_element(const redisReply *array, size_t index);
+/* Does the same for an array of names and values. */
+const redisReply *pager_field(const redisReply *map, const char *name);
 
 /* Reads a stream with its groups, consumers and pending entries. */
 void redis_stream_read(struct pager *pager);

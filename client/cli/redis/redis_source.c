@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "base/glob.h"
 #include "base/number.h"
 #include "os/clock.h"
 
@@ -64,13 +65,16 @@ static void add_database(struct redis_databases *databases, uint64_t number, uin
 /* For a server that does not permit INFO. The first database that it refuses ends the search. */
 static enum error_code probe_databases(struct redis_source *source,
                                        struct redis_databases *databases, struct error *error) {
+    enum { PROBED_MAX = 1024 };
     enum error_code code = ERROR_NONE;
-    for (unsigned number = 1; number < LIMIT_DATABASES && code == ERROR_NONE; number++) {
+    for (unsigned number = 1; number <= PROBED_MAX && code == ERROR_NONE; number++) {
         uint64_t n_keys = 0;
         code = redis_source_select(source, number, error);
         code = code == ERROR_NONE ? redis_source_count(source, &n_keys, error) : code;
         add_database(databases, number, n_keys);
     }
+    databases->is_unknown =
+        code == ERROR_NONE || slice_has_prefix(slice_of(error->message), "NOPERM");
     return code == ERROR_GENERIC ? ERROR_NONE : code;
 }
 
@@ -103,13 +107,17 @@ static bool is_scan(const redisReply *reply) {
            reply->element[1]->type == REDIS_REPLY_ARRAY;
 }
 
+bool redis_source_matches(const struct redis_source *source, struct slice key) {
+    return source->pattern.size == 0 || glob_match(source->pattern, key, false);
+}
+
+/* The server does not apply the pattern, because it would not count the other keys. */
 enum error_code redis_source_scan(struct redis_source *source, struct key_set *keys, bool *is_last,
                                   struct error *error) {
-    struct slice words[] = {slice_of("SCAN"),  buffer_slice(&source->cursor),
-                            slice_of("COUNT"), slice_of("1000"),
-                            slice_of("MATCH"), source->pattern};
+    struct slice words[] = {slice_of("SCAN"), buffer_slice(&source->cursor), slice_of("COUNT"),
+                            slice_of("1000")};
     redisReply *reply;
-    redis_client_add(&source->data, source->pattern.size > 0 ? 6 : 4, words);
+    redis_client_add(&source->data, 4, words);
     enum error_code code = redis_client_reply(&source->data, &reply, error);
     if (code != ERROR_NONE) {
         return code;
@@ -122,7 +130,12 @@ enum error_code redis_source_scan(struct redis_source *source, struct key_set *k
     buffer_assign(&source->cursor, redis_text(reply->element[0]));
     *is_last = slice_equal(buffer_slice(&source->cursor), slice_of("0"));
     for (size_t i = 0; i < reply->element[1]->elements; i++) {
-        key_set_add(keys, redis_text(reply->element[1]->element[i]));
+        struct slice key = redis_text(reply->element[1]->element[i]);
+        if (redis_source_matches(source, key)) {
+            key_set_add(keys, key);
+        } else {
+            source->n_unmatched++;
+        }
     }
     freeReplyObject(reply);
     return ERROR_NONE;

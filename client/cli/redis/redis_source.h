@@ -18,6 +18,7 @@ struct redis_source {
     struct buffer cursor;     /* of the scan */
     struct key_set changed;   /* reported keys that the caller has not taken yet */
     bool was_flushed;         /* by FLUSHALL or FLUSHDB, which report no key names */
+    uint64_t n_unmatched;     /* scanned keys that the pattern has excluded */
     uint64_t n_pongs;
     bool uses_notifications; /* instead of CLIENT TRACKING */
     unsigned database;       /* the last argument of redis_source_select() */
@@ -36,6 +37,7 @@ enum redis_kind {
     REDIS_BAD_KEY,   /* empty, or longer than LIMIT_KEY_SIZE */
     REDIS_BAD_VALUE, /* longer than a server takes */
     REDIS_NOT_KEYV,  /* a Keyv value was expected, but this is not one */
+    REDIS_EXCLUDED,  /* not part of the Keyv data that the user has asked for */
     REDIS_KINDS
 };
 
@@ -48,8 +50,9 @@ struct redis_item {
     uint64_t read_ms;       /* the monotonic time at which entry.ttl_ms was read */
     bool omits_entries;     /* of a stream, only the state and the groups are read */
     bool is_large;          /* the collection must be read in pages */
-    bool is_refused;        /* the project has refused the value as too large */
-    bool is_ignored;        /* the import leaves the project's key of this name alone */
+    bool is_paged;          /* it is also too large to be written with other keys */
+    bool is_refused;        /* the project has not stored the value */
+    bool has_copy;          /* the project's key of this name was written by this import */
 };
 
 static inline bool redis_item_is_collection(const struct redis_item *item) {
@@ -66,6 +69,7 @@ struct redis_databases {
     unsigned used;                      /* a bit for each database from 1 to 15 that has keys */
     uint64_t n_keys;                    /* in these databases */
     uint64_t n_keys_in_unsupported_dbs; /* keys in databases above 15 */
+    bool is_unknown;                    /* the user may neither list nor select them */
 };
 enum error_code redis_source_databases(struct redis_source *source,
                                        struct redis_databases *databases, struct error *error);
@@ -73,7 +77,8 @@ enum error_code redis_source_databases(struct redis_source *source,
 enum error_code redis_source_select(struct redis_source *source, unsigned database,
                                     struct error *error);
 
-/* Adds the next keys to a set. *is_last marks the end of the scan. */
+bool redis_source_matches(const struct redis_source *source, struct slice key);
+/* Adds the next matching keys to a set. *is_last marks the end of the scan. */
 enum error_code redis_source_scan(struct redis_source *source, struct key_set *keys, bool *is_last,
                                   struct error *error);
 /* Fills up to SOURCE_BATCH_KEYS items with the keys from *at on, and returns their number. */

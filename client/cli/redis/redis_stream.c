@@ -8,14 +8,6 @@
 
 enum { ID_SIZE = 48 };
 
-static const redisReply *field(const redisReply *map, const char *name) {
-    size_t i = 0;
-    while (i < map->elements && !slice_equal(redis_text(map->element[i]), slice_of(name))) {
-        i += 2;
-    }
-    return pager_element(map, i + 1);
-}
-
 static int64_t integer_or(const redisReply *reply, int64_t fallback) {
     return reply->type == REDIS_REPLY_INTEGER ? reply->integer : fallback;
 }
@@ -91,18 +83,19 @@ static void read_range(struct pager *pager, const struct slice *group, struct sl
 static void read_group(struct pager *pager, const redisReply *group) {
     struct buffer *elements = &pager->item->elements;
     char number[PAGER_NUMBER_SIZE];
-    struct slice name = redis_text(field(group, "name"));
+    struct slice name = redis_text(pager_field(group, "name"));
     const struct slice cells[] = {
-        slice_of("group"), name, redis_text(field(group, "last-delivered-id")),
-        pager_number(number, integer_or(field(group, "entries-read"), -1))};
+        slice_of("group"), name, redis_text(pager_field(group, "last-delivered-id")),
+        pager_number(number, integer_or(pager_field(group, "entries-read"), -1))};
     elements_append(elements, 4, cells);
     const struct slice argv[] = {slice_of("XINFO"), slice_of("CONSUMERS"), pager->item->entry.key,
                                  name};
     redisReply *consumers = pager_call(pager, 4, argv);
     for (size_t i = 0; consumers != NULL && i < consumers->elements; i++) {
         const redisReply *row = consumers->element[i];
-        const struct slice consumer[] = {slice_of("consumer"), name, redis_text(field(row, "name")),
-                                         idle_since(number, field(row, "idle"))};
+        const struct slice consumer[] = {slice_of("consumer"), name,
+                                         redis_text(pager_field(row, "name")),
+                                         idle_since(number, pager_field(row, "idle"))};
         elements_append(elements, 4, consumer);
     }
     freeReplyObject(consumers);
@@ -116,9 +109,10 @@ void redis_stream_read(struct pager *pager) {
         return;
     }
     char number[PAGER_NUMBER_SIZE];
-    struct slice last_id = redis_text(field(info, "last-generated-id"));
-    struct slice deleted_id = redis_text(field(info, "max-deleted-entry-id"));
-    int64_t n_added = integer_or(field(info, "entries-added"), field(info, "length")->integer);
+    struct slice last_id = redis_text(pager_field(info, "last-generated-id"));
+    struct slice deleted_id = redis_text(pager_field(info, "max-deleted-entry-id"));
+    int64_t n_added =
+        integer_or(pager_field(info, "entries-added"), pager_field(info, "length")->integer);
     const struct slice cells[] = {slice_of("stream"), last_id, pager_number(number, n_added),
                                   deleted_id.size > 0 ? deleted_id : slice_of("0-0")};
     elements_append(&pager->item->elements, 4, cells);

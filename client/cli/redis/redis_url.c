@@ -2,14 +2,13 @@
 
 #include <inttypes.h>
 #include <stdio.h>
-#include <stdlib.h>
 #include <string.h>
 
 #include "base/bytes.h"
 #include "base/number.h"
 #include "client/src/url.h"
 
-enum { LAST_DB = 1000000, DEFAULT_PORT = 6379 };
+enum { DEFAULT_PORT = 6379 };
 
 static const char *const schemes[] = {"redis://", "rediss://", "unix://"};
 enum scheme { REDIS, REDISS, UNIX, SCHEMES };
@@ -39,7 +38,8 @@ static struct slice login_of(struct slice rest) {
 
 static bool read_db(struct slice text, struct redis_url *url) {
     int64_t number = 0;
-    if (text.size > 0 && (!number_parse_integer(text, &number) || number < 0 || number > LAST_DB)) {
+    if (text.size > 0 &&
+        (!number_parse_integer(text, &number) || number < 0 || number > REDIS_URL_LAST_DB)) {
         return false;
     }
     url->db = (uint32_t)number;
@@ -103,19 +103,4 @@ enum error_code redis_url_parse(const char *text, struct redis_url *url, struct 
             "percent-encoded, such as %%40 for @");
     }
     return ERROR_NONE;
-}
-
-enum error_code redis_url_parse_source(const char *text, struct redis_url *url,
-                                       bool *has_all_databases, struct error *error) {
-    const char *password = getenv("REDISCLI_AUTH");
-    enum error_code code = redis_url_parse(text, url, error);
-    char *database = strrchr(url->label, '/');
-    *has_all_databases = *has_all_databases && !url->has_db;
-    if (*has_all_databases && database != NULL) {
-        *database = '\0';
-    }
-    if (password != NULL && url->password[0] == '\0') {
-        snprintf(url->password, sizeof url->password, "%s", password);
-    }
-    return code;
 }

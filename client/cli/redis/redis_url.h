@@ -6,7 +6,7 @@
 
 #include "base/error.h"
 
-enum { REDIS_URL_FIELD_SIZE = 1024 };
+enum { REDIS_URL_FIELD_SIZE = 1024, REDIS_URL_LAST_DB = 1000000 };
 
 struct redis_url {
     bool has_tls;
@@ -18,6 +18,11 @@ struct redis_url {
     uint32_t db;
     bool has_db;                           /* the URL names a database */
     char label[REDIS_URL_FIELD_SIZE + 32]; /* for messages; without user and password */
+    /* These come from options, and may be NULL. */
+    const char *ca_file;
+    const char *cert_file;
+    const char *key_file;
+    const char *tls_name; /* to expect in the server's certificate instead of `host` */
 };
 
 /* Whether the text names a server, and not a file. */
@@ -27,9 +32,3 @@ bool is_redis_url(const char *text);
  * unix://[[USER]:PASSWORD@]/PATH[?db=DB]. Percent-encoded. The message does not repeat the text,
  * which may hold a password. */
 enum error_code redis_url_parse(const char *text, struct redis_url *url, struct error *error);
-
-/* Parses the URL of a source, whose password may be in REDISCLI_AUTH. Sets *has_all_databases to
- * false if the URL names a database, and otherwise omits the database from the label if it is true.
- */
-enum error_code redis_url_parse_source(const char *text, struct redis_url *url,
-                                       bool *has_all_databases, struct error *error);

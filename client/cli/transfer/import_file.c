@@ -312,6 +312,7 @@ int import_file_open(struct import_file *file, struct cli *cli, const struct arg
                                        .data = file,
                                        .is_dry = is_dry,
                                        .replaces = replaces,
+                                       .consent = mode->consent,
                                        .has_one_database = cli->has_database,
                                        .database = cli->database,
                                        .queue_rows_max = n_batches * IMPORT_BATCH_ROWS,
@@ -320,6 +321,7 @@ int import_file_open(struct import_file *file, struct cli *cli, const struct arg
                                        .seen_bytes_max = SEEN_KEYS_BYTES};
     int code = progress_start(&file->progress, cli, argument_option(arguments, "progress"),
                               is_dry ? "checked" : "imported", "key");
+    path = mode->unpacked_path != NULL ? mode->unpacked_path : path;
     return code == EXIT_OK ? open_input(file, arguments, path) : code;
 }
 
@@ -408,7 +410,9 @@ static void print_column_notes(const struct import_file *file) {
 }
 
 void import_file_put(const struct import_file *file, struct cli *cli) {
+    const struct import_tally tally = importer_tally(&file->importer);
     struct buffer names = {0};
+    import_tally_put(&tally, &cli->out);
     put_columns(&file->importer.entries.table.columns.others, &names);
     if (names.size > 0) {
         json_put_name(&cli->out, "left_out_columns");
@@ -449,6 +453,10 @@ void import_file_print_notes(const struct import_file *file) {
         cli_note(file->cli, "%s had expired and %s skipped",
                  COUNTED(file->importer.n_expired, "key"),
                  plural(file->importer.n_expired, "was", "were"));
+    }
+    if (file->importer.entries.n_absent > 0) {
+        cli_note(file->cli, "%s had no value, because of an expiry or a deletion before the export",
+                 COUNTED(file->importer.entries.n_absent, "key"));
     }
     if (file->importer.n_other_namespace > 0) {
         cli_note(file->cli,

@@ -13,6 +13,8 @@ struct import_mode {
     bool replaces;
     bool is_dry;
     bool is_confirmed;
+    struct import_consent consent;
+    const char *unpacked_path; /* if set, it is read in place of the compressed file */
     enum overdraft overdraft;
     bool restores_policies; /* A staged replacement sets the eviction policies of its header. */
     /* Optional. Returns false for an entry that must be left out. */
@@ -62,7 +64,7 @@ int import_file_ignore_past_evictions(struct import_file *file);
 int import_file_count_evictions(struct import_file *file);
 /* Prints notes about the data that was deliberately skipped. */
 void import_file_print_notes(const struct import_file *file);
-/* Adds the skipped columns, if any, to the JSON object in cli->out. */
+/* Adds the keys and columns that were left out to the JSON object in cli->out. */
 void import_file_put(const struct import_file *file, struct cli *cli);
 
 /* Parses --keyv. Returns 0, or EXIT_USAGE after printing the error. */

@@ -56,16 +56,17 @@ static int check_key_count(const struct import_file *file) {
                : EXIT_OK;
 }
 
-/* A failed export leaves an empty pipe, which must not delete every key. The export of an empty
- * project differs, because it is marked as complete. */
+/* A failed export leaves an empty pipe, which must not delete every key. Only a dry run gets here
+ * with refused rows, and it fails because of those. */
 static int check_not_empty(const struct import_file *file) {
-    if (file->importer.n_admitted > 0 || file->n_refused > 0 || file->importer.entries.is_whole) {
+    char text[TALLY_TEXT_SIZE];
+    const char *objection = importer_check_replacement(&file->importer, text);
+    if (objection == NULL || file->n_refused > 0) {
         return EXIT_OK;
     }
     return cli_fail(file->cli, EXIT_LOCAL_ERROR,
-                    "%s is empty: did the export fail? Nothing was changed. To delete every key: "
-                    "invoke-kv clear",
-                    file->name);
+                    "%s %s. Nothing was changed. To delete every key, pass --allow-empty",
+                    file->name, objection);
 }
 
 /* A transaction holds max_value + 512 KiB, including a length for each argument. */

@@ -338,9 +338,13 @@ static int read_batch_space(void *data, struct project_space *space) {
  * advance, because the transaction deletes the old keys even if it refuses new ones. */
 static bool check_replacement(struct import *import) {
     uint64_t bytes;
-    if (import->importer.n_admitted == 0 && !import->importer.entries.is_whole) {
+    char text[TALLY_TEXT_SIZE];
+    const char *objection = importer_check_replacement(&import->importer, text);
+    if (objection != NULL) {
         return api_fail(import->exchange, 400, "ERR",
-                        "the file is empty: did the export fail? Nothing was changed");
+                        "the file %s. Nothing was changed. To delete every key, clear the project "
+                        "or pass allow_empty",
+                        objection);
     }
     return importer_replacement_fits(&import->importer, import->target.space.used_bytes,
                                      import->target.space.quota_bytes, &bytes) ||
@@ -403,6 +407,8 @@ static void put_totals(const struct importer *importer, struct buffer *out) {
     json_put_unsigned(out, "keys", importer->n_keys);
     json_put_unsigned(out, "bytes", importer->bytes);
     json_put_bool(out, "stored", !importer->is_dry);
+    const struct import_tally tally = importer_tally(importer);
+    import_tally_put(&tally, out);
     put_skipped_columns(&importer->entries.table.columns.others, out);
     if (importer->entries.n_torn > 0) {
         json_put_unsigned(out, "torn", importer->entries.n_torn);
@@ -488,6 +494,7 @@ static bool import_keys(struct exchange *exchange) {
                                         .transaction_bytes_max =
                                             exchange->http->max_value + IMPORT_TRANSACTION_BYTES,
                                         .seen_bytes_max = SEEN_KEYS_BYTES};
+    import.importer.consent.allows_empty = api_param(exchange, "allow_empty")->number == 1;
     char *format = copy_parameter(exchange, "format"); /* the route has validated it */
     char *encoding = copy_parameter(exchange, "encoding");
     char *table = copy_parameter(exchange, "table");
@@ -511,6 +518,7 @@ static const struct api_field import_response[] = {
     API_ALWAYS("bytes", API_NUMBER),
     API_ALWAYS("stored", API_FLAG),
     API_FIELD("left_out_columns", LIST, NULL),
+    API_FIELD("expired", NUMBER, "number of keys that were left out because they had expired"),
     API_FIELD("torn", NUMBER, "number of collections that changed during their export"),
     API_FIELD("evicted_keys", NUMBER, "number of keys that were evicted during the import"),
     API_FIELD("bytes_to_evict", NUMBER, "size of the keys that will be evicted to fit the quota"),
@@ -545,6 +553,7 @@ static const struct api_route routes[] = {
                API_FIELD("table", TEXT, "the table to read from an SQL dump"),
                API_FIELD("encoding", TEXT, "character encoding, such as latin1"),
                API_FIELD("dry_run", FLAG, "validate the file without changing anything"),
+               API_FIELD("allow_empty", FLAG, "let a file without keys replace the project's keys"),
                API_FIELD("ignore_quota", FLAG,
                          "let a replacement exceed the quota; requires the admin or platform role"),
                API_DATABASE},

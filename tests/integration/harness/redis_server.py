@@ -43,3 +43,40 @@ class Redis:
     def end(self):
         self.process.kill()
         self.process.wait()
+
+
+class RedisCluster:
+    """The primaries of a Redis Cluster, which start with equal shares of the slots."""
+
+    def __init__(self, test, count, *settings):
+        self.test, self.settings, self.nodes = test, settings, []
+        for i in range(count):
+            self.add_node(16384 * i // count, 16384 * (i + 1) // count - 1)
+        self.url = self.nodes[0].url
+        self.wait_agreed()
+
+    def add_node(self, *slots):
+        bus = free_port()
+        node = Redis(self.test, "--cluster-enabled", "yes", "--cluster-port", str(bus),
+                     "--cluster-config-file", f"nodes-{bus}.conf", "--dbfilename", f"{bus}.rdb",
+                     "--repl-diskless-sync-delay", "0", *self.settings)
+        node.id = node.client().call("CLUSTER", "MYID")
+        node.client().call("CLUSTER", "SET-CONFIG-EPOCH", len(self.nodes) + 1)
+        if slots:
+            node.client().call("CLUSTER", "ADDSLOTSRANGE", *slots)
+        for other in self.nodes:
+            other.client().call("CLUSTER", "MEET", "127.0.0.1", node.port, bus)
+        self.nodes.append(node)
+        return node
+
+    def wait_agreed(self):
+        def is_ready(client):
+            known, info = client.pipeline([("CLUSTER", "NODES"), ("CLUSTER", "INFO")])
+            return b"cluster_state:ok" in info and all(node.id in known for node in self.nodes)
+
+        wait_for(lambda: all(is_ready(node.client()) for node in self.nodes), "the Redis Cluster")
+
+    def write(self, *commands):
+        """Sends the commands to every node. Only the owner of a key runs its command."""
+        for node in self.nodes:
+            node.client().pipeline(commands)

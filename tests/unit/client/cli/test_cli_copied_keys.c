@@ -27,6 +27,24 @@ TEST(a_removal_affects_one_key_of_one_database) {
     copied_keys_free(&keys);
 }
 
+TEST(only_confirmed_keys_survive_the_removal_of_stale_ones) {
+    enum { N_KEYS = 7000 };
+    struct copied_keys keys = {0};
+    for (uint64_t i = 0; i < N_KEYS; i++) {
+        copied_keys_add(&keys, 0, SLICE_U64(i));
+    }
+    copied_keys_mark_all_stale(&keys);
+    for (uint64_t i = 0; i < N_KEYS; i += 2) {
+        copied_keys_add(&keys, 0, SLICE_U64(i));
+    }
+    copied_keys_remove_stale(&keys);
+    for (uint64_t i = 0; i < N_KEYS; i++) {
+        assert_int_equal(copied_keys_has(&keys, 0, SLICE_U64(i)), i % 2 == 0);
+    }
+    assert_int_equal(keys.count, N_KEYS / 2);
+    copied_keys_free(&keys);
+}
+
 TEST(millions_of_keys_are_remembered) {
     enum { N_KEYS = 7500000 };
     struct copied_keys keys = {0};

@@ -1,0 +1,15 @@
+/* The options with which `import` and `compare` choose what to read from Redis. The functions
+ * return an exit code. */
+#pragma once
+
+#include "client/cli/commands.h"
+#include "client/cli/redis/redis_nodes.h"
+
+/* `url` is NULL for a dump. The caller sets selection->has_all_databases, which is cleared if the
+ * user names a database of the source. */
+int source_options_read(struct redis_selection *selection, const struct cli *cli,
+                        const struct arguments *arguments, const char *url);
+/* Decides which database of a loaded dump is meant, if only one is imported. */
+int source_choose_dump_database(struct redis_selection *selection, const struct cli *cli);
+/* Prints an error of the server that `label` names. */
+int source_fail(const struct cli *cli, const char *label, const struct error *error);
