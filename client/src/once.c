@@ -185,6 +185,23 @@ static void assign_sequence(struct once *once, struct request *request) {
     list_push(&once->pending, &request->once_link);
 }
 
+/* The server keeps a session's results from its oldest incomplete write on. Returns whether that is
+ * a slow write of another project, which the request must not wait for. */
+static bool is_held_by_other_project(const struct once *once, const struct request *request) {
+    const struct list_node *first = list_first(&once->pending);
+    return first != NULL &&
+           LIST_ENTRY(first, struct request, once_link)->project->identity->name_id !=
+               request->project->identity->name_id;
+}
+
+/* Makes later writes open a new session. An incomplete write must hold a reference to this one. */
+static void retire(struct once *once) {
+    if (once->shard->once == once) {
+        once->shard->once = NULL;
+        once->refs--;
+    }
+}
+
 enum once_status once_prepare(struct request *request) {
     ikv_client *client = request->client;
     unsigned shard_id;
@@ -206,7 +223,10 @@ enum once_status once_prepare(struct request *request) {
         return ONCE_READY;
     }
     request_wait(request, &shard->waiting);
-    if ((once == NULL || once->is_expired) && !shard->opening) {
+    if (once != NULL && is_held_by_other_project(once, request)) {
+        retire(once);
+    }
+    if ((shard->once == NULL || shard->once->is_expired) && !shard->opening) {
         open_session(shard);
     }
     return ONCE_WAIT;
@@ -242,15 +262,13 @@ bool once_switch_session(struct request *request, const char *text) {
     struct once *once = request->once;
     if (once == NULL || request->maybe_applied ||
         reason_of(text) != REASON_RESULTS_UNACKNOWLEDGED ||
-        once->project->identity == request->project->identity ||
+        (once->project->identity == request->project->identity &&
+         !is_held_by_other_project(once, request)) ||
         request->client->now_ms < once->opened_ms + SWITCH_MIN_AGE_MS) {
         return false;
     }
     struct shard_writes *shard = once->shard;
-    if (shard->once == once) {
-        shard->once = NULL;
-        once->refs--; /* cannot reach 0, because the request holds a reference */
-    }
+    retire(once);
     once_release(request);
     if (shard->once != NULL) {
         request_park(request, 0);

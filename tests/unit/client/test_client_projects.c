@@ -151,3 +151,31 @@ TEST(one_project_cannot_use_up_the_limit_on_requests) {
     ikv_project_close(quiet);
     stop(&fixture);
 }
+
+static enum fake_action stall_q(struct fake_server *server, struct fake_command *command) {
+    (void)server;
+    return fake_is(command, "SET") && strcmp(command->project, "q") == 0 ? FAKE_STALL
+                                                                         : FAKE_DEFAULT;
+}
+
+/* The large write has its own connection, and keeps the session's oldest sequence number in use. */
+TEST(a_stalled_write_does_not_hold_back_the_writes_of_other_projects) {
+    enum { WRITES = 61000, HOUR_MS = 3600000 };
+    static const char large[300000];
+    int ok = IKV_OK, unknown = IKV_ERR_UNKNOWN_OUTCOME;
+    struct fixture fixture = {.n = 1};
+    ikv_options *options = ikv_options_new();
+    ikv_options_set_number(options, IKV_OPTION_STALL_MS, HOUR_MS);
+    fake_start(&fixture.servers[0], stall_q, NULL);
+    open_client(&fixture, options);
+    ikv_project *stalled = open_q(&fixture);
+    atomic_store(&answers, 0);
+    ikv_set_async(stalled, ikv_text("k"), ikv_bytes_of(large, sizeof large), NULL, HOUR_MS,
+                  count_answer, &unknown);
+    for (unsigned i = 0; i < WRITES; i++) {
+        assert_int_equal(ikv_clear_async(fixture.project, HOUR_MS, count_answer, &ok), IKV_OK);
+    }
+    wait_for_answers(WRITES);
+    ikv_project_close(stalled);
+    stop(&fixture);
+}
