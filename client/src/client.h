@@ -124,6 +124,7 @@ struct ikv_client {
     uint64_t alarm_ms; /* when alarm_fd expires, or 0 if it is not armed */
     uint64_t now_ms;
     struct wheel wheel;
+    unsigned catch_up_polls; /* Timers wait for up to this many more polls; see loop.c. */
     struct prng prng;
     struct list_node
         active_requests;       /* all requests that the loop has accepted and not completed */

@@ -16,7 +16,7 @@
 #include "client/src/watch.h"
 
 enum { EVENTS_MAX = 64, CLOSE_ROUND_MS = 10, CLOSE_TIMEOUT_MS = 300 };
-enum { PAUSE_MS = 50, CATCH_UP_POLLS_MAX = 256 }; /* see wait_for_events() */
+enum { PAUSE_MS = 50, CATCH_UP_POLLS_MAX = 64 }; /* see wait_for_events() */
 
 /* --- input ------------------------------------------------------------------------------------ */
 
@@ -87,12 +87,6 @@ static void handle_events(ikv_client *client, const struct epoll_event *events, 
     }
 }
 
-static void flush_all(ikv_client *client) {
-    while (!list_empty(&client->dirty)) {
-        connection_flush(LIST_ENTRY(list_first(&client->dirty), struct connection, dirty_link));
-    }
-}
-
 /* If the clock has jumped, the process may have been frozen. The replies that have arrived in the
  * meantime are then all read before any timer runs. */
 static void wait_for_events(ikv_client *client, int max_wait_ms) {
@@ -108,16 +102,23 @@ static void wait_for_events(ikv_client *client, int max_wait_ms) {
     int n = epoll_wait(client->epoll_fd, events, EVENTS_MAX, timeout_ms);
     client->now_ms = clock_now_ms();
     handle_events(client, events, n);
-    bool may_have_more = n < 0 || client->now_ms - before_ms >= PAUSE_MS;
-    for (unsigned i = 0; may_have_more && i < CATCH_UP_POLLS_MAX; i++) {
-        flush_all(client);
+    if (client->catch_up_polls == 0 && (n < 0 || client->now_ms - before_ms >= PAUSE_MS)) {
+        client->catch_up_polls = CATCH_UP_POLLS_MAX;
+    }
+    if (client->catch_up_polls > 0) {
         n = epoll_wait(client->epoll_fd, events, EVENTS_MAX, 0);
         handle_events(client, events, n);
-        may_have_more = n != 0;
+        client->catch_up_polls = n == 0 ? 0 : client->catch_up_polls - 1;
     }
 }
 
 /* --- output ----------------------------------------------------------------------------------- */
+
+static void flush_all(ikv_client *client) {
+    while (!list_empty(&client->dirty)) {
+        connection_flush(LIST_ENTRY(list_first(&client->dirty), struct connection, dirty_link));
+    }
+}
 
 static void free_closed_connections(ikv_client *client) {
     LIST_DRAIN(struct lane, lane, &client->closed_lanes, link) {
@@ -156,7 +157,9 @@ static void route_and_flush(ikv_client *client) {
 
 static void run_pending_work(ikv_client *client) {
     process_dns_results(client);
-    wheel_run(&client->wheel, client->now_ms);
+    if (client->catch_up_polls == 0) {
+        wheel_run(&client->wheel, client->now_ms);
+    }
     route_and_flush(client);
     free_closed_connections(client);
 }
