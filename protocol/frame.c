@@ -2,6 +2,8 @@
 
 #include <string.h>
 
+enum { CREDITS_PER_WINDOW = 4 };
+
 _Static_assert(FRAME_WINDOW_MAX < 1 << 24, "a whole window of credit must fit in one frame");
 
 static struct slice take(struct slice *input, size_t max) {
@@ -19,6 +21,7 @@ static bool decode_header(struct frame_decoder *decoder, struct frame *frame) {
         decoder->missing = size;
         return size <= FRAME_DATA_MAX;
     case FRAME_CREDIT:
+    case FRAME_WINDOW:
         frame->credit = size;
         return true;
     case FRAME_CLOSE:
@@ -74,7 +77,11 @@ bool frame_flow_receive(struct frame_flow *flow, uint32_t window, const struct f
 }
 
 uint32_t frame_flow_take_credit(struct frame_flow *flow, uint32_t window) {
-    uint32_t credit = flow->received >= window / 4 ? flow->received : 0;
+    uint32_t credit = flow->received >= window / CREDITS_PER_WINDOW ? flow->received : 0;
     flow->received -= credit;
     return credit;
+}
+
+bool frame_flow_expects_credit(const struct frame_flow *flow, uint32_t window) {
+    return flow->sent >= window / CREDITS_PER_WINDOW;
 }

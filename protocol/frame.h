@@ -19,7 +19,8 @@ enum frame_kind {
     FRAME_DATA = 2,   /* is followed by `size` bytes of RESP, which may be split anywhere */
     FRAME_CREDIT = 3, /* allows the receiver to send `size` more bytes */
     FRAME_CLOSE = 4,  /* ends the lane; its unanswered commands may have been executed */
-    FRAME_REFUSE = 5  /* from the server: the lane was not created, so nothing was executed */
+    FRAME_REFUSE = 5, /* from the server: the lane was not created, so nothing was executed */
+    FRAME_WINDOW = 6  /* from the client, while it has no lanes: lowers the window to `size` */
 };
 
 enum {
@@ -32,7 +33,7 @@ enum {
 struct frame {
     enum frame_kind kind;
     uint32_t lane;
-    uint32_t credit;   /* of FRAME_CREDIT */
+    uint32_t credit;   /* of FRAME_CREDIT and FRAME_WINDOW */
     struct slice data; /* of FRAME_OPEN and FRAME_DATA; points into the input */
 };
 
@@ -65,3 +66,5 @@ size_t frame_flow_room(const struct frame_flow *flow, uint32_t window);
 bool frame_flow_receive(struct frame_flow *flow, uint32_t window, const struct frame *frame);
 /* Returns the credit that the caller must now send, or 0 if it is not yet worth a frame. */
 uint32_t frame_flow_take_credit(struct frame_flow *flow, uint32_t window);
+/* Whether the other side will return credit once it has read all that was sent. */
+bool frame_flow_expects_credit(const struct frame_flow *flow, uint32_t window);

@@ -16,10 +16,7 @@
 enum {
     READS_PER_EVENT = 16,          /* keeps one connection from starving the others */
     OUTPUT_BATCH_SIZE = 64 * 1024, /* requests are batched up to this size before sending */
-    /* A larger window lets one lane put more data ahead of another lane's reply, and a smaller one
-     * limits a lane's throughput. The window therefore grows with the round-trip time. */
-    WINDOW_BYTES_PER_MS = 128 * 1024,
-    WATCH_SILENCE_MS = 6000 /* the server sends a progress event every 5 s */
+    WATCH_SILENCE_MS = 6000        /* the server sends a progress event every 5 s */
 };
 
 static void connect_first(struct connection *connection);
@@ -317,10 +314,9 @@ static void connect_next(struct connection *connection) {
 }
 
 static bool offer_lanes(struct connection *connection) {
-    uint64_t size = (socket_round_trip_ms(connection) + 2) * WINDOW_BYTES_PER_MS;
     char window[16];
     const char *argv[] = {"CLIENT", "MULTIPLEX", window};
-    snprintf(window, sizeof window, "%d", size < FRAME_WINDOW_MAX ? (int)size : FRAME_WINDOW_MAX);
+    snprintf(window, sizeof window, "%d", FRAME_WINDOW_MAX);
     return pipeline_put_internal(&connection->pipeline, ENTRY_MULTIPLEX, 0, 3, argv);
 }
 
@@ -340,6 +336,7 @@ static bool put_handshake(struct connection *connection) {
 
 static void start_handshake(struct connection *connection) {
     connection->state = CONNECTION_HANDSHAKE;
+    connection->handshake_sent_ms = connection->client->now_ms;
     if (!put_handshake(connection)) {
         connection_fail(connection, IKV_ERR_NOMEM, "out of memory while creating a connection");
         return;
@@ -471,7 +468,8 @@ static void on_multiplex_reply(struct connection *connection) {
                         "invalid window for CLIENT MULTIPLEX");
         return;
     } else {
-        lanes_start(connection, (uint32_t)value->integer);
+        lanes_start(connection, (uint32_t)value->integer,
+                    client->now_ms - connection->handshake_sent_ms);
         list_splice_tail(&client->to_route, &client->awaiting_topology); /* Reads can start now. */
     }
     mark_ready(connection);

@@ -44,6 +44,7 @@ struct connection {
     unsigned addresses_left;
     bool is_refused; /* connect() failed with ECONNREFUSED */
     uint64_t handshake_deadline_ms;
+    uint64_t handshake_sent_ms;
     bool requires_login;    /* the node answered the handshake with -NOAUTH */
     struct timer timer;     /* drives the handshake timeout, and later the health checks */
     struct tls *tls;        /* NULL without TLS */

@@ -8,17 +8,25 @@
 /* Reusing a lane saves both sides the work of setting up its context. */
 enum { IDLE_LANES_MAX = 256, IDLE_LANE_MS = 1000 };
 
-static void write_frame(const struct lane *lane, enum frame_kind kind, size_t size,
-                        const void *data) {
-    struct connection *connection = lane->pipeline.connection;
+/* A larger window lets one lane put more data ahead of another lane's reply, and a smaller one
+ * limits a lane's throughput. The window therefore grows with the round-trip time. */
+enum { NEAR_WINDOW = 256 * 1024, WINDOW_BYTES_PER_MS = 32 * 1024 };
+
+static void append_frame(struct connection *connection, enum frame_kind kind, uint32_t id,
+                         size_t size, const void *data) {
     struct text *out = &connection->pipeline.out;
     uint8_t header[FRAME_HEADER_SIZE];
-    frame_encode_header(header, kind, (uint32_t)lane->id_node.hash, size);
+    frame_encode_header(header, kind, id, size);
     if (!text_append(out, header, sizeof header) ||
         (data != NULL && !text_append(out, data, size))) {
         connection->lanes.lacks_memory = true;
     }
     connection_mark_dirty(connection);
+}
+
+static void write_frame(const struct lane *lane, enum frame_kind kind, size_t size,
+                        const void *data) {
+    append_frame(lane->pipeline.connection, kind, (uint32_t)lane->id_node.hash, size, data);
 }
 
 /* --- states ----------------------------------------------------------------------------------- */
@@ -57,8 +65,11 @@ void lane_schedule(struct lane *lane) {
     }
 }
 
-void lanes_start(struct connection *connection, uint32_t window) {
-    connection->lanes.window = window;
+void lanes_start(struct connection *connection, uint32_t max_window, uint64_t round_trip_ms) {
+    uint64_t window = round_trip_ms * WINDOW_BYTES_PER_MS;
+    window = window > NEAR_WINDOW ? window : NEAR_WINDOW;
+    connection->lanes.window = window < max_window ? (uint32_t)window : max_window;
+    append_frame(connection, FRAME_WINDOW, 0, connection->lanes.window, NULL);
     HASH_EACH(struct lane, lane, &connection->lanes.by_id, id_node) {
         lane_schedule(lane);
     }
@@ -297,10 +308,13 @@ bool lanes_on_frame(struct connection *connection, const struct frame *frame) {
     struct lanes *lanes = &connection->lanes;
     struct lane *lane = find_id(lanes, frame->lane);
     lanes->reading = lane;
-    if (lane == NULL) {
-        return frame->kind != FRAME_OPEN;
+    if (frame->kind == FRAME_OPEN || frame->kind == FRAME_WINDOW) {
+        return false;
     }
-    if (frame->kind == FRAME_OPEN || !frame_flow_receive(&lane->flow, lanes->window, frame)) {
+    if (lane == NULL) {
+        return true;
+    }
+    if (!frame_flow_receive(&lane->flow, lanes->window, frame)) {
         return false;
     }
     uint32_t credit = frame_flow_take_credit(&lane->flow, lanes->window);

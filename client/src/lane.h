@@ -41,7 +41,7 @@ static inline struct lane *lane_of(struct pipeline *pipeline) {
 }
 
 /* Call this when the server has accepted CLIENT MULTIPLEX. */
-void lanes_start(struct connection *connection, uint32_t window);
+void lanes_start(struct connection *connection, uint32_t max_window, uint64_t round_trip_ms);
 /* Queues the request in its lane, which is opened if necessary. */
 void lanes_push(struct connection *connection, struct request *request);
 /* Frames the lanes' output until the connection's has `max_output` bytes. Returns false if out of

@@ -101,13 +101,6 @@ enum socket_status socket_connected(struct connection *connection, struct socket
                       "cannot configure the connected socket", errno);
 }
 
-uint64_t socket_round_trip_ms(const struct connection *connection) {
-    struct tcp_info info = {0};
-    socklen_t size = sizeof info;
-    (void)getsockopt(connection->fd, IPPROTO_TCP, TCP_INFO, &info, &size);
-    return info.tcpi_rtt / 1000;
-}
-
 void socket_close(struct connection *connection) {
     if (connection->fd >= 0) {
         /* shutdown() ends the connection even if a forked child still holds the descriptor. */

@@ -22,8 +22,6 @@ struct socket_failure {
 enum socket_status socket_connect(struct connection *connection, struct socket_failure *failure);
 /* Checks the result of connect() once the socket has become writable. */
 enum socket_status socket_connected(struct connection *connection, struct socket_failure *failure);
-/* Returns the kernel's estimate, or 0 if it has none. */
-uint64_t socket_round_trip_ms(const struct connection *connection);
 void socket_close(struct connection *connection);
 /* Sends up to `size` bytes. On SOCKET_OK, *sent is the number of bytes accepted. */
 enum socket_status socket_send(struct connection *connection, const char *data, size_t size,

@@ -27,6 +27,8 @@ struct lane {
     bool is_paused; /* the session did not want input at the last check */
 };
 
+enum phase { PHASE_SERVING, PHASE_CLOSING, PHASE_INPUT_ENDED };
+
 struct multiplexer {
     struct session *parent;
     uint32_t window;
@@ -36,7 +38,7 @@ struct multiplexer {
     struct hash_table lanes;
     struct list_node marked;  /* lanes whose state may have changed */
     struct list_node senders; /* lanes that have output and credit, in round-robin order */
-    bool is_draining;
+    enum phase phase;         /* as the lanes know it */
 };
 
 static void write_frame(struct multiplexer *multiplexer, enum frame_kind kind, uint32_t id,
@@ -136,8 +138,19 @@ static void lane_input(struct lane *lane, struct slice input) {
     lane_mark(lane);
 }
 
+static bool lower_window(struct multiplexer *multiplexer, uint32_t window) {
+    if (multiplexer->lanes.count > 0 || window < FRAME_WINDOW_MIN || window > multiplexer->window) {
+        return false;
+    }
+    multiplexer->window = window;
+    return true;
+}
+
 /* Returns false if the frame violates the protocol. */
 static bool handle_frame(struct multiplexer *multiplexer, const struct frame *frame) {
+    if (frame->kind == FRAME_WINDOW) {
+        return lower_window(multiplexer, frame->credit);
+    }
     uint64_t hash = hash_of(multiplexer, frame->lane);
     struct lane *lane = HASH_FIND(struct lane, &multiplexer->lanes, node, hash);
     if (frame->kind == FRAME_REFUSE || (frame->kind == FRAME_OPEN && lane != NULL)) {
@@ -177,9 +190,10 @@ void multiplexer_input(struct multiplexer *multiplexer, struct slice input) {
     }
 }
 
-static bool must_start_draining(const struct multiplexer *multiplexer) {
-    const struct session *parent = multiplexer->parent;
-    return !multiplexer->is_draining && (parent->closing || parent->input.has_ended);
+static enum phase phase_of(const struct session *parent) {
+    return parent->input.has_ended ? PHASE_INPUT_ENDED
+           : parent->closing       ? PHASE_CLOSING
+                                   : PHASE_SERVING;
 }
 
 void multiplexer_resume(struct multiplexer *multiplexer) {
@@ -188,8 +202,8 @@ void multiplexer_resume(struct multiplexer *multiplexer) {
             session_resume(lane->session);
         }
     }
-    if (must_start_draining(multiplexer)) {
-        multiplexer->is_draining = true;
+    if (multiplexer->phase != phase_of(multiplexer->parent)) {
+        multiplexer->phase = phase_of(multiplexer->parent);
         HASH_EACH(struct lane, lane, &multiplexer->lanes, node) {
             session_drain(lane->session);
             lane_mark(lane);
@@ -241,11 +255,16 @@ static void lane_update_credit(struct lane *lane) {
     }
 }
 
-/* After the end of the input, no more credit can arrive. */
+/* A lane waits for its last credit, because input for a closed socket would reset the connection
+ * and discard the end of the reply. After the end of the input, no more credit can arrive. */
 static bool lane_is_finished(const struct lane *lane) {
     const struct multiplexer *multiplexer = lane->multiplexer;
-    return session_is_finished(lane->session) ||
-           (multiplexer->parent->input.has_ended && lane->flow.sent == multiplexer->window);
+    if (multiplexer->parent->input.has_ended) {
+        return session_is_finished(lane->session) || lane->flow.sent == multiplexer->window;
+    }
+    return session_is_finished(lane->session) &&
+           (lane->session->dropped != NULL ||
+            !frame_flow_expects_credit(&lane->flow, multiplexer->window));
 }
 
 static bool may_send(const struct multiplexer *multiplexer) {
@@ -283,7 +302,7 @@ void multiplexer_flush(struct multiplexer *multiplexer) {
 
 bool multiplexer_has_work(const struct multiplexer *multiplexer) {
     return !list_empty(&multiplexer->marked) || may_send(multiplexer) ||
-           must_start_draining(multiplexer);
+           multiplexer->phase != phase_of(multiplexer->parent);
 }
 
 /* ---- timeouts ---- */
@@ -301,7 +320,7 @@ void multiplexer_check_timeouts(struct multiplexer *multiplexer, uint64_t receiv
     HASH_EACH(struct lane, lane, &multiplexer->lanes, node) {
         if (!lane->is_paused && receive_timer_has_expired(&lane->receiving, receive_ms, now_ms)) {
             lane_time_out(lane, CLIENT_LIMIT_RECEIVE, "lane closed: timed out receiving a command");
-        } else if (lane->flow.sent == multiplexer->window &&
+        } else if (frame_flow_expects_credit(&lane->flow, multiplexer->window) &&
                    has_elapsed(now_ms, lane->sent_ms, send_ms)) {
             lane_time_out(lane, CLIENT_LIMIT_SEND,
                           "lane closed: the client does not read its replies");

@@ -3,7 +3,7 @@
 import signal
 
 from harness.case import ClusterTest, asan, quick
-from harness.lanes import CLOSE, CREDIT, DATA, DATA_MAX, OPEN, REFUSE, WINDOW, Multiplexed, frame
+from harness.lanes import CLOSE, CREDIT, DATA, DATA_MAX, OPEN, REFUSE, SET_WINDOW, WINDOW, Multiplexed, frame
 from harness.resp import Client, ReplyError, encode
 from harness.wait import wait_for
 
@@ -147,6 +147,8 @@ class MultiplexingTest(ClusterTest):
             frame(OPEN, 1, size=DATA_MAX + 1),
             frame(OPEN, 1) + frame(CREDIT, 1, size=1),
             frame(REFUSE, 1),
+            frame(SET_WINDOW, 0, size=WINDOW + 1),
+            frame(OPEN, 1) + frame(SET_WINDOW, 0, size=WINDOW),
             flood,
         ):
             connection = self.connect()
@@ -166,6 +168,7 @@ class MultiplexingTest(ClusterTest):
         self.node.process.send_signal(signal.SIGTERM)
         self.assertEqual(idle.read_rest(), b"")
         self.assertEqual(lane.read(), LARGE[:100000])
+        self.assertEqual(lane.read_rest(), b"")
         self.node.process.wait(60)
         self.node.stop()
 

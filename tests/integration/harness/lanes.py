@@ -5,7 +5,7 @@ from typing import Any
 
 from harness.resp import Client, ConnectionLost
 
-OPEN, DATA, CREDIT, CLOSE, REFUSE = range(1, 6)
+OPEN, DATA, CREDIT, CLOSE, REFUSE, SET_WINDOW = range(1, 7)
 WINDOW = 32768
 DATA_MAX = 16384
 
@@ -18,7 +18,8 @@ class Multiplexed(Client):
     def __init__(self, port: int, **options: Any) -> None:
         super().__init__(port, **options)
         self.lanes: dict[int, Lane] = {}
-        assert self.call("CLIENT", "MULTIPLEX", WINDOW) == WINDOW
+        assert self.call("CLIENT", "MULTIPLEX", 2 * WINDOW) == 2 * WINDOW
+        self.send_raw(frame(SET_WINDOW, 0, size=WINDOW))
 
     def lane(self, *context: Any) -> "Lane":
         lane = Lane(self, len(self.lanes) + 1)
@@ -75,9 +76,10 @@ class Lane(Client):
             data = data[size:]
 
     def _fill(self) -> bool:
-        if self.received:
+        if self.received >= WINDOW // 4:
             self.connection.send_raw(frame(CREDIT, self.id, size=self.received))
-        self.received = 0
-        while not self.received and not self.ended_by:
+            self.received = 0
+        before = self.received
+        while self.received == before and not self.ended_by:
             self.connection.read_frame()
-        return self.received > 0
+        return self.received > before
