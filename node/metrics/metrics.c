@@ -133,6 +133,12 @@ static void write_shards(const struct source *source, const struct row *row) {
     }
 }
 
+/* The collector decides this, as it does for /readyz. The leader's ID would not tell: it is 0
+ * during a transfer, and a replica that does not vote remembers a leader that is gone. */
+static bool is_leaderless(const struct status_shard *shard) {
+    return shard->fault == SHARD_NO_LEADER;
+}
+
 static void write_counts(const struct source *source, const struct row *row) {
     const struct status *status = source->status;
     struct {
@@ -141,7 +147,7 @@ static void write_counts(const struct source *source, const struct row *row) {
     } counts[] = {{"all", status->n_shards}, {"led", 0}, {"leaderless", 0}, {"unready", 0}};
     for (unsigned i = 0; i < status->n_shards; i++) {
         counts[1].n += status->shards[i].role == STATUS_LEADER;
-        counts[2].n += status->shards[i].leader == 0;
+        counts[2].n += is_leaderless(&status->shards[i]);
         counts[3].n += status->shards[i].fault != SHARD_HEALTHY;
     }
     for (size_t i = 0; i < sizeof counts / sizeof counts[0]; i++) {
@@ -424,10 +430,6 @@ enum {
     SELECTED_MAX = 32,
     NOTABLE_LAG = 1000 /* more entries than are in flight under full load */
 };
-
-static bool is_leaderless(const struct status_shard *shard) {
-    return shard->leader == 0;
-}
 
 static bool needs_attention(const struct status_shard *shard) {
     bool lags = shard->apply_lag > NOTABLE_LAG;

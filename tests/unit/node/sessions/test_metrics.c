@@ -267,3 +267,17 @@ TEST_WITH(many_shards_are_summed_up_and_the_wrong_ones_named, setup, teardown) {
     assert_int_equal(count_lines("invokekv_shard_keys"), LIMIT_FEW_SHARDS);
     expect_none("shard=\"all\"");
 }
+
+TEST_WITH(a_shard_is_leaderless_only_if_readiness_says_so, setup, teardown) {
+    status->n_shards = LIMIT_FEW_SHARDS + 1;
+    for (unsigned i = 0; i < status->n_shards; i++) {
+        status->shards[i] = (struct status_shard){.role = STATUS_FOLLOWER, .successor = 2};
+    }
+    expect_line("invokekv_shards{state=\"leaderless\"} 0");
+    assert_int_equal(count_lines("invokekv_raft_leader{"), 1);
+
+    status->shards[9] =
+        (struct status_shard){.role = STATUS_STANDBY, .leader = 2, .fault = SHARD_NO_LEADER};
+    expect_line("invokekv_shards{state=\"leaderless\"} 1");
+    expect_line("invokekv_shard_ready{shard=\"9\"} 0");
+}
