@@ -52,6 +52,8 @@ def values(_engine):
         ("nodes=0", "nodes"),
         ("service.sessionAffinity=Cookie", "sessionAffinity"),
         ("podLabels.app=other", "managed by the chart"),
+        ("config.tls_clients=required,tls.secretName=tls", "needs tls.clientSecretName"),
+        ("tls.clientSecretName=client", "requires tls.secretName"),
         ("pods=4", "must not exceed"),
         ("config.auth=off", "managed by the chart"),
         ("backup.target=s3://bucket", "require backup.secretName"),
@@ -69,8 +71,11 @@ def values(_engine):
 def options(_engine):
     """the chart applies its values for the Service, the pods and the network policy"""
     assert find_service(render())["spec"]["sessionAffinity"] == "ClientIP"
+    for kind, affinity in ("LoadBalancer", "ClientIP"), ("ClusterIP", "None"):
+        service = find_service(render(f"service.type={kind},service.sessionAffinity={affinity}"))
+        assert service["spec"]["sessionAffinity"] == affinity
     objects = render(
-        "service.type=LoadBalancer,service.sessionAffinity=None,service.annotations.a=b",
+        "service.type=LoadBalancer,service.annotations.a=b",
         "serviceAccount.create=true,priorityClassName=high,podLabels.c=d,podAnnotations.e=f",
         "networkPolicy.enabled=true,networkPolicy.clients[0].podSelector.matchLabels.app=shop",
         "backup.claimName=backups",
@@ -78,6 +83,7 @@ def options(_engine):
     service = find_service(objects)
     assert service["metadata"]["annotations"] == {"a": "b"}
     assert service["spec"]["type"] == "LoadBalancer"
+    assert service["spec"]["sessionAffinity"] == "None"
     assert "sessionAffinityConfig" not in service["spec"]
     peers, clients = find(objects, "NetworkPolicy")["spec"]["ingress"]
     assert peers["ports"] == [{"port": 7201}] and {"port": 7201} not in clients["ports"]

@@ -97,6 +97,8 @@ class Release:
         return found
 
     def passes(self, pod, probe):
+        if "exec" in self.node[probe]:
+            return pod.execute(*self.node[probe]["exec"]["command"]).returncode == 0
         get = self.node[probe]["httpGet"]
         (port,) = (p["containerPort"] for p in self.node["ports"] if p["name"] == get["port"])
         # The kubelet does not verify certificates.

@@ -7,6 +7,7 @@ import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor, wait
+from contextlib import suppress
 
 from chart import MANIFEST, find, parse, render
 from checks import ADMIN, basic, check_http, create_project, read, request, start_staggered, write
@@ -80,11 +81,15 @@ def manifest(engine):
     check_quorum_recovery(release)
 
 
+def run_manual(directory, start):
+    manual = (ROOT / "docs/kubernetes.md").read_text()
+    (commands,) = re.findall(rf"(?ms)^    {start}.*?(?=^    kubectl)", manual)
+    run("bash", "-ec", commands, cwd=directory)
+
+
 def create_certificate(directory):
     """Runs the commands of the manual, and returns the contents of the Secret."""
-    manual = (ROOT / "docs/kubernetes.md").read_text()
-    (commands,) = re.findall(r"(?ms)^    names=.*?(?=^    kubectl)", manual)
-    run("bash", "-ec", commands, cwd=directory)
+    run_manual(directory, "names=")
     return {name: (directory / name).read_text() for name in ("tls.crt", "tls.key", "ca.crt")}
 
 
@@ -208,14 +213,51 @@ def check_backups(release, metric):
     say("    the cluster is restored from an encrypted backup and archive in S3")
 
 
-def helm(engine):
-    """the chart with TLS: a staggered bootstrap, updates, scaling, a restore and a recovery"""
+def create_secrets(engine):
     credentials = "aws_access_key_id = test:key\naws_secret_access_key = secret\n"
-    secrets = {
+    return {
         "kv-secrets": {"admin": ADMIN},
         "kv-tls": create_certificate(engine.directory),
         "kv-backup": {"credentials": credentials, "key": "0123456789abcdef" * 4},
     }
+
+
+def client_certificates(engine):
+    """the chart with tls_clients=required: the probes, a lost volume, metrics and a backup"""
+    secrets = create_secrets(engine)
+    run_manual(engine.directory, r"openssl [^\n]*CN=kv-client")
+    certificate, key = engine.directory / "client.crt", engine.directory / "client.key"
+    secrets["kv-client"] = {"tls.crt": certificate.read_text(), "tls.key": key.read_text()}
+    objects = render(*FEATURES, "config.tls_clients=required,tls.clientSecretName=kv-client")
+    release = Release(engine, objects, secrets)
+    first, *others = release.create_missing_pods()
+    first.start()
+    engine.wait_for(lambda: release.passes(first, "livenessProbe"), "the first pod to be live")
+    assert not release.passes(first, "readinessProbe")
+    for pod in others:
+        pod.start()
+    release.wait()
+    tls = ssl.create_default_context(cadata=secrets["kv-tls"]["ca.crt"])
+    with suppress(OSError):
+        response = request((first.address, 7301), "kv", "/livez", tls=tls)
+        raise AssertionError(f"a client without a certificate got {response}")
+    tls.load_cert_chain(certificate, key)
+    check_service(release, tls)
+    (endpoint,) = find(objects, "ServiceMonitor")["spec"]["endpoints"]
+    assert endpoint["tlsConfig"]["keySecret"] == {"name": "kv-client", "key": "tls.key"}
+    assert scraper(release, tls)("invokekv_shards") == 2
+    assert release.pre_stop(first).endswith("healthy")
+    release.lose_volumes(first)
+    release.wait()
+    start_object_store(engine)
+    secrets["kv-backup"]["secret"] = first.cli("credential", "create", "jobs", "backup")
+    output_of(release.create("CronJob").run())
+    assert " verified " in first.cli("backup", "--list", SETTINGS)
+
+
+def helm(engine):
+    """the chart with TLS: a staggered bootstrap, updates, scaling, a restore and a recovery"""
+    secrets = create_secrets(engine)
     release = Release(engine, render(*FEATURES), secrets)
     tls = ssl.create_default_context(cadata=secrets["kv-tls"]["ca.crt"])
     start_staggered(release.create_missing_pods(), release.is_ready)

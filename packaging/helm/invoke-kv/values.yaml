@@ -18,6 +18,9 @@ auth:
 tls:
   # An existing Secret with tls.crt, tls.key and ca.crt. If it is set, clients and peers must use TLS.
   secretName: ""
+  # With config.tls_clients=required: an existing Secret with the tls.crt and tls.key of a client certificate, for the
+  # invoke-kv command in the pods, the backup jobs and Prometheus.
+  clientSecretName: ""
 
 # The URL at which applications reach the HTTP port. The default is http://RELEASE:7301, or https:// with TLS.
 publicUrl: ""
@@ -64,7 +67,8 @@ service:
   annotations: {}
   loadBalancerSourceRanges: []
   # ClientIP sends all connections of a pod to one node, which Celery requires. None spreads them over all nodes.
-  sessionAffinity: ClientIP
+  # The default is ClientIP, except for the type LoadBalancer, because the built-in controller of AWS rejects it.
+  sessionAffinity: ""
 
 networkPolicy:
   # Allows only the nodes to connect to the peer port. The cluster's network plugin must support policies.

@@ -17,6 +17,21 @@ read newer groups as `(.Values.group).key`, which tolerates a missing group, and
 {{ (.Values.serviceAccount).name | default (ternary "" .Release.Name (not (.Values.serviceAccount).create)) }}
 {{- end }}
 
+{{- define "invoke-kv.affinity" -}}
+{{ (.Values.service).sessionAffinity | default (ternary "None" "ClientIP" (eq (toString (.Values.service).type) "LoadBalancer")) }}
+{{- end }}
+
+{{/* The action of a probe; the arguments are `root` and `path`. The kubelet cannot present a client certificate, but a
+request from within the pod needs none. */}}
+{{- define "invoke-kv.probe" -}}
+{{- if eq (toString .root.Values.config.tls_clients) "required" -}}
+exec: {command: [invoke-kv-ready, {{ .path }}]}
+timeoutSeconds: 5
+{{- else -}}
+httpGet: {path: {{ .path }}, port: http, scheme: {{ ternary "HTTP" "HTTPS" (empty .root.Values.tls.secretName) }}}
+{{- end }}
+{{- end }}
+
 {{/* Empty if backups are disabled. */}}
 {{- define "invoke-kv.backupTarget" -}}
 {{ if .Values.backup.claimName }}/var/backups/invoke-kv{{ else }}{{ .Values.backup.target }}{{ end }}
@@ -69,6 +84,10 @@ securityContext:
 {{- if .Values.tls.secretName }}
 - {name: INVOKE_KV_CA_FILE, value: /etc/invoke-kv/tls/ca.crt}
 {{- end }}
+{{- if .Values.tls.clientSecretName }}
+- {name: INVOKE_KV_CERT_FILE, value: /etc/invoke-kv/client-tls/tls.crt}
+- {name: INVOKE_KV_KEY_FILE, value: /etc/invoke-kv/client-tls/tls.key}
+{{- end }}
 {{- end }}
 
 {{/* The nodes mount these too, for restores and for `cluster recover --from`. */}}
@@ -120,11 +139,18 @@ containers:
       {{- if $values.tls.secretName }}
       - {name: tls, mountPath: /etc/invoke-kv/tls, readOnly: true}
       {{- end }}
+      {{- if $values.tls.clientSecretName }}
+      - {name: client-tls, mountPath: /etc/invoke-kv/client-tls, readOnly: true}
+      {{- end }}
 volumes:
   {{- include "invoke-kv.backupVolumes" .root | nindent 2 }}
   {{- if not $values.backup.user }}
   - name: secrets
     secret: {secretName: {{ include "invoke-kv.authSecret" .root }}, defaultMode: 288} # 0440
+  {{- end }}
+  {{- with $values.tls.clientSecretName }}
+  - name: client-tls
+    secret: {secretName: {{ quote . }}, defaultMode: 288}
   {{- end }}
   {{- with $values.tls.secretName }}
   - name: tls

@@ -18,6 +18,11 @@ spec:
         serverName: {{ $.Release.Name }}
         ca:
           secret: {name: {{ quote . }}, key: ca.crt}
+        {{- with $.Values.tls.clientSecretName }}
+        cert:
+          secret: {name: {{ quote . }}, key: tls.crt}
+        keySecret: {name: {{ quote . }}, key: tls.key}
+        {{- end }}
       basicAuth:
         username: {name: {{ quote $.Values.serviceMonitor.secretName }}, key: username}
         password: {name: {{ quote $.Values.serviceMonitor.secretName }}, key: password}

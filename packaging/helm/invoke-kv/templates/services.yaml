@@ -11,7 +11,7 @@ spec:
   {{- with (.Values.service).loadBalancerSourceRanges }}
   loadBalancerSourceRanges: {{ toJson . }}
   {{- end }}
-  {{- $affinity := (.Values.service).sessionAffinity | default "ClientIP" }}
+  {{- $affinity := include "invoke-kv.affinity" . }}
   sessionAffinity: {{ $affinity }}
   {{- if eq $affinity "ClientIP" }}
   # A worker can open a second connection long after its first, so use the longest timeout that Kubernetes allows.

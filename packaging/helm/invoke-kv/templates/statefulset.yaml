@@ -62,6 +62,9 @@ spec:
             - {name: INVOKE_KVD_{{ . }}_KEY, value: /etc/invoke-kv/tls/tls.key}
             {{- end }}
             - {name: INVOKE_KVD_PEER_TLS_CA, value: /etc/invoke-kv/tls/ca.crt}
+            {{- if and (has .Values.config.tls_clients (list "optional" "required")) (not .Values.config.tls_ca) }}
+            - {name: INVOKE_KVD_TLS_CA, value: /etc/invoke-kv/tls/ca.crt}
+            {{- end }}
             {{- else }}
             - {name: INVOKE_KVD_INSECURE_LISTEN, value: "yes"}
             {{- end }}
@@ -86,7 +89,7 @@ spec:
             - {name: peers, containerPort: 7201}
             - {name: http, containerPort: 7301}
           readinessProbe:
-            httpGet: {path: /readyz, port: http, scheme: {{ $scheme }}}
+            {{- include "invoke-kv.probe" (dict "root" . "path" "/readyz") | nindent 12 }}
             periodSeconds: 2
           # With the Parallel policy, a rollout can delete a pod while another is down. A ready node therefore waits until
           # the cluster can spare it. It then keeps serving until it has been removed from the service's endpoints.
@@ -99,11 +102,11 @@ spec:
                   - timeout 5 invoke-kv-ready && invoke-kv cluster status --wait-healthy --within {{ $stopWait }}s; sleep 10
           # Recovering a large Raft log can take minutes, and a restore can take hours.
           startupProbe:
-            httpGet: {path: /livez, port: http, scheme: {{ $scheme }}}
+            {{- include "invoke-kv.probe" (dict "root" . "path" "/livez") | nindent 12 }}
             periodSeconds: 5
             failureThreshold: {{ ternary 17280 180 .Values.restore.enabled }}
           livenessProbe:
-            httpGet: {path: /livez, port: http, scheme: {{ $scheme }}}
+            {{- include "invoke-kv.probe" (dict "root" . "path" "/livez") | nindent 12 }}
             periodSeconds: 10
             failureThreshold: 6
           resources: {{- toYaml .Values.resources | nindent 12 }}
@@ -112,6 +115,9 @@ spec:
             - {name: secrets, mountPath: /etc/invoke-kv/secrets, readOnly: true}
             {{- if $tls }}
             - {name: tls, mountPath: /etc/invoke-kv/tls, readOnly: true}
+            {{- end }}
+            {{- if .Values.tls.clientSecretName }}
+            - {name: client-tls, mountPath: /etc/invoke-kv/client-tls, readOnly: true}
             {{- end }}
             {{- if $backups }}
             {{- include "invoke-kv.backupMounts" . | nindent 12 }}
@@ -122,6 +128,10 @@ spec:
         {{- if $tls }}
         - name: tls
           secret: {secretName: {{ quote $tls }}, defaultMode: 288}
+        {{- end }}
+        {{- with .Values.tls.clientSecretName }}
+        - name: client-tls
+          secret: {secretName: {{ quote . }}, defaultMode: 288}
         {{- end }}
         {{- if $backups }}
         {{- include "invoke-kv.backupVolumes" . | nindent 8 }}

@@ -21,6 +21,12 @@
 {{- if and .Values.serviceMonitor.enabled .Values.tls.secretName (not .Values.serviceMonitor.secretName) }}
 {{- fail "with TLS, metrics require a credential: set serviceMonitor.secretName" }}
 {{- end }}
+{{- if and (eq (toString .Values.config.tls_clients) "required") (not .Values.tls.clientSecretName) }}
+{{- fail "config.tls_clients=required needs tls.clientSecretName, because the pods are also clients" }}
+{{- end }}
+{{- if and .Values.tls.clientSecretName (not .Values.tls.secretName) }}
+{{- fail "tls.clientSecretName requires tls.secretName" }}
+{{- end }}
 {{- if (.Values.podLabels).app }}
 {{- fail "podLabels.app is managed by the chart and cannot be set" }}
 {{- end }}
