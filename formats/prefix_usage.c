@@ -2,6 +2,8 @@
 
 #include "base/json.h"
 
+enum { ALL_DATABASES = LIMIT_DATABASES };
+
 struct prefix_usage *prefix_usage_new(struct slice base, struct slice separators, size_t limit) {
     struct prefix_usage *usage = mem_zalloc(1, sizeof *usage + limit * sizeof usage->largest[0]);
     usage->base = base;
@@ -45,21 +47,23 @@ static void count_key(struct prefix_totals *totals, uint64_t bytes, int64_t ttl_
     totals->keys_without_ttl += ttl_ms < 0;
 }
 
-void prefix_usage_add(struct prefix_usage *usage, struct slice key, uint64_t value_size,
-                      int64_t ttl_ms) {
+void prefix_usage_add(struct prefix_usage *usage, unsigned database, struct slice key,
+                      uint64_t value_size, int64_t ttl_ms) {
     struct prefix_group *open = &usage->open;
     struct reader name = reader_make(key);
     (void)reader_take(&name, usage->base.size);
     size_t size = shared_size(usage, name.rest, slice_make(open->name, open->name_size));
-    if (size == 0) {
+    if (size == 0 || open->database != database) {
         prefix_usage_close_group(usage);
         size = shared_size(usage, name.rest, name.rest);
     }
     if (size > 0) {
         memcpy(open->name, name.rest.data, size);
         open->name_size = size;
+        open->database = database;
         count_key(&open->totals, key.size + value_size, ttl_ms);
     }
+    count_key(&usage->databases[database], key.size + value_size, ttl_ms);
     count_key(&usage->total, key.size + value_size, ttl_ms);
 }
 
@@ -98,6 +102,9 @@ static void put_group(const struct prefix_usage *usage, const char *member,
     struct buffer name = prefix_usage_name(usage, group);
     json_open(out, member, '{');
     json_put_bytes(out, "prefix", name.size > 0 ? buffer_slice(&name) : slice_of(""));
+    if (group->database != ALL_DATABASES) {
+        json_put_unsigned(out, "db", group->database);
+    }
     json_put_unsigned(out, "keys", group->totals.keys);
     json_put_unsigned(out, "bytes", group->totals.bytes);
     json_put_unsigned(out, "keys_without_ttl", group->totals.keys_without_ttl);
@@ -111,7 +118,16 @@ void prefix_usage_put_json(const struct prefix_usage *usage, struct buffer *out)
         put_group(usage, NULL, &usage->largest[i], out);
     }
     json_close(out, ']');
-    put_group(usage, "total", &(struct prefix_group){.totals = usage->total}, out);
+    put_group(usage, "total",
+              &(struct prefix_group){.totals = usage->total, .database = ALL_DATABASES}, out);
+    json_open(out, "databases", '[');
+    for (unsigned i = 0; i < LIMIT_DATABASES; i++) {
+        if (usage->databases[i].keys > 0) {
+            put_group(usage, NULL,
+                      &(struct prefix_group){.totals = usage->databases[i], .database = i}, out);
+        }
+    }
+    json_close(out, ']');
     if (usage->open.totals.keys > 0) {
         put_group(usage, "unfinished", &usage->open, out);
     }

@@ -120,15 +120,17 @@ function Answering(): JSX.Element {
 
 function Pages(props: { session: Session; page: Page; cluster: Loaded<Cluster | null> }): JSX.Element {
     const { session, page } = props;
-    if (page.name === "keys" || page.name === "queues" || page.name === "load" || page.name === "prompt") {
+    if (page.name === "keys" || page.name === "queues" || page.name === "prompt") {
         return (
             <DatabaseContext.Provider key={`${page.db ?? "0"} ${page.project}`} value={databaseOf(page.db)}>
                 {page.name === "keys" && <KeysPage name={page.project} shown={page.show} session={session} />}
                 {page.name === "queues" && <QueuesPage name={page.project} session={session} />}
-                {page.name === "load" && <LoadPage name={page.project} session={session} />}
                 {page.name === "prompt" && <PromptPage name={page.project} session={session} />}
             </DatabaseContext.Provider>
         );
+    }
+    if (page.name === "load") {
+        return <LoadPage key={page.project} name={page.project} session={session} />;
     }
     if (page.name === "usage") {
         return <UsagePage key={page.project} name={page.project} session={session} />;

@@ -22,8 +22,8 @@ export type Page =
     | { name: "projects" }
     | { name: "keys"; project: string; db?: string; show?: Shown }
     | { name: "queues"; project: string; db?: string }
-    | { name: "load" | "prompt"; project: string; db?: string }
-    | { name: "settings" | "connect" | "usage"; project: string };
+    | { name: "prompt"; project: string; db?: string }
+    | { name: "settings" | "connect" | "usage" | "load"; project: string };
 
 export function parse(hash: string): Page {
     const [first, second, ...rest] = hash.replace(/^#\/?/, "").split("/");
@@ -43,9 +43,9 @@ export function parse(hash: string): Page {
     const [third, fourth] = rest;
     switch (third) {
         case "queues":
-        case "load":
         case "prompt":
             return { name: third, project, ...database };
+        case "load":
         case "usage":
         case "connect":
         case "settings":

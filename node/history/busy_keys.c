@@ -5,6 +5,7 @@
 #include "base/crc32c.h"
 #include "base/prng.h"
 #include "node/machine/codec/incarnation.h"
+#include "node/machine/codec/project_name.h"
 
 enum {
     SAMPLE_INTERVAL_US = 10000, /* target interval between samples */
@@ -23,6 +24,7 @@ struct counter {
     float count;
     float error;      /* the part of `count` inherited from evicted keys */
     bool is_repeated; /* One sample can hit any key, so it says nothing about the key's rate. */
+    uint8_t database;
     struct buffer key;
 };
 
@@ -86,6 +88,11 @@ static uint32_t checksum_of(struct slice bytes) {
     return crc32c(0, bytes.data, bytes.size);
 }
 
+/* A staged database counts as the one that it will replace. */
+static uint8_t database_of(struct slice project) {
+    return (uint8_t)(project_database(project) % LIMIT_DATABASES);
+}
+
 /* Returns NULL if the project is not tracked. */
 static struct busy_project *find(struct busy_keys *busy, struct slice name) {
     uint32_t checksum = checksum_of(name);
@@ -125,19 +132,21 @@ static struct counter *add_counter(struct busy_project *project) {
     return least;
 }
 
-static struct counter *find_counter(struct busy_project *project, struct slice key) {
+static struct counter *find_counter(struct busy_project *project, uint8_t database,
+                                    struct slice key) {
     uint32_t checksum = checksum_of(key);
     struct slice begin = slice_make(key.data, key.size < BUSY_KEY_SIZE ? key.size : BUSY_KEY_SIZE);
     for (unsigned i = 0; i < project->n; i++) {
         struct counter *counter = &project->keys[i];
         if (counter->checksum == checksum && counter->size == key.size &&
-            slice_equal(buffer_slice(&counter->key), begin)) {
+            counter->database == database && slice_equal(buffer_slice(&counter->key), begin)) {
             counter->is_repeated = true;
             return counter;
         }
     }
     struct counter *counter = add_counter(project);
     counter->checksum = checksum;
+    counter->database = database;
     counter->index = 0;
     counter->is_repeated = false;
     counter->size = (uint32_t)key.size;
@@ -147,9 +156,9 @@ static struct counter *find_counter(struct busy_project *project, struct slice k
 
 void busy_keys_record_sample(struct busy_keys *busy, struct slice project, struct slice key,
                              uint64_t index, uint32_t weight) {
-    struct busy_project *known = find_or_add(busy, project);
+    struct busy_project *known = find_or_add(busy, project_owner(project));
     known->count += (float)weight;
-    struct counter *counter = find_counter(known, key);
+    struct counter *counter = find_counter(known, database_of(project), key);
     counter->count += (float)weight;
     counter->index = index > counter->index ? index : counter->index;
 }
@@ -179,13 +188,28 @@ static uint64_t rate_of(float count, float span_s) {
     return count > 0 ? (uint64_t)(count / span_s * 1000) : 0;
 }
 
-static void put_project(const struct busy_project *project, float span_s, bool with_indexes,
-                        struct buffer *out) {
-    buffer_put_bytes(out, buffer_slice(&project->name));
-    buffer_put_u64(out, rate_of(project->count, span_s));
-    buffer_put_u32(out, project->n | (with_indexes ? HAS_INDEXES : 0));
+static void put_database(const struct busy_project *project, unsigned database, float span_s,
+                         bool with_indexes, struct buffer *out) {
+    uint32_t n = 0;
+    float total = 0; /* Counters inherit the counts of evicted keys, so no request is missing. */
+    for (unsigned i = 0; i < project->n; i++) {
+        if (project->keys[i].database == database) {
+            n++;
+            total += project->keys[i].count;
+        }
+    }
+    if (n == 0) {
+        return;
+    }
+    uint8_t name[PROJECT_NAME_MAX];
+    buffer_put_bytes(out, project_of_database(buffer_slice(&project->name), database, name));
+    buffer_put_u64(out, rate_of(total, span_s));
+    buffer_put_u32(out, n | (with_indexes ? HAS_INDEXES : 0));
     for (unsigned i = 0; i < project->n; i++) {
         const struct counter *counter = &project->keys[i];
+        if (counter->database != database) {
+            continue;
+        }
         buffer_put_u32(out, counter->size);
         buffer_put_bytes(out, buffer_slice(&counter->key));
         float count = counter->is_repeated ? counter->count - counter->error : 0;
@@ -193,6 +217,13 @@ static void put_project(const struct busy_project *project, float span_s, bool w
         if (with_indexes) {
             buffer_put_u64(out, counter->index);
         }
+    }
+}
+
+static void put_project(const struct busy_project *project, float span_s, bool with_indexes,
+                        struct buffer *out) {
+    for (unsigned database = 0; database < LIMIT_DATABASES; database++) {
+        put_database(project, database, span_s, with_indexes, out);
     }
 }
 
@@ -258,7 +289,7 @@ static bool take_project(struct reader *reader, struct reported_project *project
 }
 
 static struct busy_key take_key(struct reader *reader, const struct reported_project *project) {
-    struct busy_key key = {.size = reader_u32(reader)};
+    struct busy_key key = {.database = database_of(project->name), .size = reader_u32(reader)};
     key.key = reader_bytes(reader);
     key.per_1000s = reader_u64(reader);
     key.index = project->has_indexes ? reader_u64(reader) : 0;
@@ -311,11 +342,13 @@ struct busy_list {
 static void merge(struct busy_list *list, const struct busy_key *key) {
     unsigned i = 0;
     while (i < list->n &&
-           (list->keys[i].size != key->size || !slice_equal(list->keys[i].key, key->key))) {
+           (list->keys[i].database != key->database || list->keys[i].size != key->size ||
+            !slice_equal(list->keys[i].key, key->key))) {
         i++;
     }
     if (i == list->n) {
-        list->keys[list->n++] = (struct busy_key){.key = key->key, .size = key->size};
+        list->keys[list->n++] =
+            (struct busy_key){.key = key->key, .database = key->database, .size = key->size};
     }
     list->keys[i].per_1000s += key->per_1000s;
 }
@@ -339,14 +372,17 @@ static void merge_project(struct busy_list *list, const struct reported_project 
     list->per_1000s += has_keys ? total : 0;
 }
 
-/* Merges the project's rates from a validated report, which lists each project at most once. */
+/* Merges the project's rates from a validated report, up to the number of keys that one node
+ * counts. */
 static void gather(struct busy_list *list, struct slice news) {
     struct reader reader = reader_make(news);
     struct reported_project project;
+    uint32_t n_left = BUSY_KEYS_PER_PROJECT;
     while (reader.rest.size > 0 && take_project(&reader, &project)) {
-        if (slice_equal(project.name, list->project)) {
+        if (project.n <= n_left && slice_equal(project_owner(project.name), list->project)) {
+            n_left -= project.n;
             merge_project(list, &project, &reader);
-            return;
+            continue;
         }
         for (uint32_t i = 0; i < project.n; i++) {
             (void)take_key(&reader, &project);

@@ -16,6 +16,9 @@
  * From feature level 6 on, the highest bit of the key count is set, and each key ends with its u64
  * log index (node/machine/codec/incarnation.h).
  *
+ * Each database has its own record, under its name from node/machine/codec/project_name.h. Release
+ * 6a and earlier ones send all keys as those of database 0, and ignore the other records.
+ *
  * This module does no I/O. Event loop only. */
 #pragma once
 
@@ -38,7 +41,7 @@ struct busy_keys;
 struct busy_keys *busy_keys_new(uint64_t now_ms);
 void busy_keys_free(struct busy_keys *busy);
 
-/* Records a sampled request that represents `weight` requests. */
+/* Records a sampled request that represents `weight` requests. `project` names the database. */
 void busy_keys_record_sample(struct busy_keys *busy, struct slice project, struct slice key,
                              uint64_t index, uint32_t weight);
 /* Returns the number of requests until the next sample, and sets *weight to that sample's
@@ -55,6 +58,7 @@ bool busy_keys_receive_report(struct busy_keys *busy, uint32_t node, uint64_t no
 
 struct busy_key {
     struct slice key; /* at most the first BUSY_KEY_SIZE bytes */
+    unsigned database;
     uint64_t size;
     uint64_t index;
     uint64_t per_1000s;

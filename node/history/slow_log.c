@@ -118,7 +118,8 @@ static void store_operation(struct slow_log *log, const struct slow_operation *o
         return;
     }
     project->n++;
-    size_t size = operation->client.size + operation->name.size + operation->words.size;
+    size_t size = operation->client.size + operation->name.size + operation->words.size +
+                  operation->script.size;
     mem_free(*place);
     struct stored_operation *stored_operation = mem_zalloc(1, sizeof *stored_operation + size);
     uint8_t *at = stored_operation->bytes;
@@ -128,6 +129,7 @@ static void store_operation(struct slow_log *log, const struct slow_operation *o
     stored_operation->operation.client = copy(&at, operation->client);
     stored_operation->operation.name = copy(&at, operation->name);
     stored_operation->operation.words = copy(&at, operation->words);
+    stored_operation->operation.script = copy(&at, operation->script);
     project->newest = log->last_id;
     *place = stored_operation;
 }
@@ -141,8 +143,21 @@ void slow_operation_hide_service(struct slow_operation *operation) {
 
 /* ---- exchange with peers ---- */
 
+static void put_details(struct buffer *out, const struct slow_operation *operation) {
+    struct buffer details = {0};
+    buffer_put_u8(&details, 0);
+    buffer_put_u8(&details, operation->database);
+    buffer_put_bytes(&details, operation->script);
+    buffer_put_u8(out, RECORD_RESET);
+    buffer_put_bytes(out, buffer_slice(&details));
+    buffer_free(&details);
+}
+
 static void put_operation(struct buffer *out, const struct slow_operation *operation,
                           bool with_index) {
+    if (operation->database != 0 || operation->script.size > 0) {
+        put_details(out, operation);
+    }
     buffer_put_u8(out, with_index ? RECORD_INDEXED_OPERATION : RECORD_OPERATION);
     buffer_put_bytes(out, operation->project);
     if (with_index) {
@@ -250,11 +265,31 @@ static bool take_operation(struct reader *reader, struct slow_operation *operati
            operation->name.size <= NAME_SIZE && take_words(reader, operation);
 }
 
+/* Consumes the next record if it has details. A later release may append further ones. */
+static bool take_details(struct reader *reader, struct slow_operation *operation) {
+    struct reader ahead = *reader;
+    uint8_t kind = reader_u8(&ahead);
+    struct slice name = reader_bytes(&ahead);
+    struct reader details = reader_make(name);
+    if (kind != RECORD_RESET || reader_u8(&details) != 0) {
+        return true;
+    }
+    *reader = ahead;
+    operation->database = reader_u8(&details);
+    operation->script = reader_bytes(&details);
+    return !details.failed && name.size <= LIMIT_PROJECT_NAME &&
+           operation->database < LIMIT_DATABASES;
+}
+
 bool slow_log_receive(struct slow_log *log, uint32_t node, struct slice news) {
     struct reader reader = reader_make(news);
     while (reader.rest.size > 0) {
+        struct slow_operation operation = {.node = node};
+        if (!take_details(&reader, &operation)) {
+            return false;
+        }
         uint8_t kind = reader_u8(&reader);
-        struct slow_operation operation = {.node = node, .project = reader_bytes(&reader)};
+        operation.project = reader_bytes(&reader);
         if (reader.failed || operation.project.size == 0 ||
             operation.project.size > LIMIT_PROJECT_NAME) {
             return false;

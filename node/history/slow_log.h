@@ -13,6 +13,10 @@
  *     for an operation: u64 Unix time in ms, u64 microseconds, u8 failed, u32+ client address,
  *     u32+ client name, u32 argument count, u32+ each
  *
+ * An operation's details precede it in a record of kind 2, which has these in place of the project:
+ * a zero byte, u8 database, and u32+ SHA-1 of the script. No project has such a name, so release
+ * 6a, which has the same feature level and rejects unknown kinds, skips the record.
+ *
  * This module does no I/O. Event loop only. */
 #pragma once
 
@@ -45,6 +49,8 @@ struct slow_operation {
     uint32_t script_cpu_ms; /* of its own scripts, or 0 */
     bool is_of_service;     /* The client was a service or an administrator. */
     bool failed;
+    uint8_t database;
+    struct slice script; /* its SHA-1 in hexadecimal; empty unless it called exactly one script */
     struct slice project;
     struct slice client;
     struct slice name;

@@ -66,7 +66,8 @@ def example(name, syntax, words):
 OWN_ERRORS = {
     "cluster replace": "no node", "cluster add": "no node", "cluster backup": "not in progress", "cluster archive": "no replica of shard 64", "cluster remove": "no node",
     "cluster drain": "no node", "cluster transfer": "no shard", "config set": "settings cannot be changed", "discard": "without MULTI",
-    "exec": "without MULTI", "evalsha": "NOSCRIPT", "evalsha_ro": "NOSCRIPT", "object freq": "LFU", "script kill": "NOTBUSY", "unwatchkeys": "",
+    "exec": "without MULTI", "evalsha": "NOSCRIPT", "evalsha_ro": "NOSCRIPT", "object freq": "LFU", "script kill": "NOTBUSY",
+    "script show": "NOSCRIPT", "unwatchkeys": "",
     "cluster split": "not a number from", "cluster isolate": "project", "cluster recover": "nothing to recover",
     "client tracking": "RESP3", "client caching": "OPTIN", "client context": "MULTIPLEX", "client multiplex": "window",
     "lset": "no such key", "stage commit": "not in progress", "stage use": "not in progress",

@@ -254,8 +254,8 @@ class BrowsingTest(ToolsTest):
         ])
         usage = self.json("prefixes", "--db", 2)
         self.assertEqual(usage["prefixes"], [
-            {"prefix": "app:", "keys": 2000, "bytes": 37_500, "keys_without_ttl": 1500},
-            {"prefix_base64": "/y9hLw==", "keys": 1, "bytes": 23, "keys_without_ttl": 1},
+            {"prefix": "app:", "db": 2, "keys": 2000, "bytes": 37_500, "keys_without_ttl": 1500},
+            {"prefix_base64": "/y9hLw==", "db": 2, "keys": 1, "bytes": 23, "keys_without_ttl": 1},
         ])
         project = self.api.get("project", name="default")
         self.assertEqual(usage["total"]["bytes"], project["used_bytes"])
@@ -271,12 +271,42 @@ class BrowsingTest(ToolsTest):
             "2,000 36.6 KiB 75% (total)",
         ])
         self.assertEqual(self.json("prefixes", "--db", 2, "--separators", "#")["prefixes"], [])
-        self.assertEqual(self.json("prefixes")["total"]["keys"], 0)
+        self.assertEqual(self.json("prefixes", "--db", 0)["total"]["keys"], 0)
         self.run_cli("set", "two\nlines:1", "v")
-        self.assertRegex(self.run_cli("prefixes").text, r"%  two\\x0alines:\n")
+        self.assertRegex(self.run_cli("prefixes").text, r"%   0  two\\x0alines:\n")
         self.run_cli("prefixes", "--separators", "é", expect=USAGE)
         self.run_cli("prefixes", "--limit", 101, expect=USAGE)
         self.assertEqual(code(self.ask("GET", "prefixes", after="00")), (400, "ERR"))
+
+    @quick
+    @asan
+    def test_scans_cover_all_databases(self):
+        for db in (0, 2, 15):
+            self.client.pipeline([("SELECT", db), ("MSET", "a:1", "v" * db, "a:2", "")])
+
+        def scan(route, field, after="", **query):
+            found = []
+            while after is not None:
+                page = self.ask("GET", route, after=after, **query)[1]
+                found, after = found + page[field], page["next"]
+            return sorted(each["db"] for each in found)
+
+        usage = self.json("prefixes")
+        sizes = [(each["db"], each["bytes"]) for each in usage["prefixes"]]
+        self.assertEqual(sizes, [(15, 21), (2, 8), (0, 6)])
+        self.assertEqual(usage["total"]["bytes"], 35)
+        table = self.run_cli("prefixes", "--limit", 1).text
+        self.assertRegex(table, r"15  a:\n.* 0  .other.*\n.* 2  .other")
+        self.assertEqual(scan("prefixes", "prefixes"), [0, 2, 15])
+        self.assertEqual(scan("prefixes", "databases"), [0, 2, 15])
+        self.assertEqual(scan("bigkeys", "keys"), [0, 0, 2, 2, 15, 15])
+        self.assertEqual(scan("bigkeys", "keys", db=0), [0, 0])
+        # Pages end by time, so only a constructed cursor is certain to resume within a database.
+        tag = b"\xff\xff\xff\xff/db"
+        self.assertEqual(scan("bigkeys", "keys", (tag + b"\x02a:2").hex()), [2, 15, 15])
+        for cursor, query in (tag, {}), (tag + b"\x10", {}), (tag + b"\x02", {"db": 1}):
+            response = self.ask("GET", "bigkeys", after=cursor.hex(), **query)
+            self.assertEqual(code(response), (400, "ERR"))
 
     @quick
     @asan
@@ -291,7 +321,7 @@ class BrowsingTest(ToolsTest):
         self.assertEqual(
             self.ask("POST", "keys/read", {"keys": ["h", "s"]}, db=2)[1]["entries"], entries
         )
-        self.assertEqual(self.ask("GET", "bigkeys", db=2)[1]["keys"][0], entries[0])
+        self.assertEqual(self.ask("GET", "bigkeys", db=2)[1]["keys"][0], {**entries[0], "db": 2})
         self.assertEqual(code(self.ask("GET", "value", key="h", db=2)), (409, "WRONGTYPE"))
         self.assertEqual(code(self.ask("GET", "elements", key="h")), (404, "NOKEY"))
         page, elements = {"next": ""}, []

@@ -1,6 +1,7 @@
 """The slow log, hot keys, statistics, MONITOR and CLIENT KILL, as a project's token sees them."""
 
 import contextlib
+import hashlib
 import os
 import random
 import re
@@ -200,6 +201,45 @@ class RecordingTest(DiagnosisCase):
             entries = self.connect(1, login).call("SLOWLOG", "GET", -1)
             for entry in (each for each in entries if each[3][0] == b"eval"):
                 self.assertRegex(str(entry[4:]), shown)
+
+    @asan
+    def test_another_node_knows_the_database_and_the_source(self):
+        self.start(2, slowlog_ms=1)
+        client, api = self.connect(2), Api(self.cluster[1], login=self.shop)
+        source = "for i = 1, 2e6 do end\n--" + "x" * 500_000
+        sha = hashlib.sha1(source.encode()).hexdigest()
+        client.call("SELECT", 3)
+        client.call("SCRIPT", "LOAD", source)
+        client.call("EVAL", source, 0)
+        client.call("ONCE", client.call("ONCE", "OPEN"), 1, "EVALSHA", sha, 0)
+        client.pipeline([("MULTI",), ("EVALSHA", sha, 0), ("EXEC",)])
+
+        def calls():
+            entries = api.get("slowlog")["operations"]
+            return {(each["words"][0], each["db"]) for each in entries if each["script"] == sha}
+
+        wait_for(lambda: calls() == {("eval", 3), ("evalsha", 3), ("exec", 3)}, "the slow calls")
+        for node in self.cluster.nodes:
+            shown = Api(node, login=self.shop).get("script", sha=sha.upper())
+            self.assertEqual(shown["source"], source)
+        self.assertEqual(Api(self.cluster[1], login=self.other)("GET", "script", sha=sha)[0], 404)
+
+        def hot_keys():
+            for db in (0, 3):
+                client.pipeline([("SELECT", db), *[("GET", "k")] * 200])
+            return {(each["key"], each["db"]) for each in api.get("hotkeys")["keys"]}
+
+        wait_for(lambda: hot_keys() == {("k", 0), ("k", 3)}, "the hot keys", 60)
+
+    @quick
+    def test_a_source_hides_tokens_and_needs_a_valid_one(self):
+        self.start(1)
+        client = self.connect()
+        sha = client.call("SCRIPT", "LOAD", f"return '{self.other[1]}'")
+        self.assertRegex(client.call("SCRIPT", "SHOW", sha), rb"^return 'ikv_\w{16}_?\(redacted\)$")
+        self.cluster[1].call("PROJECT", "TOKEN", "REVOKE", "shop", self.shop[1][4:20])
+        with self.assertRaisesRegex(ReplyError, "NOAUTH"):
+            client.call("SCRIPT", "SHOW", sha)
 
     @quick
     def test_hot_keys_include_scripts_and_atomic(self):

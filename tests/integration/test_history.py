@@ -281,3 +281,18 @@ class CommandLineTest(CliTest):
         self.assertEqual((key["key"], key["is_cut"]), ("busy key", False))
         self.assertIn("--limit", self.run_cli("slowlog", "--limit", "x", expect=USAGE).err)
         self.assertIn("--limit", self.run_cli("hotkeys", "--limit", "x", expect=USAGE).err)
+
+    @quick
+    def test_slowlog_shows_each_source_once(self):
+        cluster = self.start_cluster(1, shards=1, slowlog_ms=1)
+        self.use(cluster)
+        with cluster[1].client() as client:
+            client.call("SELECT", 4)
+            sha = client.call("SCRIPT", "LOAD", "for i = 1, 2e6 do end\nreturn 7")
+            client.pipeline([("EVALSHA", sha, 0)] * 2)
+            self.assertIn("--scripts", self.run_cli("slowlog").err)
+            text = self.run_cli("slowlog", "--scripts").text
+            self.assertRegex(text, r"evalsha \w+ 0  \(database 4\).*\n    for i = 1, 2e6 do end\n")
+            self.assertEqual(text.count("\n    return 7\n"), 1)
+            client.call("SCRIPT", "FLUSH")
+        self.assertIn("the source is not in", self.run_cli("slowlog", "--scripts").text)

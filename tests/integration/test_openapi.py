@@ -41,6 +41,7 @@ EXAMPLES = {
     "writes": [{"key": "k", "value": "v"}],
     "to": "copy",
     "type": "set",
+    "sha": "e0e1f9fabfc9d4800c877a703b823ac0578ff8db",  # of "return 1"
 }
 
 
@@ -152,7 +153,7 @@ class DescriptionTest(ClusterTest):
             # The queue exists only for its routes, because some export formats refuse it.
             change = ("QADD" if path.startswith("/queue") else "DEL", "kv:queue:q", "job")
             with node.client() as client:
-                client.pipeline([("PROJECT", "USE", "shop"), change])
+                client.pipeline([("PROJECT", "USE", "shop"), change, ("EVAL", "return 1", 0)])
             for role in ROLES:
                 with self.subTest(method=method, path=path, role=role):
                     status, kind, body = self.ask(askers[role], method, path, operation, examples)

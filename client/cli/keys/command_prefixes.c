@@ -1,8 +1,10 @@
 /* The `prefixes` command shows which key prefixes take up a project's space. */
 #include <inttypes.h>
+#include <stdio.h>
 
 #include "base/json.h"
 #include "client/cli/commands.h"
+#include "client/cli/keys/walk.h"
 #include "client/cli/units.h"
 #include "formats/prefix_usage.h"
 
@@ -11,7 +13,8 @@ static bool is_array_of(const ikv_value *value, size_t min_size) {
 }
 
 /* Returns false unless the value is a reply of BROWSE. `next` is empty after the last page. */
-static bool add_page(struct prefix_usage *usage, const ikv_value *page, struct buffer *next) {
+static bool add_page(struct prefix_usage *usage, unsigned database, const ikv_value *page,
+                     struct buffer *next) {
     if (!is_array_of(page, 2) || !is_array_of(&page->elements[1], 0)) {
         return false;
     }
@@ -22,13 +25,13 @@ static bool add_page(struct prefix_usage *usage, const ikv_value *page, struct b
             !cli_number(&entry->elements[2], &ttl_ms)) {
             return false;
         }
-        prefix_usage_add(usage, cli_slice(&entry->elements[0]), (uint64_t)size, ttl_ms);
+        prefix_usage_add(usage, database, cli_slice(&entry->elements[0]), (uint64_t)size, ttl_ms);
     }
     buffer_assign(next, cli_slice(&page->elements[0]));
     return true;
 }
 
-static int scan(struct cli *cli, struct prefix_usage *usage) {
+static int scan_database(struct cli *cli, struct prefix_usage *usage, unsigned database) {
     struct buffer next = {0};
     int code;
     do {
@@ -38,13 +41,28 @@ static int scan(struct cli *cli, struct prefix_usage *usage) {
             ikv_text("FROM"),   ikv_bytes_of(next.data, next.size)};
         ikv_reply *reply = NULL;
         code = cli_call(cli, next.size > 0 ? 6 : 4, argv, &reply);
-        if (code == EXIT_OK && !add_page(usage, ikv_reply_value(reply), &next)) {
+        if (code == EXIT_OK && !add_page(usage, database, ikv_reply_value(reply), &next)) {
             code = cli_fail(cli, EXIT_UNREACHABLE, "unexpected reply to BROWSE");
         }
         ikv_reply_free(reply);
     } while (code == EXIT_OK && next.size > 0);
     prefix_usage_close_group(usage);
     buffer_free(&next);
+    return code;
+}
+
+static int scan(struct cli *cli, struct prefix_usage *usage) {
+    if (cli->has_database) {
+        return scan_database(cli, usage, cli->database);
+    }
+    unsigned databases;
+    int code = walk_find_databases(cli, &databases);
+    for (unsigned i = 0; i < LIMIT_DATABASES && code == EXIT_OK; i++) {
+        if ((databases & 1U << i) != 0) {
+            code = cli_select(cli, i);
+            code = code == EXIT_OK ? scan_database(cli, usage, i) : code;
+        }
+    }
     return code;
 }
 
@@ -57,30 +75,40 @@ static uint64_t percent_without_ttl(const struct prefix_totals *totals) {
     return percent > 0 ? percent : 1;
 }
 
-static void print_row(struct cli *cli, const struct prefix_totals *totals, struct slice name) {
+/* `database` is the padded cell, which is empty if the table has no such column. */
+static void print_row(struct cli *cli, const struct prefix_totals *totals, const char *database,
+                      struct slice name) {
     char keys[UNITS_TEXT_SIZE], size[UNITS_TEXT_SIZE];
-    cli_print(cli, "%13s %11s %7" PRIu64 "%%  ", units_format_count(totals->keys, keys),
-              units_format_size(totals->bytes, size), percent_without_ttl(totals));
+    cli_print(cli, "%13s %11s %7" PRIu64 "%%%s  ", units_format_count(totals->keys, keys),
+              units_format_size(totals->bytes, size), percent_without_ttl(totals), database);
     cli_put_cell(cli, name);
     cli_put(cli, "\n", 1);
 }
 
 static void print_table(struct cli *cli, const struct prefix_usage *usage) {
-    struct prefix_totals others = usage->total;
-    cli_print(cli, "%13s %11s %8s  PREFIX\n", "KEYS", "SIZE", "NO TTL");
+    bool has_column = usage->databases[cli->database].keys < usage->total.keys;
+    char cells[LIMIT_DATABASES][16] = {0};
+    for (unsigned i = 0; i < LIMIT_DATABASES && has_column; i++) {
+        snprintf(cells[i], sizeof cells[i], "%4u", i);
+    }
+    struct prefix_totals others[LIMIT_DATABASES];
+    memcpy(others, usage->databases, sizeof others);
+    cli_print(cli, "%13s %11s %8s%s  PREFIX\n", "KEYS", "SIZE", "NO TTL", has_column ? "  DB" : "");
     for (size_t i = 0; i < usage->n_largest; i++) {
-        const struct prefix_totals *totals = &usage->largest[i].totals;
-        struct buffer name = prefix_usage_name(usage, &usage->largest[i]);
-        print_row(cli, totals, buffer_slice(&name));
+        const struct prefix_group *group = &usage->largest[i];
+        struct buffer name = prefix_usage_name(usage, group);
+        print_row(cli, &group->totals, cells[group->database], buffer_slice(&name));
         buffer_free(&name);
-        others.keys -= totals->keys;
-        others.bytes -= totals->bytes;
-        others.keys_without_ttl -= totals->keys_without_ttl;
+        others[group->database].keys -= group->totals.keys;
+        others[group->database].bytes -= group->totals.bytes;
+        others[group->database].keys_without_ttl -= group->totals.keys_without_ttl;
     }
-    if (others.keys > 0) {
-        print_row(cli, &others, slice_of("(other keys)"));
+    for (unsigned i = 0; i < LIMIT_DATABASES; i++) {
+        if (others[i].keys > 0) {
+            print_row(cli, &others[i], cells[i], slice_of("(other keys)"));
+        }
     }
-    print_row(cli, &usage->total, slice_of("(total)"));
+    print_row(cli, &usage->total, has_column ? "    " : "", slice_of("(total)"));
 }
 
 int run_prefixes(struct cli *cli, const struct arguments *arguments) {

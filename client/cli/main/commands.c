@@ -198,7 +198,8 @@ const struct command command_table[] = {
      0,
      run_slowlog,
      NULL,
-     {{"limit", 'n', "NUMBER", NULL, "number of entries to show; default 20"}}},
+     {{"limit", 'n', "NUMBER", NULL, "number of entries to show; default 20"},
+      {"scripts", 0, NULL, NULL, "show the source of each script with its newest entry"}}},
     {"hotkeys",
      "",
      "show the project's most requested keys",
@@ -211,7 +212,7 @@ const struct command command_table[] = {
     {"prefixes",
      "[PREFIX]",
      "show which key prefixes use the most space",
-     "Scans the keys of one database without reading their values, and groups them by their text "
+     "Scans the keys of all databases without reading their values, and groups them by their text "
      "up to the first separator. Prints each group's number of keys, its size as the quota counts "
      "it, and the share of its keys that have no TTL. To break a group down, pass its PREFIX.",
      0,
@@ -219,7 +220,7 @@ const struct command command_table[] = {
      run_prefixes,
      NULL,
      {KEY_BASE64,
-      DATABASE,
+      ONLY_DATABASE,
       {"separators", 0, "TEXT", NULL,
        "the characters that can end a prefix; default " PREFIX_SEPARATORS},
       {"limit", 'n', "NUMBER", NULL, "number of prefixes to show; default 20"}}},

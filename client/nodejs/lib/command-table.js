@@ -239,6 +239,7 @@ module.exports = {
   'script|help': [2, 'read'],
   'script|kill': [2, 'action'],
   'script|load': [3, 'action'],
+  'script|show': [3, 'read'],
   sdiff: [-2, 'read', 'guest'],
   sdiffstore: [-3, 'write', 'guest'],
   select: [2, 'connection'],

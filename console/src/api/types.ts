@@ -262,18 +262,25 @@ export interface KeyName {
     key_base64?: string;
 }
 
-export interface HotKeys {
-    requests_per_second: number;
-    keys: (KeyName & { is_cut: boolean; requests_per_second: number })[];
+export interface InDatabase {
+    /** Nodes of earlier releases omit it. */
+    db?: number;
 }
 
-export interface SlowOperation {
+export interface HotKeys {
+    requests_per_second: number;
+    keys: (KeyName & InDatabase & { is_cut: boolean; requests_per_second: number })[];
+}
+
+export interface SlowOperation extends InDatabase {
     id: number;
     at_ms: number;
     node: number;
     duration_us: number;
     /** Nodes of earlier releases omit it. */
     script_cpu_ms?: number;
+    /** The SHA-1, if the operation called exactly one script. */
+    script?: string;
     failed: boolean;
     client: string;
     name: string;
@@ -310,7 +317,7 @@ export interface PrefixTotals {
     keys_without_ttl: number;
 }
 
-export interface PrefixGroup extends PrefixTotals {
+export interface PrefixGroup extends PrefixTotals, InDatabase {
     prefix?: string;
     prefix_base64?: string;
 }
@@ -320,10 +327,11 @@ export interface PrefixPage {
     /** A later page lists this prefix again, with its final totals. */
     unfinished?: PrefixGroup;
     total: PrefixTotals;
+    databases?: PrefixGroup[];
     next: string | null;
 }
 
-export type BigKey = KeyName & { size: number };
+export type BigKey = KeyName & InDatabase & { size: number };
 
 export interface BigKeys {
     keys: BigKey[];

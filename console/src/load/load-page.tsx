@@ -1,15 +1,15 @@
-/** The Load tab, which shows why a project is slow or full. */
+/** The Load tab, which shows why a project is slow or full. It covers all databases. */
 import type { JSX } from "preact";
 
-import { either, toName } from "../api/bytes";
+import { either, toName, toQuery } from "../api/bytes";
 import { get } from "../api/client";
-import type { BigKeys, HotKeys, KeyName, Project, Session } from "../api/types";
+import type { BigKeys, HotKeys, InDatabase, KeyName, Project, Session } from "../api/types";
 import { bytes, rate } from "../format";
-import { useDatabase } from "../keys/database";
 import { ProjectHead } from "../projects/project-head";
-import { link } from "../route";
+import { databaseOf, link } from "../route";
 import { useLoaded, useTitle } from "../ui/hooks";
 import { Failure, Waiting } from "../ui/parts";
+import { DatabaseLabel } from "./database-label";
 import { Prefixes } from "./prefixes";
 import { ScanStatus, useScan } from "./scan";
 import { SlowLog } from "./slow-log";
@@ -18,15 +18,32 @@ import { Statistics } from "./statistics";
 const EVERY_MS = 5000;
 const SHOWN = "10";
 
-function KeyLink({ project, entry }: { project: string; entry: KeyName & { is_cut?: boolean } }): JSX.Element {
-    const database = useDatabase();
-    const key = either(entry.key, entry.key_base64);
-    return entry.is_cut === true ? (
-        <span class="code">{toName(key)}…</span>
-    ) : (
-        <a class="code" href={link({ name: "keys", project, ...database, show: { key } })}>
-            {toName(key)}
-        </a>
+type RankedKey = KeyName & InDatabase & { is_cut?: boolean };
+
+function RankedKeys<T extends RankedKey>(props: { project: string; keys: T[]; figure: (entry: T) => string }): JSX.Element {
+    const { project, keys, figure } = props;
+    return (
+        <ol class="ranked">
+            {keys.map((entry) => {
+                const key = either(entry.key, entry.key_base64);
+                const db = String(entry.db ?? 0);
+                return (
+                    <li key={`${db} ${toQuery(key)}`}>
+                        <div>
+                            {entry.is_cut === true ? (
+                                <span class="code">{toName(key)}…</span>
+                            ) : (
+                                <a class="code" href={link({ name: "keys", project, ...databaseOf(db), show: { key } })}>
+                                    {toName(key)}
+                                </a>
+                            )}
+                            <DatabaseLabel entry={entry} list={keys} />
+                        </div>
+                        <span>{figure(entry)}</span>
+                    </li>
+                );
+            })}
+        </ol>
     );
 }
 
@@ -39,35 +56,20 @@ function Hot({ project }: { project: string }): JSX.Element {
     return data.keys.length === 0 ? (
         <p class="hint">No key was requested often in the last minute.</p>
     ) : (
-        <ol class="ranked">
-            {data.keys.map((entry) => (
-                <li key={entry.key ?? entry.key_base64}>
-                    <KeyLink project={project} entry={entry} />
-                    <span>{rate(entry.requests_per_second)}/s</span>
-                </li>
-            ))}
-        </ol>
+        <RankedKeys project={project} keys={data.keys} figure={(entry) => `${rate(entry.requests_per_second)}/s`} />
     );
 }
 
 function Large({ project }: { project: string }): JSX.Element {
-    const database = useDatabase();
     const scan = useScan<BigKeys>({ keys: [], seen: 0, next: "" }, async (found, after, signal) => {
-        const page = await get<BigKeys>("bigkeys", { project, ...database, limit: SHOWN, after }, { signal });
+        const page = await get<BigKeys>("bigkeys", { project, limit: SHOWN, after }, { signal });
         const keys = [...found.keys, ...page.keys].sort((one, other) => other.size - one.size).slice(0, Number(SHOWN));
         return { keys, seen: found.seen + page.seen, next: page.next };
     });
     return (
         <>
             <ScanStatus scan={scan} n_keys={scan.found.seen} />
-            <ol class="ranked">
-                {scan.found.keys.map((entry) => (
-                    <li key={entry.key ?? entry.key_base64}>
-                        <KeyLink project={project} entry={entry} />
-                        <span>{bytes(entry.size)}</span>
-                    </li>
-                ))}
-            </ol>
+            <RankedKeys project={project} keys={scan.found.keys} figure={(entry) => bytes(entry.size)} />
         </>
     );
 }

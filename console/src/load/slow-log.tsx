@@ -7,6 +7,7 @@ import type { SlowOperation } from "../api/types";
 import { ago, latency, plural } from "../format";
 import { useLoaded, useNow } from "../ui/hooks";
 import { Failure, Waiting } from "../ui/parts";
+import { ScriptSource } from "./script-source";
 
 interface Group {
     name: string;
@@ -20,12 +21,12 @@ function cpuUs(operation: SlowOperation): number {
     return 1000 * (operation.script_cpu_ms ?? 0);
 }
 
-/** Groups operations by their command, and scripts also by their source or hash. */
+/** Groups operations by their script, or else by their command. Nodes of earlier releases name a script only in `words`. */
 function groupsOf(operations: SlowOperation[]): Group[] {
     const groups = new Map<string, Group>();
     for (const operation of operations) {
         const command = operation.words[0]?.toUpperCase() ?? "";
-        const name = command.startsWith("EVAL") ? `${command} ${operation.words[1] ?? ""}` : command;
+        const name = operation.script || (command.startsWith("EVAL") ? `${command} ${operation.words[1] ?? ""}` : command);
         const group = groups.get(name) ?? { name, slowest: operation, operations: [], total_us: 0, cpu_us: 0 };
         group.operations.push(operation);
         group.total_us += operation.duration_us;
@@ -44,6 +45,7 @@ function Operation({ operation, now }: { operation: SlowOperation; now: number }
                 <p class="code">{operation.words.map(toShown).join(" ").replaceAll("\\u000a", "\\n")}</p>
                 <p class="hint">
                     {ago(now - operation.at_ms)}, by {operation.name === "" ? operation.client : operation.name} through node {operation.node}
+                    {(operation.db ?? 0) !== 0 && `, in database ${operation.db}`}
                     {operation.failed && ", with an error"}
                     {cpuUs(operation) > 0 && <strong>, used {latency(cpuUs(operation))} of CPU time</strong>}
                 </p>
@@ -73,6 +75,7 @@ export function SlowLog({ project, every_ms }: { project: string; every_ms: numb
                 {groupsOf(data.operations).map(({ name, slowest, operations, total_us }) => (
                     <li key={name}>
                         <Operation operation={slowest} now={now} />
+                        {slowest.script ? <ScriptSource project={project} sha={slowest.script} /> : null}
                         {operations.length > 1 && (
                             <details>
                                 <summary class="hint">

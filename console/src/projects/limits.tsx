@@ -6,14 +6,33 @@ import { get, send } from "../api/client";
 import type { Limits, Project, Setting } from "../api/types";
 import { bytes, number } from "../format";
 import { useAction, useLoaded } from "../ui/hooks";
-import { Dialog, Failure, Meter, TextField, Waiting } from "../ui/parts";
+import { Dialog, Failure, Meter, NEARLY_FULL, TextField, Waiting } from "../ui/parts";
 import { EVICTION_SETTING, EvictionDialog, EvictionSummary } from "./eviction";
 
 const STATES = {
-    active: { label: "Active", tone: "good", effect: "Clients can read and write." },
+    active: { label: "Active", tone: "good", effect: "Clients can read, and write within the quota." },
     readonly: { label: "Read-only", tone: "warning", effect: "Writes are refused." },
     suspended: { label: "Suspended", tone: "critical", effect: "Reads and writes are refused. Keys and tokens are kept." },
 };
+
+/** Writes are refused whole, so a full project usually stays a little below its quota. */
+const FULL = 0.99;
+
+/** The quota can refuse the writes that the state allows. */
+function conditionOf(state: Limits["state"], project: Project): typeof STATES.active {
+    const { used_bytes, quota_bytes, evictable_bytes = 0 } = project;
+    const kept = used_bytes - evictable_bytes;
+    if (state !== "active") {
+        return STATES[state];
+    }
+    if (kept < NEARLY_FULL * quota_bytes) {
+        const eviction = evictable_bytes > 0 ? " At the quota, cached keys are evicted to make room." : "";
+        return { ...STATES.active, effect: `Clients can read, and store up to ${bytes(quota_bytes - kept)} more.${eviction}` };
+    }
+    const amount = kept < quota_bytes ? `more than ${bytes(quota_bytes - kept)}` : "data";
+    const effect = `Writes that add ${amount} are refused. Clients can still read and delete. The Load tab shows what uses the space.`;
+    return { label: kept < FULL * quota_bytes ? "Nearly full" : "Full", tone: "critical", effect };
+}
 
 function valueText(setting: Setting, value: number | string | null | undefined): string {
     if (typeof value !== "number") {
@@ -118,8 +137,8 @@ function LimitsDialog(props: { name: string; limits: Limits; settings: Setting[]
     );
 }
 
-function LimitList({ limits, settings }: { limits: Limits; settings: Setting[] }): JSX.Element {
-    const { label, tone, effect } = STATES[limits.state];
+function LimitList({ limits, settings, project }: { limits: Limits; settings: Setting[]; project: Project | null }): JSX.Element {
+    const { label, tone, effect } = project === null ? STATES[limits.state] : conditionOf(limits.state, project);
     return (
         <dl class="key-facts">
             <div>
@@ -177,7 +196,7 @@ export function LimitsCard(props: { name: string; project: Project | null; may_c
                 />
             )}
             {error !== null && <Failure error={error} />}
-            {data === null ? error === null && <Waiting /> : <LimitList {...data} />}
+            {data === null ? error === null && <Waiting /> : <LimitList {...data} project={project} />}
             {data !== null && props.may_change && (
                 <div class="buttons">
                     <button type="button" onClick={() => setEditing("limits")}>

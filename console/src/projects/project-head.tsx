@@ -7,8 +7,8 @@ import { DatabaseSelect, useDatabase } from "../keys/database";
 import { go, link } from "../route";
 import { Meter } from "../ui/parts";
 
-const DATABASE_TABS = ["keys", "queues", "prompt", "load"] as const;
-const TABS = [...DATABASE_TABS, "usage", "connect", "settings"] as const;
+const DATABASE_TABS = ["keys", "queues", "prompt"] as const;
+const TABS = [...DATABASE_TABS, "load", "usage", "connect", "settings"] as const;
 export type Tab = (typeof TABS)[number];
 
 function hasDatabase(tab: Tab): boolean {

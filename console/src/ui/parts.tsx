@@ -107,11 +107,13 @@ export function Waiting({ lines = 3 }: { lines?: number }): JSX.Element {
 }
 
 /** Shows usage as a fraction of a limit. */
+export const NEARLY_FULL = 0.95;
+
 /** The `evictable` part of `used` fills the bar, but causes no warning. */
 export function Meter(props: { label: string; used: number; evictable?: number | undefined; limit: number; text: string }): JSX.Element {
     const part = props.limit > 0 ? Math.min(1, Math.max(0, props.used / props.limit)) : 0;
     const kept = props.limit > 0 ? (props.used - (props.evictable ?? 0)) / props.limit : 0;
-    const tone = kept >= 0.95 ? "critical" : kept >= 0.85 ? "warning" : "good";
+    const tone = kept >= NEARLY_FULL ? "critical" : kept >= 0.85 ? "warning" : "good";
     return (
         <div class="meter">
             <span class="label">{props.label}</span>

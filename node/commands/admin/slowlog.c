@@ -92,7 +92,7 @@ static void write_entry(struct buffer *out, const struct slow_operation *operati
 
 static void write_detailed_entry(struct buffer *out, const struct slow_operation *operation,
                                  int version) {
-    resp_write_map(out, 10, version);
+    resp_write_map(out, 12, version);
     resp_write_number_field(out, "id", operation->id);
     resp_write_number_field(out, "at_ms", operation->at_ms);
     resp_write_number_field(out, "node", operation->node);
@@ -107,6 +107,9 @@ static void write_detailed_entry(struct buffer *out, const struct slow_operation
     resp_write_bulk(out, slice_of("words"));
     write_words(out, operation);
     resp_write_number_field(out, "script_cpu_ms", operation->script_cpu_ms);
+    resp_write_number_field(out, "db", operation->database);
+    resp_write_bulk(out, slice_of("script"));
+    resp_write_bulk(out, operation->script);
 }
 
 /* `operations` must hold query.count entries, and at least SLOW_LOG_PER_PROJECT. A project sees no
@@ -222,11 +225,12 @@ static void write_keys(struct session *session, struct query query, struct buffe
     write_rate(out, per_1000s);
     resp_write_array_field(out, "keys", n);
     for (unsigned i = 0; i < n; i++) {
-        resp_write_map(out, 3, session->version);
+        resp_write_map(out, 4, session->version);
         resp_write_bulk(out, slice_of("key"));
         resp_write_bulk(out, keys[i].key);
         resp_write_number_field(out, "key_bytes", keys[i].size);
         write_rate(out, keys[i].per_1000s);
+        resp_write_number_field(out, "db", keys[i].database);
     }
 }
 

@@ -9,6 +9,7 @@
 #include "node/metrics/status.h"
 #include "node/scripts/messages.h"
 #include "node/sessions/level_wait.h"
+#include "node/sessions/observe/sent_command.h"
 #include "protocol/resp.h"
 
 /* ---- running scripts ---- */
@@ -174,6 +175,63 @@ void verb_script_exists(struct call *call) {
     buffer_free(&name);
     mem_free(shas);
     mem_free(keys);
+}
+
+/* The script cache has no tokens, so a second read checks the connection's permission. It comes
+ * last, because a new project could take the name in between. */
+struct show_step {
+    struct call_step step;
+    bool has_read_cache;
+    bool is_cached;
+    struct buffer source;
+};
+
+static void release_show(struct call_step *step) {
+    buffer_free(&((struct show_step *)step)->source);
+}
+
+static bool continue_show(struct call_step *step, struct session *session,
+                          const struct result *result, struct buffer *out) {
+    struct show_step *show = (struct show_step *)step;
+    if (result->kind == RESULT_ERROR) {
+        return false;
+    }
+    if (show->has_read_cache) {
+        if (show->is_cached) {
+            resp_write_bulk(out, buffer_slice(&show->source));
+        } else {
+            resp_write_error(out, "NOSCRIPT", "No matching script.");
+        }
+        return true;
+    }
+    show->has_read_cache = true;
+    show->is_cached = result->kind == RESULT_BULK;
+    if (show->is_cached) {
+        const struct display whole = {.word_bytes = LIMIT_SCRIPT_TEXT};
+        display_word(&whole, buffer_slice(&result->data), &show->source);
+    }
+    struct command probe =
+        call_with_project_and_token(session, &(struct command){.kind = COMMAND_VERSIONS});
+    const struct slice key = slice_of("-");
+    call_step_prepare(step, session, &probe, &key, 1);
+    step->again = true;
+    return false;
+}
+
+void verb_script_show(struct call *call) {
+    char sha[SCRIPT_SHA_SIZE];
+    if (!parse_sha(call->argv[2], sha)) {
+        call_error(call, "NOSCRIPT", "No matching script.");
+        return;
+    }
+    struct buffer name = project_of_scripts(session_project(call->session));
+    struct command get = {.kind = COMMAND_GET, .project = buffer_slice(&name)};
+    const struct slice key = slice_make(sha, sizeof sha);
+    struct show_step *show = mem_zalloc(1, sizeof *show);
+    show->step = (struct call_step){.done = continue_show, .release = release_show, .blocks = true};
+    call_step_prepare(&show->step, call->session, &get, &key, 1);
+    call_submit_step(call, &show->step);
+    buffer_free(&name);
 }
 
 /* The state of SCRIPT FLUSH and SCRIPT KILL. A command without effect first checks the

@@ -111,10 +111,10 @@ static unsigned status_of(const char *code) {
     static const struct {
         const char *code;
         unsigned status;
-    } statuses[] = {{"NOAUTH", 401},    {"WRONGPASS", 401}, {"NOPERM", 403}, {"NOPROJECT", 404},
-                    {"TOOBIG", 413},    {"BUSY", 429},      {"GONE", 410},   {"NOLEADER", 503},
-                    {"UNCERTAIN", 503}, {"STALE", 503},     {"QUOTA", 507},  {"NOSPACE", 507},
-                    {"CHANGED", 409},   {"WRONGTYPE", 409}};
+    } statuses[] = {{"NOAUTH", 401},    {"WRONGPASS", 401}, {"NOPERM", 403},  {"NOPROJECT", 404},
+                    {"TOOBIG", 413},    {"BUSY", 429},      {"GONE", 410},    {"NOLEADER", 503},
+                    {"UNCERTAIN", 503}, {"STALE", 503},     {"QUOTA", 507},   {"NOSPACE", 507},
+                    {"CHANGED", 409},   {"WRONGTYPE", 409}, {"NOSCRIPT", 404}};
     for (size_t i = 0; i < sizeof statuses / sizeof statuses[0]; i++) {
         if (strcmp(statuses[i].code, code) == 0) {
             return statuses[i].status;

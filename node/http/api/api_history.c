@@ -167,6 +167,20 @@ static bool reset_slowlog(struct exchange *exchange) {
     return api_open_project(exchange) && api_call(exchange, 2, argv, &reply);
 }
 
+static bool get_script(struct exchange *exchange) {
+    const struct slice argv[] = {slice_of("SCRIPT"), slice_of("SHOW"),
+                                 api_param(exchange, "sha")->text};
+    struct slice reply;
+    if (!api_open_project(exchange) || !api_call(exchange, 3, argv, &reply)) {
+        return false;
+    }
+    struct buffer *out = api_json(exchange);
+    json_open(out, NULL, '{');
+    json_put_bytes(out, "source", reply_next(&reply).text);
+    json_end_line(out);
+    return true;
+}
+
 /* --- /stats ----------------------------------------------------------------------------------- */
 
 /* Converts a map whose values are numbers, names or lists of such maps. */
@@ -217,6 +231,8 @@ static void put_hot_key(struct buffer *out, struct slice *reply) {
             json_put_bytes(out, "key", key);
         } else if (slice_equal(name, slice_of("key_bytes"))) {
             json_put_bool(out, "is_cut", (size_t)value.integer > key.size);
+        } else if (slice_equal(name, slice_of("db"))) {
+            json_put_integer(out, "db", value.integer);
         } else {
             put_decimal(out, "requests_per_second", value.text);
         }
@@ -250,6 +266,7 @@ static bool get_hot_keys(struct exchange *exchange) {
 enum { BIG_MAX = 100 };
 
 struct big_key {
+    unsigned database;
     struct buffer key;
     struct key_metadata metadata;
 };
@@ -262,7 +279,7 @@ struct big_keys {
 };
 
 /* Keeps the key, with a copy of its name, only if it is among the largest so far. */
-static void rank_key(void *data, const struct key_read *found) {
+static void rank_key(void *data, unsigned database, const struct key_read *found) {
     struct big_keys *big = data;
     big->seen++;
     size_t at = big->n;
@@ -276,7 +293,7 @@ static void rank_key(void *data, const struct key_read *found) {
         buffer_free(&big->keys[--big->n].key);
     }
     memmove(&big->keys[at + 1], &big->keys[at], (big->n - at) * sizeof big->keys[0]);
-    big->keys[at] = (struct big_key){.metadata = found->metadata};
+    big->keys[at] = (struct big_key){.database = database, .metadata = found->metadata};
     buffer_append_slice(&big->keys[at].key, found->key);
     big->n++;
 }
@@ -289,6 +306,7 @@ static void put_big_keys(struct buffer *out, const struct big_keys *big) {
     for (size_t i = 0; i < big->n; i++) {
         const struct big_key *key = &big->keys[i];
         key_put(out, buffer_slice(&key->key), NULL, &key->metadata);
+        json_put_unsigned(out, "db", key->database);
         json_close(out, '}');
     }
     json_close(out, ']');
@@ -302,7 +320,8 @@ static bool get_big_keys(struct exchange *exchange) {
     uint64_t limit = api_param(exchange, "limit")->number;
     big->max = limit > 0 ? limit : 1;
     big->survey = (struct key_survey){.visit = rank_key, .data = big};
-    bool ok = key_survey_run(exchange, &big->survey, api_param(exchange, "after")->text);
+    bool ok = key_survey_seek(exchange, &big->survey, api_param(exchange, "after")->text) &&
+              key_survey_run(exchange, &big->survey);
     if (ok) {
         put_big_keys(api_json(exchange), big);
     }
@@ -349,6 +368,9 @@ static const struct api_field operation_fields[] = {
     API_ALWAYS("at_ms", API_NUMBER),
     API_FIELD("node", NUMBER, "the node that the client was connected to", .is_required = true),
     API_ALWAYS("project", API_TEXT),
+    API_ALWAYS("db", API_NUMBER),
+    API_FIELD("script", TEXT, "the SHA-1 for /script; empty unless it called exactly one script",
+              .is_required = true),
     API_ALWAYS("duration_us", API_NUMBER),
     API_FIELD("script_cpu_ms", NUMBER, "CPU time of its own scripts; 0 if too short to measure",
               .is_required = true),
@@ -361,6 +383,7 @@ static const struct api_field slowlog_response[] = {
     API_FIELD("operations", LIST, "sorted from newest to oldest", .members = operation_fields,
               .is_required = true),
     {.name = NULL}};
+static const struct api_field script_response[] = {API_ALWAYS("source", API_TEXT), {.name = NULL}};
 static const struct api_field command_fields[] = {
     API_ALWAYS("name", API_TEXT),     API_ALWAYS("calls", API_NUMBER),
     API_ALWAYS("failed", API_NUMBER), API_ALWAYS("total_us", API_NUMBER),
@@ -387,6 +410,7 @@ static const struct api_field statistics_response[] = {
     {.name = NULL}};
 static const struct api_field hot_key_fields[] = {
     API_ALWAYS("key", API_TEXT),
+    API_ALWAYS("db", API_NUMBER),
     API_FIELD("is_cut", FLAG, "whether the key was truncated", .is_required = true),
     API_ALWAYS("requests_per_second", API_DECIMAL),
     {.name = NULL}};
@@ -397,6 +421,7 @@ static const struct api_field hot_keys_response[] = {
               .is_required = true),
     {.name = NULL}};
 static const struct api_field big_key_fields[] = {API_ALWAYS("key", API_TEXT),
+                                                  API_ALWAYS("db", API_NUMBER),
                                                   API_ALWAYS("size", API_NUMBER),
                                                   API_OR_NULL("ttl_ms", API_NUMBER),
                                                   API_ALWAYS("version", API_NUMBER),
@@ -440,6 +465,13 @@ static const struct api_route routes[] = {
      .query = {API_PROJECT},
      .status = 204},
     {.method = "GET",
+     .path = "/script",
+     .handle = get_script,
+     .role = API_READER,
+     .help = "Returns the source of a cached script",
+     .query = {API_PROJECT, API_FIELD("sha", TEXT, "the script's SHA-1", .is_required = true)},
+     .response = script_response},
+    {.method = "GET",
      .path = "/stats",
      .handle = get_statistics,
      .role = API_READER,
@@ -463,6 +495,6 @@ static const struct api_route routes[] = {
                API_FIELD("after", CURSOR, "`next` from the previous page"),
                API_FIELD("limit", NUMBER, "maximum number of keys", .max = BIG_MAX,
                          .default_value = 20),
-               API_DATABASE},
+               KEYS_SURVEYED_DATABASE},
      .response = big_keys_response}};
 const struct api_route_table api_history = API_ROUTE_TABLE(routes);

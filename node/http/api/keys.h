@@ -49,16 +49,23 @@ void key_put(struct buffer *out, struct slice key, const struct slice *value,
 
 /* --- scanning metadata --- */
 
+#define KEYS_SURVEYED_DATABASE                                                                     \
+    API_FIELD("db", NUMBER, "scan only this database; if omitted, scan all",                       \
+              .max = LIMIT_DATABASES - 1)
+
 struct key_survey {
-    void (*visit)(void *data, const struct key_read *found);
+    void (*visit)(void *data, unsigned database, const struct key_read *found);
     void *data;
-    struct buffer next; /* where to continue; the caller frees it, also after a failure */
+    unsigned database;  /* where to continue */
+    struct buffer next; /* the cursor; the caller frees it, also after a failure */
     bool is_done;
 };
 
-/* Opens the project, and visits the keys with the parameter `prefix` in order, starting at `from`.
- * It stops after about half a second. */
-bool key_survey_run(struct exchange *exchange, struct key_survey *survey, struct slice from);
+/* Sets the position. The cursor is empty, or `next` of an earlier survey. */
+bool key_survey_seek(struct exchange *exchange, struct key_survey *survey, struct slice cursor);
+/* Opens the project, and visits the keys with the parameter `prefix` in order, in the database `db`
+ * or else in all. It stops after about half a second. */
+bool key_survey_run(struct exchange *exchange, struct key_survey *survey);
 
 /* --- writing a key --- */
 

@@ -16,7 +16,7 @@ static struct command command_of(const struct observed_request *request) {
     if (request->op->command.size > 0) {
         command = command_view(buffer_slice(&request->op->command));
     } else if (request->session != NULL && session_access_has_project(&request->session->access)) {
-        command.project = session_project(request->session);
+        command.project = session_database(request->session);
         command.token = session_access_token(&request->session->access);
     }
     return command;
@@ -50,11 +50,13 @@ static uint64_t origin_index(const struct observed_request *request,
 
 /* ---- keys ---- */
 
-/* The first distinct keys of a request. */
+/* The first distinct keys of a request, and the script that it calls. */
 struct key_list {
     unsigned n;
     unsigned n_searched;
     struct slice keys[LISTED_KEYS];
+    struct slice script;
+    bool has_several_scripts;
 };
 
 static void add_key(struct key_list *list, struct slice key) {
@@ -70,7 +72,10 @@ static void add_key(struct key_list *list, struct slice key) {
 
 static void add_declared_keys(struct key_list *list, struct slice encoded_call) {
     struct script_call call;
-    if (script_call_decode(encoded_call, &call)) {
+    if (script_call_decode(encoded_call, &call) &&
+        (call.flags & (SCRIPT_CALL_LOAD | SCRIPT_CALL_KILL)) == 0) {
+        list->has_several_scripts |= list->script.size > 0 && !slice_equal(list->script, call.sha);
+        list->script = call.sha;
         struct reader keys = reader_make(call.keys);
         for (uint32_t i = 0; i < call.n_keys && i < LISTED_KEYS; i++) {
             add_key(list, reader_bytes(&keys));
@@ -125,7 +130,8 @@ static uint32_t put_key_note(struct buffer *words, const struct display *display
 static bool is_project_certain(const struct observed_request *request,
                                const struct command *command) {
     return command->kind != 0 ||
-           (request->meter != NULL && slice_equal(meter_project(request->meter), command->project));
+           (request->meter != NULL &&
+            slice_equal(meter_project(request->meter), project_owner(command->project)));
 }
 
 static uint32_t put_words(struct buffer *words, const struct observed_request *request,
@@ -146,6 +152,14 @@ static uint32_t put_words(struct buffer *words, const struct observed_request *r
                : n;
 }
 
+/* In a transaction with several scripts, any of them could be the slow one. */
+static struct slice only_script(const struct command *command) {
+    struct key_list list = {0};
+    add_keys(&list, command);
+    bool is_ambiguous = list.has_several_scripts || list.n_searched > SEARCHED_ARGS;
+    return is_ambiguous ? slice_of("") : list.script;
+}
+
 void observe_slow_request(struct observed_request request, uint64_t took_us) {
     const struct session_host *host = request.host;
     const struct session *session = request.session;
@@ -163,6 +177,8 @@ void observe_slow_request(struct observed_request request, uint64_t took_us) {
         return;
     }
     slow.index = origin_index(&request, &command);
+    slow.database = (uint8_t)(project_database(command.project) % LIMIT_DATABASES);
+    slow.script = only_script(&command);
     slow.failed = result_is_error(request.result);
     slow.client = slice_of(session != NULL ? session->peer : "");
     slow.name = redaction_public_part(NULL, slice_of(session != NULL ? session->name : ""));
@@ -184,7 +200,7 @@ void observe_keys(struct observed_request request) {
         struct key_list list = {0};
         add_keys(&list, &command);
         for (unsigned i = 0; i < list.n; i++) {
-            busy_keys_record_sample(host->busy_keys, project_owner(command.project),
+            busy_keys_record_sample(host->busy_keys, command.project,
                                     redaction_public_part(NULL, list.keys[i]), index,
                                     host->sample_weight);
         }

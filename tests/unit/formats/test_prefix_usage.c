@@ -18,7 +18,7 @@ static void check(const char *base, const char *keys, bool is_paged, const char 
     struct prefix_usage *usage = prefix_usage_new(slice_of(base), slice_of(""), 2);
     struct buffer found = {0};
     for (struct slice rest = slice_of(keys); rest.size > 0;) {
-        prefix_usage_add(usage, slice_cut(&rest, ' '), 100, -1);
+        prefix_usage_add(usage, 0, slice_cut(&rest, ' '), 100, -1);
         if (is_paged) {
             struct buffer cursor = {0};
             prefix_usage_suspend(usage, &cursor);

@@ -248,8 +248,18 @@ TEST_WITH(repeated_resets_do_not_displace_those_of_other_projects, setup, teardo
 
 TEST_WITH(malformed_news_are_refused, setup, teardown) {
     struct fixture *f = *state;
-    add(f, "a", "one", 100);
+    uint8_t word[] = {0, 0, 0, 0, 'w'};
+    bytes_put_u32(word, 1);
+    slow_log_add(f->log, &(struct slow_operation){.project = slice_of("a"),
+                                                  .database = 2,
+                                                  .script = slice_of("e0e1"),
+                                                  .n_words = 1,
+                                                  .words = slice_make(word, sizeof word)});
     slow_log_take_unsent(f->log, true, &f->news);
+    assert_true(slow_log_receive(f->other, 1, buffer_slice(&f->news)));
+    assert_int_equal(list(f, f->other, "a"), 1);
+    assert_int_equal(f->found[0].database, 2);
+    assert_true(slice_equal(f->found[0].script, slice_of("e0e1")));
     for (size_t size = 1; size < f->news.size; size++) {
         assert_false(slow_log_receive(f->other, 1, slice_make(f->news.data, size)));
     }
