@@ -78,7 +78,9 @@ enum schedule_step schedule_next(const struct backups *backups, int64_t now_s, i
          * example after a key change. */
         if (backup->is_complete && backup->begun_s >= due_s) {
             *at = i;
-            return age_s < VERIFY_GRACE ? SCHEDULE_IDLE : SCHEDULE_VERIFY;
+            /* A cluster's first backup usually comes from the archiver, which verifies nothing. */
+            bool can_wait = age_s < VERIFY_GRACE && schedule_newest(backups, now_s) != NULL;
+            return can_wait ? SCHEDULE_IDLE : SCHEDULE_VERIFY;
         }
         if (!backup->is_complete && age_s < CREATE_TIMEOUT) {
             step = SCHEDULE_IDLE;

@@ -210,8 +210,7 @@ class TimerTest(Places):
         os.mkdir(place)
         conf = self.configure(target=place, at=at)
         self.run_cli("backup", conf)
-        self.assertEqual(self.timer(conf).text, "")  # whoever makes it may be about to prove it
-        self.age_backups(cluster, 2 * HOUR)
+        # No backup is verified yet, so the timer does not wait for this one's creator to do that.
         # What is wrong with this host says nothing against the backup.
         failing = self.path("failing", "#!/bin/sh\necho no room >&2\nexit 1\n")
         os.chmod(failing, 0o700)

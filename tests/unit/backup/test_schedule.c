@@ -275,6 +275,7 @@ TEST(one_that_nobody_could_prove_keeps_nobody_from_the_next) {
     f.entries[0].begun_s = due_s - 60;
     assert_int_equal(next(due_s, &which), SCHEDULE_CREATE);
     add(due_s + 60, WHOLE);
+    assert_int_equal(next(due_s + 61, &which), SCHEDULE_VERIFY); /* none is verified yet */
     assert_int_equal(next(due_s + 2 * HOUR, &which), SCHEDULE_VERIFY);
     assert_int_equal(which, 1);
 }
