@@ -27,6 +27,7 @@ class Example:
     def __init__(self, context: Context) -> None:
         self.context = context
         self.directory = Path(context.lab.directory, "example")
+        self.variables = self.directory / "group_vars/invoke_kv.yml"
         self.played: set[str] = set()
         shutil.copytree(PLAYBOOKS / "inventory/example", self.directory)
         lines = [f"IdentityFile {context.lab.key}", f"UserKnownHostsFile {context.lab.known_hosts}"]
@@ -34,8 +35,25 @@ class Example:
         self.ssh_config = Path(context.lab.directory, "ssh_config")
         self.ssh_config.write_text("\n".join(lines) + "\n")
 
-    def add_host(self, number: int) -> None:
-        self.context.lab.add_hosts(number, suite="trixie" if number in (1, 4) else "bookworm")
+    def __enter__(self) -> "Example":
+        return self
+
+    def __exit__(self, error_type: object, *_details: object) -> None:
+        if error_type is not None:
+            self.context.explain()
+        for number in list(self.context.lab.hosts):
+            self.remove_host(number)
+        shutil.rmtree(self.directory)
+
+    def uncomment(self, *names: str) -> None:
+        pattern = f"# (?=invoke_kv_(?:{'|'.join(names)}):)"
+        text, n_found = re.subn(pattern, "", self.variables.read_text())
+        assert n_found == len(names), names
+        self.variables.write_text(text)
+
+    def add_host(self, number: int, suite: str = "") -> None:
+        suite = suite or ("trixie" if number in (1, 4) else "bookworm")
+        self.context.lab.add_hosts(number, suite=suite)
         hosts = (self.directory / "hosts.yml").read_text()
         address = re.findall(r"invoke_kv_address: (\S+)", hosts)[number - 1]
         self.context.host(number).execute("ip", "address", "add", f"{address}/12", "dev", "eth0")
@@ -134,9 +152,7 @@ def check_restore(example: Example) -> None:
 
 def check_load_balancer(example: Example) -> None:
     """Enables the example's settings for a load balancer, and runs haproxy.cfg as it is shipped."""
-    variables = example.directory / "group_vars/invoke_kv.yml"
-    commented = r"# (?=invoke_kv_http_listen:|invoke_kv_certificate_names:)"
-    variables.write_text(re.sub(commented, "", variables.read_text()))
+    example.uncomment("http_listen", "certificate_names")
     example.play("site.yml")
     balancer, hub = "10.0.0.9", ["ip", "netns", "exec", example.context.lab.hub]
     run(*hub, "ip", "address", "add", f"{balancer}/12", "dev", "bridge")
@@ -164,8 +180,7 @@ def check_proc(host: Host) -> None:
 
 def step_example(context: Context) -> None:
     """every playbook works with the example inventory as it is shipped"""
-    example = Example(context)
-    try:
+    with Example(context) as example:
         for number in (1, 2, 3):
             example.add_host(number)
         other_architecture = ("Architecture: ", "Architecture: hurd-")
@@ -181,9 +196,3 @@ def step_example(context: Context) -> None:
         example.play("status.yml")
         untested = {path.name for path in PLAYBOOKS.glob("*.yml")} - example.played
         assert not untested, f"add these playbooks to this step: {untested}"
-    except Exception:
-        context.explain()
-        raise
-    finally:
-        for number in list(context.lab.hosts):
-            example.remove_host(number)

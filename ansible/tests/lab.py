@@ -216,6 +216,10 @@ class Host:
             self.process.wait()
         self.process = None
 
+    def set_link(self, state):
+        """Sets the host's port of the bridge "up" or "down"."""
+        run("ip", "-n", self.lab.hub, "link", "set", self.name, state)
+
     def execute(self, *command, timeout_s=120, check=True):
         """Runs a command on the host."""
         full = ["nsenter", "--target", self.leader(), "--all", "env", "-i", "HOME=/root", "LC_ALL=C"]

@@ -29,7 +29,10 @@ def current_level(context):
 
 
 def previous_package(context):
-    commit = RELEASES[current_level(context) - 1]
+    return released_package(RELEASES[current_level(context) - 1])
+
+
+def released_package(commit):
     try:
         run("git", "-C", ROOT, "cat-file", "-e", commit + "^{commit}")
     except (CommandFailed, FileNotFoundError) as error:
