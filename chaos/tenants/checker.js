@@ -3,7 +3,7 @@
 
 /** @typedef {import('./tenant.js').Tenant} Tenant */
 /** @typedef {{ code: string, message: string, outcome: string }} Failure */
-/** @typedef {{ op: string, beganNs: number, endedNs: number, value?: any, error?: Failure }} Call */
+/** @typedef {{ op: string, beganNs: number, endedNs: number, value?: any, error?: Failure, isSteady?: boolean }} Call */
 
 const OUTAGES = ['TIMEOUT', 'UNREACHABLE', 'NO_LEADER', 'NO_SPACE', 'STALE', 'UNKNOWN_OUTCOME'];
 const VIOLATIONS_SHOWN = 5; // of each kind
@@ -124,7 +124,7 @@ class InvocationCheck {
   }
 
   /** @param {Call} call */
-  #judgeValue({ op, value }) {
+  #judgeValue({ op, value, isSteady }) {
     const { owner, counters } = this.#tenant;
     const isOwn = (/** @type {string} */ key) => key === 'owner' || key === 'value' || key.startsWith(`${owner}:`);
     switch (op) {
@@ -144,8 +144,8 @@ class InvocationCheck {
       case 'unawaited': {
         const previous = this.#lastUnawaited;
         this.#lastUnawaited = value;
-        // The client retries each write that a rate limit refused on its own, so a later one can overtake it.
-        return value > previous || this.#tenant.kind === 'rate' ? undefined : 'unawaited writes out of order';
+        this.#checker.count(isSteady ? 'order checked' : 'order not checked');
+        return value > previous || !isSteady ? undefined : 'unawaited writes out of order';
       }
       case 'totals':
         return this.#judgeTotals(value.map(Number));

@@ -1,6 +1,7 @@
 // Plants bugs in the Node.js package for test_chaos_tenants.py. In each host, one read, one write and one failing script
-// go to another project, and one event also reaches another project's watch.
+// go to another project, and one event also reaches another project's watch. Some unawaited writes are held back.
 const { Batch } = require('../../client/nodejs/lib/batch.js');
+const { Kv } = require('../../client/nodejs/lib/kv.js');
 const { Watch } = require('../../client/nodejs/lib/watch.js');
 
 const requests = new Set([/GET.{4}owner$/s, /SUM.{4}tenant-[69]#1:pay/s, /raised by/]);
@@ -37,4 +38,14 @@ Watch.prototype.told = function (type, [error, index, kind, key, message]) {
     lastKey = key;
   }
   told.call(this, type, [error, index, kind, key, message]);
+};
+
+const { rawAccess } = Kv;
+Kv.rawAccess = (kv) => {
+  const access = rawAccess(kv);
+  const command = async (words, options) => {
+    if (/^ATOMIC.*:order:/.test(words.join())) await kv.has('owner');
+    return access.command(words, options);
+  };
+  return { ...access, command };
 };

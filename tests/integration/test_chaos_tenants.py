@@ -39,7 +39,7 @@ class ChaosTenantsTest(ClusterTest):
             )
         self.addCleanup(workload.wait)
         self.addCleanup(workload.kill)
-        for text in ("ready", "foreign value", "foreign error", "foreign events"):
+        for text in ("ready", "foreign value", "foreign error", "foreign events", "out of order"):
             wait_for(lambda: text in log.read_text(), text, 120)
         workload.terminate()
         self.assertEqual(workload.wait(200), 1)

@@ -589,7 +589,7 @@ export interface ConnectOptions {
    * An active client refreshes its list of nodes and leaders at this interval in milliseconds. The default is 30,000.
    */
   topologyInterval?: number;
-  /** Calls fail with BUSY while this many requests are in flight. The default is 100,000. */
+  /** Calls fail with BUSY while this many requests are in flight, except in projects that have few. The default is 100,000. */
   maxRequests?: number;
   /** Calls fail with BUSY if the requests in flight would exceed this many bytes. The default is 256 MiB. */
   maxBytes?: number;
