@@ -81,6 +81,17 @@ static void submit_transaction(struct call *call) {
     mem_free(args);
 }
 
+static bool has_queued_error(const struct transaction_plan *plan) {
+    struct reader parts = reader_make(buffer_slice(&plan->parts));
+    for (uint32_t i = 0; i < plan->count; i++) {
+        struct slice reply;
+        if (transaction_plan_next(&parts, &reply) && slice_has_prefix(reply, "-")) {
+            return true;
+        }
+    }
+    return false;
+}
+
 void verb_exec(struct call *call) {
     struct session *session = call->session;
     struct transaction *transaction = &session->transaction;
@@ -94,8 +105,13 @@ void verb_exec(struct call *call) {
         return;
     }
     if (call->once != NULL && !transaction->writes) {
-        call_abort_transaction(call, ": ONCE requires a transaction that writes.");
-        return;
+        if (!has_queued_error(&transaction->plan)) {
+            call_abort_transaction(call, ": ONCE requires a transaction that writes.");
+            return;
+        }
+        /* The client needs the errors of its refused writes. The other commands change nothing, so
+         * a retry may run them again. */
+        call->once = NULL;
     }
     if (transaction->n_watched > 0 &&
         !slice_equal(buffer_slice(&transaction->project), session_database(session))) {
