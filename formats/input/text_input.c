@@ -44,13 +44,11 @@ static const struct {
     {"\x28\xB5\x2F\xFD", 4, "the file is compressed; run: zstd -dc FILE | invoke-kv import"},
     {"SQLite format 3", 16,
      "the file is a SQLite database; run: sqlite3 FILE .dump | invoke-kv import"},
-    {"REDIS00", 7, "this is a Redis dump; pass its path without --format: invoke-kv import FILE"},
-    {"VALKEY0", 7, "this is a Valkey dump; pass its path without --format: invoke-kv import FILE"},
     {"PGDMP", 5, "this is a PostgreSQL archive; run: pg_restore -f - FILE | invoke-kv import"},
-    {"REDIS0", 6,
-     "the file is a Redis RDB dump: load it into a redis-server, then import redis://HOST"},
-    {"VALKEY0", 7,
-     "the file is a Valkey RDB dump: load it into a valkey-server, then import redis://HOST"}};
+    {"REDIS0", 6, "the file is a Redis RDB dump; run without --format: invoke-kv import FILE"},
+    {"*2\r\n$6\r\nSELECT", 14,
+     "the file holds Redis commands; run without --format: invoke-kv import FILE"},
+    {"VALKEY0", 7, "the file is a Valkey RDB dump; run without --format: invoke-kv import FILE"}};
 
 static enum error_code refuse_other_file_types(struct text_input *input) {
     for (size_t i = 0; i < sizeof others / sizeof others[0]; i++) {

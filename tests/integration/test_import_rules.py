@@ -168,12 +168,36 @@ class DumpTest(RulesTest):
                 self.run_import(str(source))
                 self.assertEqual(self.copy.call("GET", "late"), preamble.encode())
                 self.assertEqual(contents_of(self.copy).keys(), contents_of(self.source).keys())
-            for part in (base, tail):
+            link = Path(self.path(f"latest-{preamble}.rdb"))
+            link.symlink_to(base)
+            for part in (base, tail, link):
                 self.assertIn("one part", self.run_import(str(part), expect=LOCAL)[1])
             self.assertEqual({path: path.read_bytes() for path in directory.iterdir()}, before)
         self.assertIn("warning", self.run_import(shutil.copy(base, self.folder))[1])
         tail.unlink()
         self.assertIn(tail.name, self.run_import(str(directory), expect=LOCAL)[1])
+
+    def test_a_copy_from_the_time_of_a_rewrite_is_refused(self):
+        self.start_source(*WITH_AOF)
+        self.source.call("SET", "early", 1)
+        saved = shutil.copytree(self.path("appendonlydir"), self.path("saved"))
+        self.rewrite_aof()
+        self.source.call("SET", "late", 1)
+        shutil.copy(self.path("appendonlydir/appendonly.aof.2.incr.aof"), saved)
+        self.assertIn("later increment", self.run_import(saved, expect=LOCAL)[1])
+
+    @asan
+    def test_joined_dumps_and_archives_are_refused(self):
+        self.start_source("--rdbcompression", "no")
+        self.source.pipeline([("SET", "large", bytes(1_100_000)), ("SAVE",)])
+        data = Path(self.path("dump.rdb")).read_bytes()
+        _, err = self.run_import(self.path("all.rdb", data * 2), expect=LOCAL)
+        self.assertIn("several dumps", err)
+        for kind in ("tar", "gztar"):
+            archive = shutil.make_archive(self.path("saved"), kind, self.folder, "dump.rdb")
+            self.assertIn("tar archive", self.run_import(archive, expect=LOCAL)[1])
+        self.source.pipeline([("SET", "large", data[:100]), ("SAVE",)])
+        self.assertEqual(self.tally(self.path("dump.rdb")), [1, 0, 0, 0])
 
     def test_a_damaged_dump_changes_nothing(self):
         self.put(self.copy, {(0, "own")})
@@ -201,11 +225,12 @@ class DumpTest(RulesTest):
 
     def test_any_file_may_be_compressed(self):
         suffixes = {"gzip": "gz", "zstd": "zst", "xz": "xz", "bzip2": "bz2", "lz4": "lz4"}
+        suffixes["pzstd"] = "zst"
         for program in filter(shutil.which, suffixes):
             packed = subprocess.check_output([program, "-c"], input=f"{program},1\n".encode())
             path = self.path(f"table.csv.{suffixes[program]}", packed)
             _, err = self.run_import(path, expect=LOCAL, PATH=self.folder)
-            self.assertIn(f"needs {program}", err)
+            self.assertIn(f"needs {program.removeprefix('p')}", err)
             self.run_import(path)
             self.assertEqual(self.copy.call("GET", program), b"1")
 
@@ -226,6 +251,12 @@ class AccessTest(RulesTest):
         self.run_import(self.redis.url, "--dry-run", expect=REFUSED)
         self.run_import(self.redis.url, "--dry-run", "--notifications", "enable")
         self.assertEqual(self.source.call("CONFIG", "GET", "notify-keyspace-events")[1], b"")
+
+    def test_the_advice_matches_the_refusal(self):
+        self.start_source()
+        self.assertIn("--source-db", self.run_import(f"{self.redis.url}/99", expect=REFUSED)[1])
+        self.source.pipeline([("SET", "k", 1), ("ACL", "SETUSER", "default", "resetkeys")])
+        self.assertIn("ACL SETUSER", self.run_import(self.redis.url, expect=UNREACHABLE)[1])
 
     def test_a_client_certificate_is_presented(self):
         script = Path(__file__).parents[2] / "scripts/make-certs"

@@ -49,6 +49,35 @@ static bool has_rdb_end(const char *path) {
     return end[0] == 0xFF && (has_marker || memcmp(end + END_BYTES - 2, "\r\n", 2) != 0);
 }
 
+/* A header has nine bytes, and the opcode of a metadata field follows it. */
+static bool has_inner_header(const char *bytes, size_t size, const char *magic) {
+    enum { HEADER_BYTES = 9, OPCODE_AUX = 0xFA };
+    const char *end = bytes + size;
+    for (const char *at = bytes;
+         (at = memmem(at, (size_t)(end - at), magic, strlen(magic))) != NULL; at++) {
+        if (end - at > HEADER_BYTES && (uint8_t)at[HEADER_BYTES] == OPCODE_AUX) {
+            return true;
+        }
+    }
+    return false;
+}
+
+/* After `cat *.rdb`, a server silently loads only the first dump. It rejects the same file as an
+ * AOF, unless the second header is merely part of a value. */
+static bool may_hold_several_dumps(const char *path) {
+    enum { BLOCK_BYTES = 1 << 20, OVERLAP_BYTES = 16 };
+    char *bytes = mem_alloc(BLOCK_BYTES);
+    bool is_found = false;
+    size_t size = BLOCK_BYTES;
+    for (int64_t at = 1; !is_found && size == BLOCK_BYTES; at += BLOCK_BYTES - OVERLAP_BYTES) {
+        size = file_peek(path, at, bytes, BLOCK_BYTES).size;
+        is_found =
+            has_inner_header(bytes, size, "REDIS00") || has_inner_header(bytes, size, "VALKEY0");
+    }
+    mem_free(bytes);
+    return is_found;
+}
+
 static bool is_manifest(const char *path) {
     char head[5];
     return file_has_suffix(path, ".manifest") &&
@@ -71,6 +100,10 @@ struct listing {
 
 static bool is_increment(const char *name) {
     return fnmatch("*.[0-9]*.incr.aof*", name, 0) == 0;
+}
+
+static bool is_part(const char *name) {
+    return is_increment(name) || fnmatch("*.[0-9]*.base.[ra][do][bf]*", name, 0) == 0;
 }
 
 static void note_file(void *data, const char *name) {
@@ -96,12 +129,14 @@ static void list_directory(struct listing *listing, const char *path) {
 }
 
 /* One file of an append-only directory loads without an error, but lacks the data of the others. */
-static int check_not_a_part(const struct cli *cli, const char *path) {
+static int check_not_a_part(const struct cli *cli, const char *name) {
     struct listing listing;
-    bool is_base = fnmatch("*.[0-9]*.base.[ra][do][bf]*", basename(path), 0) == 0;
-    if (!is_base && !is_increment(basename(path))) {
+    char target[PATH_MAX]; /* A link such as latest.rdb may point into the directory. */
+    const char *path = realpath(name, target) != NULL && is_part(basename(target)) ? target : name;
+    if (!is_part(basename(path))) {
         return EXIT_OK;
     }
+    bool is_base = !is_increment(basename(path));
     list_directory(&listing, path);
     if (!is_base || listing.has_increments) {
         return cli_fail(cli, EXIT_LOCAL_ERROR,
@@ -128,6 +163,27 @@ static int append_file(const struct dump_file *dump, const struct cli *cli,
     return code;
 }
 
+/* A copy that was taken during a rewrite may have a manifest that is older than its increments. */
+static int check_is_last(const struct cli *cli, const char *manifest, const char *last) {
+    const char *suffix = ".incr.aof";
+    if (!file_has_suffix(last, suffix)) {
+        return EXIT_OK;
+    }
+    const char *dot = memrchr(last, '.', strlen(last) - strlen(suffix));
+    char next[JOINED_PATH_SIZE], byte;
+    if (dot == NULL) {
+        return EXIT_OK;
+    }
+    snprintf(next, sizeof next, "%.*s.%llu%s", (int)(dot - last), last,
+             strtoull(dot + 1, NULL, 10) + 1, suffix);
+    return file_peek(next, 0, &byte, 1).size == 0
+               ? EXIT_OK
+               : cli_fail(cli, EXIT_LOCAL_ERROR,
+                          "the manifest %s does not list the later increment %s; copy the "
+                          "directory again while no rewrite is running",
+                          manifest, basename(next));
+}
+
 /* The base and its increments form a single AOF, which servers before Redis 7 can load too. */
 static int join_parts(const struct dump_file *dump, const struct cli *cli,
                       const struct scratch *scratch, const char *path) {
@@ -143,19 +199,19 @@ static int join_parts(const struct dump_file *dump, const struct cli *cli,
     char *bytes = mem_alloc(MANIFEST_BYTES_MAX);
     struct slice text = file_peek(manifest, 0, bytes, MANIFEST_BYTES_MAX), name;
     struct key_set names = {0};
+    char part[JOINED_PATH_SIZE] = "";
     int code = text.size < MANIFEST_BYTES_MAX && aof_manifest_parse(text, &names)
                    ? EXIT_OK
                    : cli_fail(cli, EXIT_LOCAL_ERROR,
                               "the manifest %s is unreadable, invalid or over 1 MiB", manifest);
     for (size_t at = 0; code == EXIT_OK && key_set_next(&names, &at, &name);) {
-        char part[JOINED_PATH_SIZE];
         snprintf(part, sizeof part, "%s/%.*s", listing.directory, (int)name.size,
                  (const char *)name.data);
         code = append_file(dump, cli, scratch, part);
     }
     key_set_free(&names);
     mem_free(bytes);
-    return code;
+    return code == EXIT_OK ? check_is_last(cli, manifest, part) : code;
 }
 
 /* --- any dump --------------------------------------------------------------------------------- */
@@ -171,7 +227,8 @@ int dump_file_prepare(struct dump_file *dump, const struct cli *cli, const struc
         code =
             cli_fail(cli, EXIT_LOCAL_ERROR, "%s is not an RDB file or an append-only file", name);
     }
-    dump->is_aof = !has_rdb_header(path) || !has_rdb_end(path) || file_has_suffix(path, ".aof");
+    dump->is_aof = !has_rdb_header(path) || !has_rdb_end(path) || file_has_suffix(path, ".aof") ||
+                   may_hold_several_dumps(path);
     if (code != EXIT_OK || !dump->is_aof) {
         return code;
     }

@@ -125,7 +125,8 @@ static int fail_loading(const struct dump_server *server, const struct cli *cli,
     bool is_cut = strlen(tail) == LOG_TAIL_BYTES && newline != NULL && newline[1] != '\0';
     return cli_fail(
         cli, EXIT_LOCAL_ERROR,
-        "the installed %s cannot load %s: it is truncated or corrupt, uses modules, or needs the "
+        "the installed %s cannot load %s: it is truncated or corrupt, joins several dumps, uses "
+        "modules, or needs the "
         "release that wrote it. Install that release, or load the dump into such a server and "
         "import from its URL (redis://HOST). The server's log ends with: %s",
         attempt->program, name, is_cut ? newline + 1 : tail);

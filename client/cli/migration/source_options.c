@@ -7,13 +7,24 @@
 #include "client/cli/dump/dump_server.h"
 #include "client/cli/redis/redis_info.h"
 
+static const char *advice_for(const struct error *error) {
+    if (strstr(error->message, "NOPERM") != NULL) {
+        return "; first grant that permission with ACL SETUSER";
+    }
+    /* Selecting the database is part of the login. */
+    if (strstr(error->message, "DB index") != NULL ||
+        strstr(error->message, "SELECT is not allowed") != NULL) {
+        return "; check the database in the URL or in --source-db";
+    }
+    return error->code == ERROR_NOAUTH ? "; you can set the password in REDISCLI_AUTH" : "";
+}
+
 int source_fail(const struct cli *cli, const char *label, const struct error *error) {
     bool is_login = error->code == ERROR_NOAUTH;
     int code = is_login                       ? EXIT_REFUSED
                : error->code == ERROR_INVALID ? EXIT_USAGE
                                               : EXIT_UNREACHABLE;
-    return cli_fail(cli, code, "%s: %s%s", label, error->message,
-                    is_login ? "; you can set the password in REDISCLI_AUTH" : "");
+    return cli_fail(cli, code, "%s: %s%s", label, error->message, advice_for(error));
 }
 
 static int read_database(struct redis_url *url, const struct cli *cli, const char *text,

@@ -13,10 +13,9 @@ static const struct compressor {
     const char *program;
     const char *suffix;
     const char *magic;
-} compressors[] = {{"gzip", ".gz", "\x1F\x8B"},
-                   {"zstd", ".zst", "\x28\xB5\x2F\xFD"},
-                   {"xz", ".xz", "\xFD\x37\x7A\x58\x5A"},
-                   {"bzip2", ".bz2", "BZh"},
+} compressors[] = {{"gzip", ".gz", "\x1F\x8B"},           {"zstd", ".zst", "\x28\xB5\x2F\xFD"},
+                   {"zstd", ".zst", "P*M\x18"}, /* pzstd starts with a skippable frame. */
+                   {"xz", ".xz", "\xFD\x37\x7A\x58\x5A"}, {"bzip2", ".bz2", "BZh"},
                    {"lz4", ".lz4", "\x04\x22\x4D\x18"}};
 
 static const struct compressor *find_compressor(const char *path) {
@@ -72,10 +71,23 @@ static int decompress(const struct unpacked *unpacked, const struct cli *cli, co
                : code;
 }
 
+/* A tar archive would otherwise be read as a table. */
+static int check_not_an_archive(const struct cli *cli, const char *name, const char *path) {
+    enum { MAGIC_OFFSET = 257, MAGIC_BYTES = 8 };
+    char magic[MAGIC_BYTES + 1] = "";
+    bool is_tar = file_peek(path, MAGIC_OFFSET, magic, MAGIC_BYTES).size == MAGIC_BYTES &&
+                  (strcmp(magic, "ustar") == 0 || strcmp(magic, "ustar  ") == 0);
+    return is_tar ? cli_fail(cli, EXIT_LOCAL_ERROR,
+                             "%s is a tar archive; extract it, and import the file or append-only "
+                             "directory that it contains",
+                             name)
+                  : EXIT_OK;
+}
+
 int unpack_open(struct unpacked *unpacked, const struct cli *cli, const char *path) {
     const struct compressor *compressor = find_compressor(path);
     if (compressor == NULL) {
-        return EXIT_OK;
+        return check_not_an_archive(cli, path, path);
     }
     int code = scratch_open(cli, NULL, &unpacked->scratch);
     if (code != EXIT_OK) {
@@ -87,7 +99,8 @@ int unpack_open(struct unpacked *unpacked, const struct cli *cli, const char *pa
     if (file_has_suffix(basename(path), compressor->suffix)) {
         unpacked->path[strlen(unpacked->path) - strlen(compressor->suffix)] = '\0';
     }
-    return decompress(unpacked, cli, compressor->program, path);
+    code = decompress(unpacked, cli, compressor->program, path);
+    return code == EXIT_OK ? check_not_an_archive(cli, path, unpacked->path) : code;
 }
 
 void unpack_close(struct unpacked *unpacked) {

@@ -137,6 +137,7 @@ TEST(other_files_are_named) {
     check("PK\3\4xxxxxxxxxxxxxx", TABLE_CSV, "this is a workbook or a ZIP archive");
     check("REDIS0011\xfa\tredis-ver", TABLE_NONE, "the file is a Redis RDB dump");
     check("VALKEY080\xfa\nvalkey-ver", TABLE_NONE, "the file is a Valkey RDB dump");
+    check("*2\r\n$6\r\nSELECT\r\n$1\r\n0\r\n", TABLE_NONE, "the file holds Redis commands");
     check("PGDMPxxxxxxxxxxxxx", TABLE_NONE, "this is a PostgreSQL archive");
     check_bytes(slice_make(sqlite, sizeof sqlite - 1), (struct way){.table = TABLE_NONE},
                 "the file is a SQLite database");
