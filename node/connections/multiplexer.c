@@ -79,10 +79,10 @@ static bool admit_lane(const struct multiplexer *multiplexer) {
     struct session_host *host = parent->host;
     size_t own = multiplexer->lanes.count;
     struct error error;
-    if (parent->closing || own < MULTIPLEXER_GUARANTEED_LANES) {
+    if (parent->closing || own < LANES_GUARANTEED) {
         return !parent->closing;
     }
-    if (!fair_share_allows_transient(MULTIPLEXER_NODE_LANES, host->n_lanes, own)) {
+    if (!fair_share_allows_transient(LANES_MAX, host->n_lanes, own)) {
         session_limits_reached(host, CLIENT_LIMIT_CONNECTIONS, parent->peer, slice_make(NULL, 0),
                                "refused: too many lanes");
         return false;

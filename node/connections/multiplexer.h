@@ -12,11 +12,6 @@
 
 struct multiplexer;
 
-enum {
-    MULTIPLEXER_NODE_LANES = 32768,  /* Connections get fair shares of this many lanes. */
-    MULTIPLEXER_GUARANTEED_LANES = 4 /* per connection, so that a full node can be inspected */
-};
-
 /* `parent` must have run CLIENT MULTIPLEX, and must outlive the multiplexer. */
 struct multiplexer *multiplexer_new(struct session *parent);
 void multiplexer_free(struct multiplexer *multiplexer); /* accepts NULL */

@@ -398,6 +398,14 @@ bool session_limits_may_subscribe(struct call *call) {
     struct session *session = call->session;
     struct session_host *host = session->host;
     uint64_t key = session->usage.project_key;
+    if (session->parent != NULL && host->n_lanes > LANES_FOR_SUBSCRIPTIONS) {
+        call_error(call, "BUSY",
+                   "this node has more than %d lanes, and keeps the rest for requests",
+                   LANES_FOR_SUBSCRIPTIONS);
+        session_limits_reached(host, CLIENT_LIMIT_CONNECTIONS, session->peer,
+                               session_project(session), "refused: too many lanes for a watch");
+        return false;
+    }
     if (key == 0 || project_limits_may_subscribe(host->projects, key)) {
         return true;
     }

@@ -20,6 +20,13 @@
 struct call;
 struct verb;
 
+enum {
+    LANES_MAX = 32768,    /* per node; connections get fair shares of them */
+    LANES_GUARANTEED = 4, /* per connection, so that a full node can be inspected */
+    /* A subscription keeps its lane, so none may begin in the part that requests need. */
+    LANES_FOR_SUBSCRIPTIONS = LANES_MAX / 8 * 5
+};
+
 /* Call this after the permission check and before the handler. If a limit is reached, it replies
  * with an error and returns false. */
 bool session_limits_admit(struct call *call, const struct verb *verb);

@@ -124,6 +124,7 @@ class MultiplexingTest(ClusterTest):
         self.assertEqual(lanes[-1].ended_by, REFUSE)
         other = self.connect()
         self.assertEqual([self.lane("b", over=other).call("INCR", "n") for _ in range(100)][-1], 100)
+        self.assert_error("keeps the rest for requests", self.lane("b", over=other), "WATCHKEYS", "")
 
     def test_a_stalled_lane_times_out_alone(self):
         self.start(receive_timeout_ms=4000, send_timeout_ms=4000, idle_timeout_ms=4000)
