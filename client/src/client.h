@@ -139,6 +139,7 @@ struct ikv_client {
     uint64_t leaderless_since_ms[CLIENT_SHARDS_MAX];
     bool needs_topology_refresh; /* the topology may be outdated and needs a refresh */
     unsigned n_topology_queries; /* number of topology queries in flight */
+    bool tries_next_token;       /* new queries need not wait for those, whose token was refused */
     unsigned topology_failures;
     /* The project that authenticates topology queries, or NULL. Holds a reference. */
     struct ikv_project *topology_project;

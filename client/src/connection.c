@@ -45,6 +45,7 @@ static struct connection *connection_new(struct node *node, enum purpose purpose
     list_init(&connection->dirty_link);
     list_init(&connection->lanes.senders);
     list_init(&connection->lanes.idle);
+    list_init(&connection->lanes.over_budget);
     list_init(&connection->awaiting_auth);
     list_init(&connection->awaiting_priming_read);
     list_init(&connection->awaiting_select);
@@ -461,6 +462,7 @@ static void distribute_pending(struct connection *connection) {
 static void on_multiplex_reply(struct connection *connection) {
     ikv_client *client = connection->client;
     const ikv_value *value = &connection->pipeline.builder.root;
+    connection->round_trip_ms = client->now_ms - connection->handshake_sent_ms;
     if (value->type != IKV_INTEGER) {
         close_lanes(connection); /* Watches may have opened some in advance. */
     } else if (value->integer < FRAME_WINDOW_MIN || value->integer > FRAME_WINDOW_MAX) {
@@ -468,8 +470,7 @@ static void on_multiplex_reply(struct connection *connection) {
                         "invalid window for CLIENT MULTIPLEX");
         return;
     } else {
-        lanes_start(connection, (uint32_t)value->integer,
-                    client->now_ms - connection->handshake_sent_ms);
+        lanes_start(connection, (uint32_t)value->integer);
         list_splice_tail(&client->to_route, &client->awaiting_topology); /* Reads can start now. */
     }
     mark_ready(connection);

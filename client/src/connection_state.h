@@ -24,6 +24,9 @@ struct lanes {
     struct list_node senders; /* lanes that have output and credit, in round-robin order */
     struct list_node idle;    /* lanes without requests, least recently used first */
     unsigned n_idle;
+    size_t budget;                /* limits the server's memory that requests in flight may use */
+    size_t charged;               /* the part of the budget that is in use */
+    struct list_node over_budget; /* lanes that wait for the budget, oldest first */
     struct frame_decoder decoder;
     struct lane *reading; /* the lane that received the last data, or NULL */
     bool lacks_memory;    /* a frame could not be written, so the connection must be closed */
@@ -45,6 +48,7 @@ struct connection {
     bool is_refused; /* connect() failed with ECONNREFUSED */
     uint64_t handshake_deadline_ms;
     uint64_t handshake_sent_ms;
+    uint64_t round_trip_ms; /* of the handshake */
     bool requires_login;    /* the node answered the handshake with -NOAUTH */
     struct timer timer;     /* drives the handshake timeout, and later the health checks */
     struct tls *tls;        /* NULL without TLS */

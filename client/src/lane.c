@@ -12,6 +12,16 @@ enum { IDLE_LANES_MAX = 256, IDLE_LANE_MS = 1000 };
  * limits a lane's throughput. The window therefore grows with the round-trip time. */
 enum { NEAR_WINDOW = 256 * 1024, WINDOW_BYTES_PER_MS = 32 * 1024 };
 
+/* The server reads all lanes at once, and refuses what does not fit in its memory. Retries would
+ * change the order, so a burst has to wait here instead. The server's largest window is
+ * proportional to that memory. */
+enum {
+    BUDGET_WINDOWS = 16,
+    BUDGET_LANES = 8, /* A lane starts no request once it has this fraction of the budget. */
+    REQUEST_OVERHEAD_BYTES = 2048,
+    EXEMPT_BYTES = 16 * 1024 /* A lane may have this much in flight, whatever the others do. */
+};
+
 static void append_frame(struct connection *connection, enum frame_kind kind, uint32_t id,
                          size_t size, const void *data) {
     struct text *out = &connection->pipeline.out;
@@ -43,6 +53,8 @@ static void set_state(struct lane *lane, enum lane_state state) {
     if (state == LANE_SENDING) {
         list_push(&lanes->senders, &lane->link);
         connection_mark_dirty(connection);
+    } else if (state == LANE_OVER_BUDGET) {
+        list_push(&lanes->over_budget, &lane->link);
     } else if (state == LANE_IDLE) {
         list_push(&lanes->idle, &lane->link);
         lanes->n_idle++;
@@ -55,20 +67,45 @@ static size_t room_of(const struct lane *lane) {
     return frame_flow_room(&lane->flow, lane->pipeline.connection->lanes.window);
 }
 
+/* A single large request must not take the whole budget. */
+static void update_charge(struct lane *lane) {
+    struct lanes *lanes = &lane->pipeline.connection->lanes;
+    size_t bytes = lane->pipeline.body_bytes +
+                   (size_t)pipeline_in_flight(&lane->pipeline) * REQUEST_OVERHEAD_BYTES;
+    lanes->charged -= lane->charged;
+    lane->charged = bytes < lanes->budget / 2 ? bytes : lanes->budget / 2;
+    lanes->charged += lane->charged;
+}
+
+/* Returns LANE_SENDING if the request may start, and otherwise the state in which it waits. */
+static enum lane_state admit(const struct lane *lane, const struct request *request) {
+    const struct lanes *lanes = &lane->pipeline.connection->lanes;
+    if (room_of(lane) == 0 || lane->charged >= lanes->budget / BUDGET_LANES) {
+        return LANE_WAITING;
+    }
+    bool fits =
+        lanes->charged < lanes->budget || lane->charged + request->body_size <= EXEMPT_BYTES;
+    return fits ? LANE_SENDING : LANE_OVER_BUDGET;
+}
+
 void lane_schedule(struct lane *lane) {
     const struct pipeline *pipeline = &lane->pipeline;
-    if (pipeline_output(pipeline).size > 0 || pipeline_next_pending(pipeline, SIZE_MAX) != NULL) {
+    const struct request *next = pipeline_next_pending(pipeline, SIZE_MAX);
+    if (pipeline_output(pipeline).size > 0) {
         set_state(lane, room_of(lane) > 0 ? LANE_SENDING : LANE_WAITING);
+    } else if (next != NULL) {
+        set_state(lane, admit(lane, next));
     } else {
         bool is_in_use = lane->is_permanent || pipeline_in_flight(pipeline) > 0;
         set_state(lane, is_in_use ? LANE_WAITING : LANE_IDLE);
     }
 }
 
-void lanes_start(struct connection *connection, uint32_t max_window, uint64_t round_trip_ms) {
-    uint64_t window = round_trip_ms * WINDOW_BYTES_PER_MS;
+void lanes_start(struct connection *connection, uint32_t max_window) {
+    uint64_t window = connection->round_trip_ms * WINDOW_BYTES_PER_MS;
     window = window > NEAR_WINDOW ? window : NEAR_WINDOW;
     connection->lanes.window = window < max_window ? (uint32_t)window : max_window;
+    connection->lanes.budget = (size_t)max_window * BUDGET_WINDOWS;
     append_frame(connection, FRAME_WINDOW, 0, connection->lanes.window, NULL);
     HASH_EACH(struct lane, lane, &connection->lanes.by_id, id_node) {
         lane_schedule(lane);
@@ -137,6 +174,7 @@ void lane_on_reply(struct lane *lane) {
     if (lane->pipeline.builder.root.type == IKV_ERROR) {
         lane->context.identity = 0;
     }
+    update_charge(lane);
     lane_schedule(lane);
 }
 
@@ -210,6 +248,7 @@ void lane_close(struct lane *lane, int error, const char *text) {
         return;
     }
     set_state(lane, LANE_CLOSED);
+    lanes->charged -= lane->charged;
     if (lane->is_open) {
         write_frame(lane, FRAME_CLOSE, 0, NULL);
     }
@@ -248,10 +287,12 @@ static bool take_turn(struct lane *lane) {
     struct pipeline *pipeline = &lane->pipeline;
     size_t room = room_of(lane);
     struct request *request;
-    while ((request = pipeline_next_pending(pipeline, room)) != NULL) {
+    while ((request = pipeline_next_pending(pipeline, room)) != NULL &&
+           admit(lane, request) == LANE_SENDING) {
         if (!put_request(lane, request)) {
             return false;
         }
+        update_charge(lane);
     }
     struct slice next = pipeline_output(pipeline);
     size_t size = next.size < room ? next.size : room;
@@ -266,13 +307,18 @@ static bool take_turn(struct lane *lane) {
     return true;
 }
 
+static struct list_node *next_turn(const struct lanes *lanes) {
+    bool has_budget_again = lanes->charged < lanes->budget && !list_empty(&lanes->over_budget);
+    return list_first(has_budget_again ? &lanes->over_budget : &lanes->senders);
+}
+
 bool lanes_fill_output(struct connection *connection, size_t max_output) {
     struct lanes *lanes = &connection->lanes;
     if (!list_empty(&lanes->senders)) {
         lanes_close_unused(connection); /* These frames then need no packet of their own. */
     }
-    while (!list_empty(&lanes->senders) && connection->pipeline.out.size < max_output) {
-        if (!take_turn(LIST_ENTRY(list_first(&lanes->senders), struct lane, link))) {
+    while (next_turn(lanes) != NULL && connection->pipeline.out.size < max_output) {
+        if (!take_turn(LIST_ENTRY(next_turn(lanes), struct lane, link))) {
             return false;
         }
     }

@@ -15,10 +15,11 @@ struct lane_context {
 };
 
 enum lane_state {
-    LANE_WAITING, /* for replies or credit */
-    LANE_SENDING, /* in lanes.senders */
-    LANE_IDLE,    /* in lanes.idle */
-    LANE_CLOSED   /* in client->closed_lanes */
+    LANE_WAITING,     /* for replies or credit */
+    LANE_SENDING,     /* in lanes.senders */
+    LANE_OVER_BUDGET, /* in lanes.over_budget */
+    LANE_IDLE,        /* in lanes.idle */
+    LANE_CLOSED       /* in client->closed_lanes */
 };
 
 struct lane {
@@ -30,6 +31,7 @@ struct lane {
     enum purpose purpose; /* PURPOSE_COUNT for a watch */
     bool is_open;         /* at the server */
     bool is_permanent;
+    size_t charged; /* its part of lanes.charged */
     struct frame_flow flow;
     struct lane_context context;
 };
@@ -41,7 +43,7 @@ static inline struct lane *lane_of(struct pipeline *pipeline) {
 }
 
 /* Call this when the server has accepted CLIENT MULTIPLEX. */
-void lanes_start(struct connection *connection, uint32_t max_window, uint64_t round_trip_ms);
+void lanes_start(struct connection *connection, uint32_t max_window);
 /* Queues the request in its lane, which is opened if necessary. */
 void lanes_push(struct connection *connection, struct request *request);
 /* Frames the lanes' output until the connection's has `max_output` bytes. Returns false if out of

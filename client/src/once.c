@@ -154,8 +154,7 @@ static void on_open_reply(void *data, ikv_reply *reply) {
 static void open_session(struct shard_writes *shard) {
     ikv_client *client = shard->client;
     ikv_bytes argv[] = {ikv_text("ONCE"), ikv_text("OPEN")};
-    struct request *first = LIST_ENTRY(list_first(&shard->waiting), struct request, link);
-    struct ikv_project *project = first->project;
+    struct ikv_project *project = request_pick_project(&shard->waiting);
     struct opening *opening = malloc(sizeof *opening);
     struct request *request = opening != NULL ? request_new(project, 2, argv) : NULL;
     if (request == NULL) {

@@ -120,6 +120,8 @@ bool pipeline_put_request(struct pipeline *pipeline, struct request *request) {
         return false;
     }
     entry->request = request;
+    entry->body_size = request->body_size;
+    pipeline->body_bytes += request->body_size;
     request->reply.sends++;
     request->pipeline = pipeline;
     entry->replies = request->commands > 0 ? request->commands + 2 : 1;
@@ -214,6 +216,7 @@ bool pipeline_match_reply(struct pipeline *pipeline, struct entry *done) {
         return false;
     }
     *done = *entry;
+    pipeline->body_bytes -= entry->body_size;
     pipeline->ring_head++;
     report_queue_error(pipeline);
     if (done->request != NULL) {

@@ -27,6 +27,7 @@ struct entry {
     struct request *request; /* for ENTRY_REQUEST; NULL if the request was abandoned */
     /* The name ID for ENTRY_AUTHORISE and ENTRY_SELECT, or the slot + 1 for ENTRY_PRIMING_READ. */
     uint64_t subject;
+    size_t body_size; /* of the request */
 };
 
 struct pipeline {
@@ -51,6 +52,7 @@ struct pipeline {
     size_t ring_capacity;
     uint64_t ring_head;      /* sequence number of the oldest entry */
     uint64_t ring_tail;      /* sequence number of the next entry to add */
+    size_t body_bytes;       /* of the requests in the ring */
     char *transaction_error; /* the first error among the replies to the current transaction */
     char *reported_error;    /* keeps the last reported transaction_error allocated */
 };

@@ -256,9 +256,24 @@ void request_wait(struct request *request, struct list_node *list) {
     request->state = REQUEST_WAITING;
 }
 
+struct ikv_project *request_pick_project(const struct list_node *waiting) {
+    struct ikv_project *best = NULL;
+    LIST_EACH(struct request, request, waiting, link) {
+        struct ikv_project *project = request->project;
+        if (project != NULL && project->identity->state == IDENTITY_ACCEPTED) {
+            return project;
+        }
+        if (project != NULL && (best == NULL || best->identity->state == IDENTITY_REJECTED)) {
+            best = project;
+        }
+    }
+    return best;
+}
+
 void request_park(struct request *request, uint64_t delay_ms) {
     ikv_client *client = request->client;
     uint64_t at_ms = client->now_ms + delay_ms;
+    request->guessed_ms = 0;
     list_remove(&request->link);
     request->state = REQUEST_WAITING;
     wheel_arm(&client->wheel, &request->timer,

@@ -47,6 +47,7 @@ struct request {
     bool control;              /* use the PURPOSE_CONTROL connection */
     bool to_leader;            /* retry this read on the leader, because a replica was stale */
     bool redirect;             /* ask the node to reply -MOVED instead of forwarding */
+    uint64_t guessed_ms;       /* when the read was queued for a node that may not lead, or 0 */
     unsigned attempts;
     unsigned redirects;
     bool maybe_applied; /* an attempt ended with an unknown outcome */
@@ -101,6 +102,8 @@ void request_park(struct request *request, uint64_t delay_ms);
 void request_retry(struct request *request, int error, const char *text);
 /* Moves the request to a wait list. The owner of the list must resume it. */
 void request_wait(struct request *request, struct list_node *list);
+/* Returns the project of a waiting request that is most likely to authenticate, or NULL. */
+struct ikv_project *request_pick_project(const struct list_node *waiting);
 /* Runs the callback, and frees the request unless the callback took the reply. Only route.c calls
  * this. */
 void request_call_back(struct request *request);

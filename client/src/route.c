@@ -17,6 +17,8 @@ enum {
     REDIRECTS_MAX = 3, /* after this many, the nodes disagree on the leader, so let them forward */
     REDIRECTED_WAIT_MS = 10,
     TUNNEL_WAIT_MS = 5, /* between checks whether a seed has identified its member */
+    GUESS_CHECK_MS = 250,
+    FORWARDING_ROUND_TRIPS = 4,
     STALE_BACKOFF_MS = 1000,
     /* A shard that has no leader for this long has probably lost quorum, since elections are
      * faster. */
@@ -119,21 +121,61 @@ static void route_to_node(struct request *request) {
     }
 }
 
+static struct node *leader_of(const struct request *request) {
+    ikv_client *client = request->client;
+    unsigned shard;
+    return project_shard(request->project, &shard)
+               ? node_find_id(client, client->topology.leaders[shard])
+               : NULL;
+}
+
+static bool is_usable_leader(const struct node *leader) {
+    return leader != NULL && node_is_usable(leader) &&
+           (leader->has_connected || !node_only_seeds_work(leader->client));
+}
+
+static void schedule_guess_check(struct request *request) {
+    uint64_t at_ms = request->client->now_ms + GUESS_CHECK_MS;
+    wheel_arm(&request->client->wheel, &request->timer,
+              at_ms < request->deadline_ms ? at_ms : request->deadline_ms);
+}
+
+/* A node that is not known to lead may be isolated, and would then hold the request until its
+ * deadline. The application's writes stay there, because they must not overtake each other. */
+static void send_to_guess(struct request *request, struct node *node, enum purpose purpose) {
+    if (request->retry_safe && (!request->is_write || request->is_internal)) {
+        request->guessed_ms = request->client->now_ms;
+        schedule_guess_check(request);
+    }
+    send_to(request, node, purpose);
+}
+
+static bool should_leave_guess(const struct request *request) {
+    const struct node *leader = leader_of(request);
+    if (request->state != REQUEST_SENT || request == request->pipeline->large_request ||
+        !is_usable_leader(leader)) {
+        return false;
+    }
+    const struct connection *connection = request->pipeline->connection;
+    return connection->node != leader &&
+           request->client->now_ms >= request->guessed_ms + GUESS_CHECK_MS +
+                                          FORWARDING_ROUND_TRIPS * connection->round_trip_ms;
+}
+
 static void route_to_leader(struct request *request, enum purpose purpose) {
     ikv_client *client = request->client;
-    struct node *leader = NULL;
-    unsigned shard;
-    if (project_shard(request->project, &shard)) {
-        leader = node_find_id(client, client->topology.leaders[shard]);
-    }
-    bool usable = leader != NULL && node_is_usable(leader) &&
-                  (leader->has_connected || !node_only_seeds_work(client));
+    struct node *leader = leader_of(request);
+    bool usable = is_usable_leader(leader);
     if (client->topology.known && !usable) {
         client->needs_topology_refresh = true; /* another node will soon become the leader */
     }
     /* Ask for redirects only from the presumed leader. Any other node forwards the request. */
     request->redirect = usable && request->commands == 0 && request->redirects < REDIRECTS_MAX;
-    send_to(request, usable ? leader : node_pick(client, leader), purpose);
+    if (usable) {
+        send_to(request, leader, purpose);
+    } else {
+        send_to_guess(request, node_pick(client, leader), purpose);
+    }
 }
 
 static enum purpose purpose_of(const struct request *request) {
@@ -185,7 +227,7 @@ static void route_without_topology(struct request *request) {
         const struct connection *control = client->nodes[i]->connections[PURPOSE_CONTROL];
         if (control != NULL && connection_is_multiplexed(control)) {
             client->needs_topology_refresh = true;
-            send_to(request, client->nodes[i], PURPOSE_READ);
+            send_to_guess(request, client->nodes[i], PURPOSE_READ);
             return;
         }
     }
@@ -195,6 +237,7 @@ static void route_without_topology(struct request *request) {
 static void route(struct request *request) {
     ikv_client *client = request->client;
     wheel_arm(&client->wheel, &request->timer, request->deadline_ms);
+    request->guessed_ms = 0;
     if (request->control) {
         route_to_node(request);
         return;
@@ -298,8 +341,13 @@ static void on_timer(struct timer *timer, uint64_t now_ms) {
     struct request *request = LIST_ENTRY(timer, struct request, timer);
     if (now_ms >= request->deadline_ms) {
         expire(request);
-    } else {
+    } else if (request->guessed_ms == 0) {
         route(request);
+    } else if (should_leave_guess(request)) {
+        pipeline_orphan(request);
+        request_wait(request, &request->client->to_route);
+    } else {
+        schedule_guess_check(request);
     }
 }
 

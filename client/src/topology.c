@@ -283,6 +283,7 @@ static void schedule_refresh(ikv_client *client, bool good, uint64_t max_delay_m
 struct query {
     ikv_client *client;
     struct ikv_project *project; /* whose token it uses, or NULL; holds a reference */
+    bool is_parallel;            /* other nodes were asked at the same time */
 };
 
 /* Moves the waiting requests that would log in as the query did to `taken`. */
@@ -323,15 +324,6 @@ static void schedule_retry(ikv_client *client) {
     schedule_refresh(client, false, client->topology.known ? REFRESH_MAX_MS : REFRESH_FIRST_MAX_MS);
 }
 
-static struct ikv_project *first_waiting_project(const ikv_client *client) {
-    LIST_EACH(struct request, request, &client->awaiting_topology, link) {
-        if (request->project != NULL) {
-            return request->project;
-        }
-    }
-    return NULL;
-}
-
 /* A query may fail because of its token or that token's shard, so the next one uses another. */
 static void on_query_error(const struct query *query, ikv_reply *reply) {
     ikv_client *client = query->client;
@@ -351,6 +343,7 @@ static void on_query_error(const struct query *query, ikv_reply *reply) {
     take_waiting(query, &affected);
     bool is_refused = error == IKV_ERR_AUTH && client->options.secret == NULL;
     if (is_refused) {
+        client->tries_next_token |= !list_empty(&affected);
         LIST_DRAIN(struct request, request, &affected, link) {
             request_end(request, error, text);
         }
@@ -358,7 +351,8 @@ static void on_query_error(const struct query *query, ikv_reply *reply) {
         list_splice_tail(&client->awaiting_topology, &affected);
     }
     /* Requests with other tokens need not wait before they try theirs. */
-    if (!is_refused || client->topology.known || first_waiting_project(client) == NULL) {
+    if (!is_refused || client->topology.known ||
+        request_pick_project(&client->awaiting_topology) == NULL) {
         schedule_retry(client);
     }
 }
@@ -382,6 +376,14 @@ void topology_wait(struct request *request) {
     client->needs_topology_refresh = true;
 }
 
+static unsigned count_leaders(const struct topology *topology) {
+    unsigned n = 0;
+    for (unsigned i = 0; i < topology->n_shards; i++) {
+        n += topology->leaders[i] != 0;
+    }
+    return n;
+}
+
 static void handle_reply(const struct query *query, ikv_reply *reply) {
     ikv_client *client = query->client;
     struct topology topology;
@@ -396,6 +398,8 @@ static void handle_reply(const struct query *query, ikv_reply *reply) {
     } else if (!topology_parse(ikv_reply_value(reply), &topology, nodes, &n_nodes)) {
         client_note_failure(client, IKV_ERR_PROTOCOL, "unexpected reply to CLUSTER TOPOLOGY");
         schedule_refresh(client, false, REFRESH_MAX_MS);
+    } else if (query->is_parallel && count_leaders(&topology) < count_leaders(&client->topology)) {
+        topology_free(&topology); /* This node may be isolated. */
     } else {
         install_topology(client, &topology, nodes, n_nodes);
         client->topology_received_ms = client->now_ms;
@@ -431,7 +435,9 @@ static void query_node(ikv_client *client, const struct node *node) {
         free(query);
         return;
     }
-    *query = (struct query){.client = client, .project = client->topology_project};
+    *query = (struct query){.client = client,
+                            .project = client->topology_project,
+                            .is_parallel = !client->topology.known};
     if (query->project != NULL) {
         project_ref(query->project);
     }
@@ -442,10 +448,11 @@ static void query_node(ikv_client *client, const struct node *node) {
 }
 
 static void start_queries(ikv_client *client) {
-    struct ikv_project *waiting = first_waiting_project(client);
+    struct ikv_project *waiting = request_pick_project(&client->awaiting_topology);
     if (waiting != NULL) {
         set_project(client, waiting->identity->token != NULL ? waiting : NULL);
     }
+    client->tries_next_token = false;
     client->next_node++;
     if (client->topology.known) {
         tunnel_retry_members(client);
@@ -474,7 +481,7 @@ void topology_refresh(ikv_client *client) {
     bool wanted = client->needs_topology_refresh;
     client->needs_topology_refresh = false;
     if (!wanted || client->topology.unsupported || client->stopping ||
-        client->n_topology_queries > 0) {
+        (client->n_topology_queries > 0 && !client->tries_next_token)) {
         return;
     }
     if (client->now_ms < client->topology_next_ms) {

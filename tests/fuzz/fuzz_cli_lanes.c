@@ -1,6 +1,7 @@
 /* Treats the input as the frames that a server sends to the client library, which has requests in
  * several lanes. Every request must complete exactly once. */
 #include <arpa/inet.h>
+#include <netinet/tcp.h>
 #include <stdio.h>
 #include <sys/socket.h>
 #include <unistd.h>
@@ -56,6 +57,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     }
     ikv_dispatch(client);
     int fd = accept(listener, NULL, NULL);
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &(int){1}, sizeof(int));
     send_and_dispatch(client, fd, handshake, sizeof handshake - 1);
     /* A topology would make the client connect to whatever addresses the input contains. Lane 1 has
      * the query, so it is answered first, as by a server without that command. */

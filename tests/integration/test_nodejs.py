@@ -120,6 +120,12 @@ class NodePackage(ClusterTest):
                 result = PACKAGE.run_tool("node", "test/limits-round-trip.cjs", address)
                 self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
 
+    def test_a_burst_beyond_the_memory_of_a_node_keeps_its_order(self):
+        build()
+        node = self.start_cluster(1, max_memory_inflight="8MiB")[1]
+        result = PACKAGE.run_tool("node", "test/burst-order.cjs", f"{node.host}:{node.port}")
+        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+
     def test_sandbox_sessions_with_an_earlier_release(self):
         folder = self.earlier_lib()
         result = PACKAGE.run_tool("node", "test/unit/channel-reuse.test.mjs", environment={"IKV_UNTAGGED_LIB": folder})
