@@ -397,9 +397,10 @@ SCENARIO_SEEDS(every_command_is_refused_by_the_shard, N_SEEDS) {
     run_rounds(suspend_project);
 }
 
+/* The surplus connections are about half of those that use keys, so each limit refuses many. */
 static void lower_limits(const struct role *role) {
-    EXPECT_OF("OK", test.admin, "PROJECT SET-LIMITS %s CONNECTIONS %d RATE 1", test.project,
-              VERB_COUNT);
+    EXPECT_OF("OK", test.admin, "PROJECT SET-LIMITS %s CONNECTIONS %u RATE 1", test.project,
+              n_probes * 2 / 3);
     run_for_ms(3000);
     send_examples();
     await_probes();
