@@ -40,11 +40,13 @@ class ApplicationsTest(ClusterTest):
 
     @quick
     def test_an_old_password_with_a_colon_can_keep_the_default_project(self):
-        for settings, found, warnings in ({}, None, 1), ({"project_in_password": "no"}, b"default", 0):
+        cases = ({}, None, 1), ({"project_in_password": "no"}, b"default", 0)
+        for settings, found, warnings in cases:
             node = self.start_cluster(1, shards=1, **settings)[1]
             self.connect(node, ("SET", "owner", "default"))
             for words in ["AUTH"], ["HELLO", 2, "AUTH", "default"]:
-                self.assertEqual(self.connect(node, (*words, "hunter2:x")).call("GET", "owner"), found)
+                client = self.connect(node, (*words, "hunter2:x"))
+                self.assertEqual(client.call("GET", "owner"), found)
             node.stop()
             self.assertEqual(node.log().count("password selected a project"), warnings)
             self.assertNotIn("hunter2", node.log())

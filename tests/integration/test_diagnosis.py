@@ -19,7 +19,8 @@ from test_members import as_map
 # The next command of a pipeline waits behind this one, which makes it slow on any machine.
 DELAY = ("BLPOP", "delay", "0.003")
 SLOW_SCRIPT = ("EVAL", "for i = 1, 2e6 do end", 1, "b")
-PRIVATE = {"auth", "hello", "once", "config set", "command getkeys", "client kill", "client context"}
+PRIVATE = {"auth", "hello", "once", "config set", "command getkeys"}
+PRIVATE |= {"client kill", "client context"}
 PRIVATE |= {f"project {name}" for name in ("use", "info", "limits", "usage")}
 
 

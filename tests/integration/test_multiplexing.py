@@ -1,9 +1,10 @@
-"""The server's side of multiplexed connections: lanes are independent, and each has its own limits."""
+"""The lanes of a multiplexed connection are independent, and each has its own limits."""
 
 import signal
 
 from harness.case import ClusterTest, asan, quick
-from harness.lanes import CLOSE, CREDIT, DATA, DATA_MAX, OPEN, REFUSE, SET_WINDOW, WINDOW, Multiplexed, frame
+from harness.lanes import CLOSE, CREDIT, DATA, DATA_MAX, OPEN, REFUSE, SET_WINDOW, WINDOW
+from harness.lanes import Multiplexed, frame
 from harness.resp import Client, ReplyError, encode
 from harness.wait import wait_for
 
@@ -15,7 +16,9 @@ class MultiplexingTest(ClusterTest):
         self.cluster = self.make_cluster(n, shards=1, **settings)
         self.cluster.require_authentication()
         self.node = self.cluster.start()[1]
-        self.tokens = {name: self.node.call("PROJECT", "CREATE", name, "TOKEN", "READWRITE") for name in "ab"}
+        self.tokens = {
+            name: self.node.call("PROJECT", "CREATE", name, "TOKEN", "READWRITE") for name in "ab"
+        }
         self.shared = self.connect()
 
     def connect(self, **options):
@@ -63,11 +66,13 @@ class MultiplexingTest(ClusterTest):
             ("ERR", *good, "SESSION", "EVENTUAL", 0),
         ):
             lane.send("CLIENT", "CONTEXT", *context)
-            replies = lane.pipeline([("FLUSHDB",), ("MULTI",), ("WATCHVER", "k", 0), ("DEL", "owner"), ("EXEC",)])
+            transaction = ("MULTI",), ("WATCHVER", "k", 0), ("DEL", "owner"), ("EXEC",)
+            replies = lane.pipeline([("FLUSHDB",), *transaction])
             self.assertEqual({reply.code for reply in replies}, {code}, context)
             lane.send("CLIENT", "CONTEXT", *good)
             self.assertEqual(lane.pipeline([("MULTI",), ("GET", "owner"), ("EXEC",)])[-1], [b"a"])
-        for command in ("AUTH", "b", self.tokens["b"]), ("SELECT", 1), ("RESET",), ("READONLY",), ("BLPOP", "l", 0):
+        login = "AUTH", "b", self.tokens["b"]
+        for command in login, ("SELECT", 1), ("RESET",), ("READONLY",), ("BLPOP", "l", 0):
             self.assert_error("multiplexed connection", self.lane("a"), *command)
         self.assertIsNone(self.lane("a", "DB", 1).call("GET", "owner"))
 
@@ -89,7 +94,8 @@ class MultiplexingTest(ClusterTest):
     @quick
     def test_lanes_have_the_role_of_their_connection_until_it_is_revoked(self):
         self.start()
-        secrets = {role: self.node.call("CREDENTIAL", "CREATE", role, role) for role in ("platform", "monitor")}
+        roles = "platform", "monitor"
+        secrets = {role: self.node.call("CREDENTIAL", "CREATE", role, role) for role in roles}
         platform, monitor = (self.connect(credentials=pair) for pair in secrets.items())
         self.assert_error("^NOPERM", monitor.lane("a"), "GET", "k")
         self.assert_error("^NOAUTH", self.shared.lane(), "PING")
@@ -123,8 +129,9 @@ class MultiplexingTest(ClusterTest):
         lanes[-1].read_rest()
         self.assertEqual(lanes[-1].ended_by, REFUSE)
         other = self.connect()
-        self.assertEqual([self.lane("b", over=other).call("INCR", "n") for _ in range(100)][-1], 100)
-        self.assert_error("keeps the rest for requests", self.lane("b", over=other), "WATCHKEYS", "")
+        for count in range(1, 100):
+            self.assertEqual(self.lane("b", over=other).call("INCR", "n"), count)
+        self.assert_error("the rest for requests", self.lane("b", over=other), "WATCHKEYS", "")
 
     def test_a_stalled_lane_times_out_alone(self):
         self.start(receive_timeout_ms=4000, send_timeout_ms=4000, idle_timeout_ms=4000)
@@ -133,15 +140,16 @@ class MultiplexingTest(ClusterTest):
         unread.call("SET", "large", LARGE)
         unread.send("GET", "large")
         partial.send_raw(b"*2\r\n")
-        wait_for(lambda: watch.read() and unread.ended_by and partial.ended_by, "both lanes to be closed")
+        wait_for(lambda: watch.read() and unread.ended_by and partial.ended_by, "both timeouts")
         self.assertEqual(self.lane("b").call("INCR", "n"), 1)
 
     @quick
     @asan
     def test_a_violation_closes_the_connection(self):
         self.start()
-        hold = encode("CLIENT", "CONTEXT", "a", "TOKEN", self.tokens["a"]) + encode("EVAL", "while true do end", 0)
-        flood = frame(OPEN, 1, hold + encode("GET", "k")) + frame(DATA, 1, b"\n" * DATA_MAX) * (WINDOW // DATA_MAX)
+        hold = encode("CLIENT", "CONTEXT", "a", "TOKEN", self.tokens["a"])
+        hold += encode("EVAL", "while true do end", 0) + encode("GET", "k")
+        flood = frame(OPEN, 1, hold) + frame(DATA, 1, b"\n" * DATA_MAX) * (WINDOW // DATA_MAX)
         for bad in (
             encode("PING"),
             frame(OPEN, 1) * 2,
@@ -156,7 +164,8 @@ class MultiplexingTest(ClusterTest):
             connection.send_raw(bad)
             self.assertIn(connection.read_rest(), (b"", frame(CLOSE, 1)))
         with Client(self.node.port) as eager:
-            self.assertIn("last command", eager.pipeline([("CLIENT", "MULTIPLEX", WINDOW), ("PING",)])[0].text)
+            refusal, _ = eager.pipeline([("CLIENT", "MULTIPLEX", WINDOW), ("PING",)])
+            self.assertIn("last command", refusal.text)
 
     @quick
     @asan
@@ -183,5 +192,6 @@ class MultiplexingTest(ClusterTest):
         self.cluster[3].kill()
         self.assertEqual(self.lane("a", "EVENTUAL", 0).call("GET", "k"), b"1")
         self.assert_error("^NOLEADER", resumed.lane("a", "RESUMED"), "GET", "k")
-        self.assert_error("^NOLEADER", self.lane("a", "EVENTUAL", 0, over=self.connect()), "GET", "k")
-        self.assert_error("^NOLEADER", self.lane("a", over=self.connect()), "SLOWLOG", "GET")
+        new = self.connect()
+        self.assert_error("^NOLEADER", self.lane("a", "EVENTUAL", 0, over=new), "GET", "k")
+        self.assert_error("^NOLEADER", self.lane("a", over=new), "SLOWLOG", "GET")

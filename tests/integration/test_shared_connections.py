@@ -46,7 +46,7 @@ class SharedConnectionsTest(ClusterTest):
         self.assertEqual(host.process.stdout.readline(), "ready\n")
         self.fill(cluster[1], tokens[0])
         host.wait()
-        limited = None if "MULTIPLEXED" in environment else b"limited"  # Its last request is FLUSHDB.
+        limited = None if "MULTIPLEXED" in environment else b"limited"  # It ends with FLUSHDB.
         for name, *values in (("limited", limited, None), ("neighbor", b"neighbor", b"200")):
             admin.call("PROJECT", "USE", name)
             self.assertEqual(admin.call("MGET", "owner", "count"), values)
