@@ -114,15 +114,15 @@ void lanes_start(struct connection *connection, uint32_t max_window) {
 
 /* --- contexts --------------------------------------------------------------------------------- */
 
-static bool put_context(struct lane *lane, const struct ikv_project *project, bool redirect) {
+static bool put_context(struct lane *lane, const struct ikv_project *project, bool wants_leader) {
     const struct identity *identity = project->identity;
     struct lane_context *context = &lane->context;
     if (context->identity == identity->id && context->database == project->database &&
-        context->max_stale_ms == project->max_stale_ms && context->redirect == redirect) {
+        context->max_stale_ms == project->max_stale_ms && context->wants_leader == wants_leader) {
         return true;
     }
     *context =
-        (struct lane_context){identity->id, project->database, project->max_stale_ms, redirect};
+        (struct lane_context){identity->id, project->database, project->max_stale_ms, wants_leader};
     char database[16], max_stale[16];
     const char *argv[10] = {"CLIENT", "CONTEXT", identity->name};
     unsigned argc = 3;
@@ -135,13 +135,13 @@ static bool put_context(struct lane *lane, const struct ikv_project *project, bo
         argv[argc++] = "DB";
         argv[argc++] = database;
     }
-    if (lane->purpose == PURPOSE_SESSION) {
+    if (lane->purpose == PURPOSE_SESSION && !wants_leader) {
         argv[argc++] = lane->pipeline.connection->resumes_session ? "RESUMED" : "SESSION";
     } else if (lane->purpose == PURPOSE_EVENTUAL) {
         snprintf(max_stale, sizeof max_stale, "%u", project->max_stale_ms);
         argv[argc++] = "EVENTUAL";
         argv[argc++] = max_stale;
-    } else if (redirect) {
+    } else if (lane->purpose != PURPOSE_SESSION && wants_leader) {
         argv[argc++] = "REDIRECT";
     }
     return text_append_command(&lane->pipeline.out, argc, argv);
@@ -162,7 +162,10 @@ static bool put_borrowed_context(struct lane *lane) {
 static bool put_request(struct lane *lane, struct request *request) {
     bool has_context = true;
     if (request->project != NULL) {
-        has_context = put_context(lane, request->project, request->redirect);
+        /* A session's read stays in its lane, so that the session sees what the leader returns. */
+        bool wants_leader =
+            lane->purpose == PURPOSE_SESSION ? request->to_leader : request->redirect;
+        has_context = put_context(lane, request->project, wants_leader);
     } else if (!request->is_internal && lane->pipeline.connection->requires_login) {
         has_context = put_borrowed_context(lane);
     }

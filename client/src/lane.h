@@ -11,7 +11,7 @@ struct lane_context {
     uint64_t identity; /* 0 if the next request must send its context */
     int database;
     uint32_t max_stale_ms;
-    bool redirect;
+    bool wants_leader; /* for a session, a linearizable read; otherwise redirects */
 };
 
 enum lane_state {

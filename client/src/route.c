@@ -389,8 +389,24 @@ static void follow_redirect(struct request *request, const ikv_value *value) {
     request_park(request, request->redirects < REDIRECTS_MAX ? 0 : REDIRECTED_WAIT_MS);
 }
 
+/* A replica that lags, or replays its log after a restart, may not know a project or token yet. A
+ * session has seen its token, because the login has read it. */
+static bool is_unconfirmed_denial(const struct request *request, const ikv_value *value) {
+    if (!request->retry_safe || request->to_leader) {
+        return false;
+    }
+    return request->purpose == PURPOSE_EVENTUAL
+               ? value_has_prefix(value, "NOPROJECT") || value_has_prefix(value, "NOAUTH")
+               : request->purpose == PURPOSE_SESSION && value_has_prefix(value, "NOPROJECT");
+}
+
 static void on_final_error(struct request *request, struct connection *connection,
                            struct error_class classified, const ikv_value *value) {
+    if (is_unconfirmed_denial(request, value)) {
+        request->to_leader = true;
+        request_park(request, 0);
+        return;
+    }
     if (classified.error == IKV_ERR_AUTH && request->project != NULL) {
         request->project->identity->state = IDENTITY_REJECTED;
         switching_forget_identity(connection, request->project);

@@ -126,6 +126,21 @@ class NodePackage(ClusterTest):
         result = PACKAGE.run_tool("node", "test/burst-order.cjs", f"{node.host}:{node.port}")
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
 
+    def test_a_lagging_replica_does_not_deny_a_new_project(self):
+        build()
+        cluster = self.make_cluster(shards=1)
+        cluster.require_authentication()
+        cluster.start().wait_caught_up()
+        cluster[3].stop()
+        cluster.leader_of().call("PROJECT", "CREATE", "new")
+        cluster[1].kill()
+        cluster[2].kill()
+        cluster[3].start()
+        cluster[3].wait_for_log("event=started .*boot=2")
+        address = f"{cluster[3].host}:{cluster[3].port}"
+        result = PACKAGE.run_tool("node", "test/lagging-replica.cjs", address, cluster.service_secret)
+        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+
     def test_sandbox_sessions_with_an_earlier_release(self):
         folder = self.earlier_lib()
         result = PACKAGE.run_tool("node", "test/unit/channel-reuse.test.mjs", environment={"IKV_UNTAGGED_LIB": folder})

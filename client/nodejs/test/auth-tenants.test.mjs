@@ -100,3 +100,9 @@ test('a reply above maxReply fails only its own project', async () => {
   } while (!isDone);
   await refused;
 });
+
+test('the leader confirms to follower reads that a project is missing', async () => {
+  for (const consistency of ['session', 'eventual']) {
+    await assert.rejects(admin.project('missing', { consistency }).get('key'), { code: 'AUTH' });
+  }
+});
