@@ -102,7 +102,7 @@ test('a reply above maxReply fails only its own project', async () => {
 });
 
 test('the leader confirms to follower reads that a project is missing', async () => {
-  for (const consistency of ['session', 'eventual']) {
+  for (const consistency of /** @type {const} */ (['session', 'eventual'])) {
     await assert.rejects(admin.project('missing', { consistency }).get('key'), { code: 'AUTH' });
   }
 });

@@ -5,7 +5,7 @@ const assert = require('node:assert/strict');
 const { connect } = require('invoke-kv');
 
 connect({ nodes: [process.argv[2]], user: 'service', secret: process.argv[3], timeout: 30000 }).then(async (store) => {
-  await Promise.all(['session', 'eventual'].map((consistency) =>
+  await Promise.all(/** @type {const} */ (['session', 'eventual']).map((consistency) =>
     assert.rejects(store.project('new', { consistency, timeout: 3000 }).get('key'), { retryable: true })));
   await store.close();
 });

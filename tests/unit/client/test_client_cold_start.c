@@ -24,6 +24,9 @@ static enum fake_action stall(struct fake_server *server, struct fake_command *c
 
 static enum fake_action check_token(struct fake_server *server, struct fake_command *command) {
     (void)server;
+    if (fake_is(command, "CLUSTER") && command->project[0] == '\0') {
+        return fake_say(command, "-NOAUTH authentication required\r\n");
+    }
     return fake_is(command, "AUTH") && strcmp(command->argv[2], "valid") != 0
                ? fake_say(command, "-WRONGPASS invalid token\r\n")
                : FAKE_DEFAULT;
