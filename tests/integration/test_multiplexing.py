@@ -118,9 +118,13 @@ class MultiplexingTest(ClusterTest):
     @quick
     def test_one_project_cannot_fill_the_node_with_multiplexed_connections(self):
         self.start(max_connections=64)
+        # The refusal closes the connection, so the request must arrive together with its context.
+        request = encode("CLIENT", "CONTEXT", "a", "TOKEN", self.tokens["a"]) + encode("GET", "k")
         with self.assertRaisesRegex(ReplyError, "fair share of max_connections"):
             for _ in range(64):
-                self.lane("a", over=self.connect()).call("GET", "k")
+                lane = self.connect().lane()
+                lane.send_raw(request)
+                lane.read()
         self.assertIsNone(self.lane("b", over=self.connect()).call("GET", "k"))
 
     def test_one_connection_cannot_take_all_lanes(self):
