@@ -1,8 +1,9 @@
-/* Implements keyspace.h: the quota, direct writes and batches. */
+/* Implements keyspace.h: checks, direct writes and batches. */
 #include "node/lsm/row/digest.h"
 #include "node/machine/keyspace/batch.h"
 #include "node/machine/keyspace/eviction.h"
 #include "node/machine/keyspace/expiry.h"
+#include "node/machine/keyspace/quota.h"
 
 /* ---- checks ---- */
 
@@ -36,13 +37,6 @@ bool keyspace_requested_expiry(struct operation *op, const char *name, uint64_t 
            OP_REFUSE(op, REFUSAL_EXPIRY, .name = slice_of(name));
 }
 
-/* Returns the quota that will apply to a project that does not exist yet. */
-static uint64_t initial_quota(const struct operation *op, struct slice project) {
-    bool shares = project_name_has_trait(project, KIND_SHARES_OWNER);
-    uint64_t quota = project_kinds[shares ? PROJECT_OF_USER : project_kind_of(project)].quota;
-    return quota == KIND_DEFAULT_QUOTA ? op->context->default_quota : quota;
-}
-
 struct project *keyspace_open_project(struct operation *op, struct slice name) {
     struct catalog *catalog = op->context->catalog;
     struct project *project = projects_find(&catalog->projects, name);
@@ -52,7 +46,7 @@ struct project *keyspace_open_project(struct operation *op, struct slice name) {
                    : NULL;
     }
     project =
-        project != NULL ? project : catalog_add_project(catalog, name, initial_quota(op, name));
+        project != NULL ? project : catalog_add_project(catalog, name, quota_initial(op, name));
     if (project == NULL) {
         OP_REFUSE(op, REFUSAL_PROJECT_COUNT, .numbers = {LIMIT_PROJECTS});
     }
@@ -74,63 +68,10 @@ struct operation keyspace_in_database(struct operation *op, unsigned database) {
     return other;
 }
 
-/* Eviction is expected to free only what was cached before the request. */
-static inline uint64_t charged_bytes(const struct operation *op, const struct project *owner) {
-    uint64_t total = project_total_bytes(owner);
-    if (owner->evictor == NULL) {
-        return total;
-    }
-    uint64_t cached = total - project_charged_bytes(owner);
-    return total - (cached < op->context->cached_bytes ? cached : op->context->cached_bytes);
-}
-
-static bool refuse_quota(struct operation *op, uint64_t wanted, uint64_t quota) {
-    const struct project_label label = project_label(op->command->project);
-    return OP_REFUSE(op, REFUSAL_QUOTA, .name = slice_of(label.text), .numbers = {wanted, quota});
-}
-
-/* Purges expired keys as needed to stay within the quota. */
-static bool may_grow(struct operation *op, uint64_t growth) {
-    struct operation_context *context = op->context;
-    const struct project *project = operation_owner(op);
-    uint64_t used = project != NULL ? charged_bytes(op, project) : 0;
-    uint64_t quota = project != NULL ? project->quota : initial_quota(op, op->command->project);
-    bool fits = used + growth <= quota || context->ignores_quota;
-    if (!fits && context->catalog->state.level >= MACHINE_LEVEL_5) {
-        fits = used + growth <= project_kinds[project_kind_of(op->command->project)].level_5_quota;
-    }
-    if (!fits && project != NULL) {
-        context->code = expiry_reclaim(context->keyspace, project, growth, &fits, context->error);
-        used = charged_bytes(op, project);
-        fits = fits || used + growth <= quota;
-    }
-    return (fits || refuse_quota(op, used + growth, quota)) && context->code == ERROR_NONE;
-}
-
-bool keyspace_has_quota_left(const struct operation *op, uint64_t bytes) {
-    return keyspace_has_reserve(op, bytes, 0);
-}
-
-/* An exhausted project has usually used its overdraft, and its queues must still drain. */
-static bool fits_above_overdraft(const struct operation *op, uint64_t bytes, uint64_t reserve) {
-    const struct project *owner = op->project->owner;
-    uint64_t limit = owner->quota + reserve;
-    return project_retained_bytes(owner) + bytes <= limit &&
-           (!project_has_policy(op->project) ||
-            project_total_bytes(owner) + bytes <= limit + 2 * project_overdraft_bytes(owner));
-}
-
-bool keyspace_has_reserve(const struct operation *op, uint64_t bytes, uint64_t reserve) {
-    const struct project *project = operation_owner(op);
-    return project != NULL &&
-           (charged_bytes(op, project) + bytes <= project->quota + reserve ||
-            (reserve > 0 && op->project != NULL && fits_above_overdraft(op, bytes, reserve)));
-}
-
 /* A project above its quota can still make writes that do not increase its usage. */
 static inline bool fits_quota(struct operation *op, int64_t growth) {
     return op->context->code == ERROR_NONE && op->failure == 0 &&
-           (growth <= 0 || may_grow(op, (uint64_t)growth));
+           (growth <= 0 || quota_admit(op, (uint64_t)growth));
 }
 
 static int64_t growth_of(const struct key *key, bool exists, uint64_t size) {
@@ -154,12 +95,8 @@ static inline bool afford_memory(struct operation *op, int64_t bytes) {
 
 /* A string that outgrows a cache piece by piece would otherwise evict all other keys. */
 static bool fits_empty_cache(struct operation *op, uint64_t usage) {
-    if (op->batch != NULL || !project_has_policy(op->project) || op->context->ignores_quota) {
-        return true;
-    }
-    const struct project *owner = op->project->owner;
-    uint64_t wanted = project_retained_bytes(owner) + usage;
-    return wanted <= owner->quota || refuse_quota(op, wanted, owner->quota);
+    return op->batch != NULL || !project_has_policy(op->project) || op->context->ignores_quota ||
+           quota_fits_empty_cache(op, usage);
 }
 
 static inline bool admit_value(struct operation *op, const struct key *key, uint64_t size) {
