@@ -103,6 +103,11 @@ static void on_open_error(struct shard_writes *shard, const struct identity *ide
         shard->client->once_unsupported = true;
         return;
     }
+    /* Another attempt would fail without waiting for anything. None of the writes was applied. */
+    if (node_all_failed(shard->client, false)) {
+        refuse_waiting(shard, NULL, error, text);
+        return;
+    }
     switch (error) {
     case IKV_ERR_BUSY:
         postpone_waiting(shard, identity, error, text);

@@ -72,3 +72,14 @@ TEST(a_read_leaves_an_isolated_node_once_a_leader_is_known) {
     assert_int_equal(fake_count(isolated, " GET "), 1);
     stop(&fixture);
 }
+
+TEST(the_first_write_fails_once_all_nodes_are_down) {
+    struct fixture fixture = {0};
+    start(&fixture, NULL, NULL);
+    assert_int_equal(get(&fixture, 30000), IKV_OK);
+    fake_stop(&fixture.servers[0]);
+    fixture.n = 0;
+    assert_int_equal(get(&fixture, 30000), IKV_ERR_UNREACHABLE);
+    assert_int_equal(set(&fixture, 30000), IKV_ERR_UNREACHABLE);
+    stop(&fixture);
+}
