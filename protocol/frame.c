@@ -26,6 +26,7 @@ static bool decode_header(struct frame_decoder *decoder, struct frame *frame) {
         return true;
     case FRAME_CLOSE:
     case FRAME_REFUSE:
+    case FRAME_STOPPING:
         return size == 0;
     default:
         return false;

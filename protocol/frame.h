@@ -15,12 +15,13 @@
 #include "base/bytes.h"
 
 enum frame_kind {
-    FRAME_OPEN = 1,   /* from the client: creates the lane, and is otherwise like FRAME_DATA */
-    FRAME_DATA = 2,   /* is followed by `size` bytes of RESP, which may be split anywhere */
-    FRAME_CREDIT = 3, /* allows the receiver to send `size` more bytes */
-    FRAME_CLOSE = 4,  /* ends the lane; its unanswered commands may have been executed */
-    FRAME_REFUSE = 5, /* from the server: the lane was not created, so nothing was executed */
-    FRAME_WINDOW = 6  /* from the client, while it has no lanes: lowers the window to `size` */
+    FRAME_OPEN = 1,    /* from the client: creates the lane, and is otherwise like FRAME_DATA */
+    FRAME_DATA = 2,    /* is followed by `size` bytes of RESP, which may be split anywhere */
+    FRAME_CREDIT = 3,  /* allows the receiver to send `size` more bytes */
+    FRAME_CLOSE = 4,   /* ends the lane; its unanswered commands may have been executed */
+    FRAME_REFUSE = 5,  /* from the server: the lane was not created, so nothing was executed */
+    FRAME_WINDOW = 6,  /* from the client, while it has no lanes: lowers the window to `size` */
+    FRAME_STOPPING = 7 /* like FRAME_REFUSE, but the connection is closing, not at a limit */
 };
 
 enum {

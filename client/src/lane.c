@@ -328,21 +328,19 @@ bool lanes_fill_output(struct connection *connection, size_t max_output) {
     return !lanes->lacks_memory;
 }
 
-static void on_refused(struct lane *lane) {
-    static const char text[] =
-        "the node is shutting down, or is at its limit for lanes or memory; try again";
+static void on_refused(struct lane *lane, int error, const char *text) {
     struct request *request;
     bool is_sent;
     while ((request = pipeline_pop_request(&lane->pipeline, &is_sent)) != NULL) {
         if (request->no_retry) {
-            request_end(request, IKV_ERR_BUSY, text);
+            request_end(request, error, text);
         } else {
-            request_retry(request, IKV_ERR_BUSY, text);
+            request_retry(request, error, text);
         }
     }
     lane->pipeline.connection->client->needs_topology_refresh = true;
     lane->is_open = false;
-    lane_close(lane, IKV_ERR_BUSY, text);
+    lane_close(lane, error, text);
 }
 
 static void on_closed_by_server(struct lane *lane) {
@@ -372,7 +370,9 @@ bool lanes_on_frame(struct connection *connection, const struct frame *frame) {
     } else if (frame->kind == FRAME_CREDIT) {
         lane_schedule(lane);
     } else if (frame->kind == FRAME_REFUSE) {
-        on_refused(lane);
+        on_refused(lane, IKV_ERR_BUSY, "the node is at its limit for lanes or memory; try again");
+    } else if (frame->kind == FRAME_STOPPING) {
+        on_refused(lane, IKV_ERR_UNREACHABLE, "the node is shutting down");
     } else if (frame->kind == FRAME_CLOSE) {
         on_closed_by_server(lane);
     }

@@ -426,6 +426,16 @@ void session_trim(struct session *session) {
     if (!session->pending.exists && resp_parser_is_idle(session->input.parser)) {
         resp_parser_release_buffers(session->input.parser);
         session_count_input(session);
+        return;
+    }
+    /* The input limit ignores small buffers, but those of all lanes can add up to gigabytes. */
+    const struct session_host *host = session->host;
+    struct error error;
+    if (session->parent != NULL && !session->closing &&
+        host->input_bytes > host->limits.max_input &&
+        session_limits_check_memory(host, true, &error) != ERROR_NONE) {
+        session_close_at_limit(session, CLIENT_LIMIT_MEMORY, &error);
+        session_notify(session);
     }
 }
 

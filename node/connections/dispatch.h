@@ -56,7 +56,8 @@ uint64_t session_unauthenticated_since_ms(const struct session *session);
 /* Returns the monotonic time of the last command or reply, or UINT64_MAX while the client waits for
  * a reply or has subscriptions. */
 uint64_t session_idle_since_ms(const struct session *session);
-/* Frees the buffers that an idle client does not need. */
+/* Frees the buffers that an idle client does not need. At the memory limit, it closes a lane that
+ * still needs one. */
 void session_trim(struct session *session);
 
 /* Returns the output that is ready. The transport consumes it or moves it with output_append(), and

@@ -79,8 +79,8 @@ static bool admit_lane(const struct multiplexer *multiplexer) {
     struct session_host *host = parent->host;
     size_t own = multiplexer->lanes.count;
     struct error error;
-    if (parent->closing || own < LANES_GUARANTEED) {
-        return !parent->closing;
+    if (own < LANES_GUARANTEED) {
+        return true;
     }
     if (!fair_share_allows_transient(LANES_MAX, host->n_lanes, own)) {
         session_limits_reached(host, CLIENT_LIMIT_CONNECTIONS, parent->peer, slice_make(NULL, 0),
@@ -97,8 +97,9 @@ static bool admit_lane(const struct multiplexer *multiplexer) {
 
 /* Returns NULL if the lane was refused. */
 static struct lane *lane_open(struct multiplexer *multiplexer, uint32_t id) {
-    if (!admit_lane(multiplexer)) {
-        write_frame(multiplexer, FRAME_REFUSE, id, 0, NULL);
+    bool is_closing = multiplexer->parent->closing;
+    if (is_closing || !admit_lane(multiplexer)) {
+        write_frame(multiplexer, is_closing ? FRAME_STOPPING : FRAME_REFUSE, id, 0, NULL);
         return NULL;
     }
     struct lane *lane = mem_zalloc(1, sizeof *lane);
@@ -153,7 +154,8 @@ static bool handle_frame(struct multiplexer *multiplexer, const struct frame *fr
     }
     uint64_t hash = hash_of(multiplexer, frame->lane);
     struct lane *lane = HASH_FIND(struct lane, &multiplexer->lanes, node, hash);
-    if (frame->kind == FRAME_REFUSE || (frame->kind == FRAME_OPEN && lane != NULL)) {
+    if (frame->kind == FRAME_REFUSE || frame->kind == FRAME_STOPPING ||
+        (frame->kind == FRAME_OPEN && lane != NULL)) {
         return false;
     }
     if (frame->kind == FRAME_OPEN) {

@@ -1,10 +1,11 @@
 """The lanes of a multiplexed connection are independent, and each has its own limits."""
 
+import contextlib
 import signal
 
 from harness.case import ClusterTest, asan, quick
 from harness.lanes import CLOSE, CREDIT, DATA, DATA_MAX, OPEN, REFUSE, SET_WINDOW, WINDOW
-from harness.lanes import Multiplexed, frame
+from harness.lanes import STOPPING, Multiplexed, frame
 from harness.resp import Client, ReplyError, encode
 from harness.wait import wait_for
 
@@ -137,6 +138,26 @@ class MultiplexingTest(ClusterTest):
             self.assertEqual(self.lane("b", over=other).call("INCR", "n"), count)
         self.assert_error("the rest for requests", self.lane("b", over=other), "WATCHKEYS", "")
 
+    def test_small_buffers_of_many_lanes_respect_max_memory(self):
+        self.start(max_memory="256MiB", max_memory_inflight="32MiB", receive_timeout_ms=600000)
+        lanes = [self.lane("a") for _ in range(10000)]
+        idle = lanes.pop()
+        idle.call("PING")
+        start = encode("SET", "k", LARGE[:32000])[:31000]
+        for lane in lanes:
+            lane.send_raw(start)
+
+        def is_any_refused():
+            for lane in lanes:
+                if lane.pending.startswith(b"-BUSY"):
+                    return True
+            lanes[0].send_raw(b"x")
+            with contextlib.suppress(ReplyError):
+                idle.call("PING")
+            return False
+
+        wait_for(is_any_refused, "a refusal")
+
     def test_a_stalled_lane_times_out_alone(self):
         self.start(receive_timeout_ms=4000, send_timeout_ms=4000, idle_timeout_ms=4000)
         unread, partial, watch = self.lane("a"), self.lane("a"), self.lane("b")
@@ -160,6 +181,7 @@ class MultiplexingTest(ClusterTest):
             frame(OPEN, 1, size=DATA_MAX + 1),
             frame(OPEN, 1) + frame(CREDIT, 1, size=1),
             frame(REFUSE, 1),
+            frame(STOPPING, 1),
             frame(SET_WINDOW, 0, size=WINDOW + 1),
             frame(OPEN, 1) + frame(SET_WINDOW, 0, size=WINDOW),
             flood,
@@ -181,6 +203,8 @@ class MultiplexingTest(ClusterTest):
         wait_for(lambda: idle.call("PING") and lane.pending, "the start of the reply")
         self.node.process.send_signal(signal.SIGTERM)
         self.assertEqual(idle.read_rest(), b"")
+        late = self.lane("b")
+        self.assertEqual((late.read_rest(), late.ended_by), (b"", STOPPING))
         self.assertEqual(lane.read(), LARGE[:100000])
         self.assertEqual(lane.read_rest(), b"")
         self.node.process.wait(60)

@@ -5,7 +5,7 @@ from typing import Any
 
 from harness.resp import Client, ConnectionLost
 
-OPEN, DATA, CREDIT, CLOSE, REFUSE, SET_WINDOW = range(1, 7)
+OPEN, DATA, CREDIT, CLOSE, REFUSE, SET_WINDOW, STOPPING = range(1, 8)
 WINDOW = 32768
 DATA_MAX = 16384
 
