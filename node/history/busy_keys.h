@@ -17,7 +17,7 @@
  * log index (node/machine/codec/incarnation.h).
  *
  * Each database has its own record, under its name from node/machine/codec/project_name.h. Release
- * 6a and earlier ones send all keys as those of database 0, and ignore the other records.
+ * 6 and earlier ones send all keys as those of database 0, and ignore the other records.
  *
  * This module does no I/O. Event loop only. */
 #pragma once

@@ -15,7 +15,7 @@
  *
  * An operation's details precede it in a record of kind 2, which has these in place of the project:
  * a zero byte, u8 database, and u32+ SHA-1 of the script. No project has such a name, so release
- * 6a, which has the same feature level and rejects unknown kinds, skips the record.
+ * 6, which rejects unknown kinds, skips the record.
  *
  * This module does no I/O. Event loop only. */
 #pragma once

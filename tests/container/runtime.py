@@ -20,7 +20,7 @@ from pathlib import Path
 from unittest import SkipTest
 
 ROOT = Path(__file__).resolve().parents[2]
-PREVIOUS_RELEASE = "ef068b1d"
+PREVIOUS_RELEASE = "80b680d4"
 NETWORK = "10.94.7"
 HOST = f"{NETWORK}.254"
 CLONE_NEWNS, CLONE_NEWNET = 0x20000, 0x40000000

@@ -20,8 +20,8 @@ from harness.wait import wait_for
 from test_members import as_map
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-LEVEL = 6  # The highest feature level of this release.
-RELEASES = {2: "4cc8fe9", 3: "31ed8035", 4: "74194130", 5: "ef068b1d"}
+LEVEL = 7  # The highest feature level of this release.
+RELEASES = {2: "4cc8fe9", 3: "31ed8035", 4: "74194130", 5: "ef068b1d", 6: "80b680d4"}
 
 
 def next_release(name="next"):

@@ -1,8 +1,10 @@
 /* Replaces node/process/release.c in a server that poses as the next release in upgrade tests. */
 #include "node/process/release.h"
 
-#ifndef RELEASE_LEVEL
-#define RELEASE_LEVEL 7
+#include "node/machine/codec/state.h"
+
+#ifndef LEVELS_AHEAD
+#define LEVELS_AHEAD 1
 #endif
 
 const char *release_name(void) {
@@ -10,5 +12,5 @@ const char *release_name(void) {
 }
 
 uint32_t release_level(void) {
-    return RELEASE_LEVEL;
+    return MACHINE_LEVEL_MAX + LEVELS_AHEAD;
 }

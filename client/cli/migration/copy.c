@@ -252,7 +252,7 @@ static int write_group(struct migration *migration, struct redis_item *items, si
     if (migration->runner.n_commands == 0) {
         return EXIT_OK;
     }
-    /* Up to release 6a, a server hides the errors of a transaction if it refuses every write. */
+    /* Up to release 6, a server hides the errors of a transaction if it refuses every write. */
     runner_add_key(runner, "DEL", loader_scratch_key(&migration->loader));
     int code = runner->exec(runner);
     if (code == CLI_RUNNER_TOO_BIG && count == 1) {
