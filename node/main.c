@@ -29,6 +29,7 @@
 #include "node/process/crash.h"
 #include "node/process/logging.h"
 #include "node/process/mapped_faults.h"
+#include "node/process/memory_size.h"
 #include "node/process/release.h"
 #include "node/process/short_turns.h"
 #include "node/sandbox/sandbox.h"
@@ -494,6 +495,7 @@ static enum error_code load_config(const struct arguments *given, struct config 
         code = config_set(config, given->overrides[i], error);
     }
     if (code == ERROR_NONE) {
+        config->memory_limit = memory_size("");
         code = config_finish(config, error);
     }
     if (code == ERROR_NONE && given->check_only) {
@@ -576,6 +578,7 @@ static int run(struct config *config) {
     say_info("starting", "version=%s build_id=%s node=%u cluster=%s data_dir=%s", release_name(),
              crash_build_id(), config->node_id, config->cluster, config->data_dir);
     config_warn_loopback_names(config);
+    config_warn_memory(config);
     if (descriptors_ensure_limit(config, &error) != ERROR_NONE ||
         server_open(&server, &loop, config, &error) != ERROR_NONE) {
         say_error("cannot start", "reason=%s", redact(error.message).text);
@@ -624,6 +627,12 @@ int main(int argc, char **argv) {
                "memory budget of %llu MiB\n",
                (unsigned long long)(config_largest_request_bytes(config) / MIB),
                (unsigned long long)(config_budget_bytes(config) / MIB));
+        printf("with max_memory at %llu MiB, the node and its scripts need up to %llu MiB of the "
+               "available %llu MiB\n",
+               (unsigned long long)(config->max_memory / MIB),
+               (unsigned long long)(config_needed_memory(config) / MIB),
+               (unsigned long long)(config->memory_limit / MIB));
+        config_warn_memory(config);
         status = EXIT_SUCCESS;
     }
     if (status < 0) {

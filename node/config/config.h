@@ -104,6 +104,7 @@ struct config {
 #include "node/config/keys.def"
 #undef KEY
     unsigned n_nodes;
+    uint64_t memory_limit; /* memory_size(), or 0 if unknown; an input of config_finish() */
 
     /* Where values came from, for messages. */
     const char *source;            /* file name as given, or NULL; must outlive the config */
@@ -135,7 +136,7 @@ enum error_code config_set_environment(struct config *config, char *const *envir
 /* Applies one `key=value` override. `node` lines are added to those of the file. */
 enum error_code config_set(struct config *config, const char *assignment, struct error *error);
 
-/* Validates constraints between keys and derives omitted addresses. Does no I/O. */
+/* Validates constraints between keys and derives omitted addresses and sizes. Does no I/O. */
 enum error_code config_finish(struct config *config, struct error *error);
 
 /* Checks that data_dir is a directory this process may write, or can be created in an existing
@@ -152,6 +153,12 @@ void config_warn_loopback_names(const struct config *config);
  * is invalid. */
 bool config_parse_name(struct slice value, char *field);
 
+/* Returns max_memory, or less if the process does not have enough memory for that setting. */
+uint64_t config_usable_memory(const struct config *config);
+/* Returns the memory that the node and its script processes can use together. */
+uint64_t config_needed_memory(const struct config *config);
+/* Warns if that exceeds the memory of the process. */
+void config_warn_memory(const struct config *config);
 /* Returns the memory budget of one request: see node/machine/keyspace/budget.h. */
 uint64_t config_budget_bytes(const struct config *config);
 /* Returns the memory that the largest request needs, including its arguments and its reply. */

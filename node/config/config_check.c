@@ -12,8 +12,6 @@
 
 /* Several times the longest key, so that a few events always fit. */
 #define FEED_HISTORY_MIN (256 * KIB)
-/* The memory that a node needs without caches, including a few requests. */
-#define PROCESS_OVERHEAD_BYTES (64 * MIB)
 
 /* Prefixes the error with the location where the key was set. */
 static enum error_code add_error_location(const struct config *config, enum config_key key,
@@ -137,63 +135,10 @@ static enum error_code check_tls(const struct config *config, struct error *erro
     return code;
 }
 
-/* Returns the minimum max_memory. Writes are always accepted below two thirds of the limit
- * (node/process/memory_ceiling.c). A node whose baseline usage is higher could reject them
- * forever. */
-static uint64_t minimum_memory(const struct config *config) {
-    uint64_t baseline = PROCESS_OVERHEAD_BYTES + config->log_cache +
-                        config->shards * (config->shard_cache + config->feed_history);
-    return baseline / 2 * 3;
-}
-
-/* The budget is a multiple of the unit in which log entries record it. It always suffices to copy
- * the largest value. */
-uint64_t config_budget_bytes(const struct config *config) {
-    const uint64_t unit = 16 * MIB, most = UINT8_MAX * unit;
-    uint64_t bytes = config->max_memory > 0 ? config->max_memory / 8 * 3 : most;
-    uint64_t least = 3 * config->max_value + unit;
-    bytes = bytes > least ? bytes : least;
-    return bytes < most ? bytes / unit * unit : most;
-}
-
-/* A node holds the arguments in the log and in the memtable, and the reply in two encodings. */
-uint64_t config_largest_request_bytes(const struct config *config) {
-    return config_budget_bytes(config) + 2 * config->max_value + 2 * LIMIT_REPLY_SIZE;
-}
-
-static bool fits_memory(const struct config *config) {
-    return config->max_memory == 0 || config->max_memory >= minimum_memory(config);
-}
-
-/* The default per-shard cache sizes assume few shards. Shrinks them so that many shards fit in
- * max_memory. */
-static void fit_defaults(struct config *config) {
-    enum { FEW_SHARDS = 8 };
-    /* A project must reach its share before the node reaches max_memory, which stops all projects.
-     */
-    if (!config->is_set[CONFIG_KEY_max_memory_inflight] && config->max_memory > 0 &&
-        config->max_memory_inflight > config->max_memory / 4) {
-        config->max_memory_inflight = config->max_memory / 4;
-    }
-    for (unsigned n = config->shards; n > FEW_SHARDS && !fits_memory(config); n /= 2) {
-        config->shard_cache /= config->is_set[CONFIG_KEY_shard_cache] ? 1 : 2;
-        config->feed_history /= config->is_set[CONFIG_KEY_feed_history] ? 1 : 2;
-    }
-}
-
 static enum error_code check_memory(struct config *config, struct error *error) {
-    fit_defaults(config);
-    if (fits_memory(config)) {
-        return ERROR_NONE;
-    }
-    uint64_t least = minimum_memory(config);
-    error_set(error, ERROR_INVALID,
-              "max_memory = '%" PRIu64 "': must be at least %" PRIu64
-              "MiB, which is 1.5 times the sum of log_cache, each shard's shard_cache and "
-              "feed_history, and a fixed overhead of %" PRIu64
-              "MiB; raise max_memory or lower these settings",
-              config->max_memory, (least + MIB - 1) / MIB, PROCESS_OVERHEAD_BYTES / MIB);
-    return add_error_location(config, CONFIG_KEY_max_memory, error);
+    return config_fit_memory(config, error) == ERROR_NONE
+               ? ERROR_NONE
+               : add_error_location(config, CONFIG_KEY_max_memory, error);
 }
 
 static enum error_code check_listen_distinct(const struct config *config, struct error *error) {

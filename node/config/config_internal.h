@@ -11,6 +11,9 @@ enum error_code config_assign(struct config *config, struct slice name, struct s
 void config_key_range(enum config_key key, char *text, size_t size);
 bool config_address_equal(const struct config_address *a, const struct config_address *b);
 
+/* config_memory.c: lowers the default sizes to fit the memory. Fails if max_memory is too low. */
+enum error_code config_fit_memory(struct config *config, struct error *error);
+
 /* config_proxy.c. These zero all unused bytes, so that memcmp() can compare the results. */
 bool config_parse_url(struct slice text, struct config_url *url);
 bool config_parse_ips(struct slice text, struct config_ips *ips);

@@ -7,7 +7,6 @@
 #include "base/prng.h"
 #include "node/local/descriptors.h"
 #include "node/lsm/file/file_cache.h"
-#include "node/process/memory_size.h"
 #include "node/process/release.h"
 #include "node/worker/quarantine_dir.h"
 #include "os/clock.h"
@@ -28,6 +27,7 @@ struct shards {
     struct shard_set with_events;
     struct replay_budget replay;
     struct death_options deaths;
+    uint64_t request_budget_bytes;
     struct row_budget rows_budget;
     struct row_budget filters_budget;
     struct file_cache *file_cache;
@@ -123,6 +123,7 @@ struct shards *shards_new(const struct local_node *local, const struct shards_po
     shards->local = local;
     shards->port = *port;
     shards->deaths = death_options_detect(local->config->data_dir, local->config->max_memory);
+    shards->request_budget_bytes = config_budget_bytes(local->config);
     shards->count = local->config->shards;
     shards->slots.n_bootstrap_shards = shards->count;
     shards->active = shard_set_all(shards->count);
@@ -138,6 +139,7 @@ enum error_code shards_open_log(struct shards *shards, struct error *error) {
                                   .n_groups = shards->count,
                                   .segment_size = local->config->segment_size,
                                   .cache_size = local->config->log_cache,
+                                  .max_ahead_size = config_usable_memory(local->config) / 16,
                                   .identity = local->identity.incarnation,
                                   .must_exist = local->identity.boot > 0};
     return log_open(&shards->log, local->loop, &options, error);
@@ -152,8 +154,7 @@ static uint64_t shard_row_budget(uint64_t cache_bytes) {
 static uint64_t node_row_budget(const struct config *config, unsigned n_shards) {
     enum { MEMORY_DIVISOR = 8 };
     uint64_t own = shard_row_budget(config->shard_cache);
-    uint64_t memory = memory_size("");
-    memory = config->max_memory != 0 && config->max_memory < memory ? config->max_memory : memory;
+    uint64_t memory = config_usable_memory(config);
     uint64_t most = memory / MEMORY_DIVISOR > own ? memory / MEMORY_DIVISOR : own;
     return n_shards * own < most ? n_shards * own : most;
 }
@@ -268,7 +269,7 @@ static void open_shard(struct shards *shards, unsigned i) {
     shard.max_result_bytes = config->max_memory_inflight > LIMIT_REPLY_SIZE
                                  ? config->max_memory_inflight
                                  : LIMIT_REPLY_SIZE;
-    shard.budget_bytes = config_budget_bytes(config);
+    shard.budget_bytes = shards->request_budget_bytes;
     shard.feed_bytes = (size_t)config->feed_history;
     struct machine_state state = workers_initial_state(shards->workers, i);
     shard_init(&shards->replicas[i], &shard, state);
@@ -401,6 +402,17 @@ void shards_update_budgets(struct shards *shards) {
     shards->rows_budget.n_machines = shards->replay.shards;
     shards->filters_budget.n_machines = shards->replay.shards;
     file_cache_set_limit(shards->file_cache, descriptors_for_file_cache(shards->replay.shards));
+}
+
+bool shards_set_request_budget(struct shards *shards, uint64_t bytes) {
+    if (bytes == shards->request_budget_bytes) {
+        return false;
+    }
+    shards->request_budget_bytes = bytes;
+    for (unsigned i = 0; i < shards->count; i++) {
+        shards->replicas[i].options.budget_bytes = bytes;
+    }
+    return true;
 }
 
 void shards_reclaim_memory(struct shards *shards) {

@@ -55,6 +55,8 @@ void shards_tick(struct shards *shards, uint64_t now_ms);
 
 /* Divides the memory budgets and the file cache among the replicas that the node now has. */
 void shards_update_budgets(struct shards *shards);
+/* Sets the budget of the entries that this node proposes. Returns whether it has changed. */
+bool shards_set_request_budget(struct shards *shards, uint64_t bytes);
 void shards_reclaim_memory(struct shards *shards);
 /* Asks an idle shard to truncate its log if it keeps too many old segments alive. */
 void shards_reclaim_log(struct shards *shards, uint64_t unarchived_bytes, bool is_disk_tight);

@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 /* Reads a limit file. Returns UINT64_MAX if it says "max" or cannot be read. */
@@ -70,6 +71,11 @@ static uint64_t limit_of_line(const char *root, char *line) {
                                            : UINT64_MAX;
 }
 
+static uint64_t within_rlimit(uint64_t size, unsigned resource) {
+    struct rlimit limit;
+    return getrlimit(resource, &limit) == 0 && limit.rlim_cur < size ? limit.rlim_cur : size;
+}
+
 uint64_t memory_size(const char *root) {
     uint64_t size = (uint64_t)sysconf(_SC_PHYS_PAGES) * (uint64_t)sysconf(_SC_PAGESIZE);
     char line[PATH_MAX];
@@ -82,5 +88,5 @@ uint64_t memory_size(const char *root) {
     if (file != NULL) {
         (void)fclose(file);
     }
-    return size;
+    return within_rlimit(within_rlimit(size, RLIMIT_DATA), RLIMIT_AS);
 }

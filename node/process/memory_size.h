@@ -3,6 +3,6 @@
 
 #include <stdint.h>
 
-/* Returns the size of physical memory in bytes, or the cgroup limit if that is lower. `root` is the
- * prefix for /proc and /sys, and is "" except in tests. */
+/* Returns the lowest of the physical memory, the cgroup's limit, RLIMIT_DATA and RLIMIT_AS, in
+ * bytes. `root` is the prefix for /proc and /sys, and is "" except in tests. */
 uint64_t memory_size(const char *root);

@@ -310,3 +310,7 @@ void scripts_free(struct scripts *scripts) {
     recent_texts_free(scripts->recent);
     mem_free(scripts);
 }
+
+void scripts_set_budget(struct scripts *scripts, uint64_t bytes) {
+    scripts->options.budget_bytes = bytes;
+}

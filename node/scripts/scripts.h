@@ -41,6 +41,8 @@ struct scripts_options {
 struct scripts *scripts_new(const struct scripts_options *options);
 /* Fails the remaining requests with -NOLEADER. */
 void scripts_free(struct scripts *scripts);
+/* Replaces scripts_options.budget_bytes. */
+void scripts_set_budget(struct scripts *scripts, uint64_t bytes);
 
 /* Runs an EVAL_RO command. `op` must stay valid until its `done` callback. */
 void scripts_submit(struct scripts *scripts, struct op *op);

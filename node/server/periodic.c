@@ -106,6 +106,8 @@ static void run_period(struct server *server, uint64_t now_ms) {
         join_retry(server->join); /* a write may have failed the last time */
     } else {
         join_record_progress(server->join);
+        server_update_request_budget(server); /* The node list may have changed. */
+        budgets_save(server->budgets);
         placer_update(server->placer);
         admission_update(server->admission);
         upgrade_update(server->upgrade, now_ms);

@@ -127,6 +127,8 @@ static enum error_code open_cluster(struct server *server, struct error *error) 
     }
     make_router(server);
     make_scripts(server);
+    server->budgets = budgets_open(server->local.config);
+    server_update_request_budget(server);
     server->locator =
         locator_new(&server->local, server->shards, server->registry, server->disk, server->router);
     server->changes =
@@ -362,6 +364,7 @@ static void free_server(struct local_node *local) {
     collector_free(server->collector);
     coordinator_free(server->coordinator);
     participant_free(server->participant);
+    mem_free(server->budgets);
     mem_free(server->fences);
     mem_free(server->healer);
     mem_free(server->scrubber);

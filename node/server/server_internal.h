@@ -8,6 +8,7 @@
 #include "node/cluster/membership/membership.h"
 #include "node/cluster/placement/placer.h"
 #include "node/cluster/recovery/coordinator.h"
+#include "node/cluster/state/budgets.h"
 #include "node/config/tls_files.h"
 #include "node/connections/listener_uv.h"
 #include "node/disk/scrubber.h"
@@ -50,6 +51,7 @@ struct server {
     struct router *router;
     struct sandboxes *sandboxes;
     struct scripts *scripts;
+    struct budgets *budgets;
     struct locator *locator;
     struct changes *changes;
     struct ledger *ledger;
@@ -109,6 +111,7 @@ void server_write_health(void *data, struct buffer *out, int version);
 void server_send_health(struct server *server, uint64_t now_ms);
 bool server_receive_health(struct server *server, uint64_t from, struct slice report);
 void server_notify(struct server *server, uint64_t now_ms);
+void server_update_request_budget(struct server *server);
 void server_update_restored_id(struct server *server);
 
 /* wiring.c and session_port.c */

@@ -73,6 +73,7 @@ static struct buffer make_report(struct server *server) {
     struct buffer sections = {0};
     struct buffer report = {0};
     upgrade_timer_write(upgrade_own_timer(server->upgrade), &sections);
+    budgets_write_report(server->budgets, &sections);
     join_write_report(server->join, &sections);
     ledger_write_report(server->ledger, &sections);
     archive_write_report(server->archive, &sections);
@@ -100,12 +101,23 @@ void server_send_health(struct server *server, uint64_t now_ms) {
     }
 }
 
+void server_update_request_budget(struct server *server) {
+    uint64_t bytes = budgets_lowest_bytes(server->budgets);
+    if (shards_set_request_budget(server->shards, bytes)) {
+        scripts_set_budget(server->scripts, bytes);
+        say_info("request budget changed", "budget_bytes=%llu detail=%s", (unsigned long long)bytes,
+                 "the node with the least memory determines it");
+    }
+}
+
 bool server_receive_health(struct server *server, uint64_t from, struct slice report) {
     if (!health_receive(server->health, from, report)) {
         return false;
     }
     http_merge_sign_outs(server->http, report);
     upgrade_on_peer_timer(server->upgrade, &registry_get(server->registry, from)->timer);
+    budgets_on_peer_report(server->budgets, (uint32_t)from, report);
+    server_update_request_budget(server);
     archive_on_peer_report(server->archive, report);
     return true;
 }

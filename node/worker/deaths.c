@@ -6,7 +6,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/resource.h>
 #include <unistd.h>
 
 #include "base/crc32c.h"
@@ -22,18 +21,8 @@ enum { LINE_SIZE = 128 };
 
 /* --- the host --------------------------------------------------------------------------------- */
 
-static uint64_t detect_memory_limit(void) {
-    struct rlimit data = {RLIM_INFINITY, RLIM_INFINITY};
-    struct rlimit space = data;
-    uint64_t bytes = memory_size("");
-    (void)getrlimit(RLIMIT_DATA, &data);
-    (void)getrlimit(RLIMIT_AS, &space);
-    bytes = data.rlim_cur < bytes ? data.rlim_cur : bytes;
-    return space.rlim_cur < bytes ? space.rlim_cur : bytes;
-}
-
 struct death_options death_options_detect(const char *dir, uint64_t max_memory) {
-    uint64_t limit = detect_memory_limit();
+    uint64_t limit = memory_size("");
     const uint64_t limits[] = {max_memory, limit};
     uint32_t build = crc32c(0, crash_build_id(), strlen(crash_build_id()));
     return (struct death_options){.dir = dir,

@@ -6,6 +6,8 @@ services:
     read_only: true
     restart: unless-stopped
     stop_grace_period: 60s
+    # The server fits its memory settings to this limit, which should be at least 1g.
+    mem_limit: ${KV_MEMORY:-2g}
     environment:
       KV_ADMIN_SECRET: ${KV_ADMIN_SECRET:?generate one with openssl rand -hex 32}
       INVOKE_KVD_NODE_ID: 1

@@ -10,6 +10,8 @@ x-node: &node
   read_only: true
   restart: unless-stopped
   stop_grace_period: 60s
+  # The server fits its memory settings to this limit, which should be at least 1g.
+  mem_limit: ${KV_MEMORY:-2g}
   tmpfs: [/etc/invoke-kv/secrets]
   healthcheck: {test: [CMD, invoke-kv-ready], interval: 5s, timeout: 5s, start_period: 15m}
   environment: &environment

@@ -111,7 +111,6 @@ spec:
             - {name: INVOKE_KVD_HTTP_PUBLIC_URL, value: "http://kv:7301"}
             - {name: INVOKE_KVD_INSECURE_LISTEN, value: "yes"}
             - {name: INVOKE_KVD_CLUSTER, value: "kv"}
-            - {name: INVOKE_KVD_MAX_MEMORY, value: "4GiB"}
             # Settings for the invoke-kv command inside the pod.
             - {name: INVOKE_KV_SERVER, value: "kv-0.kv-nodes:7101,kv-1.kv-nodes:7101,kv-2.kv-nodes:7101"}
             - {name: INVOKE_KV_USER, value: admin}

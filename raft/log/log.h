@@ -31,6 +31,7 @@ struct log_options {
     /* Set if this node has had a log before. A missing log is then ERROR_CORRUPT, because a node
      * that lost its votes and entries must not participate under its old identity. */
     bool must_exist;
+    uint64_t max_ahead_size; /* lowers LOG_AHEAD_SIZE, unless it is 0 */
 };
 
 enum log_entry_kind {

@@ -40,6 +40,7 @@ struct log_index {
     struct group *groups;
 
     uint64_t cache_size;
+    uint64_t ahead_size;
     uint64_t cache_bytes;
     struct cached *queue; /* ring buffer of cached entries, oldest first */
     uint64_t queue_capacity;
@@ -55,6 +56,7 @@ struct log_index {
 struct log_index *log_index_new(unsigned n_groups, uint64_t cache_size) {
     struct log_index *index = mem_zalloc(1, sizeof *index);
     index->cache_size = cache_size;
+    index->ahead_size = THRESHOLD(LOG_AHEAD_SIZE);
     log_index_add_groups(index, n_groups);
     return index;
 }
@@ -318,9 +320,13 @@ void log_index_keep_cached_from(struct log_index *index, unsigned group, uint64_
     group_of(index, group)->expected = i;
 }
 
+void log_index_limit_ahead(struct log_index *index, uint64_t size) {
+    index->ahead_size = size > 0 && size < index->ahead_size ? size : index->ahead_size;
+}
+
 static bool is_expected(const struct log_index *index, const struct cached *cached) {
     return cached->i >= group_of(index, cached->group)->expected &&
-           index->cache_bytes <= index->cache_size + THRESHOLD(LOG_AHEAD_SIZE);
+           index->cache_bytes <= index->cache_size + index->ahead_size;
 }
 
 void log_index_evict(struct log_index *index) {

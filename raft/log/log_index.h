@@ -34,6 +34,8 @@ struct log_index_entry {
 };
 
 struct log_index *log_index_new(unsigned n_groups, uint64_t cache_size);
+/* See log_options.max_ahead_size. */
+void log_index_limit_ahead(struct log_index *index, uint64_t size);
 /* Raises the number of groups to at least `n_groups`. */
 void log_index_add_groups(struct log_index *index, unsigned n_groups);
 unsigned log_index_groups(const struct log_index *index);

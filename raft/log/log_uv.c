@@ -442,6 +442,7 @@ static struct log *log_new(struct uv_loop_s *loop, const struct log_options *opt
         .n_groups = options->n_groups,
     };
     log->index = log_index_new(options->n_groups, options->cache_size);
+    log_index_limit_ahead(log->index, options->max_ahead_size);
     log->next_ticket = 1;
     log_op_list_init(&log->pending);
     log_op_list_init(&log->shared.queued);

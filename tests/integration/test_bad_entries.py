@@ -273,7 +273,7 @@ class FatalEntryTest(BadEntries):
 
         node.write_config(max_memory="512MiB")
         kill_while_applying(8 << 30)
-        node.write_config()
+        node.write_config(max_memory="4GiB")
         kill_while_applying(1536 << 20)
         node.run(Options.binary, {}, lambda: limit_memory(1536 << 20))
         node.wait_for_log("replica halted at a bad entry")

@@ -26,10 +26,9 @@ tls:
 publicUrl: ""
 
 # Server settings; see `invoke-kvd --help-config`. For example, `replicas: 3` stores each shard on three nodes.
-config:
-  # Keep the sum of this and script_memory (1GiB) well below resources.limits.memory.
-  max_memory: 4GiB
+config: {}
 
+# The server fits its memory settings to limits.memory, which should be at least 1Gi.
 resources:
   requests: {cpu: "1", memory: 1Gi}
   limits: {memory: 6Gi}

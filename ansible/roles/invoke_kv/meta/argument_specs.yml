@@ -90,7 +90,9 @@ argument_specs:
         type: dict
         default: {}
       invoke_kv_unit_settings:
-        description: Additional settings for the systemd unit's [Service] section, such as MemoryMax.
+        description: >-
+          Additional settings for the systemd unit's [Service] section, such as MemoryMax. The server fits its memory
+          settings to that limit, or else to the host's memory. It should have at least 1 GiB.
         type: dict
         default: {}
       invoke_kv_first_project:

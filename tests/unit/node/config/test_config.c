@@ -18,11 +18,16 @@
 static struct config config;
 static struct error error;
 
-static enum error_code parse(const char *text) {
+static enum error_code parse_within(uint64_t memory_limit, const char *text) {
     config_init(&config);
+    config.memory_limit = memory_limit;
     error.message[0] = '\0';
     enum error_code code = config_parse(&config, "node.conf", slice_of(text), &error);
     return code != ERROR_NONE ? code : config_finish(&config, &error);
+}
+
+static enum error_code parse(const char *text) {
+    return parse_within(0, text);
 }
 
 static void assert_refused(const char *text, const char *message) {
@@ -271,7 +276,7 @@ TEST(many_shards_share_the_memory) {
     assert_int_equal(config.feed_history, 4 * MIB);
     assert_int_equal(parse("shards = 64\nmax_memory = 2GiB\nfeed_history = 8MiB\n" MINIMAL),
                      ERROR_NONE);
-    assert_int_equal(config.shard_cache, 8 * MIB);
+    assert_int_equal(config.shard_cache, 7 * MIB);
     assert_int_equal(config.feed_history, 8 * MIB);
     assert_int_equal(parse("shards = 1024\n" MINIMAL), ERROR_NONE);
     assert_int_equal(config.shard_cache, 2 * MIB);
@@ -279,10 +284,35 @@ TEST(many_shards_share_the_memory) {
     assert_int_equal(parse("shards = 64\nshard_cache = 64MiB\n" MINIMAL), ERROR_INVALID);
 }
 
+TEST(the_defaults_fit_the_memory_of_the_process) {
+    for (uint64_t limit = 512 * MIB; limit < 64 * GIB; limit += limit / 7) {
+        assert_int_equal(parse_within(limit, MINIMAL), ERROR_NONE);
+        assert_true(config_needed_memory(&config) <= limit);
+        assert_true(config.feed_history / 4 >= LIMIT_MESSAGE_SIZE);
+        assert_int_equal(parse_within(2 * limit, "shards = 1024\n" MINIMAL), ERROR_NONE);
+        assert_true(config_needed_memory(&config) <= 2 * limit);
+    }
+    assert_int_equal(config.max_memory, 4 * GIB);
+    assert_int_equal(parse_within(768 * MIB, "max_memory = 512MiB\n" MINIMAL), ERROR_NONE);
+    assert_int_equal(config_budget_bytes(&config), 192 * MIB);
+    assert_int_equal(config_needed_memory(&config), 768 * MIB);
+}
+
+TEST(settings_beyond_the_memory_of_the_process_stay_valid) {
+    const char *texts[] = {"max_memory = 4GiB\n" MINIMAL, "shard_cache = 256MiB\n" MINIMAL,
+                           "script_memory = 1GiB\n" MINIMAL,
+                           "max_memory = 0\nlog_cache = 1GiB\n" MINIMAL};
+    for (size_t i = 0; i < sizeof texts / sizeof texts[0]; i++) {
+        assert_int_equal(parse_within(GIB, texts[i]), ERROR_NONE);
+        assert_true(config_needed_memory(&config) > GIB);
+        assert_true(config_budget_bytes(&config) <= GIB / 4);
+    }
+}
+
 TEST(ceiling_of_memory) {
     assert_int_equal(parse("max_memory = 0\n" MINIMAL), ERROR_NONE);
-    assert_refused("max_memory = 300MiB\n" MINIMAL,
-                   "node.conf:1: max_memory = '314572800': must be at least 984MiB, which is 1.5 "
+    assert_refused("max_memory = 300MiB\nshard_cache = 64MiB\n" MINIMAL,
+                   "node.conf:1: max_memory = '314572800': must be at least 920MiB, which is 1.5 "
                    "times the sum of log_cache, each shard's shard_cache and feed_history, "
                    "and a fixed overhead of 64MiB; raise max_memory or lower these settings");
     assert_int_equal(parse("max_memory = 300MiB\nshard_cache = 2MiB\n" MINIMAL), ERROR_NONE);
