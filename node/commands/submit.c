@@ -184,13 +184,13 @@ void call_submit(struct call *call, const struct command *command, const struct 
 void call_submit_blocking(struct call *call, const struct command *command,
                           const struct slice *args, unsigned n_args,
                           const struct blocking *blocking) {
+    enum command_kind logged = blocking->with_receipt != 0 ? blocking->with_receipt : command->kind;
     if (call->queueing != NULL || call->session->host->waiters == NULL) {
         call_submit(call, command, args, n_args);
     } else if (blocking->n_keys > BLOCKING_KEYS_MAX) {
         call_error(call, "TOOBIG", "%u keys exceed the limit of %d for a blocking command",
                    blocking->n_keys, BLOCKING_KEYS_MAX);
-    } else if (call_check_level(call, command_rules[command->kind].level) &&
-               !call_redirect(call, true) &&
+    } else if (call_check_level(call, command_rules[logged].level) && !call_redirect(call, true) &&
                (call->once == NULL || once_accepts(call, command->kind)) &&
                session_limits_may_subscribe(call)) {
         waiter_start(call, command, args, n_args, blocking);

@@ -24,7 +24,6 @@ void session_host_init(struct session_host *host, const struct session_limits *l
     for (unsigned i = 0; i < RENDERING_QUEUES; i++) {
         list_init(&host->renderings[i]);
     }
-    list_init(&host->idle_write_windows);
     list_init(&host->watches);
     list_init(&host->monitors);
 }

@@ -266,9 +266,6 @@ static void open_shard(struct shards *shards, unsigned i) {
                                   .catch_up_log = config->catch_up_log,
                                   .quarantine_size = config->quarantine_size,
                                   .tick_ms = (unsigned)config->heartbeat_ms};
-    shard.max_result_bytes = config->max_memory_inflight > LIMIT_REPLY_SIZE
-                                 ? config->max_memory_inflight
-                                 : LIMIT_REPLY_SIZE;
     shard.budget_bytes = shards->request_budget_bytes;
     shard.feed_bytes = (size_t)config->feed_history;
     struct machine_state state = workers_initial_state(shards->workers, i);

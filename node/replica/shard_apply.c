@@ -166,8 +166,6 @@ static struct job *new_apply(struct shard *shard, unsigned capacity) {
     job->apply.watch = shard_death_watch(shard);
     job->apply.self = (uint32_t)shard->options.self;
     job->apply.boot = shard->options.boot;
-    job->apply.max_result_bytes =
-        shard->state.level < MACHINE_LEVEL_6 ? shard->options.max_result_bytes : 0;
     job->applied.events.limit_bytes = shard->options.feed_bytes;
     job->applied.events.after = shard->settled;
     job->apply.settled = shard->settled;

@@ -63,10 +63,6 @@ struct op {
     uint32_t script_cpu_ms; /* starts at 0, and is set when a long script has run */
     uint64_t client;        /* identifies the connection */
     op_done done;
-    /* Optional, for writes. At the deadline, the router calls this instead of failing the write
-     * with -UNCERTAIN, and keeps waiting for the outcome until a leader has been reachable for a
-     * while. It may be called repeatedly, and must not submit operations. */
-    void (*on_overdue)(struct op *op);
     /* Optional. Returns whether postponed operations must wait until earlier replies have been
      * read. The answer must be the same for all operations of a client. */
     bool (*must_wait)(const struct op *op);
@@ -105,7 +101,6 @@ struct op {
     struct job_read *job; /* OP_READING: its entry in the running read job, or NULL */
     bool is_forwarded;    /* a read forwarded by another node */
     bool outcome_lost;    /* a snapshot may have hidden its log entry */
-    uint8_t extensions;   /* of the deadline, since the leader was last unreachable */
     uint64_t deadline_ms; /* monotonic */
 };
 

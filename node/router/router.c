@@ -529,7 +529,6 @@ struct router *router_new(const struct router_options *options) {
      * before the request. */
     router->outcomes = outcomes_new(LIMIT_SHARDS, (uint64_t)2 * options->request_timeout_ms +
                                                       2 * ROUTER_SILENCE_MS);
-    router->recent_pops = recent_pops_new();
     unsent_replies_init(&router->unsent, &router->options.port);
     list_init(&router->finished);
     list_init(&router->ops);
@@ -577,7 +576,6 @@ void router_free(struct router *router) {
     backlogs_free(router);
     outcomes_free(router->outcomes);
     unsent_replies_free(&router->unsent);
-    recent_pops_free(router->recent_pops);
     buffer_free(&router->header);
     mem_free(router->routes);
     mem_free(router->slots);

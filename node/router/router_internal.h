@@ -3,7 +3,6 @@
 
 #include "node/router/forward.h"
 #include "node/router/outcomes/outcomes.h"
-#include "node/router/outcomes/recent_pops.h"
 #include "node/router/outcomes/unsent_replies.h"
 #include "node/router/route.h"
 #include "node/router/schedule/commit_delay.h"
@@ -40,7 +39,6 @@ struct router {
     uint64_t next_sequence;
     unsigned forwarded_reads;
     struct outcomes *outcomes;
-    struct recent_pops *recent_pops;
     struct unsent_replies unsent;
     struct router_stats stats;
     struct buffer header; /* Forwarded operations and their replies are encoded here. */
@@ -256,8 +254,8 @@ void lead_return_read(struct route *route, struct op *op);
 void lead_on_applied(struct route *route, const struct job *job, uint64_t index);
 /* Fails the reads that have timed out in the state machine. */
 void lead_expire_executing(struct route *route, uint64_t now_ms);
-/* Sends the result of a forwarded write to its gateway. See forward_reply for `owner`. */
-void lead_reply(struct route *route, const struct job_result *result, struct result *owner);
+/* Sends the result of a forwarded write to its gateway. May take over the result's data. */
+void lead_reply(struct route *route, struct job_result *result);
 /* Replies to a forwarded command that had no effect. The reply is valid only for this attempt. */
 void lead_reply_without_effect(struct route *route, uint64_t node, const struct forward *forward,
                                const struct result *result);
@@ -330,11 +328,6 @@ unsigned deferred_stream_of(const struct op *op);
 bool deferred_resume(struct route *route);
 /* Returns them at once. */
 void deferred_release(struct route *route);
-
-/* outcomes/router_legacy_pops.c */
-
-bool legacy_extend_deadline(struct route *route, struct op *op, uint64_t now_ms);
-void legacy_resend_pops(struct router *router, uint64_t node);
 
 static inline bool route_reaches_leader(const struct route *route) {
     const struct router_options *options = &route->router->options;

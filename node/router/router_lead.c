@@ -39,13 +39,13 @@ static struct forward_reply reply_to(const struct forward *forward, enum forward
                                   .kind = kind};
 }
 
-void lead_reply(struct route *route, const struct job_result *result, struct result *owner) {
+void lead_reply(struct route *route, struct job_result *result) {
     struct forward_reply reply = {.boot = result->request_id.boot,
                                   .sequence = result->request_id.sequence,
                                   .kind = FORWARD_REPLY_RESULT,
                                   .index = result->index,
                                   .result = result->result,
-                                  .owner = owner};
+                                  .owner = &result->result};
     struct result instead = {0};
     if (!forward_result_fits(&result->result)) {
         if (!result->is_kept) {
@@ -173,10 +173,7 @@ static void add_to_batch(struct route *route, struct gateway_request_id request_
     }
     command_batch_add(&route->lead.batch, request_id, command);
     route->lead.batch_commands++;
-    /* Below feature level 6, replicas can stop at a full memtable only between entries. */
-    unsigned ends_entry =
-        TRAIT_RETURNS_VERSIONS | (route->shard->state.level < MACHINE_LEVEL_6 ? TRAIT_COPIES : 0);
-    if (command_includes_trait(command, ends_entry)) {
+    if (command_includes_trait(command, TRAIT_RETURNS_VERSIONS)) {
         close_batch(route);
     }
 }

@@ -42,8 +42,7 @@ struct call_step {
     bool suspends;
     /* Optional. The client has disconnected while the operation is in flight. */
     void (*on_abandoned)(struct call_step *step);
-    void (*submit)(struct call_step *step, struct op *op); /* replaces the port's; may be NULL */
-    bool returns_values;                                   /* for a write; see write_window.h */
+    bool returns_values; /* for a write; see reply_memory.h */
     /* For reads: this node answers instead of the leader, once it has applied everything that the
      * session has seen. */
     bool is_local;

@@ -299,8 +299,6 @@ struct session_host {
     struct list_node reply_waiters;
     uint64_t grant_at_ms;
     struct list_node renderings[RENDERING_QUEUES]; /* see rendering.h */
-    struct hash_table write_windows;               /* see write_window.h */
-    struct list_node idle_write_windows;
     /* Returns the bytes that a RESP connection has written, and that the client's host has not
      * acknowledged. The listener sets this. */
     size_t (*unacknowledged_bytes)(void *wake_data);

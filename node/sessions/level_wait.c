@@ -4,11 +4,16 @@
 
 enum { LEVEL_WAIT_MS = 5000 };
 
+/* Only the newest level needs a finalization. The cluster enables the others by itself. */
+static bool is_expected(const struct status *status, unsigned level) {
+    return status->level < level && (status->is_level_unsure || level < status->level_newest);
+}
+
 bool level_wait_begin(struct session *session, unsigned level) {
     struct session_host *host = session->host;
-    struct error error;
     if (!host->is_level_rising &&
-        session_host_require_level(host, level, "", &error) != ERROR_NOLEADER) {
+        (host->port.status == NULL || session_host_has_level(host, level) ||
+         !is_expected(host->port.status(host->port.data), level))) {
         return false;
     }
     uint64_t now_ms = session_host_now_ms(host);
@@ -28,18 +33,17 @@ void level_wait_update(struct session_host *host) {
         return;
     }
     const struct status *status = host->port.status(host->port.data);
-    unsigned level = status->level;
-    bool is_unsure = status->is_level_unsure;
     uint64_t now_ms = session_host_now_ms(host);
-    host->is_level_rising = host->is_level_rising && is_unsure && level < status->level_newest;
+    host->is_level_rising =
+        host->is_level_rising && status->is_level_unsure && status->level < status->level_newest;
     host->has_level_waiters = false;
     LIST_EACH_SAFE(struct session, session, &host->sessions, link) {
         if (session->pending.awaited_level == 0) {
             continue;
         }
-        bool is_unknown =
-            host->is_level_rising || (is_unsure && level < session->pending.awaited_level);
-        if (is_unknown && now_ms < session->pending.level_deadline_ms) {
+        bool must_wait =
+            host->is_level_rising || is_expected(status, session->pending.awaited_level);
+        if (must_wait && now_ms < session->pending.level_deadline_ms) {
             host->has_level_waiters = true;
         } else {
             session->pending.awaited_level = 0;

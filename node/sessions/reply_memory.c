@@ -1,9 +1,7 @@
 #include "node/sessions/reply_memory.h"
 
 #include "base/fair_share.h"
-#include "node/machine/codec/state.h"
 #include "node/sessions/shared/project_limits.h"
-#include "node/sessions/write_window.h"
 
 enum {
     CHECK_DEADLINES_MS = 100,
@@ -175,72 +173,45 @@ bool reply_memory_holds_writes(struct session *session) {
     return session->replies.unsent >= session->host->limits.max_output;
 }
 
-static bool try_enter_window(struct session *session, struct write_window *window,
-                             uint64_t now_ms) {
-    bool may_enter = window->n_in_flight == 0 || session_has_level(session, MACHINE_LEVEL_6)
-                         ? has_room_for_write(session)
-                         : window->n_in_flight < window->size && is_within_share(session);
-    if (may_enter) {
-        write_window_enter(window, now_ms);
-        session->reply_memory.n_writes++;
-        session->reply_memory.until_ms = 0;
+static bool try_admit_write(struct session *session) {
+    if (!has_room_for_write(session)) {
+        return false;
     }
-    return may_enter;
+    session->reply_memory.n_writes++;
+    session->reply_memory.until_ms = 0;
+    return true;
 }
 
-enum reservation reply_memory_admit_write(struct session *session, struct write_window **window) {
-    struct session_host *host = session->host;
+enum reservation reply_memory_admit_write(struct session *session) {
     struct reply_memory *memory = &session->reply_memory;
     uint64_t now_ms = session->run_us / 1000;
     ASSERT(list_empty(&memory->waiting));
-    if (memory->window != NULL) {
-        *window = memory->window;
-        memory->window = NULL;
-        return RESERVATION_GRANTED;
-    }
-    uint64_t key = session->usage.project_key != 0
-                       ? session->usage.project_key
-                       : project_limits_key(host->projects, session_project(session));
-    struct write_window *found = write_window_get(host, key, now_ms);
-    if (found->n_waiting == 0 && try_enter_window(session, found, now_ms)) {
-        *window = found;
+    if (memory->has_pending_write || try_admit_write(session)) {
+        memory->has_pending_write = false;
         return RESERVATION_GRANTED;
     }
     if (memory->until_ms != 0 && now_ms < memory->until_ms + FAIL_FAST_MS) {
-        write_window_release(host, found);
         return RESERVATION_EXPIRED;
     }
-    found->n_waiting++;
-    memory->window = found;
+    memory->has_pending_write = true;
     memory->is_wait_reported = false;
     memory->until_ms = now_ms + REPLY_WAIT_MS;
-    list_push(&host->reply_waiters, &memory->waiting);
+    list_push(&session->host->reply_waiters, &memory->waiting);
     return RESERVATION_WAITING;
-}
-
-static void cancel_write_wait(struct session *session) {
-    struct reply_memory *memory = &session->reply_memory;
-    memory->window->n_waiting--;
-    write_window_release(session->host, memory->window);
-    memory->window = NULL;
 }
 
 /* These two return true if the wait is over, with a grant or a timeout. */
 static bool poll_write(struct session *session, uint64_t now_ms) {
     struct reply_memory *memory = &session->reply_memory;
-    if (try_enter_window(session, memory->window, now_ms)) {
-        memory->window->n_waiting--;
+    if (try_admit_write(session)) {
         return true;
     }
-    /* Waiting for the window to grow is routine, so only a lack of memory is reported. */
-    if (!has_room_for_write(session)) {
-        report_write_wait(session);
-    }
+    report_write_wait(session);
     if (now_ms < memory->until_ms) {
         return false;
     }
     memory->until_ms = now_ms;
-    cancel_write_wait(session);
+    memory->has_pending_write = false;
     return true;
 }
 
@@ -266,7 +237,7 @@ void reply_memory_grant(struct session_host *host) {
     host->grant_at_ms = now_ms + CHECK_DEADLINES_MS;
     LIST_EACH_SAFE(struct session, session, &host->reply_waiters, reply_memory.waiting) {
         struct reply_memory *memory = &session->reply_memory;
-        if (memory->window != NULL ? poll_write(session, now_ms) : poll_read(session, now_ms)) {
+        if (memory->has_pending_write ? poll_write(session, now_ms) : poll_read(session, now_ms)) {
             list_remove(&memory->waiting);
             session_notify(session);
         }
@@ -281,13 +252,6 @@ void reply_memory_init(struct session *session) {
 void reply_memory_free(struct session *session) {
     ASSERT(session->host->reply_bytes >= session->replies.counted_bytes);
     session->host->reply_bytes -= session->replies.counted_bytes;
-    struct reply_memory *memory = &session->reply_memory;
-    if (memory->window != NULL && list_empty(&memory->waiting)) {
-        write_window_leave(session->host, memory->window, 0);
-    } else if (memory->window != NULL) {
-        cancel_write_wait(session);
-    }
-    write_windows_trim(session->host);
-    list_remove(&memory->waiting);
+    list_remove(&session->reply_memory.waiting);
     set_charge(session, 0);
 }

@@ -33,9 +33,9 @@ enum reservation { RESERVATION_GRANTED, RESERVATION_WAITING, RESERVATION_EXPIRED
 
 /* After RESERVATION_WAITING, the session is woken when it should call this again. */
 enum reservation reply_memory_reserve(struct session *session, size_t size);
-/* The same for a write that returns values. RESERVATION_GRANTED sets *window, which the caller
- * passes to write_window_leave() when the write has ended. */
-enum reservation reply_memory_admit_write(struct session *session, struct write_window **window);
+/* The same for a write that returns values. RESERVATION_GRANTED increments n_writes, which the
+ * caller decrements when the write has ended. */
+enum reservation reply_memory_admit_write(struct session *session);
 /* Whether the postponed writes of the session must wait until replies have been read. */
 bool reply_memory_holds_writes(struct session *session);
 /* Ends the reservation, if there is one, and returns its size. */

@@ -16,15 +16,15 @@ struct reply_slot {
     struct session *session; /* NULL after a disconnect */
     struct session_host *host;
     bool is_op;
-    bool done;        /* the reply is known */
-    bool is_deferred; /* a read that has to run again */
-    bool is_silent;   /* see session.replies.is_silent */
+    bool done;           /* the reply is known */
+    bool is_deferred;    /* a read that has to run again */
+    bool is_silent;      /* see session.replies.is_silent */
+    bool returns_values; /* counted in session->reply_memory.n_writes */
     int version;
     size_t deferred_size; /* of its discarded result */
     size_t op_bytes;
-    struct write_window *window; /* set for a write that returns values */
-    uint64_t project_key;        /* the project charged in host->projects, or 0 */
-    struct meter *meter;         /* NULL if the request does not count toward usage */
+    uint64_t project_key; /* the project charged in host->projects, or 0 */
+    struct meter *meter;  /* NULL if the request does not count toward usage */
     uint32_t request_bytes;
     enum usage_metric figure; /* reads or writes */
     size_t counted;           /* this slot's part of session->replies.queued */
@@ -100,4 +100,4 @@ bool session_may_resume_write(const struct session *session);
 void session_resume_write(struct session *session);
 /* Charges the slot's operation to its session and project. */
 void slot_charge(struct reply_slot *slot);
-void slot_admit(struct reply_slot *slot, bool needs_window);
+void slot_admit(struct reply_slot *slot, bool has_values);

@@ -10,7 +10,6 @@
 #include "node/sessions/reply_memory.h"
 #include "node/sessions/reply_slot.h"
 #include "node/sessions/shared/project_limits.h"
-#include "node/sessions/write_window.h"
 
 static unsigned result_number(const struct result *result) {
     if (result->kind == RESULT_REPLY) {
@@ -193,22 +192,15 @@ static void audit_result(struct reply_slot *slot, const struct result *result) {
     }
 }
 
-static void slot_leave_window(struct reply_slot *slot, size_t result_size) {
-    if (slot->window != NULL) {
-        if (slot->session != NULL) {
-            slot->session->reply_memory.n_writes--;
-        }
-        write_window_leave(slot->host, slot->window, result_size);
-        slot->window = NULL;
-    }
-}
-
 void slot_finish(struct reply_slot *slot, struct result *result) {
     const struct op *op = &slot->op;
     struct session *session = slot->session;
     ASSERT(slot->is_op && !slot->done);
     slot->host->n_operations--;
-    slot_leave_window(slot, result->data.size);
+    if (slot->returns_values && session != NULL) {
+        session->reply_memory.n_writes--;
+    }
+    slot->returns_values = false;
     if (slot->project_key != 0) {
         project_limits_end_op(slot->host->projects, slot->project_key, slot->op_bytes);
     }

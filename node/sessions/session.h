@@ -29,9 +29,9 @@ struct reply_memory {
     size_t converted; /* what the HTTP thread holds for a client that is not reading */
     bool is_evicted;
 
-    struct list_node waiting;    /* in host->reply_waiters, or unlinked */
-    struct write_window *window; /* that the session waits for, or has just been admitted to */
-    unsigned n_writes;           /* in flight that return values */
+    struct list_node waiting; /* in host->reply_waiters, or unlinked */
+    bool has_pending_write;   /* A write is waiting, or has just been admitted. */
+    unsigned n_writes;        /* in flight that return values */
     bool is_wait_reported;
     size_t wanted;
     size_t reserved;

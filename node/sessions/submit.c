@@ -81,11 +81,7 @@ static void slot_route(struct reply_slot *slot) {
     if (slot->op.min_index == SESSION_SEEN_UNKNOWN && slot->op.level == READ_SESSION) {
         slot->op.level = READ_LINEARIZABLE;
     }
-    if (slot->step != NULL && slot->step->submit != NULL) {
-        slot->step->submit(slot->step, &slot->op);
-    } else {
-        slot->host->port.submit(slot->host->port.data, &slot->op);
-    }
+    slot->host->port.submit(slot->host->port.data, &slot->op);
 }
 
 bool session_may_rerun(const struct session *session) {
@@ -134,13 +130,19 @@ static bool returns_values(const struct submission *submission) {
     return false;
 }
 
+static enum reservation admit_write(struct reply_slot *slot) {
+    enum reservation reservation = reply_memory_admit_write(slot->session);
+    slot->returns_values = reservation == RESERVATION_GRANTED;
+    return reservation;
+}
+
 bool session_may_resume_write(const struct session *session) {
     return session->ops.waiting_write != NULL && list_empty(&session->reply_memory.waiting);
 }
 
 void session_resume_write(struct session *session) {
     struct reply_slot *slot = session->ops.waiting_write;
-    enum reservation reservation = reply_memory_admit_write(session, &slot->window);
+    enum reservation reservation = admit_write(slot);
     if (reservation == RESERVATION_WAITING) {
         return;
     }
@@ -178,10 +180,10 @@ void slot_charge(struct reply_slot *slot) {
     host->n_operations++;
 }
 
-void slot_admit(struct reply_slot *slot, bool needs_window) {
+void slot_admit(struct reply_slot *slot, bool has_values) {
     struct session *session = slot->session;
-    if (needs_window && session->host->limits.max_replies > 0 &&
-        reply_memory_admit_write(session, &slot->window) != RESERVATION_GRANTED) {
+    if (has_values && session->host->limits.max_replies > 0 &&
+        admit_write(slot) != RESERVATION_GRANTED) {
         session->ops.waiting_write = slot;
         session->ops.blocked = true; /* later commands must not overtake it */
         return;

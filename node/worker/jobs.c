@@ -67,31 +67,6 @@ static uint64_t term_of(const struct job *job, uint64_t index) {
     return job->apply.entries[index - job->apply.entries[0].index].term;
 }
 
-/* A few kilobytes of GETEX can return gigabytes before the event loop sees the first result. Below
- * feature level 6, only the gateway's write window prevents that, unless the results suddenly
- * become much larger. The excess is then discarded, which does not affect the replicated state. */
-static void limit_result(const struct job *job, struct job_result *last) {
-    enum { SMALL_RESULT_BYTES = 4096 };
-    last->running_bytes = 0;
-    if (last->result.data.size <= SMALL_RESULT_BYTES || job->apply.max_result_bytes == 0) {
-        return;
-    }
-    uint64_t before = 0;
-    for (unsigned i = job->applied.n_results - 1; i > 0 && before == 0; i--) {
-        const struct job_result *other = &job->applied.results[i - 1];
-        if (other->running_bytes > 0 && other->request_id.node == last->request_id.node &&
-            slice_equal(other->project, last->project)) {
-            before = other->running_bytes;
-        }
-    }
-    last->running_bytes = before + last->result.data.size;
-    if (before > job->apply.max_result_bytes) {
-        result_set_error(&last->result, ERROR_UNCERTAIN,
-                         "the command ran, but its result was discarded because this project's "
-                         "concurrent writes returned too much data (max_memory_inflight)");
-    }
-}
-
 static void keep_result(void *data, uint64_t index, struct gateway_request_id request_id,
                         struct result *result) {
     struct job *job = data;
@@ -101,8 +76,7 @@ static void keep_result(void *data, uint64_t index, struct gateway_request_id re
     bool is_awaited = own || (remote && term == job->reply_term);
     bool is_kept = remote && result->kind != RESULT_SCRIPT_CONFLICT &&
                    !job_voters_have(&job->apply.voters, request_id.node);
-    bool is_remote_pop = remote && job->work.is_pop;
-    if ((!is_awaited && !is_kept && !is_remote_pop) || index <= job->apply.settled) {
+    if ((!is_awaited && !is_kept) || index <= job->apply.settled) {
         return;
     }
     ARRAY_GROW(job->applied.results, job->applied.n_results, job->applied.results_capacity,
@@ -111,13 +85,10 @@ static void keep_result(void *data, uint64_t index, struct gateway_request_id re
     kept->index = index;
     kept->term = term;
     kept->request_id = request_id;
-    kept->project = job->work.project;
     kept->is_awaited = is_awaited;
     kept->is_kept = is_kept;
-    kept->is_remote_pop = is_remote_pop;
     kept->result = *result;
     memset(&result->data, 0, sizeof result->data);
-    limit_result(job, kept);
 }
 
 static void note_projects(struct job *job, struct command_batch *batch) {

@@ -48,11 +48,8 @@ struct job_result {
     uint64_t term;
     struct gateway_request_id request_id;
     struct result result;
-    struct slice project;   /* in the payload of the entry */
-    uint64_t running_bytes; /* see limit_result(); 0 for a small result */
-    bool is_awaited;        /* this node replies, as the gateway or as the leader */
-    bool is_kept;           /* see job.apply.voters */
-    bool is_remote_pop;     /* see node/router/outcomes/recent_pops.h */
+    bool is_awaited; /* this node replies, as the gateway or as the leader */
+    bool is_kept;    /* see job.apply.voters */
 };
 
 /* The node IDs of a shard's voters, up to LIMIT_VOTERS. */
@@ -95,7 +92,6 @@ struct job_apply {
     uint32_t self;             /* this node's ID; results of its own commands are returned */
     uint64_t boot;             /* restricts those results to the current boot */
     uint64_t settled;          /* entries up to this index are replays and return no results */
-    uint64_t max_result_bytes; /* per project and gateway; 0 means unlimited */
     /* Results are retained for gateways not in this set; see outcomes.h. */
     struct job_voters voters;
     bool is_on_all_nodes; /* every node has a replica, so few outcomes are needed */

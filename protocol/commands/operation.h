@@ -62,9 +62,8 @@ enum operation_trait {
     /* Cost. */
     TRAIT_IN_MEMORY = 1 << 16,   /* may run on the event loop if its keys are cached and small */
     TRAIT_READS_VALUE = 1 << 17, /* an in-memory write that reads the old value */
-    TRAIT_COPIES = 1 << 18, /* copies a stored value, which may be far larger than the request */
-    TRAIT_WALKS = 1 << 19,  /* iterates over keys, which would stall a transaction that writes */
-    TRAIT_SEEKS = 1 << 20,  /* may skip many tombstones; see call_queue() */
+    TRAIT_WALKS = 1 << 19, /* iterates over keys, which would stall a transaction that writes */
+    TRAIT_SEEKS = 1 << 20, /* may skip many tombstones; see call_queue() */
     TRAIT_HAS_RECEIPT = 1 << 29, /* also writes the receipt that its first argument names */
 
     /* Result. */

@@ -384,7 +384,7 @@ class EachLimitTest(Tenants):
 
         def action(protocol):
             with self.node.client(credentials=self.loud) as client:
-                client.pipeline([("GETDEL", "missing")] * 1000)  # This widens the write window.
+                client.pipeline([("GETDEL", "missing")] * 1000)  # Small results come first.
             # With fewer connections, max_output would stop them below the project's limit.
             self.stall(protocol, "GETEX", 6, value=b"PERSIST", times=60)
 

@@ -120,9 +120,6 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a project is skipped until its last queue is due instead of its earliest",
         "scenario/earliest_job_of_many_queues", "node/machine/exec/due_queues.c",
         "due_ms < earliest_ms ? due_ms : earliest_ms", "due_ms"),
-    "put-back-dropped": (
-        "an undelivered element is not put back after BUSY",
-        "unit/waiters", "node/sessions/blocking/legacy_pops.c", " code == ERROR_BUSY ||", ""),
     "sent-pop-returns": (
         "an element that may have been delivered returns without the setting redeliver",
         "node/machine/exec/receipts.c",
@@ -604,10 +601,6 @@ BUGS: dict[str, tuple[str, ...]] = {
         "scenario/died_with_its_leader", "node/worker/jobs.c",
         "bool is_kept =",
         "    bool is_kept = is_awaited &&\n"),
-    "pops-not-resent": (
-        "a gateway does not learn the outcome of a pop after a long partition",
-        "scenario/after_a_long_partition", "node/router/outcomes/router_settle.c",
-        "legacy_resend_pops(router, node);", ""),
     "far-read-overtakes": (
         "a far node answers a session's read while the one before it may be sent again",
         "scenario/not_overtaken", "node/router/router_remote.c",

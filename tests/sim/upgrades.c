@@ -175,10 +175,9 @@ void upgrades_watch(void) {
 }
 
 bool upgrades_have_collections(void) {
-    enum { COLLECTIONS_LEVEL = 5 };
     for (unsigned id = 1; id <= cluster_options()->n_nodes; id++) {
         const struct server *server = cluster_node(id)->server;
-        if (server != NULL && shards_get(server->shards, 0)->state.level >= COLLECTIONS_LEVEL) {
+        if (server != NULL && shards_get(server->shards, 0)->state.level >= MACHINE_LEVEL_6) {
             return true;
         }
     }

@@ -19,5 +19,5 @@ void upgrades_heal(void);
 void upgrades_watch(void);
 /* Whether the upgrade is complete, or is not required yet. */
 bool upgrades_are_done(void);
-/* Whether some replica has reached the feature level of collections. */
+/* Whether some replica has reached the feature level of collections and blocking pops. */
 bool upgrades_have_collections(void);

@@ -104,9 +104,6 @@ struct machine_work {
      * threads and signal handlers read them. */
     _Atomic uint64_t index;
     _Atomic uint32_t operation;
-    /* During a machine_result_cb, these describe the command. */
-    struct slice project;
-    bool is_pop; /* Blocking pops use this operation below feature level 6. */
 };
 
 static inline bool expiry_is_exact(const struct machine_state *state) {

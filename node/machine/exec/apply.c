@@ -163,11 +163,6 @@ static void apply_next(struct operation_context *context, struct gateway_request
         return;
     }
     struct result result = {0};
-    struct machine_work *work = context->keyspace->work;
-    if (work != NULL) {
-        work->project = project_owner(command->project);
-        work->is_pop = command_has_trait(command->kind, TRAIT_WORKER_POP);
-    }
     keyspace_begin_request(context->keyspace, context->budget_bytes, command->args.size);
     if (has_script_effects(command)) {
         run_script_effects(context, request_id.node, command, &result);

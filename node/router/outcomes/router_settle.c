@@ -116,7 +116,7 @@ static void settle_results(struct route *route, struct job *job) {
         if (result->result.kind == RESULT_SCRIPT_CONFLICT) {
             lead_record_lost_script(route, result->request_id);
         } else if (result->request_id.node != router->options.self) {
-            lead_reply(route, result, &result->result);
+            lead_reply(route, result);
         } else if ((sequence & ROUTER_FENCE_BIT) != 0) {
             router_settle_fence(router_route_of_fence(router, route->number, sequence),
                                 router_fence_number(sequence));
@@ -161,7 +161,6 @@ static void on_applied(struct route *route, const struct shard_event *event) {
         outcomes_restart(route->router->outcomes, route->number, route->applied);
     } else {
         outcomes_cache_results(route->router->outcomes, job, router_now(route->router));
-        recent_pops_add(route->router->recent_pops, job);
         if (has_client_results(job)) {
             router_note_shard_use(route->router, route->number, router_now(route->router));
         }
@@ -302,9 +301,6 @@ void fence_if_needed(struct route *route, uint64_t now_ms) {
 
 void router_on_link(struct router *router, uint64_t node, bool up) {
     uint64_t now_ms = router_now(router);
-    if (up) {
-        legacy_resend_pops(router, node);
-    }
     for (unsigned i = 0; i < 2 * router->options.n_shards; i++) {
         struct route *route = router_route(router, i / 2, i % 2 != 0);
         if (route->remote_reads.source == node && !up) {

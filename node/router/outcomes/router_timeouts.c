@@ -40,8 +40,7 @@ static void expire_list(struct route *route, struct list_node *list, uint64_t no
     list_init(&late);
     LIST_EACH_SAFE(struct op, op, list, link) {
         /* A batched write is about to be proposed, so it cannot be reported as not executed. */
-        if (op->deadline_ms <= now_ms && op->state != OP_BATCHED &&
-            !legacy_extend_deadline(route, op, now_ms)) {
+        if (op->deadline_ms <= now_ms && op->state != OP_BATCHED) {
             list_move(&late, &op->link);
         }
     }

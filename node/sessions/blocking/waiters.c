@@ -5,7 +5,7 @@
 #include "node/lsm/row/digest.h"
 #include "node/machine/codec/incarnation.h"
 #include "node/sessions/blocking/consumer.h"
-#include "node/sessions/blocking/legacy_pops.h"
+#include "node/sessions/blocking/waiters_internal.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/observe/meters.h"
 
@@ -85,8 +85,6 @@ static void begin(struct waiter *waiter, enum waiter_state state) {
     step->shard = session_shard(waiter->session);
     step->is_write = command_is_write(command_view(buffer_slice(&step->command)).kind);
     step->returns_values = step->is_write;
-    bool is_legacy = step->is_write && waiter_can_undo(waiter) && !waiter->has_receipt;
-    step->submit = is_legacy ? legacy_pop_submit : NULL;
 }
 
 static void encode_probe(struct wait_entry *entry, struct buffer *out) {
@@ -131,8 +129,7 @@ static void prepare_attempt(struct waiter *waiter) {
         struct command once = command_of(waiter, COMMAND_ONCE);
         once.flags = waiter->is_last_attempt ? 0 : COMMAND_FLAG_TENTATIVE;
         command_encode(&waiter->step.command, &once, args, 4);
-    } else if (waiter_can_undo(waiter) && session_access_may_write(&waiter->session->access) &&
-               !legacy_pops_are_needed(waiter->waiters)) {
+    } else if (waiter_can_undo(waiter) && session_access_may_write(&waiter->session->access)) {
         const struct command pop = command_view(buffer_slice(&waiter->attempt));
         consumer_begin_pop(waiter->session, &pop, waiter->blocking.with_receipt,
                            &waiter->step.command);
@@ -462,13 +459,11 @@ struct waiters *waiters_new(struct session_host *host, uint64_t seed) {
                          .process = digest_bytes(seed, slice_of("receipts"))};
     list_init(&waiters->pending);
     list_init(&waiters->ready);
-    list_init(&waiters->legacy.pops);
     return waiters;
 }
 
 void waiters_free(struct waiters *waiters) {
     if (waiters != NULL) {
-        legacy_pops_free(waiters);
         settlements_free(&waiters->settlements);
         wait_queues_free(waiters);
         timers_free(&waiters->timers);
@@ -519,5 +514,5 @@ bool waiters_prepare_stop(struct waiters *waiters, bool is_late) {
 }
 
 bool waiters_hold_elements(const struct waiters *waiters) {
-    return settlements_delay_stop(&waiters->settlements) || legacy_pops_delay_stop(waiters);
+    return settlements_delay_stop(&waiters->settlements);
 }

@@ -17,10 +17,6 @@ struct waiters {
     struct settlements settlements;
     uint64_t process; /* These two make up the latest receipt ID. */
     uint64_t last_receipt;
-    struct {
-        struct list_node pops;
-        uint64_t check_ms;
-    } legacy;             /* see legacy_pops.h */
     unsigned n_lingering; /* queues without waiters */
     unsigned n_blocked;
     bool is_stopping;

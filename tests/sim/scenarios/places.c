@@ -13,7 +13,6 @@
 #include "tests/sim/places.h"
 #include "tests/sim/scenario.h"
 #include "tests/sim/thresholds.h"
-#include "tests/sim/upgrades.h"
 
 /* The shard under test. Shard 0 is unsuitable, because every node has it. */
 enum { SHARD = 1 };
@@ -699,16 +698,14 @@ static int64_t length_of_jobs(struct conn *conn) {
 }
 
 /* The gateway is the leader, a follower or a node without a replica. During its partition, the log
- * is truncated, the cached outcomes expire, and another gateway pops several megabytes. With
- * receipts, the other nodes also restart. The later seeds stay at feature level 5. */
+ * is truncated, the cached outcomes expire, and another gateway pops several megabytes. The other
+ * nodes also restart. The later seeds stay at the previous feature level. */
 SCENARIO_SEEDS(a_pop_in_flight_is_put_back_after_a_long_partition, 9) {
     static const uint8_t value[8 * KIB];
-    bool has_receipts = scenario_seed() <= 6;
-    upgrades_set_level(MACHINE_LEVEL_6);
     bootstrap_placed((struct cluster_options){.n_nodes = 4,
                                               .snapshot_log_bytes = 64 * KIB,
                                               .trailing_entries = 64,
-                                              .upgrades = !has_receipts});
+                                              .upgrades = scenario_seed() > 6});
     run_for_ms(3000);
     struct node *const gateways[] = {leader_of(SHARD), follower(), node_without_replica()};
     struct node *gateway = gateways[scenario_seed() % 3];
@@ -731,7 +728,7 @@ SCENARIO_SEEDS(a_pop_in_flight_is_put_back_after_a_long_partition, 9) {
         conn_send(other, "BLPOP busy 0");
         EXPECT(text_starts_with(conn_next_reply(other), "[busy"));
     }
-    for (unsigned id = 1; id <= 4 && has_receipts; id++) {
+    for (unsigned id = 1; id <= 4; id++) {
         if (id != gateway->id) {
             node_kill(cluster_node(id), true);
             node_start(cluster_node(id));

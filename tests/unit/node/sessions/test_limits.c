@@ -783,9 +783,9 @@ TEST(writes_that_return_values_wait_for_memory) {
         t.host.limits.max_replies = REPLY_SLACK;
         struct session *stalled = dial(), *first = dial(), *second = dial();
         (void)ask(stalled, "GETDEL k\r\n");
+        complete_large(0);
         (void)ask(first, writes[i]);
         (void)ask(first, "DEL later\r\n");
-        complete_large(0);
         run_turns(first);
         assert_int_equal(t.n_ops, 1);
         (void)ask(dial(), "MULTI\r\nSET k v\r\nEXEC\r\nAUTH other x\r\n");
@@ -797,44 +797,19 @@ TEST(writes_that_return_values_wait_for_memory) {
         assert_int_equal(t.n_ops, 4);
         complete_all();
 
-        /* The first one passes its turn on by disconnecting, and the last one is still waiting. */
+        /* One waiting client disconnects, and the other continues once the memory is free. */
         t.now_ms += REPLY_WAIT_MS;
         (void)ask(first, writes[i]);
         (void)ask(second, writes[i]);
-        session_free(stalled);
-        run_turns(second);
-        assert_int_equal(t.n_ops, 0);
         session_free(first);
         run_turns(second);
+        assert_int_equal(t.n_ops, 0);
+        session_free(stalled);
+        run_turns(second);
         assert_int_equal(t.n_ops, 1);
-        (void)ask(dial(), writes[i]);
         free_sessions();
         end();
-        assert_int_equal(t.host.write_windows.count, 0);
     }
-}
-
-TEST(small_results_widen_the_write_window_for_a_while) {
-    begin(false, 0, 0);
-    t.host.limits.max_replies = 4 * MIB;
-    struct session *session = dial();
-    struct buffer pipeline = {0};
-    for (unsigned i = 0; i < 1 + 4 + 16; i++) {
-        buffer_put_text(&pipeline, "GETDEL k\r\n");
-    }
-    buffer_put_u8(&pipeline, 0);
-    for (unsigned burst = 0; burst < 2; burst++) {
-        (void)ask(session, (const char *)pipeline.data);
-        for (unsigned size = 1; size <= 16; size *= 4) {
-            assert_int_equal(t.n_ops, size);
-            complete_all();
-            run_turns(session);
-        }
-        t.now_ms += 60000;
-    }
-    buffer_free(&pipeline);
-    session_free(session);
-    end();
 }
 
 #define PRESSED                                                                                    \

@@ -4,6 +4,7 @@
 #include "node/sessions/blocking/consumer.h"
 #include "node/sessions/blocking/timers.h"
 #include "node/sessions/blocking/waiters.h"
+#include "node/sessions/level_wait.h"
 #include "tests/unit/node/sessions/session_fixture.h"
 
 #define POPPED "*2\r\n$1\r\nq\r\n$3\r\njob\r\n"
@@ -13,12 +14,6 @@ static int setup(void **state) {
     session_fixture_begin(session_fixture_limits(16), (struct session_port){0});
     t.status.level = MACHINE_LEVEL_MAX;
     t.host.waiters = waiters_new(&t.host, 1);
-    return 0;
-}
-
-static int setup_level_5(void **state) {
-    setup(state);
-    t.host.level = t.status.level = MACHINE_LEVEL_5;
     return 0;
 }
 
@@ -53,9 +48,7 @@ static void complete_probe(unsigned i, int64_t available) {
 
 static void complete_pop(unsigned i) {
     struct result result = {0};
-    assert_int_equal(command_of(i).kind, t.status.level == MACHINE_LEVEL_5
-                                             ? COMMAND_LMPOP
-                                             : COMMAND_LMPOP_WITH_RECEIPT);
+    assert_int_equal(command_of(i).kind, COMMAND_LMPOP_WITH_RECEIPT);
     result_begin_array(&result, 2);
     result_add_bulk(&result, slice_of("q"));
     result_add_bulk(&result, slice_of("job"));
@@ -69,13 +62,6 @@ static void begin_pop(const char *input) {
     complete_probe(0, 1);
     run_after(0);
     assert_int_equal(t.n_ops, 2);
-}
-
-static void assert_put_back(unsigned i) {
-    const struct command write = command_of(i);
-    assert_int_equal(write.kind, COMMAND_LIST_PUT_BACK);
-    assert_true(slice_equal(arg_of(&write, 1), slice_of("job")));
-    assert_true(waiters_hold_elements(t.host.waiters));
 }
 
 static void assert_settles(unsigned i, uint64_t attempt, enum delivery delivery) {
@@ -259,21 +245,6 @@ TEST_WITH(a_paused_pop_over_http_fails_instead_of_timing_out, setup, teardown) {
     assert_string_equal(sent(), "-NOLEADER this node is shutting down\r\n");
 }
 
-TEST_WITH(a_pop_is_undone_after_a_reset_until_that_succeeds, setup_level_5, teardown) {
-    begin_pop("BLPOP q 0\r\n");
-    session_free(t.session);
-    t.session = NULL;
-    assert_true(waiters_hold_elements(t.host.waiters));
-    complete_pop(1);
-    assert_put_back(2);
-    complete_error(2, ERROR_NOLEADER, "no leader");
-    run_after(1000);
-    assert_put_back(3);
-    complete_error(3, ERROR_BUSY, "too many operations");
-    run_after(1000);
-    assert_put_back(4);
-}
-
 TEST_WITH(a_pipelined_command_does_not_hide_the_end_of_input, setup, teardown) {
     begin_pop("BLPOP q 0\r\nPING\r\n");
     assert_true(session_wants_read(t.session));
@@ -284,15 +255,24 @@ TEST_WITH(a_pipelined_command_does_not_hide_the_end_of_input, setup, teardown) {
     assert_true(session_is_finished(t.session));
 }
 
-TEST_WITH(an_overdue_pop_fails_and_is_undone_later, setup_level_5, teardown) {
-    begin_pop("BLPOP q 0\r\n");
-    t.ops[1]->on_overdue(t.ops[1]);
-    assert_memory_equal(sent(), "-UNCERTAIN", 10);
-    t.ops[1]->on_overdue(t.ops[1]);
-    assert_reply("PING\r\n", "+PONG\r\n");
+TEST_WITH(a_pop_waits_for_the_level_of_receipts, setup, teardown) {
+    t.host.level = t.status.level = MACHINE_LEVEL_5;
+    t.status.level_newest = MACHINE_LEVEL_MAX;
+    feed("BLPOP q 0\r\n");
+    t.now_ms += 5000;
+    level_wait_update(&t.host);
+    run_after(0);
+    assert_non_null(strstr(sent(), "'blpop' needs feature level 6"));
+
+    feed("BLPOP q 0\r\n");
+    assert_int_equal(t.n_ops, 0);
+    t.status.level = MACHINE_LEVEL_6;
+    level_wait_update(&t.host);
+    run_after(0);
+    complete_probe(0, 1);
+    run_after(0);
     complete_pop(1);
-    assert_put_back(2);
-    assert_string_equal(sent(), "");
+    assert_string_equal(sent(), POPPED);
 }
 
 TEST_WITH(the_oldest_waiter_stays_first_after_a_late_probe_and_a_lost_race, setup, teardown) {

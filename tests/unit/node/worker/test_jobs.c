@@ -92,36 +92,6 @@ TEST_WITH(results_that_somebody_waits_for, setup, teardown) {
     job_free(job);
 }
 
-TEST_WITH(large_results_are_limited_per_project, setup, teardown) {
-    static const uint8_t value[10000];
-    const char projects[] = "ppqpppq";
-    const enum result_kind expected[] = {RESULT_NIL,   RESULT_BULK,  RESULT_NIL, RESULT_BULK,
-                                         RESULT_ERROR, RESULT_ERROR, RESULT_BULK};
-    const struct slice args[] = {slice_of("k"), slice_make(value, sizeof value)};
-    struct buffer batch = {0};
-    command_batch_begin(&batch, START_MS, FIXTURE_QUOTA);
-    for (unsigned i = 0; projects[i] != '\0'; i++) {
-        const struct command swap = {
-            .kind = COMMAND_SET, .flags = COMMAND_FLAG_GET, .project = slice_make(&projects[i], 1)};
-        struct buffer encoded = {0};
-        command_encode(&encoded, &swap, args, 2);
-        command_batch_add(&batch, (struct gateway_request_id){SELF, BOOT, i + 1},
-                          buffer_slice(&encoded));
-        buffer_free(&encoded);
-    }
-    struct job *job = apply_job(1, 0);
-    job->apply.max_result_bytes = sizeof value;
-    add(job, 1, 1, payload_copy(buffer_slice(&batch)));
-    run(*state, job);
-    assert_int_equal(job->applied.n_results, sizeof projects - 1);
-    for (unsigned i = 0; i < job->applied.n_results; i++) {
-        assert_int_equal(job->applied.results[i].result.kind, expected[i]);
-    }
-    assert_int_equal(job->applied.results[4].result.code, ERROR_UNCERTAIN);
-    job_free(job);
-    buffer_free(&batch);
-}
-
 /* A digest is taken at the same indexes however the entries are cut into jobs. */
 TEST_WITH(digests_do_not_depend_on_the_jobs, setup, teardown) {
     struct fixture *f = *state;
