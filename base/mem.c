@@ -80,6 +80,13 @@ static bool has_limit(unsigned resource) {
     return getrlimit(resource, &limit) == 0 && limit.rlim_cur != RLIM_INFINITY;
 }
 
+/* By default these thresholds rise to 32 and 64 MiB. Each thread that has run a large request would
+ * then keep that much free memory, which malloc_trim() does not return. */
+static void limit_free_memory_of_threads(void) {
+    (void)mallopt(M_MMAP_THRESHOLD, 3 << 20);
+    (void)mallopt(M_TRIM_THRESHOLD, 6 << 20);
+}
+
 /* Unlike a cgroup, these limits also count free heap space, which each thread's arena keeps at its
  * peak. One heap that has only small blocks is slower, but stays close to the resident size. */
 static void save_address_space(void) {
@@ -93,6 +100,7 @@ static void save_address_space(void) {
 
 void mem_enable_large_cache(void) {
 #ifdef __GLIBC__
+    limit_free_memory_of_threads();
     save_address_space();
 #endif
     is_cache_enabled = true;

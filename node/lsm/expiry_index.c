@@ -136,6 +136,7 @@ enum error_code lsm_first_expired(struct lsm *lsm, struct expiry_search_range ra
         best.key = buffer_slice(&lsm->due.key);
     }
     if (range.project != 0) {
+        lsm->due.has_searched = true;
         code = find_current(lsm, range, &best, error);
     } else if (lsm->due.stored_ms <= earlier(range.until_ms, best.ms)) {
         lsm->due.stored_ms = 0;

@@ -120,11 +120,24 @@ void lsm_put(struct lsm *lsm, struct internal_key place, bool is_stored, const s
 void lsm_delete(struct lsm *lsm, struct internal_key place, bool is_stored);
 /* Changes the version, expiry and hash of a row, but not its type or value. */
 void lsm_update_metadata(struct lsm *lsm, struct memtable_row *kept, const struct row *row);
-/* See memtable_resize(). */
+/* Prepares for overwriting the whole value in place: see memtable_resize(). */
 bool lsm_resize(struct lsm *lsm, struct memtable_row *kept, size_t size);
+/* The same for a value that does not shrink. The caller passes each part to lsm_save_bytes() before
+ * it changes it. */
+bool lsm_begin_edit(struct lsm *lsm, struct memtable_row *kept, size_t size);
+void lsm_save_bytes(struct lsm *lsm, uint8_t *bytes, size_t size);
+/* Sets the hash of a value that has changed in place. */
+void lsm_end_edit(struct lsm *lsm, struct memtable_row *kept, uint64_t hash);
 /* Lets compaction drop the project's rows up to `epoch`, which the caller must no longer read.
  * `bytes` is their approximate size. */
 void lsm_clear(struct lsm *lsm, uint64_t project, uint64_t epoch, uint64_t bytes);
+
+/* The writes and clears after a savepoint can be rolled back. Until the commit or rollback, the
+ * caller must not flush, sweep, or call lsm_mark_flushed_clean() or lsm_drop_cleared(). */
+void lsm_savepoint(struct lsm *lsm);
+/* Returns true if the changes include a clear. */
+bool lsm_commit(struct lsm *lsm);
+void lsm_roll_back(struct lsm *lsm);
 /* Frees the unflushed rows that have been cleared. This sorts the memtable. */
 void lsm_drop_cleared(struct lsm *lsm);
 

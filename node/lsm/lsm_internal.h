@@ -8,7 +8,7 @@
 #include "node/lsm/lsm.h"
 #include "node/lsm/manifest/clears.h"
 #include "node/lsm/manifest/version.h"
-#include "node/lsm/memtable/memtable.h"
+#include "node/lsm/memtable/undo_log.h"
 
 enum { RUNS_MAX = 64 }; /* at this limit, flushes wait for compaction */
 /* A shard that would have more full blob files than this writes larger ones. */
@@ -30,6 +30,7 @@ struct compaction_plan {
 struct lsm_expiry {
     struct expiry_reader reader;
     uint64_t stored_ms; /* the earliest position in any SSTable; 0: not known */
+    bool has_searched;  /* lsm_first_expired() was called since the savepoint. */
     unsigned last_part; /* where the previous sweep stopped */
     struct buffer key;
 };
@@ -53,8 +54,10 @@ struct lsm {
 
     /* Used by the owner. The flush thread also reads the frozen rows. */
     struct memtable memtable;
-    pthread_mutex_t sorting; /* held while memtable.frozen is sorted */
-    atomic_bool is_sorting;  /* The flush has begun to sort it. */
+    struct undo_log undo;
+    struct buffer tentative_clears; /* struct clear; they take effect at the commit */
+    pthread_mutex_t sorting;        /* held while memtable.frozen is sorted */
+    atomic_bool is_sorting;         /* The flush has begun to sort it. */
     atomic_bool is_sorted;
     bool may_lack_filters; /* see lsm_load_filter() */
     bool is_flushing;
@@ -170,6 +173,14 @@ bool blob_compaction_is_behind(const struct lsm *lsm);
 enum error_code legacy_attach(struct lsm *lsm, const char *path, struct error *error);
 
 /* ---- rows ---- */
+
+/* Must be called for every key that may have come into existence. */
+static inline void lsm_split_gap(struct lsm *lsm, struct internal_key place) {
+    if (lsm->gaps.n > 0) {
+        internal_key_encode(&lsm->key, place);
+        gaps_split(&lsm->gaps, buffer_slice(&lsm->key));
+    }
+}
 
 /* Looks a row up without caching it. */
 enum error_code lsm_get_uncached(struct lsm *lsm, struct internal_key place, struct row *row,

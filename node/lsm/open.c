@@ -78,6 +78,7 @@ void lsm_close(struct lsm *lsm) {
     file_cache_free(lsm->own_files);
     lsm_forget_removals(lsm);
     gaps_clear(&lsm->gaps);
+    undo_log_free(&lsm->undo);
     memtable_free(&lsm->memtable);
     buffer_free(&lsm->flushed_values);
     buffer_free(&lsm->plans[0].since);

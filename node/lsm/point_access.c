@@ -92,35 +92,66 @@ enum error_code lsm_get_value(struct lsm *lsm, struct memtable_row **kept, struc
 
 /* ---- writing ---- */
 
+static inline void put_row(struct lsm *lsm, struct internal_key place, bool is_stored,
+                           const struct row *row, struct slice value) {
+    if (lsm->undo.is_open) {
+        undo_log_put(&lsm->undo, &lsm->memtable, place, is_stored, row, value);
+    } else {
+        (void)memtable_put(&lsm->memtable, place, is_stored, row, value);
+    }
+}
+
 void lsm_put(struct lsm *lsm, struct internal_key place, bool is_stored, const struct row *row,
              struct slice value) {
     struct row changed = *row;
     changed.exists = true;
     changed.size = value.size;
     changed.large = 0;
-    if (lsm->gaps.n > 0) {
-        internal_key_encode(&lsm->key, place);
-        gaps_split(&lsm->gaps, buffer_slice(&lsm->key));
-    }
-    (void)memtable_put(&lsm->memtable, place, is_stored, &changed, value);
+    lsm_split_gap(lsm, place);
+    put_row(lsm, place, is_stored, &changed, value);
 }
 
 void lsm_delete(struct lsm *lsm, struct internal_key place, bool is_stored) {
-    (void)memtable_put(&lsm->memtable, place, is_stored, &(struct row){0}, (struct slice){0});
+    put_row(lsm, place, is_stored, &(struct row){0}, (struct slice){0});
 }
 
 void lsm_update_metadata(struct lsm *lsm, struct memtable_row *kept, const struct row *row) {
     struct row changed = *row;
     changed.exists = true;
-    (void)memtable_update_metadata(&lsm->memtable, kept, &changed);
+    if (lsm->undo.is_open) {
+        undo_log_update_metadata(&lsm->undo, &lsm->memtable, kept, &changed);
+    } else {
+        (void)memtable_update_metadata(&lsm->memtable, kept, &changed);
+    }
 }
 
 bool lsm_resize(struct lsm *lsm, struct memtable_row *kept, size_t size) {
-    return memtable_resize(&lsm->memtable, kept, size);
+    return (!lsm->undo.is_open || kept->is_tentative) &&
+           memtable_resize(&lsm->memtable, kept, size);
+}
+
+bool lsm_begin_edit(struct lsm *lsm, struct memtable_row *kept, size_t size) {
+    return lsm->undo.is_open ? undo_log_edit(&lsm->undo, &lsm->memtable, kept, size)
+                             : memtable_resize(&lsm->memtable, kept, size);
+}
+
+void lsm_save_bytes(struct lsm *lsm, uint8_t *bytes, size_t size) {
+    undo_log_save_bytes(&lsm->undo, bytes, size);
+}
+
+void lsm_end_edit(struct lsm *lsm, struct memtable_row *kept, uint64_t hash) {
+    undo_log_save_metadata(&lsm->undo, kept);
+    kept->row.hash = hash;
+    kept->is_edited = false;
 }
 
 void lsm_clear(struct lsm *lsm, uint64_t project, uint64_t epoch, uint64_t bytes) {
-    clears_add(&lsm->cleared, (struct clear){.project = project, .epoch = epoch, .bytes = bytes});
+    const struct clear clear = {.project = project, .epoch = epoch, .bytes = bytes};
+    if (lsm->undo.is_open) {
+        buffer_append(&lsm->tentative_clears, &clear, sizeof clear);
+        return;
+    }
+    clears_add(&lsm->cleared, clear);
     expiry_heap_clear(&lsm->memtable.due, project, epoch);
 }
 

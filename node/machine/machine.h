@@ -269,6 +269,8 @@ struct machine_disk_usage machine_disk_usage(const struct machine *machine);
 /* Releases some memory that other machines need, or loads a deferred Bloom filter. Returns true
  * while work remains. */
 bool machine_maintain(struct machine *machine);
+/* Frees the flushed rows beyond the memory limit at once, instead of in such steps. */
+void machine_free_flushed_rows(struct machine *machine);
 
 /* See top_step(). */
 void machine_top_step(const struct machine *machine, struct machine_top *top);

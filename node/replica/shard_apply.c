@@ -5,9 +5,10 @@
 #include "node/replica/shard_internal.h"
 
 enum {
-    APPLY_ENTRIES = 1024,      /* entries of one job */
-    APPLY_BYTES = 64 << 10,    /* bytes of one job, unless a single entry is larger */
-    APPLY_BYTES_OUT = 32 << 20 /* bytes of all jobs in flight */
+    APPLY_ENTRIES = 1024,   /* entries of one job */
+    APPLY_BYTES = 64 << 10, /* bytes of one job, unless a single entry is larger */
+    APPLY_BYTES_OUT =
+        32 << 20 /* bytes of the jobs in flight, shared equally by a node's replicas */
 };
 
 enum { TRACKED_GATEWAYS_MAX = 4, GATEWAY_RETENTION_MS = 10000 };
@@ -270,7 +271,8 @@ static bool can_apply(const struct shard *shard, uint64_t commit) {
            !(shard->applier->is_rewinding && shard_is_applying(shard)) &&
            (shard->paced_until_ms == 0 || shard->applier->jobs_in_flight == 0) &&
            shard_now_ms(shard) >= shard->paced_until_ms && !group_is_installing(shard->group) &&
-           shard->applier->bytes_in_flight < THRESHOLD(APPLY_BYTES_OUT);
+           shard->applier->bytes_in_flight * shard->options.replay->shards <
+               THRESHOLD(APPLY_BYTES_OUT);
 }
 
 /* Keeps entries cached until they are applied here and stored by all responsive followers. */

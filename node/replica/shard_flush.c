@@ -95,6 +95,9 @@ static void flush_ended(struct job *job) {
     }
     job_free(job);
     shard_resume_after_job(shard);
+    if (shard->state.is_full) {
+        shard_flush(shard);
+    }
     shard_apply_committed(shard); /* A full memtable may have blocked entries. */
 }
 
@@ -128,7 +131,9 @@ static bool is_flushed(const struct shard *shard) {
 }
 
 static void begin_flush(struct shard *shard, uint64_t throttle_ms) {
-    if (shard->flusher->is_flushing || shard->stopped || shard->is_replacing || is_flushed(shard) ||
+    /* Even during a shutdown, entries of other shards can be waiting for this memory. */
+    bool is_stopped = shard->stopped && (!shard->state.is_full || shard_cannot_write_files(shard));
+    if (shard->flusher->is_flushing || is_stopped || shard->is_replacing || is_flushed(shard) ||
         shard_is_halted(shard) || shard_now_ms(shard) < shard->flusher->retry_after_ms) {
         return;
     }

@@ -141,7 +141,7 @@ void shares_on_job(struct route *route, const struct job *job);
  * first returns false if no read can be delayed. */
 bool shares_begin_reads(struct route *route);
 bool shares_delay_read(const struct route *route, const struct op *op);
-void shares_submit_reads(struct route *route, const struct job *job);
+void shares_submit_reads(struct route *route, struct job *job);
 /* Whether the command is a grant of credit that must be asked for again. */
 bool shares_deny_grant(struct route *route, uint64_t gateway, struct slice command);
 void shares_tick(struct route *route, uint64_t now_ms);

@@ -115,6 +115,7 @@ struct job_applied {
 
 /* The input and output of JOB_READ. */
 struct job_reads {
+    bool expects_permit;      /* It repeats a read that has paused: see memory_permit.h. */
     unsigned long_reads_seen; /* see workers_uv.c */
     struct job_read *items;
     unsigned count;

@@ -11,13 +11,13 @@
 #include "node/process/crash.h"
 #include "os/clock.h"
 
-enum { YIELD_SLICE_US = 2048 };
+enum { YIELD_SLICE_US = 2048, THREAD_SLOTS = WORKER_THREADS_MAX + LIMIT_SHARDS };
 
 struct worker_thread {
     struct worker *worker;
     pthread_t id;
     pthread_cond_t wake;
-    enum { THREAD_ABSENT, THREAD_IDLE, THREAD_ACTIVE, THREAD_IN_LONG_JOB } state;
+    enum { THREAD_ABSENT, THREAD_IDLE, THREAD_ACTIVE, THREAD_IN_LONG_JOB, THREAD_BLOCKED } state;
     unsigned shard; /* of its job */
     uint64_t step_began_ms;
 };
@@ -28,7 +28,7 @@ struct worker {
     atomic_uint long_steps[LIMIT_SHARDS];
 
     pthread_mutex_t mutex; /* protects all other fields */
-    struct worker_thread threads[WORKER_THREADS_MAX];
+    struct worker_thread threads[THREAD_SLOTS];
     struct list_node queues[LIMIT_SHARDS];
     struct shard_set running;
     struct shard_set ready; /* shards that have a queued job and no running one */
@@ -56,8 +56,10 @@ static bool may_maintain(const struct worker *worker) {
 /* Returns the only thread that may start work, or NULL. The first thread is preferred, because the
  * allocator keeps free memory for each thread that has run a large request. */
 static struct worker_thread *current_thread(struct worker *worker) {
-    for (unsigned i = 0; i < WORKER_THREADS_MAX; i++) {
-        if (worker->threads[i].state != THREAD_IN_LONG_JOB) {
+    for (unsigned i = 0, n_long = 0; n_long < WORKER_THREADS_MAX; i++) {
+        if (worker->threads[i].state == THREAD_IN_LONG_JOB) {
+            n_long++;
+        } else if (worker->threads[i].state != THREAD_BLOCKED) {
             return &worker->threads[i];
         }
     }
@@ -66,7 +68,11 @@ static struct worker_thread *current_thread(struct worker *worker) {
 
 static void *thread_main(void *data);
 
-static int create_thread(struct worker_thread *thread) {
+static int create_thread(struct worker *worker, struct worker_thread *thread) {
+    if (thread->worker == NULL) {
+        thread->worker = worker;
+        pthread_cond_init(&thread->wake, NULL);
+    }
     int code = pthread_create(&thread->id, NULL, thread_main, thread);
     thread->state = code == 0 ? THREAD_ACTIVE : THREAD_ABSENT;
     return code;
@@ -79,7 +85,7 @@ static void unlock_and_wake(struct worker *worker) {
     bool is_needed = thread != NULL && thread->state != THREAD_ACTIVE &&
                      (has_ready_job(worker) || may_maintain(worker));
     if (is_needed && thread->state == THREAD_ABSENT) {
-        (void)create_thread(thread);
+        (void)create_thread(worker, thread);
     }
     pthread_mutex_unlock(&worker->mutex);
     if (is_needed) {
@@ -112,6 +118,13 @@ static void yield_to_other_shards(void *data) {
     if (is_awaited) {
         (void)sched_yield(); /* The spare thread may need this processor. */
     }
+}
+
+void worker_set_blocked(const struct job *job, bool is_blocked) {
+    struct worker_thread *thread = job->work.meter.data;
+    pthread_mutex_lock(&thread->worker->mutex);
+    thread->state = is_blocked ? THREAD_BLOCKED : THREAD_IN_LONG_JOB;
+    unlock_and_wake(thread->worker);
 }
 
 /* This function and the next are called with the mutex, and release it while they work. */
@@ -181,12 +194,8 @@ struct worker *worker_start(unsigned number, struct worker_port port) {
     for (unsigned shard = 0; shard < LIMIT_SHARDS; shard++) {
         list_init(&worker->queues[shard]);
     }
-    for (unsigned i = 0; i < WORKER_THREADS_MAX; i++) {
-        worker->threads[i].worker = worker;
-        pthread_cond_init(&worker->threads[i].wake, NULL);
-    }
     pthread_mutex_lock(&worker->mutex);
-    int code = create_thread(&worker->threads[0]);
+    int code = create_thread(worker, &worker->threads[0]);
     pthread_mutex_unlock(&worker->mutex);
     if (code != 0) {
         assert_fatal("cannot start a state machine thread: error %d", code);
@@ -198,14 +207,14 @@ void worker_stop(struct worker *worker) {
     unsigned n = 0;
     pthread_mutex_lock(&worker->mutex);
     worker->is_stopping = true;
-    for (; n < WORKER_THREADS_MAX && worker->threads[n].state != THREAD_ABSENT; n++) {
+    for (; n < THREAD_SLOTS && worker->threads[n].state != THREAD_ABSENT; n++) {
         pthread_cond_signal(&worker->threads[n].wake);
     }
     pthread_mutex_unlock(&worker->mutex);
     for (unsigned i = 0; i < n; i++) {
         pthread_join(worker->threads[i].id, NULL);
     }
-    for (unsigned i = 0; i < WORKER_THREADS_MAX; i++) {
+    for (unsigned i = 0; i < THREAD_SLOTS && worker->threads[i].worker != NULL; i++) {
         pthread_cond_destroy(&worker->threads[i].wake);
     }
     pthread_mutex_destroy(&worker->mutex);

@@ -8,7 +8,7 @@
 
 #include "node/worker/jobs.h"
 
-enum { WORKER_THREADS_MAX = 4 };
+enum { WORKER_THREADS_MAX = 4 }; /* besides those that are blocked */
 
 /* The worker calls these functions on its threads. */
 struct worker_port {
@@ -30,6 +30,9 @@ void worker_enqueue(struct worker *worker, unsigned shard, struct list_node *job
 /* Moves the shard's jobs that have not started to the end of `jobs`. */
 void worker_reclaim(struct worker *worker, unsigned shard, struct list_node *jobs);
 void worker_request_maintenance(struct worker *worker);
+/* A running job calls this before and after it waits for another shard. Its thread does not count
+ * toward the limit meanwhile, so that the other shard's jobs can always run. */
+void worker_set_blocked(const struct job *job, bool is_blocked);
 
 /* This counter advances about once per WORKER_LONG_STEP_MS while the shard waits for a long job
  * that is making progress. Neither a series of short jobs nor a stuck job advances it. */

@@ -11,6 +11,7 @@
 #include "node/machine/persist/ownership.h"
 #include "node/process/slow_steps.h"
 #include "node/worker/deaths.h"
+#include "node/worker/memory_permit.h"
 #include "os/clock.h"
 #include "os/files.h"
 #include "os/throttle.h"
@@ -30,6 +31,8 @@ enum { HERE_BYTES = 8192, INLINE_DURING_IO_BYTES = 256 << 10, READ_COST_MIN_BYTE
 struct shard_jobs {
     struct list_node waiting; /* submitted since the last workers_dispatch() */
     unsigned n_dispatched;    /* sent to the thread and not yet completed */
+    unsigned n_outstanding;   /* submitted and not yet completed, including concurrent jobs */
+    unsigned n_expecting;     /* those of them with reads.expects_permit */
     bool has_heavy;           /* a queued job cannot run inline, even during disk I/O */
     bool has_install;         /* A JOB_INSTALL is outstanding, so later jobs wait in `held`. */
     struct list_node held;
@@ -70,6 +73,7 @@ struct workers {
     struct waker *waker;
     struct lane lanes[LANES];
     struct throttle throttle; /* of LANE_FLUSHES */
+    struct memory_permit *permit;
     pthread_mutex_t done_mutex;
     struct list_node done; /* under done_mutex */
     uint64_t outstanding;  /* loop thread */
@@ -181,7 +185,54 @@ static struct worker *worker_of(const struct workers *workers, unsigned shard) {
 }
 
 unsigned workers_long_steps(const struct workers *workers, unsigned shard) {
-    return worker_long_steps(worker_of(workers, shard), shard);
+    uint64_t now_ms = memory_permit_is_delaying(workers->permit, shard) ? clock_coarse_ms() : 0;
+    return worker_long_steps(worker_of(workers, shard), shard) +
+           (unsigned)(now_ms / WORKER_LONG_STEP_MS);
+}
+
+bool workers_await_permit(const struct workers *workers, unsigned shard) {
+    return memory_permit_is_queued(workers->permit, shard);
+}
+
+static bool acquire_permit(struct machine_work *work) {
+    const struct job *job = LIST_ENTRY(work, struct job, work);
+    if (memory_permit_try(work->permit_data, job->shard, job->kind == JOB_READ)) {
+        return true;
+    }
+    if (job->kind == JOB_READ) {
+        return false;
+    }
+    worker_set_blocked(job, true);
+    memory_permit_wait(work->permit_data, job->shard);
+    worker_set_blocked(job, false);
+    return true;
+}
+
+/* Without the permit, all shards together use about a quarter of one request's budget. */
+static uint64_t unreserved_bytes(const struct workers *workers, unsigned shard) {
+    enum { UNRESERVED_BYTES_MIN = 2 << 20, UNRESERVED_BYTES_MAX = 128 << 20 };
+    uint64_t bytes = workers->options[shard].budget_bytes / 4 / workers->n_shards;
+    bytes = bytes > UNRESERVED_BYTES_MIN ? bytes : UNRESERVED_BYTES_MIN;
+    return bytes < THRESHOLD(UNRESERVED_BYTES_MAX) ? bytes : THRESHOLD(UNRESERVED_BYTES_MAX);
+}
+
+static void settle_permit(struct workers *workers, const struct job *job) {
+    if (memory_permit_holder(workers->permit) != job->shard || job->kind == JOB_INSTALL) {
+        return;
+    }
+    if (job->kind == JOB_END_FLUSH && !job->has_halted) {
+        machine_free_flushed_rows(workers->machines[job->shard]);
+    }
+    memory_permit_end_job(workers->permit, job->shard, job->state.is_full);
+}
+
+static void reclaim_permit(struct workers *workers) {
+    unsigned holder;
+    while ((holder = memory_permit_holder(workers->permit)) != PERMIT_NO_HOLDER &&
+           workers->jobs[holder].n_expecting == 0 &&
+           memory_permit_reclaim(workers->permit, holder, workers->jobs[holder].n_outstanding > 0,
+                                 workers->closing)) {
+    }
 }
 
 static uint64_t estimate_ordinary_us(const struct job *job) {
@@ -226,7 +277,11 @@ static void run_job(void *data, struct job *job) {
         job->work.paused_project = jobs->long_reads.project;
     }
     uint64_t began_ms = clock_coarse_ms();
+    job->work.acquire_permit = acquire_permit;
+    job->work.permit_data = workers->permit;
+    job->work.unreserved_bytes = unreserved_bytes(workers, job->shard);
     run_on_thread(workers, job);
+    settle_permit(workers, job);
     report_if_slow(job, began_ms);
     if (job->work.n_extra > 0 && clock_coarse_ms() > began_ms) {
         measure_extra_work(job, clock_coarse_ms() - began_ms);
@@ -249,6 +304,7 @@ static void free_all(struct workers *workers) {
         ownership_destroy(&workers->ownerships[i]);
         mem_free(workers->jobs[i].corruption);
     }
+    memory_permit_free(workers->permit);
     mem_free(workers->jobs);
     mem_free(workers->machines);
     mem_free(workers->ownerships);
@@ -298,6 +354,8 @@ static bool has_done(struct workers *workers) {
 
 static void end_job(struct workers *workers, struct job *job) {
     workers->outstanding--;
+    workers->jobs[job->shard].n_outstanding--;
+    workers->jobs[job->shard].n_expecting -= job->reads.expects_permit;
     job->done(job);
 }
 
@@ -378,6 +436,7 @@ void workers_halt_shard(struct workers *workers, unsigned shard, const char *rea
 static struct workers *workers_new(unsigned n_workers) {
     struct workers *workers = mem_zalloc(1, sizeof *workers);
     workers->n_workers = n_workers;
+    workers->permit = memory_permit_new();
     workers->pool = mem_zalloc(n_workers, sizeof(struct worker *));
     workers->machines = mem_zalloc(LIMIT_SHARDS, sizeof *workers->machines);
     workers->ownerships = mem_alloc(LIMIT_SHARDS * sizeof *workers->ownerships);
@@ -526,6 +585,8 @@ void workers_release_memory(struct workers *workers) {
 void workers_submit(struct workers *workers, struct job *job) {
     ASSERT(job->shard < workers->n_shards);
     workers->outstanding++;
+    workers->jobs[job->shard].n_outstanding++;
+    workers->jobs[job->shard].n_expecting += job->reads.expects_permit;
     if (job_is_concurrent(job->kind)) {
         struct lane *lane = lane_of(workers, job);
         if (lane == &workers->lanes[LANE_FLUSHES]) {
@@ -624,7 +685,9 @@ static bool try_run_inline(struct workers *workers, struct worker *worker, unsig
     struct list_node *node;
     struct ownership *ownership = &workers->ownerships[shard];
     const struct shard_jobs *jobs = &workers->jobs[shard];
-    if (jobs->has_heavy || !ownership_borrow(ownership, jobs->n_dispatched > 0)) {
+    /* Only a job on the thread can notice that the shard no longer needs the permit. */
+    if (jobs->has_heavy || memory_permit_holder(workers->permit) == shard ||
+        !ownership_borrow(ownership, jobs->n_dispatched > 0)) {
         return false;
     }
     if (jobs->is_halted || workers->machines[shard] == NULL ||
@@ -656,6 +719,7 @@ static void send_to_thread(struct workers *workers, struct worker *worker, unsig
 }
 
 void workers_dispatch(struct workers *workers, bool may_run_inline) {
+    reclaim_permit(workers);
     SHARD_SET_EACH (shard, &workers->with_jobs) {
         struct worker *worker = worker_of(workers, shard);
         const struct shard_jobs *jobs = &workers->jobs[shard];

@@ -46,7 +46,9 @@ void workers_dispatch(struct workers *workers, bool may_run_inline);
 /* Returns true if jobs are waiting for workers_dispatch(). */
 bool workers_have_waiting(const struct workers *workers);
 
-/* See worker_long_steps(). */
+/* Whether the shard is in line for the permit of memory_permit.h. */
+bool workers_await_permit(const struct workers *workers, unsigned shard);
+/* See worker_long_steps(). It also advances while an entry waits for that permit. */
 unsigned workers_long_steps(const struct workers *workers, unsigned shard);
 
 /* Stops throttling the submitted flushes, because an operation is waiting for one. */

@@ -1,8 +1,10 @@
 """Small requests that cost far more than their size: each is refused or slowed down."""
 
+import select
+
 from harness.case import ClusterTest, asan
 from harness.cluster import Options
-from harness.resp import ReplyError, encode
+from harness.resp import ReplyError, encode, project_in_shard
 from harness.wait import wait_for
 
 MIB = 1 << 20
@@ -19,7 +21,7 @@ def transaction(client, commands):
 
 class BudgetTest(ClusterTest):
     def start(self, n=1, **settings):
-        self.cluster = self.start_cluster(n, **SETTINGS, **settings)
+        self.cluster = self.start_cluster(n, **SETTINGS | settings)
         self.cluster.wait_newest_level()
         return self.connect(self.cluster.leader_of())
 
@@ -44,12 +46,45 @@ class BudgetTest(ClusterTest):
 
     def test_a_transaction_cannot_exhaust_the_memory(self):
         client = self.start(max_memory="512MiB")
-        replies = transaction(client, [("SETBIT", "k", 2**27 - 1, 1), ("FLUSHDB",)] * 60)
-        self.assertEqual(codes(replies), {"TOOBIG"})
-        replies = transaction(client, [("SETBIT", n, 2**27 - 1, 1) for n in range(60)])
-        self.assertIn("memory budget", replies[-1].text)
-        self.assertEqual(client.call("DBSIZE"), replies.count(0))
+        reply = transaction(client, [("SETBIT", "k", 2**27 - 1, 1), ("FLUSHDB",)] * 60)
+        self.assertEqual(reply.code, "TOOBIG")
+        reply = transaction(client, [("SETBIT", n, 2**27 - 1, 1) for n in range(60)])
+        self.assertIn("memory budget", reply.text)
+        self.assertEqual(client.call("DBSIZE"), 0)
         self.assert_peak_below(512)
+
+    def begin_in_all_shards(self):
+        """One worker has more waiting shards than it normally has threads."""
+        self.start(shards=8, workers=1, max_memory="512MiB", shard_cache="8MiB")
+        projects = [project_in_shard(shard, 8) for shard in range(8)]
+        clients = [self.enterContext(self.cluster[1].client(p, timeout_s=120)) for p in projects]
+        for client in clients:
+            client.pipeline([("MULTI",), *[("SETBIT", n, 2**27 - 1, 1) for n in range(5)]])
+        for client in clients:
+            client.send("EXEC")
+        return clients
+
+    def test_large_requests_of_all_shards_take_turns(self):
+        clients = self.begin_in_all_shards()
+        self.assertEqual([client.read() for client in clients], [[0] * 5] * 8)
+        self.assert_peak_below(384)  # Reads would add the pages of mapped files.
+        reads = [("MULTI",), *[("GETBIT", n, 2**27 - 1) for n in range(3)], ("EXEC",)]
+        for client in clients:
+            client.send_raw(b"".join(encode(*command) for command in reads))
+        for client in clients:
+            self.assertEqual([client.read() for _ in reads][-1], [1] * 3)
+
+    def test_a_node_stops_while_shards_wait_for_memory(self):
+        clients = self.begin_in_all_shards()
+        select.select([client.socket for client in clients], [], [], 120)
+        for client in clients:
+            client.close()
+        self.cluster[1].stop(120)
+        self.cluster.start()
+        for shard in range(8):
+            with self.cluster[1].client(project_in_shard(shard, 8), timeout_s=120) as client:
+                self.assertIn(client.call("DBSIZE"), (0, 5))
+        self.assert_peak_below(384)
 
     def test_a_command_is_refused_before_it_has_built_all_its_pages(self):
         client, group = self.start(max_memory="512MiB"), "g" * 1024
@@ -71,8 +106,8 @@ class BudgetTest(ClusterTest):
         self.assertEqual(
             transaction(client, [("GETBIT", "seen", at) for at in offsets]), [1] * len(offsets)
         )
-        replies = transaction(client, [("COPY", "seen", "copy", "REPLACE")] * 5000)
-        self.assertEqual((replies[0], codes(replies)), (1, {"TOOBIG"}))
+        reply = transaction(client, [("COPY", "seen", "copy", "REPLACE")] * 5000)
+        self.assertEqual((reply.code, client.call("EXISTS", "copy")), ("TOOBIG", 0))
 
     def test_a_script_beyond_the_budget_writes_nothing(self):
         client = self.start(max_memory="256MiB")

@@ -643,6 +643,18 @@ BUGS: dict[str, tuple[str, ...]] = {
         "subscribers move to the child of a split before the parent has delivered its events",
         "scenario/a_lagging_parent_delivers", "node/cluster/relay/relay.c",
         "feed_index(relay->feed, split->parent) >= split->index", "split->index > 0"),
+    "rollback-keeps-edit": (
+        "a rollback keeps the bytes that were changed in place",
+        "unit/rollback", "node/lsm/memtable/undo_log.c",
+        "log->is_editing && size > 0", "log->is_editing && size > 3"),
+    "rollback-hides-expired": (
+        "the quota no longer finds the expired keys that a rollback has restored",
+        "unit/rollback", "node/lsm/expiry_index.c",
+        "has_searched = true", "has_searched = false"),
+    "rollback-keeps-clear": (
+        "compaction drops the rows of a clear that was rolled back",
+        "unit/rollback", "node/lsm/point_access.c",
+        "&clear, sizeof clear);\n        return;", "&clear, sizeof clear);"),
     "reserve-stays-lent": (
         "blocks that were lent to a snapshot are not held again when that is lost",
         "unit/disk", "node/disk/disk.c",

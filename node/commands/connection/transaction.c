@@ -81,15 +81,16 @@ static void submit_transaction(struct call *call) {
     mem_free(args);
 }
 
-static bool has_queued_error(const struct transaction_plan *plan) {
+/* Returns the first queued reply with this prefix, or an empty slice. */
+static struct slice find_queued_reply(const struct transaction_plan *plan, const char *prefix) {
     struct reader parts = reader_make(buffer_slice(&plan->parts));
     for (uint32_t i = 0; i < plan->count; i++) {
         struct slice reply;
-        if (transaction_plan_next(&parts, &reply) && slice_has_prefix(reply, "-")) {
-            return true;
+        if (transaction_plan_next(&parts, &reply) && slice_has_prefix(reply, prefix)) {
+            return reply;
         }
     }
-    return false;
+    return (struct slice){0};
 }
 
 void verb_exec(struct call *call) {
@@ -105,7 +106,7 @@ void verb_exec(struct call *call) {
         return;
     }
     if (call->once != NULL && !transaction->writes) {
-        if (!has_queued_error(&transaction->plan)) {
+        if (find_queued_reply(&transaction->plan, "-").size == 0) {
             call_abort_transaction(call, ": ONCE requires a transaction that writes.");
             return;
         }
@@ -118,7 +119,15 @@ void verb_exec(struct call *call) {
         call_abort_transaction(call, ": the watched keys belong to another project or database.");
         return;
     }
-    if (transaction->plan.results == 0 && transaction->n_watched == 0) {
+    /* A limit fails the whole transaction, also if the gateway has enforced it. */
+    struct slice refusal = {0};
+    if (transaction->writes && transaction->plan.results < transaction->plan.count) {
+        refusal = find_queued_reply(&transaction->plan, "-TOOBIG ");
+    }
+    if (refusal.size > 0) {
+        int size = (int)(refusal.size - strlen("-TOOBIG \r\n"));
+        call_error(call, "TOOBIG", "%.*s", size, (const char *)refusal.data + strlen("-TOOBIG "));
+    } else if (transaction->plan.results == 0 && transaction->n_watched == 0) {
         if (transaction->sets_name) {
             session_set_name(session, slice_of(session->queued_name));
         }

@@ -413,6 +413,38 @@ void memtable_drop_changed(struct memtable *memtable, uint64_t project, uint64_t
     }
 }
 
+/* --- rollback --------------------------------------------------------------------------------- */
+
+void memtable_detach(struct memtable *memtable, struct memtable_row *kept, const struct row *next) {
+    note_shrinking(memtable, kept, next);
+    remove_from_row_lists(memtable, kept);
+    unlink_row(memtable, kept);
+}
+
+void memtable_free_detached(struct memtable *memtable, struct memtable_row *kept) {
+    drop_row(memtable, kept);
+}
+
+void memtable_restore(struct memtable *memtable, struct internal_key place,
+                      struct memtable_row *old) {
+    struct memtable_row *current = find(memtable, hash_of(memtable, place), place);
+    if (current != NULL) {
+        remove_from_row_lists(memtable, current);
+        unlink_row(memtable, current);
+        drop_row(memtable, current);
+    }
+    if (old == NULL) {
+        return;
+    }
+    link_row(memtable, old);
+    if (row_is_frozen(memtable, old)) {
+        old->is_replaced = false;
+        expiry_heap_update(&memtable->due, old);
+    } else {
+        mark_changed(memtable, old);
+    }
+}
+
 /* --- frozen rows ------------------------------------------------------------------------------ */
 
 void memtable_freeze(struct memtable *memtable) {

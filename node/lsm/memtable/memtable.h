@@ -74,6 +74,13 @@ bool memtable_resize(struct memtable *memtable, struct memtable_row *kept, size_
 /* Frees a project's changed rows up to `epoch`. */
 void memtable_drop_changed(struct memtable *memtable, uint64_t project, uint64_t epoch);
 
+/* Takes a changed row out of the memtable without freeing it. `next` is about to replace it. */
+void memtable_detach(struct memtable *memtable, struct memtable_row *kept, const struct row *next);
+void memtable_free_detached(struct memtable *memtable, struct memtable_row *kept);
+/* Discards the key's current row, and puts back a detached or frozen one unless `old` is NULL. */
+void memtable_restore(struct memtable *memtable, struct internal_key place,
+                      struct memtable_row *old);
+
 static inline bool row_is_frozen(const struct memtable *memtable, const struct memtable_row *kept) {
     return kept->is_changed && kept->flush_generation != memtable->flush_generation;
 }

@@ -46,6 +46,7 @@ struct memtable_row {
     bool is_edited : 1;       /* The value has changed in place, and row.hash is not current yet. */
     bool has_older_value : 1; /* The value was written before row.version. */
     bool shares_value : 1; /* It replaced a row that was being flushed, and has the same value. */
+    bool is_tentative : 1; /* It was written since the undo log was opened. */
     bool is_used;          /* since it was last looked at for eviction */
     uint8_t age;           /* memtable.age when the row was read from a file */
     uint8_t data[];        /* the key, then the value if it is in memory */

@@ -11,6 +11,14 @@ void expiry_positions_free(struct expiry_positions *positions) {
     buffer_free(&positions->all.key);
 }
 
+void expiry_positions_rewind(struct expiry_positions *positions, uint64_t project) {
+    size_t at = 0;
+    LOWER_BOUND(at, positions->n_projects, i, positions->projects[i].project < project);
+    if (at < positions->n_projects && positions->projects[at].project == project) {
+        positions->projects[at].ms = 0;
+    }
+}
+
 static struct expiry_position *position_of_project(struct expiry_positions *positions,
                                                    uint64_t project, uint64_t epoch) {
     size_t n = positions->n_projects;

@@ -42,6 +42,8 @@ struct expiry_reader {
 };
 
 void expiry_positions_free(struct expiry_positions *positions);
+/* Makes the next search of this project start from the beginning. */
+void expiry_positions_rewind(struct expiry_positions *positions, uint64_t project);
 
 /* Returns the position for the range's project, or NULL if the file cannot have a matching row. The
  * pointer is valid until the next call for this file. */

@@ -228,6 +228,12 @@ struct slice command_next_arg(struct reader *args);
 /* From feature level 6 on, this replaces LIMIT_RESP_ARGS for commands and transactions on keys. */
 #define LIMIT_LONG_COMMAND_ARGS 1048576
 
+/* Whether a command has failed because of a limit that Redis does not have. */
+static inline bool result_is_limit(const struct result *result) {
+    return result->kind == RESULT_ERROR &&
+           (result->code == ERROR_QUOTA || result->code == ERROR_TOOBIG);
+}
+
 /* Batches. */
 enum { COMMAND_BATCH_HEADER_SIZE = 1 + 8 + 8 + 2, COMMAND_FRAME_SIZE = 4 + 4 + 8 + 8 };
 enum { COMMAND_BUDGET_UNIT = 16 << 20 };

@@ -90,7 +90,8 @@ typedef void (*machine_result_cb)(void *data, uint64_t index, struct gateway_req
 struct extra_work {
     struct slice project; /* points into a command of the job */
     uint64_t units;
-    uint64_t us; /* the estimated time, which a worker thread replaces with its measurement */
+    uint64_t us;       /* the estimated time, which a worker thread replaces with its measurement */
+    bool lacks_permit; /* One of its reads has paused: see machine_work.acquire_permit. */
     bool has_client_read; /* A read job has done more than fetch rows for scripts. */
 };
 
@@ -100,6 +101,11 @@ struct machine_work {
     unsigned n_extra;
     unsigned extra_capacity;
     uint64_t paused_project; /* The reads of the project with this digest_seed() pause; may be 0. */
+    /* Unless NULL, this is called before an entry or a read holds more than `unreserved_bytes`. It
+     * may wait. It may return false only for a read, which then pauses. */
+    bool (*acquire_permit)(struct machine_work *work);
+    void *permit_data;
+    uint64_t unreserved_bytes;
     /* The entry that is being applied, and its operation (from 1; 0 between operations). Other
      * threads and signal handlers read them. */
     _Atomic uint64_t index;

@@ -19,10 +19,13 @@ static const operation_handler handlers[UINT8_MAX + 1] = {
 };
 
 static struct operation_context context_of(struct executor *executor, struct error *error) {
+    const struct machine_work *work = executor->keyspace->work;
     return (struct operation_context){.catalog = executor->catalog,
                                       .keyspace = executor->keyspace,
                                       .scans = executor->scans,
                                       .executor = executor,
+                                      .unreserved_bytes =
+                                          work != NULL ? (int64_t)work->unreserved_bytes : 0,
                                       .handlers = handlers,
                                       .error = error};
 }
@@ -54,6 +57,7 @@ static void record_extra_work(struct operation_context *context, const struct co
         *extra = (struct extra_work){.project = project_owner(database)};
     }
     extra->has_client_read |= !command_reads_for_script(command);
+    extra->lacks_permit |= context->lacks_permit;
     extra->units += units;
     extra->us = extra->units / BUDGET_UNITS_PER_US;
     request_rate_add(&owner->work_rate, (uint32_t)(units / UNITS_PER_REQUEST),
@@ -62,7 +66,7 @@ static void record_extra_work(struct operation_context *context, const struct co
 
 static inline void end_request(struct operation_context *context, const struct command *command) {
     uint64_t units = budget_extra_work(&context->keyspace->budget, command->args.size);
-    if (units > 0) {
+    if (units > 0 || context->lacks_permit) {
         record_extra_work(context, command, units);
     }
     keyspace_end_request(context->keyspace);
@@ -171,8 +175,9 @@ static void apply_next(struct operation_context *context, struct gateway_request
     } else {
         run_write(context, 0, command, &result);
     }
-    context->entry_bytes += context->keyspace->budget.row_bytes + (int64_t)result.data.size -
-                            (int64_t)command->args.size;
+    int64_t held_bytes = context->keyspace->budget.row_bytes + (int64_t)result.data.size;
+    context->entry_bytes += held_bytes - (int64_t)command->args.size;
+    context->unreserved_bytes -= held_bytes;
     end_request(context, command);
     if (context->code == ERROR_NONE && options->on_result != NULL) {
         options->on_result(options->data, context->index, request_id, &result);
@@ -195,6 +200,8 @@ static enum error_code apply_batch(struct executor *executor, const struct machi
         return code;
     }
     struct operation_context context = context_of(executor, error);
+    context.unreserved_bytes +=
+        (int64_t)entry->payload.size; /* An entry may store its arguments. */
     context.index = entry->index;
     context.default_quota = batch.default_quota;
     context.budget_bytes = batch.budget_bytes;

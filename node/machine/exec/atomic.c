@@ -21,6 +21,9 @@ static bool run_checks(struct operation *op) {
         }
         struct operation check = operation_in_batch(op, &command, op->result);
         operation_call(&check);
+        if (result_is_limit(op->result) && op->context->keyspace->savepoint != NULL) {
+            return false;
+        }
         if (op->result->integer == 0) {
             result_set_integer(op->result, i + 1);
             return false;
@@ -57,6 +60,7 @@ static void run_read(struct operation *part, struct result *replies) {
         OP_REFUSE(part, REFUSAL_ATOMIC_SIZE, .numbers = {LIMIT_TRANSACTION_REPLY});
         return;
     }
+    operation_reserve_memory(part->context, (int64_t)key.size);
     operation_call(part);
     buffer_put_u8(&replies->data, key.exists ? RESULT_TAG_ARRAY : RESULT_TAG_NIL);
     buffer_append_slice(&replies->data, buffer_slice(&part->result->data));

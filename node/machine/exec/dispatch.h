@@ -30,14 +30,45 @@ static inline struct operation operation_in_batch(const struct operation *outer,
 /* Calls the handler of an operation that is already authorized. */
 static inline void operation_call(struct operation *op) {
     const struct budget *budget = &op->context->keyspace->budget;
+    const struct result *outer = op->context->result;
+    op->context->result = op->result;
     if (budget_is_spent(budget)) {
         op->failure = budget_refusal(budget);
     } else {
         op->context->handlers[op->command->kind](op);
     }
-    if (op->batch != NULL || op->failure != 0) {
+    if (op->batch != NULL || op->failure != 0 || op->context->code == ERROR_TOOBIG) {
         keyspace_finish(op);
     }
+    op->context->result = outer;
+}
+
+/* Does the same, and rolls the operation back if its result is result_is_limit(). */
+void operation_call_all_or_nothing(struct operation *op);
+
+/* A command with few keys is refused before its first write or not at all, so it can do without the
+ * cost of a savepoint. ONCE must keep the result of its write. */
+static inline bool needs_savepoint(const struct operation *op) {
+    enum { FEW_ARGS = 8 };
+    const struct command *command = op->command;
+    bool has_steps =
+        command_has_trait(command->kind, TRAIT_NESTS)
+            ? command->kind != COMMAND_ONCE
+            : command->n_args > FEW_ARGS && !command_has_trait(command->kind, TRAIT_STANDALONE);
+    return has_steps && op->context->keyspace->savepoint == NULL &&
+           op->context->catalog->state.level >= MACHINE_LEVEL_7;
+}
+
+/* Returns true if a nested command has reached a limit that rolls back its whole request. Its error
+ * then becomes the request's result. */
+static inline bool operation_fail_at_limit(struct operation *request, struct result *nested) {
+    if (!result_is_limit(nested) || request->context->keyspace->savepoint == NULL) {
+        return false;
+    }
+    result_free(request->result);
+    *request->result = *nested;
+    *nested = (struct result){0};
+    return true;
 }
 
 /* The limit must not keep the cluster from maintaining or administering the project. */
@@ -71,7 +102,11 @@ static inline void operation_execute(struct operation *op) {
     if (is_counted) { /* The write may delete the project. */
         request_rate_add(&owner->rate, 1, context->catalog->state.clock_ms);
     }
-    operation_call(op);
+    if (needs_savepoint(op)) {
+        operation_call_all_or_nothing(op);
+    } else {
+        operation_call(op);
+    }
 }
 
 static inline void operation_run(struct operation_context *context, const struct command *command,

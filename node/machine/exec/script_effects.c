@@ -25,6 +25,9 @@ static void run_effects(struct operation *op, bool messages) {
         struct result ignored = {0};
         struct operation effect = operation_in_batch(op, &command, &ignored);
         operation_call(&effect);
+        if (operation_fail_at_limit(op, &ignored)) {
+            return;
+        }
         result_free(&ignored);
         if (!messages && keyspace_batch_size(op) < ++n_keys) {
             OP_REFUSE(op, REFUSAL_SCRIPT_DUPLICATE);
@@ -46,6 +49,9 @@ void apply_script(struct operation *op) {
             return;
         }
         run_effects(op, true);
+    }
+    if (!operation_may_continue(op)) {
+        return;
     }
     op->context->script_applied = true;
     op->result->kind = RESULT_REPLY;

@@ -9,7 +9,7 @@
 struct overdue_keys {
     uint64_t clock_ms;
     struct buffer names;
-    void (*on_change)(void *, const struct project *, const struct key *, const struct row *);
+    keyspace_change_fn on_change;
     void *on_change_data;
 };
 
@@ -46,6 +46,9 @@ static void run_commands(struct operation *op, uint64_t time_ms) {
         struct operation write = operation_in_batch(op, &command, &ignored);
         write.context = &context;
         operation_call(&write);
+        if (operation_fail_at_limit(op, &ignored)) {
+            break;
+        }
         result_free(&ignored);
     }
     op->context->code = context.code;
@@ -94,9 +97,11 @@ void apply_script_replay(struct operation *op) {
         op->result->kind = RESULT_SCRIPT_CONFLICT;
     } else if (op->args.rest.size == 0 || admit(op, growth)) {
         replay(op, time_ms);
-        op->context->script_applied = true;
-        *op->result = result;
-        return;
+        if (operation_may_continue(op)) {
+            op->context->script_applied = true;
+            *op->result = result;
+            return;
+        }
     }
     result_free(&result);
 }

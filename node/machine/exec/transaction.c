@@ -1,8 +1,10 @@
 /* Runs several commands atomically, provided that the watched keys are unchanged. As in Redis, an
- * error in one command does not undo the others. */
+ * error in one command does not undo the others, unless it reports a limit that Redis lacks
+ * (all_or_nothing.c). */
 #include "node/machine/exec/transaction.h"
 
 #include "node/machine/exec/stage.h"
+#include "node/machine/keyspace/savepoint.h"
 
 /* The maximum size of a reply to INCRBYFLOAT. */
 enum { FLOAT_REPLY_MAX = 8 * 1024 };
@@ -51,10 +53,14 @@ static void run_next(struct operation *op, uint64_t *stage) {
                                         .numbers = {LIMIT_TRANSACTION_REPLY}};
         catalog_refuse(op->context->catalog, refusal, &reply);
     }
+    if (operation_fail_at_limit(op, &reply)) {
+        return;
+    }
     if (!reply_fits(op, reply.data.size)) {
         buffer_free(&reply.data);
         reply.integer = 0;
     }
+    operation_reserve_memory(op->context, (int64_t)reply.data.size);
     result_add_result(op->result, &reply);
     result_free(&reply);
 }
@@ -67,12 +73,21 @@ void apply_transaction(struct operation *op) {
     uint32_t n = 0;
     uint64_t stage = 0;
     result_begin_results(op->result, 0);
+    struct savepoint *savepoint = op->context->keyspace->savepoint;
+    if (savepoint != NULL) {
+        savepoint->defers_quota = true;
+    }
     op->context->transaction = op->result;
     for (; op->args.rest.size > 0 && operation_may_continue(op); n++) {
         run_next(op, &stage);
     }
     op->context->transaction = NULL;
-    bytes_put_u32(op->result->data.data, n);
+    if (savepoint != NULL) {
+        savepoint_check_quota(op);
+    }
+    if (op->result->kind == RESULT_RESULTS) {
+        bytes_put_u32(op->result->data.data, n);
+    }
 }
 
 void read_transaction(struct operation *op) {

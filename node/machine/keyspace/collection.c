@@ -177,7 +177,8 @@ bool keyspace_charge_memory(struct operation *op, uint64_t bytes) {
         return false;
     }
     budget_charge_temporary(budget, bytes);
-    return true;
+    operation_reserve_memory(op->context, 0);
+    return !op->context->lacks_permit;
 }
 
 uint64_t keyspace_now_ms(const struct operation *op) {
@@ -249,6 +250,11 @@ void keyspace_finish(struct operation *op) {
         (void)keyspace_commit(op);
     } else if (batch->is_implicit) {
         keyspace_abort(op);
+    }
+    const struct budget *budget = &op->context->keyspace->budget;
+    if (op->context->code == ERROR_TOOBIG && budget_is_spent(budget)) {
+        op->context->code = ERROR_NONE;
+        OP_REFUSE(op, budget_refusal(budget));
     }
 }
 

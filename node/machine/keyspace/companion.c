@@ -46,6 +46,7 @@ static enum page_lookup get_page(void *data, uint64_t number, struct buffer *cop
     const struct project *companion =
         keyspace->is_mirror ? keyspace_companion(keyspace, set->database) : set->database->pages;
     keyspace_count_work(keyspace, REPLAY_PAGE_US, 0);
+    operation_reserve_memory(context, 0);
     if (context->code == ERROR_NONE && companion != NULL) {
         context->code = row_view_page(keyspace, companion, page_key(set->id, number, bytes), copy,
                                       page, &exists, context->error);
@@ -66,6 +67,7 @@ static void put_page(void *data, uint64_t number, bool is_new, struct slice page
     }
     const struct key key = {
         .name = page_key(set->id, number, bytes), .size = page.size, .version = context->index};
+    operation_reserve_memory(context, 0);
     if (is_new) {
         row_put(context->keyspace, companion, &(struct key){.name = key.name}, &key, page, 0);
         context->keyspace->expiry.n_new_pages++;
@@ -85,6 +87,7 @@ static void remove_page(void *data, uint64_t number) {
 static void note_progress(void *data, uint64_t units) {
     const struct page_set *set = data;
     keyspace_note_progress(set->context->keyspace, units);
+    operation_reserve_memory(set->context, 0);
 }
 
 const struct page_store companion_store = {

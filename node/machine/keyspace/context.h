@@ -18,7 +18,11 @@ struct operation_context {
     uint64_t cached_bytes; /* of the databases with an eviction policy, before the request */
     bool ignores_quota;
     const struct result *transaction; /* the results so far of the running transaction, or NULL */
-    /* The first storage error, or ERROR_BUSY if a read has paused. It ends all the operations. */
+    const struct result *result;      /* of the innermost running command, or NULL */
+    int64_t unreserved_bytes;         /* see operation_reserve_memory() */
+    bool lacks_permit;                /* The read has paused for that reason. */
+    /* The first storage error, or ERROR_BUSY if a read has paused. It ends all the operations.
+     * ERROR_TOOBIG ends only the running command, whose budget is spent. */
     enum error_code code;
     struct error *error;
 
@@ -32,6 +36,19 @@ struct operation_context {
 
 static inline bool operation_may_continue(const struct operation *op) {
     return op->context->code == ERROR_NONE && op->result->kind != RESULT_ERROR && op->failure == 0;
+}
+
+void operation_acquire_permit(struct operation_context *context);
+
+/* Must be called wherever a request's memory can keep growing, with the size that it is about to
+ * add. A large request needs the node's permit (machine_work.acquire_permit). A write waits for it,
+ * and a read pauses. */
+static inline void operation_reserve_memory(struct operation_context *context, int64_t bytes) {
+    bytes += context->keyspace->budget.total.used_bytes;
+    bytes += context->result != NULL ? (int64_t)context->result->data.size : 0;
+    if (bytes > context->unreserved_bytes) {
+        operation_acquire_permit(context);
+    }
 }
 
 /* Returns the project that has the operation's tokens and quota, or NULL. It may exist although the

@@ -4,7 +4,8 @@
  *
  * A handler behaves the same whether its command arrives directly, in MULTI, as a part of ATOMIC or
  * from a script. It need not check for storage errors: after one, every key reads as missing,
- * writes do nothing, and the result is discarded. */
+ * writes do nothing, and the result is discarded. A lookup can fail in the same way once the budget
+ * is spent. */
 #pragma once
 
 #include "node/machine/codec/command.h"
@@ -98,6 +99,8 @@ void keyspace_set(struct operation *op, const struct key *key, struct slice valu
 /* Pads a string with zeros to `size` bytes, outside a batch, and returns them for the handler to
  * change before its next lookup. Returns NULL if the write is refused. */
 uint8_t *keyspace_edit(struct operation *op, const struct key *key, uint64_t size);
+/* The handler must pass each part of those bytes to this function before it changes it. */
+void keyspace_save_bytes(const struct operation *op, uint8_t *bytes, size_t size);
 /* These two ignore a missing key, and are never refused. */
 void keyspace_expire(struct operation *op, const struct key *key, uint64_t expires_at_ms);
 void keyspace_delete(struct operation *op, const struct key *key);
@@ -123,9 +126,10 @@ void keyspace_notify(struct operation *op, enum machine_event_kind kind, struct 
 
 /* ---- batches ----
  *
- * A batch makes several writes all-or-nothing. Lookups see its writes, and only their total must
- * fit the quota. A commit writes each changed key once, in the order of the first lookups. Keys
- * must be looked up within the batch, and their names must outlive it. Batches do not nest. */
+ * A batch combines the writes of one command, which take effect when it commits. Lookups see its
+ * writes, and only their total must fit the quota. A commit writes each changed key once, in the
+ * order of the first lookups. Keys must be looked up within the batch, and their names must outlive
+ * it. Batches do not nest. */
 
 enum batch_expiry {
     BATCH_EXPIRES_AT_ONCE,

@@ -4,6 +4,7 @@
 #include "node/machine/keyspace/eviction.h"
 #include "node/machine/keyspace/expiry.h"
 #include "node/machine/keyspace/quota.h"
+#include "node/machine/keyspace/savepoint.h"
 
 /* ---- checks ---- */
 
@@ -68,10 +69,20 @@ struct operation keyspace_in_database(struct operation *op, unsigned database) {
     return other;
 }
 
+static inline bool defer_quota(const struct operation_context *context, uint64_t growth) {
+    struct savepoint *savepoint = context->keyspace->savepoint;
+    if (savepoint == NULL || !savepoint->defers_quota || context->ignores_quota) {
+        return false;
+    }
+    savepoint->requested_bytes += growth;
+    return true;
+}
+
 /* A project above its quota can still make writes that do not increase its usage. */
 static inline bool fits_quota(struct operation *op, int64_t growth) {
     return op->context->code == ERROR_NONE && op->failure == 0 &&
-           (growth <= 0 || quota_admit(op, (uint64_t)growth));
+           (growth <= 0 || defer_quota(op->context, (uint64_t)growth) ||
+            quota_admit(op, (uint64_t)growth));
 }
 
 static int64_t growth_of(const struct key *key, bool exists, uint64_t size) {
@@ -89,8 +100,11 @@ bool keyspace_admit(struct operation *op, int64_t growth) {
 }
 
 static inline bool afford_memory(struct operation *op, int64_t bytes) {
-    return budget_has_memory(&op->context->keyspace->budget, bytes) ||
-           OP_REFUSE(op, REFUSAL_MEMORY);
+    if (!budget_has_memory(&op->context->keyspace->budget, bytes)) {
+        return OP_REFUSE(op, REFUSAL_MEMORY);
+    }
+    operation_reserve_memory(op->context, bytes);
+    return true;
 }
 
 /* A string that outgrows a cache piece by piece would otherwise evict all other keys. */
@@ -109,12 +123,49 @@ bool keyspace_admit_value(struct operation *op, const struct key *key, uint64_t 
     return admit_value(op, key, size);
 }
 
+void operation_acquire_permit(struct operation_context *context) {
+    struct keyspace *keyspace = context->keyspace;
+    struct machine_work *work = keyspace->work;
+    if (context->code != ERROR_NONE) {
+        return;
+    }
+    if (work == NULL || work->acquire_permit == NULL || work->acquire_permit(work)) {
+        context->unreserved_bytes = INT64_MAX / 2;
+        return;
+    }
+    ASSERT(keyspace->walks.may_pause);
+    context->code = error_set(context->error, ERROR_BUSY, "the read is waiting for memory");
+    context->lacks_permit = true;
+    /* This also stops the trees, without counting as work. */
+    keyspace->budget.max_work -= keyspace->budget.total.work;
+    keyspace->budget.total.work = 0;
+}
+
 /* ---- reading ---- */
+
+/* A write that cannot be rolled back must finish, and older entries keep their results. */
+__attribute__((cold)) static void stop_at_spent_budget(struct operation *op) {
+    struct operation_context *context = op->context;
+    struct keyspace *keyspace = context->keyspace;
+    bool may_stop = !keyspace->is_applying || keyspace->savepoint != NULL ||
+                    (keyspace->is_mirror && !command_is_write(op->command->kind));
+    if (may_stop && context->code == ERROR_NONE) {
+        context->code = ERROR_TOOBIG;
+        /* The budget must stay spent when the batch refunds its memory. */
+        (void)budget_has_memory(&keyspace->budget, 0);
+    }
+}
 
 static inline struct key find_stored(struct operation *op, struct slice name,
                                      struct buffer *value) {
     struct operation_context *context = op->context;
     struct key key = {.name = name};
+    if (context->keyspace->n_lookups > 0) {
+        operation_reserve_memory(context, 0);
+        if (budget_is_spent(&context->keyspace->budget)) {
+            stop_at_spent_budget(op);
+        }
+    }
     if (op->project != NULL && context->code == ERROR_NONE) {
         context->code = row_find(context->keyspace, op->project, &key, value, context->error);
         if (context->code != ERROR_NONE) {
@@ -250,7 +301,11 @@ static struct staged_key *staged_of(struct operation *op, const struct key *key)
 void batch_stage(struct operation *op, struct staged_key *staged, struct key after) {
     struct key *key = &staged->current;
     int64_t growth = growth_of(key, after.exists, after.size);
-    op->batch->growth += growth > 0 && op->batch->waives_quota ? 0 : growth;
+    if (growth <= 0 || !op->batch->waives_quota) {
+        op->batch->growth += growth;
+    } else if (op->context->keyspace->savepoint != NULL && !op->context->ignores_quota) {
+        op->context->keyspace->savepoint->waived_bytes += (uint64_t)growth;
+    }
     op->batch->is_checked = false;
     staged->has_value = staged->has_value && after.exists;
     staged->is_due = staged->is_due && after.expires_at_ms != 0;

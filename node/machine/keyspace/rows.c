@@ -365,7 +365,7 @@ uint8_t *row_edit(struct keyspace *keyspace, struct project *project, const stru
     budget_charge_bytes(&keyspace->budget, copied);
     charge_row(keyspace, old, size);
     struct memtable_row *cached = lsm_get_cached(keyspace->lsm, place);
-    if (old->fresh_bytes == 0 || !lsm_resize(keyspace->lsm, cached, size)) {
+    if (old->fresh_bytes == 0 || !lsm_begin_edit(keyspace->lsm, cached, size)) {
         struct buffer padded = {0};
         ASSERT(value.size <= size && size < SIZE_MAX);
         buffer_reserve(&padded, size + 1);
@@ -382,7 +382,12 @@ uint8_t *row_edit(struct keyspace *keyspace, struct project *project, const stru
 
 /* A later command of the entry may have replaced, deleted or cleared an edited row. */
 void rows_finish_edits(struct keyspace *keyspace) {
-    for (struct reader rows = reader_make(buffer_slice(&keyspace->edited)); rows.rest.size > 0;) {
+    if (keyspace->edited.size == 0) {
+        return;
+    }
+    struct reader rows = reader_make(buffer_slice(&keyspace->edited));
+    (void)reader_take(&rows, keyspace->n_finished_edits);
+    while (rows.rest.size > 0) {
         struct project *project = projects_by_id(&keyspace->catalog->projects, reader_u64(&rows));
         struct slice name = reader_bytes(&rows);
         struct memtable_row *cached =
@@ -391,12 +396,14 @@ void rows_finish_edits(struct keyspace *keyspace) {
             uint64_t hash = digest_row(project->seed, name, cached->row.type,
                                        memtable_row_value(cached), cached->row.expires_at_ms);
             add_totals(keyspace->catalog, project, 0, 0, hash - cached->row.hash);
-            cached->row.hash = hash;
-            cached->is_edited = false;
+            lsm_end_edit(keyspace->lsm, cached, hash);
             keyspace_note_progress(keyspace, BUDGET_UNITS_PER_US);
         }
     }
-    buffer_free(&keyspace->edited);
+    if (keyspace->savepoint == NULL) {
+        buffer_free(&keyspace->edited);
+    }
+    keyspace->n_finished_edits = keyspace->edited.size;
 }
 
 bool row_import(struct keyspace *keyspace, struct project *project, struct slice name,
@@ -535,7 +542,7 @@ static void clear_rows(struct keyspace *keyspace, struct project *project) {
 
 /* The next flush drops cleared rows, but none can run within an entry. A clear returns the quota at
  * once, so an entry that keeps writing and clearing has to free the memory itself. */
-static void free_cleared_rows(struct keyspace *keyspace) {
+void keyspace_free_cleared_rows(struct keyspace *keyspace) {
     enum { CLEARED_BYTES_MAX = 32 << 20 };
     if (lsm_memory(keyspace->lsm).changed_bytes >
         keyspace->earlier_bytes + THRESHOLD(CLEARED_BYTES_MAX)) {
@@ -550,7 +557,9 @@ void keyspace_clear(struct keyspace *keyspace, struct project *project) {
     if (project->pages != NULL) {
         clear_rows(keyspace, project->pages);
     }
-    free_cleared_rows(keyspace);
+    if (keyspace->savepoint == NULL) {
+        keyspace_free_cleared_rows(keyspace);
+    }
     if (has_keys) {
         machine_event_record(keyspace->events, project, MACHINE_EVENT_CLEAR, (struct slice){0});
     }

@@ -35,6 +35,9 @@ struct walk_step {
     uint64_t projects;   /* one bit, chosen by ID, for each project that has walked */
 };
 
+typedef void (*keyspace_change_fn)(void *data, const struct project *project, const struct key *old,
+                                   const struct row *row);
+
 struct keyspace {
     struct catalog *catalog;
     struct lsm *lsm;
@@ -52,14 +55,16 @@ struct keyspace {
     uint64_t cache_limit;         /* see limit_cache() */
     struct loaded_values *loaded; /* NULL until the request needs it; see strings.c */
     struct buffer edited;         /* u64 project ID and u32+ name; see row_edit() */
+    size_t n_finished_edits;      /* the bytes of `edited` that only a rollback still needs */
     struct page_cache page_cache;
     uint64_t earlier_bytes;    /* of the changed rows, before the entry or its last large clear */
     uint64_t replay_us;        /* see machine_apply() */
     struct machine_work *work; /* see machine_count_work() */
     struct machine_events *events; /* NULL if events are not recorded */
-    /* Unless NULL, this is called after each change. `old` or `row` may be missing. */
-    void (*on_change)(void *data, const struct project *project, const struct key *old,
-                      const struct row *row);
+    struct savepoint *savepoint;   /* NULL unless the running request can be rolled back */
+    /* Unless NULL, this is called after each change. `old` or `row` may be missing. A savepoint
+     * delays the calls until its commit, and omits those that concern only a value. */
+    keyspace_change_fn on_change;
     /* Unless NULL, this is called before each lookup of a key or page, and may row_import() it. */
     enum error_code (*before_lookup)(void *data, const struct project *project, struct slice key);
     void *on_change_data; /* for both functions */
@@ -174,6 +179,7 @@ enum error_code collection_corruption_error(const struct project *project, struc
 /* Advances the epochs of the project and its companion, which makes their rows unreachable without
  * touching them. */
 void keyspace_clear(struct keyspace *keyspace, struct project *project);
+void keyspace_free_cleared_rows(struct keyspace *keyspace);
 /* Discards the staged keys and the lease of a replacement. `owner` may be NULL. */
 void keyspace_clear_staged(struct keyspace *keyspace, struct project *owner);
 /* Moves all staged rows into a cleared database in constant time, and gives them this version. */

@@ -59,6 +59,9 @@ static struct loaded_value *find_or_add(struct operation *op, const struct key *
         (struct loaded_value){.project = place.project, .epoch = place.epoch, .size = key->size};
     buffer_assign(&value->name, key->name);
     loaded->bytes += key->size;
+    if (loaded->n > 1) {
+        operation_reserve_memory(op->context, (int64_t)loaded->bytes);
+    }
     budget_charge_bytes(&keyspace->budget, key->size);
     /* The limit on replies does not bound a pipeline of reads such as GETBIT. */
     if (key->size > ROW_PACKED_MAX) {
@@ -111,4 +114,8 @@ uint8_t *keyspace_edit(struct operation *op, const struct key *key, uint64_t siz
                ? row_edit(op->context->keyspace, op->project, key, value, (size_t)size,
                           op->audience | keyspace_string_event(op))
                : NULL;
+}
+
+void keyspace_save_bytes(const struct operation *op, uint8_t *bytes, size_t size) {
+    lsm_save_bytes(op->context->keyspace->lsm, bytes, size);
 }

@@ -207,6 +207,12 @@ bool machine_maintain(struct machine *machine) {
     return settles || lsm_memory(machine->keyspace.lsm).bytes < before;
 }
 
+void machine_free_flushed_rows(struct machine *machine) {
+    while (lsm_mark_flushed_clean(machine->keyspace.lsm)) {
+    }
+    machine_enforce_memory_limit(machine);
+}
+
 struct machine_disk_usage machine_disk_usage(const struct machine *machine) {
     struct lsm_stats stats;
     const struct machine_state *state = &machine->catalog.state;

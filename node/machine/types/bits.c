@@ -44,6 +44,7 @@ void apply_setbit(struct operation *op) {
     result_set_integer(op->result, old);
     uint8_t *value = old != bit || size != key.size ? keyspace_edit(op, &key, size) : NULL;
     if (value != NULL) {
+        keyspace_save_bytes(op, value + offset / 8, 1);
         set_bit(value, offset, bit);
     }
 }
@@ -279,6 +280,8 @@ void apply_bitfield(struct operation *op) {
         }
         value = slice_make(edited, (size_t)size);
         if (stored != old) {
+            keyspace_save_bytes(op, edited + field.offset / 8,
+                                (field.offset % 8 + field.width + 7) / 8);
             set_field(edited, &field, stored);
         }
     }

@@ -138,6 +138,7 @@ static void write_range(struct operation *op, const struct key *key, uint64_t of
     result_set_integer(op->result, (int64_t)size);
     uint8_t *value = keyspace_edit(op, key, size);
     if (value != NULL && patch.size > 0) {
+        keyspace_save_bytes(op, value + offset, patch.size);
         memcpy(value + offset, patch.data, patch.size);
     }
 }

@@ -35,6 +35,7 @@ struct share {
     uint64_t long_until_ms;
     uint64_t unblocked_ms; /* the last time at which the shard was running no long job */
     bool has_writes;
+    bool lacks_permit; /* Its latest costly read has paused: see node/worker/memory_permit.h. */
     bool may_read;
     bool may_read_rows;
     const struct job *reading; /* the only job that may contain its reads, or NULL */
@@ -107,7 +108,10 @@ static bool are_others_stalled(const struct route *route, const struct share *sh
  * it is alone, because they and the next project's first request would time out in a long queue. */
 static struct share *find_paced(const struct route *route, struct slice project) {
     struct share *share = find_share(route, router_project_hash(route->router, project));
-    return share != NULL && (has_long_jobs(share) || is_contended(route, share)) ? share : NULL;
+    return share != NULL &&
+                   (has_long_jobs(share) || share->lacks_permit || is_contended(route, share))
+               ? share
+               : NULL;
 }
 
 static bool must_rest(struct route *route, const struct share *share, enum work_kind kind) {
@@ -173,11 +177,12 @@ static void charge(struct route *route, const struct extra_work *work, enum work
     share->began_ms = before(now_us, work->us) / 1000;
     share->ended_ms = now_us / 1000;
     share->unblocked_ms = is_first ? share->began_ms : share->unblocked_ms;
+    share->lacks_permit = kind == WORK_READS ? work->lacks_permit : share->lacks_permit;
     share->has_writes = share->has_writes || kind == WORK_WRITES;
     share->long_until_ms =
         work->us >= LONG_JOB_US ? share->ended_ms + SHARE_KEEP_MS : share->long_until_ms;
     watch_others(route, share, share->ended_ms);
-    if (!is_first && is_contended(route, share)) {
+    if (!is_first && !work->lacks_permit && is_contended(route, share)) {
         add_rest(share, kind, work->us, now_us);
     }
 }
@@ -219,7 +224,9 @@ static bool is_of_script(const struct op *op) {
 bool shares_begin_reads(struct route *route) {
     LIST_EACH(struct share, share, &route->shares.list, link) {
         share->may_read = share->reading == NULL && !must_rest(route, share, WORK_READS) &&
-                          !are_others_stalled(route, share);
+                          !are_others_stalled(route, share) &&
+                          !(share->lacks_permit &&
+                            workers_await_permit(route->shard->options.workers, route->number));
         share->may_read_rows = !must_rest(route, share, WORK_SCRIPT_ROWS);
     }
     return !list_empty(&route->shares.list);
@@ -230,10 +237,11 @@ bool shares_delay_read(const struct route *route, const struct op *op) {
     return share != NULL && !(is_of_script(op) ? share->may_read_rows : share->may_read);
 }
 
-void shares_submit_reads(struct route *route, const struct job *job) {
+void shares_submit_reads(struct route *route, struct job *job) {
     for (unsigned i = 0; i < job->reads.count && !list_empty(&route->shares.list); i++) {
         struct share *share = share_of_read(route, job->reads.items[i].data);
         if (share != NULL && !is_of_script(job->reads.items[i].data)) {
+            job->reads.expects_permit |= share->lacks_permit;
             share->reading = job;
             share->may_read = false;
         }

@@ -75,6 +75,18 @@ static bool check_watches(struct runner *runner, const struct command *transacti
     return are_equal;
 }
 
+/* The effects of a script can carry an error only as a reply. */
+static void abort_at_limit(struct runner *runner, struct result *result) {
+    if (result_is_limit(result)) {
+        const struct result_view view = result_view_of(result);
+        struct result reply = {.kind = RESULT_REPLY};
+        render_result(&reply.data, &view, 2);
+        result_free(result);
+        *result = reply;
+        runner->is_aborted = true;
+    }
+}
+
 static void run_transaction(struct runner *runner, const struct command *transaction,
                             struct result *result) {
     struct reader args = reader_make(transaction->args);
@@ -92,6 +104,7 @@ static void run_transaction(struct runner *runner, const struct command *transac
             run_script(runner, &command, &reply);
         } else {
             stage_execute(runner->stage, command, &reply);
+            abort_at_limit(runner, &reply);
         }
         if (runner->is_aborted) {
             result_free(result);

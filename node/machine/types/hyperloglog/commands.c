@@ -74,9 +74,12 @@ static void add_to_dense(struct operation *op, const struct stored_hll *stored) 
             continue;
         }
         result_set_integer(op->result, 1);
-        edited = edited != NULL ? edited : keyspace_edit(op, &stored->key, HLL_DENSE_SIZE);
         if (edited == NULL) {
-            return;
+            edited = keyspace_edit(op, &stored->key, HLL_DENSE_SIZE);
+            if (edited == NULL) {
+                return;
+            }
+            keyspace_save_bytes(op, edited, HLL_DENSE_SIZE);
         }
         hll_dense_set(edited, sample.index, sample.rank);
     }

@@ -1,0 +1,39 @@
+/* Bounds the memory of the requests of all shards together.
+ *
+ * The budget of one request is a large part of a node's memory, and its cost is unknown until it
+ * runs. Each shard may therefore use only a small amount freely. For more it needs the node's only
+ * permit, which it keeps until it has flushed what it wrote. Shards get the permit in the order in
+ * which they asked. The holder never waits for another shard, so they cannot deadlock.
+ *
+ * A log entry waits on its thread, because its shard cannot do anything else before it. A read
+ * gives up, so that the shard serves other requests, and runs again when the permit is offered to
+ * its shard. All functions are thread-safe. */
+#pragma once
+
+#include <stdbool.h>
+#include <stdint.h>
+
+enum { PERMIT_NO_HOLDER = UINT16_MAX };
+
+struct memory_permit;
+
+struct memory_permit *memory_permit_new(void);
+void memory_permit_free(struct memory_permit *permit);
+
+/* Returns the shard that has the permit or an offer of it, or PERMIT_NO_HOLDER. */
+unsigned memory_permit_holder(const struct memory_permit *permit);
+/* Takes the permit, or puts the shard in line and returns false. A read cannot use the permit while
+ * it covers unflushed rows. */
+bool memory_permit_try(struct memory_permit *permit, unsigned shard, bool is_read);
+/* Blocks until the shard has the permit. */
+void memory_permit_wait(struct memory_permit *permit, unsigned shard);
+/* Called after each job of the holder. Passes the permit on, unless it `has_rows` to flush. */
+void memory_permit_end_job(struct memory_permit *permit, unsigned shard, bool has_rows);
+/* Passes on a permit that its holder does not use: the read may have been canceled, or the replica
+ * halted or replaced. `has_jobs` tells whether that shard has any job. Returns true if it did. */
+bool memory_permit_reclaim(struct memory_permit *permit, unsigned holder, bool has_jobs,
+                           bool is_urgent);
+
+bool memory_permit_is_queued(struct memory_permit *permit, unsigned shard);
+/* Whether an entry of the shard is waiting, and the line has moved recently. */
+bool memory_permit_is_delaying(struct memory_permit *permit, unsigned shard);

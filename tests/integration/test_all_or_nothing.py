@@ -1,0 +1,65 @@
+"""A limit that Redis does not have rolls back the whole transaction."""
+
+from harness.case import ClusterTest, asan, quick
+from harness.resp import ReplyError
+
+MIB = 1 << 20
+
+
+class AllOrNothingTest(ClusterTest):
+    def setUp(self):
+        super().setUp()
+        self.cluster = self.start_cluster(1, shards=1, max_value="4MiB", request_timeout_ms=60000)
+        self.cluster.wait_newest_level()
+        self.node = self.cluster[1]
+        self.client = self.enterContext(self.node.client("shop", timeout_s=120))
+        self.client.call("SET", "balance", 500)
+
+    def execute(self, *commands, prefix=()):
+        return self.client.pipeline([("MULTI",), *commands, (*prefix, "EXEC")])[-1]
+
+    def assert_rolled_back(self, code, *commands, prefix=()):
+        before = self.client.call("GETVER", "balance")
+        reply = self.execute(("DECRBY", "balance", 100), *commands, prefix=prefix)
+        self.assertIsInstance(reply, ReplyError)
+        self.assertEqual(reply.code, code)
+        self.assertEqual(self.client.call("GETVER", "balance"), before)
+
+    @quick
+    @asan
+    def test_the_quota_judges_the_net_effect(self):
+        self.client.call("SADD", "today", *range(3000))
+        self.node.call("PROJECT", "SET-QUOTA", "shop", 1)
+        listener = self.enterContext(self.node.client("shop"))
+        listener.call("PSUBSCRIBE", "*")
+        self.assert_rolled_back("QUOTA", ("PUBLISH", "news", "paid"), ("INCRBY", "other", 100))
+        self.assert_rolled_back("QUOTA", ("FLUSHDB",), ("SET", "k", bytes(MIB)))
+        self.client.call("PUBLISH", "news", "first")
+        self.assertEqual(listener.read()[-1], b"first")
+        merge = ("SUNIONSTORE", "month", "month", "today"), ("DEL", "today")
+        self.assertEqual(self.execute(*merge), [3000, 1])
+
+    @quick
+    @asan
+    def test_sizes_roll_back_but_errors_of_redis_do_not(self):
+        self.client.call("SETRANGE", "large", 4 * MIB - 1, "x")
+        self.assert_rolled_back("TOOBIG", ("APPEND", "large", "x"))
+        self.assert_rolled_back("TOOBIG", ("EVAL", "return 1", 0), ("APPEND", "large", "x"))
+        self.assert_rolled_back("TOOBIG", ("SET", "k" * 100000, "v"))
+        self.assert_rolled_back("TOOBIG", *[("GET", "large")] * 16)
+        replies = self.execute(("DECRBY", "balance", 100), ("LPUSH", "balance", "x"))
+        self.assertEqual((replies[0], replies[1].code), (400, "WRONGTYPE"))
+
+    def test_a_spent_budget_stops_lookups_also_in_a_retry_and_a_replay(self):
+        for last in b"123":
+            self.client.call("SADD", "s", bytes(MIB - 1) + bytes([last]))
+        self.node.call("PROJECT", "SET-LIMITS", "shop", "work", 1000000)
+        once = "ONCE", self.client.call("ONCE", "OPEN"), 1
+        for command in "MGET", "EXISTS":
+            with self.assertRaisesRegex(ReplyError, "^TOOBIG"):
+                self.client.call(command, *["s"] * 1000)
+            self.assert_rolled_back("TOOBIG", (command, *["s"] * 1000), prefix=once)
+        self.node.kill()
+        self.cluster.start()
+        with self.node.client("shop") as client:
+            self.assertEqual(client.call("GET", "balance"), b"500")
