@@ -524,7 +524,8 @@ IKV_API int ikv_atomic_async(ikv_project *project, const ikv_part *parts, size_t
 /* --- transactions ---------------------------------------------------------------------------- */
 
 /* A transaction runs up to 10000 commands in isolation. A failed command does not roll back the
- * others; use ikv_atomic() for that. A transaction is not thread-safe. */
+ * others, unless it exceeds the quota or a size limit; see also ikv_atomic(). A transaction is not
+ * thread-safe. */
 typedef struct ikv_transaction ikv_transaction;
 
 /* Returns NULL if out of memory. The transaction may outlive the project handle. */

@@ -29,15 +29,21 @@ static void count_row(struct importer *importer, const struct import_row *row) {
 static int write_batch(struct importer *importer, struct import_row *rows, size_t count) {
     struct runner *runner = importer->runner;
     for (struct import_row *row = rows; row < rows + count; row++) {
-        if (row->ttl_ms > 0) { /* The time in the queue must not extend the key's life. */
-            int64_t queued_ms = (int64_t)((clock_monotonic_ns() - row->queued_ns) / 1000000);
-            row->ttl_ms = row->ttl_ms > queued_ms ? row->ttl_ms - queued_ms : 1;
-        }
         struct entry piece = import_row_entry(row);
+        if (piece.ttl_ms > 0) { /* The time in the queue must not extend the key's life. */
+            int64_t queued_ms = (int64_t)((clock_monotonic_ns() - row->queued_ns) / 1000000);
+            piece.ttl_ms = piece.ttl_ms > queued_ms ? piece.ttl_ms - queued_ms : 1;
+        }
         loader_add(&importer->loader, &piece);
-        import_row_release(row);
+    }
+    if (count == 1) { /* A large value is sent alone, and must not stay in memory twice. */
+        import_row_release(rows);
     }
     int code = runner->exec(runner);
+    if (code == 0 && runner->is_rolled_back && count > 1) { /* Halving finds the line to report. */
+        code = write_batch(importer, rows, count / 2);
+        return code == 0 ? write_batch(importer, rows + count / 2, count - count / 2) : code;
+    }
     bool has_run = code == 0;
     for (size_t i = 0; has_run && i < count; i++) {
         struct runner_result result = loader_result(&importer->loader, &rows[i].chunk);

@@ -31,6 +31,9 @@ struct runner {
     struct runner_result (*next)(struct runner *runner);
     /* The database of the next transaction. If the user has chosen one, 0 stands for that. */
     unsigned database;
+    /* The last transaction has exceeded a limit, and had no effect. next() returns that error for
+     * every command, and smaller transactions may succeed. */
+    bool is_rolled_back;
     bool has_failed; /* after an error of exec(), another transaction is pointless */
 };
 

@@ -259,7 +259,7 @@ static int write_group(struct migration *migration, struct redis_item *items, si
         items->is_refused = true;
         return EXIT_OK;
     }
-    if (code == CLI_RUNNER_TOO_BIG) {
+    if (code == CLI_RUNNER_TOO_BIG || (runner->is_rolled_back && count > 1)) {
         code = write_group(migration, items, count / 2);
         return code == EXIT_OK ? write_group(migration, items + count / 2, count - count / 2)
                                : code;

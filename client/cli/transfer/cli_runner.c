@@ -45,6 +45,12 @@ static int exec_transaction(struct runner *base) {
     ikv_transaction_free(runner->transaction);
     runner->n_commands = 0;
     base->has_failed = error != IKV_OK && cli_exit_code(error) != EXIT_REFUSED;
+    base->is_rolled_back =
+        runner->reply != NULL && !runner->is_export &&
+        (error == IKV_ERR_QUOTA || (error == IKV_ERR_TOO_BIG && !runner->returns_too_big));
+    if (base->is_rolled_back) {
+        return EXIT_OK;
+    }
     if (error != IKV_OK) {
         return error == IKV_ERR_TOO_BIG && runner->returns_too_big
                    ? CLI_RUNNER_TOO_BIG
@@ -64,6 +70,10 @@ static int exec_transaction(struct runner *base) {
 
 static struct runner_result next_result(struct runner *base) {
     struct cli_runner *runner = (struct cli_runner *)base;
+    if (base->is_rolled_back) {
+        return (struct runner_result){.type = RUNNER_ERROR,
+                                      .text = slice_of(ikv_reply_message(runner->reply))};
+    }
     while (runner->depth > 0 && runner->unread[runner->depth - 1].size == 0) {
         runner->depth--;
     }

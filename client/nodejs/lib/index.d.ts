@@ -372,10 +372,7 @@ export interface Kv {
 
   /** Reads up to 32,000 keys atomically, and returns their values in the same order. */
   getMany<T = any>(keys: readonly string[], options?: CallOptions): Promise<(T | null)[]>;
-  /**
-   * Writes up to 32,000 entries atomically. If any entry has a ttl, the limit is 10,000, and a full quota rejects
-   * only the entries that do not fit.
-   */
+  /** Writes up to 32,000 entries atomically. If any entry has a ttl, the limit is 10,000. */
   setMany(
     entries: Iterable<Entry> | { readonly [key: string]: unknown },
     options?: CallOptions,

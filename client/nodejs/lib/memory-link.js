@@ -144,7 +144,7 @@ class MemoryLink extends CommandLink {
   }
 
   /**
-   * Commands that are carried out as one; one that is refused does not keep the others.
+   * As on a server, only an exceeded limit undoes the other commands.
    * @param {Buffer[][]} all
    * @returns {any}
    */
@@ -155,16 +155,16 @@ class MemoryLink extends CommandLink {
       return null;
     }
     const commands = all.filter((words) => !isWatch(words));
-    return commands.map((words) => {
+    return this.#rows.allOrNothing(() => commands.map((words) => {
       try {
         return run(this.#rows, words);
       } catch (error) {
-        if (error instanceof Refusal) {
+        if (error instanceof Refusal && !error.message.startsWith('TOOBIG')) {
           return { error: error.message };
         }
         throw error;
       }
-    });
+    }));
   }
 
   // --- watches -----------------------------------------------------------------------------------------

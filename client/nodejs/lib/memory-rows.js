@@ -47,6 +47,8 @@ class Rows {
   #nextExpiry = Infinity; // nothing expires before
   #clock;
   #tell;
+  /** @type {Map<string, Row | undefined> | null} The rows that the running transaction has changed. */
+  #saved = null;
 
   /**
    * @param {string} project
@@ -122,9 +124,52 @@ class Rows {
    */
   checkQuota(added, removed) {
     const wanted = this.usedBytes - removed + added;
-    if (added > removed && wanted > this.quota) {
+    if (this.#saved === null && added > removed && wanted > this.quota) {
       const usage = `project ${this.#project}: ${wanted} of ${this.quota} bytes of the storage quota would be used`;
       throw new Refusal('QUOTA', `${usage}; delete keys or raise the quota with PROJECT SET-QUOTA`);
+    }
+  }
+
+  /**
+   * Rolls the changes back if `body` throws, or if their net effect exceeds the quota.
+   * @template T
+   * @param {() => T} body
+   */
+  allOrNothing(body) {
+    const { usedBytes, exists } = this;
+    const tell = this.#tell;
+    /** @type {[number, string, string][]} */
+    const events = [];
+    /** @type {Map<string, Row | undefined>} */
+    const saved = new Map();
+    this.#saved = saved;
+    this.#tell = (...event) => void events.push(event);
+    try {
+      const result = body();
+      const wanted = this.usedBytes;
+      this.#saved = null;
+      this.usedBytes = usedBytes;
+      this.checkQuota(wanted, usedBytes);
+      this.usedBytes = wanted;
+      events.forEach((event) => tell(...event));
+      return result;
+    } catch (error) {
+      saved.forEach((row, key) => (row === undefined ? this.#rows.delete(key) : this.#rows.set(key, row)));
+      saved.forEach((row) => this.#noteExpiry(row?.expiresAt ?? 0));
+      Object.assign(this, { usedBytes, exists });
+      this.#sorted = null;
+      throw error;
+    } finally {
+      this.#saved = null;
+      this.#tell = tell;
+    }
+  }
+
+  /** @param {string} key */
+  #save(key) {
+    if (this.#saved?.has(key) === false) {
+      const row = this.#rows.get(key);
+      this.#saved.set(key, row && { ...row });
     }
   }
 
@@ -141,6 +186,7 @@ class Rows {
    * @param {number} expiresAt
    */
   put(key, value, expiresAt) {
+    this.#save(key);
     this.usedBytes += key.length + value.length - this.bytesOf(key);
     if (!this.#rows.has(key)) {
       this.#sorted = null;
@@ -158,6 +204,7 @@ class Rows {
    * @param {number} expiresAt
    */
   touch(key, row, expiresAt) {
+    this.#save(key);
     if (expiresAt !== 0 && expiresAt <= this.now) {
       this.remove(key, 'del');
     } else if (expiresAt !== row.expiresAt) {
@@ -173,6 +220,7 @@ class Rows {
    * @param {'del' | 'expired'} kind
    */
   remove(key, kind) {
+    this.#save(key);
     this.usedBytes -= this.bytesOf(key);
     this.#rows.delete(key);
     this.#sorted = null;
@@ -181,6 +229,7 @@ class Rows {
 
   clear() {
     if (this.#rows.size > 0) {
+      this.#rows.forEach((_, key) => this.#save(key));
       this.#rows.clear();
       this.#sorted = [];
       this.#nextExpiry = Infinity;

@@ -373,6 +373,12 @@ static bool check_size(struct writing *writing, const struct key_change *change)
     return false;
 }
 
+static void send_change(struct link *link, const struct key_change *change) {
+    struct slice argv[KEY_SET_ARGUMENTS];
+    struct api_number_text numbers[2];
+    link_send(link, key_set_arguments(change, argv, numbers), argv);
+}
+
 /* Queues the next batch of changes and returns their number. */
 static unsigned queue_batch(struct writing *writing, const struct key_change **queued) {
     struct link *link = &writing->exchange->link;
@@ -380,8 +386,6 @@ static unsigned queue_batch(struct writing *writing, const struct key_change **q
     unsigned n = 0;
     for (; writing->at < writing->n && n < BATCH_KEYS; writing->at++) {
         const struct key_change *change = &writing->changes[writing->at];
-        struct slice argv[KEY_SET_ARGUMENTS];
-        struct api_number_text numbers[2];
         bytes += change->key.size + change->value.size;
         if (n > 0 && bytes > BATCH_BYTES) {
             break;
@@ -390,12 +394,14 @@ static unsigned queue_batch(struct writing *writing, const struct key_change **q
             if (n == 0) {
                 link_send_strings(link, "MULTI");
             }
-            link_send(link, key_set_arguments(change, argv, numbers), argv);
+            send_change(link, change);
             queued[n++] = change;
         }
     }
     return n;
 }
+
+static const char link_error[] = "UNCERTAIN this node is stopping or at its connection limit";
 
 /* Receives all replies up to that of EXEC, even after an error. On failure, writing->error holds
  * the first error. */
@@ -405,8 +411,7 @@ static bool exec_batch(struct writing *writing, unsigned n, struct slice *reply)
     writing->error.size = 0;
     for (unsigned i = 0; i < n + 2; i++) {
         if (!link_receive(link, LINK_WAIT_MS, reply)) {
-            buffer_assign(&writing->error,
-                          slice_of("UNCERTAIN this node is stopping or at its connection limit"));
+            buffer_assign(&writing->error, slice_of(link_error));
             return false;
         }
         if (reply->data[0] == '-' && writing->error.size == 0) {
@@ -417,22 +422,37 @@ static bool exec_batch(struct writing *writing, unsigned n, struct slice *reply)
     return writing->error.size == 0;
 }
 
-/* Each change succeeds or fails independently. */
-static void record_outcomes(struct writing *writing, const struct key_change **queued, unsigned n,
-                            struct slice reply) {
-    (void)reply_next(&reply);
+static void record_outcome(struct writing *writing, const struct key_change *change,
+                           struct reply result) {
+    if (result.kind == REPLY_ERROR) {
+        fail_change(writing, change, result.text);
+    } else if (result.kind == REPLY_NIL) {
+        fail_change(writing, change,
+                    slice_of("CHANGED the key's version does not match the expected version"));
+    } else {
+        writing->n_stored++;
+    }
+}
+
+/* Each change succeeds or fails independently, but the quota rolls back a whole transaction. */
+static bool write_separately(struct writing *writing, const struct key_change **queued,
+                             unsigned n) {
+    struct link *link = &writing->exchange->link;
+    bool is_linked = true;
     for (unsigned i = 0; i < n; i++) {
-        struct reply result = reply_next(&reply);
-        if (result.kind == REPLY_ERROR || result.kind == REPLY_NIL) {
-            fail_change(
-                writing, queued[i],
-                result.kind == REPLY_ERROR
-                    ? result.text
-                    : slice_of("CHANGED the key's version does not match the expected version"));
+        send_change(link, queued[i]);
+    }
+    for (unsigned i = 0; i < n; i++) {
+        struct slice reply;
+        is_linked = is_linked && link_receive(link, LINK_WAIT_MS, &reply);
+        if (is_linked) {
+            record_outcome(writing, queued[i], reply_next(&reply));
         } else {
-            writing->n_stored++;
+            fail_change(writing, queued[i], slice_of(link_error));
         }
     }
+    writing->has_begun = true;
+    return is_linked;
 }
 
 /* Returns false if the transaction failed as a whole. Later changes are then not attempted. */
@@ -444,9 +464,15 @@ static bool write_batch(struct writing *writing) {
         return true;
     }
     if (exec_batch(writing, n, &reply)) {
-        record_outcomes(writing, queued, n, reply);
+        (void)reply_next(&reply);
+        for (unsigned i = 0; i < n; i++) {
+            record_outcome(writing, queued[i], reply_next(&reply));
+        }
         writing->has_begun = true;
         return true;
+    }
+    if (slice_has_prefix(buffer_slice(&writing->error), "QUOTA ")) {
+        return write_separately(writing, queued, n);
     }
     for (unsigned i = 0; i < n && writing->has_begun; i++) {
         fail_change(writing, queued[i], buffer_slice(&writing->error));

@@ -16,16 +16,31 @@ static void add_command(struct runner *base, size_t argc, const struct slice *ar
     link_send(&runner->exchange->link, (unsigned)argc, argv);
 }
 
+static bool receive_results(struct session_runner *runner) {
+    struct exchange *exchange = runner->exchange;
+    link_send_strings(&exchange->link, "EXEC");
+    for (unsigned i = 0; i <= runner->n_commands; i++) { /* MULTI has a reply too. */
+        if (!api_receive(exchange, &runner->results)) {
+            return false;
+        }
+    }
+    if (!link_receive(&exchange->link, LINK_WAIT_MS, &runner->results)) {
+        return api_fail_link(exchange);
+    }
+    runner->base.is_rolled_back = slice_has_prefix(runner->results, "-QUOTA ") ||
+                                  slice_has_prefix(runner->results, "-TOOBIG ");
+    if (runner->base.is_rolled_back) {
+        return true;
+    }
+    const struct reply header = reply_next(&runner->results);
+    return header.kind != REPLY_ERROR || api_fail_reply(exchange, header.text);
+}
+
 static int exec_transaction(struct runner *base) {
     struct session_runner *runner = (struct session_runner *)base;
-    base->has_failed =
-        base->has_failed || !api_exec(runner->exchange, runner->n_commands, &runner->results);
+    base->has_failed = base->has_failed || !receive_results(runner);
     runner->n_commands = 0;
-    if (base->has_failed) {
-        return 1;
-    }
-    (void)reply_next(&runner->results); /* the array header */
-    return 0;
+    return base->has_failed ? 1 : 0;
 }
 
 struct runner_result session_runner_parse(struct slice *replies) {
@@ -41,7 +56,9 @@ struct runner_result session_runner_parse(struct slice *replies) {
 }
 
 static struct runner_result next_result(struct runner *base) {
-    return session_runner_parse(&((struct session_runner *)base)->results);
+    struct session_runner *runner = (struct session_runner *)base;
+    struct slice error = runner->results;
+    return session_runner_parse(base->is_rolled_back ? &error : &runner->results);
 }
 
 struct session_runner session_runner_make(struct exchange *exchange) {

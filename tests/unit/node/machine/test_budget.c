@@ -21,6 +21,17 @@ static int setup_newest(void **state) {
     return 0;
 }
 
+/* At this level, a transaction keeps the commands that precede a refusal. */
+static int setup_level_6(void **state) {
+    (void)setup(state);
+    at(1);
+    for (uint64_t level = 2; level <= MACHINE_LEVEL_6; level++) {
+        batch_add(&f.batch, &(struct command){.kind = COMMAND_RAISE_LEVEL}, ARGS(SLICE_U64(level)));
+    }
+    fixture_apply(&f);
+    return 0;
+}
+
 static void begin_entry(uint64_t budget_bytes) {
     at(1);
     command_batch_set_budget(f.batch.data, budget_bytes);
@@ -67,7 +78,7 @@ static bool is_postponed(size_t i) {
     return f.results[i].kind == RESULT_ERROR && f.results[i].integer == REFUSAL_POSTPONED;
 }
 
-BUDGET_TEST(memory_is_limited_only_in_entries_that_have_a_budget) {
+TEST_WITH(memory_is_limited_only_in_entries_that_have_a_budget, setup_level_6, teardown) {
     for (unsigned i = 0; i < 20; i++) {
         queue_setbit(i, LAST_BIT);
     }
@@ -80,7 +91,7 @@ BUDGET_TEST(memory_is_limited_only_in_entries_that_have_a_budget) {
     fixture_recount(&f);
 }
 
-BUDGET_TEST(a_deletion_refunds_only_what_its_entry_has_written) {
+TEST_WITH(a_deletion_refunds_only_what_its_entry_has_written, setup_level_6, teardown) {
     for (unsigned i = 0; i < 20; i++) {
         queue_setbit(i, LAST_BIT);
     }
@@ -102,7 +113,7 @@ BUDGET_TEST(a_deletion_refunds_only_what_its_entry_has_written) {
     assert_true(exec(BUDGET, REFUSAL_MEMORY) > 0);
 }
 
-BUDGET_TEST(an_older_entry_frees_the_rows_that_it_clears) {
+TEST_WITH(an_older_entry_frees_the_rows_that_it_clears, setup_level_6, teardown) {
     for (unsigned i = 0; i < 100; i++) {
         queue_setbit(0, LAST_BIT);
         builder_add(&builder, OF(CLEAR, "p"), NULL, 0);
