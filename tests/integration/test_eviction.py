@@ -125,8 +125,8 @@ class EvictionTest(Caches):
         third = b"x" * (QUOTA // 3)
         self.assertEqual(cache.pipeline([("APPEND", "upload", third)] * 3)[-1].code, "QUOTA")
         cache.call("DEL", "upload")
-        replies = cache.pipeline([("MULTI",), *sets("k", range(4), value=third), ("EXEC",)])[-1]
-        self.assertEqual([getattr(one, "code", one) for one in replies], ["OK"] * 2 + ["QUOTA"] * 2)
+        reply = cache.pipeline([("MULTI",), *sets("k", range(4), value=third), ("EXEC",)])[-1]
+        self.assertEqual((reply.code, cache.call("DBSIZE")), ("QUOTA", 0))
 
     def test_a_queue_drains_beside_a_cache_that_cannot_shrink(self):
         cache, durable = self.begin("volatile-lru")

@@ -284,7 +284,7 @@ class TransactionTest(ClusterTest):
             self.assertTrue(answer == values, "the values come back as they were set")
             # What an answer has no room for is an error, and not carried out.
             answer = transact(client, *[("GET", "large-0")] * 31, ("GETDEL", "large-0"), ("EXISTS", "large-0"))
-            self.assertEqual([getattr(one, "code", one) for one in answer[-3:]], ["TOOBIG", "TOOBIG", 1])
+            self.assertEqual((answer.code, client.call("EXISTS", "large-0")), ("TOOBIG", 1))
             with self.assertRaisesRegex(ReplyError, "^TOOBIG .*fewer keys"):
                 client.call("MGET", *["large-0"] * 33)
             client.call("MULTI")

@@ -166,6 +166,8 @@ export function keys({ fresh }) {
     await assert.rejects(kv.set('abc', 'x'.repeat(98)), refused);
     await assert.rejects(kv.setMany({ abc: 'x'.repeat(98) }), refused);
     await assert.rejects(kv.setMany([['abc', 'x'.repeat(98), 1000]]), refused);
+    await assert.rejects(kv.setMany([['q', 1, 60000], ['abc', 'x'.repeat(98), 1000]]), { code: 'QUOTA' });
+    assert.equal(await kv.get('q'), null);
     assert.equal(await kv.get('abc'), 'de');
   });
 
