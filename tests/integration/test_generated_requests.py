@@ -94,5 +94,7 @@ class GeneratedRequestsTest(ClusterTest):
 
     @big
     def test_soak_with_largest_values_and_placement(self):
-        setup = Setup(n_nodes=4, max_value=64 << 20, max_memory=2 << 30, max_cpu_s=MAX_CPU_S)
+        setup = Setup(
+            n_nodes=4, max_value=64 << 20, max_memory=2 << 30, limit=3 << 30, max_cpu_s=MAX_CPU_S
+        )
         self.explore(setup, 1, lambda campaign: campaign.run_for(SECONDS / 4, STRATEGIES))

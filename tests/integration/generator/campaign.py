@@ -69,6 +69,13 @@ class Campaign:
             next(strategies[name])
             spent[name] += (time.monotonic() - now) / SHARES.get(name, 1)
 
+    def costliest(self, cost):
+        # Memory stays resident for a while, so only a request that raised it is to blame.
+        peaks = [0, *(outcome.peak_mib for _, outcome in self.history)]
+        raised = [pair for pair, peak in zip(self.history, peaks) if pair[1].peak_mib > peak + 1]
+        pairs = raised if cost == "peak_mib" else self.history
+        return sorted(pairs, key=lambda pair: -getattr(pair[1], cost))[:REPORTED]
+
     def summarize(self):
         self.report(f"{len(self.history)} requests, {len(self.faults)} faults")
         for title, values in (
@@ -78,15 +85,8 @@ class Campaign:
         ):
             counts = collections.Counter(values).most_common()
             self.report(f"{title}: {', '.join(f'{name} {n}' for name, n in counts)}")
-        # Memory stays resident for a while, so only a request that raised it is to blame.
-        peaks = [0, *(outcome.peak_mib for _, outcome in self.history)]
-        raised = [pair for pair, peak in zip(self.history, peaks) if pair[1].peak_mib > peak + 1]
-        for title, cost, pairs in (
-            ("CPU time", "cpu_s", self.history),
-            ("resident memory", "peak_mib", raised),
-        ):
+        for title, cost in (("CPU time", "cpu_s"), ("resident memory", "peak_mib")):
             self.report(f"The most expensive requests, by the {title} of one node:")
-            ranked = sorted(pairs, key=lambda pair: -getattr(pair[1], cost))
-            for request, outcome in ranked[:REPORTED]:
+            for request, outcome in self.costliest(cost):
                 figures = f"{outcome.cpu_s:6.2f} s {outcome.peak_mib:4.0f} MiB"
                 self.report(f"{figures} {request} {outcome.error[:60]}")

@@ -3,6 +3,7 @@
 In a command, `<3*ab>` is `ababab`, and `{2:f# v}` is `f1 v f2 v`. Outside braces, `#` is the number
 of the repetition of the request's commands."""
 
+import functools
 import json
 import re
 from dataclasses import dataclass, fields
@@ -60,7 +61,8 @@ class Request:
 
     @classmethod
     def parse(cls, text):
-        return cls(**json.loads(text))
+        items = json.loads(text).items()
+        return cls(**{k: tuple(v) if isinstance(v, list) else v for k, v in items})
 
     @property
     def is_http(self):
@@ -85,9 +87,8 @@ class Request:
 
     def encode(self, project, token, session):
         """The server closes the connection after the last reply, so replies need no parsing."""
-        commands = self.wrapped(session)
+        body = encode_body(self, session)
         if self.is_http:
-            body = json.dumps(commands).encode()
             head = (
                 f"POST /{'pipeline' if self.mode == 'http' else 'multi-exec'} HTTP/1.1\r\n"
                 f"Host: 127.0.0.1\r\nAuthorization: Bearer {project}:{token}\r\n"
@@ -96,4 +97,12 @@ class Request:
             return head.encode() + body
         before = [["AUTH", project, token], *map(expand, self.setup)]
         before += [["LPOP", "missing"]] * self.warm_up
-        return b"".join(encode(*command) for command in (*before, *commands, ["QUIT"]))
+        return b"".join(encode(*command) for command in before) + body
+
+
+@functools.lru_cache(maxsize=1)  # A surge sends the same request to many projects.
+def encode_body(request, session):
+    commands = request.wrapped(session)
+    if request.is_http:
+        return json.dumps(commands).encode()
+    return b"".join(encode(*command) for command in (*commands, ["QUIT"]))

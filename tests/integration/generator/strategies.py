@@ -119,7 +119,7 @@ class Strategies:
 
     def churn(self):
         """Alternately stores and releases more than fits in memory, without reaching a quota."""
-        times = 2 * self.target.setup.max_memory // self.target.setup.max_value
+        times = self.target.setup.limit * 4 // 3 // self.target.setup.max_value
         releasers = [each for each in self.survey.releasers if small_dataset(each) == "string"]
         n_groups = len({each.form.group for each in releasers})
         pairs = zip(self.varied(self.survey.amplifiers), self.varied(releasers))

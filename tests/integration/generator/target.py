@@ -2,6 +2,7 @@
 
 import re
 import resource
+import select
 import socket
 import time
 from dataclasses import dataclass, replace
@@ -10,13 +11,13 @@ from generator.arguments import LIMITS
 from generator.datasets import MARKER
 from generator.request import PIPELINES
 from generator.syntax import forms_of_table
-from generator.watchdog import STALL_S, Fault, Watchdog, WatchedClient
+from generator.watchdog import POLL_S, STALL_S, Fault, Watchdog, WatchedClient
 from harness.cluster import Cluster, Options
 from harness.resp import ReplyError, project_in_shard, shards_of
 from harness.server import end_with_parent
 
 # Every node stores shard 0, so only another shard can lack a replica.
-SHARD, N_SHARDS = 1, 2
+SHARD = 1
 SPARE_DATABASE = 13  # No limit is near this number, so no generated request names it.
 BLOCKED_S = 0.2
 CHEAP_CPU_S = 0.015
@@ -29,8 +30,14 @@ ERROR = re.compile(rb'(?:\r\n-|"error": ?")([A-Z]+ [^\r"]{0,100})')
 class Setup:
     n_nodes: int = 3
     max_value: int = 16 << 20
-    max_memory: int = 512 << 20  # The process limit is half as much again.
+    n_shards: int = 2
+    max_memory: int | None = 512 << 20  # None selects the default
+    limit: int = 768 << 20  # of the process
     max_cpu_s: int = 0  # for one operation on one node; 0 disables the check
+
+    @property
+    def budget(self):
+        return (self.max_memory or self.limit // 2) * 3 // 8
 
 
 @dataclass
@@ -70,6 +77,10 @@ class Project:
     is_changed: bool = True
 
 
+def wait_for_sockets(readers, writers):
+    return select.select(readers, writers, (), POLL_S)[:2]
+
+
 class Target:
     def __init__(self, setup, datasets):
         self.setup = setup
@@ -82,16 +93,16 @@ class Target:
         self.close()
         self.cluster = Cluster(
             self.setup.n_nodes,
-            shards=N_SHARDS,
+            shards=self.setup.n_shards,
             replicas=3 if self.setup.n_nodes > 3 else 0,
             max_value=self.setup.max_value,
-            max_memory=self.setup.max_memory,
             request_timeout_ms=2000 * STALL_S,  # A slow machine must not make a pop uncertain.
             login_failures=0,
+            **({"max_memory": self.setup.max_memory} if self.setup.max_memory else {}),
         )
         self.cluster.require_authentication()
         for node in self.cluster.nodes:
-            node.run(Options.binary, {}, self.limit_process)
+            self.start_node(node)
         self.cluster.wait_settled(STALL_S)
         self.cluster.wait_newest_level()
         self.watchdog = Watchdog(self.cluster.nodes)
@@ -105,10 +116,13 @@ class Target:
         while list(self.roles.values()).count("none") < self.setup.n_nodes - 3:
             self.wait_for_replicas()
 
+    def start_node(self, node):
+        node.run(Options.binary, {}, self.limit_process)
+
     def limit_process(self):
         end_with_parent()
         if not Options.sanitizer():  # Sanitizers reserve terabytes.
-            resource.setrlimit(resource.RLIMIT_DATA, (self.setup.max_memory * 3 // 2,) * 2)
+            resource.setrlimit(resource.RLIMIT_DATA, (self.setup.limit,) * 2)
 
     def close(self):
         for client in self.clients.values():
@@ -140,7 +154,8 @@ class Target:
         data = request.encode(project.name, project.token, session)
         term = self.term() if request.only_pops else None
         self.watchdog.begin(self.setup.max_cpu_s if request.is_one_operation else None)
-        outcome = self.exchange(request, data)
+        node = max(self.roles, key=lambda node: self.roles[node] == request.via)
+        outcome = self.exchange(node, request, data, self.watchdog.select)
         self.watchdog.check()
         # Probing would triple the cost of cheap requests. After those, read_state() still shows
         # that the leader works, and the next probe covers the other replicas.
@@ -178,16 +193,15 @@ class Target:
         names = {command.split()[0] for command in request.commands}
         return bool(names & self.blocking) and request.mode in PIPELINES and not request.only_pops
 
-    def exchange(self, request, data):
+    def exchange(self, node, request, data, wait=wait_for_sockets):
         """Sends and receives concurrently. Abandons a blocking command that stays silent."""
-        node = max(self.roles, key=lambda node: self.roles[node] == request.via)
         may_block = self.may_block(request)
         outcome, unsent, active = Outcome(), memoryview(data), time.monotonic()
         port = node.http_port if request.is_http else node.port
         with socket.create_connection((node.host, port)) as link:
             link.setblocking(False)
             while not may_block or time.monotonic() - active < BLOCKED_S:
-                readable, writable = self.watchdog.select([link], [link] if unsent else [])
+                readable, writable = wait([link], [link] if unsent else [])
                 try:
                     if readable:
                         if not (received := link.recv(1 << 18)):
@@ -230,9 +244,10 @@ class Target:
         self.watchdog.check()
         self.n_unprobed = 0
 
-    def create_project(self, prefix):
-        name = project_in_shard(SHARD, N_SHARDS, prefix)
-        return Project(name, self.call("PROJECT", "CREATE", name, "TOKEN", "READWRITE").decode())
+    def create_project(self, prefix, shard=SHARD, *options):
+        name = project_in_shard(shard, self.setup.n_shards, prefix)
+        token = self.call("PROJECT", "CREATE", name, *options, "TOKEN", "READWRITE")
+        return Project(name, token.decode())
 
     def read_state(self):
         info = self.call("PROJECT", "INFO")

@@ -3,6 +3,7 @@
 import re
 import select
 import time
+from pathlib import Path
 
 from harness.resp import Client
 from harness.server import REPORTS
@@ -16,17 +17,28 @@ class Fault(Exception):
     """The cluster has broken a guarantee."""
 
 
+def resident_bytes(pid):
+    """Returns the anonymous memory of a process and its descendants, or 0 if it has ended."""
+    try:
+        own = re.findall(r"RssAnon:\s*(\d+)", Path(f"/proc/{pid}/status").read_text())
+        children = Path(f"/proc/{pid}/task/{pid}/children").read_text().split()
+    except (FileNotFoundError, ProcessLookupError):
+        return 0
+    return 1024 * sum(map(int, own)) + sum(map(resident_bytes, children))
+
+
 class Watchdog:
     def __init__(self, nodes):
         self.nodes = nodes
         self.log_offsets = dict.fromkeys(nodes, 0)
         self.begin()
 
-    def begin(self, max_cpu_s=None):
+    def begin(self, max_cpu_s=None, stall_s=STALL_S):
         """Starts a new measurement."""
         self.began = self.checked = time.monotonic()
         self.cpu_before = [node.cpu_seconds() for node in self.nodes]
         self.max_cpu_s = max_cpu_s
+        self.stall_s = stall_s
         self.cpu_s = self.peak_mib = 0  # of the node that has used the most
 
     def check(self):
@@ -42,8 +54,15 @@ class Watchdog:
                 raise Fault(f"{node} died with status {node.wait_exit()}") from None
         if self.max_cpu_s and self.cpu_s > self.max_cpu_s:
             raise Fault(f"one operation has used more than {self.max_cpu_s} s of CPU time")
-        if self.checked - self.began > STALL_S:
-            raise Fault(f"the cluster has not recovered after {STALL_S} s")
+        if self.checked - self.began > self.stall_s:
+            raise Fault(f"the cluster has not recovered after {self.stall_s} s")
+
+    def check_memory(self, limit):
+        """Unlike RLIMIT_DATA, a cgroup also counts script processes. Returns the most MiB."""
+        used = max(resident_bytes(node.process.pid) for node in self.nodes)
+        if used > limit:
+            raise Fault(f"a node and its scripts use {used >> 20} of {limit >> 20} MiB")
+        return used >> 20
 
     def check_log(self, node):
         with open(node.log_path, "rb") as log:

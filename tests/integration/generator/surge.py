@@ -1,0 +1,159 @@
+"""Sends a costly request to all shards at once, through followers, while a node catches up."""
+
+import collections
+import random
+import shlex
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+
+from generator.bystanders import TRANSIENT, Bystanders, logins_in_progress
+from generator.request import Request
+from generator.watchdog import STALL_S, Fault, WatchedClient
+from harness.resp import Client, ReplyError, shards_of
+
+QUOTA = 384 << 20  # limits the disk space of a run
+
+
+def known_requests(setup):
+    """Each of these fills another consumer of memory."""
+    grow = f"SETBIT b# {8 * setup.max_value - 1} 1"
+    within_budget = setup.budget // setup.max_value - 1
+    return [
+        Request("string", (grow,), within_budget, "multi"),
+        Request("string", (f"SET v# <{setup.max_value}*x>",), 4),
+        Request("string-huge", ("MGET k k k",), 2),
+        Request("string", (grow,), 4 * within_budget, "multi"),
+        Request("string-huge", ("COPY k c# REPLACE",), 8),
+        Request("string", (grow,), 3, "script"),
+        Request("string-huge", ("GET k", "APPEND a x"), 3, "multi"),
+        Request("string-huge", ("MGET k k k",), 1, "http"),
+        Request("string", ("MSET {300000:m# 1}",)),
+        Request("list-wide", ("LRANGE k 0 -1", "LPOP k 28")),
+        Request("set-wide", ("SUNION k k2", "SUNIONSTORE c k k2")),
+        Request("keys-wide", ("KEYS *", "KEYS x*")),
+    ]
+
+
+class Surge:
+    def __init__(self, target, seed, report, max_wait_s=STALL_S):
+        self.target = target
+        self.watchdog = target.watchdog
+        self.rng = random.Random(seed)
+        self.report = report
+        shards = range(target.setup.n_shards)
+        self.projects = [target.create_project("surge", n, "QUOTA", QUOTA) for n in shards]
+        self.others = [target.create_project("bystander", n) for n in shards]
+        self.bystanders = Bystanders(self.watchdog, self.others, max_wait_s)
+        self.encoding = threading.Lock()
+        self.pool = ThreadPoolExecutor(len(shards))
+
+    def close(self):
+        self.bystanders.stopping.set()
+        self.pool.shutdown(wait=False)
+
+    def run(self, request):
+        """A node misses the first volley, and applies it during the second. Returns the results."""
+        began = time.monotonic()
+        self.peak_mib = 0
+        absent = self.rng.choice(self.target.cluster.nodes)
+        try:
+            self.wait(self.start_in_all_shards(self.load, self.target.datasets[request.data]))
+            self.settle()
+            self.stop_node(absent)
+            results = self.volley(request)
+            results += self.volley(request, absent)
+            self.settle()
+        except (Fault, OSError, ReplyError) as error:
+            cause = self.target.cause_of(error)
+            raise Fault(f"{cause}\n      REQUEST={shlex.quote(str(request))}") from error
+        seconds = time.monotonic() - began
+        self.report(f"{seconds:4.0f} s {self.peak_mib:4.0f} MiB {request} {dict(results)}")
+        return results
+
+    # --- the main thread ---
+
+    def stop_node(self, node):
+        self.watchdog.nodes = self.target.cluster.others(node)
+        self.target.clients.pop(node).close()
+        node.kill()
+
+    def volley(self, request, returning=None):
+        with logins_in_progress(self.watchdog.nodes, self.others):
+            futures = self.start_in_all_shards(self.send, request)
+            if returning is not None:
+                self.target.start_node(returning)
+                self.watchdog.nodes = self.target.cluster.nodes
+            return collections.Counter(self.wait(futures))
+
+    def start_in_all_shards(self, work, argument):
+        nodes = self.watchdog.nodes
+        leaders = self.until(self.find_leaders)
+        followers = [self.rng.choice([x for x in nodes if x.id != each]) for each in leaders]
+        return [self.pool.submit(work, *pair, argument) for pair in zip(followers, self.projects)]
+
+    def wait(self, futures):
+        self.until(lambda: all(future.done() for future in futures))
+        return [future.result() for future in futures]
+
+    def until(self, condition):
+        self.watchdog.begin(stall_s=STALL_S * len(self.projects) // 2)
+        while not (result := condition()):
+            self.watchdog.select(timeout_s=0.1)
+            self.bystanders.check()
+            self.peak_mib = max(self.peak_mib, self.watchdog.check_memory(self.target.setup.limit))
+        return result
+
+    def find_leaders(self):
+        nodes = self.watchdog.nodes
+        leaders = [shard["leader"] for shard in shards_of(self.target.clients[nodes[0]]).values()]
+        return leaders if set(leaders) <= {node.id for node in nodes} else None
+
+    def connect(self):
+        try:
+            for node in set(self.watchdog.nodes) - set(self.target.clients):
+                self.target.clients[node] = WatchedClient(node, self.watchdog)
+        except ConnectionRefusedError:
+            return False
+        return True
+
+    def indexes(self, choose, name):
+        views = [shards_of(client) for client in self.target.clients.values()]
+        return [choose(view[shard][name] for view in views) for shard in views[0]]
+
+    def settle(self):
+        """Every replica must catch up, and every other project must be served again."""
+        began = time.monotonic()
+        self.until(self.connect)
+        committed = self.indexes(max, "commit")
+        self.until(lambda: all(map(int.__ge__, self.indexes(min, "applied"), committed)))
+        self.until(lambda: min(self.bystanders.served.values()) > began)
+
+    # --- one thread per shard ---
+
+    def call(self, node, project, *words):
+        """A node that lacks memory may refuse a command, or close its connection."""
+        login = project.name, project.token
+        while not self.bystanders.stopping.is_set():
+            try:
+                with Client(node.port, timeout_s=STALL_S, credentials=login) as client:
+                    return client.call(*words)
+            except (OSError, ReplyError) as error:
+                code = getattr(error, "code", "BUSY")
+                if code == "UNCERTAIN":  # A dataset need not be exact.
+                    break
+                if code not in TRANSIENT:
+                    raise
+            time.sleep(0.2)
+        return None
+
+    def load(self, node, project, dataset):
+        self.call(node, project, "FLUSHALL")
+        for command in dataset.commands():
+            self.call(node, project, *command)
+
+    def send(self, node, project, request):
+        session = self.call(node, project, "ONCE", "OPEN") if "once" in request.mode else None
+        with self.encoding:
+            data = request.encode(project.name, project.token, session or 0)
+        return self.target.exchange(node, request, data).error.split(" ")[0] or "OK"

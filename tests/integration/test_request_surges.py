@@ -1,0 +1,65 @@
+"""Costly requests in all shards at once must fit the memory of a node: see docs/testing.md."""
+
+import itertools
+import os
+import time
+
+from generator.campaign import Campaign
+from generator.datasets import make_datasets
+from generator.request import Request
+from generator.surge import Surge, known_requests
+from generator.target import Setup, Target
+from harness.case import ClusterTest, big, long
+from harness.cluster import SEED, Options
+
+SECONDS = 60 * float(os.environ.get("REQUESTS_MINUTES", 30))
+MAX_WAIT_S = float(os.environ.get("REQUESTS_MAX_WAIT_S", 60))
+
+
+class RequestSurgeTest(ClusterTest):
+    def start_target(self, setup):
+        if Options.sanitizer():
+            self.skipTest("sanitizers do not run under a memory limit")
+        target = Target(setup, make_datasets(setup.max_value, 1))
+        self.addCleanup(target.close)
+        target.start()
+        return target
+
+    def start_surge(self, target, **options):
+        surge = Surge(target, SEED, self.report, **options)
+        self.addCleanup(surge.close)
+        return surge
+
+    def find_costliest(self, target):
+        campaign = Campaign(target, SEED, self.report)
+        campaign.take_survey()
+        campaign.run_for(SECONDS / 20, ("churn", "extremes", "repeats", "pops"))
+        self.assertEqual(campaign.faults, [])
+        target.start()
+        ranked = campaign.costliest("peak_mib") + campaign.costliest("cpu_s")
+        return list(dict.fromkeys(request for request, _ in ranked))
+
+    def soak(self, setup):
+        target = self.start_target(setup)
+        requests = list(map(Request.parse, os.environ.get("REQUEST", "").splitlines()))
+        if not requests:
+            requests = itertools.cycle(known_requests(setup) + self.find_costliest(target))
+        surge = self.start_surge(target, max_wait_s=MAX_WAIT_S)
+        deadline = time.monotonic() + SECONDS
+        for request in itertools.takewhile(lambda _: time.monotonic() < deadline, requests):
+            surge.run(request)
+        self.report(surge.bystanders)
+
+    @long
+    def test_transactions_that_use_their_whole_budget(self):
+        setup = Setup(n_shards=4, max_value=4 << 20, max_memory=256 << 20, limit=384 << 20)
+        results = self.start_surge(self.start_target(setup)).run(known_requests(setup)[0])
+        self.assertIn("OK", results)
+
+    @big
+    def test_soak_explicit(self):
+        self.soak(Setup(n_shards=8))
+
+    @big
+    def test_soak_defaults(self):
+        self.soak(Setup(n_shards=8, max_memory=None, limit=1 << 30))
