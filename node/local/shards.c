@@ -393,6 +393,7 @@ void shards_tick(struct shards *shards, uint64_t now_ms) {
             shard_tick(&shards->replicas[i], now_ms);
         }
     }
+    shard_advance_trial(&shards->replay, shards->replicas, &shards->active);
 }
 
 void shards_update_budgets(struct shards *shards) {

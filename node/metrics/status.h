@@ -78,6 +78,7 @@ struct status_shard {
 #define SHARD_FIGURE(type, member, ...) type member;
 #include "node/metrics/figures.def"
 
+    uint64_t suspect_index;     /* see shard_suspect_index() */
     struct bad_entry bad_entry; /* at which the replica has halted */
     const char *bad_project;    /* valid only on the event loop */
     enum status_role role;

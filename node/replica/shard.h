@@ -73,7 +73,8 @@ struct replay_budget {
         uint64_t since_ms;    /* the start of the current period */
         uint64_t bytes;       /* in the current period */
     } inflow;
-    const struct shard *on_trial; /* is retrying an entry that has ended the process, or NULL */
+    struct shard *on_trial; /* is retrying an entry that has ended the process, or NULL */
+    bool is_trial_alone;    /* The other replicas have become idle, so the entry may run. */
 };
 
 enum { SHARD_REPLAY_MAX_US = 3000000 };
@@ -342,6 +343,11 @@ void shard_discard_files(struct shard *shard);
 void shard_keep_outcomes_of(struct shard *shard, uint64_t node);
 
 /* Bad entries: see shard_bad_entry.c. */
+/* Returns the index of the entry that is suspected of ending the process, or 0. */
+uint64_t shard_suspect_index(const struct shard *shard);
+/* Begins or ends the trial of such an entry. Call it after the ticks of the active replicas. */
+void shard_advance_trial(struct replay_budget *replay, struct shard *replicas,
+                         const struct shard_set *active);
 static inline bool shard_has_bad_entry(const struct shard *shard) {
     return shard->bad_entry.cause != BAD_ENTRY_NONE;
 }

@@ -15,6 +15,7 @@ struct shard_guard {
     struct death_record *record; /* NULL unless an entry is a suspect */
     bool needs_reopening;        /* The machine has stopped in the middle of an invalid entry. */
     uint64_t safe_index;         /* the last entry that the halted replica may apply */
+    uint64_t next_trial_ms;
 };
 
 void shard_guard_init(struct shard *shard) {
@@ -123,7 +124,10 @@ void shard_reopen_if_due(struct shard *shard) {
 /* A replica that halted before its group had started would neither vote nor store entries. */
 static void review_record(struct shard *shard) {
     const struct death_record *record = shard->guard->record;
-    if (death_record_is_obsolete(record, shard->state.applied_index)) {
+    /* Until a suspect is flushed, every restart applies it again. */
+    uint64_t done =
+        record->recovery_index != 0 ? shard->state.applied_index : shard->state.flushed_index;
+    if (death_record_is_obsolete(record, done)) {
         drop_record(shard);
     } else if (shard_is_halted(shard)) {
         end_trial(shard);
@@ -137,14 +141,56 @@ static void review_record(struct shard *shard) {
     }
 }
 
-/* A node applies one suspect at a time, so that none is blamed for the memory of another. */
+/* --- trials ----------------------------------------------------------------------------------- */
+
+/* A suspect must not be blamed for the memory of other entries, so it is retried in a *trial*. All
+ * replicas of the node stop applying entries and flush. The suspect then runs alone, and the others
+ * continue when it has been flushed too. */
 static uint64_t limit_for_trial(struct shard *shard, uint64_t commit) {
     struct replay_budget *replay = shard->options.replay;
-    uint64_t before = shard->guard->record->entry.index - 1;
-    if (replay->on_trial == NULL && commit > before && shard->state.applied_index >= before) {
+    uint64_t suspect = shard_suspect_index(shard);
+    bool is_due =
+        suspect > shard->state.applied_index && suspect <= commit && !shard->recovery.discards;
+    if (replay->on_trial == NULL && is_due && suspect == shard->state.applied_index + 1 &&
+        shard_now_ms(shard) >= shard->guard->next_trial_ms) {
         replay->on_trial = shard;
+        replay->is_trial_alone = false;
     }
-    return replay->on_trial == shard || commit <= before ? commit : before;
+    if (replay->on_trial != NULL) {
+        return replay->on_trial == shard && replay->is_trial_alone && is_due ? suspect : 0;
+    }
+    return is_due ? suspect - 1 : commit;
+}
+
+/* Returns whether the replica has released all the memory that it can. */
+static bool flush_until_idle(struct shard *shard) {
+    if (shard_is_applying(shard) || shard_is_fetching(shard)) {
+        return false;
+    }
+    shard_flush(shard);
+    return !shard_is_flushing(shard) || shard_cannot_write_files(shard);
+}
+
+void shard_advance_trial(struct replay_budget *replay, struct shard *replicas,
+                         const struct shard_set *active) {
+    enum { TRIAL_RETRY_MS = 2000 };
+    struct shard *shard = replay->on_trial;
+    if (shard != NULL && !replay->is_trial_alone) {
+        bool are_idle = true;
+        SHARD_SET_EACH (i, active) {
+            are_idle &= flush_until_idle(&replicas[i]);
+        }
+        replay->is_trial_alone = are_idle;
+    } else if (shard != NULL && flush_until_idle(shard)) {
+        /* A replica that waits for something, such as disk space, must not stop the others. */
+        shard->guard->next_trial_ms = shard_now_ms(shard) + TRIAL_RETRY_MS;
+        end_trial(shard);
+    }
+}
+
+uint64_t shard_suspect_index(const struct shard *shard) {
+    const struct death_record *record = shard->guard->record;
+    return record != NULL && !shard_is_halted(shard) ? record->entry.index : 0;
 }
 
 uint64_t shard_guard_limit(struct shard *shard, uint64_t commit) {
@@ -153,9 +199,10 @@ uint64_t shard_guard_limit(struct shard *shard, uint64_t commit) {
         review_record(shard);
     }
     if (!shard_is_halted(shard)) {
-        return guard->record != NULL ? limit_for_trial(shard, commit) : commit;
+        return limit_for_trial(shard, commit);
     }
-    if (guard->needs_reopening || guard->safe_index == 0) {
+    if (guard->needs_reopening || guard->safe_index == 0 ||
+        shard->options.replay->on_trial != NULL) {
         return 0;
     }
     /* The other shards rely on the credentials and the feature level in the earlier entries. */

@@ -141,6 +141,9 @@ static void put_shards(const struct status *status, struct buffer *out) {
         if (status->shards[i].corruption != 0) {
             put_line(out, "shard%u:corrupt=%u", i, status->shards[i].corruption);
         }
+        if (status->shards[i].suspect_index != 0 && status->shards[i].role != STATUS_NONE) {
+            put_line(out, "shard%u:suspect=%" PRIu64, i, status->shards[i].suspect_index);
+        }
         const struct bad_entry *bad = &status->shards[i].bad_entry;
         if (bad->cause != BAD_ENTRY_NONE) {
             buffer_printf(out, "bad_entry%u:%" PRIu64 " %u %s\r\n", i, bad->index, bad->operation,

@@ -542,6 +542,10 @@ static const struct shard_info *find_blocking_entry(const struct cluster_info *c
 static void check_halted_replicas(struct evaluation *evaluation, const struct node_info *node) {
     for (unsigned i = 0; i < evaluation->cluster->n_shards && node->is_up; i++) {
         const struct shard_info *replica = node_info_shard(node, i);
+        if (replica->suspect != 0) {
+            REPORT(evaluation, HEALTH_DEGRADED, REASON_ENTRY_SUSPECT, .node = node->id, .shard = i,
+                   .entry = replica->suspect);
+        }
         if (replica->bad_entry != 0 && find_blocking_entry(evaluation->cluster, i) == NULL) {
             REPORT(evaluation, HEALTH_DEGRADED, REASON_REPLICA_HALTED, .node = node->id, .shard = i,
                    .entry = replica->bad_entry, .operation = replica->bad_operation,

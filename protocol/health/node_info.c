@@ -38,17 +38,12 @@ static void parse_shard(struct shard_info *shard, struct slice fields) {
         struct {
             const char *name;
             uint64_t *to;
-        } numbers[] = {{"leader", &shard->leader},
-                       {"term", &shard->term},
-                       {"commit", &shard->commit},
-                       {"applied", &shard->applied},
-                       {"keys", &shard->keys},
-                       {"bytes", &shard->bytes},
-                       {"voters", &shard->voters},
-                       {"clock", &shard->clock_ms},
-                       {"successor", &shard->successor},
-                       {"corrupt", &shard->corrupt},
-                       {"last", &shard->last}};
+        } numbers[] = {{"leader", &shard->leader},       {"term", &shard->term},
+                       {"commit", &shard->commit},       {"applied", &shard->applied},
+                       {"keys", &shard->keys},           {"bytes", &shard->bytes},
+                       {"voters", &shard->voters},       {"clock", &shard->clock_ms},
+                       {"successor", &shard->successor}, {"corrupt", &shard->corrupt},
+                       {"suspect", &shard->suspect},     {"last", &shard->last}};
         for (size_t i = 0; i < sizeof numbers / sizeof numbers[0]; i++) {
             if (equals_word(name, numbers[i].name)) {
                 *numbers[i].to = read_number(value);

@@ -37,6 +37,7 @@ struct shard_info {
     bool is_changing;   /* the leader reports a membership change in progress */
     unsigned n_members; /* 0 if not reported */
     struct member_info *members;
+    uint64_t suspect;   /* a log entry that may have ended the previous process, or 0 */
     uint64_t bad_entry; /* the log entry at which the replica has halted, or 0 */
     uint64_t bad_operation;
     char *bad_project; /* NULL without such an entry */

@@ -181,6 +181,24 @@ class InvalidEntryTest(BadEntries):
 
 
 class FatalEntryTest(BadEntries):
+    def test_status_reports_a_suspect_until_it_has_been_applied(self):
+        if Options.sanitizer():
+            self.skipTest("sanitizers do not run under a memory limit")
+        cluster = self.cluster = self.start_cluster(2, shards=1)
+        leader = cluster.leader_of(SHOP)
+        (node,) = cluster.others(leader)
+        node.may_report = True
+        status = Path(f"/proc/{node.process.pid}/status").read_text()
+        limit = (int(re.search(r"VmData:\s*(\d+)", status)[1]) << 10) + (100 << 20)
+        resource.prlimit(node.process.pid, resource.RLIMIT_DATA, (limit, limit))
+        self.send([*FATAL[:13], ["FLUSHDB"], ["SET", "kept", 1], ["EXEC"]])
+        node.wait_exit(120)
+        leader.kill()  # Without a quorum, the node cannot retry the entry.
+        node.run(Options.binary, {})
+        expect_remedy(self, cluster, "entry_suspect")
+        leader.start()
+        self.assert_keys(node, "kept")
+
     @long
     def test_one_shard_halts_until_the_discard(self):
         cluster = self.begin(1, archives=True)

@@ -358,6 +358,7 @@ void healer_fill_status(const struct healer *healer, struct status *status) {
     status->replicas_quarantined = 0;
     for (unsigned i = 0; i < status->n_shards; i++) {
         status->shards[i].corruption = shards_get(healer->shards, i)->condition;
+        status->shards[i].suspect_index = shard_suspect_index(shards_get(healer->shards, i));
         status->shards[i].bad_entry = shards_get(healer->shards, i)->bad_entry;
         status->shards[i].bad_project = shards_get(healer->shards, i)->bad_project.name;
         status->replicas_quarantined += shard_is_quarantined(shards_get(healer->shards, i));

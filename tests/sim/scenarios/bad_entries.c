@@ -195,3 +195,37 @@ SCENARIO_SEEDS(bad_entry_discard_fences_an_offline_replica_that_has_applied_it, 
     loss_replace();
     expect_everywhere("[1, nil, 1, 1]");
 }
+
+/* Checks node 2 at one moment, and returns whether its shard 0 still has a suspect. */
+static bool is_still_suspected(unsigned *n_alone) {
+    const struct shard *suspect = replica_of(2);
+    const struct shard *other = shards_get(cluster_node(2)->server->shards, 1);
+    if (suspect->state.flushed_index < record.entry.index) {
+        EXPECT(has_file(cluster_node(2)->host->disk, "bad-entry"));
+        if (suspect->state.applied_index >= record.entry.index) {
+            EXPECT(suspect->state.applied_index == record.entry.index);
+            EXPECT(!shard_is_applying(other));
+            EXPECT(other->state.flushed_index == other->state.applied_index);
+            ++*n_alone;
+        }
+    }
+    return shard_suspect_index(suspect) != 0;
+}
+
+SCENARIO(bad_entry_suspect_runs_alone_and_is_remembered_until_it_is_flushed) {
+    unsigned n_alone = 0;
+    loss_start((struct cluster_options){.n_nodes = 3, .n_shards = 2});
+    record.deaths = 1;
+    record.entry =
+        (struct bad_entry){group_last_index(replica_of(1)->group) + 5, 1, BAD_ENTRY_FATAL};
+    run_in_node(cluster_node(2), save_record, replica_of(2));
+    node_kill(cluster_node(2), true);
+    run_for_ms(3000);
+    for (unsigned i = 0; i < 10 * LOSS_PROJECTS; i++) {
+        EXPECT(text_starts_with(loss_ask(1, i % LOSS_PROJECTS, "SET a 1"), "OK"));
+    }
+    node_start(cluster_node(2));
+    UNTIL(is_up(2) && !is_still_suspected(&n_alone));
+    EXPECT(n_alone > 0);
+    expect_everywhere("[1, nil, nil, nil]");
+}
