@@ -70,17 +70,52 @@ class EvictionTest(Caches):
         self.assertEqual(durable.call("LLEN", "jobs"), 100)
         self.cluster.wait_caught_up()
 
+    def add_pages(self, cache, count, *options):
+        for start in range(0, count, 100):
+            self.write(cache, sets("page", range(start, start + 100), *options))
+            self.wait_within_quota(cache)
+
+    def test_new_keys_survive_when_a_cache_first_fills(self):
+        cache, _ = self.begin()
+        self.add_pages(cache, 900)
+        self.write(cache, sets("fresh", range(100), value="1"))
+        self.write(cache, sets("view", range(200)))
+        self.wait_within_quota(cache)
+        self.assertEqual(len(cache.call("KEYS", "[fv]*")), 300)
+
+    def test_volatile_ttl_keeps_the_keys_that_expire_last(self):
+        cache, _ = self.begin("volatile-ttl")
+        self.write(cache, sets("a", range(100), "EX", 864000) + sets("z", range(100), "EX", 864000))
+        self.add_pages(cache, 4000, "EX", 3000)
+        self.assertEqual(len(cache.call("KEYS", "[az]*")), 200)
+
+    def test_lfu_keeps_popular_keys_during_a_scan(self):
+        cache, _ = self.begin("allkeys-lfu")
+        self.write(cache, sets("old", range(1100)) + sets("popular", range(100)))
+        self.write(cache, [("GET", f"popular{n}") for n in range(100)] * 5)
+        self.add_pages(cache, 3000)
+        self.assertGreater(len(cache.call("KEYS", "popular*")), 50)
+
+    def test_random_eviction_ignores_names_and_ages(self):
+        cache, _ = self.begin("allkeys-random")
+        self.write(cache, sets("a", range(500)))
+        self.write(cache, sets("b", range(1000)))
+        self.wait_within_quota(cache)
+        self.assertIn(len(cache.call("KEYS", "a*")), range(200, 450))
+
     def test_keys_that_are_read_outlive_those_that_are_only_listed(self):
         cache, _ = self.begin()
         self.write(cache, sets("read", range(20)) + sets("listed", range(20)))
         self.write(cache, [("HSET", "hash", "f", VALUE), ("SET", "scripted", VALUE)])
+        cache.call("SET", "touched", VALUE)
         for start in range(0, 8000, 100):
             self.write(cache, sets("k", range(start, start + 100)))
             self.assertEqual(cache.call("MGET", *[f"read{n}" for n in range(20)]), [VALUE] * 20)
             self.assertEqual(cache.call("HGET", "hash", "f"), VALUE)
             self.assertEqual(cache.call("EVAL", "return redis.call('get', 'scripted')", 0), VALUE)
+            self.assertEqual(cache.call("TOUCH", "touched"), 1)
             listed = cache.call("KEYS", "listed*")
-            self.write(cache, [(verb, key) for key in listed for verb in ("TTL", "TYPE")])
+            self.write(cache, [(verb, key) for key in listed for verb in ("TTL", "TYPE", "EXISTS")])
             cache.call("BROWSE", "listed")
         self.assertLess(len(listed), 3)  # A key can share its counter with one that is read.
 

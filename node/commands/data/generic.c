@@ -239,3 +239,9 @@ void verb_memory_usage(struct call *call) {
         submit_inspect(call, COMMAND_ASPECT_MEMORY);
     }
 }
+
+void verb_touch(struct call *call) {
+    const struct command command = {
+        .kind = session_has_level(call->session, MACHINE_LEVEL_7) ? COMMAND_TOUCH : COMMAND_EXISTS};
+    call_submit_words(call, &command, call->argv + 1, call->argc - 1);
+}

@@ -7,6 +7,11 @@
 /* Positions among the choices of the setting. */
 enum { POLICY_FIRST_ALLKEYS = 1, POLICY_FIRST_VOLATILE = 4 };
 
+static enum eviction_order order_of(int64_t policy) {
+    int64_t first = policy >= POLICY_FIRST_VOLATILE ? POLICY_FIRST_VOLATILE : POLICY_FIRST_ALLKEYS;
+    return policy >= first ? (enum eviction_order)(policy - first) : EVICTION_BY_LRU;
+}
+
 static void resize_counters(struct catalog *catalog, struct evictor *evictor, size_t size) {
     catalog->evictors.counter_bytes += size - evictor->counters.size;
     use_counters_resize(&evictor->counters, size);
@@ -16,6 +21,7 @@ static struct evictor *open_evictor(struct catalog *catalog, struct project *own
     if (owner->evictor == NULL) {
         owner->evictor = mem_zalloc(1, sizeof *owner->evictor);
         owner->evictor->owner = owner;
+        prng_seed(&owner->evictor->prng, owner->seed);
         list_init(&owner->evictor->link);
         resize_counters(catalog, owner->evictor, USE_COUNTERS_BYTES_MIN);
     }
@@ -36,10 +42,12 @@ void evictor_free(struct catalog *catalog, struct project *owner) {
 
 void evictor_configure(struct catalog *catalog, struct project *owner) {
     unsigned databases = 0, volatile_databases = 0;
+    enum eviction_order orders[LIMIT_DATABASES] = {0};
     bool is_exhausted = false;
     struct reader record = reader_make(buffer_slice(&owner->settings));
     for (struct setting_entry entry; setting_entry_read(&record, &entry);) {
         if (entry.setting->id == PROJECT_SETTING_EVICTION) {
+            orders[entry.database] = order_of(entry.value);
             databases |= (unsigned)(entry.value >= POLICY_FIRST_ALLKEYS) << entry.database;
             volatile_databases |= (unsigned)(entry.value >= POLICY_FIRST_VOLATILE)
                                   << entry.database;
@@ -51,6 +59,7 @@ void evictor_configure(struct catalog *catalog, struct project *owner) {
         return;
     }
     struct evictor *evictor = open_evictor(catalog, owner);
+    memcpy(evictor->orders, orders, sizeof orders);
     evictor->databases = (uint16_t)databases;
     evictor->volatile_databases = (uint16_t)volatile_databases;
     evictor->is_exhausted = is_exhausted;

@@ -2,8 +2,13 @@
  * explains the design. */
 #pragma once
 
+#include "base/prng.h"
 #include "node/machine/catalog/catalog.h"
+#include "node/machine/catalog/rank_sample.h"
 #include "node/machine/catalog/use_counters.h"
+
+/* The suffixes of the policies, in the order of the setting's choices. */
+enum eviction_order { EVICTION_BY_LRU, EVICTION_BY_LFU, EVICTION_AT_RANDOM, EVICTION_BY_TTL };
 
 struct evictor {
     /* These three are derived from the project's settings, so replicas agree on them. */
@@ -13,7 +18,11 @@ struct evictor {
 
     /* The remaining fields only guide the leader's choice. */
     struct project *owner;
+    enum eviction_order orders[LIMIT_DATABASES];
     struct use_counters counters;
+    struct rank_sample versions; /* see keyspace/eviction_order.h */
+    struct rank_sample expiries;
+    struct prng prng;
     struct list_node link; /* in catalog.evictors.queue while the project may exceed its quota */
     uint64_t due_ms;       /* of the next step */
     uint64_t resume_ms;    /* replaces due_ms when the last step's EVICT is applied */

@@ -30,7 +30,7 @@ void use_counters_free(struct use_counters *counters) {
     *counters = (struct use_counters){0};
 }
 
-static uint8_t *byte_of(struct use_counters *counters, uint64_t hash) {
+static uint8_t *byte_of(const struct use_counters *counters, uint64_t hash) {
     return &counters->bytes[hash / COUNTERS_PER_BYTE & (counters->size - 1)];
 }
 
@@ -45,11 +45,13 @@ void use_counters_increment(struct use_counters *counters, uint64_t hash, unsign
     }
 }
 
-unsigned use_counters_decrement(struct use_counters *counters, uint64_t hash) {
+unsigned use_counters_get(const struct use_counters *counters, uint64_t hash) {
+    return (unsigned)*byte_of(counters, hash) >> shift_of(hash) & USE_COUNT_MAX;
+}
+
+void use_counters_decrement(struct use_counters *counters, uint64_t hash) {
     uint8_t *byte = byte_of(counters, hash);
-    unsigned count = (unsigned)*byte >> shift_of(hash) & USE_COUNT_MAX;
-    if (count > 0) {
+    if (use_counters_get(counters, hash) > 0) {
         *byte = (uint8_t)(*byte - (1U << shift_of(hash)));
     }
-    return count;
 }

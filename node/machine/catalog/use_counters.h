@@ -24,5 +24,6 @@ void use_counters_resize(struct use_counters *counters, size_t size);
 void use_counters_free(struct use_counters *counters);
 /* Increments a counter unless it has reached `max`. */
 void use_counters_increment(struct use_counters *counters, uint64_t hash, unsigned max);
-/* Decrements a counter unless it is zero, and returns its previous value. */
-unsigned use_counters_decrement(struct use_counters *counters, uint64_t hash);
+unsigned use_counters_get(const struct use_counters *counters, uint64_t hash);
+/* Decrements a counter unless it is zero. */
+void use_counters_decrement(struct use_counters *counters, uint64_t hash);

@@ -2,8 +2,10 @@
 #include "node/machine/keyspace/eviction.h"
 
 /* Tools that list and describe all keys must not make them look popular. */
-static bool only_inspects(enum command_kind kind) {
-    switch (kind) {
+static bool only_inspects(const struct operation *op) {
+    switch (op->command->kind) {
+    case COMMAND_EXISTS: /* Before level 7, TOUCH is the same operation. */
+        return op->context->catalog->state.level >= MACHINE_LEVEL_7;
     case COMMAND_BROWSE:
     case COMMAND_BROWSE_RANGE:
     case COMMAND_ELEMENTS:
@@ -21,7 +23,7 @@ static bool only_inspects(enum command_kind kind) {
 
 void eviction_note_lookup(const struct operation *op, const struct key *key) {
     bool is_write = command_is_write(op->command->kind);
-    if ((key->exists || is_write) && !only_inspects(op->command->kind)) {
+    if ((key->exists || is_write) && !only_inspects(op)) {
         evictor_count_use(op->context->catalog, op->project, key->name, is_write);
     }
 }

@@ -4,9 +4,10 @@
  * write may take the project above its quota, as long as it would fit if those databases were
  * empty. The leader then chooses victims, and logs them as EVICT in a purge entry.
  *
- * The leader uses Corbató's clock algorithm (eviction_plan.c). It makes *passes* over the keys in
- * their order, decrements the counter of each (catalog/use_counters.h), and chooses those whose
- * counter was zero. This needs no index, and a read changes nothing that is replicated.
+ * The leader makes *passes* over the keys in their order (eviction_plan.c), and the policy judges
+ * each key (eviction_order.h). LRU and LFU use Corbató's clock algorithm: a pass decrements each
+ * key's counter (catalog/use_counters.h), and chooses older keys whose counter was zero. This needs
+ * no index, and a read changes nothing that is replicated.
  *
  * Two rules bound the usage (exec/eviction.c):
  *

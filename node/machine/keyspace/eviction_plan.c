@@ -1,8 +1,7 @@
 /* Chooses the keys that the leader evicts. See eviction.h. */
 #include "base/threshold.h"
-#include "node/lsm/row/digest.h"
 #include "node/machine/codec/limits.h"
-#include "node/machine/keyspace/eviction.h"
+#include "node/machine/keyspace/eviction_order.h"
 #include "node/machine/keyspace/pages.h"
 
 /* The unit of work is a visit to a small key. */
@@ -37,6 +36,7 @@ struct step {
     struct buffer value;
     bool has_enough;
     bool ends_database;
+    bool has_only_sampled;
 };
 
 /* ---- the walk ---- */
@@ -58,13 +58,6 @@ static enum error_code describe_key(struct step *step, struct lsm_iterator *iter
     key->size = head.size;
     step->work += step->value.size / BYTES_PER_WORK / WORK_PER_VICTIM;
     return ERROR_NONE;
-}
-
-/* Clients can use keys faster than the passes visit them, so each failure lowers the demands. */
-static bool is_unused(struct step *step, struct slice name) {
-    unsigned count =
-        use_counters_decrement(&step->evictor->counters, digest_bytes(step->database->seed, name));
-    return count == 0 || count + USE_COUNT_MAX <= step->evictor->n_failures;
 }
 
 static bool is_quoted_uuid(struct slice value) {
@@ -102,7 +95,7 @@ static void visit(struct step *step, const struct key *key) {
     }
     step->n_evictable++;
     pass->must_repeat = true;
-    if (is_unused(step, key->name) || has_expired) {
+    if (has_expired || eviction_order_visit(step->database, key)) {
         buffer_put_bytes(&step->victims, key->name);
         step->n_victims++;
         step->work += WORK_PER_VICTIM;
@@ -124,6 +117,7 @@ static enum error_code visit_next(struct step *step, struct lsm_iterator *iterat
                       .exists = true,
                       .type = row.type,
                       .size = row.size,
+                      .version = row.version,
                       .expires_at_ms = row.expires_at_ms};
     keyspace_meter_work(step->keyspace, REPLAY_LOOKUP_US);
     code = describe_key(step, iterator, &key, error);
@@ -245,9 +239,13 @@ static enum error_code run_step(struct step *step, struct buffer *commands, stru
         step->database == NULL ||
         (step->ends_database && seek_database(evictor, step->database->database + 1U) == NULL);
     bool is_urgent = writes_are_waiting(evictor);
-    evictor->n_failures +=
-        ends_pass || (is_urgent && step->n_evictable > 0 && !step->ends_database);
+    bool has_first_cutoff = ends_pass && eviction_order_end_pass(evictor);
+    /* A long range of keys that expire late is no reason to evict them. */
+    bool is_slow = is_urgent && step->n_evictable > 0 && !step->ends_database &&
+                   evictor->orders[evictor->pass.database] != EVICTION_BY_TTL;
+    evictor->n_failures += (ends_pass && !has_first_cutoff) || is_slow;
     bool is_exhausted = ends_pass && end_pass(evictor);
+    step->has_only_sampled = has_first_cutoff && step->n_victims == 0 && !is_exhausted;
     evictor->n_written = 0;
     evictor->resume_ms = evictor->due_ms = step->now_ms + rest_ms(step);
     /* A long search is logged even without a victim, because it admits some waiting writes. */
@@ -287,8 +285,8 @@ enum error_code eviction_plan(struct keyspace *keyspace, uint64_t now_ms, bool r
             dequeue(evictor);
             continue;
         }
-        if (code == ERROR_NONE && work < THRESHOLD(EVICTION_WORK_MAX) / 2 &&
-            is_due(keyspace, evictor, now_ms)) {
+        bool needs_step = is_due(keyspace, evictor, now_ms);
+        while (needs_step && code == ERROR_NONE && work < THRESHOLD(EVICTION_WORK_MAX) / 2) {
             struct step step = {.keyspace = keyspace,
                                 .evictor = evictor,
                                 .now_ms = now_ms,
@@ -296,6 +294,7 @@ enum error_code eviction_plan(struct keyspace *keyspace, uint64_t now_ms, bool r
             list_move(&served, &evictor->link);
             code = run_step(&step, commands, error);
             work += WORK_PER_STEP + step.work;
+            needs_step = step.has_only_sampled;
         }
         next_ms = expiry_earlier(next_ms, evictor->due_ms);
     }

@@ -42,7 +42,7 @@ static void add_command(struct lookups *lookups, const struct command *command,
     }
     if (command->kind == COMMAND_GET_MANY) {
         add_each_value(lookups, result->data);
-    } else if (command->kind == COMMAND_EXISTS) {
+    } else if (command->kind == COMMAND_EXISTS || command->kind == COMMAND_TOUCH) {
         lookups->hits += (uint32_t)result->integer;
         lookups->misses += command->n_args - (uint32_t)result->integer;
     } else if (kind == RESULT_BULK || kind == RESULT_NIL) {
