@@ -209,19 +209,25 @@ void reads_begin(struct lane *lane) {
 
 /* ---- requests from the sandbox ---- */
 
-/* A batch that reads this much would probably conflict, and checking all its keys would double the
- * work of the replicas. It therefore holds the project's other writes from here on. A hold that an
- * earlier read relied on must not be replaced. */
-static void hold_if_large(struct lane *lane, size_t names_bytes) {
-    enum { LARGE_NAMES_BYTES = 256 << 10 };
-    lane->fetched_bytes += names_bytes;
-    if (lane->fetched_bytes >= LARGE_NAMES_BYTES && !lane->needs_hold && !lane->is_read_only &&
-        lane_has_level_6(lane)) {
+/* Holds the project's other writes from here on. A hold that an earlier read relied on must not be
+ * replaced. */
+static void hold_writes(struct lane *lane) {
+    if (!lane->needs_hold && !lane->is_read_only && lane_has_level_6(lane)) {
         router_hold(lane->scripts->options.router, lane->shard, lane_project(lane), &lane->hold);
         lane->needs_hold = lane->hold.route != NULL;
         if (lane->needs_hold && lane->hold.index > lane->min_index) {
             lane->min_index = lane->hold.index;
         }
+    }
+}
+
+/* A batch that reads this much would probably conflict, and checking all its keys would double the
+ * work of the replicas. */
+static void hold_if_large(struct lane *lane, size_t names_bytes) {
+    enum { LARGE_NAMES_BYTES = 256 << 10 };
+    lane->fetched_bytes += names_bytes;
+    if (lane->fetched_bytes >= LARGE_NAMES_BYTES) {
+        hold_writes(lane);
     }
 }
 
@@ -250,6 +256,7 @@ bool reads_scan(struct lane *lane, struct slice bytes) {
         !script_is_scan(command.kind)) {
         return false;
     }
+    hold_writes(lane); /* Without a hold, the batch has to run again. */
     lane->needs_hold = true;
     read_database(lane, &command);
     return true;

@@ -121,6 +121,25 @@ class ScriptDataTest(ClusterTest):
 
     @quick
     @asan
+    def test_a_scan_loop_shares_its_round_trips(self):
+        keys = [f"{'part:' * (i % 12)}{i}" for i in range(6000)]
+        self.call("MSET", *(word for key in keys for word in (key, 1)))
+        self.assertEqual(len(self.eval(CALL, "SCAN", 0)[1]), 10)
+        script = """local cursor, n = '0', 0
+            repeat
+                local page = redis.call('SCAN', cursor, 'MATCH', ARGV[1])
+                cursor = page[1]
+                for _, key in ipairs(page[2]) do n = n + redis.call('DEL', key) end
+            until cursor == '0'
+            return n"""
+        for pattern, count in ("*7", 600), ("*", 5400):
+            before = self.round_trips()
+            self.assertEqual(self.eval(script, pattern), count)
+            self.assertLess(self.round_trips() - before, 300)
+        self.assertEqual(self.call("DBSIZE"), 0)
+
+    @quick
+    @asan
     def test_scripts_in_a_transaction(self):
         by_hash = ("EVALSHA", hashlib.sha1(INCREMENT.encode()).hexdigest(), 0)
         replies = self.transaction(

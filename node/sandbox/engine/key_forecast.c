@@ -45,6 +45,14 @@ void key_forecast_observe(struct key_forecast *forecast, const struct command *c
     }
 }
 
+void key_forecast_observe_keys(struct key_forecast *forecast, struct slice keys) {
+    size_t count = bytes_get_u32(keys.data);
+    if (count > 1 && keys.size <= count * FORECAST_ID_BYTES) {
+        key_forecast_clear(forecast);
+        buffer_assign(&forecast->reply, keys);
+    }
+}
+
 static void build_index(struct key_forecast *forecast) {
     struct reader reply = reader_make(buffer_slice(&forecast->reply));
     uint32_t count = reader_u32(&reply);
@@ -81,7 +89,8 @@ bool key_forecast_match(struct key_forecast *forecast, struct slice key,
             }
         }
     }
-    return false;
+    *pattern = (struct key_pattern){0}; /* A scanned key may have any number of parts. */
+    return string_set_find(&forecast->ids, key, &pattern->position);
 }
 
 bool key_forecast_match_reference(struct key_forecast *forecast, struct slice key,

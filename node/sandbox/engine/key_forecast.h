@@ -31,6 +31,8 @@ struct key_pattern {
 /* Remembers the result if it is a long list or a possible reference. */
 void key_forecast_observe(struct key_forecast *forecast, const struct command *command,
                           bool key_has_id, const struct result *result);
+/* Remembers the encoded array of keys that a scan has found. Each is its own ID. */
+void key_forecast_observe_keys(struct key_forecast *forecast, struct slice keys);
 /* Returns false if the key contains no ID. The pattern points into the key. */
 bool key_forecast_match(struct key_forecast *forecast, struct slice key,
                         struct key_pattern *pattern);

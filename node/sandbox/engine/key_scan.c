@@ -1,6 +1,7 @@
 #include "node/sandbox/engine/key_scan.h"
 
 #include "base/glob.h"
+#include "base/number.h"
 
 struct filter {
     struct slice pattern;
@@ -65,8 +66,7 @@ static void merge_keys(const struct working_set *set, const struct filter *filte
     bytes_put_u32(result->data.data + count_at, count);
 }
 
-static void merge(const struct working_set *set, const struct command *command,
-                  struct result *result) {
+static void merge(struct working_set *set, const struct command *command, struct result *result) {
     const struct filter filter = filter_of(command);
     struct result original = *result;
     struct reader stored = reader_make(buffer_slice(&original.data));
@@ -80,15 +80,36 @@ static void merge(const struct working_set *set, const struct command *command,
         (void)reader_u8(&stored);
         result_add_bulk(result, cursor);
         result_add_array(result, 0);
+        (void)number_parse_range(cursor, 0, INT64_MAX, &set->scan_cursor);
     }
+    key_forecast_observe_keys(&set->forecast, stored.rest);
     merge_keys(set, &filter, &stored, slice_equal(cursor, slice_of("0")), result);
     result_free(&original);
+}
+
+/* A page takes a round trip, which costs as much as a hundred keys. COUNT is only a hint, so the
+ * pages grow while a script keeps following its cursor. They stay far below the 8,000 values that
+ * Lua can unpack. `args` are the encoded cursor and count. */
+static void enlarge_page(struct working_set *set, uint8_t *args) {
+    enum { CURSOR_AT = 4, COUNT_AT = 16, GROWTH_DIVISOR = 4, GROWN_COUNT_MAX = 1024 };
+    uint64_t cursor = bytes_get_u64(args + CURSOR_AT), count = bytes_get_u64(args + COUNT_AT);
+    if (cursor == 0 || cursor != set->scan_cursor) {
+        set->n_scanned = 0;
+    }
+    uint64_t grown = set->n_scanned / GROWTH_DIVISOR;
+    grown = grown < GROWN_COUNT_MAX ? grown : GROWN_COUNT_MAX;
+    count = count > grown ? count : grown;
+    set->n_scanned += count;
+    bytes_put_u64(args + COUNT_AT, count);
 }
 
 void key_scan_run(struct working_set *set, const struct command *command, struct result *result) {
     struct buffer request = {0};
     working_set_verify(set);
     command_copy(&request, command);
+    if (command->kind == COMMAND_SCAN || command->kind == COMMAND_SCAN_TYPE) {
+        enlarge_page(set, request.data + request.size - command->args.size);
+    }
     engine_call(&set->port, SCRIPT_REQUEST_SCAN, buffer_slice(&request), result);
     buffer_free(&request);
     if (result->kind == RESULT_ARRAY) {

@@ -491,6 +491,7 @@ void working_set_begin_script(struct working_set *set, uint32_t position) {
     set->last_touched = &set->touched;
     set->n_touched = 0;
     set->changes_collections = false;
+    set->scan_cursor = 0;
     set->n_forecast = 0;
     set->forecast_pages.size = 0;
     key_forecast_clear(&set->forecast);

@@ -45,6 +45,8 @@ struct working_set {
     struct batch_row **last_touched;
     unsigned n_touched;
     bool changes_collections;
+    uint64_t scan_cursor; /* that its latest SCAN has returned */
+    uint64_t n_scanned;   /* the sum of the counts that led to that cursor */
     struct key_forecast forecast;
     unsigned n_forecast;          /* keys that were fetched ahead */
     struct buffer forecast_pages; /* the NAMEs of the small leaves of the latest such keys */
