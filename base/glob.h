@@ -11,8 +11,7 @@ bool glob_match(struct slice pattern, struct slice text, bool ignore_case);
  * reads. */
 bool glob_match_counted(struct slice pattern, struct slice text, uint64_t *steps);
 /* Like glob_match_counted(), but a long text takes only one step per byte and 64 pattern bytes. The
- * event loop needs this bound. The state machine cannot use it, because its step counts decide
- * replicated results. */
+ * step counts of both decide replicated results, so a change needs a feature level. */
 bool glob_match_bounded(struct slice pattern, struct slice text, uint64_t *steps);
 /* Returns the bytes before the first special character. Every matching text starts with them. */
 struct slice glob_literal_prefix(struct slice pattern);

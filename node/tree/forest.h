@@ -62,6 +62,9 @@ struct forest *forest_open(struct slice head, const struct page_store *store, vo
                            struct forest_budget *budget);
 /* Lets the forest reuse decoded pages. Collections with different IDs displace each other less. */
 void forest_use_cache(struct forest *forest, struct page_cache *cache, uint64_t id);
+/* Selects the charges of feature level 7, where an interior page costs a fraction of a leaf. Many
+ * lookups share it, so it is usually in memory and already decoded. */
+void forest_discount_interior_pages(struct forest *forest);
 /* Discards any changes that were not committed. */
 void forest_close(struct forest *forest);
 /* `index` is below FOREST_TREES. A tree that was never used is empty, and takes no space. */

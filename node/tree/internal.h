@@ -38,6 +38,7 @@ struct forest {
     struct forest_budget *budget;
     enum forest_status status;
     bool is_changed;
+    bool discounts_interior;
     uint64_t first_new_page;
     uint64_t next_page;
     struct tree *trees[FOREST_TREES];

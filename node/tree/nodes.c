@@ -23,6 +23,12 @@ void forest_charge_node(struct forest *forest, struct tree_node *node, size_t si
     }
 }
 
+static bool spend_on_page(struct forest *forest, const struct page *page, uint64_t cost) {
+    enum { INTERIOR_DIVISOR = 4 };
+    return forest_spend(
+        forest, page->height > 0 && forest->discounts_interior ? cost / INTERIOR_DIVISOR : cost);
+}
+
 /* ---- reading pages ---- */
 
 static bool load_page(struct forest *forest, unsigned slot, struct slice encoded,
@@ -48,7 +54,8 @@ bool forest_read_page(struct forest *forest, uint64_t number, uint8_t expected_h
     if (lookup == PAGE_FOUND ? !load_page(forest, slot, encoded, page) : !is_probe) {
         return forest_fail(forest, FOREST_CORRUPT);
     }
-    return forest_spend(forest, FOREST_COST_PAGE + page->encoded.size / FOREST_BYTES_PER_COST) &&
+    return spend_on_page(forest, page,
+                         FOREST_COST_PAGE + page->encoded.size / FOREST_BYTES_PER_COST) &&
            lookup == PAGE_FOUND;
 }
 
@@ -123,7 +130,7 @@ void tree_mark_dirty(struct tree *tree, struct tree_node *node) {
         node->is_dirty = true;
         *forest->dirty_end = node;
         forest->dirty_end = &node->next_dirty;
-        (void)forest_spend(forest, FOREST_COST_PAGE);
+        (void)spend_on_page(forest, &node->page, FOREST_COST_PAGE);
     }
 }
 

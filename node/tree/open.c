@@ -39,6 +39,10 @@ void forest_use_cache(struct forest *forest, struct page_cache *cache, uint64_t 
     forest->cache_base = id << 20;
 }
 
+void forest_discount_interior_pages(struct forest *forest) {
+    forest->discounts_interior = true;
+}
+
 void forest_close(struct forest *forest) {
     if (forest->nodes.count > 0) {
         HASH_EACH(struct tree_node, node, &forest->nodes, cached) {

@@ -363,8 +363,7 @@ class BrowsingTest(ToolsTest):
         self.assertEqual(
             Rest(self, self.node)("/zrange/z/0/-1/withscores"), (200, {"result": pairs})
         )
-        by_member = [cell for score in sorted(scores) for cell in (score, score)]
-        self.assertEqual(Rest(self, self.node)("/zscan/z/0"), (200, {"result": ["0", by_member]}))
+        self.assertEqual(Rest(self, self.node)("/zscan/z/0"), (200, {"result": ["0", pairs]}))
         for protocol in (2, 3):
             self.assertEqual(
                 self.node.client("default", protocol=protocol).call("ZSCAN", "z", 0, "MATCH", 0.1),

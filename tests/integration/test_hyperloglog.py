@@ -74,7 +74,7 @@ class HyperLogLogTest(CliTest):
         commands = [("PFADD", "huge", 1), ("PFCOUNT", "huge"), ("PFMERGE", "new", "huge")] * 500
         commands += [("PFCOUNT", *["slow"] * 200)]
         self.assertEqual(codes(transaction(client, commands)), {"WRONGTYPE"})
-        for keys in ["slow"] * 300, ["dense"] * 2000:
+        for keys in ["slow"] * 800, ["dense"] * 2000:
             commands = [("PFCOUNT", *keys), ("PFMERGE", "new", *keys)]
             replies = client.pipeline(commands + [("EVAL", CALL, 0, *each) for each in commands])
             replies += transaction(client, [("PFCOUNT", key, "none") for key in keys])[-1:]

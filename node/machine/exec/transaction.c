@@ -4,6 +4,7 @@
 #include "node/machine/exec/transaction.h"
 
 #include "node/machine/exec/stage.h"
+#include "node/machine/keyspace/charges.h"
 #include "node/machine/keyspace/savepoint.h"
 
 /* The maximum size of a reply to INCRBYFLOAT. */
@@ -43,6 +44,7 @@ static bool reply_fits(const struct operation *op, uint64_t size) {
 static void run_next(struct operation *op, uint64_t *stage) {
     const struct command command = command_view(next_arg(op));
     struct result reply = {0};
+    charge_nested_command(op->context->keyspace);
     bool runs = !command_is_write(command.kind) || reply_fits(op, reply_size(op, &command));
     if (runs) {
         stage_run(op->context, *stage, &command, &reply);

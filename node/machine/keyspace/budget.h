@@ -24,7 +24,8 @@ enum { BUDGET_UNITS_PER_US = 20 };
 struct budget {
     struct forest_budget total;
     uint64_t max_work;
-    int64_t row_bytes; /* the part of total.used_bytes that remains until the next flush */
+    int64_t row_bytes;    /* the part of total.used_bytes that remains until the next flush */
+    int64_t loaded_bytes; /* the part that remains until the request ends; see strings.c */
 };
 
 /* A request may always store its own arguments, which have `request_bytes`. */
@@ -76,6 +77,9 @@ static inline void budget_allow_replay(struct budget *budget) {
 static inline uint64_t budget_extra_work(const struct budget *budget, size_t request_bytes) {
     enum { ORDINARY_WORK = 4096, ORDINARY_WORK_PER_BYTE = 2 };
     uint64_t used = budget->max_work - budget->total.work;
+    if (used <= THRESHOLD(ORDINARY_WORK)) {
+        return 0;
+    }
     uint64_t ordinary = THRESHOLD(ORDINARY_WORK) + ORDINARY_WORK_PER_BYTE * request_bytes;
     return used > ordinary ? used - ordinary : 0;
 }
@@ -102,12 +106,17 @@ static inline void budget_charge_rows(struct budget *budget, int64_t bytes) {
     budget->total.used_bytes += bytes;
 }
 
+static inline void budget_set_loaded(struct budget *budget, int64_t bytes) {
+    budget->total.used_bytes += bytes - budget->loaded_bytes;
+    budget->loaded_bytes = bytes;
+}
+
 /* These charge for memory that is freed with the open batch, and refund all of it. */
 static inline void budget_charge_temporary(struct budget *budget, uint64_t bytes) {
     budget->total.used_bytes += (int64_t)bytes;
 }
 static inline void budget_refund_temporary(struct budget *budget) {
-    budget->total.used_bytes = budget->row_bytes;
+    budget->total.used_bytes = budget->row_bytes + budget->loaded_bytes;
 }
 
 /* Returns how many bytes a command may return. `transaction` has the earlier results, or is NULL.

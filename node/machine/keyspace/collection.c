@@ -3,6 +3,7 @@
 #include <stdlib.h>
 
 #include "node/machine/keyspace/batch.h"
+#include "node/machine/keyspace/charges.h"
 #include "node/machine/keyspace/key_walk.h"
 
 /* ---- opening ---- */
@@ -31,6 +32,9 @@ static struct collection *open_head(struct operation *op, struct staged_key *sta
         .pages = {.context = op->context, .database = op->project, .id = head.id}};
     collection->forest =
         forest_open(head.forest, &companion_store, &collection->pages, &budget->total);
+    if (charges_are_current(op->context->keyspace)) {
+        forest_discount_interior_pages(collection->forest);
+    }
     /* IDs are unique only within a project. */
     forest_use_cache(collection->forest, &op->context->keyspace->page_cache,
                      head.id != 0 && op->project != NULL ? (op->project->id << 16) + head.id : 0);
@@ -235,6 +239,7 @@ void keyspace_finish(struct operation *op) {
     struct write_batch *batch = ensure_batch(op);
     bool writes = command_is_write(op->command->kind);
     check_reply(op);
+    charge_minimum(op, batch->work);
     for (; batch->used != NULL; batch->used = batch->used->next_used) {
         batch->used->is_used = false;
         check_forest(op, batch->used->forest);

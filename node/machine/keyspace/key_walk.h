@@ -4,8 +4,7 @@
 
 #include "node/machine/keyspace/context.h"
 
-/* Matching a pattern can cost its size times the key's. A page ends after this many steps of
- * glob_match_counted(). */
+/* A page ends after this many steps of glob_match_bounded(). */
 enum { READ_MATCH_STEPS = 4 << 20 };
 
 struct key_walk {

@@ -1,6 +1,7 @@
 /* Implements keyspace.h: checks, direct writes and batches. */
 #include "node/lsm/row/digest.h"
 #include "node/machine/keyspace/batch.h"
+#include "node/machine/keyspace/charges.h"
 #include "node/machine/keyspace/eviction.h"
 #include "node/machine/keyspace/expiry.h"
 #include "node/machine/keyspace/quota.h"
@@ -172,6 +173,9 @@ static inline struct key find_stored(struct operation *op, struct slice name,
             key = (struct key){.name = name};
         } else if (project_has_policy(op->project)) {
             eviction_note_lookup(op, &key);
+        }
+        if (context->keyspace->n_lookups > 1) { /* The first one is part of any request. */
+            charge_lookup(context->keyspace, &key);
         }
     }
     return key;
@@ -429,13 +433,15 @@ bool keyspace_admit_deletions(struct operation *op) {
 
 /* A copy stays in memory until the next flush, so it costs more than reading the same bytes. */
 static bool afford_pages(struct operation *op, const struct key *key) {
-    enum { BYTES_PER_WORK_UNIT = 3 };
+    enum { BYTES_PER_WORK = 16, LEVEL_6_BYTES_PER_WORK = 3 };
     struct budget *budget = &op->context->keyspace->budget;
     uint64_t bytes = key->size * (key->type == KEY_ZSET ? 2 : 1);
-    if (bytes / BYTES_PER_WORK_UNIT > budget->total.work) {
+    uint64_t work =
+        bytes / (keyspace_has_current_charges(op) ? BYTES_PER_WORK : LEVEL_6_BYTES_PER_WORK);
+    if (work > budget->total.work) {
         return OP_REFUSE(op, REFUSAL_WORK);
     }
-    budget_charge_work(budget, bytes / BYTES_PER_WORK_UNIT);
+    budget_charge_work(budget, work);
     return afford_memory(op, (int64_t)bytes);
 }
 

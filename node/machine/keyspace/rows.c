@@ -358,11 +358,6 @@ uint8_t *row_edit(struct keyspace *keyspace, struct project *project, const stru
                             .hash = old->hash,
                             .size = size,
                             .version = keyspace->version};
-    /* The memtable rounds sizes up, so a growing value moves rarely enough to charge only growth.
-     */
-    uint64_t copied = old->fresh_bytes > 0 ? size - old->size : size;
-    keyspace_count_work(keyspace, 0, copied);
-    budget_charge_bytes(&keyspace->budget, copied);
     charge_row(keyspace, old, size);
     struct memtable_row *cached = lsm_get_cached(keyspace->lsm, place);
     if (old->fresh_bytes == 0 || !lsm_begin_edit(keyspace->lsm, cached, size)) {

@@ -1,39 +1,70 @@
 /* Reads and changes parts of strings. A request loads each value once, however many of its commands
  * use it, so that a transaction can test and set thousands of bits in a large Bloom filter. */
+#include "base/list.h"
+#include "node/lsm/row/digest.h"
+#include "node/machine/keyspace/charges.h"
 #include "node/machine/keyspace/key_walk.h"
-
-enum { LOADED_VALUES_MAX = 32, LOADED_BYTES_MAX = 64 << 20 };
 
 /* A value that an earlier entry has written. It never becomes stale, because a key that the running
  * entry writes is read from the memtable. Every replica lists the same values, so that the charges
  * agree, but copies only those that it has not cached. */
 struct loaded_value {
+    struct hash_node node;
+    struct list_node link;
     uint64_t project;
     uint64_t epoch;
-    uint64_t size;
+    uint64_t bytes;
     struct buffer name;
     struct buffer copy;
 };
 
 struct loaded_values {
-    unsigned n;
+    struct hash_table table;
+    struct list_node list; /* oldest first */
     uint64_t bytes;
-    struct loaded_value values[LOADED_VALUES_MAX];
 };
 
-static void drop_newest(struct loaded_values *loaded) {
-    struct loaded_value *value = &loaded->values[--loaded->n];
-    loaded->bytes -= value->size;
+static struct loaded_value *newest(const struct loaded_values *loaded) {
+    return LIST_ENTRY(loaded->list.prev, struct loaded_value, link);
+}
+
+static void drop(struct loaded_values *loaded, struct loaded_value *value) {
+    loaded->bytes -= value->bytes;
+    hash_table_remove(&loaded->table, &value->node);
+    list_remove(&value->link);
     buffer_free(&value->name);
     buffer_free(&value->copy);
+    mem_free(value);
 }
 
 void keyspace_free_loaded(struct keyspace *keyspace) {
-    while (keyspace->loaded->n > 0) {
-        drop_newest(keyspace->loaded);
+    LIST_DRAIN(struct loaded_value, value, &keyspace->loaded->list, link) {
+        drop(keyspace->loaded, value);
     }
+    hash_table_free(&keyspace->loaded->table);
     mem_free(keyspace->loaded);
     keyspace->loaded = NULL;
+}
+
+/* Any command may hold one value beyond its budget. */
+static void charge_loaded(struct keyspace *keyspace) {
+    const struct loaded_values *loaded = keyspace->loaded;
+    uint64_t bytes = loaded->table.count > 0 ? loaded->bytes - newest(loaded)->bytes : 0;
+    budget_set_loaded(&keyspace->budget, charges_are_current(keyspace) ? (int64_t)bytes : 0);
+}
+
+/* Loaded values leave half of the budget to the request's writes. A script's replay has no memory
+ * limit of its own, so the entry's applies. */
+static bool has_room(const struct operation_context *context, uint64_t size) {
+    enum { LEVEL_6_VALUES = 32, LEVEL_6_BYTES = 64 << 20 };
+    const struct keyspace *keyspace = context->keyspace;
+    const struct loaded_values *loaded = keyspace->loaded;
+    if (!charges_are_current(keyspace)) {
+        return loaded->table.count < LEVEL_6_VALUES && loaded->bytes + size <= LEVEL_6_BYTES;
+    }
+    int64_t limit =
+        keyspace->is_mirror ? keyspace->budget.total.max_bytes : (int64_t)context->budget_bytes;
+    return keyspace->budget.row_bytes + (int64_t)loaded->bytes <= limit / 2;
 }
 
 /* Dropping the newest value keeps most of them loaded while a request cycles through too many. */
@@ -42,27 +73,34 @@ static struct loaded_value *find_or_add(struct operation *op, const struct key *
     const struct internal_key place = internal_key_of(op->project, key->name);
     if (keyspace->loaded == NULL) {
         keyspace->loaded = mem_zalloc(1, sizeof *keyspace->loaded);
+        list_init(&keyspace->loaded->list);
     }
     struct loaded_values *loaded = keyspace->loaded;
-    for (struct loaded_value *value = loaded->values; value < loaded->values + loaded->n; value++) {
+    uint64_t hash =
+        digest_bytes((uintptr_t)loaded, key->name); /* Clients cannot predict the seed. */
+    HASH_EACH_MATCH(struct loaded_value, value, &loaded->table, node, hash) {
         if (value->project == place.project && value->epoch == place.epoch &&
             slice_equal(buffer_slice(&value->name), key->name)) {
             return value;
         }
     }
-    while (loaded->n == LOADED_VALUES_MAX ||
-           (loaded->n > 0 && loaded->bytes + key->size > LOADED_BYTES_MAX)) {
-        drop_newest(loaded);
+    while (loaded->table.count > 0 && !has_room(op->context, key->size)) {
+        drop(loaded, newest(loaded));
     }
-    struct loaded_value *value = &loaded->values[loaded->n++];
-    *value =
-        (struct loaded_value){.project = place.project, .epoch = place.epoch, .size = key->size};
+    uint64_t overhead = charges_are_current(keyspace) ? BUDGET_ROW_BYTES + key->name.size : 0;
+    struct loaded_value *value = mem_alloc(sizeof *value);
+    *value = (struct loaded_value){
+        .project = place.project, .epoch = place.epoch, .bytes = key->size + overhead};
     buffer_assign(&value->name, key->name);
-    loaded->bytes += key->size;
-    if (loaded->n > 1) {
-        operation_reserve_memory(op->context, (int64_t)loaded->bytes);
+    hash_table_insert(&loaded->table, &value->node, hash);
+    list_push(&loaded->list, &value->link);
+    loaded->bytes += value->bytes;
+    charge_loaded(keyspace);
+    if (loaded->table.count > 1) {
+        operation_reserve_memory(op->context,
+                                 (int64_t)loaded->bytes - keyspace->budget.loaded_bytes);
     }
-    budget_charge_bytes(&keyspace->budget, key->size);
+    charge_whole_string(keyspace, key->size);
     /* The limit on replies does not bound a pipeline of reads such as GETBIT. */
     if (key->size > ROW_PACKED_MAX) {
         (void)key_walk_admit(op, (unsigned)(key->size / REPLAY_BYTES_PER_US));
@@ -110,10 +148,22 @@ uint8_t *keyspace_edit(struct operation *op, const struct key *key, uint64_t siz
         return NULL;
     }
     struct slice value = keyspace_view(op, key, 0);
-    return op->context->code == ERROR_NONE
-               ? row_edit(op->context->keyspace, op->project, key, value, (size_t)size,
-                          op->audience | keyspace_string_event(op))
-               : NULL;
+    if (op->context->code != ERROR_NONE) {
+        return NULL;
+    }
+    /* The memtable rounds sizes up, so a growing value moves rarely enough to charge only growth.
+     */
+    struct keyspace *keyspace = op->context->keyspace;
+    uint64_t copied = key->fresh_bytes > 0 ? size - key->size : size;
+    keyspace_count_work(keyspace, 0, copied);
+    charge_whole_string(keyspace, copied);
+    uint8_t *edited = row_edit(keyspace, op->project, key, value, (size_t)size,
+                               op->audience | keyspace_string_event(op));
+    if (key->exists && key->fresh_bytes == 0 && charges_are_current(keyspace)) {
+        drop(keyspace->loaded, find_or_add(op, key)); /* The memtable has the value from now on. */
+        charge_loaded(keyspace);
+    }
+    return edited;
 }
 
 void keyspace_save_bytes(const struct operation *op, uint8_t *bytes, size_t size) {

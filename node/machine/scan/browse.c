@@ -2,6 +2,7 @@
  * folders, so the cost of a page depends on its entries and not on the number of keys. */
 #include "base/glob.h"
 #include "base/limits.h"
+#include "node/machine/keyspace/charges.h"
 #include "node/machine/keyspace/key_walk.h"
 
 /* A folder needs a seek, so it counts as several keys. */
@@ -82,6 +83,7 @@ static void walk(struct browsing *browsing) {
             break;
         }
         browsing->bytes += key.size;
+        (void)charge_scanned_key(browsing->op, key); /* The limits of a page bound the rest. */
         bool is_live = !expiry_has_passed(browsing->op->context->catalog, walk.expires_at_ms);
         if (is_live && find_folder(browsing, key, &folder)) {
             browsing->steps += FOLDER_STEPS;
@@ -90,7 +92,7 @@ static void walk(struct browsing *browsing) {
             break;
         }
         browsing->steps++;
-        if (is_live && glob_match_counted(browsing->pattern, key, &browsing->match_steps)) {
+        if (is_live && glob_match_bounded(browsing->pattern, key, &browsing->match_steps)) {
             add(browsing, key, false);
         }
     }
@@ -116,7 +118,7 @@ static void walk_back(struct browsing *browsing) {
         if (is_live && find_folder(browsing, key, &folder)) {
             add(browsing, folder, true);
             key = folder;
-        } else if (is_live && glob_match_counted(browsing->pattern, key, &browsing->match_steps)) {
+        } else if (is_live && glob_match_bounded(browsing->pattern, key, &browsing->match_steps)) {
             add(browsing, key, false);
         }
         set_position(browsing, key);
@@ -227,6 +229,7 @@ void read_browse(struct operation *op) {
     while (!browsing.is_reverse && !browsing.is_done && page_has_space(&browsing)) {
         walk(&browsing);
     }
+    (void)charge_match_steps(op, browsing.match_steps);
     reply_page(&browsing, op->result);
     buffer_free(&browsing.position);
     buffer_free(&browsing.end);

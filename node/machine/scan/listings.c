@@ -13,6 +13,7 @@
 #include "base/glob.h"
 #include "base/mem.h"
 #include "base/threshold.h"
+#include "node/machine/keyspace/charges.h"
 #include "node/machine/keyspace/key_walk.h"
 
 enum {
@@ -165,7 +166,7 @@ static uint64_t count_key(const struct keyspace *keyspace, struct listing *listi
                           struct slice key, uint64_t expires_at_ms, bool is_added) {
     uint64_t steps = 0;
     uint64_t sign = is_added ? 1 : UINT64_MAX;
-    bool matches = glob_match_counted(buffer_slice(&listing->pattern), key, &steps);
+    bool matches = glob_match_bounded(buffer_slice(&listing->pattern), key, &steps);
     listing->keys += sign;
     listing->key_bytes += sign * key.size;
     listing->match_steps += sign * steps;
@@ -381,7 +382,10 @@ static void scan(struct operation *op, struct key_walk *walk, struct listing *li
         }
         listing->is_complete = !found;
         if (found) {
+            uint64_t steps_before = listing->match_steps;
             step->work += count_key(keyspace, listing, walk->key, walk->expires_at_ms, true);
+            (void)charge_scanned_key(op, walk->key);
+            (void)charge_match_steps(op, listing->match_steps - steps_before);
             buffer_assign(&listing->next, walk->key);
             buffer_put_u8(&listing->next, 0);
         }

@@ -8,6 +8,7 @@
 #include "base/prng.h"
 #include "node/lsm/row/digest.h"
 #include "node/lsm/row/key_prefix.h"
+#include "node/machine/keyspace/charges.h"
 #include "node/machine/keyspace/key_walk.h"
 #include "node/machine/scan/listings.h"
 
@@ -48,7 +49,7 @@ static void search_cursor(struct operation *op, uint64_t cursor, struct page *pa
     struct key_walk walk = key_walk_begin(op, buffer_slice(&from), (struct slice){0});
     uint64_t keys = 0;
     uint64_t bytes = 0;
-    while (key_walk_next(&walk)) {
+    while (key_walk_next(&walk) && charge_scanned_key(op, walk.key)) {
         struct slice key = walk.key;
         bool is_match = cursor_of(op->project, key) == cursor;
         bytes += key.size;
@@ -96,7 +97,7 @@ static void fill_page(struct operation *op, uint64_t max_keys, struct slice patt
     uint64_t live = 0;
     uint64_t match_steps = 0;
     uint64_t bytes = 0;
-    while (key_walk_next(&walk)) {
+    while (key_walk_next(&walk) && charge_scanned_key(op, walk.key)) {
         struct slice key = walk.key;
         if (live == max_keys || examined == LIMIT_SCAN_KEYS || bytes >= LIMIT_SCAN_BYTES ||
             match_steps >= READ_MATCH_STEPS || (examined > 0 && key_walk_should_stop(op))) {
@@ -109,13 +110,14 @@ static void fill_page(struct operation *op, uint64_t max_keys, struct slice patt
         bytes += key.size;
         buffer_assign(&last, key);
         if (is_live && (page->type == KEY_ANY || page->type == walk.type) &&
-            glob_match_counted(pattern, key, &match_steps)) {
+            glob_match_bounded(pattern, key, &match_steps)) {
             result_add_bulk(&page->elements, key);
             page->count++;
         }
     }
     key_walk_end(&walk);
     buffer_free(&last);
+    (void)charge_match_steps(op, match_steps);
 }
 
 static void reply_page(const struct page *page, struct result *result) {
@@ -187,7 +189,8 @@ static bool choose_branch(struct buffer *first, struct slice last, struct prng *
 /* Answers with the first key from `from` on that has not expired, unless that is too far away. */
 static void reply_live_key(struct operation *op, struct slice from) {
     struct key_walk walk = key_walk_begin(op, from, (struct slice){0});
-    for (unsigned i = 0; i < LIMIT_SCAN_KEYS && key_walk_next(&walk); i++) {
+    for (unsigned i = 0;
+         i < LIMIT_SCAN_KEYS && key_walk_next(&walk) && charge_scanned_key(op, walk.key); i++) {
         if (!expiry_has_passed(op->context->catalog, walk.expires_at_ms)) {
             op->result->kind = RESULT_BULK;
             buffer_append_slice(&op->result->data, walk.key);

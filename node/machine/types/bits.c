@@ -4,6 +4,7 @@
 #include "node/machine/keyspace/keyspace.h"
 
 enum { WORD_BITS = 64, WORD_BYTES = 8 };
+enum { SEARCHED_BITS_PER_WORK = 1024, WORK_PER_FIELD = 4 };
 
 static bool get_bit(struct slice value, uint64_t offset) {
     return offset / 8 < value.size && (value.data[offset / 8] & 0x80 >> offset % 8) != 0;
@@ -72,10 +73,10 @@ static struct bit_range next_range(struct operation *op, size_t size) {
 }
 
 /* Returns the key's string, and empties the range if that cannot be read. */
-static struct slice view_range(struct operation *op, const struct key *key,
-                               struct bit_range *range) {
-    struct slice value =
-        keyspace_view(op, key, range->end > range->from ? (range->end - range->from) / 8 : 0);
+static struct slice view_range(struct operation *op, const struct key *key, struct bit_range *range,
+                               bool charges_all) {
+    uint64_t size = range->end > range->from ? (range->end - range->from) / 8 : 0;
+    struct slice value = keyspace_view(op, key, charges_all ? size : 0);
     range->end = value.size == key->size ? range->end : range->from;
     return value;
 }
@@ -87,7 +88,7 @@ static bool starts_word(uint64_t at, uint64_t end) {
 void read_bitcount(struct operation *op) {
     const struct key key = keyspace_get(op, next_arg(op), NULL);
     struct bit_range range = next_range(op, key.size);
-    struct slice value = view_range(op, &key, &range);
+    struct slice value = view_range(op, &key, &range, true);
     int64_t count = 0;
     for (uint64_t at = range.from; at < range.end && !range.is_reversed;) {
         if (starts_word(at, range.end)) {
@@ -104,7 +105,7 @@ void read_bitpos(struct operation *op) {
     const struct key key = keyspace_get(op, next_arg(op), NULL);
     bool bit = next_number(op) != 0;
     struct bit_range range = next_range(op, key.size);
-    struct slice value = view_range(op, &key, &range);
+    struct slice value = view_range(op, &key, &range, !keyspace_has_current_charges(op));
     uint64_t skipped_word = bit ? 0 : UINT64_MAX;
     uint64_t at = range.from;
     while (at < range.end && get_bit(value, at) != bit) {
@@ -112,6 +113,7 @@ void read_bitpos(struct operation *op) {
             starts_word(at, range.end) && bytes_get_u64(value.data + at / 8) == skipped_word;
         at += skips ? WORD_BITS : 1;
     }
+    (void)keyspace_charge_computation(op, (at - range.from) / SEARCHED_BITS_PER_WORK);
     bool is_padded = !key.exists || (has_flag(op, BIT_RANGE_OPEN) && range.from < range.end);
     result_set_integer(op->result, at < range.end || (!bit && is_padded) ? (int64_t)at : -1);
 }
@@ -259,6 +261,7 @@ void apply_bitfield(struct operation *op) {
     if (!keyspace_check_size(op, size, max_value)) {
         return;
     }
+    (void)keyspace_charge_computation(op, (uint64_t)count * WORK_PER_FIELD);
     size = size > key.size ? size : key.size;
     struct slice value = keyspace_view(op, &key, (uint64_t)count * WORD_BYTES);
     uint8_t *edited = NULL;

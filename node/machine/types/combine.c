@@ -49,6 +49,17 @@ static int compare_lengths(const void *a, const void *b) {
     return left != right ? number_compare(&left, &right) : (int)x->position - (int)y->position;
 }
 
+/* An empty source subtracts nothing, but would be charged for a search per member. */
+static void drop_empty_subtrahends(struct combination *all) {
+    uint32_t kept = 1;
+    for (uint32_t i = 1; i < all->n_sources; i++) {
+        if (tree_count(all->sources[i].tree) > 0) {
+            all->sources[kept++] = all->sources[i];
+        }
+    }
+    all->n_sources = kept;
+}
+
 /* Opens the keys in the remaining arguments. */
 static bool open_sources(struct combination *all) {
     struct operation *op = all->op;
@@ -77,6 +88,8 @@ static bool open_sources(struct combination *all) {
     /* An intersection iterates over the smallest source. Redis also adds scores in this order. */
     if (!has_flag(op, COMBINE_DIFF)) {
         qsort(all->sources, all->n_sources, sizeof all->sources[0], compare_lengths);
+    } else if (keyspace_has_current_charges(op)) {
+        drop_empty_subtrahends(all);
     }
     return true;
 }

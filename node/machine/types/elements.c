@@ -15,6 +15,8 @@
 enum { PAGE_BYTES = 4 * 1024 * 1024, CURSOR_KEY_MAX = 512, END_OF_TREES = UINT8_MAX };
 /* The cost of formatting and searching an element that is not returned. */
 enum { SKIP_WORK = 8, BYTES_PER_WORK = 32 };
+/* A score with many digits or an exponent takes multiple-precision arithmetic to format. */
+enum { SHORT_SCORE = 16, LONG_SCORE_WORK = 24 };
 
 struct walk {
     struct operation *op;
@@ -105,6 +107,10 @@ static void export_element(const struct walk *walk, struct element element, stru
     if (walk->type == KEY_ZSET) {
         zset_split_score(&element);
         element.value = number_format_double(score_decode(element.value), score);
+        if (element.value.size > SHORT_SCORE ||
+            memchr(element.value.data, 'e', element.value.size) != NULL) {
+            (void)keyspace_charge_computation(walk->op, LONG_SCORE_WORK);
+        }
     }
     if (walk->type != KEY_LIST) {
         buffer_put_bytes(cells, element.key);

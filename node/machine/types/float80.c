@@ -3,8 +3,8 @@
 #include <fenv.h>
 #include <float.h>
 #include <math.h>
+#include <stdlib.h>
 
-#include "base/number.h"
 #include "node/machine/codec/state.h"
 #include "node/machine/keyspace/collection.h"
 
@@ -37,7 +37,7 @@ static long double parse_toward(int direction, struct slice text, long double ne
     return nearest;
 }
 
-bool float80_parse(const struct operation *op, struct slice text, long double *number) {
+static bool parse(const struct operation *op, struct slice text, long double *number) {
     if (!number_parse_float(text, number)) {
         return false;
     }
@@ -48,6 +48,30 @@ bool float80_parse(const struct operation *op, struct slice text, long double *n
     long double below = parse_toward(FE_DOWNWARD, text, *number);
     *number = narrow(*number, (above - *number) + (below - *number));
     return isfinite(*number) && *number != 0;
+}
+
+/* The C library converts with integers of about this many 64-bit words, in quadratic time. */
+static uint64_t words_of(long double number) {
+    return isfinite(number) && number != 0 ? (uint64_t)abs(ilogbl(number)) / 64 : 0;
+}
+
+/* A text that is out of range may have been as costly as any. */
+bool float80_parse(struct operation *op, struct slice text, long double *number) {
+    enum { BASE_WORK = 4, WORK_PER_WORD = 2, DIGITS_PER_WORK = 16 };
+    bool is_valid = parse(op, text, number);
+    uint64_t words = is_valid ? words_of(*number) : -EXPONENT_MIN / 64;
+    uint64_t digits = text.size < NUMBER_FLOAT_SIZE ? text.size : 0;
+    (void)keyspace_charge_computation(op,
+                                      BASE_WORK + words * WORK_PER_WORD + digits / DIGITS_PER_WORK);
+    return is_valid;
+}
+
+/* Only the digits before the point are unlimited. */
+void float80_format(struct operation *op, long double number, char text[NUMBER_FLOAT_SIZE]) {
+    enum { BASE_WORK = 16, WORK_PER_WORD = 24 };
+    uint64_t words = fabsl(number) > 1 ? words_of(number) : 0;
+    (void)keyspace_charge_computation(op, BASE_WORK + words * (WORK_PER_WORD + words / 2));
+    number_format_float(number, text);
 }
 
 long double float80_add(const struct operation *op, long double a, long double b) {

@@ -5,8 +5,11 @@
  * wider type, such as arm64, rounds to that format. Older entries use the host's own type. */
 #pragma once
 
+#include "base/number.h"
 #include "node/machine/keyspace/keyspace.h"
 
 /* Accepts what number_parse_float() accepts on x86-64. */
-bool float80_parse(const struct operation *op, struct slice text, long double *number);
+bool float80_parse(struct operation *op, struct slice text, long double *number);
 long double float80_add(const struct operation *op, long double a, long double b);
+/* Formats a finite number. Like parsing, this charges the budget, and may fail the command. */
+void float80_format(struct operation *op, long double number, char text[NUMBER_FLOAT_SIZE]);

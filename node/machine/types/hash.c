@@ -129,7 +129,7 @@ void apply_hincrbyfloat(struct operation *op) {
         OP_REFUSE(op, REFUSAL_NOT_FINITE);
     } else {
         char text[NUMBER_FLOAT_SIZE];
-        number_format_float(sum, text);
+        float80_format(op, sum, text);
         result_set_bulk(op->result, slice_of(text));
         store_sum(op, &field, text, "hincrbyfloat");
     }

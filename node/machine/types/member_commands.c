@@ -2,6 +2,7 @@
 #include "base/glob.h"
 #include "base/limits.h"
 #include "base/number.h"
+#include "node/machine/codec/state.h"
 #include "node/machine/types/range.h"
 
 void read_length(struct operation *op) {
@@ -77,12 +78,14 @@ static void add_matches(struct operation *op, const struct range *range, struct 
     enum key_type type = members_type(op);
     unsigned value = type == KEY_HASH ? SHOW_VALUE : type == KEY_ZSET ? SHOW_SCORE_TEXT : 0;
     bool matches_all = slice_equal(pattern, slice_of("*"));
+    bool (*match)(struct slice, struct slice, uint64_t *) =
+        keyspace_has_current_charges(op) ? glob_match_bounded : glob_match_counted;
     size_t array = result_open(op->result, RESULT_TAG_ARRAY);
     uint64_t n = 0;
     struct element element;
     for (uint64_t i = 0; range_at(range, i, &element); i++) {
         uint64_t steps = 0;
-        if (matches_all || glob_match_counted(pattern, element.key, &steps)) {
+        if (matches_all || match(pattern, element.key, &steps)) {
             range_add_element(op->result, &element, SHOW_KEY | value);
             n += value != 0 ? 2 : 1;
         }
@@ -115,7 +118,13 @@ void read_scan_members(struct operation *op) {
     }
     const struct tree_scan step =
         tree_scan(members.tree, cursor, (uint64_t)count, LIMIT_SCAN_BYTES);
-    const struct range range = {members.tree, step.first, .count = step.end - step.first};
+    struct range range = {members.tree, step.first, .count = step.end - step.first};
+    /* Redis also returns a small sorted set in score order. */
+    if (is_small && members_type(op) == KEY_ZSET && range.count == tree_count(members.tree) &&
+        keyspace_has_level(op, MACHINE_LEVEL_7)) {
+        range.tree = collection_tree(members.collection, SCORE_TREE);
+        range.is_by_score = true;
+    }
     struct buffer next = {0};
     buffer_put_decimal(&next, step.cursor);
     result_begin_array(op->result, 2);

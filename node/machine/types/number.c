@@ -46,7 +46,7 @@ void apply_increment_float(struct operation *op) {
         OP_REFUSE(op, REFUSAL_NOT_FINITE);
     } else {
         char text[NUMBER_FLOAT_SIZE];
-        number_format_float(sum, text);
+        float80_format(op, sum, text);
         op->result->kind = RESULT_BULK;
         buffer_put_text(&op->result->data, text);
         store_text(op, &key, text);

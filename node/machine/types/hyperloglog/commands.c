@@ -8,13 +8,15 @@
 #include "node/machine/types/hyperloglog/encoding.h"
 
 /* Charges in the units of budget.h. They decide results, so a change needs a feature level. */
-enum {
-    WORK_PER_KEY = 8,
-    WORK_PER_PASS = 512, /* over all registers */
-    WORK_PER_ENCODING = 1024,
-    SPARSE_BYTES_PER_WORK = 8,
-    HASHED_BYTES_PER_WORK = 16
-};
+enum { WORK_PER_KEY = 8, HASHED_BYTES_PER_WORK = 16, BYTES_PER_WORK = 24, SKETCH_WORK = 48 };
+enum { LEVEL_6_PASS_WORK = 512, LEVEL_6_ENCODING_WORK = 1024, LEVEL_6_SPARSE_BYTES_PER_WORK = 8 };
+
+/* Charges for decoding, encoding or counting a sketch whose encoding has this size. Empty registers
+ * are skipped quickly. */
+static bool charge_pass(struct operation *op, uint64_t size, uint64_t level_6_work) {
+    return keyspace_charge_string_work(
+        op, keyspace_has_current_charges(op) ? SKETCH_WORK + size / BYTES_PER_WORK : level_6_work);
+}
 
 struct stored_hll {
     struct key key;
@@ -40,9 +42,10 @@ static bool merge(struct operation *op, struct hll_sketch *sketch,
     if (!stored->key.exists) {
         return true;
     }
-    uint64_t work =
-        stored->encoding == HLL_DENSE ? WORK_PER_PASS : stored->value.size / SPARSE_BYTES_PER_WORK;
-    return keyspace_charge_string_work(op, work) &&
+    uint64_t work = stored->encoding == HLL_DENSE
+                        ? LEVEL_6_PASS_WORK
+                        : stored->value.size / LEVEL_6_SPARSE_BYTES_PER_WORK;
+    return charge_pass(op, stored->value.size, work) &&
            (hll_merge(sketch, stored->value) || OP_REFUSE(op, REFUSAL_CORRUPT_HLL));
 }
 
@@ -96,7 +99,7 @@ static void add_to_sparse(struct operation *op, const struct stored_hll *stored,
         const struct hll_sample sample = hll_sample_of(next_arg(op));
         has_changed |= hll_raise(&sketch, sample.index, sample.rank);
     }
-    if (!has_changed || !keyspace_charge_string_work(op, WORK_PER_ENCODING)) {
+    if (!has_changed || !charge_pass(op, stored->key.size, LEVEL_6_ENCODING_WORK)) {
         return;
     }
     struct buffer value = hll_encode(&sketch, HLL_SPARSE);
@@ -132,8 +135,9 @@ void apply_pfcreate(struct operation *op) {
 
 /* ---- PFCOUNT ---- */
 
+/* The charges for the sources cover the registers that are in use. */
 static void reply_estimate(struct operation *op, const struct hll_sketch *sketch) {
-    if (keyspace_charge_string_work(op, WORK_PER_PASS)) {
+    if (charge_pass(op, 0, LEVEL_6_PASS_WORK)) {
         result_set_integer(op->result, hll_estimate(sketch));
     }
 }
@@ -174,7 +178,7 @@ void apply_pfmerge(struct operation *op) {
     enum hll_encoding encoding;
     struct stored_hll destination;
     if (!merge_keys(op, op->command->n_args - 2, &sketch, &encoding) ||
-        !keyspace_charge_string_work(op, WORK_PER_ENCODING + WORK_PER_PASS) ||
+        !charge_pass(op, 0, LEVEL_6_ENCODING_WORK + LEVEL_6_PASS_WORK) ||
         !look_up(op, name, &destination)) {
         return;
     }
