@@ -54,6 +54,8 @@ enum forward_flags {
     FORWARD_AFTER_WRITES = 2, /* a read that must see the writes forwarded before it */
     FORWARD_FENCE = 4,        /* a write without effect; `sequence` numbers the sender's fences */
     FORWARD_SCRIPT = 8,       /* runs an EVAL, or fences scripts; needs feature level 2 */
+    /* A read whose `term` is the durable term of the sender's replica. Needs feature level 7. */
+    FORWARD_CONFIRMS_TERM = 64,
     /* Reads from a gateway without a replica, which any replica can serve. */
     FORWARD_SESSION = 16, /* `bound` is the index that the replica must have applied. */
     FORWARD_EVENTUAL = 32 /* `bound` is the maximum age of the state, or 0 for no limit. */

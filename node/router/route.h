@@ -82,6 +82,8 @@ struct route_forwarding {
     uint64_t recall_after_ms;    /* see router_recall.c */
 };
 
+enum { ROUTER_GATEWAY_ROUNDS = 16 };
+
 /* The leader's batches and reads: see router_lead.c. */
 struct route_lead {
     struct buffer batch;
@@ -90,8 +92,12 @@ struct route_lead {
     struct list_node holds;     /* see router_hold() */
     struct route_batches gathered;
     uint64_t uncommitted_bytes;
-    struct list_node reading; /* OP_READING: wait for their round and index */
-    unsigned read_jobs;       /* the number of running jobs with linearizable reads */
+    struct list_node confirming; /* reads that wait for their ReadIndex round */
+    struct list_node reading;    /* confirmed reads that wait for the state machine */
+    uint64_t confirmed_round;    /* Reads up to this round have left `confirming`. */
+    /* The latest round of each gateway's reads, by node ID. A collision only delays a read. */
+    uint64_t gateway_rounds[ROUTER_GATEWAY_ROUNDS];
+    unsigned read_jobs; /* the number of running jobs with linearizable reads */
     struct route_deferred deferred;
     uint64_t n_ops; /* see router_leader_ops() */
     struct {

@@ -197,6 +197,11 @@ bool router_send(struct route *route, uint64_t to, enum peer_priority priority,
     return sent;
 }
 
+static bool confirms_term(const struct route *route) {
+    return !route->location.is_remote && route->shard->state.level >= MACHINE_LEVEL_7 &&
+           group_may_confirm_term(route->shard->group);
+}
+
 static bool forward_op(struct route *route, struct op *op, uint64_t leader, uint64_t epoch) {
     struct router *router = route->router;
     struct forward forward = {.term = route_term(route),
@@ -207,7 +212,8 @@ static bool forward_op(struct route *route, struct op *op, uint64_t leader, uint
                               .holder = op->holder};
     forward.flags = (uint8_t)((op->is_write ? FORWARD_WRITE : 0) |
                               (op->after_writes ? FORWARD_AFTER_WRITES : 0) |
-                              (op->is_script ? FORWARD_SCRIPT : 0));
+                              (op->is_script ? FORWARD_SCRIPT : 0) |
+                              (!op->is_write && confirms_term(route) ? FORWARD_CONFIRMS_TERM : 0));
     if (!router_send(route, leader, route->forwarding.priority, &forward)) {
         return false;
     }
@@ -426,9 +432,9 @@ static void tick_route(struct route *route, uint64_t now_ms) {
 static bool is_idle(const struct route *route) {
     return fair_queue_is_empty(&route->queue) && list_empty(&route->parked) &&
            list_empty(&route->inflight) && list_empty(&route->lead.reading) &&
-           list_empty(&route->lead.deferred.reads) && list_empty(&route->executing) &&
-           list_empty(&route->local.reads) && list_empty(&route->remote_reads.sent) &&
-           route->remote_reads.skip == 0;
+           list_empty(&route->lead.confirming) && list_empty(&route->lead.deferred.reads) &&
+           list_empty(&route->executing) && list_empty(&route->local.reads) &&
+           list_empty(&route->remote_reads.sent) && route->remote_reads.skip == 0;
 }
 
 void router_tick(struct router *router, uint64_t now_ms) {
@@ -501,6 +507,7 @@ static void init_route(struct router *router, unsigned shard, bool is_scripts) {
     fair_queue_init(&route->queue);
     list_init(&route->parked);
     list_init(&route->inflight);
+    list_init(&route->lead.confirming);
     list_init(&route->lead.reading);
     list_init(&route->lead.deferred.reads);
     list_init(&route->executing);

@@ -319,12 +319,26 @@ static bool note_read_index(struct route *route, struct op *op) {
     return router_leads(route);
 }
 
-static void begin_read(struct route *route, struct op *op) {
+static void take_confirmed_reads(struct route *route) {
+    uint64_t confirmed = group_reads_confirmed(route->shard->group);
+    if (confirmed == route->lead.confirmed_round) {
+        return;
+    }
+    route->lead.confirmed_round = confirmed;
+    LIST_EACH_SAFE(struct op, op, &route->lead.confirming, link) {
+        if (op->round <= confirmed) {
+            list_move(&route->lead.reading, &op->link);
+        }
+    }
+}
+
+static void begin_read(struct route *route, struct op *op, uint64_t round) {
     route->lead.n_ops++;
     op->state = OP_READING;
     op->read_at_ms = 0;
-    op->round = group_request_read_index(route->shard->group);
-    list_move(&route->lead.reading, &op->link);
+    op->round = round;
+    list_move(round <= route->lead.confirmed_round ? &route->lead.reading : &route->lead.confirming,
+              &op->link);
 }
 
 bool lead_accept(struct route *route, struct op *op) {
@@ -333,7 +347,7 @@ bool lead_accept(struct route *route, struct op *op) {
         if (!note_read_index(route, op)) {
             return false;
         }
-        begin_read(route, op);
+        begin_read(route, op, group_request_read_index(route->shard->group));
         return true;
     }
     struct gateway_request_id request_id = {.node = (uint32_t)router->options.self,
@@ -445,7 +459,15 @@ static void begin_forwarded_read(struct route *route, uint64_t from,
         refuse_forwarded_read(op);
         return;
     }
-    begin_read(route, op);
+    /* A read that needs no round still stays behind the earlier reads of its gateway. */
+    struct group *group = route->shard->group;
+    uint64_t *round = &route->lead.gateway_rounds[from % ROUTER_GATEWAY_ROUNDS];
+    bool is_confirmed = (forward->flags & FORWARD_CONFIRMS_TERM) != 0 &&
+                        forward->term == group_term(group) && group_confirm_read(group, from);
+    if (!is_confirmed) {
+        *round = group_request_read_index(group);
+    }
+    begin_read(route, op, *round);
 }
 
 static void record_batched_forward(struct route *route, uint64_t from,
@@ -561,6 +583,8 @@ void lead_return_read(struct route *route, struct op *op) {
 void lead_abandon(struct route *route) {
     cancel_batches(route);
     deferred_release(route);
+    list_splice_tail(&route->lead.reading, &route->lead.confirming);
+    memset(route->lead.gateway_rounds, 0, sizeof route->lead.gateway_rounds);
     while (!list_empty(&route->lead.reading)) {
         lead_return_read(route, LIST_ENTRY(list_first(&route->lead.reading), struct op, link));
     }
@@ -599,13 +623,9 @@ static void read_again(struct route *route, struct op *op) {
 /* Moves a project's confirmed reads after those of other projects, so that a queue of large reads
  * does not make everyone else's time out. The order within each project stays the same. */
 static void yield_to_other_projects(struct route *route, struct slice project) {
-    uint64_t confirmed = group_reads_confirmed(route->shard->group);
     struct list_node others;
     list_init(&others);
     LIST_EACH_SAFE(struct op, op, &route->lead.reading, link) {
-        if (op->round > confirmed) {
-            break;
-        }
         if (!slice_equal(command_project(buffer_slice(&op->command)), project)) {
             list_move(&others, &op->link);
         }
@@ -670,8 +690,7 @@ static bool is_runnable(const struct route *route, const struct op *op) {
             return false; /* its reply would be dropped */
         }
     }
-    return op->round <= group_reads_confirmed(route->shard->group) &&
-           op->index <= shard_enqueued_index(route->shard);
+    return op->index <= shard_enqueued_index(route->shard);
 }
 
 static void submit_reads(struct route *route, struct job *job) {
@@ -695,15 +714,13 @@ void lead_run_reads(struct route *route) {
         (!list_empty(&route->lead.deferred.reads) && !deferred_resume(route))) {
         return;
     }
+    take_confirmed_reads(route);
     struct job *job = NULL;
     struct list_node *at = route->lead.reading.next;
     bool has_shares = shares_begin_reads(route);
     while (at != &route->lead.reading && route->lead.read_jobs < ROUTER_READ_JOBS) {
         struct op *op = LIST_ENTRY(at, struct op, link);
         at = at->next;
-        if (op->round > group_reads_confirmed(route->shard->group)) {
-            break; /* rounds only grow along the list */
-        }
         if (!is_runnable(route, op) || router_skip_withdrawn(route->router, op) ||
             (has_shares && shares_delay_read(route, op))) {
             continue;

@@ -7,6 +7,7 @@
 #include "base/mem.h"
 #include "base/threshold.h"
 #include "raft/core/group_internal.h"
+#include "raft/core/quorum.h"
 
 static struct group_peer *find_peer(struct group *group, uint64_t id) {
     for (unsigned i = 0; i < group->n_peers; i++) {
@@ -444,8 +445,11 @@ static void send_probes(struct group *group, bool again) {
     struct raft_wire wire;
     wire.kind = PEER_MESSAGE_PROBE;
     wire.probe.round = group->reads.started;
-    group->reads_sent_ms = group->now_ms;
-    group->has_probed_all_voters = again || !group_has_open_clock(group);
+    /* New rounds must not postpone the retransmission for an older one. */
+    if (again || group->reads.in_flight == 1) {
+        group->reads_sent_ms = group->now_ms;
+        group->has_probed_all_voters = again || !group_has_open_clock(group);
+    }
     for (unsigned i = 0; i < n; i++) {
         if (voters[i] != group->options.self &&
             (group->has_probed_all_voters ||
@@ -475,6 +479,24 @@ uint64_t group_request_read_index(struct group *group) {
     ASSERT(libraft_state(&group->raft) == RAFT_LEADER);
     group_mark_dirty(group);
     return read_index_join(&group->reads);
+}
+
+bool group_may_confirm_term(const struct group *group) {
+    return group->started && !group->options.reads_only && group->votes_pending == 0;
+}
+
+bool group_confirm_read(struct group *group, uint64_t node) {
+    uint64_t voters[LIMIT_NODES];
+    unsigned n = group_voters(group, voters), n_confirming = 0;
+    for (unsigned i = 0; i < n; i++) {
+        n_confirming += voters[i] == group->options.self || voters[i] == node;
+    }
+    if (!quorum_is_reached(n_confirming, n)) {
+        return false;
+    }
+    group->due.reads = true;
+    group_mark_dirty(group);
+    return true;
 }
 
 uint64_t group_reads_confirmed(const struct group *group) {

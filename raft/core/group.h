@@ -242,6 +242,11 @@ bool group_has_pending_config(const struct group *group);
  * the whole log that the leader had when elected, is committed by then. If the role or term
  * changes, the caller must drop the read, because rounds of a later term do not validate it. */
 uint64_t group_request_read_index(struct group *group);
+/* Whether this replica may vouch that group_term() is the highest term in which it has voted. */
+bool group_may_confirm_term(const struct group *group);
+/* Replaces the round for one read, if `node` has confirmed this leader's term since that read began
+ * and the two are a quorum. Returns true in that case, and reports GROUP_READS_CONFIRMED. */
+bool group_confirm_read(struct group *group, uint64_t node);
 /* Newest confirmed round. */
 uint64_t group_reads_confirmed(const struct group *group);
 /* Sends the probes of the next round, when reads wait for one. Called at the end of each loop

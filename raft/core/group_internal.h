@@ -140,7 +140,8 @@ struct group {
     unsigned n_peers;
 
     struct read_index reads;
-    uint64_t reads_sent_ms;     /* when the last probes were sent */
+    uint64_t
+        reads_sent_ms; /* when the oldest round in flight was sent, resent, or became the oldest */
     bool has_probed_all_voters; /* they went to all voters instead of only a quorum */
 
     uint64_t commit_seen;       /* configurations up to this index were reported to libraft */

@@ -446,7 +446,7 @@ static void receive_vote_result(struct group *group, struct raft_message *messag
 static void receive_probe(struct group *group, uint64_t from, const struct raft_wire *wire) {
     struct group_port *port = &group->options.port;
     struct group_clock clock;
-    if (wire->term != raft_current_term(&group->raft) || group->votes_pending > 0) {
+    if (wire->term != raft_current_term(&group->raft) || !group_may_confirm_term(group)) {
         return;
     }
     port->clock(port->data, group->options.number, &clock);
@@ -470,6 +470,8 @@ static void receive_probe_ack(struct group *group, uint64_t from, const struct r
     if (read_index_ack(&group->reads, from, wire->probe_ack.round, voters, n,
                        group->options.self)) {
         group->due.reads = true;
+        group->reads_sent_ms = group->now_ms;
+        group->has_probed_all_voters = false;
     }
     struct group_clock clock = {.time_ms = wire->probe_ack.time_ms,
                                 .wall_ms = wire->probe_ack.wall_ms,

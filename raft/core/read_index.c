@@ -7,7 +7,7 @@ void read_index_reset(struct read_index *reads) {
     /* The number of a round that was waited for but not confirmed is never used again. */
     reads->started = reads->wanted > reads->started ? reads->wanted : reads->started;
     reads->wanted = reads->started;
-    reads->in_flight = false;
+    reads->in_flight = 0;
     reads->n_acks = 0;
 }
 
@@ -19,17 +19,17 @@ uint64_t read_index_join(struct read_index *reads) {
 }
 
 bool read_index_start(struct read_index *reads) {
-    if (reads->wanted <= reads->started || reads->in_flight) {
+    if (reads->wanted <= reads->started || reads->in_flight == READ_INDEX_ROUNDS_MAX) {
         return false;
     }
     reads->started++;
-    reads->in_flight = true;
+    reads->in_flight++;
     ASSERT(reads->wanted == reads->started);
     return true;
 }
 
 bool read_index_is_waiting(const struct read_index *reads) {
-    return reads->in_flight;
+    return reads->in_flight > 0;
 }
 
 static uint64_t acked_round(const struct read_index *reads, uint64_t node) {
@@ -69,23 +69,27 @@ bool read_index_is_probed_first(const struct read_index *reads, uint64_t node,
     return before + 1 < quorum_size(n_voters);
 }
 
-bool read_index_check(struct read_index *reads, const uint64_t *voters, unsigned n_voters,
-                      uint64_t self) {
-    if (!read_index_is_waiting(reads)) {
-        return false;
-    }
+static bool has_quorum(const struct read_index *reads, uint64_t round, const uint64_t *voters,
+                       unsigned n_voters, uint64_t self) {
     unsigned answered = 0;
     for (unsigned i = 0; i < n_voters; i++) {
-        if (voters[i] == self || acked_round(reads, voters[i]) >= reads->started) {
+        if (voters[i] == self || acked_round(reads, voters[i]) >= round) {
             answered++;
         }
     }
-    if (!quorum_is_reached(answered, n_voters)) {
-        return false;
+    return quorum_is_reached(answered, n_voters);
+}
+
+bool read_index_check(struct read_index *reads, const uint64_t *voters, unsigned n_voters,
+                      uint64_t self) {
+    for (unsigned n_newer = 0; n_newer < reads->in_flight; n_newer++) {
+        if (has_quorum(reads, reads->started - n_newer, voters, n_voters, self)) {
+            reads->confirmed = reads->started - n_newer;
+            reads->in_flight = n_newer;
+            return true;
+        }
     }
-    reads->confirmed = reads->started;
-    reads->in_flight = false;
-    return true;
+    return false;
 }
 
 bool read_index_ack(struct read_index *reads, uint64_t node, uint64_t round, const uint64_t *voters,

@@ -5,7 +5,8 @@
  * voters for a quorum, and to all if those are slow. A voter replies if its term equals the
  * leader's. Once a quorum, including the leader, has replied, no newer leader existed when the
  * round began. The commit index at the read's arrival therefore covers all earlier acknowledged
- * writes. Only one round is in flight at a time, so concurrent reads share it.
+ * writes. Several rounds may be in flight, so that a read need not wait for the previous one. A
+ * reply also counts for all earlier rounds.
  *
  * The caller sends the messages and handles timeouts. */
 #pragma once
@@ -15,11 +16,13 @@
 
 #include "base/limits.h"
 
+enum { READ_INDEX_ROUNDS_MAX = 4 }; /* in flight */
+
 struct read_index {
     uint64_t started;   /* last round that was sent or abandoned */
     uint64_t confirmed; /* newest round that a majority answered */
     uint64_t wanted;    /* last round that a read is waiting for */
-    bool in_flight;     /* `started` was sent and is not confirmed */
+    unsigned in_flight; /* the number of unconfirmed rounds, which end with `started` */
     struct {
         uint64_t node;
         uint64_t round; /* newest round that this voter answered */
@@ -27,7 +30,7 @@ struct read_index {
     unsigned n_acks;
 };
 
-/* Abandons the current round. Call it on every change of role or term. Round numbers keep
+/* Abandons the rounds in flight. Call it on every change of role or term. Round numbers keep
  * increasing, so replies from an older term never count. The caller must drop all waiting reads,
  * because a later term's round does not validate their index. */
 void read_index_reset(struct read_index *reads);

@@ -61,7 +61,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "        return;\n    }\n    unsigned n = group_voters(group, voters);\n",
         "    if (libraft_state(&group->raft) != RAFT_LEADER) {\n"
         "        return;\n    }\n    unsigned n = group_voters(group, voters);\n",
-        "    if (wire->term != raft_current_term(&group->raft) || group->votes_pending > 0) {\n"
+        "    if (wire->term != raft_current_term(&group->raft) || !group_may_confirm_term(group)) {\n"
         "        return;\n    }\n    port->clock(",
         "    port->clock("),
     "script-on-stale-keys": (
@@ -190,10 +190,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "        group_send_wire(group, group->peers[i].id, &wire);\n    }\n",
         "raft/core/read_index.c",
         "    unsigned answered = 0;\n    for (unsigned i = 0; i < n_voters; i++) {\n"
-        "        if (voters[i] == self || acked_round(reads, voters[i]) >= reads->started) {\n",
+        "        if (voters[i] == self || acked_round(reads, voters[i]) >= round) {\n",
         "    unsigned answered = 1;\n    for (unsigned i = 0; i < reads->n_acks; i++) {\n"
         "        (void)voters;\n        (void)self;\n"
-        "        if (acked_round(reads, reads->acks[i].node) >= reads->started) {\n"),
+        "        if (acked_round(reads, reads->acks[i].node) >= round) {\n"),
     "members-too-early": (
         "a leader changes the members before anything of its term is committed",
         "scenario/commits_before_it", "raft/core/group.c",
@@ -226,19 +226,30 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    if (!may_change(group) || !group_config_is_valid(payload_slice(config))) {\n",
         "raft/core/read_index.c",
         "    unsigned answered = 0;\n    for (unsigned i = 0; i < n_voters; i++) {\n"
-        "        if (voters[i] == self || acked_round(reads, voters[i]) >= reads->started) {\n",
+        "        if (voters[i] == self || acked_round(reads, voters[i]) >= round) {\n",
         "    unsigned answered = 1;\n    for (unsigned i = 0; i < n_voters; i++) {\n"
-        "        if (voters[i] != self && acked_round(reads, voters[i]) >= reads->started) {\n"),
+        "        if (voters[i] != self && acked_round(reads, voters[i]) >= round) {\n"),
     "quorum-of-one-less": (
         "a read is confirmed by half of the voters",
         "scenario/answers_no_read", "raft/core/read_index.c",
-        "    if (!quorum_is_reached(answered, n_voters)) {\n",
-        "    if (!quorum_is_reached(answered + 1, n_voters)) {\n"),
+        "quorum_is_reached(answered, n_voters)",
+        "quorum_is_reached(answered + 1, n_voters)"),
     "reads-unconfirmed": (
         "a leader answers reads without asking whether it still leads",
         "scenario/answers_no_read", "raft/core/read_index.c",
-        "    if (!quorum_is_reached(answered, n_voters)) {\n",
-        "    if (answered == 0 && n_voters > 0) {\n"),
+        "quorum_is_reached(answered, n_voters)",
+        "answered > 0 || n_voters == 0"),
+    "gateway-without-vote-confirms": (
+        "a forwarded read counts as a confirmation although its gateway is no voter",
+        "scenario/a_gateway_without_a_vote", "raft/core/group.c",
+        "!group->options.reads_only && group->votes_pending == 0", "group->votes_pending == 0",
+        "n_confirming = 0;", "n_confirming = node != 0;", " || voters[i] == node;", ";"),
+    "gateway-confirmation-reused": (
+        "the confirmation in a forwarded read also counts for other reads at the leader",
+        "scenario/confirms_only_itself", "raft/core/group.c",
+        "    group->due.reads = true;\n    group_mark_dirty(group);\n",
+        "    group->due.reads = true;\n    group->reads.confirmed = group->reads.started;\n"
+        "    group_mark_dirty(group);\n"),
     "wiped-node-votes": (
         "a node that lost its disk is let in under its old identity",
         "node/cluster/join/admission.c",

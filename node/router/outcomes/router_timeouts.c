@@ -71,6 +71,7 @@ void router_expire(struct route *route, uint64_t now_ms) {
     expire_list(route, &route->parked, now_ms);
     expire_list(route, &route->inflight, now_ms);
     expire_list(route, &route->lead.reading, now_ms);
+    expire_list(route, &route->lead.confirming, now_ms);
     expire_list(route, &route->lead.deferred.reads, now_ms);
     local_expire(route, now_ms);
     lead_expire_executing(route, now_ms);
@@ -79,6 +80,7 @@ void router_expire(struct route *route, uint64_t now_ms) {
     at_ms = earliest_deadline(&route->parked, at_ms);
     at_ms = earliest_deadline(&route->inflight, at_ms);
     at_ms = earliest_deadline(&route->lead.reading, at_ms);
+    at_ms = earliest_deadline(&route->lead.confirming, at_ms);
     at_ms = earliest_deadline(&route->lead.deferred.reads, at_ms);
     at_ms = earliest_deadline(&route->local.reads, at_ms);
     at_ms = earliest_deadline(&route->remote_reads.sent, at_ms);
@@ -102,8 +104,9 @@ static void postpone_all(struct route *route, uint64_t now_ms) {
     struct router *router = route->router;
     uint64_t by_ms = now_ms - route->timeouts.postponed_ms;
     uint64_t latest_ms = now_ms + router->options.request_timeout_ms;
-    const struct list_node *reads[] = {&route->lead.reading, &route->executing,
-                                       &route->lead.deferred.reads, &route->local.reads};
+    const struct list_node *reads[] = {&route->lead.confirming, &route->lead.reading,
+                                       &route->executing, &route->lead.deferred.reads,
+                                       &route->local.reads};
     by_ms = by_ms < LONG_REQUEST_GAP_MS ? by_ms : LONG_REQUEST_GAP_MS;
     route->timeouts.postponed_ms = now_ms;
     LIST_EACH(struct op, op, &router->ops, all_link) {

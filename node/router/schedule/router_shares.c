@@ -255,7 +255,6 @@ static void renew_reads(struct route *route, struct list_node *reads, uint64_t n
     LIST_EACH(struct op, op, reads, link) {
         bool is_linearizable = op->level == READ_LINEARIZABLE;
         if (op->deadline_ms + router_renewal_ms(route->router) > deadline_ms ||
-            (is_linearizable && op->round > group_reads_confirmed(route->shard->group)) ||
             op->index > shard_enqueued_index(route->shard)) {
             continue;
         }

@@ -37,14 +37,28 @@ TEST(read_during_a_round_waits_for_the_next) {
     assert_true(read_index_start(&reads));
     assert_false(ack(&reads, 2, 1));
     assert_int_equal(read_index_join(&reads), 2);
-    assert_false(read_index_start(&reads)); /* one round at a time */
+    assert_true(read_index_start(&reads));
     assert_true(ack(&reads, 3, 1));
     assert_int_equal(reads.confirmed, 1);
-    assert_true(read_index_start(&reads));
     assert_false(ack(&reads, 2, 1)); /* an answer to the round before */
     assert_false(ack(&reads, 3, 1));
     assert_false(ack(&reads, 4, 1));
     assert_int_equal(reads.confirmed, 1);
+}
+
+TEST(a_reply_counts_for_earlier_rounds_but_not_for_later_ones) {
+    struct read_index reads = {0};
+    for (unsigned round = 1; round <= READ_INDEX_ROUNDS_MAX + 1; round++) {
+        assert_int_equal(read_index_join(&reads), round);
+        assert_int_equal(read_index_start(&reads), round <= READ_INDEX_ROUNDS_MAX);
+    }
+    assert_false(ack(&reads, 2, 3));
+    assert_true(ack(&reads, 3, 2));
+    assert_int_equal(reads.confirmed, 2);
+    assert_true(read_index_start(&reads));
+    assert_true(ack(&reads, 4, READ_INDEX_ROUNDS_MAX + 1));
+    assert_int_equal(reads.confirmed, 3);
+    assert_true(read_index_is_waiting(&reads));
 }
 
 static unsigned asked_first(const struct read_index *reads) {
