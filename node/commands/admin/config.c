@@ -47,22 +47,12 @@ static unsigned bit_of(const struct project_setting *setting) {
     return 1U << (COUNT(settings) + setting->id);
 }
 
-static bool has_records(const struct session *session) {
-    return session_has_level(session, command_rules[COMMAND_SETTINGS].level);
-}
-
 static void release_step(struct call_step *base) {
     buffer_free(&((struct config_step *)base)->changes);
 }
 
 static bool has_events(const struct session *session) {
     return feed_is_on(session->host->port.feed);
-}
-
-/* Returns ERROR_NONE if the cluster can store the flags, and ERROR_NOLEADER if that is unknown. */
-static enum error_code check_level(struct session_host *host, struct error *error) {
-    return session_host_require_level(host, command_rules[COMMAND_SET_NOTIFICATIONS].level,
-                                      "config", error);
 }
 
 /* Both commands start by reading the project's settings, which counts toward its limits. */
@@ -72,10 +62,8 @@ static void read_flags(struct call *call, struct config_step request) {
     if (!session_limits_admit(call, &verb)) {
         return;
     }
-    const struct command read = call_with_project_and_token(
-        call->session,
-        &(struct command){.kind = has_records(call->session) ? COMMAND_SETTINGS
-                                                             : COMMAND_NOTIFICATIONS});
+    const struct command read =
+        call_with_project_and_token(call->session, &(struct command){.kind = COMMAND_SETTINGS});
     struct config_step *step = mem_alloc(sizeof *step);
     *step = request;
     step->changes = (struct buffer){0};
@@ -92,9 +80,7 @@ static struct slice record_of(const struct result *result) {
 
 static unsigned flags_of(const struct result *result) {
     int64_t flags =
-        result->kind == RESULT_INTEGER
-            ? result->integer
-            : setting_get(&project_settings[PROJECT_SETTING_NOTIFICATIONS], record_of(result), 0);
+        setting_get(&project_settings[PROJECT_SETTING_NOTIFICATIONS], record_of(result), 0);
     return flags != SETTING_UNSET ? (unsigned)flags : NOTIFY_DEFAULT;
 }
 
@@ -212,23 +198,19 @@ void verb_config_get(struct call *call) {
     const struct session *session = call->session;
     unsigned stored = stored_settings(session);
     unsigned wanted = 0;
-    struct error error;
     for (unsigned i = 2; i < call->argc; i++) {
         wanted |= settings_matching(call->argv[i]);
     }
     if ((wanted & stored) == 0) {
         write_settings(session, wanted, 0, (struct slice){0}, call_reply(call));
-    } else if (check_level(session->host, &error) == ERROR_NONE) {
+    } else if (session_has_level(session, MACHINE_LEVEL_6)) {
         read_flags(call, (struct config_step){.base.done = finish_get, .wanted = wanted});
-    } else if (error.code != ERROR_NOLEADER) {
-        write_settings(session, wanted, NOTIFY_DEFAULT & ~(NOTIFY_COLLECTIONS | NOTIFY_EVICTED),
-                       (struct slice){0}, call_reply(call));
-    } else if (level_wait_begin(call->session, MACHINE_LEVEL_5)) {
+    } else if (level_wait_begin(call->session, MACHINE_LEVEL_6)) {
         return;
     } else if ((wanted & ~stored) != 0) {
         write_settings(session, wanted & ~stored, 0, (struct slice){0}, call_reply(call));
     } else {
-        (void)call_check_level(call, MACHINE_LEVEL_5);
+        (void)call_check_level(call, MACHINE_LEVEL_6);
     }
 }
 
@@ -282,16 +264,11 @@ static bool finish_set(struct call_step *base, struct session *session, const st
     return false;
 }
 
-/* Below feature level 6, only the flags can be among the changes. */
 static void prepare_write(struct config_step *step, const struct session *session) {
     struct slice changes = buffer_slice(&step->changes);
-    bool is_record = has_records(session);
-    const struct command write = call_with_project_and_token(
-        session,
-        &(struct command){.kind = is_record ? COMMAND_CONFIGURE : COMMAND_SET_NOTIFICATIONS});
-    const struct slice flags = SLICE_U64(
-        (uint64_t)setting_get(&project_settings[PROJECT_SETTING_NOTIFICATIONS], changes, 0));
-    call_step_prepare(&step->base, session, &write, is_record ? &changes : &flags, 1);
+    const struct command write =
+        call_with_project_and_token(session, &(struct command){.kind = COMMAND_CONFIGURE});
+    call_step_prepare(&step->base, session, &write, &changes, 1);
     step->base.done = finish_set;
     step->base.again = true;
 }
@@ -377,14 +354,11 @@ static bool parse_changes(struct call *call, struct buffer *changes) {
 
 void verb_config_set(struct call *call) {
     struct config_step request = {.base.done = continue_set};
-    struct error error = {0};
     if (parse_changes(call, &request.changes)) {
-        if (request.changes.size > 0 && check_level(call->session->host, &error) == ERROR_NONE) {
+        if (request.changes.size == 0) {
+            call_ok(call);
+        } else if (call_check_level(call, MACHINE_LEVEL_6)) {
             read_flags(call, request);
-        } else if (error.code == ERROR_NOLEADER) {
-            (void)call_check_level(call, command_rules[COMMAND_SET_NOTIFICATIONS].level);
-        } else {
-            call_ok(call); /* During an upgrade, all events are delivered, as by the older nodes. */
         }
     }
     buffer_free(&request.changes);

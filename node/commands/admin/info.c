@@ -297,7 +297,6 @@ static struct counts counts_of_node(const struct session_host *host, const struc
 struct counts_step {
     struct call_step base;
     struct draft draft;
-    enum command_kind read;
     enum channel_query_kind query;
     uint64_t incarnation;
     struct counts counts;
@@ -305,9 +304,8 @@ struct counts_step {
 
 static void take_counts(struct counts_step *step, struct reader reader) {
     struct counts *counts = &step->counts;
-    bool is_extended = step->read == COMMAND_INFO_KEYSPACE;
-    step->incarnation = is_extended ? reader_u64(&reader) : 0;
-    counts->evicted_keys = is_extended ? reader_u64(&reader) : 0;
+    step->incarnation = reader_u64(&reader);
+    counts->evicted_keys = reader_u64(&reader);
     counts->has_scripts = counts->has_expired_keys = true;
     counts->scripts = reader_u64(&reader);
     counts->script_bytes = reader_u64(&reader);
@@ -316,8 +314,8 @@ static void take_counts(struct counts_step *step, struct reader reader) {
         struct database_counts *database =
             &counts->databases[reader_u64(&reader) % LIMIT_DATABASES];
         database->keys = reader_u64(&reader);
-        database->expiring = is_extended ? reader_u64(&reader) : 0;
-        database->average_ttl_ms = is_extended ? reader_u64(&reader) : 0;
+        database->expiring = reader_u64(&reader);
+        database->average_ttl_ms = reader_u64(&reader);
     }
 }
 
@@ -340,9 +338,7 @@ static void ask_for_statistics(struct counts_step *step, const struct session *s
 static bool continue_counts_step(struct call_step *base, struct session *session,
                                  const struct result *result, struct buffer *out) {
     struct counts_step *step = (struct counts_step *)base;
-    if (result->kind == RESULT_INTEGER) {
-        step->counts.databases[0].keys = (uint64_t)result->integer;
-    } else if (result->kind == RESULT_BULK) {
+    if (result->kind == RESULT_BULK) {
         step->counts.report = statistics_report_of(buffer_slice(&result->data));
     } else if (result->kind == RESULT_INTEGERS) {
         take_counts(step, reader_make(buffer_slice(&result->data)));
@@ -358,15 +354,11 @@ static bool continue_counts_step(struct call_step *base, struct session *session
 /* Takes ownership of the draft's text. */
 static void submit_counts_step(struct call *call, const struct draft *draft) {
     const struct session *session = call->session;
-    const struct command command = {
-        .kind = session_has_level(session, MACHINE_LEVEL_6)   ? COMMAND_INFO_KEYSPACE
-                : session_has_level(session, MACHINE_LEVEL_5) ? COMMAND_INFO_COUNTS
-                                                              : COMMAND_DBSIZE,
-        .project = session_project(session),
-        .token = session_access_token(&session->access)};
+    const struct command command = {.kind = COMMAND_INFO_KEYSPACE,
+                                    .project = session_project(session),
+                                    .token = session_access_token(&session->access)};
     struct counts_step *step = mem_zalloc(1, sizeof *step);
     step->draft = *draft;
-    step->read = command.kind;
     step->query = call->argc == 1 ? CHANNEL_QUERY_TOTALS : CHANNEL_QUERY_STATISTICS;
     step->base.done = continue_counts_step;
     step->base.release = release_counts_step;

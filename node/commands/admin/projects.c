@@ -501,12 +501,8 @@ static bool parse_list(struct call *call, struct list_options *options) {
                       &options->cursor)) {
         return false;
     }
-    bool can_resume =
-        is_due && (options->key.size > 0 || session_has_level(call->session, MACHINE_LEVEL_6));
-    options->kind = can_resume ? COMMAND_DUE_QUEUES_FROM
-                    : is_due   ? COMMAND_DUE_QUEUES
-                               : COMMAND_PROJECT_LIST;
-    options->key.size = can_resume ? options->key.size : 0;
+    options->kind = is_due ? COMMAND_DUE_QUEUES_FROM : COMMAND_PROJECT_LIST;
+    options->key.size = is_due ? options->key.size : 0;
     uint64_t tag = (uint64_t)options->cursor >> CURSOR_TAG_SHIFT & CURSOR_TAG_MAX;
     if (options->cursor != 0 && tag != cursor_tag(call->session)) {
         return REJECT(call, "invalid cursor");

@@ -213,31 +213,11 @@ static bool parse_changes(struct call *call, struct buffer *changes) {
     return true;
 }
 
-static int64_t changed_limit(struct slice changes, unsigned position) {
-    struct reader entries = reader_make(changes);
-    for (struct setting_entry entry; setting_entry_read(&entries, &entry);) {
-        if (entry.setting == limit_at(position)) {
-            return entry.value != SETTING_UNSET ? entry.value : entry.setting->fixed_default;
-        }
-    }
-    return SETTING_UNCHANGED;
-}
-
-static void submit_changes(struct call *call, struct slice changes) {
-    if (session_has_level(call->session, command_rules[COMMAND_SET_SETTINGS].level)) {
-        submit(call, &(struct project_step){0}, COMMAND_SET_SETTINGS, &changes, 1);
-        return;
-    }
-    const struct slice args[LIMITS_COUNT] = {SLICE_U64((uint64_t)changed_limit(changes, 0)),
-                                             SLICE_U64((uint64_t)changed_limit(changes, 1)),
-                                             SLICE_U64((uint64_t)changed_limit(changes, 2))};
-    submit(call, &(struct project_step){0}, COMMAND_PROJECT_SET_LIMITS, args, LIMITS_COUNT);
-}
-
 void verb_project_set_limits(struct call *call) {
     struct buffer changes = {0};
     if (parse_changes(call, &changes)) {
-        submit_changes(call, buffer_slice(&changes));
+        const struct slice record = buffer_slice(&changes);
+        submit(call, &(struct project_step){0}, COMMAND_SET_SETTINGS, &record, 1);
     }
     buffer_free(&changes);
 }

@@ -3,21 +3,6 @@
 #include "node/commands/handlers.h"
 #include "node/machine/codec/state.h"
 #include "node/scripts/messages.h"
-#include "node/sessions/level_wait.h"
-
-/* Finds out whether collections and other databases can exist. Fails like call_check_level()
- * if the node cannot tell yet. */
-static bool check_level_5(struct call *call, bool *has_level) {
-    struct error error;
-    *has_level = false;
-    if (level_wait_begin(call->session, MACHINE_LEVEL_5)) {
-        return false;
-    }
-    enum error_code code =
-        session_host_require_level(call->session->host, MACHINE_LEVEL_5, call->verb->name, &error);
-    *has_level = code == ERROR_NONE;
-    return code != ERROR_NOLEADER || call_check_level(call, MACHINE_LEVEL_5);
-}
 
 /* ---- databases ---- */
 
@@ -35,10 +20,7 @@ void verb_flushdb(struct call *call) {
 }
 
 void verb_flushall(struct call *call) {
-    bool has_databases;
-    if (check_level_5(call, &has_databases)) {
-        submit_clear(call, has_databases ? COMMAND_CLEAR_ALL : COMMAND_CLEAR);
-    }
+    submit_clear(call, COMMAND_CLEAR_ALL);
 }
 
 static bool parse_database(struct call *call, struct slice text, int64_t *database) {
@@ -52,15 +34,15 @@ static bool may_leave_database(struct call *call) {
     return call->session->host->port.status != NULL || REJECT(call, SCRIPT_OTHER_DATABASE);
 }
 
-/* Some clients ignore an error from SELECT, and would go on to use the wrong database. If the error
- * is temporary, closing the connection makes them try again. */
+/* Some clients ignore an error from SELECT, and would go on to use the wrong database. Closing the
+ * connection makes them try again. */
 static bool check_select_level(struct call *call) {
-    bool has_level;
-    if (!check_level_5(call, &has_level)) {
-        call->session->closing = call->session->pending.awaited_level == 0;
-        return false;
+    struct session *session = call->session;
+    if (call_check_level(call, MACHINE_LEVEL_5)) {
+        return true;
     }
-    return has_level || call_check_level(call, MACHINE_LEVEL_5);
+    session->closing = !session_is_postponed(session);
+    return false;
 }
 
 void verb_select(struct call *call) {
@@ -179,7 +161,6 @@ void verb_scan(struct call *call) {
     struct slice pattern = slice_of("*");
     struct slice type_name = slice_of("string");
     unsigned has_type = 0;
-    bool filters = false;
     const struct arg_option *options =
         OPTIONS({"MATCH", .text = &pattern}, {"TYPE", .flag = 1, .text = &type_name},
                 {"COUNT", .integer = &count, .parse = args_scan_count});
@@ -187,12 +168,11 @@ void verb_scan(struct call *call) {
         call_error(call, "ERR", "invalid cursor");
         return;
     }
-    if (!args_options(call, 2, &has_type, options) || !args_pattern(call, pattern) ||
-        (has_type != 0 && !check_level_5(call, &filters))) {
+    if (!args_options(call, 2, &has_type, options) || !args_pattern(call, pattern)) {
         return;
     }
     enum key_type type = type_named(type_name);
-    if (type == KEY_ANY || (type != KEY_STRING && !filters)) {
+    if (type == KEY_ANY) {
         struct buffer *out = call_reply(call);
         resp_write_array(out, 2);
         resp_write_bulk(out, slice_of("0"));
@@ -201,8 +181,8 @@ void verb_scan(struct call *call) {
     }
     struct slice args[] = {SLICE_U64((uint64_t)cursor), SLICE_U64((uint64_t)count), pattern,
                            SLICE_U64(type)};
-    struct command command = {.kind = filters ? COMMAND_SCAN_TYPE : COMMAND_SCAN};
-    call_submit(call, &command, args, filters ? 4 : 3);
+    struct command command = {.kind = has_type ? COMMAND_SCAN_TYPE : COMMAND_SCAN};
+    call_submit(call, &command, args, has_type ? 4 : 3);
 }
 
 /* ---- OBJECT and MEMORY ---- */

@@ -20,6 +20,7 @@ static int setup(void **state) {
     (void)state;
     no_random = false;
     session_fixture_begin(session_fixture_limits(16), (struct session_port){.random = fake_random});
+    t.status.level = MACHINE_LEVEL_MAX;
     return 0;
 }
 
@@ -76,14 +77,14 @@ TEST_WITH(commands_become_operations, setup, session_fixture_end) {
         {"COPY a b\r\n", COMMAND_COPY, 0, 2, 0, 0},
         {"COPY a b DB 0 replace\r\n", COMMAND_COPY, COMMAND_FLAG_REPLACE, 2, 0, 0},
         {"TOUCH a b\r\n", COMMAND_EXISTS, 0, 2, 0, 0},
-        {"FLUSHALL sync\r\n", COMMAND_CLEAR, 0, 0, 0, 0},
+        {"FLUSHALL sync\r\n", COMMAND_CLEAR_ALL, 0, 0, 0, 0},
         {"TYPE a\r\n", COMMAND_TYPE, 0, 1, 0, 0},
         {"EXPIRETIME a\r\n", COMMAND_EXPIRETIME, COMMAND_FLAG_ROUND_S, 1, 0, 0},
         {"PEXPIRETIME a\r\n", COMMAND_EXPIRETIME, 0, 1, 0, 0},
         {"RANDOMKEY\r\n", COMMAND_RANDOM_KEY, 0, 1, 0, 0},
         {"KEYS *\r\n", COMMAND_KEYS, 0, 1, 0, 0},
         {"SCAN 0\r\n", COMMAND_SCAN, 0, 3, 10, 1},
-        {"SCAN 77 COUNT 5 MATCH x* TYPE string\r\n", COMMAND_SCAN, 0, 3, 77, 0},
+        {"SCAN 77 COUNT 5 MATCH x* TYPE string\r\n", COMMAND_SCAN_TYPE, 0, 4, 77, 0},
         {"SCAN 77 COUNT 5 MATCH x*\r\n", COMMAND_SCAN, 0, 3, 5, 1},
         {"BROWSE a\r\n", COMMAND_BROWSE, 0, 5, 100, 4},
         {"BROWSE a COUNT 5 FROM b DELIMITER :\r\n", COMMAND_BROWSE, 0, 5, 5, 4},

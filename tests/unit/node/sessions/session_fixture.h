@@ -61,6 +61,16 @@ static inline void complete_integer(unsigned i, int64_t integer) {
     complete(i, (struct result){.kind = RESULT_INTEGER, .integer = integer});
 }
 
+/* Answers the latest operation, which INFO has sent, with this many keys in database 0. */
+static inline void complete_key_count(uint64_t keys) {
+    const uint64_t counts[9] = {[6] = keys};
+    struct result result = {.kind = RESULT_INTEGERS};
+    for (unsigned i = 0; i < sizeof counts / sizeof counts[0]; i++) {
+        buffer_put_u64(&result.data, counts[i]);
+    }
+    complete(t.n_ops - 1, result);
+}
+
 static inline void complete_bulk(unsigned i, size_t size, char fill) {
     struct result result = {.kind = RESULT_BULK};
     buffer_reserve(&result.data, size + 1);

@@ -166,7 +166,7 @@ TEST_WITH(server_commands, setup, session_fixture_end) {
         .shards = (struct status_shard[]){{.role = STATUS_LEADER, .leader = 2, .state.keys = 5},
                                           {.role = STATUS_FOLLOWER, .leader = 1, .state.keys = 4}}};
     feed("INFO\r\n");
-    complete_integer(t.n_ops - 1, 3);
+    complete_key_count(3);
     const char *text = sent_by(t.session);
     const char *lines[] = {"# Server\r\n",
                            "redis_version:7.0.15\r\n",
@@ -188,7 +188,7 @@ TEST_WITH(server_commands, setup, session_fixture_end) {
         assert_non_null(strstr(text, lines[i]));
     }
     feed("INFO keyspace\r\n");
-    complete_integer(t.n_ops - 1, 3);
+    complete_key_count(3);
     assert_string_equal(sent_by(t.session),
                         "$44\r\n# Keyspace\r\ndb0:keys=3,expires=0,avg_ttl=0\r\n\r\n");
 }

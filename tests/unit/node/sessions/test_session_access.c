@@ -306,7 +306,7 @@ TEST_WITH(who_may_give_what, setup_required, teardown) {
 TEST_WITH(what_info_tells_of_projects, setup_required, teardown) {
     authenticate("shop", 42);
     feed("INFO\r\n");
-    complete_integer(t.n_ops - 1, 7);
+    complete_key_count(7);
     const char *text = sent();
     assert_null(strstr(text, "shard0"));
     assert_non_null(strstr(text, "\r\n\r\n# Keyspace\r\ndb0:keys=7,"));
