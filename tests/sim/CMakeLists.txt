@@ -19,10 +19,10 @@ foreach(function ${SIM_WRAPPED})
 endforeach()
 
 file(GLOB SIM_SOURCES CONFIGURE_DEPENDS *.c scenarios/*.c)
+file(GLOB SCENARIO_SOURCES scenarios/*.c)
 add_library(sim_objects OBJECT ${SIM_SOURCES})
 # Scenarios spend their time in the server, so optimizing them takes longer than it saves.
 if(CMAKE_BUILD_TYPE STREQUAL "Release")
-  file(GLOB SCENARIO_SOURCES scenarios/*.c)
   set_source_files_properties(${SCENARIO_SOURCES} PROPERTIES COMPILE_OPTIONS -Og)
 endif()
 # The fortified longjmp() refuses to change stacks.
@@ -69,7 +69,16 @@ add_test(NAME sim/replay COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/check-replay $<TARG
 add_test(NAME sim/regressions
          COMMAND sim --list ${CMAKE_CURRENT_SOURCE_DIR}/regressions.txt)
 add_test(NAME sim/seeds COMMAND sim --list ${CMAKE_CURRENT_SOURCE_DIR}/seeds.txt)
-add_test(NAME sim/scenarios COMMAND sim --scenarios)
-set_tests_properties(sim/replay sim/regressions sim/seeds sim/scenarios PROPERTIES TIMEOUT 900
+# Each file of scenarios is one test, so that they run in parallel and have separate timeouts.
+set(scenario_tests)
+foreach(source ${SCENARIO_SOURCES})
+  get_filename_component(name ${source} NAME_WE)
+  file(STRINGS ${source} scenarios REGEX "SCENARIO")
+  if(scenarios)
+    add_test(NAME sim/scenarios/${name} COMMAND sim --scenarios ${name}.c)
+    list(APPEND scenario_tests sim/scenarios/${name})
+  endif()
+endforeach()
+set_tests_properties(sim/replay sim/regressions sim/seeds ${scenario_tests} PROPERTIES TIMEOUT 900
                      ENVIRONMENT "ASAN_OPTIONS=detect_leaks=0:detect_stack_use_after_return=0")
 set_tests_properties(sim/replay sim/regressions sim/seeds PROPERTIES LABELS long)

@@ -36,7 +36,8 @@ static void usage(FILE *to) {
           "  --quorum-loss lose quorums and recover them, instead of the usual faults\n"
           "  --cpu         minutes of processor time instead of real ones\n"
           "  --list FILE   the seeds of a file, with their options, one line each\n"
-          "  --scenarios   what tests/sim/scenarios/ sets up; WORD: those with it in their name\n"
+          "  --scenarios   what tests/sim/scenarios/ sets up; WORD: those with it in their name,\n"
+          "                or in the file of that name, such as splits.c\n"
           "Exit status: 0 no failure, 1 a run failed, 2 coverage is missing, 64 wrong usage.\n"
           "Faults:",
           to);

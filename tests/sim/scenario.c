@@ -20,6 +20,7 @@
 enum { SCENARIOS_MAX = 512, ANSWERS_MAX = 1024, COMMAND_MAX = 4096, CPU_LIMIT_S = 120 };
 
 static struct scenario {
+    const char *file; /* without its directory */
     const char *name;
     void (*run)(void);
     unsigned n_seeds;
@@ -27,9 +28,9 @@ static struct scenario {
 static unsigned n_scenarios;
 static unsigned current_seed;
 
-void scenario_add(const char *name, void (*run)(void), unsigned n_seeds) {
+void scenario_add(const char *file, const char *name, void (*run)(void), unsigned n_seeds) {
     ASSERT(n_scenarios < SCENARIOS_MAX);
-    scenarios[n_scenarios++] = (struct scenario){name, run, n_seeds};
+    scenarios[n_scenarios++] = (struct scenario){strrchr(file, '/') + 1, name, run, n_seeds};
 }
 
 /* ---- running scenarios ---- */
@@ -73,7 +74,8 @@ int scenarios_run(const char *word, bool log) {
     unsigned n_failed = 0;
     sim_log_to_output(log);
     for (unsigned i = 0; i < n_scenarios; i++) {
-        if (word != NULL && strstr(scenarios[i].name, word) == NULL) {
+        if (word != NULL && strstr(scenarios[i].name, word) == NULL &&
+            strcmp(scenarios[i].file, word) != 0) {
             continue;
         }
         uint64_t seed = 1;

@@ -24,13 +24,13 @@
 #define SCENARIO_SEEDS(name, n_seeds)                                                              \
     static void scenario_##name(void);                                                             \
     __attribute__((constructor)) static void add_##name(void) {                                    \
-        scenario_add(#name, scenario_##name, n_seeds);                                             \
+        scenario_add(__FILE__, #name, scenario_##name, n_seeds);                                   \
     }                                                                                              \
     static void scenario_##name(void)
 
-void scenario_add(const char *name, void (*run)(void), unsigned n_seeds);
-/* Runs the scenarios whose name contains `word`, or all if it is NULL. Returns 1 if one failed, and
- * 64 if none matched. */
+void scenario_add(const char *file, const char *name, void (*run)(void), unsigned n_seeds);
+/* Runs the scenarios whose name contains `word` or whose file is named `word`, or all if it is
+ * NULL. Returns 1 if one failed, and 64 if none matched. */
 int scenarios_run(const char *word, bool log);
 
 /* Returns the seed of this run. Seeds start at 1. */
