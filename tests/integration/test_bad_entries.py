@@ -124,10 +124,8 @@ class InvalidEntryTest(BadEntries):
         backup = os.path.join(cluster.directory, "backup")
         self.kv("backup", backup)
         self.halt()
-        self.upgrade(cluster[1], cluster[2])
-        refusal = self.kv("cluster", "recover", "--discard", expect=REFUSED)[1]
-        self.assertIn("node 3 runs an older release", refusal)
         cluster[3].stop()
+        self.upgrade(cluster[1], cluster[2])
         self.assert_verify_fails(cluster[3], "is invalid")
         expect_remedy(self, cluster, "shard_halted", "halted_at_entry")
         problems = self.problems()

@@ -17,7 +17,7 @@ from test_archive import Archiver, clocks_apart, text_of
 from test_corruption import lose_large_value
 from test_recovery import Recoveries
 from test_splits import ask_for_split, shard_of, splits_of
-from test_upgrade import RELEASES, build_release, release_before
+from test_upgrade import LEVEL, RELEASES, build_release, release_before
 
 MIB = 1 << 20
 PROJECTS = [project_in_shard(shard, 2) for shard in range(2)]
@@ -246,22 +246,25 @@ class CollectionStorageTest(Collections):
         cluster.start().wait_newest_level()
         restart(None)
         commands = "RPUSH k v; HSET k f v; SADD k m; ZADD k 1 m; XADD k * f v; QADD k job; HLEN k"
-        remedy = "feature level 5.*CLUSTER LEVEL"
-        with node.client() as client:
+        remedy = "feature level [56].*CLUSTER LEVEL"
+        with node.client(timeout_s=60) as client:
+            run(client, [("FLUSHDB",), ("INCR", "kept")])
             once = ("ONCE", client.call("ONCE", "OPEN"), 1)
-            for words in (text.split() for text in commands.split(";")):
-                self.assertRaisesRegex(ReplyError, remedy, client.call, *words)
-                self.assertRegex(str(client.pipeline([("MULTI",), words, ("EXEC",)])), remedy)
-            for words in (
-                ("SELECT", 1),
+            typed = [text.split() for text in commands.split(";")]
+            refused = [
+                *typed,
                 ("MOVE", "k", 1),
                 ("COPY", "k", "k", "DB", 1),
                 ("BLPOP", "k", 1),
                 (*once, "RPUSH", "k", "v"),
                 ("EVAL", "return redis.call('RPUSH', 'k', 'v')", 0),
-            ):
-                self.assertRaisesRegex(ReplyError, remedy, client.call, *words)
-            run(client, [("FLUSHALL",), ("EVAL", "return redis.call('INCR', 'kept')", 0)])
+                ("SELECT", 1),
+            ]
+            # The commands of a pipeline share one wait for the level.
+            replies = client.pipeline([("MULTI",), *typed, ("EXEC",), *refused])
+            self.assertEqual(str(replies[: -len(refused)]).count("feature level 5"), len(typed))
+            for reply in replies[-len(refused) :]:
+                self.assertRegex(str(reply), remedy)
         backup = os.path.join(cluster.directory, "backup")
         self.succeeds(cluster, "backup", backup)
         with contextlib.closing(sqlite3.connect(os.path.join(backup, "shard-0.db"))) as database:
@@ -273,7 +276,7 @@ class CollectionStorageTest(Collections):
         self.assertEqual((node.call("GET", "kept"), node.call("DBSIZE")), (b"1", 1))
 
         restart(None, count=3)
-        wait_for(lambda: node.info()["feature_level"] == "5", "feature level 5")
+        wait_for(lambda: node.info()["feature_level"] == str(LEVEL - 1), "the previous level")
         collection_data.write(node, "default", "tag")
         node.stop()
         node.binary = old

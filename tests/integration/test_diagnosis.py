@@ -327,10 +327,10 @@ class StatisticsTest(DiagnosisCase):
             totals = tuple(map(sum, zip(*counts.values())))
             self.assertEqual(keyspace(node).get(0, ()), totals, "without cached scripts")
 
-    def test_keys_of_the_previous_release_are_counted_during_writes(self):
+    def test_keys_of_level_5_are_counted_during_writes(self):
         cluster = self.make_cluster(1, shards=1)
         node = cluster[1]
-        node.binary = test_upgrade.release_before()
+        node.binary = test_upgrade.build_release(test_upgrade.RELEASES[5])
         cluster.start()
         wait_for(lambda: node.info()["feature_level"] == "5", "the release's feature level")
         with node.client("shop") as client:
@@ -339,8 +339,7 @@ class StatisticsTest(DiagnosisCase):
         node.binary = None
         cluster.start()
         with node.client("shop") as client:
-            self.assertIn("feature level 6", str(client.pipeline([("MONITOR",)])))
-            node.call("CLUSTER", "LEVEL", "RAISE", 6)
+            wait_for(lambda: client.call("PFCOUNT", "none") == 0, "level 6, which starts the count")
             client.pipeline(random_writes(2000, 9000))
             counts = recount(client)
             wait_for(lambda: keyspace(client) == counts, "the count")

@@ -105,25 +105,18 @@ class HyperLogLogTest(CliTest):
             status, body = rest("/", command)
             self.assertEqual((status, body["error"].split()[0]), (400, "INVALIDOBJ"))
 
-    def test_the_commands_need_feature_level_6(self):
+    def test_an_import_at_level_5_is_usable_after_an_upgrade(self):
         cluster, redis = self.make_cluster(1, shards=1), Redis(self)
         node = cluster[1]
-        node.binary = test_upgrade.release_before()
-        cluster.start()
-        wait_for(lambda: node.info()["feature_level"] == "5", "the release's feature level")
-        node.stop()
-        node.binary = None
-        self.use(cluster.start())
+        self.use(test_upgrade.start_unfinalized(cluster))
         redis.client().call("PFADD", "k", "a", "b")
         result = self.json("import", redis.url, "--until-caught-up", "--quiet-period", "1ms")
         self.assertEqual(result["hyperloglogs"], ["k"])
+        node.stop()
+        node.binary = None
+        cluster.start()
+        wait_for(lambda: int(node.info()["feature_level"]) >= 6, "level 6")
         client = self.enterContext(node.client())
-        for command in ("PFADD", "k"), ("PFADD", "k", "c"), ("PFCOUNT", "k"), ("PFMERGE", "k"):
-            for reply in client.pipeline([command, ("EVAL", CALL, 0, *command)]):
-                self.assertIn("needs feature level 6", str(reply))
-            self.assertIn("needs feature level 6", transaction(client, [command])[0].text)
-        node.call("CLUSTER", "LEVEL", "RAISE", 6)
-        cluster.wait_newest_level()
         self.assertEqual(client.call("EVAL", REPLAYED, 0, "PFADD", "k", "c"), 1)
         self.assertEqual(client.call("PFCOUNT", "k"), 3)
 

@@ -232,13 +232,13 @@ class MixedCommandsTest(ClusterTest):
 
         wait_for(leads, f"node {node.id} to lead", 60)
 
-    def check_long_commands_are_refused(self, node):
-        """The previous release would halt at their entries."""
+    def check_long_commands(self, node):
+        """Both releases must be able to decode their entries."""
         keys = [b"k"] * 65534
         with node.client() as client:
             transaction = [("MULTI",), ("DEL", *keys), ("WATCHVER", "w", 0), ("EXEC",)]
-            for commands in [("DEL", *keys, *keys)], transaction:
-                self.assertEqual(client.pipeline(commands)[-1].code, "TOOBIG")
+            self.assertEqual(client.call("DEL", *keys, *keys), 0)
+            self.assertEqual(client.pipeline(transaction)[-1][0], 0)
 
     def check_scripts(self, node, project):
         """Scripts keep the rules of the previous level, whichever release runs them."""
@@ -250,23 +250,21 @@ class MixedCommandsTest(ClusterTest):
         self.assertEqual(client.call("EVAL_RO", "return redis.call('LLEN', 'wait')", 0), 300)
         node.call("PROJECT", "SET-QUOTA", project, 1)
         take = ("EVAL", "redis.call(unpack(ARGV)) return redis.call('SET', 'lock', 'a token')", 0)
-        refused, taken = client.pipeline([(*take, "LPOP", "wait"), (*take, "LREM", "wait", 1, 0)])
+        refused, taken = client.pipeline([(*take, "LLEN", "wait"), (*take, "LREM", "wait", 1, 0)])
         self.assertEqual((refused.code, taken), ("QUOTA", "OK"))
         once = ("ONCE", client.call("ONCE", "OPEN"), 1, "EVAL", DRAIN, 0)
         self.assertEqual([client.call(*once), client.call(*once)], [300, 300])
         self.assertEqual(client.pipeline([("SCRIPT", "KILL")])[0].code, "NOTBUSY")
 
     def check_diagnosis(self, nodes, project):
-        """Each tool either works with the previous release, or names the level that it needs."""
+        """Each tool works through either release."""
         with nodes[0].client(project) as old, nodes[1].client(project) as new:
             old.pipeline([("SET", "a:1", "v", "EX", 9999), ("ZADD", "a:z", 1, "x", 2, "y")])
-            for line in ("MONITOR", "CLIENT KILL TYPE normal", "PROJECT STATS",
-                         "ELEMENTS a:z REVERSE", "ELEMENTS a:z CONTAINS x"):
-                self.assertIn("feature level 6", str(new.pipeline([line.split()])), line)
-                self.assertIsInstance(old.pipeline([line.split()])[0], ReplyError, line)
-            self.assertEqual(old.call("ELEMENTS", "a:z"), new.call("ELEMENTS", "a:z"))
+            for line in ("ELEMENTS a:z", "ELEMENTS a:z REVERSE", "ELEMENTS a:z CONTAINS x"):
+                self.assertEqual(old.call(*line.split()), new.call(*line.split()), line)
             for client in (old, new):
                 self.assertEqual(client.call("EVAL", "for i = 1, 6e6 do end return 1", 0), 1)
+                self.assertIn("elements", str(client.call("PROJECT", "STATS")))
             self.assertIn(b"cmdstat_elements:", new.call("INFO", "all"))
         expected = Api(nodes[1]).get("prefixes", project=project)["prefixes"]
         self.assertEqual([(each["keys"], each["keys_without_ttl"]) for each in expected], [(2, 1)])
@@ -288,7 +286,7 @@ class MixedCommandsTest(ClusterTest):
                 self.check_scripts(node, f"scripts-{number}-{node.id}")
             self.compare_pipelines(nodes, number)
             self.check_diagnosis(nodes, f"diagnosis-{number}")
-            self.check_long_commands_are_refused(nodes[1])
+            self.check_long_commands(nodes[1])
             stored[f"once-{number}"] = self.compare_stored_results(nodes, f"once-{number}")
         for error in ("QUOTA project", "QUOTA part", "not an integer", "invalid expire time"):
             self.assertTrue(error in str(stored), error)
@@ -324,7 +322,7 @@ class MixedCommandsTest(ClusterTest):
                 cluster.wait_caught_up()
                 info = client.call("INFO", "all")
                 self.assertIn(b"db0:keys=1,", info)
-                self.assertNotIn(b"cmdstat_", info, "the counts of one node would be misleading")
+                self.assertIn(b"cmdstat_eval:calls=%d," % node.id, info, "the sum of both nodes")
 
         def logged_nodes(node):
             return {each["node"] for each in Api(node, login=login).get("slowlog")["operations"]}

@@ -106,13 +106,13 @@ class NodePackage(ClusterTest):
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
 
     def test_limits_round_trip_at_level_5(self):
-        """The old server does not know the newer settings, and the new one refuses them until the level rises."""
+        """Release 5 does not know the newer settings, and release 6 refuses them until the level rises."""
         build()
         cluster = self.make_cluster(2, shards=1)
         cluster[1].binary = cluster[2].binary = build_release("ef068b1d")
         cluster.start().wait_newest_level()
         cluster[2].stop()
-        cluster[2].binary = None
+        cluster[2].binary = build_release("80b680d4")
         cluster[2].start()
         cluster.wait_settled()
         for node in cluster.nodes:

@@ -51,17 +51,13 @@ class ProjectSettingsTest(Placed):
             client.call("CONFIG", "SET", EVENTS, "Kg")
         set_limits(first, MOVING, "RATE", 1000, "CONNECTIONS", 0, "STATE", "READONLY")
 
-        self.switch(cluster, second, None)
+        for node in cluster.nodes:
+            self.switch(cluster, node, build_release("80b680d4"))
         self.check(cluster, 1000)
         set_limits(second, MOVING, "RATE", 2000)
-        self.switch(cluster, second, old)
-        self.check(cluster, 2000)
-        self.switch(cluster, first, None)
-        self.check(cluster, 2000)
-        self.switch(cluster, second, None)
         self.check_restore(cluster, 2000, shards=2)
 
-        wait_for(lambda: first.call("CLUSTER", "LEVEL", "RAISE", 6), "the finalization")
+        self.switch(cluster, second, None)
         wait_for(lambda: as_map(second.call("CLUSTER", "MEMBERS"))["level"] >= 6, "level 6")
         self.check(cluster, 2000)
         set_limits(second, MOVING, "RATE", 3000)

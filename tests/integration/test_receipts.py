@@ -15,7 +15,7 @@ from test_blocking import PopLoad, blocked, has_replica, project_info
 from test_collection_storage import Collections
 from test_members import as_map
 from test_splits import ask_for_split
-from test_upgrade import RELEASES, build_release
+from test_upgrade import LEVEL, start_unfinalized
 
 LARGE = b"x" * (8 << 20)  # more than the socket buffers hold
 
@@ -170,25 +170,25 @@ class ReceiptsTest(PopLoad, Collections):
 
     @long
     def test_pops_continue_through_an_upgrade_from_level_5(self):
-        cluster = self.make_cluster(shards=1)
-        for node in cluster.nodes:
-            node.binary = build_release(RELEASES[5])
+        cluster = start_unfinalized(self.make_cluster(shards=1))
 
         def wait_for_level(level):
             for node in cluster.nodes:
                 wait_for(lambda: as_map(node.call("CLUSTER", "MEMBERS"))["level"] == level, "level")
 
         def finalize():
-            wait_for(lambda: node.call("CLUSTER", "LEVEL", "RAISE", 6), "the finalization")
-            wait_for_level(6)
+            wait_for(lambda: node.call("CLUSTER", "LEVEL", "RAISE", LEVEL), "the finalization")
+            wait_for_level(LEVEL)
 
-        cluster.start()
         wait_for_level(5)
         for node in cluster.nodes:
             self.check_exactly_once(cluster.others(node) + [node], node.stop)
             node.binary = None
             node.start()
             cluster.wait_ready(60)
+            # After the first upgrade, this waits until the cluster has enabled level 6.
+            self.assertIsNone(node.call("BLPOP", "empty", 0.01))
+            wait_for_level(6)
         sleeper = self.block(node, "BLPOP", "later", 0)
         self.check_exactly_once(cluster.nodes, finalize)
         node.call("CONFIG", "SET", "redeliver", "yes")

@@ -11,7 +11,7 @@ from harness.redis_server import Redis
 from harness.wait import wait_for
 from test_api import Api
 from test_collection_tools import REPLACE, ToolsTest, chunks, record
-from test_upgrade import RELEASES, build_release
+from test_upgrade import start_unfinalized
 
 
 class ReplacementTest(ToolsTest):
@@ -113,11 +113,7 @@ class ReplacementTest(ToolsTest):
     def test_a_cluster_without_stages_keeps_its_keys_too(self):
         cluster = self.make_cluster(1, shards=1)
         self.node = cluster[1]
-        self.node.binary = build_release(RELEASES[5])
-        cluster.start().wait_newest_level()
-        self.node.stop()
-        self.node.binary = None
-        self.use(cluster.start())
+        self.use(start_unfinalized(cluster))
         self.api, client = Api(self.node), self.node.client("default")
         large = record(elements=["x" * 2000])
         self.assertEqual(self.post(large, "project=default&strategy=replace")[0], 200)

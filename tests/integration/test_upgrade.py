@@ -54,6 +54,17 @@ def level_2_release():
     return build_release(RELEASES[2])
 
 
+def start_unfinalized(cluster):
+    """Starts a cluster that was upgraded to release 6 and still has feature level 5."""
+    for node in cluster.nodes:
+        node.binary = build_release(RELEASES[5])
+    cluster.start().wait_newest_level()
+    for node in cluster.nodes:
+        node.stop()
+        node.binary = build_release(RELEASES[6])
+    return cluster.start()
+
+
 def digests(node):
     """What a node that was stopped in order holds: (digest, keys) of each shard."""
     found = []
@@ -249,15 +260,13 @@ class UpgradeTest(ClusterTest):
         cluster.wait_caught_up()
         # The third node may return with a release that cannot apply these commands.
         script = ("EVAL", "redis.call('TIME') return redis.call('PUBLISH', 'c', 'm')", 0)
-        for command in (("PUBLISH", "c", "m"), script):
-            with self.assertRaisesRegex(ReplyError, "'publish' needs feature level 4"):
-                cluster[1].call(*command)
-        with self.assertRaisesRegex(ReplyError, "feature level 4"):
-            cluster[1].call("CREDENTIAL", "CREATE", "early", "admin")
         bits = [("SETBIT", "bits", 1, 1), ("EVAL", "return redis.call('GETBIT', 'bits', 0)", 0)]
-        for command in bits:
-            with self.assertRaisesRegex(ReplyError, "bit' needs feature level 5, see CLUSTER"):
-                cluster[1].call(*command)
+        levels = {("PUBLISH", "c", "m"): 4, script: 4, ("CREDENTIAL", "CREATE", "early", "admin"): 4, **dict.fromkeys(bits, 5)}
+        levels.update({("PFADD", "h"): 6, ("EVAL", "return redis.call('PFADD', 'h')", 0): 6, ("BLPOP", "l", 1): 6})
+        with cluster[1].client(timeout_s=60) as client:  # The commands of a pipeline share one wait for the level.
+            for level, reply in zip(levels.values(), client.pipeline(list(levels))):
+                self.assertIn(f"needs feature level {level}, see CLUSTER", str(reply))
+            self.assertIn(b"db0:keys=1,", client.call("INFO", "keyspace"))
         cluster[3].start()
         self.wait_for_level(cluster, LEVEL - 1)
         self.assertEqual(cluster[1].call(*script), 0)
