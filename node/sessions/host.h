@@ -269,6 +269,7 @@ struct session_host {
                                        sampling */
     uint32_t sample_weight;         /* the number of requests that this sample represents */
     unsigned level;                 /* see session_has_level() */
+    uint64_t old_level_until_ms;    /* see level_wait.c */
     bool is_level_rising;           /* a new cluster is passing through the older levels */
     bool has_settings_waiters;      /* see standalone.h */
     bool has_logged_split_password;

@@ -247,24 +247,22 @@ class CollectionStorageTest(Collections):
         restart(None)
         commands = "RPUSH k v; HSET k f v; SADD k m; ZADD k 1 m; XADD k * f v; QADD k job; HLEN k"
         remedy = "feature level [56].*CLUSTER LEVEL"
-        with node.client(timeout_s=60) as client:
-            run(client, [("FLUSHDB",), ("INCR", "kept")])
+        with node.client() as client:
             once = ("ONCE", client.call("ONCE", "OPEN"), 1)
-            typed = [text.split() for text in commands.split(";")]
-            refused = [
-                *typed,
+            for words in (text.split() for text in commands.split(";")):
+                self.assertRaisesRegex(ReplyError, remedy, client.call, *words)
+                self.assertRegex(str(client.pipeline([("MULTI",), words, ("EXEC",)])), remedy)
+            for words in (
+                ("FLUSHALL",),
                 ("MOVE", "k", 1),
                 ("COPY", "k", "k", "DB", 1),
                 ("BLPOP", "k", 1),
                 (*once, "RPUSH", "k", "v"),
                 ("EVAL", "return redis.call('RPUSH', 'k', 'v')", 0),
-                ("SELECT", 1),
-            ]
-            # The commands of a pipeline share one wait for the level.
-            replies = client.pipeline([("MULTI",), *typed, ("EXEC",), *refused])
-            self.assertEqual(str(replies[: -len(refused)]).count("feature level 5"), len(typed))
-            for reply in replies[-len(refused) :]:
-                self.assertRegex(str(reply), remedy)
+            ):
+                self.assertRaisesRegex(ReplyError, remedy, client.call, *words)
+            run(client, [("FLUSHDB",), ("EVAL", "return redis.call('INCR', 'kept')", 0)])
+            self.assertRaisesRegex(ReplyError, remedy, client.call, "SELECT", 1)
         backup = os.path.join(cluster.directory, "backup")
         self.succeeds(cluster, "backup", backup)
         with contextlib.closing(sqlite3.connect(os.path.join(backup, "shard-0.db"))) as database:

@@ -186,8 +186,6 @@ class ReceiptsTest(PopLoad, Collections):
             node.binary = None
             node.start()
             cluster.wait_ready(60)
-            # After the first upgrade, this waits until the cluster has enabled level 6.
-            self.assertIsNone(node.call("BLPOP", "empty", 0.01))
             wait_for_level(6)
         sleeper = self.block(node, "BLPOP", "later", 0)
         self.check_exactly_once(cluster.nodes, finalize)

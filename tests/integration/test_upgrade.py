@@ -263,7 +263,7 @@ class UpgradeTest(ClusterTest):
         bits = [("SETBIT", "bits", 1, 1), ("EVAL", "return redis.call('GETBIT', 'bits', 0)", 0)]
         levels = {("PUBLISH", "c", "m"): 4, script: 4, ("CREDENTIAL", "CREATE", "early", "admin"): 4, **dict.fromkeys(bits, 5)}
         levels.update({("PFADD", "h"): 6, ("EVAL", "return redis.call('PFADD', 'h')", 0): 6, ("BLPOP", "l", 1): 6})
-        with cluster[1].client(timeout_s=60) as client:  # The commands of a pipeline share one wait for the level.
+        with cluster[1].client(timeout_s=60) as client:
             for level, reply in zip(levels.values(), client.pipeline(list(levels))):
                 self.assertIn(f"needs feature level {level}, see CLUSTER", str(reply))
             self.assertIn(b"db0:keys=1,", client.call("INFO", "keyspace"))

@@ -255,15 +255,21 @@ TEST_WITH(a_pipelined_command_does_not_hide_the_end_of_input, setup, teardown) {
     assert_true(session_is_finished(t.session));
 }
 
-TEST_WITH(a_pop_waits_for_the_level_of_receipts, setup, teardown) {
+TEST_WITH(a_node_waits_only_once_for_a_level_that_does_not_come, setup, teardown) {
     t.host.level = t.status.level = MACHINE_LEVEL_5;
     t.status.level_newest = MACHINE_LEVEL_MAX;
-    feed("BLPOP q 0\r\n");
-    t.now_ms += 5000;
+    assert_reply("BLPOP q 0\r\n", "");
+    t.now_ms += 3000;
     level_wait_update(&t.host);
     run_after(0);
     assert_non_null(strstr(sent(), "'blpop' needs feature level 6"));
+    feed("BLPOP q 0\r\n");
+    assert_non_null(strstr(sent(), "'blpop' needs feature level 6"));
+}
 
+TEST_WITH(a_pop_waits_for_the_level_of_receipts, setup, teardown) {
+    t.host.level = t.status.level = MACHINE_LEVEL_5;
+    t.status.level_newest = MACHINE_LEVEL_MAX;
     feed("BLPOP q 0\r\n");
     assert_int_equal(t.n_ops, 0);
     t.status.level = MACHINE_LEVEL_6;
