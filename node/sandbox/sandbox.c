@@ -114,6 +114,7 @@ static volatile sig_atomic_t ticks;
 static volatile sig_atomic_t script_ms; /* since the current script's first tick, or -1 */
 static volatile sig_atomic_t max_script_ms;
 static volatile sig_atomic_t script_number = -1;
+static volatile sig_atomic_t must_stop;
 
 static struct runner runner;
 static struct interpreter *interpreter;
@@ -157,6 +158,13 @@ static void end_script(int number) {
     }
 }
 
+/* The node sends this signal only once, and it can arrive before a script has begun. The ticks then
+ * end the next script that keeps running. */
+static void on_stop(int number) {
+    must_stop = 1;
+    end_script(number);
+}
+
 /* Ticks merge while the process is in the kernel, so counting them would extend the limit. */
 static void on_tick(int number) {
     static uint64_t previous_ms;
@@ -164,7 +172,7 @@ static void on_tick(int number) {
     ticks = ticks + 1;
     script_ms = script_ms < 0 ? 0 : script_ms + (sig_atomic_t)(now_ms - previous_ms);
     previous_ms = now_ms;
-    if (script_ms >= max_script_ms) {
+    if (script_ms >= max_script_ms || (must_stop && script_ms > 0)) {
         end_script(number);
     } else if (script_number >= 0) { /* Otherwise another frame may be half written. */
         int saved_errno = errno;
@@ -177,7 +185,7 @@ static void start_clock(void) {
     const struct itimerval every = {{0, TICK_MS * 1000}, {0, TICK_MS * 1000}};
     struct sigaction action = {.sa_handler = on_tick, .sa_flags = SA_RESTART};
     (void)sigaction(SIGPROF, &action, NULL);
-    action.sa_handler = end_script; /* SCRIPT KILL */
+    action.sa_handler = on_stop; /* SCRIPT KILL */
     (void)sigaction(SIGTERM, &action, NULL);
     (void)setitimer(ITIMER_PROF, &every, NULL);
 }

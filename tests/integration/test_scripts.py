@@ -507,30 +507,38 @@ class ScriptTest(ClusterTest):
     @quick
     def test_a_script_is_killed(self):
         # SCRIPT KILL does not reach the EVAL_RO of another node that has handed its lead over.
-        cluster = self.start_cluster(n=2)
+        cluster = self.start_cluster(n=2, shards=1, election_ms=4000)
         write = ("EVAL", "redis.call('set', 'k', 1) while true do end", 0)
         read = ("EVAL_RO", "while true do end", 0)
         for at_leader, command in ((False, write), (False, read), (True, read)):
             leader = cluster.leader_of("default")
             other = cluster.others(leader)[0]
             node = leader if at_leader else other
-            replies = []
-
-            def call(node=node, command=command, replies=replies):
-                with node.client() as client:
-                    for _ in range(5):
-                        replies.append(answer(client, *command))
-                        if "it took more than" not in replies[-1]:
-                            return  # else its time was over while leadership went elsewhere
-
-            thread = threading.Thread(target=call)
-            thread.start()
-            with other.client() as client:
-                while thread.is_alive():
-                    answer(client, "SCRIPT", "KILL")
-                    time.sleep(0.01)
-            self.assertIn("killed by user", replies[-1])
+            with node.client() as client, other.client() as killer:
+                client.send(*command)
+                wait_for(lambda: killer.call("SCRIPT", "KILL"), "a script to kill", pause_s=0.01)
+                self.assertRaisesRegex(ReplyError, "killed by user", client.read)
         self.assertIsNone(leader.call("GET", "k"))
+
+    @quick
+    def test_a_kill_that_overtakes_its_script_is_not_lost(self):
+        node = self.start_cluster(n=1)[1]
+        with node.client() as client:
+            self.assertEqual(client.call("EVAL", "return 1", 0), 1)
+            sandbox = sandboxes(node)[0]
+            os.kill(sandbox, signal.SIGSTOP)
+            client.send("EVAL", "for i = 1, 1e8 do end return redis.call('set', 'k', 1)", 0)
+            wait_for(lambda: node.call("SCRIPT", "KILL"), "a script to kill")
+
+            def is_signaled():
+                with open(f"/proc/{sandbox}/status", encoding="ascii") as status:
+                    pending = next(line for line in status if line.startswith("ShdPnd:"))
+                return int(pending.split()[1], 16) >> (signal.SIGTERM - 1) & 1
+
+            wait_for(is_signaled, "the signal")
+            os.kill(sandbox, signal.SIGCONT)
+            self.assertRaisesRegex(ReplyError, "killed by user", client.read)
+            self.assertIsNone(client.call("GET", "k"))
 
     @quick
     def test_a_process_that_hangs_is_replaced(self):
