@@ -5,7 +5,7 @@
     tests/integration/run.py failover expiry  only those whose name contains one of the words
     tests/integration/run.py --list           their names
 
-Tests run side by side, each in a process of its own. Those marked @big or @alone run at the end,
+Tests run side by side, each in a process of its own. Those marked @big run at the end,
 one by one. The first lines of each file tell what it covers.
 """
 
@@ -72,7 +72,7 @@ def choose(tests, options):
 
 def in_order(tests):
     """(those that run side by side, the longest first; those that run alone)."""
-    alone = [test for test in tests if is_marked(test, "big") or is_marked(test, "alone")]
+    alone = [test for test in tests if is_marked(test, "big")]
     side_by_side = [test for test in tests if test not in alone]
     side_by_side.sort(key=lambda test: not is_marked(test, "long"))
     return side_by_side, alone

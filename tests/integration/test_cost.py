@@ -1,74 +1,77 @@
-"""What one operation costs in system calls and instructions: no more than cost.json says. Both hang
-little on how busy the machine is, as time does: on an idle one the followers' answers to a GET
-often arrive together, which saves a third of its system calls."""
+"""One request costs no more system calls and instructions than cost.json allows. The nodes' clocks
+are stopped meanwhile, so no periodic work is counted, however long the requests take."""
 
 import json
 import os
 import subprocess
-import time
 
-from harness.case import ClusterTest, alone, quick
+from harness.case import ClusterTest, big, quick
 from harness.cli import program
 from harness.cluster import Options
-from harness.cost import Instructions, SystemCalls
-from harness.wait import wait_for
+from harness.cost import Instructions, StoppedClock, SystemCalls, wait_until_asleep
+from harness.resp import ReplyError
 from test_bench_load import PROGRAM as BENCH_LOAD
 
 BOUNDS = os.path.join(os.path.dirname(os.path.abspath(__file__)), "cost.json")
 
-# Threads meet in different ways: two runs of the same build differ by up to a twentieth.
+# Compilers and libraries differ, and the replies of two followers may or may not arrive together.
 MARGIN = 1.15
 
 KEYS = 16
 SETS = [("SET", f"key:{number}", "x" * 100) for number in range(KEYS)]
 GETS = [("GET", f"key:{number}") for number in range(KEYS)]
 
-# Name: (commands that are sent at once, how often)
+# The commands that are sent at once, and the number of requests that they count as.
 WORKS = {
-    "SET": (SETS[:1], 150),
-    "SET, 16 at once": (SETS, 40),
-    "GET": (GETS[:1], 150),
-    "GET, 16 at once": (GETS, 40),
+    "SET": (SETS[:1], 1),
+    "SET, 16 at once": (SETS, KEYS),
+    "GET": (GETS[:1], 1),
+    "GET, 16 at once": (GETS, KEYS),
+    "transaction": ([("MULTI",), SETS[0], ("INCR", "counter"), GETS[0], ("EXEC",)], 1),
 }
+REPETITIONS = 100
 
-# What goes on beside the operations is subtracted, and had better be little.
 CALM = {"shards": 1, "heartbeat_ms": 500, "election_ms": 4000, "core_dumps": "yes"}
 CALM["segment_size"] = "64MiB"  # the default: to begin a segment has a cost of its own
 
 
 class CostTest(ClusterTest):
-    def _measure(self, cluster, counter, bounds):
-        """What one operation takes, by name of the work. A busy machine only adds to it, so what is
-        above its bound is measured again."""
-        with cluster.leader_of().client() as client:
-            client.pipeline(SETS)
-            costs = {}
-            for name, work in WORKS.items():
-                costs[name] = self._of_one(client, counter, *work)
-                for _ in range(6):
-                    if costs[name] > bounds[name] * MARGIN:
-                        costs[name] = min(costs[name], self._of_one(client, counter, *work))
-            return costs
+    def _start(self, cluster):
+        """Node 1 is the preferred leader of the only shard, or the only node."""
+        clock = StoppedClock(cluster)
+        cluster.start(120).wait_newest_level()
+        cluster[1].call("SET", "first", 1)
+        cluster.wait_caught_up()
+        clock.stop()
+        self.assertIs(cluster.leader_of(), cluster[1])
+        return cluster
 
-    @staticmethod
-    def _of_one(client, counter, commands, times):
-        """A node that works also looks after itself, every few milliseconds, and a busy machine
-        makes the work last longer. The same work with pauses tells how much that is."""
+    def _measure(self, cluster, counter, names=tuple(WORKS)):
+        """Returns the cost of one request of each kind."""
+        client = self.enterContext(cluster[1].client(timeout_s=120))
+        client.pipeline(SETS)
 
-        def work(pause_s):
+        def send(commands, times):
             for _ in range(times):
-                client.pipeline(commands)
-                time.sleep(pause_s)
+                replies = client.pipeline(commands)
+                self.assertFalse([each for each in replies if isinstance(each, ReplyError)])
+                wait_until_asleep(cluster)
 
-        count, seconds = counter.during(lambda: work(0))
-        with_pauses, longer = counter.during(lambda: work(0.5 / times + seconds / times))
-        beside = max(0, with_pauses - count) / (longer - seconds)
-        return (count - beside * seconds) / times / len(commands)
+        def cost_of(commands, requests):
+            send(commands, 20)  # The first requests allocate buffers.
+            return counter.during(lambda: send(commands, REPETITIONS)) / REPETITIONS / requests
+
+        return {name: cost_of(*WORKS[name]) for name in names}
+
+    def _count_instructions(self, nodes, shards=1):
+        cluster = self.make_cluster(nodes, **{**CALM, "shards": shards})
+        counter = Instructions(cluster[1], Options.binary)
+        return self._start(cluster), counter
 
     def _judge(self, what, cluster, counter):
         with open(BOUNDS, encoding="ascii") as file:
             bounds = json.load(file)[what]
-        costs = self._measure(cluster, counter, bounds)
+        costs = self._measure(cluster, counter)
         for name, cost in costs.items():
             self.report(f"{what} for a {name}: {cost:,.1f}, {cost / bounds[name]:.2f} of the bound")
         over = [name for name, cost in costs.items() if cost > bounds[name] * MARGIN]
@@ -82,13 +85,14 @@ class CostTest(ClusterTest):
     @quick
     def test_system_calls(self):
         """Of all three nodes together."""
-        cluster = self.start_cluster(**CALM)
+        cluster = self._start(self.make_cluster(**CALM))
         self._judge("system calls", cluster, SystemCalls(cluster))
 
-    @alone
+    @big
     def test_system_calls_with_many_projects(self):
         """Counts all three nodes under the load of `bench/run platform`. The count depends on the
-        size of the batches, and therefore on how the nodes and the clients are scheduled."""
+        size of the batches, and therefore on how the nodes and the clients are scheduled.
+        The scenarios of group_commit.c check the batches on simulated time."""
         requests = 10000
         cluster = self.start_cluster(**{**CALM, "shards": 8})
         cluster.wait_settled()
@@ -103,7 +107,7 @@ class CostTest(ClusterTest):
             subprocess.run([*command, *options], check=True, stdout=subprocess.DEVNULL, timeout=120)
 
         def cost_of(options):
-            count, _ = SystemCalls(cluster).during(lambda: load(f"--requests={requests}", *options))
+            count = SystemCalls(cluster).during(lambda: load(f"--requests={requests}", *options))
             return count / requests
 
         with open(BOUNDS, encoding="ascii") as file:
@@ -117,35 +121,14 @@ class CostTest(ClusterTest):
     @quick
     def test_instructions(self):
         """Of the leader alone: to start inside valgrind takes a node long."""
-        cluster = self.make_cluster(**CALM)
-        counter = Instructions(cluster[1], Options.binary)
-        cluster.start(120)
+        self._judge("instructions", *self._count_instructions(3))
 
-        def leads():
-            leader = cluster.leader_of()
-            if leader is not cluster[1]:  # refused while node 1 is behind
-                leader.call("CLUSTER", "TRANSFER", "0", "1")
-            return leader is cluster[1]
-
-        wait_for(leads, "node 1 to lead")
-        self._judge("instructions", cluster, counter)
+    def test_a_single_node(self):
+        """These counts vary the least, so use them to compare two servers."""
+        self._judge("instructions of a single node", *self._count_instructions(1))
 
     def test_idle_shards_add_nothing_to_a_request(self):
         """With the defaults of memory, too."""
-        clusters = {n: self.make_cluster(1, **{**CALM, "shards": n}) for n in (1, 64)}
-        counters = {n: Instructions(clusters[n][1], Options.binary) for n in clusters}
-
-        def cost_of_get(shards):
-            with clusters[shards].leader_of().client() as client:
-                client.pipeline(SETS)
-                return self._of_one(client, counters[shards], *WORKS["GET"])
-
-        for cluster in clusters.values():
-            cluster.start(120)
-        few = sorted(cost_of_get(1) for _ in range(3))[1]
-        many = cost_of_get(64)
-        for _ in range(6):
-            if many > few * 1.5:
-                many = min(many, cost_of_get(64))
+        few, many = (self._measure(*self._count_instructions(1, n), ["GET"])["GET"] for n in (1, 64))
         self.report(f"instructions for a GET: {few:,.0f} with 1 shard, {many:,.0f} with 64")
         self.assertLess(many, few * 1.5)

@@ -32,12 +32,6 @@ def big(test):
     return test
 
 
-def alone(test):
-    """Marks a short test whose measurement would be distorted by other tests running beside it."""
-    test.alone = True
-    return test
-
-
 def long(test):
     """Takes more than 15 s: begins before the others, so that a run does not end with waiting for it."""
     test.long = True

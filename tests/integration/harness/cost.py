@@ -7,8 +7,40 @@ import signal
 import subprocess
 import unittest
 
-from harness.cluster import Stopwatch
+from harness.cluster import ROOT, Cluster
 from harness.wait import wait_for
+
+
+class StoppedClock:
+    """Lets the nodes of a cluster that has not started yet run without timers later."""
+
+    def __init__(self, cluster: Cluster) -> None:
+        self.nodes = cluster.nodes
+        library = os.path.join(cluster.directory, "stopped_clock.so")
+        source = os.path.join(ROOT, "tests/integration/stopped_clock.c")
+        subprocess.run(["cc", "-shared", "-fPIC", "-O2", "-o", library, source, "-ldl"], check=True)
+        for node in self.nodes:
+            node.environment["LD_PRELOAD"] = library
+
+    def stop(self) -> None:
+        for node in self.nodes:
+            node.process.send_signal(signal.SIGWINCH)
+            node.call("PING")
+
+
+def wait_until_asleep(cluster: Cluster) -> None:
+    """Waits until no thread has work left. Otherwise the scheduler would decide whether the end of
+    one request shares a loop iteration with the next one."""
+
+    def is_asleep(path: str) -> bool:
+        with open(path, encoding="ascii") as file:
+            return file.read().rpartition(") ")[2].startswith("S")
+
+    threads = [
+        path for node in cluster.nodes for path in glob.glob(f"/proc/{node.process.pid}/task/*/stat")
+    ]
+    # A thread can wake one that the first pass has already seen.
+    wait_for(lambda: all(map(is_asleep, threads * 2)), "idle nodes", 120, 0.001)
 
 
 class SystemCalls:
@@ -19,12 +51,9 @@ class SystemCalls:
         self.directory = cluster.directory
 
     def during(self, action):
-        """(how many, in how many seconds: those in which they were counted)."""
         counters = [self._attach(pid) for pid in self.pids]
-        stopwatch = Stopwatch()
         action()
-        seconds = stopwatch.seconds()
-        return sum(self._detach(*counter) for counter in counters), seconds
+        return sum(self._detach(*counter) for counter in counters)
 
     def _attach(self, pid):
         path = os.path.join(self.directory, f"calls-{pid}")
@@ -50,31 +79,28 @@ class SystemCalls:
 
 
 class Instructions:
-    """Of one node, made before it starts: it runs inside valgrind."""
+    """Of one node, made before it starts: it runs inside valgrind. It needs a StoppedClock."""
 
     def __init__(self, node, binary):
         self.node = node
         self.prefix = os.path.join(node.directory, "instructions")
-        command = f"valgrind --tool=callgrind --callgrind-out-file={self.prefix} {binary}"
+        command = "valgrind --tool=callgrind --instr-atstart=no"
+        command += f" --callgrind-out-file={self.prefix} {binary}"
         node.binary = os.path.join(node.directory, "counted")
         with open(node.binary, "w", encoding="ascii") as file:
             file.write(f'#!/bin/sh\nexec {command} "$@"\n')
         os.chmod(node.binary, 0o755)
 
     def during(self, action):
-        """(how many, in how many seconds)."""
         self._take()
-        stopwatch = Stopwatch()
         action()
-        count = self._take()
-        return count, stopwatch.seconds()
+        return self._take()
 
     def _take(self):
         """Since the last time."""
         path = f"{self.prefix}.{len(glob.glob(f'{self.prefix}.*')) + 1}"
-        pid = str(self.node.process.pid)
-        subprocess.run(["callgrind_control", "--dump", pid], check=True, capture_output=True)
-        return wait_for(lambda: self._total(path), f"a total in {path}", 20)
+        self.node.process.send_signal(signal.SIGWINCH)
+        return wait_for(lambda: self._total(path), f"a total in {path}", 120)
 
     @staticmethod
     def _total(path):

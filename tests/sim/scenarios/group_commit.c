@@ -91,6 +91,22 @@ SCENARIO_SEEDS(batches_wait_only_while_syncs_are_fast, 2) {
     finish_writing();
 }
 
+static uint64_t count_syncs(void) {
+    return log_stats(shards_log(cluster_node(1)->server->shards)).syncs;
+}
+
+/* Every round also costs each node a few messages, so this bounds the system calls of a write. */
+SCENARIO_SEEDS(the_writes_of_many_projects_share_their_syncs, 2) {
+    start_writers();
+    uint64_t before = count_syncs(), writes = 0;
+    (void)count_batched(300 * SIM_US);
+    for (unsigned i = 0; i < CLIENTS; i++) {
+        writes += writers[i].acknowledged;
+    }
+    sim_log("%u writes in %u syncs", (unsigned)writes, (unsigned)(count_syncs() - before));
+    EXPECT(writes > 10 * (count_syncs() - before));
+}
+
 static void transfer_all(void *data) {
     const struct node *node = data;
     for (unsigned shard = 0; shard < SHARDS; shard++) {
