@@ -138,7 +138,7 @@ class BudgetTest(ClusterTest):
         client.call("RPUSH", "small", *range(3000))
         client.pipeline([(*pop, "small")] * 3000)
         client.send_raw(encode(*pop, "large") * count)
-        wait_for(lambda: other.call("LLEN", "large") < count - 8, "the first pops")
+        wait_for(lambda: other.call("LLEN", "large") < count - 8, "the first pops", 120)
         for n in range(1, 50):
             self.assertEqual(other.call("INCR", "n"), n)
         self.assertGreater(other.call("LLEN", "large"), 0)

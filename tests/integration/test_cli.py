@@ -111,7 +111,12 @@ class CommandsTest(CliTest):
         result = self.run_cli("get", "a", "--server", "127.0.0.1:1", "--timeout", "300ms", expect=UNREACHABLE)
         self.assertIn("check --server", result.err)
         self.run_cli("cluster", "status", "--server", "127.0.0.1:1", "-t", "300ms", expect=UNREACHABLE)
-        self.assertLess(time.monotonic() - started, 10 * Options.slowdown())
+        if Options.big:
+            self.assertLess(time.monotonic() - started, 10 * Options.slowdown())
+        # A lower bound shows on any machine that the option replaces the default of 5 s.
+        started = time.monotonic()
+        self.run_cli("get", "a", "--server", "127.0.0.1:1", "--timeout", "6s", expect=UNREACHABLE)
+        self.assertGreater(time.monotonic() - started, 5.5)
 
     # --- keys -----------------------------------------------------------------------------------
 

@@ -35,6 +35,7 @@ class FailoverTest(ClusterTest):
             f"{len(late)} above the target"
         )
         self.assertLess(statistics.median(pauses), 2 * MEDIAN_TARGET_S)
+        self.assertLess(max(pauses), RECOVERY_LIMIT_S * Options.slowdown())
 
     def _kill_leaders(self, kills):
         """kill -9 of the node that leads most, under load on every shard through all nodes. The pause
@@ -52,7 +53,6 @@ class FailoverTest(ClusterTest):
                 load.wait_for_writes(10, timeout_s=60 * Options.slowdown())
                 hit = [project for project in projects if shard_of(project, 8) in led]
                 pauses.append(load.recovery_s(moment, hit))
-                self.assertLess(pauses[-1], RECOVERY_LIMIT_S * Options.slowdown())
                 victim.start()
                 cluster.wait_ready()
         self.report(f"{load.total()} writes acknowledged, {len(load.errors())} errors in {kills} kills")
@@ -99,7 +99,8 @@ class FailoverTest(ClusterTest):
             victim.start()
             cluster.wait_ready()
         self.report(f"longest write around SIGTERM: {' '.join(map(milliseconds, pauses))}")
-        self.assertLess(max(pauses), RECOVERY_LIMIT_S * Options.slowdown())
+        if Options.big:  # tests/sim/scenarios/leaders.c bounds the pause on simulated time.
+            self.assertLess(max(pauses), RECOVERY_LIMIT_S * Options.slowdown())
 
     def test_rolling_restart_under_load(self):
         """SIGTERM and start of each node in turn, with load on all shards through the others."""

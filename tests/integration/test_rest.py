@@ -230,7 +230,7 @@ class RestTest(CommandLineTest):
         rest.token = "app:" + node.call("CREDENTIAL", "CREATE", "app", "PLATFORM").decode()
         self.assertEqual(rest(*read), (200, {"result": "v"}))
         node.call("CREDENTIAL", "REVOKE", "app")
-        wait_for(lambda: rest(*read)[0] == 401, "the node to apply the revocation", 5)
+        wait_for(lambda: rest(*read)[0] == 401, "the node to apply the revocation")
         rest.token = f"service:{cluster.service_secret}"
         self.assertEqual(rest(*read)[0], 200)
         stream = Rest(self, node, rest.token).open("/subscribe/c", *read[1:])

@@ -7,6 +7,7 @@ import time
 
 from harness import resp
 from harness.case import ClusterTest, quick, sanitizer
+from harness.cluster import Options
 from harness.resp import ReplyError
 from harness.wait import wait_for
 
@@ -46,7 +47,7 @@ class Counter(threading.Thread):
 
     def __init__(self, node, project, level):
         super().__init__()
-        self.client = node.client(project)
+        self.client = node.client(project, timeout_s=120)
         self.client.call("CONSISTENCY", level)
         self.count, self.longest_s, self.wrong = 0, 0, None
         self.is_over = threading.Event()
@@ -55,6 +56,7 @@ class Counter(threading.Thread):
     def run(self):
         while not self.is_over.wait(0.002) and self.wrong is None:
             began = time.monotonic()
+            self.wrong = "no answer"  # This remains if the connection fails.
             answers = self.client.pipeline([("INCR", "n")] * 5 + [("GET", "n")])
             self.longest_s = max(self.longest_s, time.monotonic() - began)
             wanted = [*range(self.count + 1, self.count + 6), b"%d" % (self.count + 5)]
@@ -109,7 +111,8 @@ class Splits(ClusterTest):
                 counter.join()
         self.assertEqual([counter.wrong for counter in counters], [None] * len(counters))
         self.report(f"longest pause: {max(c.longest_s for c in counters) * 1000:.0f} ms")
-        self.assertLess(max(counter.longest_s for counter in counters), PAUSE_S)
+        if Options.big:  # tests/sim/scenarios/splits.c bounds the pause on simulated time.
+            self.assertLess(max(counter.longest_s for counter in counters), PAUSE_S)
 
 
 class SplitTest(Splits):

@@ -305,6 +305,25 @@ SCENARIO_SEEDS(a_leader_that_stops_finds_a_successor_that_answers, 4) {
     EXPECT(leader->state != NODE_DOWN);
 }
 
+/* A leader that stops hands over without an election timeout. */
+SCENARIO_SEEDS(writes_pause_briefly_when_their_leader_dies_or_stops, 6) {
+    bootstrap_cluster(three);
+    settle_levels();
+    struct node *leader = leader_of(0);
+    struct conn *conn = conn_open(other_node(leader->id, 0)->id);
+    bool dies = scenario_seed() % 2 == 0;
+    if (dies) {
+        node_kill(leader, true);
+    } else {
+        node_stop(leader);
+    }
+    for (unsigned left = 10; left > 0; left -= leader->state == NODE_DOWN ? 1 : 0) {
+        uint64_t began = kernel_now();
+        EXPECT_OF("OK", conn, "SET k v");
+        EXPECT(kernel_now() - began < (dies ? 4 * ELECTION_MS : ELECTION_MS / 2) * SIM_MS);
+    }
+}
+
 SCENARIO(a_transfer_that_fails_is_given_up) {
     bootstrap_cluster(three);
     struct node *leader = leader_of(0);

@@ -174,6 +174,7 @@ static void count_across_split(void) {
     struct conn *conns[SIM_NODES + 1];
     unsigned n_sent[SIM_NODES + 1] = {0};
     unsigned n_answered[SIM_NODES + 1] = {0};
+    unsigned pause_ms[SIM_NODES + 1] = {0};
     for (unsigned id = 1; id <= n_nodes; id++) {
         conns[id] = connect_to_project(cluster_node(id), goes);
     }
@@ -182,7 +183,9 @@ static void count_across_split(void) {
         for (unsigned id = 1; id <= n_nodes; id++) {
             while (conn_unread_replies(conns[id]) > 0) {
                 EXPECT(strtoul(conn_next_reply(conns[id]), NULL, 10) == ++n_answered[id]);
+                pause_ms[id] = 0;
             }
+            EXPECT(++pause_ms[id] < 1500);
             if (n_sent[id] < n_answered[id] + PIPELINE_DEPTH &&
                 (id == 1 || kernel_random(2) == 0)) {
                 conn_send(conns[id], "INCR n%u", id);

@@ -143,6 +143,7 @@ TEST_WITH(clear_starts_a_new_epoch, setup, teardown) {
 
 TEST_WITH(clearing_many_keys_is_quick, setup, teardown) {
     const unsigned keys = 200000;
+    double empty_ms = fixture_cpu_ms();
     fill("p", keys, slice_of("value"), 1, 0);
     double start_ms = fixture_cpu_ms();
     at(2);
@@ -150,7 +151,7 @@ TEST_WITH(clearing_many_keys_is_quick, setup, teardown) {
     fixture_apply(&f);
     double took_ms = fixture_cpu_ms() - start_ms;
     print_message("cleared %u keys in %.2f ms\n", keys, took_ms);
-    assert_true(took_ms < 100);
+    assert_true(took_ms < (start_ms - empty_ms) / 10); /* of the CPU time for writing them */
     uint64_t before = machine_disk_usage(f.machine).file_bytes;
     fixture_merge_all(&f);
     assert_in_range(machine_disk_usage(f.machine).file_bytes, 1, before / 10);

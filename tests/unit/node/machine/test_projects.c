@@ -272,6 +272,7 @@ TEST_WITH(numbers_of_projects_are_never_used_again, setup, teardown) {
 
 TEST_WITH(deleting_many_keys_is_quick, setup, teardown) {
     enum { KEYS = 200000, BATCH = 1000 };
+    double empty_ms = fixture_cpu_ms();
     char key[16];
     for (unsigned i = 0; i < KEYS; i += BATCH) {
         batch_begin(&f.batch, 1000, FIXTURE_QUOTA);
@@ -285,7 +286,7 @@ TEST_WITH(deleting_many_keys_is_quick, setup, teardown) {
     assert_int_equal(remove_project("big"), 1);
     double took_ms = fixture_cpu_ms() - start_ms;
     print_message("deleted a project of %d keys in %.2f ms\n", KEYS, took_ms);
-    assert_true(took_ms < 100);
+    assert_true(took_ms < (start_ms - empty_ms) / 10); /* of the CPU time for writing them */
     uint64_t before = machine_disk_usage(f.machine).file_bytes;
     fixture_merge_all(&f);
     assert_in_range(machine_disk_usage(f.machine).file_bytes, 1, before / 10);
