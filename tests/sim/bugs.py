@@ -717,6 +717,25 @@ BUGS: dict[str, tuple[str, ...]] = {
         "scenario/pipelined_writes_keep", "node/machine/catalog/access.c",
         "catalog->slots.n_splits > 0",
         "catalog->slots.n_splits > 0 && !command_is_write(command->kind)"),
+    "copy-without-budget": (
+        "COPY of a collection skips the memory budget",
+        "unit/budget", "node/machine/keyspace/operation.c",
+        "work);\n    return afford_memory(op, (int64_t)bytes);",
+        "work);\n    return true;"),
+    "renewal-ends-pause": (
+        "the renewal of credits ends a pause", "unit/budget", "node/machine/exec/credits.c",
+        "credits->accounts[i].is_paused ||", ""),
+    "failover-overtakes": (
+        "after a failover, a write overtakes postponed ones",
+        "scenario/postponed_writes_of_a_paused_reader", "node/router/schedule/router_backlog.c",
+        "if (!op->backlog->is_paused) {", "if (op->backlog != NULL) {"),
+    "replaced-receipt-expires": (
+        "expiry removes a receipt that was replaced meanwhile",
+        "unit/receipts", "node/machine/exec/receipts.c",
+        "expiry_is_due(rows.head.expires_at_ms, op->context->catalog->state.clock_ms)", "true"),
+    "discard-in-any-shard": (
+        "--discard ignores the shard number", "unit/bad_entry", "node/machine/codec/bad_entry.c",
+        " && item->shard == discard.shard", ""),
     "birth-moves-rows": (
         "the rows of a child lose their old names before its database has its new one",
         "scenario/a_lone_node_loses_power", "node/machine/persist/child.c",

@@ -16,6 +16,7 @@ struct line {
     struct connection_callbacks events;
     void *data;
     struct endpoint *endpoint;
+    bool is_paused;
     bool up;
     struct buffer in;
     struct buffer out;
@@ -186,7 +187,7 @@ static void on_readable(struct line *line) {
     uint8_t data[16 * 1024];
     bool end = false;
     size_t n;
-    while ((n = net_receive(line->endpoint, data, sizeof data, &end)) > 0) {
+    while (!line->is_paused && (n = net_receive(line->endpoint, data, sizeof data, &end)) > 0) {
         buffer_append(&line->in, data, n);
         if (end) {
             break;
@@ -197,6 +198,13 @@ static void on_readable(struct line *line) {
         disconnect(line);
     } else if (line->up && line->events.done != NULL) {
         line->events.done(line->data);
+    }
+}
+
+void line_pause(struct line *line, bool is_paused) {
+    line->is_paused = is_paused;
+    if (line->up) {
+        on_readable(line);
     }
 }
 

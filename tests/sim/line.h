@@ -37,6 +37,8 @@ struct line *line_new(const struct connection_callbacks *events, void *data);
 void line_open(struct line *line, unsigned node);
 /* Closes without a call of `down`. */
 void line_close(struct line *line);
+/* A paused line leaves its replies in the network, like a client that does not read. */
+void line_pause(struct line *line, bool is_paused);
 bool line_is_open(const struct line *line); /* connected or connecting */
 bool line_is_up(const struct line *line);
 /* Sends whole commands, and empties the buffer. */

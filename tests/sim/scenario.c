@@ -338,6 +338,10 @@ struct conn *conn_open(unsigned node) {
     return conn;
 }
 
+void conn_pause(struct conn *conn, bool is_paused) {
+    line_pause(conn->line, is_paused);
+}
+
 static void send_text(struct conn *conn, const char *format, va_list arguments) {
     char command[COMMAND_MAX];
     int size = vsnprintf(command, sizeof command, format, arguments);

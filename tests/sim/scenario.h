@@ -112,6 +112,8 @@ struct conn *conn_open(unsigned node);
 void conn_send(struct conn *conn, const char *format, ...) __attribute__((format(printf, 2, 3)));
 /* Like conn_send(), with a binary value as the last argument. */
 void conn_send_value(struct conn *conn, struct slice value, const char *text);
+/* Stops or resumes reading from the connection. */
+void conn_pause(struct conn *conn, bool is_paused);
 /* Counts the unread replies. If the connection breaks, each outstanding reply becomes "gone". */
 unsigned conn_unread_replies(const struct conn *conn);
 /* Waits for the next reply and returns it as text, with `nil` for null and `[a, b]` for an array.

@@ -1,7 +1,10 @@
 /* Pipelines that the shard postpones: see node/router/schedule/router_backlog.c. */
 #include <stdio.h>
+#include <stdlib.h>
 
+#include "node/router/router_internal.h"
 #include "node/server/server_internal.h"
+#include "tests/sim/held.h"
 #include "tests/sim/scenario.h"
 
 enum { COPIES = 24 };
@@ -66,6 +69,46 @@ SCENARIO_SEEDS(postponed_writes_survive_a_broken_link, 3) {
     while (net_reset_some(leader->id, gateway->id)) {
     }
     expect_applied_once_in_order(forwarded);
+}
+
+static void send_large_results(struct conn *conn) {
+    for (unsigned i = 0; i < COPIES; i++) {
+        conn_send(conn, "GETEX large PERSIST");
+        conn_send(conn, "INCR n");
+    }
+}
+
+static bool is_forward(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    (void)to;
+    return message->type == PEER_MESSAGE_FORWARD;
+}
+
+/* The old leader postpones most of the pipeline's first half, and never gets the second half. The
+ * new term ends the pause in the shard, so only the gateway can keep the order. */
+SCENARIO_SEEDS(postponed_writes_of_a_paused_reader_keep_their_order_in_a_failover, 4) {
+    struct node *leader = leader_with_large_value();
+    struct node *gateway = other_node(leader->id, 0);
+    struct conn *reader = conn_open(gateway->id);
+    conn_pause(reader, true);
+    net_path(leader->id, gateway->id)->propagation_ns = 100 * SIM_MS;
+    send_large_results(reader);
+    run_for_ms(30);
+    lose_messages(is_forward);
+    send_large_results(reader);
+    UNTIL(!list_empty(&gateway->server->router->backlogs));
+    node_kill(leader, scenario_seed() % 2 == 0);
+    lose_messages(NULL);
+
+    /* The reader's writes neither time out nor hold back another client of the project. */
+    run_for_ms(3 * cluster_options()->request_timeout_ms);
+    EXPECT_ANSWER("OK", gateway->id, "SET other 1");
+    EXPECT(strtoul(call_node(gateway->id, "GET n"), NULL, 10) < 2 * COPIES);
+    conn_pause(reader, false);
+    for (unsigned i = 1; i <= 2 * COPIES; i++) {
+        EXPECT_NEXT("", reader); /* The value consists of null bytes. */
+        EXPECT(strtoul(conn_next_reply(reader), NULL, 10) == i);
+    }
 }
 
 SCENARIO(postponed_writes_of_a_dead_gateway_do_not_block_its_next_run) {

@@ -216,13 +216,34 @@ BUDGET_TEST(a_pause_outlasts_entries_time_and_snapshots_until_a_grant) {
     assert_true(!is_postponed(0) && is_postponed(7) && !is_postponed(8));
     assert_int_equal(machine_close_to_file(f.machine, &f.error), ERROR_NONE);
     fixture_open(&f);
-    at(60000);
+    at(3600000); /* Even an exhausted credit is renewed by then. */
     command_batch_set_budget(f.batch.data, BUDGET);
     set("p", "k", "early");
     grant("p", 1);
     set("p", "k", "v");
     apply_only();
     assert_true(is_postponed(0) && !is_postponed(2));
+}
+
+BUDGET_TEST(a_copy_of_a_collection_needs_memory_for_its_pages) {
+    static const uint8_t element[LARGE / 2];
+    for (unsigned i = 0; i < 4; i++) {
+        builder_add(&builder, OF(LPUSH, "p"),
+                    ARGS(slice_of("list"), slice_make(element, sizeof element)));
+    }
+    assert_int_equal(exec(BUDGET, 0), 0);
+    for (unsigned fits = 0; fits <= 1; fits++) {
+        for (unsigned i = 0; i < BUDGET / LARGE - 2 && !fits; i++) {
+            queue_setbit(i, LAST_BIT);
+        }
+        builder_add(&builder, OF(COPY, "p"), ARGS(slice_of("list"), slice_of("copy")));
+        begin_entry(BUDGET);
+        grant("p", UINT64_MAX);
+        add_transaction();
+        apply_only();
+        assert_int_equal(fixture_number(&f, COMMAND_LLEN, 0, "p", "copy"), fits ? 4 : 0);
+    }
+    fixture_recount(&f);
 }
 
 BUDGET_TEST(many_projects_cannot_overfill_one_entry) {

@@ -112,6 +112,21 @@ RECEIPT_TEST(by_default_an_element_that_may_have_arrived_never_returns) {
     expect_no_receipts();
 }
 
+RECEIPT_TEST(expiry_spares_a_receipt_that_was_replaced_after_it_was_listed) {
+    struct buffer purge = {0};
+    push_three();
+    pop(1, 1, 1);
+    now_ms += DAY_MS;
+    assert_int_equal(machine_plan_purge(f.machine, now_ms, false, &purge, NULL), ERROR_NONE);
+    assert_true(purge.size > 0);
+    pop(1, 2, 1);
+    buffer_assign(&f.batch, buffer_slice(&purge));
+    apply_only();
+    settle(1, 2, DELIVERY_FAILED);
+    assert_int_equal(length(), 2);
+    buffer_free(&purge);
+}
+
 RECEIPT_TEST(a_pop_that_arrives_after_its_cancellation_takes_nothing) {
     push_three();
     settle(1, 1, DELIVERY_CANCELED);
