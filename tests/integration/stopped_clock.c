@@ -40,6 +40,8 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
     }
     int result = read_clock(clock, time);
     if (is_stopped && result == 0 && clock >= 0 && clock < CLOCKS) {
+        /* The node compares these two clocks, so they must stop together. */
+        clock = clock == CLOCK_MONOTONIC_COARSE ? CLOCK_MONOTONIC : clock;
         int64_t unset = 0;
         if (stopped_ns[clock] == unset && read_clock(clock, time) == 0) {
             atomic_compare_exchange_strong(&stopped_ns[clock], &unset,

@@ -129,6 +129,8 @@ class CostTest(ClusterTest):
 
     def test_idle_shards_add_nothing_to_a_request(self):
         """With the defaults of memory, too."""
-        few, many = (self._measure(*self._count_instructions(1, n), ["GET"])["GET"] for n in (1, 64))
+        few, many = (
+            self._measure(*self._count_instructions(1, n), ["GET"])["GET"] for n in (1, 64)
+        )
         self.report(f"instructions for a GET: {few:,.0f} with 1 shard, {many:,.0f} with 64")
         self.assertLess(many, few * 1.5)

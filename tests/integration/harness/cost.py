@@ -23,7 +23,8 @@ class StoppedClock:
             node.environment["LD_PRELOAD"] = library
 
     def stop(self) -> None:
-        for node in self.nodes:
+        """Node 1 leads and stops last, so that no follower misses its heartbeats."""
+        for node in reversed(self.nodes):
             node.process.send_signal(signal.SIGWINCH)
             node.call("PING")
 
@@ -36,9 +37,8 @@ def wait_until_asleep(cluster: Cluster) -> None:
         with open(path, encoding="ascii") as file:
             return file.read().rpartition(") ")[2].startswith("S")
 
-    threads = [
-        path for node in cluster.nodes for path in glob.glob(f"/proc/{node.process.pid}/task/*/stat")
-    ]
+    pids = [node.process.pid for node in cluster.nodes]
+    threads = [path for pid in pids for path in glob.glob(f"/proc/{pid}/task/*/stat")]
     # A thread can wake one that the first pass has already seen.
     wait_for(lambda: all(map(is_asleep, threads * 2)), "idle nodes", 120, 0.001)
 
