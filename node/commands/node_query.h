@@ -14,5 +14,6 @@ typedef bool (*gather_done)(struct session *session, const struct result *result
 /* Like call_query_nodes(), for a query whose answers the caller combines. */
 void call_gather(struct call *call, enum channel_query_kind kind, struct slice arg,
                  gather_done done);
-/* Makes an encoded query the next operation of a step that has already checked the token. */
+/* Makes an encoded query the next operation of a step that has already checked the token. An
+ * empty query only waits until the other nodes know this node's subscriptions. */
 void node_query_prepare(struct call_step *step, const struct session *session, struct slice query);

@@ -212,6 +212,7 @@ static bool session_parse(struct session *session) {
                 verb_resolve_subcommand(session->pending.verb, session->pending.command.argc,
                                         session->pending.command.argv);
             session->pending.exists = true;
+            session->pending.has_drained = false;
             session->pending.parsed_us = session->run_us;
             return true;
         }

@@ -9,6 +9,7 @@
 #include "node/sessions/limits.h"
 #include "node/sessions/observe/meters.h"
 #include "node/sessions/observe/monitors.h"
+#include "node/sessions/pubsub/drain.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "node/sessions/reply_memory.h"
 #include "node/sessions/tracking/tracking.h"
@@ -25,6 +26,7 @@ void session_host_init(struct session_host *host, const struct session_limits *l
         list_init(&host->renderings[i]);
     }
     list_init(&host->watches);
+    list_init(&host->drains);
     list_init(&host->monitors);
 }
 
@@ -99,6 +101,7 @@ void session_free(struct session *session) {
     }
     session_abandon_operations(session);
     tracking_end(session);
+    drain_cancel(session);
     subscriptions_free(session);
     monitor_end(session);
     list_remove(&session->link);

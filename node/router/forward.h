@@ -39,9 +39,11 @@ enum {
     PEER_MESSAGE_FENCES = 40,  /* these three: see docs/recovery.md */
     PEER_MESSAGE_SURVEY = 41,
     PEER_MESSAGE_INVENTORY = 42,
-    PEER_MESSAGE_WORKING = 56, /* u64 shard, at feature level 6: see router_timeouts.c */
-    PEER_MESSAGE_PURGED = 48,  /* u64 applied index, at feature level 6: see shard_expiry.c */
-    PEER_MESSAGE_RESTORE = 28  /* only between nodes that were restored from the same backup */
+    PEER_MESSAGE_WORKING = 56,     /* u64 shard, at feature level 6: see router_timeouts.c */
+    PEER_MESSAGE_PURGED = 48,      /* u64 applied index, at feature level 6: see shard_expiry.c */
+    PEER_MESSAGE_SUBSCRIBERS = 70, /* at feature level 7: see subscriber_sync.c */
+    PEER_MESSAGE_SUBSCRIBERS_ACK = 71,
+    PEER_MESSAGE_RESTORE = 28 /* only between nodes that were restored from the same backup */
 };
 
 enum {

@@ -4,10 +4,12 @@
 #include <inttypes.h>
 
 #include "node/cluster/relay/census.h"
+#include "node/cluster/relay/subscriber_sync.h"
 #include "node/connections/loop_phase_uv.h"
 #include "node/server/server_internal.h"
 #include "node/sessions/auth/keyring.h"
 #include "node/sessions/blocking/waiters.h"
+#include "node/sessions/pubsub/drain.h"
 
 enum { INLINE_JOB_ROUNDS = 4 }; /* rounds in which the loop may run state machine jobs itself */
 
@@ -117,6 +119,8 @@ static uint64_t run_until_idle(struct server *server, uint64_t now_ms) {
         take_shard_events(server);
         census_deliver_results(server->census);
         router_deliver_results(server->router);
+        subscriber_sync_run(server->subscriber_sync, now_ms);
+        drain_update(&server->sessions);
         waiters_ms = waiters_run(server->sessions.waiters);
         scripts_run(server->scripts);
         if (server->local.is_started) {

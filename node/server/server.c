@@ -6,6 +6,7 @@
 
 #include "node/cluster/join/restore_file.h"
 #include "node/cluster/relay/census.h"
+#include "node/cluster/relay/subscriber_sync.h"
 #include "node/connections/loop_phase_uv.h"
 #include "node/history/busy_keys.h"
 #include "node/history/slow_log.h"
@@ -253,6 +254,8 @@ static enum error_code open_clients(struct server *server, struct error *error) 
     }
     session_host_init(&server->sessions, &limits, &port);
     server->sessions.logins = logins_new(config->login_failures, seed);
+    server->subscriber_sync =
+        subscriber_sync_new(&server->local, server->registry, &server->sessions);
     server->sessions.last_id = first_client_id(config) - 1;
     server->sessions.waiters = waiters_new(&server->sessions, seed);
     session_host_open_keyring(&server->sessions);
@@ -348,6 +351,7 @@ static void free_server(struct local_node *local) {
     struct server *server = LIST_ENTRY(local, struct server, local);
     router_free(server->router); /* completes the remaining operations, so it goes first */
     census_free(server->census);
+    subscriber_sync_free(server->subscriber_sync);
     scripts_free(server->scripts);
     sandboxes_close(server->sandboxes);
     waiters_free(server->sessions.waiters);

@@ -63,6 +63,7 @@ struct server {
     struct splitter *splitter;
     struct relay *relay;
     struct pubsub_census *census;
+    struct subscriber_sync *subscriber_sync;
     struct expiring_counter expiring_counter;
     struct placer *placer;
     struct membership *membership;

@@ -4,6 +4,7 @@
 
 #include "node/cluster/placement/plan.h"
 #include "node/cluster/relay/census.h"
+#include "node/cluster/relay/subscriber_sync.h"
 #include "node/server/server_internal.h"
 #include "node/sessions/audit.h"
 #include "os/clock.h"
@@ -13,12 +14,21 @@ static uint64_t now_us(void *data) {
     return clock_monotonic_us();
 }
 
+static void submit_query(struct server *server, struct op *op) {
+    struct reader args = reader_make(command_view(buffer_slice(&op->command)).args);
+    if (command_next_arg(&args).size == 0) {
+        subscriber_sync_await(server->subscriber_sync, op);
+    } else {
+        census_submit(server->census, op);
+    }
+}
+
 static void submit_op(void *data, struct op *op) {
     struct server *server = data;
     if (command_is(buffer_slice(&op->command), COMMAND_EVAL_RO)) {
         scripts_submit(server->scripts, op);
     } else if (command_is(buffer_slice(&op->command), COMMAND_CHANNEL_QUERY)) {
-        census_submit(server->census, op);
+        submit_query(server, op);
     } else if (op->needs_feed) {
         relay_submit(server->relay, op);
     } else {

@@ -5,6 +5,7 @@
 
 #include "node/backup/unarchived.h"
 #include "node/cluster/relay/census.h"
+#include "node/cluster/relay/subscriber_sync.h"
 #include "node/disk/removal.h"
 #include "node/router/forward.h"
 #include "node/server/server_internal.h"
@@ -260,6 +261,9 @@ static bool receive_other(struct server *server, uint64_t from, struct peer_mess
     case PEER_MESSAGE_CENSUS:
     case PEER_MESSAGE_CENSUS_REPLY:
         return census_receive(server->census, from, message);
+    case PEER_MESSAGE_SUBSCRIBERS:
+    case PEER_MESSAGE_SUBSCRIBERS_ACK:
+        return subscriber_sync_receive(server->subscriber_sync, from, message);
     case PEER_MESSAGE_FOLLOW:
     case PEER_MESSAGE_EVENTS:
         return relay_receive(server->relay, from, message);
@@ -333,6 +337,7 @@ static void peers_link_out(void *data, uint64_t node, bool up, uint64_t epoch) {
 static void peers_link_in(void *data, uint64_t node, bool up, uint64_t epoch) {
     struct server *server = data;
     (void)epoch;
+    channel_index_forget(&server->sessions.remote_channels, node);
     if (!up && !server->local.is_closing) {
         struct peer_record *peer = registry_get_or_create(server->registry, node);
         peer_record_set_report(peer, (struct slice){0});

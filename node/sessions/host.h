@@ -276,12 +276,14 @@ struct session_host {
     bool has_level_waiters;    /* see level_wait.h */
     struct list_node sessions; /* of struct session */
     struct list_node watches;  /* for node/sessions/pubsub/subscriptions.c */
+    struct list_node drains;   /* see pubsub/drain.h */
     struct channel_index channels;
-    struct trie freshness_probes;   /* by project; see tracking/freshness.h */
-    struct waiters *waiters;        /* NULL where commands never block, as in scripts */
-    bool subscribers_need_tick;     /* see subscriptions_tick() */
-    uint64_t subscriptions_tick_ms; /* the time of that function's last call */
-    uint64_t stale_grace_until_ms;  /* a stale feed disconnects nobody before this time */
+    struct channel_index remote_channels; /* the mirror of the other nodes */
+    struct trie freshness_probes;         /* by project; see tracking/freshness.h */
+    struct waiters *waiters;              /* NULL where commands never block, as in scripts */
+    bool subscribers_need_tick;           /* see subscriptions_tick() */
+    uint64_t subscriptions_tick_ms;       /* the time of that function's last call */
+    uint64_t stale_grace_until_ms;        /* a stale feed disconnects nobody before this time */
     unsigned n_sessions;
     unsigned n_lanes;               /* how many of the sessions are lanes rather than connections */
     unsigned n_operations;          /* in flight, including those of closed sessions */

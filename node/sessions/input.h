@@ -23,6 +23,10 @@ struct pending_command {
     unsigned awaited_level;     /* of the pending command, or 0 */
     uint64_t level_deadline_ms; /* shared by the commands of a pipeline; 0 before the first wait */
 
+    /* See pubsub/drain.h. */
+    bool is_draining;
+    bool has_drained; /* The pending command was admitted, and has finished its wait. */
+
     /* See standalone.h. */
     uint64_t settings_deadline_ms; /* 0 unless the pending command is waiting */
     bool has_awaited_settings;     /* for the pending command */

@@ -145,7 +145,8 @@ void session_note_seen(struct session *session, unsigned shard, uint64_t index, 
 
 /* Whether the pending command has not been executed, and will be dispatched again later. */
 static inline bool session_is_postponed(const struct session *session) {
-    return (session->pending.awaited_level | session->pending.settings_deadline_ms) != 0;
+    return (session->pending.awaited_level | session->pending.settings_deadline_ms |
+            session->pending.is_draining) != 0;
 }
 
 /* Returns the reply of the command that is being dispatched, which is empty if the command has

@@ -1,4 +1,5 @@
-/* What other nodes send for PUBLISH and PUBSUB: feed events, or u32+ query and an answer. */
+/* What other nodes send for PUBLISH and PUBSUB: feed events, records of subscriptions, or u32+
+ * query and an answer. */
 #include <stdlib.h>
 
 #include "node/feed/channel_query.h"
@@ -34,9 +35,22 @@ static void run_query(const struct channel_query *query, struct slice answer) {
     channel_index_leave(&index, channel);
 }
 
+static void mirror_records(struct slice records) {
+    struct channel_index mirror = {0};
+    (void)channel_index_import(&mirror, 1, records, 8192);
+    (void)channel_index_import(&mirror, 2, records, 8192);
+    channel_index_forget(&mirror, 1);
+    (void)channel_index_receivers(&mirror, &mirror, slice_of(""), CHANNEL_PLAIN, slice_of("a"));
+    channel_index_forget(&mirror, 2);
+    if (mirror.bytes != 0 || mirror.projects.n_names != 0) {
+        abort();
+    }
+}
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
     struct reader reader = reader_make(slice_make(data, size));
     struct channel_query query;
+    mirror_records(reader.rest);
     if (machine_events_are_valid(reader.rest, UINT64_MAX)) {
         read_events(reader.rest);
     }

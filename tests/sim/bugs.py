@@ -629,7 +629,7 @@ BUGS: dict[str, tuple[str, ...]] = {
     "messages-replayed": (
         "a new subscription on a lagging replica receives messages that were published before it",
         "scenario/pubsub_a_lagging", "node/sessions/pubsub/subscriptions.c",
-        "event->index <= name->barrier", "event->index == 0"),
+        "event->index <= (is_published ? name->barrier : name->start)", "event->index == 0"),
     "outdated-reply-is-cached": (
         "a reply that an event has overtaken gets no invalidation",
         "node/sessions/tracking/invalidator.c",

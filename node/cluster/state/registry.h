@@ -22,6 +22,15 @@ struct peer_refusal {
     char reason[STATUS_REFUSAL_SIZE]; /* empty: none */
 };
 
+/* How current a peer's mirror of this node's subscriptions is; see subscriber_sync.h. */
+struct mirror_progress {
+    uint64_t epoch; /* of the link that carries the changes */
+    bool has_gap;   /* The link's queue has refused a message. */
+    uint64_t acknowledged;
+    uint64_t sent_ms;
+    uint64_t silent_since_ms; /* 0 unless the peer owes an acknowledgment */
+};
+
 struct peer_record {
     uint64_t id;
     bool has_handshake;
@@ -37,6 +46,7 @@ struct peer_record {
     uint64_t refused_directory;  /* see struct view_node */
     struct peer_refusal refused; /* why this node refused the peer */
     struct peer_refusal refuses; /* why the peer refused this node */
+    struct mirror_progress mirror;
 };
 
 struct registry *registry_new(const struct local_node *local, struct shards *shards);

@@ -4,6 +4,7 @@
 #include "node/commands/handlers.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/observe/monitors.h"
+#include "node/sessions/pubsub/drain.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "node/sessions/tracking/tracking.h"
 #include "protocol/resp.h"
@@ -28,11 +29,17 @@ void verb_echo(struct call *call) {
 }
 
 void verb_quit(struct call *call) {
+    if (drain_begin(call->session, CHANNEL_PLAIN, NULL, 0)) {
+        return;
+    }
     call_ok(call);
     call->session->closing = true;
 }
 
 void verb_reset(struct call *call) {
+    if (drain_begin(call->session, CHANNEL_PLAIN, NULL, 0)) {
+        return;
+    }
     tracking_end(call->session);
     subscriptions_free(call->session);
     monitor_end(call->session);

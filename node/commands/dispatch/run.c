@@ -142,7 +142,8 @@ static inline void run_handler(struct call *call, const struct verb *leaf) {
 
 void verb_run(struct call *call, const struct verb *verb) {
     const struct verb *leaf = resolve(call, verb);
-    if (leaf != NULL && check_mode(call, leaf) && session_limits_admit(call, leaf)) {
+    if (leaf != NULL && check_mode(call, leaf) &&
+        (call->session->pending.has_drained || session_limits_admit(call, leaf))) {
         run_handler(call, leaf);
     }
 }

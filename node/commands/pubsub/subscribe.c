@@ -5,10 +5,12 @@
 #include "base/mem.h"
 #include "base/number.h"
 #include "node/commands/handlers.h"
+#include "node/commands/node_query.h"
 #include "node/feed/topics.h"
 #include "node/router/router.h"
 #include "node/sessions/incarnation.h"
 #include "node/sessions/limits.h"
+#include "node/sessions/pubsub/drain.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "protocol/resp.h"
 
@@ -36,9 +38,8 @@ static void write_confirmation(struct session *session, struct buffer *out, cons
     resp_write_integer(out, (int64_t)number);
 }
 
-/* ---- subscribing ---- */
-
-/* A pending subscription. The shard validates a project token first; see subscriptions.h. */
+/* A pending change of subscriptions. The shard validates a project token first; see
+ * subscriptions.h. */
 struct feed_step {
     struct incarnation_check check;
     bool is_watch;
@@ -52,7 +53,59 @@ struct feed_step {
     uint64_t barrier; /* see SUBSCRIPTIONS_NO_BARRIER */
     unsigned n;
     struct buffer names; /* n channels or patterns, or the prefix, each as u32+ */
+    struct buffer reply;
 };
+
+static void release(struct call_step *base) {
+    struct feed_step *step = (struct feed_step *)base;
+    buffer_free(&step->names);
+    buffer_free(&step->reply);
+}
+
+static struct feed_step *new_step(const struct feed_step *wanted) {
+    struct feed_step *step = mem_alloc(sizeof *step);
+    *step = *wanted;
+    step->check.step.release = release;
+    step->check.step.blocks = true;
+    return step;
+}
+
+/* ---- replying ---- */
+
+static bool write_reply(struct call_step *base, struct session *session,
+                        const struct result *result, struct buffer *out) {
+    (void)result;
+    buffer_append_slice(out, buffer_slice(&((struct feed_step *)base)->reply));
+    subscriptions_confirm(session);
+    return true;
+}
+
+/* A PUBLISH that follows the reply must see the change on every node. Returns false if the reply
+ * does not have to wait for that. */
+static bool prepare_mirror_wait(const struct session *session, struct feed_step *step) {
+    struct call_step *base = &step->check.step;
+    const struct buffer *changes = session->host->channels.journal;
+    if (changes == NULL || changes->size == 0 || step->is_watch) {
+        return false;
+    }
+    base->done = write_reply;
+    base->is_eventual = true;
+    node_query_prepare(base, session, (struct slice){0});
+    return true;
+}
+
+/* Ends a command whose step has not been submitted. */
+static void finish_call(struct call *call, struct feed_step *step) {
+    if (prepare_mirror_wait(call->session, step)) {
+        call_submit_step(call, &step->check.step);
+        return;
+    }
+    (void)write_reply(&step->check.step, call->session, NULL, call_reply(call));
+    release(&step->check.step);
+    mem_free(step);
+}
+
+/* ---- subscribing ---- */
 
 static void subscribe(struct session *session, const struct feed_step *step, struct buffer *out) {
     struct reader reader = reader_make(buffer_slice(&step->names));
@@ -120,11 +173,6 @@ static void begin(struct session *session, const struct feed_step *step, struct 
     }
 }
 
-static void release(struct call_step *base) {
-    struct feed_step *step = (struct feed_step *)base;
-    buffer_free(&step->names);
-}
-
 static bool has_token(const struct session *session) {
     return session->access.role == ROLE_TOKEN;
 }
@@ -173,14 +221,13 @@ static bool on_checked(struct call_step *base, struct session *session, const st
     step->incarnation =
         needs_incarnation(session) ? incarnation_check_result(&step->check, result) : 0;
     step->barrier = has_failed ? SUBSCRIPTIONS_NO_BARRIER : base->seen_index;
-    begin(session, step, out);
-    return true;
+    begin(session, step, &step->reply);
+    base->again = prepare_mirror_wait(session, step);
+    return !base->again && write_reply(base, session, result, out);
 }
 
 static void submit_check(struct call *call, struct feed_step *step) {
     step->check.step.done = on_checked;
-    step->check.step.release = release;
-    step->check.step.blocks = true;
     step->check.step.needs_feed = subscriptions_feed_is_remote(call->session);
     prepare_check(call->session, step);
     call_submit_step(call, &step->check.step);
@@ -194,14 +241,11 @@ static bool may_be_suspended(const struct session *session) {
 
 /* Subscribes to the `n` names that start at argv[1]. */
 static void check_and_begin(struct call *call, const struct feed_step *wanted, unsigned n) {
-    struct feed_step *step = mem_zalloc(1, sizeof *step);
-    *step = *wanted;
+    struct feed_step *step = new_step(wanted);
+    step->needs_barrier = !step->is_watch && subscriptions_need_barrier(call->session);
     step->n = n;
     for (unsigned i = 0; i < n; i++) {
         buffer_put_bytes(&step->names, call->argv[1 + i]);
-        step->needs_barrier =
-            step->needs_barrier ||
-            (!step->is_watch && subscriptions_need_barrier(call->session, call->argv[1 + i]));
     }
     bool is_served = subscriptions_are_served(call->session);
     bool needs_check = has_token(call->session) || subscriptions_feed_is_remote(call->session) ||
@@ -212,9 +256,8 @@ static void check_and_begin(struct call *call, const struct feed_step *wanted, u
         return;
     }
     step->since = SUBSCRIPTIONS_NOW;
-    begin(call->session, step, call_reply(call));
-    release(&step->check.step);
-    mem_free(step);
+    begin(call->session, step, &step->reply);
+    finish_call(call, step);
 }
 
 static bool check_names(struct call *call, enum channel_kind kind) {
@@ -300,9 +343,8 @@ void verb_watchkeys(struct call *call) {
 
 /* ---- unsubscribing ---- */
 
-static void unsubscribe_all(struct call *call, enum channel_kind kind, const char *what) {
-    struct session *session = call->session;
-    struct buffer *out = call_reply(call);
+static void unsubscribe_all(struct session *session, enum channel_kind kind, struct buffer *out) {
+    const char *what = unsubscribed[kind];
     struct slice name;
     if (!subscriptions_pick_name(session, kind, &name)) {
         write_confirmation(session, out, what, NULL, reply_count(session, kind));
@@ -320,16 +362,19 @@ static void unsubscribe_all(struct call *call, enum channel_kind kind, const cha
 
 static void unsubscribe(struct call *call, enum channel_kind kind) {
     struct session *session = call->session;
-    const char *what = unsubscribed[kind];
-    if (call->argc == 1) {
-        unsubscribe_all(call, kind, what);
+    if (drain_begin(session, kind, call->argv + 1, call->argc - 1)) {
         return;
+    }
+    struct feed_step *step = new_step(&(struct feed_step){.kind = kind});
+    if (call->argc == 1) {
+        unsubscribe_all(session, kind, &step->reply);
     }
     for (unsigned i = 1; i < call->argc; i++) {
         subscriptions_remove(session, kind, call->argv[i]);
-        write_confirmation(session, call_reply(call), what, &call->argv[i],
+        write_confirmation(session, &step->reply, unsubscribed[kind], &call->argv[i],
                            reply_count(session, kind));
     }
+    finish_call(call, step);
 }
 
 void verb_unsubscribe(struct call *call) {

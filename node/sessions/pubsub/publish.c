@@ -37,7 +37,8 @@ void publish_admit(struct session_host *host, enum command_kind operation, struc
                                                     : "");
     } else {
         result->kind = RESULT_INTEGER;
-        result->integer = (int64_t)channel_index_receivers(
-            &host->channels, project, is_sharded ? CHANNEL_SHARDED : CHANNEL_PLAIN, channel);
+        result->integer =
+            (int64_t)channel_index_receivers(&host->channels, &host->remote_channels, project,
+                                             is_sharded ? CHANNEL_SHARDED : CHANNEL_PLAIN, channel);
     }
 }

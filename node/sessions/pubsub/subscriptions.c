@@ -17,6 +17,8 @@ struct name {
     struct feed_interest interest;
     struct channel *channel;
     uint64_t barrier;         /* see SUBSCRIPTIONS_NO_BARRIER */
+    uint64_t start;           /* the barrier that SUBSCRIBE itself has obtained, or 0 */
+    uint64_t confirmation;    /* subscriptions->n_confirmations when the name was added */
     struct list_node waiting; /* in subscriber->unrequested or ->requested, if it has no barrier */
 };
 
@@ -25,35 +27,6 @@ enum { CATCH_UPS_PER_RUN = 8 };
 
 /* The memory of a name apart from the tries: its struct name and struct channel. */
 enum { NAME_OVERHEAD = 224 };
-
-/* A session's subscriptions in one project. */
-struct subscriber {
-    struct list_node link; /* in subscriptions->subscribers */
-    struct session *session;
-    struct feed_reader reader; /* closed while the feed is off */
-    uint64_t token;
-    uint64_t incarnation;
-    uint64_t start; /* only events after this index are delivered */
-    struct buffer project;
-    uint64_t project_key; /* the project charged in host->projects, or 0 */
-    size_t charged_bytes; /* the memory charged to that project */
-    uint64_t created_ms;
-    unsigned n_names;
-    struct trie names[CHANNEL_KINDS];
-    struct trie prefixes;          /* the patterns, by their literal prefixes */
-    struct feed_interest all_keys; /* see feed_prefix_covers_all_keys() */
-    unsigned n_all_keys_patterns;  /* patterns that need `all_keys` */
-    /* Where to resume an event that was delivered in part: the number of its finished messages, and
-     * the next pattern to compare if the exact channel is done. */
-    unsigned n_delivered;
-    bool is_at_patterns;
-    const struct name *next_pattern;
-    bool has_messages;            /* it has received a published message */
-    bool is_throttled;            /* a large message waits for memory until the next tick */
-    struct op *barrier_read;      /* in flight, or NULL */
-    struct list_node requested;   /* names that get their barrier from that read */
-    struct list_node unrequested; /* names that need another read */
-};
 
 struct subscriptions *subscriptions_of(struct session *session) {
     if (session->subscriptions == NULL) {
@@ -198,8 +171,12 @@ static bool deliver(struct subscriber *subscriber, const struct machine_event *e
                     enum channel_kind kind, const struct name *name, struct slice channel,
                     struct slice text) {
     bool is_published = machine_event_is_message(event);
-    if (is_published && event->index <= name->barrier) {
+    if (event->index <= (is_published ? name->barrier : name->start)) {
         return true;
+    }
+    if (name->confirmation == subscriber->session->subscriptions->n_confirmations) {
+        subscriber->is_throttled = true;
+        return false;
     }
     if (!subscriptions_may_push(subscriber->session) || !charge_message(subscriber, text.size)) {
         return false;
@@ -254,6 +231,7 @@ static bool deliver_message(struct subscriber *subscriber, const struct machine_
 static bool subscriber_on_event(void *data, const struct machine_event *event) {
     struct subscriber *subscriber = data;
     struct session *session = subscriber->session;
+    subscriber->delivered_index = event->index - 1;
     if (event->kind == MACHINE_EVENT_REVOKED) {
         subscriptions_revoke(session, subscriber->token, subscriber->incarnation, event);
         return true;
@@ -408,6 +386,8 @@ static void add_name(struct subscriber *subscriber, enum channel_kind kind, stru
     name->channel = channel_index_join(&session->host->channels, buffer_slice(&subscriber->project),
                                        kind, text, subscriber->start + 1);
     name->barrier = barrier;
+    name->start = barrier != SUBSCRIPTIONS_NO_BARRIER ? barrier : 0;
+    name->confirmation = session->subscriptions->n_confirmations;
     list_init(&name->waiting);
     if (barrier == SUBSCRIPTIONS_NO_BARRIER) {
         list_push(&subscriber->unrequested, &name->waiting);
@@ -512,8 +492,8 @@ uint64_t subscriptions_feed_index(const struct session *session) {
     return feed_is_on(feed) ? feed_index(feed, session_shard(session)) : 0;
 }
 
-bool subscriptions_need_barrier(const struct session *session, struct slice name) {
-    return feed_is_on(session->host->port.feed) && !machine_channel_is_reserved(name);
+bool subscriptions_need_barrier(const struct session *session) {
+    return feed_is_on(session->host->port.feed);
 }
 
 static void on_barrier_read(struct op *op, struct result *result) {
@@ -533,8 +513,7 @@ static void on_barrier_read(struct op *op, struct result *result) {
     mem_free(op);
 }
 
-/* The read serves only the names that exist now: its index may be too early for later ones. */
-static void request_barrier(struct subscriber *subscriber) {
+struct op *subscriber_read_index(const struct subscriber *subscriber, op_done done, void *data) {
     const struct session *session = subscriber->session;
     const struct command command = {.kind = COMMAND_DBSIZE,
                                     .project = buffer_slice(&subscriber->project)};
@@ -543,12 +522,17 @@ static void request_barrier(struct subscriber *subscriber) {
         (struct op){.shard = slot_map_owner(session_slots(session), project_slot(command.project)),
                     .level = READ_LINEARIZABLE,
                     .client = (uintptr_t)op,
-                    .done = on_barrier_read,
-                    .data = subscriber};
+                    .done = done,
+                    .data = data};
     command_encode(&op->command, &command, NULL, 0);
-    list_splice_tail(&subscriber->requested, &subscriber->unrequested);
-    subscriber->barrier_read = op;
     session->host->port.submit(session->host->port.data, op);
+    return op;
+}
+
+/* The read serves only the names that exist now: its index may be too early for later ones. */
+static void request_barrier(struct subscriber *subscriber) {
+    list_splice_tail(&subscriber->requested, &subscriber->unrequested);
+    subscriber->barrier_read = subscriber_read_index(subscriber, on_barrier_read, subscriber);
 }
 
 bool subscriptions_add(struct session *session, enum channel_kind kind, struct slice name,
@@ -556,6 +540,7 @@ bool subscriptions_add(struct session *session, enum channel_kind kind, struct s
     struct subscriptions *subscriptions = subscriptions_of(session);
     struct subscriber *subscriber = find_subscriber(subscriptions, session_project(session));
     if (subscriber == NULL) {
+        subscriptions->is_first_unconfirmed = list_empty(&subscriptions->subscribers);
         subscriber = new_subscriber(session);
         subscriber->incarnation = incarnation;
         if (!open_subscriber(subscriber, since)) {
@@ -567,6 +552,22 @@ bool subscriptions_add(struct session *session, enum channel_kind kind, struct s
         add_name(subscriber, kind, name, barrier);
     }
     return true;
+}
+
+void subscriptions_confirm(struct session *session) {
+    struct subscriptions *subscriptions = subscriptions_of(session);
+    struct subscriber *subscriber = find_subscriber(subscriptions, session_project(session));
+    subscriptions->n_confirmations++;
+    subscriptions->is_first_unconfirmed = false;
+    if (subscriber != NULL) {
+        subscriber->is_throttled = false;
+    }
+}
+
+bool subscriptions_are_confirmed(const struct session *session) {
+    const struct subscriptions *subscriptions = session->subscriptions;
+    return subscriptions != NULL && !list_empty(&subscriptions->subscribers) &&
+           !subscriptions->is_first_unconfirmed;
 }
 
 void subscriptions_remove(struct session *session, enum channel_kind kind, struct slice name) {

@@ -44,11 +44,11 @@ bool subscriptions_are_stale(const struct session *session);
 void subscriptions_drop_stale(struct session *session);
 
 /* A replica that lags, or replays its log after a restart, applies messages that a reconnecting
- * client has already received elsewhere. A subscription therefore gets only the messages after its
+ * client has already received elsewhere. A subscription therefore gets only the events after its
  * barrier, the index of a linearizable read. With SUBSCRIPTIONS_NO_BARRIER, it gets no messages
- * until such a read has succeeded in the background. Keyspace notifications are not affected. */
+ * until such a read has succeeded in the background, but all keyspace notifications. */
 #define SUBSCRIPTIONS_NO_BARRIER UINT64_MAX
-bool subscriptions_need_barrier(const struct session *session, struct slice name);
+bool subscriptions_need_barrier(const struct session *session);
 
 /* Charges the project for the names of a command that has yet to add them, so that concurrent
  * commands cannot exceed its share together. Returns false, and charges nothing, if the names
@@ -59,6 +59,11 @@ void subscriptions_end_reservation(struct session *session);
 /* Subscribing twice is harmless. Returns false if the history no longer reaches back to `since`. */
 bool subscriptions_add(struct session *session, enum channel_kind kind, struct slice name,
                        uint64_t since, uint64_t incarnation, uint64_t barrier);
+/* The events of added names wait for this call, so that they do not overtake the command's reply.
+ */
+void subscriptions_confirm(struct session *session);
+/* Returns whether the client knows that it has a channel or pattern, and so expects messages. */
+bool subscriptions_are_confirmed(const struct session *session);
 void subscriptions_remove(struct session *session, enum channel_kind kind, struct slice name);
 /* Gets an arbitrary subscribed name, which is valid until names are added or removed. Returns false
  * if there is none. */

@@ -1,9 +1,40 @@
-/* Shared by subscriptions.c (channels and patterns, and the session's side) and watches.c
- * (WATCHKEYS) only. */
+/* Shared by the files of this directory only. */
 #pragma once
 
 #include "node/feed/feed.h"
+#include "node/router/op.h"
 #include "node/sessions/pubsub/subscriptions.h"
+
+/* A session's subscriptions in one project. */
+struct subscriber {
+    struct list_node link; /* in subscriptions->subscribers */
+    struct session *session;
+    struct feed_reader reader; /* closed while the feed is off */
+    uint64_t token;
+    uint64_t incarnation;
+    uint64_t start;            /* only events after this index are delivered */
+    uint64_t delivered_index;  /* a lower bound, for a reader that is behind */
+    struct list_node draining; /* see drain.c */
+    struct buffer project;
+    uint64_t project_key; /* the project charged in host->projects, or 0 */
+    size_t charged_bytes; /* the memory charged to that project */
+    uint64_t created_ms;
+    unsigned n_names;
+    struct trie names[CHANNEL_KINDS];
+    struct trie prefixes;          /* the patterns, by their literal prefixes */
+    struct feed_interest all_keys; /* see feed_prefix_covers_all_keys() */
+    unsigned n_all_keys_patterns;  /* patterns that need `all_keys` */
+    /* Where to resume an event that was delivered in part: the number of its finished messages, and
+     * the next pattern to compare if the exact channel is done. */
+    unsigned n_delivered;
+    bool is_at_patterns;
+    const struct name *next_pattern;
+    bool has_messages;            /* it has received a published message */
+    bool is_throttled;            /* a message waits for memory or for a confirmation */
+    struct op *barrier_read;      /* in flight, or NULL */
+    struct list_node requested;   /* names that get their barrier from that read */
+    struct list_node unrequested; /* names that need another read */
+};
 
 struct watch {
     struct list_node link; /* in host->watches */
@@ -34,6 +65,9 @@ struct subscriptions {
     unsigned count[CHANNEL_KINDS];
     size_t bytes; /* the total size of all names */
     struct watch *watch;
+    struct drain *drain;       /* NULL unless a command waits for events */
+    uint64_t n_confirmations;  /* calls of subscriptions_confirm() */
+    bool is_first_unconfirmed; /* The client has not been told of any of its subscriptions. */
     struct buffer channel;     /* scratch space for the current event's channel */
     uint64_t turn;             /* the loop iteration that `work` refers to */
     uint64_t work;             /* see subscriptions_have_budget() */
@@ -48,6 +82,9 @@ struct subscriptions *subscriptions_of(struct session *session);
 /* Ends the session if the revocation event is for `token`. */
 void subscriptions_revoke(struct session *session, uint64_t token, uint64_t incarnation,
                           const struct machine_event *event);
+
+/* Submits a linearizable read of the subscriber's project. `done` must free it. */
+struct op *subscriber_read_index(const struct subscriber *subscriber, op_done done, void *data);
 
 /* watches.c */
 
