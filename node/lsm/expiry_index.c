@@ -150,22 +150,38 @@ enum error_code lsm_first_expired(struct lsm *lsm, struct expiry_search_range ra
 
 /* ---- sweeps ---- */
 
-/* The buffer may still move, so lsm_sweep_expired() points the rows at their keys in the end. */
+/* The buffer may still move, so link_keys() points the rows at their keys in the end. */
 static void add_expired_row(struct expiry_sweep *sweep, uint64_t expires_at_ms,
                             struct internal_key place) {
     sweep->rows[sweep->n_rows++] = (struct expired_row){expires_at_ms, place};
     buffer_append_slice(&sweep->keys, place.key);
 }
 
-static void sweep_memtable(const struct lsm *lsm, struct expiry_sweep *sweep) {
+static void link_keys(struct expiry_sweep *sweep) {
+    struct reader keys = reader_make(buffer_slice(&sweep->keys));
+    for (unsigned i = 0; i < sweep->n_rows; i++) {
+        sweep->rows[i].place.key = reader_take(&keys, sweep->rows[i].place.key.size);
+    }
+}
+
+/* Begins a sweep of one project, or of all if `project` is 0. */
+static void sweep_memtable(const struct lsm *lsm, uint64_t project, uint64_t epoch,
+                           struct expiry_sweep *sweep) {
+    const struct expiry_heap *heap = &lsm->memtable.due;
     struct memtable_row **found = mem_alloc(sweep->max_rows * sizeof found[0]);
-    size_t n = expiry_heap_collect(&lsm->memtable.due, sweep->until_ms, found, sweep->max_rows);
+    size_t n = project == 0 ? expiry_heap_collect(heap, sweep->until_ms, found, sweep->max_rows)
+                            : expiry_heap_collect_of(heap, project, epoch, sweep->until_ms, found,
+                                                     sweep->max_rows);
+    sweep->rows = mem_alloc(2 * sizeof sweep->rows[0] * sweep->max_rows);
+    sweep->complete_ms = sweep->until_ms;
     memtable_rows_warm_data(found, n, WARM_KEY_BYTES);
     for (size_t i = 0; i < n && sweep->keys.size < THRESHOLD(SWEEP_KEY_BYTES); i++) {
         add_expired_row(sweep, found[i]->row.expires_at_ms, memtable_row_internal_key(found[i]));
     }
     if (n == sweep->max_rows || sweep->n_rows < n) {
-        sweep->complete_ms = expiry_heap_first(&lsm->memtable.due)->row.expires_at_ms - 1;
+        const struct memtable_row *first =
+            project == 0 ? expiry_heap_first(heap) : expiry_heap_first_of(heap, project, epoch);
+        sweep->complete_ms = first->row.expires_at_ms - 1;
     }
     mem_free(found);
 }
@@ -176,11 +192,10 @@ static bool may_continue(const struct lsm *lsm, const struct expiry_sweep *sweep
 }
 
 static enum error_code sweep_file(struct lsm *lsm, struct lsm_file *file,
-                                  struct expiry_sweep *sweep, uint64_t work_limit,
-                                  struct error *error) {
+                                  struct expiry_position *position, struct expiry_sweep *sweep,
+                                  uint64_t work_limit, struct error *error) {
     const struct expiry_search_range range = {.purged_ms = sweep->purged_ms,
                                               .until_ms = sweep->until_ms};
-    struct expiry_position *position = expiry_position_of(&file->due, &file->sstable, &range);
     while (position != NULL && may_continue(lsm, sweep, work_limit)) {
         bool is_current;
         enum error_code code = expiry_position_load(&lsm->due.reader, &file->sstable, position,
@@ -209,22 +224,58 @@ static enum error_code sweep_files(struct lsm *lsm, struct expiry_sweep *sweep,
     for (unsigned i = 0;
          i < version->n_parts && code == ERROR_NONE && may_continue(lsm, sweep, work_limit); i++) {
         lsm->due.last_part = (lsm->due.last_part + 1) % version->n_parts;
-        code = sweep_file(lsm, version->parts[lsm->due.last_part].file, sweep, work_limit, error);
+        struct lsm_file *file = version->parts[lsm->due.last_part].file;
+        struct expiry_position *position =
+            expiry_position_of(&file->due, &file->sstable, &(struct expiry_search_range){0});
+        code = sweep_file(lsm, file, position, sweep, work_limit, error);
     }
     return code == ERROR_NONE ? update_stored_ms(lsm, sweep->purged_ms, error) : code;
 }
 
 enum error_code lsm_sweep_expired(struct lsm *lsm, struct expiry_sweep *sweep,
                                   struct error *error) {
-    sweep->rows = mem_alloc(2 * sizeof sweep->rows[0] * sweep->max_rows);
-    sweep->complete_ms = sweep->until_ms;
-    sweep_memtable(lsm, sweep);
+    sweep_memtable(lsm, 0, 0, sweep);
     enum error_code code = sweep_files(lsm, sweep, error);
     sweep->complete_ms = earlier(sweep->complete_ms, lsm->due.stored_ms - 1);
-    struct reader keys = reader_make(buffer_slice(&sweep->keys));
-    for (unsigned i = 0; i < sweep->n_rows; i++) {
-        sweep->rows[i].place.key = reader_take(&keys, sweep->rows[i].place.key.size);
+    link_keys(sweep);
+    return code;
+}
+
+/* lsm_first_expired() shares the project's position, so it must not stay beyond a current row. */
+static enum error_code peek_file(struct lsm *lsm, struct lsm_file *file,
+                                 const struct expiry_search_range *range,
+                                 struct expiry_sweep *sweep, uint64_t work_limit,
+                                 struct error *error) {
+    struct expiry_position *position = expiry_position_of(&file->due, &file->sstable, range);
+    if (position == NULL) {
+        return ERROR_NONE;
     }
+    struct expiry_position ahead = *position;
+    unsigned n_rows = sweep->n_rows;
+    ahead.key = (struct buffer){0};
+    buffer_assign(&ahead.key, buffer_slice(&position->key));
+    enum error_code code = sweep_file(lsm, file, &ahead, sweep, work_limit, error);
+    sweep->complete_ms =
+        earlier(sweep->complete_ms, ahead.ms > range->purged_ms ? ahead.ms - 1 : range->purged_ms);
+    if (code == ERROR_NONE && sweep->n_rows == n_rows) {
+        buffer_free(&position->key);
+        *position = ahead;
+    } else {
+        buffer_free(&ahead.key);
+    }
+    return code;
+}
+
+enum error_code lsm_peek_expired(struct lsm *lsm, uint64_t project, uint64_t epoch,
+                                 struct expiry_sweep *sweep, struct error *error) {
+    const struct expiry_search_range range = {sweep->purged_ms, sweep->until_ms, project, epoch};
+    uint64_t work_limit = lsm->due.reader.work + sweep->max_rows;
+    enum error_code code = ERROR_NONE;
+    sweep_memtable(lsm, project, epoch, sweep);
+    for (unsigned i = 0; i < lsm->current->n_parts && code == ERROR_NONE; i++) {
+        code = peek_file(lsm, lsm->current->parts[i].file, &range, sweep, work_limit, error);
+    }
+    link_keys(sweep);
     return code;
 }
 

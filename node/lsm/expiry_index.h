@@ -43,6 +43,9 @@ struct expiry_sweep {
 /* Reports some expired rows with a bounded amount of work. It may report none although more exist.
  * The next sweep continues after them, so the caller must either remove them or rewind. */
 enum error_code lsm_sweep_expired(struct lsm *lsm, struct expiry_sweep *sweep, struct error *error);
+/* Does the same for one project, but reports rows again until they are removed. */
+enum error_code lsm_peek_expired(struct lsm *lsm, uint64_t project, uint64_t epoch,
+                                 struct expiry_sweep *sweep, struct error *error);
 void lsm_rewind_sweep(struct lsm *lsm);
 void expiry_sweep_free(struct expiry_sweep *sweep);
 

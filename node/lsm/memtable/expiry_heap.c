@@ -221,3 +221,13 @@ size_t expiry_heap_collect(const struct expiry_heap *due, uint64_t until_ms,
     collect(&due->groups, 0, &collector);
     return collector.n;
 }
+
+size_t expiry_heap_collect_of(const struct expiry_heap *due, uint64_t project, uint64_t epoch,
+                              uint64_t until_ms, struct memtable_row **rows, size_t max) {
+    const struct expiry_group *group = find_group(due, project, epoch);
+    struct collector collector = {.until_ms = until_ms, .rows = rows, .max = max};
+    if (group != NULL) {
+        collect(&group->rows, 0, &collector);
+    }
+    return collector.n;
+}

@@ -41,3 +41,5 @@ struct memtable_row *expiry_heap_first_of(const struct expiry_heap *due, uint64_
  * their number. The rows stay in the index. */
 size_t expiry_heap_collect(const struct expiry_heap *due, uint64_t until_ms,
                            struct memtable_row **rows, size_t max);
+size_t expiry_heap_collect_of(const struct expiry_heap *due, uint64_t project, uint64_t epoch,
+                              uint64_t until_ms, struct memtable_row **rows, size_t max);

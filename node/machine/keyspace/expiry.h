@@ -36,5 +36,7 @@ enum error_code expiry_reclaim(struct keyspace *keyspace, const struct project *
 /* purge_plan.c: see machine_plan_purge(). */
 enum error_code expiry_plan_purge(struct keyspace *keyspace, uint64_t now_ms, bool restarts,
                                   struct buffer *batch, struct error *error);
+/* For the next few seconds, purges the database's keys without waiting for the shard's backlog. */
+void expiry_prioritize(struct keyspace *keyspace, const struct project *database, uint64_t now_ms);
 /* Returns ERROR_CORRUPT. */
 enum error_code expiry_index_corrupt_error(const struct keyspace *keyspace, struct error *error);

@@ -13,6 +13,8 @@ enum {
     STEP_ROWS_MIN = 512,
     STEP_ROWS_MAX = 8192,
     STEP_PAGES_MIN = 128,
+    URGENT_MS = 5000,
+    URGENT_PER_STEP = 8,
     /* After this much work on stale index entries, the watermark alone is worth an entry. */
     WATERMARK_WORK = 1024
 };
@@ -126,6 +128,42 @@ static enum error_code add_keys(const struct keyspace *keyspace, struct expiry_s
     return code;
 }
 
+void expiry_prioritize(struct keyspace *keyspace, const struct project *database, uint64_t now_ms) {
+    struct urgent_database *all = keyspace->expiry.urgent, *found = all;
+    for (unsigned i = 1; i < EXPIRY_URGENT_MAX && found->id != database->id; i++) {
+        if (all[i].id == database->id || all[i].until_ms < found->until_ms) {
+            found = &all[i];
+        }
+    }
+    *found = (struct urgent_database){database->id, now_ms + URGENT_MS};
+}
+
+/* The urgent databases take turns. A step serves the first one that has any work. */
+static enum error_code sweep_urgent(struct keyspace *keyspace, uint64_t now_ms,
+                                    struct expiry_sweep *sweep, struct error *error) {
+    struct expiry *expiry = &keyspace->expiry;
+    for (unsigned i = 0, n = 0; i < EXPIRY_URGENT_MAX && n < URGENT_PER_STEP; i++) {
+        expiry->last_urgent = (expiry->last_urgent + 1) % EXPIRY_URGENT_MAX;
+        const struct urgent_database *urgent = &expiry->urgent[expiry->last_urgent];
+        const struct project *database =
+            now_ms < urgent->until_ms ? projects_by_id(&keyspace->catalog->projects, urgent->id)
+                                      : NULL;
+        if (database == NULL) {
+            continue;
+        }
+        n++;
+        expiry_sweep_free(sweep);
+        *sweep = (struct expiry_sweep){
+            .purged_ms = expiry->purged_ms, .until_ms = now_ms, .max_rows = STEP_ROWS_MIN};
+        enum error_code code =
+            lsm_peek_expired(keyspace->lsm, database->rows_id, database->epoch, sweep, error);
+        if (code != ERROR_NONE || sweep->n_rows > 0 || sweep->complete_ms < now_ms) {
+            return code;
+        }
+    }
+    return ERROR_NONE;
+}
+
 static bool is_worth_an_entry(const struct keyspace *keyspace, const struct expiry_sweep *sweep) {
     const struct expiry *expiry = &keyspace->expiry;
     return sweep->n_rows > 0 || expiry_is_due(expiry->batch_purges_at_ms, sweep->until_ms) ||
@@ -147,15 +185,23 @@ enum error_code expiry_plan_purge(struct keyspace *keyspace, uint64_t now_ms, bo
     expiry->unlogged_work += lsm_expiry_work(keyspace->lsm) - work;
     expiry->has_backlog = sweep.complete_ms < now_ms;
     expiry->n_written = 0;
+    struct expiry_sweep urgent = {0};
+    if (code == ERROR_NONE && expiry->has_backlog) {
+        code = sweep_urgent(keyspace, now_ms, &urgent, error);
+    }
     struct buffer evictions = {0};
     if (code == ERROR_NONE) {
         code = eviction_plan(keyspace, now_ms, restarts, &evictions, error);
     }
-    if (code == ERROR_NONE && (evictions.size > 0 || is_worth_an_entry(keyspace, &sweep))) {
+    if (code == ERROR_NONE &&
+        (evictions.size > 0 || urgent.n_rows > 0 || is_worth_an_entry(keyspace, &sweep))) {
         expiry->unlogged_work = 0;
         command_batch_begin(batch, now_ms, LIMIT_QUOTA_DEFAULT);
         add_watermark(keyspace, sweep.complete_ms, batch);
         code = add_keys(keyspace, &sweep, batch, error);
+        if (code == ERROR_NONE && urgent.n_rows > 0) {
+            code = add_keys(keyspace, &urgent, batch, error);
+        }
         for (struct reader each = reader_make(buffer_slice(&evictions)); each.rest.size > 0;) {
             command_batch_add(batch, (struct gateway_request_id){0}, reader_bytes(&each));
         }
@@ -164,5 +210,6 @@ enum error_code expiry_plan_purge(struct keyspace *keyspace, uint64_t now_ms, bo
     expiry->n_new_pages = 0;
     expiry->searched_ms = now_ms;
     expiry_sweep_free(&sweep);
+    expiry_sweep_free(&urgent);
     return code;
 }

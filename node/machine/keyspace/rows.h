@@ -10,6 +10,8 @@
 #include "node/tree/page_cache.h"
 
 /* See expiry.c. Replicas may differ in all of this. */
+enum { EXPIRY_URGENT_MAX = 256 };
+
 struct expiry {
     uint64_t purged_ms;          /* the watermark */
     uint64_t saved_ms;           /* the watermark that the database has or is about to get */
@@ -20,6 +22,12 @@ struct expiry {
     uint64_t searched_ms;   /* the time of that search */
     uint64_t unlogged_work; /* of searches since the previous purge entry */
     bool has_backlog;
+    /* See expiry_prioritize(). This is not replicated. */
+    struct urgent_database {
+        uint64_t id;
+        uint64_t until_ms;
+    } urgent[EXPIRY_URGENT_MAX];
+    unsigned last_urgent;
 };
 
 /* See machine_allow_pauses(). */

@@ -93,6 +93,34 @@ EXPIRY_TEST(a_backlog_does_not_keep_other_keys_alive) {
     assert_int_equal(keys(), 1);
 }
 
+static int64_t purge_delay(const char *project) {
+    uint64_t work_before = work();
+    machine_set_read_time(f.machine, 9000);
+    struct result result = fixture_read(&f, COMMAND_PURGE_DELAY, 0, project, NULL, 0);
+    assert_int_equal(result.kind, RESULT_INTEGER);
+    assert_in_range(work() - work_before, 0, STEP_WORK_MAX);
+    return result.integer;
+}
+
+EXPIRY_TEST(a_project_with_client_caches_does_not_wait_for_a_backlog) {
+    load("big", MANY, 1000, 0);
+    load("idle", 10, 100000, 0);
+    load("cached", 10, 2000, 1000);
+    flush(&f);
+    load("cached", 2, 3000, 0);
+    assert_int_equal(purge_delay("idle"), 0);
+    assert_int_equal(purge_delay("big"), 8000);
+    assert_in_range(purge_delay("cached"), 6000, 6001);
+    for (unsigned step = 0; step < 2; step++) {
+        f.batch.size = 0;
+        assert_int_equal(machine_plan_purge(f.machine, 9000, false, &f.batch, NULL), ERROR_NONE);
+        apply_only();
+    }
+    assert_int_equal(purge_delay("cached"), 0);
+    assert_true(keys() > MANY / 2);
+    fixture_recount(&f);
+}
+
 EXPIRY_TEST(a_read_reports_a_key_that_is_overdue) {
     load("p", 2, 1000, 1);
     machine_set_read_time(f.machine, 1000);
