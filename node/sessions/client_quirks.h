@@ -7,7 +7,7 @@
 
 #include "base/bytes.h"
 
-enum client_library { LIBRARY_OTHER, LIBRARY_IOREDIS, LIBRARY_STACKEXCHANGE };
+enum client_library { LIBRARY_OTHER, LIBRARY_IOREDIS, LIBRARY_STACKEXCHANGE, LIBRARY_RUEIDIS };
 
 struct client_quirks {
     enum client_library library;
@@ -20,7 +20,9 @@ static inline void client_quirks_note_library(struct client_quirks *quirks, stru
         quirks->library = LIBRARY_IOREDIS;
     } else if (slice_has_prefix(name, "SE.Redis")) {
         quirks->library = LIBRARY_STACKEXCHANGE;
-    } else if (quirks->library == LIBRARY_IOREDIS) {
+    } else if (slice_has_prefix(name, "rueidis")) {
+        quirks->library = LIBRARY_RUEIDIS;
+    } else if (quirks->library != LIBRARY_STACKEXCHANGE) {
         quirks->library = LIBRARY_OTHER;
     }
 }
@@ -38,6 +40,12 @@ static inline void client_quirks_note_name(struct client_quirks *quirks, const c
  * reorders them. It uses one node if it sees a standalone server. */
 static inline bool client_quirks_hide_cluster(const struct client_quirks *quirks) {
     return quirks->library == LIBRARY_STACKEXCHANGE;
+}
+
+/* rueidis enters cluster mode whenever it gets a slot map, and then panics at a command whose keys
+ * hash to different slots. It sends READONLY only if it was configured for replicas. */
+static inline bool client_quirks_hide_slots(const struct client_quirks *quirks) {
+    return quirks->library == LIBRARY_RUEIDIS && !quirks->has_sent_readonly;
 }
 
 /* Users of ioredis Cluster add up the subscriber counts of all nodes. It sends READONLY to every

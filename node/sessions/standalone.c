@@ -1,5 +1,6 @@
 #include "node/sessions/standalone.h"
 
+#include "node/machine/codec/state.h"
 #include "node/sessions/observe/meters.h"
 #include "node/sessions/shared/settings.h"
 
@@ -13,10 +14,20 @@ static struct meter *meter_of(const struct session *session) {
                : NULL;
 }
 
-int64_t session_cached_setting(const struct session *session, enum project_setting_id id) {
+static struct slice cached_record(const struct session *session) {
     const struct meter *meter = meter_of(session);
-    struct slice record = meter != NULL ? buffer_slice(&meter->settings) : (struct slice){0};
-    return session_setting(session->host, id, record, session->access.database);
+    return meter != NULL ? buffer_slice(&meter->settings) : (struct slice){0};
+}
+
+int64_t session_cached_setting(const struct session *session, enum project_setting_id id) {
+    return session_setting(session->host, id, cached_record(session), session->access.database);
+}
+
+bool session_hides_slots(const struct session *session) {
+    return client_quirks_hide_slots(&session->quirks) && !session->redirect &&
+           session_has_level(session, MACHINE_LEVEL_7) &&
+           setting_get(&project_settings[PROJECT_SETTING_CLUSTER_ENABLED], cached_record(session),
+                       session->access.database) == SETTING_UNSET;
 }
 
 bool session_is_standalone(const struct session *session) {

@@ -13,6 +13,9 @@
 int64_t session_cached_setting(const struct session *session, enum project_setting_id id);
 /* Uses the cached setting. */
 bool session_is_standalone(const struct session *session);
+/* Whether the session's library must not get a slot map, because nobody has asked for cluster mode.
+ */
+bool session_hides_slots(const struct session *session);
 /* Returns true if the current command has to wait for the setting. Its handler must then return
  * without a reply or any other effect. */
 bool standalone_wait_begin(struct session *session);

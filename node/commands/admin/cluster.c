@@ -6,6 +6,7 @@
 #include "node/commands/admin/topology.h"
 #include "node/commands/handlers.h"
 #include "node/history/history.h"
+#include "node/sessions/standalone.h"
 #include "protocol/resp.h"
 #include "protocol/slot.h"
 
@@ -14,14 +15,27 @@ static void write_bulk_and_free(struct call *call, struct buffer *text) {
     buffer_free(text);
 }
 
-void verb_cluster_slots(struct call *call) {
+static bool admit_slot_map(struct call *call) {
+    if (session_hides_slots(call->session)) {
+        return REJECT(call, "This instance has cluster support disabled for this client library; "
+                            "give it one address, or run CONFIG SET cluster-enabled yes");
+    }
     call->session->has_slot_map = true;
+    return true;
+}
+
+void verb_cluster_slots(struct call *call) {
+    if (!admit_slot_map(call)) {
+        return;
+    }
     topology_write_slots(call_reply(call), session_status(call->session),
                          session_shard(call->session), call_resp_version(call));
 }
 
 void verb_cluster_shards(struct call *call) {
-    call->session->has_slot_map = true;
+    if (!admit_slot_map(call)) {
+        return;
+    }
     topology_write_shards(call_reply(call), session_status(call->session),
                           session_shard(call->session), call_resp_version(call));
 }
