@@ -12,6 +12,7 @@
 #include "node/sessions/pubsub/drain.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "node/sessions/reply_memory.h"
+#include "node/sessions/tracking/redirect_target.h"
 #include "node/sessions/tracking/tracking.h"
 
 void session_host_init(struct session_host *host, const struct session_limits *limits,
@@ -100,6 +101,7 @@ void session_free(struct session *session) {
         consumer_close(session, session->replies.unsent, DELIVERY_UNKNOWN);
     }
     session_abandon_operations(session);
+    redirect_target_end(session);
     tracking_end(session);
     drain_cancel(session);
     subscriptions_free(session);

@@ -44,7 +44,7 @@ bool channel_query_decode(struct slice bytes, struct channel_query *query) {
     uint8_t kind = reader_u8(&reader);
     query->incarnation = (kind & HAS_INCARNATION) != 0 ? reader_u64(&reader) : 0;
     kind &= HAS_INCARNATION - 1;
-    if (kind < CHANNEL_QUERY_NUMSUB || kind > CHANNEL_QUERY_TAP) {
+    if (kind < CHANNEL_QUERY_NUMSUB || kind > CHANNEL_QUERY_REDIRECT) {
         return false;
     }
     query->kind = (enum channel_query_kind)kind;

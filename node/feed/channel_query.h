@@ -27,7 +27,10 @@ enum channel_query_kind {
     CHANNEL_QUERY_KILL = 8,   /* see node/commands/connection/clients.c */
     CHANNEL_QUERY_TOTALS = 9, /* see node/sessions/observe/statistics_report.h */
     CHANNEL_QUERY_STATISTICS = 10,
-    CHANNEL_QUERY_TAP = 11 /* see node/sessions/observe/taps.h */
+    CHANNEL_QUERY_TAP = 11, /* see node/sessions/observe/taps.h */
+    /* From feature level 7 on. It goes only to one node; see sessions/tracking/redirect_target.h.
+     */
+    CHANNEL_QUERY_REDIRECT = 12
 };
 
 struct channel_query {
@@ -54,7 +57,8 @@ static inline bool channel_query_is_gathered(const struct channel_query *query) 
 
 /* Returns the feature level from which nodes understand the query. */
 static inline unsigned channel_query_level(enum channel_query_kind kind) {
-    return kind >= CHANNEL_QUERY_KILL          ? MACHINE_LEVEL_6
+    return kind >= CHANNEL_QUERY_REDIRECT      ? MACHINE_LEVEL_7
+           : kind >= CHANNEL_QUERY_KILL        ? MACHINE_LEVEL_6
            : kind >= CHANNEL_QUERY_SHARDNUMSUB ? MACHINE_LEVEL_5
                                                : MACHINE_LEVEL_4;
 }

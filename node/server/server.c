@@ -221,12 +221,6 @@ static unsigned max_handshakes(const struct config *config) {
     return part > LISTENER_HANDSHAKES_MIN ? part : LISTENER_HANDSHAKES_MIN;
 }
 
-/* Each node has its own range of IDs, so that CLIENT UNBLOCK finds a client through any node. All
- * ranges are below 2^53, the largest exact integer in JavaScript. */
-static uint64_t first_client_id(const struct config *config) {
-    return (config->node_id - 1) % 90001 * UINT64_C(100000000000) + 1;
-}
-
 static enum error_code open_clients(struct server *server, struct error *error) {
     const struct config *config = server->local.config;
     health_client_url(config, server->http_url);
@@ -256,7 +250,7 @@ static enum error_code open_clients(struct server *server, struct error *error) 
     server->sessions.logins = logins_new(config->login_failures, seed);
     server->subscriber_sync =
         subscriber_sync_new(&server->local, server->registry, &server->sessions);
-    server->sessions.last_id = first_client_id(config) - 1;
+    server->sessions.last_id = first_client_id(config->node_id) - 1;
     server->sessions.waiters = waiters_new(&server->sessions, seed);
     session_host_open_keyring(&server->sessions);
     server->sessions.audit = audit_log_new();

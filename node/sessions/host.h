@@ -280,6 +280,7 @@ struct session_host {
     struct channel_index channels;
     struct channel_index remote_channels; /* the mirror of the other nodes */
     struct trie freshness_probes;         /* by project; see tracking/freshness.h */
+    struct trie redirect_sources;         /* see tracking/redirect_target.h */
     struct waiters *waiters;              /* NULL where commands never block, as in scripts */
     bool subscribers_need_tick;           /* see subscriptions_tick() */
     uint64_t subscriptions_tick_ms;       /* the time of that function's last call */
@@ -313,6 +314,18 @@ struct session_host {
     struct list_node monitors;       /* see observe/monitors.h */
     struct session_stats stats;
 };
+
+/* Each node has its own range of client IDs, so that any node can find a client. All ranges are
+ * below 2^53, the largest exact integer in JavaScript. */
+#define CLIENT_IDS_PER_NODE UINT64_C(100000000000)
+
+static inline uint64_t first_client_id(uint64_t node) {
+    return (node - 1) % 90001 * CLIENT_IDS_PER_NODE + 1;
+}
+
+static inline bool client_ids_share_node(uint64_t a, uint64_t b) {
+    return (a - 1) / CLIENT_IDS_PER_NODE == (b - 1) / CLIENT_IDS_PER_NODE;
+}
 
 /* These read the port's monotonic clock. */
 static inline uint64_t session_host_now_ms(const struct session_host *host) {

@@ -5,6 +5,7 @@
 #include "node/feed/channel_query.h"
 #include "node/machine/keyspace/events.h"
 #include "node/sessions/observe/statistics_report.h"
+#include "node/sessions/tracking/redirect.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
@@ -30,6 +31,8 @@ static void run_query(const struct channel_query *query, struct slice answer) {
     (void)channel_tally_add(&tally, query, answer);
     channel_tally_result(&tally, query, &result);
     mem_free(statistics_report_of(answer).commands);
+    (void)redirect_status_of(&result);
+    (void)redirect_request_decode(answer, &(struct redirect_request){0});
     result_free(&result);
     buffer_free(&tally.answer);
     channel_index_leave(&index, channel);

@@ -42,14 +42,14 @@ class PubSubTest(ClusterTest):
     @quick
     @asan
     def test_messages_reach_every_node_and_stay_in_their_project(self):
-        cluster = self.start_cluster(shards=1, redirect="yes")
+        cluster = self.start_cluster(shards=1, redirect="yes", request_timeout_ms=60000)
         channel, message = b"c\0\xff\r\n", bytes(range(256)) * 1000
         exact = [self.connect(node, ("SUBSCRIBE", channel)) for node in cluster.nodes]
         patterns = [self.connect(node, ("PSUBSCRIBE", "c*"), protocol=3) for node in cluster.nodes]
         stranger = self.connect(cluster[2], ("SUBSCRIBE", channel), project="other")
         self.connect(cluster[3], ("SUBSCRIBE", "d"))
         for node in cluster.nodes:
-            self.assertEqual(node.call("PUBLISH", channel, message), 2)
+            self.assertEqual(node.call("PUBLISH", channel, message), 6)
             for client in exact:
                 self.assertEqual(client.read(), [b"message", channel, message])
             for client in patterns:

@@ -180,6 +180,79 @@ class TrackingTest(ClusterTest):
         cache.wait_empty()
         cache.hold("k")
 
+    @asan
+    def test_redirect_stays_in_its_project(self):
+        self.start_shop()
+        outdated = self.enterContext(self.node.client(credentials=self.login()))
+        self.admin.pipeline([("PROJECT", "DELETE", "shop"), ("PROJECT", "CREATE", "shop")])
+        other = ("other", self.admin.call("PROJECT", "CREATE", "other", "TOKEN", "READWRITE"))
+        stranger = self.enterContext(self.node.client(credentials=other))
+        source = self.enterContext(self.node.client(credentials=self.login()))
+        redirect = ("CLIENT", "TRACKING", "ON", "BCAST", "REDIRECT")
+        ids = [client.call("CLIENT", "ID") for client in (outdated, stranger, self.admin)]
+        for refused in (*ids, 2**62):
+            self.assertRaisesRegex(ReplyError, "does not exist", source.call, *redirect, refused)
+        self.assertEqual(source.call("CLIENT", "GETREDIR"), -1)
+        for moves_source in (False, True):
+            target = Cache(self, self.node, credentials=self.login())
+            source.call(*redirect, target.call("CLIENT", "ID"))
+            target.keys.add("k")
+            self.admin.call("INCR", "k")
+            target.wait_empty()
+            (source if moves_source else target).call("AUTH", *other)
+            (source if moves_source else self.admin).call("INCR", "secret")
+            wait_for(
+                lambda: b"broken_redirect" in source.call("CLIENT", "TRACKINGINFO")[1], "the break"
+            )
+            target.held()
+            self.assertNotIn("secret", target.named)
+
+    @asan
+    def test_a_revocation_closes_the_target(self):
+        self.start_shop()
+        target = self.enterContext(self.node.client(protocol=3, credentials=self.login()))
+        token_id = self.admin.call("PROJECT", "TOKEN", "LIST", "shop")[0][1]
+        Cache(self, self.node, "REDIRECT", target.call("CLIENT", "ID"), credentials=self.login())
+        self.admin.call("PROJECT", "TOKEN", "REVOKE", "shop", token_id)
+        self.assertEqual(target.read_rest(), b"")
+
+    @asan
+    def test_a_flush_names_more_keys_than_the_output_holds(self):
+        self.start_shop()
+        cache = Cache(self, self.node, credentials=self.login())
+        keys = {f"{number:<200}" for number in range(4000)}
+        cache.read(*keys)
+        cache.call("SELECT", 1)
+        self.assertFalse(cache.held())
+        wait_for(lambda: cache.call("PING") and cache.named == keys, "all names")
+
+    @asan
+    def test_a_target_on_another_node_that_does_not_read(self):
+        cluster = self.start_cluster(shards=1, feed_history="1MiB")
+        target = Cache(self, cluster[1])
+        target_id = target.call("CLIENT", "ID")
+        source = Cache(self, cluster[2], "BCAST", "REDIRECT", target_id)
+        target.keys.add("k")
+        for key in ["x" * 60000] * 150 + ["k"] + ["x" * 60000] * 30:
+            source.call("SET", key, 1)
+        fields = source.call("CLIENT", "LIST", "ID", target_id).split()
+        self.assertLess(max(int(f[5:]) for f in fields if f.startswith(b"omem=")), 2 << 20)
+        target.wait_empty()
+
+    @quick
+    def test_rueidis_gets_a_slot_map_only_on_request(self):
+        self.start_shop()
+        client = Cache(self, self.node, "OPTIN", credentials=self.login("READWRITE"))
+        client.call("CLIENT", "SETINFO", "LIB-NAME", "rueidis")
+        for command in ("SLOTS", "SHARDS"):
+            self.assertRaisesRegex(ReplyError, "cluster support", client.call, "CLUSTER", command)
+        self.assertIn(b"myself", client.call("CLUSTER", "NODES"))
+        client.call("READONLY")
+        self.assertEqual(client.call("CLUSTER", "SLOTS")[0][:2], [0, 16383])
+        client.call("READWRITE")
+        client.call("CONFIG", "SET", "cluster-enabled", "yes")
+        self.assertEqual(client.call("CLUSTER", "SLOTS")[0][:2], [0, 16383])
+
     @quick
     def test_a_node_without_a_feed_refuses(self):
         with self.assertRaisesRegex(ReplyError, "feed_history"):

@@ -11,9 +11,21 @@ static enum error_code run(struct redis_client *client, const char *words, struc
 
 /* --- subscribing ------------------------------------------------------------------------------ */
 
+static bool is_invoke_kv(struct redis_source *source) {
+    redisReply *reply = NULL;
+    bool is_found = redis_client_call(&source->data, "INFO server", &reply, NULL) == ERROR_NONE &&
+                    reply->str != NULL && strstr(reply->str, "\ninvoke_kv_version:") != NULL;
+    freeReplyObject(reply);
+    return is_found;
+}
+
 static enum error_code start_tracking(struct redis_source *source, struct error *error) {
     redisReply *reply;
     char words[96];
+    if (is_invoke_kv(source)) {
+        return error_set(error, ERROR_GENERIC,
+                         "its CLIENT TRACKING reports a delay like a FLUSHDB");
+    }
     enum error_code code = redis_client_call(&source->feed, "CLIENT ID", &reply, error);
     if (code != ERROR_NONE) {
         return code;

@@ -5,6 +5,7 @@
 #include "node/router/forward.h"
 #include "node/sessions/observe/statistics_report.h"
 #include "node/sessions/observe/taps.h"
+#include "node/sessions/tracking/redirect_target.h"
 #include "os/clock.h"
 
 /* CENSUS and CENSUS_REPLY: u64 boot number of the asking node, u64 sequence, and then a query or an
@@ -86,6 +87,13 @@ static bool send_query(const struct pubsub_census *census, uint64_t to, struct s
                      census->sequence, query);
 }
 
+static bool concerns_node(const struct channel_query *query, uint64_t node) {
+    struct reader args = reader_make(query->args);
+    struct reader request = reader_make(reader_bytes(&args));
+    return query->kind != CHANNEL_QUERY_REDIRECT ||
+           client_ids_share_node(reader_u64(&request), first_client_id(node));
+}
+
 static void ask_peers(struct pubsub_census *census, struct request *request, struct slice query) {
     const struct config *config = census->local->config;
     uint64_t now_ms = clock_monotonic_ms();
@@ -93,7 +101,8 @@ static void ask_peers(struct pubsub_census *census, struct request *request, str
     request->sequence = ++census->sequence;
     for (unsigned i = 0; i < config->n_nodes && !census->local->is_closing; i++) {
         uint64_t id = config->nodes[i].id;
-        if (id != config->node_id && registry_get(census->registry, id)->handshake.level >= level &&
+        if (id != config->node_id && concerns_node(&request->query, id) &&
+            registry_get(census->registry, id)->handshake.level >= level &&
             !is_silent(census, id, now_ms) && send_query(census, id, query)) {
             struct peer_record *peer = registry_get_or_create(census->registry, id);
             peer->census_asked_ms = peer->census_asked_ms != 0 ? peer->census_asked_ms : now_ms;
@@ -142,6 +151,8 @@ static struct channel_tally answer_gathered(struct session_host *host,
         buffer_put_u64(&answer, clients_kill(host, query));
     } else if (query->kind == CHANNEL_QUERY_TAP) {
         taps_answer(host, query, &answer);
+    } else if (query->kind == CHANNEL_QUERY_REDIRECT) {
+        redirect_target_answer(host, query, &answer);
     } else {
         statistics_answer(host, query, &answer);
     }

@@ -8,6 +8,7 @@
 #include "node/sessions/blocking/waiters.h"
 #include "node/sessions/level_wait.h"
 #include "node/sessions/pubsub/subscriptions.h"
+#include "node/sessions/tracking/tracking.h"
 #include "protocol/resp.h"
 
 /* Escapes a project name for use in a space-separated field. */
@@ -61,10 +62,10 @@ static void describe_session(struct buffer *out, const struct session *session, 
         transaction->is_open ? (int)transaction->plan.count : -1,
         subscriptions_count(session, CHANNEL_SHARDED), transaction->n_watched);
     describe_memory(out, session);
-    buffer_printf(out, "ops=%u cmd=%s redir=%d resp=%d fd=-1 lib-name= lib-ver= access=%s ",
+    buffer_printf(out, "ops=%u cmd=%s redir=%lld resp=%d fd=-1 lib-name= lib-ver= access=%s ",
                   session->ops.reads + session->ops.writes,
                   session->last_verb != NULL ? session->last_verb->name : "NULL",
-                  session->tracking != NULL ? 0 : -1, session->version,
+                  (long long)tracking_target(session), session->version,
                   access_name(&session->access));
     if (session->parent != NULL) {
         buffer_printf(out, "lane-of=%llu ", (unsigned long long)session->parent->id);

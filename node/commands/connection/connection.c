@@ -79,7 +79,7 @@ static bool parse_hello(struct call *call, struct hello_options *options,
         call_error(call, "NOPROTO", "unsupported protocol version");
         return false;
     }
-    if (version == 2 && call->session->tracking != NULL) {
+    if (version == 2 && tracking_target(call->session) == 0) {
         return REJECT(call, "RESP2 cannot carry invalidations; send CLIENT TRACKING OFF first");
     }
     options->version = (int)version;

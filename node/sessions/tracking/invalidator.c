@@ -61,17 +61,24 @@ static bool is_cacheable(const struct invalidator *invalidator, struct slice nam
 
 /* ---- pushes ---- */
 
-#define INVALIDATE ">2\r\n$10\r\ninvalidate\r\n"
+static bool has_room(const struct invalidator *invalidator) {
+    return invalidator->redirect != NULL ? redirect_has_room(invalidator->redirect)
+                                         : subscriptions_may_push(invalidator->session);
+}
+
+static void push(struct invalidator *invalidator, const struct slice *name) {
+    if (invalidator->redirect != NULL) {
+        redirect_push(invalidator->redirect, name);
+    } else {
+        session_push_invalidation(invalidator->session, name);
+    }
+    invalidator->is_flushed = name == NULL;
+}
 
 /* `key` is the name's entry, or NULL. */
 static void invalidate(struct invalidator *invalidator, struct slice name,
                        struct tracked_key *key) {
-    struct session *session = invalidator->session;
-    struct buffer *out = session_begin_push(session);
-    buffer_put_text(out, INVALIDATE "*1\r\n");
-    resp_write_bulk(out, name);
-    session_end_push(session);
-    invalidator->is_flushed = false;
+    push(invalidator, &name);
     if (key != NULL) {
         key->cached_index = 0;
     }
@@ -81,15 +88,45 @@ bool invalidator_is_needed(const struct invalidator *invalidator) {
     return broadcasts(invalidator) || key_table_oldest(&invalidator->keys) != NULL;
 }
 
-void invalidator_flush(struct invalidator *invalidator) {
-    struct session *session = invalidator->session;
-    key_table_retire_all(&invalidator->keys);
-    /* Repetitions must not pile up for a client that does not read. */
-    if (!invalidator->is_flushed || session->replies.unsent < SUBSCRIPTIONS_UNSENT_BYTES) {
-        buffer_put_text(session_begin_push(session), INVALIDATE "_\r\n");
-        session_end_push(session);
+/* Repetitions must not pile up for a client that does not read. A redirection merges them itself.
+ */
+static void push_everything(struct invalidator *invalidator) {
+    if (!invalidator->is_flushed || invalidator->redirect != NULL ||
+        invalidator->session->replies.unsent < SUBSCRIPTIONS_UNSENT_BYTES) {
+        push(invalidator, NULL);
     }
-    invalidator->is_flushed = true;
+}
+
+bool invalidator_is_due(const struct invalidator *invalidator) {
+    return key_table_first_abandoned(&invalidator->keys) != NULL && has_room(invalidator);
+}
+
+void invalidator_resume(struct invalidator *invalidator) {
+    while (invalidator_is_due(invalidator)) {
+        struct tracked_key *key = key_table_first_abandoned(&invalidator->keys);
+        if (key->cached_index != 0) {
+            invalidate(invalidator, tracked_key_name(key), key);
+        }
+        key_table_retire(&invalidator->keys, key);
+    }
+}
+
+void invalidator_flush(struct invalidator *invalidator) {
+    key_table_abandon_all(&invalidator->keys);
+    invalidator_resume(invalidator);
+    if (broadcasts(invalidator) || key_table_first_abandoned(&invalidator->keys) != NULL) {
+        push_everything(invalidator);
+    }
+}
+
+void invalidator_clear(struct invalidator *invalidator) {
+    key_table_retire_all(&invalidator->keys);
+    push_everything(invalidator);
+}
+
+/* Otherwise each push needs an earlier reply on the same connection, which limits their number. */
+bool invalidator_accepts_events(const struct invalidator *invalidator) {
+    return (!broadcasts(invalidator) && invalidator->redirect == NULL) || has_room(invalidator);
 }
 
 /* ---- changes ---- */
@@ -127,8 +164,7 @@ bool invalidator_on_event(struct invalidator *invalidator, struct slice name, ui
         invalidator->awaits_reply = true;
         return false;
     }
-    /* In the other modes, each push needs an earlier read, which limits their number. */
-    if (broadcasts(invalidator) && !subscriptions_may_push(session)) {
+    if (!invalidator_accepts_events(invalidator)) {
         return false;
     }
     raise_changed_index(key, index);
@@ -170,6 +206,9 @@ static void register_keys(struct invalidator *invalidator, const struct key_list
                 continue;
             }
             key = key_table_add(&invalidator->keys, name);
+            if (key->cached_index != 0) {
+                invalidate(invalidator, name, key); /* A flush had yet to name it. */
+            }
             key->changed_index = request->feed_index;
             key->first_request = invalidator->n_submitted;
         }
@@ -208,7 +247,8 @@ static void finish_reads(struct invalidator *invalidator, const struct key_list 
                          uint64_t index) {
     struct slice name;
     if (list->is_incomplete) {
-        invalidator_flush(invalidator);
+        push_everything(
+            invalidator); /* The other keys stay tracked, in case the client ignores it. */
     }
     for (struct reader names = key_list_reader(list); key_list_next(&names, &name);) {
         struct tracked_key *key = find_registered(invalidator, name);
@@ -293,6 +333,7 @@ void invalidator_init(struct invalidator *invalidator, struct session *session,
 }
 
 void invalidator_free(struct invalidator *invalidator) {
+    redirect_free(invalidator->redirect);
     key_table_retire_all(&invalidator->keys);
     key_table_collect(&invalidator->keys, SIZE_MAX);
     LIST_EACH_SAFE(struct request, request, &invalidator->requests, link) {

@@ -11,9 +11,11 @@
 
 #include "node/sessions/tracking/footprint.h"
 #include "node/sessions/tracking/key_table.h"
+#include "node/sessions/tracking/redirect.h"
 
 struct invalidator {
     struct session *session;
+    struct redirect *redirect; /* owned; NULL if the session gets its own invalidations */
     struct key_table keys;
     struct trie prefixes;      /* empty except in broadcast mode */
     struct list_node requests; /* without a reply, oldest first */
@@ -33,8 +35,16 @@ void invalidator_follow_prefixes(struct invalidator *invalidator);
 
 /* Whether the client may hold values. In broadcast mode, it may have read them elsewhere. */
 bool invalidator_is_needed(const struct invalidator *invalidator);
-/* Invalidates everything. */
+/* Invalidates everything. Redis omits the keys only after FLUSHDB, and some clients ignore such a
+ * push. This therefore names the keys, and adds that push only if it cannot name all at once. */
 void invalidator_flush(struct invalidator *invalidator);
+/* Invalidates everything without naming keys, as FLUSHDB does in Redis. */
+void invalidator_clear(struct invalidator *invalidator);
+/* Whether invalidator_resume() can name more keys of an earlier flush. */
+bool invalidator_is_due(const struct invalidator *invalidator);
+void invalidator_resume(struct invalidator *invalidator);
+/* If this returns false, events have to wait in the feed's history. */
+bool invalidator_accepts_events(const struct invalidator *invalidator);
 
 /* Takes the footprint of a submitted request. The reader will be offered all events after
  * `feed_index`, which is 0 if it is closed. With a `proof`, the write's events are suppressed. */

@@ -15,6 +15,7 @@ struct own_write {
 void key_table_init(struct key_table *table, struct session *session, struct feed_reader *reader) {
     *table = (struct key_table){.session = session, .reader = reader, .epoch = 1};
     list_init(&table->active);
+    list_init(&table->abandoned);
     list_init(&table->retired);
 }
 
@@ -60,10 +61,13 @@ bool key_table_has_room(const struct key_table *table) {
 
 struct tracked_key *key_table_add(struct key_table *table, struct slice name) {
     struct tracked_key *key = find_any(table, name);
+    uint64_t cached_index = 0;
     if (key != NULL) {
+        cached_index = key->epoch > table->retired_epoch ? key->cached_index : 0;
         free_key(table, key);
     }
     key = mem_zalloc(1, sizeof *key);
+    key->cached_index = cached_index;
     key->epoch = table->epoch;
     key->project_key = table->session->usage.project_key;
     list_init(&key->own_writes);
@@ -83,9 +87,20 @@ void key_table_retire(struct key_table *table, struct tracked_key *key) {
     list_move(&table->retired, &key->link);
 }
 
-void key_table_retire_all(struct key_table *table) {
+void key_table_abandon_all(struct key_table *table) {
     table->epoch++;
-    list_splice_tail(&table->retired, &table->active);
+    list_splice_tail(&table->abandoned, &table->active);
+}
+
+struct tracked_key *key_table_first_abandoned(const struct key_table *table) {
+    struct list_node *first = list_first(&table->abandoned);
+    return first != NULL ? LIST_ENTRY(first, struct tracked_key, link) : NULL;
+}
+
+void key_table_retire_all(struct key_table *table) {
+    table->retired_epoch = table->epoch;
+    key_table_abandon_all(table);
+    list_splice_tail(&table->retired, &table->abandoned);
 }
 
 void key_table_collect(struct key_table *table, size_t limit) {

@@ -1,7 +1,8 @@
 /* The keys that one connection has cached, or has requests in flight for.
  *
  * Feed callbacks must not change interests, and a whole table is too much to free in one step. A
- * key that is no longer needed is therefore first retired, and freed later. */
+ * key that is no longer needed is therefore first retired, and freed later. When all keys
+ * become invalid at once, they are *abandoned* until the client has been sent their names. */
 #pragma once
 
 #include "node/feed/feed.h"
@@ -17,10 +18,10 @@ struct tracked_key {
 
     /* Private to the table. */
     struct trie_member member;
-    struct list_node link; /* in table->active or table->retired */
+    struct list_node link; /* in one of the table's lists */
     struct list_node own_writes;
     struct feed_interest interest;
-    uint64_t epoch;       /* equals table->epoch unless the key is retired */
+    uint64_t epoch;       /* equals table->epoch while the key is active */
     uint64_t project_key; /* the project charged in host->projects, or 0 */
 };
 
@@ -29,8 +30,10 @@ struct key_table {
     struct feed_reader *reader;
     struct trie names;
     struct list_node active; /* least recently used first */
+    struct list_node abandoned;
     struct list_node retired;
     uint64_t epoch;
+    uint64_t retired_epoch; /* The keys of all epochs up to this one are retired. */
     size_t bytes;
 };
 
@@ -40,10 +43,15 @@ struct tracked_key *key_table_find(const struct key_table *table, struct slice n
 struct tracked_key *key_table_oldest(const struct key_table *table);
 /* Returns whether the limits of the connection and its project allow another key. */
 bool key_table_has_room(const struct key_table *table);
-/* Adds a key that is not active, with zeroed public fields. The reader must be open. */
+/* Adds a key that is not active. Its public fields are zero, except that an abandoned key keeps its
+ * `cached_index`. The reader must be open. */
 struct tracked_key *key_table_add(struct key_table *table, struct slice name);
 void key_table_touch(struct key_table *table, struct tracked_key *key);
 void key_table_retire(struct key_table *table, struct tracked_key *key);
+void key_table_abandon_all(struct key_table *table);
+/* Returns NULL if no key is abandoned. */
+struct tracked_key *key_table_first_abandoned(const struct key_table *table);
+/* Includes the abandoned keys. */
 void key_table_retire_all(struct key_table *table);
 /* Frees up to `limit` retired keys. */
 void key_table_collect(struct key_table *table, size_t limit);

@@ -89,7 +89,7 @@ static bool on_event(void *data, const struct machine_event *event) {
         return true;
     }
     if (event->kind == MACHINE_EVENT_CLEAR) {
-        invalidator_flush(&tracking->invalidator);
+        invalidator_clear(&tracking->invalidator);
         return true;
     }
     /* An event that is hidden from watches only repeats another one for subscribers. */
@@ -129,14 +129,18 @@ void tracking_follow(struct session *session, uint64_t index) {
     invalidator_follow_prefixes(&tracking->invalidator);
 }
 
-bool tracking_is_due(const struct session *session) {
-    const struct tracking *tracking = session->tracking;
+static bool may_catch_up(const struct tracking *tracking) {
     return feed_reader_is_behind(&tracking->reader) && !tracking->invalidator.awaits_reply &&
-           ((tracking->flags & TRACKING_BCAST) == 0 || subscriptions_may_push(session));
+           invalidator_accepts_events(&tracking->invalidator);
+}
+
+bool tracking_is_due(const struct session *session) {
+    return may_catch_up(session->tracking) || invalidator_is_due(&session->tracking->invalidator);
 }
 
 void tracking_run(struct session *session) {
-    if (tracking_is_due(session)) {
+    invalidator_resume(&session->tracking->invalidator);
+    if (may_catch_up(session->tracking)) {
         feed_reader_catch_up(&session->tracking->reader);
     }
 }
@@ -189,6 +193,9 @@ static void enter_project(struct tracking *tracking) {
     tracking->token = tracking_token(session);
     tracking->database = session->access.database;
     tracking->probe = freshness_acquire(session->host, session_project(session));
+    if (tracking->invalidator.redirect != NULL) {
+        redirect_on_login(tracking->invalidator.redirect);
+    }
 }
 
 static void leave_project(struct tracking *tracking) {
@@ -200,14 +207,15 @@ static void leave_project(struct tracking *tracking) {
     }
 }
 
-/* Clients cache by key name alone. The new login is checked at the next tick, so that a pipeline of
- * logins cannot pile up reads. */
+/* Clients cache by key name alone, unless several connections share the cache through REDIRECT. The
+ * new login is checked at the next tick, so that a pipeline of logins cannot pile up reads. */
 static void follow_selection(struct tracking *tracking) {
     if (!has_same_login(tracking)) {
         stop_following(tracking);
         leave_project(tracking);
         enter_project(tracking);
-    } else if (tracking->database != tracking->session->access.database) {
+    } else if (tracking->database != tracking->session->access.database &&
+               tracking->invalidator.redirect == NULL) {
         tracking->database = tracking->session->access.database;
         flush_if_needed(tracking);
     }
@@ -294,10 +302,7 @@ static void check_freshness(struct tracking *tracking, uint64_t now_ms) {
     }
 }
 
-void tracking_tick(struct session_host *host, uint64_t now_ms) {
-    if (host->freshness_probes.n_names == 0) {
-        return;
-    }
+static void tick_sessions(struct session_host *host, uint64_t now_ms) {
     LIST_EACH(struct session, session, &host->sessions, link) {
         struct tracking *tracking = session->tracking;
         if (tracking == NULL) {
@@ -313,7 +318,17 @@ void tracking_tick(struct session_host *host, uint64_t now_ms) {
         if (!tracking->is_following) {
             check_access(tracking);
         }
+        if (tracking->invalidator.redirect != NULL) {
+            redirect_tick(tracking->invalidator.redirect, now_ms);
+        }
     }
+}
+
+void tracking_tick(struct session_host *host, uint64_t now_ms) {
+    if (host->freshness_probes.n_names > 0) {
+        tick_sessions(host, now_ms);
+    }
+    redirect_targets_tick(host, now_ms);
 }
 
 /* ---- options ---- */
@@ -333,6 +348,24 @@ void tracking_set_flags(struct session *session, unsigned flags) {
         session->tracking = tracking;
     }
     session->tracking->flags = flags;
+}
+
+void tracking_set_redirect(struct session *session, struct redirect *redirect) {
+    redirect_free(session->tracking->invalidator.redirect);
+    session->tracking->invalidator.redirect = redirect;
+}
+
+int64_t tracking_target(const struct session *session) {
+    if (session->tracking == NULL) {
+        return -1;
+    }
+    const struct redirect *redirect = session->tracking->invalidator.redirect;
+    return redirect != NULL ? (int64_t)redirect_target(redirect) : 0;
+}
+
+bool tracking_has_broken_redirect(const struct session *session) {
+    return tracking_target(session) > 0 &&
+           redirect_is_broken(session->tracking->invalidator.redirect);
 }
 
 void tracking_add_prefixes(struct session *session, struct slice prefixes) {

@@ -8,6 +8,8 @@
 
 #include "node/sessions/session.h"
 
+struct redirect;
+
 enum tracking_flag {
     TRACKING_ON = 1 << 0,
     TRACKING_BCAST = 1 << 1,
@@ -22,6 +24,9 @@ unsigned tracking_flags(const struct session *session);
 /* Turns tracking on, or changes its flags. It may begin and end only while no other command of the
  * session is in flight. */
 void tracking_set_flags(struct session *session, unsigned flags);
+/* Returns the ID that REDIRECT has named, 0 without that option, or -1 if tracking is off. */
+int64_t tracking_target(const struct session *session);
+bool tracking_has_broken_redirect(const struct session *session);
 /* Does nothing if tracking is off. */
 void tracking_end(struct session *session);
 /* Returns the token for the read that precedes tracking_follow(). */
@@ -33,6 +38,8 @@ void tracking_tick(struct session_host *host, uint64_t now_ms);
 
 /* Starts following the feed after `index`. If that is impossible, a later tick tries again. */
 void tracking_follow(struct session *session, uint64_t index);
+/* Takes an opened redirection, or NULL to end the current one. */
+void tracking_set_redirect(struct session *session, struct redirect *redirect);
 /* Adds prefixes, which are encoded as u32+ each. */
 void tracking_add_prefixes(struct session *session, struct slice prefixes);
 const struct trie *tracking_prefixes(const struct session *session);

@@ -1,7 +1,9 @@
 /* PUBLISH and PUBSUB while nodes lag, restart and fail, and while shards split and move. */
 #include <stdio.h>
 
+#include "node/router/forward.h"
 #include "node/server/server_internal.h"
+#include "tests/sim/held.h"
 #include "tests/sim/places.h"
 #include "tests/sim/scenario.h"
 
@@ -23,7 +25,7 @@ SCENARIO_SEEDS(pubsub_a_lagging_replica_does_not_repeat_messages, 4) {
     struct node *lagging = other_node(leader->id, 0);
     struct conn *earlier = subscribe(lagging->id);
     partition_network(bit(lagging));
-    EXPECT_ANSWER("0", leader->id, "PUBLISH c old");
+    EXPECT_ANSWER("1", leader->id, "PUBLISH c old");
     struct conn *later = conn_open(lagging->id);
     conn_send(later, "SUBSCRIBE c");
     /* A long partition makes the first barrier fail, and also its first retry. */
@@ -49,7 +51,7 @@ SCENARIO_SEEDS(pubsub_log_replay_does_not_repeat_messages, 2) {
     node_start(cluster_node(2));
     (void)leader_of(0);
     run_for_ms(2000);
-    EXPECT_ANSWER("0", 2, "PUBLISH c new");
+    EXPECT_ANSWER("1", 2, "PUBLISH c new");
     EXPECT_NEXT("[message, c, new]", conn);
 }
 
@@ -61,7 +63,7 @@ SCENARIO(pubsub_a_snapshot_disconnects_the_subscriber) {
     struct node *lagging = other_node(leader_of(0)->id, 0);
     struct conn *publisher = conn_open(leader_of(0)->id);
     struct conn *conn = subscribe(lagging->id);
-    EXPECT_OF("0", publisher, "PUBLISH c first");
+    EXPECT_OF("1", publisher, "PUBLISH c first");
     EXPECT_NEXT("[message, c, first]", conn);
     partition_network(bit(lagging));
     run_for_ms(15000);
@@ -109,6 +111,61 @@ SCENARIO(pubsub_a_silent_node_delays_only_the_first_count) {
     EXPECT_ANSWER("[c, 1]", 1, "PUBSUB NUMSUB c");
 }
 
+SCENARIO(pubsub_publish_counts_across_restarts) {
+    start((struct cluster_options){.n_nodes = 3});
+    for (unsigned i = 1; i <= 3; i++) {
+        (void)subscribe(i);
+    }
+    EXPECT_ANSWER("3", 1, "PUBLISH c m");
+    node_kill(cluster_node(3), false);
+    run_for_ms(2000);
+    EXPECT_ANSWER("2", 1, "PUBLISH c m");
+    EXPECT_OF("[psubscribe, ?, 1]", conn_open(2), "PSUBSCRIBE ?");
+    node_start(cluster_node(3));
+    settle_cluster();
+    run_for_ms(1000);
+    EXPECT_ANSWER("3", 3, "PUBLISH c m");
+}
+
+static bool is_acknowledgment(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    (void)to;
+    return message->type == PEER_MESSAGE_SUBSCRIBERS_ACK;
+}
+
+SCENARIO(pubsub_a_silent_node_delays_only_the_first_confirmation) {
+    start((struct cluster_options){.n_nodes = 3, .request_timeout_ms = 5000});
+    lose_messages(is_acknowledgment);
+    struct conn *conn = conn_open(1);
+    uint64_t began = kernel_now();
+    conn_send(conn, "SUBSCRIBE c");
+    run_for_ms(100);
+    EXPECT_ANSWER("1", 2, "PUBLISH c m");
+    run_for_ms(100);
+    EXPECT(conn_unread_replies(conn) == 0);
+    EXPECT_NEXT("[subscribe, c, 1]", conn);
+    EXPECT_NEXT("[message, c, m]", conn);
+    (void)subscribe(1);
+    EXPECT(kernel_now() - began < 9 * SIM_S / 10);
+}
+
+/* The replica catches up, stays behind, or loses its leader. */
+SCENARIO_SEEDS(pubsub_unsubscribe_waits_for_acknowledged_messages, 3) {
+    start((struct cluster_options){.n_nodes = 3});
+    struct node *leader = leader_of(0), *lagging = other_node(leader->id, 0);
+    struct conn *conn = subscribe(lagging->id);
+    hold_entries(lagging, true);
+    EXPECT_ANSWER("1", leader->id, "PUBLISH c m");
+    partition_network(scenario_seed() == 3 ? bit(lagging) : 0);
+    conn_send(conn, "UNSUBSCRIBE");
+    run_for_ms(1000);
+    if (scenario_seed() == 1) {
+        hold_entries(lagging, false);
+        EXPECT_NEXT("[message, c, m]", conn);
+    }
+    EXPECT_NEXT(scenario_seed() == 1 ? "[unsubscribe, c, 0]" : "gone", conn);
+}
+
 SCENARIO(pubsub_a_full_disk_refuses_messages) {
     start((struct cluster_options){.n_nodes = 1});
     struct disk *disk = cluster_node(1)->host->disk;
@@ -131,7 +188,7 @@ static bool exchange_messages(void) {
     static unsigned number;
     for (unsigned from = 0; from < PLACED_NODES; from++) {
         char expected[40];
-        EXPECT_OF("1", publishers[from], "PUBLISH c %u", ++number);
+        EXPECT_OF("5", publishers[from], "PUBLISH c %u", ++number);
         snprintf(expected, sizeof expected, "[message, c, %u]", number);
         for (unsigned to = 0; to < PLACED_NODES; to++) {
             EXPECT_NEXT(expected, subscribers[to]);
@@ -246,5 +303,6 @@ SCENARIO_SEEDS(pubsub_notification_flags_survive_a_split_and_restarts, 2) {
         EXPECT_ANSWER("1", id, "SPUBLISH c m");
         EXPECT_NEXT("[pmessage, *, __keyevent@0__:expire, k]", conn);
         EXPECT_NEXT("[smessage, c, m]", conn);
+        EXPECT_OF("[sunsubscribe, c, 0]", conn, "SUNSUBSCRIBE");
     }
 }

@@ -1,4 +1,5 @@
 /* CLIENT TRACKING. On simulated time, the tests can also demand that no other push arrives. */
+#include "node/router/forward.h"
 #include "node/server/server_internal.h"
 #include "tests/sim/held.h"
 #include "tests/sim/places.h"
@@ -177,10 +178,10 @@ SCENARIO(tracking_starts_over_in_another_database_or_project) {
     struct conn *conn = track(1, "ON");
     run(conn, "GET k");
     run(conn, "SELECT 1");
-    EXPECT_NEXT(EVERYTHING, conn);
+    EXPECT_NEXT(KEY, conn);
     run(conn, "GET k");
     run(conn, "AUTH other x");
-    EXPECT_NEXT(EVERYTHING, conn);
+    EXPECT_NEXT(KEY, conn);
     run_for_ms(1000);
     run(conn, "GET k");
     EXPECT_ANSWER("OK", 1, "SET k 1");
@@ -207,7 +208,7 @@ SCENARIO(tracking_on_a_replica_that_applies_nothing) {
     EXPECT_OF(KEY, conn, "GET k");
     EXPECT_NEXT("2", conn);
     EXPECT_ANSWER("3", leader->id, "INCR k");
-    EXPECT_IN_TIME(EVERYTHING, conn);
+    EXPECT_IN_TIME(KEY, conn);
 }
 
 static bool is_purge(const struct job *job) {
@@ -217,7 +218,8 @@ static bool is_purge(const struct job *job) {
 SCENARIO(tracking_does_not_wait_for_a_late_purge) {
     start(3);
     struct conn *conn = track(2, "ON"), *neighbor = track(2, "ON");
-    run(neighbor, "AUTH without-expiry x");
+    run(neighbor, "AUTH neighbor x");
+    run(neighbor, "SET k 1 EX 1000");
     EXPECT_ANSWER("OK", 1, "SET k 1 PX 1000");
     EXPECT_OF("1", conn, "GET k");
     EXPECT_IN_TIME(KEY, conn);
@@ -227,7 +229,7 @@ SCENARIO(tracking_does_not_wait_for_a_late_purge) {
     hold_selected_jobs(leader_of(0), is_purge);
     run_for_ms(9900);
     EXPECT_QUIET(conn);
-    EXPECT_IN_TIME(EVERYTHING, conn);
+    EXPECT_IN_TIME(KEY, conn);
     run_for_ms(5000);
     EXPECT_QUIET(neighbor);
 }
@@ -246,6 +248,89 @@ SCENARIO(tracking_invalidates_an_evicted_key) {
     EXPECT_OF(KEY, conn, "GET k");
     EXPECT_NEXT("nil", conn);
 }
+
+/* ---- REDIRECT ---- */
+
+#define REDIRECTED(keys) "[message, __redis__:invalidate, " keys "]"
+static struct conn *source, *target;
+
+/* Connects to the two followers in RESP2, and reads k. Returns the target's node. */
+static struct node *start_redirect(struct node **source_node) {
+    start(3);
+    *source_node = other_node(leader_of(0)->id, 0);
+    struct node *node = other_node(leader_of(0)->id, (*source_node)->id);
+    source = conn_open((*source_node)->id);
+    target = conn_open(node->id);
+    conn_send(target, "CLIENT ID");
+    EXPECT_OF("OK", source, "CLIENT TRACKING ON REDIRECT %s", conn_next_reply(target));
+    run(target, "SUBSCRIBE __redis__:invalidate");
+    run(source, "GET k");
+    return node;
+}
+
+static bool is_query(unsigned from, unsigned to, const struct peer_message *message) {
+    (void)from;
+    (void)to;
+    return message->type == PEER_MESSAGE_CENSUS;
+}
+
+SCENARIO(tracking_redirect_is_quiet_without_changes) {
+    struct node *node;
+    (void)start_redirect(&node);
+    run(source, "SELECT 1");
+    run_for_ms(40000);
+    EXPECT_OF("[pong, ]", target, "PING");
+    EXPECT_ANSWER("OK", 1, "SET k 1");
+    EXPECT_NEXT(REDIRECTED("[k]"), target);
+    run(source, "CLIENT TRACKING OFF");
+    run_for_ms(10000);
+    EXPECT_OF("[pong, ]", target, "PING");
+}
+
+SCENARIO_SEEDS(tracking_redirect_names_the_key_after_a_silence, 2) {
+    struct node *node;
+    (void)start_redirect(&node);
+    if (scenario_seed() == 1) {
+        lose_messages(is_query);
+    } else {
+        process_pause(node->process, 8 * SIM_S);
+    }
+    EXPECT_ANSWER("OK", leader_of(0)->id, "SET k 1");
+    EXPECT_IN_TIME(REDIRECTED("nil"), target);
+    EXPECT_IN_TIME(REDIRECTED("nil"), target);
+    lose_messages(NULL);
+    EXPECT_IN_TIME(REDIRECTED("[k]"), target);
+}
+
+SCENARIO(tracking_redirect_closes_a_source_that_stays_cut_off) {
+    struct node *node;
+    (void)start_redirect(&node);
+    lose_messages(is_query);
+    run_for_ms(22000);
+    EXPECT_OF("gone", source, "PING");
+}
+
+SCENARIO(tracking_redirect_does_not_reach_a_reused_id) {
+    struct node *source_node, *node = start_redirect(&source_node);
+    struct conn *successors[8];
+    node_kill(node, false);
+    lose_messages(is_query);
+    node_start(node);
+    settle_cluster();
+    for (unsigned i = 0; i < 8; i++) {
+        successors[i] = track(node->id, "ON");
+    }
+    EXPECT_ANSWER("OK", source_node->id, "SET k 1");
+    lose_messages(NULL);
+    run_for_ms(6000);
+    conn_send(source, "CLIENT TRACKINGINFO");
+    EXPECT(text_starts_with(conn_next_reply(source), "[flags, [on, broken_redirect]"));
+    for (unsigned i = 0; i < 8; i++) {
+        EXPECT_QUIET(successors[i]);
+    }
+}
+
+/* ---- placement ---- */
 
 enum { NODES = 5 };
 static struct conn *conns[NODES];
@@ -292,7 +377,7 @@ SCENARIO_SEEDS(tracking_a_partition_invalidates_everything, NODES) {
     run_for_ms(6000);
     EXPECT_QUIET(conn);
     partition_network(bit(cluster_node(scenario_seed())));
-    EXPECT_IN_TIME(EVERYTHING, conn);
+    EXPECT_IN_TIME(KEY, conn);
     partition_network(0);
     run_for_ms(10000);
     EXPECT(invalidate_everywhere());

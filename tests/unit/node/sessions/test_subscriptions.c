@@ -9,6 +9,7 @@
 #include "node/machine/catalog/projects.h"
 #include "node/metrics/status.h"
 #include "node/router/op.h"
+#include "node/sessions/pubsub/drain.h"
 #include "node/sessions/pubsub/subscriptions.h"
 #include "node/sessions/session.h"
 #include "node/sessions/shared/project_limits.h"
@@ -106,6 +107,7 @@ static void complete_barriers(void) {
     while (t.op != NULL && command_is(buffer_slice(&t.op->command), COMMAND_DBSIZE) &&
            t.session->access.role != ROLE_TOKEN) {
         complete_nil();
+        drain_update(&t.host);
         session_resume(t.session);
     }
 }
@@ -875,6 +877,50 @@ TEST_WITH(another_projects_subscriptions_leave_room_for_tracked_keys, setup, tea
     project_limits_free(limits);
     t.host.projects = NULL;
     t.session = unlimited;
+}
+
+/* ---- other nodes ---- */
+
+TEST_WITH(unsubscribe_waits_for_a_client_that_reads_slowly, setup, teardown) {
+    static char key[LIMIT_KEY_SIZE + 1];
+    memset(key, 'x', LIMIT_KEY_SIZE);
+    feed_text("SUBSCRIBE __keyevent@0__:set\r\n");
+    happen(MACHINE_EVENT_SET, key);
+    happen(MACHINE_EVENT_SET, key);
+    happen(MACHINE_EVENT_SET, "last");
+    show_token();
+    feed_text("UNSUBSCRIBE\r\n");
+    complete_at_current_index();
+    drain_update(&t.host);
+    assert_false(session_needs_resume(t.session));
+    sent();
+    session_resume(t.session);
+    drain_update(&t.host);
+    session_resume(t.session);
+    assert_string_equal(sent(), "*3 $7 message $18 __keyevent@0__:set $4 last "
+                                "*3 $11 unsubscribe $18 __keyevent@0__:set :0 ");
+}
+
+TEST(a_project_gets_its_share_of_the_mirror) {
+    struct channel_index index = {0}, mirror = {0};
+    struct buffer records = {0};
+    for (uint64_t i = 0; i < 1000; i++) {
+        (void)channel_index_join(&index, slice_of("greedy"), CHANNEL_PLAIN, SLICE_U64(i), 1);
+    }
+    (void)channel_index_join(&index, slice_of("modest"), CHANNEL_PATTERN, slice_of("c*"), 1);
+    channel_index_export(&index, MIB, &records);
+    channel_index_forget(&index, 0);
+    for (uint64_t node = 1; node <= 3; node++) {
+        assert_true(channel_index_import(&mirror, node, buffer_slice(&records), 100000));
+    }
+    assert_in_range(mirror.bytes, 30000, 50000);
+    channel_index_forget(&mirror, 2);
+    assert_int_equal(
+        channel_index_receivers(&index, &mirror, slice_of("modest"), CHANNEL_PLAIN, slice_of("c")),
+        2);
+    channel_index_forget(&mirror, 0);
+    assert_int_equal(mirror.bytes, 0);
+    buffer_free(&records);
 }
 
 /* ---- closing sessions ---- */
