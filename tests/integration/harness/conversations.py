@@ -15,10 +15,11 @@ import os
 import re
 import subprocess
 import sys
-from collections.abc import Iterator, Sequence
-from typing import Any
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any, NamedTuple
 
-from harness.resp import Client
+from harness.resp import Client, encode
+from harness.wait import wait_for
 
 TEXTS = os.path.join(os.path.dirname(__file__), "../../conversations/*.txt")
 SECRETS = {"admin": "admin-secret-0123456789", "service": "service-secret-0123456789"}
@@ -44,19 +45,38 @@ def shown(reply: Any) -> str:
     return "nil" if reply is None else str(reply)
 
 
+def invalidation_of(value: Any) -> str | None:
+    """Returns the same text for an invalidation in either protocol, and None for other values."""
+    forms = ([b"invalidate"], [b"message", b"__redis__:invalidate"])
+    is_invalidation = isinstance(value, list) and value[:-1] in forms
+    return f"invalidate {shown(value[-1])}" if is_invalidation else None
+
+
+class Placement(NamedTuple):
+    """The ports that connections 1, 2, ... use in turn, and the names that a project may have."""
+
+    ports: Sequence[int]
+    accepts: Callable[[str], bool] = bool
+
+
 class Conversation:
     """Connections and names of one conversation; `name` is how texts call who answers."""
 
     numbers = itertools.count()
 
-    def __init__(self, name: str, port: int, protocol: int) -> None:
-        self.name, self.port, self.protocol = name, port, protocol
-        self.names = {"project": f"p{os.getpid()}n{next(self.numbers)}", **SECRETS}
+    def __init__(self, name: str, port: int | Placement, protocol: int) -> None:
+        self.name, self.protocol = name, protocol
+        self.ports, accepts = Placement([port]) if isinstance(port, int) else port
+        projects = (f"p{os.getpid()}n{number}" for number in self.numbers)
+        self.names = {"project": next(filter(accepts, projects)), **SECRETS}
+        self.invalidations: dict[str, list[str]] = {}
         self.clients: dict[str, Client] = {}
 
     def client(self, number: str) -> Client:
         if number not in self.clients:
-            client = self.clients[number] = Client(self.port, timeout_s=60)
+            port = self.ports[(int(number) - 1) % len(self.ports)]
+            client = self.clients[number] = Client(port, timeout_s=60)
+            self.invalidations[number] = []
             if self.name != "secured":
                 client.pipeline([("HELLO", self.protocol), ("AUTH", self.names["project"], "x")])
             if self.name == "redis" and len(self.clients) == 1:
@@ -94,23 +114,61 @@ class Conversation:
         left = [int(match[f"_{at}"]) for at in range(1, len(times) + 1)]
         return all(most * (1 - late) <= ms <= most for most, ms in zip(times, left))
 
+    def read(self, number: str) -> str:
+        """Sets invalidations aside, because a server may send them early."""
+        while text := invalidation_of(value := self.client(number).read(raise_errors=False)):
+            self.invalidations[number].append(text)
+        return shown(value)
+
+    def read_invalidation(self, number: str, wanted: str) -> str:
+        while True:
+            if self.invalidations[number]:
+                text = self.invalidations[number].pop(0)
+            else:
+                value = self.client(number).read(raise_errors=False)
+                text = invalidation_of(value) or shown(value)
+            # A node that was paused also invalidates everything. The simulator's tests are exact.
+            if text == wanted or (self.name, text) != ("cluster", "invalidate nil"):
+                return text
+
+    def send(self, number: str, asked: str) -> int:
+        """Returns the number of commands."""
+        commands = [
+            encode(*(self.expand(word).encode("latin1") for word in words_of(text)))
+            for text in asked.split("; ")
+        ]
+        self.client(number).send_raw(b"".join(commands))
+        return len(commands)
+
+    def ask(self, number: str, asked: str) -> str:
+        return " ".join(self.read(number) for _ in range(self.send(number, asked)))
+
     def hold(self, line: str) -> str:
-        """What is wrong with the answers to a line; nothing: they are as it says."""
+        """Runs a line. Returns what is wrong with its replies, or an empty string."""
         number, rest = (line[0], line[3:]) if re.match(r"\d: ", line) else ("1", line)
-        asked, arrow, wanted = (re.split(" (->|=>) ", rest, maxsplit=1) + ["=>", "OK"])[:3]
-        commands = [[self.expand(word) for word in words_of(text)] for text in asked.split("; ")]
-        wanted = self.expand(wanted if arrow == "->" else " ".join([wanted] * len(commands)))
-        replies = self.client(number).pipeline(
-            [[word.encode("latin1") for word in words] for words in commands]
-        )
-        came = " ".join(map(shown, replies))
+        parts = re.split("(?:^| )(->|=>|~>|<-) ", rest, maxsplit=1)
+        asked, arrow, wanted = (parts + ["=>", "OK"])[:3]
+        repeats = len(asked.split("; ")) if arrow == "=>" else 1
+        wanted = self.expand(" ".join([wanted] * repeats))
+        if rest.endswith(" &"):
+            self.send(number, rest[:-2])
+            return ""
+        if arrow == "~>":
+            wait_for(lambda: self.matches(wanted, self.ask(number, asked)), line)
+            return ""
+        if arrow != "<-":
+            came = self.ask(number, asked)
+        elif wanted.startswith("invalidate "):
+            came = self.read_invalidation(number, wanted)
+        else:
+            came = self.read(number)
         if self.matches(wanted, came):
             return ""
         return f"{asked}\n    expected  {wanted[:SHOWN]}\n    came      {came[:SHOWN]}"
 
 
 def check_file(
-    path: str, name: str, port: int, protocol: int, clock: subprocess.Popen[str] | None
+    path: str, name: str, port: int | Placement, protocol: int, clock: subprocess.Popen[str] | None
 ) -> Iterator[str]:
     with open(path, encoding="ascii") as file:
         lines = file.read().split("\n")
@@ -137,7 +195,7 @@ def check_file(
             problem = talk.hold(line)
             skips = problem != ""  # what follows builds on it
             if skips:
-                place = f"tests/conversations/{os.path.basename(path)}:{at}"
+                place = f"tests/conversations/{os.path.relpath(path, os.path.dirname(TEXTS))}:{at}"
                 yield f"{place} ({name}, RESP{protocol}): {problem}"
     if talk is not None:
         talk.close()
@@ -145,7 +203,7 @@ def check_file(
 
 def check(
     name: str,
-    port: int,
+    port: int | Placement,
     protocol: int,
     clock: subprocess.Popen[str] | None = None,
     paths: Sequence[str] = (),

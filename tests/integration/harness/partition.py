@@ -4,6 +4,7 @@ import contextlib
 import socket
 import struct
 import threading
+import time
 from collections.abc import Iterable
 
 from harness.cluster import Cluster, Node, free_port
@@ -14,6 +15,7 @@ class PeerProxies:
 
     def __init__(self, cluster: Cluster) -> None:
         self._side: set[int] = set()
+        self._delays_s: dict[int, float] = {}
         self._changed = threading.Condition()
         self._listeners = []
         for node in cluster.nodes:
@@ -29,6 +31,10 @@ class PeerProxies:
         with self._changed:
             self._side = {node.id for node in side}
             self._changed.notify_all()
+
+    def delay(self, node: Node, seconds: float) -> None:
+        """Delays everything that the other nodes send to this one."""
+        self._delays_s[node.id] = seconds
 
     def close(self) -> None:
         self.separate([])
@@ -51,15 +57,19 @@ class PeerProxies:
             with socket.create_connection((node.host, port)) as outgoing:
                 back = threading.Thread(target=self._copy, args=(outgoing, incoming, ends))
                 back.start()
-                self._copy(incoming, outgoing, ends)
+                self._copy(incoming, outgoing, ends, node.id)
                 back.join()
 
-    def _copy(self, source: socket.socket, target: socket.socket, ends: set[int]) -> None:
+    def _copy(
+        self, source: socket.socket, target: socket.socket, ends: set[int], receiver: int = 0
+    ) -> None:
         with contextlib.suppress(OSError):
             target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             while data := source.recv(65536):
                 with self._changed:
                     self._changed.wait_for(lambda: len(ends & self._side) != 1)
+                if receiver in self._delays_s:
+                    time.sleep(self._delays_s[receiver])
                 target.sendall(data)
         with contextlib.suppress(OSError):
             target.shutdown(socket.SHUT_RDWR)
