@@ -255,6 +255,10 @@ enum error_code machine_rebase(struct machine *machine, uint64_t index, struct e
  * is unusable. */
 enum error_code machine_copy_projects(struct machine *machine, struct machine *from, unsigned shard,
                                       unsigned n_shards, struct error *error);
+/* Returns the project's unconfirmed pops to their keys, as the expiry of their receipts would. This
+ * is for a machine from machine_open_to_read(), and changes only its memory. */
+enum error_code machine_return_receipts(struct machine *machine, struct slice project,
+                                        struct error *error);
 /* Verifies everything that a read depends on: all files of the shard, then machine_recount(). */
 enum error_code machine_check(struct machine *machine, struct error *error);
 

@@ -211,9 +211,10 @@ static enum error_code export_keys(const char *dir, const struct source *source,
                                       .level_max = release_level()};
     enum error_code code = machine_open_to_read(&exporting.machine, &options, error);
     if (code == ERROR_NONE) {
+        code = machine_return_receipts(exporting.machine, exporting.project, error);
         uint64_t cluster_ms = until_ms - (uint64_t)source->manifest.shards[shard].lag_ms;
         machine_set_read_time(exporting.machine, until_ms == UNTIL_LATEST ? 0 : cluster_ms);
-        code = check_project(&exporting, error);
+        code = code == ERROR_NONE ? check_project(&exporting, error) : code;
         code = code == ERROR_NONE ? put_keys(&exporting, error) : code;
         machine_abandon(exporting.machine);
     }
