@@ -86,7 +86,7 @@ bool forward_decode(const struct peer_message *message, struct forward *forward)
     bool after_writes = (forward->flags & FORWARD_AFTER_WRITES) != 0;
     bool is_script = (forward->flags & FORWARD_SCRIPT) != 0;
     const unsigned known = FORWARD_WRITE | FORWARD_AFTER_WRITES | FORWARD_FENCE | FORWARD_SCRIPT |
-                           (is_write ? 0 : FORWARD_CONFIRMS_TERM);
+                           (is_write ? FORWARD_RESERVE : FORWARD_CONFIRMS_TERM);
     return !(is_write && after_writes) && (command.kind == COMMAND_FENCE) == is_fence &&
            command_runs_script(forward->command) == (is_script && !is_fence) &&
            ((forward->flags & ~known) == 0 || forward->flags == FORWARD_SESSION ||

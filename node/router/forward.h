@@ -59,8 +59,9 @@ enum forward_flags {
     /* A read whose `term` is the durable term of the sender's replica. Needs feature level 7. */
     FORWARD_CONFIRMS_TERM = 64,
     /* Reads from a gateway without a replica, which any replica can serve. */
-    FORWARD_SESSION = 16, /* `bound` is the index that the replica must have applied. */
-    FORWARD_EVENTUAL = 32 /* `bound` is the maximum age of the state, or 0 for no limit. */
+    FORWARD_SESSION = 16,  /* `bound` is the index that the replica must have applied. */
+    FORWARD_EVENTUAL = 32, /* `bound` is the maximum age of the state, or 0 for no limit. */
+    FORWARD_RESERVE = 128  /* op.may_use_reserve; needs feature level 7 */
 };
 
 struct forward {

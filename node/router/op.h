@@ -49,6 +49,7 @@ struct op {
     unsigned shard; /* The router updates this if a split has moved the project. */
     bool stays;     /* Prevents that update, so the result may be ERROR_ELSEWHERE. */
     bool is_write;
+    bool may_use_reserve; /* a write of a project with `redeliver`; see lead_lacks_space() */
     /* The read must see this node's earlier, unacknowledged writes to the shard, as a pipelined GET
      * after a SET does. */
     bool after_writes;

@@ -106,6 +106,11 @@ struct route_lead {
         uint64_t stream;
     } refused[LIMIT_NODES];
     unsigned n_refused;
+    struct disk_reserve {
+        uint64_t ceiling; /* for the shard's usage; 0 while the disks have space */
+        uint64_t index;
+        uint64_t admitted_bytes; /* while `index` has been the applied index */
+    } reserve;
 };
 
 /* Session and eventual reads: see router_local.c. */

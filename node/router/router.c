@@ -213,6 +213,7 @@ static bool forward_op(struct route *route, struct op *op, uint64_t leader, uint
     forward.flags = (uint8_t)((op->is_write ? FORWARD_WRITE : 0) |
                               (op->after_writes ? FORWARD_AFTER_WRITES : 0) |
                               (op->is_script ? FORWARD_SCRIPT : 0) |
+                              (op->may_use_reserve ? FORWARD_RESERVE : 0) |
                               (!op->is_write && confirms_term(route) ? FORWARD_CONFIRMS_TERM : 0));
     if (!router_send(route, leader, route->forwarding.priority, &forward)) {
         return false;

@@ -1,5 +1,6 @@
 /* Decides whether the leader has the disk space, memory and feature level for an operation. The
  * operation itself has been validated by then (node/machine/codec/admission.h). */
+#include "node/machine/codec/reserve.h"
 #include "node/router/router_internal.h"
 
 static bool refuses_growth(const struct route *route, bool grows) {
@@ -12,9 +13,36 @@ static bool refuses_growth(const struct route *route, bool grows) {
             shard_cannot_write_files(route->shard) || !group_quorum_has_space(route->shard->group));
 }
 
-/* Deletions and clears are still accepted on a nearly full disk, because they free space. */
-bool lead_lacks_space(const struct route *route, struct slice command) {
-    return refuses_growth(route, command_includes_trait(command, TRAIT_GROWS));
+/* The ceiling is relative to the usage before the first pop, so each pop makes room for the record
+ * of its job, however large that is. */
+static bool use_reserve(struct route *route, struct slice bytes) {
+    enum { RESERVE_BYTES = 1 << 20 };
+    const struct machine_state *state = &route->shard->state;
+    const struct command command = command_view(bytes);
+    struct disk_reserve *reserve = &route->lead.reserve;
+    if (reserve->ceiling == 0) {
+        reserve->ceiling = state->used_bytes + RESERVE_BYTES;
+    }
+    if (reserve->index != state->applied_index) {
+        reserve->index = state->applied_index;
+        reserve->admitted_bytes = 0;
+    }
+    if (reserve_worker_write(&command) == WORKER_UNRELATED ||
+        state->used_bytes + reserve->admitted_bytes + bytes.size > reserve->ceiling) {
+        return false;
+    }
+    reserve->admitted_bytes += bytes.size;
+    return true;
+}
+
+/* A nearly full disk still accepts deletions and clears, and the writes that drain a queue. */
+bool lead_lacks_space(struct route *route, struct slice command, bool may_use_reserve) {
+    if (!refuses_growth(route, true)) {
+        route->lead.reserve.ceiling = 0;
+        return false;
+    }
+    bool has_reserve = may_use_reserve && use_reserve(route, command);
+    return refuses_growth(route, !has_reserve && command_includes_trait(command, TRAIT_GROWS));
 }
 
 void lead_set_no_space(struct result *result) {

@@ -170,6 +170,8 @@ void router_settle_fence(struct route *route, uint64_t fence);
 void router_settle_terms(struct route *route, uint64_t term);
 
 /* outcomes/router_recall.c */
+/* Caches the results of an apply job for the gateways that have no replica. */
+void recall_keep_results(struct route *route, const struct job *job);
 /* Asks the leader for the outcome of the writes in flight, once the log has decided it. */
 void recall_if_needed(struct route *route, uint64_t now_ms);
 /* Handles a RECALL or RECALLED message. Returns false if it is malformed. */
@@ -223,7 +225,7 @@ void router_enter_window(struct route *route, struct op *op);
 void router_leave_window(struct route *route, struct op *op);
 
 /* router_admission.c */
-bool lead_lacks_space(const struct route *route, struct slice command);
+bool lead_lacks_space(struct route *route, struct slice command, bool may_use_reserve);
 void lead_set_no_space(struct result *result);
 /* Sets an error and returns true if there is no disk space for the effects of scripts. */
 bool lead_refuses_script(const struct route *route, bool grows, struct result *result);

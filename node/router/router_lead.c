@@ -114,8 +114,8 @@ void lead_reply_held(struct route *route, uint64_t node, const struct forward *f
 
 /* Initializes `result` only if it returns true. */
 static inline bool refuses_write(struct route *route, uint64_t gateway, struct slice command,
-                                 struct result *result) {
-    if (lead_lacks_space(route, command)) {
+                                 bool may_use_reserve, struct result *result) {
+    if (lead_lacks_space(route, command, may_use_reserve)) {
         *result = (struct result){0};
         lead_set_no_space(result);
         return true;
@@ -374,8 +374,8 @@ enum lead_answer lead_submit(struct route *route, struct op *op) {
         return LEAD_LATER;
     }
     struct result result;
-    if (op->is_write &&
-        refuses_write(route, route->router->options.self, buffer_slice(&op->command), &result)) {
+    if (op->is_write && refuses_write(route, route->router->options.self,
+                                      buffer_slice(&op->command), op->may_use_reserve, &result)) {
         router_finish(route->router, op, &result);
         return LEAD_ANSWERED;
     }
@@ -563,7 +563,8 @@ void lead_receive(struct route *route, uint64_t from, const struct forward *forw
         return;
     }
     struct result refusal;
-    if (is_write && refuses_write(route, from, forward->command, &refusal)) {
+    if (is_write && refuses_write(route, from, forward->command,
+                                  (forward->flags & FORWARD_RESERVE) != 0, &refusal)) {
         fail_forwarded(route, from, forward, &refusal);
     } else if (is_fence(forward)) {
         accept_fence(route, from, forward);

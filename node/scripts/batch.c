@@ -203,6 +203,10 @@ static void add_effects(struct lane *lane, const struct run *run, struct buffer 
     lane->grows = lane->grows || run->grows;
 }
 
+static bool only_loads(const struct run *run) {
+    return run->command.kind == COMMAND_EVAL && (run->calls[0].flags & SCRIPT_CALL_LOAD) != 0;
+}
+
 /* Returns false if the script was refused or does not fit. A source follows the script that brought
  * it, so that it is stored if and only if that script takes effect. */
 static bool take_run(struct lane *lane, struct run *run, bool is_disk_low, struct buffer *entry) {
@@ -221,22 +225,28 @@ static bool take_run(struct lane *lane, struct run *run, bool is_disk_low, struc
     }
     add_effects(lane, run, entry);
     run->is_in_entry = true;
-    if (!is_disk_low) {
+    if (!is_disk_low || only_loads(run)) {
         sources_store(lane, run, entry);
     }
     return true;
 }
 
 /* The scripts that may exceed a quota also get a reserve on a nearly full disk, which scripts that
- * free space refill. */
+ * free space refill. A worker must also be able to load its scripts, but that leaves half of the
+ * first step for taking jobs. */
 static void use_disk_reserve(const struct lane *lane, struct run *run, int64_t *used) {
     const struct command effects = command_view(run->effects);
-    if (effects.kind != COMMAND_SCRIPT_REPLAY) {
-        return;
+    int64_t growth = 0, reserve = 0;
+    if (only_loads(run)) {
+        growth = sources_is_new(lane, run->calls)
+                     ? (int64_t)run->calls[0].text.size + SCRIPT_SHA_SIZE
+                     : 0;
+        reserve = RESERVE_STEP_BYTES / 2;
+    } else if (effects.kind == COMMAND_SCRIPT_REPLAY) {
+        growth = reserve_script_growth(&effects);
+        reserve = (int64_t)reserve_of_script(
+            &effects, router_level(lane->scripts->options.router, lane->shard));
     }
-    int64_t growth = reserve_script_growth(&effects);
-    int64_t reserve = (int64_t)reserve_of_script(
-        &effects, router_level(lane->scripts->options.router, lane->shard));
     if (growth < 0 || (reserve > 0 && growth <= reserve - *used)) {
         *used = *used + growth > 0 ? *used + growth : 0;
         run->grows = false;

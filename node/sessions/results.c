@@ -1,6 +1,7 @@
 /* Completes a reply slot with the result of its operation, and records the request. */
 #include "base/assert.h"
 #include "node/machine/codec/project_name.h"
+#include "node/machine/codec/reserve.h"
 #include "node/metrics/requests.h"
 #include "node/sessions/audit.h"
 #include "node/sessions/auth/redaction.h"
@@ -192,6 +193,14 @@ static void audit_result(struct reply_slot *slot, const struct result *result) {
     }
 }
 
+/* A worker that cannot record its job exits, and that close must not confirm the job's pop. */
+static void count_failed_record(struct meter *meter, const struct op *op) {
+    if (meter != NULL && op->command.size > 0) {
+        const struct command command = command_view(buffer_slice(&op->command));
+        meter->n_failed_records += reserve_worker_write(&command) == WORKER_RECORDS_JOB;
+    }
+}
+
 void slot_finish(struct reply_slot *slot, struct result *result) {
     const struct op *op = &slot->op;
     struct session *session = slot->session;
@@ -224,6 +233,9 @@ void slot_finish(struct reply_slot *slot, struct result *result) {
     session->ops.deferred -= slot->is_deferred;
     slot->is_deferred = false;
     session->ops.scripts -= op_runs_script(op);
+    if (op->may_use_reserve && slot->is_exec && result->kind == RESULT_ERROR) {
+        count_failed_record(session->usage.meter, op);
+    }
     slot_free_command(slot);
     if (slot->is_exec) {
         check_exec(slot, result);

@@ -77,6 +77,7 @@ static bool slot_must_wait(const struct op *op) {
 /* Makes the operation see everything that its session has seen, and hands it to the node. */
 static void slot_route(struct reply_slot *slot) {
     slot->op.must_wait = slot_must_wait;
+    slot->op.may_use_reserve = slot->op.is_write && meter_redelivers(slot->session->usage.meter);
     slot->op.min_index = session_seen_index(slot->session, slot->op.shard);
     if (slot->op.min_index == SESSION_SEEN_UNKNOWN && slot->op.level == READ_SESSION) {
         slot->op.level = READ_LINEARIZABLE;

@@ -4,8 +4,11 @@ import http.client
 import json
 import os
 import re
+import shutil
 import socket
 import struct
+import time
+from pathlib import Path
 
 from harness.case import asan, long, quick
 from harness.cluster import run_server
@@ -18,6 +21,7 @@ from test_splits import ask_for_split
 from test_upgrade import LEVEL, start_unfinalized
 
 LARGE = b"x" * (8 << 20)  # more than the socket buffers hold
+JOB = b"j" * (2 << 20)  # more than the reserve on a nearly full disk
 
 
 def reset(connection):
@@ -67,9 +71,13 @@ class ReceiptsTest(PopLoad, Collections):
     @asan
     def test_redeliver_returns_only_unconfirmed_elements(self):
         node = self.start_cluster(1, shards=1)[1]
-        node.call("RPUSH", "k", "closed", "quit", "next", "http", "reset")
+        node.call("RPUSH", "first", "closed")
         node.call("CONFIG", "SET", "redeliver", "yes")
-        node.call("BLPOP", "k", 0)
+        began = time.monotonic()
+        node.call("BLPOP", "first", 0)
+        node.call("PING")
+        is_prompt = time.monotonic() - began < 0.9  # Only such a close is sure to confirm.
+        node.call("RPUSH", "k", "quit", "next", "http", "reset")
         quitter = self.connect(node)
         quitter.pipeline([("BLPOP", "k", 0), ("QUIT",)])
         self.assertEqual(quitter.read_rest(), b"")
@@ -83,6 +91,7 @@ class ReceiptsTest(PopLoad, Collections):
         self.assertEqual(json.load(rest.getresponse()), {"result": ["k", "http"]})
         reset(self.stall_pop(node, "k"))
         self.wait_for_list(node, "k", [b"reset"])
+        self.assertFalse(is_prompt and node.call("EXISTS", "first"))
         rest.close()
 
     @quick
@@ -112,6 +121,68 @@ class ReceiptsTest(PopLoad, Collections):
         client = self.block(node, "BLPOP", "k", 0)
         reset(connections[0])
         self.assertEqual(client.read(), [b"k", b"x"])
+
+    def test_a_late_close_without_a_command_confirms_nothing(self):
+        """This is what a node sees when a client behind a proxy gives up on a lost reply."""
+        node = self.start_cluster(1, shards=1)[1]
+        node.call("RPUSH", "k", "long", "lost")
+        node.call("CONFIG", "SET", "redeliver", "yes")
+        clients = [self.connect(node) for _ in range(2)]
+        for client in clients:
+            client.call("BLPOP", "k", 0)
+        self.assertIsNone(node.call("BLPOP", "k", 1.5))
+        clients[0].call("PING")
+        for client in clients:
+            client.socket.close()
+        self.wait_for_list(node, "k", [b"lost"])
+
+    def check_only_workers_write(self, node, code, reserve):
+        """Follows the commands of Celery. The list `k` must hold JOB twice."""
+        worker, recorder = self.connect(node), self.connect(node)
+        for write in ("SET", "s", 1), ("LPUSH", "k", "new"), ("SADD", "s", "x" * 2000):
+            self.assertEqual(recorder.pipeline([write])[0].code, code)
+        self.assertEqual(recorder.call("SADD", "bindings", "worker"), 1)
+        self.assertEqual(recorder.call("SET", "mutex", 1, "NX", "PX", 300000), "OK")
+        release = recorder.call("SCRIPT", "LOAD", "return redis.call('del', KEYS[1])")
+        self.assertEqual(recorder.call("EVALSHA", release, 1, "mutex"), 1)
+
+        def record(*values):
+            writes = [("HSET", "unacked", n, value) for n, value in enumerate(values)]
+            return recorder.pipeline([("MULTI",), ("ZADD", "index", 1, 0), *writes, ("EXEC",)])[-1]
+
+        worker.call("BRPOP", "k", 0)
+        self.assertEqual(record(JOB + b"envelope"), [1, 1])
+        worker.call("BRPOP", "k", 0)
+        recorder.call("HSET", "unacked", "other", b"x" * (reserve // 2))
+        self.assertEqual(record(JOB, JOB, JOB, b"x" * (reserve // 2)).code, code)
+        worker.socket.close()
+        self.wait_for_list(node, "k", [JOB])
+
+    @asan
+    def test_a_worker_records_its_job_at_the_quota(self):
+        node = self.start_cluster(1, shards=1)[1]
+        client = self.connect(node)
+        client.call("RPUSH", "k", JOB, JOB)
+        client.call("PROJECT", "SET-QUOTA", "default", project_info(node)["used_bytes"])
+        self.assertEqual(client.pipeline([("SADD", "bindings", "worker")])[0].code, "QUOTA")
+        client.call("CONFIG", "SET", "redeliver", "yes")
+        self.assertEqual(client.pipeline([("HSET", "without", "a", "job")])[0].code, "QUOTA")
+        self.check_only_workers_write(node, "QUOTA", 16 << 20)
+
+    def test_a_worker_at_a_follower_records_its_job_on_nearly_full_disks(self):
+        cluster = self.start_cluster(shards=1)
+        cluster[1].call("RPUSH", "k", JOB, JOB)
+        cluster[1].call("CONFIG", "SET", "redeliver", "yes")
+        for node in cluster.nodes:
+            node.stop()
+            node.settings["min_free_disk"] = shutil.disk_usage(cluster.directory).free * 7 // 5
+        cluster.write_configs()
+        cluster.start()
+        node = cluster.others(cluster.leader_of())[0]
+        wait_for(lambda: node.call("SADD", "settings", "cached") >= 0, "the project's settings")
+        self.check_only_workers_write(node, "NOSPACE", 1 << 20)
+        replies = self.connect(node).pipeline([("SCRIPT", "LOAD", "-" * 40000)])
+        self.assertEqual(replies[0].code, "NOSPACE")
 
     def test_an_element_returns_on_a_nearly_full_disk(self):
         if reason := SmallDisk.why_not():
@@ -144,6 +215,28 @@ class ReceiptsTest(PopLoad, Collections):
         self.stop_and_verify(cluster)
         self.assert_no_corruption(cluster.nodes)
 
+    @asan
+    def test_a_restored_project_gets_its_unconfirmed_jobs_back(self):
+        cluster = self.start_cluster(1, shards=1)
+        node, backup = cluster[1], os.path.join(cluster.directory, "backup")
+        jobs = [b"%d" % n * 50000 for n in range(80)]  # They return in several steps.
+        node.call("RPUSH", "k", "without redeliver", *jobs, "rest")
+        self.connect(node).call("BLPOP", "k", 0)
+        node.call("CONFIG", "SET", "redeliver", "yes")
+        self.connect(node).call("BLMPOP", 0, 1, "k", "LEFT", "COUNT", len(jobs))
+        self.connect(node).pipeline([("SELECT", 3), ("ZADD", "z", 5, "m"), ("BZPOPMIN", "z", 0)])
+        self.succeeds(cluster, "backup", backup)
+        status, lines, err = run_server(
+            "restore", backup, "--config", node.config_path, "--project", "default"
+        )
+        self.assertEqual(status, 0, err)
+        Path(backup + ".lines").write_text(lines)
+        node.call("FLUSHALL")
+        self.succeeds(cluster, "import", backup + ".lines")
+        self.assertTrue(node.call("LRANGE", "k", 0, -1) == [*jobs, b"rest"])
+        replies = self.connect(node).pipeline([("SELECT", 3), ("ZSCORE", "z", "m")])
+        self.assertEqual(replies[1], b"5")
+
     @long
     def test_backups_keep_receipts_and_exports_show_only_keys(self):
         cluster = self.start_cluster(1, shards=1)
@@ -153,12 +246,7 @@ class ReceiptsTest(PopLoad, Collections):
         self.stall_pop(node, "k")
         self.succeeds(cluster, "backup", backup)
         export = self.succeeds(cluster, "export", "--format", "lines")
-        status, offline, err = run_server(
-            "restore", backup, "--config", node.config_path, "--project", "default"
-        )
-        self.assertEqual(status, 0, err)
-        for text in (export, offline):
-            self.assertEqual(("rest" in text, "xxxx" in text), (True, False))
+        self.assertEqual(("rest" in export, "xxxx" in export), (True, False))
         node.kill()
         self.tool("verify", node.data)
         copies = [self.make_cluster(1, shards=shards) for shards in (1, 3)]

@@ -3,6 +3,7 @@
  *
  * Receipts are rows in the companion of their database. Their keys begin with RECEIPT_PREFIX:
  *
+ *     (nothing)        u64 sum of the charges of the receipts with RECEIPT_IN_ALLOWANCE
  *     process          u64 sum of the charges of that process's receipts
  *     ID               the receipt, which always has an expiry time:
  *                        u64  attempt
@@ -24,19 +25,26 @@ enum { RECEIPT_PART_BYTES = 32 << 10 }; /* A part ends with the element that rea
 
 /* The size of a key tells the kind of its row. */
 enum receipt_row {
+    RECEIPT_ROW_DATABASE = 1,
     RECEIPT_ROW_TOTAL = 1 + sizeof(uint64_t),
     RECEIPT_ROW_HEAD = 1 + RECEIPT_ID_SIZE,
     RECEIPT_ROW_PART = RECEIPT_ROW_HEAD + sizeof(uint32_t)
 };
 
-enum receipt_flag { RECEIPT_OF_ZSET = 1, RECEIPT_FROM_LAST = 2, RECEIPT_RETURNS_AT_EXPIRY = 4 };
+enum receipt_flag {
+    RECEIPT_OF_ZSET = 1,
+    RECEIPT_FROM_LAST = 2,
+    RECEIPT_RETURNS_AT_EXPIRY = 4,
+    RECEIPT_IN_ALLOWANCE = 8 /* It was created at feature level 7 or later. */
+};
 
 /* What a gateway knows about the reply to an attempt. The log stores these numbers. */
 enum delivery {
     DELIVERY_UNKNOWN = 0,
     DELIVERY_CONFIRMED = 1,
     DELIVERY_FAILED = 2,
-    DELIVERY_CANCELED = 3 /* It has failed, and the attempt may still be on its way to the log. */
+    DELIVERY_CANCELED = 3, /* It has failed, and the attempt may still be on its way to the log. */
+    DELIVERY_PENDING = 4   /* The client is still connected; from feature level 7 on. */
 };
 
 struct receipt {
@@ -53,6 +61,11 @@ struct popped_element {
     struct slice member;
     struct slice score; /* only for sorted sets: the bits of a double */
 };
+
+/* Returns what the receipt adds to the total of its database. */
+static inline uint32_t receipt_allowance_charge(const struct receipt *receipt) {
+    return (receipt->flags & RECEIPT_IN_ALLOWANCE) != 0 ? receipt->charge : 0;
+}
 
 /* Whether a row of a companion belongs to receipts rather than to pages. */
 static inline bool receipt_owns_row(struct slice key) {

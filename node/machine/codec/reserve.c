@@ -11,13 +11,17 @@ int64_t reserve_script_growth(const struct command *replay) {
     return (int64_t)reader_u64(&summary);
 }
 
-static struct reader writes_of(const struct command *replay) {
-    struct reader args = reader_make(replay->args);
-    (void)command_next_arg(&args);
+static struct reader skip_watches(struct reader args) {
     for (uint64_t n = 2 * bytes_get_u64(command_next_arg(&args).data); n > 0; n--) {
         (void)command_next_arg(&args);
     }
     return args;
+}
+
+static struct reader writes_of(const struct command *replay) {
+    struct reader args = reader_make(replay->args);
+    (void)command_next_arg(&args);
+    return skip_watches(args);
 }
 
 /* What a write means for a queue. Only writes that have changed something are logged. */
@@ -71,4 +75,38 @@ static unsigned role_at_level_5(enum command_kind kind) {
 uint64_t reserve_of_script(const struct command *replay, unsigned level) {
     return level >= MACHINE_LEVEL_6 ? (uint64_t)step_of(replay, role_of) * RESERVE_STEP_BYTES
                                     : reserves_at_level_5[step_of(replay, role_at_level_5)];
+}
+
+/* ---- workers without scripts ---- */
+
+static enum worker_write classify_write(const struct command *command) {
+    enum { REGISTRATION_BYTES_MAX = 1024 };
+    if ((command_all_traits(command) & TRAIT_GROWS) == 0) {
+        return WORKER_REGISTERS;
+    }
+    if (command->kind == COMMAND_HSET || command->kind == COMMAND_ZADD) {
+        return WORKER_RECORDS_JOB;
+    }
+    bool is_lock = command->kind == COMMAND_SET && (command->flags & COMMAND_FLAG_NX) != 0 &&
+                   command->expiry_mode != COMMAND_EXPIRY_NONE;
+    return (is_lock || command->kind == COMMAND_SADD) &&
+                   command->args.size <= REGISTRATION_BYTES_MAX
+               ? WORKER_REGISTERS
+               : WORKER_UNRELATED;
+}
+
+enum worker_write reserve_worker_write(const struct command *command) {
+    if ((command_all_traits(command) & TRAIT_GROWS) == 0) {
+        return WORKER_UNRELATED;
+    }
+    if (command->kind != COMMAND_TRANSACTION) {
+        return classify_write(command);
+    }
+    enum worker_write kind = WORKER_REGISTERS;
+    for (struct reader args = skip_watches(reader_make(command->args)); args.rest.size > 0;) {
+        const struct command nested = command_view(command_next_arg(&args));
+        enum worker_write each = classify_write(&nested);
+        kind = each > kind ? each : kind;
+    }
+    return kind;
 }

@@ -11,3 +11,13 @@ enum { RESERVE_STEP_BYTES = 64 << 10 };
 int64_t reserve_script_growth(const struct command *replay);
 /* Returns the reserve that the whole script may use, or 0. */
 uint64_t reserve_of_script(const struct command *replay, unsigned level);
+
+/* The writes without which a worker that uses blocking pops cannot start, or loses its job. In a
+ * project with `redeliver`, they may exceed the quota and run on a nearly full disk. */
+enum worker_write {
+    WORKER_REGISTERS,   /* adds at most short members to sets, or takes a lock that expires */
+    WORKER_RECORDS_JOB, /* also adds to hashes or sorted sets */
+    WORKER_UNRELATED
+};
+
+enum worker_write reserve_worker_write(const struct command *command);

@@ -5,6 +5,7 @@
 #include "node/machine/exec/executor.h"
 #include "node/machine/exec/prefetch.h"
 #include "node/machine/keyspace/pages.h"
+#include "node/machine/keyspace/quota.h"
 #include "node/machine/keyspace/receipt_rows.h"
 
 /* Limits on value sizes, because copying more would stall the event loop. */
@@ -95,12 +96,8 @@ bool executor_reads_memory_only(const struct executor *executor, const struct sl
     return in_memory;
 }
 
-/* A write that exceeds the quota searches the files for expired keys. The margin is what the event
- * loop applies in one go at most. */
-static bool may_reach_quota(const struct project *project) {
-    enum { MARGIN_BYTES = 256 << 10 };
-    return project_charged_bytes(project->owner) + MARGIN_BYTES > project->owner->quota;
-}
+/* The most that the event loop applies in one go. */
+enum { GROWTH_BYTES_MAX = 256 << 10 };
 
 static bool reads_large_value(const struct command *command, uint64_t size) {
     return size > THRESHOLD(VALUE_BYTES_MAX) &&
@@ -140,7 +137,7 @@ static bool command_changes_memory_only(const struct executor *executor,
         return true;
     }
     /* Updating a listing matches its pattern, which can be slow. */
-    if (project == NULL || may_reach_quota(project) ||
+    if (project == NULL || !quota_is_cached(executor->keyspace, project->owner, GROWTH_BYTES_MAX) ||
         (executor->scans->listings.n > 0 &&
          listings_have_project(&executor->scans->listings, project))) {
         return false;

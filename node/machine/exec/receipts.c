@@ -4,6 +4,7 @@
  * receipt can be repeated safely. */
 #include "base/number.h"
 #include "node/machine/catalog/settings.h"
+#include "node/machine/keyspace/quota.h"
 #include "node/machine/keyspace/receipt_rows.h"
 #include "node/machine/types/members.h"
 
@@ -12,17 +13,12 @@ enum {
     REDELIVER_AFTER_MS = 30 * 1000,
     DISCARD_AFTER_MS = 24 * 3600 * 1000,
     CANCELED_MS = 5 * 60 * 1000, /* far longer than a write can be in transit */
-    CHARGES_MIN = 16 << 20,
-    CHARGES_MAX = 256 << 20,
     STEP_BYTES = 4 << 20,
     STEP_WORK = 1 << 18
 };
 
-/* Each process has its own limit, or the receipts of a crashed one could stop all pops for a day.
- */
 static bool has_room(const struct operation *op, const struct receipt_rows *rows) {
-    uint64_t charges = receipt_rows_other_charges(rows);
-    return charges < CHARGES_MIN || (charges < CHARGES_MAX && charges < op->project->owner->quota);
+    return quota_admits_receipt(op, receipt_rows_other_charges(rows));
 }
 
 /* ---- popping ---- */
@@ -163,12 +159,25 @@ static void settle(struct operation *op, struct receipt_rows *rows, uint64_t att
     }
 }
 
+/* A late renewal must not affect the receipt of the connection's next pop. */
+static void renew(const struct operation *op, struct receipt_rows *rows, uint64_t attempt) {
+    if (rows->receipt.attempt == attempt &&
+        (rows->receipt.flags & RECEIPT_RETURNS_AT_EXPIRY) != 0) {
+        receipt_rows_update(rows, op->context->now_ms + REDELIVER_AFTER_MS);
+    }
+}
+
 void apply_settle_receipts(struct operation *op) {
     while (op->project != NULL && op->args.rest.size > 0) {
         struct receipt_rows rows;
         receipt_rows_open(&rows, op, next_arg(op));
         uint64_t attempt = next_number(op);
-        settle(op, &rows, attempt, next_number(op));
+        uint64_t delivery = next_number(op);
+        if (delivery == DELIVERY_PENDING) {
+            renew(op, &rows, attempt);
+        } else {
+            settle(op, &rows, attempt, delivery);
+        }
         receipt_rows_close(&rows);
     }
 }

@@ -1,7 +1,12 @@
 #include "node/machine/keyspace/quota.h"
 
 #include "node/machine/catalog/evictor.h"
+#include "node/machine/catalog/settings.h"
+#include "node/machine/codec/reserve.h"
 #include "node/machine/keyspace/expiry.h"
+#include "node/machine/keyspace/receipt_rows.h"
+
+enum { ALLOWANCE_MIN = 16 << 20 };
 
 uint64_t quota_initial(const struct operation *op, struct slice project) {
     bool shares = project_name_has_trait(project, KIND_SHARES_OWNER);
@@ -24,6 +29,74 @@ static bool refuse_quota(struct operation *op, uint64_t wanted, uint64_t quota) 
     return OP_REFUSE(op, REFUSAL_QUOTA, .name = slice_of(label.text), .numbers = {wanted, quota});
 }
 
+/* ---- the allowance ---- */
+
+static inline uint64_t allowance_of(const struct project *owner) {
+    return owner->quota / 4 > ALLOWANCE_MIN ? owner->quota / 4 : ALLOWANCE_MIN;
+}
+
+/* Eviction paces the writes to a cache instead of refusing them, so its overdraft is set aside. */
+static inline uint64_t key_bytes_after(const struct project *owner, uint64_t growth) {
+    uint64_t total = project_total_bytes(owner) + growth;
+    if (owner->evictor == NULL) {
+        return total;
+    }
+    uint64_t retained = project_retained_bytes(owner) + growth;
+    uint64_t evicted_to = total < owner->quota ? total : owner->quota;
+    return (retained > evicted_to ? retained : evicted_to) + project_overdraft_bytes(owner);
+}
+
+/* Receipts are rows of the companions, so most writes need not look them up. */
+static inline bool is_far_from_limit(const struct project *owner, uint64_t growth) {
+    uint64_t bytes = key_bytes_after(owner, growth);
+    for (const struct project *each = owner; each != NULL; each = project_next_live(each)) {
+        bytes += each->pages != NULL ? each->pages->used_bytes : 0;
+    }
+    return bytes <= owner->quota + allowance_of(owner);
+}
+
+static inline bool fits_allowance(const struct operation *op, const struct project *owner,
+                                  uint64_t growth) {
+    if (op->context->catalog->state.level < MACHINE_LEVEL_7 || is_far_from_limit(owner, growth)) {
+        return true;
+    }
+    return key_bytes_after(owner, growth) + receipt_rows_project_charges(op->context, owner) <=
+           owner->quota + allowance_of(owner);
+}
+
+/* A project can be beyond its allowance because its quota was lowered, or because a crashed process
+ * has left receipts. Its queues must still drain, so every gateway may have a few receipts. */
+bool quota_admits_receipt(const struct operation *op, uint64_t gateway_charges) {
+    enum { GATEWAY_MIN = 64 << 10, GATEWAY_MAX_AT_LEVEL_6 = 256 << 20 };
+    const struct project *owner = op->project->owner;
+    if (op->context->catalog->state.level < MACHINE_LEVEL_7) {
+        return gateway_charges < ALLOWANCE_MIN ||
+               (gateway_charges < GATEWAY_MAX_AT_LEVEL_6 && gateway_charges < owner->quota);
+    }
+    return gateway_charges < GATEWAY_MIN || fits_allowance(op, owner, 0) ||
+           receipt_rows_project_charges(op->context, owner) < allowance_of(owner);
+}
+
+/* A write that exceeds the quota searches the files for expired keys. */
+bool quota_is_cached(const struct keyspace *keyspace, const struct project *owner,
+                     uint64_t growth) {
+    return project_charged_bytes(owner) + growth <= owner->quota &&
+           (is_far_from_limit(owner, growth) || receipt_rows_charges_are_cached(keyspace, owner));
+}
+
+static bool is_write_of_worker(const struct operation *op, const struct project *owner) {
+    if (op->context->catalog->state.level < MACHINE_LEVEL_7 ||
+        settings_value(owner, PROJECT_SETTING_REDELIVER) == 0 ||
+        (op->project != NULL && project_has_policy(op->project))) {
+        return false;
+    }
+    enum worker_write kind = reserve_worker_write(op->command);
+    return kind == WORKER_REGISTERS ||
+           (kind == WORKER_RECORDS_JOB && receipt_rows_project_charges(op->context, owner) > 0);
+}
+
+/* ---- writes ---- */
+
 bool quota_admit(struct operation *op, uint64_t growth) {
     struct operation_context *context = op->context;
     const struct project *project = operation_owner(op);
@@ -37,6 +110,16 @@ bool quota_admit(struct operation *op, uint64_t growth) {
         context->code = expiry_reclaim(context->keyspace, project, growth, &fits, context->error);
         used = charged_bytes(op, project);
         fits = fits || used + growth <= quota;
+    }
+    if (project != NULL && !context->ignores_quota) {
+        if (used + growth <= quota && !fits_allowance(op, project, growth)) {
+            return refuse_quota(op,
+                                key_bytes_after(project, growth) +
+                                    receipt_rows_project_charges(context, project) -
+                                    allowance_of(project),
+                                quota);
+        }
+        fits = fits || (is_write_of_worker(op, project) && fits_allowance(op, project, growth));
     }
     return (fits || refuse_quota(op, used + growth, quota)) && context->code == ERROR_NONE;
 }
@@ -58,7 +141,8 @@ bool keyspace_has_reserve(const struct operation *op, uint64_t bytes, uint64_t r
     const struct project *project = operation_owner(op);
     return project != NULL &&
            (charged_bytes(op, project) + bytes <= project->quota + reserve ||
-            (reserve > 0 && op->project != NULL && fits_above_overdraft(op, bytes, reserve)));
+            (reserve > 0 && op->project != NULL && fits_above_overdraft(op, bytes, reserve))) &&
+           fits_allowance(op, project, bytes);
 }
 
 bool quota_fits_empty_cache(struct operation *op, uint64_t usage) {

@@ -1,4 +1,9 @@
-/* Decides whether a project may grow. These rules decide results, so all replicas must agree. */
+/* Decides whether a project may grow. These rules decide results, so all replicas must agree.
+ *
+ * Keys must fit the quota. From feature level 7 on, the project also has one *allowance* above it,
+ * for its receipts, its reserves (codec/reserve.h) and the overdraft of its caches. No write may
+ * take their sum beyond it. A pop and a return only move bytes between a key and a receipt, so they
+ * cannot raise that sum, and a return is never refused. */
 #pragma once
 
 #include "node/machine/keyspace/context.h"
@@ -9,3 +14,7 @@ uint64_t quota_initial(const struct operation *op, struct slice project);
 bool quota_admit(struct operation *op, uint64_t growth);
 /* Refuses the command unless a key of this size would fit after evicting all others. */
 bool quota_fits_empty_cache(struct operation *op, uint64_t usage);
+/* Whether a gateway may add a receipt to those that it has in the operation's database. */
+bool quota_admits_receipt(const struct operation *op, uint64_t gateway_charges);
+/* Whether quota_admit() can decide on up to this much growth without file access. */
+bool quota_is_cached(const struct keyspace *keyspace, const struct project *owner, uint64_t growth);

@@ -36,39 +36,72 @@ void receipt_rows_open(struct receipt_rows *rows, const struct operation *op, st
         rows->receipt = (struct receipt){0};
     }
     rows->stored_charge = rows->receipt.charge;
+    rows->stored_allowance_charge = receipt_allowance_charge(&rows->receipt);
 }
 
 void receipt_rows_close(struct receipt_rows *rows) {
     buffer_free(&rows->value);
 }
 
-/* ---- the total ---- */
+/* ---- totals ---- */
 
-static uint64_t find_other_charges(const struct receipt_rows *rows, struct key *row) {
+static const uint8_t database_total[RECEIPT_ROW_DATABASE] = {RECEIPT_PREFIX};
+
+/* Looks up row->name, and returns its total without `own`. */
+static uint64_t find_total(struct operation_context *context, const struct project *database,
+                           struct key *row, uint32_t own) {
     struct buffer value = {0};
-    *row = find_row(rows, slice_make(rows->name, RECEIPT_ROW_TOTAL), &value);
+    *row = companion_find_row(context, database->pages, row->name, &value);
     uint64_t total = value.size == sizeof total ? bytes_get_u64(value.data) : 0;
     buffer_free(&value);
-    return companion_check(rows->context, rows->database, total >= rows->stored_charge)
-               ? total - rows->stored_charge
-               : 0;
+    return companion_check(context, database, total >= own) ? total - own : 0;
 }
 
 uint64_t receipt_rows_other_charges(const struct receipt_rows *rows) {
-    return find_other_charges(rows, &(struct key){0});
+    struct key row = {.name = slice_make(rows->name, RECEIPT_ROW_TOTAL)};
+    return find_total(rows->context, rows->database, &row, rows->stored_charge);
 }
 
-static void set_charge(const struct receipt_rows *rows, uint32_t charge) {
-    if (charge == rows->stored_charge) {
+uint64_t receipt_rows_project_charges(struct operation_context *context,
+                                      const struct project *owner) {
+    uint64_t total = 0;
+    for (const struct project *each = owner; each != NULL; each = project_next_live(each)) {
+        struct key row = {.name = slice_make(database_total, sizeof database_total)};
+        total += find_total(context, each, &row, 0);
+    }
+    return total;
+}
+
+bool receipt_rows_charges_are_cached(const struct keyspace *keyspace, const struct project *owner) {
+    struct slice name = slice_make(database_total, sizeof database_total);
+    struct memtable_row *cached;
+    for (const struct project *each = owner; each != NULL; each = project_next_live(each)) {
+        if (each->pages != NULL &&
+            !lsm_try_get(keyspace->lsm, internal_key_of(each->pages, name), &cached)) {
+            return false;
+        }
+    }
+    return true;
+}
+
+static void change_total(const struct receipt_rows *rows, enum receipt_row kind, uint32_t before,
+                         uint32_t after) {
+    if (after == before) {
         return;
     }
-    struct key row;
-    uint64_t total = find_other_charges(rows, &row) + charge;
+    struct key row = {.name = slice_make(rows->name, kind)};
+    uint64_t total = find_total(rows->context, rows->database, &row, before) + after;
     if (total > 0) {
         put_row(rows, &row, SLICE_U64(total), 0);
     } else {
         remove_row(rows, &row);
     }
+}
+
+static void set_charge(const struct receipt_rows *rows, const struct receipt *receipt) {
+    change_total(rows, RECEIPT_ROW_TOTAL, rows->stored_charge, receipt->charge);
+    change_total(rows, RECEIPT_ROW_DATABASE, rows->stored_allowance_charge,
+                 receipt_allowance_charge(receipt));
 }
 
 /* ---- parts ---- */
@@ -109,13 +142,16 @@ void receipt_rows_update(struct receipt_rows *rows, uint64_t expires_at_ms) {
     receipt_encode(&value, &rows->receipt);
     put_row(rows, &rows->head, buffer_slice(&value), expires_at_ms);
     buffer_free(&value);
-    set_charge(rows, rows->receipt.charge);
+    set_charge(rows, &rows->receipt);
 }
 
 void receipt_rows_replace(struct receipt_rows *rows, struct receipt receipt,
                           uint64_t expires_at_ms) {
     remove_parts(rows);
     rows->receipt = receipt;
+    if (rows->context->catalog->state.level >= MACHINE_LEVEL_7) {
+        rows->receipt.flags |= RECEIPT_IN_ALLOWANCE;
+    }
     rows->receipt.charge =
         (uint32_t)((receipt.key.size + receipt.elements.size) / CHARGE_UNIT + 1) * CHARGE_UNIT;
     if (receipt.elements.size > RECEIPT_PART_BYTES) {
@@ -128,7 +164,7 @@ void receipt_rows_remove(struct receipt_rows *rows) {
     if (rows->head.exists) {
         remove_parts(rows);
         remove_row(rows, &rows->head);
-        set_charge(rows, 0);
+        set_charge(rows, &(struct receipt){0});
     }
 }
 
@@ -139,7 +175,7 @@ bool receipt_rows_are_cached(const struct keyspace *keyspace, const struct proje
     struct slice total = slice_make(bytes, RECEIPT_ROW_TOTAL);
     struct memtable_row *cached;
     struct receipt receipt;
-    return database->pages != NULL &&
+    return database->pages != NULL && receipt_rows_charges_are_cached(keyspace, database->owner) &&
            lsm_try_get(keyspace->lsm, internal_key_of(database->pages, total), &cached) &&
            lsm_try_get(keyspace->lsm, internal_key_of(database->pages, head), &cached) &&
            (!cached->row.exists ||

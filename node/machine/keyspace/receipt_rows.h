@@ -1,4 +1,4 @@
-/* Reads and writes the rows of one receipt (codec/receipt.h), and keeps its gateway's total in step
+/* Reads and writes the rows of one receipt (codec/receipt.h), and keeps the totals in step
  * with them. A storage error is recorded in the context, and makes all further calls do nothing. */
 #pragma once
 
@@ -13,6 +13,7 @@ struct receipt_rows {
     const struct project *database;
     struct slice id;
     uint32_t stored_charge;
+    uint32_t stored_allowance_charge;
     struct buffer value;
     uint8_t name[RECEIPT_ROW_PART];
 };
@@ -38,3 +39,9 @@ void receipt_rows_remove(struct receipt_rows *rows);
 /* Whether the receipt can be replaced without file access. */
 bool receipt_rows_are_cached(const struct keyspace *keyspace, const struct project *database,
                              struct slice id);
+
+/* Returns the charges of the receipts in all databases of the project, from all gateways. */
+uint64_t receipt_rows_project_charges(struct operation_context *context,
+                                      const struct project *owner);
+/* Whether that needs no file access. */
+bool receipt_rows_charges_are_cached(const struct keyspace *keyspace, const struct project *owner);

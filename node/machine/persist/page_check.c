@@ -61,6 +61,8 @@ static bool add_receipt(struct page_check *check, struct slice id, struct slice 
     }
     check->receipts +=
         receipt.charge * digest_bytes(0, receipt_row_key(RECEIPT_ROW_TOTAL, id, 0, bytes));
+    check->receipts += receipt_allowance_charge(&receipt) *
+                       digest_bytes(0, receipt_row_key(RECEIPT_ROW_DATABASE, id, 0, bytes));
     for (uint32_t i = 0; i < receipt.n_parts; i++) {
         check->receipts += digest_bytes(0, receipt_row_key(RECEIPT_ROW_PART, id, i, bytes));
     }
@@ -72,7 +74,8 @@ static bool add_receipt_row(struct page_check *check, struct slice key, const st
     if (key.size == RECEIPT_ROW_HEAD) {
         return row->expires_at_ms != 0 && add_receipt(check, receipt_id_of_row(key), value);
     }
-    bool is_total = key.size == RECEIPT_ROW_TOTAL && value.size == sizeof(uint64_t);
+    bool is_total = (key.size == RECEIPT_ROW_TOTAL || key.size == RECEIPT_ROW_DATABASE) &&
+                    value.size == sizeof(uint64_t);
     check->receipts -= (is_total ? bytes_get_u64(value.data) : 1) * digest_bytes(0, key);
     return row->expires_at_ms == 0 && (is_total || key.size == RECEIPT_ROW_PART);
 }

@@ -3,11 +3,13 @@
 #include "base/mem.h"
 #include "node/machine/codec/project_name.h"
 #include "node/sessions/blocking/waiters_internal.h"
+#include "node/sessions/observe/meters.h"
 
 enum {
     /* Checks are counted instead of the time, so that a pause of this node confirms nothing. */
     CHECK_MS = 1000,
     CHECKS_TO_CONFIRM = 5,
+    CHECKS_TO_RENEW = 5, /* far less than the 30 s after which a receipt expires */
     /* After this many checks without a leader, the client may have failed to record its job, as
      * Celery does over another connection. Only its next command then confirms the delivery. */
     CHECKS_TO_DOUBT = 2,
@@ -24,6 +26,7 @@ struct open_receipt {
     bool is_pipelined; /* The client has sent further input without waiting for the reply. */
     unsigned n_checks;
     unsigned n_leaderless;
+    unsigned n_failed_records; /* of the project's meter, at the time of the reply */
     struct timer timer;
     struct buffer database;
 };
@@ -36,6 +39,7 @@ struct consumer {
     struct list_node sent;
     struct list_node confirmed; /* at most one */
     uint64_t sent_bytes;
+    uint64_t sent_at_input; /* sent_bytes when the latest input arrived */
 };
 
 static struct open_receipt *newest(const struct list_node *list) {
@@ -160,6 +164,16 @@ static bool is_acknowledged(const struct open_receipt *receipt) {
                session->consumer->sent_bytes - receipt->end;
 }
 
+static bool needs_input(const struct open_receipt *receipt) {
+    const struct session *session = receipt->session;
+    return meter_redelivers(session->usage.meter) &&
+           receipt->end > session->consumer->sent_at_input;
+}
+
+static unsigned count_failed_records(const struct session *session) {
+    return session->usage.meter != NULL ? session->usage.meter->n_failed_records : 0;
+}
+
 static void on_check(struct timer *timer) {
     struct open_receipt *receipt = LIST_ENTRY(timer, struct open_receipt, timer);
     const struct session_port *port = &receipt->session->host->port;
@@ -167,11 +181,18 @@ static void on_check(struct timer *timer) {
                                     project_slot(buffer_slice(&receipt->database)));
     receipt->n_leaderless +=
         port->reaches_leader != NULL && !port->reaches_leader(port->data, shard);
-    if (++receipt->n_checks >= CHECKS_TO_CONFIRM && is_acknowledged(receipt)) {
+    if (++receipt->n_checks >= CHECKS_TO_CONFIRM && !needs_input(receipt) &&
+        is_acknowledged(receipt)) {
         settle(receipt, DELIVERY_CONFIRMED);
-    } else {
-        start_timer(receipt, on_check, CHECK_MS);
+        return;
     }
+    if (receipt->n_checks % CHECKS_TO_RENEW == 0 && needs_input(receipt) &&
+        is_acknowledged(receipt)) {
+        receipt->settlement.delivery = DELIVERY_PENDING;
+        settlements_add(&receipt->session->host->waiters->settlements,
+                        buffer_slice(&receipt->database), receipt->settlement);
+    }
+    start_timer(receipt, on_check, CHECK_MS);
 }
 
 bool consumer_awaits_delivery(const struct session *session) {
@@ -207,6 +228,7 @@ void consumer_on_reply(struct session *session) {
     struct open_receipt *receipt = LIST_ENTRY(consumer->queued.next, struct open_receipt, link);
     receipt->end = consumer->sent_bytes + session->replies.unsent;
     receipt->is_pipelined = session->pending.exists || !resp_parser_is_idle(session->input.parser);
+    receipt->n_failed_records = count_failed_records(session);
     list_move(&consumer->unsent, &receipt->link);
     consumer_on_sent(session, 0); /* CLIENT REPLY may have suppressed the reply. */
 }
@@ -233,6 +255,7 @@ void consumer_on_input(struct session *session) {
     struct consumer *consumer = session->consumer;
     struct open_receipt *unsent = newest(&consumer->unsent);
     const struct open_receipt *last = newest(&consumer->sent);
+    consumer->sent_at_input = consumer->sent_bytes;
     if (unsent != NULL) {
         unsent->is_pipelined = true;
     }
@@ -250,7 +273,9 @@ void consumer_on_input(struct session *session) {
 /* A close that has crossed a reply leaves that reply unacknowledged. */
 void consumer_on_input_end(struct session *session) {
     LIST_DRAIN(struct open_receipt, receipt, &session->consumer->sent, link) {
-        if (!is_acknowledged(receipt)) {
+        bool may_have_failed =
+            receipt->n_checks > 0 || receipt->n_failed_records != count_failed_records(session);
+        if (!is_acknowledged(receipt) || (may_have_failed && needs_input(receipt))) {
             return;
         }
         settle(receipt, DELIVERY_CONFIRMED);

@@ -2,9 +2,13 @@
  * each of its pops, and settles the pop's receipt (node/machine/codec/receipt.h) as follows:
  *
  *     failed      The last byte of the reply was certainly not written.
- *     confirmed   The client's host has acknowledged the reply. The client has then sent more
- * input, closed the connection in order, or kept it open for five seconds. unknown     The
- * connection has ended in between.
+ *     confirmed   The peer has acknowledged the reply. The client has then sent more input,
+ *                 closed the connection in order, or kept it open for five seconds.
+ *     unknown     The connection has ended in between.
+ *
+ * The peer may be a proxy, which acknowledges a reply that never reaches the client. With
+ * `redeliver`, silence therefore confirms nothing: the receipt is renewed until the client sends
+ * input. A close confirms only within a second, because a later one may follow a read timeout.
  *
  * The next pop replaces a confirmed receipt, so a busy worker needs no additional writes. The
  * functions for transports require session->consumer. Event loop only. */

@@ -16,6 +16,7 @@ struct settlement_queue {
     size_t count;
     size_t capacity;
     size_t n_in_flight; /* the first items */
+    bool is_failing;
     struct timer timer; /* submits them, because a result must not reenter the router */
     struct op op;
 };
@@ -52,6 +53,7 @@ static void on_done(struct op *op, struct result *result) {
     op_free_command(op);
     remove_first(queue, has_failed ? 0 : queue->n_in_flight);
     queue->n_in_flight = 0;
+    queue->is_failing = has_failed;
     if (queue->count == 0) {
         free_queue(queue);
     } else {
@@ -102,6 +104,9 @@ static struct settlement_queue *find_or_create(struct settlements *settlements,
 void settlements_add(struct settlements *settlements, struct slice database,
                      struct settlement settlement) {
     struct settlement_queue *queue = find_or_create(settlements, database);
+    if (queue->is_failing && settlement.delivery == DELIVERY_PENDING) {
+        return; /* Renewals repeat, so they would pile up during an outage. */
+    }
     ARRAY_GROW(queue->items, queue->count, queue->capacity, 4);
     queue->items[queue->count++] = settlement;
     settlements->n_undelivered += is_undelivered(&settlement);

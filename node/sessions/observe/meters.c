@@ -9,6 +9,7 @@
 #include "node/process/logging.h"
 #include "node/sessions/observe/statistics.h"
 #include "node/sessions/session.h"
+#include "node/sessions/shared/level.h"
 #include "node/sessions/shared/project_limits.h"
 #include "node/sessions/shared/settings.h"
 #include "os/fs.h"
@@ -95,6 +96,12 @@ static bool is_level_too_low(const struct meters *meters) {
 
 static void refresh_limits(struct meters *meters, struct meter *meter);
 
+static void update_redelivers(struct session_host *host, struct meter *meter) {
+    meter->redelivers =
+        session_setting(host, PROJECT_SETTING_REDELIVER, buffer_slice(&meter->settings), 0) != 0 &&
+        session_host_has_level(host, MACHINE_LEVEL_7);
+}
+
 static void on_limits(struct op *op, struct result *result) {
     struct request *request = op->data;
     struct meter *meter = request->meter;
@@ -108,6 +115,7 @@ static void on_limits(struct op *op, struct result *result) {
         meter->connections =
             (int32_t)setting_get(&project_settings[PROJECT_SETTING_CONNECTIONS], record, 0);
         meter->limits_version = request->limits_version;
+        update_redelivers(request->meters->host, meter);
     }
     meter->is_reading = false;
     request->meters->n_reads--;
@@ -371,6 +379,7 @@ static void visit(struct meters *meters, struct meter *meter, uint64_t now_ms) {
         report(meters, meter, now_ms);
     }
     meters->needs_save |= is_unconfirmed || has_overdue_counts(meter, now_ms);
+    update_redelivers(meters->host, meter); /* The level may have risen. */
     refresh_limits(meters, meter);
     schedule_visit(meters, meter, now_ms);
 }

@@ -20,6 +20,8 @@ struct meter {
     int32_t connections;    /* the project's own limit, or SETTING_UNSET */
     struct buffer settings; /* the whole record, which is empty until it has been read */
     unsigned n_blocked;     /* clients that wait in a blocking command */
+    bool redelivers;        /* The project has `redeliver`, and the cluster has feature level 7. */
+    unsigned n_failed_records; /* writes of the kind WORKER_RECORDS_JOB; may wrap around */
     bool is_reading;
     uint64_t read_ms; /* when the latest read of the settings began */
 
@@ -64,6 +66,11 @@ static inline void meter_count_blocked(struct meter *meter, int change) {
     if (meter != NULL) {
         meter->n_blocked += (unsigned)change;
     }
+}
+
+/* `meter` may be NULL. */
+static inline bool meter_redelivers(const struct meter *meter) {
+    return meter != NULL && meter->redelivers;
 }
 
 static inline void meter_note_index(struct meter *meter, uint64_t index) {

@@ -17,6 +17,8 @@ SCENARIO_SEEDS(an_unconfirmed_pop_of_a_dead_gateway_returns_only_with_redeliver,
     struct conn *slow = conn_open(gateway->id), *busy = conn_open(gateway->id);
     EXPECT_OF("[jobs, a]", slow, "BLPOP jobs 0");
     run_for_ms(6000);
+    EXPECT_OF("PONG", slow, "PING");
+    run_for_ms(1000);
     EXPECT_OF("[jobs, b]", busy, "BLPOP jobs 0");
     EXPECT_OF("[jobs, c]", busy, "BLPOP jobs 0");
     node_kill(gateway, true);
@@ -24,6 +26,21 @@ SCENARIO_SEEDS(an_unconfirmed_pop_of_a_dead_gateway_returns_only_with_redeliver,
     EXPECT_ANSWER("[d]", survivor, "LPOP jobs 9");
     EXPECT_ANSWER(redelivers ? "[jobs, c]" : "nil", survivor, "BLPOP jobs 4");
     EXPECT_ANSWER("nil", survivor, "BLPOP jobs 40");
+}
+
+/* A silent client may be running a long job, or a proxy may have failed to pass the reply on. */
+SCENARIO_SEEDS(a_silent_client_keeps_its_receipt_until_it_speaks_or_is_gone, 2) {
+    struct node *gateway = start_gateway("yes");
+    unsigned survivor = other_node(gateway->id, 0)->id;
+    struct conn *slow = conn_open(gateway->id), *silent = conn_open(gateway->id);
+    EXPECT_OF("[jobs, a]", slow, "BLPOP jobs 0");
+    EXPECT_OF("[jobs, b]", silent, "BLPOP jobs 0");
+    run_for_ms(100000);
+    EXPECT_OF("[c, d]", slow, "LRANGE jobs 0 -1");
+    run_for_ms(1000);
+    node_kill(gateway, true);
+    run_for_ms(35000);
+    EXPECT_ANSWER("[b, c, d]", survivor, "LRANGE jobs 0 -1");
 }
 
 SCENARIO_SEEDS(an_isolated_node_disconnects_the_clients_that_pop, 6) {

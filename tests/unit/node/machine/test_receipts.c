@@ -27,13 +27,32 @@ static const struct result *run(struct command command, const struct slice *args
     return &f.results[1];
 }
 
-static int setup_levels(void **state) {
+static void add_level(unsigned level) {
+    batch_add(&f.batch, &(struct command){.kind = COMMAND_RAISE_LEVEL},
+              (struct slice[]){SLICE_U64(level)}, 1);
+}
+
+static void raise_to_level_7(void) {
+    at(now_ms);
+    add_level(MACHINE_LEVEL_7);
+    apply_only();
+}
+
+static int setup_level_6(void **state) {
     setup(state);
     database = "p";
     process = 1;
     at(now_ms = 1000);
-    fixture_add_levels(&f.batch);
+    for (unsigned level = MACHINE_LEVEL_2; level <= MACHINE_LEVEL_6; level++) {
+        add_level(level);
+    }
     apply_only();
+    return 0;
+}
+
+static int setup_levels(void **state) {
+    setup_level_6(state);
+    raise_to_level_7();
     return 0;
 }
 
@@ -234,9 +253,58 @@ RECEIPT_TEST(the_largest_element_fills_one_gateways_limit_and_returns_above_the_
     run((struct command){.kind = COMMAND_CLEAR}, NULL, 0);
 }
 
+/* Moves up to 24 jobs of almost 1 MiB into receipts, and returns their number. */
+static unsigned fill_receipts(void) {
+    RUN(SET, 0, slice_of("k"), Q);
+    RUN(PROJECT_SET_QUOTA, 0, SLICE_U64(MIB));
+    for (uint8_t n = 0; n < 24; n++) {
+        database = n % 2 == 0 ? "p" : "\4\3p";
+        process = n % 3;
+        if (RUN(LPUSH, 0, Q, slice_make(zeros, MIB - KIB))->code == ERROR_QUOTA) {
+            return n;
+        }
+        assert_int_equal(pop(n, 1, 1)->kind, RESULT_ARRAY);
+    }
+    return 24;
+}
+
+RECEIPT_TEST(all_databases_and_gateways_share_one_allowance) {
+    assert_int_equal(fill_receipts(), 17);
+    fixture_reopen(&f);
+    database = "p";
+    process = 0;
+    assert_int_equal(RUN(SET, 0, Q, slice_make(zeros, MIB / 2))->code, ERROR_QUOTA);
+    settle(0, 1, DELIVERY_FAILED);
+    assert_int_equal(pop(0, 2, 1)->kind, RESULT_ARRAY);
+    settle(0, 2, DELIVERY_CONFIRMED);
+    assert_int_equal(RUN(SET, 0, Q, slice_make(zeros, MIB / 2))->kind, RESULT_OK);
+}
+
+TEST_WITH(receipts_of_level_6_stay_outside_the_allowance, setup_level_6, verify_and_teardown) {
+    assert_int_equal(fill_receipts(), 24);
+    raise_to_level_7();
+    push_three();
+    assert_int_equal(pop(23, 2, 1)->kind, RESULT_ARRAY);
+    fixture_recount(&f);
+    purge_after(DAY_MS);
+    purge_after(1);
+    expect_no_receipts();
+}
+
+RECEIPT_TEST(a_late_renewal_leaves_the_next_pop_alone) {
+    push_three();
+    pop(1, 1, 1);
+    pop(1, 2, 1);
+    settle(1, 1, DELIVERY_PENDING);
+    assert_int_equal(length(), 1);
+    settle(1, 2, DELIVERY_FAILED);
+    assert_int_equal(length(), 2);
+}
+
 RECEIPT_TEST(verification_notices_each_missing_row) {
-    const enum receipt_row rows[] = {RECEIPT_ROW_TOTAL, RECEIPT_ROW_HEAD, RECEIPT_ROW_PART};
-    for (unsigned i = 0; i < 3; i++) {
+    const enum receipt_row rows[] = {RECEIPT_ROW_TOTAL, RECEIPT_ROW_HEAD, RECEIPT_ROW_PART,
+                                     RECEIPT_ROW_DATABASE};
+    for (unsigned i = 0; i < 4; i++) {
         RUN(LPUSH, 0, Q, slice_make(zeros, RECEIPT_PART_BYTES));
         pop(1, 1, 1);
         fixture_recount(&f);
