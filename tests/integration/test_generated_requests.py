@@ -85,7 +85,7 @@ class GeneratedRequestsTest(ClusterTest):
         target.start()
         pops = ("LPOP k 2", "LPOP k 34")
         outcome = target.run(Request("list", pops, via="none", warm_up=2000, only_pops=True))
-        self.assertEqual(outcome.removed, 36)
+        self.assertEqual(outcome.delivered, 36)
 
     @big
     def test_soak_in_little_memory(self):

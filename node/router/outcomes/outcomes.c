@@ -15,6 +15,14 @@ struct block {
     uint8_t records[];
 };
 
+struct large_result {
+    struct list_node link; /* in outcomes->large */
+    unsigned shard;
+    uint64_t at_ms;
+    struct job_result kept; /* borrows `data` */
+    uint8_t data[];
+};
+
 struct shard_outcomes {
     struct log_position applied;
     uint64_t since;           /* Results up to this index may be missing for any gateway. */
@@ -31,6 +39,8 @@ struct outcomes {
     bool is_placed;
     uint64_t bytes;
     struct list_node blocks; /* oldest first */
+    uint64_t large_bytes;
+    struct list_node large; /* oldest first */
     struct buffer scratch;
     struct shard_outcomes shards[];
 };
@@ -40,6 +50,7 @@ struct outcomes *outcomes_new(unsigned n_shards, uint64_t keep_ms) {
         mem_zalloc(1, sizeof *outcomes + n_shards * sizeof outcomes->shards[0]);
     outcomes->keep_ms = keep_ms;
     list_init(&outcomes->blocks);
+    list_init(&outcomes->large);
     return outcomes;
 }
 
@@ -59,7 +70,19 @@ static void drop(struct outcomes *outcomes, struct block *block) {
     mem_free(block);
 }
 
+static void evict_large(struct outcomes *outcomes, uint64_t max_bytes, uint64_t now_ms) {
+    LIST_DRAIN(struct large_result, large, &outcomes->large, link) {
+        if (outcomes->large_bytes <= max_bytes && now_ms < large->at_ms + outcomes->keep_ms) {
+            return;
+        }
+        outcomes->large_bytes -= large->kept.result.data.size;
+        list_remove(&large->link);
+        mem_free(large);
+    }
+}
+
 void outcomes_free(struct outcomes *outcomes) {
+    evict_large(outcomes, 0, UINT64_MAX);
     while (!list_empty(&outcomes->blocks)) {
         drop(outcomes, oldest_of(outcomes));
     }
@@ -75,6 +98,7 @@ void outcomes_tick(struct outcomes *outcomes, uint64_t now_ms) {
            (outcomes->bytes > max_bytes || now_ms >= block->at_ms + outcomes->keep_ms)) {
         drop(outcomes, block);
     }
+    evict_large(outcomes, OUTCOMES_LARGE_BYTES, now_ms);
 }
 
 /* --- caching ---------------------------------------------------------------------------------- */
@@ -150,6 +174,21 @@ void outcomes_cache_results(struct outcomes *outcomes, const struct job *job, ui
     keep_results(outcomes, job, now_ms);
 }
 
+void outcomes_cache_large(struct outcomes *outcomes, unsigned shard,
+                          const struct job_result *result, uint64_t now_ms) {
+    size_t size = result->result.data.size;
+    if (size > LIMIT_ENTRY_SIZE) {
+        return; /* No message can carry it. */
+    }
+    evict_large(outcomes, OUTCOMES_LARGE_BYTES - size, now_ms);
+    struct large_result *large = mem_alloc(sizeof *large + size);
+    *large = (struct large_result){.shard = shard, .at_ms = now_ms, .kept = *result};
+    large->kept.result.data = (struct buffer){.data = large->data, .size = size};
+    memcpy(large->data, result->result.data.data, size);
+    list_push(&outcomes->large, &large->link);
+    outcomes->large_bytes += size;
+}
+
 /* --- recalling -------------------------------------------------------------------------------- */
 
 static struct slice read_record(struct reader *records, struct job_result *result) {
@@ -160,6 +199,10 @@ static struct slice read_record(struct reader *records, struct job_result *resul
     return reader_bytes(records);
 }
 
+static bool is_recalled(struct gateway_request_id id, struct gateway_request_id from) {
+    return id.node == from.node && id.boot == from.boot && id.sequence >= from.sequence;
+}
+
 static void copy_records(const struct block *block, struct gateway_request_id from,
                          struct buffer *out) {
     struct reader records = reader_make(slice_make(block->records, block->size));
@@ -167,8 +210,7 @@ static void copy_records(const struct block *block, struct gateway_request_id fr
         struct job_result record;
         const uint8_t *begin = records.rest.data;
         struct slice result = read_record(&records, &record);
-        if (record.request_id.node == from.node && record.request_id.boot == from.boot &&
-            record.request_id.sequence >= from.sequence) {
+        if (is_recalled(record.request_id, from)) {
             buffer_append(out, begin, (size_t)(result.data + result.size - begin));
         }
     }
@@ -196,6 +238,16 @@ struct outcomes_span outcomes_recall(const struct outcomes *outcomes, unsigned s
     return (struct outcomes_span){.since =
                                       complete_since_index(&outcomes->shards[shard], from.node),
                                   .term = outcomes->shards[shard].applied.term};
+}
+
+void outcomes_recall_large(const struct outcomes *outcomes, unsigned shard,
+                           struct gateway_request_id from,
+                           void (*visit)(void *data, const struct job_result *result), void *data) {
+    LIST_EACH(const struct large_result, large, &outcomes->large, link) {
+        if (large->shard == shard && is_recalled(large->kept.request_id, from)) {
+            visit(data, &large->kept);
+        }
+    }
 }
 
 bool outcomes_next(struct reader *records, struct job_result *result) {

@@ -10,12 +10,15 @@
  * This module does no I/O. Event loop only. */
 #pragma once
 
+#include "node/router/op.h"
 #include "node/worker/jobs.h"
 #include "raft/log/log.h"
 
 #define OUTCOMES_BYTES (32 * MIB)             /* for all shards; the oldest results are evicted */
 #define OUTCOMES_NO_PLACEMENT_BYTES (4 * MIB) /* the limit if every node has every shard */
-#define OUTCOMES_RESULT_BYTES (1 * MIB)       /* For a larger result, only the outcome is kept. */
+#define OUTCOMES_RESULT_BYTES (1 * MIB)       /* The record of a larger result is an error. */
+/* Such results are kept apart. This is what one project can have in flight at one gateway. */
+#define OUTCOMES_LARGE_BYTES (OP_GRANT_BYTES_MAX + LIMIT_ENTRY_SIZE)
 
 struct outcomes;
 
@@ -26,6 +29,9 @@ void outcomes_free(struct outcomes *outcomes);
 void outcomes_restart(struct outcomes *outcomes, unsigned shard, struct log_position applied);
 /* Caches the results of an apply job. Jobs must arrive in log order. */
 void outcomes_cache_results(struct outcomes *outcomes, const struct job *job, uint64_t now_ms);
+/* Copies a result that exceeds OUTCOMES_RESULT_BYTES. */
+void outcomes_cache_large(struct outcomes *outcomes, unsigned shard,
+                          const struct job_result *result, uint64_t now_ms);
 /* Evicts the results that are older than `keep_ms`. */
 void outcomes_tick(struct outcomes *outcomes, uint64_t now_ms);
 
@@ -39,6 +45,11 @@ struct outcomes_span {
  * number. */
 struct outcomes_span outcomes_recall(const struct outcomes *outcomes, unsigned shard,
                                      struct gateway_request_id from, struct buffer *records);
+
+/* Visits the large results that belong to those records, as far as they are still cached. */
+void outcomes_recall_large(const struct outcomes *outcomes, unsigned shard,
+                           struct gateway_request_id from,
+                           void (*visit)(void *data, const struct job_result *result), void *data);
 
 /* Decodes the next record, whose result the caller frees. Returns false at the end or if the record
  * is malformed, in which case records->failed is set. */

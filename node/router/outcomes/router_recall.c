@@ -2,6 +2,7 @@
  * the log decides whether an unanswered write can still be applied. This gateway does not receive
  * the log. When it learns of such a term or fence, it asks the leader for the results of its writes
  * (outcomes.h), and proceeds as if it had applied the entries itself. */
+#include "base/threshold.h"
 #include "node/router/router_internal.h"
 
 static_assert(OUTCOMES_BYTES <= LIMIT_ENTRY_SIZE && OUTCOMES_NO_PLACEMENT_BYTES <= LIMIT_ENTRY_SIZE,
@@ -15,7 +16,11 @@ static void send_recall(struct route *route, uint64_t to, uint8_t type,
     struct peer_message message;
     enum peer_priority priority = forward_recall_encode(recall, type, (uint16_t)route->number,
                                                         &header, &attachment, &message);
-    (void)port->send(port->data, to, priority, &message);
+    if (type == PEER_MESSAGE_RECALLED) {
+        unsent_replies_send(&route->router->unsent, to, priority, &message);
+    } else {
+        (void)port->send(port->data, to, priority, &message);
+    }
     payload_unref(attachment);
     buffer_free(&header);
 }
@@ -48,11 +53,43 @@ void recall_if_needed(struct route *route, uint64_t now_ms) {
     }
 }
 
-/* Any replica can answer, because applied results are final. */
+static bool is_voter(const struct route *route, uint64_t node) {
+    uint64_t voters[LIMIT_NODES];
+    for (unsigned i = group_voters(route->shard->group, voters); i-- > 0;) {
+        if (voters[i] == node) {
+            return true;
+        }
+    }
+    return false;
+}
+
+void recall_keep_results(struct route *route, const struct job *job) {
+    struct router *router = route->router;
+    outcomes_cache_results(router->outcomes, job, router_now(router));
+    for (unsigned i = 0; i < job->applied.n_results && !job->apply.is_on_all_nodes; i++) {
+        const struct job_result *each = &job->applied.results[i];
+        if (each->is_kept && each->result.data.size > THRESHOLD(OUTCOMES_RESULT_BYTES) &&
+            !is_voter(route, each->request_id.node)) {
+            outcomes_cache_large(router->outcomes, route->number, each, router_now(router));
+        }
+    }
+}
+
+static void resend_reply(void *route, const struct job_result *result) {
+    struct job_result copy = *result; /* The reply may take its data. */
+    copy.result.data = (struct buffer){0};
+    buffer_assign(&copy.result.data, buffer_slice(&result->result.data));
+    lead_reply(route, &copy);
+    result_free(&copy.result);
+}
+
+/* Any replica can answer, because applied results are final. Large results precede the answer as
+ * ordinary replies, so the gateway ignores the errors in their records. */
 static void answer(struct route *route, uint64_t to, struct forward_recall *recall) {
     const struct gateway_request_id from = {
         .node = (uint32_t)to, .boot = recall->boot, .sequence = recall->lowest};
     struct buffer records = {0};
+    outcomes_recall_large(route->router->outcomes, route->number, from, resend_reply, route);
     struct outcomes_span span =
         outcomes_recall(route->router->outcomes, route->number, from, &records);
     recall->since = span.since;

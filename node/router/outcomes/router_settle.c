@@ -160,7 +160,7 @@ static void on_applied(struct route *route, const struct shard_event *event) {
         mark_outcomes_lost(route);
         outcomes_restart(route->router->outcomes, route->number, route->applied);
     } else {
-        outcomes_cache_results(route->router->outcomes, job, router_now(route->router));
+        recall_keep_results(route, job);
         if (has_client_results(job)) {
             router_note_shard_use(route->router, route->number, router_now(route->router));
         }

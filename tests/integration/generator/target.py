@@ -152,7 +152,6 @@ class Target:
     def run_in(self, project, request):
         session = self.call("ONCE", "OPEN") if "once" in request.mode else None
         data = request.encode(project.name, project.token, session)
-        term = self.term() if request.only_pops else None
         self.watchdog.begin(self.setup.max_cpu_s if request.is_one_operation else None)
         node = max(self.roles, key=lambda node: self.roles[node] == request.via)
         outcome = self.exchange(node, request, data, self.watchdog.select)
@@ -170,13 +169,10 @@ class Target:
         project.is_changed = state != project.original or self.may_block(request)
         removed = project.original.length - state.length
         if request.only_pops and removed != outcome.delivered:
-            # Across a change of leader, only results of up to 1 MiB reach a node without a replica.
-            is_uncertain = request.via == "none" and "leader failover" in outcome.error
-            if not (is_uncertain and self.term() > term):
-                raise Fault(
-                    f"{removed} elements were popped, but {outcome.delivered} were delivered "
-                    f"({outcome.error or 'no error'})\n{self.cluster.log_tails(5)}"
-                )
+            raise Fault(
+                f"{removed} elements were popped, but {outcome.delivered} were delivered "
+                f"({outcome.error or 'no error'})\n{self.cluster.log_tails(5)}"
+            )
         return replace(
             outcome,
             removed=removed,
@@ -184,9 +180,6 @@ class Target:
             cpu_s=self.watchdog.cpu_s,
             peak_mib=self.watchdog.peak_mib,
         )
-
-    def term(self):
-        return max(shards_of(client)[SHARD]["term"] for client in self.clients.values())
 
     def may_block(self, request):
         """No command blocks inside a transaction or a script."""

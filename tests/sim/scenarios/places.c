@@ -749,8 +749,8 @@ SCENARIO_SEEDS(a_pop_in_flight_is_put_back_after_a_long_partition, 9) {
     EXPECT_OF("[b, c]", other, "LRANGE jobs 0 -1");
 }
 
-/* The result is too large for the cache of outcomes, so the gateway never learns it. */
-SCENARIO_SEEDS(a_large_pop_without_a_replica_survives_an_election, 2) {
+/* Even seeds use a pop without a receipt, which only its result can save. */
+SCENARIO_SEEDS(a_large_pop_without_a_replica_survives_an_election, 4) {
     static const uint8_t value[700 * KIB];
     bootstrap_placed((struct cluster_options){.n_nodes = 4});
     settle_levels();
@@ -765,12 +765,12 @@ SCENARIO_SEEDS(a_large_pop_without_a_replica_survives_an_election, 2) {
     EXPECT_OF("[jobs, a]", worker, "BLPOP jobs 0");
     starved = gateway->id;
     lose_messages(is_for_starved);
-    conn_send(worker, "BLMPOP 0 1 jobs LEFT COUNT 2");
+    conn_send(worker, "%s 1 jobs LEFT COUNT 2", scenario_seed() % 2 == 0 ? "LMPOP" : "BLMPOP 0");
     UNTIL(length_of_jobs(other) == 0);
     node_kill(leader_of(SHARD), false);
     lose_messages(NULL);
-    EXPECT(text_starts_with(conn_next_reply(worker), "UNCERTAIN"));
-    UNTIL(length_of_jobs(other) == 2);
+    EXPECT(text_starts_with(conn_next_reply(worker), "[jobs, "));
+    EXPECT_OF("0", worker, "LLEN jobs");
 }
 
 /* --- reads and the change feed on a node without a replica ------------------------------------ */

@@ -111,3 +111,28 @@ TEST_WITH(bounds, setup, teardown) {
     assert_true(kept.n < OUTCOMES_BYTES / OUTCOMES_RESULT_BYTES);
     assert_int_equal(kept.since + kept.n, t.index);
 }
+
+static void note_sequence(void *mask, const struct job_result *result) {
+    *(unsigned *)mask |= 1u << result->request_id.sequence;
+}
+
+static unsigned large_sequences(uint32_t node, uint64_t lowest) {
+    unsigned mask = 0;
+    outcomes_recall_large(t.outcomes, 1, (struct gateway_request_id){node, BOOT, lowest},
+                          note_sequence, &mask);
+    return mask;
+}
+
+TEST_WITH(large_results_are_limited_by_size_and_age, setup, teardown) {
+    static uint8_t data[OUTCOMES_LARGE_BYTES / 2];
+    for (unsigned i = 0; i < 3; i++) {
+        const struct job_result result = {.request_id = {FAR, BOOT, i},
+                                          .result.data = {.data = data, .size = sizeof data}};
+        outcomes_cache_large(t.outcomes, 1, &result, i);
+    }
+    assert_int_equal(large_sequences(FAR, 0), 2 | 4);
+    assert_int_equal(large_sequences(FAR, 2), 4);
+    assert_int_equal(large_sequences(FAR + 1, 0), 0);
+    outcomes_tick(t.outcomes, KEEP_MS + 1);
+    assert_int_equal(large_sequences(FAR, 0), 4);
+}
