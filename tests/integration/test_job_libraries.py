@@ -1,7 +1,8 @@
 """BullMQ, Sidekiq and Celery use project tokens during faults, and every acknowledged job must run.
 
 Each program in tests/jobs adds a job for each number on its input, and prints "added NUMBER" and
-"ran NUMBER". JOBS_SCALE=0.1 reduces the number of jobs and faults."""
+"ran NUMBER". JOBS_SCALE=0.1 reduces the number of jobs and faults. JOBS_MINUTES sets the length of
+the runs with a cut network and at the quota."""
 
 import contextlib
 import itertools
@@ -15,6 +16,7 @@ import time
 from pathlib import Path
 
 from harness.case import ClusterTest, big, quick
+from harness.client_network import ClientNetwork
 from harness.cluster import ROOT, free_port
 from harness.nodejs import Package
 from harness.partition import PeerProxies
@@ -24,6 +26,7 @@ from test_splits import ask_for_split
 
 SCALE = float(os.environ.get("JOBS_SCALE", 1))
 JOBS, KILLS, PARTITIONS = (max(1, round(n * SCALE)) for n in (50000, 50, 3))
+MINUTES = float(os.environ.get("JOBS_MINUTES", 5))
 RATES = {"bullmq": 5, "sidekiq": 250, "celery": 100}  # jobs per second
 PACKAGE = Package(os.path.join(ROOT, "tests/jobs"), node_minimum=18)
 PROGRAMS = {
@@ -49,13 +52,14 @@ def haproxy_config(nodes, port):
 
 
 class Application:
-    def __init__(self, name, url, rate):
+    def __init__(self, name, url, rate, job_s):
         self.rate = rate
         self.name, self.added, self.runs, self.messages = name, [], [], []
         self.requested = self.last_run = 0
         self.stopping = threading.Event()
         self.process = subprocess.Popen(
-            PROGRAMS[name], cwd=PACKAGE.directory, env={**os.environ, "REDIS_URL": url},
+            PROGRAMS[name], cwd=PACKAGE.directory,
+            env={**os.environ, "REDIS_URL": url, "JOB_SECONDS": str(job_s)},
             stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
             text=True, bufsize=1, start_new_session=True,
         )  # fmt: skip
@@ -124,20 +128,23 @@ class JobLibrariesTest(ClusterTest):
         self.applications, self.tokens = [], {}
 
     def start_haproxy(self):
+        for program in ("sidekiq", "haproxy"):
+            self.assertTrue(shutil.which(program), "run scripts/install-deps --jobs")
         port, path = free_port(), Path(self.cluster.directory, "haproxy.cfg")
         path.write_text(haproxy_config(self.cluster.nodes, port))
         process = subprocess.Popen(["haproxy", "-q", "-db", "-f", path])
         self.addCleanup(process.wait)
         self.addCleanup(process.kill)
-        return f"127.0.0.1:{port}"
+        return port
 
-    def start_application(self, name, project, address):
+    def start_application(self, name, project, address, job_s=0):
         node = self.cluster[1]
         token = node.call("PROJECT", "CREATE", project, "TOKEN", "READWRITE").decode()
         self.tokens[project] = token
         if name != "bullmq":
             node.call("PROJECT", "SET-LIMITS", project, "REDELIVER", "yes")
-        application = Application(name, f"redis://{project}:{token}@{address}/0", RATES[name])
+        url = f"redis://{project}:{token}@{address}/0"
+        application = Application(name, url, RATES[name], job_s)
         self.addCleanup(application.close)
         self.applications.append(application)
 
@@ -204,10 +211,8 @@ class JobLibrariesTest(ClusterTest):
 
     @big
     def test_no_job_is_lost(self):
-        for program in ("sidekiq", "haproxy"):
-            self.assertTrue(shutil.which(program), "run scripts/install-deps --jobs")
         self.start_nodes()
-        address = self.start_haproxy()
+        address = f"127.0.0.1:{self.start_haproxy()}"
         for name in PROGRAMS:
             self.start_application(name, name, address)
         self.wait_progress()
@@ -217,12 +222,50 @@ class JobLibrariesTest(ClusterTest):
             self.run_fault(fault)
         while sum(len(each.added) for each in self.applications if each.name != "bullmq") < JOBS:
             self.run_fault(self.kill)
+        self.check_all_jobs_ran()
+
+    def check_all_jobs_ran(self):
         for each in self.applications:
             each.stopping.set()
         for each in self.applications:
             wait_for(each.has_run_all, f"the jobs of {each.name}", 300)
             repeats = len(each.runs) - len(dict(each.runs))
             self.report(f"{each.name}: {len(each.added)} jobs, none lost, {repeats} repeated runs")
+
+    def repeat_faults(self, *faults):
+        self.wait_progress()
+        end = time.monotonic() + 60 * MINUTES
+        for fault in itertools.takewhile(lambda _: time.monotonic() < end, itertools.cycle(faults)):
+            self.run_fault(fault)
+        self.check_all_jobs_ran()
+
+    @big
+    def test_workers_lose_their_network_behind_the_proxy(self):
+        self.start_nodes()
+        network = ClientNetwork(self.start_haproxy())
+        self.addCleanup(network.close)
+        for name in PROGRAMS:
+            self.start_application(name, name, network.address)
+
+        def cut_network():
+            network.cut(12)  # Sidekiq gives up on a reply after 7 s.
+
+        self.repeat_faults(cut_network, cut_network, self.kill)
+
+    @big
+    def test_producers_keep_their_queues_at_the_quota(self):
+        self.start_nodes()
+        address = f"127.0.0.1:{self.start_haproxy()}"
+        for name in ("sidekiq", "celery"):
+            self.start_application(name, name, address, job_s=0.25)
+            self.cluster[1].call("PROJECT", "SET-QUOTA", name, 12 << 10)
+
+        def refill():
+            for each in self.applications:
+                each.messages.clear()
+                wait_for(lambda: "QUOTA" in "".join(each.messages), f"{each.name} to fill up", 120)
+
+        self.repeat_faults(refill, self.kill, refill, self.partition, refill, self.rolling_restart)
 
     @big
     def test_bullmq_on_other_nodes_resumes_within_3_seconds(self):

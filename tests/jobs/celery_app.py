@@ -2,6 +2,7 @@
 
 import os
 import sys
+import time
 
 from celery import Celery
 
@@ -11,6 +12,7 @@ app.conf.update(task_acks_late=True, broker_transport_options={"visibility_timeo
 
 @app.task(name="report")
 def report(number):
+    time.sleep(float(os.environ.get("JOB_SECONDS", 0)))
     os.write(1, f"ran {number}\n".encode())
 
 
@@ -20,7 +22,7 @@ def produce():
             report.delay(int(line))
             os.write(1, f"added {line}".encode())
         except Exception as error:
-            print(error, file=sys.stderr)
+            os.write(2, f"{str(error)[-300:]}\n".encode())  # One write cannot split other lines.
 
 
 if os.fork() == 0:

@@ -9,6 +9,7 @@ class ReportJob
   include Sidekiq::Worker
 
   def perform(number)
+    sleep ENV['JOB_SECONDS'].to_f
     $stdout.write("ran #{number}\n")
   end
 end
