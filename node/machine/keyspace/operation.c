@@ -9,13 +9,6 @@
 
 /* ---- checks ---- */
 
-bool keyspace_refuse(struct operation *op, struct refusal refusal) {
-    /* A transaction could otherwise keep building large replies that it discards. */
-    budget_charge_bytes(&op->context->keyspace->budget, op->result->data.size);
-    refusal.part = op->part;
-    return catalog_refuse(op->context->catalog, refusal, op->result);
-}
-
 bool keyspace_check_size(struct operation *op, uint64_t size, uint64_t max_value) {
     uint64_t limit = max_value < LIMIT_VALUE_SIZE_MAX ? max_value : LIMIT_VALUE_SIZE_MAX;
     return size <= limit || OP_REFUSE(op, REFUSAL_VALUE_SIZE, .numbers = {size, limit});
@@ -122,24 +115,6 @@ static inline bool admit_value(struct operation *op, const struct key *key, uint
 
 bool keyspace_admit_value(struct operation *op, const struct key *key, uint64_t size) {
     return admit_value(op, key, size);
-}
-
-void operation_acquire_permit(struct operation_context *context) {
-    struct keyspace *keyspace = context->keyspace;
-    struct machine_work *work = keyspace->work;
-    if (context->code != ERROR_NONE) {
-        return;
-    }
-    if (work == NULL || work->acquire_permit == NULL || work->acquire_permit(work)) {
-        context->unreserved_bytes = INT64_MAX / 2;
-        return;
-    }
-    ASSERT(keyspace->walks.may_pause);
-    context->code = error_set(context->error, ERROR_BUSY, "the read is waiting for memory");
-    context->lacks_permit = true;
-    /* This also stops the trees, without counting as work. */
-    keyspace->budget.max_work -= keyspace->budget.total.work;
-    keyspace->budget.total.work = 0;
 }
 
 /* ---- reading ---- */
