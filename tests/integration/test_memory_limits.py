@@ -5,7 +5,7 @@ from pathlib import Path
 
 from harness.case import ClusterTest
 from harness.cluster import Options
-from harness.resp import ReplyError
+from harness.resp import ReplyError, project_in_shard
 from harness.server import end_with_parent
 from harness.wait import wait_for
 
@@ -48,6 +48,16 @@ class MemoryLimitsTest(ClusterTest):
         node = self.start_limited(768 * MIB, max_memory="4GiB")
         self.assertIn(WARNING, node.log())
         self.assertTrue(exceeds_budget(node, 1008))
+
+    def test_shards_do_not_keep_the_matches_of_large_key_listings(self):
+        node = self.start_limited(384 * MIB, max_memory="256MiB")
+        keys = [f"{n:04}".encode().ljust(16000, b"x") for n in range(1000)]
+        for shard in range(8):
+            with node.client(project_in_shard(shard, 8), timeout_s=120) as client:
+                self.assertEqual(set(client.pipeline([("SET", key, 1) for key in keys])), {"OK"})
+                for pattern in ("*", "0*"):
+                    self.assertTrue(client.call("KEYS", pattern) == keys)
+        wait_for(lambda: node.rss_mib() < 8 * 16, "less memory than the matches need", 60)
 
     def test_the_smallest_node_determines_the_budget(self):
         cluster = self.make_cluster(3, shards=1, request_timeout_ms=60000)

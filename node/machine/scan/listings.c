@@ -5,7 +5,10 @@
  * current state, however many entries were applied during the scan, and KEYS stays atomic.
  *
  * Listings are local to a replica and belong to no request. Losing one costs time but never changes
- * a result. */
+ * a result.
+ *
+ * Every shard can have listings, so they get only a small part of the node's memory. A scan that
+ * outgrows it takes the node's memory permit, and then finishes in one step. */
 #include "node/machine/scan/listings.h"
 
 #include <inttypes.h>
@@ -29,7 +32,10 @@ enum {
     RESERVED_STEPS = 16,
     /* A listing outlives its reply, because other clients may be waiting for it too. */
     LINGER_MS = 100,
-    LISTINGS_BYTES = 128 << 20,
+    PERMIT_WAIT_MS = 30000, /* replaces RESERVED_MS while the request waits for memory */
+    LISTINGS_BYTES_MIN = 4 << 20,
+    LISTINGS_BYTES_MAX = 128 << 20,
+    BUDGET_DIVISOR = 32,
     MATCH_FRAME_BYTES = 5, /* what result_add_bulk() adds to a key */
     /* KEYS cannot end a page, so it rejects a pattern that costs far more than reading the keys. */
     KEYS_STEPS_PER_BYTE = 32
@@ -278,13 +284,25 @@ static struct listing *take_listing(struct listings *listings, const struct proj
     return NULL;
 }
 
+static uint64_t listing_bytes(const struct listing *listing) {
+    return listing->reply_bytes + 2 * sizeof(struct match) * listing->n_matches;
+}
+
+static uint64_t table_bytes(uint64_t budget_bytes) {
+    uint64_t bytes = budget_bytes != 0 ? budget_bytes / BUDGET_DIVISOR : LISTINGS_BYTES_MAX;
+    return bytes > LISTINGS_BYTES_MIN ? bytes : LISTINGS_BYTES_MIN;
+}
+
+static bool is_large(const struct listings *listings, const struct listing *listing) {
+    return listing_bytes(listing) > listings->max_bytes;
+}
+
 static bool is_full(const struct listings *listings) {
     uint64_t bytes = 0;
     for (unsigned i = 0; i < listings->n; i++) {
-        const struct listing *listing = listings->items[i];
-        bytes += listing->reply_bytes + 2 * sizeof(struct match) * listing->n_matches;
+        bytes += listing_bytes(listings->items[i]);
     }
-    return listings->n == LISTINGS_MAX || bytes > LISTINGS_BYTES;
+    return listings->n == LISTINGS_MAX || bytes > listings->max_bytes;
 }
 
 /* Reserved listings stay, because requests could otherwise evict each other forever. */
@@ -315,11 +333,13 @@ void listings_end_request(struct listings *listings, bool has_paused) {
         struct listing *listing = listings->items[i];
         if (listing->reserved_step == UINT64_MAX) {
             listing->reserved_step = has_paused ? listings->step + RESERVED_STEPS : 0;
+            uint64_t reserved_ms = is_large(listings, listing) ? PERMIT_WAIT_MS : RESERVED_MS;
             listing->until_ms = catalog_now_ms(listings->keyspace->catalog) +
-                                (has_paused ? RESERVED_MS : LINGER_MS);
+                                (has_paused ? reserved_ms : LINGER_MS);
         }
     }
     listings->used = 0;
+    listings->has_finished_large = false;
 }
 
 static void update(void *data, const struct project *project, const struct key *old,
@@ -336,7 +356,9 @@ static void update(void *data, const struct project *project, const struct key *
             uint64_t work = old->exists ? count_key(keyspace, listing, key, 0, false) : 0;
             work += row->exists ? count_key(keyspace, listing, key, row->expires_at_ms, true) : 0;
             keyspace_meter_work(keyspace, work + listing->n_matches / MOVES_PER_US);
-            is_dropped = reply_exceeds(listing, 2) || matching_exceeds(listing, 2);
+            is_dropped = reply_exceeds(listing, 2) ||
+                         listing_bytes(listing) > 2 * listings->max_bytes ||
+                         matching_exceeds(listing, 2);
         }
         if (is_dropped) {
             listing_free(take_at(listings, i - 1));
@@ -375,6 +397,10 @@ static void scan(struct operation *op, struct key_walk *walk, struct listing *li
     uint64_t pause_at = may_pause ? step->work + step_work(step, listing) : UINT64_MAX;
     uint64_t keys_before = listing->keys;
     while (!refuse_reply(keyspace, listing, op->result) && !listing->is_complete) {
+        if (is_large(&op->context->scans->listings, listing)) {
+            operation_reserve_memory(op->context, (int64_t)LIMIT_REPLY_SIZE);
+            pause_at = UINT64_MAX;
+        }
         bool found = step->work < pause_at ? key_walk_next(walk) : key_walk_pause(op);
         if (!operation_may_continue(op) || (found && refuse_key(listing, walk->key, op->result))) {
             listing->stalls += listing->keys == keys_before;
@@ -416,6 +442,7 @@ void read_keys(struct operation *op) {
     if (project == NULL || refuse_project(project, pattern, op->result) || !key_walk_admit(op, 0)) {
         return;
     }
+    listings->max_bytes = table_bytes(op->context->budget_bytes);
     struct listing *saved =
         keyspace->walks.may_pause ? take_listing(listings, project, pattern) : NULL;
     struct listing *listing = saved != NULL ? saved : listing_new(project, pattern);
@@ -424,7 +451,13 @@ void read_keys(struct operation *op) {
      * is room. A transaction that already has a listing must not wait, because that can deadlock.
      */
     bool may_pause = may_save || (keyspace->walks.may_pause && listings->used == 0);
-    advance(op, listing, may_pause);
+    advance(op, listing, may_pause && !listings->has_finished_large);
+    if (keyspace->walks.may_pause && is_large(listings, listing) &&
+        op->context->code != ERROR_BUSY) {
+        listings->has_finished_large = true;
+        listings->used++;
+        may_save = false;
+    }
     if (may_save && (saved != NULL || (op->context->code == ERROR_BUSY && listing->keys > 0))) {
         listing->reserved_step = UINT64_MAX;
         listings->items[listings->n++] = listing;

@@ -10,7 +10,9 @@ struct listings {
     struct keyspace *keyspace;
     struct listing *items[LISTINGS_MAX];
     unsigned n;
-    unsigned used; /* how often the current request has saved a listing */
+    unsigned used;           /* how often the current request has saved a listing */
+    bool has_finished_large; /* A pause would make the current request repeat that long scan. */
+    uint64_t max_bytes;
     uint64_t step;
 };
 

@@ -24,6 +24,7 @@ class Bystanders:
         self.served = {project.name: time.monotonic() for project in projects}
         self.longest_wait_s = 0
         self.results = []
+        self.refusals = {}  # the latest of each project
         self.error = None
         self.stopping = threading.Event()
         for project in projects:
@@ -39,6 +40,7 @@ class Bystanders:
                 self.results.append("CLOSED")
             except ReplyError as error:
                 self.results.append(error.code)
+                self.refusals[project.name] = error.text
                 if error.code not in TRANSIENT:
                     self.error = f"{project.name} got {error}"
 
@@ -52,7 +54,7 @@ class Bystanders:
         name = min(self.served, key=self.served.get)
         self.longest_wait_s = max(self.longest_wait_s, time.monotonic() - self.served[name])
         if self.error or self.longest_wait_s > self.max_wait_s:
-            raise Fault(self.error or f"{name} was not served for {self.max_wait_s} s")
+            raise Fault(self.error or f"{name} is not served: {self} {self.refusals.get(name, '')}")
 
     def __str__(self):
         results = dict(collections.Counter(self.results))
