@@ -53,7 +53,7 @@ await queue.close();
 
 const handle = async (job) => console.log(job.data.text);
 const worker = new Worker("example", handle, { connection });
-worker.once("completed", () => worker.close());`}},{name:`Sidekiq, Celery, RQ`,ca_variable:`SSL_CERT_FILE`,note:`With redeliver, a job returns to its queue if a node or connection fails during its delivery, so it can run twice. Recovering the jobs of a crashed worker is still up to the library.`,code:function({first:e,tls:t,project:n,has_auth:r}){let i=r?`"$KV_TOKEN"`:`unused`,a=t?`rediss`:`redis`;return`REDISCLI_AUTH=${i} redis-cli -h ${ov(e.host)} -p ${e.port}${t?` --tls`:``} --user ${ov(n)} \\
+worker.once("completed", () => worker.close());`}},{name:`Sidekiq, Celery, RQ`,ca_variable:`SSL_CERT_FILE`,note:`With redeliver, a job returns to its queue if a node or connection fails during its delivery, so it can run twice. Recovering the jobs of a crashed worker is still up to the library. RQ and the scheduler of Sidekiq can lose a job despite the setting.`,code:function({first:e,tls:t,project:n,has_auth:r}){let i=r?`"$KV_TOKEN"`:`unused`,a=t?`rediss`:`redis`;return`REDISCLI_AUTH=${i} redis-cli -h ${ov(e.host)} -p ${e.port}${t?` --tls`:``} --user ${ov(n)} \\
   CONFIG SET redeliver yes
 export REDIS_URL=${ov(`${a}://${encodeURIComponent(n)}:`)}${i}${ov(`@${sv(e)}/0`)}
 

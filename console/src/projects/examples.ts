@@ -28,7 +28,7 @@ const TARBALL =
     "Get the package's tarball from the cluster's operator, or build it as docs/nodejs.md describes. It is not published in the npm registry.";
 const REDELIVER =
     "With redeliver, a job returns to its queue if a node or connection fails during its delivery, so it can run twice. " +
-    "Recovering the jobs of a crashed worker is still up to the library.";
+    "Recovering the jobs of a crashed worker is still up to the library. RQ and the scheduler of Sidekiq can lose a job despite the setting.";
 
 function literal(text: string): string {
     return JSON.stringify(text);
