@@ -16,14 +16,10 @@ foreach(source ${FUZZ_TARGETS})
     target_link_libraries(${program} PRIVATE node)
   endif()
   set(corpus ${CMAKE_CURRENT_SOURCE_DIR}/corpus/${name})
-  set(timeout_s 10)
-  if(name STREQUAL "budget")
-    set(timeout_s 300) # An operation may use its whole budget, which is slow under sanitizers.
-  endif()
   # New finds go to the build tree; the corpus in the source tree is only read.
   add_test(NAME fuzz/${name}
            COMMAND sh -c "mkdir -p found-${name} && ./${program} -max_total_time=\${FUZZ_SECONDS:-15} \
--rss_limit_mb=2048 -timeout=${timeout_s} -artifact_prefix=found-${name}/ found-${name} ${corpus}")
+-rss_limit_mb=2048 -timeout=10 -artifact_prefix=found-${name}/ found-${name} ${corpus}")
   set_tests_properties(fuzz/${name} PROPERTIES LABELS fuzz)
 endforeach()
 # This target uses the fixtures of the unit tests.

@@ -2,7 +2,7 @@
  * An operation fails the test if it uses far more memory or work than its budget was charged. So
  * does a gateway whose work is out of proportion to the bytes that it receives and sends.
  *
- * A short input can describe large data: `<3*a#>` is expanded to `a1a2a3`, and may be nested. */
+ * A short input can describe large data: see repetition.h. */
 #include <inttypes.h>
 #include <sanitizer/allocator_interface.h>
 
@@ -11,10 +11,11 @@
 #include "node/machine/persist/instance.h"
 #include "node/sessions/auth/credentials.h"
 #include "protocol/commands/table.h"
+#include "tests/charges/repetition.h"
 #include "tests/unit/node/machine/machine_fixture.h"
 #include "tests/unit/node/sessions/session_fixture.h"
 
-enum { INPUT_BYTES_MAX = 512 << 10, NESTING_MAX = 4, INPUT_CPU_MS = 300 };
+enum { INPUT_BYTES_MAX = 4 << 20, INPUT_CPU_MS = 300 };
 
 /* The tolerances allow for buffers that double, and for the slowness of sanitizers. */
 enum {
@@ -84,7 +85,7 @@ static size_t reply_bytes(const struct result *result) {
 
 /* The arguments and the reply have their own limits, so a cost in proportion to them is bounded. */
 static void check_charges(int64_t request_bytes, int64_t reply, double cpu_ms) {
-    int64_t units = (int64_t)(LIMIT_COMMAND_WORK - meter.budget->total.work) + request_bytes +
+    int64_t units = (int64_t)(meter.budget->max_work - meter.budget->total.work) + request_bytes +
                     reply / FOREST_BYTES_PER_COST;
     expect_at_most("peak bytes", meter.peak_bytes,
                    MEMORY_SLACK + MEMORY_FACTOR * (meter.charged_bytes + request_bytes + reply));
@@ -115,11 +116,14 @@ static struct result execute(const struct op *op) {
     double began_ms = fixture_cpu_ms();
     if (op->is_write) {
         begin_entry();
-        /* A write without a gateway is never postponed. */
-        command_batch_add(&f.batch, (struct gateway_request_id){0}, bytes);
+        /* The grant keeps the write from being postponed. */
+        batch_add(&f.batch,
+                  &(struct command){.kind = COMMAND_GRANT_CREDIT, .project = slice_of("p")},
+                  (struct slice[]){SLICE_U64(UINT64_MAX)}, 1);
+        command_batch_add(&f.batch, (struct gateway_request_id){1, 2, 3}, bytes);
         fixture_apply_only(&f);
-        result = f.results[0];
-        f.results[0] = (struct result){0};
+        result = f.results[1];
+        f.results[1] = (struct result){0};
     } else {
         unsigned n_done;
         assert_int_equal(machine_read(f.machine, &command, 1, &result, &n_done, &f.error),
@@ -183,6 +187,8 @@ static void sign_in(void) {
     assert_string_equal(converse("AUTH admin admin-secret-0123456789\n"), "+OK\r\n");
     const char *reply = converse("PROJECT CREATE p QUOTA 100000000 TOKEN READWRITE\n");
     snprintf(login, sizeof login, "AUTH p %.200s", reply + strcspn(reply, "\n") + 1);
+    /* With the lowest limit, an operation that reaches the fuzzer's timeout has escaped it. */
+    assert_int_not_equal(converse("PROJECT SET-LIMITS p work 1000000\n")[0], '-');
     session_free(t.session);
     t.session = open_session();
     assert_string_equal(converse(login), "+OK\r\n");
@@ -228,32 +234,6 @@ static void serve(struct reader input) {
 
 /* ---- the input ---- */
 
-/* Reads up to the end of the current repetition. Each byte that is read uses one of *steps. */
-static void expand(struct reader *in, unsigned depth, uint32_t number, size_t *steps,
-                   struct buffer *out) {
-    while (in->rest.size > 0 && ++*steps < INPUT_BYTES_MAX && out->size < INPUT_BYTES_MAX) {
-        uint8_t byte = reader_u8(in);
-        if (byte == '>' && depth > 0) {
-            return;
-        }
-        if (byte == '#' && depth > 0) {
-            buffer_put_decimal(out, number);
-        } else if (byte != '<' || depth == NESTING_MAX) {
-            buffer_put_u8(out, byte);
-        } else {
-            uint32_t count = 0;
-            while ((byte = reader_u8(in)) >= '0' && byte <= '9') {
-                count = count * 10 + (uint32_t)(byte - '0');
-            }
-            const struct reader body = *in;
-            for (uint32_t i = 0; i < count && ++*steps < INPUT_BYTES_MAX; i++) {
-                *in = body;
-                expand(in, depth + 1, i + 1, steps, out);
-            }
-        }
-    }
-}
-
 size_t LLVMFuzzerMutate(uint8_t *data, size_t size, size_t max_size);
 size_t LLVMFuzzerCustomMutator(uint8_t *data, size_t size, size_t max_size, unsigned seed);
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
@@ -298,9 +278,7 @@ __attribute__((constructor)) static void install_hooks(void) {
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size) {
-    struct reader input = reader_make(slice_make(data, size));
-    struct buffer expanded = {0};
-    expand(&input, 0, 0, &(size_t){0}, &expanded);
+    struct buffer expanded = repetition_expand(slice_make(data, size), INPUT_BYTES_MAX);
     start_node();
     sign_in();
     serve(reader_make(buffer_slice(&expanded)));
