@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import signal
+import socket
 import subprocess
 import time
 
@@ -115,7 +116,8 @@ class CommandsTest(CliTest):
             self.assertLess(time.monotonic() - started, 10 * Options.slowdown())
         # A lower bound shows on any machine that the option replaces the default of 5 s.
         started = time.monotonic()
-        self.run_cli("get", "a", "--server", "127.0.0.1:1", "--timeout", "6s", expect=UNREACHABLE)
+        with socket.create_server(("127.0.0.1", 0)) as silent:
+            self.run_cli("get", "a", "--server", f"127.0.0.1:{silent.getsockname()[1]}", "--timeout", "6s", expect=UNREACHABLE)
         self.assertGreater(time.monotonic() - started, 5.5)
 
     # --- keys -----------------------------------------------------------------------------------
