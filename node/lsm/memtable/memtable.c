@@ -81,6 +81,16 @@ static struct memtable_row *find(const struct memtable *memtable, uint32_t hash,
     return kept;
 }
 
+static inline void distribute_chain(struct memtable *memtable, struct memtable_row *kept) {
+    while (kept != NULL) {
+        struct memtable_row *next = kept->next_in_bucket;
+        struct memtable_row **bucket = bucket_of(memtable, kept->hash);
+        kept->next_in_bucket = *bucket;
+        *bucket = kept;
+        kept = next;
+    }
+}
+
 /* Divides the next bucket of the round in two. */
 static void split_bucket(struct memtable *memtable) {
     if (memtable->n_buckets == 2 * memtable->round) {
@@ -93,16 +103,27 @@ static void split_bucket(struct memtable *memtable) {
     struct memtable_row *kept = memtable->buckets[memtable->n_buckets - memtable->round];
     memtable->buckets[memtable->n_buckets - memtable->round] = NULL;
     memtable->buckets[memtable->n_buckets++] = NULL;
-    while (kept != NULL) {
-        struct memtable_row *next = kept->next_in_bucket;
-        struct memtable_row **bucket = bucket_of(memtable, kept->hash);
-        kept->next_in_bucket = *bucket;
-        *bucket = kept;
-        kept = next;
-    }
+    distribute_chain(memtable, kept);
     /* Prefetch the bucket that the next insertion will split. */
     memory_prefetch_line(
         memtable->buckets[(memtable->n_buckets - memtable->round) & (memtable->round - 1)]);
+}
+
+/* One large request can leave megabytes of empty buckets, which no limit counts. The table is
+ * rebuilt only while it has so few rows that this takes a few milliseconds. */
+static void release_buckets(struct memtable *memtable) {
+    enum { KEPT_BUCKETS = 1 << 17 };
+    struct memtable_row **old = memtable->buckets;
+    size_t n_old = memtable->n_buckets;
+    if (n_old <= 4 * (size_t)KEPT_BUCKETS || memtable->count > KEPT_BUCKETS / 2) {
+        return;
+    }
+    memtable->buckets = mem_zalloc(KEPT_BUCKETS, sizeof memtable->buckets[0]);
+    memtable->n_buckets = memtable->round = KEPT_BUCKETS;
+    for (size_t i = 0; i < n_old; i++) {
+        distribute_chain(memtable, old[i]);
+    }
+    mem_free(old);
 }
 
 static uint64_t row_footprint(const struct memtable_row *kept) {
@@ -553,6 +574,7 @@ void memtable_shrink(struct memtable *memtable, uint64_t max_bytes) {
             drop_row(memtable, rows[i]);
         }
     }
+    release_buckets(memtable);
 }
 
 void memtable_age(struct memtable *memtable) {
