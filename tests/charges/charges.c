@@ -42,13 +42,14 @@ static struct result execute(const struct op *op) {
     const struct command command = command_view(buffer_slice(&op->command));
     const struct command grant = {.kind = COMMAND_GRANT_CREDIT, .project = command.project};
     struct result result = {0};
+    unsigned n_done;
     begin_entry();
     batch_add(&f.batch, &grant, (struct slice[]){SLICE_U64(UINT64_MAX)}, 1);
     command_batch_add(&f.batch, (struct gateway_request_id){1, 2, 3}, buffer_slice(&op->command));
     double began_ms = fixture_cpu_ms();
-    enum error_code code =
-        op->is_write ? fixture_try_apply_only(&f)
-                     : machine_read(f.machine, &command, 1, &result, &(unsigned){0}, &f.error);
+    enum error_code code = op->is_write
+                               ? fixture_try_apply_only(&f)
+                               : machine_read(f.machine, &command, 1, &result, &n_done, &f.error);
     cost.cpu_ms += fixture_cpu_ms() - began_ms;
     cost.units += LIMIT_COMMAND_WORK - f.machine->keyspace.budget.total.work;
     require(code == ERROR_NONE, slice_of(f.error.message));
@@ -199,7 +200,7 @@ static int compare_times(const void *a, const void *b) {
 
 /* Reports the median of the rounds, and returns whether it is within the tolerance. */
 static bool measure_line(size_t rounds) {
-    struct cost costs[ROUNDS_MAX];
+    struct cost costs[ROUNDS_MAX] = {0};
     for (size_t i = 0; i < rounds; i++) {
         fixture_crash(&f);
         run_command(slice_of("SELECT 0"));
@@ -248,8 +249,11 @@ int main(int argc, char **argv) {
     size_t rounds = argc > 3 ? strtoul(argv[3], NULL, 10) : 0;
     bool is_valid = argc == 2 || (rounds > 0 && rounds <= ROUNDS_MAX);
     FILE *file = is_valid ? fopen(argv[1], "re") : NULL;
-    require(file != NULL && (argc == 2 || chdir(argv[2]) == 0),
-            slice_of("usage: bench-charges FORMS [DIRECTORY ROUNDS [TEXT]]"));
+    if (file == NULL) {
+        fputs("usage: bench-charges FORMS [DIRECTORY ROUNDS [TEXT]]\n", stderr);
+        return 2;
+    }
+    require(argc == 2 || chdir(argv[2]) == 0, slice_of("cannot enter the directory"));
     bool passes = covers_all_commands(file) &&
                   (argc == 2 || measure_forms(file, rounds, argc > 4 ? argv[4] : ""));
     fclose(file);
