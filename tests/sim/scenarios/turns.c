@@ -152,13 +152,16 @@ SCENARIO(a_large_write_between_reads) {
 }
 
 /* Writes that time out before they enter the window are reported as having no effect. */
-SCENARIO(the_deadline_behind_the_window) {
+SCENARIO_SEEDS(the_deadline_behind_the_window, 8) {
     bootstrap_cluster((struct cluster_options){.n_nodes = 3, .n_shards = 2, .shard_window = 64});
     struct node *leader = leader_of(0);
     struct conn *writes = conn_open(leader->id);
     unsigned n_uncertain = 0;
     hold_jobs(leader, true);
     run_in_node(leader, note_use, leader);
+    /* The node must read all writes at once. One with a later deadline would enter the window when
+     * the first ones time out. */
+    process_pause(leader->process, 20 * SIM_MS);
     flood(writes);
     while (conn_unread_replies(writes) < MANY) {
         uv_loop_signal(leader->process, note_use, leader);
