@@ -225,6 +225,7 @@ SCENARIO(entries_count_once_they_are_durable) {
  * those writes must not count for the new entries at the same indexes. */
 SCENARIO_SEEDS(a_conflicting_suffix_is_replaced_while_it_is_written, 3) {
     bootstrap_cluster(three);
+    settle_levels(); /* Their entries would keep the logs apart while the disk is held. */
     struct node *old = leader_of(0);
     partition_network(bit(old));
     hold_disk(old, true);
