@@ -46,8 +46,9 @@ struct write_batch {
     /* The growth has passed the quota check. Another check could purge further keys. */
     bool is_checked;
     bool is_implicit;
-    bool waives_quota; /* for the running handler */
-    uint64_t work;     /* what remained of the budget when the batch began */
+    bool waives_quota;    /* for the running handler */
+    uint64_t work;        /* what remained of the budget when the batch began */
+    uint64_t lookup_work; /* what its lookups were charged */
     enum batch_expiry expiry;
 };
 

@@ -189,7 +189,11 @@ struct staged_key *batch_find(struct operation *op, struct slice name, struct bu
         batch->last->next = staged;
     }
     batch->last = staged;
+    /* The lookup counts its own time, so close_collections() must not count its charge again. */
+    const struct budget *budget = &op->context->keyspace->budget;
+    uint64_t work = budget->total.work;
     staged->stored = find_stored(op, name, value);
+    batch->lookup_work += work - budget->total.work;
     staged->current = staged->stored;
     staged->current.staged = staged;
     return staged;
@@ -551,7 +555,8 @@ static void write_staged(struct operation *op, const struct staged_key *staged) 
 
 /* Lets the scheduler pace a project by what its collections have cost. */
 static void close_collections(struct keyspace *keyspace, const struct write_batch *batch) {
-    uint64_t us = (batch->work - keyspace->budget.total.work) / BUDGET_UNITS_PER_US;
+    uint64_t us =
+        (batch->work - batch->lookup_work - keyspace->budget.total.work) / BUDGET_UNITS_PER_US;
     for (struct collection *each = batch->collections, *next; each != NULL; each = next) {
         next = each->next;
         forest_close(each->forest);
