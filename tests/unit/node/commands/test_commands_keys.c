@@ -76,7 +76,7 @@ TEST_WITH(commands_become_operations, setup, session_fixture_end) {
         {"RENAMENX a b\r\n", COMMAND_RENAME, COMMAND_FLAG_NX, 2, 0, 0},
         {"COPY a b\r\n", COMMAND_COPY, 0, 2, 0, 0},
         {"COPY a b DB 0 replace\r\n", COMMAND_COPY, COMMAND_FLAG_REPLACE, 2, 0, 0},
-        {"TOUCH a b\r\n", COMMAND_EXISTS, 0, 2, 0, 0},
+        {"TOUCH a b\r\n", COMMAND_TOUCH, 0, 2, 0, 0},
         {"FLUSHALL sync\r\n", COMMAND_CLEAR_ALL, 0, 0, 0, 0},
         {"TYPE a\r\n", COMMAND_TYPE, 0, 1, 0, 0},
         {"EXPIRETIME a\r\n", COMMAND_EXPIRETIME, COMMAND_FLAG_ROUND_S, 1, 0, 0},
