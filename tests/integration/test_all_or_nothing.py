@@ -50,6 +50,20 @@ class AllOrNothingTest(ClusterTest):
         replies = self.execute(("DECRBY", "balance", 100), ("LPUSH", "balance", "x"))
         self.assertEqual((replies[0], replies[1].code), (400, "WRONGTYPE"))
 
+    def test_the_reserve_of_consumers_cannot_be_exchanged_for_keys_without_bound(self):
+        self.client.call("XGROUP", "CREATE", "x", "g", 0, "MKSTREAM")
+        self.client.pipeline([("XADD", "x", n, "f", bytes(1000)) for n in range(1, 1001)])
+        self.node.call("PROJECT", "SET-QUOTA", "shop", 1)
+        name = "c" * 1000
+        deliver = [("XGROUP", "SETID", "x", "g", 0)]
+        deliver += [("XREADGROUP", "GROUP", "g", name, "STREAMS", "x", ">")]
+        release = "XGROUP", "DELCONSUMER", "x", "g", name
+        self.assert_rolled_back("QUOTA", *deliver, release, ("SET", "k", "v"))
+        for n in range(30):
+            self.client.pipeline(deliver)
+            self.execute(release, ("SETRANGE", n, 1000000, "x"))
+        self.assertIn(self.client.call("DBSIZE"), range(10, 21))
+
     def test_a_spent_budget_stops_lookups_also_in_a_retry_and_a_replay(self):
         for last in b"123":
             self.client.call("SADD", "s", bytes(MIB - 1) + bytes([last]))

@@ -100,13 +100,17 @@ enum worker_write reserve_worker_write(const struct command *command) {
         return WORKER_UNRELATED;
     }
     if (command->kind != COMMAND_TRANSACTION) {
-        return classify_write(command);
+        return classify_write(command) == WORKER_REGISTERS ? WORKER_REGISTERS : WORKER_UNRELATED;
     }
     enum worker_write kind = WORKER_REGISTERS;
+    bool has_hash = false, has_index = false;
     for (struct reader args = skip_watches(reader_make(command->args)); args.rest.size > 0;) {
         const struct command nested = command_view(command_next_arg(&args));
         enum worker_write each = classify_write(&nested);
         kind = each > kind ? each : kind;
+        has_hash |= nested.kind == COMMAND_HSET;
+        has_index |= nested.kind == COMMAND_ZADD;
     }
-    return kind;
+    /* The application's own hashes and sorted sets must not use up what its workers need. */
+    return kind == WORKER_RECORDS_JOB && !(has_hash && has_index) ? WORKER_UNRELATED : kind;
 }

@@ -16,7 +16,7 @@ uint64_t reserve_of_script(const struct command *replay, unsigned level);
  * project with `redeliver`, they may exceed the quota and run on a nearly full disk. */
 enum worker_write {
     WORKER_REGISTERS,   /* adds at most short members to sets, or takes a lock that expires */
-    WORKER_RECORDS_JOB, /* also adds to hashes or sorted sets */
+    WORKER_RECORDS_JOB, /* also adds to a hash and a sorted set, in one transaction */
     WORKER_UNRELATED
 };
 

@@ -31,6 +31,9 @@ void collection_notify_first(struct operation *op, const struct collection *coll
 /* Exempts this command's growth from the quota. This is for bounded bookkeeping without which a
  * full project could not be drained, and for returning an element that was just removed. */
 void keyspace_waive_quota(struct operation *op);
+/* Bookkeeping that can be repeated must check this first (quota.h), because a transaction could
+ * keep exchanging it for other data. */
+bool keyspace_has_allowance_left(const struct operation *op);
 
 /* Counts work outside the trees toward the work limit, in the units of node/tree/forest.h. Returns
  * false once the command has failed for any reason. */

@@ -284,11 +284,7 @@ static struct staged_key *staged_of(struct operation *op, const struct key *key)
 void batch_stage(struct operation *op, struct staged_key *staged, struct key after) {
     struct key *key = &staged->current;
     int64_t growth = growth_of(key, after.exists, after.size);
-    if (growth <= 0 || !op->batch->waives_quota) {
-        op->batch->growth += growth;
-    } else if (op->context->keyspace->savepoint != NULL && !op->context->ignores_quota) {
-        op->context->keyspace->savepoint->waived_bytes += (uint64_t)growth;
-    }
+    op->batch->growth += growth > 0 && op->batch->waives_quota ? 0 : growth;
     op->batch->is_checked = false;
     staged->has_value = staged->has_value && after.exists;
     staged->is_due = staged->is_due && after.expires_at_ms != 0;

@@ -3,6 +3,7 @@
 #include "node/machine/catalog/evictor.h"
 #include "node/machine/catalog/settings.h"
 #include "node/machine/codec/reserve.h"
+#include "node/machine/keyspace/collection.h"
 #include "node/machine/keyspace/expiry.h"
 #include "node/machine/keyspace/receipt_rows.h"
 
@@ -91,7 +92,7 @@ static bool is_write_of_worker(const struct operation *op, const struct project 
         return false;
     }
     enum worker_write kind = reserve_worker_write(op->command);
-    return kind == WORKER_REGISTERS ||
+    return (kind == WORKER_REGISTERS && fits_allowance(op, owner, allowance_of(owner) / 2)) ||
            (kind == WORKER_RECORDS_JOB && receipt_rows_project_charges(op->context, owner) > 0);
 }
 
@@ -122,6 +123,11 @@ bool quota_admit(struct operation *op, uint64_t growth) {
         fits = fits || (is_write_of_worker(op, project) && fits_allowance(op, project, growth));
     }
     return (fits || refuse_quota(op, used + growth, quota)) && context->code == ERROR_NONE;
+}
+
+bool keyspace_has_allowance_left(const struct operation *op) {
+    return op->project == NULL || op->context->ignores_quota ||
+           fits_allowance(op, op->project->owner, 0);
 }
 
 bool keyspace_has_quota_left(const struct operation *op, uint64_t bytes) {

@@ -53,7 +53,6 @@ void savepoint_begin(struct operation *op, struct savepoint *savepoint) {
     keyspace->savepoint = savepoint;
     savepoint->defers_quota = false;
     savepoint->requested_bytes = 0;
-    savepoint->waived_bytes = 0;
     savepoint->state = catalog->state;
     savepoint->last_project_id = catalog->projects.last_id;
     savepoint->statements_size = catalog->statements.size;
@@ -97,13 +96,14 @@ void savepoint_check_quota(struct operation *op) {
         return;
     }
     uint64_t added[LIMIT_DATABASES] = {0}; /* A negative difference wraps around. */
-    int64_t growth = -(int64_t)savepoint->waived_bytes;
+    int64_t growth = 0;
     for (struct project *each = op->project->owner; each != NULL; each = project_next_live(each)) {
         added[each->database] = each->used_bytes - saved_bytes(savepoint, each);
         each->used_bytes -= added[each->database];
         growth += (int64_t)added[each->database];
     }
-    /* Growth that no command has requested, such as that of a replacement, has its own check. */
+    /* Growth that no command has requested, such as a delivery or a replacement, has its own check.
+     */
     if (growth > (int64_t)savepoint->requested_bytes) {
         growth = (int64_t)savepoint->requested_bytes;
     }

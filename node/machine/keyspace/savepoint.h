@@ -12,10 +12,9 @@ struct saved_project {
 };
 
 struct savepoint {
-    /* While this is set, commands add to the two sums instead of checking the quota. */
+    /* While this is set, commands add their growth to the sum instead of checking the quota. */
     bool defers_quota;
     uint64_t requested_bytes;
-    uint64_t waived_bytes; /* see keyspace_waive_quota() */
 
     /* The remaining fields are private. */
     struct machine_state state;

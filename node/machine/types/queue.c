@@ -209,7 +209,8 @@ static bool fail_next(struct operation *op, struct queue *queue) {
     keyspace_waive_quota(op);
     queue_set_error(&job, error,
                     keyspace_has_quota_left(op, QUEUE_ERROR_MAX) ? QUEUE_ERROR_MAX
-                                                                 : SHORT_ERROR_MAX);
+                    : keyspace_has_allowance_left(op)            ? SHORT_ERROR_MAX
+                                                                 : 0);
     if (job.attempt >= job.attempts) {
         queue_save(queue, &job, QUEUE_SECTION_DEAD, queue->now_ms);
     } else {

@@ -73,7 +73,7 @@ static void end_claim(struct operation *op, const struct claim *claim) {
     if (claim->n_claimed > 0) {
         consumer_touch(&claim->group, claim->consumer);
     }
-    if (stream_may_exceed_quota(&claim->stream)) {
+    if (stream_may_exceed_quota(&claim->stream) && keyspace_has_allowance_left(op)) {
         keyspace_waive_quota(op);
     }
     stream_reply_end(op);

@@ -79,7 +79,7 @@ void apply_xgroup_createconsumer(struct operation *op) {
         !consumer_exists(&group, name)) {
         result_set_integer(op->result, 1);
         consumer_touch(&group, name);
-        if (stream_may_exceed_quota(&stream)) {
+        if (stream_may_exceed_quota(&stream) && keyspace_has_allowance_left(op)) {
             keyspace_waive_quota(op);
         }
     }

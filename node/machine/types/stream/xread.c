@@ -178,7 +178,7 @@ void apply_xreadgroup(struct operation *op) {
     if (stream_check_name(op, reading.consumer)) {
         read_streams(op, &reading, serve_consumer);
     }
-    if (!reading.needs_quota) {
+    if (!reading.needs_quota && keyspace_has_allowance_left(op)) {
         keyspace_waive_quota(op);
     }
 }
