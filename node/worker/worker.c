@@ -73,7 +73,12 @@ static int create_thread(struct worker *worker, struct worker_thread *thread) {
         thread->worker = worker;
         pthread_cond_init(&thread->wake, NULL);
     }
-    int code = pthread_create(&thread->id, NULL, thread_main, thread);
+    /* Each waiting shard has a thread, and `ulimit -d` counts its whole stack. */
+    pthread_attr_t attributes;
+    pthread_attr_init(&attributes);
+    (void)pthread_attr_setstacksize(&attributes, 2 * MIB);
+    int code = pthread_create(&thread->id, &attributes, thread_main, thread);
+    pthread_attr_destroy(&attributes);
     thread->state = code == 0 ? THREAD_ACTIVE : THREAD_ABSENT;
     return code;
 }

@@ -166,12 +166,14 @@ enum error_code machine_apply_until_full(struct machine *machine,
 /* ---- memory ---- */
 
 /* If other machines need memory, the limit falls gradually, because evicting many rows at once
- * would stall the shard. */
+ * would stall the shard. That covers only rows that it already had: each idle machine has a limit
+ * of all the free memory, and one request could fill it. */
 static void adjust_rows_limit(struct machine *machine, uint64_t bytes) {
     enum { LIMIT_DECREASE_BYTES = 64 * KIB };
+    uint64_t held = bytes < machine->share.taken_bytes ? bytes : machine->share.taken_bytes;
     row_share_update(&machine->share, bytes);
     uint64_t limit = row_share_limit(&machine->share);
-    uint64_t held = bytes < machine->rows_limit ? bytes : machine->rows_limit;
+    held = held < machine->rows_limit ? held : machine->rows_limit;
     uint64_t lowest = held > LIMIT_DECREASE_BYTES ? held - LIMIT_DECREASE_BYTES : 0;
     set_rows_limit(machine, limit > lowest ? limit : lowest);
 }

@@ -1,6 +1,6 @@
 /* What machines take of the memory that a node has for rows. */
 #include "node/machine/keyspace/row_budget.h"
-#include "tests/unit/test.h"
+#include "tests/unit/node/machine/machine_fixture.h"
 
 enum { OWN = 1000, MACHINES = 4 };
 
@@ -68,4 +68,30 @@ TEST(what_a_machine_gives_back_others_may_take) {
     row_share_update(&shared.shares[1], 0);
     assert_int_equal(atomic_load(&shared.budget.taken_bytes), 0);
     assert_int_equal(atomic_load(&shared.budget.n_at_allowance), 0);
+}
+
+static void set_value(struct fixture *f, size_t size) {
+    static uint8_t value[3 << 20];
+    batch_begin(&f->batch, 1, FIXTURE_QUOTA);
+    batch_set(&f->batch, "p", slice_of("k"), slice_make(value, size), 0, COMMAND_EXPIRY_NONE, 0);
+    fixture_apply_only(f);
+}
+
+TEST(idle_machines_cannot_all_borrow_the_same_memory) {
+    struct row_budget budget = {.total_bytes = MACHINES * MIB};
+    struct fixture machines[MACHINES];
+    for (unsigned i = 0; i < MACHINES; i++) {
+        fixture_make(&machines[i]);
+        machines[i].options.rows_bytes = MIB;
+        machines[i].options.rows_budget = &budget;
+        fixture_reopen(&machines[i]);
+        set_value(&machines[i], 1);
+    }
+    for (unsigned i = 0; i < MACHINES; i++) {
+        set_value(&machines[i], 3 * MIB);
+        assert_int_equal(machine_state(machines[i].machine).is_full, i > 0);
+    }
+    for (unsigned i = 0; i < MACHINES; i++) {
+        fixture_destroy(&machines[i]);
+    }
 }
