@@ -143,7 +143,7 @@ class Rows {
     /** @type {Map<string, Row | undefined>} */
     const saved = new Map();
     this.#saved = saved;
-    this.#tell = (...event) => void events.push(event);
+    this.#tell = (/** @type {[number, string, string]} */ ...event) => void events.push(event);
     try {
       const result = body();
       const wanted = this.usedBytes;
