@@ -56,7 +56,7 @@ static bool may_maintain(const struct worker *worker) {
 /* Returns the only thread that may start work, or NULL. The first thread is preferred, because the
  * allocator keeps free memory for each thread that has run a large request. */
 static struct worker_thread *current_thread(struct worker *worker) {
-    for (unsigned i = 0, n_long = 0; n_long < WORKER_THREADS_MAX; i++) {
+    for (unsigned i = 0, n_long = 0; i < THREAD_SLOTS && n_long < WORKER_THREADS_MAX; i++) {
         if (worker->threads[i].state == THREAD_IN_LONG_JOB) {
             n_long++;
         } else if (worker->threads[i].state != THREAD_BLOCKED) {
