@@ -131,10 +131,10 @@ class DataTypesTest(ClusterTest):
         self.assert_too_big(client, "", "SADD", "s", "a", bytes(2 * MIB))
         self.assert_too_big(client, "LRANGE", "LRANGE", "l", 0, -1)
         self.assert_too_big(client, "COUNT", "LPOP", "l", 5)
-        pops = [("LPOP", "l", 4), ("LPOP", "l"), ("RPOPLPUSH", "l", "m"), ("LMPOP", 1, "l", "LEFT")]
-        popped, *refused = client.pipeline([("MULTI",), *pops, ("EXEC",)])[-1]
-        self.assertTrue(popped == [element] * 4)
-        self.assertEqual([error.code for error in refused], ["TOOBIG"] * 3)
+        for pop in ("LPOP", "l"), ("RPOPLPUSH", "l", "m"), ("LMPOP", 1, "l", "LEFT"):
+            reply = client.pipeline([("MULTI",), ("LPOP", "l", 4), pop, ("EXEC",)])[-1]
+            self.assertEqual(reply.code, "TOOBIG")
+        self.assertTrue(client.call("LPOP", "l", 4) == [element] * 4)
         self.assertEqual(client.pipeline([("LLEN", "l"), ("DBSIZE",)]), [1, 1])
 
     @big

@@ -61,7 +61,8 @@ BUGS: dict[str, tuple[str, ...]] = {
         "        return;\n    }\n    unsigned n = group_voters(group, voters);\n",
         "    if (libraft_state(&group->raft) != RAFT_LEADER) {\n"
         "        return;\n    }\n    unsigned n = group_voters(group, voters);\n",
-        "    if (wire->term != raft_current_term(&group->raft) || !group_may_confirm_term(group)) {\n"
+        "    if (wire->term != raft_current_term(&group->raft) ||"
+        " !group_may_confirm_term(group)) {\n"
         "        return;\n    }\n    port->clock(",
         "    port->clock("),
     "script-on-stale-keys": (
