@@ -153,9 +153,8 @@ class ReceiptsTest(PopLoad, Collections):
         worker.call("BRPOP", "k", 0)
         self.assertEqual(record(JOB + b"envelope"), [1, 1])
         worker.call("BRPOP", "k", 0)
-        for write in ("HSET", "user", "name", "x"), ("ZADD", "scores", 1, "x"):
-            self.assertEqual(recorder.pipeline([write])[0].code, code)
         other = ("ZADD", "index", 1, "other"), ("HSET", "unacked", "other", b"x" * (reserve // 2))
+        self.assertEqual(recorder.pipeline(other[1:])[0].code, code)  # This alone is no record.
         self.assertEqual(recorder.pipeline([("MULTI",), *other, ("EXEC",)])[-1], [1, 1])
         self.assertEqual(record(JOB, JOB, JOB, b"x" * (reserve // 2)).code, code)
         worker.socket.close()
