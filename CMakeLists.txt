@@ -50,7 +50,7 @@ if(NOT IKV_HAS_PREUPDATE_HOOK)
   message(FATAL_ERROR "SQLite must be built with SQLITE_ENABLE_PREUPDATE_HOOK, as Debian's package is")
 endif()
 
-# Hardening, as far as compiler and machine have it. tests/integration/test_hardening.py looks at the
+# Hardening, as far as compiler and machine have it. tests/integration/security/test_hardening.py looks at the
 # program that comes out.
 include(CheckCCompilerFlag)
 include(CheckCSourceCompiles)

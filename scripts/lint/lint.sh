@@ -27,6 +27,8 @@ is_test() {
 import_root() {
     local folder
     folder=$(dirname "$1")
+    # The tests of every subject import the harness from here.
+    [[ $folder != tests/integration/* ]] || folder=tests/integration
     while [ -e "$folder/__init__.py" ]; do
         folder=$(dirname "$folder")
     done

@@ -1,4 +1,4 @@
-# Programs that tests/integration/test_client_library.py runs against clusters.
+# Programs that tests/integration/clients/test_client_library.py runs against clusters.
 file(GLOB CLIENT_PROGRAMS CONFIGURE_DEPENDS *.c)
 foreach(source ${CLIENT_PROGRAMS})
   get_filename_component(name ${source} NAME_WE)

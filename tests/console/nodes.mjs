@@ -1,4 +1,4 @@
-// The cluster that tests/integration/test_console.py runs, for other clients than the browser.
+// The cluster that tests/integration/http/test_console.py runs, for other clients than the browser.
 // IKV_CLUSTER names a file with [{id, port, pid, url}, ...]; a file `restart-ID` beside it asks for a node
 // to be started again.
 import { readFileSync, writeFileSync } from "node:fs";

@@ -11,6 +11,7 @@ one by one. The first lines of each file tell what it covers.
 
 import argparse
 import gc
+import glob
 import os
 import shutil
 import signal
@@ -39,6 +40,13 @@ def flatten(suite):
             yield from flatten(item)
         else:
             yield item
+
+
+def discover(pattern):
+    """The folders are not packages, so a test's id does not depend on its folder."""
+    for path in sorted(glob.glob(f"**/{pattern}", root_dir=HERE, recursive=True), key=os.path.basename):
+        folder, name = os.path.split(os.path.join(HERE, path))
+        yield from flatten(unittest.TestLoader().discover(folder, pattern=name, top_level_dir=folder))
 
 
 def is_marked(test, mark):
@@ -148,8 +156,7 @@ def main():
     Options.big = options.big
 
     pattern = "selftest_*.py" if options.self_test else "test_*.py"
-    suite = unittest.TestLoader().discover(HERE, pattern=pattern, top_level_dir=HERE)
-    tests = list(choose(flatten(suite), options))
+    tests = list(choose(discover(pattern), options))
     if options.list:
         print("\n".join(test.id() for test in tests))
         return 0

@@ -1,4 +1,4 @@
-// A BullMQ worker and producer. See tests/integration/test_job_libraries.py.
+// A BullMQ worker and producer. See tests/integration/clients/test_job_libraries.py.
 import { createInterface } from 'node:readline';
 import { Queue, Worker } from 'bullmq';
 

@@ -1,4 +1,4 @@
-"""A Celery worker and producer. See tests/integration/test_job_libraries.py."""
+"""A Celery worker and producer. See tests/integration/clients/test_job_libraries.py."""
 
 import os
 import sys

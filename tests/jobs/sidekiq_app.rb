@@ -1,4 +1,4 @@
-# A Sidekiq worker and producer. See tests/integration/test_job_libraries.py.
+# A Sidekiq worker and producer. See tests/integration/clients/test_job_libraries.py.
 require 'sidekiq'
 
 $stdout.sync = true

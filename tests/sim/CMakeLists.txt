@@ -18,7 +18,7 @@ foreach(function ${SIM_WRAPPED})
   list(APPEND SIM_LINK_OPTIONS "LINKER:--wrap=${function}")
 endforeach()
 
-file(GLOB SIM_SOURCES CONFIGURE_DEPENDS *.c scenarios/*.c)
+file(GLOB_RECURSE SIM_SOURCES CONFIGURE_DEPENDS *.c)
 file(GLOB SCENARIO_SOURCES scenarios/*.c)
 add_library(sim_objects OBJECT ${SIM_SOURCES})
 # Scenarios spend their time in the server, so optimizing them takes longer than it saves.
@@ -26,7 +26,7 @@ if(CMAKE_BUILD_TYPE STREQUAL "Release")
   set_source_files_properties(${SCENARIO_SOURCES} PROPERTIES COMPILE_OPTIONS -Og)
 endif()
 # The fortified longjmp() refuses to change stacks.
-set_source_files_properties(kernel.c PROPERTIES COMPILE_OPTIONS "-U_FORTIFY_SOURCE")
+set_source_files_properties(platform/kernel.c PROPERTIES COMPILE_OPTIONS "-U_FORTIFY_SOURCE")
 target_link_libraries(sim_objects PUBLIC ikv_flags PkgConfig::RAFT PkgConfig::SQLITE)
 target_include_directories(sim_objects PUBLIC ${UV_INCLUDE_DIRS})
 

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "node/config/config.h"
-#include "tests/sim/kernel.h"
+#include "tests/sim/platform/kernel.h"
 
 enum { SIM_NODES = 7, SIM_SHARDS = 12 };
 enum { CLIENT_PORT = 7101, PEER_PORT = 7201 };

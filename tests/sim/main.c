@@ -4,8 +4,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "tests/sim/kernel.h"
-#include "tests/sim/nemesis.h"
+#include "tests/sim/faults/nemesis.h"
+#include "tests/sim/platform/kernel.h"
 #include "tests/sim/run.h"
 #include "tests/sim/scenario.h"
 #include "tests/sim/swarm.h"

@@ -11,11 +11,11 @@
 #include "base/assert.h"
 #include "node/server/server_internal.h"
 #include "os/clock.h"
-#include "tests/sim/line.h"
-#include "tests/sim/messages.h"
-#include "tests/sim/posix.h"
-#include "tests/sim/uv.h"
-#include "tests/sim/vfs.h"
+#include "tests/sim/checks/messages.h"
+#include "tests/sim/platform/posix.h"
+#include "tests/sim/platform/uv.h"
+#include "tests/sim/platform/vfs.h"
+#include "tests/sim/workloads/line.h"
 
 enum { SCENARIOS_MAX = 512, ANSWERS_MAX = 1024, COMMAND_MAX = 4096, CPU_LIMIT_S = 120 };
 

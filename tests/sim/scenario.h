@@ -17,8 +17,8 @@
 #include "raft/core/group.h"
 #include "raft/core/messages.h"
 #include "tests/sim/cluster.h"
-#include "tests/sim/disk.h"
-#include "tests/sim/network.h"
+#include "tests/sim/platform/disk.h"
+#include "tests/sim/platform/network.h"
 
 #define SCENARIO(name) SCENARIO_SEEDS(name, 1)
 #define SCENARIO_SEEDS(name, n_seeds)                                                              \

@@ -9,8 +9,8 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "tests/sim/kernel.h"
-#include "tests/sim/nemesis.h"
+#include "tests/sim/faults/nemesis.h"
+#include "tests/sim/platform/kernel.h"
 
 enum {
     JOBS_MAX = 64,

@@ -4,7 +4,7 @@
 #include <string.h>
 
 #include "base/threshold.h"
-#include "tests/sim/kernel.h"
+#include "tests/sim/platform/kernel.h"
 
 /* Every constant that is used through THRESHOLD(), with the lowest value that it may take. */
 static const struct {

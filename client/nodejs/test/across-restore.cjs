@@ -1,4 +1,4 @@
-// A client that stays open while tests/integration/test_restore_versions.py restores its cluster.
+// A client that stays open while tests/integration/backup/test_restore_versions.py restores its cluster.
 'use strict';
 
 const assert = require('node:assert/strict');

@@ -1,4 +1,4 @@
-// A worker that tests/integration/test_queues.py kills and pauses. Its arguments are a project and the nodes.
+// A worker that tests/integration/commands/test_queues.py kills and pauses. Its arguments are a project and the nodes.
 'use strict';
 
 const { setTimeout: sleep } = require('node:timers/promises');

@@ -1,4 +1,4 @@
-// A load of known size for tests/integration/test_usage.py. Its arguments are a project and the nodes.
+// A load of known size for tests/integration/tenants/test_usage.py. Its arguments are a project and the nodes.
 // It increments a counter until its input ends, and prints the number of calls.
 'use strict';
 

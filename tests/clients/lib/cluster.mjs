@@ -1,4 +1,4 @@
-// The cluster that tests/integration/test_npm_clients.py runs for these tests: its nodes, and what
+// The cluster that tests/integration/clients/test_npm_clients.py runs for these tests: its nodes, and what
 // tests do to them. IKV_CLUSTER names a file with [{id, port, pid}, ...]; a file `restart-ID` beside
 // it asks for a node to be started again. Where clients have to use TLS, IKV_CA names the file with
 // the authority.

@@ -17,7 +17,7 @@ class StoppedClock:
     def __init__(self, cluster: Cluster) -> None:
         self.nodes = cluster.nodes
         library = os.path.join(cluster.directory, "stopped_clock.so")
-        source = os.path.join(ROOT, "tests/integration/stopped_clock.c")
+        source = os.path.join(ROOT, "tests/integration/harness/stopped_clock.c")
         subprocess.run(["cc", "-shared", "-fPIC", "-O2", "-o", library, source, "-ldl"], check=True)
         for node in self.nodes:
             node.environment["LD_PRELOAD"] = library

@@ -77,7 +77,7 @@ class SmallDisk:
 class DiskFaults:
     """A preloaded library that fails disk calls, or kills the process at one of them."""
 
-    SOURCE = os.path.join(ROOT, "tests/integration/disk_faults.c")
+    SOURCE = os.path.join(ROOT, "tests/integration/harness/disk_faults.c")
 
     def __init__(self, directory):
         self.library = os.path.join(directory, "disk_faults.so")

@@ -3,9 +3,9 @@
 import random
 
 from harness.audit import audit_records
+from harness.fixtures.credentials import create, id_of, try_login
 from harness.wait import wait_for
 from lifecycle import PATIENCE_S
-from test_credentials import create, id_of, try_login
 
 ROLES = ("admin", "platform", "backup", "monitor")
 

@@ -5,9 +5,9 @@ import glob
 import shutil
 
 from harness.cli import invoke_kv
+from harness.fixtures.splits import fields, splits_of
 from harness.wait import Hopeless, require, wait_for
 from lifecycle import PATIENCE_S
-from test_splits import fields, splits_of
 
 
 def run_cli(nodes, *words):

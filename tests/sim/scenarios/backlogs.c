@@ -4,7 +4,7 @@
 
 #include "node/router/router_internal.h"
 #include "node/server/server_internal.h"
-#include "tests/sim/held.h"
+#include "tests/sim/faults/held.h"
 #include "tests/sim/scenario.h"
 
 enum { COPIES = 24 };

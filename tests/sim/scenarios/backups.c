@@ -5,7 +5,7 @@
 
 #include "node/replica/shard_internal.h"
 #include "node/server/server_internal.h"
-#include "tests/sim/held.h"
+#include "tests/sim/faults/held.h"
 #include "tests/sim/scenario.h"
 
 static struct node *node;

@@ -4,8 +4,8 @@
 
 #include "node/router/forward.h"
 #include "node/server/server_internal.h"
-#include "tests/sim/held.h"
-#include "tests/sim/quorum_loss.h"
+#include "tests/sim/faults/held.h"
+#include "tests/sim/faults/quorum_loss.h"
 
 #define EACH_NODE(id) for (unsigned id = 1; (id) <= cluster_options()->n_nodes; (id)++)
 

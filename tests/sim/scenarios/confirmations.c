@@ -1,7 +1,7 @@
 /* Which linearizable reads need a ReadIndex round. These scenarios drop all probes, so such a read
  * gets no reply although its leader stays in office. */
 #include "node/server/server_internal.h"
-#include "tests/sim/held.h"
+#include "tests/sim/faults/held.h"
 #include "tests/sim/scenario.h"
 
 static bool is_probe(unsigned from, unsigned to, const struct peer_message *message) {

@@ -7,10 +7,10 @@
 #include "node/router/forward.h"
 #include "node/server/server_internal.h"
 #include "protocol/health/reason.h"
-#include "tests/sim/held.h"
+#include "tests/sim/checks/splits.h"
+#include "tests/sim/faults/held.h"
+#include "tests/sim/faults/upgrades.h"
 #include "tests/sim/scenario.h"
-#include "tests/sim/splits.h"
-#include "tests/sim/upgrades.h"
 
 #define COLD_VALUE "a-value-that-nobody-reads"
 

@@ -3,7 +3,7 @@
 
 #include "node/router/forward.h"
 #include "node/server/server_internal.h"
-#include "tests/sim/held.h"
+#include "tests/sim/faults/held.h"
 #include "tests/sim/scenario.h"
 
 struct auth_command {

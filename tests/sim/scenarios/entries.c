@@ -3,7 +3,7 @@
 
 #include "node/server/server_internal.h"
 #include "os/clock.h"
-#include "tests/sim/held.h"
+#include "tests/sim/faults/held.h"
 #include "tests/sim/scenario.h"
 
 enum { HEARTBEAT_MS = 50, ELECTION_MS = 500 };

@@ -1,7 +1,7 @@
 /* Reads of keys that have just expired, and the leader's purge steps. */
 #include "node/server/server_internal.h"
-#include "tests/sim/disk.h"
-#include "tests/sim/held.h"
+#include "tests/sim/faults/held.h"
+#include "tests/sim/platform/disk.h"
 #include "tests/sim/scenario.h"
 
 static struct shard *shard_of(const struct node *node) {

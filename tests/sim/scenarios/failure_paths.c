@@ -8,10 +8,10 @@
 
 #include "node/server/server_internal.h"
 #include "node/sessions/shared/project_limits.h"
-#include "tests/sim/command_examples.h"
-#include "tests/sim/held.h"
-#include "tests/sim/line.h"
+#include "tests/sim/faults/held.h"
 #include "tests/sim/scenario.h"
+#include "tests/sim/workloads/command_examples.h"
+#include "tests/sim/workloads/line.h"
 
 enum {
     TIMEOUT_MS = 1000,

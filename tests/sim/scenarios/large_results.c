@@ -5,7 +5,7 @@
 #include "base/mem.h"
 #include "node/server/server_internal.h"
 #include "protocol/slot.h"
-#include "tests/sim/places.h"
+#include "tests/sim/faults/places.h"
 #include "tests/sim/scenario.h"
 
 /* Every node has shard 0, so the project is in the other one. */

@@ -4,8 +4,8 @@
 #include "node/machine/codec/command.h"
 #include "node/server/server_internal.h"
 #include "os/clock.h"
-#include "tests/sim/held.h"
-#include "tests/sim/messages.h"
+#include "tests/sim/checks/messages.h"
+#include "tests/sim/faults/held.h"
 #include "tests/sim/scenario.h"
 
 enum { HEARTBEAT_MS = 50, ELECTION_MS = 500 };

@@ -7,7 +7,7 @@
 #include "node/router/router_internal.h"
 #include "node/server/server_internal.h"
 #include "raft/core/messages.h"
-#include "tests/sim/held.h"
+#include "tests/sim/faults/held.h"
 #include "tests/sim/scenario.h"
 
 enum { MANY = 40, TIMEOUT_MS = 5000 };

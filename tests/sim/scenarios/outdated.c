@@ -1,7 +1,7 @@
 /* A node learns something from a peer that its own replica contradicts or has not reached yet. */
 #include "node/server/server_internal.h"
 #include "node/sessions/auth/keyring.h"
-#include "tests/sim/held.h"
+#include "tests/sim/faults/held.h"
 #include "tests/sim/scenario.h"
 
 static struct log_position committed;

@@ -9,8 +9,8 @@
 #include "node/router/router_internal.h"
 #include "node/server/server_internal.h"
 #include "protocol/slot.h"
-#include "tests/sim/held.h"
-#include "tests/sim/places.h"
+#include "tests/sim/faults/held.h"
+#include "tests/sim/faults/places.h"
 #include "tests/sim/scenario.h"
 #include "tests/sim/thresholds.h"
 

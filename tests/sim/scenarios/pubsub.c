@@ -3,8 +3,8 @@
 
 #include "node/router/forward.h"
 #include "node/server/server_internal.h"
-#include "tests/sim/held.h"
-#include "tests/sim/places.h"
+#include "tests/sim/faults/held.h"
+#include "tests/sim/faults/places.h"
 #include "tests/sim/scenario.h"
 
 static void start(struct cluster_options options) {

@@ -1,13 +1,13 @@
 /* Online recovery of shards that have lost their quorum. */
-#include "tests/sim/quorum_loss.h"
+#include "tests/sim/faults/quorum_loss.h"
 
 #include <stdio.h>
 #include <string.h>
 
 #include "node/server/server_internal.h"
-#include "tests/sim/held.h"
-#include "tests/sim/upgrades.h"
-#include "tests/sim/uv.h"
+#include "tests/sim/faults/held.h"
+#include "tests/sim/faults/upgrades.h"
+#include "tests/sim/platform/uv.h"
 
 enum { NODE_1 = 2, NODES_2_3 = 4 | 8 };
 

@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "node/server/server_internal.h"
-#include "tests/sim/held.h"
+#include "tests/sim/faults/held.h"
 #include "tests/sim/scenario.h"
 
 enum { TIMEOUT_MS = 5000 };

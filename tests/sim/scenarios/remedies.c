@@ -1,14 +1,15 @@
 /* Causes the health problems that are too brief or too slow for real processes, and follows their
- * advice. tests/integration/test_remedies.py has the others, and checks that none is missing. */
+ * advice. tests/integration/cluster/test_remedies.py has the others, and checks that none is
+ * missing. */
 #include <stdio.h>
 #include <string.h>
 
 #include "node/metrics/readiness.h"
 #include "node/server/server_internal.h"
 #include "protocol/health/node_info.h"
-#include "tests/sim/held.h"
-#include "tests/sim/places.h"
-#include "tests/sim/reports.h"
+#include "tests/sim/checks/reports.h"
+#include "tests/sim/faults/held.h"
+#include "tests/sim/faults/places.h"
 #include "tests/sim/scenario.h"
 
 /* A scenario that has to end without any problem. */

@@ -3,8 +3,8 @@
 
 #include "node/server/server_internal.h"
 #include "os/fs.h"
-#include "tests/sim/disaster.h"
-#include "tests/sim/held.h"
+#include "tests/sim/faults/disaster.h"
+#include "tests/sim/faults/held.h"
 #include "tests/sim/scenario.h"
 #include "tests/sim/thresholds.h"
 

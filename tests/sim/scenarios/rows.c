@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "os/files.h"
-#include "tests/sim/posix.h"
+#include "tests/sim/platform/posix.h"
 #include "tests/sim/scenario.h"
 
 #define CHECK(condition) EXPECT(condition)

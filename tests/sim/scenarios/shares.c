@@ -5,7 +5,7 @@
 #include "node/metrics/readiness.h"
 #include "node/server/server_internal.h"
 #include "protocol/slot.h"
-#include "tests/sim/held.h"
+#include "tests/sim/faults/held.h"
 #include "tests/sim/scenario.h"
 #include "tests/sim/thresholds.h"
 

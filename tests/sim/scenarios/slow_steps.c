@@ -4,9 +4,9 @@
 #include <unistd.h>
 
 #include "node/server/server_internal.h"
-#include "tests/sim/held.h"
+#include "tests/sim/faults/held.h"
+#include "tests/sim/platform/uv.h"
 #include "tests/sim/scenario.h"
-#include "tests/sim/uv.h"
 
 static void block(void *data) {
     (void)data;

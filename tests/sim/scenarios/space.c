@@ -1,7 +1,7 @@
 /* Leadership moves to nodes that have disk space. */
 #include "node/server/server_internal.h"
 #include "os/clock.h"
-#include "tests/sim/held.h"
+#include "tests/sim/faults/held.h"
 #include "tests/sim/scenario.h"
 
 static const struct cluster_options three = {.n_nodes = 3};

@@ -8,11 +8,11 @@
 
 #include "node/replica/shard_internal.h"
 #include "node/server/server_internal.h"
-#include "tests/sim/disaster.h"
-#include "tests/sim/held.h"
-#include "tests/sim/places.h"
+#include "tests/sim/checks/splits.h"
+#include "tests/sim/faults/disaster.h"
+#include "tests/sim/faults/held.h"
+#include "tests/sim/faults/places.h"
 #include "tests/sim/scenario.h"
-#include "tests/sim/splits.h"
 
 /* The last initial shard is the parent. Of its two projects, `goes` is isolated. */
 static unsigned parent;

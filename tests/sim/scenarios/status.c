@@ -13,8 +13,8 @@
 #include "node/cluster/state/registry.h"
 #include "protocol/health/cluster_health.h"
 #include "protocol/slot.h"
-#include "tests/sim/places.h"
-#include "tests/sim/reports.h"
+#include "tests/sim/checks/reports.h"
+#include "tests/sim/faults/places.h"
 #include "tests/sim/scenario.h"
 
 enum { NODES = 5, SHARDS = 2, REPAIR_MS = 12000 };

@@ -1,5 +1,5 @@
 /* Terms as high as those of a long-lived cluster. */
-#include "tests/sim/quorum_loss.h"
+#include "tests/sim/faults/quorum_loss.h"
 
 /* A recovery gives the log 16-digit indexes. The seed decides whether one voter or two remain. */
 SCENARIO_SEEDS(nodes_start_with_long_terms_and_indexes, 2) {

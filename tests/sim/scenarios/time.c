@@ -5,9 +5,9 @@
 
 #include "node/server/server_internal.h"
 #include "raft/core/messages.h"
-#include "tests/sim/held.h"
+#include "tests/sim/faults/held.h"
+#include "tests/sim/faults/upgrades.h"
 #include "tests/sim/scenario.h"
-#include "tests/sim/upgrades.h"
 
 #define HOUR_MS UINT64_C(3600000)
 

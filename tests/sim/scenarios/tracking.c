@@ -1,8 +1,8 @@
 /* CLIENT TRACKING. On simulated time, the tests can also demand that no other push arrives. */
 #include "node/router/forward.h"
 #include "node/server/server_internal.h"
-#include "tests/sim/held.h"
-#include "tests/sim/places.h"
+#include "tests/sim/faults/held.h"
+#include "tests/sim/faults/places.h"
 #include "tests/sim/scenario.h"
 
 #define KEY "[invalidate, [k]]"

@@ -5,9 +5,9 @@
 #include "node/router/router_internal.h"
 #include "node/server/server_internal.h"
 #include "protocol/slot.h"
-#include "tests/sim/held.h"
+#include "tests/sim/faults/held.h"
+#include "tests/sim/platform/uv.h"
 #include "tests/sim/scenario.h"
-#include "tests/sim/uv.h"
 
 enum { MANY = 40 };
 

@@ -4,8 +4,8 @@
 #include <string.h>
 
 #include "base/mem.h"
-#include "tests/sim/disk.h"
-#include "tests/sim/kernel.h"
+#include "tests/sim/platform/disk.h"
+#include "tests/sim/platform/kernel.h"
 #include "tests/unit/test.h"
 
 /* What the disk takes from the simulator. A call of a thread ends when thread_sleep() returns: what

@@ -1,6 +1,6 @@
 /* The simulator's judge of tokens: what it must accept, and above all what it must not. */
-#include "tests/sim/kernel.h"
-#include "tests/sim/token.h"
+#include "tests/sim/checks/token.h"
+#include "tests/sim/platform/kernel.h"
 #include "tests/unit/test.h"
 
 static struct token_clocks clocks;

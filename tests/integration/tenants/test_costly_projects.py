@@ -1,0 +1,79 @@
+"""The work of a project is limited, counted and scheduled: see docs/fairness.md."""
+
+import os
+from binascii import crc_hqx
+
+from harness.case import ClusterTest, asan
+from harness.fixtures.budget import UNION, fill
+from harness.fixtures.splits import splits_of
+from harness.fixtures.usage import total
+from harness.resp import ReplyError
+from harness.wait import wait_for
+
+
+class CostlyProjectTest(ClusterTest):
+    def start(self, n=1, **settings):
+        self.cluster = self.start_cluster(n, shards=1, **settings)
+        self.cluster.wait_newest_level()
+        self.node = self.cluster.leader_of()
+        return self.connect("shop")
+
+    def connect(self, project):
+        return self.enterContext(self.node.client(project, timeout_s=120))
+
+    @asan
+    def test_large_edits_keep_both_trees_of_a_sorted_set(self):
+        shop = self.start()
+        pairs = sorted(fill(shop, 3000))
+        for commands, kept in (
+            ([UNION], pairs),
+            ([("ZRANGESTORE", "top", "scores", 0, 1999, "REV")], pairs[1000:]),
+            ([UNION, ("ZREMRANGEBYRANK", "top", 10, 2000)], pairs[:10] + pairs[2001:]),
+            ([UNION, ("ZPOPMAX", "top", 500)], pairs[:2500]),
+        ):
+            shop.pipeline(commands)
+            self.assertEqual(shop.call("ZRANGE", "top", 0, -1), [member for _, member in kept])
+            scores = shop.call("ZMSCORE", "top", *[member for _, member in pairs])
+            self.assertEqual(
+                [int(score) for score in scores if score], [score for score, _ in kept]
+            )
+
+    def test_the_work_limit_covers_reads_writes_and_scripts(self):
+        shop = self.start()
+        fill(shop, 60000)
+        self.node.call("PROJECT", "SET-LIMITS", "shop", "WORK", 1000000)
+        script = "redis.call('set', 'k', 1) return redis.call('zunionstore', 'top', 1, 'scores')"
+        for command in UNION, ("ZUNION", 3, *["scores"] * 3), ("EVAL", script, 0):
+            with self.assertRaisesRegex(ReplyError, "TOOBIG"):
+                shop.call(*command)
+        self.assertEqual(shop.call("DBSIZE"), 1)
+        self.node.call("PROJECT", "SET-LIMITS", "shop", "WORK", "default")
+        self.assertEqual(shop.call(*UNION), 60000)
+
+    def test_usage_counts_extra_work_once(self):
+        shop = self.start(3, usage_interval_ms=1000)
+        shop.call("SET", "bits", os.urandom(1 << 20))
+        self.connect("quiet").call("SET", "k", "v")
+        shop.call("COPY", "bits", "copy")
+        wait_for(
+            lambda: total(self.node, "shop", "writes") == 2 and total(self.node, "quiet", "writes"),
+            "the reports",
+        )
+        written = total(self.node, "shop", "extra_work")
+        self.assertTrue(20000 < written < 70000, written)
+        shop.call("BITCOUNT", "bits")
+        wait_for(lambda: total(self.node, "shop", "extra_work") > written, "the read's work")
+        self.assertEqual(total(self.node, "quiet", "extra_work"), 0)
+
+    def test_a_project_that_keeps_dominating_gets_its_own_shard(self):
+        shop, quiet = self.start(shard_split_after="1s"), self.connect("quiet")
+        fill(shop, 20000)
+
+        def is_split():
+            self.assertEqual(shop.pipeline([UNION] * 4), [20000] * 4)
+            quiet.call("INCR", "n")
+            return [split for split in splits_of(self.node) if split["state"] == b"done"]
+
+        (split,) = wait_for(is_split, "the split", 60)
+        self.assertEqual(split["first_slot"], split["last_slot"])
+        self.assertEqual(split["first_slot"], crc_hqx(b"shop", 0) % 16384)
