@@ -16,7 +16,7 @@ concurrency:
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  # Changes run the merge gate. Scheduled and manual runs start one job for each stage of the soak.
+  # Changes run the jobs of the merge gate. Scheduled and manual runs start one job for each stage of the soak.
   plan:
     runs-on: ubuntu-24.04
     timeout-minutes: 5
@@ -30,7 +30,7 @@ jobs:
         shell: bash
         run: |
           case $GITHUB_EVENT_NAME in
-            push | pull_request) commands='[".ci/run"]' ;;
+            push | pull_request) commands=$(scripts/test --list-jobs | jq -Rnc '[".ci/run --job " + inputs]') ;;
             *) commands=$(scripts/soak --list | jq -Rnc '["scripts/soak " + inputs]') ;;
           esac
           echo "commands=$commands" >>"$GITHUB_OUTPUT"
@@ -39,7 +39,7 @@ jobs:
     name: ${{ matrix.command }}
     needs: plan
     runs-on: ubuntu-24.04
-    timeout-minutes: ${{ matrix.command == '.ci/run' && 90 || 300 }}
+    timeout-minutes: ${{ startsWith(matrix.command, '.ci/run') && 90 || 300 }}
     strategy:
       fail-fast: false
       matrix:
@@ -66,8 +66,11 @@ jobs:
           path: |
             ~/.cache/ccache
             ~/.cache/invoke-kv
-          key: bookworm-${{ github.sha }}
-          restore-keys: bookworm-
+          # Each job of the gate builds different things. The soak starts from the cache of the release job.
+          key: bookworm-${{ startsWith(matrix.command, '.ci/run') && matrix.command || 'soak' }}-${{ github.sha }}
+          restore-keys: |
+            bookworm-${{ matrix.command }}-
+            bookworm-.ci/run --job release-
       - run: ${{ matrix.command }}
       - uses: actions/upload-artifact@v4
         if: failure()

@@ -63,14 +63,15 @@ run_counted() {
     printf '%s\n' "$passed $failed ${failed_stages[*]}" "${skipped_lines[@]}" >"$LOGS/.background-counts"
 }
 
-# start_background FUNCTION: runs the function's stages at the lowest priority, on the processor time
+# start_background FUNCTION: runs the function's stages at a lower priority, on the processor time
 # that tests leave unused while they wait. finish_background prints and counts the results.
 start_background() {
     rm -f "$LOGS/.background-counts"
     # Job control gives the stages a process group, so that they can be ended with this script.
     set -m
     (
-        renice -n 19 $BASHPID >/dev/null
+        # At the lowest priority, other busy programs would starve these stages until they time out.
+        [ "$(nice)" -ge 5 ] || renice -n 5 $BASHPID >/dev/null
         run_counted "$1"
     ) >"$LOGS/.background" 2>&1 </dev/null &
     background=$!

@@ -106,14 +106,19 @@ run_tsc() {
       done; } | { ! grep .; }
 }
 
-# The console has a tsconfig.json, and types in its packages. npm notes there when it installed them.
+# install_types FOLDER: installs the folder's packages, whose types tsc reads, unless they are newer than the lock file.
+install_types() {
+    [ "$ROOT/$1/node_modules/.package-lock.json" -nt "$ROOT/$1/package-lock.json" ] ||
+        (cd "$ROOT/$1" && npm ci --ignore-scripts --silent --no-audit --no-fund) || fail "npm could not install the packages of $1"
+}
+
+# The console has its own tsconfig.json.
 check_console() {
     local files status=0
     mapfile -t files < <(lint_files deno 'console/*.ts' 'console/*.tsx')
     if [ ${#files[@]} -gt 0 ]; then
         install_lint
-        [ "$ROOT/console/node_modules/.package-lock.json" -nt "$ROOT/console/package-lock.json" ] ||
-            (cd "$ROOT/console" && npm ci --silent --no-audit --no-fund) || fail "npm could not install the console's packages"
+        install_types console
         node_tool eslint --config "$LINT/eslint.config.mjs" "${files[@]}" || status=1
         node_tool tsc --project "$ROOT/console" --pretty false || status=1
     fi
@@ -129,6 +134,7 @@ check_javascript() {
     done
     if [ ${#FILES[@]} -gt 0 ]; then
         install_lint
+        install_types client/nodejs
         node_tool eslint --config "$LINT/eslint.config.mjs" "${FILES[@]}" || status=1
         [ ${#sources[@]} -eq 0 ] || run_tsc "${sources[@]}" || status=1
         [ ${#tests[@]} -eq 0 ] || run_tsc --noImplicitAny false "${tests[@]}" || status=1

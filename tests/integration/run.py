@@ -58,15 +58,19 @@ def is_for_sanitizer(test):
     return is_marked(test, "sanitizer") or (Options.sanitizer() == "asan" and is_marked(test, "asan"))
 
 
+def is_quick(test, options):
+    return is_marked(test, "quick") or (options.sanitizer and is_marked(test, "gate_asan"))
+
+
 def choose(tests, options):
     for test in tests:
         if isinstance(test, unittest.loader._FailedTest):
             yield test
         elif is_marked(test, "big") and not options.big:
             continue
-        elif options.quick and not is_marked(test, "quick"):
+        elif options.quick and not is_quick(test, options):
             continue
-        elif options.rest and is_marked(test, "quick"):
+        elif options.rest and is_quick(test, options):
             continue
         elif options.sanitizer and not is_for_sanitizer(test):
             continue
@@ -95,7 +99,7 @@ def limit_s(test):
 def default_jobs():
     """Tests of the release build wait more than they compute."""
     cores = len(os.sched_getaffinity(0))
-    return min(8, cores if Options.sanitizer() else cores * 2)
+    return cores if Options.sanitizer() else cores * 2
 
 
 def more_jobs(options, jobs):
@@ -108,7 +112,7 @@ def parse_arguments(arguments=None):
     parser.add_argument("words", nargs="*", help="run only tests whose name contains one of these")
     parser.add_argument("--without", action="append", default=[], metavar="WORD", help="leave out tests with this word")
     parser.add_argument("--binary", default=Options.binary, help="the invoke-kvd to test")
-    parser.add_argument("--quick", action="store_true", help="the short ones")
+    parser.add_argument("--quick", action="store_true", help="the short ones; with --sanitizer, also @gate_asan")
     parser.add_argument("--rest", action="store_true", help="those that --quick leaves out")
     parser.add_argument("--sanitizer", action="store_true", help="those fit for a sanitizer build")
     parser.add_argument("--big", action="store_true", help="also those that need gigabytes and minutes")

@@ -81,4 +81,7 @@ foreach(source ${SCENARIO_SOURCES})
 endforeach()
 set_tests_properties(sim/replay sim/regressions sim/seeds ${scenario_tests} PROPERTIES TIMEOUT 900
                      ENVIRONMENT "ASAN_OPTIONS=detect_leaks=0:detect_stack_use_after_return=0")
-set_tests_properties(sim/replay sim/regressions sim/seeds PROPERTIES LABELS long)
+# For scripts/test --full. These few files take most of the time of all scenarios.
+set(long_scenarios failure_paths machine_crashes operations places pubsub quorum_loss rows splits)
+list(TRANSFORM long_scenarios PREPEND sim/scenarios/)
+set_tests_properties(sim/replay sim/regressions sim/seeds ${long_scenarios} PROPERTIES LABELS long TIMEOUT 1800)

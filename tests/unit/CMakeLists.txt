@@ -71,6 +71,7 @@ target_link_options(test_client_routes PRIVATE LINKER:--wrap=clock_gettime)
 set_tests_properties(unit/client_requests unit/machine_model unit/page_sweeps unit/rows PROPERTIES COST 100)
 # For scripts/test --full.
 set_tests_properties(unit/machine_replace PROPERTIES LABELS long TIMEOUT 1800)
+set_property(TEST unit/check_histories unit/machine_model unit/page_sweeps unit/rows APPEND PROPERTY LABELS long)
 
 # What commands answer, in one process: tests/conversations.
 add_executable(conversation_server ${PROJECT_SOURCE_DIR}/tests/conversations/server.c)

@@ -9,7 +9,7 @@ import shutil
 import signal
 import time
 
-from harness.case import long, quick
+from harness.case import long
 from harness.cli import LOCAL, invoke_kv
 from harness.cluster import Node, Options, run_server
 from harness.disk import SmallDisk
@@ -29,7 +29,6 @@ from harness.wait import wait_for
 
 
 class ArchiveTest(Archives):
-    @quick
     @long
     def test_moments_under_load_while_the_archiving_host_dies(self) -> None:
         cluster = self.start_cluster(shards=2)
@@ -402,5 +401,5 @@ class ArchiveTest(Archives):
 
         with node.client() as client:
             for i in range(4000):
-                wait_for(lambda i=i: is_taken(client, f"key-{i % 20}"), "room", 10)
+                wait_for(lambda i=i: is_taken(client, f"key-{i % 20}"), "room")
         self.assertIn("the log waits no longer to be archived", node.log())

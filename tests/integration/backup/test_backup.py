@@ -11,7 +11,7 @@ import subprocess
 import time
 from unittest import mock
 
-from harness.case import quick, sanitizer
+from harness.case import gate_asan, quick, sanitizer
 from harness.cli import CommandLineTest, invoke_kv, program
 from harness.cluster import Options, free_port, run_server
 from harness.load import Load
@@ -53,7 +53,7 @@ class Tools(CommandLineTest):
 
 
 class BackupTest(Tools):
-    @quick
+    @gate_asan
     @sanitizer
     def test_backup_under_load_wipe_restore(self):
         cluster = self.start_cluster(shards=4)
@@ -121,7 +121,6 @@ class BackupTest(Tools):
         self.assertEqual(status, 1)
         self.assertIn("requires an empty directory", err)
 
-    @quick
     def test_restore_into_a_cluster_of_another_size_and_name(self):
         first = self.start_cluster(1, shards=2, name="first")
         self.fill(first)
@@ -254,7 +253,7 @@ class BackupTest(Tools):
 
 
 class RecoverTest(Tools):
-    @quick
+    @gate_asan
     @sanitizer
     def test_majority_lost_recover_and_grow_back(self):
         cluster = self.start_cluster(shards=2)

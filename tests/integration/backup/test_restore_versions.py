@@ -8,7 +8,7 @@ import subprocess
 import urllib.error
 import urllib.request
 
-from harness.case import long, quick, sanitizer
+from harness.case import gate_asan, long, quick, sanitizer
 from harness.cluster import Options, run_server
 from harness.fixtures.addon import TESTS, build
 from harness.fixtures.archive import Archiver, Archives
@@ -77,7 +77,7 @@ class RestoreVersionsTest(Splits, Archives):
                 with self.assertRaisesRegex(ReplyError, error):
                     node.call(*words)
 
-    @quick
+    @gate_asan
     @sanitizer
     def test_repeated_restores(self):
         cluster = self.begin(shards=2)

@@ -8,7 +8,7 @@ import tempfile
 import time
 import urllib.request
 
-from harness.case import ClusterTest, asan, big, long, quick, sanitizer
+from harness.case import ClusterTest, asan, big, gate_asan, long, quick, sanitizer
 from harness.cluster import ROOT, Options
 from harness.fixtures.client_programs import Running, build_directory, program, seeds
 from harness.wait import wait_for
@@ -48,7 +48,7 @@ class ClientLibraryTest(ClusterTest):
     def run_program(self, name, *arguments, **options):
         return Running(self, program(name), *arguments, **options).wait()
 
-    @quick
+    @gate_asan
     @sanitizer
     def test_every_operation_at_every_level(self):
         cluster = self.start_cluster()
@@ -56,7 +56,7 @@ class ClientLibraryTest(ClusterTest):
             with self.subTest(level=level):
                 self.run_program("operations", seeds(cluster), f"operations-{level}", level)
 
-    @quick
+    @gate_asan
     @asan
     def test_one_seed_is_enough(self):
         cluster = self.start_cluster()

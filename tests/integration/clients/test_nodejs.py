@@ -44,7 +44,6 @@ class NodePackage(ClusterTest):
     def test_the_lock_file_names_no_place_to_download_from(self):
         PACKAGE.check_lock(self)
 
-    @quick
     def test_units(self):
         """What is JavaScript alone: without packages, addon and cluster."""
         folder = os.path.join(TESTS, "unit")
@@ -157,7 +156,6 @@ class NodePackage(ClusterTest):
         shown = PACKAGE.run_tool(*node, os.path.join(folder, "editor.cjs"), doubtful, timeout_s=240)
         self.assertEqual([int(line) for line in shown.stdout.split()], marked, shown.stderr)
 
-    @quick
     def test_sources_compile_with_another_c_library(self):
         """Those of the addon and of the C library, against musl."""
         names = []

@@ -3,7 +3,7 @@
 import statistics
 import time
 
-from harness.case import ClusterTest, big, quick, sanitizer
+from harness.case import ClusterTest, big, gate_asan, quick, sanitizer
 from harness.cluster import Options
 from harness.load import Load
 from harness.resp import project_in_shard, shard_of
@@ -78,7 +78,7 @@ class FailoverTest(ClusterTest):
         self.report(f"{len(unknown)} errors through surviving nodes in 5 kills: {unknown[:3]}")
         self.assertEqual([error for error in unknown if not error[2].startswith("UNCERTAIN")], [])
 
-    @quick
+    @gate_asan
     @sanitizer
     def test_sigterm_of_the_leader_fails_no_operation(self):
         """Clients of the other nodes see no error and a short pause when a leader is stopped."""

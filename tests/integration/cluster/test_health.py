@@ -118,7 +118,7 @@ class HealthTest(ClusterTest):
         names -= {"number_of_cached_scripts", "used_memory_scripts", "expired_keys"}
         self.assertIn("requests_forwarded_total", names)
         api = Api(cluster[1])
-        wait_for(lambda: api.get("cluster")["nodes"][1]["up"], "the report of node 2", 10)
+        wait_for(lambda: api.get("cluster")["nodes"][1]["up"], "the report of node 2")
         self.assertNotIn("figures", api.get("cluster")["nodes"][1])
         status = json.loads(self.status(cluster[1], "--json")[1])
         for nodes in (api.get("cluster", figures="true")["nodes"], status["nodes"]):
@@ -131,4 +131,4 @@ class HealthTest(ClusterTest):
         self.assertEqual(self.wait(cluster[1])[0], HEALTHY)
         cluster[3].pause()
         self.addCleanup(cluster[3].resume)
-        wait_for(lambda: self.wait(cluster[1], "1ms")[0] != HEALTHY, "the silence to be noticed", 10)
+        wait_for(lambda: self.wait(cluster[1], "1ms")[0] != HEALTHY, "the silence to be noticed")

@@ -6,7 +6,7 @@ import shutil
 import signal
 import time
 
-from harness.case import ClusterTest, asan, quick, sanitizer
+from harness.case import ClusterTest, asan, gate_asan, quick, sanitizer
 from harness.cli import CliTest, CommandLineTest, invoke_kv
 from harness.cluster import Node, Options
 from harness.fixtures.replies import as_map
@@ -81,7 +81,7 @@ class MembersTest(ClusterTest):
         time.sleep(1)
         return terms(node) == before
 
-    @quick
+    @gate_asan
     @sanitizer
     def test_three_to_five_and_back_under_load(self):
         cluster = self.start_cluster(shards=4)

@@ -51,7 +51,6 @@ class ReadersTest(CommandLineTest):
         require(code in (0, 1), err)
         return json.loads(out)
 
-    @quick
     def test_it_is_added_reads_and_is_missed_by_nobody(self):
         cluster = self.start_cluster(shards=2)
         cluster[1].call("SET", "a", "1")

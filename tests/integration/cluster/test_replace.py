@@ -20,7 +20,6 @@ class ReplaceTest(ClusterTest):
         node.kill()
         shutil.rmtree(node.data)
 
-    @quick
     def test_node_comes_back_after_losing_its_disk(self):
         cluster = self.start_cluster(shards=4)
         lost, first, second = cluster[2], cluster[1], cluster[3]

@@ -2,13 +2,13 @@
 
 import time
 
-from harness.case import ClusterTest, asan, quick, sanitizer
+from harness.case import ClusterTest, asan, gate_asan, quick, sanitizer
 from harness.resp import project_in_shard
 from harness.wait import wait_for
 
 
 class ExpiryTest(ClusterTest):
-    @quick
+    @gate_asan
     @asan
     def test_keys_vanish_on_all_nodes(self):
         """Never early, soon after the time, on every node, and gone for all commands at once."""

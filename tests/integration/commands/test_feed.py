@@ -7,7 +7,7 @@ import tempfile
 import threading
 import time
 
-from harness.case import ClusterTest, asan, long, quick, sanitizer
+from harness.case import ClusterTest, asan, gate_asan, long, quick, sanitizer
 from harness.cluster import Options
 from harness.fixtures.bulk_data import fill
 from harness.redis_server import Redis
@@ -219,7 +219,7 @@ class FeedTest(ClusterTest):
             with cluster[1].client() as client, cluster[1].client() as writer:
                 self.assertEqual(told(client, writer), expected)
 
-    @quick
+    @gate_asan
     @sanitizer
     def test_resume_anywhere_while_leaders_die(self):
         """Watchers that hop from node to node while leaders are killed and writers go on see each event

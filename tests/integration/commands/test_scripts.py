@@ -495,7 +495,6 @@ class ScriptTest(ClusterTest):
             for client in clients:
                 self.assertEqual(client.call("EVAL", LIMITER, 1, "n", 60000), count)
 
-    @quick
     def test_scripts_go_on_after_many_were_ended(self):
         cluster = self.start_cluster(n=1)
         limit_script_time(cluster)

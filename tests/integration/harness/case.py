@@ -26,6 +26,12 @@ def asan(test):
     return test
 
 
+def gate_asan(test):
+    """Keeps a @sanitizer or @asan test in the gate's ASan stage although it is too slow for @quick."""
+    test.gate_asan = True
+    return test
+
+
 def big(test):
     """Needs gigabytes, minutes or an idle machine: runs alone, and only with `run.py --big`."""
     test.big = True

@@ -1,6 +1,7 @@
 """Clusters of real invoke-kvd processes on free loopback ports, each in a directory of its own."""
 
 import contextlib
+import functools
 import os
 import random
 import re
@@ -24,6 +25,13 @@ ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.dirname(os.path.a
 SEED = int(os.environ.get("IKV_TEST_SEED", 1))  # of all randomized tests
 
 
+@functools.cache
+def _sanitizer_of(binary):
+    with open(binary, "rb") as file:
+        found = re.search(rb"__([at]san)_init\0", file.read())
+    return found[1].decode() if found else ""
+
+
 class Options:
     """Set by the runner before any test starts."""
 
@@ -36,10 +44,7 @@ class Options:
     @classmethod
     def sanitizer(cls):
         """Name of the sanitizer that the binary was built with, or an empty string."""
-        for name in ("asan", "tsan"):
-            if f"build-{name}" in cls.binary:
-                return name
-        return ""
+        return _sanitizer_of(cls.binary) if os.path.exists(cls.binary) else ""
 
     @classmethod
     def slowdown(cls):

@@ -563,7 +563,6 @@ class RolesTest(Protected):
         wait_for(
             lambda: code(Api(second, session=ended)("GET", "projects")) == (401, "NOAUTH"),
             "the second node to hear of it",
-            5,
         )
         first.kill()
         third.start()

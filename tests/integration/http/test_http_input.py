@@ -123,5 +123,4 @@ class HttpInputTest(ClusterTest):
             wait_for(
                 lambda client=client: 200 < seconds_until_probe(client) <= 300,
                 "the keepalive timer",
-                10,
             )

@@ -1,6 +1,6 @@
 """docs/commands.md against a real node: every command in every role."""
 
-from harness.case import ClusterTest, asan, quick
+from harness.case import ClusterTest, asan, gate_asan, quick
 from harness.fixtures.permissions import EXAMPLES, PROJECT, RESTRICTED, ROLES, documented, registered
 from harness.resp import Client, ReplyError
 
@@ -80,7 +80,7 @@ class AclTest(ClusterTest):
                 self.assertIn(OWN_ERRORS[name], error.text)
             return "yes"
 
-    @quick
+    @gate_asan
     @asan
     def test_every_command_in_every_role(self):
         self.start_with_auth()

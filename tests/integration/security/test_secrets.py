@@ -61,7 +61,6 @@ class SecretsTest(CliTest):
             f"https://{address}/bucket?X-Amz-Signature={HEX}",
         )
 
-    @quick
     def test_the_command_line(self):
         cluster = self.make_cluster(1, shards=1)
         cluster.require_authentication()

@@ -9,7 +9,7 @@ import ssl
 import subprocess
 import threading
 
-from harness.case import ClusterTest, asan, quick, sanitizer
+from harness.case import ClusterTest, asan, gate_asan, quick, sanitizer
 from harness.cluster import Options, run_server
 from harness.peer import make_hello
 from harness.resp import Client, ConnectionLost, encode
@@ -59,7 +59,7 @@ class ClientsTest(ClusterTest):
         cluster.make_certificates(**options)
         return serial_of(cluster.certificate(f"node-{self.node.id}.pem"))
 
-    @quick
+    @gate_asan
     @asan
     def test_every_client_gets_in_by_tls_only(self):
         cluster = self.start_with_tls()
@@ -95,7 +95,6 @@ class ClientsTest(ClusterTest):
             self.assertIn("alert protocol version", text)
         self.assertEqual(self.node.cli("GET", "k"), "v")
 
-    @quick
     def test_the_client_library(self):
         cluster = self.start_with_tls(n=3)
         seeds = ",".join(f"rediss://127.0.0.1:{node.port}" for node in cluster.nodes)
@@ -152,7 +151,7 @@ class ClientsTest(ClusterTest):
                     client.call("PING")
         node.wait_for_log("peer did not return a certificate|certificate refused")
 
-    @quick
+    @gate_asan
     @sanitizer
     def test_reload_under_load(self):
         cluster = self.start_with_tls(n=3)
@@ -294,7 +293,7 @@ class PeersTest(ClusterTest):
         self.assertNotIn('event="link up"', node.log()[node.log().rindex("event=starting") :])
         node.kill()
 
-    @quick
+    @gate_asan
     @sanitizer
     def test_nodes_talk_over_tls_only(self):
         cluster = self.start_with_tls(
@@ -329,7 +328,7 @@ class PeersTest(ClusterTest):
         self.assertRegex(text, "alert handshake failure|alert certificate required")
         self.assertEqual(cluster[1].call("SET", "k", "v"), "OK")
 
-    @quick
+    @gate_asan
     @asan
     def test_who_is_no_node(self):
         cluster = self.start_with_tls()
@@ -379,7 +378,6 @@ class PeersTest(ClusterTest):
                     pass
         self.assertIn(b"the certificate is not that of node %d" % node_id, answer)
 
-    @quick
     def test_reload(self):
         cluster = self.start_with_tls()
         for node in cluster.nodes:
@@ -400,7 +398,6 @@ class PeersTest(ClusterTest):
             shutil.copy(cluster.certificate(f"client.{suffix}"), cluster.certificate(f"node-1.{suffix}"))
         reload(cluster[1], "not reloaded.*not issued for this node: it lacks the subject alternative name URI:invoke-kv://test/node/1")
 
-    @quick
     def test_one_node_after_the_other_begins_with_tls(self):
         cluster = self.start_cluster(3, shards=2)
         for peers in ("optional", "required"):

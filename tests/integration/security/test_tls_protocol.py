@@ -5,7 +5,7 @@ import os
 import re
 import subprocess
 
-from harness.case import ClusterTest, quick, sanitizer
+from harness.case import ClusterTest, gate_asan, quick, sanitizer
 from harness.fixtures.certificates import make_certificate
 
 ANYTHING = "ALL:COMPLEMENTOFALL:@SECLEVEL=0"
@@ -182,7 +182,7 @@ class ProtocolTest(ClusterTest):
         self.cluster.start()
         return names
 
-    @quick
+    @gate_asan
     @sanitizer
     def test_certificates_that_are_not_good(self):
         """Expired, not valid yet, for servers only, of another authority, of oneself, and none."""

@@ -443,17 +443,17 @@ class UnitCountTest(unittest.TestCase):
 
 
 class TwoCommandsTest(unittest.TestCase):
-    """.ci/run: the sum of scripts/test and scripts/test --full."""
+    """.ci/run: the sum of linting, scripts/test and scripts/test --full."""
 
-    def run_with(self, first, rest):
-        """Its last line and exit status, when these are the ends of the two."""
+    def run_with(self, first, rest, lint="echo 0 passed, 0 failed"):
+        """Its last line and exit status, when these are the ends of its parts."""
         with tempfile.TemporaryDirectory() as folder:
             os.makedirs(os.path.join(folder, "scripts"))
             os.makedirs(os.path.join(folder, ".ci"))
             shutil.copy(os.path.join(ROOT, ".ci/run"), os.path.join(folder, ".ci/run"))
             script = os.path.join(folder, "scripts/test")
             with open(script, "w", encoding="ascii") as file:
-                file.write(f'#!/bin/sh\nif [ "$1" = --full ]; then {rest}; else {first}; fi\n')
+                file.write(f'#!/bin/sh\ncase "$1" in --job) {lint};; --full) {rest};; *) {first};; esac\n')
             os.chmod(script, 0o755)
             result = subprocess.run([os.path.join(folder, ".ci/run")], stdout=subprocess.PIPE, text=True)
         return result.stdout.splitlines()[-1], result.returncode
@@ -464,6 +464,7 @@ class TwoCommandsTest(unittest.TestCase):
         self.assertEqual(self.run_with(good, good), ("20 passed, 0 failed", 0))
         self.assertEqual(self.run_with(bad, good), ("13 passed, 2 failed", 1))
         self.assertEqual(self.run_with(good, bad), ("13 passed, 2 failed", 1))
+        self.assertEqual(self.run_with(good, good, lint=bad), ("23 passed, 2 failed", 1))
         # Without counts, or with counts that do not know of it, a failure is one all the same.
         self.assertEqual(self.run_with("exit 3", good), ("10 passed, 1 failed", 1))
         self.assertEqual(self.run_with(good, good + "; exit 1"), ("20 passed, 1 failed", 1))

@@ -6,7 +6,6 @@ import subprocess
 import tempfile
 from pathlib import Path
 
-from harness.case import quick
 from harness.cli import CommandLineTest
 from harness.cluster import ROOT, run_server
 
@@ -54,20 +53,17 @@ class CompatibilityTest(CommandLineTest):
         status, out, err = run_server(*arguments, timeout_s=120)
         self.assertEqual(status, 0, out + err)
 
-    @quick
     def test_data_directories(self):
         self.check_releases(
             "nodes.tar.xz", lambda folder, node: shutil.move(folder / f"{node.id}/data", node.data)
         )
 
-    @quick
     def test_backups(self):
         def restore(folder, node):
             self.offline("restore", folder / "backup", "--config", node.config_path)
 
         self.check_releases("backup.tar.xz", restore)
 
-    @quick
     def test_archives(self):
         def restore(folder, node):
             self.offline(

@@ -120,7 +120,6 @@ class FullDiskTest(ClusterTest):
             30,
         )
 
-    @quick
     def test_deletes_make_room(self):
         """Who deletes on a full disk can write again at once, also after a restart in that state:
         as much as before, time after time."""
@@ -195,7 +194,6 @@ class FullDiskTest(ClusterTest):
         cluster.wait_caught_up()
         self.assertEqual(load.lost(cluster[3]), [])
 
-    @quick
     def test_leaders_disk_full(self):
         """A leader whose own disk is full hands its shards to nodes that have space: clients are
         refused for a moment only, through any node. It does not lead again while its disk is full."""

@@ -7,7 +7,7 @@ import statistics
 import threading
 import time
 
-from harness.case import ClusterTest, asan, big, quick, sanitizer
+from harness.case import ClusterTest, asan, big, gate_asan, quick, sanitizer
 from harness.cluster import Options, Stopwatch
 from harness.fixtures.projects import info_of, list_projects, token_id
 from harness.flood import Flood, quantile
@@ -150,7 +150,7 @@ class ProjectTest(ClusterTest):
             wrong = ("--user", "web shop", "--pass", token[:-1] + "x", "--no-auth-warning")
             self.assertIn("WRONGPASS", node.cli("GET", "k", options=wrong))
 
-    @quick
+    @gate_asan
     @sanitizer
     def test_a_revoked_token_is_refused_at_once_everywhere(self):
         cluster, admins = self.start_with_auth()
@@ -217,7 +217,7 @@ class ProjectTest(ClusterTest):
             self.assertEqual(admins[0].call("GET", "n"), str(done).encode() if done else None)
             self.report(f"node {node.id}: {done} of {count} writes came before the revocation")
 
-    @quick
+    @gate_asan
     @sanitizer
     def test_subscriptions_end_with_the_token(self):
         cluster, admins = self.start_with_auth()

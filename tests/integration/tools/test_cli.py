@@ -10,7 +10,7 @@ import socket
 import subprocess
 import time
 
-from harness.case import asan, quick, sanitizer
+from harness.case import asan, gate_asan, quick, sanitizer
 from harness.cli import INTERRUPTED, LOCAL, NO, OK, REFUSED, UNKNOWN, UNREACHABLE, USAGE, CliTest, program
 from harness.cluster import ROOT, Options
 from harness.resp import Client, ReplyError, project_in_shard
@@ -396,7 +396,7 @@ class CommandsTest(CliTest):
 
         return wait_for(ask, "the status")
 
-    @quick
+    @gate_asan
     @asan
     def test_cluster_status(self):
         cluster = self.start_cluster()

@@ -9,7 +9,7 @@ import socket
 import subprocess
 import threading
 
-from harness.case import asan, quick
+from harness.case import asan, gate_asan, quick
 from harness.cli import INTERRUPTED, LOCAL, NO, OK, REFUSED, UNREACHABLE, USAGE, CliTest
 from harness.cluster import Options
 from harness.wait import wait_for
@@ -266,7 +266,7 @@ class FilesTest(CliTest):
         self.assertGreater(min(looks), 10)
         self.report(f"{sum(looks)} looks during 10 replacements")
 
-    @quick
+    @gate_asan
     @asan
     def test_replace_refuses_before_it_touches_anything(self):
         cluster = self.start_cluster()
@@ -328,7 +328,6 @@ class FilesTest(CliTest):
         self.run_cli("import", "--format", "lines", stdin="".join(lines).encode())
         self.assertEqual(cluster[2].call("DBSIZE"), 20000)
 
-    @quick
     def test_progress(self):
         self.use(self.start_cluster())
         path = self.path("in.json", json.dumps({f"k{i:06d}": "x" * 100 for i in range(30000)}))

@@ -6,7 +6,7 @@ import json
 import re
 import subprocess
 
-from harness.case import asan, long, quick
+from harness.case import asan, gate_asan, long, quick
 from harness.cli import LOCAL, NO, REFUSED, USAGE, CliTest, program
 from harness.cluster import Options
 from harness.fixtures.api import Api
@@ -39,7 +39,7 @@ class ImportChecksTest(CliTest):
         self.use(cluster)
         return cluster[1]
 
-    @quick
+    @gate_asan
     @asan
     def test_all_projects_are_created_and_filled(self):
         cluster = self.make_cluster(1)

@@ -6,7 +6,7 @@ import signal
 import subprocess
 import tempfile
 
-from harness.case import ClusterTest, long, quick
+from harness.case import ClusterTest, long
 from harness.cluster import ROOT, Options, free_port
 from harness.resp import Client
 from harness.wait import wait_for
@@ -27,7 +27,7 @@ class LocalClusterTest(ClusterTest):
         self.root = tempfile.mkdtemp(prefix="ikv-test-")
         self.addCleanup(shutil.rmtree, self.root, ignore_errors=True)
         scripts = os.path.join(self.root, "scripts")
-        shutil.copytree(os.path.join(ROOT, "scripts"), scripts)
+        shutil.copytree(os.path.join(ROOT, "scripts"), scripts, ignore=shutil.ignore_patterns("node_modules"))
         # Nothing is installed or built here: the binary is the one under test.
         for name in ("install-deps", "build"):
             with open(os.path.join(scripts, name), "w", encoding="ascii") as file:
@@ -71,7 +71,6 @@ class LocalClusterTest(ClusterTest):
         with open(self._path(n, "invoke-kvd.pid"), encoding="ascii") as file:
             return int(file.read())
 
-    @quick
     def test_up_and_down(self):
         out = self._up()
         for line in ("> SET greeting hello", '"hello"', "> DEL greeting", "> FLUSHDB", "Next steps"):

@@ -7,7 +7,7 @@ import socket
 import ssl
 import subprocess
 
-from harness.case import ClusterTest, asan, quick, sanitizer
+from harness.case import ClusterTest, asan, gate_asan, quick, sanitizer
 from harness.cluster import ROOT, Options, Stopwatch
 from harness.fixtures.metrics import Figures, figures, get
 from harness.resp import ReplyError, project_in_shard
@@ -47,7 +47,7 @@ def used_by_files():
 
 
 class PagesTest(ClusterTest):
-    @quick
+    @gate_asan
     @sanitizer
     def test_what_is_served_is_what_is_documented(self):
         cluster = self.start_cluster(3, shards=4)
@@ -126,14 +126,13 @@ class PagesTest(ClusterTest):
         self.assertGreater(len(panels), 20)
         self.assertTrue(all(panel["targets"] and panel["title"] for panel in panels))
 
-    @quick
     def test_alerts_fire(self):
         for name in ("alerts_test.yml", "alerts_days_test.yml"):
             path = os.path.join(ROOT, "tests/integration/tools", name)
             status, output = promtool("test", "rules", path)
             self.assertEqual(status, 0, output)
 
-    @quick
+    @gate_asan
     @sanitizer
     def test_requests_and_projects_are_counted(self):
         node = self.start_cluster(1, shards=2, metrics_projects=3)[1]
@@ -363,7 +362,7 @@ class ChangesTest(ClusterTest):
             client.call("PING")  # a node that leads nothing waits only for connections that it has taken
             client.send("SET", "k", "v")
             node.process.terminate()
-            wait_for(lambda: "draining: this node is shutting down" in get(node, "/readyz")[2], "the word", 10)
+            wait_for(lambda: "draining: this node is shutting down" in get(node, "/readyz")[2], "the word")
         for other in cluster.others(node):
             other.resume()
         node.wait_exit()

@@ -417,7 +417,9 @@ TEST(million) {
     clock_t begin = clock();
     judge_random("register", &plan, 7);
     print_message("%zu operations in %.1f s\n", plan.n, (double)(clock() - begin) / CLOCKS_PER_SEC);
-    assert_true(clock() - begin < 60 * CLOCKS_PER_SEC);
+    if (getenv("IKV_TEST_SEED") != NULL) { /* Only the soak may depend on the machine's speed. */
+        assert_true(clock() - begin < 60 * CLOCKS_PER_SEC);
+    }
 }
 
 /* --- files ------------------------------------------------------------------------------------ */
