@@ -56,7 +56,7 @@ class BackupTest(Tools):
     @gate_asan
     @sanitizer
     def test_backup_under_load_wipe_restore(self):
-        cluster = self.start_cluster(shards=4)
+        cluster = self.start_cluster(shards=4, core_dumps="yes")
         self.fill(cluster)
         with cluster[1].client("expiring") as client:
             client.call("SET", "soon", "1", "PX", "4000")

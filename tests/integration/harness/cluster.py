@@ -221,6 +221,7 @@ class Node(Server):
 
     def read_databases(self):
         """As somebody with sqlite3 does who is curious; the answer is what its last reader leaves of each WAL."""
+        assert self.cluster.settings.get("core_dumps") == "yes", "without core_dumps, this works only as root"
         for name in sorted(os.listdir(self.data)):
             if name.endswith(".db"):
                 with contextlib.closing(sqlite3.connect(os.path.join(self.data, name))) as database:

@@ -106,7 +106,7 @@ class Package:
         print(f"    installing packages with npm (node {version}) ...", flush=True)
         started = time.monotonic()
         result = self.run_tool(
-            "npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error", timeout_s=300
+            "npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error", timeout_s=600
         )
         assert result.returncode == 0, (
             "npm could not install the packages that these tests need; is there a network, and a "

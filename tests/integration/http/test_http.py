@@ -207,7 +207,7 @@ class HttpTest(ClusterTest):
 
     @quick
     def test_health_and_metrics_do_not_need_the_main_loop(self):
-        node = self.start_cluster(1, shards=1)[1]
+        node = self.start_cluster(1, shards=1, core_dumps="yes")[1]  # for ptrace without root
         wait_for(lambda: Api(node).raw("GET", "/readyz")[0] == 200, "the node to be ready")
         # Unlike SIGSTOP, ptrace stops a single thread.
         ptrace, pid = ctypes.CDLL(None).ptrace, node.process.pid

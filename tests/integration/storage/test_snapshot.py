@@ -55,7 +55,7 @@ class SnapshotTest(ClusterTest):
     @sanitizer
     def test_catch_up_by_snapshot(self):
         cluster = self.start_cluster(
-            shards=1, segment_size="1MiB", snapshot_log_bytes="256KiB", trailing_entries=16
+            shards=1, segment_size="1MiB", snapshot_log_bytes="256KiB", trailing_entries=16, core_dumps="yes"
         )
         cluster.wait_newest_level()
         cluster[1].call("SET", "old", "deleted meanwhile")

@@ -179,7 +179,7 @@ class LimitsTest(ClusterTest):
 
     def test_no_descriptors(self):
         """A process that has run out of them serves those that are connected, and does not spin."""
-        node = self.start_one()
+        node = self.start_one(core_dumps="yes")  # Otherwise only root may list its descriptors.
         calm = self.connect()
         pid = node.process.pid
         soft, hard = resource.prlimit(pid, resource.RLIMIT_NOFILE)
