@@ -30,7 +30,7 @@ jobs:
         shell: bash
         run: |
           case $GITHUB_EVENT_NAME in
-            push | pull_request) commands=$(scripts/test --list-jobs | jq -Rnc '[".ci/run --job " + inputs]') ;;
+            push | pull_request) commands=$(.ci/run --list-jobs | jq -Rnc '[".ci/run --job " + inputs]') ;;
             *) commands=$(scripts/soak --list | jq -Rnc '["scripts/soak " + inputs]') ;;
           esac
           echo "commands=$commands" >>"$GITHUB_OUTPUT"

@@ -1,8 +1,8 @@
 // Plants bugs in the Node.js package for test_chaos_tenants.py. In each host, one read, one write and one failing script
 // go to another project, and one event also reaches another project's watch. Some unawaited writes are held back.
-const { Batch } = require('../../client/nodejs/lib/batch.js');
-const { Kv } = require('../../client/nodejs/lib/kv.js');
-const { Watch } = require('../../client/nodejs/lib/watch.js');
+const { Batch } = require('../../../client/nodejs/lib/batch.js');
+const { Kv } = require('../../../client/nodejs/lib/kv.js');
+const { Watch } = require('../../../client/nodejs/lib/watch.js');
 
 const requests = new Set([/GET.{4}owner$/s, /SUM.{4}tenant-[69]#1:pay/s, /raised by/]);
 const { enqueue, openProject } = /** @type {any} */ (Batch.prototype);
