@@ -102,7 +102,7 @@ TEST_WITH(stored_errors_are_reworded_in_the_reply, setup, session_fixture_end) {
     complete(0, error);
     assert_string_equal(sent_by(t.session),
                         "-TOOBIG the answers of this transaction have more than 9 bytes in total; "
-                        "this command was not executed\r\n");
+                        "divide it into smaller transactions\r\n");
 }
 
 static struct result example_array(void) {
