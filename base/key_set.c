@@ -1,5 +1,6 @@
 #include "base/key_set.h"
 
+#include "base/assert.h"
 #include "base/crc32c.h"
 #include "base/mem.h"
 
@@ -44,6 +45,9 @@ bool key_set_add(struct key_set *set, struct slice key) {
     }
     *slot = set->names.size + 1;
     buffer_put_bytes(&set->names, key);
+    for (size_t i = 0; i < set->value_size; i++) {
+        buffer_put_u8(&set->names, 0);
+    }
     set->count++;
     return true;
 }
@@ -52,12 +56,18 @@ bool key_set_has(const struct key_set *set, struct slice key) {
     return set->count > 0 && *find_slot(set, key) != 0;
 }
 
+uint8_t *key_set_value(const struct key_set *set, struct slice key) {
+    size_t slot = *find_slot(set, key);
+    ASSERT(slot != 0);
+    return set->names.data + slot - 1 + 4 + key.size;
+}
+
 bool key_set_next(const struct key_set *set, size_t *at, struct slice *key) {
     if (*at == set->names.size) {
         return false;
     }
     *key = name_at(set, *at);
-    *at += 4 + key->size;
+    *at += 4 + key->size + set->value_size;
     return true;
 }
 

@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#include "formats/transfer/import_internal.h"
 #include "os/clock.h"
 
 /* --- rows ------------------------------------------------------------------------------------- */
@@ -13,15 +14,6 @@ static void clear_queue(struct importer *importer) {
         mem_free(importer->rows[--importer->n_rows].bytes);
     }
     importer->queued_bytes = 0;
-}
-
-static void count_row(struct importer *importer, const struct import_row *row) {
-    importer->unfinished_bytes =
-        (row->chunk.number > 0 ? importer->unfinished_bytes : 0) + row->charged_bytes;
-    if (chunk_completes_key(&row->chunk)) {
-        importer->n_keys++;
-        importer->bytes += importer->unfinished_bytes;
-    }
 }
 
 /* --- merging ---------------------------------------------------------------------------------- */
@@ -48,84 +40,11 @@ static int write_batch(struct importer *importer, struct import_row *rows, size_
     for (size_t i = 0; has_run && i < count; i++) {
         struct runner_result result = loader_result(&importer->loader, &rows[i].chunk);
         if (result.type != RUNNER_ERROR) {
-            count_row(importer, &rows[i]);
+            importer_count_row(importer, &rows[i]);
         } else if (code == 0) {
             code = importer->callbacks->refuse(importer->data, IMPORT_REPLY, rows[i].line,
                                                result.text);
         }
-    }
-    return code;
-}
-
-static bool is_repeated(struct importer *importer, const struct import_row *row) {
-    if (key_set_memory(&importer->seen) > importer->seen_bytes_max) {
-        key_set_free(&importer->seen);
-    }
-    struct buffer name = {0};
-    buffer_put_u64(&name, row->target->id);
-    buffer_put_u32(&name, row->database);
-    buffer_append_slice(&name, import_row_key(row));
-    bool is_new = key_set_add(&importer->seen, buffer_slice(&name));
-    buffer_free(&name);
-    return !is_new;
-}
-
-static unsigned database_bit(const struct importer *importer, const struct import_row *row) {
-    return 1U << (importer->has_one_database ? importer->database : row->database);
-}
-
-/* Staged keys are not evicted. */
-static bool goes_to_cache(const struct importer *importer, const struct import_row *row) {
-    return !importer->is_staged &&
-           (row->target->space.evicting_databases & database_bit(importer, row)) != 0;
-}
-
-/* `old_size` is the size of the key and value that the row would overwrite. A collection needs
- * space beside the old value until it is complete. */
-static int charge_quota(struct importer *importer, const struct import_row *row,
-                        uint64_t old_size) {
-    struct project_space *space = &row->target->space;
-    bool is_last = chunk_completes_key(&row->chunk);
-    if (!importer->is_staged && space->quota_bytes != UINT64_MAX &&
-        !(is_last && is_repeated(importer, row))) {
-        uint64_t size =
-            (row->chunk.number > 0 ? importer->unfinished_bytes : 0) + row->charged_bytes;
-        uint64_t before = space->used_bytes;
-        uint64_t after = (before > old_size ? before - old_size : 0) + size;
-        uint64_t peak = row->chunk.type != NULL ? before + size : after;
-        bool is_cached = goes_to_cache(importer, row);
-        bool needs_ttl = (space->volatile_databases & database_bit(importer, row)) != 0;
-        bool is_evictable = is_cached && (row->ttl_ms > 0 || !needs_ttl);
-        bool fits = is_cached ? size <= project_space_cache_bytes(space)
-                              : peak <= space->quota_bytes + space->evictable_bytes;
-        if (!fits && peak > space->quota_bytes && peak > before) {
-            return importer->callbacks->refuse(importer->data, IMPORT_QUOTA, row->line,
-                                               slice_of(""));
-        }
-        space->used_bytes = is_last ? after : before;
-        if (is_last && is_cached) {
-            space->evictable_bytes =
-                (space->evictable_bytes > old_size ? space->evictable_bytes - old_size : 0) +
-                (is_evictable ? size : 0);
-        }
-    }
-    importer->loader.next_piece = row->chunk.has_more ? row->chunk.number + 1 : 0;
-    count_row(importer, row);
-    return 0;
-}
-
-static int check_batch(struct importer *importer, const struct import_row *rows, size_t count) {
-    struct runner *runner = importer->runner;
-    bool has_keys = rows->target->has_keys && !importer->is_staged;
-    for (size_t i = 0; has_keys && i < count; i++) {
-        const struct slice argv[] = {slice_of("MEMORY"), slice_of("USAGE"),
-                                     import_row_key(&rows[i])};
-        runner->add(runner, 3, argv);
-    }
-    int code = has_keys ? runner->exec(runner) : 0;
-    for (size_t i = 0; i < count && code == 0; i++) {
-        int64_t old_size = has_keys ? runner->next(runner).integer : 0;
-        code = charge_quota(importer, &rows[i], old_size > 0 ? (uint64_t)old_size : 0);
     }
     return code;
 }
@@ -155,7 +74,7 @@ static size_t batch_length(const struct import_row *rows, size_t count, size_t b
 /* The usage is read for each batch, because the import's other databases shrink the cache. */
 static int fit_batch_to_cache(struct importer *importer, const struct import_row *rows,
                               size_t *count) {
-    if (importer->is_dry || *count == 1 || !goes_to_cache(importer, rows)) {
+    if (importer->is_dry || *count == 1 || !importer_goes_to_cache(importer, rows)) {
         return 0;
     }
     struct project_space space;
@@ -181,7 +100,7 @@ static int run_batch(struct importer *importer, struct import_row *rows, size_t 
     code = code == 0 ? fit_batch_to_cache(importer, rows, count) : code;
     if (code == 0) {
         importer->runner->database = rows->database;
-        code = importer->is_dry ? check_batch(importer, rows, *count)
+        code = importer->is_dry ? importer_check_batch(importer, rows, *count)
                                 : write_batch(importer, rows, *count);
     }
     return code == 0 && callbacks->after_batch != NULL ? callbacks->after_batch(importer->data)
@@ -243,7 +162,7 @@ static int enqueue(void *data, const struct entry *entry) {
         memcpy(row.bytes + row.key_size, entry->value.data, value_size);
     }
     row.request_size = loader_request_size(entry, row.target->name_size);
-    row.target->written_databases |= database_bit(importer, &row);
+    row.target->written_databases |= importer_database_bit(importer, &row);
     row.sequence = importer->n_admitted++;
     ARRAY_GROW(importer->rows, importer->n_rows, importer->capacity, 64);
     importer->rows[importer->n_rows++] = row;

@@ -37,6 +37,7 @@ struct import_row {
     size_t key_size;
     size_t value_size;
     size_t charged_bytes;
+    uint64_t replaced_bytes; /* in a dry run, the size of the key that the row overwrites */
     size_t request_size;
     struct chunk chunk;
     unsigned database;
@@ -85,7 +86,12 @@ struct importer_callbacks {
     int (*after_batch)(void *data);
     /* Reads the current usage of the batch's project. */
     int (*read_space)(void *data, struct project_space *space);
+    /* Reads the cluster's feature level. Only a dry run needs it. */
+    int (*read_level)(void *data, unsigned *level);
 };
+
+/* Returns the feature level in a reply to INFO. */
+unsigned import_parse_level(struct slice info);
 
 struct importer {
     /* The caller sets these members and zeroes the others. */
@@ -122,7 +128,8 @@ struct importer {
     struct stage stage;
     struct loader loader;
     uint64_t unfinished_bytes; /* of the accepted pieces of the current collection */
-    struct key_set seen;
+    struct key_set seen;       /* the keys of a dry run, each with its size as a u64 */
+    unsigned level;            /* 0 until it has been read */
 };
 
 enum import_open { IMPORT_OPENED, IMPORT_UNKNOWN_FORMAT, IMPORT_UNKNOWN_ENCODING };

@@ -192,6 +192,16 @@ static int read_space(void *data, struct project_space *space) {
     return code;
 }
 
+static int read_level(void *data, unsigned *level) {
+    const struct import_file *file = data;
+    ikv_reply *reply = NULL;
+    ikv_bytes argv[] = {ikv_text("INFO"), ikv_text("cluster")};
+    int code = cli_call_node(file->cli, 2, argv, &reply);
+    *level = code == EXIT_OK ? import_parse_level(cli_slice(ikv_reply_value(reply))) : 0;
+    ikv_reply_free(reply);
+    return code;
+}
+
 static int load_usage(struct import_file *file, struct destination *project) {
     if (!file->importer.is_dry && !file->has_all_projects) {
         int code = read_space(file, &project->target.space);
@@ -267,7 +277,7 @@ static ssize_t read_bytes(void *data, void *buffer, size_t size) {
 
 static const struct importer_callbacks callbacks = {read_bytes,       admit_entry,  report_refusal,
                                                     select_namespace, before_batch, after_batch,
-                                                    read_space};
+                                                    read_space,       read_level};
 
 static int open_input(struct import_file *file, const struct arguments *arguments,
                       const char *path) {

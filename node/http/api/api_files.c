@@ -10,7 +10,6 @@
 #include "protocol/health/reason.h"
 
 enum {
-    DRY_RUN_ROWS = 500, /* per transaction */
     SEEN_KEYS_BYTES = 1024 * 1024,
     REFUSED_MAX = 1000, /* rows that a dry run lists */
     SUMMARIZED_MAX = 3, /* those that its error message repeats */
@@ -334,6 +333,15 @@ static int read_batch_space(void *data, struct project_space *space) {
     return to_code(read_space(data, space));
 }
 
+static int read_level(void *data, unsigned *level) {
+    const struct import *import = data;
+    const struct slice argv[] = {slice_of("INFO"), slice_of("cluster")};
+    struct slice reply;
+    bool ok = api_call(import->exchange, 2, argv, &reply);
+    *level = ok ? import_parse_level(reply_next(&reply).text) : 0;
+    return to_code(ok);
+}
+
 /* A failed export leaves an empty file, which must not delete every key. The quota is checked in
  * advance, because the transaction deletes the old keys even if it refuses new ones. */
 static bool check_replacement(struct import *import) {
@@ -476,7 +484,8 @@ static bool import_keys(struct exchange *exchange) {
     static const struct importer_callbacks callbacks = {.read = read_body,
                                                         .admit = admit_entry,
                                                         .refuse = report_refusal,
-                                                        .read_space = read_batch_space};
+                                                        .read_space = read_batch_space,
+                                                        .read_level = read_level};
     bool is_dry = api_param(exchange, "dry_run")->number == 1;
     struct session_runner runner = session_runner_make(exchange);
     struct import import = {.exchange = exchange,
@@ -489,7 +498,7 @@ static bool import_keys(struct exchange *exchange) {
                                         .replaces = api_param(exchange, "strategy")->number == 1,
                                         .has_one_database = api_param(exchange, "db")->is_given,
                                         .database = (unsigned)api_param(exchange, "db")->number,
-                                        .queue_rows_max = is_dry ? DRY_RUN_ROWS : IMPORT_BATCH_ROWS,
+                                        .queue_rows_max = IMPORT_BATCH_ROWS,
                                         .queue_bytes_max = IMPORT_BATCH_BYTES,
                                         .transaction_bytes_max =
                                             exchange->http->max_value + IMPORT_TRANSACTION_BYTES,

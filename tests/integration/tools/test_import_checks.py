@@ -3,13 +3,15 @@
 import csv
 import io
 import json
+import random
 import re
 import subprocess
 
 from harness.case import asan, gate_asan, long, quick
-from harness.cli import LOCAL, NO, REFUSED, USAGE, CliTest, program
-from harness.cluster import Options
+from harness.cli import LOCAL, NO, OK, REFUSED, USAGE, CliTest, program
+from harness.cluster import SEED, Options
 from harness.fixtures.api import Api
+from harness.fixtures.releases import RELEASES, build_release
 
 MIGRATE = ("import", "--format", "csv", "--keyv", "kv", "--all-projects")
 
@@ -144,6 +146,59 @@ class ImportChecksTest(CliTest):
         replace = ("import", "-p", "a", "--strategy", "replace", "--yes")
         self.run_cli(*replace, stdin=json.dumps({"k": "x" * 999}).encode(), expect=REFUSED)
         self.assertEqual(node.call("DBSIZE", project="a"), 1001)
+
+    def compare_with_dry_run(self, rows):
+        """Imports (key, size) pairs, and returns the lines that both runs have refused."""
+        data = table((key, "x" * size) for key, size in rows)
+        words = ("import", "-p", "web", "--format", "csv")
+        dry = self.run_cli(*words, "--dry-run", stdin=data, expect=None)
+        expected = NO if refused_lines(dry) else OK
+        real = self.run_cli(*words, "--skip-refused", stdin=data, expect=expected)
+        self.assertEqual(refused_lines(dry), refused_lines(real), rows)
+        self.assertEqual(dry.code, REFUSED if refused_lines(real) else OK, dry.err)
+        return refused_lines(real)
+
+    @quick
+    @asan
+    def test_dry_run_judges_a_batch_by_its_net_effect(self):
+        node = self.start_node()
+        node.call("PROJECT", "CREATE", "web", "QUOTA", 1000)
+        self.assertEqual(self.compare_with_dry_run([("a", 900)]), [])
+        self.assertEqual(self.compare_with_dry_run([("b", 900), ("a", 1)]), [])
+        self.assertEqual(self.compare_with_dry_run([("c", 900), ("c", 1)]), [])
+        self.assertEqual(self.compare_with_dry_run([("d", 1), ("d", 900)]), [2])
+        # The row that frees the space is first in the next batch, and then last in the same one.
+        for padding, status in ((999, 507), (998, 200)):
+            data = table([("a", "x" * 900), *[("c", "x")] * padding, ("b", "x")])
+            for dry in (1, 0):
+                self.assertEqual(http_import(node, data, f"format=csv&dry_run={dry}")[0], status)
+        chance = random.Random(SEED)
+        for _ in range(20):
+            keys = chance.choices("abcdef", k=chance.randint(2, 12))
+            self.compare_with_dry_run([(key, chance.randint(1, 400)) for key in keys])
+
+    @quick
+    def test_dry_run_lets_a_collection_replace_itself_at_the_quota(self):
+        cluster = self.make_cluster(1, shards=1)
+        cluster.require_authentication()
+        self.use(cluster.start())
+        cluster[1].call("PROJECT", "CREATE", "web", "QUOTA", 1000)
+        admin = ("--user", "admin", "--secret-file", self.path("admin", cluster.admin_secret))
+        token = self.run_cli("project", "token", "add", "web", "readwrite", *admin).text
+        login = ("-p", "web", "--token-file", self.path("token", token))
+        with cluster[1].client() as client:
+            client.call("AUTH", "web", token.strip())
+            client.call("HSET", "hash", "field", "x" * 700)
+        data = self.run_cli("export", *login, "--format", "lines").out
+        for options in (("--dry-run",), ()):
+            self.run_cli("import", *login, *options, stdin=data)
+
+    def test_dry_run_judges_each_row_at_level_6(self):
+        cluster = self.make_cluster(1, shards=1)
+        cluster[1].binary = build_release(RELEASES[6])
+        self.use(cluster.start())
+        cluster[1].call("PROJECT", "CREATE", "web", "QUOTA", 1000)
+        self.assertEqual(self.compare_with_dry_run([("a", 900), ("b", 900), ("a", 1)]), [2])
 
     @quick
     @asan
