@@ -3,6 +3,7 @@
 import base64
 import http.client
 import json
+import os
 import socket
 
 ADMIN = "0123456789abcdef0123456789abcdef"
@@ -60,6 +61,16 @@ def check_http(address, host, token, tls=None):
 def wait_healthy(container):
     command = ("invoke-kv", "cluster", "status", "--wait-healthy", "--within", "3s")
     container.engine.wait_for(lambda: container.execute(*command).returncode == 0, "good health")
+
+
+def check_memory(containers):
+    """The nodes have a memory limit, and fit their settings to it."""
+    host_bytes = os.sysconf("SC_PHYS_PAGES") * os.sysconf("SC_PAGE_SIZE")
+    status = json.loads(containers[0].execute("invoke-kv", "--json", "cluster", "status").stdout)
+    for container, node in zip(containers, status["nodes"], strict=True):
+        limit = min(container.spec.memory_bytes, host_bytes)
+        assert node["memory_max_bytes"] >> 20 == limit // 2 >> 20, (node, limit)
+        assert "need more memory" not in container.log()
 
 
 def start_staggered(containers, is_ready):

@@ -7,7 +7,9 @@ import shutil
 import textwrap
 from unittest import SkipTest
 
-from checks import ADMIN, check_http, create_project, read, start_staggered, wait_healthy, write
+from checks import (
+    ADMIN, check_http, check_memory, create_project, read, start_staggered, wait_healthy, write,
+)  # fmt: skip
 from runtime import (
     ROOT, Container, Spec, attempt, output_of, released_file, released_server, run, say,
 )  # fmt: skip
@@ -69,6 +71,7 @@ class Project:
             dict(service["environment"]), service.get("user", ""),
             entrypoint + (service.get("command") or []),
             mounts, service.get("tmpfs", []), service["read_only"],
+            int(service.get("mem_limit", 0)),
         )  # fmt: skip
 
     def is_healthy(self, container):
@@ -102,6 +105,7 @@ def check_nodejs(project, token):
 
 def check_bootstrap(project):
     start_staggered(project.containers, project.is_healthy)
+    check_memory(project.containers)
     token = create_project(project.containers[0])
     for container in project.containers:
         for host in ("127.0.0.1", "localhost"):

@@ -67,6 +67,7 @@ class Release:
                 for mount in definition["volumeMounts"]
             ],
             read_only=definition["securityContext"]["readOnlyRootFilesystem"],
+            memory_bytes=int(definition["resources"]["limits"]["memory"].removesuffix("Gi")) << 30,
         )
         return container
 

@@ -10,7 +10,9 @@ from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import suppress
 
 from chart import MANIFEST, find, parse, render
-from checks import ADMIN, basic, check_http, create_project, read, request, start_staggered, write
+from checks import (
+    ADMIN, basic, check_http, check_memory, create_project, read, request, start_staggered, write,
+)  # fmt: skip
 from kubelet import Release
 from runtime import HOST, ROOT, output_of, released_file, released_server, run, say
 
@@ -72,6 +74,7 @@ def manifest(engine):
         pod.start()
     engine.wait_for(lambda: all(map(release.is_ready, release.pods)), "the bootstrap", 40)
     release.wait()
+    check_memory(release.pods)
     check_service(release)
     release.lose_volumes(release.pods[0])
     release.wait()

@@ -105,6 +105,7 @@ class Spec:
     mounts: list = field(default_factory=list)  # (source, target, is read-only)
     tmpfs: list = field(default_factory=list)
     read_only: bool = True
+    memory_bytes: int = 0  # RLIMIT_DATA stands in for the limit of a cgroup.
 
 
 class Container:
@@ -141,7 +142,8 @@ class Container:
         lines.append(f"exec chroot --userspec={self._user()} root {shlex.join(words)}")
         network = ["nsenter", f"--net=/run/netns/{self.address}"] if self.address else []
         namespaces = ["unshare", "--mount", "--uts", "--pid", "--fork", "--kill-child"]
-        return [*network, *namespaces, "sh", "-ec", "\n".join(lines)]
+        limit = ["prlimit", f"--data={spec.memory_bytes}"] if spec.memory_bytes else []
+        return [*limit, *network, *namespaces, "sh", "-ec", "\n".join(lines)]
 
     def _entrypoint(self):
         return self.spec.command or self.engine.image.config["Entrypoint"]
