@@ -383,6 +383,7 @@ static void free_server(struct local_node *local) {
     project_limits_free(server->sessions.projects);
     notify_close(&server->notify);
     tls_files_free(&server->tls);
+    crash_loop_on_clean_stop(local->config->data_dir);
     (void)close(server->lock_fd);
     mem_free(server);
 }
@@ -581,6 +582,7 @@ enum error_code server_open(struct server **out, struct uv_loop_s *loop, struct 
     server_update_restored_id(server);
     code = join_start(server->join, error);
     if (code == ERROR_NONE) {
+        server->crash_loop = crash_loop_on_start(config->data_dir);
         run_tick(server);
         *out = server;
     }

@@ -13,6 +13,7 @@
 #include "node/connections/listener_uv.h"
 #include "node/disk/scrubber.h"
 #include "node/http/server/http.h"
+#include "node/process/crash_loop.h"
 #include "node/process/notify.h"
 #include "node/scripts/scripts.h"
 #include "node/server/expiring_counter.h"
@@ -92,6 +93,7 @@ struct server {
     struct credentials credentials;
     struct tls_files tls;
     struct notify notify;
+    struct crash_loop crash_loop;
 
     uv_prepare_t prepare;
     uv_check_t check;

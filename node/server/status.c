@@ -74,6 +74,7 @@ static struct buffer make_report(struct server *server) {
     struct buffer report = {0};
     upgrade_timer_write(upgrade_own_timer(server->upgrade), &sections);
     budgets_write_report(server->budgets, &sections);
+    crash_loop_write_report(&server->crash_loop, &sections);
     join_write_report(server->join, &sections);
     ledger_write_report(server->ledger, &sections);
     archive_write_report(server->archive, &sections);

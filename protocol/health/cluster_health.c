@@ -539,6 +539,14 @@ static const struct shard_info *find_blocking_entry(const struct cluster_info *c
     return furthest != NULL && applied < furthest->bad_entry ? furthest : NULL;
 }
 
+/* This also blocks maintenance, because the node could die while another one is stopped. */
+static void check_crash_loop(struct evaluation *evaluation, const struct node_info *node) {
+    if (node->is_up && node->crash_loop_s > 0) {
+        REPORT(evaluation, HEALTH_DEGRADED, REASON_CRASH_LOOP, .node = node->id,
+               .seconds = node->crash_loop_s);
+    }
+}
+
 static void check_halted_replicas(struct evaluation *evaluation, const struct node_info *node) {
     for (unsigned i = 0; i < evaluation->cluster->n_shards && node->is_up; i++) {
         const struct shard_info *replica = node_info_shard(node, i);
@@ -768,6 +776,7 @@ static enum health evaluate(const struct cluster_info *cluster,
             check_replicas(&evaluation, node);
             check_corrupt_replicas(&evaluation, node);
             check_halted_replicas(&evaluation, node);
+            check_crash_loop(&evaluation, node);
         } else if (!criteria->is_for_maintenance) {
             REPORT(&evaluation, HEALTH_DEGRADED, REASON_NODE_NOT_MEMBER, .node = node->id);
         }

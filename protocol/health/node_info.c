@@ -226,6 +226,7 @@ static const struct {
     {"disk_total_bytes", "disk_total_bytes", AT(disk_total_bytes)},
     {"disk_reserve_bytes", "disk_reserve_bytes", AT(disk_reserve_bytes)},
     {"digest_mismatches", "digest_mismatches", AT(digest_mismatches)},
+    {"crash_loop_s", NULL, AT(crash_loop_s)},
     {"recent_corruptions", NULL, AT(recent_corruptions)},
     {"quarantined_at_ms", NULL, AT(quarantined_at_ms)},
     {"rebuilt_at_ms", NULL, AT(rebuilt_at_ms)},

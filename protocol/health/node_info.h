@@ -98,6 +98,7 @@ struct node_info {
     /* Unix times, or 0 if unknown: see struct backup_summary. */
     uint64_t backup_verified_s, backup_newest_s, backup_next_s;
 
+    uint64_t crash_loop_s; /* how much longer the node has to run to end a crash loop, or 0 */
     uint64_t recent_corruptions;
     uint64_t quarantined_at_ms; /* the latest of any replica since the node started, or 0 */
     uint64_t rebuilt_at_ms;

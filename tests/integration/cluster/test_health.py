@@ -31,6 +31,24 @@ class HealthTest(ClusterTest):
 
     @quick
     @asan
+    def test_a_crash_loop_is_reported_until_a_clean_restart(self):
+        cluster = self.start_cluster(1, shards=1)
+        node = cluster[1]
+        for _ in range(3):
+            self.assertEqual(self.wait(node), (HEALTHY, "healthy\n"))
+            self.assertNotIn("died repeatedly", node.log())
+            node.kill()
+            cluster.start()
+        for options in ((), ("--wait-healthy", "--within", "100ms")):
+            code, out = self.status(node, "--quiet", *options)
+            self.assertEqual(code, NOT_HEALTHY, out)
+            self.assertIn("node 1 has died repeatedly", out)
+        node.stop()
+        cluster.start()
+        self.assertNotIn("died repeatedly", self.status(node)[1])
+
+    @quick
+    @asan
     def test_link_between_two_of_three_is_cut(self):
         cluster = self.start_cluster(shards=2)
         self.assertEqual(self.wait(cluster[2]), (HEALTHY, "healthy\n"))

@@ -117,6 +117,16 @@ class Procedures:
         self.finish()
 
     @big
+    def test_a_node_keeps_crashing(self):
+        cluster = self.begin()
+        for _ in range(3):
+            cluster[2].kill()
+            cluster.start(60)
+        expect_remedy(self, cluster, "crash_loop")
+        self.paste(2)
+        self.finish()
+
+    @big
     def test_a_node_is_down(self):
         self.begin()[2].kill()
         self.wait_shown("node 2 is down")

@@ -114,6 +114,39 @@ REMEDY(a_start_and_a_restart) {
     node_start(leader);
 }
 
+/* Returns how many seconds the status takes to become healthy. */
+static uint64_t seconds_to_recover(struct node *node) {
+    uint64_t began = kernel_now();
+    node_start(node);
+    await_problem(REASON_NONE);
+    return (kernel_now() - began) / SIM_S;
+}
+
+REMEDY(a_crash_loop) {
+    start((struct cluster_options){.n_nodes = 3, .heartbeat_ms = 100});
+    struct node *node = other_node(leader_of(0)->id, 0);
+    for (unsigned i = 0; i < 2; i++) {
+        node_kill(node, i == 0);
+        EXPECT(seconds_to_recover(node) < 5);
+        run_for_ms(15000);
+    }
+    node_kill(node, false);
+    EXPECT(seconds_to_recover(node) >= 30);
+
+    node_kill(node, true);
+    node_start(node);
+    await_problem(REASON_CRASH_LOOP);
+    node_stop(node);
+    UNTIL(node->state == NODE_DOWN);
+    EXPECT(seconds_to_recover(node) < 5);
+
+    for (unsigned i = 0; i < 3; i++) { /* These deaths are too far apart. */
+        node_kill(node, false);
+        run_for_ms(i > 0 ? 460000 : 0);
+        EXPECT(seconds_to_recover(node) < 5);
+    }
+}
+
 REMEDY(a_leadership_transfer) {
     start((struct cluster_options){.n_nodes = 3});
     set_latency_ms(100);
