@@ -131,6 +131,8 @@ struct group {
     /* The input entries of the current step. libraft's update points into this array. */
     struct raft_entry *step_entries;
     struct payload **step_payloads;
+    /* While a commit notice is processed, the index that its sender knows to be stored; else 0. */
+    uint64_t step_known_match;
 
     unsigned votes_pending;
     struct list_node held;

@@ -222,7 +222,10 @@ static bool receive_append(struct group *group, struct raft_message *message,
     group->contact_term = wire->term;
     group->leader_sent_term = wire->term;
     group->leader_sent_ms = wire->append.sent_ms;
+    group->step_known_match =
+        (wire->sender_flags & RAFT_SENDER_NEEDS_NO_ACK) != 0 ? wire->append.prev_index : 0;
     deliver(group, message);
+    group->step_known_match = 0;
     group->step_entries = NULL;
     group->step_payloads = NULL;
     note_leader_contact(group, message->server_id, wire);

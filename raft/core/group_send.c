@@ -36,9 +36,10 @@ static uint8_t sender_flags(const struct group *group, const struct raft_wire *w
 }
 
 static bool send_encoded(struct group *group, uint64_t to, enum peer_priority priority,
-                         struct raft_wire *wire, struct payload **payloads, unsigned n) {
+                         struct raft_wire *wire, struct payload **payloads, unsigned n,
+                         uint8_t flags) {
     struct group_port *port = &group->options.port;
-    wire->sender_flags = sender_flags(group, wire);
+    wire->sender_flags = sender_flags(group, wire) | flags;
     struct buffer header = {0};
     buffer_reserve(&header, USUAL_HEADER_SIZE);
     raft_wire_encode(&header, wire);
@@ -55,7 +56,7 @@ static bool send_encoded(struct group *group, uint64_t to, enum peer_priority pr
 static bool send_with_payloads(struct group *group, uint64_t to, enum peer_priority priority,
                                struct raft_wire *wire, struct payload **payloads, unsigned n) {
     wire->term = raft_current_term(&group->raft);
-    return send_encoded(group, to, priority, wire, payloads, n);
+    return send_encoded(group, to, priority, wire, payloads, n, 0);
 }
 
 void group_send_wire(struct group *group, uint64_t to, struct raft_wire *wire) {
@@ -66,7 +67,7 @@ void group_send_wire(struct group *group, uint64_t to, struct raft_wire *wire) {
  * current term. */
 static void send_plain(struct group *group, uint64_t to, uint64_t term, struct raft_wire *wire) {
     wire->term = term;
-    (void)send_encoded(group, to, PEER_PRIORITY_URGENT, wire, NULL, 0);
+    (void)send_encoded(group, to, PEER_PRIORITY_URGENT, wire, NULL, 0, 0);
 }
 
 /* Returns the cluster time for an APPEND, or 0 until this leader's clock is anchored. */
@@ -375,7 +376,7 @@ static bool entries_are_in_flight(struct group *group, struct group_peer *peer) 
 }
 
 static void send_heartbeat(struct group *group, struct group_peer *peer, uint64_t prev,
-                           uint64_t prev_term) {
+                           uint64_t prev_term, uint8_t flags) {
     uint64_t match = group_match_index(group, peer->id);
     uint64_t term = 0;
     enum log_entry_kind kind;
@@ -393,14 +394,16 @@ static void send_heartbeat(struct group *group, struct group_peer *peer, uint64_
     wire.append.sent_ms = group->now_ms;
     wire.append.heard_ms = freshness_bound_ms(peer);
     wire.append.n = 0;
-    if (send_with_payloads(group, peer->id, PEER_PRIORITY_URGENT, &wire, NULL, 0)) {
+    wire.term = raft_current_term(&group->raft);
+    if (send_encoded(group, peer->id, PEER_PRIORITY_URGENT, &wire, NULL, 0, flags)) {
         record_sent_commit(peer, prev);
     }
 }
 
 /* A session read on a follower may be waiting for a commit index that would otherwise arrive only
  * with the next APPEND. Under load, that happens soon enough. On an idle shard, this sends an extra
- * heartbeat at the follower's match index. */
+ * heartbeat at the follower's match index. An acknowledgment would only repeat that index, and
+ * regular heartbeats keep the leader in contact with its quorum. */
 uint64_t group_announce_commit(struct group *group, uint64_t next_ms) {
     uint64_t commit = raft_commit_index(&group->raft);
     for (unsigned i = 0; i < group->n_peers; i++) {
@@ -420,7 +423,7 @@ uint64_t group_announce_commit(struct group *group, uint64_t next_ms) {
         if (due_ms > group->now_ms) {
             next_ms = due_ms < next_ms ? due_ms : next_ms;
         } else if (group->votes_pending == 0) {
-            send_heartbeat(group, peer, match, term);
+            send_heartbeat(group, peer, match, term, RAFT_SENDER_NEEDS_NO_ACK);
             peer->append_sent_ms = group->now_ms; /* even on failure, to delay the retry */
         }
     }
@@ -439,7 +442,7 @@ static void send_append(struct group *group, const struct raft_message *message)
     bool repeated = peer->last_start == args->prev_log_index && peer->entries_sent_ms > 0 &&
                     port->bulk_queued(port->data, peer->id, (uint16_t)group->options.number) > 0;
     if (args->n_entries == 0 || repeated) {
-        send_heartbeat(group, peer, args->prev_log_index, args->prev_log_term);
+        send_heartbeat(group, peer, args->prev_log_index, args->prev_log_term, 0);
         return;
     }
     queue_entries(peer, args->prev_log_index, args->n_entries);
@@ -493,6 +496,12 @@ void group_send_timeout_now(struct group *group, uint64_t to) {
     }
 }
 
+static bool is_redundant(const struct group *group,
+                         const struct raft_append_entries_result *result) {
+    return group->step_known_match > 0 && result->rejected == 0 &&
+           result->last_log_index == group->step_known_match;
+}
+
 void group_send_message(struct group *group, const struct raft_message *message) {
     struct raft_wire wire;
     uint64_t to = message->server_id;
@@ -501,6 +510,9 @@ void group_send_message(struct group *group, const struct raft_message *message)
         send_append(group, message);
         return;
     case RAFT_APPEND_ENTRIES_RESULT:
+        if (is_redundant(group, &message->append_entries_result)) {
+            return;
+        }
         wire.kind = PEER_MESSAGE_APPEND_RESULT;
         wire.append_result.rejected = message->append_entries_result.rejected;
         wire.append_result.last_index = message->append_entries_result.last_log_index;

@@ -46,6 +46,8 @@ enum raft_sender_flags {
     RAFT_SENDER_STOPPING = 64, /* it must not be given the leadership */
     /* In an APPEND_RESULT without a rejection, where earlier releases ignore REFILLS. */
     RAFT_SENDER_LAGS = RAFT_SENDER_REFILLS, /* see group_peer_lags() */
+    /* In an APPEND, which a read replica never sends. Earlier releases reply anyway. */
+    RAFT_SENDER_NEEDS_NO_ACK = RAFT_SENDER_READ_REPLICA, /* see group_announce_commit() */
     /* The last bit depends on the message. */
     RAFT_SENDER_DISK_FULL = 128,       /* APPEND_RESULT: it discards entries for lack of space */
     RAFT_SENDER_NEEDS_FULL_VOTER = 128 /* APPEND: see group_needs_full_voter() */
