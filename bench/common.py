@@ -61,6 +61,19 @@ def build(*more: str) -> None:
     subprocess.run(command, check=True, stdout=subprocess.DEVNULL)
 
 
+def find_server(name: str) -> str:
+    """Accepts an invoke-kvd, a build directory, a built checkout, or a commit, which it builds."""
+    for path in (name, f"{name}/node/invoke-kvd", f"{name}/build/node/invoke-kvd"):
+        if os.path.isfile(path) and os.access(path, os.X_OK):
+            return os.path.abspath(path)
+    command = ["git", "-C", ROOT, "rev-parse", "--verify", "--short=8", f"{name}^{{commit}}"]
+    commit = subprocess.run(command, capture_output=True, text=True, check=False).stdout.strip()
+    if not commit:
+        give_up(f"{name} is neither an invoke-kvd, a directory with a build of it, nor a commit")
+    command = [f"{ROOT}/scripts/lib/build-release", commit, "--optimized"]
+    return subprocess.check_output(command, text=True).strip()
+
+
 def free_ports(count: int) -> list[int]:
     sockets = [socket.socket() for _ in range(count)]
     for each in sockets:

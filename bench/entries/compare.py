@@ -10,12 +10,11 @@ import contextlib
 import dataclasses
 import json
 import math
-import os
 import sys
 import time
 from typing import Callable, Iterator
 
-from common import give_up
+from common import find_server, give_up
 from compare.contestants import Contestant, bare, etcd, invoke_kv, redis, valkey
 from compare.figures import Samples, judge_all
 from compare.picture import draw
@@ -43,7 +42,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--only", metavar="WORD", help="works with this word, such as GET")
     parser.add_argument("--alone", action="store_true", help="only invoke-kv")
     parser.add_argument("--first", action="store_true", help="other programs wait (as root)")
-    parser.add_argument("--against", metavar="DIRECTORY", help="another build directory")
+    parser.add_argument("--against", metavar="BUILD", help="another build directory, or a commit")
     parser.add_argument("--rounds", type=int, help="turns of everybody (default: 5, --quick: 6)")
     parser.add_argument("--json", metavar="FILE", help="writes all samples and results there")
     parser.add_argument("--svg", metavar="FILE", help="draws the rates there")
@@ -78,16 +77,6 @@ def choose_works(options: argparse.Namespace) -> list[Work]:
     if not chosen:
         give_up(f"no work has '{options.only}' in its name: {', '.join(w.title for w in WORKS)}")
     return chosen
-
-
-def find_other(directory: str) -> str:
-    """The server of a build directory, or of a checkout that has one."""
-    for folder in ("", "build"):
-        binary = os.path.abspath(os.path.join(directory, folder, "node/invoke-kvd"))
-        if os.access(binary, os.X_OK):
-            return binary
-    give_up(f"--against: there is no node/invoke-kvd in {directory}; scripts/build makes it")
-    raise AssertionError
 
 
 @contextlib.contextmanager
@@ -146,7 +135,7 @@ def report(samples: Samples, options: argparse.Namespace) -> bool:
 
 
 def measure(directory: str, options: argparse.Namespace) -> bool:
-    against = find_other(options.against) if options.against is not None else None
+    against = find_server(options.against) if options.against is not None else None
     choose_works(options)
     with before_others() if options.first else contextlib.nullcontext():
         turns = Turns(directory, (QUICK if options.quick else FULL).turn_s, options.quick)

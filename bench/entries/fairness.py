@@ -22,7 +22,7 @@ import time
 from collections.abc import Iterator, Sequence
 
 import costly_neighbor
-from common import benchmark_command, project_in, redis_benchmark, say, serving
+from common import benchmark_command, find_server, project_in, redis_benchmark, say, serving
 
 QUIET, FLOODED = project_in(1), project_in(4)
 ROWS = ["flood", "costly", "sizes", "alone"]
@@ -35,10 +35,10 @@ GOAL = 3  # times the p99 on a busy machine
 def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rows", nargs="+", choices=ROWS, default=ROWS)
     parser.add_argument(
-        "--baseline", metavar="SERVER", help="compares the flood with this invoke-kvd"
+        "--baseline", metavar="BUILD", type=find_server, help="a server or commit, for `flood`"
     )
     parser.add_argument(
-        "--alone-baseline", metavar="SERVER", help="an invoke-kvd for the row `alone`"
+        "--alone-baseline", metavar="BUILD", type=find_server, help="the same for `alone`"
     )
     parser.add_argument(
         "--members", type=int, default=1_000_000, help="in the costly project's sorted set"

@@ -4,59 +4,18 @@
 
 import argparse
 import os
-import pwd
-import subprocess
 
-from common import Figures, Processes, ThreeMembers, free_ports, give_up, say, serving, verdict
-from common import wait_until
+from common import Figures, ThreeMembers, say, serving, verdict
 from compare.contestants import is_etcd_leader
 from entries.nodejs import call, prepare, show
+from postgres import Postgres
 
 GOAL = 3.0  # times the rate of kv.set to that of either
-POSTGRES_PROGRAMS = "/usr/lib/postgresql"
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--rounds", type=int, default=3, help="of each client")
     parser.add_argument("--calls", type=int, default=30000, help="writes; twice as many reads")
-
-
-class Postgres:
-    """A server with its default configuration: commits are on disk before they are answered."""
-
-    def __init__(self, directory: str) -> None:
-        os.makedirs(directory)
-        self.directory = directory
-        self.data = os.path.join(directory, "data")
-        self.processes = Processes(os.path.join(directory, "logs"))
-        (self.port,) = free_ports(1)
-        self.as_user: list[str] = []
-        if os.geteuid() == 0:  # it refuses to run as root
-            user = pwd.getpwnam("postgres")
-            os.chown(directory, user.pw_uid, user.pw_gid)
-            self.as_user = ["setpriv", "--reuid=postgres", "--regid=postgres", "--init-groups"]
-
-    def start(self) -> None:
-        command = [self._program("initdb"), "-D", self.data, "-U", "postgres", "--auth=trust"]
-        command = [*self.as_user, *command]
-        result = subprocess.run(command, capture_output=True, text=True, cwd="/", check=False)
-        if result.returncode != 0:
-            give_up(f"initdb: {result.stderr}")
-        command = [self._program("postgres"), "-D", self.data, "-k", self.directory]
-        command += ["-p", str(self.port), "-h", "127.0.0.1"]
-        self.processes.start("postgres", [*self.as_user, *command])
-        wait_until(self._serves, "PostgreSQL to serve")
-
-    def _program(self, name: str) -> str:
-        for version in sorted(os.listdir(POSTGRES_PROGRAMS), key=float, reverse=True):
-            path = os.path.join(POSTGRES_PROGRAMS, version, "bin", name)
-            if os.path.exists(path):
-                return path
-        give_up(f"no {name} below {POSTGRES_PROGRAMS}")
-
-    def _serves(self) -> bool:
-        command = [self._program("pg_isready"), "-q", "-h", "127.0.0.1", "-p", str(self.port)]
-        return subprocess.run(command, check=False).returncode == 0
 
 
 def measure(directory: str, options: argparse.Namespace) -> bool:

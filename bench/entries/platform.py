@@ -15,14 +15,14 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 import delays
-from common import Cluster, Credentials, give_up, say, serving, sync_latency_ms, verdict
+from common import Cluster, Credentials, find_server, give_up, say, serving, sync_latency_ms
+from common import verdict
 from compare.contestants import Contestant, bare, describe_versions, etcd, redis, valkey
 from compare.figures import Samples, median, middle_half, ratios
 from compare.picture import draw
 from compare.precedence import before_others
 from compare.turns import Turns, fill, load, rest
 from compare.works import AGAINST, ETCD, OWN, REDIS, VALKEY, Work
-from entries.compare import find_other
 from handlers import measure_handlers
 
 PROJECTS = [f"project-{number}" for number in range(50)]
@@ -37,6 +37,7 @@ BASELINES = {"baseline": False, "baseline, log thread": True}
 MIXES = {"GET": ("--get", 0.8), "80% GET, 20% SET": ("--reads 80", 0.7), "SET": ("", 0.6)}
 GOAL_OF_CEILING = 0.85
 GOAL_OF_MANY_SHARDS = 0.85
+GOAL_OF_OTHER_BUILD = 0.97
 
 # The slow-disk profile follows the undelayed one, because the delay of syncs cannot be removed.
 PROFILES = {
@@ -45,13 +46,14 @@ PROFILES = {
     "secured": "simulated 2 ms syncs and 1 ms round trips, authentication and TLS",
 }
 
+READS = "GET, 50 connections"
 MIXED = "80% GET, 20% SET, 50 connections"
 WRITES = "SET, 50 connections"
 LIGHT = "SET, 1,000 random arrivals/s"
 BUSY = "SET, 6,000 random arrivals/s"
 # With 150 connections, every project has one to every node.
 DELAYED_WORKS = {
-    "GET, 50 connections": "--get",
+    READS: "--get",
     MIXED: "--reads 80",
     WRITES: "",
     LIGHT: "--connections 150 --random --rate 1000",
@@ -78,7 +80,12 @@ DELAYED_GOALS = {
         Goal(BUSY, "p50_ms", REDIS, 1.25),
         Goal(BUSY, "p99_ms", REDIS, 1.6),
     ],
-    "secured": [Goal(MIXED, "rate", VALKEY, 2.0), Goal(LIGHT, "p50_ms", ETCD, 1.0)],
+    "secured": [
+        Goal(READS, "rate", REDIS, 0.55),
+        Goal(MIXED, "rate", REDIS, 1.0),
+        Goal(MIXED, "rate", VALKEY, 2.0),
+        Goal(LIGHT, "p50_ms", ETCD, 1.0),
+    ],
 }
 
 
@@ -91,7 +98,9 @@ def add_options(parser: argparse.ArgumentParser) -> None:
     )
     parser.add_argument("--rounds", type=int, default=5, help="number of rounds (default: 5)")
     parser.add_argument("--first", action="store_true", help="run at top priority (requires root)")
-    parser.add_argument("--against", metavar="DIRECTORY", help="compare with another build")
+    parser.add_argument(
+        "--against", metavar="BUILD", type=find_server, help="compare with a directory or a commit"
+    )
     parser.add_argument("--svg", metavar="FILE", help="save a chart of the mixed workload")
 
 
@@ -130,7 +139,7 @@ def servers(directory: str, options: argparse.Namespace) -> Iterator[list[Contes
     logins = write_logins(directory, ["-"] * len(PROJECTS))
     wanted = [invoke_kv(name, f"{directory}/{n}") for n, name in enumerate((MANY_SHARDS, OWN))]
     if options.against is not None:
-        wanted.append(invoke_kv(AGAINST, f"{directory}/other", find_other(options.against)))
+        wanted.append(invoke_kv(AGAINST, f"{directory}/other", options.against))
     wanted.append(redis(f"{directory}/redis"))
     for name, has_thread in BASELINES.items():
         wanted.append(bare(f"{directory}/{name}", name, logins, VALUE_BYTES, has_thread))
@@ -149,8 +158,7 @@ def delayed_servers(
     credentials = Credentials(f"{directory}/certs") if is_secured else None
     wanted = [invoke_kv(OWN, f"{directory}/own", None, is_secured)]
     if options.against is not None:
-        other = find_other(options.against)
-        wanted.append(invoke_kv(AGAINST, f"{directory}/other", other, is_secured))
+        wanted.append(invoke_kv(AGAINST, f"{directory}/other", options.against, is_secured))
     wanted.append(redis(f"{directory}/redis", credentials))
     if is_secured or not options.quick:
         wanted.append(valkey(f"{directory}/valkey", credentials))
@@ -206,6 +214,8 @@ def judge(samples: Samples, mix: str) -> bool:
         ),
         ("of that with 64 shards", ratio(MANY_SHARDS, OWN), GOAL_OF_MANY_SHARDS),
     ]
+    if AGAINST in samples[title(mix, 50)]:
+        rows.append(("of the other build", ratio(OWN, AGAINST), GOAL_OF_OTHER_BUILD))
     for text, value, goal in rows:
         say(f"{mix:18}{value:.2f} {text:37} goal {goal:.2f}: {verdict(value >= goal > 0)}")
     return all(value >= goal > 0 for _, value, goal in rows)

@@ -4,60 +4,22 @@ The part "cold" needs root. The part "guests" builds an earlier release when it 
 """
 
 import argparse
-import contextlib
 import itertools
-import json
 import os
 import statistics
 import subprocess
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
-from common import ROOT, Cluster, give_up, run_parts, say, serving, shard_of, verdict
+from common import ROOT, find_server, give_up, run_parts, say, shard_of, verdict
 from delays import delayed_network
+from deployment import deployed
 from entries.nodejs import prepare
 
 BASELINE = "80b680d4"  # the last release whose projects took turns on a connection
 ROUND_TRIP_MS = 200
 SLEEP_MS = 25  # half of the client's shortest pause before a retry
 FIFTY = [f"p{number}" for number in range(50)]
-
-
-class Deployment:
-    """A cluster, and the package of the same source tree."""
-
-    def __init__(self, cluster: Cluster, tree: str) -> None:
-        self.cluster = cluster
-        self.tree = tree
-        self.tokens: dict[str, str] = {}
-
-    def token(self, name: str) -> str:
-        if name not in self.tokens:
-            token = self.cluster[1].call("PROJECT", "CREATE", name, "TOKEN", "READWRITE")
-            self.tokens[name] = token.decode()
-        return self.tokens[name]
-
-    def run(self, measurement: str, projects: Sequence[str], load: str = "") -> Any:
-        settings = {
-            "lib": f"{self.tree}/client/nodejs/lib",
-            "nodes": [f"{node.host}:{node.port}" for node in self.cluster.nodes],
-            "pids": [node.process.pid for node in self.cluster.nodes],
-            "ca": self.cluster.certificate("ca.pem"),
-            "projects": [{"name": name, "token": self.token(name)} for name in projects],
-            "load": load,
-        }
-        command = ["node", f"{ROOT}/bench/nodejs/workers.cjs", measurement]
-        output = subprocess.check_output(command, input=json.dumps(settings).encode(), timeout=120)
-        return json.loads(output)
-
-
-@contextlib.contextmanager
-def deployed(directory: str, *settings: str, tree: str = ROOT) -> Iterator[Deployment]:
-    binary = f"{tree}/build/node/invoke-kvd"
-    with serving(directory, 3, settings, binary, has_tls=True, has_auth=True) as cluster:
-        cluster.wait_newest_level()
-        yield Deployment(cluster, tree)
 
 
 def projects_in(shard: int, count: int, prefix: str = "p") -> list[str]:
@@ -120,8 +82,7 @@ def watches(directory: str, _: argparse.Namespace) -> Iterator[bool]:
 
 def build_baseline() -> str:
     """Returns its source tree, with the server and the addon optimized like those of this one."""
-    command = [f"{ROOT}/scripts/lib/build-release", BASELINE, "--optimized"]
-    tree = Path(subprocess.check_output(command, text=True).strip()).parents[2]
+    tree = Path(find_server(BASELINE)).parents[2]
     if not (tree / "client/nodejs/build/invoke_kv.node").exists():
         headers = f"{ROOT}/client/nodejs/node_modules/node-api-headers/include"
         command = ["node", f"{tree}/client/nodejs/scripts/build.js"]

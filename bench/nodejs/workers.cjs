@@ -40,6 +40,12 @@ const serverCpuNs = () => settings.pids
   .flatMap((pid) => fs.readdirSync(`/proc/${pid}/task`).map((task) => `/proc/${pid}/task/${task}/schedstat`))
   .reduce((sum, path) => sum + parseInt(fs.readFileSync(path, 'ascii'), 10), 0);
 
+// Counts the TCP data segments of the whole network namespace.
+function countSegments() {
+  const [names, values] = fs.readFileSync('/proc/net/netstat', 'ascii').split('\n').map((line) => line.split(' '));
+  return Number(values[names.indexOf('TCPOrigDataSent')]);
+}
+
 /** @type {Record<string, () => Promise<object>>} */
 const MEASUREMENTS = {
   // The first project is busy. The others are quiet, and each runs one kind of call through one store.
@@ -74,6 +80,19 @@ const MEASUREMENTS = {
     const ms = performance.now() - began;
     const { user, system } = process.cpuUsage(before);
     return { idleMs: ms - (user + system) / 1000 };
+  },
+
+  async records() {
+    const [kv] = projectsOf(await open());
+    await warm([kv]);
+    const counts = [];
+    for (let i = 0; i < 41; i++) {
+      const before = countSegments();
+      await (settings.load === 'set' ? kv.set('key', VALUE) : kv.get('key'));
+      await sleep(30); // includes the commit notices
+      counts.push(countSegments() - before);
+    }
+    return counts;
   },
 
   async watches() {
