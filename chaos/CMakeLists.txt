@@ -9,7 +9,7 @@ endforeach()
 # Servers with the deliberate bugs of the simulator's list: `ninja chaos-bug-NAME`. The objects with the
 # bug take the place of the library's.
 foreach(bug ${BUGS})
-  if(BUG_TEST_${bug} STREQUAL sim)
+  if(BUG_TEST_${bug} MATCHES "^(sim$|scenario/)")
     bug_sources(${bug} mutants)
     add_executable(chaos-bug-${bug} EXCLUDE_FROM_ALL ${PROJECT_SOURCE_DIR}/node/main.c ${mutants})
     target_link_libraries(chaos-bug-${bug} PRIVATE sandbox node)

@@ -24,6 +24,7 @@ SHARDS_MAX = 32  # by splits: each takes probes, and memory of every node
 class Fault:
     kind = None
     exclusive = False
+    is_in_mix = True  # otherwise it runs only if --faults names it
     lingers = 0  # else its turn among those that do
     seconds = (2.0, 8.0)  # shortest and longest
     needs = ()  # of "network", "disk", "clock", "places", "splits", "scrub"
@@ -297,6 +298,53 @@ class SlowLink(Fault):
         self.network.slow_down(self.nodes[0].id, delay_ms, jitter_ms, rate_kbit)
 
     def end(self):
+        self.network.speed_up(self.nodes[0].id)
+
+
+class StaleLeader(Cut):
+    """A leader and the read replica lose their connections to the others, which return one by one.
+
+    The resets start an election long before the leader steps down, and discard its queued
+    heartbeats. A follower in the new term can therefore receive a read probe first."""
+
+    kind = "stale-leader"
+    is_in_mix = False
+    seconds = (4.5, 5.0)
+
+    def paths(self) -> set[tuple[int, int]]:
+        self.nodes = [self.leader(), *self.cluster.read_replicas()]
+        return both_ways(self.nodes, self.cluster.others(*self.nodes))
+
+    def begin(self) -> None:
+        self.network.resetting.update(node.id for node in self.cluster.nodes)
+        super().begin()
+
+    def steps(self) -> list[tuple[float, Callable[[], None]]]:
+        return [(3.0, self._reconnect_followers)]
+
+    def _reconnect_followers(self) -> None:
+        successor = self.run.watch.leader_of(self.pick % self.cluster.n_shards)
+        self.network.remove_cuts({path for path in self.cuts if successor not in path})
+
+
+class LateMessages(Fault):
+    """A leader is paused and replaced. It resumes just before delayed messages of its term arrive."""
+
+    kind = "late-messages"
+    is_in_mix = False
+    needs = ("network",)
+    seconds = (4.0, 4.5)
+    DELAY_S = 3
+
+    def begin(self) -> None:
+        self.nodes = [self.leader()]
+        self.network.slow_down(self.nodes[0].id, self.DELAY_S * 1000, 0, 0)
+        self.nodes[0].pause()
+
+    def steps(self) -> list[tuple[float, Callable[[], None]]]:
+        return [(self.DELAY_S, lambda: self.nodes[0].resume())]
+
+    def end(self) -> None:
         self.network.speed_up(self.nodes[0].id)
 
 
@@ -701,6 +749,7 @@ class Rot(Fault):
     """One node's shard files are corrupted again and again, and the node must repair them itself."""
 
     kind = "rot"
+    is_in_mix = False
     lingers = 3
     needs = ("scrub",)
 
@@ -815,6 +864,7 @@ KINDS = {
     for fault in (
         *(KillLeader, KillFollower, KillMajority, KillAll, Pause, Restart),
         *(Partition, IsolateLeader, OneWay, Bridge, Flapping, Loss, SlowLink),
+        *(StaleLeader, LateMessages),
         *(ClockStep, ClockSkew),
         *(DiskFull, DiskReadOnly, DiskSlow, DiskFailingSync),
         *(PowerLoss, PowerLossMajority, PowerLossAll),

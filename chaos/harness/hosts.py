@@ -196,6 +196,9 @@ class Cluster:
     def others(self, *excluded: Node) -> list[Node]:
         return [node for node in self.nodes if node not in excluded]
 
+    def read_replicas(self) -> list[Node]:
+        return [node for node in self.nodes if node.settings.get("role") == "reader"]
+
     def running(self) -> list[Node]:
         return [node for node in self.nodes if node.is_running()]
 
@@ -244,11 +247,12 @@ class Cluster:
         return next((f"shard {shard}: {why}" for shard, why in whys if why), None)
 
     def _why_without_votes(self, views: dict[int, Shards]) -> str | None:
+        voting = [node.id for node in self.others(*self.read_replicas())]
         for shard in range(self.n_shards):
             voters = {view[shard]["voters"] for view in views.values()}
-            if voters != {len(self.nodes)}:
-                return f"shard {shard}: {sorted(voters)} voters instead of {len(self.nodes)}"
-            standbys = [id for id, view in views.items() if view[shard]["role"] == "standby"]
+            if voters != {len(voting)}:
+                return f"shard {shard}: {sorted(voters)} voters instead of {len(voting)}"
+            standbys = [id for id in voting if views[id][shard]["role"] == "standby"]
             if standbys:
                 return f"shard {shard}: nodes {standbys} have no vote yet"
         return None

@@ -21,11 +21,13 @@ table inet chaos {
   set lossy { type ipv4_addr; }
   chain arriving {
     type filter hook input priority 0; policy accept;
+    %s
     ip saddr @cut drop
     %s
   }
 }
 """
+RESET_RULES = "tcp flags rst accept; ip saddr @cut meta l4proto tcp reject with tcp reset"
 LOSS_RULE = "ip saddr @lossy numgen random mod 1000 < %d drop"
 
 
@@ -66,6 +68,7 @@ class Network:
         self.log_path = log_path
         self.numbers = []
         self.cuts = set()  # (from, to)
+        self.resetting = set()  # nodes at which a cut resets connections instead of stalling them
         self.loss = {}  # node: thousandths
         self.wires = {}  # node: process
         self._create()
@@ -130,7 +133,8 @@ class Network:
     def _write_rules(self, number):
         """All rules of a node, in one transaction."""
         loss = self.loss.get(number, 0)
-        lines = ["table inet chaos", "delete table inet chaos", RULES % (LOSS_RULE % loss if loss else "")]
+        rules = RULES % (RESET_RULES if number in self.resetting else "", LOSS_RULE % loss if loss else "")
+        lines = ["table inet chaos", "delete table inet chaos", rules]
         cut = [self.host(source) for source, target in self.cuts if target == number]
         if cut:
             lines.append(f"add element inet chaos cut {{ {', '.join(cut)} }}")
@@ -202,6 +206,7 @@ class Network:
         run_tool("ip", "-n", hub, "link", "set", f"n{number}", "master", "bridge")
 
     def heal(self):
+        self.resetting.clear()
         self.set_cuts(set())
         for number in list(self.loss):
             self.set_loss(number, 0)

@@ -232,6 +232,21 @@ class Run:
         self.cluster.nodes.append(self.joining)
         return self.joining
 
+    def add_read_replica(self) -> None:
+        node = self.make_joining_node()
+        node.settings["role"] = "reader"
+        self.cluster.write_configs()
+        for other in self.cluster.others(node):
+            other.reload()
+        node.start()
+
+        def is_added() -> bool:
+            return self.cluster.nodes[0].call("CLUSTER", "ADD", node.id) == "OK"
+
+        what = "the read replica to join"
+        if not (self.wait_until(is_added, what, START_TIMEOUT_S) and self.wait_healthy(what)):
+            raise Aborted()
+
     def all_nodes(self):
         """Also one that is no member now."""
         nodes = self.cluster.nodes if self.cluster else []
@@ -417,6 +432,8 @@ class Run:
             lambda: self.cluster.why_unhealthy() is None, "the first start", START_TIMEOUT_S
         ):
             raise Aborted()
+        if options.read_replica:
+            self.add_read_replica()
         self.prober = Prober(self.cluster, self.watch)
         self.prober.start()
         self.start_load()
