@@ -122,7 +122,7 @@ static inline bool refuses_write(struct route *route, uint64_t gateway, struct s
     }
     if (!list_empty(&route->shares.list) && shares_deny_grant(route, gateway, command)) {
         *result = (struct result){0};
-        result_set_refusal(result, &(struct refusal){.id = REFUSAL_RESTING}, false);
+        result_set_refusal(result, &(struct refusal){.id = REFUSAL_THROTTLED}, false);
         return true;
     }
     return false;

@@ -10,24 +10,26 @@
 #include "os/clock.h"
 
 enum {
-    OFFER_MS = 200, /* The router retries a read at its next tick. */
-    IDLE_MS = 2000, /* A holder that cannot flush retries sooner than this. */
+    OFFER_MS = 200,        /* The router retries a read or a grant at its next tick. */
+    RESERVATION_MS = 2000, /* for logging a grant and its write */
+    IDLE_MS = 2000,        /* A holder that cannot flush retries sooner than this. */
     STALLED_MS = 60000
 };
 
-struct place {
-    struct list_node link; /* in the line, or unlinked */
-    pthread_cond_t *wake;  /* NULL unless a thread is waiting */
-};
+/* Reservations have their own place in the line, so that the shard's reads cannot starve them. */
+enum purpose { FOR_JOB, FOR_RESERVATION, PURPOSES };
 
 struct memory_permit {
     atomic_uint holder; /* changes only under the mutex */
     pthread_mutex_t mutex;
-    enum { PERMIT_OFFERED, PERMIT_IN_JOB, PERMIT_FOR_ROWS } state;
+    enum { PERMIT_OFFERED, PERMIT_RESERVED, PERMIT_IN_JOB, PERMIT_FOR_ROWS } state;
+    enum purpose purpose; /* of an offer */
+    atomic_bool was_handed_over;
     uint64_t granted_ms;
     uint64_t active_ms; /* when the holder was last seen with a job */
     struct list_node line;
-    struct place places[LIMIT_SHARDS];
+    struct list_node places[LIMIT_SHARDS * PURPOSES]; /* in the line, or unlinked */
+    pthread_cond_t *wake[LIMIT_SHARDS];               /* NULL unless a thread is waiting */
 };
 
 struct memory_permit *memory_permit_new(void) {
@@ -35,8 +37,8 @@ struct memory_permit *memory_permit_new(void) {
     permit->holder = PERMIT_NO_HOLDER;
     pthread_mutex_init(&permit->mutex, NULL);
     list_init(&permit->line);
-    for (unsigned i = 0; i < LIMIT_SHARDS; i++) {
-        list_init(&permit->places[i].link);
+    for (unsigned i = 0; i < LIMIT_SHARDS * PURPOSES; i++) {
+        list_init(&permit->places[i]);
     }
     return permit;
 }
@@ -50,40 +52,68 @@ unsigned memory_permit_holder(const struct memory_permit *permit) {
     return permit->holder;
 }
 
+/* The allocator keeps what the previous holder has freed for that holder's thread. */
+static void trim_after_handover(struct memory_permit *permit) {
+    if (atomic_exchange(&permit->was_handed_over, false)) {
+        (void)malloc_trim(0);
+    }
+}
+
+static struct list_node *place_of(struct memory_permit *permit, unsigned shard,
+                                  enum purpose purpose) {
+    return &permit->places[shard * PURPOSES + purpose];
+}
+
 /* This function and the next are called with the mutex. */
 static void pass_on(struct memory_permit *permit) {
     if (list_empty(&permit->line)) {
         permit->holder = PERMIT_NO_HOLDER;
         return;
     }
-    struct place *next = LIST_ENTRY(list_first(&permit->line), struct place, link);
-    list_remove(&next->link);
-    permit->holder = (unsigned)(next - permit->places);
+    unsigned next = (unsigned)(list_first(&permit->line) - permit->places), shard = next / PURPOSES;
+    /* A reservation would be useless while an earlier entry of its shard waits. */
+    permit->purpose = permit->wake[shard] != NULL ? FOR_JOB : next % PURPOSES;
+    list_remove(place_of(permit, shard, permit->purpose));
+    permit->was_handed_over = permit->holder != shard;
+    permit->holder = shard;
     permit->granted_ms = clock_coarse_ms();
-    permit->state = next->wake != NULL ? PERMIT_IN_JOB : PERMIT_OFFERED;
-    if (next->wake != NULL) {
-        pthread_cond_signal(next->wake);
+    permit->state = permit->wake[shard] != NULL ? PERMIT_IN_JOB : PERMIT_OFFERED;
+    if (permit->wake[shard] != NULL) {
+        pthread_cond_signal(permit->wake[shard]);
     }
 }
 
-static bool take_or_queue(struct memory_permit *permit, unsigned shard, bool is_read) {
-    if (permit->holder == PERMIT_NO_HOLDER) {
-        permit->holder = shard;
-        permit->granted_ms = clock_coarse_ms();
-    } else if (permit->holder != shard || (is_read && permit->state == PERMIT_FOR_ROWS)) {
-        if (list_empty(&permit->places[shard].link)) {
-            list_push(&permit->line, &permit->places[shard].link);
+/* An entry may always use its shard's permit, because nothing else can run before it. */
+static bool take_or_queue(struct memory_permit *permit, unsigned shard, enum purpose purpose,
+                          bool is_entry) {
+    bool is_usable = is_entry || (permit->state == PERMIT_OFFERED && permit->purpose == purpose) ||
+                     (permit->state == PERMIT_IN_JOB && purpose == FOR_JOB);
+    if (permit->holder != PERMIT_NO_HOLDER && (permit->holder != shard || !is_usable)) {
+        if (list_empty(place_of(permit, shard, purpose))) {
+            list_push(&permit->line, place_of(permit, shard, purpose));
         }
         return false;
     }
-    permit->state = PERMIT_IN_JOB;
+    permit->holder = shard;
+    permit->granted_ms = clock_coarse_ms();
+    permit->state = purpose == FOR_JOB ? PERMIT_IN_JOB : PERMIT_RESERVED;
     return true;
+}
+
+bool memory_permit_reserve(struct memory_permit *permit, unsigned shard) {
+    pthread_mutex_lock(&permit->mutex);
+    bool is_reserved = take_or_queue(permit, shard, FOR_RESERVATION, false);
+    pthread_mutex_unlock(&permit->mutex);
+    return is_reserved;
 }
 
 bool memory_permit_try(struct memory_permit *permit, unsigned shard, bool is_read) {
     pthread_mutex_lock(&permit->mutex);
-    bool is_taken = take_or_queue(permit, shard, is_read);
+    bool is_taken = take_or_queue(permit, shard, FOR_JOB, !is_read);
     pthread_mutex_unlock(&permit->mutex);
+    if (is_taken && !is_read) {
+        trim_after_handover(permit);
+    }
     return is_taken;
 }
 
@@ -91,20 +121,20 @@ void memory_permit_wait(struct memory_permit *permit, unsigned shard) {
     pthread_cond_t wake;
     pthread_cond_init(&wake, NULL);
     pthread_mutex_lock(&permit->mutex);
-    permit->places[shard].wake = &wake;
-    while (!take_or_queue(permit, shard, false)) {
+    permit->wake[shard] = &wake;
+    while (!take_or_queue(permit, shard, FOR_JOB, true)) {
         pthread_cond_wait(&wake, &permit->mutex);
     }
-    permit->places[shard].wake = NULL;
+    permit->wake[shard] = NULL;
     pthread_mutex_unlock(&permit->mutex);
     pthread_cond_destroy(&wake);
-    /* The allocator keeps what the previous holder has freed for that holder's thread. */
-    (void)malloc_trim(0);
+    trim_after_handover(permit);
 }
 
 void memory_permit_end_job(struct memory_permit *permit, unsigned shard, bool has_rows) {
     pthread_mutex_lock(&permit->mutex);
-    if (permit->holder == shard && permit->state != PERMIT_OFFERED) {
+    if (permit->holder == shard &&
+        (permit->state == PERMIT_IN_JOB || permit->state == PERMIT_FOR_ROWS)) {
         permit->state = PERMIT_FOR_ROWS;
         permit->active_ms = clock_coarse_ms();
         if (!has_rows) {
@@ -121,6 +151,8 @@ bool memory_permit_reclaim(struct memory_permit *permit, unsigned holder, bool h
     pthread_mutex_lock(&permit->mutex);
     if (permit->holder == holder && permit->state == PERMIT_OFFERED) {
         is_unused = is_urgent || now_ms >= permit->granted_ms + OFFER_MS;
+    } else if (permit->holder == holder && permit->state == PERMIT_RESERVED) {
+        is_unused = is_urgent || now_ms >= permit->granted_ms + RESERVATION_MS;
     } else if (permit->holder == holder && permit->state == PERMIT_FOR_ROWS) {
         permit->active_ms = has_jobs ? now_ms : permit->active_ms;
         is_unused = !has_jobs && (is_urgent || now_ms >= permit->active_ms + IDLE_MS);
@@ -134,7 +166,7 @@ bool memory_permit_reclaim(struct memory_permit *permit, unsigned holder, bool h
 
 bool memory_permit_is_queued(struct memory_permit *permit, unsigned shard) {
     pthread_mutex_lock(&permit->mutex);
-    bool is_queued = !list_empty(&permit->places[shard].link);
+    bool is_queued = !list_empty(place_of(permit, shard, FOR_JOB));
     pthread_mutex_unlock(&permit->mutex);
     return is_queued;
 }
@@ -145,7 +177,7 @@ bool memory_permit_is_delaying(struct memory_permit *permit, unsigned shard) {
     }
     pthread_mutex_lock(&permit->mutex);
     bool is_delaying =
-        permit->places[shard].wake != NULL && clock_coarse_ms() < permit->granted_ms + STALLED_MS;
+        permit->wake[shard] != NULL && clock_coarse_ms() < permit->granted_ms + STALLED_MS;
     pthread_mutex_unlock(&permit->mutex);
     return is_delaying;
 }

@@ -5,9 +5,10 @@
  * permit, which it keeps until it has flushed what it wrote. Shards get the permit in the order in
  * which they asked. The holder never waits for another shard, so they cannot deadlock.
  *
- * A log entry waits on its thread, because its shard cannot do anything else before it. A read
- * gives up, so that the shard serves other requests, and runs again when the permit is offered to
- * its shard. All functions are thread-safe. */
+ * A read that cannot get the permit gives up, so that the shard serves other requests, and runs
+ * again when the permit is offered to its shard. A leader likewise reserves the permit before it
+ * logs a large write. An entry without a reservation, as on a follower, waits on its thread,
+ * because its shard cannot do anything else before it. All functions are thread-safe. */
 #pragma once
 
 #include <stdbool.h>
@@ -25,12 +26,16 @@ unsigned memory_permit_holder(const struct memory_permit *permit);
 /* Takes the permit, or puts the shard in line and returns false. A read cannot use the permit while
  * it covers unflushed rows. */
 bool memory_permit_try(struct memory_permit *permit, unsigned shard, bool is_read);
+/* Keeps the permit for a write that is about to be logged, or puts the shard in line and returns
+ * false. */
+bool memory_permit_reserve(struct memory_permit *permit, unsigned shard);
 /* Blocks until the shard has the permit. */
 void memory_permit_wait(struct memory_permit *permit, unsigned shard);
 /* Called after each job of the holder. Passes the permit on, unless it `has_rows` to flush. */
 void memory_permit_end_job(struct memory_permit *permit, unsigned shard, bool has_rows);
-/* Passes on a permit that its holder does not use: the read may have been canceled, or the replica
- * halted or replaced. `has_jobs` tells whether that shard has any job. Returns true if it did. */
+/* Passes on a permit that its holder does not use: the request may have been canceled, or the
+ * replica halted or replaced. `has_jobs` tells whether that shard has any job. Returns true if it
+ * did. */
 bool memory_permit_reclaim(struct memory_permit *permit, unsigned holder, bool has_jobs,
                            bool is_urgent);
 

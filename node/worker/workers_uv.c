@@ -8,6 +8,7 @@
 #include "base/mem.h"
 #include "base/threshold.h"
 #include "node/lsm/row/digest.h"
+#include "node/machine/keyspace/budget.h"
 #include "node/machine/persist/ownership.h"
 #include "node/process/slow_steps.h"
 #include "node/worker/deaths.h"
@@ -208,12 +209,12 @@ static bool acquire_permit(struct machine_work *work) {
     return true;
 }
 
-/* Without the permit, all shards together use about a quarter of one request's budget. */
-static uint64_t unreserved_bytes(const struct workers *workers, unsigned shard) {
-    enum { UNRESERVED_BYTES_MIN = 2 << 20, UNRESERVED_BYTES_MAX = 128 << 20 };
-    uint64_t bytes = workers->options[shard].budget_bytes / 4 / workers->n_shards;
-    bytes = bytes > UNRESERVED_BYTES_MIN ? bytes : UNRESERVED_BYTES_MIN;
-    return bytes < THRESHOLD(UNRESERVED_BYTES_MAX) ? bytes : THRESHOLD(UNRESERVED_BYTES_MAX);
+bool workers_reserve_permit(struct workers *workers, unsigned shard) {
+    return memory_permit_reserve(workers->permit, shard);
+}
+
+unsigned workers_share_shift(const struct workers *workers) {
+    return budget_share_shift(workers->n_shards);
 }
 
 static void settle_permit(struct workers *workers, const struct job *job) {
@@ -279,7 +280,8 @@ static void run_job(void *data, struct job *job) {
     uint64_t began_ms = clock_coarse_ms();
     job->work.acquire_permit = acquire_permit;
     job->work.permit_data = workers->permit;
-    job->work.unreserved_bytes = unreserved_bytes(workers, job->shard);
+    job->work.unreserved_bytes =
+        budget_share_bytes(workers->options[job->shard].budget_bytes, workers_share_shift(workers));
     run_on_thread(workers, job);
     settle_permit(workers, job);
     report_if_slow(job, began_ms);

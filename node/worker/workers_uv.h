@@ -48,6 +48,9 @@ bool workers_have_waiting(const struct workers *workers);
 
 /* Whether the shard is in line for the permit of memory_permit.h. */
 bool workers_await_permit(const struct workers *workers, unsigned shard);
+/* See memory_permit_reserve() and budget_share_shift(). */
+bool workers_reserve_permit(struct workers *workers, unsigned shard);
+unsigned workers_share_shift(const struct workers *workers);
 /* See worker_long_steps(). It also advances while an entry waits for that permit. */
 unsigned workers_long_steps(const struct workers *workers, unsigned shard);
 

@@ -101,6 +101,7 @@ enum command_flags {
     COMMAND_FLAG_TENTATIVE = 1, /* ONCE does not store an empty result; from feature level 5 on */
     COMMAND_FLAG_SCRIPTS = 1,   /* GRANT_CREDIT is for scripts */
     COMMAND_FLAG_URGENT = 2,    /* GRANT_CREDIT must not be denied */
+    COMMAND_FLAG_LARGE = 4,     /* GRANT_CREDIT admits a large write; needs feature level 7 */
     COMMAND_FLAG_TOKEN = 1      /* PROJECT_CREATE adds a token, whose arguments follow */
 };
 

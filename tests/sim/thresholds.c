@@ -59,7 +59,7 @@ static const struct {
     {"VALUE_BYTES_MAX", 16},
     {"APPLY_BYTES", 256},
     {"APPLY_BYTES_OUT", 4096},
-    {"UNRESERVED_BYTES_MAX", 256},
+    {"SHARE_BYTES_MAX", 1024},
     {"HERE_BYTES", 128},
     {"LISTING_STEP_WORK", 4},
     {"YIELD_SLICE_US", 2},

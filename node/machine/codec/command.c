@@ -7,6 +7,7 @@
 #include "node/machine/codec/project_name.h"
 
 enum { BATCH_VERSION = 1, BATCH_VERSION_WALL = 2, BATCH_WALL_SIZE = 8 };
+enum { BATCH_VERSION_MASK = 15, BATCH_SHARE_SHIFT = 4 };
 enum { BATCH_TIME_AT = 1, BATCH_COUNT_AT = 1 + 8 + 8, REQUEST_ID_SIZE = 4 + 8 + 8 };
 enum { BATCH_BUDGET_AT = BATCH_COUNT_AT - 1 };
 #define BATCH_QUOTA_MASK (UINT64_MAX >> 8)
@@ -674,17 +675,23 @@ void command_batch_set_budget(uint8_t *batch, uint64_t bytes) {
     batch[BATCH_BUDGET_AT] = units < UINT8_MAX ? (uint8_t)units : UINT8_MAX;
 }
 
+void command_batch_set_share(uint8_t *batch, unsigned share_shift) {
+    batch[0] = (uint8_t)((batch[0] & BATCH_VERSION_MASK) | share_shift << BATCH_SHARE_SHIFT);
+}
+
 struct payload *command_batch_with_wall(struct slice batch, uint64_t wall_ms) {
-    ASSERT(batch.size >= COMMAND_BATCH_HEADER_SIZE && batch.data[0] == BATCH_VERSION);
+    ASSERT(batch.size >= COMMAND_BATCH_HEADER_SIZE &&
+           (batch.data[0] & BATCH_VERSION_MASK) == BATCH_VERSION);
     struct payload *copy = payload_new(batch.size + BATCH_WALL_SIZE);
     memcpy(copy->data, batch.data, batch.size);
-    copy->data[0] = BATCH_VERSION_WALL;
+    copy->data[0] = (uint8_t)((batch.data[0] & ~BATCH_VERSION_MASK) | BATCH_VERSION_WALL);
     bytes_put_u64(copy->data + batch.size, wall_ms);
     return copy;
 }
 
 size_t command_batch_size_without_wall(struct slice batch) {
-    bool has_wall = batch.size >= BATCH_WALL_SIZE && batch.data[0] == BATCH_VERSION_WALL;
+    bool has_wall =
+        batch.size >= BATCH_WALL_SIZE && (batch.data[0] & BATCH_VERSION_MASK) == BATCH_VERSION_WALL;
     return has_wall ? batch.size - BATCH_WALL_SIZE : batch.size;
 }
 
@@ -712,7 +719,7 @@ enum error_code command_batch_decode(struct slice bytes, struct command_batch *b
     *batch = (struct command_batch){0};
     size_t size = command_batch_size_without_wall(bytes);
     struct reader reader = reader_make(slice_make(bytes.data, size));
-    unsigned version = reader_u8(&reader);
+    unsigned version = reader_u8(&reader) & BATCH_VERSION_MASK;
     uint64_t time_ms = reader_u64(&reader);
     uint64_t default_quota = reader_u64(&reader) & BATCH_QUOTA_MASK;
     uint16_t count = reader_u16(&reader);
@@ -736,6 +743,7 @@ enum error_code command_batch_decode(struct slice bytes, struct command_batch *b
             (struct command_batch){time_ms,
                                    default_quota,
                                    count,
+                                   bytes.data[0] >> BATCH_SHARE_SHIFT,
                                    reader,
                                    (int64_t)(wall_ms - time_ms),
                                    (uint64_t)bytes.data[BATCH_BUDGET_AT] * COMMAND_BUDGET_UNIT};

@@ -234,6 +234,12 @@ static inline bool result_is_limit(const struct result *result) {
            (result->code == ERROR_QUOTA || result->code == ERROR_TOOBIG);
 }
 
+/* Whether a write had no effect, and its gateway will resend it: see exec/credits.h. */
+static inline bool result_is_postponed(const struct result *result) {
+    return result->kind == RESULT_ERROR &&
+           (result->integer == REFUSAL_POSTPONED || result->integer == REFUSAL_LARGE);
+}
+
 /* Batches. */
 enum { COMMAND_BATCH_HEADER_SIZE = 1 + 8 + 8 + 2, COMMAND_FRAME_SIZE = 4 + 4 + 8 + 8 };
 enum { COMMAND_BUDGET_UNIT = 16 << 20 };
@@ -242,6 +248,7 @@ struct command_batch {
     uint64_t time_ms;
     uint64_t default_quota;
     uint16_t count;
+    uint8_t share_shift; /* see budget_share_bytes(); 0 if no write is postponed for its size */
     struct reader rest;
     int64_t lag_ms;        /* wall time minus time_ms */
     uint64_t budget_bytes; /* see node/machine/keyspace/budget.h */
@@ -261,6 +268,8 @@ struct slice command_batch_next_bytes(struct command_batch *batch);
 void command_batch_set_time(struct payload *batch, uint64_t time_ms);
 /* Sets the memory budget in the same way, rounded up to the unit. */
 void command_batch_set_budget(uint8_t *batch, uint64_t bytes);
+/* Needs feature level 7. */
+void command_batch_set_share(uint8_t *batch, unsigned share_shift);
 /* Returns a copy of a finished batch that also records the wall time. */
 struct payload *command_batch_with_wall(struct slice batch, uint64_t wall_ms);
 size_t command_batch_size_without_wall(struct slice batch);

@@ -6,6 +6,9 @@ void operation_call_all_or_nothing(struct operation *op) {
     struct savepoint savepoint;
     savepoint_begin(op, &savepoint);
     operation_call(op);
+    if (op->context->lacks_permit) { /* Its last command may not have noticed that. */
+        OP_REFUSE(op, REFUSAL_MEMORY);
+    }
     if (!result_is_limit(op->result)) {
         savepoint_commit(op);
         return;

@@ -20,14 +20,15 @@ static const operation_handler handlers[UINT8_MAX + 1] = {
 
 static struct operation_context context_of(struct executor *executor, struct error *error) {
     const struct machine_work *work = executor->keyspace->work;
-    return (struct operation_context){.catalog = executor->catalog,
-                                      .keyspace = executor->keyspace,
-                                      .scans = executor->scans,
-                                      .executor = executor,
-                                      .unreserved_bytes =
-                                          work != NULL ? (int64_t)work->unreserved_bytes : 0,
-                                      .handlers = handlers,
-                                      .error = error};
+    return (struct operation_context){
+        .catalog = executor->catalog,
+        .keyspace = executor->keyspace,
+        .scans = executor->scans,
+        .executor = executor,
+        .share_bytes = MEMORY_UNLIMITED,
+        .unreserved_bytes = work != NULL ? (int64_t)work->unreserved_bytes : MEMORY_UNLIMITED,
+        .handlers = handlers,
+        .error = error};
 }
 
 /* ---- extra work ---- */
@@ -92,15 +93,14 @@ static bool has_script_effects(const struct command *command) {
 /* An entry's rows and results stay in memory until it ends, whichever projects they belong to. */
 static bool is_entry_full(const struct operation_context *context) {
     enum { ENTRY_BYTES_MAX = 32 << 20 };
-    return context->entry_bytes > (int64_t)THRESHOLD(ENTRY_BYTES_MAX);
+    return context->entry_bytes > (int64_t)THRESHOLD(ENTRY_BYTES_MAX) ||
+           context->entry_bytes > context->share_bytes;
 }
 
-/* `account` selects the credit that pauses if the write has to wait. 0 means that it cannot. */
-static void run_in_cache(struct operation *op, uint64_t account) {
+static void run_in_cache(struct operation *op) {
     struct operation_context *context = op->context;
     uint64_t before_bytes = project_total_bytes(operation_owner(op));
-    if (account != 0 && !eviction_admits(op)) {
-        credits_pause(&context->executor->credits, account, op->command->project);
+    if (context->request != NULL && !eviction_admits(op)) {
         result_set_refusal(op->result, &(struct refusal){.id = REFUSAL_POSTPONED}, false);
         return;
     }
@@ -110,47 +110,73 @@ static void run_in_cache(struct operation *op, uint64_t account) {
     eviction_after_write(context, op->command, before_bytes);
 }
 
-static inline void run_write(struct operation_context *context, uint64_t account,
-                             const struct command *command, struct result *result) {
+static inline void run_write(struct operation_context *context, const struct command *command,
+                             struct result *result) {
     struct operation op = operation_make(context, command, result);
     const struct project *owner = operation_owner(&op);
     if (owner != NULL && owner->evictor != NULL) {
-        run_in_cache(&op, account);
+        run_in_cache(&op);
     } else {
         operation_execute(&op);
+    }
+}
+
+/* Runs a write that its gateway can resend, or postpones it and pauses the account. */
+static inline void run_or_postpone(struct operation_context *context, struct account_holder holder,
+                                   bool is_full, const struct command *command,
+                                   struct result *result) {
+    struct credits *credits = &context->executor->credits;
+    enum credit_admission admission = credits->n == 0 && !is_full
+                                          ? ADMIT_ORDINARY
+                                          : credits_admit(credits, holder, command, is_full);
+    if (admission == ADMIT_LARGE) { /* The permit covers the rest of the entry. */
+        context->share_bytes = MEMORY_UNLIMITED;
+        operation_acquire_permit(context);
+    }
+    if (admission == ADMIT_NOTHING) {
+        result_set_refusal(result, &(struct refusal){.id = REFUSAL_POSTPONED}, false);
+    } else {
+        context->request = command;
+        run_write(context, command, result);
+        context->request = NULL;
+    }
+    if (operation_was_too_large(context, result)) {
+        result_set_refusal(result, &(struct refusal){.id = REFUSAL_LARGE}, false);
+    }
+    context->lacks_permit = false;
+    if (result_is_postponed(result)) {
+        credits_pause(credits, holder, command->project);
+    } else if (admission == ADMIT_LARGE && result->kind != RESULT_SCRIPT_CONFLICT) {
+        credits_end_large(credits, holder, command->project);
     }
 }
 
 static void run_with_credit(struct operation_context *context, uint32_t gateway,
                             const struct command *command, struct result *result) {
     struct credits *credits = &context->executor->credits;
-    bool is_full = is_entry_full(context);
+    const struct account_holder holder = {ACCOUNT_WRITES, gateway};
     if (command->kind == COMMAND_GRANT_CREDIT) {
         credits_grant(credits, gateway, command);
-    } else if ((credits->n == 0 && !is_full) || credits_admit(credits, gateway, command, is_full)) {
-        run_write(context, gateway, command, result);
-        credits_charge(credits, gateway, command, &context->keyspace->budget, result->data.size);
     } else {
-        result_set_refusal(result, &(struct refusal){.id = REFUSAL_POSTPONED}, false);
+        run_or_postpone(context, holder, is_entry_full(context), command, result);
+        credits_charge(credits, holder, command, &context->keyspace->budget, result->data.size);
     }
 }
 
 static void run_script_effects(struct operation_context *context, uint32_t gateway,
                                const struct command *command, struct result *result) {
     struct budget *budget = &context->keyspace->budget;
-    struct credits *credits = &context->executor->credits;
-    if (!budget_covers_all_types(budget)) {
-        run_write(context, 0, command, result);
-    } else if (credits_admit(credits, gateway + CREDIT_OF_SCRIPTS, command, false)) {
+    if (budget_covers_all_types(budget)) {
+        const struct account_holder holder = {ACCOUNT_SCRIPTS, gateway};
         const struct budget unused = *budget; /* The leader paces the work of scripts. */
         budget_allow_replay(budget);
         context->script_lost = context->script_lost || is_entry_full(context); /* It runs again. */
-        run_write(context, gateway + CREDIT_OF_SCRIPTS, command, result);
-        credits_charge(credits, gateway + CREDIT_OF_SCRIPTS, command, &unused, result->data.size);
+        run_or_postpone(context, holder, false, command, result);
+        credits_charge(&context->executor->credits, holder, command, &unused, result->data.size);
     } else {
-        result_set_refusal(result, &(struct refusal){.id = REFUSAL_POSTPONED}, false);
+        run_write(context, command, result);
     }
-    context->script_lost = !context->script_applied;
+    context->script_lost = !context->script_applied || result_is_postponed(result);
     context->script_applied = false;
 }
 
@@ -173,7 +199,7 @@ static void apply_next(struct operation_context *context, struct gateway_request
     } else if (context->budget_bytes != 0 && request_id.node != 0) {
         run_with_credit(context, request_id.node, command, &result);
     } else {
-        run_write(context, 0, command, &result);
+        run_write(context, command, &result);
     }
     int64_t held_bytes = context->keyspace->budget.row_bytes + (int64_t)result.data.size;
     context->entry_bytes += held_bytes - (int64_t)command->args.size;
@@ -202,6 +228,10 @@ static enum error_code apply_batch(struct executor *executor, const struct machi
     struct operation_context context = context_of(executor, error);
     context.unreserved_bytes +=
         (int64_t)entry->payload.size; /* An entry may store its arguments. */
+    if (batch.share_shift != 0) {
+        context.share_bytes = (int64_t)budget_share_bytes(batch.budget_bytes, batch.share_shift);
+        context.unreserved_bytes += context.share_bytes; /* for the write that fills the entry */
+    }
     context.index = entry->index;
     context.default_quota = batch.default_quota;
     context.budget_bytes = batch.budget_bytes;

@@ -294,7 +294,8 @@ static void run_and_store(struct operation *op, struct once_session *session, ui
         /* OK tells the gateway to keep waiting, whereas a stored timeout is final. */
         result_free(op->result);
         *op->result = (struct result){.kind = RESULT_OK};
-    } else if (op->context->code == ERROR_NONE && op->result->kind != RESULT_SCRIPT_CONFLICT) {
+    } else if (op->context->code == ERROR_NONE && op->result->kind != RESULT_SCRIPT_CONFLICT &&
+               !operation_was_too_large(op->context, op->result)) {
         struct buffer encoded = {0};
         result_encode(&encoded, op->result);
         once_store_result(op->context->executor, session, sequence, buffer_slice(&encoded));

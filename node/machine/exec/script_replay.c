@@ -37,21 +37,23 @@ static bool check_watches(struct operation *op) {
 }
 
 static void run_commands(struct operation *op, uint64_t time_ms) {
-    struct operation_context context = *op->context;
-    context.now_ms = time_ms;
-    context.ignores_quota = true;
-    while (op->args.rest.size > 0 && context.code == ERROR_NONE) {
+    struct operation_context *context = op->context;
+    uint64_t now_ms = context->now_ms;
+    bool ignores_quota = context->ignores_quota;
+    context->now_ms = time_ms;
+    context->ignores_quota = true;
+    while (op->args.rest.size > 0 && context->code == ERROR_NONE) {
         const struct command command = command_view(next_arg(op));
         struct result ignored = {0};
         struct operation write = operation_in_batch(op, &command, &ignored);
-        write.context = &context;
         operation_call(&write);
         if (operation_fail_at_limit(op, &ignored)) {
             break;
         }
         result_free(&ignored);
     }
-    op->context->code = context.code;
+    context->now_ms = now_ms;
+    context->ignores_quota = ignores_quota;
 }
 
 static void replay(struct operation *op, uint64_t time_ms) {

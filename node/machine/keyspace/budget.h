@@ -36,6 +36,22 @@ static inline struct budget budget_make(uint64_t max_bytes, size_t request_bytes
                   .max_bytes = max_bytes != 0 ? (int64_t)(max_bytes + request_bytes) : 0}};
 }
 
+/* A request that holds more than its shard's *share* besides its arguments is *large*, and needs
+ * the node's memory permit. The shares of all shards add up to about a quarter of one budget. */
+static inline unsigned budget_share_shift(unsigned n_shards) {
+    unsigned shift = 2;
+    while (1U << shift < 4 * n_shards) {
+        shift++;
+    }
+    return shift;
+}
+static inline uint64_t budget_share_bytes(uint64_t budget_bytes, unsigned share_shift) {
+    enum { SHARE_BYTES_MIN = 2 << 20, SHARE_BYTES_MAX = 128 << 20 };
+    uint64_t bytes = budget_bytes >> share_shift;
+    bytes = bytes > SHARE_BYTES_MIN ? bytes : SHARE_BYTES_MIN;
+    return bytes < THRESHOLD(SHARE_BYTES_MAX) ? bytes : THRESHOLD(SHARE_BYTES_MAX);
+}
+
 static inline bool budget_covers_all_types(const struct budget *budget) {
     return budget->total.max_bytes != 0;
 }
@@ -111,9 +127,12 @@ static inline void budget_set_loaded(struct budget *budget, int64_t bytes) {
     budget->loaded_bytes = bytes;
 }
 
-/* These charge for memory that is freed with the open batch, and refund all of it. */
+/* Temporary memory is freed with the open batch. */
 static inline void budget_charge_temporary(struct budget *budget, uint64_t bytes) {
     budget->total.used_bytes += (int64_t)bytes;
+}
+static inline int64_t budget_temporary_bytes(const struct budget *budget) {
+    return budget->total.used_bytes - budget->row_bytes - budget->loaded_bytes;
 }
 static inline void budget_refund_temporary(struct budget *budget) {
     budget->total.used_bytes = budget->row_bytes + budget->loaded_bytes;

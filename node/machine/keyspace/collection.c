@@ -176,13 +176,13 @@ bool keyspace_sort(struct operation *op, void *items, size_t count, size_t size,
 bool keyspace_charge_memory(struct operation *op, uint64_t bytes) {
     struct budget *budget = &op->context->keyspace->budget;
     (void)ensure_batch(op);
-    if (!budget_has_memory(budget, (int64_t)bytes)) {
+    if (!budget_has_memory(budget, (int64_t)bytes) ||
+        !operation_reserve_memory(op->context, (int64_t)bytes)) {
         op->failure = REFUSAL_MEMORY;
         return false;
     }
     budget_charge_temporary(budget, bytes);
-    operation_reserve_memory(op->context, 0);
-    return !op->context->lacks_permit;
+    return true;
 }
 
 uint64_t keyspace_now_ms(const struct operation *op) {

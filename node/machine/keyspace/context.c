@@ -8,20 +8,48 @@ bool keyspace_refuse(struct operation *op, struct refusal refusal) {
     return catalog_refuse(op->context->catalog, refusal, op->result);
 }
 
-void operation_acquire_permit(struct operation_context *context) {
-    struct keyspace *keyspace = context->keyspace;
-    struct machine_work *work = keyspace->work;
-    if (context->code != ERROR_NONE) {
-        return;
-    }
-    if (work == NULL || work->acquire_permit == NULL || work->acquire_permit(work)) {
-        context->unreserved_bytes = INT64_MAX / 2;
-        return;
-    }
-    ASSERT(keyspace->walks.may_pause);
-    context->code = error_set(context->error, ERROR_BUSY, "the read is waiting for memory");
+/* A spent budget stops the trees and the lookups. The unused work must not count as used. */
+static void stop_request(struct operation_context *context) {
+    struct budget *budget = &context->keyspace->budget;
     context->lacks_permit = true;
-    /* This also stops the trees, without counting as work. */
-    keyspace->budget.max_work -= keyspace->budget.total.work;
-    keyspace->budget.total.work = 0;
+    budget->total.lacks_memory = true;
+    budget->max_work -= budget->total.work;
+    budget->total.work = 0;
+}
+
+void operation_acquire_permit(struct operation_context *context) {
+    struct machine_work *work = context->keyspace->work;
+    if (work == NULL || work->acquire_permit == NULL || work->acquire_permit(work)) {
+        context->unreserved_bytes = MEMORY_UNLIMITED;
+        return;
+    }
+    ASSERT(context->keyspace->walks.may_pause);
+    context->code = error_set(context->error, ERROR_BUSY, "the read is waiting for memory");
+    stop_request(context);
+}
+
+/* Maintenance must not be refused, and a write without a savepoint must finish once it has begun.
+ */
+static bool may_postpone(const struct operation_context *context) {
+    const struct command *request = context->request;
+    enum command_kind kind = request->kind == COMMAND_ONCE
+                                 ? command_view(command_unwrap_once(request)).kind
+                                 : request->kind;
+    return !command_has_trait(kind, TRAIT_MAINTAINS | TRAIT_ADMINISTERS | TRAIT_UNCOUNTED |
+                                        TRAIT_PROJECTLESS) &&
+           (context->keyspace->savepoint != NULL || context->keyspace->budget.row_bytes == 0);
+}
+
+bool operation_reserve_beyond_share(struct operation_context *context, int64_t bytes) {
+    if (context->code != ERROR_NONE || context->lacks_permit) {
+        return !context->lacks_permit;
+    }
+    if (context->request != NULL &&
+        bytes > context->share_bytes + (int64_t)context->request->args.size &&
+        may_postpone(context)) {
+        stop_request(context);
+    } else if (bytes > context->unreserved_bytes) {
+        operation_acquire_permit(context);
+    }
+    return !context->lacks_permit;
 }

@@ -19,8 +19,11 @@ struct operation_context {
     bool ignores_quota;
     const struct result *transaction; /* the results so far of the running transaction, or NULL */
     const struct result *result;      /* of the innermost running command, or NULL */
-    int64_t unreserved_bytes;         /* see operation_reserve_memory() */
-    bool lacks_permit;                /* The read has paused for that reason. */
+    /* See operation_reserve_memory(). */
+    const struct command *request; /* the running write, or NULL if it cannot be postponed */
+    int64_t share_bytes;           /* for each request; from the log entry */
+    int64_t unreserved_bytes; /* for the rest of the entry, or for a read; differs between nodes */
+    bool lacks_permit;        /* The request has been stopped. */
     /* The first storage error, or ERROR_BUSY if a read has paused. It ends all the operations.
      * ERROR_TOOBIG ends only the running command, whose budget is spent. */
     enum error_code code;
@@ -38,17 +41,28 @@ static inline bool operation_may_continue(const struct operation *op) {
     return op->context->code == ERROR_NONE && op->result->kind != RESULT_ERROR && op->failure == 0;
 }
 
+#define MEMORY_UNLIMITED (INT64_MAX / 2)
+
+/* An entry waits for the node's permit (machine_work.acquire_permit), and a read pauses. */
 void operation_acquire_permit(struct operation_context *context);
+bool operation_reserve_beyond_share(struct operation_context *context, int64_t bytes);
 
 /* Must be called wherever a request's memory can keep growing, with the size that it is about to
- * add. A large request needs the node's permit (machine_work.acquire_permit). A write waits for it,
- * and a read pauses. */
-static inline void operation_reserve_memory(struct operation_context *context, int64_t bytes) {
+ * add. Returns false if the request is large and has to run again. Its budget is then spent.
+ *
+ * The calls decide which writes are postponed, so they must not depend on what a replica has
+ * cached. */
+static inline bool operation_reserve_memory(struct operation_context *context, int64_t bytes) {
     bytes += context->keyspace->budget.total.used_bytes;
     bytes += context->result != NULL ? (int64_t)context->result->data.size : 0;
-    if (bytes > context->unreserved_bytes) {
-        operation_acquire_permit(context);
-    }
+    return (bytes <= context->share_bytes && bytes <= context->unreserved_bytes) ||
+           operation_reserve_beyond_share(context, bytes);
+}
+
+/* Whether a write has been stopped for its size before it had any effect. */
+static inline bool operation_was_too_large(const struct operation_context *context,
+                                           const struct result *result) {
+    return context->lacks_permit && result->kind == RESULT_ERROR;
 }
 
 /* Returns the project that has the operation's tokens and quota, or NULL. It may exist although the

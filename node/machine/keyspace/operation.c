@@ -94,11 +94,9 @@ bool keyspace_admit(struct operation *op, int64_t growth) {
 }
 
 static inline bool afford_memory(struct operation *op, int64_t bytes) {
-    if (!budget_has_memory(&op->context->keyspace->budget, bytes)) {
-        return OP_REFUSE(op, REFUSAL_MEMORY);
-    }
-    operation_reserve_memory(op->context, bytes);
-    return true;
+    return (budget_has_memory(&op->context->keyspace->budget, bytes) &&
+            operation_reserve_memory(op->context, bytes)) ||
+           OP_REFUSE(op, REFUSAL_MEMORY);
 }
 
 /* A string that outgrows a cache piece by piece would otherwise evict all other keys. */
@@ -590,9 +588,16 @@ static void end_batch(struct operation *op, bool commits) {
     mem_free(batch);
 }
 
+/* A commit copies the batch into rows, and cannot be stopped. */
+static bool reserve_commit(struct operation *op) {
+    return operation_reserve_memory(op->context,
+                                    budget_temporary_bytes(&op->context->keyspace->budget)) ||
+           OP_REFUSE(op, REFUSAL_MEMORY);
+}
+
 bool keyspace_commit(struct operation *op) {
-    end_batch(op,
-              operation_may_continue(op) && (op->batch->is_checked || keyspace_check_quota(op)));
+    end_batch(op, operation_may_continue(op) &&
+                      (op->batch->is_checked || keyspace_check_quota(op)) && reserve_commit(op));
     return operation_may_continue(op);
 }
 

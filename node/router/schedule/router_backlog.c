@@ -74,7 +74,7 @@ static void on_granted(struct op *grant, struct result *result) {
         backlog->is_grant_uncertain = !backlog->is_granted && (backlog->is_grant_uncertain ||
                                                                result->code == ERROR_UNCERTAIN);
     }
-    bool is_denied = result->kind == RESULT_ERROR && result->integer == REFUSAL_RESTING;
+    bool is_denied = result->kind == RESULT_ERROR && result->integer == REFUSAL_THROTTLED;
     if (is_denied) {
         backlog->is_resting = true;
         backlog_note_progress(backlog->router, backlog);

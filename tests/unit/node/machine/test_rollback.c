@@ -133,6 +133,7 @@ static struct injection {
     uint64_t step;
     uint64_t work;
     bool takes_memory;
+    uint64_t share_bytes; /* Unless this is 0, the request is postponed if it is larger. */
 } injection;
 
 static void on_step(void *data) {
@@ -158,6 +159,12 @@ static struct outcome {
 enum { EARLIER, REQUEST, LATER, PARTS };
 static struct injection planned;
 
+/* This replaces the product's function at link time. */
+uint64_t threshold_value(const char *name, uint64_t standard) {
+    return planned.share_bytes != 0 && strcmp(name, "SHARE_BYTES_MAX") == 0 ? planned.share_bytes
+                                                                            : standard;
+}
+
 static void on_result(void *data, uint64_t index, struct gateway_request_id id,
                       struct result *result) {
     struct outcome *outcome = data;
@@ -165,7 +172,8 @@ static void on_result(void *data, uint64_t index, struct gateway_request_id id,
     /* A fence precedes each part. */
     injection = id.boot == PARTS + REQUEST && outcome == &outcomes[SUBJECT] ? planned
                                                                             : (struct injection){0};
-    if (id.boot == REQUEST && result_is_limit(result) && result->integer != REFUSAL_STAGE_QUOTA) {
+    if (id.boot == REQUEST && (result_is_limit(result) || result_is_postponed(result)) &&
+        result->integer != REFUSAL_STAGE_QUOTA) {
         outcome->refusal = result->integer;
     } else {
         result_encode(&outcome->results, result);
@@ -179,12 +187,24 @@ static void apply(unsigned which, const struct slice parts[PARTS]) {
     command_encode(&fence, &(struct command){.kind = COMMAND_FENCE}, NULL, 0);
     batch_begin(&f->batch, time_ms, FIXTURE_QUOTA);
     command_batch_set_budget(f->batch.data, COMMAND_BUDGET_UNIT);
+    uint32_t gateway = planned.share_bytes != 0;
+    if (gateway != 0) {
+        const struct command grant = {.kind = COMMAND_GRANT_CREDIT, .project = slice_of("default")};
+        struct buffer encoded = {0};
+        command_encode_numbers(&encoded, &grant, &(uint64_t){MIB}, 1);
+        command_batch_add(&f->batch, (struct gateway_request_id){.node = gateway},
+                          buffer_slice(&encoded));
+        command_batch_set_share(f->batch.data, which == SUBJECT);
+        buffer_free(&encoded);
+    }
     for (unsigned part = 0; part < PARTS; part++) {
         command_batch_add(&f->batch, (struct gateway_request_id){.boot = PARTS + part},
                           buffer_slice(&fence));
         for (struct reader writes = reader_make(parts[part]); writes.rest.size > 0;) {
-            command_batch_add(&f->batch, (struct gateway_request_id){.boot = part},
-                              reader_bytes(&writes));
+            command_batch_add(
+                &f->batch,
+                (struct gateway_request_id){.node = part == REQUEST ? gateway : 0, .boot = part},
+                reader_bytes(&writes));
         }
     }
     const struct machine_entry entry = {machine_applied_index(f->machine) + 1, 7, MACHINE_COMMANDS,
@@ -301,6 +321,37 @@ static void sweep(struct slice earlier, struct slice request) {
     }
 }
 
+/* Raises the share until the request is no longer large. */
+static void sweep_share(struct slice request) {
+    planned = (struct injection){.share_bytes = 1};
+    while (apply_to_both((struct slice){0}, request, (struct slice){0}) &&
+           outcomes[SUBJECT].refusal == REFUSAL_LARGE) {
+        planned.share_bytes += 64 + prng_below(&prng, planned.share_bytes);
+    }
+    assert_int_equal(outcomes[SUBJECT].refusal, 0);
+}
+
+/* Most single commands have no savepoint, so they must stop before their first write. */
+static void sweep_single_commands(void) {
+    static const char *const others[] = {
+        "BLPOP l# 1",    "BZPOPMAX z# 1", "DEL s# h# z#",           "GETSET s# $",
+        "SMOVE t# t# %", "LTRIM l# 1 -2", "ZRANGESTORE z# z# 0 -1", "XAUTOCLAIM x# g d 0 0",
+        "RENAME s# s#",  "MOVE l# 1"};
+    /* A refused command may still create an empty database. */
+    struct buffer databases = {0};
+    encode(&databases, "SET o 1");
+    encode(&databases, "COPY o o DB 1");
+    encode(&databases, "COPY o o DB 2");
+    (void)apply_to_both(buffer_slice(&databases), (struct slice){0}, (struct slice){0});
+    buffer_free(&databases);
+    for (unsigned i = 0; i < 10; i++) {
+        struct buffer request = {0};
+        encode(&request, i < 2 ? PICK(others) : PICK(commands));
+        sweep_share(buffer_slice(&request));
+        buffer_free(&request);
+    }
+}
+
 /* The subject's rows are unflushed, being flushed, cached or only in its files. */
 static void run_round(void) {
     struct fixture *f = &machines[SUBJECT];
@@ -318,6 +369,8 @@ static void run_round(void) {
         try_above_quota(buffer_slice(&request));
     }
     sweep(buffer_slice(&earlier), buffer_slice(&request));
+    sweep_share(buffer_slice(&request));
+    sweep_single_commands();
     if (storage == 0) {
         assert_int_equal(machine_write_flush(f->machine, &f->error), ERROR_NONE);
         assert_int_equal(machine_end_flush(f->machine, true, &f->error), ERROR_NONE);
@@ -360,7 +413,7 @@ TEST(a_refused_request_leaves_no_trace) {
         run_round();
     }
     assert_true(n_refusals[REFUSAL_WORK] > 1000 && n_refusals[REFUSAL_MEMORY] > 100 &&
-                n_refusals[REFUSAL_QUOTA] > 10);
+                n_refusals[REFUSAL_QUOTA] > 10 && n_refusals[REFUSAL_LARGE] > 1000);
     for (unsigned i = 0; i < MACHINES; i++) {
         fixture_reopen(&machines[i]);
         fixture_recount(&machines[i]);
