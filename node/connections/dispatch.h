@@ -23,7 +23,7 @@
 
 #include "node/connections/session_lifetime.h"
 #include "node/sessions/host.h"
-#include "node/sessions/output.h"
+#include "node/sessions/replies/output.h"
 
 struct session;
 

@@ -11,7 +11,7 @@
 #include "node/sessions/observe/monitors.h"
 #include "node/sessions/pubsub/drain.h"
 #include "node/sessions/pubsub/subscriptions.h"
-#include "node/sessions/reply_memory.h"
+#include "node/sessions/replies/reply_memory.h"
 #include "node/sessions/tracking/redirect_target.h"
 #include "node/sessions/tracking/tracking.h"
 

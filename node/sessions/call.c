@@ -9,8 +9,8 @@
 #include "node/sessions/audit.h"
 #include "node/sessions/level_wait.h"
 #include "node/sessions/observe/sent_command.h"
-#include "node/sessions/reply_memory.h"
-#include "node/sessions/reply_slot.h"
+#include "node/sessions/replies/reply_memory.h"
+#include "node/sessions/replies/reply_slot.h"
 #include "protocol/resp.h"
 
 /* ---- what handlers use ---- */

@@ -8,7 +8,7 @@
 #include "node/sessions/host.h"
 #include "node/sessions/in_flight.h"
 #include "node/sessions/input.h"
-#include "node/sessions/reply_queue.h"
+#include "node/sessions/replies/reply_queue.h"
 #include "node/sessions/shared/level.h"
 #include "node/sessions/transaction.h"
 #include "protocol/resp.h"

@@ -5,8 +5,8 @@
 #include "node/router/op.h"
 #include "node/sessions/audit.h"
 #include "node/sessions/call.h"
-#include "node/sessions/reply_memory.h"
-#include "node/sessions/reply_slot.h"
+#include "node/sessions/replies/reply_memory.h"
+#include "node/sessions/replies/reply_slot.h"
 
 void call_step_prepare(struct call_step *step, const struct session *session,
                        const struct command *command, const struct slice *args, unsigned n_args) {

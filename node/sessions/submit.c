@@ -3,9 +3,9 @@
 #include "node/sessions/audit.h"
 #include "node/sessions/call.h"
 #include "node/sessions/observe/meters.h"
-#include "node/sessions/rendering.h"
-#include "node/sessions/reply_memory.h"
-#include "node/sessions/reply_slot.h"
+#include "node/sessions/replies/rendering.h"
+#include "node/sessions/replies/reply_memory.h"
+#include "node/sessions/replies/reply_slot.h"
 #include "node/sessions/shared/project_limits.h"
 
 void slot_attach_meter(struct reply_slot *slot, bool is_write) {

@@ -7,7 +7,7 @@
 #include "node/connections/session_lifetime.h"
 #include "node/http/server/fiber.h"
 #include "node/sessions/blocking/consumer.h"
-#include "node/sessions/reply_memory.h"
+#include "node/sessions/replies/reply_memory.h"
 #include "node/sessions/sign_in.h"
 
 enum {

@@ -8,7 +8,7 @@
 #include "node/machine/codec/script_rows.h"
 #include "node/machine/exec/dispatch.h"
 #include "node/machine/exec/eviction.h"
-#include "node/machine/exec/once_store.h"
+#include "node/machine/exec/once/once_store.h"
 #include "node/machine/exec/prefetch.h"
 #include "node/machine/keyspace/expiry.h"
 

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "node/machine/exec/credits.h"
-#include "node/machine/exec/once_table.h"
+#include "node/machine/exec/once/once_table.h"
 #include "node/machine/scan/listings.h"
 
 struct executor {

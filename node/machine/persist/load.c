@@ -5,7 +5,7 @@
 #include "node/machine/catalog/settings.h"
 #include "node/machine/catalog/tokens.h"
 #include "node/machine/codec/project_name.h"
-#include "node/machine/exec/once_store.h"
+#include "node/machine/exec/once/once_store.h"
 #include "node/machine/persist/once_rows.h"
 
 enum {

@@ -19,7 +19,7 @@
 #include "base/limits.h"
 #include "base/mem.h"
 #include "base/search.h"
-#include "node/machine/exec/once_store.h"
+#include "node/machine/exec/once/once_store.h"
 
 enum { SESSION_NUMBER, SESSION_ID, SESSION_TTL, SESSION_EXPIRES_AT, SESSION_LOW };
 enum { RESULTS_ID, RESULTS_SESSION, RESULTS_CHUNK, RESULTS_RESULTS };

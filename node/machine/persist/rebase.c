@@ -1,7 +1,7 @@
 /* Turns a shard's state into the initial state of a restored or recovered cluster. */
 #include <inttypes.h>
 
-#include "node/machine/exec/once_store.h"
+#include "node/machine/exec/once/once_store.h"
 #include "node/machine/persist/flush.h"
 
 enum error_code machine_rebase(struct machine *machine, uint64_t index, struct error *error) {

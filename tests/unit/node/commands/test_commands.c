@@ -4,7 +4,7 @@
 #include "base/glob.h"
 #include "base/mem.h"
 #include "base/number.h"
-#include "node/sessions/output.h"
+#include "node/sessions/replies/output.h"
 #include "tests/unit/test.h"
 
 TEST(integers) {

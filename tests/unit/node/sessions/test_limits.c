@@ -12,7 +12,7 @@
 #include "node/process/memory_ceiling.h"
 #include "node/router/op.h"
 #include "node/sessions/auth/credentials.h"
-#include "node/sessions/reply_memory.h"
+#include "node/sessions/replies/reply_memory.h"
 #include "node/sessions/shared/project_limits.h"
 #include "tests/unit/test.h"
 

@@ -1,7 +1,7 @@
 #include "tests/unit/node/machine/machine_model/model.h"
 
 #include "node/lsm/row/digest.h"
-#include "node/machine/exec/once_table.h"
+#include "node/machine/exec/once/once_table.h"
 
 const char *const project_names[PROJECTS] = {"alpha", "beta", "gamma", "bulk"};
 struct prng prng;

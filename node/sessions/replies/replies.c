@@ -4,9 +4,9 @@
 #include "node/router/op.h"
 #include "node/sessions/audit.h"
 #include "node/sessions/call.h"
-#include "node/sessions/rendering.h"
-#include "node/sessions/reply_memory.h"
-#include "node/sessions/reply_slot.h"
+#include "node/sessions/replies/rendering.h"
+#include "node/sessions/replies/reply_memory.h"
+#include "node/sessions/replies/reply_slot.h"
 #include "protocol/resp.h"
 
 /* ---- replies ---- */

@@ -1,9 +1,9 @@
-#include "node/sessions/rendering.h"
+#include "node/sessions/replies/rendering.h"
 
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/threshold.h"
-#include "node/sessions/reply_slot.h"
+#include "node/sessions/replies/reply_slot.h"
 #include "protocol/resp.h"
 
 enum { RENDER_STEP_BYTES = 256 << 10, SIZE_CLASS_FACTOR = 4 };

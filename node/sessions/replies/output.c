@@ -1,4 +1,4 @@
-#include "node/sessions/output.h"
+#include "node/sessions/replies/output.h"
 
 #include "base/assert.h"
 #include "base/mem.h"

@@ -1,4 +1,4 @@
-#include "node/sessions/reply_memory.h"
+#include "node/sessions/replies/reply_memory.h"
 
 #include "base/fair_share.h"
 #include "node/sessions/shared/project_limits.h"

@@ -1,4 +1,4 @@
-#include "node/machine/exec/once_store.h"
+#include "node/machine/exec/once/once_store.h"
 
 #include "node/machine/codec/once_stamp.h"
 

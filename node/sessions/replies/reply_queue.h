@@ -2,7 +2,7 @@
 #pragma once
 
 #include "base/list.h"
-#include "node/sessions/output.h"
+#include "node/sessions/replies/output.h"
 
 struct session_replies {
     struct output output;

@@ -8,8 +8,8 @@
 #include "node/sessions/call.h"
 #include "node/sessions/observe/meters.h"
 #include "node/sessions/observe/recording.h"
-#include "node/sessions/reply_memory.h"
-#include "node/sessions/reply_slot.h"
+#include "node/sessions/replies/reply_memory.h"
+#include "node/sessions/replies/reply_slot.h"
 #include "node/sessions/shared/project_limits.h"
 
 static unsigned result_number(const struct result *result) {

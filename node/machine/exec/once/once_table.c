@@ -1,4 +1,4 @@
-#include "node/machine/exec/once_table.h"
+#include "node/machine/exec/once/once_table.h"
 
 #include <string.h>
 

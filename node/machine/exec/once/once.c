@@ -11,7 +11,7 @@
 #include "node/machine/codec/once_stamp.h"
 #include "node/machine/codec/project_name.h"
 #include "node/machine/exec/dispatch.h"
-#include "node/machine/exec/once_store.h"
+#include "node/machine/exec/once/once_store.h"
 
 /* The payer for services and administrators, whose sessions write to many projects. No project can
  * have this name. */
