@@ -57,6 +57,12 @@ static void print_operation(struct cli *cli, const ikv_value *operation) {
     if (cpu_ms > 0) {
         cli_print(cli, "  (%" PRIu64 " ms of CPU time)", cpu_ms);
     }
+    struct slice wait = cli_field_text(operation, "wait");
+    if (wait.size > 0 && cpu_ms == 0) {
+        cli_print(cli, "  (wait: ");
+        cli_put_cell(cli, wait);
+        cli_print(cli, ")");
+    }
     cli_print(cli, "%s\n", cli_field_number(operation, "failed") > 0 ? "  (failed)" : "");
 }
 
@@ -90,6 +96,7 @@ static void print_operation_json(struct cli *cli, const ikv_value *operation,
     }
     json_close(out, ']');
     put_database_json(cli, operation);
+    json_put_bytes(out, "wait", cli_field_text(operation, "wait"));
     json_put_bytes(out, "script", cli_field_text(operation, "script"));
     if (source != NULL) {
         json_put_bytes(out, "source", cli_slice(source));

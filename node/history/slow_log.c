@@ -148,6 +148,7 @@ static void put_details(struct buffer *out, const struct slow_operation *operati
     buffer_put_u8(&details, 0);
     buffer_put_u8(&details, operation->database);
     buffer_put_bytes(&details, operation->script);
+    buffer_put_u8(&details, operation->wait);
     buffer_put_u8(out, RECORD_RESET);
     buffer_put_bytes(out, buffer_slice(&details));
     buffer_free(&details);
@@ -155,7 +156,7 @@ static void put_details(struct buffer *out, const struct slow_operation *operati
 
 static void put_operation(struct buffer *out, const struct slow_operation *operation,
                           bool with_index) {
-    if (operation->database != 0 || operation->script.size > 0) {
+    if (operation->database != 0 || operation->script.size > 0 || operation->wait != 0) {
         put_details(out, operation);
     }
     buffer_put_u8(out, with_index ? RECORD_INDEXED_OPERATION : RECORD_OPERATION);
@@ -277,6 +278,7 @@ static bool take_details(struct reader *reader, struct slow_operation *operation
     *reader = ahead;
     operation->database = reader_u8(&details);
     operation->script = reader_bytes(&details);
+    operation->wait = details.rest.size > 0 ? reader_u8(&details) : 0;
     return !details.failed && name.size <= LIMIT_PROJECT_NAME &&
            operation->database < LIMIT_DATABASES;
 }

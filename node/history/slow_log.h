@@ -14,8 +14,8 @@
  *     u32+ client name, u32 argument count, u32+ each
  *
  * An operation's details precede it in a record of kind 2, which has these in place of the project:
- * a zero byte, u8 database, and u32+ SHA-1 of the script. No project has such a name, so release
- * 6, which rejects unknown kinds, skips the record.
+ * a zero byte, u8 database, u32+ SHA-1 of the script, and optionally u8 wait_reason. No project has
+ * such a name, so release 6, which rejects unknown kinds, skips the record.
  *
  * This module does no I/O. Event loop only. */
 #pragma once
@@ -50,6 +50,7 @@ struct slow_operation {
     bool is_of_service;     /* The client was a service or an administrator. */
     bool failed;
     uint8_t database;
+    uint8_t wait;        /* the wait_reason that took most of its time, or 0 */
     struct slice script; /* its SHA-1 in hexadecimal; empty unless it called exactly one script */
     struct slice project;
     struct slice client;

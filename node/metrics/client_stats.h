@@ -12,6 +12,7 @@ struct session_stats {
     uint64_t misses;
     uint64_t bytes_in;
     uint64_t bytes_out;
+    uint64_t reply_wait_ms;    /* WAIT_REPLY_MEMORY outside the router */
     uint64_t stalled;          /* connections closed by a receive or send timeout */
     uint64_t foreign;          /* connections closed for using HTTP or another protocol */
     uint64_t insecure;         /* connections closed for a TLS error or forbidden plaintext */

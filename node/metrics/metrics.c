@@ -215,6 +215,14 @@ static void write_bounds(const struct source *source, const struct row *row) {
     }
 }
 
+static void write_waits(const struct source *source, const struct row *row) {
+    for (unsigned i = WAIT_NONE + 1; i < WAIT_REASONS; i++) {
+        uint64_t ms = source->status->waited_ms[i];
+        buffer_printf(source->out, "%s{reason=\"%s\"} %" PRIu64 ".%03u\n", row->name,
+                      wait_reason_name(i), ms / 1000, (unsigned)(ms % 1000));
+    }
+}
+
 const char *status_role_name(enum status_role role) {
     static const char *const names[STATUS_ROLES] = {
         [STATUS_LEADER] = "leader",       [STATUS_FOLLOWER] = "follower",

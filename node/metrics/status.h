@@ -136,6 +136,7 @@ struct status {
     struct logins_stats logins;
     struct requests requests; /* sessions update these counters directly */
     struct router_stats routed;
+    uint64_t waited_ms[WAIT_REASONS];
     struct memory_ceiling memory;
     struct log_stats log;
 

@@ -142,6 +142,9 @@ bool shard_propose(struct shard *shard, struct payload *const *batches, unsigned
         if (shard->state.level >= MACHINE_LEVEL_6) {
             command_batch_set_budget(batches[i]->data, shard->options.budget_bytes);
         }
+        if (shard->state.level >= MACHINE_LEVEL_7) {
+            command_batch_set_share(batches[i]->data, workers_share_shift(shard->options.workers));
+        }
     }
     bool proposed = lag_ms != 0 ? propose_with_wall(shard, batches, n, now_ms, first)
                                 : group_propose(shard->group, now_ms, batches, n, first);

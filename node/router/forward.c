@@ -106,6 +106,8 @@ static struct buffer encode_body(const struct forward_reply *reply, bool is_raw)
     struct buffer body = {0};
     if (reply->kind == FORWARD_REPLY_SCRIPT_TIME) {
         buffer_put_u32(&body, reply->script_cpu_ms);
+    } else if (reply->held_for != 0) {
+        buffer_put_u8(&body, reply->held_for);
     }
     if (reply->kind != FORWARD_REPLY_RESULT && reply->kind != FORWARD_REPLY_FAILED) {
         return body;
@@ -190,8 +192,10 @@ bool forward_reply_decode(const struct peer_message *message, struct forward_rep
         reply->result.data = payload_extract(holder, body);
         return true;
     case FORWARD_REPLY_REFUSED:
-    case FORWARD_REPLY_HELD:
         return body.size == 0;
+    case FORWARD_REPLY_HELD:
+        reply->held_for = body.size == 1 ? body.data[0] : 0;
+        return body.size == 0 || reply->held_for != 0;
     case FORWARD_REPLY_SCRIPT_TIME:
         reader = reader_make(body);
         reply->script_cpu_ms = reader_u32(&reader);

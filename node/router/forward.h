@@ -9,7 +9,8 @@
  * index follows: that of the write's entry, or the last one that the read saw. Releases up to 0.1
  * send no index. If bit 6 is set, the u64 age of the state that was read follows, in milliseconds.
  * RESULT and FAILED end with the encoded result. BULK has the bytes of a large bulk result as its
- * only attachment. SCRIPT_TIME ends with the u32 CPU time in milliseconds.
+ * only attachment. SCRIPT_TIME ends with the u32 CPU time in milliseconds. From feature level 7 on,
+ * HELD ends with a u8 wait_reason.
  *
  * RECALL: u64 boot, u64 lowest sequence of interest, and a u8 that is 1 for the script route.
  *
@@ -82,7 +83,7 @@ enum forward_reply_kind {
     /* The attempt that `stream` identifies had no effect. */
     FORWARD_REPLY_REFUSED = 2, /* The gateway resends it when a leader is ready. */
     FORWARD_REPLY_FAILED = 3,  /* The result is final: an error, or the reply of a script. */
-    /* The attempt was accepted and waits: see router_holds.c. */
+    /* The attempt was accepted and waits: see script_lock.c. */
     FORWARD_REPLY_HELD = 4,
     /* A long script has run, and its result will follow. Needs feature level 6. */
     FORWARD_REPLY_SCRIPT_TIME = 5
@@ -95,6 +96,7 @@ struct forward_reply {
     uint64_t sequence;
     enum forward_reply_kind kind;
     uint32_t script_cpu_ms; /* for SCRIPT_TIME */
+    uint8_t held_for;       /* for HELD; may be 0 */
     uint64_t index;         /* for RESULT and BULK; 0 if unknown */
     uint64_t age_ms;        /* for a read with FORWARD_EVENTUAL and a bound */
     struct result result;   /* owned; empty when REFUSED */

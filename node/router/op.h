@@ -10,6 +10,7 @@
 #include "base/list.h"
 #include "base/payload.h"
 #include "node/machine/codec/command.h"
+#include "protocol/wait_reason.h"
 
 struct op;
 struct job_read;
@@ -24,13 +25,14 @@ enum { OP_GRANT_BYTES_MAX = 16 << 20 };
 
 enum op_state {
     OP_NEW,
-    OP_PARKED,    /* waits for its turn, for a leader, or for earlier operations to be settled */
+    OP_QUEUED,    /* waits for its turn in its project's queue */
+    OP_PARKED,    /* has its sequence number, and waits to be resent or for a script lock */
     OP_BATCHED,   /* write: in the batch that this leader proposes next */
     OP_PROPOSED,  /* write: in a log entry of this leader */
     OP_FORWARDED, /* sent to the leader */
     OP_READING,   /* read: waits for the leadership check or for the state machine */
     OP_ANSWERED, /* read: has a remote replica's result, and waits for its client's earlier reads */
-    OP_POSTPONED, /* waits in a backlog */
+    OP_POSTPONED, /* waits in its project's queue for a later round */
     OP_MOVING     /* waits for the child of a split; see router_moves.c */
 };
 
@@ -74,16 +76,18 @@ struct op {
     uint64_t seen_index;
     /* Also set by the router. A read waits for this index, and a write's entry comes after it. */
     uint64_t index;
+    struct main_wait wait; /* starts at 0 */
 
     /* Private to the router. */
     struct list_node link;
     struct list_node all_link;
-    struct backlog *backlog; /* or NULL; see router_backlog.c */
-    struct list_node backlog_link;
-    uint64_t arrival;  /* increases in order of submission */
-    bool is_misrouted; /* OP_MOVING: `shard` has replied that the project has moved */
-    bool is_script;    /* write: has an EVAL, which the leader runs before it proposes anything */
-    bool is_held;      /* The leader has queued it behind scripts of its project. */
+    struct project_queue *queue; /* NULL unless it has had to wait */
+    uint64_t rank;               /* orders that queue */
+    uint64_t arrival;            /* increases in order of submission */
+    bool is_misrouted;           /* OP_MOVING: `shard` has replied that the project has moved */
+    bool is_script;   /* write: has an EVAL, which the leader runs before it proposes anything */
+    bool is_held;     /* The leader has accepted it, and others may overtake it there. */
+    uint8_t held_for; /* the wait_reason that the leader has given */
     enum op_state state;
     uint64_t sequence;    /* 0 until the operation is first sent */
     uint64_t project;     /* see router_project_hash() */
@@ -93,7 +97,7 @@ struct op {
     uint64_t link_epoch;  /* of the peer link it was forwarded over */
     uint64_t stream;      /* in which it was forwarded; no two attempts share one */
     uint64_t fence;       /* newest fence that was sent before it was forwarded */
-    uint64_t sent_ms;     /* when it was forwarded */
+    uint64_t sent_ms;     /* when it was forwarded, or last reported as held */
     uint64_t age_ms;      /* READ_EVENTUAL: the age of the state that the read saw */
     unsigned tries;       /* the failed attempts of a read at remote replicas */
     uint64_t round;       /* OP_READING: leadership check to wait for */
@@ -102,8 +106,13 @@ struct op {
     struct job_read *job; /* OP_READING: its entry in the running read job, or NULL */
     bool is_forwarded;    /* a read forwarded by another node */
     bool outcome_lost;    /* a snapshot may have hidden its log entry */
-    uint64_t deadline_ms; /* monotonic */
+    bool is_large;        /* write: has been postponed because it needs the memory permit */
+    uint64_t deadline_ms; /* monotonic; see timeouts_deadline() */
 };
+
+static inline bool op_may_be_applied(const struct op *op) {
+    return op->is_write && (op->state == OP_PROPOSED || op->state == OP_FORWARDED);
+}
 
 /* Reserves space in op->command for an encoded command of at most `size` bytes. */
 static inline void op_reserve_command(struct op *op, size_t size) {

@@ -3,7 +3,7 @@
 
 #include "node/router/forward.h"
 #include "node/router/router.h"
-#include "node/router/schedule/fair_queue.h"
+#include "node/router/schedule/project_queue.h"
 
 enum { ROUTER_BATCHES_MAX = 256 }; /* entries proposed at once */
 
@@ -41,32 +41,47 @@ struct route_remote_reads {
     uint64_t send_after_ms;
 };
 
+/* See neighbors.c. */
+struct route_neighbors {
+    struct recent_use projects;
+    uint64_t index, index_ms; /* an entry, and when it was the last one in the log */
+    uint64_t tick_ms;
+};
+
+/* The connections of some operations, which must each stay in order. It can have false positives.
+ */
+struct stream_set {
+    uint64_t words[16];
+};
+
 /* Linearizable reads that wait for the shard's clock: router_deferred.c. */
-enum { ROUTER_STREAM_WORDS = 16 };
 struct route_deferred {
     struct list_node reads;
-    uint64_t until_ms;                     /* 0 if the reads have only paused */
-    uint64_t streams[ROUTER_STREAM_WORDS]; /* see deferred_stream_of() */
+    uint64_t until_ms; /* 0 if the reads have only paused */
+    struct stream_set streams;
 };
 
-/* See router_timeouts.c. */
-struct route_timeouts {
-    uint64_t earliest_ms;  /* No operation times out before this time. */
-    uint64_t postponed_ms; /* when a long request last postponed them */
-    unsigned long_steps;   /* the last result of workers_long_steps() */
-};
-
-/* See router_window.c. */
+/* See window.c. */
 struct route_window {
     uint64_t bytes; /* the weight of the writes in flight */
     unsigned ops;   /* their number */
 };
 
-/* The projects with extra work: see router_shares.c. */
-struct route_shares {
-    struct list_node list;
+/* Gateways that keep asking for a turn, in order of arrival. */
+enum { TURN_WAITERS_MAX = 16 };
+struct turn_line {
+    unsigned n;
+    struct turn_waiter {
+        uint64_t id;
+        uint64_t asked_ms;
+    } waiters[TURN_WAITERS_MAX];
+};
+
+/* See throttle.c. */
+struct route_throttle {
+    struct list_node shares; /* the projects with extra work */
     uint64_t contended_until_ms;
-    uint64_t renew_reads_ms;
+    struct turn_line large_writes;
 };
 
 /* This gateway's stream of operations to the leader: see router_settle.c. */
@@ -146,23 +161,22 @@ struct route {
     struct router_location location;
     uint64_t created_ms; /* when this node learned of the split that created the shard */
 
-    /* Local operations that have never been sent, and so have no sequence number. */
-    struct fair_queue queue;
-    bool held; /* They wait for the leader or the link, and not only for the window. */
+    /* Local operations that are new or postponed, and so have no sequence number. */
+    struct project_queues queues;
+    bool awaits_link; /* They wait for the leader or the link, and not only for the window. */
     /* Both lists are sorted by sequence number. Parked operations must be resent before any new
      * one. Those in flight were all sent in the same term and, if forwarded, with the same stream,
      * link and priority. */
     struct list_node parked;
     struct list_node inflight;
     uint64_t retry_at_ms;
-    struct route_timeouts timeouts;
+    uint64_t working_ms; /* when the shard last reported work on a long request */
+    unsigned long_steps; /* the last result of workers_long_steps() */
     struct route_window window;
-    struct recent_use projects; /* includes other gateways' clients, as far as known */
-
-    struct route_shares shares;
+    struct route_neighbors neighbors;
+    struct route_throttle throttle;
     struct route_forwarding forwarding;
     struct route_lead lead;
-    struct list_node executing; /* in a read job */
 
     struct route_local local;
     struct route_remote_reads remote_reads;

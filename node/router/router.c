@@ -47,12 +47,6 @@ static void release_sequence(struct router *router, struct op *op) {
     op->sequence = 0;
 }
 
-static void release_op(struct router *router, struct op *op) {
-    list_remove(&op->all_link);
-    router->stats.inflight--;
-    router->stats.inflight_bytes -= op->bytes;
-}
-
 /* --- results ---------------------------------------------------------------------------------- */
 
 static void keep_result(struct router *router, struct op *op, struct result *result) {
@@ -71,21 +65,43 @@ void router_detach_job(struct op *op) {
     }
 }
 
+void router_leave_queue(const struct router *router, struct op *op) {
+    op->deadline_ms = timeouts_deadline(router, op);
+    project_queue_leave(op);
+}
+
+/* Returns true if the operation had no effect, and waits to be sent again. */
+static bool requeue(struct router *router, struct op *op, const struct result *result) {
+    if (result_is_postponed(result) &&
+        !command_is(buffer_slice(&op->command), COMMAND_GRANT_CREDIT)) {
+        rounds_postpone(router_route_of(router, op), op, result->integer == REFUSAL_LARGE);
+        return true;
+    }
+    if (op->queue != NULL) {
+        if (op->seen_index != 0) {
+            timeouts_note_progress(router, op);
+            rounds_count_result(op);
+        }
+        router_leave_queue(router, op);
+    }
+    return moves_requeue_if_moved(router, op, result);
+}
+
 void router_finish(struct router *router, struct op *op, struct result *result) {
     list_remove(&op->link);
     if (!op->is_forwarded) {
         router_leave_window(&router->routes[op->shard], op);
-        fair_queue_release(&router_route_of(router, op)->queue, op);
         if (op->sequence != 0) {
             release_sequence(router, op);
         }
-        if ((op->backlog != NULL || result->kind == RESULT_ERROR) &&
-            (backlog_on_result(router, op, result) || moves_requeue_if_moved(router, op, result))) {
+        if ((op->queue != NULL || result->kind == RESULT_ERROR) && requeue(router, op, result)) {
             result_free(result);
             return;
         }
-        release_op(router, op);
+        router->stats.inflight--;
+        router->stats.inflight_bytes -= op->bytes;
     }
+    list_remove(&op->all_link);
     if (op->job != NULL) {
         /* A worker may still be reading the command if the operation has timed out, or has received
          * a late reply to an earlier attempt. */
@@ -104,7 +120,7 @@ void router_deliver_results(struct router *router) {
             op->done(op, &result);
             result_free(&result);
         }
-        backlogs_run(router); /* Sessions have counted the replies of the previous round. */
+        rounds_run(router); /* Sessions have counted the replies of the previous round. */
     } while (!list_empty(&router->finished));
 }
 
@@ -133,7 +149,7 @@ void router_park(struct route *route, struct op *op) {
     struct list_node *at = route->parked.prev;
     list_remove(&op->link);
     router_leave_window(route, op);
-    fair_queue_release(&route->queue, op);
+    project_queue_set_held(op, false);
     op->state = OP_PARKED;
     while (at != &route->parked && LIST_ENTRY(at, struct op, link)->sequence > op->sequence) {
         at = at->prev;
@@ -257,7 +273,7 @@ static bool fail_if_halted(struct route *route, struct op *op) {
 /* Passes the operation to the leader. Returns false if it has to wait. */
 static bool dispatch(struct route *route, struct op *op) {
     struct router_port *port = &route->router->options.port;
-    if (op->backlog != NULL && backlog_take_back(route->router, op)) {
+    if (op->queue != NULL && rounds_take_back(route->router, op)) {
         return true;
     }
     uint64_t leader = route_leader(route);
@@ -285,7 +301,7 @@ static bool dispatch_new(struct route *route, struct op *op) {
         return true;
     }
     release_sequence(route->router, op);
-    route->held = route->is_scripts || router_window_admits(route, op);
+    route->awaits_link = route->is_scripts || router_window_admits(route, op);
     return false;
 }
 
@@ -300,9 +316,9 @@ static bool send_parked(struct route *route) {
 
 static bool send_waiting(struct route *route) {
     struct op *op;
-    while (list_empty(&route->parked) && (op = fair_queue_pop(&route->queue)) != NULL) {
+    while (list_empty(&route->parked) && (op = project_queue_pop(&route->queues)) != NULL) {
         if (!dispatch_new(route, op)) {
-            fair_queue_put_back(&route->queue, op);
+            project_queue_put_back(op);
             return false;
         }
     }
@@ -323,13 +339,11 @@ static bool must_queue(const struct route *route, const struct op *op) {
     if (!op->is_write && !op->after_writes && router_leads(route)) {
         return false;
     }
-    if (!list_empty(&route->parked) ||
-        ((op->is_write || op->after_writes) && fair_queue_is_paused(&route->queue, op->project))) {
-        return true;
+    if (!list_empty(&route->parked) || route->queues.by_project.count == 0) {
+        return !list_empty(&route->parked);
     }
-    return !fair_queue_is_empty(&route->queue) &&
-           (op->is_write || route->held ||
-            (op->after_writes && fair_queue_has_project(&route->queue, op->project)));
+    return (!list_empty(&route->queues.turns) && (op->is_write || route->awaits_link)) ||
+           ((op->is_write || op->after_writes) && project_queue_blocks(&route->queues, op));
 }
 
 static void reset_routing(struct op *op) {
@@ -349,21 +363,17 @@ static void reset_routing(struct op *op) {
 static void route_op(struct router *router, struct op *op, uint64_t now_ms) {
     struct route *route = router_route_of(router, op);
     shard_set_add(&router->ticking, op->shard);
-    router_note_request(router, op->shard, op->project, buffer_slice(&op->command), now_ms);
-    if (!list_empty(&router->backlogs) && backlog_hold(router, op)) {
-        return;
-    }
+    neighbors_note_request(&router->routes[op->shard], op->project, buffer_slice(&op->command),
+                           now_ms);
+    op->rank = ++router->arrivals;
     if (!op->is_write && op->level != READ_LINEARIZABLE) {
         local_submit(route, op);
     } else if (must_queue(route, op) || !dispatch_new(route, op)) {
-        op->state = OP_PARKED;
-        fair_queue_push(&route->queue, op);
+        project_queue_push(&route->queues, op);
     }
 }
 
 void router_resubmit(struct router *router, struct op *op) {
-    /* Its deadline is earlier than a new operation's. */
-    router_route_of(router, op)->timeouts.earliest_ms = 0;
     reset_routing(op);
     route_op(router, op, router_now(router));
 }
@@ -379,7 +389,8 @@ void router_submit(struct router *router, struct op *op) {
     ASSERT(op->shard < router->options.n_shards);
     op->is_script = command_runs_script(buffer_slice(&op->command));
     op->is_forwarded = false;
-    op->backlog = NULL;
+    op->is_large = false;
+    op->queue = NULL;
     reset_routing(op);
     uint64_t now_ms = router_now(router);
     op->deadline_ms = now_ms + router->options.request_timeout_ms;
@@ -418,8 +429,6 @@ void router_submit(struct router *router, struct op *op) {
 static void tick_route(struct route *route, uint64_t now_ms) {
     local_update_freshness(route);
     holds_release_due(route, now_ms);
-    shares_tick(route, now_ms);
-    router_expire(route, now_ms);
     fence_if_needed(route, now_ms);
     recall_if_needed(route, now_ms);
     remote_tick(route, now_ms);
@@ -431,20 +440,21 @@ static void tick_route(struct route *route, uint64_t now_ms) {
 }
 
 static bool is_idle(const struct route *route) {
-    return fair_queue_is_empty(&route->queue) && list_empty(&route->parked) &&
+    return route->queues.by_project.count == 0 && list_empty(&route->parked) &&
            list_empty(&route->inflight) && list_empty(&route->lead.reading) &&
-           list_empty(&route->lead.confirming) && list_empty(&route->lead.deferred.reads) &&
-           list_empty(&route->executing) && list_empty(&route->local.reads) &&
+           route->lead.read_jobs == 0 && !route->local.has_job && list_empty(&route->local.reads) &&
            list_empty(&route->remote_reads.sent) && route->remote_reads.skip == 0;
 }
 
 void router_tick(struct router *router, uint64_t now_ms) {
     outcomes_tick(router->outcomes, now_ms);
-    backlogs_tick(router);
+    timeouts_tick(router, now_ms);
     SHARD_SET_EACH (i, &router->ticking) {
         struct route *route = router_route(router, i, false);
         struct route *script_route = router_route(router, i, true);
         timeouts_watch_worker(route, now_ms);
+        neighbors_tick(route, now_ms);
+        throttle_tick(route, now_ms);
         tick_route(route, now_ms);
         if (!is_idle(script_route)) {
             tick_route(script_route, now_ms);
@@ -452,46 +462,6 @@ void router_tick(struct router *router, uint64_t now_ms) {
             shard_set_remove(&router->ticking, i);
         }
     }
-}
-
-static bool delays_round(struct router *router, uint64_t now_ms) {
-    const struct group *group = router->routes[router->round_shard].shard->group;
-    unsigned waiting = 0;
-    SHARD_SET_EACH (i, &router->gathering) {
-        waiting += router->routes[i].lead.batch_commands;
-    }
-    return commit_delay_should_wait(&router->commit_delay, waiting,
-                                    group_commit_index(group) >= router->round_index, now_ms);
-}
-
-/* Batches wait only while syncs are fast. A slow log groups the entries that arrive during a sync
- * anyway, and a batch that waits would miss the next sync of some replicas. */
-uint64_t router_flush(struct router *router, uint64_t now_ms) {
-    bool may_wait = !log_syncs_slowly(router->options.shards[0].options.log);
-    uint64_t delay_until_ms =
-        may_wait && delays_round(router, now_ms) ? router->commit_delay.until_ms : 0;
-    uint64_t due_ms = UINT64_MAX;
-    struct commit_round round = {0};
-    unsent_replies_flush(&router->unsent);
-    SHARD_SET_EACH (i, &router->gathering) {
-        struct route *route = &router->routes[i];
-        uint64_t until_ms = may_wait ? lead_batch_deadline_ms(route, delay_until_ms) : 0;
-        unsigned writes = route->lead.batch_commands;
-        if (now_ms < until_ms) {
-            due_ms = until_ms < due_ms ? until_ms : due_ms;
-            continue;
-        }
-        shard_set_remove(&router->gathering, i);
-        if (lead_flush(route) && writes > 0) {
-            commit_round_add(&round, writes);
-            router->round_shard = i;
-            router->round_index = group_last_index(route->shard->group);
-        }
-    }
-    if (round.writes > 0) {
-        commit_delay_on_proposed(&router->commit_delay, round, now_ms);
-    }
-    return due_ms;
 }
 
 /* --- creation and shutdown -------------------------------------------------------------------- */
@@ -504,14 +474,13 @@ static void init_route(struct router *router, unsigned shard, bool is_scripts) {
     route->shard = &router->options.shards[shard];
     list_init(&route->scripts.queue);
     list_init(&route->lead.holds);
-    list_init(&route->shares.list);
-    fair_queue_init(&route->queue);
+    list_init(&route->throttle.shares);
+    list_init(&route->queues.turns);
     list_init(&route->parked);
     list_init(&route->inflight);
     list_init(&route->lead.confirming);
     list_init(&route->lead.reading);
     list_init(&route->lead.deferred.reads);
-    list_init(&route->executing);
     list_init(&route->local.reads);
     list_init(&route->remote_reads.sent);
     route->applied.index = route->shard->state.applied_index;
@@ -541,7 +510,8 @@ struct router *router_new(const struct router_options *options) {
     list_init(&router->finished);
     list_init(&router->ops);
     list_init(&router->gate);
-    list_init(&router->backlogs);
+    list_init(&router->forwarded);
+    list_init(&router->rounds);
     for (unsigned i = 0; i < options->n_shards; i++) {
         init_shard(router, i);
     }
@@ -556,32 +526,27 @@ void router_add_shard(struct router *router) {
 }
 
 void router_free(struct router *router) {
-    moves_close(router);
-    backlogs_close(router);
     for (unsigned i = 0; i < 2 * router->options.n_shards; i++) {
         struct route *route = router_route(router, i / 2, i % 2 != 0);
         lead_abandon(route);
         lead_drop_scripts(route);
-        local_close(route);
-        ASSERT(list_empty(&route->executing)); /* the state machine threads have ended */
-        LIST_DRAIN(struct op, op, &route->inflight, link) {
-            if (op->is_write) {
-                router_fail_uncertain(router, op);
-            } else {
-                router_fail(router, op, ERROR_NOLEADER, "this node is shutting down");
-            }
-        }
-        fair_queue_take_expired(&route->queue, UINT64_MAX, &route->parked);
-        LIST_DRAIN(struct op, op, &route->parked, link) {
-            router_fail(router, op, ERROR_NOLEADER, "this node is shutting down");
-        }
-        shares_free(route);
+        remote_requeue_reads(route);
+        ASSERT(route->lead.read_jobs == 0 && !route->local.has_job); /* The workers have ended. */
+        throttle_tick(route, UINT64_MAX);
         mem_free(route->lead.gathered.remotes);
         buffer_free(&route->lead.batch);
         buffer_free(&route->scripts.lost);
     }
+    list_splice_tail(&router->ops, &router->forwarded);
+    LIST_DRAIN(struct op, op, &router->ops, all_link) {
+        if (op_may_be_applied(op)) {
+            router_fail_uncertain(router, op);
+        } else {
+            router_fail(router, op, ERROR_NOLEADER, "this node is shutting down");
+        }
+    }
     router_deliver_results(router);
-    backlogs_free(router);
+    rounds_free(router);
     outcomes_free(router->outcomes);
     unsent_replies_free(&router->unsent);
     buffer_free(&router->header);

@@ -4,8 +4,8 @@
  * had no effect, or with -UNCERTAIN if the outcome is unknown. It is never applied twice. A
  * client's writes to one project take effect in order of submission, and a read with
  * `after_writes` sees the writes before it. Reads that are in flight together are concurrent.
- * Projects take turns when a shard is overloaded (fair_queue.h), and costly pipelines are
- * slowed down (router_backlog.c).
+ * Projects take turns when a shard is overloaded (project_queue.h), and costly pipelines are
+ * slowed down (rounds.c).
  *
  * A gateway can determine the outcome of a write even if the leader fails. The write carries (node,
  * boot, sequence) into the log, so the gateway recognizes it when its own replica applies it. The
@@ -92,8 +92,7 @@ bool router_is_recalling(const struct router *router, unsigned shard);
 void router_on_replica_removed(struct router *router, unsigned shard);
 /* Returns the number of operations that this process has accepted as the shard's leader. */
 uint64_t router_leader_ops(const struct router *router, unsigned shard);
-/* Whether this node leads the shard, and has recently made a project rest for the sake of others.
- */
+/* Whether this node leads the shard, and has recently throttled a project. */
 bool router_is_contended(const struct router *router, unsigned shard);
 
 /* Call this when the link to a peer goes up or down. */
@@ -121,6 +120,8 @@ struct router_stats {
     uint64_t uncommitted_bytes; /* of entries that this node proposed as a leader */
 };
 struct router_stats router_stats(const struct router *router);
+/* Returns the sampled time of clients' operations for each wait_reason. */
+const uint64_t *router_waited_ms(const struct router *router);
 /* Returns the latest monotonic time at which the local replica was up to date, or 0 if that is
  * unknown. */
 uint64_t router_fresh_ms(const struct router *router, unsigned shard);

@@ -59,8 +59,9 @@ bool lead_lacks_level(const struct route *route, struct slice bytes) {
            command_decode(bytes, &command, NULL) == ERROR_NONE && command.is_long;
 }
 
-bool lead_refuses_script(const struct route *route, bool grows, struct result *result) {
-    if (!refuses_growth(route, grows)) {
+bool router_refuses_script(const struct router *router, unsigned shard, bool grows,
+                           struct result *result) {
+    if (!refuses_growth(&router->routes[shard], grows)) {
         return false;
     }
     lead_set_no_space(result);

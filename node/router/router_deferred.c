@@ -13,22 +13,29 @@
 #include "node/router/router_internal.h"
 
 /* A stream is a connection. Forwarded reads do not name theirs, so the project stands in for it. */
-unsigned deferred_stream_of(const struct op *op) {
+static unsigned stream_of(const struct op *op) {
     uint64_t hash = op->is_forwarded ? digest_bytes(0, command_project(buffer_slice(&op->command)))
                                      : digest_mix(op->client);
-    return (unsigned)(hash % ((uint64_t)ROUTER_STREAM_WORDS * 64));
+    return (unsigned)(hash % (sizeof(struct stream_set) * 8));
+}
+
+void stream_set_add(struct stream_set *set, const struct op *op) {
+    unsigned stream = stream_of(op);
+    set->words[stream / 64] |= UINT64_C(1) << stream % 64;
+}
+
+bool stream_set_has(const struct stream_set *set, const struct op *op) {
+    unsigned stream = stream_of(op);
+    return (set->words[stream / 64] >> stream % 64 & 1) != 0;
 }
 
 bool deferred_take(struct route *route, struct op *op, const struct job *job,
                    const struct job_read *read) {
     struct route_deferred *deferred = &route->lead.deferred;
     bool is_first = list_empty(&deferred->reads);
-    unsigned stream = deferred_stream_of(op);
-    uint64_t bit = UINT64_C(1) << stream % 64;
     op->read_at_ms = op->read_at_ms != 0 ? op->read_at_ms : job->time_ms;
     bool is_overdue = read->overdue_ms != 0 && read->overdue_ms <= op->read_at_ms;
-    if (!is_overdue && !read->has_paused &&
-        (is_first || (deferred->streams[stream / 64] & bit) == 0)) {
+    if (!is_overdue && !read->has_paused && (is_first || !stream_set_has(&deferred->streams, op))) {
         return false;
     }
     if (!shard_is_ready(route->shard) || job->reply_term != shard_lead_term(route->shard)) {
@@ -43,14 +50,14 @@ bool deferred_take(struct route *route, struct op *op, const struct job *job,
         return true;
     }
     if (is_first) {
-        memset(deferred->streams, 0, sizeof deferred->streams);
+        deferred->streams = (struct stream_set){0};
         deferred->until_ms = 0;
     }
     if (is_overdue && deferred->until_ms == 0) {
         deferred->until_ms = job->time_ms;
         shard_await_clock(route->shard, deferred->until_ms);
     }
-    deferred->streams[stream / 64] |= bit;
+    stream_set_add(&deferred->streams, op);
     list_move(&deferred->reads, &op->link);
     return true;
 }

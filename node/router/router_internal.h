@@ -1,4 +1,4 @@
-/* Shared by router*.c only. */
+/* Shared by the router's files only. */
 #pragma once
 
 #include "node/router/forward.h"
@@ -6,7 +6,6 @@
 #include "node/router/outcomes/unsent_replies.h"
 #include "node/router/route.h"
 #include "node/router/schedule/commit_delay.h"
-#include "node/router/schedule/fair_queue.h"
 
 enum {
     ROUTER_FORWARDED_READS = 1 << 17, /* the limit for forwarded reads in flight */
@@ -24,8 +23,10 @@ enum {
     ROUTER_WINDOW_MIN_OPS = 2, /* This many writes may always be in flight, whatever their size. */
     ROUTER_WINDOW_ALONE_OPS = 8192,      /* A project that is alone may have this many writes ... */
     ROUTER_WINDOW_ALONE_BYTES = 4 << 20, /* ... and bytes in flight, to saturate disks and links. */
-    ROUTER_RECENT_USE_MS = 200 /* how long a shard or project counts as active after a request */
+    NEIGHBOR_ACTIVE_MS = 2000            /* see neighbors.c */
 };
+
+#define ROUTER_MACHINE_TIMEOUT "this shard's state machine did not answer in time; try again"
 
 /* Marks a sequence number as a fence, whose number is in the low bits. */
 #define ROUTER_FENCE_BIT ((uint64_t)1 << 63)
@@ -53,8 +54,11 @@ struct router {
     struct shard_set with_lost_scripts; /* may have work for router_take_lost_script() */
     struct recent_use shards;           /* includes other gateways' clients, as far as known */
     struct list_node ops;               /* all unfinished operations of local clients */
+    struct list_node forwarded;         /* the unfinished reads of other gateways */
     uint64_t arrivals;
-    struct list_node backlogs; /* see router_backlog.c */
+    uint64_t sampled_ms; /* when timeouts_tick() last visited them */
+    uint64_t waited_ms[WAIT_REASONS];
+    struct list_node rounds;   /* of the queues that are not open */
     struct list_node gate;     /* the OP_MOVING operations, in order of arrival */
     struct shard_set gated;    /* New operations for these shards also wait in `gate`. */
     struct list_node finished; /* operations with their result, see router_deliver_results() */
@@ -94,6 +98,10 @@ static inline uint64_t route_commit(const struct route *route) {
                                      : group_commit_index(route->shard->group);
 }
 
+static inline uint64_t time_later(uint64_t a, uint64_t b) {
+    return a > b ? a : b;
+}
+
 /* router.c */
 uint64_t router_now(const struct router *router);
 /* Finishes an operation, and takes ownership of the result's data. */
@@ -112,40 +120,56 @@ void router_assign_sequence(struct router *router, struct op *op);
 bool router_send(struct route *route, uint64_t to, enum peer_priority priority,
                  const struct forward *forward);
 
-/* Routes an operation that has waited at the gate or in a backlog to op->shard. */
+/* Routes an operation that has waited at the gate to op->shard. */
 void router_resubmit(struct router *router, struct op *op);
 
+/* Ends a membership, but keeps the deadline in case the operation moves to another shard. */
+void router_leave_queue(const struct router *router, struct op *op);
 /* Lets a running read job keep the command of an operation that will be sent again. */
 void router_detach_job(struct op *op);
 
-/* schedule/router_backlog.c */
-/* Returns true if a new operation now waits in its project's backlog. */
-bool backlog_hold(struct router *router, struct op *op);
-/* Returns true if an operation that was about to be sent has returned to its backlog instead. */
-bool backlog_take_back(struct router *router, struct op *op);
-/* Call this with each result. Returns true if the operation was postponed, and now waits. */
-bool backlog_on_result(struct router *router, struct op *op, const struct result *result);
+/* schedule/rounds.c */
+/* Queues an operation that the shard has postponed. */
+void rounds_postpone(struct route *route, struct op *op, bool is_large);
+/* These take a member of a queue. The first returns true if it was postponed instead of being
+ * resent. */
+bool rounds_take_back(struct router *router, struct op *op);
+void rounds_count_result(const struct op *op);
+/* The queue must not be open. Returns WAIT_NONE if the operation waits for something else. */
+enum wait_reason rounds_wait_reason(const struct op *op);
 /* Begins the rounds that are due. */
-void backlogs_run(struct router *router);
-void backlogs_tick(struct router *router);
-/* Restarts the timeouts of the postponed operations. */
-void backlog_note_progress(const struct router *router, struct backlog *backlog);
-/* Fails the waiting operations during a shutdown. */
-void backlogs_close(struct router *router);
-void backlogs_free(struct router *router);
+void rounds_run(struct router *router);
+void rounds_free(struct router *router);
 
-/* schedule/router_shares.c */
+/* schedule/throttle.c */
 /* Call this for each finished read or apply job, while its commands still exist. */
-void shares_on_job(struct route *route, const struct job *job);
+void throttle_on_job(struct route *route, const struct job *job);
 /* A pass over the waiting reads calls these at its start, for each read, and for each job. The
  * first returns false if no read can be delayed. */
-bool shares_begin_reads(struct route *route);
-bool shares_delay_read(const struct route *route, const struct op *op);
-void shares_submit_reads(struct route *route, struct job *job);
-/* Whether the command is a grant of credit that must be asked for again. */
-bool shares_deny_grant(struct route *route, uint64_t gateway, struct slice command);
-void shares_tick(struct route *route, uint64_t now_ms);
-void shares_free(struct route *route);
+bool throttle_begin_reads(struct route *route);
+bool throttle_delays_read(const struct route *route, const struct op *op);
+void throttle_submit_reads(struct route *route, struct job *job);
+
+/* Whether such a pass skips a runnable read. A withdrawn one is finished without being executed. */
+static inline bool router_skips_read(struct route *route, struct op *op, bool may_delay) {
+    if (op->is_withdrawn) {
+        router_fail(route->router, op, ERROR_BUSY, "the read was withdrawn");
+    }
+    return op->is_withdrawn || (may_delay && throttle_delays_read(route, op));
+}
+
+/* Moves a project's confirmed reads behind those of other projects. */
+void throttle_yield_reads(struct route *route, struct slice project);
+/* Returns WAIT_NONE unless the operation is a read that could run, but is being paced. */
+enum wait_reason throttle_read_reason(const struct route *route, const struct op *op);
+bool throttle_delays_scripts(const struct route *route, struct slice project);
+/* Returns 0 to accept a grant of credit, or the refusal after which its gateway asks again. */
+enum refusal_id throttle_check_grant(struct route *route, uint64_t gateway, struct slice grant);
+/* Forgets the projects that have been idle. UINT64_MAX frees all. */
+void throttle_tick(struct route *route, uint64_t now_ms);
+
+/* schedule/waits.c */
+enum wait_reason waits_reason(const struct route *route, const struct op *op);
 
 /* router_moves.c */
 /* Queues an unsent operation at the gate, and returns true, if its project has moved. */
@@ -157,7 +181,6 @@ bool moves_assign_or_hold(struct router *router, struct op *op);
 bool moves_requeue_if_moved(struct router *router, struct op *op, const struct result *result);
 /* Releases the operations that no longer have to wait. */
 void moves_resume(struct router *router);
-void moves_close(struct router *router);
 
 /* outcomes/router_settle.c */
 /* Sends a fence after operations whose replies are overdue. */
@@ -186,37 +209,40 @@ void remote_requeue_reads(struct route *route);
 /* Switches to another replica if the current one does not reply. */
 void remote_tick(struct route *route, uint64_t now_ms);
 
-/* Returns true if the read was withdrawn, and has now been finished without being executed. */
-static inline bool router_skip_withdrawn(struct router *router, struct op *op) {
-    if (op->is_withdrawn) {
-        router_fail(router, op, ERROR_BUSY, "the read was withdrawn");
-    }
-    return op->is_withdrawn;
-}
-
 /* outcomes/router_timeouts.c */
-/* Restarts the timeouts of an operation that waits at the leader behind working scripts, and of the
- * project's operations that are queued after it. */
-void router_note_held(struct route *route, struct op *op);
-/* Postpones the shard's timeouts, here and at the leader's gateways, during a long request. */
+/* Returns the deadline that follows from progress at this moment. */
+uint64_t timeouts_new_deadline(const struct router *router);
+void timeouts_note_progress(const struct router *router, struct op *op);
+uint64_t timeouts_deadline(const struct router *router, const struct op *op);
+/* Call this whenever the leader reports that it has accepted an operation, which still waits. */
+void router_note_held(struct route *route, struct op *op, enum wait_reason reason);
+/* Notes the progress of a long request, here and at the leader's gateways. */
 void timeouts_watch_worker(struct route *route, uint64_t now_ms);
 /* Handles a WORKING message. Returns false if it is malformed. */
 bool timeouts_receive(struct router *router, uint64_t from, struct slice header);
-/* Fails the operations whose deadline has passed. */
-void router_expire(struct route *route, uint64_t now_ms);
+void timeouts_tick(struct router *router, uint64_t now_ms);
 
-/* schedule/router_window.c */
-/* These record that a client of any gateway is using a shard or a project. */
-void router_note_shard_use(struct router *router, unsigned shard, uint64_t now_ms);
-void router_note_project(struct route *route, uint64_t project, uint64_t now_ms);
-void router_note_request(struct router *router, unsigned shard, uint64_t project,
-                         struct slice command, uint64_t now_ms);
+/* schedule/neighbors.c; these take a shard's first route. */
 /* Returns the hash that identifies a project in op.project. */
 uint64_t router_project_hash(const struct router *router, struct slice project);
-/* Returns when another project last used the shard, or 0. */
-uint64_t router_other_project_ms(const struct route *route, uint64_t project);
-/* Whether no other project or shard has been active recently. */
-bool router_is_sole_project(const struct route *route, uint64_t project);
+void neighbors_note(struct route *route, uint64_t project, uint64_t now_ms);
+void neighbors_note_job(struct route *route, const struct job *job);
+/* A run of one project's requests skips the check for housekeeping. */
+static inline void neighbors_note_request(struct route *route, uint64_t project,
+                                          struct slice command, uint64_t now_ms) {
+    if ((project == route->neighbors.projects.who && route->number == route->router->shards.who) ||
+        !command_is_housekeeping(command)) {
+        neighbors_note(route, project, now_ms);
+    }
+}
+/* Whether another project is active in the shard, or in any shard that this node uses. */
+bool neighbors_in_shard(const struct route *route, uint64_t project);
+bool neighbors_in_node(const struct route *route, uint64_t project);
+/* Whether an entry has been waiting to be applied for unusually long. */
+bool neighbors_await_entry(const struct route *route);
+void neighbors_tick(struct route *route, uint64_t now_ms);
+
+/* schedule/window.c */
 /* Whether the window has space for the operation. */
 bool router_window_admits(const struct route *route, const struct op *op);
 /* Charges a write that is being proposed or forwarded to the window. */
@@ -227,8 +253,6 @@ void router_leave_window(struct route *route, struct op *op);
 /* router_admission.c */
 bool lead_lacks_space(struct route *route, struct slice command, bool may_use_reserve);
 void lead_set_no_space(struct result *result);
-/* Sets an error and returns true if there is no disk space for the effects of scripts. */
-bool lead_refuses_script(const struct route *route, bool grows, struct result *result);
 /* Whether a write has more words than the shard's feature level allows. */
 bool lead_lacks_level(const struct route *route, struct slice bytes);
 bool lead_lacks_memory(const struct route *route, const struct forward *forward);
@@ -242,9 +266,6 @@ void lead_receive(struct route *route, uint64_t from, const struct forward *forw
 /* Creates an operation for a forwarded read, whose result goes to the gateway. Returns NULL if the
  * read was refused. */
 struct op *lead_take_read(struct route *route, uint64_t from, const struct forward *forward);
-/* Returns until when the open batch waits for more writes. `delay_until_ms` is the end of the
- * node's commit delay, or 0. */
-uint64_t lead_batch_deadline_ms(const struct route *route, uint64_t delay_until_ms);
 /* Proposes the pending batches. On failure, parks or refuses their operations and returns false. */
 bool lead_flush(struct route *route);
 /* Returns the pending writes and reads to their gateways, because this node does not lead or is not
@@ -254,15 +275,11 @@ void lead_run_reads(struct route *route);
 /* Gives up a read that was accepted in an earlier leadership, so that its gateway resends it. */
 void lead_return_read(struct route *route, struct op *op);
 void lead_on_applied(struct route *route, const struct job *job, uint64_t index);
-/* Fails the reads that have timed out in the state machine. */
-void lead_expire_executing(struct route *route, uint64_t now_ms);
 /* Sends the result of a forwarded write to its gateway. May take over the result's data. */
 void lead_reply(struct route *route, struct job_result *result);
 /* Replies to a forwarded command that had no effect. The reply is valid only for this attempt. */
 void lead_reply_without_effect(struct route *route, uint64_t node, const struct forward *forward,
                                const struct result *result);
-/* Proposes a complete batch, independently of the pending ones. */
-bool lead_propose(struct route *route, struct payload *batch, uint64_t time_ms, uint64_t *index);
 
 /* These batch a write or begin a read that has passed all checks. The first returns false if the
  * read cannot begin. */
@@ -274,13 +291,20 @@ void lead_accept_own(struct route *route, struct slice command);
 bool lead_ensure_batch_slots(struct route *route);
 /* Makes the gateway resend this operation and the rest of its stream. */
 void lead_refuse(struct route *route, uint64_t node, const struct forward *forward);
-void lead_reply_held(struct route *route, uint64_t node, const struct forward *forward);
+void lead_reply_held(struct route *route, uint64_t node, const struct forward *forward,
+                     enum wait_reason reason);
 void lead_reply_script_time(struct route *route, uint64_t node, const struct forward *forward,
                             uint32_t cpu_ms);
-/* Tells the gateway of a forwarded read to keep waiting. */
-void lead_renew_read(const struct op *op);
+/* Tells the gateway of a forwarded read to keep waiting, if that is due. */
+void lead_renew_read(struct op *op, enum wait_reason reason);
 
-/* schedule/router_holds.c */
+/* Whether the operation is a read that needs nothing but the local state machine. */
+static inline bool route_can_read(const struct route *route, const struct op *op) {
+    return op->state == OP_READING && op->index <= shard_enqueued_index(route->shard) &&
+           (op->level != READ_LINEARIZABLE || op->round <= route->lead.confirmed_round);
+}
+
+/* schedule/script_lock.c */
 /* These return true if a hold has taken the operation. */
 bool holds_take(struct route *route, struct op *op);
 bool holds_take_forward(struct route *route, uint64_t node, const struct forward *forward);
@@ -312,19 +336,15 @@ bool local_check_age(struct route *route, struct op *op, uint64_t age_ms);
 void local_finish(struct route *route, struct op *op, uint64_t index, struct result *result);
 /* Updates the replica's freshness. Call this after each apply job and on each tick. */
 void local_update_freshness(struct route *route);
-/* Fails the waiting reads whose deadline has passed. */
-void local_expire(struct route *route, uint64_t now_ms);
-/* Fails all waiting reads during a shutdown. */
-void local_close(struct route *route);
+void local_time_out(struct route *route, struct op *op);
 
 /* router_deferred.c */
 
 /* Takes a linearizable read that has been executed, if its result must not be used. */
 bool deferred_take(struct route *route, struct op *op, const struct job *job,
                    const struct job_read *read);
-/* Returns the bit, below 64 * ROUTER_STREAM_WORDS, of the reads that must stay in order with `op`.
- */
-unsigned deferred_stream_of(const struct op *op);
+void stream_set_add(struct stream_set *set, const struct op *op);
+bool stream_set_has(const struct stream_set *set, const struct op *op);
 /* Returns the reads to route->lead.reading once the clock has advanced. While the result is false,
  * no read may start. */
 bool deferred_resume(struct route *route);

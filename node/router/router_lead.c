@@ -39,6 +39,13 @@ static struct forward_reply reply_to(const struct forward *forward, enum forward
                                   .kind = kind};
 }
 
+static struct forward attempt_of(const struct forward_reply *reply) {
+    return (struct forward){.term = reply->term,
+                            .stream = reply->stream,
+                            .boot = reply->boot,
+                            .sequence = reply->sequence};
+}
+
 void lead_reply(struct route *route, struct job_result *result) {
     struct forward_reply reply = {.boot = result->request_id.boot,
                                   .sequence = result->request_id.sequence,
@@ -105,8 +112,10 @@ void lead_reply_script_time(struct route *route, uint64_t node, const struct for
     send_reply(route, node, &reply);
 }
 
-void lead_reply_held(struct route *route, uint64_t node, const struct forward *forward) {
-    const struct forward_reply reply = reply_to(forward, FORWARD_REPLY_HELD);
+void lead_reply_held(struct route *route, uint64_t node, const struct forward *forward,
+                     enum wait_reason reason) {
+    struct forward_reply reply = reply_to(forward, FORWARD_REPLY_HELD);
+    reply.held_for = route->shard->state.level >= MACHINE_LEVEL_7 ? (uint8_t)reason : 0;
     send_reply(route, node, &reply);
 }
 
@@ -120,12 +129,14 @@ static inline bool refuses_write(struct route *route, uint64_t gateway, struct s
         lead_set_no_space(result);
         return true;
     }
-    if (!list_empty(&route->shares.list) && shares_deny_grant(route, gateway, command)) {
+    enum refusal_id denial = command_is(command, COMMAND_GRANT_CREDIT)
+                                 ? throttle_check_grant(route, gateway, command)
+                                 : 0;
+    if (denial != 0) {
         *result = (struct result){0};
-        result_set_refusal(result, &(struct refusal){.id = REFUSAL_THROTTLED}, false);
-        return true;
+        result_set_refusal(result, &(struct refusal){.id = denial}, false);
     }
-    return false;
+    return denial != 0;
 }
 
 /* --- batches ---------------------------------------------------------------------------------- */
@@ -211,10 +222,7 @@ static void release_closed_batches(struct route_batches *gathered) {
 static void refuse_batched_forwards(struct route *route, struct route_batches *gathered) {
     for (unsigned i = 0; i < gathered->n_remotes; i++) {
         const struct forward_reply *reply = &gathered->remotes[i].reply;
-        struct forward forward = {.term = reply->term,
-                                  .stream = reply->stream,
-                                  .boot = reply->boot,
-                                  .sequence = reply->sequence};
+        struct forward forward = attempt_of(reply);
         forward.flags = (reply->sequence & ROUTER_FENCE_BIT) ? FORWARD_FENCE : 0;
         lead_refuse(route, gathered->remotes[i].node, &forward);
     }
@@ -250,21 +258,6 @@ static void mark_proposed(struct route *route) {
     }
 }
 
-/* Writes that arrive while others are in flight would wait for the same disks anyway. They are
- * batched until they are as large as those in flight, which saves messages, syncs and wakeups. The
- * deadline limits the delay with slow or distant peers. */
-uint64_t lead_batch_deadline_ms(const struct route *route, uint64_t delay_until_ms) {
-    const struct group *group = route->shard->group;
-    if (route->lead.batch_commands == 0 || route->lead.gathered.n_closed > 0 ||
-        !shard_is_ready(route->shard) || route->lead.batch.size >= THRESHOLD(ROUTER_ALONE)) {
-        return 0;
-    }
-    bool follows_larger = route->lead.batch.size < route->lead.uncommitted_bytes &&
-                          group_commit_index(group) < group_last_index(group);
-    uint64_t until_ms = follows_larger ? route->lead.batch_deadline_ms : delay_until_ms;
-    return until_ms < route->lead.batch_deadline_ms ? until_ms : route->lead.batch_deadline_ms;
-}
-
 bool lead_flush(struct route *route) {
     struct route_batches *gathered = &route->lead.gathered;
     uint64_t first = 0;
@@ -292,7 +285,9 @@ bool lead_ensure_batch_slots(struct route *route) {
     return has_batch_slots(route) || lead_flush(route);
 }
 
-bool lead_propose(struct route *route, struct payload *batch, uint64_t time_ms, uint64_t *index) {
+bool router_propose_scripts(struct router *router, unsigned shard, struct payload *batch,
+                            uint64_t time_ms, uint64_t *index) {
+    struct route *route = &router->routes[shard];
     struct group *group = route->shard->group;
     if (!shard_is_ready(route->shard) || group_is_transferring(group) || !can_batch_more(route)) {
         return false;
@@ -414,10 +409,8 @@ static void forwarded_read_done(struct op *op, struct result *result) {
 
 static void refuse_forwarded_read(struct op *op) {
     struct forwarded_read *read = op->data;
-    struct forward forward = {.term = read->reply.term,
-                              .stream = read->reply.stream,
-                              .boot = read->reply.boot,
-                              .sequence = read->reply.sequence};
+    const struct forward forward = attempt_of(&read->reply);
+    list_remove(&op->all_link);
     list_remove(&op->link);
     lead_refuse(read->route, read->node, &forward);
     read->route->router->forwarded_reads--;
@@ -425,11 +418,18 @@ static void refuse_forwarded_read(struct op *op) {
     mem_free(read);
 }
 
-void lead_renew_read(const struct op *op) {
+/* The gateway would resend a slow read, and so multiply its cost. */
+void lead_renew_read(struct op *op, enum wait_reason reason) {
     const struct forwarded_read *read = op->data;
-    struct forward_reply reply = read->reply;
-    reply.kind = FORWARD_REPLY_HELD;
-    send_reply(read->route, read->node, &reply);
+    const struct router *router = read->route->router;
+    bool is_due =
+        reason != op->held_for || router_now(router) >= op->sent_ms + router_renewal_ms(router);
+    if (is_due && op->level == READ_LINEARIZABLE && route_can_read(read->route, op)) {
+        const struct forward forward = attempt_of(&read->reply);
+        op->sent_ms = router_now(router);
+        op->held_for = (uint8_t)reason;
+        lead_reply_held(read->route, read->node, &forward, reason);
+    }
 }
 
 static struct op *new_forwarded_read(struct route *route, uint64_t from,
@@ -446,7 +446,10 @@ static struct op *new_forwarded_read(struct route *route, uint64_t from,
     op->data = read;
     op->shard = route->number;
     op->after_writes = (forward->flags & FORWARD_AFTER_WRITES) != 0;
-    op->deadline_ms = router_now(router) + router->options.request_timeout_ms;
+    op->held_for = WAIT_EXECUTION;
+    op->sent_ms = router_now(router);
+    op->deadline_ms = op->sent_ms + router->options.request_timeout_ms;
+    list_push(&router->forwarded, &op->all_link);
     buffer_append_slice(&op->command, forward->command);
     router->forwarded_reads++;
     return op;
@@ -542,9 +545,9 @@ static void accept_fence(struct route *route, uint64_t from, const struct forwar
 
 void lead_receive(struct route *route, uint64_t from, const struct forward *forward) {
     struct router *router = route->router;
-    router_note_request(router, route->number,
-                        router_project_hash(router, command_project(forward->command)),
-                        forward->command, router_now(router));
+    neighbors_note_request(&router->routes[route->number],
+                           router_project_hash(router, command_project(forward->command)),
+                           forward->command, router_now(router));
     bool is_write = (forward->flags & FORWARD_WRITE) != 0;
     bool can_take = shard_is_ready(route->shard) &&
                     forward->term == group_term(route->shard->group) &&
@@ -614,25 +617,10 @@ void lead_on_applied(struct route *route, const struct job *job, uint64_t index)
 static void read_again(struct route *route, struct op *op) {
     op->job = NULL;
     if (shard_is_ready(route->shard)) {
-        list_remove(&op->link);
         list_insert_before(route->lead.reading.next, &op->link);
     } else {
         lead_return_read(route, op);
     }
-}
-
-/* Moves a project's confirmed reads after those of other projects, so that a queue of large reads
- * does not make everyone else's time out. The order within each project stays the same. */
-static void yield_to_other_projects(struct route *route, struct slice project) {
-    struct list_node others;
-    list_init(&others);
-    LIST_EACH_SAFE(struct op, op, &route->lead.reading, link) {
-        if (!slice_equal(command_project(buffer_slice(&op->command)), project)) {
-            list_move(&others, &op->link);
-        }
-    }
-    list_splice_tail(&others, &route->lead.reading);
-    list_splice_tail(&route->lead.reading, &others);
 }
 
 static void reads_done(struct job *job) {
@@ -640,7 +628,7 @@ static void reads_done(struct job *job) {
     struct router *router = route->router;
     ASSERT(route->lead.read_jobs > 0);
     route->lead.read_jobs--;
-    shares_on_job(route, job);
+    throttle_on_job(route, job);
     (void)shard_found_corruption(route->shard, job);
     for (unsigned i = job->reads.count; i-- > job->reads.n_done;) {
         if (job->reads.items[i].data != NULL) {
@@ -649,8 +637,8 @@ static void reads_done(struct job *job) {
     }
     if (job->reads.n_done > 0 && job->reads.n_done < job->reads.count && !job->reads.behind) {
         /* The last result exhausted the job's budget. */
-        yield_to_other_projects(route,
-                                command_project(job->reads.items[job->reads.n_done - 1].command));
+        throttle_yield_reads(route,
+                             command_project(job->reads.items[job->reads.n_done - 1].command));
     }
     for (unsigned i = 0; i < job->reads.n_done; i++) {
         struct op *op = job->reads.items[i].data;
@@ -672,15 +660,6 @@ static void reads_done(struct job *job) {
         lead_run_reads(route);
     }
     router_drain(route);
-}
-
-void lead_expire_executing(struct route *route, uint64_t now_ms) {
-    LIST_EACH_SAFE(struct op, op, &route->executing, link) {
-        if (op->deadline_ms <= now_ms) {
-            router_fail(route->router, op, ERROR_BUSY,
-                        "this shard's state machine did not answer in time; try again");
-        }
-    }
 }
 
 static bool is_runnable(const struct route *route, const struct op *op) {
@@ -705,7 +684,7 @@ static void submit_reads(struct route *route, struct job *job) {
         }
     }
     route->lead.read_jobs++;
-    shares_submit_reads(route, job);
+    throttle_submit_reads(route, job);
     job->reads.is_last_resort = route->shard->is_last_resort;
     workers_submit(route->shard->options.workers, job);
 }
@@ -718,12 +697,11 @@ void lead_run_reads(struct route *route) {
     take_confirmed_reads(route);
     struct job *job = NULL;
     struct list_node *at = route->lead.reading.next;
-    bool has_shares = shares_begin_reads(route);
+    bool has_shares = throttle_begin_reads(route);
     while (at != &route->lead.reading && route->lead.read_jobs < ROUTER_READ_JOBS) {
         struct op *op = LIST_ENTRY(at, struct op, link);
         at = at->next;
-        if (!is_runnable(route, op) || router_skip_withdrawn(route->router, op) ||
-            (has_shares && shares_delay_read(route, op))) {
+        if (!is_runnable(route, op) || router_skips_read(route, op, has_shares)) {
             continue;
         }
         if (job == NULL) {
@@ -732,7 +710,7 @@ void lead_run_reads(struct route *route) {
             job->reply_term = shard_lead_term(route->shard);
         }
         job_add_read(job, buffer_slice(&op->command), op->index, op);
-        list_move(&route->executing, &op->link);
+        list_remove(&op->link);
         if (job->reads.count == THRESHOLD(ROUTER_READ_JOB)) {
             submit_reads(route, job);
             job = NULL;

@@ -63,10 +63,6 @@ void local_update_freshness(struct route *route) {
 
 /* --- refusals --------------------------------------------------------------------------------- */
 
-static void fail_stale(struct route *route, struct op *op, const char *text) {
-    router_fail(route->router, op, ERROR_STALE, text);
-}
-
 static bool replica_is_running(const struct route *route) {
     const struct shard *shard = route->shard;
     return !route->location.is_remote && !shard->stopped && group_is_started(shard->group) &&
@@ -104,7 +100,7 @@ static void fail_exceeds_max_stale(struct route *route, struct op *op, uint64_t 
                  (unsigned long long)(now_ms - route->local.fresh_ms),
                  (unsigned long long)op->max_stale_ms);
     }
-    fail_stale(route, op, text);
+    router_fail(route->router, op, ERROR_STALE, text);
 }
 
 bool local_check_age(struct route *route, struct op *op, uint64_t age_ms) {
@@ -116,7 +112,7 @@ bool local_check_age(struct route *route, struct op *op, uint64_t age_ms) {
              "including network delay, the nearest replica is %llu ms behind its leader, more than "
              "the limit of %llu ms (MAXSTALE); try another node",
              (unsigned long long)age_ms, (unsigned long long)op->max_stale_ms);
-    fail_stale(route, op, text);
+    router_fail(route->router, op, ERROR_STALE, text);
     return false;
 }
 
@@ -129,7 +125,7 @@ static bool is_too_old(const struct route *route, const struct op *op, uint64_t 
 static bool admit_eventual(struct route *route, struct op *op) {
     bool is_replaying = replica_is_running(route) && shard_is_applying(route->shard);
     if (!replica_is_readable(route) && !is_replaying) {
-        fail_stale(route, op, ROUTER_NOT_READABLE);
+        router_fail(route->router, op, ERROR_STALE, ROUTER_NOT_READABLE);
         return false;
     }
     /* Just after a restart, the read waits for the first entries to be replayed. */
@@ -167,7 +163,7 @@ void local_receive(struct route *route, uint64_t from, const struct forward *for
     if (replica_is_readable(route) || is_only_copy(route)) {
         local_submit(route, op);
     } else {
-        fail_stale(route, op, ROUTER_NOT_READABLE);
+        router_fail(route->router, op, ERROR_STALE, ROUTER_NOT_READABLE);
     }
 }
 
@@ -198,9 +194,9 @@ static void finish_read(struct route *route, struct op *op, struct job *job, uns
         fail_exceeds_max_stale(route, op, now_ms);
     } else if (route->location.is_remote && job->reads.items[i].result.kind == RESULT_ERROR &&
                job->reads.items[i].result.code == ERROR_CORRUPT) {
-        fail_stale(route, op,
-                   "this replica's copy of the data is corrupt, and no healthy replica is "
-                   "reachable; try another node");
+        router_fail(route->router, op, ERROR_STALE,
+                    "this replica's copy of the data is corrupt, and no healthy replica is "
+                    "reachable; try another node");
     } else {
         op->age_ms = op->max_stale_ms > 0 ? now_ms - route->local.fresh_ms : 0;
         local_finish(route, op, job->state.applied_index, &job->reads.items[i].result);
@@ -214,13 +210,12 @@ static unsigned pause_later_stream_reads(struct job *job) {
     while (first < job->reads.n_done && !job->reads.items[first].has_paused) {
         first++;
     }
-    uint64_t streams[ROUTER_STREAM_WORDS] = {0};
+    struct stream_set streams = {0};
     for (struct job_read *read = job->reads.items + first;
          read < job->reads.items + job->reads.n_done; read++) {
-        if (read->data != NULL) {
-            unsigned stream = deferred_stream_of(read->data);
-            streams[stream / 64] |= (uint64_t)read->has_paused << stream % 64;
-            read->has_paused = (streams[stream / 64] >> stream % 64 & 1) != 0;
+        if (read->data != NULL && (read->has_paused || stream_set_has(&streams, read->data))) {
+            stream_set_add(&streams, read->data);
+            read->has_paused = true;
         }
     }
     return first;
@@ -230,7 +225,7 @@ static void local_done(struct job *job) {
     struct route *route = job->data;
     ASSERT(route->local.has_job);
     route->local.has_job = false;
-    shares_on_job(route, job);
+    throttle_on_job(route, job);
     (void)shard_found_corruption(route->shard, job);
     shard_adopt_expiring_counts(route->shard, job);
     local_update_freshness(route);
@@ -243,7 +238,6 @@ static void local_done(struct job *job) {
         if (op != NULL && (i >= job->reads.n_done || job->reads.items[i].has_paused)) {
             job->reads.items[i].data = NULL;
             op->job = NULL;
-            list_remove(&op->link);
             list_insert_before(route->local.reads.next, &op->link);
         }
     }
@@ -270,13 +264,12 @@ static bool is_runnable(const struct route *route, const struct op *op) {
 static void submit_runnable(struct route *route) {
     struct job *job = NULL;
     struct list_node *at = route->local.reads.next;
-    bool has_shares = shares_begin_reads(route);
+    bool has_shares = throttle_begin_reads(route);
     while (at != &route->local.reads &&
            (job == NULL || job->reads.count < THRESHOLD(ROUTER_READ_JOB))) {
         struct op *op = LIST_ENTRY(at, struct op, link);
         at = at->next;
-        if (!is_runnable(route, op) || router_skip_withdrawn(route->router, op) ||
-            (has_shares && shares_delay_read(route, op))) {
+        if (!is_runnable(route, op) || router_skips_read(route, op, has_shares)) {
             continue;
         }
         if (job == NULL) {
@@ -286,7 +279,7 @@ static void submit_runnable(struct route *route) {
         bool needs_floor = op->level == READ_SESSION && route->local.floor > op->index;
         job_add_read(job, buffer_slice(&op->command), needs_floor ? route->local.floor : op->index,
                      op);
-        list_move(&route->executing, &op->link);
+        list_remove(&op->link);
     }
     if (job == NULL) {
         return;
@@ -296,7 +289,7 @@ static void submit_runnable(struct route *route) {
         op->job = &job->reads.items[i];
     }
     route->local.has_job = true;
-    shares_submit_reads(route, job);
+    throttle_submit_reads(route, job);
     job->reads.is_last_resort = route->shard->is_last_resort || route->location.is_remote;
     workers_submit(route->shard->options.workers, job);
 }
@@ -310,44 +303,24 @@ void local_run(struct route *route) {
     }
 }
 
-/* --- timeouts and shutdown -------------------------------------------------------------------- */
-
-static void fail_catch_up_timeout(struct route *route, struct op *op) {
+void local_time_out(struct route *route, struct op *op) {
     char text[ERROR_MESSAGE_SIZE];
+    if (op->state != OP_READING) {
+        remote_requeue_reads(route);
+    }
     if (route->location.is_remote) {
-        fail_stale(route, op,
-                   "this node has no replica of the project's shard, and no sufficiently "
-                   "up-to-date replica answered in time; try another node");
+        router_fail(route->router, op, ERROR_STALE,
+                    "this node has no replica of the project's shard, and no sufficiently "
+                    "up-to-date replica answered in time; try another node");
+        return;
+    }
+    if (is_runnable(route, op)) {
+        router_fail(route->router, op, ERROR_BUSY, ROUTER_MACHINE_TIMEOUT);
         return;
     }
     snprintf(text, sizeof text,
              "this replica has applied entry %llu of its shard, this session has seen entry %llu, "
              "and the replica did not catch up in time; try another node",
              (unsigned long long)route->shard->state.applied_index, (unsigned long long)op->index);
-    fail_stale(route, op, text);
-}
-
-void local_expire(struct route *route, uint64_t now_ms) {
-    const struct list_node *sent = list_first(&route->remote_reads.sent);
-    if (sent != NULL && LIST_ENTRY(sent, const struct op, link)->deadline_ms <= now_ms) {
-        remote_requeue_reads(route);
-    }
-    LIST_EACH_SAFE(struct op, op, &route->local.reads, link) {
-        if (op->deadline_ms > now_ms) {
-            continue;
-        }
-        if (!route->location.is_remote && is_runnable(route, op)) {
-            router_fail(route->router, op, ERROR_BUSY,
-                        "this shard's state machine did not answer in time; try again");
-        } else {
-            fail_catch_up_timeout(route, op);
-        }
-    }
-}
-
-void local_close(struct route *route) {
-    remote_requeue_reads(route);
-    LIST_DRAIN(struct op, op, &route->local.reads, link) {
-        router_fail(route->router, op, ERROR_NOLEADER, "this node is shutting down");
-    }
+    router_fail(route->router, op, ERROR_STALE, text);
 }

@@ -9,10 +9,6 @@
 
 enum { NEW_SHARD_WAIT_MS = 2000 }; /* how long the gate waits for a new shard to become usable */
 
-static struct op *op_of(struct list_node *link) {
-    return LIST_ENTRY(link, struct op, link);
-}
-
 /* Returns the shard that owns the operation's project, as far as this node knows. */
 static unsigned owner_of(const struct router *router, const struct op *op) {
     struct slice command = buffer_slice(&op->command);
@@ -61,6 +57,7 @@ bool moves_assign_or_hold(struct router *router, struct op *op) {
 bool moves_hold_if_moved(struct router *router, struct op *op) {
     bool has_moved = router->options.slots->n_splits > 0 && owner_of(router, op) != op->shard;
     if (has_moved) {
+        router_leave_queue(router, op);
         wait_at_gate(router, op);
     }
     return has_moved;
@@ -116,42 +113,25 @@ static void open_gates(struct router *router, uint64_t now_ms) {
     }
 }
 
-static void fail_moving(struct router *router, struct op *op) {
-    router_fail(router, op, ERROR_NOLEADER,
-                "this project's shard was split, and the new one was not found in time; the "
-                "request was not executed");
-}
-
 /* A misrouted operation waits while this node still maps its project to the shard that rejected it,
  * because shard 0 has not announced the split yet. */
 void moves_resume(struct router *router) {
     if (list_empty(&router->gate) && shard_set_is_empty(&router->gated)) {
         return;
     }
-    uint64_t now_ms = router_now(router);
     struct list_node waiting;
     list_init(&waiting);
-    open_gates(router, now_ms);
+    open_gates(router, router_now(router));
     list_splice_tail(&waiting, &router->gate);
-    while (!list_empty(&waiting)) {
-        struct op *op = op_of(list_first(&waiting));
+    LIST_DRAIN(struct op, op, &waiting, link) {
         unsigned owner = owner_of(router, op);
         list_remove(&op->link);
-        if (now_ms >= op->deadline_ms) {
-            fail_moving(router, op);
-        } else if (shard_set_has(&router->gated, owner) ||
-                   (op->is_misrouted && owner == op->shard)) {
+        if (shard_set_has(&router->gated, owner) || (op->is_misrouted && owner == op->shard)) {
             wait_at_gate(router, op);
         } else {
+            op->deadline_ms = timeouts_deadline(router, op);
             retarget(router, op, owner);
             router_resubmit(router, op);
         }
-    }
-}
-
-void moves_close(struct router *router) {
-    while (!list_empty(&router->gate)) {
-        router_fail(router, op_of(list_first(&router->gate)), ERROR_NOLEADER,
-                    "this node is shutting down");
     }
 }

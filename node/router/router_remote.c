@@ -20,10 +20,6 @@ uint64_t router_nearest_replica(const struct router *router, unsigned shard, uns
     return 0;
 }
 
-static struct op *op_of(const struct list_node *link) {
-    return LIST_ENTRY(link, struct op, link);
-}
-
 /* --- sending ---------------------------------------------------------------------------------- */
 
 void remote_requeue_reads(struct route *route) {

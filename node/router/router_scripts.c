@@ -82,16 +82,6 @@ bool router_wants_script(const struct router *router, const struct router_script
     return wanted;
 }
 
-bool router_refuses_script(const struct router *router, unsigned shard, bool grows,
-                           struct result *result) {
-    return lead_refuses_script(&router->routes[shard], grows, result);
-}
-
-bool router_propose_scripts(struct router *router, unsigned shard, struct payload *batch,
-                            uint64_t time_ms, uint64_t *index) {
-    return lead_propose(&router->routes[shard], batch, time_ms, index);
-}
-
 void lead_record_lost_script(struct route *route, struct gateway_request_id request_id) {
     struct buffer *lost = &router_route(route->router, route->number, true)->scripts.lost;
     shard_set_add(&route->router->with_lost_scripts, route->number);
@@ -167,11 +157,15 @@ void router_renew_script(struct router *router, const struct router_script *scri
     if (!router_wants_script(router, script)) {
         return;
     }
+    struct slice project = command_project(buffer_slice(&script->command));
+    enum wait_reason reason = throttle_delays_scripts(&router->routes[script->shard], project)
+                                  ? WAIT_THROTTLE
+                                  : WAIT_SCRIPT;
     if (script->request_id.node != router->options.self) {
         const struct forward attempt = attempt_of(script);
-        lead_reply_held(route, script->request_id.node, &attempt);
+        lead_reply_held(route, script->request_id.node, &attempt, reason);
     } else if (op != NULL && op->state == OP_PROPOSED && op->shard == script->shard) {
-        router_note_held(route, op);
+        router_note_held(route, op, reason);
     }
 }
 

@@ -172,7 +172,7 @@ static void renew_lanes(struct scripts *scripts) {
     }
     scripts->renewed_ms = now_ms;
     HASH_EACH(struct lane, lane, &scripts->lanes, link) {
-        /* A read may wait for its project's rest to end, and has a timeout of its own. */
+        /* A read may be throttled, and has a timeout of its own. */
         bool awaits_reads = lane->index == 0 && (lane->n_reads > 0 || lane->state == LANE_READING);
         if (awaits_reads || router_runs_long_request(router, lane->shard)) {
             lane->progress_ms = now_ms > lane->progress_ms ? now_ms : lane->progress_ms;

@@ -18,6 +18,17 @@ void slot_attach_meter(struct reply_slot *slot, bool is_write) {
     }
 }
 
+/* The router cannot sample an operation that waits here for the memory of its reply. */
+static void begin_wait(struct reply_slot *slot) {
+    slot->waiting_since_ms = (uint32_t)session_host_now_ms(slot->host);
+}
+
+static void end_wait(struct reply_slot *slot) {
+    uint32_t waited_ms = (uint32_t)session_host_now_ms(slot->host) - slot->waiting_since_ms;
+    slot->host->stats.reply_wait_ms += waited_ms;
+    main_wait_add(&slot->op.wait, WAIT_REPLY_MEMORY, waited_ms);
+}
+
 /* ---- deferred reads ---- */
 
 /* A deferred read still counts as in flight, so later writes wait for it. The session's other reads
@@ -35,6 +46,7 @@ static void slot_defer(struct reply_slot *slot, size_t size) {
     session->ops.deferred += !slot->is_deferred;
     slot->is_deferred = true;
     slot->deferred_size = size;
+    begin_wait(slot);
     session_notify(session);
 }
 
@@ -96,9 +108,13 @@ void session_rerun(struct session *session) {
     struct reply_slot *slot = LIST_ENTRY(session->replies.slots.next, struct reply_slot, link);
     ASSERT(slot->is_deferred);
     enum reservation reservation = reply_memory_reserve(session, slot->deferred_size);
+    if (reservation == RESERVATION_WAITING) {
+        return;
+    }
+    end_wait(slot);
     if (reservation == RESERVATION_EXPIRED) {
         slot_refuse_busy(slot);
-    } else if (reservation == RESERVATION_GRANTED) {
+    } else {
         const struct op before = slot->op;
         slot->op = (struct op){.command = before.command,
                                .holder = before.holder,
@@ -107,6 +123,7 @@ void session_rerun(struct session *session) {
                                .max_stale_ms = before.max_stale_ms,
                                .needs_feed = before.needs_feed,
                                .client = before.client,
+                               .wait = before.wait,
                                .done = before.done,
                                .data = slot};
         session->ops.rerun = slot;
@@ -147,6 +164,7 @@ void session_resume_write(struct session *session) {
     if (reservation == RESERVATION_WAITING) {
         return;
     }
+    end_wait(slot);
     session->ops.waiting_write = NULL;
     session->ops.blocked = slot->step != NULL;
     if (reservation == RESERVATION_GRANTED) {
@@ -185,6 +203,7 @@ void slot_admit(struct reply_slot *slot, bool has_values) {
     struct session *session = slot->session;
     if (has_values && session->host->limits.max_replies > 0 &&
         admit_write(slot) != RESERVATION_GRANTED) {
+        begin_wait(slot);
         session->ops.waiting_write = slot;
         session->ops.blocked = true; /* later commands must not overtake it */
         return;

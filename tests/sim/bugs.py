@@ -127,7 +127,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         ": delivery != DELIVERY_CONFIRMED;", ": true;"),
     "return-during-hold": (
         "an expired receipt changes a key that a script has read without a version check",
-        "scenario/ends_the_hold", "node/router/schedule/router_holds.c",
+        "scenario/ends_the_hold", "node/router/schedule/script_lock.c",
         "route->shard->before_purge = before_purge;", "(void)before_purge;"),
     "script-after-fence": (
         "a leader proposes what a script did although its origin sends it again",
@@ -567,14 +567,14 @@ BUGS: dict[str, tuple[str, ...]] = {
     "gathering-is-refused": (
         "a write whose time is over is called not carried out, and then proposed",
         "scenario/a_gathering_write", "node/router/outcomes/router_timeouts.c",
-        "op->deadline_ms <= now_ms && op->state != OP_BATCHED", "op->deadline_ms <= now_ms"),
+        " && op->state != OP_BATCHED", ""),
     "one-project-floods": (
         "a project's flood goes on its way at once although others use the shard",
-        "scenario/a_flood_beside_another_project", "node/router/schedule/router_window.c",
-        "is_sole_recent_user(&route->projects, project, now_ms);", "project != 0;"),
-    "costly-reads-never-rest": (
-        "a project's costly reads run without a rest although others use the shard",
-        "scenario/a_costly_project_rests", "node/router/schedule/router_shares.c",
+        "scenario/a_flood_beside_another_project", "node/router/schedule/window.c",
+        "!neighbors_in_node(route, op->project) && ", ""),
+    "costly-reads-not-throttled": (
+        "a project's costly reads are not throttled although others use the shard",
+        "scenario/a_costly_project_is_throttled", "node/router/schedule/throttle.c",
         "share->may_read_rows : share->may_read);",
         "share->may_read_rows : share->reading == NULL);"),
     "purge-outruns-followers": (
@@ -728,8 +728,12 @@ BUGS: dict[str, tuple[str, ...]] = {
         "credits->accounts[i].is_paused ||", ""),
     "failover-overtakes": (
         "after a failover, a write overtakes postponed ones",
-        "scenario/postponed_writes_of_a_paused_reader", "node/router/schedule/router_backlog.c",
-        "if (!op->backlog->is_paused) {", "if (op->backlog != NULL) {"),
+        "scenario/postponed_writes_of_a_paused_reader", "node/router/schedule/rounds.c",
+        "op->queue->state != QUEUE_DRAINING ||", "op->queue != NULL ||"),
+    "large-write-waits-in-log": (
+        "a large write waits for memory in the log, where it delays its whole shard",
+        "scenario/a_large_write_that_waits", "node/replica/shard_lead.c",
+        "workers_share_shift(shard->options.workers)", "0"),
     "replaced-receipt-expires": (
         "expiry removes a receipt that was replaced meanwhile",
         "unit/receipts", "node/machine/exec/receipts.c",

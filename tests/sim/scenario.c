@@ -160,6 +160,10 @@ struct node *leader_of(unsigned shard) {
     return cluster_node(leader);
 }
 
+uint64_t waited_ms(const struct node *node, enum wait_reason reason) {
+    return router_waited_ms(node->server->router)[reason];
+}
+
 struct group *group_of(const struct node *node, unsigned shard) {
     return shards_group(node->server->shards, shard);
 }

@@ -14,6 +14,7 @@
  * also use cluster.h, disk.h and network.h. */
 #pragma once
 
+#include "protocol/wait_reason.h"
 #include "raft/core/group.h"
 #include "raft/core/messages.h"
 #include "tests/sim/cluster.h"
@@ -87,6 +88,8 @@ void verify_and_start(struct node *node);
 bool has_file(const struct disk *disk, const char *part);
 /* Runs `work(data)` in the node's process, as its loop would. */
 void run_in_node(struct node *node, void (*work)(void *data), void *data);
+/* Returns how long the requests of the node's clients have waited for this reason. */
+uint64_t waited_ms(const struct node *node, enum wait_reason reason);
 
 /* Delivers a Raft message from `from` to shard 0 of `to`, and returns the last message that `to`
  * has sent. */

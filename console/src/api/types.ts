@@ -279,6 +279,7 @@ export interface SlowOperation extends InDatabase {
     duration_us: number;
     /** Nodes of earlier releases omit it. */
     script_cpu_ms?: number;
+    wait?: string;
     /** The SHA-1, if the operation called exactly one script. */
     script?: string;
     failed: boolean;

@@ -46,6 +46,7 @@ function Operation({ operation, now }: { operation: SlowOperation; now: number }
                 <p class="hint">
                     {ago(now - operation.at_ms)}, by {operation.name === "" ? operation.client : operation.name} through node {operation.node}
                     {(operation.db ?? 0) !== 0 && `, in database ${operation.db}`}
+                    {operation.wait && `, mostly waiting for ${operation.wait.replace("_", " ")}`}
                     {operation.failed && ", with an error"}
                     {cpuUs(operation) > 0 && <strong>, used {latency(cpuUs(operation))} of CPU time</strong>}
                 </p>

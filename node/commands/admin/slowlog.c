@@ -92,7 +92,7 @@ static void write_entry(struct buffer *out, const struct slow_operation *operati
 
 static void write_detailed_entry(struct buffer *out, const struct slow_operation *operation,
                                  int version) {
-    resp_write_map(out, 12, version);
+    resp_write_map(out, 13, version);
     resp_write_number_field(out, "id", operation->id);
     resp_write_number_field(out, "at_ms", operation->at_ms);
     resp_write_number_field(out, "node", operation->node);
@@ -110,6 +110,8 @@ static void write_detailed_entry(struct buffer *out, const struct slow_operation
     resp_write_number_field(out, "db", operation->database);
     resp_write_bulk(out, slice_of("script"));
     resp_write_bulk(out, operation->script);
+    resp_write_bulk(out, slice_of("wait"));
+    resp_write_bulk(out, slice_of(wait_reason_name(operation->wait)));
 }
 
 /* `operations` must hold query.count entries, and at least SLOW_LOG_PER_PROJECT. A project sees no

@@ -374,6 +374,8 @@ static const struct api_field operation_fields[] = {
     API_ALWAYS("duration_us", API_NUMBER),
     API_FIELD("script_cpu_ms", NUMBER, "CPU time of its own scripts; 0 if too short to measure",
               .is_required = true),
+    API_FIELD("wait", TEXT, "what it mainly waited for; empty if that is unknown",
+              .is_required = true),
     API_FIELD("failed", FLAG, "whether the reply was an error", .is_required = true),
     API_FIELD("client", TEXT, "the client's address", .is_required = true),
     API_FIELD("name", TEXT, "the name that the client set", .is_required = true),

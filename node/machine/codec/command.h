@@ -2,7 +2,7 @@
  *
  * A log entry of kind COMMAND is a batch:
  *
- *     u8   version (1, or 2 from feature level 5 on)
+ *     u8   version (1, or 2 from feature level 5 on); from level 7, bits 4 to 7 have share_shift
  *     u64  cluster time of the leader, milliseconds since the Unix epoch
  *     u56  default quota in bytes for projects that this batch creates
  *     u8   memory budget of each command, in units of COMMAND_BUDGET_UNIT; 0 below feature level 6
@@ -233,6 +233,9 @@ static inline bool result_is_limit(const struct result *result) {
     return result->kind == RESULT_ERROR &&
            (result->code == ERROR_QUOTA || result->code == ERROR_TOOBIG);
 }
+
+/* A grant of this credit admits one write, even if that is free. */
+enum { CREDIT_ONE_WRITE = 1 };
 
 /* Whether a write had no effect, and its gateway will resend it: see exec/credits.h. */
 static inline bool result_is_postponed(const struct result *result) {

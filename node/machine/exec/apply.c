@@ -383,7 +383,8 @@ static void read_next(struct operation_context *context, const struct command *c
 enum error_code executor_read(struct executor *executor, const struct command *commands, unsigned n,
                               struct result *results, unsigned *n_done, struct error *error) {
     struct keyspace *keyspace = executor->keyspace;
-    struct error reason = {0};
+    struct error reason;
+    reason.message[0] = '\0';
     struct operation_context context = context_of(executor, &reason);
     uint64_t bytes = 0;
     unsigned i = 0;

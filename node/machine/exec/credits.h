@@ -22,9 +22,6 @@
 #include "node/machine/codec/command.h"
 #include "node/machine/keyspace/budget.h"
 
-/* This credit admits one write even if that is free. An urgent write is granted no more. */
-enum { CREDIT_ONE_WRITE = 1 };
-
 enum account_kind {
     ACCOUNT_OTHER_GATEWAYS, /* While it exists, the gateways without an account have no credit. */
     ACCOUNT_WRITES,

@@ -64,11 +64,6 @@ static bool is_stale_read(const struct op *op, uint64_t term) {
     return op->state == OP_FORWARDED && !op->is_write && op->term != term;
 }
 
-static bool is_forwarded_read(const struct op *op, uint64_t unused) {
-    (void)unused;
-    return op->state == OP_FORWARDED && !op->is_write;
-}
-
 /* Writes of earlier terms that have not been applied by now never will be. */
 void router_settle_terms(struct route *route, uint64_t term) {
     struct list_node *first = list_first(&route->inflight);
@@ -81,17 +76,6 @@ void router_settle_terms(struct route *route, uint64_t term) {
 /* Every operation that was sent before the fence has been applied, refused or lost. */
 void router_settle_fence(struct route *route, uint64_t fence) {
     send_again(route, is_before_fence, fence);
-}
-
-/* Applied entries reveal which projects are active on other gateways. */
-static void note_projects(struct route *route, const struct job *job) {
-    if (job->applied.several_projects) {
-        route->projects.other_ms = router_now(route->router);
-        route->projects.at_ms = route->projects.other_ms;
-    } else {
-        router_note_project(route, router_project_hash(route->router, job->applied.project),
-                            router_now(route->router));
-    }
 }
 
 void router_settle_write(struct route *route, struct job_result *result) {
@@ -127,18 +111,9 @@ static void settle_results(struct route *route, struct job *job) {
 }
 
 static void mark_outcomes_lost(struct route *route) {
-    for (struct list_node *at = route->inflight.next; at != &route->inflight; at = at->next) {
-        LIST_ENTRY(at, struct op, link)->outcome_lost = true;
+    LIST_EACH(struct op, op, &route->inflight, link) {
+        op->outcome_lost = true;
     }
-}
-
-static bool has_client_results(const struct job *job) {
-    for (unsigned i = 0; i < job->applied.n_results; i++) {
-        if (job->applied.results[i].is_awaited || !job->apply.is_on_all_nodes) {
-            return true;
-        }
-    }
-    return false;
 }
 
 static void report_purge(struct route *route, const struct job *job, uint64_t index) {
@@ -161,13 +136,10 @@ static void on_applied(struct route *route, const struct shard_event *event) {
         outcomes_restart(route->router->outcomes, route->number, route->applied);
     } else {
         recall_keep_results(route, job);
-        if (has_client_results(job)) {
-            router_note_shard_use(route->router, route->number, router_now(route->router));
-        }
         if (job->applied.project.data != NULL) {
-            note_projects(route, job);
+            neighbors_note_job(route, job);
         }
-        shares_on_job(route, job);
+        throttle_on_job(route, job);
         if (job->applied.has_purge) {
             report_purge(route, job, event->index);
         }
@@ -262,7 +234,9 @@ static bool wants_fence(const struct route *route, const struct op *op, uint64_t
                         uint64_t now_ms) {
     uint64_t silence_ms =
         route->is_scripts || op->is_held ? ROUTER_SCRIPT_SILENCE_MS : ROUTER_SILENCE_MS;
-    bool silent = op->link_epoch != epoch || now_ms >= op->sent_ms + silence_ms;
+    /* During a long request, a fence would resend the reads and so multiply their cost. */
+    uint64_t heard_ms = time_later(op->sent_ms, route->router->routes[route->number].working_ms);
+    bool silent = op->link_epoch != epoch || now_ms >= heard_ms + silence_ms;
     return op->state == OP_FORWARDED && epoch != 0 && silent && op->term == route_term(route) &&
            now_ms >= route->forwarding.fence_sent_ms + ROUTER_FENCE_INTERVAL_MS;
 }
@@ -315,7 +289,7 @@ void router_on_link(struct router *router, uint64_t node, bool up) {
             route->forwarding.recall_after_ms = 0;
             fence_if_needed(route, now_ms);
         } else {
-            send_again(route, is_forwarded_read, 0);
+            send_again(route, is_stale_read, UINT64_MAX); /* of any term */
         }
         router_drain(route);
     }
@@ -359,7 +333,7 @@ static void receive_reply(struct router *router, unsigned shard, struct forward_
         return;
     }
     if (reply->kind == FORWARD_REPLY_HELD) {
-        router_note_held(route, op);
+        router_note_held(route, op, reply->held_for < WAIT_REASONS ? reply->held_for : WAIT_NONE);
         router_leave_window(route, op); /* Other projects must not wait for it. */
         router_drain(route);
         return;

@@ -1,137 +1,119 @@
-/* Fails the operations that have no result by their deadline.
+/* Samples what each operation waits for, and applies the one rule for timeouts:
  *
- * A timeout detects a shard that has failed or is overloaded. One request within the work limit can
- * take longer than that, so the time that a shard spends on a long request does not count. */
+ * An operation times out after `request_timeout_ms` without progress of its project or its shard. A
+ * project makes progress when the leader answers, holds or throttles an operation of its queue. A
+ * shard makes progress while it works on a long request. Waiting for a client to read does not
+ * count. */
 #include "node/router/router_internal.h"
 
-static void fail_timed_out(struct route *route, struct list_node *late) {
-    struct router *router = route->router;
-    LIST_DRAIN(struct op, op, late, link) {
-        bool sent = op->state == OP_PROPOSED || op->state == OP_FORWARDED;
-        if (sent && op->is_write) {
-            router_fail_uncertain(router, op);
-        } else if (op->state == OP_PARKED && (route->window.ops >= ROUTER_WINDOW_MIN_OPS ||
-                                              fair_queue_is_paused(&route->queue, op->project))) {
-            router->stats.busy++;
-            router_fail(router, op, ERROR_BUSY,
-                        "timed out behind earlier writes to this project's shard; the request was "
-                        "not executed; try again");
-        } else {
-            router_fail(router, op, ERROR_NOLEADER,
-                        "no leader answered for this project's shard in time; the request was not "
-                        "executed");
-        }
-    }
+uint64_t timeouts_new_deadline(const struct router *router) {
+    return router_now(router) + router->options.request_timeout_ms;
 }
 
-void router_note_held(struct route *route, struct op *op) {
-    uint64_t now_ms = router_now(route->router);
-    op->deadline_ms = now_ms + route->router->options.request_timeout_ms;
+void timeouts_note_progress(const struct router *router, struct op *op) {
+    *(op->queue != NULL ? &op->queue->deadline_ms : &op->deadline_ms) =
+        timeouts_new_deadline(router);
+}
+
+uint64_t timeouts_deadline(const struct router *router, const struct op *op) {
+    uint64_t of_shard = router->routes[op->shard].working_ms + router->options.request_timeout_ms;
+    return time_later(time_later(op->deadline_ms, of_shard),
+                      op->queue != NULL ? op->queue->deadline_ms : 0);
+}
+
+void router_note_held(struct route *route, struct op *op, enum wait_reason reason) {
     /* A broken stream blocks other projects until it is empty, so its fence must not be put off. */
-    op->sent_ms = route->forwarding.stream_broken ? op->sent_ms : now_ms;
-    fair_queue_hold(&route->queue, op);
-    if (op->backlog != NULL) {
-        backlog_note_progress(route->router, op->backlog);
+    op->sent_ms = route->forwarding.stream_broken ? op->sent_ms : router_now(route->router);
+    op->held_for = (uint8_t)reason;
+    (void)project_queue_join(&route->queues, op);
+    project_queue_set_held(op, true);
+    timeouts_note_progress(route->router, op);
+}
+
+/* ---- sampling ---- */
+
+static void time_out(struct route *route, struct op *op, enum wait_reason reason) {
+    struct router *router = route->router;
+    if (op_may_be_applied(op)) {
+        router_fail_uncertain(router, op);
+    } else if (op->state == OP_MOVING) {
+        router_fail(router, op, ERROR_NOLEADER,
+                    "this project's shard was split, and the new one was not found in time; the "
+                    "request was not executed");
+    } else if (op->job != NULL) {
+        router_fail(router, op, ERROR_BUSY, ROUTER_MACHINE_TIMEOUT);
+    } else if (!op->is_write && op->level != READ_LINEARIZABLE) {
+        local_time_out(route, op);
+    } else if (reason != WAIT_LEADER && op->state != OP_FORWARDED && op->state != OP_READING) {
+        router->stats.busy++;
+        router_fail(router, op, ERROR_BUSY,
+                    "timed out behind earlier writes to this project's shard; the request was "
+                    "not executed; try again");
+    } else {
+        router_fail(router, op, ERROR_NOLEADER,
+                    "no leader answered for this project's shard in time; the request was not "
+                    "executed");
     }
 }
 
-static void expire_list(struct route *route, struct list_node *list, uint64_t now_ms) {
-    struct list_node late;
-    list_init(&late);
-    LIST_EACH_SAFE(struct op, op, list, link) {
-        /* A batched write is about to be proposed, so it cannot be reported as not executed. */
-        if (op->deadline_ms <= now_ms && op->state != OP_BATCHED) {
-            list_move(&late, &op->link);
-        }
+static void sample(struct router *router, struct op *op, uint32_t interval_ms) {
+    struct route *route = router_route_of(router, op);
+    enum wait_reason reason = waits_reason(route, op);
+    if (reason == WAIT_REPLY_MEMORY) {
+        op->deadline_ms = timeouts_new_deadline(router);
+    } else if (throttle_read_reason(route, op) != WAIT_NONE) {
+        timeouts_note_progress(router, op);
     }
-    fail_timed_out(route, &late);
-}
-
-static void expire_waiting(struct route *route, uint64_t now_ms) {
-    struct list_node late;
-    list_init(&late);
-    fair_queue_take_expired(&route->queue, now_ms, &late);
-    fail_timed_out(route, &late);
-}
-
-static uint64_t earliest_deadline(const struct list_node *list, uint64_t earliest_ms) {
-    LIST_EACH(const struct op, op, list, link) {
-        earliest_ms = op->deadline_ms < earliest_ms ? op->deadline_ms : earliest_ms;
+    if (op->is_forwarded) {
+        lead_renew_read(op, reason);
+    } else if (op->must_wait != NULL) { /* Only the requests of clients count. */
+        router->waited_ms[reason] += interval_ms;
+        main_wait_add(&op->wait, reason, interval_ms);
     }
-    return earliest_ms;
+    /* A batched write is about to be proposed, so it cannot be reported as not executed. */
+    if (timeouts_deadline(router, op) <= router->sampled_ms && op->state != OP_BATCHED) {
+        time_out(route, op, reason);
+    }
 }
 
-/* An overloaded shard has tens of thousands of operations, too many to scan on each tick. All have
- * the same timeout, so the next scan can wait for the earliest of the current deadlines. */
-void router_expire(struct route *route, uint64_t now_ms) {
-    if (now_ms < route->timeouts.earliest_ms) {
+/* The newest go first, so that each is judged while the operations that delay it still exist. */
+static void sample_all(struct router *router, struct list_node *ops, uint32_t interval_ms) {
+    for (struct list_node *at = ops->prev; at != ops;) {
+        struct op *op = LIST_ENTRY(at, struct op, all_link);
+        at = at->prev;
+        sample(router, op, interval_ms);
+    }
+}
+
+/* An overloaded node has tens of thousands of operations, too many to visit on each tick. */
+void timeouts_tick(struct router *router, uint64_t now_ms) {
+    enum { OPS_PER_MS = 256, INTERVAL_MAX_MS = 250 };
+    uint64_t interval_ms = now_ms - router->sampled_ms;
+    if (interval_ms >= INTERVAL_MAX_MS) {
+        interval_ms = INTERVAL_MAX_MS;
+    } else if (interval_ms * OPS_PER_MS < router->stats.inflight + router->forwarded_reads) {
         return;
     }
-    expire_waiting(route, now_ms);
-    expire_list(route, &route->parked, now_ms);
-    expire_list(route, &route->inflight, now_ms);
-    expire_list(route, &route->lead.reading, now_ms);
-    expire_list(route, &route->lead.confirming, now_ms);
-    expire_list(route, &route->lead.deferred.reads, now_ms);
-    local_expire(route, now_ms);
-    lead_expire_executing(route, now_ms);
-    uint64_t at_ms = now_ms + route->router->options.request_timeout_ms;
-    at_ms = fair_queue_deadline(&route->queue, at_ms);
-    at_ms = earliest_deadline(&route->parked, at_ms);
-    at_ms = earliest_deadline(&route->inflight, at_ms);
-    at_ms = earliest_deadline(&route->lead.reading, at_ms);
-    at_ms = earliest_deadline(&route->lead.confirming, at_ms);
-    at_ms = earliest_deadline(&route->lead.deferred.reads, at_ms);
-    at_ms = earliest_deadline(&route->local.reads, at_ms);
-    at_ms = earliest_deadline(&route->remote_reads.sent, at_ms);
-    route->timeouts.earliest_ms = earliest_deadline(&route->executing, at_ms);
+    router->sampled_ms = now_ms;
+    sample_all(router, &router->ops, (uint32_t)interval_ms);
+    sample_all(router, &router->forwarded, (uint32_t)interval_ms);
+}
+
+const uint64_t *router_waited_ms(const struct router *router) {
+    return router->waited_ms;
 }
 
 /* ---- long requests ---- */
 
-/* Reports that are closer together than this belong to one period of work. */
-enum { LONG_REQUEST_GAP_MS = 3 * WORKER_LONG_STEP_MS };
-
-static void postpone(struct op *op, uint64_t by_ms, uint64_t latest_ms) {
-    op->deadline_ms = op->deadline_ms + by_ms < latest_ms ? op->deadline_ms + by_ms : latest_ms;
-    /* A fence would make the gateway resend its reads, and so multiply their cost. */
-    if (op->state == OP_FORWARDED && op->level == READ_LINEARIZABLE) {
-        op->sent_ms += by_ms;
-    }
-}
-
-static void postpone_all(struct route *route, uint64_t now_ms) {
-    struct router *router = route->router;
-    uint64_t by_ms = now_ms - route->timeouts.postponed_ms;
-    uint64_t latest_ms = now_ms + router->options.request_timeout_ms;
-    const struct list_node *reads[] = {&route->lead.confirming, &route->lead.reading,
-                                       &route->executing, &route->lead.deferred.reads,
-                                       &route->local.reads};
-    by_ms = by_ms < LONG_REQUEST_GAP_MS ? by_ms : LONG_REQUEST_GAP_MS;
-    route->timeouts.postponed_ms = now_ms;
-    LIST_EACH(struct op, op, &router->ops, all_link) {
-        if (op->shard == route->number) {
-            postpone(op, by_ms, latest_ms);
-        }
-    }
-    for (size_t i = 0; i < sizeof reads / sizeof reads[0]; i++) {
-        LIST_EACH(struct op, op, reads[i], link) {
-            if (op->is_forwarded) {
-                postpone(op, by_ms, latest_ms);
-            }
-        }
-    }
-}
-
 void timeouts_watch_worker(struct route *route, uint64_t now_ms) {
     const struct router_port *port = &route->router->options.port;
     unsigned steps = workers_long_steps(route->shard->options.workers, route->number);
-    if (steps == route->timeouts.long_steps) {
+    if (steps == route->long_steps) {
         return;
     }
-    route->timeouts.long_steps = steps;
+    route->long_steps = steps;
     if (route_reaches_leader(route)) {
-        postpone_all(route, now_ms);
+        route->working_ms = now_ms;
     }
     if (router_leads(route)) {
         port->broadcast(port->data, MACHINE_LEVEL_6, PEER_MESSAGE_WORKING,
@@ -146,12 +128,14 @@ bool timeouts_receive(struct router *router, uint64_t from, struct slice header)
     uint64_t shard = bytes_get_u64(header.data);
     /* This node may not have learned of a split yet. */
     if (shard < router->options.n_shards && from == route_leader(&router->routes[shard])) {
-        postpone_all(&router->routes[shard], router_now(router));
+        router->routes[shard].working_ms = router_now(router);
     }
     return true;
 }
 
+/* Reports that are closer together than GAP_MS belong to one period of work. */
 bool router_runs_long_request(const struct router *router, unsigned shard) {
-    uint64_t postponed_ms = router->routes[shard].timeouts.postponed_ms;
-    return postponed_ms != 0 && router_now(router) < postponed_ms + LONG_REQUEST_GAP_MS;
+    enum { GAP_MS = 3 * WORKER_LONG_STEP_MS };
+    uint64_t working_ms = router->routes[shard].working_ms;
+    return working_ms != 0 && router_now(router) < working_ms + GAP_MS;
 }

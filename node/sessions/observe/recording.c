@@ -178,6 +178,7 @@ void observe_slow_request(struct observed_request request, uint64_t took_us) {
     }
     slow.index = origin_index(&request, &command);
     slow.database = (uint8_t)(project_database(command.project) % LIMIT_DATABASES);
+    slow.wait = request.op->wait.reason;
     slow.script = only_script(&command);
     slow.failed = result_is_error(request.result);
     slow.client = slice_of(session != NULL ? session->peer : "");

@@ -21,7 +21,8 @@ struct reply_slot {
     bool is_silent;      /* see session.replies.is_silent */
     bool returns_values; /* counted in session->reply_memory.n_writes */
     int version;
-    size_t deferred_size; /* of its discarded result */
+    uint32_t waiting_since_ms; /* for the memory of its reply; wraps around */
+    size_t deferred_size;      /* of its discarded result */
     size_t op_bytes;
     uint64_t project_key; /* the project charged in host->projects, or 0 */
     struct meter *meter;  /* NULL if the request does not count toward usage */

@@ -1,6 +1,8 @@
 """The work of a project is limited, counted and scheduled: see docs/fairness.md."""
 
 import os
+import re
+import urllib.request
 from binascii import crc_hqx
 
 from harness.case import ClusterTest, asan
@@ -64,6 +66,23 @@ class CostlyProjectTest(ClusterTest):
         shop.call("BITCOUNT", "bits")
         wait_for(lambda: total(self.node, "shop", "extra_work") > written, "the read's work")
         self.assertEqual(total(self.node, "quiet", "extra_work"), 0)
+
+    def test_the_slow_log_and_the_metrics_of_a_follower_name_the_throttle(self):
+        fill(self.start(3), 20000)
+        follower, other = self.cluster.others(self.node)
+        shop = self.enterContext(follower.client("shop", timeout_s=120))
+        observer = self.enterContext(other.client("shop"))
+        quiet = self.connect("quiet")
+
+        def is_reported():
+            quiet.call("INCR", "n")
+            self.assertEqual(shop.call(*UNION), 20000)
+            entries = observer.call("PROJECT", "SLOWLOG")
+            with urllib.request.urlopen(f"http://127.0.0.1:{follower.http_port}/metrics") as page:
+                seconds = re.search(rb'wait_seconds_total{reason="throttle"} (.*)', page.read())[1]
+            return float(seconds) > 0 and [b"wait", b"throttle"] in [each[-2:] for each in entries]
+
+        wait_for(is_reported, "the reason", 120)
 
     def test_a_project_that_keeps_dominating_gets_its_own_shard(self):
         shop, quiet = self.start(shard_split_after="1s"), self.connect("quiet")

@@ -1,4 +1,4 @@
-/* Pipelines that the shard postpones: see node/router/schedule/router_backlog.c. */
+/* Pipelines that the shard postpones: see node/router/schedule/rounds.c. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -49,10 +49,12 @@ static void expect_applied_once_in_order(struct conn *conn) {
 
 SCENARIO(postponed_writes_keep_their_order_and_a_later_read_sees_them) {
     struct node *leader = leader_with_large_value();
+    net_path(other_node(leader->id, 0)->id, leader->id)->propagation_ns = 50 * SIM_MS;
     struct conn *local = send_copies(leader);
     struct conn *forwarded = send_copies(other_node(leader->id, 0));
     expect_applied_once_in_order(local);
     expect_applied_once_in_order(forwarded);
+    EXPECT(waited_ms(other_node(leader->id, 0), WAIT_CREDIT) > 0);
 }
 
 SCENARIO_SEEDS(postponed_writes_survive_their_leader, 3) {
@@ -96,7 +98,7 @@ SCENARIO_SEEDS(postponed_writes_of_a_paused_reader_keep_their_order_in_a_failove
     run_for_ms(30);
     lose_messages(is_forward);
     send_large_results(reader);
-    UNTIL(!list_empty(&gateway->server->router->backlogs));
+    UNTIL(!list_empty(&gateway->server->router->rounds));
     node_kill(leader, scenario_seed() % 2 == 0);
     lose_messages(NULL);
 
@@ -104,6 +106,7 @@ SCENARIO_SEEDS(postponed_writes_of_a_paused_reader_keep_their_order_in_a_failove
     run_for_ms(3 * cluster_options()->request_timeout_ms);
     EXPECT_ANSWER("OK", gateway->id, "SET other 1");
     EXPECT(strtoul(call_node(gateway->id, "GET n"), NULL, 10) < 2 * COPIES);
+    EXPECT(waited_ms(gateway, WAIT_REPLY_MEMORY) > 1000 && waited_ms(gateway, WAIT_LEADER) > 0);
     conn_pause(reader, false);
     for (unsigned i = 1; i <= 2 * COPIES; i++) {
         EXPECT_NEXT("", reader); /* The value consists of null bytes. */

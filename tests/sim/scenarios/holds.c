@@ -1,4 +1,4 @@
-/* Writes that the leader holds behind a project's scripts: see router_holds.c. */
+/* Writes that the leader holds behind a project's scripts: see script_lock.c. */
 #include "node/server/server_internal.h"
 #include "tests/sim/scenario.h"
 
@@ -51,12 +51,15 @@ SCENARIO(held_writes_delay_no_other_project) {
     struct conn *local = send_held(leader);
     struct conn *forwarded = send_held(other_node(leader->id, 0));
     run_in_node(leader, end_hold, NULL);
+    EXPECT(waited_ms(leader, WAIT_SCRIPT_LOCK) > 0);
     expect_applied_in_order(local);
     expect_applied_in_order(forwarded);
 }
 
 SCENARIO(held_writes_are_released_before_they_time_out) {
-    expect_applied_in_order(send_held(other_node(leader_with_hold()->id, 0)));
+    const struct node *gateway = other_node(leader_with_hold()->id, 0);
+    expect_applied_in_order(send_held(gateway));
+    EXPECT(waited_ms(gateway, WAIT_SCRIPT_LOCK) > 1000);
 }
 
 SCENARIO(held_writes_are_resent_when_their_leader_dies) {

@@ -126,7 +126,7 @@ SCENARIO(a_gateway_that_loses_its_replica_does_not_throttle_copies) {
     net_path(gateway->id, leader_of(SHARD)->id)->propagation_ns = 50 * SIM_MS;
     conn_send(conn, "APPEND small x");
     UNTIL(route->window.ops > 0);
-    EXPECT(route->window.bytes < FAIR_QUEUE_OP_BYTES + 256);
+    EXPECT(route->window.bytes < QUEUE_OP_BYTES + 256);
     EXPECT_NEXT("1", conn);
 }
 

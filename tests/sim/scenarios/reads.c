@@ -141,6 +141,7 @@ SCENARIO(a_session_waits_for_what_it_has_seen) {
         partition_network(0);
         EXPECT(conn_next_reply(reader)[3] == (char)('0' + id));
     }
+    EXPECT(waited_ms(behind, WAIT_REPLICA) >= 300);
 }
 
 SCENARIO(a_session_never_goes_back) {

@@ -52,7 +52,7 @@ static bool has_replies(struct conn *costly, unsigned n, struct conn *neighbor) 
     return conn_unread_replies(costly) >= n;
 }
 
-SCENARIO(a_costly_project_rests_and_its_gateways_take_turns) {
+SCENARIO(a_costly_project_is_throttled_and_its_gateways_take_turns) {
     start_with_large_value();
     struct conn *neighbor = open_neighbor();
     struct conn *costly[NODES] = {send_copies(1), send_copies(2), send_copies(3)};
@@ -62,17 +62,19 @@ SCENARIO(a_costly_project_rests_and_its_gateways_take_turns) {
     for (unsigned i = 0; i < NODES; i++) {
         EXPECT(conn_unread_replies(costly[i]) > REQUESTS);
         expect_copies(costly[i]);
+        EXPECT(waited_ms(cluster_node(i + 1), WAIT_THROTTLE) > 3000);
     }
 }
 
-SCENARIO(a_costly_project_that_is_alone_never_rests) {
+SCENARIO(a_costly_project_that_is_alone_is_never_throttled) {
     start_with_large_value();
     uint64_t began = kernel_now();
     expect_copies(send_copies(1));
     EXPECT(kernel_now() - began < SIM_S);
+    EXPECT(waited_ms(cluster_node(1), WAIT_THROTTLE) == 0);
 }
 
-SCENARIO_SEEDS(a_costly_project_keeps_its_order_if_the_leader_dies_while_it_rests, 3) {
+SCENARIO_SEEDS(a_costly_project_keeps_its_order_if_the_leader_dies_while_it_is_throttled, 3) {
     start_with_large_value();
     struct conn *neighbor = open_neighbor();
     struct conn *costly = send_copies(other_node(leader_of(0)->id, 0)->id);
@@ -82,7 +84,7 @@ SCENARIO_SEEDS(a_costly_project_keeps_its_order_if_the_leader_dies_while_it_rest
     expect_copies(costly);
 }
 
-SCENARIO(a_costly_project_rests_between_reads_without_a_timeout) {
+SCENARIO(a_costly_project_is_throttled_between_reads_without_a_timeout) {
     enum { READS = 200 };
     start_with_large_value();
     struct conn *neighbor = open_neighbor();
@@ -93,6 +95,7 @@ SCENARIO(a_costly_project_rests_between_reads_without_a_timeout) {
     }
     UNTIL(has_replies(costly, READS, neighbor));
     EXPECT(kernel_now() - began > 6 * SIM_S);
+    EXPECT(waited_ms(other_node(leader_of(0)->id, 0), WAIT_THROTTLE) > 6000);
     for (unsigned i = 0; i < READS; i++) {
         EXPECT_NEXT("0", costly);
     }
@@ -161,7 +164,7 @@ SCENARIO(a_costly_request_makes_no_other_time_out_unless_it_is_stuck) {
     hold_jobs(leader, false);
 }
 
-SCENARIO(a_costly_project_rests_while_its_neighbor_waits_for_an_entry) {
+SCENARIO(a_costly_project_is_throttled_while_its_neighbor_waits_for_an_entry) {
     enum { READS = 200 };
     start_with_large_value();
     struct conn *neighbor = open_neighbor();
@@ -179,7 +182,7 @@ SCENARIO(a_costly_project_rests_while_its_neighbor_waits_for_an_entry) {
     EXPECT_NEXT("OK", neighbor);
 }
 
-SCENARIO(a_costly_project_still_rests_after_a_long_job_has_silenced_its_neighbor) {
+SCENARIO(a_costly_project_is_still_throttled_after_a_long_job_has_silenced_its_neighbor) {
     enum { READS = 200 };
     start_with_large_value();
     struct conn *neighbor = open_neighbor();
@@ -241,7 +244,7 @@ SCENARIO(a_costly_read_pauses_those_of_its_project_that_are_already_queued) {
     }
 }
 
-SCENARIO(a_costly_project_stops_resting_after_its_neighbor_has_left) {
+SCENARIO(a_costly_project_is_not_throttled_after_its_neighbor_has_left) {
     enum { READS = 200 };
     start_with_large_value();
     (void)open_neighbor();

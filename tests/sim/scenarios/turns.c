@@ -37,7 +37,7 @@ static unsigned count_inflight(const struct node *node, unsigned shard) {
 static void note_use(void *data) {
     struct router *router = ((struct node *)data)->server->router;
     for (unsigned shard = 0; shard < 2; shard++) {
-        router_note_shard_use(router, shard, router_now(router));
+        neighbors_note(&router->routes[shard], 0, router_now(router));
     }
 }
 
@@ -83,7 +83,7 @@ SCENARIO(a_flood_beside_another_shard) {
             struct router *router = cluster_node(id)->server->router;
             struct conn *writes = conn_open(id);
             unsigned most = 0;
-            run_for_ms(2 * ROUTER_RECENT_USE_MS);
+            run_for_ms(2 * NEIGHBOR_ACTIVE_MS);
             if (is_alone == 0) {
                 run_in_node(cluster_node(id), note_use, cluster_node(id));
             }
@@ -173,9 +173,27 @@ SCENARIO_SEEDS(the_deadline_behind_the_window, 8) {
         EXPECT(i < ROUTER_WINDOW_MIN_OPS || text_starts_with(answer, "BUSY"));
     }
     EXPECT(n_uncertain == ROUTER_WINDOW_MIN_OPS);
+    EXPECT(waited_ms(leader, WAIT_WINDOW) > waited_ms(leader, WAIT_EXECUTION));
     hold_jobs(leader, false);
     run_for_ms(100);
     EXPECT_ANSWER("nil", leader->id, "GET key-5");
+}
+
+SCENARIO(a_queue_that_makes_progress_does_not_time_out) {
+    bootstrap_cluster(
+        (struct cluster_options){.n_nodes = 3, .shard_window = 64, .request_timeout_ms = 1000});
+    settle_levels();
+    struct node *leader = leader_of(0), *gateway = other_node(leader->id, 0);
+    struct conn *writes = connect_as(gateway->id, "loud"),
+                *quiet = connect_as(gateway->id, "quiet");
+    net_path(gateway->id, leader->id)->propagation_ns = 100 * SIM_MS;
+    EXPECT_OF("OK", quiet, "SET key value");
+    uint64_t began = kernel_now();
+    flood(writes);
+    for (unsigned i = 0; i < MANY; i++) {
+        EXPECT_NEXT("OK", writes);
+    }
+    EXPECT(kernel_now() - began > 1500 * SIM_MS);
 }
 
 static void expect_cheap_copies(struct conn *conn, const struct route *route) {
@@ -183,7 +201,7 @@ static void expect_cheap_copies(struct conn *conn, const struct route *route) {
         conn_send(conn, "SETRANGE small 0 value");
     }
     UNTIL(route->window.ops > 0);
-    EXPECT(route->window.bytes / route->window.ops < FAIR_QUEUE_OP_BYTES + 256);
+    EXPECT(route->window.bytes / route->window.ops < QUEUE_OP_BYTES + 256);
     for (unsigned i = 0; i < MANY; i++) {
         EXPECT_NEXT("5", conn);
     }
@@ -201,7 +219,7 @@ SCENARIO(renames_of_large_values_fill_the_window) {
         struct conn *quiet = connect_as(gateway->id, "quiet");
         conn_send_value(loud, slice_make(value, sizeof value), "SET a");
         EXPECT_NEXT("OK", loud);
-        run_for_ms(2 * ROUTER_RECENT_USE_MS); /* The burst begins while the project is alone. */
+        run_for_ms(2 * NEIGHBOR_ACTIVE_MS); /* The burst begins while the project is alone. */
         for (unsigned i = 0; i < MANY; i++) {
             conn_send(loud, "RENAME %s", i % 2 == 0 ? "a b" : "b a");
         }

@@ -10,7 +10,7 @@
 enum {
     HOLD_MS = 2500,
     /* A hold ends early if its operations exceed this size. Gateways pause a project long before,
-     * unless its values are huge: see fair_queue_hold(). */
+     * unless its values are huge: see QUEUE_HELD_BYTES. */
     HOLD_BYTES = 64 << 20
 };
 static_assert((int)HOLD_MS < (int)ROUTER_SCRIPT_SILENCE_MS, "a hold causes no fence");
@@ -90,16 +90,16 @@ void router_hold(struct router *router, unsigned shard, struct slice project,
 
 void router_renew_hold(struct router_hold *hold) {
     struct route *route = hold->route;
-    if (route == NULL || route->shard->state.level < MACHINE_LEVEL_6) {
+    if (route == NULL) {
         return;
     }
     hold->until_ms = hold_deadline_ms(route->router);
     list_move(&route->lead.holds, &hold->link);
     LIST_EACH(struct op, op, &hold->ops, link) {
-        router_note_held(route, op);
+        router_note_held(route, op, WAIT_SCRIPT_LOCK);
     }
     LIST_EACH(const struct held_forward, held, &hold->forwards, link) {
-        lead_reply_held(route, held->node, &held->forward);
+        lead_reply_held(route, held->node, &held->forward, WAIT_SCRIPT_LOCK);
     }
 }
 
@@ -117,7 +117,6 @@ void router_release_hold(struct router_hold *hold) {
     buffer_free(&hold->eviction);
     while (!list_empty(&hold->ops) && lead_ensure_batch_slots(route)) {
         struct op *op = LIST_ENTRY(hold->ops.next, struct op, link);
-        route->timeouts.earliest_ms = 0;
         if (!lead_accept(route, op)) {
             router_park(route, op);
         }
@@ -177,7 +176,7 @@ bool holds_take(struct route *route, struct op *op) {
     }
     op->state = OP_PARKED;
     list_move(&hold->ops, &op->link);
-    fair_queue_hold(&route->queue, op);
+    router_note_held(route, op, WAIT_SCRIPT_LOCK);
     charge(hold, op->command.size);
     return true;
 }
@@ -195,7 +194,7 @@ bool holds_take_forward(struct route *route, uint64_t node, const struct forward
     held->forward.command = slice_make(held->command, command.size);
     held->forward.holder = NULL;
     list_push(&hold->forwards, &held->link);
-    lead_reply_held(route, node, forward);
+    lead_reply_held(route, node, forward, WAIT_SCRIPT_LOCK);
     charge(hold, command.size);
     return true;
 }

@@ -1,0 +1,172 @@
+#include "node/router/schedule/project_queue.h"
+
+#include "base/mem.h"
+
+static bool is_grant(const struct op *op) {
+    return command_is(buffer_slice(&op->command), COMMAND_GRANT_CREDIT);
+}
+
+/* A grant for scripts takes the route of other writes, but must not wait for their credit. */
+static uint64_t key_of(const struct op *op) {
+    bool is_ordered =
+        is_grant(op) ? (command_view(buffer_slice(&op->command)).flags & COMMAND_FLAG_SCRIPTS) == 0
+                     : op->is_write || (op->after_writes && op->level == READ_LINEARIZABLE);
+    return is_ordered ? op->project : ~op->project;
+}
+
+struct project_queue *project_queue_find(const struct project_queues *all, const struct op *op) {
+    return HASH_FIND(struct project_queue, &all->by_project, node, key_of(op));
+}
+
+bool project_queue_blocks(const struct project_queues *all, const struct op *op) {
+    const struct project_queue *queue = project_queue_find(all, op);
+    return queue != NULL && (queue->state != QUEUE_OPEN || !list_empty(&queue->ops) ||
+                             queue->held_bytes >= QUEUE_HELD_BYTES);
+}
+
+/* Must follow every change. It may free the queue. */
+static void update(struct project_queue *queue) {
+    struct project_queues *all = queue->all;
+    if (list_empty(&queue->ops) || op_of(queue->ops.next)->state != OP_QUEUED ||
+        queue->held_bytes >= QUEUE_HELD_BYTES) {
+        list_remove(&queue->turn_link);
+    } else if (list_empty(&queue->turn_link)) {
+        queue->turn_bytes = QUEUE_QUANTUM;
+        list_push(&all->turns, &queue->turn_link);
+    }
+    if (queue->n_members == 0 && queue->state == QUEUE_OPEN) {
+        hash_table_remove(&all->by_project, &queue->node);
+        mem_free(queue);
+        if (all->by_project.count == 0) {
+            hash_table_free(&all->by_project);
+        }
+    }
+}
+
+static void set_op_state(struct op *op, enum op_state state) {
+    op->queue->n_postponed -= op->state == OP_POSTPONED;
+    op->queue->n_postponed += state == OP_POSTPONED;
+    op->state = state;
+}
+
+/* ---- members ---- */
+
+struct project_queue *project_queue_join(struct project_queues *all, struct op *op) {
+    struct project_queue *queue = op->queue != NULL ? op->queue : project_queue_find(all, op);
+    if (queue == NULL) {
+        queue = mem_zalloc(1, sizeof *queue);
+        queue->all = all;
+        queue->last_postponed = &queue->ops;
+        list_init(&queue->ops);
+        list_init(&queue->turn_link);
+        hash_table_insert(&all->by_project, &queue->node, key_of(op));
+    }
+    queue->n_members += op->queue == NULL;
+    op->queue = queue;
+    return queue;
+}
+
+void project_queue_leave(struct op *op) {
+    struct project_queue *queue = op->queue;
+    list_remove(&op->link);
+    project_queue_set_held(op, false);
+    set_op_state(op, OP_NEW);
+    op->queue = NULL;
+    queue->last_postponed = &queue->ops;
+    queue->n_members--;
+    update(queue);
+}
+
+void project_queue_set_held(struct op *op, bool is_held) {
+    if (op->is_held != is_held) {
+        op->is_held = is_held;
+        op->queue->held_bytes += is_held ? op->bytes : -op->bytes;
+        update(op->queue);
+    }
+}
+
+/* ---- turns ---- */
+
+void project_queue_push(struct project_queues *all, struct op *op) {
+    struct project_queue *queue = project_queue_join(all, op);
+    set_op_state(op, queue->state == QUEUE_OPEN || is_grant(op) ? OP_QUEUED : OP_POSTPONED);
+    list_insert_before(is_grant(op) ? queue->ops.next : &queue->ops, &op->link);
+    update(queue);
+}
+
+struct op *project_queue_pop(struct project_queues *all) {
+    LIST_DRAIN(struct project_queue, queue, &all->turns, turn_link) {
+        if (queue->turn_bytes > 0) {
+            struct op *op = op_of(queue->ops.next);
+            list_remove(&op->link);
+            queue->turn_bytes -= (int64_t)project_queue_weight(op);
+            update(queue);
+            return op;
+        }
+        /* A project that is alone has delayed no other, so its debt is canceled. */
+        bool is_alone = queue->turn_link.next == &all->turns;
+        queue->turn_bytes = (is_alone ? 0 : queue->turn_bytes) + QUEUE_QUANTUM;
+        list_move(&all->turns, &queue->turn_link);
+    }
+    return NULL;
+}
+
+void project_queue_put_back(struct op *op) {
+    struct project_queue *queue = op->queue;
+    queue->turn_bytes += (int64_t)project_queue_weight(op);
+    list_insert_before(queue->ops.next, &op->link);
+    list_remove(&queue->turn_link);
+    list_insert_before(queue->all->turns.next, &queue->turn_link);
+}
+
+/* ---- states ---- */
+
+/* Nothing new is sent while an operation that could still be postponed is in flight. */
+static bool may_enter(const struct project_queue *queue, enum queue_state state) {
+    if (state == QUEUE_DRAINING) {
+        return queue->state == QUEUE_OPEN || queue->state == QUEUE_SENDING_ROUND;
+    }
+    return queue->state != QUEUE_OPEN && queue->n_postponed == queue->n_members &&
+           (state != QUEUE_OPEN || queue->state == QUEUE_SENDING_ROUND || queue->n_members == 0);
+}
+
+/* Only a session's writes have `must_wait`. Those that stay can pass the gate of a split. */
+static void assert_client_order(const struct op **previous, const struct op *op) {
+    if (op->is_write && op->must_wait != NULL && !op->stays) {
+        ASSERT(*previous == NULL || (*previous)->client != op->client ||
+               (*previous)->arrival < op->arrival);
+        *previous = op;
+    }
+}
+
+void project_queue_set_state(struct project_queue *queue, enum queue_state state,
+                             unsigned n_sendable) {
+    enum { CHECKED_CLIENTS = 64 };
+    const struct op *previous[CHECKED_CLIENTS] = {0};
+    unsigned n = 0;
+    ASSERT(may_enter(queue, state));
+    queue->state = state;
+    queue->last_postponed = &queue->ops;
+    LIST_EACH(struct op, op, &queue->ops, link) {
+        assert_client_order(&previous[op->client % CHECKED_CLIENTS], op);
+        set_op_state(op, n++ < n_sendable ? OP_QUEUED : OP_POSTPONED);
+    }
+    update(queue);
+}
+
+/* Results arrive almost in order, so the search is short. */
+void project_queue_postpone(struct op *op) {
+    struct project_queue *queue = op->queue;
+    struct list_node *at = queue->last_postponed;
+    ASSERT(queue->state == QUEUE_DRAINING);
+    while (at != &queue->ops && op_of(at)->rank > op->rank) {
+        at = at->prev;
+    }
+    while (at->next != &queue->ops && op_of(at->next)->rank < op->rank) {
+        at = at->next;
+    }
+    project_queue_set_held(op, false);
+    set_op_state(op, OP_POSTPONED);
+    list_insert_before(at->next, &op->link);
+    queue->last_postponed = &op->link;
+}

@@ -1,0 +1,45 @@
+/* Derives what an operation is waiting for from its state. */
+#include "node/router/router_internal.h"
+
+static enum wait_reason reason_of_read(const struct route *route, const struct op *op) {
+    enum wait_reason reason = throttle_read_reason(route, op);
+    bool is_behind = op->level != READ_LINEARIZABLE &&
+                     (route->location.is_remote || op->index > shard_enqueued_index(route->shard));
+    return op->job != NULL       ? WAIT_EXECUTION
+           : reason != WAIT_NONE ? reason
+           : is_behind           ? WAIT_REPLICA
+                                 : WAIT_EXECUTION;
+}
+
+static enum wait_reason reason_of_unsent(const struct route *route, const struct op *op) {
+    if (op->is_held || (op->queue != NULL && op->queue->held_bytes >= QUEUE_HELD_BYTES)) {
+        return op->is_script ? WAIT_SCRIPT : WAIT_SCRIPT_LOCK;
+    }
+    return route->window.ops >= ROUTER_WINDOW_MIN_OPS ? WAIT_WINDOW : WAIT_LEADER;
+}
+
+enum wait_reason waits_reason(const struct route *route, const struct op *op) {
+    if (op->state == OP_MOVING) {
+        return WAIT_SPLIT;
+    }
+    if (op->state == OP_READING || (!op->is_write && op->level != READ_LINEARIZABLE)) {
+        return reason_of_read(route, op);
+    }
+    enum wait_reason reason =
+        op->queue != NULL && op->queue->rounds != NULL ? rounds_wait_reason(op) : WAIT_NONE;
+    if (reason != WAIT_NONE) {
+        return reason;
+    }
+    if (!route_reaches_leader(route)) {
+        return WAIT_LEADER;
+    }
+    if (op->state == OP_QUEUED || op->state == OP_PARKED) {
+        return reason_of_unsent(route, op);
+    }
+    if (op->is_held && op->held_for != WAIT_NONE) {
+        return op->held_for;
+    }
+    return op->term != route_term(route) ? WAIT_LEADER
+           : op->is_script               ? WAIT_SCRIPT
+                                         : WAIT_EXECUTION;
+}

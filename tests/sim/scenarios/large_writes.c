@@ -1,0 +1,107 @@
+/* A large write waits for the memory permit at its gateway, so that its shard keeps serving others.
+ */
+#include <stdio.h>
+
+#include "node/server/server_internal.h"
+#include "protocol/slot.h"
+#include "tests/sim/scenario.h"
+#include "tests/sim/thresholds.h"
+
+enum { SHARD, OTHER_SHARD, SHARDS, VALUE_BYTES = 32 << 10 };
+
+static struct conn *open_project(const struct node *gateway) {
+    static unsigned number;
+    char project[16];
+    do {
+        snprintf(project, sizeof project, "p%u", number++);
+    } while (slot_shard(slot_of(slice_of(project)), SHARDS) != SHARD);
+    struct conn *conn = conn_open(gateway->id);
+    EXPECT_OF("OK", conn, "AUTH %s open", project);
+    return conn;
+}
+
+/* With the lowest thresholds, changing or copying these values is a large write. */
+static struct conn *open_writer(const struct node *gateway) {
+    static const uint8_t value[VALUE_BYTES];
+    struct conn *conn = open_project(gateway);
+    conn_send_value(conn, slice_make(value, sizeof value), "SET large");
+    EXPECT_NEXT("OK", conn);
+    conn_send_value(conn, slice_make(value, sizeof value), "RPUSH list");
+    EXPECT_NEXT("1", conn);
+    return conn;
+}
+
+static struct node *start(void) {
+    thresholds_minimize();
+    bootstrap_cluster(
+        (struct cluster_options){.n_nodes = 3, .n_shards = SHARDS, .request_timeout_ms = 1000});
+    settle_levels();
+    return leader_of(SHARD);
+}
+
+/* The reservation is never used, so it ends after two seconds. */
+static void take_permit(void *node) {
+    EXPECT(
+        workers_reserve_permit(shards_workers(((struct node *)node)->server->shards), OTHER_SHARD));
+}
+
+static void expect_only_the_writer_to_wait(const struct node *gateway, struct conn *writer) {
+    struct conn *neighbor = open_project(gateway);
+    for (unsigned i = 0; i < 12; i++) {
+        run_for_ms(100);
+        EXPECT_OF("OK", neighbor, "SET k v");
+        EXPECT_OF("v", neighbor, "GET k");
+    }
+    EXPECT(conn_unread_replies(writer) == 0 && waited_ms(gateway, WAIT_MEMORY) > 500);
+}
+
+static void expect_length(struct conn *writer, unsigned n_appended) {
+    char length[16];
+    snprintf(length, sizeof length, "%u", VALUE_BYTES + n_appended);
+    EXPECT_NEXT(length, writer);
+}
+
+SCENARIO_SEEDS(a_large_write_that_waits_for_memory_delays_no_other_project, 2) {
+    struct node *leader = start();
+    struct node *gateway = scenario_seed() == 1 ? leader : other_node(leader->id, 0);
+    struct conn *writer = open_writer(gateway);
+    char once[64];
+    conn_send(writer, "ONCE OPEN");
+    snprintf(once, sizeof once, "ONCE %s 1 COPY", conn_next_reply(writer));
+    const char *const commands[] = {"COPY", once, "EVAL call 0 COPY"};
+    for (unsigned i = 0; i < sizeof commands / sizeof commands[0]; i++) {
+        run_for_ms(1000);
+        run_in_node(leader, take_permit, leader);
+        conn_send(writer, "%s list copy", commands[i]);
+        conn_send(writer, "DEL copy");
+        expect_only_the_writer_to_wait(gateway, writer);
+        EXPECT_NEXT("1", writer);
+        EXPECT_NEXT("1", writer);
+    }
+}
+
+SCENARIO(a_large_write_that_waits_for_memory_survives_its_leader) {
+    struct node *leader = start(), *gateway = other_node(leader->id, 0);
+    struct conn *writer = open_writer(gateway);
+    run_for_ms(1000);
+    run_in_node(leader, take_permit, leader);
+    conn_send(writer, "APPEND large x");
+    expect_only_the_writer_to_wait(gateway, writer);
+    node_kill(leader, false);
+    expect_length(writer, 1);
+}
+
+SCENARIO(a_large_write_is_not_starved_by_a_pipeline_of_them) {
+    enum { PIPELINE = 200 };
+    struct node *leader = start();
+    struct conn *busy = open_writer(leader), *single = open_writer(other_node(leader->id, 0));
+    for (unsigned i = 0; i < PIPELINE; i++) {
+        conn_send(busy, "APPEND large x");
+    }
+    conn_send(single, "APPEND large x");
+    expect_length(single, 1);
+    EXPECT(conn_unread_replies(busy) < PIPELINE / 10);
+    for (unsigned i = 1; i <= PIPELINE; i++) {
+        expect_length(busy, i);
+    }
+}
