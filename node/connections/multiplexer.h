@@ -8,7 +8,7 @@
  * This module does no I/O. Event loop only. */
 #pragma once
 
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 
 struct multiplexer;
 

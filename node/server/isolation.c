@@ -7,7 +7,7 @@
 
 #include "node/lsm/row/digest.h"
 #include "node/server/server_internal.h"
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 #include "node/sessions/verb.h"
 #include "os/clock.h"
 

@@ -6,7 +6,7 @@
 #include "node/cluster/relay/census.h"
 #include "node/cluster/relay/subscriber_sync.h"
 #include "node/server/server_internal.h"
-#include "node/sessions/audit.h"
+#include "node/sessions/state/audit.h"
 #include "os/clock.h"
 
 static uint64_t now_us(void *data) {

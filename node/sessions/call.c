@@ -6,11 +6,11 @@
 #include "base/assert.h"
 #include "node/machine/codec/project_name.h"
 #include "node/metrics/requests.h"
-#include "node/sessions/audit.h"
 #include "node/sessions/level_wait.h"
 #include "node/sessions/observe/sent_command.h"
 #include "node/sessions/replies/reply_memory.h"
 #include "node/sessions/replies/reply_slot.h"
+#include "node/sessions/state/audit.h"
 #include "protocol/resp.h"
 
 /* ---- what handlers use ---- */

@@ -6,7 +6,7 @@
 #pragma once
 
 #include "node/machine/codec/command.h"
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 #include "node/sessions/verb.h"
 
 /* For handlers. */

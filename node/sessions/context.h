@@ -12,7 +12,7 @@
  */
 #pragma once
 
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 
 struct call;
 struct verb;

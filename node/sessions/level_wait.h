@@ -6,7 +6,7 @@
 #pragma once
 
 #include "node/machine/codec/state.h"
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 
 /* Returns true if the current command has to wait for this level, or until a new cluster has its
  * final one. Its handler must then return without a reply or any other effect. */

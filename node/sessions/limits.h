@@ -15,7 +15,7 @@
 
 #include "base/bytes.h"
 #include "base/error.h"
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 
 struct call;
 struct verb;

@@ -2,7 +2,7 @@
 #pragma once
 
 #include "node/sessions/auth/keyring.h"
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 
 /* Creates host->keyring. From then on, a session ends if its credential is revoked or expires. */
 void session_host_open_keyring(struct session_host *host);

@@ -5,7 +5,7 @@
  * clients also use them to find a working node. */
 #pragma once
 
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 #include "protocol/project_settings.h"
 
 /* Returns the cached value of any setting for the selected database. The wait refreshes them all.

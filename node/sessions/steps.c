@@ -3,10 +3,10 @@
 #include "node/machine/codec/project_name.h"
 #include "node/metrics/requests.h"
 #include "node/router/op.h"
-#include "node/sessions/audit.h"
 #include "node/sessions/call.h"
 #include "node/sessions/replies/reply_memory.h"
 #include "node/sessions/replies/reply_slot.h"
+#include "node/sessions/state/audit.h"
 
 void call_step_prepare(struct call_step *step, const struct session *session,
                        const struct command *command, const struct slice *args, unsigned n_args) {

@@ -1,12 +1,12 @@
 /* Sends a session's operations to the router, once there is memory for their replies. */
 #include "base/assert.h"
-#include "node/sessions/audit.h"
 #include "node/sessions/call.h"
 #include "node/sessions/observe/meters.h"
 #include "node/sessions/replies/rendering.h"
 #include "node/sessions/replies/reply_memory.h"
 #include "node/sessions/replies/reply_slot.h"
 #include "node/sessions/shared/project_limits.h"
+#include "node/sessions/state/audit.h"
 
 void slot_attach_meter(struct reply_slot *slot, bool is_write) {
     const struct session *session = slot->session;

@@ -11,7 +11,7 @@
 #include "node/metrics/readiness.h"
 #include "node/process/recent.h"
 #include "node/router/forward.h"
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 #include "os/clock.h"
 #include "protocol/resp.h"
 

@@ -15,7 +15,7 @@
 #pragma once
 
 #include "node/machine/codec/receipt.h"
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 
 /* ---- for waiters ---- */
 

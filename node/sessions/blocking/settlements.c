@@ -4,7 +4,7 @@
 #include "node/lsm/row/digest.h"
 #include "node/machine/codec/project_name.h"
 #include "node/process/logging.h"
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 
 enum { BATCH_MAX = 1024, GATHER_MS = 50, RETRY_MS = 100, STOP_DELAY_MS = 500 };
 

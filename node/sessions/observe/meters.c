@@ -8,10 +8,10 @@
 #include "node/machine/codec/state.h"
 #include "node/process/logging.h"
 #include "node/sessions/observe/statistics.h"
-#include "node/sessions/session.h"
 #include "node/sessions/shared/level.h"
 #include "node/sessions/shared/project_limits.h"
 #include "node/sessions/shared/settings.h"
+#include "node/sessions/state/session.h"
 #include "os/fs.h"
 #include "os/whole_file.h"
 

@@ -3,7 +3,7 @@
  * only. */
 #pragma once
 
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 
 /* How a monitor reaches its client. */
 struct monitor_port {

@@ -2,7 +2,7 @@
  * which incarnation of a project a request belongs to. */
 #pragma once
 
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 
 struct observed_request {
     struct session_host *host;

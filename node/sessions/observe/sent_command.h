@@ -1,7 +1,7 @@
 /* A command as its client sent it, and the part of it that the slow log and monitors may show. */
 #pragma once
 
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 #include "protocol/commands/table.h"
 
 struct sent_command {

@@ -7,7 +7,7 @@
 
 #include "node/metrics/requests.h"
 #include "node/sessions/observe/lookups.h"
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 
 /* Nodes exchange the totals in this order. */
 enum project_total {

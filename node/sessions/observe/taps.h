@@ -9,7 +9,7 @@
 #pragma once
 
 #include "node/feed/channel_query.h"
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 
 enum { TAPS_MAX = 128, TAPS_PER_PROJECT = 4 };
 

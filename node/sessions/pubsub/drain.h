@@ -5,7 +5,7 @@
  * because Redis clients expect to lose messages only together with their connection. */
 #pragma once
 
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 
 /* Returns true if the current command has to wait for the subscriptions with these names, or for
  * all subscriptions if `n` is 0. Its handler must then return without a reply or any other effect.

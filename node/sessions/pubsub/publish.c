@@ -1,7 +1,7 @@
 #include "node/sessions/pubsub/publish.h"
 
 #include "node/feed/feed.h"
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 
 /* A message must stay in the history until remote nodes and busy subscribers have read it. */
 static uint64_t size_limit(const struct feed *feed) {

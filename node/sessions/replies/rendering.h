@@ -5,7 +5,7 @@
  * turns. The session dispatches no command until its reply is complete. */
 #pragma once
 
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 
 struct reply_slot;
 

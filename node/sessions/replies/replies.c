@@ -2,11 +2,11 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/router/op.h"
-#include "node/sessions/audit.h"
 #include "node/sessions/call.h"
 #include "node/sessions/replies/rendering.h"
 #include "node/sessions/replies/reply_memory.h"
 #include "node/sessions/replies/reply_slot.h"
+#include "node/sessions/state/audit.h"
 #include "protocol/resp.h"
 
 /* ---- replies ---- */

@@ -16,7 +16,7 @@
  * Threads: the loop thread. */
 #pragma once
 
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 
 enum { REPLY_SLACK = 16 * 1024, REPLY_WAIT_MS = 10000 };
 

@@ -2,11 +2,11 @@
 #pragma once
 
 #include "node/metrics/requests.h"
-#include "node/sessions/audit.h"
 #include "node/sessions/observe/meters.h"
 #include "node/sessions/observe/sent_command.h"
 #include "node/sessions/observe/statistics.h"
-#include "node/sessions/session.h"
+#include "node/sessions/state/audit.h"
+#include "node/sessions/state/session.h"
 #include "node/sessions/verb.h"
 
 /* A slot in a session's reply queue. It holds the reply of one operation, or the local replies that

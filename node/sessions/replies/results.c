@@ -3,7 +3,6 @@
 #include "node/machine/codec/project_name.h"
 #include "node/machine/codec/reserve.h"
 #include "node/metrics/requests.h"
-#include "node/sessions/audit.h"
 #include "node/sessions/auth/redaction.h"
 #include "node/sessions/call.h"
 #include "node/sessions/observe/meters.h"
@@ -11,6 +10,7 @@
 #include "node/sessions/replies/reply_memory.h"
 #include "node/sessions/replies/reply_slot.h"
 #include "node/sessions/shared/project_limits.h"
+#include "node/sessions/state/audit.h"
 
 static unsigned result_number(const struct result *result) {
     if (result->kind == RESULT_REPLY) {

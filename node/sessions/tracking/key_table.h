@@ -6,7 +6,7 @@
 #pragma once
 
 #include "node/feed/feed.h"
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 
 /* A connection numbers its requests from 1. */
 struct tracked_key {

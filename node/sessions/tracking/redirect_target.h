@@ -9,7 +9,7 @@
 #pragma once
 
 #include "node/feed/channel_query.h"
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 
 /* A target forgets a source that is silent for this long. The source must give up earlier. */
 enum { REDIRECT_FORGET_MS = 30000 };

@@ -6,7 +6,7 @@
  * tracked reply is invalidated at once. Nothing is replicated. Event loop only. */
 #pragma once
 
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 
 struct redirect;
 

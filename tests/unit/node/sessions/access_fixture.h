@@ -8,7 +8,7 @@
 #include "node/machine/catalog/tokens.h"
 #include "node/sessions/auth/credentials.h"
 #include "node/sessions/auth/logins.h"
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 #include "protocol/commands/table.h"
 #include "protocol/slot.h"
 #include "tests/unit/node/sessions/session_fixture.h"

@@ -2,7 +2,7 @@
 #include <stdlib.h>
 
 #include "base/mem.h"
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 #include "protocol/commands/table.h"
 #include "protocol/slot.h"
 #include "tests/unit/node/sessions/session_fixture.h"

@@ -1,6 +1,6 @@
 /* MULTI and WATCH on a session, against a router whose operations the test completes. */
 #include "base/mem.h"
-#include "node/sessions/transaction.h"
+#include "node/sessions/state/transaction.h"
 #include "tests/unit/node/sessions/session_fixture.h"
 #include "tests/unit/test.h"
 

@@ -11,8 +11,8 @@
 #include "node/router/op.h"
 #include "node/sessions/pubsub/drain.h"
 #include "node/sessions/pubsub/subscriptions.h"
-#include "node/sessions/session.h"
 #include "node/sessions/shared/project_limits.h"
+#include "node/sessions/state/session.h"
 #include "tests/unit/test.h"
 
 enum { HISTORY = 256 * 1024, TEXT = 512 * 1024 };

@@ -3,7 +3,7 @@
 #pragma once
 
 #include "node/process/audit_log.h"
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 
 /* Returns the record for the command that the session is dispatching, or NULL if it needs none. The
  * record does not refer to the session, which may end before the operation does. */

@@ -10,7 +10,7 @@
 #include "node/sessions/input.h"
 #include "node/sessions/replies/reply_queue.h"
 #include "node/sessions/shared/level.h"
-#include "node/sessions/transaction.h"
+#include "node/sessions/state/transaction.h"
 #include "protocol/resp.h"
 
 struct consumer;

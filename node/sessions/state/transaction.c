@@ -1,4 +1,4 @@
-#include "node/sessions/transaction.h"
+#include "node/sessions/state/transaction.h"
 
 #include "base/assert.h"
 #include "base/limits.h"

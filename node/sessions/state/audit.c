@@ -1,4 +1,4 @@
-#include "node/sessions/audit.h"
+#include "node/sessions/state/audit.h"
 
 #include <inttypes.h>
 #include <stdio.h>

@@ -1,4 +1,4 @@
-#include "node/sessions/session.h"
+#include "node/sessions/state/session.h"
 
 #include <string.h>
 
