@@ -106,7 +106,7 @@ struct op {
     struct job_read *job; /* OP_READING: its entry in the running read job, or NULL */
     bool is_forwarded;    /* a read forwarded by another node */
     bool outcome_lost;    /* a snapshot may have hidden its log entry */
-    bool is_large;        /* write: has been postponed because it needs the memory permit */
+    bool is_large;        /* An attempt has shown that it must wait for memory. */
     uint64_t deadline_ms; /* monotonic; see timeouts_deadline() */
 };
 

@@ -10,7 +10,7 @@ enum { ROUTER_BATCHES_MAX = 256 }; /* entries proposed at once */
 /* A forwarded command in a batch that has not been proposed yet. */
 struct batched_forward {
     uint64_t node;
-    struct forward_reply reply; /* for the refusal if the batch cannot be proposed */
+    struct forward attempt; /* for a refusal; its command is no longer valid */
 };
 
 /* The closed batches that lead_flush() proposes next, and the forwarded commands in them. */

@@ -16,9 +16,10 @@ enum {
     ROUTER_READ_JOB = 1024,           /* reads of one job */
     ROUTER_READ_JOBS = 4, /* concurrent jobs per shard, each with a limited reply size */
     ROUTER_UNCOMMITTED_BYTES = 96 << 20, /* proposed by this leader and not yet applied */
-    ROUTER_REPLY_QUEUE = 16 << 20, /* A peer's reads pause while more bytes are queued for it. */
-    ROUTER_ALONE = 64 * 1024,      /* larger commands are batches of their own */
-    ROUTER_BATCH_WAIT_MS = 10,     /* the longest that a batch waits for the one before it */
+    ROUTER_REPLY_QUEUE = 16 << 20,       /* While more is queued for a peer, its reads pause ... */
+    ROUTER_SMALL_REPLY = 2048,           /* ... unless their replies have at most this size. */
+    ROUTER_ALONE = 64 * 1024,            /* larger commands are batches of their own */
+    ROUTER_BATCH_WAIT_MS = 10,           /* the longest that a batch waits for the one before it */
     /* See router_options.window_bytes. */
     ROUTER_WINDOW_MIN_OPS = 2, /* This many writes may always be in flight, whatever their size. */
     ROUTER_WINDOW_ALONE_OPS = 8192,      /* A project that is alone may have this many writes ... */

@@ -39,13 +39,6 @@ static struct forward_reply reply_to(const struct forward *forward, enum forward
                                   .kind = kind};
 }
 
-static struct forward attempt_of(const struct forward_reply *reply) {
-    return (struct forward){.term = reply->term,
-                            .stream = reply->stream,
-                            .boot = reply->boot,
-                            .sequence = reply->sequence};
-}
-
 void lead_reply(struct route *route, struct job_result *result) {
     struct forward_reply reply = {.boot = result->request_id.boot,
                                   .sequence = result->request_id.sequence,
@@ -221,10 +214,7 @@ static void release_closed_batches(struct route_batches *gathered) {
 
 static void refuse_batched_forwards(struct route *route, struct route_batches *gathered) {
     for (unsigned i = 0; i < gathered->n_remotes; i++) {
-        const struct forward_reply *reply = &gathered->remotes[i].reply;
-        struct forward forward = attempt_of(reply);
-        forward.flags = (reply->sequence & ROUTER_FENCE_BIT) ? FORWARD_FENCE : 0;
-        lead_refuse(route, gathered->remotes[i].node, &forward);
+        lead_refuse(route, gathered->remotes[i].node, &gathered->remotes[i].attempt);
     }
     gathered->n_remotes = 0;
 }
@@ -386,7 +376,7 @@ struct forwarded_read {
     struct op op;
     struct route *route;
     uint64_t node;
-    struct forward_reply reply;
+    struct forward attempt; /* Its command is no longer valid. */
 };
 
 static void forwarded_read_done(struct op *op, struct result *result) {
@@ -397,11 +387,12 @@ static void forwarded_read_done(struct op *op, struct result *result) {
                          "at a time",
                          result->data.size);
     }
-    read->reply.index = op->seen_index;
-    read->reply.age_ms = op->age_ms;
-    read->reply.result = *result;
-    read->reply.owner = result;
-    send_reply(read->route, read->node, &read->reply);
+    struct forward_reply reply = reply_to(&read->attempt, FORWARD_REPLY_RESULT);
+    reply.index = op->seen_index;
+    reply.age_ms = op->age_ms;
+    reply.result = *result;
+    reply.owner = result;
+    send_reply(read->route, read->node, &reply);
     read->route->router->forwarded_reads--;
     buffer_free(&op->command);
     mem_free(read);
@@ -409,10 +400,9 @@ static void forwarded_read_done(struct op *op, struct result *result) {
 
 static void refuse_forwarded_read(struct op *op) {
     struct forwarded_read *read = op->data;
-    const struct forward forward = attempt_of(&read->reply);
     list_remove(&op->all_link);
     list_remove(&op->link);
-    lead_refuse(read->route, read->node, &forward);
+    lead_refuse(read->route, read->node, &read->attempt);
     read->route->router->forwarded_reads--;
     buffer_free(&op->command);
     mem_free(read);
@@ -425,10 +415,9 @@ void lead_renew_read(struct op *op, enum wait_reason reason) {
     bool is_due =
         reason != op->held_for || router_now(router) >= op->sent_ms + router_renewal_ms(router);
     if (is_due && op->level == READ_LINEARIZABLE && route_can_read(read->route, op)) {
-        const struct forward forward = attempt_of(&read->reply);
         op->sent_ms = router_now(router);
         op->held_for = (uint8_t)reason;
-        lead_reply_held(read->route, read->node, &forward, reason);
+        lead_reply_held(read->route, read->node, &read->attempt, reason);
     }
 }
 
@@ -438,7 +427,7 @@ static struct op *new_forwarded_read(struct route *route, uint64_t from,
     struct router *router = route->router;
     read->route = route;
     read->node = from;
-    read->reply = reply_to(forward, FORWARD_REPLY_RESULT);
+    read->attempt = *forward;
     struct op *op = &read->op;
     list_init(&op->link);
     op->is_forwarded = true;
@@ -477,8 +466,7 @@ static void record_batched_forward(struct route *route, uint64_t from,
                                    const struct forward *forward) {
     struct route_batches *gathered = &route->lead.gathered;
     ARRAY_GROW(gathered->remotes, gathered->n_remotes, gathered->remotes_capacity, 64);
-    gathered->remotes[gathered->n_remotes++] =
-        (struct batched_forward){from, reply_to(forward, FORWARD_REPLY_REFUSED)};
+    gathered->remotes[gathered->n_remotes++] = (struct batched_forward){from, *forward};
 }
 
 void lead_reply_without_effect(struct route *route, uint64_t node, const struct forward *forward,
@@ -486,12 +474,6 @@ void lead_reply_without_effect(struct route *route, uint64_t node, const struct 
     struct forward_reply reply = reply_to(forward, FORWARD_REPLY_FAILED);
     reply.result = *result;
     send_reply(route, node, &reply);
-}
-
-static void fail_forwarded(struct route *route, uint64_t from, const struct forward *forward,
-                           struct result *result) {
-    lead_reply_without_effect(route, from, forward, result);
-    result_free(result);
 }
 
 static void fail_for_memory(struct route *route, uint64_t from, const struct forward *forward,
@@ -502,14 +484,24 @@ static void fail_for_memory(struct route *route, uint64_t from, const struct for
         &refusal, ERROR_BUSY,
         "%s of this shard, node %llu, is close to its memory limit (max_memory); try again later",
         who, (unsigned long long)route->router->options.self);
-    fail_forwarded(route, from, forward, &refusal);
+    lead_reply_without_effect(route, from, forward, &refusal);
+    result_free(&refusal);
+}
+
+/* A large reply would be dropped. Small ones overtake the queue, so their reads need not wait. */
+static bool is_link_congested(const struct route *route, uint64_t node) {
+    const struct router_port *port = &route->router->options.port;
+    return port->queued_bytes(port->data, node) > THRESHOLD(ROUTER_REPLY_QUEUE);
+}
+
+static uint64_t gateway_of(const struct route *route, const struct op *op) {
+    return op->is_forwarded ? ((const struct forwarded_read *)op->data)->node
+                            : route->router->options.self;
 }
 
 struct op *lead_take_read(struct route *route, uint64_t from, const struct forward *forward) {
-    const struct router_port *port = &route->router->options.port;
     if (route->router->forwarded_reads >= ROUTER_FORWARDED_READS ||
-        lead_lacks_memory(route, forward) ||
-        port->queued_bytes(port->data, from) > THRESHOLD(ROUTER_REPLY_QUEUE)) {
+        lead_lacks_memory(route, forward) || is_link_congested(route, from)) {
         fail_for_memory(route, from, forward, "the nearest replica");
         return NULL;
     }
@@ -568,7 +560,8 @@ void lead_receive(struct route *route, uint64_t from, const struct forward *forw
     struct result refusal;
     if (is_write && refuses_write(route, from, forward->command,
                                   (forward->flags & FORWARD_RESERVE) != 0, &refusal)) {
-        fail_forwarded(route, from, forward, &refusal);
+        lead_reply_without_effect(route, from, forward, &refusal);
+        result_free(&refusal);
     } else if (is_fence(forward)) {
         accept_fence(route, from, forward);
     } else if (list_empty(&route->lead.holds) || !holds_take_forward(route, from, forward)) {
@@ -589,8 +582,8 @@ void lead_abandon(struct route *route) {
     deferred_release(route);
     list_splice_tail(&route->lead.reading, &route->lead.confirming);
     memset(route->lead.gateway_rounds, 0, sizeof route->lead.gateway_rounds);
-    while (!list_empty(&route->lead.reading)) {
-        lead_return_read(route, LIST_ENTRY(list_first(&route->lead.reading), struct op, link));
+    LIST_DRAIN(struct op, op, &route->lead.reading, link) {
+        lead_return_read(route, op);
     }
     set_uncommitted(route, 0);
 }
@@ -642,11 +635,15 @@ static void reads_done(struct job *job) {
     }
     for (unsigned i = 0; i < job->reads.n_done; i++) {
         struct op *op = job->reads.items[i].data;
-        const struct job_read *read = &job->reads.items[i];
+        struct job_read *read = &job->reads.items[i];
         if (op == NULL) {
             continue;
         }
         op->job = NULL;
+        if (op->is_forwarded && !op->is_large && read->result.data.size > ROUTER_SMALL_REPLY &&
+            is_link_congested(route, gateway_of(route, op))) {
+            op->is_large = read->has_paused = true;
+        }
         bool may_defer =
             read->overdue_ms != 0 || read->has_paused || !list_empty(&route->lead.deferred.reads);
         if (!may_defer || !deferred_take(route, op, job, read)) {
@@ -662,26 +659,23 @@ static void reads_done(struct job *job) {
     router_drain(route);
 }
 
-static bool is_runnable(const struct route *route, const struct op *op) {
-    const struct router_port *port = &route->router->options.port;
-    if (op->is_forwarded) {
-        const struct forwarded_read *read = op->data;
-        if (port->queued_bytes(port->data, read->node) > THRESHOLD(ROUTER_REPLY_QUEUE)) {
-            return false; /* its reply would be dropped */
+/* Later reads of the same stream wait behind a large one. */
+static bool awaits_link(const struct route *route, const struct op *op,
+                        struct stream_set *waiting) {
+    if (op->is_forwarded && is_link_congested(route, gateway_of(route, op))) {
+        if (op->is_large) {
+            stream_set_add(waiting, op);
         }
+        return stream_set_has(waiting, op);
     }
-    return op->index <= shard_enqueued_index(route->shard);
+    return false;
 }
 
 static void submit_reads(struct route *route, struct job *job) {
     for (unsigned i = 0; i < job->reads.count; i++) {
         struct op *op = job->reads.items[i].data;
         op->job = &job->reads.items[i];
-        if (op->after_writes) {
-            const struct forwarded_read *read = op->data;
-            op->job->gateway =
-                (uint32_t)(op->is_forwarded ? read->node : route->router->options.self);
-        }
+        op->job->gateway = op->after_writes ? (uint32_t)gateway_of(route, op) : 0;
     }
     route->lead.read_jobs++;
     throttle_submit_reads(route, job);
@@ -695,13 +689,18 @@ void lead_run_reads(struct route *route) {
         return;
     }
     take_confirmed_reads(route);
+    if (list_empty(&route->lead.reading)) {
+        return;
+    }
+    struct stream_set waiting = {0};
     struct job *job = NULL;
     struct list_node *at = route->lead.reading.next;
     bool has_shares = throttle_begin_reads(route);
     while (at != &route->lead.reading && route->lead.read_jobs < ROUTER_READ_JOBS) {
         struct op *op = LIST_ENTRY(at, struct op, link);
         at = at->next;
-        if (!is_runnable(route, op) || router_skips_read(route, op, has_shares)) {
+        if (op->index > shard_enqueued_index(route->shard) || awaits_link(route, op, &waiting) ||
+            router_skips_read(route, op, has_shares)) {
             continue;
         }
         if (job == NULL) {

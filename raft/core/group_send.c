@@ -288,9 +288,6 @@ static void pump_peer(struct group_peer *peer) {
     struct group *group = peer->group;
     struct group_port *port = &group->options.port;
     while (!peer->reading && !append_queue_is_empty(&peer->queue)) {
-        if (port->queued_bytes(port->data, peer->id) > THRESHOLD(GROUP_QUEUE_BYTES)) {
-            return;
-        }
         uint64_t term;
         enum log_entry_kind kind;
         uint64_t first = peer->queue.prev + 1;
@@ -299,8 +296,16 @@ static void pump_peer(struct group_peer *peer) {
             return;
         }
         struct frame frame;
+        bool is_congested = port->queued_bytes(port->data, peer->id) > THRESHOLD(GROUP_QUEUE_BYTES);
         if (!fill_frame(peer, &frame)) {
-            read_entries(peer);
+            if (!is_congested) {
+                read_entries(peer);
+            }
+            return;
+        }
+        /* Small entries overtake the bulk data of other shards and of large replies. */
+        if (is_congested && priority_for(group, peer->id, frame.bytes) == PEER_PRIORITY_BULK) {
+            frame_release(&frame);
             return;
         }
         bool sent = send_frame(peer, &frame);

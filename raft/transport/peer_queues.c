@@ -22,7 +22,7 @@ struct queued {
 
 struct peer_queues {
     struct list_node queues[PEER_PRIORITIES];
-    unsigned waiting[PEER_PRIORITIES]; /* messages pushed and not released */
+    uint64_t bytes_by_priority[PEER_PRIORITIES];
     uint64_t bytes;
     uint64_t queue_bytes;
     uint32_t *bulk_by_group;
@@ -53,7 +53,7 @@ struct peer_queues *peer_queues_new(uint64_t queue_bytes) {
 static void queued_free(struct peer_queues *queues, struct queued *queued) {
     list_remove(&queued->node);
     queues->bytes -= queued->memory;
-    queues->waiting[queued->priority]--;
+    queues->bytes_by_priority[queued->priority] -= queued->memory;
     if (queued->priority == PEER_PRIORITY_BULK) {
         queues->bulk_by_group[queued->group]--;
     }
@@ -86,7 +86,7 @@ void peer_queues_free(struct peer_queues *queues) {
 
 static bool has_room(const struct peer_queues *queues, enum peer_priority priority,
                      uint64_t memory) {
-    if (queues->waiting[priority] == 0) {
+    if (queues->bytes_by_priority[priority] <= queues->queue_bytes / PEER_QUEUE_PARTS) {
         return true;
     }
     uint64_t reserve = priority == PEER_PRIORITY_URGENT ? PEER_URGENT_RESERVE : 0;
@@ -129,7 +129,7 @@ bool peer_queues_push(struct peer_queues *queues, enum peer_priority priority,
         queued->attachments[i] = payload_ref(message->attachments[i]);
     }
     list_push(&queues->queues[priority], &queued->node);
-    queues->waiting[priority]++;
+    queues->bytes_by_priority[priority] += memory;
     queues->bytes += memory;
     if (priority == PEER_PRIORITY_BULK) {
         count_bulk(queues, message->group);

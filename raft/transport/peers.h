@@ -56,6 +56,8 @@ enum {
 /* Urgent messages may exceed peers_options.queue_bytes by this much, so that bulk data cannot block
  * heartbeats. */
 #define PEER_URGENT_RESERVE (1 * MIB)
+/* Each priority may use this part of queue_bytes even while one huge message fills the queue. */
+enum { PEER_QUEUE_PARTS = 32 };
 
 enum peers_log_level { PEERS_LOG_INFO = 0, PEERS_LOG_WARNING = 1 };
 
@@ -165,9 +167,9 @@ void peers_set_nodes(struct peers *peers, const struct peer_address *nodes, unsi
 void peers_close(struct peers *peers, void (*closed)(void *data), void *data);
 
 /* Queues a message until peers_flush(). Copies the header and takes references to the attachments.
- * Returns false and drops the message if the link is down or its queue is full. An empty priority
- * queue always accepts a message, even one larger than queue_bytes. A message that exceeds the
- * limits above fails an assertion. */
+ * Returns false and drops the message if the link is down or its queue is full. A priority
+ * within its part always accepts a message, even one larger than queue_bytes. A message that
+ * exceeds the limits above fails an assertion. */
 bool peers_send(struct peers *peers, uint64_t to, enum peer_priority priority,
                 const struct peer_message *message);
 

@@ -584,8 +584,7 @@ BUGS: dict[str, tuple[str, ...]] = {
     "read-overtakes-postponed": (
         "a pipelined read runs although the writes before it were postponed",
         "scenario/postponed_writes", "node/router/router_lead.c",
-        "        if (op->after_writes) {\n            const struct forwarded_read",
-        "        if (op->is_write) {\n            const struct forwarded_read"),
+        "op->job->gateway = op->after_writes ?", "op->job->gateway = op->is_write ?"),
     "pause-not-flushed": (
         "a restarted replica executes writes that the others postpone",
         "unit/budget", "node/machine/persist/flush.c",
@@ -730,6 +729,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "after a failover, a write overtakes postponed ones",
         "scenario/postponed_writes_of_a_paused_reader", "node/router/schedule/rounds.c",
         "op->queue->state != QUEUE_DRAINING ||", "op->queue != NULL ||"),
+    "replies-stop-replication": (
+        "large replies to a follower keep small entries from reaching it",
+        "scenario/large_replies_on_a_slow_link", "raft/core/group_send.c",
+        " && priority_for(group, peer->id, frame.bytes) == PEER_PRIORITY_BULK", ""),
     "large-write-waits-in-log": (
         "a large write waits for memory in the log, where it delays its whole shard",
         "scenario/a_large_write_that_waits", "node/replica/shard_lead.c",

@@ -385,6 +385,18 @@ TEST(queues_share_batches) {
     peer_queues_free(queues);
 }
 
+TEST(a_huge_message_leaves_room_for_small_ones) {
+    enum { QUEUE_BYTES = 100000 };
+    struct peer_queues *queues = peer_queues_new(QUEUE_BYTES);
+    unsigned n = 0;
+    push_sized(queues, PEER_PRIORITY_BULK, 'b', (size_t)2 * QUEUE_BYTES);
+    while (peer_queues_push(queues, PEER_PRIORITY_NORMAL, &(struct peer_message){.group = 1})) {
+        n++;
+    }
+    assert_in_range(n, 10, 100);
+    peer_queues_free(queues);
+}
+
 TEST(queues_have_bounds) {
     struct peer_queues *queues = peer_queues_new(1000);
     uint8_t bytes[2000] = {0};
