@@ -181,7 +181,7 @@ SCENARIO(large_replies_on_a_slow_link_delay_neither_small_reads_nor_other_shards
     unsigned before = conn_unread_replies(loud);
     EXPECT_OF("nil", quiet, "GET k");
     EXPECT_OF("OK", elsewhere, "SET k v");
-    EXPECT(conn_unread_replies(loud) - before < READS / 4);
+    EXPECT(conn_unread_replies(loud) - before < 6);
     net_path(leader->id, gateway->id)->bytes_per_s = 0;
     for (unsigned i = 0; i < READS; i++) {
         EXPECT_NEXT("", loud);
