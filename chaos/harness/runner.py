@@ -507,9 +507,10 @@ class Run:
             return
         self.say("checking the history ...")
         json_path = os.path.join(self.directory, "verdicts.json")
+        limit = ["--steps", str(self.options.check_steps)] if self.options.check_steps else []
         self.check_status, self.check_output = verdict.check_histories(
             self.options.check_program,
-            [self.history],
+            [*limit, self.history],
             json_path,
             os.path.join(self.directory, "check.log"),
             figures.clock_doubts(self.faults.entries),
