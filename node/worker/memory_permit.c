@@ -25,7 +25,7 @@ struct memory_permit {
     enum { PERMIT_OFFERED, PERMIT_RESERVED, PERMIT_IN_JOB, PERMIT_FOR_ROWS } state;
     enum purpose purpose; /* of an offer */
     atomic_bool was_handed_over;
-    uint64_t granted_ms;
+    _Atomic uint64_t granted_ms;
     uint64_t active_ms; /* when the holder was last seen with a job */
     struct list_node line;
     struct list_node places[LIMIT_SHARDS * PURPOSES]; /* in the line, or unlinked */
@@ -171,13 +171,17 @@ bool memory_permit_is_queued(struct memory_permit *permit, unsigned shard) {
     return is_queued;
 }
 
+bool memory_permit_has_stalled(const struct memory_permit *permit) {
+    return permit->holder != PERMIT_NO_HOLDER &&
+           clock_coarse_ms() >= permit->granted_ms + STALLED_MS;
+}
+
 bool memory_permit_is_delaying(struct memory_permit *permit, unsigned shard) {
     if (permit->holder == PERMIT_NO_HOLDER) {
         return false;
     }
     pthread_mutex_lock(&permit->mutex);
-    bool is_delaying =
-        permit->wake[shard] != NULL && clock_coarse_ms() < permit->granted_ms + STALLED_MS;
+    bool is_delaying = permit->wake[shard] != NULL && !memory_permit_has_stalled(permit);
     pthread_mutex_unlock(&permit->mutex);
     return is_delaying;
 }

@@ -209,6 +209,10 @@ static bool acquire_permit(struct machine_work *work) {
     return true;
 }
 
+bool workers_permit_has_stalled(const struct workers *workers) {
+    return memory_permit_has_stalled(workers->permit);
+}
+
 bool workers_reserve_permit(struct workers *workers, unsigned shard) {
     return memory_permit_reserve(workers->permit, shard);
 }

@@ -11,6 +11,8 @@ set(SIM_WRAPPED
   # Of the server itself: what nodes tell each other, and when a log begins anew, see messages.h;
   # what their state machines are to do, see held.h; and what these make of splits, see splits.c.
   peers_send log_reset workers_submit workers_long_steps job_run apply_split
+  # A holder of the memory permit that is stuck, for scenarios/large_writes.c.
+  memory_permit_reclaim
   # The work of applying entries, for scenarios/walks.c.
   machine_apply_until_full)
 set(SIM_LINK_OPTIONS)

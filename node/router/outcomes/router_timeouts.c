@@ -40,7 +40,7 @@ static void time_out(struct route *route, struct op *op, enum wait_reason reason
         router_fail(router, op, ERROR_NOLEADER,
                     "this project's shard was split, and the new one was not found in time; the "
                     "request was not executed");
-    } else if (op->job != NULL) {
+    } else if (op->job != NULL || (op->level == READ_LINEARIZABLE && route_can_read(route, op))) {
         router_fail(router, op, ERROR_BUSY, ROUTER_MACHINE_TIMEOUT);
     } else if (!op->is_write && op->level != READ_LINEARIZABLE) {
         local_time_out(route, op);

@@ -54,6 +54,11 @@ static struct share *find_share(const struct route *route, uint64_t project) {
     return NULL;
 }
 
+/* Waiting for the permit then no longer counts as progress. */
+static bool has_stalled(const struct route *route) {
+    return workers_permit_has_stalled(route->shard->options.workers);
+}
+
 static bool has_long_jobs(const struct share *share) {
     return share->ended_ms < share->long_until_ms;
 }
@@ -225,7 +230,7 @@ void throttle_yield_reads(struct route *route, struct slice project) {
 enum wait_reason throttle_read_reason(const struct route *route, const struct op *op) {
     const struct share *share = route_can_read(route, op) ? share_of_read(route, op) : NULL;
     return share == NULL                            ? WAIT_NONE
-           : share->lacks_permit                    ? WAIT_MEMORY
+           : share->lacks_permit                    ? (has_stalled(route) ? WAIT_NONE : WAIT_MEMORY)
            : is_throttled(route, share, WORK_READS) ? WAIT_THROTTLE
                                                     : WAIT_EXECUTION;
 }
@@ -294,7 +299,7 @@ static enum refusal_id take_turn(struct route *route, uint64_t gateway, struct s
     }
     if ((flags & COMMAND_FLAG_LARGE) != 0 &&
         !reserve_permit(route, digest_bytes(gateway << 8 | flags, project))) {
-        return REFUSAL_LARGE;
+        return has_stalled(route) ? REFUSAL_POSTPONED : REFUSAL_LARGE;
     }
     if (share != NULL) {
         remove_first_waiter(&share->writers);

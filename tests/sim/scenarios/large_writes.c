@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "node/server/server_internal.h"
+#include "node/worker/memory_permit.h"
 #include "protocol/slot.h"
 #include "tests/sim/scenario.h"
 #include "tests/sim/thresholds.h"
@@ -104,4 +105,34 @@ SCENARIO(a_large_write_is_not_starved_by_a_pipeline_of_them) {
     for (unsigned i = 1; i <= PIPELINE; i++) {
         expect_length(busy, i);
     }
+}
+
+static bool is_holder_stuck;
+
+bool __real_memory_permit_reclaim(struct memory_permit *permit, unsigned holder, bool has_jobs,
+                                  bool is_urgent);
+bool __wrap_memory_permit_reclaim(struct memory_permit *permit, unsigned holder, bool has_jobs,
+                                  bool is_urgent);
+
+bool __wrap_memory_permit_reclaim(struct memory_permit *permit, unsigned holder, bool has_jobs,
+                                  bool is_urgent) {
+    return !is_holder_stuck && __real_memory_permit_reclaim(permit, holder, has_jobs, is_urgent);
+}
+
+SCENARIO(a_large_write_and_a_large_read_time_out_behind_a_shard_that_cannot_flush) {
+    struct node *leader = start(), *gateway = other_node(leader->id, 0);
+    struct conn *writer = open_writer(gateway), *reader = open_writer(gateway);
+    run_for_ms(1000);
+    run_in_node(leader, take_permit, leader);
+    is_holder_stuck = true;
+    conn_send(writer, "APPEND large x");
+    conn_send(reader, "MGET large large large");
+    run_for_ms(55000);
+    EXPECT(conn_unread_replies(writer) + conn_unread_replies(reader) == 0);
+    run_for_ms(10000);
+    EXPECT(text_starts_with(conn_next_reply(writer), "BUSY"));
+    EXPECT(text_starts_with(conn_next_reply(reader), "BUSY"));
+    is_holder_stuck = false;
+    conn_send(writer, "APPEND large x");
+    expect_length(writer, 1);
 }
