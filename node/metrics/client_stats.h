@@ -3,6 +3,8 @@
 
 #include <stdint.h>
 
+#include "protocol/wait_reason.h"
+
 struct session_stats {
     uint64_t connections; /* sessions created */
     uint64_t rejected;    /* connections refused because of max_connections */
@@ -12,9 +14,9 @@ struct session_stats {
     uint64_t misses;
     uint64_t bytes_in;
     uint64_t bytes_out;
-    uint64_t reply_wait_ms;    /* WAIT_REPLY_MEMORY outside the router */
-    uint64_t stalled;          /* connections closed by a receive or send timeout */
-    uint64_t foreign;          /* connections closed for using HTTP or another protocol */
+    uint64_t waited_ms[WAIT_REASONS]; /* outside the router */
+    uint64_t stalled;                 /* connections closed by a receive or send timeout */
+    uint64_t foreign;                 /* connections closed for using HTTP or another protocol */
     uint64_t insecure;         /* connections closed for a TLS error or forbidden plaintext */
     uint64_t bad_certificates; /* those among them without a valid client certificate */
 };

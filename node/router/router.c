@@ -74,7 +74,7 @@ void router_leave_queue(const struct router *router, struct op *op) {
 static bool requeue(struct router *router, struct op *op, const struct result *result) {
     if (result_is_postponed(result) &&
         !command_is(buffer_slice(&op->command), COMMAND_GRANT_CREDIT)) {
-        rounds_postpone(router_route_of(router, op), op, result->integer == REFUSAL_LARGE);
+        rounds_postpone(router_route_of(router, op), op, result->integer);
         return true;
     }
     if (op->queue != NULL) {

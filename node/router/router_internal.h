@@ -131,7 +131,7 @@ void router_detach_job(struct op *op);
 
 /* schedule/rounds.c */
 /* Queues an operation that the shard has postponed. */
-void rounds_postpone(struct route *route, struct op *op, bool is_large);
+void rounds_postpone(struct route *route, struct op *op, int64_t refusal);
 /* These take a member of a queue. The first returns true if it was postponed instead of being
  * resent. */
 bool rounds_take_back(struct router *router, struct op *op);

@@ -29,8 +29,9 @@ static void gather_clients(const struct server *server, struct status *to) {
     to->logins = *logins_stats(server->sessions.logins);
     to->logins.counts[LOGIN_CERTIFICATE][LOGIN_WRONG] = host->stats.bad_certificates;
     to->routed = router_stats(server->router);
-    memcpy(to->waited_ms, router_waited_ms(server->router), sizeof to->waited_ms);
-    to->waited_ms[WAIT_REPLY_MEMORY] += host->stats.reply_wait_ms;
+    for (unsigned i = 0; i < WAIT_REASONS; i++) {
+        to->waited_ms[i] = router_waited_ms(server->router)[i] + host->stats.waited_ms[i];
+    }
     to->inflight_max_bytes = server->local.config->max_memory_inflight;
     to->clients_certificate_s = expiry_of(server->tls.clients);
     to->peers_certificate_s = expiry_of(server->tls.peers);

@@ -18,15 +18,19 @@ void slot_attach_meter(struct reply_slot *slot, bool is_write) {
     }
 }
 
-/* The router cannot sample an operation that waits here for the memory of its reply. */
+/* The router cannot sample an operation that it does not have yet. */
+static void count_wait(struct reply_slot *slot, enum wait_reason reason, uint32_t waited_ms) {
+    slot->host->stats.waited_ms[reason] += waited_ms;
+    main_wait_add(&slot->op.wait, reason, waited_ms);
+}
+
 static void begin_wait(struct reply_slot *slot) {
     slot->waiting_since_ms = (uint32_t)session_host_now_ms(slot->host);
 }
 
 static void end_wait(struct reply_slot *slot) {
     uint32_t waited_ms = (uint32_t)session_host_now_ms(slot->host) - slot->waiting_since_ms;
-    slot->host->stats.reply_wait_ms += waited_ms;
-    main_wait_add(&slot->op.wait, WAIT_REPLY_MEMORY, waited_ms);
+    count_wait(slot, WAIT_REPLY_MEMORY, waited_ms);
 }
 
 /* ---- deferred reads ---- */
@@ -237,6 +241,9 @@ void call_submit_as(struct call *call, struct submission *submission) {
     slot->op.done = session_op_done;
     slot->op.data = slot;
     ASSERT(!slot->op.is_write || session->ops.reads == 0);
+    if (session->run_us > slot->started_us && slot->started_us != 0) {
+        count_wait(slot, WAIT_PIPELINE, (uint32_t)((session->run_us - slot->started_us) / 1000));
+    }
 
     slot_charge(slot);
     slot_admit(slot, slot->op.is_write && returns_values(submission));

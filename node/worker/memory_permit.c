@@ -10,9 +10,10 @@
 #include "os/clock.h"
 
 enum {
-    OFFER_MS = 200,        /* The router retries a read or a grant at its next tick. */
-    RESERVATION_MS = 2000, /* for logging a grant and its write */
-    IDLE_MS = 2000,        /* A holder that cannot flush retries sooner than this. */
+    OFFER_MS = 200,         /* The router retries a read or a grant at its next tick. */
+    RESERVATION_MS = 2000,  /* for logging a grant and its write */
+    SCRIPT_RERUN_MS = 5000, /* the default time limit of a script */
+    IDLE_MS = 2000,         /* A holder that cannot flush retries sooner than this. */
     STALLED_MS = 60000
 };
 
@@ -26,6 +27,7 @@ struct memory_permit {
     enum purpose purpose; /* of an offer */
     atomic_bool was_handed_over;
     _Atomic uint64_t granted_ms;
+    uint64_t reserved_until_ms;
     uint64_t active_ms; /* when the holder was last seen with a job */
     struct list_node line;
     struct list_node places[LIMIT_SHARDS * PURPOSES]; /* in the line, or unlinked */
@@ -100,9 +102,13 @@ static bool take_or_queue(struct memory_permit *permit, unsigned shard, enum pur
     return true;
 }
 
-bool memory_permit_reserve(struct memory_permit *permit, unsigned shard) {
+bool memory_permit_reserve(struct memory_permit *permit, unsigned shard, bool is_script) {
     pthread_mutex_lock(&permit->mutex);
     bool is_reserved = take_or_queue(permit, shard, FOR_RESERVATION, false);
+    if (is_reserved) {
+        permit->reserved_until_ms =
+            permit->granted_ms + RESERVATION_MS + (is_script ? SCRIPT_RERUN_MS : 0);
+    }
     pthread_mutex_unlock(&permit->mutex);
     return is_reserved;
 }
@@ -152,7 +158,7 @@ bool memory_permit_reclaim(struct memory_permit *permit, unsigned holder, bool h
     if (permit->holder == holder && permit->state == PERMIT_OFFERED) {
         is_unused = is_urgent || now_ms >= permit->granted_ms + OFFER_MS;
     } else if (permit->holder == holder && permit->state == PERMIT_RESERVED) {
-        is_unused = is_urgent || now_ms >= permit->granted_ms + RESERVATION_MS;
+        is_unused = is_urgent || now_ms >= permit->reserved_until_ms;
     } else if (permit->holder == holder && permit->state == PERMIT_FOR_ROWS) {
         permit->active_ms = has_jobs ? now_ms : permit->active_ms;
         is_unused = !has_jobs && (is_urgent || now_ms >= permit->active_ms + IDLE_MS);

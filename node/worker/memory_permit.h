@@ -28,7 +28,7 @@ unsigned memory_permit_holder(const struct memory_permit *permit);
 bool memory_permit_try(struct memory_permit *permit, unsigned shard, bool is_read);
 /* Keeps the permit for a write that is about to be logged, or puts the shard in line and returns
  * false. */
-bool memory_permit_reserve(struct memory_permit *permit, unsigned shard);
+bool memory_permit_reserve(struct memory_permit *permit, unsigned shard, bool is_script);
 /* Blocks until the shard has the permit. */
 void memory_permit_wait(struct memory_permit *permit, unsigned shard);
 /* Called after each job of the holder. Passes the permit on, unless it `has_rows` to flush. */

@@ -213,8 +213,8 @@ bool workers_permit_has_stalled(const struct workers *workers) {
     return memory_permit_has_stalled(workers->permit);
 }
 
-bool workers_reserve_permit(struct workers *workers, unsigned shard) {
-    return memory_permit_reserve(workers->permit, shard);
+bool workers_reserve_permit(struct workers *workers, unsigned shard, bool is_script) {
+    return memory_permit_reserve(workers->permit, shard, is_script);
 }
 
 unsigned workers_share_shift(const struct workers *workers) {

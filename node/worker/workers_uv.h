@@ -50,7 +50,7 @@ bool workers_have_waiting(const struct workers *workers);
 bool workers_await_permit(const struct workers *workers, unsigned shard);
 /* See memory_permit.h and budget_share_shift(). */
 bool workers_permit_has_stalled(const struct workers *workers);
-bool workers_reserve_permit(struct workers *workers, unsigned shard);
+bool workers_reserve_permit(struct workers *workers, unsigned shard, bool is_script);
 unsigned workers_share_shift(const struct workers *workers);
 /* See worker_long_steps(). It also advances while an entry waits for that permit. */
 unsigned workers_long_steps(const struct workers *workers, unsigned shard);

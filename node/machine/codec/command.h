@@ -240,7 +240,8 @@ enum { CREDIT_ONE_WRITE = 1 };
 /* Whether a write had no effect, and its gateway will resend it: see exec/credits.h. */
 static inline bool result_is_postponed(const struct result *result) {
     return result->kind == RESULT_ERROR &&
-           (result->integer == REFUSAL_POSTPONED || result->integer == REFUSAL_LARGE);
+           (result->integer == REFUSAL_POSTPONED || result->integer == REFUSAL_LARGE ||
+            result->integer == REFUSAL_EVICTING);
 }
 
 /* Batches. */

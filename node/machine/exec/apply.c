@@ -101,7 +101,8 @@ static void run_in_cache(struct operation *op) {
     struct operation_context *context = op->context;
     uint64_t before_bytes = project_total_bytes(operation_owner(op));
     if (context->request != NULL && !eviction_admits(op)) {
-        result_set_refusal(op->result, &(struct refusal){.id = REFUSAL_POSTPONED}, false);
+        bool has_level_7 = context->catalog->state.level >= MACHINE_LEVEL_7;
+        OP_REFUSE(op, has_level_7 ? REFUSAL_EVICTING : REFUSAL_POSTPONED);
         return;
     }
     context->cached_bytes = before_bytes - project_charged_bytes(operation_owner(op));

@@ -63,16 +63,15 @@ enum wait_reason rounds_wait_reason(const struct op *op) {
 
 /* ---- results ---- */
 
-/* A round that has credit but executes nothing waits for evictions. Repeating it at once would fill
- * the log with copies of its writes. */
-static void check_for_evictions(struct rounds *rounds) {
+/* A round that has credit but executes nothing waits for evictions or for room in an entry.
+ * Repeating it at once would fill the log with copies of its writes. */
+static void back_off_if_fruitless(struct rounds *rounds) {
     enum { BYTES_PER_MS = 64 << 10, DELAY_MIN_MS = 8, DELAY_MAX_MS = 500 };
     if (rounds->queue->state == QUEUE_DRAINING && is_settled(rounds) &&
         rounds->grant_state == GRANT_APPLIED && rounds->last.n_finished == 0 &&
         rounds->cause != WAIT_MEMORY) {
         uint64_t delay_ms = rounds->last.postponed_bytes / BYTES_PER_MS;
         delay_ms = delay_ms < DELAY_MIN_MS ? 0 : delay_ms < DELAY_MAX_MS ? delay_ms : DELAY_MAX_MS;
-        rounds->cause = WAIT_EVICTION;
         rounds->next_ms = router_now(rounds->route->router) + delay_ms;
     }
 }
@@ -93,7 +92,7 @@ static void on_grant_result(struct op *grant, struct result *result) {
     rounds->has_lost_grant = rounds->route->is_scripts && !is_applied &&
                              (rounds->has_lost_grant || result->code == ERROR_UNCERTAIN);
     rounds->next_ms = is_applied ? 0 : router_now(router) + ROUTER_RETRY_MS;
-    check_for_evictions(rounds);
+    back_off_if_fruitless(rounds);
 }
 
 /* Operations that were sent without waiting are not members of the queue yet. */
@@ -111,7 +110,7 @@ static void begin_rounds(struct route *route, struct project_queue *queue, uint6
     }
 }
 
-void rounds_postpone(struct route *route, struct op *op, bool is_large) {
+void rounds_postpone(struct route *route, struct op *op, int64_t refusal) {
     struct project_queue *queue = project_queue_join(&route->queues, op);
     if (queue->state == QUEUE_OPEN) {
         begin_rounds(route, queue, op->project);
@@ -119,22 +118,21 @@ void rounds_postpone(struct route *route, struct op *op, bool is_large) {
     struct rounds *rounds = queue->rounds;
     if (queue->state != QUEUE_DRAINING) {
         project_queue_set_state(queue, QUEUE_DRAINING, 0);
-        rounds->cause = rounds->cause == WAIT_EVICTION ? WAIT_EVICTION : WAIT_CREDIT;
+        rounds->cause = refusal == REFUSAL_EVICTING ? WAIT_EVICTION : WAIT_CREDIT;
     }
-    rounds->cause = is_large ? WAIT_MEMORY : rounds->cause;
+    rounds->cause = refusal == REFUSAL_LARGE ? WAIT_MEMORY : rounds->cause;
     rounds->last.postponed_bytes += op->bytes;
     router_detach_job(op);
-    op->is_large |= is_large;
+    op->is_large |= refusal == REFUSAL_LARGE;
     op->seen_index = 0;
     project_queue_postpone(op);
-    check_for_evictions(rounds);
+    back_off_if_fruitless(rounds);
 }
 
 void rounds_count_result(const struct op *op) {
     struct rounds *rounds = op->queue->rounds;
     if (rounds != NULL && op != &rounds->grant) {
         rounds->last.n_finished++;
-        rounds->cause = WAIT_CREDIT;
     }
 }
 
@@ -254,6 +252,7 @@ static void advance(struct router *router, struct rounds *rounds) {
     struct route *route = rounds->route;
     unsigned n = sort_queue(router, rounds);
     rounds->size = next_size(rounds);
+    rounds->cause = queue->state == QUEUE_SENDING_ROUND ? WAIT_CREDIT : rounds->cause;
     rounds->next_ms = router_now(router);
     if (!rounds->has_lost_grant && n == queue->n_members &&
         (n == 0 || (queue->state == QUEUE_SENDING_ROUND && n <= rounds->size))) {

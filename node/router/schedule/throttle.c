@@ -277,10 +277,10 @@ static bool has_turn(const struct route *route, struct share *share, uint64_t ga
     return true;
 }
 
-static bool reserve_permit(struct route *route, uint64_t waiter) {
+static bool reserve_permit(struct route *route, uint64_t waiter, bool is_script) {
     struct turn_line *line = &route->throttle.large_writes;
     if (!join_line(line, waiter, router_now(route->router)) ||
-        !workers_reserve_permit(route->shard->options.workers, route->number)) {
+        !workers_reserve_permit(route->shard->options.workers, route->number, is_script)) {
         return false;
     }
     remove_first_waiter(line);
@@ -291,14 +291,14 @@ static bool reserve_permit(struct route *route, uint64_t waiter) {
  */
 static enum refusal_id take_turn(struct route *route, uint64_t gateway, struct slice project,
                                  unsigned flags) {
-    struct share *share = (flags & (COMMAND_FLAG_SCRIPTS | COMMAND_FLAG_URGENT)) == 0
-                              ? find_paced(route, project)
-                              : NULL;
+    bool is_script = (flags & COMMAND_FLAG_SCRIPTS) != 0;
+    struct share *share =
+        !is_script && (flags & COMMAND_FLAG_URGENT) == 0 ? find_paced(route, project) : NULL;
     if (share != NULL && !has_turn(route, share, gateway)) {
         return REFUSAL_THROTTLED;
     }
     if ((flags & COMMAND_FLAG_LARGE) != 0 &&
-        !reserve_permit(route, digest_bytes(gateway << 8 | flags, project))) {
+        !reserve_permit(route, digest_bytes(2 * gateway + is_script, project), is_script)) {
         return has_stalled(route) ? REFUSAL_POSTPONED : REFUSAL_LARGE;
     }
     if (share != NULL) {

@@ -27,11 +27,11 @@ enum wait_reason waits_reason(const struct route *route, const struct op *op) {
     }
     enum wait_reason reason =
         op->queue != NULL && op->queue->rounds != NULL ? rounds_wait_reason(op) : WAIT_NONE;
+    if (reason != WAIT_REPLY_MEMORY && !route_reaches_leader(route)) {
+        return WAIT_LEADER;
+    }
     if (reason != WAIT_NONE) {
         return reason;
-    }
-    if (!route_reaches_leader(route)) {
-        return WAIT_LEADER;
     }
     if (op->state == OP_QUEUED || op->state == OP_PARKED) {
         return reason_of_unsent(route, op);

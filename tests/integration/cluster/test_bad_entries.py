@@ -180,7 +180,8 @@ class FatalEntryTest(BadEntries):
     def test_status_reports_a_suspect_until_it_has_been_applied(self):
         if Options.sanitizer():
             self.skipTest("sanitizers do not run under a memory limit")
-        cluster = self.cluster = self.start_cluster(2, shards=1)
+        # With eight shards, the attempt that finds the write to be large fits the limit.
+        cluster = self.cluster = self.start_cluster(2, shards=8)
         leader = cluster.leader_of(SHOP)
         (node,) = cluster.others(leader)
         node.may_report = True

@@ -13,6 +13,11 @@ from harness.resp import ReplyError
 from harness.wait import wait_for
 
 
+def waited_s(node, reason):
+    with urllib.request.urlopen(f"http://127.0.0.1:{node.http_port}/metrics") as page:
+        return float(re.search(f'_total{{reason="{reason}"}} (.*)', page.read().decode())[1])
+
+
 class CostlyProjectTest(ClusterTest):
     def start(self, n=1, **settings):
         self.cluster = self.start_cluster(n, shards=1, **settings)
@@ -78,11 +83,21 @@ class CostlyProjectTest(ClusterTest):
             quiet.call("INCR", "n")
             self.assertEqual(shop.call(*UNION), 20000)
             entries = observer.call("PROJECT", "SLOWLOG")
-            with urllib.request.urlopen(f"http://127.0.0.1:{follower.http_port}/metrics") as page:
-                seconds = re.search(rb'wait_seconds_total{reason="throttle"} (.*)', page.read())[1]
-            return float(seconds) > 0 and [b"wait", b"throttle"] in [each[-2:] for each in entries]
+            is_logged = [b"wait", b"throttle"] in [each[-2:] for each in entries]
+            return is_logged and waited_s(follower, "throttle") > 0
 
         wait_for(is_reported, "the reason", 120)
+
+    def test_only_the_writes_of_a_cache_wait_for_evictions(self):
+        shop = self.start()
+        shop.call("SET", "k", bytes(1 << 20))
+        copies = [("COPY", "k", n, "REPLACE") for n in range(40)]
+        wait_for(lambda: shop.pipeline(copies) and waited_s(self.node, "credit"), "a wait", 120)
+        self.assertEqual(waited_s(self.node, "eviction"), 0)
+        self.node.call("PROJECT", "SET-QUOTA", "shop", 1 << 20)
+        self.node.call("PROJECT", "SET-LIMITS", "shop", "MAXMEMORY-POLICY", "allkeys-lru")
+        pages = [("SET", n, bytes(10000)) for n in range(1000)]
+        wait_for(lambda: shop.pipeline(pages) and waited_s(self.node, "eviction"), "a wait", 120)
 
     def test_a_project_that_keeps_dominating_gets_its_own_shard(self):
         shop, quiet = self.start(shard_split_after="1s"), self.connect("quiet")

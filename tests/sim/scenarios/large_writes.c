@@ -42,8 +42,8 @@ static struct node *start(void) {
 
 /* The reservation is never used, so it ends after two seconds. */
 static void take_permit(void *node) {
-    EXPECT(
-        workers_reserve_permit(shards_workers(((struct node *)node)->server->shards), OTHER_SHARD));
+    EXPECT(workers_reserve_permit(shards_workers(((struct node *)node)->server->shards),
+                                  OTHER_SHARD, false));
 }
 
 static void expect_only_the_writer_to_wait(const struct node *gateway, struct conn *writer) {
@@ -90,6 +90,21 @@ SCENARIO(a_large_write_that_waits_for_memory_survives_its_leader) {
     expect_only_the_writer_to_wait(gateway, writer);
     node_kill(leader, false);
     expect_length(writer, 1);
+}
+
+SCENARIO(a_large_write_reports_a_lost_quorum_and_not_its_earlier_wait) {
+    struct node *leader = start(), *gateway = other_node(leader->id, 0);
+    struct conn *writer = open_writer(gateway);
+    run_for_ms(1000);
+    run_in_node(leader, take_permit, leader);
+    conn_send(writer, "APPEND large x");
+    conn_send(writer, "EVAL add 1 n 1");
+    UNTIL(waited_ms(gateway, WAIT_MEMORY) > 100);
+    node_kill(other_node(leader->id, gateway->id), false);
+    node_kill(leader, false);
+    EXPECT(text_starts_with(conn_next_reply(writer), "NOLEADER"));
+    EXPECT(waited_ms(gateway, WAIT_LEADER) > 500);
+    UNTIL(gateway->server->sessions.stats.waited_ms[WAIT_PIPELINE] > 500);
 }
 
 SCENARIO(a_large_write_is_not_starved_by_a_pipeline_of_them) {

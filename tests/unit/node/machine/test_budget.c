@@ -75,7 +75,7 @@ static void add_large_write(const char *project, uint64_t key) {
 }
 
 static bool is_postponed(size_t i) {
-    return f.results[i].kind == RESULT_ERROR && f.results[i].integer == REFUSAL_POSTPONED;
+    return result_is_postponed(&f.results[i]);
 }
 
 TEST_WITH(memory_is_limited_only_in_entries_that_have_a_budget, setup_level_6, teardown) {
