@@ -85,9 +85,9 @@ static void sample_all(struct router *router, struct list_node *ops, uint32_t in
     }
 }
 
-/* An overloaded node has tens of thousands of operations, too many to visit on each tick. */
+/* Visiting the thousands of operations of a flood on each tick would delay quiet projects. */
 void timeouts_tick(struct router *router, uint64_t now_ms) {
-    enum { OPS_PER_MS = 256, INTERVAL_MAX_MS = 250 };
+    enum { OPS_PER_MS = 16, INTERVAL_MAX_MS = 250 };
     uint64_t interval_ms = now_ms - router->sampled_ms;
     if (interval_ms >= INTERVAL_MAX_MS) {
         interval_ms = INTERVAL_MAX_MS;
