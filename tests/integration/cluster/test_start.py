@@ -184,7 +184,8 @@ class SingleTest(ClusterTest):
         with tempfile.TemporaryDirectory(prefix="ikv-test-") as folder:
             ports = (7101, 7201, 7301)
             if not all(self._is_free(port) for port in ports):
-                self.skipTest("the default ports are taken, perhaps by scripts/up")
+                self._rerun_in_own_network()
+                return
             with open(os.path.join(folder, "log"), "wb") as log:
                 process = subprocess.Popen(
                     [Options.binary, "--single", os.path.join(folder, "data")],
@@ -200,6 +201,17 @@ class SingleTest(ClusterTest):
                 if process.poll() is None:
                     process.kill()
                     process.wait()
+
+    def _rerun_in_own_network(self):
+        """The quick start leaves the cluster of scripts/up on the default ports."""
+        script = 'PATH=$PATH:/usr/sbin ip link set lo up && exec "$@"'
+        isolated = ["unshare", "--map-root-user", "--net", "sh", "-c", script, "sh"]
+        if subprocess.run([*isolated, "true"], capture_output=True).returncode != 0:
+            self.skipTest("the default ports are taken, and network namespaces are unavailable")
+        runner = os.path.join(os.path.dirname(__file__), "..", "run.py")
+        command = [*isolated, runner, "--binary", Options.binary, self._testMethodName]
+        result = subprocess.run(command, capture_output=True, text=True)
+        self.assertIn("1 passed, 0 failed, 0 skipped", result.stdout, result.stderr)
 
     @staticmethod
     def _is_free(port):
