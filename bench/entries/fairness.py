@@ -89,9 +89,12 @@ def measure_row(title: str, ports: list[int], clients: int, test: str, rounds: i
     loops = [["sh", "-c", "while :; do :; done"]] * (os.cpu_count() or 1)
     scenes: list[tuple[int, list[list[str]]]] = [(ports[0], []), (ports[0], loops)]
     scenes += [(port, [flood_command(port)]) for port in ports]
-    results = [
-        [p99_ms(port, clients, test, programs) for port, programs in scenes] for _ in range(rounds)
-    ]
+    results = []
+    for number in range(rounds):
+        step = -1 if number % 2 else 1  # Neither build may always follow the busy loops.
+        order = [0, 1, *range(2, len(scenes))[::step]]
+        found = {n: p99_ms(scenes[n][0], clients, test, scenes[n][1]) for n in order}
+        results.append([found[n] for n in sorted(found)])
     medians = [statistics.median(each[n] for each in results) for n in range(len(scenes))]
     idle, busy, flooded, *baseline = medians
     say(
