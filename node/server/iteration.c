@@ -52,6 +52,7 @@ static void end_snapshots(struct server *server, unsigned shard) {
 static void on_role_changed(struct server *server, unsigned shard) {
     struct group *group = shards_group(server->shards, shard);
     bool leads = group_role(group) == GROUP_LEADER;
+    workers_set_leader(shards_workers(server->shards), shard, leads);
     if (leads && locator_leading_since(server->locator, shard) == 0) {
         locator_set_leading_since(server->locator, shard, clock_monotonic_ms());
         /* startLocal() in released Node.js packages waits for this event name. */

@@ -31,7 +31,8 @@ struct memory_permit {
     uint64_t active_ms; /* when the holder was last seen with a job */
     struct list_node line;
     struct list_node places[LIMIT_SHARDS * PURPOSES]; /* in the line, or unlinked */
-    pthread_cond_t *wake[LIMIT_SHARDS];               /* NULL unless a thread is waiting */
+    atomic_bool leads[LIMIT_SHARDS];
+    pthread_cond_t *wake[LIMIT_SHARDS]; /* NULL unless a thread is waiting */
 };
 
 struct memory_permit *memory_permit_new(void) {
@@ -66,13 +67,27 @@ static struct list_node *place_of(struct memory_permit *permit, unsigned shard,
     return &permit->places[shard * PURPOSES + purpose];
 }
 
-/* This function and the next are called with the mutex. */
+void memory_permit_set_leader(struct memory_permit *permit, unsigned shard, bool leads) {
+    permit->leads[shard] = leads;
+}
+
+/* This function and the next two are called with the mutex. */
+static unsigned next_place(const struct memory_permit *permit) {
+    for (const struct list_node *at = permit->line.next; at != &permit->line; at = at->next) {
+        unsigned place = (unsigned)(at - permit->places);
+        if (permit->leads[place / PURPOSES] && permit->wake[place / PURPOSES] != NULL) {
+            return place;
+        }
+    }
+    return (unsigned)(permit->line.next - permit->places);
+}
+
 static void pass_on(struct memory_permit *permit) {
     if (list_empty(&permit->line)) {
         permit->holder = PERMIT_NO_HOLDER;
         return;
     }
-    unsigned next = (unsigned)(list_first(&permit->line) - permit->places), shard = next / PURPOSES;
+    unsigned next = next_place(permit), shard = next / PURPOSES;
     /* A reservation would be useless while an earlier entry of its shard waits. */
     permit->purpose = permit->wake[shard] != NULL ? FOR_JOB : next % PURPOSES;
     list_remove(place_of(permit, shard, permit->purpose));

@@ -21,6 +21,9 @@ struct memory_permit;
 struct memory_permit *memory_permit_new(void);
 void memory_permit_free(struct memory_permit *permit);
 
+/* A leader's entry lacks a reservation if that has expired, or if the leader is new. It then goes
+ * first, because all clients of its shard are waiting for it. */
+void memory_permit_set_leader(struct memory_permit *permit, unsigned shard, bool leads);
 /* Returns the shard that has the permit or an offer of it, or PERMIT_NO_HOLDER. */
 unsigned memory_permit_holder(const struct memory_permit *permit);
 /* Takes the permit, or puts the shard in line and returns false. A read cannot use the permit while

@@ -209,6 +209,10 @@ static bool acquire_permit(struct machine_work *work) {
     return true;
 }
 
+void workers_set_leader(struct workers *workers, unsigned shard, bool leads) {
+    memory_permit_set_leader(workers->permit, shard, leads);
+}
+
 bool workers_permit_has_stalled(const struct workers *workers) {
     return memory_permit_has_stalled(workers->permit);
 }

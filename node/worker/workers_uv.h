@@ -49,6 +49,7 @@ bool workers_have_waiting(const struct workers *workers);
 /* Whether the shard is in line for the permit of memory_permit.h. */
 bool workers_await_permit(const struct workers *workers, unsigned shard);
 /* See memory_permit.h and budget_share_shift(). */
+void workers_set_leader(struct workers *workers, unsigned shard, bool leads);
 bool workers_permit_has_stalled(const struct workers *workers);
 bool workers_reserve_permit(struct workers *workers, unsigned shard, bool is_script);
 unsigned workers_share_shift(const struct workers *workers);
