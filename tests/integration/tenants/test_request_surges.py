@@ -43,7 +43,9 @@ class RequestSurgeTest(ClusterTest):
         target = self.start_target(setup)
         requests = list(map(Request.parse, os.environ.get("REQUEST", "").splitlines()))
         if not requests:
-            requests = itertools.cycle(known_requests(setup) + self.find_costliest(target))
+            # The lists alternate, because a slow machine may not reach the end of either.
+            pairs = itertools.zip_longest(known_requests(setup), self.find_costliest(target))
+            requests = itertools.cycle([each for pair in pairs for each in pair if each])
         surge = self.start_surge(target, max_wait_s=MAX_WAIT_S)
         deadline = time.monotonic() + SECONDS
         for request in itertools.takewhile(lambda _: time.monotonic() < deadline, requests):
