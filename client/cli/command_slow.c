@@ -58,7 +58,7 @@ static void print_operation(struct cli *cli, const ikv_value *operation) {
         cli_print(cli, "  (%" PRIu64 " ms of CPU time)", cpu_ms);
     }
     struct slice wait = cli_field_text(operation, "wait");
-    if (wait.size > 0 && cpu_ms == 0) {
+    if (wait.size > 0 && cpu_ms == 0 && !slice_equal(wait, slice_of("execution"))) {
         cli_print(cli, "  (wait: ");
         cli_put_cell(cli, wait);
         cli_print(cli, ")");

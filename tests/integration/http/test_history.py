@@ -276,7 +276,8 @@ class CommandLineTest(CliTest):
             wait_for(is_slow, "operations of a millisecond", 30)
         self.assertRegex(self.run_cli("hotkeys", "-p", "shop").text, r"^ +\d+\.\d /s  busy key\n$")
         slow = self.run_cli("slowlog", "-p", "shop", "--limit", "50").text
-        self.assertRegex(slow, r" ms  node 1  set busy key v+\.\.\. \(936 more bytes\)\n")
+        wait = r"(  \(wait: (window|leader|pipeline)\))?"
+        self.assertRegex(slow, rf" ms  node 1  set busy key v+\.\.\. \(936 more bytes\){wait}\n")
         key = self.json("hotkeys", "-p", "shop")
         self.assertEqual((key["key"], key["is_cut"]), ("busy key", False))
         self.assertIn("--limit", self.run_cli("slowlog", "--limit", "x", expect=USAGE).err)
