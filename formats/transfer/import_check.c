@@ -42,8 +42,8 @@ static uint64_t subtract(uint64_t a, uint64_t b) {
     return a > b ? a - b : 0;
 }
 
-/* Adds the row to its project's usage, and returns whether it fits by itself. A collection needs
- * space beside the old value until it is complete. */
+/* Adds the row to its project's usage, and returns whether this row alone fits the quota. A
+ * collection needs space beside the old value until it is complete. */
 static bool charge_row(struct importer *importer, struct import_row *row) {
     struct project_space *space = &row->target->space;
     bool is_last = chunk_completes_key(&row->chunk);
