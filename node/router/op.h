@@ -114,24 +114,6 @@ static inline bool op_may_be_applied(const struct op *op) {
     return op->is_write && (op->state == OP_PROPOSED || op->state == OP_FORWARDED);
 }
 
-/* Reserves space in op->command for an encoded command of at most `size` bytes. */
-static inline void op_reserve_command(struct op *op, size_t size) {
-    if (op->is_write && size >= PAYLOAD_LARGE) {
-        buffer_free(&op->command);
-        op->holder = payload_new(size);
-        op->command = (struct buffer){.data = op->holder->data, .capacity = size};
-    } else {
-        buffer_reserve(&op->command, size);
-    }
-}
-
-static inline void op_finish_command(struct op *op) {
-    if (op->holder != NULL) {
-        ASSERT(op->command.data == op->holder->data);
-        op->holder->size = op->command.size;
-    }
-}
-
 static inline void op_free_command(struct op *op) {
     if (op->holder == NULL) {
         buffer_free(&op->command);

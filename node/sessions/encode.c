@@ -77,7 +77,16 @@ void call_encode(struct call *call, struct op *op, const struct command *command
         size += sizeof(uint32_t) + submission->args[i].size;
     }
     /* Reserving the exact size prevents a large value from doubling the buffer. */
-    op_reserve_command(op, size);
+    if (op->is_write && size >= PAYLOAD_LARGE) {
+        buffer_free(&op->command);
+        op->holder = payload_new(size);
+        op->command = (struct buffer){.data = op->holder->data, .capacity = size};
+    } else {
+        buffer_reserve(&op->command, size);
+    }
     encode(call, &op->command, command, submission->args, submission->n_args, 0);
-    op_finish_command(op);
+    if (op->holder != NULL) {
+        ASSERT(op->command.data == op->holder->data);
+        op->holder->size = op->command.size;
+    }
 }
