@@ -1,18 +1,24 @@
 /* A large write waits for the memory permit at its gateway, so that its shard keeps serving others.
  */
 #include <stdio.h>
+#include <stdlib.h>
+#include <string.h>
 
 #include "node/server/server_internal.h"
 #include "node/worker/memory_permit.h"
 #include "protocol/slot.h"
+#include "tests/sim/checks/splits.h"
+#include "tests/sim/faults/places.h"
 #include "tests/sim/scenario.h"
 #include "tests/sim/thresholds.h"
 
-enum { SHARD, OTHER_SHARD, SHARDS, VALUE_BYTES = 32 << 10 };
+/* Every node stores shard 0, so only the other one can move. */
+enum { OTHER_SHARD, SHARD, SHARDS, VALUE_BYTES = 32 << 10 };
+
+static char project[16]; /* of the latest connection */
 
 static struct conn *open_project(const struct node *gateway) {
     static unsigned number;
-    char project[16];
     do {
         snprintf(project, sizeof project, "p%u", number++);
     } while (slot_shard(slot_of(slice_of(project)), SHARDS) != SHARD);
@@ -150,4 +156,66 @@ SCENARIO(a_large_write_and_a_large_read_time_out_behind_a_shard_that_cannot_flus
     is_holder_stuck = false;
     conn_send(writer, "APPEND large x");
     expect_length(writer, 1);
+}
+
+static void send_appends(struct conn *writer, unsigned n) {
+    for (unsigned i = 0; i < n; i++) {
+        conn_send(writer, "APPEND large x");
+    }
+}
+
+/* Leaves a pipeline of large writes waiting for memory, until `is_holder_stuck` is reset. */
+static void postpone_appends(struct conn *writer, const struct node *gateway, unsigned n) {
+    run_for_ms(1000);
+    run_in_node(leader_of(SHARD), take_permit, leader_of(SHARD));
+    is_holder_stuck = true;
+    send_appends(writer, n);
+    UNTIL(waited_ms(gateway, WAIT_MEMORY) > 100);
+}
+
+static void expect_appends(struct conn *writer, unsigned n) {
+    is_holder_stuck = false;
+    for (unsigned i = 1; i <= n; i++) {
+        expect_length(writer, i);
+    }
+    conn_send(writer, "STRLEN large");
+    expect_length(writer, n);
+}
+
+SCENARIO_SEEDS(postponed_large_writes_follow_their_project_through_a_split, 2) {
+    struct node *leader = start();
+    struct node *gateway = scenario_seed() == 1 ? leader : other_node(leader->id, 0);
+    struct conn *writer = open_writer(gateway);
+    char isolated[sizeof project];
+    memcpy(isolated, project, sizeof project);
+    (void)open_writer(gateway);
+    postpone_appends(writer, gateway, 5);
+    UNTIL(strtoul(call_node(gateway->id, "CLUSTER ISOLATE %s", isolated), NULL, 10) == SHARDS);
+    UNTIL(splits_are_done());
+    EXPECT(conn_unread_replies(writer) == 0);
+    expect_appends(writer, 5);
+}
+
+/* With the second seed, the departing replica is a follower whose entry waits for memory. */
+SCENARIO_SEEDS(large_writes_apply_once_while_their_shard_moves, 2) {
+    thresholds_minimize();
+    bootstrap_cluster((struct cluster_options){.n_nodes = 4, .n_shards = SHARDS, .replicas = 3});
+    settle_levels();
+    UNTIL(sim_placement_is_optimal());
+    struct node *drained = leader_of(SHARD), *gateway = other_node(drained->id, 0);
+    struct conn *writer = open_writer(gateway);
+    if (scenario_seed() == 1) {
+        postpone_appends(writer, gateway, 5);
+    } else {
+        drained = other_node(drained->id, gateway->id);
+        EXPECT(member_presence(group_of(leader_of(SHARD), SHARD), drained->id) == VOTER);
+        run_for_ms(1000);
+        run_in_node(drained, take_permit, drained);
+        is_holder_stuck = true;
+        send_appends(writer, 5);
+    }
+    UNTIL(strcmp(call_node(gateway->id, "CLUSTER DRAIN %u", drained->id), "OK") == 0);
+    UNTIL(member_presence(group_of(leader_of(SHARD), SHARD), drained->id) != VOTER);
+    expect_appends(writer, 5);
+    UNTIL(sim_placement_is_optimal());
 }
