@@ -42,7 +42,7 @@ struct router_port {
     /* Returns the memory pressure, under which forwarded operations are refused. */
     enum memory_level (*memory)(void *data);
     /* Bytes that wait to be sent to a peer. */
-    uint64_t (*queued_bytes)(void *data, uint64_t node);
+    uint64_t (*queued_bytes)(void *data, uint64_t node, enum peer_traffic traffic);
     /* Reports a split that the router has learned of from an operation's result. */
     void (*on_split)(void *data, unsigned child, uint64_t index);
     /* Reports a project's extra work for its usage. */

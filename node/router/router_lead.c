@@ -491,7 +491,7 @@ static void fail_for_memory(struct route *route, uint64_t from, const struct for
 /* A large reply would be dropped. Small ones overtake the queue, so their reads need not wait. */
 static bool is_link_congested(const struct route *route, uint64_t node) {
     const struct router_port *port = &route->router->options.port;
-    return port->queued_bytes(port->data, node) > THRESHOLD(ROUTER_REPLY_QUEUE);
+    return port->queued_bytes(port->data, node, PEER_TRAFFIC_OTHER) > THRESHOLD(ROUTER_REPLY_QUEUE);
 }
 
 static uint64_t gateway_of(const struct route *route, const struct op *op) {
@@ -521,6 +521,15 @@ void lead_accept_forward(struct route *route, uint64_t from, const struct forwar
     }
 }
 
+/* The gateway resends them after its fence, and the link would carry each reply twice. */
+static void refuse_reads_behind_link(struct route *route, uint64_t node) {
+    LIST_EACH_SAFE(struct op, op, &route->lead.reading, link) {
+        if (gateway_of(route, op) == node) {
+            refuse_forwarded_read(op);
+        }
+    }
+}
+
 /* Nothing that was sent before a fence may follow it in the log. Scripts that were not proposed yet
  * are therefore dropped, and held writes are released. */
 static void accept_fence(struct route *route, uint64_t from, const struct forward *forward) {
@@ -529,6 +538,9 @@ static void accept_fence(struct route *route, uint64_t from, const struct forwar
         route = router_route(route->router, route->number, false);
     } else {
         holds_release_due(route, UINT64_MAX);
+        if (is_link_congested(route, from)) {
+            refuse_reads_behind_link(route, from);
+        }
     }
     if (has_batch_slots(route)) { /* Otherwise the gateway will send another fence. */
         lead_accept_forward(route, from, forward);

@@ -32,9 +32,9 @@ static bool port_send(void *data, uint64_t to, enum peer_priority priority,
            peers_send(server->peers, to, priority, message);
 }
 
-static uint64_t port_queued_bytes(void *data, uint64_t to) {
+static uint64_t port_queued_bytes(void *data, uint64_t to, enum peer_traffic traffic) {
     struct server *server = data;
-    return peers_queued_bytes(server->peers, to);
+    return peers_traffic_bytes(server->peers, to, traffic);
 }
 
 static uint64_t port_bulk_queued(void *data, uint64_t to, uint16_t group) {

@@ -40,8 +40,8 @@ struct group_port {
     /* Like peers_send(). */
     bool (*send)(void *data, uint64_t to, enum peer_priority priority,
                  const struct peer_message *message);
-    /* Like peers_queued_bytes() and peers_bulk_queued(). */
-    uint64_t (*queued_bytes)(void *data, uint64_t to);
+    /* Like peers_traffic_bytes() and peers_bulk_queued(). */
+    uint64_t (*queued_bytes)(void *data, uint64_t to, enum peer_traffic traffic);
     uint64_t (*bulk_queued)(void *data, uint64_t to, uint16_t group);
     /* Returns true if this node lacks disk space for the group. */
     bool (*disk_low)(void *data, unsigned group);

@@ -18,7 +18,7 @@
 enum {
     GROUP_INFLIGHT_ENTRIES = 1024,  /* unacknowledged entries per follower */
     GROUP_FRAME_BYTES = 1 << 20,    /* payload limit per message; a single entry may exceed it */
-    GROUP_QUEUE_BYTES = 8 << 20,    /* Large appends wait while a peer's queue exceeds this. */
+    GROUP_QUEUE_BYTES = 8 << 20,    /* Large appends wait while more entries are queued. */
     GROUP_NORMAL_BYTES = 64 * 1024, /* larger appends take the bulk priority */
     GROUP_COMMIT_NOTICE_MS = 3,     /* idle time before a commit is announced separately */
     GROUP_FAST_ELECTIONS = 2,       /* failed elections before the normal timeout is restored */

@@ -44,6 +44,7 @@ static bool send_encoded(struct group *group, uint64_t to, enum peer_priority pr
     buffer_reserve(&header, USUAL_HEADER_SIZE);
     raft_wire_encode(&header, wire);
     struct peer_message message = {.type = wire->kind,
+                                   .traffic = n > 0 ? PEER_TRAFFIC_ENTRIES : PEER_TRAFFIC_OTHER,
                                    .group = (uint16_t)group->options.number,
                                    .header = buffer_slice(&header),
                                    .n_attachments = n,
@@ -296,14 +297,15 @@ static void pump_peer(struct group_peer *peer) {
             return;
         }
         struct frame frame;
-        bool is_congested = port->queued_bytes(port->data, peer->id) > THRESHOLD(GROUP_QUEUE_BYTES);
+        bool is_congested = port->queued_bytes(port->data, peer->id, PEER_TRAFFIC_ENTRIES) >
+                            THRESHOLD(GROUP_QUEUE_BYTES);
         if (!fill_frame(peer, &frame)) {
             if (!is_congested) {
                 read_entries(peer);
             }
             return;
         }
-        /* Small entries overtake the bulk data of other shards and of large replies. */
+        /* Small entries overtake the large ones of other shards. */
         if (is_congested && priority_for(group, peer->id, frame.bytes) == PEER_PRIORITY_BULK) {
             frame_release(&frame);
             return;
@@ -451,6 +453,11 @@ static void send_append(struct group *group, const struct raft_message *message)
         return;
     }
     queue_entries(peer, args->prev_log_index, args->n_entries);
+    /* libraft counts these entries as a heartbeat, but they may have to wait for the link. */
+    if (!peer->reading && !append_queue_is_empty(&peer->queue) &&
+        group->now_ms >= peer->append_sent_ms + group->options.heartbeat_ms) {
+        send_heartbeat(group, peer, args->prev_log_index, args->prev_log_term, 0);
+    }
 }
 
 /* --- all messages ----------------------------------------------------------------------------- */

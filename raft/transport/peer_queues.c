@@ -4,12 +4,19 @@
 #include "base/crc32c.h"
 #include "base/mem.h"
 
+/* The queued messages of one kind of traffic. */
+struct traffic_usage {
+    uint64_t bytes;
+    uint64_t bytes_by_priority[PEER_PRIORITIES];
+};
+
 /* One message: a single allocation of the struct, the attachments' pointers, and the head. */
 struct queued {
     struct list_node node;
     enum peer_priority priority;
     uint16_t group;
-    uint64_t memory; /* contribution to peer_queues.bytes */
+    struct traffic_usage *usage;
+    uint64_t memory; /* contribution to `usage` */
     uint64_t left;   /* bytes that no batch has taken yet */
     bool started;
     uint8_t *head;
@@ -22,8 +29,7 @@ struct queued {
 
 struct peer_queues {
     struct list_node queues[PEER_PRIORITIES];
-    uint64_t bytes_by_priority[PEER_PRIORITIES];
-    uint64_t bytes;
+    struct traffic_usage usage[PEER_TRAFFIC_KINDS];
     uint64_t queue_bytes;
     uint32_t *bulk_by_group;
     unsigned n_groups; /* length of bulk_by_group */
@@ -52,8 +58,8 @@ struct peer_queues *peer_queues_new(uint64_t queue_bytes) {
 
 static void queued_free(struct peer_queues *queues, struct queued *queued) {
     list_remove(&queued->node);
-    queues->bytes -= queued->memory;
-    queues->bytes_by_priority[queued->priority] -= queued->memory;
+    queued->usage->bytes -= queued->memory;
+    queued->usage->bytes_by_priority[queued->priority] -= queued->memory;
     if (queued->priority == PEER_PRIORITY_BULK) {
         queues->bulk_by_group[queued->group]--;
     }
@@ -78,20 +84,20 @@ void peer_queues_free(struct peer_queues *queues) {
     for (unsigned priority = 0; priority < PEER_PRIORITIES; priority++) {
         queue_drop(queues, &queues->queues[priority]);
     }
-    ASSERT(queues->bytes == 0);
+    ASSERT(peer_queues_bytes(queues) == 0);
     mem_free(queues->bulk_by_group);
     mem_free(queues->copied);
     mem_free(queues);
 }
 
-static bool has_room(const struct peer_queues *queues, enum peer_priority priority,
-                     uint64_t memory) {
-    if (queues->bytes_by_priority[priority] <= queues->queue_bytes / PEER_QUEUE_PARTS) {
+static bool has_room(const struct peer_queues *queues, const struct traffic_usage *usage,
+                     enum peer_priority priority, uint64_t memory) {
+    if (usage->bytes_by_priority[priority] <= queues->queue_bytes / PEER_QUEUE_PARTS) {
         return true;
     }
     uint64_t reserve = priority == PEER_PRIORITY_URGENT ? PEER_URGENT_RESERVE : 0;
     uint64_t limit = queues->queue_bytes + reserve;
-    return queues->bytes <= limit && memory <= limit - queues->bytes;
+    return usage->bytes <= limit && memory <= limit - usage->bytes;
 }
 
 static void count_bulk(struct peer_queues *queues, uint16_t group) {
@@ -107,18 +113,20 @@ static void count_bulk(struct peer_queues *queues, uint16_t group) {
 
 bool peer_queues_push(struct peer_queues *queues, enum peer_priority priority,
                       const struct peer_message *message) {
-    ASSERT(priority < PEER_PRIORITIES);
+    ASSERT(priority < PEER_PRIORITIES && message->traffic < PEER_TRAFFIC_KINDS);
     ASSERT(wire_message_is_valid(message));
     size_t pointers = message->n_attachments * sizeof(struct payload *);
     size_t head_size = wire_message_head_size(message);
     uint64_t size = wire_message_size(message);
     uint64_t memory = sizeof(struct queued) + pointers + size;
-    if (!has_room(queues, priority, memory)) {
+    struct traffic_usage *usage = &queues->usage[message->traffic];
+    if (!has_room(queues, usage, priority, memory)) {
         return false;
     }
     struct queued *queued = mem_alloc(sizeof *queued + pointers + head_size);
     *queued = (struct queued){.priority = priority,
                               .group = message->group,
+                              .usage = usage,
                               .memory = memory,
                               .left = size,
                               .head = (uint8_t *)queued->attachments + pointers,
@@ -129,8 +137,8 @@ bool peer_queues_push(struct peer_queues *queues, enum peer_priority priority,
         queued->attachments[i] = payload_ref(message->attachments[i]);
     }
     list_push(&queues->queues[priority], &queued->node);
-    queues->bytes_by_priority[priority] += memory;
-    queues->bytes += memory;
+    usage->bytes_by_priority[priority] += memory;
+    usage->bytes += memory;
     if (priority == PEER_PRIORITY_BULK) {
         count_bulk(queues, message->group);
     }
@@ -245,7 +253,11 @@ void peer_queues_release(struct peer_queues *queues) {
 }
 
 uint64_t peer_queues_bytes(const struct peer_queues *queues) {
-    return queues->bytes;
+    return queues->usage[PEER_TRAFFIC_OTHER].bytes + queues->usage[PEER_TRAFFIC_ENTRIES].bytes;
+}
+
+uint64_t peer_queues_traffic_bytes(const struct peer_queues *queues, enum peer_traffic traffic) {
+    return queues->usage[traffic].bytes;
 }
 
 uint64_t peer_queues_bulk_queued(const struct peer_queues *queues, uint16_t group) {

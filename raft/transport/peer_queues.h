@@ -38,5 +38,6 @@ void peer_queues_release(struct peer_queues *queues);
 
 /* Bytes of all messages that were pushed and not yet released with their last batch. */
 uint64_t peer_queues_bytes(const struct peer_queues *queues);
+uint64_t peer_queues_traffic_bytes(const struct peer_queues *queues, enum peer_traffic traffic);
 /* Returns the number of unreleased bulk messages of `group`. */
 uint64_t peer_queues_bulk_queued(const struct peer_queues *queues, uint16_t group);

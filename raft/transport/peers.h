@@ -44,6 +44,10 @@ enum peer_priority {
     PEER_PRIORITIES = 3
 };
 
+/* A peer's queue has a separate limit for each kind of traffic. With a common one, a steady stream
+ * of either kind would leave no room for the other. */
+enum peer_traffic { PEER_TRAFFIC_OTHER, PEER_TRAFFIC_ENTRIES, PEER_TRAFFIC_KINDS };
+
 enum {
     PEER_HEADER_MAX = 1 << 20,  /* bytes of a message's header */
     PEER_ATTACHMENTS_MAX = 4096 /* payloads per message, each at most LIMIT_ENTRY_SIZE */
@@ -66,6 +70,7 @@ enum peers_log_level { PEERS_LOG_INFO = 0, PEERS_LOG_WARNING = 1 };
  * `group`. */
 struct peer_message {
     uint8_t type;
+    uint8_t traffic; /* enum peer_traffic; only the sender knows it */
     uint16_t group;
     struct slice header;
     unsigned n_attachments;
@@ -133,7 +138,7 @@ struct peers_options {
     struct peer_address listen;
     const struct peer_address *nodes; /* all nodes but self */
     unsigned n_nodes;
-    uint64_t queue_bytes;      /* send queue limit per peer; see peers_send() */
+    uint64_t queue_bytes;      /* per peer and kind of traffic; see peers_send() */
     unsigned reconnect_min_ms; /* initial delay between dials, before backoff and jitter */
     unsigned reconnect_max_ms;
     /* Keys loaded with peer_uri, or NULL to disable TLS. They must stay valid until peers_set_tls()
@@ -185,6 +190,7 @@ bool peers_have_unread(const struct peers *peers);
 uint64_t peers_epoch(const struct peers *peers, uint64_t node); /* of the outgoing link, or 0 */
 uint64_t peers_boot(const struct peers *peers);                 /* as given to peers_open() */
 uint64_t peers_queued_bytes(const struct peers *peers, uint64_t node);
+uint64_t peers_traffic_bytes(const struct peers *peers, uint64_t node, enum peer_traffic traffic);
 uint64_t peers_bulk_queued(const struct peers *peers, uint64_t node, uint16_t group); /* messages */
 
 /* Closes both links to a node, so that its handshake is checked again. */

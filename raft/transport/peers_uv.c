@@ -435,6 +435,11 @@ uint64_t peers_queued_bytes(const struct peers *peers, uint64_t node) {
     return link == NULL ? 0 : peer_queues_bytes(link->queues);
 }
 
+uint64_t peers_traffic_bytes(const struct peers *peers, uint64_t node, enum peer_traffic traffic) {
+    const struct out_link *link = up_link(peers, node);
+    return link == NULL ? 0 : peer_queues_traffic_bytes(link->queues, traffic);
+}
+
 uint64_t peers_bulk_queued(const struct peers *peers, uint64_t node, uint16_t group) {
     const struct out_link *link = up_link(peers, node);
     return link == NULL ? 0 : peer_queues_bulk_queued(link->queues, group);

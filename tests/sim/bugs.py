@@ -730,9 +730,13 @@ BUGS: dict[str, tuple[str, ...]] = {
         "scenario/postponed_writes_of_a_paused_reader", "node/router/schedule/rounds.c",
         "op->queue->state != QUEUE_DRAINING ||", "op->queue != NULL ||"),
     "replies-stop-replication": (
-        "large replies to a follower keep small entries from reaching it",
-        "scenario/large_replies_on_a_slow_link", "raft/core/group_send.c",
-        " && priority_for(group, peer->id, frame.bytes) == PEER_PRIORITY_BULK", ""),
+        "large replies to a follower keep entries from reaching it",
+        "scenario/a_stream_of_large_replies", "raft/core/group_send.c",
+        "peer->id, PEER_TRAFFIC_ENTRIES)", "peer->id, PEER_TRAFFIC_OTHER)"),
+    "fence-doubles-replies": (
+        "after a fence, the leader answers both attempts of a large read",
+        "scenario/fences_do_not_multiply", "node/router/router_lead.c",
+        "if (gateway_of(route, op) == node) {", "if (gateway_of(route, op) == node + 100) {"),
     "large-write-waits-in-log": (
         "a large write waits for memory in the log, where it delays its whole shard",
         "scenario/a_large_write_that_waits", "node/replica/shard_lead.c",

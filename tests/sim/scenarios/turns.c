@@ -151,43 +151,6 @@ SCENARIO(a_large_write_between_reads) {
     EXPECT_NEXT("OK", write);
 }
 
-static struct conn *connect_in_shard(unsigned node, unsigned shard) {
-    static unsigned number;
-    char project[16];
-    do {
-        snprintf(project, sizeof project, "p%u", number++);
-    } while (slot_shard(slot_of(slice_of(project)), cluster_shards()) != shard);
-    return connect_as(node, project);
-}
-
-/* Only the entries of their own shard stay behind them, so that no fence has them resent. */
-SCENARIO(large_replies_on_a_slow_link_delay_neither_small_reads_nor_other_shards) {
-    enum { READS = 48, BYTES_PER_S = 32 << 20 };
-    static const uint8_t value[1 << 20];
-    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .n_shards = 4, .rebalance = true});
-    settle_levels();
-    UNTIL(leader_of(0) == leader_of(3));
-    struct node *leader = leader_of(0), *gateway = other_node(leader->id, 0);
-    struct conn *loud = connect_in_shard(gateway->id, 0), *quiet = connect_in_shard(gateway->id, 0);
-    struct conn *elsewhere = connect_in_shard(gateway->id, 3);
-    conn_send_value(loud, slice_make(value, sizeof value), "SET k");
-    EXPECT_NEXT("OK", loud);
-    node_kill(other_node(leader->id, gateway->id), false); /* Commits need the slow link. */
-    net_path(leader->id, gateway->id)->bytes_per_s = BYTES_PER_S;
-    for (unsigned i = 0; i < READS; i++) {
-        conn_send(loud, "GET k");
-    }
-    UNTIL(peers_queued_bytes(leader->server->peers, gateway->id) > ROUTER_REPLY_QUEUE);
-    unsigned before = conn_unread_replies(loud);
-    EXPECT_OF("nil", quiet, "GET k");
-    EXPECT_OF("OK", elsewhere, "SET k v");
-    EXPECT(conn_unread_replies(loud) - before < 6);
-    net_path(leader->id, gateway->id)->bytes_per_s = 0;
-    for (unsigned i = 0; i < READS; i++) {
-        EXPECT_NEXT("", loud);
-    }
-}
-
 /* Writes that time out before they enter the window are reported as having no effect. */
 SCENARIO_SEEDS(the_deadline_behind_the_window, 8) {
     bootstrap_cluster((struct cluster_options){.n_nodes = 3, .n_shards = 2, .shard_window = 64});

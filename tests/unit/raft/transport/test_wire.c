@@ -397,6 +397,20 @@ TEST(a_huge_message_leaves_room_for_small_ones) {
     peer_queues_free(queues);
 }
 
+TEST(a_full_queue_leaves_room_for_the_other_kind_of_traffic) {
+    enum { QUEUE_BYTES = 100000 };
+    static const uint8_t header[QUEUE_BYTES / 4];
+    struct peer_queues *queues = peer_queues_new(QUEUE_BYTES);
+    for (unsigned traffic = 0; traffic < PEER_TRAFFIC_KINDS; traffic++) {
+        const struct peer_message message = {.traffic = (uint8_t)traffic,
+                                             .header = slice_make(header, sizeof header)};
+        while (peer_queues_push(queues, PEER_PRIORITY_BULK, &message)) {
+        }
+        assert_in_range(peer_queues_traffic_bytes(queues, traffic), 3 * sizeof header, QUEUE_BYTES);
+    }
+    peer_queues_free(queues);
+}
+
 TEST(queues_have_bounds) {
     struct peer_queues *queues = peer_queues_new(1000);
     uint8_t bytes[2000] = {0};
