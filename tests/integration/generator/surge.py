@@ -10,7 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from generator.bystanders import TRANSIENT, Bystanders, logins_in_progress
 from generator.request import Request
 from generator.watchdog import STALL_S, Fault, WatchedClient
-from harness.resp import Client, ReplyError, shards_of
+from harness.resp import Client, ConnectionLost, ReplyError, shards_of
 
 QUOTA = 384 << 20  # limits the disk space of a run
 
@@ -113,8 +113,10 @@ class Surge:
         try:
             for node in set(self.watchdog.nodes) - set(self.target.clients):
                 self.target.clients[node] = WatchedClient(node, self.watchdog)
-        except ConnectionRefusedError:
-            return False
+        except ConnectionLost as error:
+            if not isinstance(error.__cause__, ConnectionRefusedError):
+                raise
+            return False  # The restarted node is not listening yet.
         return True
 
     def indexes(self, choose, name):
