@@ -627,9 +627,10 @@ int main(int argc, char **argv) {
                "memory budget of %llu MiB\n",
                (unsigned long long)(config_largest_request_bytes(config) / MIB),
                (unsigned long long)(config_budget_bytes(config) / MIB));
-        printf("with max_memory at %llu MiB, the node and its scripts need up to %llu MiB of the "
+        printf("with max_memory at %llu MiB, the node and its scripts need %s %llu MiB of the "
                "available %llu MiB\n",
                (unsigned long long)(config->max_memory / MIB),
+               config->max_memory > 0 ? "up to" : "an unlimited amount, and at least",
                (unsigned long long)(config_needed_memory(config) / MIB),
                (unsigned long long)(config->memory_limit / MIB));
         config_warn_memory(config);

@@ -58,7 +58,8 @@ static uint64_t minimum_memory(const struct config *config) {
 uint64_t config_needed_memory(const struct config *config) {
     uint64_t under_load = config->max_memory / 8 * 7 + config_budget_bytes(config);
     uint64_t for_one_request = baseline_bytes(config) + config_largest_request_bytes(config);
-    return higher(under_load, for_one_request) + config->script_memory;
+    uint64_t for_inflight = baseline_bytes(config) + config->max_memory_inflight;
+    return higher(under_load, higher(for_one_request, for_inflight)) + config->script_memory;
 }
 
 /* Lowers a size to `most`, unless the operator has set it. */
@@ -91,11 +92,13 @@ enum error_code config_fit_memory(struct config *config, struct error *error) {
     uint64_t least = minimum_memory(config);
     if (most > 0 && most < least) {
         return error_set(error, ERROR_INVALID,
-                         "max_memory = '%" PRIu64 "': must be at least %" PRIu64
+                         "max_memory = '%" PRIu64 "'%s: must be at least %" PRIu64
                          "MiB, which is 1.5 times the sum of log_cache, each shard's shard_cache "
                          "and feed_history, and a fixed overhead of %" PRIu64
                          "MiB; raise max_memory or lower these settings",
-                         most, (least + MIB - 1) / MIB, PROCESS_OVERHEAD_BYTES / MIB);
+                         most,
+                         config->is_set[CONFIG_KEY_max_memory] ? "" : " (its highest default)",
+                         (least + MIB - 1) / MIB, PROCESS_OVERHEAD_BYTES / MIB);
     }
     /* A configuration is valid on every host or on none, so large caches raise the default. */
     config->max_memory = most > 0 ? higher(config->max_memory, least) : 0;
@@ -112,6 +115,7 @@ void config_warn_memory(const struct config *config) {
                  " script_memory=%" PRIu64 " detail=%s",
                  needed, config->memory_limit, config->max_memory, config->script_memory,
                  "large requests can end the process; give it more memory, or lower max_memory, "
-                 "script_memory, max_value or the caches; see docs/configuration.md#memory");
+                 "script_memory, max_memory_inflight, max_value or the caches; see "
+                 "docs/configuration.md#memory");
     }
 }

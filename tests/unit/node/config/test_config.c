@@ -300,7 +300,7 @@ TEST(the_defaults_fit_the_memory_of_the_process) {
 
 TEST(settings_beyond_the_memory_of_the_process_stay_valid) {
     const char *texts[] = {"max_memory = 4GiB\n" MINIMAL, "shard_cache = 256MiB\n" MINIMAL,
-                           "script_memory = 1GiB\n" MINIMAL,
+                           "script_memory = 1GiB\n" MINIMAL, "max_memory_inflight = 2GiB\n" MINIMAL,
                            "max_memory = 0\nlog_cache = 1GiB\n" MINIMAL};
     for (size_t i = 0; i < sizeof texts / sizeof texts[0]; i++) {
         assert_int_equal(parse_within(GIB, texts[i]), ERROR_NONE);
