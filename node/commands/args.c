@@ -73,8 +73,11 @@ bool args_expiry(struct call *call, unsigned flags, struct slice time, int64_t m
     if (!args_integer(call, time, INT64_MIN, &number)) {
         return false;
     }
-    if (number < min || number < INT64_MIN / unit_ms ||
-        number > (is_relative ? EXPIRY_AFTER_MAX_MS : EXPIRY_AT_MAX_MS) / unit_ms) {
+    bool is_late = number > (is_relative ? EXPIRY_AFTER_MAX_MS : EXPIRY_AT_MAX_MS) / unit_ms;
+    if (is_late && number <= INT64_MAX / unit_ms) { /* Redis refuses only what overflows. */
+        call_note_limit(call);
+    }
+    if (is_late || number < min || number < INT64_MIN / unit_ms) {
         return REJECT(call, "invalid expire time in '%s' command", call->verb->name);
     }
     command->expiry_mode = is_relative ? COMMAND_EXPIRY_AFTER : COMMAND_EXPIRY_AT;

@@ -211,9 +211,9 @@ static bool only_loads(const struct run *run) {
  * it, so that it is stored if and only if that script takes effect. */
 static bool take_run(struct lane *lane, struct run *run, bool is_disk_low, struct buffer *entry) {
     if (run->effects.size > EFFECTS_MAX) {
-        run_fail(
-            lane, run, ERROR_TOOBIG,
-            "this script's writes exceed the size limit of a Raft log entry; nothing was written");
+        run_fail(lane, run, ERROR_TOOBIG,
+                 "the writes and the reply of this script or its transaction exceed the size limit "
+                 "of a Raft log entry; nothing was written");
         return false;
     }
     if (entry->size > 0 && entry->size + run->effects.size > SCRIPTS_BATCH_BYTES) {

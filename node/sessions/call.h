@@ -16,6 +16,11 @@ struct buffer *call_reply(struct call *call);
 int call_resp_version(const struct call *call);
 void call_error(struct call *call, const char *prefix, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+/* Marks the call's error as one of our own limits, although its code is not TOOBIG. The error then
+ * rolls back a transaction or script. */
+static inline void call_note_limit(struct call *call) {
+    call->session->replies.has_met_limit = true;
+}
 void call_ok(struct call *call);
 /* "ERR syntax error" */
 void call_syntax_error(struct call *call);
@@ -100,6 +105,7 @@ void call_encode(struct call *call, struct op *op, const struct command *command
 struct queueing {
     struct buffer reply; /* the handler's immediate reply */
     bool answered;
+    bool has_met_limit;        /* see call_note_limit() */
     bool is_command;           /* the handler has queued an operation */
     struct call_step *dry_run; /* a read that precedes the QUEUED reply, or NULL */
     enum error_code code;

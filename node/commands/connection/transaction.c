@@ -81,16 +81,15 @@ static void submit_transaction(struct call *call) {
     mem_free(args);
 }
 
-/* Returns the first queued reply with this prefix, or an empty slice. */
-static struct slice find_queued_reply(const struct transaction_plan *plan, const char *prefix) {
+static bool has_queued_error(const struct transaction_plan *plan) {
     struct reader parts = reader_make(buffer_slice(&plan->parts));
     for (uint32_t i = 0; i < plan->count; i++) {
         struct slice reply;
-        if (transaction_plan_next(&parts, &reply) && slice_has_prefix(reply, prefix)) {
-            return reply;
+        if (transaction_plan_next(&parts, &reply) && slice_has_prefix(reply, "-")) {
+            return true;
         }
     }
-    return (struct slice){0};
+    return false;
 }
 
 void verb_exec(struct call *call) {
@@ -106,7 +105,7 @@ void verb_exec(struct call *call) {
         return;
     }
     if (call->once != NULL && !transaction->writes) {
-        if (find_queued_reply(&transaction->plan, "-").size == 0) {
+        if (!has_queued_error(&transaction->plan)) {
             call_abort_transaction(call, ": ONCE requires a transaction that writes.");
             return;
         }
@@ -120,13 +119,10 @@ void verb_exec(struct call *call) {
         return;
     }
     /* A limit fails the whole transaction, also if the gateway has enforced it. */
-    struct slice refusal = {0};
-    if (transaction->writes && transaction->plan.results < transaction->plan.count) {
-        refusal = find_queued_reply(&transaction->plan, "-TOOBIG ");
-    }
-    if (refusal.size > 0) {
-        int size = (int)(refusal.size - strlen("-TOOBIG \r\n"));
-        call_error(call, "TOOBIG", "%.*s", size, (const char *)refusal.data + strlen("-TOOBIG "));
+    struct slice refusal = transaction_limit_reply(transaction);
+    if (transaction->writes && refusal.size > 0) {
+        buffer_append_slice(call_reply(call), refusal);
+        session->host->stats.errors++;
     } else if (transaction->plan.results == 0 && transaction->n_watched == 0) {
         if (transaction->sets_name) {
             session_set_name(session, slice_of(session->queued_name));

@@ -57,6 +57,9 @@ static bool add_key(struct parser *parser) {
 }
 
 static bool add_id(struct parser *parser, struct slice id) {
+    if (id.size > QUEUE_ID_MAX) {
+        call_note_limit(parser->call);
+    }
     return id.size > 0 && id.size <= QUEUE_ID_MAX
                ? add(parser, id)
                : REJECT(parser->call, "a job ID must have 1 to %d bytes", QUEUE_ID_MAX);

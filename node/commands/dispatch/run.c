@@ -171,7 +171,9 @@ static void queue(struct call *call, const struct verb *leaf) {
     struct session *session = call->session;
     struct queueing queueing = {0};
     call->queueing = &queueing;
+    session->replies.has_met_limit = false;
     run_handler(call, leaf);
+    queueing.has_met_limit = session->replies.has_met_limit;
     call->queueing = NULL;
     if (session_is_postponed(session)) {
         return;

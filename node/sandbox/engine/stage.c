@@ -2,7 +2,6 @@
 
 #include "base/crc32c.h"
 #include "base/mem.h"
-#include "base/number.h"
 #include "base/prng.h"
 #include "node/commands/args.h"
 #include "node/commands/data/other_types.h"
@@ -359,21 +358,11 @@ static bool is_limit_error(struct slice reply) {
     return true;
 }
 
-/* Redis gives the same error for an expiry that is not positive, but accepts far larger ones. */
-static bool is_expiry_limit(struct slice reply, const struct slice *argv, unsigned argc) {
-    for (unsigned i = 2; i < argc && slice_has_prefix(reply, "-ERR invalid expire"); i++) {
-        uint64_t number;
-        if (number_parse_range(argv[i], UINT64_C(1) << 43, INT64_MAX, &number)) {
-            return true;
-        }
-    }
-    return false;
-}
-
 struct slice stage_call(struct stage *stage, const struct slice *argv, unsigned argc, int version,
                         int line) {
+    stage->session->replies.has_met_limit = false;
     struct slice reply = call_command(stage, argv, argc, version, line);
-    if (is_limit_error(reply) || is_expiry_limit(reply, argv, argc)) {
+    if (is_limit_error(reply) || stage->session->replies.has_met_limit) {
         stage_note_limit(stage);
     }
     return reply;

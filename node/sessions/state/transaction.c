@@ -15,6 +15,7 @@ static void drop_queue(struct transaction *transaction) {
     buffer_free(&transaction->commands);
     buffer_free(&transaction->plan.parts);
     transaction->plan = (struct transaction_plan){0};
+    transaction->limit_reply_at = 0;
     transaction->words = 0;
     transaction->writes = false;
     transaction->clears = false;
@@ -129,15 +130,27 @@ enum error_code transaction_add_command(struct transaction *transaction,
 }
 
 enum error_code transaction_add_reply(struct transaction *transaction, struct slice reply,
-                                      struct error *error) {
+                                      bool is_limit, struct error *error) {
     ASSERT(transaction->is_open && !transaction->is_broken);
     enum error_code code = add_words(transaction, 1, error);
     if (code == ERROR_NONE) {
         buffer_put_u8(&transaction->plan.parts, PART_REPLY);
+        if (is_limit && transaction->limit_reply_at == 0) {
+            transaction->limit_reply_at = transaction->plan.parts.size;
+        }
         buffer_put_bytes(&transaction->plan.parts, reply);
         transaction->plan.count++;
     }
     return code;
+}
+
+struct slice transaction_limit_reply(const struct transaction *transaction) {
+    if (transaction->limit_reply_at == 0) {
+        return (struct slice){0};
+    }
+    struct reader parts = reader_make(buffer_slice(&transaction->plan.parts));
+    (void)reader_take(&parts, transaction->limit_reply_at);
+    return reader_bytes(&parts);
 }
 
 bool transaction_is_watching(const struct transaction *transaction, struct slice key) {

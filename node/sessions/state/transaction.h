@@ -39,6 +39,7 @@ struct transaction {
     struct buffer commands; /* encoded: u32+ each */
     uint32_t words;         /* commands and arguments, watched keys and versions */
     struct transaction_plan plan;
+    size_t limit_reply_at; /* the offset of transaction_limit_reply() in plan.parts, or 0 */
 
     /* From WATCH until EXEC, DISCARD or UNWATCH. */
     struct buffer watched;  /* keys: u32+ each */
@@ -70,7 +71,9 @@ enum error_code transaction_add_command(struct transaction *transaction,
                                         uint32_t n_args, struct error *error);
 /* Queues a finished RESP reply, subject to the same limit. */
 enum error_code transaction_add_reply(struct transaction *transaction, struct slice reply,
-                                      struct error *error);
+                                      bool is_limit, struct error *error);
+/* Returns the first reply that was queued with `is_limit`, or an empty slice. */
+struct slice transaction_limit_reply(const struct transaction *transaction);
 
 bool transaction_is_watching(const struct transaction *transaction, struct slice key);
 /* Appends a watched key, whose version is set later. Returns ERROR_TOOBIG at the limits, and
