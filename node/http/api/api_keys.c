@@ -401,7 +401,7 @@ static unsigned queue_batch(struct writing *writing, const struct key_change **q
     return n;
 }
 
-static const char link_error[] = "UNCERTAIN this node is stopping or at its connection limit";
+static const char link_error[] = "UNCERTAIN " API_INTERRUPTED;
 
 /* Receives all replies up to that of EXEC, even after an error. On failure, writing->error holds
  * the first error. */
@@ -434,7 +434,7 @@ static void record_outcome(struct writing *writing, const struct key_change *cha
     }
 }
 
-/* Each change succeeds or fails independently, but the quota rolls back a whole transaction. */
+/* Each change succeeds or fails independently, but a limit rolls back a whole transaction. */
 static bool write_separately(struct writing *writing, const struct key_change **queued,
                              unsigned n) {
     struct link *link = &writing->exchange->link;
@@ -471,11 +471,12 @@ static bool write_batch(struct writing *writing) {
         writing->has_begun = true;
         return true;
     }
-    if (slice_has_prefix(buffer_slice(&writing->error), "QUOTA ")) {
+    struct slice error = buffer_slice(&writing->error);
+    if (slice_has_prefix(error, "QUOTA ") || slice_has_prefix(error, "ERR invalid expire time")) {
         return write_separately(writing, queued, n);
     }
     for (unsigned i = 0; i < n && writing->has_begun; i++) {
-        fail_change(writing, queued[i], buffer_slice(&writing->error));
+        fail_change(writing, queued[i], error);
     }
     return false;
 }

@@ -207,6 +207,14 @@ class ManyKeysTest(ClusterTest):
         failed = [(entry["key"], entry["error"]["code"]) for entry in answer["failed"]]
         self.assertEqual(failed, [("k3", "QUOTA"), ("k4", "QUOTA")])
 
+    @quick
+    def test_a_ttl_beyond_the_limit_fails_only_its_key(self):
+        api = Api(self.start_cluster(1, shards=1)[1])
+        entries = [{"key": "late", "value": "v", "ttl_ms": 1 << 53}, {"key": "k", "value": "v"}]
+        status, answer = api("POST", "keys/write", {"entries": entries}, project="p")
+        self.assertEqual((status, answer["stored"]), (200, 1))
+        self.assertEqual([entry["key"] for entry in answer["failed"]], ["late"])
+
     @asan
     @quick
     def test_keys_are_deleted_and_expire_together(self):
