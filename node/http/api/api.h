@@ -15,7 +15,8 @@ enum { API_SMALL_BODY = 64 * 1024, API_NAME_SHOWN = 64 };
 
 #define API_HEADERS "Cache-Control: no-store\r\nX-Content-Type-Options: nosniff\r\n"
 #define API_INTERRUPTED                                                                            \
-    "the request was interrupted, for example because this node is stopping; "                     \
+    "the request was interrupted, for example because this node is stopping or a command took "    \
+    "more than a minute; "                                                                         \
     "the change may or may not have been applied"
 
 /* --- routes --- */
