@@ -79,10 +79,19 @@ bool quota_admits_receipt(const struct operation *op, uint64_t gateway_charges) 
 }
 
 /* A write that exceeds the quota searches the files for expired keys. */
-bool quota_is_cached(const struct keyspace *keyspace, const struct project *owner,
-                     uint64_t growth) {
+__attribute__((noinline)) static bool
+all_usage_is_cached(const struct keyspace *keyspace, const struct project *owner, uint64_t growth) {
     return project_charged_bytes(owner) + growth <= owner->quota &&
            (is_far_from_limit(owner, growth) || receipt_rows_charges_are_cached(keyspace, owner));
+}
+
+/* Every write asks, and most projects have one database without a policy. */
+bool quota_is_cached(const struct keyspace *keyspace, const struct project *owner,
+                     uint64_t growth) {
+    uint64_t page_bytes = owner->pages != NULL ? owner->pages->used_bytes : 0;
+    return (owner->evictor == NULL && project_next_live(owner) == NULL &&
+            owner->used_bytes + page_bytes + growth <= owner->quota) ||
+           all_usage_is_cached(keyspace, owner, growth);
 }
 
 static bool is_write_of_worker(const struct operation *op, const struct project *owner) {
