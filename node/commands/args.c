@@ -74,7 +74,9 @@ bool args_expiry(struct call *call, unsigned flags, struct slice time, int64_t m
         return false;
     }
     bool is_late = number > (is_relative ? EXPIRY_AFTER_MAX_MS : EXPIRY_AT_MAX_MS) / unit_ms;
-    if (is_late && number <= INT64_MAX / unit_ms) { /* Redis refuses only what overflows. */
+    /* Redis refuses only a time that overflows, together with its clock if it is relative. */
+    int64_t clock_ms = is_relative ? EXPIRY_AT_MAX_MS - EXPIRY_AFTER_MAX_MS : 0;
+    if (is_late && number <= (INT64_MAX - clock_ms) / unit_ms) {
         call_note_limit(call);
     }
     if (is_late || number < min || number < INT64_MIN / unit_ms) {

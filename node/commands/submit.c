@@ -79,7 +79,8 @@ void call_queue_reply(struct session *session, struct queueing *queueing) {
     struct slice reply = buffer_slice(&queueing->reply);
     queueing->code = check_capacity(session, 1 + sizeof(uint32_t) + reply.size, &queueing->error);
     if (queueing->code == ERROR_NONE) {
-        bool is_limit = queueing->has_met_limit || slice_has_prefix(reply, "-TOOBIG ");
+        bool is_limit = slice_has_prefix(reply, "-TOOBIG ") ||
+                        (queueing->has_met_limit && session_has_level(session, MACHINE_LEVEL_7));
         queueing->code =
             transaction_add_reply(&session->transaction, reply, is_limit, &queueing->error);
     }
