@@ -91,7 +91,7 @@ SCENARIO(a_stream_of_large_replies_does_not_starve_entries) {
     send_large_write(elsewhere);
     EXPECT_NEXT("OK", quiet);
     EXPECT_NEXT("OK", elsewhere);
-    EXPECT(count_replies() < READERS);
+    EXPECT(count_replies() < READERS / 2); /* A fence would also empty the queue, but later. */
     expect_replies(4);
 }
 
