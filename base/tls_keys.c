@@ -235,7 +235,11 @@ static void set_protocol(SSL_CTX *context, const struct tls_settings *settings) 
     SSL_CTX_set_options(context, SSL_OP_NO_COMPRESSION | SSL_OP_NO_RENEGOTIATION);
     /* Erase decrypted data, which may contain secrets, from OpenSSL's buffers after it is read. */
     SSL_CTX_set_options(context, SSL_OP_CLEANSE_PLAINTEXT);
-    SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS);
+    /* Idle clients can be numerous, so they release their record buffers. The few links between
+     * nodes keep theirs, which saves allocating and erasing 16 KiB for each record. */
+    if (settings->peer_uri == NULL) {
+        SSL_CTX_set_mode(context, SSL_MODE_RELEASE_BUFFERS);
+    }
     SSL_CTX_set_verify(context, verify, NULL);
     /* Resumption uses session tickets, so the server needs no session cache. */
     SSL_CTX_set_session_cache_mode(context, SSL_SESS_CACHE_OFF);
