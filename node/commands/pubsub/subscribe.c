@@ -47,10 +47,8 @@ struct feed_step {
     bool from_now;
     bool names_evictions;
     uint64_t index; /* of FROM */
-    uint64_t since;
-    uint64_t incarnation;
     bool needs_barrier;
-    uint64_t barrier; /* see SUBSCRIPTIONS_NO_BARRIER */
+    struct access_check access;
     unsigned n;
     struct buffer names; /* n channels or patterns, or the prefix, each as u32+ */
     struct buffer reply;
@@ -111,8 +109,7 @@ static void subscribe(struct session *session, const struct feed_step *step, str
     struct reader reader = reader_make(buffer_slice(&step->names));
     for (unsigned i = 0; i < step->n; i++) {
         struct slice name = reader_bytes(&reader);
-        if (!subscriptions_add(session, step->kind, name, step->since, step->incarnation,
-                               step->barrier)) {
+        if (!subscriptions_add(session, step->kind, name, &step->access)) {
             resp_write_error(
                 out, "BUSY",
                 "the change feed discarded events while the subscription was starting; try again");
@@ -128,8 +125,7 @@ static void watch(struct session *session, const struct feed_step *step, struct 
     struct slice prefix = reader_bytes(&reader);
     uint64_t index = step->index;
     char text[160];
-    switch (subscriptions_watch(session, prefix, step->from_now, &index, step->since,
-                                step->incarnation)) {
+    switch (subscriptions_watch(session, prefix, step->from_now, &index, &step->access)) {
     case WATCH_STARTED:
         if (step->names_evictions) {
             subscriptions_name_evictions(session);
@@ -188,9 +184,9 @@ static void prepare_check(const struct session *session, struct feed_step *step)
                          ? session_access_token(&session->access)
                          : COMMAND_TOKEN_OPEN;
     step->check.step.is_local = step->check.step.needs_feed;
-    step->since = has_token(session) || needs_incarnation(session)
-                      ? subscriptions_feed_index(session)
-                      : SUBSCRIPTIONS_NOW;
+    step->access.since = has_token(session) || needs_incarnation(session)
+                             ? subscriptions_feed_index(session)
+                             : SUBSCRIPTIONS_NOW;
     incarnation_check_prepare(&step->check, session, token);
 }
 
@@ -217,10 +213,10 @@ static bool on_checked(struct call_step *base, struct session *session, const st
         prepare_check(session, step);
         return false;
     }
-    step->since = has_failed ? SUBSCRIPTIONS_NOW : step->since;
-    step->incarnation =
+    step->access.since = has_failed ? SUBSCRIPTIONS_NOW : step->access.since;
+    step->access.incarnation =
         needs_incarnation(session) ? incarnation_check_result(&step->check, result) : 0;
-    step->barrier = has_failed ? SUBSCRIPTIONS_NO_BARRIER : base->seen_index;
+    step->access.barrier = has_failed ? SUBSCRIPTIONS_NO_BARRIER : base->seen_index;
     begin(session, step, &step->reply);
     base->again = prepare_mirror_wait(session, step);
     return !base->again && write_reply(base, session, result, out);
@@ -255,7 +251,7 @@ static void check_and_begin(struct call *call, const struct feed_step *wanted, u
         submit_check(call, step);
         return;
     }
-    step->since = SUBSCRIPTIONS_NOW;
+    step->access.since = SUBSCRIPTIONS_NOW;
     begin(call->session, step, &step->reply);
     finish_call(call, step);
 }

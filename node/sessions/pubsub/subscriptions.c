@@ -97,17 +97,31 @@ static void end_access(struct session *session, const char *prefix, const char *
     session_end_push(session);
 }
 
-void subscriptions_revoke(struct session *session, uint64_t token, uint64_t incarnation,
+struct granted_access subscriptions_grant(const struct session *session,
+                                          const struct access_check *check) {
+    uint64_t checked =
+        check->since != SUBSCRIPTIONS_NOW ? check->since : subscriptions_feed_index(session);
+    if (check->barrier != SUBSCRIPTIONS_NO_BARRIER && check->barrier > checked) {
+        checked = check->barrier;
+    }
+    return (struct granted_access){.token = session_access_token(&session->access),
+                                   .incarnation = check->incarnation,
+                                   .checked = checked};
+}
+
+void subscriptions_revoke(struct session *session, const struct granted_access *access,
                           const struct machine_event *event) {
-    ASSERT(event->key.size == sizeof token);
-    if (!incarnation_includes(incarnation, event->index)) {
+    ASSERT(event->key.size == sizeof access->token);
+    bool is_suspension = machine_event_is_suspension(event);
+    if (!incarnation_includes(access->incarnation, event->index) ||
+        (is_suspension && event->index <= access->checked)) {
         return;
     }
-    if (machine_event_is_suspension(event)) {
+    if (is_suspension) {
         end_access(session, "NOPERM",
                    "the project of this connection's subscriptions is suspended (state); see "
                    "PROJECT LIMITS");
-    } else if (bytes_get_u64(event->key.data) == token) {
+    } else if (bytes_get_u64(event->key.data) == access->token) {
         end_access(session, "NOAUTH",
                    "a token used by this connection's subscriptions was revoked or has "
                    "expired, or its project was deleted");
@@ -233,7 +247,7 @@ static bool subscriber_on_event(void *data, const struct machine_event *event) {
     struct session *session = subscriber->session;
     subscriber->delivered_index = event->index - 1;
     if (event->kind == MACHINE_EVENT_REVOKED) {
-        subscriptions_revoke(session, subscriber->token, subscriber->incarnation, event);
+        subscriptions_revoke(session, &subscriber->access, event);
         return true;
     }
     if (session->closing || event->index <= subscriber->start) {
@@ -265,7 +279,7 @@ static void subscriber_on_lost(void *data, enum feed_loss loss, uint64_t index) 
         session_drop(subscriber->session,
                      "the client does not read its messages fast enough: undelivered events were "
                      "discarded from the change feed's history (feed_history)");
-    } else if (has_token(subscriber->token)) {
+    } else if (has_token(subscriber->access.token)) {
         end_access(subscriber->session, "NOAUTH",
                    "the subscription ended because this replica skipped log entries and cannot "
                    "tell whether the token was revoked; connect again");
@@ -304,7 +318,8 @@ static bool open_subscriber(struct subscriber *subscriber, uint64_t since) {
     struct feed *feed = session->host->port.feed;
     struct slice project = session_project(session);
     uint64_t index = subscriptions_feed_index(session);
-    subscriber->start = index > subscriber->incarnation ? index : subscriber->incarnation;
+    uint64_t incarnation = subscriber->access.incarnation;
+    subscriber->start = index > incarnation ? index : incarnation;
     if (!feed_is_on(feed)) {
         return true;
     }
@@ -337,7 +352,6 @@ static struct subscriber *new_subscriber(struct session *session) {
     list_init(&subscriber->unrequested);
     buffer_append_slice(&subscriber->project, session_project(session));
     subscriber->project_key = session->usage.project_key;
-    subscriber->token = session_access_token(&session->access);
     charge_subscriber(subscriber, sizeof *subscriber + subscriber->project.size);
     list_push(&session->subscriptions->subscribers, &subscriber->link);
     return subscriber;
@@ -536,20 +550,20 @@ static void request_barrier(struct subscriber *subscriber) {
 }
 
 bool subscriptions_add(struct session *session, enum channel_kind kind, struct slice name,
-                       uint64_t since, uint64_t incarnation, uint64_t barrier) {
+                       const struct access_check *check) {
     struct subscriptions *subscriptions = subscriptions_of(session);
     struct subscriber *subscriber = find_subscriber(subscriptions, session_project(session));
     if (subscriber == NULL) {
         subscriptions->is_first_unconfirmed = list_empty(&subscriptions->subscribers);
         subscriber = new_subscriber(session);
-        subscriber->incarnation = incarnation;
-        if (!open_subscriber(subscriber, since)) {
+        subscriber->access = subscriptions_grant(session, check);
+        if (!open_subscriber(subscriber, check->since)) {
             free_subscriber(subscriber);
             return false;
         }
     }
     if (find_name(subscriber, kind, name) == NULL) {
-        add_name(subscriber, kind, name, barrier);
+        add_name(subscriber, kind, name, check->barrier);
     }
     return true;
 }

@@ -26,11 +26,18 @@ enum {
     SUBSCRIPTIONS_PROGRESS_MS = 4000 /* an idle watch reports its progress this often */
 };
 
-/* A subscription ends when its token is revoked. Once this replica applies the revocation, it
- * delivers no later event, sends -NOAUTH and closes the connection. To avoid missing a concurrent
- * revocation, the caller records subscriptions_feed_index() as `since`, verifies the token, and
- * then subscribes. A caller that verifies nothing passes SUBSCRIPTIONS_NOW. The history, or a
- * lagging replica, may have events from before the project's `incarnation`, which are skipped. */
+/* A subscription ends when its token is revoked or its project is suspended. Once this replica
+ * applies that change, it delivers no later event, sends an error and closes the connection.
+ *
+ * To avoid missing a concurrent change, the caller records subscriptions_feed_index() as `since`,
+ * verifies its access with a read, and then subscribes. The history, or a lagging replica, may
+ * also have events that this read has outdated: those from before the project's `incarnation`, and
+ * suspensions up to the `barrier`. They are skipped. */
+struct access_check {
+    uint64_t since; /* SUBSCRIPTIONS_NOW if the caller has verified nothing */
+    uint64_t incarnation;
+    uint64_t barrier; /* the index that the read saw, or SUBSCRIPTIONS_NO_BARRIER if it failed */
+};
 #define SUBSCRIPTIONS_NOW UINT64_MAX
 uint64_t subscriptions_feed_index(const struct session *session);
 /* Returns false if this node's replica cannot supply the events of the session's project. */
@@ -58,7 +65,7 @@ bool subscriptions_reserve(struct session *session, enum channel_kind kind,
 void subscriptions_end_reservation(struct session *session);
 /* Subscribing twice is harmless. Returns false if the history no longer reaches back to `since`. */
 bool subscriptions_add(struct session *session, enum channel_kind kind, struct slice name,
-                       uint64_t since, uint64_t incarnation, uint64_t barrier);
+                       const struct access_check *check);
 /* The events of added names wait for this call, so that they do not overtake the command's reply.
  */
 void subscriptions_confirm(struct session *session);
@@ -75,7 +82,7 @@ enum watch_start { WATCH_STARTED, WATCH_OFF, WATCH_GONE };
 /* Starts watching the keys with `prefix`, either after *index or `from_now`. Sets *index to the
  * starting point or, with WATCH_GONE, to the oldest possible one. */
 enum watch_start subscriptions_watch(struct session *session, struct slice prefix, bool from_now,
-                                     uint64_t *index, uint64_t since, uint64_t incarnation);
+                                     uint64_t *index, const struct access_check *check);
 /* Makes the started watch report an eviction as `evicted` instead of `del`. */
 void subscriptions_name_evictions(struct session *session);
 bool subscriptions_is_watching(const struct session *session);

@@ -5,13 +5,19 @@
 #include "node/router/op.h"
 #include "node/sessions/pubsub/subscriptions.h"
 
+/* Decides which revocations end a subscriber or a watch. */
+struct granted_access {
+    uint64_t token;
+    uint64_t incarnation;
+    uint64_t checked; /* any suspension up to this index has ended */
+};
+
 /* A session's subscriptions in one project. */
 struct subscriber {
     struct list_node link; /* in subscriptions->subscribers */
     struct session *session;
     struct feed_reader reader; /* closed while the feed is off */
-    uint64_t token;
-    uint64_t incarnation;
+    struct granted_access access;
     uint64_t start;            /* only events after this index are delivered */
     uint64_t delivered_index;  /* a lower bound, for a reader that is behind */
     struct list_node draining; /* see drain.c */
@@ -45,9 +51,7 @@ struct watch {
     bool names_evictions;
     struct buffer prefix;
     uint64_t project_key; /* the project charged in host->projects, or 0 */
-    uint64_t token;
-    uint64_t incarnation;
-    uint64_t checked;      /* any suspension up to this index has ended */
+    struct granted_access access;
     uint64_t start;        /* only events after this index are delivered */
     uint64_t settled;      /* all events up to this index have been delivered */
     uint64_t last_push_ms; /* the time of the last push */
@@ -79,8 +83,10 @@ struct subscriptions {
 
 /* Returns the session's subscription state, which is created on first use. */
 struct subscriptions *subscriptions_of(struct session *session);
-/* Ends the session if the revocation event is for `token`. */
-void subscriptions_revoke(struct session *session, uint64_t token, uint64_t incarnation,
+struct granted_access subscriptions_grant(const struct session *session,
+                                          const struct access_check *check);
+/* Ends the session if the revocation event applies to `access`. */
+void subscriptions_revoke(struct session *session, const struct granted_access *access,
                           const struct machine_event *event);
 
 /* Submits a linearizable read of the subscriber's project. `done` must free it. */

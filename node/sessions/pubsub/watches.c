@@ -34,7 +34,7 @@ static void push_progress(struct watch *watch, uint64_t index) {
 static bool is_watched(const struct watch *watch, const struct machine_event *event) {
     struct slice prefix = buffer_slice(&watch->prefix);
     return event->kind == MACHINE_EVENT_CLEAR ||
-           (incarnation_includes(watch->incarnation, event->index) &&
+           (incarnation_includes(watch->access.incarnation, event->index) &&
             event->key.size >= prefix.size &&
             slice_equal(slice_make(event->key.data, prefix.size), prefix));
 }
@@ -51,9 +51,7 @@ static enum machine_event_kind reported_kind(const struct watch *watch,
 static bool watch_on_event(void *data, const struct machine_event *event) {
     struct watch *watch = data;
     if (event->kind == MACHINE_EVENT_REVOKED) {
-        if (!machine_event_is_suspension(event) || event->index > watch->checked) {
-            subscriptions_revoke(watch->session, watch->token, watch->incarnation, event);
-        }
+        subscriptions_revoke(watch->session, &watch->access, event);
         return true;
     }
     if (watch->session->closing || event->index <= watch->start ||
@@ -147,7 +145,7 @@ static bool open_watch(struct watch *watch, bool from_now, uint64_t *index, uint
 }
 
 enum watch_start subscriptions_watch(struct session *session, struct slice prefix, bool from_now,
-                                     uint64_t *index, uint64_t since, uint64_t incarnation) {
+                                     uint64_t *index, const struct access_check *check) {
     struct subscriptions *subscriptions = subscriptions_of(session);
     struct feed *feed = session->host->port.feed;
     ASSERT(subscriptions->watch == NULL);
@@ -159,10 +157,8 @@ enum watch_start subscriptions_watch(struct session *session, struct slice prefi
     watch->database = session->access.database;
     watch->reader.listener = &watch_listener;
     watch->reader.data = watch;
-    watch->token = session_access_token(&session->access);
-    watch->incarnation = incarnation;
-    watch->checked = since != SUBSCRIPTIONS_NOW ? since : feed_index(feed, session_shard(session));
-    if (!open_watch(watch, from_now, index, since)) {
+    watch->access = subscriptions_grant(session, check);
+    if (!open_watch(watch, from_now, index, check->since)) {
         *index = feed_oldest_index(feed, session_shard(session), session_project(session));
         mem_free(watch);
         return WATCH_GONE;

@@ -269,6 +269,32 @@ SCENARIO_SEEDS(pubsub_a_partition_disconnects_only_the_isolated_node, PLACED_NOD
     UNTIL(text_starts_with(call_node(isolated, "WATCHKEYS k"), "[watchkeys"));
 }
 
+static struct conn *open_as_admin(const struct node *node) {
+    struct conn *conn = conn_open(node->id);
+    EXPECT_OF("OK", conn, "AUTH admin " CLUSTER_ADMIN_SECRET);
+    EXPECT_OF("OK", conn, "PROJECT USE shop");
+    return conn;
+}
+
+SCENARIO_SEEDS(pubsub_a_lagging_replica_ignores_a_suspension_that_has_ended, 2) {
+    bool is_watch = scenario_seed() == 1;
+    start((struct cluster_options){.n_nodes = 3, .auth = true});
+    struct node *lagging = other_node(leader_of(0)->id, 0);
+    struct conn *admin = open_as_admin(leader_of(0));
+    EXPECT_OF("OK", admin, "PROJECT CREATE shop");
+    struct conn *conn = open_as_admin(lagging);
+    hold_entries(lagging, true);
+    EXPECT_OF("OK", admin, "PROJECT SET-LIMITS shop STATE SUSPENDED");
+    EXPECT_OF("OK", admin, "PROJECT SET-LIMITS shop STATE ACTIVE");
+    conn_send(conn, "%s k", is_watch ? "WATCHKEYS" : "SUBSCRIBE");
+    EXPECT(text_starts_with(conn_next_reply(conn), is_watch ? "[watchkeys" : "[subscribe"));
+    hold_entries(lagging, false);
+    run_for_ms(500);
+    EXPECT(is_connected(conn));
+    EXPECT_OF("OK", admin, "PROJECT SET-LIMITS shop STATE SUSPENDED");
+    EXPECT(text_starts_with(conn_next_reply(conn), "NOPERM"));
+}
+
 SCENARIO(pubsub_a_replica_with_a_full_disk_disconnects_its_subscribers) {
     static const uint8_t value[200000];
     start((struct cluster_options){.n_nodes = 3});
