@@ -15,8 +15,9 @@ from harness.resp import Client, ReplyError, slot_of
 from harness.server import Server
 
 SLOTS = 16384
-# The prefixes of the hidden projects that hold a project's scripts, databases and pages.
-HIDDEN_PREFIX = re.compile(r"^(\x01|[\x04\x05].)", re.DOTALL)
+# The prefixes of the hidden projects that hold a project's scripts, settings, databases and pages.
+HIDDEN_PREFIX = re.compile(r"^([\x01\x03]|[\x04\x05].)", re.DOTALL)
+OF_CREDENTIALS = b"\x02"  # These projects stay in shard 0, whatever their names are.
 OF_USAGE = b"\x06"  # followed by the slot whose usage records the project holds
 
 
@@ -87,10 +88,12 @@ def disagreements(told: Mapping[str, list[Split]]) -> list[str]:
     ]
 
 
-def _slot_of(name: bytes) -> int:
+def _home_of(name: bytes, owners: Sequence[int]) -> int:
+    if name.startswith(OF_CREDENTIALS):
+        return 0
     if name.startswith(OF_USAGE):
-        return int.from_bytes(name[1:], "little")
-    return int(slot_of(HIDDEN_PREFIX.sub("", name.decode())))
+        return owners[int.from_bytes(name[1:], "little")]
+    return owners[int(slot_of(HIDDEN_PREFIX.sub("", name.decode())))]
 
 
 def strangers(what: str, exported: str, shard: int, owners: Sequence[int]) -> list[str]:
@@ -98,6 +101,6 @@ def strangers(what: str, exported: str, shard: int, owners: Sequence[int]) -> li
     the final reads of the workloads tell."""
     with contextlib.closing(sqlite3.connect(exported)) as database:
         rows = database.execute("SELECT CAST(name AS BLOB) FROM projects").fetchall()
-    homes = {name: owners[_slot_of(name)] for (name,) in rows}
+    homes = {name: _home_of(name, owners) for (name,) in rows}
     wrong = {name: home for name, home in homes.items() if home != shard}
     return [f"{what} has projects of other shards: {wrong}"] if wrong else []
