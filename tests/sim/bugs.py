@@ -733,6 +733,18 @@ BUGS: dict[str, tuple[str, ...]] = {
         "large replies to a follower keep entries from reaching it",
         "scenario/a_stream_of_large_replies", "raft/core/group_send.c",
         "peer->id, PEER_TRAFFIC_ENTRIES)", "peer->id, PEER_TRAFFIC_OTHER)"),
+    "small-entries-wait": (
+        "small entries wait behind the large entries of other shards",
+        "scenario/a_stream_of_large_entries", "raft/core/group_send.c",
+        "priority_for(group, peer->id, frame.bytes) == PEER_PRIORITY_BULK", "frame.bytes > 0"),
+    "waiting-entries-silence-leader": (
+        "a shard sends no heartbeats while its entries wait for the link",
+        "scenario/a_stream_of_large_entries", "raft/core/group_send.c",
+        "peer->append_sent_ms + group->options.heartbeat_ms", "peer->append_sent_ms + 1000000"),
+    "ended-suspension-disconnects": (
+        "a lagging replica ends new subscriptions at a suspension that is over",
+        "scenario/pubsub_a_lagging_replica_ignores", "node/sessions/pubsub/subscriptions.c",
+        "checked = check->barrier;", "checked = check->since;"),
     "fence-doubles-replies": (
         "after a fence, the leader answers both attempts of a large read",
         "scenario/fences_do_not_multiply", "node/router/router_lead.c",

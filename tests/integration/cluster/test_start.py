@@ -65,13 +65,21 @@ class ConfigErrorTest(ClusterTest):
         self.directory = folder.name
         self.path = os.path.join(self.directory, "node.conf")
 
-    def _start_with(self, lines):
+    def _start_with(self, lines, *arguments):
         with open(self.path, "w", encoding="utf-8") as file:
             file.write("".join(line.format(directory=self.directory) + "\n" for line in lines))
-        return run_server("--config", self.path)
+        return run_server("--config", self.path, *arguments)
 
     def _with_line(self, line, after=len(GOOD)):
         return self.GOOD[:after] + [line] + self.GOOD[after:]
+
+    @quick
+    def test_the_check_reports_whether_memory_is_bounded(self):
+        for size, words in (("1GiB", "need up to"), ("0", "need an unlimited amount")):
+            lines = self._with_line(f"max_memory = {size}")
+            status, out, _ = self._start_with(lines, "--check-config")
+            self.assertEqual(status, 0)
+            self.assertIn(words, out)
 
     @quick
     def test_line_number_and_reason(self):

@@ -22,6 +22,7 @@ LIMITS = {
     MEGABYTE + "redis.call('PUBLISH', 'c', s)": "TOOBIG",
     "redis.call('RANDOMKEY')": "not allowed",
     "redis.call('PEXPIREAT', 'n', '9007199254740999')": "invalid expire",
+    "redis.call('QADD', 'q', 'x', 'ID', ('i'):rep(257))": "job ID",
     "redis.call('INFO')": "not allowed",
     "redis.call('PUBSUB', 'NUMPAT')": "not allowed",
     "redis.call('PUBLISH', '__keyspace@0__:k', 'm')": "ERR",
@@ -47,6 +48,14 @@ class ScriptOutcomeTest(ClusterTest):
                 replies = client.pipeline([read, write, read, ("EXISTS", "jobs", "jobs", "n")])
                 self.assertRegex(replies.pop(1).text, error)
                 self.assertEqual(replies, [2, 2, 2])
+
+    @quick
+    def test_an_expiry_that_redis_also_refuses_keeps_earlier_writes(self):
+        client = self.connect()
+        script = "redis.call('INCR', 'n') redis.call('PEXPIRE', 'n', '9223372036854775807')"
+        with self.assertRaisesRegex(ReplyError, "invalid expire"):
+            client.call("EVAL", script, 0)
+        self.assertEqual(client.call("GET", "n"), b"1")
 
     @quick
     @asan

@@ -107,6 +107,8 @@ SCENARIO_SEEDS(a_stream_of_large_entries_starves_neither_replies_nor_other_shard
         conn_send_value(writer, slice_make(huge, sizeof huge), "SET k");
     }
     UNTIL(queued_bytes() > ROUTER_REPLY_QUEUE / 2);
+    EXPECT_OF("OK", elsewhere, "SET small v");
+    EXPECT(conn_unread_replies(writer) == 0);
     conn_send(readers[0], "GET k");
     send_large_write(elsewhere);
     EXPECT_NEXT("", readers[0]);

@@ -315,6 +315,8 @@ TEST(ceiling_of_memory) {
                    "node.conf:1: max_memory = '314572800': must be at least 920MiB, which is 1.5 "
                    "times the sum of log_cache, each shard's shard_cache and feed_history, "
                    "and a fixed overhead of 64MiB; raise max_memory or lower these settings");
+    assert_int_not_equal(parse("shards = 64\nshard_cache = 1GiB\n" MINIMAL), ERROR_NONE);
+    assert_non_null(strstr(error.message, "' (its highest default): must be at least"));
     assert_int_equal(parse("max_memory = 300MiB\nshard_cache = 2MiB\n" MINIMAL), ERROR_NONE);
     assert_int_equal(config.max_memory, 300 * MIB);
     assert_refused("requests_per_second = 1000001\n" MINIMAL,
