@@ -9,6 +9,7 @@
 #include "node/feed/topics.h"
 #include "node/router/router.h"
 #include "node/sessions/incarnation.h"
+#include "node/sessions/level_wait.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/pubsub/drain.h"
 #include "node/sessions/pubsub/subscriptions.h"
@@ -178,6 +179,12 @@ static bool needs_incarnation(const struct session *session) {
     return session->access.role != ROLE_OPEN && incarnation_is_supported(session);
 }
 
+/* A node that replays its log does not know yet that the cluster supports incarnations. */
+static bool waits_for_level(struct session *session) {
+    return session->access.role != ROLE_OPEN &&
+           level_wait_begin(session, command_rules[COMMAND_INCARNATION].level);
+}
+
 /* The check fails for an invalid token, and can wait for a remote feed. */
 static void prepare_check(const struct session *session, struct feed_step *step) {
     uint64_t token = has_token(session) || step->check.step.needs_feed
@@ -194,8 +201,8 @@ static bool on_checked(struct call_step *base, struct session *session, const st
                        struct buffer *out) {
     struct feed_step *step = (struct feed_step *)base;
     bool has_failed = result->kind == RESULT_ERROR;
-    bool is_required = base->needs_feed || has_token(session) ||
-                       (step->is_watch && !step->from_now && needs_incarnation(session));
+    bool is_required =
+        base->needs_feed || has_token(session) || (step->is_watch && needs_incarnation(session));
     /* A missing barrier is not an error, because clients that resubscribe by themselves after a
      * reconnect do not retry. */
     if (has_failed && (is_required || result->code == ERROR_NOPERM)) {
@@ -283,7 +290,7 @@ static bool check_names(struct call *call, enum channel_kind kind) {
 }
 
 static void subscribe_to(struct call *call, enum channel_kind kind) {
-    if (check_names(call, kind)) {
+    if (!waits_for_level(call->session) && check_names(call, kind)) {
         check_and_begin(call, &(struct feed_step){.kind = kind}, call->argc - 1);
     }
 }
@@ -316,7 +323,7 @@ static bool parse_watch(struct call *call, struct feed_step *step) {
 void verb_watchkeys(struct call *call) {
     struct feed_step wanted = {.is_watch = true};
     size_t size = call->argv[1].size;
-    if (!parse_watch(call, &wanted)) {
+    if (!parse_watch(call, &wanted) || waits_for_level(call->session)) {
         return;
     }
     if (size > LIMIT_KEY_SIZE) {

@@ -101,27 +101,34 @@ struct granted_access subscriptions_grant(const struct session *session,
                                           const struct access_check *check) {
     uint64_t checked =
         check->since != SUBSCRIPTIONS_NOW ? check->since : subscriptions_feed_index(session);
-    if (check->barrier != SUBSCRIPTIONS_NO_BARRIER && check->barrier > checked) {
+    bool is_unverified = check->barrier == SUBSCRIPTIONS_NO_BARRIER;
+    if (!is_unverified && check->barrier > checked) {
         checked = check->barrier;
     }
     return (struct granted_access){.token = session_access_token(&session->access),
                                    .incarnation = check->incarnation,
-                                   .checked = checked};
+                                   .checked = checked,
+                                   .is_unverified = is_unverified};
 }
 
 void subscriptions_revoke(struct session *session, const struct granted_access *access,
                           const struct machine_event *event) {
     ASSERT(event->key.size == sizeof access->token);
     bool is_suspension = machine_event_is_suspension(event);
-    if (!incarnation_includes(access->incarnation, event->index) ||
-        (is_suspension && event->index <= access->checked)) {
+    bool applies = is_suspension ? event->index > access->checked
+                                 : bytes_get_u64(event->key.data) == access->token;
+    if (!applies || session->closing || !incarnation_includes(access->incarnation, event->index)) {
         return;
     }
-    if (is_suspension) {
+    if (access->is_unverified) {
+        /* An error would be final, whereas a client that reconnects gets another check. */
+        session_drop(session, "the subscriber's project was suspended or deleted, possibly before "
+                              "it subscribed");
+    } else if (is_suspension) {
         end_access(session, "NOPERM",
                    "the project of this connection's subscriptions is suspended (state); see "
                    "PROJECT LIMITS");
-    } else if (bytes_get_u64(event->key.data) == access->token) {
+    } else {
         end_access(session, "NOAUTH",
                    "a token used by this connection's subscriptions was revoked or has "
                    "expired, or its project was deleted");
@@ -247,6 +254,10 @@ static bool subscriber_on_event(void *data, const struct machine_event *event) {
     struct session *session = subscriber->session;
     subscriber->delivered_index = event->index - 1;
     if (event->kind == MACHINE_EVENT_REVOKED) {
+        if (session->subscriptions->is_first_unconfirmed) { /* The error must be the last reply. */
+            subscriber->is_throttled = true;
+            return false;
+        }
         subscriptions_revoke(session, &subscriber->access, event);
         return true;
     }

@@ -9,7 +9,8 @@
 struct granted_access {
     uint64_t token;
     uint64_t incarnation;
-    uint64_t checked; /* any suspension up to this index has ended */
+    uint64_t checked;   /* any suspension up to this index has ended */
+    bool is_unverified; /* The check has failed, so any revocation may be outdated. */
 };
 
 /* A session's subscriptions in one project. */

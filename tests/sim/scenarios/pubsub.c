@@ -1,5 +1,6 @@
 /* PUBLISH and PUBSUB while nodes lag, restart and fail, and while shards split and move. */
 #include <stdio.h>
+#include <string.h>
 
 #include "node/router/forward.h"
 #include "node/server/server_internal.h"
@@ -292,6 +293,68 @@ SCENARIO_SEEDS(pubsub_a_lagging_replica_ignores_a_suspension_that_has_ended, 2) 
     run_for_ms(500);
     EXPECT(is_connected(conn));
     EXPECT_OF("OK", admin, "PROJECT SET-LIMITS shop STATE SUSPENDED");
+    EXPECT(text_starts_with(conn_next_reply(conn), "NOPERM"));
+}
+
+SCENARIO(pubsub_a_watch_during_log_replay_omits_the_deleted_project) {
+    start((struct cluster_options){.n_nodes = 3, .auth = true});
+    struct node *restarted = other_node(leader_of(0)->id, 0);
+    struct conn *admin = open_as_admin(leader_of(0));
+    EXPECT_OF("OK", admin, "PROJECT CREATE shop");
+    EXPECT_OF("OK", admin, "SET k-old v");
+    EXPECT_OF("1", admin, "PROJECT DELETE shop");
+    EXPECT_OF("OK", admin, "PROJECT CREATE shop");
+    node_kill(restarted, true);
+    partition_network(bit(restarted));
+    node_start(restarted);
+    run_for_ms(500);
+    EXPECT(locator_level(restarted->server->locator) < MACHINE_LEVEL_6);
+    struct conn *conn = open_as_admin(restarted);
+    conn_send(conn, "WATCHKEYS k");
+    run_for_ms(100);
+    partition_network(0);
+    EXPECT(text_starts_with(conn_next_reply(conn), "[watchkeys"));
+    EXPECT_OF("OK", admin, "SET k-new v");
+    const char *event;
+    do {
+        event = conn_next_reply(conn);
+        EXPECT(text_starts_with(event, "[event") && strstr(event, "k-old") == NULL);
+    } while (strstr(event, "k-new") == NULL);
+}
+
+SCENARIO(pubsub_an_unverified_subscriber_gets_no_final_error) {
+    /* With these timeouts, the check fails before the feed becomes stale. */
+    start((struct cluster_options){
+        .n_nodes = 3, .auth = true, .election_ms = 3000, .request_timeout_ms = 1500});
+    struct node *lagging = other_node(leader_of(0)->id, 0);
+    struct conn *admin = open_as_admin(leader_of(0));
+    EXPECT_OF("OK", admin, "PROJECT CREATE shop");
+    struct conn *subscriber = open_as_admin(lagging);
+    struct conn *watcher = open_as_admin(lagging);
+    partition_network(bit(lagging));
+    EXPECT_OF("OK", admin, "PROJECT SET-LIMITS shop STATE SUSPENDED");
+    EXPECT_OF("OK", admin, "PROJECT SET-LIMITS shop STATE ACTIVE");
+    conn_send(watcher, "WATCHKEYS k");
+    EXPECT_OF("[subscribe, c, 1]", subscriber, "SUBSCRIBE c");
+    EXPECT(text_starts_with(conn_next_reply(watcher), "NOLEADER"));
+    partition_network(0);
+    settle_cluster();
+    run_for_ms(100);
+    EXPECT_OF("gone", subscriber, "PING");
+}
+
+SCENARIO(pubsub_a_suspension_does_not_overtake_the_confirmation) {
+    start((struct cluster_options){.n_nodes = 3, .auth = true});
+    struct node *leader = leader_of(0);
+    struct conn *admin = open_as_admin(leader);
+    struct conn *conn = open_as_admin(leader);
+    EXPECT_OF("OK", admin, "PROJECT CREATE shop");
+    partition_network(bit(other_node(leader->id, 0))); /* The confirmation waits for this node. */
+    conn_send(conn, "SUBSCRIBE c");
+    run_for_ms(100);
+    EXPECT_OF("OK", admin, "PROJECT SET-LIMITS shop STATE SUSPENDED");
+    EXPECT(conn_unread_replies(conn) == 0);
+    EXPECT_NEXT("[subscribe, c, 1]", conn);
     EXPECT(text_starts_with(conn_next_reply(conn), "NOPERM"));
 }
 
