@@ -214,8 +214,9 @@ enum error_code block_index_open(struct block_index *index, const struct databas
                                  struct error *error) {
     int64_t root = 0;
     struct tree_walk tree = {0};
+    /* This matches the name as SQLite does, so that a file that passes verification also opens. */
     enum error_code code = database_query(
-        file, "SELECT rootpage FROM sqlite_schema WHERE name = 'blocks'", &root, error);
+        file, "SELECT rootpage FROM sqlite_schema WHERE lower(name) = 'blocks'", &root, error);
     if (code != ERROR_NONE) {
         return code;
     }

@@ -40,24 +40,43 @@ static unsigned setting(const char *name, unsigned fallback) {
     return text != NULL ? (unsigned)strtoul(text, NULL, 10) : fallback;
 }
 
+/* Returns whether a read has reported the flip. The two low bits of `variant` give the reads and
+ * the verification memory for indexes. */
+static bool flip(struct image *image, size_t at, uint8_t bit, unsigned variant) {
+    snprintf(flipped, sizeof flipped, "%s, offset %zu, mask %u", image->path, at, bit);
+    image->bytes.data[at] ^= bit;
+    /* Without memory for indexes, reads go through SQLite instead of the mapped file. */
+    bool read_fails = reports(ask_everything, variant % 2 * FIXTURE_FILTER_BYTES);
+    const struct error reason = f.error;
+    if (read_fails && !reports(verify, variant / 2 % 2 * FIXTURE_FILTER_BYTES)) {
+        fail_msg("%s: verification passes despite: %s", flipped, reason.message);
+    }
+    image->bytes.data[at] ^= bit;
+    return read_fails;
+}
+
+/* SQLite ignores the case and the storage class of a table's name, but a query for that name may
+ * not. In a schema row, the name follows the text "table", and its type is shortly before that. */
+static void flip_in_table_names(struct image *image) {
+    enum { HEADER = 5, NAME = 5, CASE_BIT = 32 };
+    for (size_t at = HEADER; at + NAME < PAGE; at++) {
+        if (memcmp(image->bytes.data + at, "table", NAME) == 0) {
+            (void)flip(image, at + NAME, CASE_BIT, 1);
+            (void)flip(image, at - HEADER, 1, 1);
+            (void)flip(image, at - HEADER + 1, 1, 1);
+        }
+    }
+}
+
 static unsigned flip_in(struct image *image) {
     struct prng prng;
     unsigned n_reported = 0;
     prng_seed(&prng, tests_seed());
     for (unsigned i = 0; i < setting("FLIPS", 100); i++) {
         size_t at = choose_offset(&prng, buffer_slice(&image->bytes));
-        uint8_t bit = (uint8_t)(1U << prng_below(&prng, 8));
-        snprintf(flipped, sizeof flipped, "%s, offset %zu, mask %u", image->path, at, bit);
-        image->bytes.data[at] ^= bit;
-        /* Without memory for indexes, reads go through SQLite instead of the mapped file. */
-        bool read_fails = reports(ask_everything, i % 2 * FIXTURE_FILTER_BYTES);
-        const struct error reason = f.error;
-        if (read_fails && !reports(verify, i / 2 % 2 * FIXTURE_FILTER_BYTES)) {
-            fail_msg("%s: verification passes despite: %s", flipped, reason.message);
-        }
-        n_reported += read_fails;
-        image->bytes.data[at] ^= bit;
+        n_reported += flip(image, at, (uint8_t)(1U << prng_below(&prng, 8)), i);
     }
+    flip_in_table_names(image);
     return n_reported;
 }
 
