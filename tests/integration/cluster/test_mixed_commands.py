@@ -106,10 +106,12 @@ class Generator:
     def request(self):
         """Returns the request's commands, and whether ONCE may precede the last one."""
         commands = [self.command() for _ in range(random.randint(1, 5))]
+        write, last = self.write(), self.set()
         return random.choice([
             (commands, False),
-            ([self.write()], True),
-            ([["MULTI"], *commands, self.set(), ["EXEC"]], True),
+            ([write], True),
+            # If all writes are malformed, ONCE stores nothing, and 80b680d4 hides their errors.
+            ([["MULTI"], *commands, last, ["EXEC"]], last[-2:] != ["PX", OUT_OF_RANGE_MS]),
             ([["ATOMIC", *(word for _ in commands for word in self.part()), *self.set()]], True),
             ([["EVAL", SCRIPT, 0, json.dumps([list(map(str, each)) for each in commands])]], False),
         ])
