@@ -743,8 +743,12 @@ BUGS: dict[str, tuple[str, ...]] = {
         "peer->append_sent_ms + group->options.heartbeat_ms", "peer->append_sent_ms + 1000000"),
     "ended-suspension-disconnects": (
         "a lagging replica ends new subscriptions at a suspension that is over",
-        "scenario/pubsub_a_lagging_replica_ignores", "node/sessions/pubsub/subscriptions.c",
-        "checked = check->barrier;", "checked = check->since;"),
+        "scenario/pubsub_a_lagging_replica_ignores", "node/sessions/pubsub/grant.c",
+        "grant->checked = barrier;", "grant->checked += 0;"),
+    "unverified-grant-delivers": (
+        "a subscription whose check has failed receives the events of a deleted project",
+        "scenario/pubsub_an_unverified_subscription_skips", "node/sessions/pubsub/subscriptions.c",
+        "if (subscriber->grant.is_unverified ||", "if (false ||"),
     "fence-doubles-replies": (
         "after a fence, the leader answers both attempts of a large read",
         "scenario/fences_do_not_multiply", "node/router/router_lead.c",

@@ -201,8 +201,8 @@ static bool on_checked(struct call_step *base, struct session *session, const st
                        struct buffer *out) {
     struct feed_step *step = (struct feed_step *)base;
     bool has_failed = result->kind == RESULT_ERROR;
-    bool is_required =
-        base->needs_feed || has_token(session) || (step->is_watch && needs_incarnation(session));
+    bool is_required = base->needs_feed || has_token(session) ||
+                       (step->is_watch && !step->from_now && needs_incarnation(session));
     /* A missing barrier is not an error, because clients that resubscribe by themselves after a
      * reconnect do not retry. */
     if (has_failed && (is_required || result->code == ERROR_NOPERM)) {

@@ -87,54 +87,6 @@ static void push_message(struct session *session, enum channel_kind kind, struct
     session_end_push(session);
 }
 
-static void end_access(struct session *session, const char *prefix, const char *why) {
-    if (session->closing) {
-        return;
-    }
-    resp_write_error(session_begin_push(session), prefix, why);
-    session->host->stats.errors++;
-    session->closing = true;
-    session_end_push(session);
-}
-
-struct granted_access subscriptions_grant(const struct session *session,
-                                          const struct access_check *check) {
-    uint64_t checked =
-        check->since != SUBSCRIPTIONS_NOW ? check->since : subscriptions_feed_index(session);
-    bool is_unverified = check->barrier == SUBSCRIPTIONS_NO_BARRIER;
-    if (!is_unverified && check->barrier > checked) {
-        checked = check->barrier;
-    }
-    return (struct granted_access){.token = session_access_token(&session->access),
-                                   .incarnation = check->incarnation,
-                                   .checked = checked,
-                                   .is_unverified = is_unverified};
-}
-
-void subscriptions_revoke(struct session *session, const struct granted_access *access,
-                          const struct machine_event *event) {
-    ASSERT(event->key.size == sizeof access->token);
-    bool is_suspension = machine_event_is_suspension(event);
-    bool applies = is_suspension ? event->index > access->checked
-                                 : bytes_get_u64(event->key.data) == access->token;
-    if (!applies || session->closing || !incarnation_includes(access->incarnation, event->index)) {
-        return;
-    }
-    if (access->is_unverified) {
-        /* An error would be final, whereas a client that reconnects gets another check. */
-        session_drop(session, "the subscriber's project was suspended or deleted, possibly before "
-                              "it subscribed");
-    } else if (is_suspension) {
-        end_access(session, "NOPERM",
-                   "the project of this connection's subscriptions is suspended (state); see "
-                   "PROJECT LIMITS");
-    } else {
-        end_access(session, "NOAUTH",
-                   "a token used by this connection's subscriptions was revoked or has "
-                   "expired, or its project was deleted");
-    }
-}
-
 static bool has_token(uint64_t token) {
     return token != COMMAND_TOKEN_OPEN && token != COMMAND_TOKEN_SERVICE;
 }
@@ -252,16 +204,20 @@ static bool deliver_message(struct subscriber *subscriber, const struct machine_
 static bool subscriber_on_event(void *data, const struct machine_event *event) {
     struct subscriber *subscriber = data;
     struct session *session = subscriber->session;
+    bool is_revocation = event->kind == MACHINE_EVENT_REVOKED;
     subscriber->delivered_index = event->index - 1;
-    if (event->kind == MACHINE_EVENT_REVOKED) {
-        if (session->subscriptions->is_first_unconfirmed) { /* The error must be the last reply. */
-            subscriber->is_throttled = true;
-            return false;
-        }
-        subscriptions_revoke(session, &subscriber->access, event);
+    /* The error for a revocation must be the last reply, so it waits for the confirmation. */
+    if (subscriber->grant.is_unverified ||
+        (is_revocation && session->subscriptions->is_first_unconfirmed)) {
+        subscriber->is_throttled = true;
+        return false;
+    }
+    if (is_revocation) {
+        grant_on_revocation(&subscriber->grant, event);
         return true;
     }
-    if (session->closing || event->index <= subscriber->start) {
+    if (session->closing || event->index <= subscriber->start ||
+        !incarnation_includes(subscriber->grant.incarnation, event->index)) {
         return true;
     }
     struct feed_message messages[FEED_MESSAGES_MAX];
@@ -290,10 +246,10 @@ static void subscriber_on_lost(void *data, enum feed_loss loss, uint64_t index) 
         session_drop(subscriber->session,
                      "the client does not read its messages fast enough: undelivered events were "
                      "discarded from the change feed's history (feed_history)");
-    } else if (has_token(subscriber->access.token)) {
-        end_access(subscriber->session, "NOAUTH",
-                   "the subscription ended because this replica skipped log entries and cannot "
-                   "tell whether the token was revoked; connect again");
+    } else if (has_token(subscriber->grant.token)) {
+        grant_end(&subscriber->grant, "NOAUTH",
+                  "the subscription ended because this replica skipped log entries and cannot "
+                  "tell whether the token was revoked; connect again");
     } else if (subscriber->has_messages) {
         /* Redis clients expect to lose messages only together with their connection. */
         session_drop(subscriber->session, "the subscriber may have missed messages, because this "
@@ -329,7 +285,7 @@ static bool open_subscriber(struct subscriber *subscriber, uint64_t since) {
     struct feed *feed = session->host->port.feed;
     struct slice project = session_project(session);
     uint64_t index = subscriptions_feed_index(session);
-    uint64_t incarnation = subscriber->access.incarnation;
+    uint64_t incarnation = subscriber->grant.incarnation;
     subscriber->start = index > incarnation ? index : incarnation;
     if (!feed_is_on(feed)) {
         return true;
@@ -459,6 +415,7 @@ static void free_subscriber(struct subscriber *subscriber) {
     feed_reader_close(&subscriber->reader);
     list_remove(&subscriber->link);
     buffer_free(&subscriber->project);
+    grant_free(&subscriber->grant);
     if (subscriber->barrier_read != NULL) {
         subscriber->barrier_read->data = NULL;
     }
@@ -538,20 +495,23 @@ static void on_barrier_read(struct op *op, struct result *result) {
     mem_free(op);
 }
 
-struct op *subscriber_read_index(const struct subscriber *subscriber, op_done done, void *data) {
-    const struct session *session = subscriber->session;
-    const struct command command = {.kind = COMMAND_DBSIZE,
-                                    .project = buffer_slice(&subscriber->project)};
+struct op *subscriptions_read(const struct session *session, enum command_kind kind,
+                              struct slice project, op_done done, void *data) {
+    const struct command command = {.kind = kind, .project = project};
     struct op *op = mem_alloc(sizeof *op);
-    *op =
-        (struct op){.shard = slot_map_owner(session_slots(session), project_slot(command.project)),
-                    .level = READ_LINEARIZABLE,
-                    .client = (uintptr_t)op,
-                    .done = done,
-                    .data = data};
+    *op = (struct op){.shard = slot_map_owner(session_slots(session), project_slot(project)),
+                      .level = READ_LINEARIZABLE,
+                      .client = (uintptr_t)op,
+                      .done = done,
+                      .data = data};
     command_encode(&op->command, &command, NULL, 0);
     session->host->port.submit(session->host->port.data, op);
     return op;
+}
+
+struct op *subscriber_read_index(const struct subscriber *subscriber, op_done done, void *data) {
+    return subscriptions_read(subscriber->session, COMMAND_DBSIZE,
+                              buffer_slice(&subscriber->project), done, data);
 }
 
 /* The read serves only the names that exist now: its index may be too early for later ones. */
@@ -567,7 +527,7 @@ bool subscriptions_add(struct session *session, enum channel_kind kind, struct s
     if (subscriber == NULL) {
         subscriptions->is_first_unconfirmed = list_empty(&subscriptions->subscribers);
         subscriber = new_subscriber(session);
-        subscriber->access = subscriptions_grant(session, check);
+        grant_init(&subscriber->grant, session, check);
         if (!open_subscriber(subscriber, check->since)) {
             free_subscriber(subscriber);
             return false;
@@ -644,7 +604,8 @@ bool subscriptions_are_due(const struct session *session) {
     if (subscriptions == NULL || session->closing || !subscriptions_may_push(session)) {
         return false;
     }
-    if (subscriptions->watch != NULL && feed_reader_is_behind(&subscriptions->watch->reader)) {
+    const struct watch *watch = subscriptions->watch;
+    if (watch != NULL && feed_reader_is_behind(&watch->reader) && !watch->grant.is_unverified) {
         return true;
     }
     LIST_EACH(const struct subscriber, subscriber, &subscriptions->subscribers, link) {
@@ -695,6 +656,12 @@ static void tick_subscribers(struct session *session, uint64_t now_ms) {
             now_ms >= session->host->stale_grace_until_ms) {
             subscriptions_drop_stale(session);
             return;
+        }
+        if (subscriber->grant.is_unverified) {
+            session->host->subscribers_need_tick = true;
+            if (!session->subscriptions->is_first_unconfirmed) {
+                grant_verify(&subscriber->grant);
+            }
         }
         bool lacks_barrier = !list_empty(&subscriber->unrequested);
         if (lacks_barrier && subscriber->barrier_read == NULL) {

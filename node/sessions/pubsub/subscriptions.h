@@ -52,8 +52,8 @@ void subscriptions_drop_stale(struct session *session);
 
 /* A replica that lags, or replays its log after a restart, applies messages that a reconnecting
  * client has already received elsewhere. A subscription therefore gets only the events after its
- * barrier, the index of a linearizable read. With SUBSCRIPTIONS_NO_BARRIER, it gets no messages
- * until such a read has succeeded in the background, but all keyspace notifications. */
+ * barrier, the index of a linearizable read. With SUBSCRIPTIONS_NO_BARRIER, that read is repeated
+ * in the background. Earlier messages are dropped, whereas keyspace notifications are kept. */
 #define SUBSCRIPTIONS_NO_BARRIER UINT64_MAX
 bool subscriptions_need_barrier(const struct session *session);
 

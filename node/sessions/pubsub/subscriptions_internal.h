@@ -2,23 +2,17 @@
 #pragma once
 
 #include "node/feed/feed.h"
+#include "node/machine/codec/command.h"
 #include "node/router/op.h"
+#include "node/sessions/pubsub/grant.h"
 #include "node/sessions/pubsub/subscriptions.h"
-
-/* Decides which revocations end a subscriber or a watch. */
-struct granted_access {
-    uint64_t token;
-    uint64_t incarnation;
-    uint64_t checked;   /* any suspension up to this index has ended */
-    bool is_unverified; /* The check has failed, so any revocation may be outdated. */
-};
 
 /* A session's subscriptions in one project. */
 struct subscriber {
     struct list_node link; /* in subscriptions->subscribers */
     struct session *session;
     struct feed_reader reader; /* closed while the feed is off */
-    struct granted_access access;
+    struct grant grant;
     uint64_t start;            /* only events after this index are delivered */
     uint64_t delivered_index;  /* a lower bound, for a reader that is behind */
     struct list_node draining; /* see drain.c */
@@ -37,7 +31,7 @@ struct subscriber {
     bool is_at_patterns;
     const struct name *next_pattern;
     bool has_messages;            /* it has received a published message */
-    bool is_throttled;            /* a message waits for memory or for a confirmation */
+    bool is_throttled;            /* an event waits for memory, a confirmation or the grant */
     struct op *barrier_read;      /* in flight, or NULL */
     struct list_node requested;   /* names that get their barrier from that read */
     struct list_node unrequested; /* names that need another read */
@@ -52,7 +46,7 @@ struct watch {
     bool names_evictions;
     struct buffer prefix;
     uint64_t project_key; /* the project charged in host->projects, or 0 */
-    struct granted_access access;
+    struct grant grant;
     uint64_t start;        /* only events after this index are delivered */
     uint64_t settled;      /* all events up to this index have been delivered */
     uint64_t last_push_ms; /* the time of the last push */
@@ -84,13 +78,10 @@ struct subscriptions {
 
 /* Returns the session's subscription state, which is created on first use. */
 struct subscriptions *subscriptions_of(struct session *session);
-struct granted_access subscriptions_grant(const struct session *session,
-                                          const struct access_check *check);
-/* Ends the session if the revocation event applies to `access`. */
-void subscriptions_revoke(struct session *session, const struct granted_access *access,
-                          const struct machine_event *event);
 
-/* Submits a linearizable read of the subscriber's project. `done` must free it. */
+/* These submit a linearizable read of a project. `done` must free it. */
+struct op *subscriptions_read(const struct session *session, enum command_kind kind,
+                              struct slice project, op_done done, void *data);
 struct op *subscriber_read_index(const struct subscriber *subscriber, op_done done, void *data);
 
 /* watches.c */

@@ -34,7 +34,7 @@ static void push_progress(struct watch *watch, uint64_t index) {
 static bool is_watched(const struct watch *watch, const struct machine_event *event) {
     struct slice prefix = buffer_slice(&watch->prefix);
     return event->kind == MACHINE_EVENT_CLEAR ||
-           (incarnation_includes(watch->access.incarnation, event->index) &&
+           (incarnation_includes(watch->grant.incarnation, event->index) &&
             event->key.size >= prefix.size &&
             slice_equal(slice_make(event->key.data, prefix.size), prefix));
 }
@@ -50,8 +50,11 @@ static enum machine_event_kind reported_kind(const struct watch *watch,
 
 static bool watch_on_event(void *data, const struct machine_event *event) {
     struct watch *watch = data;
+    if (watch->grant.is_unverified) {
+        return false;
+    }
     if (event->kind == MACHINE_EVENT_REVOKED) {
-        subscriptions_revoke(watch->session, &watch->access, event);
+        grant_on_revocation(&watch->grant, event);
         return true;
     }
     if (watch->session->closing || event->index <= watch->start ||
@@ -90,6 +93,7 @@ void watch_free(struct watch *watch) {
     feed_reader_close(&watch->reader);
     list_remove(&watch->link);
     buffer_free(&watch->prefix);
+    grant_free(&watch->grant);
     watch->session->subscriptions->watch = NULL;
     mem_free(watch);
 }
@@ -157,9 +161,10 @@ enum watch_start subscriptions_watch(struct session *session, struct slice prefi
     watch->database = session->access.database;
     watch->reader.listener = &watch_listener;
     watch->reader.data = watch;
-    watch->access = subscriptions_grant(session, check);
+    grant_init(&watch->grant, session, check);
     if (!open_watch(watch, from_now, index, check->since)) {
         *index = feed_oldest_index(feed, session_shard(session), session_project(session));
+        grant_free(&watch->grant);
         mem_free(watch);
         return WATCH_GONE;
     }
@@ -206,6 +211,7 @@ uint64_t subscriptions_unwatch(struct session *session) {
 void watches_tick(struct session_host *host, uint64_t now_ms) {
     LIST_EACH(struct watch, watch, &host->watches, link) {
         const struct feed_reader *reader = &watch->reader;
+        grant_verify(&watch->grant);
         if (feed_is_stale(reader->feed, reader->shard)) {
             if (now_ms >= host->stale_grace_until_ms) {
                 subscriptions_drop_stale(watch->session);

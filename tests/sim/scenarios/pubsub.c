@@ -322,25 +322,61 @@ SCENARIO(pubsub_a_watch_during_log_replay_omits_the_deleted_project) {
     } while (strstr(event, "k-new") == NULL);
 }
 
-SCENARIO(pubsub_an_unverified_subscriber_gets_no_final_error) {
+/* Subscribes or watches on a node that lags and cannot reach the leader, after `changes`. */
+static struct conn *subscribe_unverified(const char *const *changes, struct conn **admin) {
     /* With these timeouts, the check fails before the feed becomes stale. */
     start((struct cluster_options){
         .n_nodes = 3, .auth = true, .election_ms = 3000, .request_timeout_ms = 1500});
     struct node *lagging = other_node(leader_of(0)->id, 0);
-    struct conn *admin = open_as_admin(leader_of(0));
-    EXPECT_OF("OK", admin, "PROJECT CREATE shop");
-    struct conn *subscriber = open_as_admin(lagging);
-    struct conn *watcher = open_as_admin(lagging);
-    partition_network(bit(lagging));
-    EXPECT_OF("OK", admin, "PROJECT SET-LIMITS shop STATE SUSPENDED");
-    EXPECT_OF("OK", admin, "PROJECT SET-LIMITS shop STATE ACTIVE");
-    conn_send(watcher, "WATCHKEYS k");
-    EXPECT_OF("[subscribe, c, 1]", subscriber, "SUBSCRIBE c");
-    EXPECT(text_starts_with(conn_next_reply(watcher), "NOLEADER"));
-    partition_network(0);
+    *admin = open_as_admin(leader_of(0));
+    EXPECT_OF("OK", *admin, "PROJECT CREATE shop");
+    struct conn *conn = open_as_admin(lagging);
     settle_cluster();
-    run_for_ms(100);
-    EXPECT_OF("gone", subscriber, "PING");
+    partition_network(bit(lagging));
+    for (; *changes != NULL; changes++) {
+        conn_send(*admin, "%s", *changes);
+        const char *reply = conn_next_reply(*admin);
+        EXPECT(strcmp(reply, "OK") == 0 || strcmp(reply, "1") == 0);
+    }
+    bool is_watch = scenario_seed() % 2 == 1;
+    conn_send(conn, is_watch ? "WATCHKEYS k" : "PSUBSCRIBE __keyspace@0__:k?*");
+    EXPECT(text_starts_with(conn_next_reply(conn), is_watch ? "[watchkeys" : "[psubscribe"));
+    return conn;
+}
+
+SCENARIO_SEEDS(pubsub_an_unverified_subscription_skips_outdated_events, 4) {
+    static const char *const changes[] = {"PROJECT SET-LIMITS shop STATE SUSPENDED",
+                                          "PROJECT SET-LIMITS shop STATE ACTIVE",
+                                          "SET k-old v",
+                                          "PROJECT DELETE shop",
+                                          "PROJECT CREATE shop",
+                                          NULL};
+    struct conn *admin;
+    struct conn *conn = subscribe_unverified(changes, &admin);
+    EXPECT_OF("OK", admin, "SET k-new v");
+    if (scenario_seed() > 2) { /* The repeated check fails too. */
+        run_for_ms(2 * cluster_options()->request_timeout_ms);
+    }
+    partition_network(0);
+    const char *event;
+    do {
+        event = conn_next_reply(conn);
+        EXPECT(event[0] == '[' && strstr(event, "k-old") == NULL);
+    } while (strstr(event, "k-new") == NULL);
+    EXPECT_OF("OK", admin, "PROJECT SET-LIMITS shop STATE SUSPENDED");
+    do {
+        event = conn_next_reply(conn);
+    } while (strstr(event, "progress") != NULL);
+    EXPECT(text_starts_with(event, "NOPERM"));
+}
+
+SCENARIO_SEEDS(pubsub_an_unverified_subscription_of_a_suspended_project_ends, 2) {
+    static const char *const changes[] = {"SET k-old v", "PROJECT SET-LIMITS shop STATE SUSPENDED",
+                                          NULL};
+    struct conn *admin;
+    struct conn *conn = subscribe_unverified(changes, &admin);
+    partition_network(0);
+    EXPECT(text_starts_with(conn_next_reply(conn), "NOPERM"));
 }
 
 SCENARIO(pubsub_a_suspension_does_not_overtake_the_confirmation) {
