@@ -34,17 +34,21 @@ void router_note_held(struct route *route, struct op *op, enum wait_reason reaso
 
 static void time_out(struct route *route, struct op *op, enum wait_reason reason) {
     struct router *router = route->router;
+    /* A backlog that formed while no leader was reachable is part of that outage. */
+    bool had_leader = op->wait.reason != WAIT_LEADER;
     if (op_may_be_applied(op)) {
         router_fail_uncertain(router, op);
     } else if (op->state == OP_MOVING) {
         router_fail(router, op, ERROR_NOLEADER,
                     "this project's shard was split, and the new one was not found in time; the "
                     "request was not executed");
-    } else if (op->job != NULL || (op->level == READ_LINEARIZABLE && route_can_read(route, op))) {
+    } else if (had_leader &&
+               (op->job != NULL || (op->level == READ_LINEARIZABLE && route_can_read(route, op)))) {
         router_fail(router, op, ERROR_BUSY, ROUTER_MACHINE_TIMEOUT);
     } else if (!op->is_write && op->level != READ_LINEARIZABLE) {
         local_time_out(route, op);
-    } else if (reason != WAIT_LEADER && op->state != OP_FORWARDED && op->state != OP_READING) {
+    } else if (had_leader && reason != WAIT_LEADER && op->state != OP_FORWARDED &&
+               op->state != OP_READING) {
         router->stats.busy++;
         router_fail(router, op, ERROR_BUSY,
                     "timed out behind earlier writes to this project's shard; the request was "

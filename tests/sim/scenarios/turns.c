@@ -179,6 +179,32 @@ SCENARIO_SEEDS(the_deadline_behind_the_window, 8) {
     EXPECT_ANSWER("nil", leader->id, "GET key-5");
 }
 
+/* A leader that appears just before the deadline must not make an outage look like an overload. */
+SCENARIO(a_timeout_reports_what_the_request_mostly_waited_for) {
+    bootstrap_cluster((struct cluster_options){
+        .n_nodes = 3, .n_shards = 2, .shard_window = 64, .request_timeout_ms = 10000});
+    struct node *leader = leader_of(0);
+    struct node *gateway = other_node(leader->id, 0);
+    struct conn *writes = conn_open(gateway->id);
+    partition_network((uint64_t)1 << gateway->id);
+    UNTIL(!route_reaches_leader(&gateway->server->router->routes[0]));
+    for (unsigned id = 1; id <= 3; id++) {
+        hold_jobs(cluster_node(id), true);
+    }
+    flood(writes);
+    run_for_ms(7000);
+    partition_network(0);
+    while (conn_unread_replies(writes) < MANY) {
+        uv_loop_signal(gateway->process, note_use, gateway);
+        run_for_ms(10);
+    }
+    EXPECT(waited_ms(gateway, WAIT_WINDOW) > 0);
+    for (unsigned i = 0; i < MANY; i++) {
+        const char *answer = conn_next_reply(writes);
+        EXPECT(text_starts_with(answer, "NOLEADER") || text_starts_with(answer, "UNCERTAIN"));
+    }
+}
+
 SCENARIO(a_queue_that_makes_progress_does_not_time_out) {
     bootstrap_cluster(
         (struct cluster_options){.n_nodes = 3, .shard_window = 64, .request_timeout_ms = 1000});
