@@ -4,6 +4,7 @@ import argparse
 import json
 import os
 import secrets
+import shutil
 import subprocess
 from pathlib import Path
 
@@ -33,12 +34,13 @@ def build_addon() -> None:
 
 
 def secure(cluster: Cluster) -> None:
-    """The harness itself keeps using plaintext. So do peers, whose clocks may jump to a time at
-    which a certificate is not valid."""
+    """The harness itself and the peers keep using plaintext."""
     folder = Path(cluster.directory, "secrets")
     hosts = [cluster.network.host(n) for n in range(1, len(cluster.nodes) + 2)]  # one may join
     command = [str(ROOT / "scripts/make-certs"), str(folder), "chaos", "1", *hosts]
-    subprocess.run(command, check=True, capture_output=True)
+    # A node refuses to start before its certificate is valid, and its clock may go back by a day.
+    backdate = ["faketime", "-f", "-2d"] if shutil.which("faketime") else []
+    subprocess.run([*backdate, *command], check=True, capture_output=True)
     cluster.credentials = ("admin", secrets.token_hex(16))
     (folder / "admin").touch(0o600)
     (folder / "admin").write_text(cluster.credentials[1])
