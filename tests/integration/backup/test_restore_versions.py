@@ -12,7 +12,7 @@ from harness.case import gate_asan, long, quick, sanitizer
 from harness.cluster import Options, run_server
 from harness.fixtures.addon import TESTS, build
 from harness.fixtures.archive import Archiver, Archives
-from harness.fixtures.releases import digests
+from harness.fixtures.releases import digests, stop_in_one_state
 from harness.fixtures.splits import PROJECTS, Splits
 from harness.library_load import LibraryLoad
 from harness.resp import ReplyError
@@ -120,8 +120,8 @@ class RestoreVersionsTest(Splits, Archives):
         self.succeeds(cluster, "cluster", "add", empty.id)
         self.hold(second, second.call("ONCE", "OPEN"))
         cluster.wait_caught_up()
+        stop_in_one_state(cluster)
         for node in cluster.nodes:
-            node.stop()
             self.assertEqual(digests(node), digests(late))
             self.assertEqual(run_server("verify", node.data)[0], 0)
 

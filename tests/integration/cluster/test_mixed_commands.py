@@ -6,7 +6,7 @@ import random
 from harness.case import ClusterTest, big
 from harness.cli import invoke_kv
 from harness.fixtures.api import Api
-from harness.fixtures.releases import LEVEL, digests, release_before
+from harness.fixtures.releases import LEVEL, digests, release_before, stop_in_one_state
 from harness.fixtures.replies import as_map
 from harness.resp import ReplyError
 from harness.wait import wait_for
@@ -295,8 +295,7 @@ class MixedCommandsTest(ClusterTest):
         cluster.wait_caught_up()
         for node in cluster.nodes:
             self.assertEqual(node.info("cluster")["digest_mismatches"], "0")
-        for node in cluster.nodes:
-            node.stop()
+        stop_in_one_state(cluster)
         self.assertEqual(*map(digests, nodes))
 
         nodes[0].binary = None

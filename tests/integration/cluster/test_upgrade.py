@@ -19,6 +19,7 @@ from harness.fixtures.releases import (
     level_3_release,
     next_release,
     release_before,
+    stop_in_one_state,
 )
 from harness.fixtures.replies import as_map
 from harness.load import Load
@@ -142,8 +143,7 @@ class UpgradeTest(ClusterTest):
         for node in cluster.nodes:
             self.assertEqual(load.lost(node), [])
             self.assertEqual(node.info("cluster")["digest_mismatches"], "0")
-        for node in cluster.nodes:
-            node.stop()
+        stop_in_one_state(cluster)
         self.assertEqual(len(digests(first)), 4)
         self.assertEqual(digests(first), digests(second))
         self.assertEqual(digests(first), digests(third))
