@@ -30,7 +30,9 @@ static void end_savepoint(struct keyspace *keyspace) {
     struct reader changes = reader_make(buffer_slice(&savepoint->changes));
     while (changes.rest.size > 0 && keyspace->on_change != NULL) {
         struct change change;
-        memcpy(&change, reader_take(&changes, sizeof change).data, sizeof change);
+        struct slice record = reader_take(&changes, sizeof change);
+        ASSERT(record.data != NULL);
+        memcpy(&change, record.data, sizeof change);
         change.old.name = reader_take(&changes, change.old.name.size);
         keyspace->on_change(keyspace->on_change_data, change.project, &change.old, &change.row);
     }
