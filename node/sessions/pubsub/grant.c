@@ -3,7 +3,7 @@
 #include "base/assert.h"
 #include "base/mem.h"
 #include "node/sessions/incarnation.h"
-#include "node/sessions/pubsub/subscriptions_internal.h"
+#include "node/sessions/pubsub/project_read.h"
 
 static void note_barrier(struct grant *grant, uint64_t barrier) {
     grant->is_unverified = barrier == SUBSCRIPTIONS_NO_BARRIER;
@@ -12,13 +12,13 @@ static void note_barrier(struct grant *grant, uint64_t barrier) {
     }
 }
 
-void grant_init(struct grant *grant, struct session *session, const struct access_check *check) {
-    *grant = (struct grant){.session = session,
-                            .token = session_access_token(&session->access),
-                            .incarnation = check->incarnation,
-                            .checked = check->since != SUBSCRIPTIONS_NOW
-                                           ? check->since
-                                           : subscriptions_feed_index(session)};
+void grant_init(struct grant *grant, struct session *session, const struct access_check *check,
+                uint64_t applied_index) {
+    *grant =
+        (struct grant){.session = session,
+                       .token = session_access_token(&session->access),
+                       .incarnation = check->incarnation,
+                       .checked = check->since != SUBSCRIPTIONS_NOW ? check->since : applied_index};
     note_barrier(grant, check->barrier);
     if (grant->is_unverified) {
         /* The repeated check does not validate a project token. */
@@ -74,9 +74,9 @@ void grant_verify(struct grant *grant) {
     /* Without authentication, all projects with a name have the same owner. */
     grant->reads_incarnation =
         grant->token != COMMAND_TOKEN_OPEN && incarnation_is_supported(grant->session);
-    grant->read = subscriptions_read(
-        grant->session, grant->reads_incarnation ? COMMAND_INCARNATION : COMMAND_DBSIZE,
-        buffer_slice(&grant->project), on_verified, grant);
+    grant->read = project_read(grant->session,
+                               grant->reads_incarnation ? COMMAND_INCARNATION : COMMAND_DBSIZE,
+                               buffer_slice(&grant->project), on_verified, grant);
 }
 
 void grant_on_revocation(const struct grant *grant, const struct machine_event *event) {

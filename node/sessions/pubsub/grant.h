@@ -3,7 +3,23 @@
 
 #include "node/feed/feed.h"
 #include "node/router/op.h"
-#include "node/sessions/pubsub/subscriptions.h"
+
+struct session;
+
+/* A subscription ends when its token is revoked or its project is suspended. Once this replica
+ * applies that change, it delivers no later event, sends an error and closes the connection.
+ *
+ * To avoid missing a concurrent change, the caller records subscriptions_feed_index() as `since`,
+ * verifies its access with a read, and then subscribes. The history, or a lagging replica, may
+ * also have events that this read has outdated: those from before the project's `incarnation`, and
+ * suspensions up to the `barrier`. They are skipped. */
+struct access_check {
+    uint64_t since; /* SUBSCRIPTIONS_NOW if the caller has verified nothing */
+    uint64_t incarnation;
+    uint64_t barrier; /* the index that the read saw, or SUBSCRIPTIONS_NO_BARRIER if it failed */
+};
+#define SUBSCRIPTIONS_NOW UINT64_MAX
+#define SUBSCRIPTIONS_NO_BARRIER UINT64_MAX
 
 struct grant {
     struct session *session;
@@ -18,8 +34,9 @@ struct grant {
     bool reads_incarnation;
 };
 
-/* Grants access to the session's current project. */
-void grant_init(struct grant *grant, struct session *session, const struct access_check *check);
+/* Grants access to the session's current project, whose feed has reached `applied_index`. */
+void grant_init(struct grant *grant, struct session *session, const struct access_check *check,
+                uint64_t applied_index);
 void grant_free(struct grant *grant);
 /* Repeats the check of an unverified grant, unless it is in flight. Success wakes the session. */
 void grant_verify(struct grant *grant);

@@ -6,6 +6,7 @@
 #include "node/sessions/call.h"
 #include "node/sessions/limits.h"
 #include "node/sessions/observe/meters.h"
+#include "node/sessions/pubsub/project_read.h"
 #include "node/sessions/pubsub/subscriptions_internal.h"
 #include "node/sessions/shared/project_limits.h"
 
@@ -495,23 +496,9 @@ static void on_barrier_read(struct op *op, struct result *result) {
     mem_free(op);
 }
 
-struct op *subscriptions_read(const struct session *session, enum command_kind kind,
-                              struct slice project, op_done done, void *data) {
-    const struct command command = {.kind = kind, .project = project};
-    struct op *op = mem_alloc(sizeof *op);
-    *op = (struct op){.shard = slot_map_owner(session_slots(session), project_slot(project)),
-                      .level = READ_LINEARIZABLE,
-                      .client = (uintptr_t)op,
-                      .done = done,
-                      .data = data};
-    command_encode(&op->command, &command, NULL, 0);
-    session->host->port.submit(session->host->port.data, op);
-    return op;
-}
-
 struct op *subscriber_read_index(const struct subscriber *subscriber, op_done done, void *data) {
-    return subscriptions_read(subscriber->session, COMMAND_DBSIZE,
-                              buffer_slice(&subscriber->project), done, data);
+    return project_read(subscriber->session, COMMAND_DBSIZE, buffer_slice(&subscriber->project),
+                        done, data);
 }
 
 /* The read serves only the names that exist now: its index may be too early for later ones. */
@@ -527,7 +514,7 @@ bool subscriptions_add(struct session *session, enum channel_kind kind, struct s
     if (subscriber == NULL) {
         subscriptions->is_first_unconfirmed = list_empty(&subscriptions->subscribers);
         subscriber = new_subscriber(session);
-        grant_init(&subscriber->grant, session, check);
+        grant_init(&subscriber->grant, session, check, subscriptions_feed_index(session));
         if (!open_subscriber(subscriber, check->since)) {
             free_subscriber(subscriber);
             return false;

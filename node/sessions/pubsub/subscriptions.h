@@ -13,6 +13,7 @@
 #include <stdint.h>
 
 #include "node/feed/channel_index.h"
+#include "node/sessions/pubsub/grant.h"
 
 struct session;
 struct session_host;
@@ -26,19 +27,6 @@ enum {
     SUBSCRIPTIONS_PROGRESS_MS = 4000 /* an idle watch reports its progress this often */
 };
 
-/* A subscription ends when its token is revoked or its project is suspended. Once this replica
- * applies that change, it delivers no later event, sends an error and closes the connection.
- *
- * To avoid missing a concurrent change, the caller records subscriptions_feed_index() as `since`,
- * verifies its access with a read, and then subscribes. The history, or a lagging replica, may
- * also have events that this read has outdated: those from before the project's `incarnation`, and
- * suspensions up to the `barrier`. They are skipped. */
-struct access_check {
-    uint64_t since; /* SUBSCRIPTIONS_NOW if the caller has verified nothing */
-    uint64_t incarnation;
-    uint64_t barrier; /* the index that the read saw, or SUBSCRIPTIONS_NO_BARRIER if it failed */
-};
-#define SUBSCRIPTIONS_NOW UINT64_MAX
 uint64_t subscriptions_feed_index(const struct session *session);
 /* Returns false if this node's replica cannot supply the events of the session's project. */
 bool subscriptions_are_served(const struct session *session);
@@ -54,7 +42,6 @@ void subscriptions_drop_stale(struct session *session);
  * client has already received elsewhere. A subscription therefore gets only the events after its
  * barrier, the index of a linearizable read. With SUBSCRIPTIONS_NO_BARRIER, that read is repeated
  * in the background. Earlier messages are dropped, whereas keyspace notifications are kept. */
-#define SUBSCRIPTIONS_NO_BARRIER UINT64_MAX
 bool subscriptions_need_barrier(const struct session *session);
 
 /* Charges the project for the names of a command that has yet to add them, so that concurrent

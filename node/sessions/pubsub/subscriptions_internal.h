@@ -2,7 +2,6 @@
 #pragma once
 
 #include "node/feed/feed.h"
-#include "node/machine/codec/command.h"
 #include "node/router/op.h"
 #include "node/sessions/pubsub/grant.h"
 #include "node/sessions/pubsub/subscriptions.h"
@@ -79,9 +78,7 @@ struct subscriptions {
 /* Returns the session's subscription state, which is created on first use. */
 struct subscriptions *subscriptions_of(struct session *session);
 
-/* These submit a linearizable read of a project. `done` must free it. */
-struct op *subscriptions_read(const struct session *session, enum command_kind kind,
-                              struct slice project, op_done done, void *data);
+/* Submits a linearizable read of the subscriber's project. `done` must free it. */
 struct op *subscriber_read_index(const struct subscriber *subscriber, op_done done, void *data);
 
 /* watches.c */

@@ -161,7 +161,7 @@ enum watch_start subscriptions_watch(struct session *session, struct slice prefi
     watch->database = session->access.database;
     watch->reader.listener = &watch_listener;
     watch->reader.data = watch;
-    grant_init(&watch->grant, session, check);
+    grant_init(&watch->grant, session, check, subscriptions_feed_index(session));
     if (!open_watch(watch, from_now, index, check->since)) {
         *index = feed_oldest_index(feed, session_shard(session), session_project(session));
         grant_free(&watch->grant);
