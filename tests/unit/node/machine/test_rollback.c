@@ -352,6 +352,26 @@ static void sweep_single_commands(void) {
     }
 }
 
+/* A sweep ends with the request's success, which would hide a clear that has outlived its rollback.
+ * Compaction therefore runs after every refusal. */
+static void sweep_clear(void) {
+    const char *const lines[] = {"MULTI", "FLUSHALL", "SET s0 $", "SET s1 $", "EXEC"};
+    struct fixture *f = &machines[SUBJECT];
+    struct buffer request = {0};
+    fill();
+    for (unsigned i = 0; i < sizeof lines / sizeof lines[0]; i++) {
+        encode(&request, lines[i]);
+    }
+    planned = (struct injection){.step = 1};
+    for (; apply_to_both((struct slice){0}, buffer_slice(&request), (struct slice){0});
+         planned.step++) {
+        fixture_recount(f);
+        fixture_merge_all(f);
+    }
+    assert_true(planned.step > 2);
+    buffer_free(&request);
+}
+
 /* The subject's rows are unflushed, being flushed, cached or only in its files. */
 static void run_round(void) {
     struct fixture *f = &machines[SUBJECT];
@@ -412,6 +432,7 @@ TEST(a_refused_request_leaves_no_trace) {
     for (unsigned round = 0; round < 200; round++) {
         run_round();
     }
+    sweep_clear();
     assert_true(n_refusals[REFUSAL_WORK] > 1000 && n_refusals[REFUSAL_MEMORY] > 100 &&
                 n_refusals[REFUSAL_QUOTA] > 10 && n_refusals[REFUSAL_LARGE] > 1000);
     for (unsigned i = 0; i < MACHINES; i++) {
