@@ -120,7 +120,8 @@ struct status {
     uint16_t port;          /* for clients */
     int64_t level_rises_ms; /* the time until the upgrade is finalized automatically, or -1 */
     bool is_bootstrapping;  /* a new cluster is still enabling its feature level */
-    bool is_level_unsure;   /* `level` is that of a replica which has yet to catch up */
+    bool is_level_unsure;   /* the cluster may have a higher level, or is about to enable one */
+    bool is_catching_up;    /* `level` is that of a replica which has yet to catch up */
     char order[STATUS_CHANGE_SIZE]; /* the pending membership change, such as "add 4", or empty */
 
     bool is_stopping;   /* the node is transferring its leaderships before a shutdown */

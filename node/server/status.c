@@ -61,6 +61,7 @@ const struct status *server_status(void *data) {
     to->is_bootstrapping = upgrade_is_bootstrapping(server->upgrade);
     to->is_level_unsure = to->is_bootstrapping || upgrade_is_automatic(server->upgrade) ||
                           locator_level_is_unsure(server->locator);
+    to->is_catching_up = locator_is_catching_up(server->locator);
     to->level_newest = release_level();
     to->level_rises_ms = upgrade_finalizes_in_ms(server->upgrade);
     gather_clients(server, to);

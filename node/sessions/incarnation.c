@@ -1,7 +1,14 @@
 #include "node/sessions/incarnation.h"
 
+#include "node/metrics/status.h"
+
 bool incarnation_is_supported(const struct session *session) {
     return session_has_level(session, command_rules[COMMAND_INCARNATION].level);
+}
+
+bool incarnation_support_is_unknown(const struct session *session) {
+    return !incarnation_is_supported(session) && session->host->port.status != NULL &&
+           session_status(session)->is_catching_up;
 }
 
 /* Any read checks the token, and every release knows DBSIZE. */

@@ -12,6 +12,8 @@ struct incarnation_check {
 };
 
 bool incarnation_is_supported(const struct session *session);
+/* Whether the cluster may support incarnations, although this node's replicas do not yet. */
+bool incarnation_support_is_unknown(const struct session *session);
 void incarnation_check_prepare(struct incarnation_check *check, const struct session *session,
                                uint64_t token);
 /* Returns 0 if the read has failed, or if the feature level is too low. */

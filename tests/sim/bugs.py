@@ -747,7 +747,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "grant->checked = barrier;", "grant->checked += 0;"),
     "unverified-grant-delivers": (
         "a subscription whose check has failed receives the events of a deleted project",
-        "scenario/pubsub_an_unverified_subscription_skips", "node/sessions/pubsub/subscriptions.c",
+        "scenario/does_not_outlive_a_deletion", "node/sessions/pubsub/subscriptions.c",
         "if (subscriber->grant.is_unverified ||", "if (false ||"),
     "fence-doubles-replies": (
         "after a fence, the leader answers both attempts of a large read",

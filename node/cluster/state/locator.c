@@ -137,6 +137,15 @@ bool locator_level_is_unsure(const struct locator *locator) {
     return true;
 }
 
+bool locator_is_catching_up(const struct locator *locator) {
+    for (unsigned i = 0; i < locator->local->config->shards; i++) {
+        if (!locator_is_remote(locator, i)) {
+            return locator_level_is_unsure(locator);
+        }
+    }
+    return false;
+}
+
 /* --- routing ---------------------------------------------------------------------------------- */
 
 static bool lacks_replica(const struct locator *locator, unsigned shard) {

@@ -36,6 +36,8 @@ void locator_set_leading_since(struct locator *locator, unsigned shard, uint64_t
 unsigned locator_level(const struct locator *locator);
 /* Whether the real level may be higher, because a replica is new, stale or replaying its log. */
 bool locator_level_is_unsure(const struct locator *locator);
+/* The same, but false for a node without replicas, which is never sure. */
+bool locator_is_catching_up(const struct locator *locator);
 
 /* Decides whether the shard is remote, and updates the router. */
 void locator_update_location(struct locator *locator, unsigned shard);

@@ -13,7 +13,11 @@
 #include "node/sessions/limits.h"
 #include "node/sessions/pubsub/drain.h"
 #include "node/sessions/pubsub/subscriptions.h"
+#include "node/sessions/shared/level.h"
 #include "protocol/resp.h"
+
+#define STALE_FEED                                                                                 \
+    "this node's change feed is not receiving updates from the shard's leader; try another node"
 
 static const char *const subscribed[CHANNEL_KINDS] = {"subscribe", "psubscribe", "ssubscribe"};
 static const char *const unsubscribed[CHANNEL_KINDS] = {"unsubscribe", "punsubscribe",
@@ -49,6 +53,7 @@ struct feed_step {
     bool names_evictions;
     uint64_t index; /* of FROM */
     bool needs_barrier;
+    bool is_inconclusive; /* The check cannot ask for an incarnation that may exist. */
     struct access_check access;
     unsigned n;
     struct buffer names; /* n channels or patterns, or the prefix, each as u32+ */
@@ -163,6 +168,8 @@ static void begin(struct session *session, const struct feed_step *step, struct 
         if (!drop_if_stale(session, step)) {
             resp_write_error(out, "STALE", ROUTER_NOT_READABLE);
         }
+    } else if (step->is_watch && subscriptions_are_stale(session)) {
+        resp_write_error(out, "STALE", STALE_FEED);
     } else if (step->is_watch) {
         watch(session, step, out);
     } else {
@@ -176,7 +183,8 @@ static bool has_token(const struct session *session) {
 
 /* Without authentication, all projects with a name have the same owner. */
 static bool needs_incarnation(const struct session *session) {
-    return session->access.role != ROLE_OPEN && incarnation_is_supported(session);
+    return session->access.role != ROLE_OPEN &&
+           (incarnation_is_supported(session) || incarnation_support_is_unknown(session));
 }
 
 /* A node that replays its log does not know yet that the cluster supports incarnations. */
@@ -195,19 +203,27 @@ static void prepare_check(const struct session *session, struct feed_step *step)
                              ? subscriptions_feed_index(session)
                              : SUBSCRIPTIONS_NOW;
     incarnation_check_prepare(&step->check, session, token);
+    step->is_inconclusive =
+        !step->check.step.needs_feed && !step->check.is_supported && needs_incarnation(session);
 }
 
 static bool on_checked(struct call_step *base, struct session *session, const struct result *result,
                        struct buffer *out) {
     struct feed_step *step = (struct feed_step *)base;
-    bool has_failed = result->kind == RESULT_ERROR;
+    bool is_error = result->kind == RESULT_ERROR;
+    bool has_failed = is_error || step->is_inconclusive;
     bool is_required = base->needs_feed || has_token(session) ||
                        (step->is_watch && !step->from_now && needs_incarnation(session));
     /* A missing barrier is not an error, because clients that resubscribe by themselves after a
      * reconnect do not retry. */
-    if (has_failed && (is_required || result->code == ERROR_NOPERM)) {
+    if (is_error && (is_required || result->code == ERROR_NOPERM)) {
         subscriptions_end_reservation(session);
         return result->code != ERROR_NOAUTH && drop_if_stale(session, step);
+    }
+    if (step->is_inconclusive && is_required) {
+        subscriptions_end_reservation(session);
+        resp_write_error(out, "NOLEADER", LEVEL_UNKNOWN);
+        return true;
     }
     /* The read at the leader follows once the feed is available. A split or a move can remove the
      * feed in the meantime. */
@@ -333,9 +349,7 @@ void verb_watchkeys(struct call *call) {
         call_error(call, "ERR",
                    "WATCHKEYS is already active on this connection; send UNWATCHKEYS first");
     } else if (subscriptions_are_stale(call->session)) {
-        call_error(call, "STALE",
-                   "this node's change feed is not receiving updates from the shard's leader; try "
-                   "another node");
+        call_error(call, "STALE", STALE_FEED);
     } else if (session_limits_may_subscribe(call)) {
         /* The prefix is charged like a channel while the leader checks the token. The limits of a
          * connection do not apply to its watch. */

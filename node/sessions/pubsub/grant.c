@@ -55,12 +55,17 @@ static void on_verified(struct op *op, struct result *result) {
     struct grant *grant = op->data;
     if (grant != NULL) {
         grant->read = NULL;
-        if (result->kind != RESULT_ERROR) {
-            grant->incarnation = grant->reads_incarnation ? (uint64_t)result->integer : 0;
+        if (result->kind == RESULT_ERROR) {
+            if (result->code == ERROR_NOPERM) {
+                end_suspended(grant);
+            }
+        } else if (grant->reads_incarnation && (uint64_t)result->integer > grant->checked) {
+            /* A final error would be wrong if the deletion preceded the subscription. */
+            session_drop(grant->session, "the project was deleted before this node could verify a "
+                                         "subscription to it");
+        } else {
             note_barrier(grant, op->seen_index);
             session_notify(grant->session);
-        } else if (result->code == ERROR_NOPERM) {
-            end_suspended(grant);
         }
     }
     op_free_command(op);
@@ -72,8 +77,11 @@ void grant_verify(struct grant *grant) {
         return;
     }
     /* Without authentication, all projects with a name have the same owner. */
-    grant->reads_incarnation =
-        grant->token != COMMAND_TOKEN_OPEN && incarnation_is_supported(grant->session);
+    bool has_owner = grant->token != COMMAND_TOKEN_OPEN;
+    if (has_owner && incarnation_support_is_unknown(grant->session)) {
+        return;
+    }
+    grant->reads_incarnation = has_owner && incarnation_is_supported(grant->session);
     grant->read = project_read(grant->session,
                                grant->reads_incarnation ? COMMAND_INCARNATION : COMMAND_DBSIZE,
                                buffer_slice(&grant->project), on_verified, grant);

@@ -38,7 +38,8 @@ struct grant {
 void grant_init(struct grant *grant, struct session *session, const struct access_check *check,
                 uint64_t applied_index);
 void grant_free(struct grant *grant);
-/* Repeats the check of an unverified grant, unless it is in flight. Success wakes the session. */
+/* Repeats the check of an unverified grant, unless it is in flight. Success wakes the session, but
+ * a deletion that the replica had not applied at grant_init() drops it. */
 void grant_verify(struct grant *grant);
 /* Ends the session if the revocation applies to this grant. */
 void grant_on_revocation(const struct grant *grant, const struct machine_event *event);

@@ -18,8 +18,7 @@ enum error_code session_host_require_level(struct session_host *host, unsigned l
         return ERROR_NONE;
     }
     if (host->port.status(host->port.data)->is_level_unsure) {
-        return error_set(error, ERROR_NOLEADER,
-                         "this node does not know the cluster's feature level yet; try again");
+        return error_set(error, ERROR_NOLEADER, LEVEL_UNKNOWN);
     }
     return REFUSE(error, REASON_LEVEL_REQUIRED, .name = name, .level = level);
 }

@@ -296,20 +296,28 @@ SCENARIO_SEEDS(pubsub_a_lagging_replica_ignores_a_suspension_that_has_ended, 2) 
     EXPECT(text_starts_with(conn_next_reply(conn), "NOPERM"));
 }
 
-SCENARIO(pubsub_a_watch_during_log_replay_omits_the_deleted_project) {
-    start((struct cluster_options){.n_nodes = 3, .auth = true});
+/* Connects to an isolated node that has yet to replay the feature levels and a project's deletion.
+ */
+static struct conn *open_before_replay(unsigned election_ms, struct conn **admin) {
+    start((struct cluster_options){
+        .n_nodes = 3, .auth = true, .election_ms = election_ms, .request_timeout_ms = 1500});
     struct node *restarted = other_node(leader_of(0)->id, 0);
-    struct conn *admin = open_as_admin(leader_of(0));
-    EXPECT_OF("OK", admin, "PROJECT CREATE shop");
-    EXPECT_OF("OK", admin, "SET k-old v");
-    EXPECT_OF("1", admin, "PROJECT DELETE shop");
-    EXPECT_OF("OK", admin, "PROJECT CREATE shop");
+    *admin = open_as_admin(leader_of(0));
+    EXPECT_OF("OK", *admin, "PROJECT CREATE shop");
+    EXPECT_OF("OK", *admin, "SET k-old v");
+    EXPECT_OF("1", *admin, "PROJECT DELETE shop");
+    EXPECT_OF("OK", *admin, "PROJECT CREATE shop");
     node_kill(restarted, true);
     partition_network(bit(restarted));
     node_start(restarted);
     run_for_ms(500);
     EXPECT(locator_level(restarted->server->locator) < MACHINE_LEVEL_6);
-    struct conn *conn = open_as_admin(restarted);
+    return open_as_admin(restarted);
+}
+
+SCENARIO(pubsub_a_watch_during_log_replay_omits_the_deleted_project) {
+    struct conn *admin;
+    struct conn *conn = open_before_replay(500, &admin);
     conn_send(conn, "WATCHKEYS k");
     run_for_ms(100);
     partition_network(0);
@@ -320,6 +328,41 @@ SCENARIO(pubsub_a_watch_during_log_replay_omits_the_deleted_project) {
         event = conn_next_reply(conn);
         EXPECT(text_starts_with(event, "[event") && strstr(event, "k-old") == NULL);
     } while (strstr(event, "k-new") == NULL);
+}
+
+/* Odd seeds watch, and even seeds subscribe. */
+static void follow_keys(struct conn *conn) {
+    bool is_watch = scenario_seed() % 2 == 1;
+    conn_send(conn, is_watch ? "WATCHKEYS k" : "PSUBSCRIBE __keyspace@0__:k?*");
+    EXPECT(text_starts_with(conn_next_reply(conn), is_watch ? "[watchkeys" : "[psubscribe"));
+}
+
+static const char *next_event(struct conn *conn) {
+    const char *event;
+    do {
+        event = conn_next_reply(conn);
+    } while (strstr(event, "progress") != NULL);
+    return event;
+}
+
+/* No event or error may precede the disconnection. */
+static void heal_and_expect_disconnection(struct conn *conn) {
+    partition_network(0);
+    run_for_ms(4000);
+    conn_send(conn, "PING");
+    EXPECT(strcmp(next_event(conn), "gone") == 0);
+}
+
+SCENARIO_SEEDS(pubsub_an_unknown_level_does_not_reveal_the_deleted_project, 3) {
+    struct conn *admin;
+    struct conn *conn = open_before_replay(3000, &admin);
+    if (scenario_seed() == 3) {
+        conn_send(conn, "WATCHKEYS k FROM 0");
+        EXPECT(text_starts_with(conn_next_reply(conn), "NOLEADER"));
+        return;
+    }
+    follow_keys(conn);
+    heal_and_expect_disconnection(conn);
 }
 
 /* Subscribes or watches on a node that lags and cannot reach the leader, after `changes`. */
@@ -338,19 +381,13 @@ static struct conn *subscribe_unverified(const char *const *changes, struct conn
         const char *reply = conn_next_reply(*admin);
         EXPECT(strcmp(reply, "OK") == 0 || strcmp(reply, "1") == 0);
     }
-    bool is_watch = scenario_seed() % 2 == 1;
-    conn_send(conn, is_watch ? "WATCHKEYS k" : "PSUBSCRIBE __keyspace@0__:k?*");
-    EXPECT(text_starts_with(conn_next_reply(conn), is_watch ? "[watchkeys" : "[psubscribe"));
+    follow_keys(conn);
     return conn;
 }
 
 SCENARIO_SEEDS(pubsub_an_unverified_subscription_skips_outdated_events, 4) {
     static const char *const changes[] = {"PROJECT SET-LIMITS shop STATE SUSPENDED",
-                                          "PROJECT SET-LIMITS shop STATE ACTIVE",
-                                          "SET k-old v",
-                                          "PROJECT DELETE shop",
-                                          "PROJECT CREATE shop",
-                                          NULL};
+                                          "PROJECT SET-LIMITS shop STATE ACTIVE", NULL};
     struct conn *admin;
     struct conn *conn = subscribe_unverified(changes, &admin);
     EXPECT_OF("OK", admin, "SET k-new v");
@@ -358,16 +395,55 @@ SCENARIO_SEEDS(pubsub_an_unverified_subscription_skips_outdated_events, 4) {
         run_for_ms(2 * cluster_options()->request_timeout_ms);
     }
     partition_network(0);
-    const char *event;
-    do {
-        event = conn_next_reply(conn);
-        EXPECT(event[0] == '[' && strstr(event, "k-old") == NULL);
-    } while (strstr(event, "k-new") == NULL);
+    EXPECT(strstr(next_event(conn), "k-new") != NULL);
     EXPECT_OF("OK", admin, "PROJECT SET-LIMITS shop STATE SUSPENDED");
-    do {
-        event = conn_next_reply(conn);
-    } while (strstr(event, "progress") != NULL);
-    EXPECT(text_starts_with(event, "NOPERM"));
+    EXPECT(text_starts_with(next_event(conn), "NOPERM"));
+}
+
+SCENARIO_SEEDS(pubsub_an_unverified_subscription_follows_a_split, 4) {
+    static const char *const changes[] = {NULL};
+    struct conn *admin;
+    struct conn *conn = subscribe_unverified(changes, &admin);
+    EXPECT_OF("OK", admin, "SET k-before v");
+    EXPECT_OF("1", admin, "CLUSTER ISOLATE shop");
+    run_for_ms(scenario_seed() > 2 ? 2000 : 0);
+    partition_network(0);
+    UNTIL(cluster_shards() > 1 && cluster_leader(1) != 0);
+    EXPECT_OF("OK", admin, "SET k-after v");
+    EXPECT(strstr(next_event(conn), "k-before") != NULL);
+    EXPECT(strstr(next_event(conn), "k-after") != NULL);
+}
+
+/* The node cannot tell whether the deletion preceded the subscription or followed it. */
+SCENARIO_SEEDS(pubsub_an_unverified_subscription_does_not_outlive_a_deletion, 6) {
+    static const char *const changes[] = {"SET k-old v", "PROJECT DELETE shop",
+                                          "PROJECT CREATE shop", NULL};
+    bool is_earlier = scenario_seed() <= 2, is_recreated = scenario_seed() <= 4;
+    struct conn *admin;
+    struct conn *conn = subscribe_unverified(is_earlier ? changes : changes + 3, &admin);
+    if (!is_earlier) {
+        EXPECT_OF("1", admin, "PROJECT DELETE shop");
+    }
+    if (!is_earlier && is_recreated) {
+        EXPECT_OF("OK", admin, "PROJECT CREATE shop");
+    }
+    if (is_recreated) {
+        EXPECT_OF("OK", admin, "SET k-new v");
+    }
+    heal_and_expect_disconnection(conn);
+}
+
+SCENARIO(pubsub_a_watch_is_refused_if_the_feed_becomes_stale_during_its_check) {
+    start((struct cluster_options){.n_nodes = 3, .auth = true, .request_timeout_ms = 3000});
+    struct node *isolated = other_node(leader_of(0)->id, 0);
+    EXPECT_OF("OK", open_as_admin(leader_of(0)), "PROJECT CREATE shop");
+    struct conn *conn = open_as_admin(isolated);
+    partition_network(bit(isolated));
+    run_for_ms(3000);
+    conn_send(conn, "WATCHKEYS k");
+    run_for_ms(100);
+    EXPECT(conn_unread_replies(conn) == 0);
+    EXPECT(text_starts_with(conn_next_reply(conn), "STALE"));
 }
 
 SCENARIO_SEEDS(pubsub_an_unverified_subscription_of_a_suspended_project_ends, 2) {
