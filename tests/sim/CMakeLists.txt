@@ -36,7 +36,7 @@ target_include_directories(sim_objects PUBLIC ${UV_INCLUDE_DIRS})
 # not have is an error of the linker.
 function(add_simulator name)
   add_executable(${name} ${ARGN} $<TARGET_OBJECTS:sim_objects>
-                 $<TARGET_OBJECTS:ikv_chaos_check>)
+                 $<TARGET_OBJECTS:ikv_chaos_check> $<TARGET_OBJECTS:ikv_checked>)
   add_dependencies(${name} node lsm machine consensus backup protocol os base)
   target_link_options(${name} PRIVATE ${SIM_LINK_OPTIONS})
   target_link_libraries(${name} PRIVATE

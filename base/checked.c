@@ -1,0 +1,5 @@
+#include "base/checked.h"
+
+bool checks_enabled(void) {
+    return false;
+}
