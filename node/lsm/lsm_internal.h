@@ -150,6 +150,11 @@ void lsm_forget_removals(struct lsm *lsm);
 bool lsm_take_metadata(const struct lsm *lsm, const char *path, uint64_t salt,
                        struct sstable *file);
 
+/* ---- manifest_check.c ---- */
+
+/* Aborts unless `next` is a valid successor of lsm->current. The caller holds lsm->lock. */
+void manifest_check(const struct lsm *lsm, const struct lsm_version *next);
+
 /* ---- manifest.c ---- */
 
 enum error_code manifest_load(struct lsm *lsm, struct error *error);

@@ -1,5 +1,6 @@
 #include "node/cluster/heal/healer.h"
 
+#include "base/checked.h"
 #include "node/router/forward.h"
 #include "node/worker/quarantine_dir.h"
 #include "os/clock.h"
@@ -165,6 +166,7 @@ static void discard_if_safe(struct healer *healer, uint64_t from, unsigned shard
         disk_usage(healer->disk)->free_bytes +
                 quarantine_dir_measure_unshared(shards_path(healer->shards, shard).text) >=
             size + healer->local->config->min_free_disk) {
+        CHECKED_ASSERT(shard_is_quarantined(replica));
         shard_discard_files(replica);
         return;
     }
@@ -249,6 +251,7 @@ static void send_request(const struct healer *healer, unsigned shard, uint64_t s
     const struct log_group_state log = log_state(shards_log(healer->shards), shard);
     uint64_t index = shard_rebuild_index(shards_get(healer->shards, shard));
     const struct log_position least = {index, index + 1 == log.first ? log.base_term : 0};
+    CHECKED_ASSERT(source != healer->local->id && !is_rejected(&healer->rebuilds[shard], source));
     healer_request_snapshot(healer->registry, shard, source, least);
 }
 

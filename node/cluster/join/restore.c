@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/checked.h"
 #include "base/prng.h"
 #include "node/cluster/join/restore_file.h"
 #include "node/router/forward.h"
@@ -88,6 +89,7 @@ static void on_rebased(struct job *job) {
 
 /* Shard 0 always gets a job, so that a node without replicas also reaches on_rebased(). */
 static void rebase_shards(struct restore *restore) {
+    CHECKED_ASSERT(restore_base_is_valid(restore->saved.chosen));
     for (unsigned i = 0; i < shards_count(restore->shards); i++) {
         if (i == 0 || shards_get(restore->shards, i)->state.applied_index > 0) {
             struct job *job = job_new(JOB_REBASE, i, on_rebased, restore);
@@ -117,6 +119,10 @@ static bool save_vote(struct restore *restore) {
     if (memcmp(&restore->saved, &restore->record.poll.own, sizeof restore->saved) == 0) {
         return false;
     }
+    /* Paxos is safe only if a node never takes back a promise, an acceptance or the result. */
+    const struct restore_vote *next = &restore->record.poll.own;
+    CHECKED_ASSERT(restore->saved.chosen == 0 && next->promised >= restore->saved.promised);
+    CHECKED_ASSERT(next->accepted >= restore->saved.accepted && next->accepted <= next->promised);
     if (restore_file_save(restore->local->config->data_dir, &restore->record, &error) !=
         ERROR_NONE) {
         say_error("cannot save the progress of the restore; retrying", "reason=%s", error.message);

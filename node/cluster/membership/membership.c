@@ -3,7 +3,9 @@
 #include <inttypes.h>
 #include <string.h>
 
+#include "base/checked.h"
 #include "node/cluster/membership/controller.h"
+#include "node/cluster/membership/proposal_check.h"
 #include "node/cluster/placement/controller.h"
 #include "node/cluster/placement/placer.h"
 #include "os/clock.h"
@@ -73,7 +75,11 @@ enum error_code membership_transfer(struct membership *membership, unsigned shar
     return ERROR_NONE;
 }
 
-static bool propose(struct group *group, const struct group_server *servers, unsigned n) {
+static bool propose(struct group *group, uint64_t self, const struct group_server *servers,
+                    unsigned n) {
+    if (checks_enabled()) {
+        proposal_check(group, self, servers, n);
+    }
     struct payload *config = group_encode_config(servers, n);
     bool is_proposed = group_propose_config(group, clock_monotonic_ms(), config);
     payload_unref(config);
@@ -88,14 +94,23 @@ static bool update_marks(struct group *group, const struct cluster_view *view, u
     char(*addresses)[MARKS_ADDRESS_SIZE] = mem_alloc(n * sizeof *addresses);
     bool differs = false;
     for (unsigned i = 0; i < n; i++) {
+        CHECKED_ASSERT(view->shards[shard].members[i].id == servers[i].id);
         differs |= membership_wanted_marks(view, shard, map, &view->shards[shard].members[i],
                                            addresses[i]);
         servers[i].address = addresses[i];
     }
-    bool is_proposed = differs && propose(group, servers, n);
+    bool is_proposed = differs && propose(group, view->self, servers, n);
     mem_free(addresses);
     mem_free(map);
     return is_proposed;
+}
+
+/* Too few members of such a shard may have the child's data for any of them to be replaced. */
+static bool is_in_unsettled_split(struct shards *shards, unsigned shard) {
+    const struct slot_map *slots = shards_slots(shards);
+    const struct split *split = slot_map_unsettled_split(slots);
+    return split != NULL && split->index != 0 &&
+           (shard == split->parent || shard == slot_map_newest(slots));
 }
 
 static void change_member(struct membership *membership, unsigned shard,
@@ -115,6 +130,9 @@ static void change_member(struct membership *membership, unsigned shard,
         at++;
     }
     ASSERT((at == n) == (action.step == MEMBERSHIP_ADD));
+    CHECKED_ASSERT(action.step != MEMBERSHIP_PROMOTE || !servers[at].voter);
+    CHECKED_ASSERT(action.step != MEMBERSHIP_DEMOTE || servers[at].voter);
+    CHECKED_ASSERT(!is_in_unsettled_split(membership->shards, shard));
     if (action.step == MEMBERSHIP_REMOVE) {
         memmove(&servers[at], &servers[at + 1], (--n - at) * sizeof servers[0]);
     } else if (action.step != MEMBERSHIP_ADD) {
@@ -130,7 +148,7 @@ static void change_member(struct membership *membership, unsigned shard,
         }
         return;
     }
-    if (n <= LIMIT_NODES && propose(group, servers, n)) {
+    if (n <= LIMIT_NODES && propose(group, membership->local->id, servers, n)) {
         say_info(events[action.step], "shard=%u node=%" PRIu64, shard, action.node);
         if (action.step == MEMBERSHIP_PROMOTE) {
             shard_set_add(&membership->promoting, shard);

@@ -2,6 +2,7 @@
 
 #include <inttypes.h>
 
+#include "base/checked.h"
 #include "node/cluster/placement/controller.h"
 #include "os/clock.h"
 
@@ -47,6 +48,9 @@ static bool delete_replica(struct placer *placer, unsigned shard,
         log_position_is_before(floor, identity->floors[shard])) {
         return false;
     }
+    /* Every node keeps shard 0. Only a committed removal frees a node from another shard. */
+    CHECKED_ASSERT(shard != 0 && floor.index > 0);
+    CHECKED_ASSERT(!latest->is_changing && !announcement_has(latest, placer->local->id, false));
     if (identity_set_floor(placer->local->config->data_dir, identity, shard, floor, &error) !=
         ERROR_NONE) {
         say_warn("cannot delete a replica; retrying", "shard=%u reason=%s", shard, error.message);
@@ -100,7 +104,11 @@ struct placement *placer_next_map(const struct cluster_view *view) {
     unsigned left = next != NULL && placement_may_move(view) ? MOVES_PER_EDIT : 0;
     uint64_t until_ms = clock_monotonic_ms() + PLACER_PLANNING_MS;
     for (; left > 0 && clock_monotonic_ms() < until_ms && placement_next(next, &move); left--) {
+        CHECKED_ASSERT(move.shard < next->n_shards && move.from != move.to);
+        CHECKED_ASSERT(move.from == 0 || placement_assigns(next, move.shard, move.from));
+        CHECKED_ASSERT(!placement_assigns(next, move.shard, move.to));
         placement_apply(next, &move);
+        CHECKED_ASSERT(move.to == 0 || placement_assigns(next, move.shard, move.to));
         if (move.to != 0) {
             say_info("moving a replica", "shard=%u from=%" PRIu64 " to=%" PRIu64 " reason=%s",
                      move.shard, move.from, move.to, placement_reason_text(move.reason));

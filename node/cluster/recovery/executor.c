@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "base/checked.h"
 #include "base/mem.h"
 #include "node/cluster/heal/healer.h"
 #include "node/machine/persist/recovery.h"
@@ -69,11 +70,24 @@ const char *executor_failure(const struct executor *executor) {
     return executor->failure.message;
 }
 
+static void set_state(struct task *task, enum task_state state) {
+    static const unsigned successors[] = {
+        [TASK_WAITING] = 1 << TASK_BUILDING | 1 << TASK_RUNNING | 1 << TASK_FAILED,
+        [TASK_BUILDING] = 1 << TASK_BUILT | 1 << TASK_FAILED,
+        [TASK_BUILT] = 1 << TASK_RUNNING,
+        /* A replica that has replayed its log runs again, as the source of the recovery. */
+        [TASK_RUNNING] = 1 << TASK_RUNNING | 1 << TASK_DONE | 1 << TASK_FAILED,
+        [TASK_DONE] = 0,
+        [TASK_FAILED] = 0};
+    CHECKED_ASSERT((successors[task->state] & 1U << state) != 0);
+    task->state = state;
+}
+
 static void fail(struct task *task, const char *reason) {
     say_error("cannot recover a shard", "shard=%u reason=%s", task->step.shard, reason);
     (void)error_set(&task->executor->failure, ERROR_GENERIC, "shard %u: %s", task->step.shard,
                     reason);
-    task->state = TASK_FAILED;
+    set_state(task, TASK_FAILED);
 }
 
 static struct shard *replica_of(const struct task *task) {
@@ -190,6 +204,7 @@ static void prevent_retry(const struct executor *executor, unsigned shard, uint6
 }
 
 void executor_start(struct executor *executor, const struct survey *order) {
+    ASSERT(!executor->is_building); /* The thread pool would still be using a task. */
     free_tasks(executor);
     executor->failure = (struct error){0};
     executor->tasks = mem_zalloc(order->n_steps + 1U, sizeof *executor->tasks);
@@ -228,10 +243,10 @@ static void on_built(void *data) {
     if (task->error.code != ERROR_NONE) {
         fail(task, task->error.message);
     } else if (task->needs_base) {
-        task->state = TASK_BUILT;
+        set_state(task, TASK_BUILT);
         shard_begin_replay(replica_of(task));
     } else {
-        task->state = TASK_BUILT;
+        set_state(task, TASK_BUILT);
         shard_begin_recovery(replica_of(task), &task->point, true);
     }
 }
@@ -240,7 +255,7 @@ static void build(struct task *task) {
     struct executor *executor = task->executor;
     if (!executor->is_building) {
         executor->is_building = true;
-        task->state = TASK_BUILDING;
+        set_state(task, TASK_BUILDING);
         task->path = files_path_with_suffix(shards_path(executor->shards, task->step.shard).text,
                                             ".incoming-recovery");
         local_offload(executor->local, build_on_pool, on_built, task);
@@ -262,7 +277,7 @@ static void install_built(struct task *task) {
     if (shard_accepts_snapshot(replica, &info) ||
         (task->needs_base && !shard_awaits_base(replica, &info))) {
         shard_on_snapshot_received(replica, task->step.node, &info, task->path);
-        task->state = TASK_RUNNING;
+        set_state(task, TASK_RUNNING);
     }
 }
 
@@ -279,7 +294,7 @@ static void begin_at_source(struct task *task) {
     } else if (!write_members(task)) {
         fail(task, "this node's replica of shard 0 does not list the new leader");
     } else if (source == SOURCE_REPLICA || source == SOURCE_CORRUPT_REPLICA || is_created) {
-        task->state = TASK_RUNNING;
+        set_state(task, TASK_RUNNING);
         shard_begin_recovery(replica, &task->point, false);
     } else {
         build(task);
@@ -290,7 +305,7 @@ static void begin_replay(struct task *task) {
     if (task->step.base_node == task->step.node) {
         build(task);
     } else {
-        task->state = TASK_RUNNING;
+        set_state(task, TASK_RUNNING);
         shard_begin_replay(replica_of(task));
     }
 }
@@ -307,7 +322,7 @@ static void begin_discard(struct task *task) {
     } else if (shard_begin_discard(replica, repairs ? NULL : &task->point, &error) != ERROR_NONE) {
         fail(task, error.message);
     } else {
-        task->state = TASK_RUNNING;
+        set_state(task, TASK_RUNNING);
     }
 }
 
@@ -315,14 +330,14 @@ static void begin(struct task *task) {
     const struct executor *executor = task->executor;
     const struct task *parent = task->step.source == SOURCE_PARENT ? parent_task(task) : NULL;
     if (task->step.node != executor->local->id) {
-        task->state = TASK_RUNNING;
+        set_state(task, TASK_RUNNING);
         shard_begin_recovery(replica_of(task), &task->point, true);
     } else if (task->step.source == SOURCE_HALTED_REPLICA) {
         begin_discard(task);
     } else if (task->needs_base) {
         begin_replay(task);
     } else if (parent != NULL && parent->state == TASK_FAILED) {
-        task->state = TASK_FAILED;
+        set_state(task, TASK_FAILED);
     } else if ((parent == NULL || parent->state == TASK_DONE) && !replica_of(task)->is_replacing) {
         begin_at_source(task);
     }
@@ -347,7 +362,8 @@ static void finish(struct task *task) {
                      error.message);
         }
     } else if (shard_finish_recovery(replica_of(task))) {
-        task->state = TASK_DONE;
+        set_state(task, TASK_DONE);
+        CHECKED_ASSERT(replica_of(task)->durable.applied_index >= task->point.index);
         say_warn("shard recovered", "shard=%u leader=%u versions_above=%" PRIu64, task->step.shard,
                  task->step.leader, task->point.index);
     }
@@ -378,9 +394,10 @@ static void run_replay(struct task *task, bool has_coordinator) {
         fail_halted(task, "the log could not be replayed on top of the copy");
     } else if (replica->recovery.step == RECOVERY_NONE) {
         task->needs_base = false;
-        task->state = TASK_DONE;
-        /* This must not wait for the next tick, or rebuilt peers might elect a leader first. */
-        if (task->step.mode != MODE_REPAIR) {
+        if (task->step.mode == MODE_REPAIR) {
+            set_state(task, TASK_DONE);
+        } else {
+            /* This must not wait for the next tick, or rebuilt peers might elect a leader first. */
             begin_at_source(task);
         }
     }

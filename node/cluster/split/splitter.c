@@ -2,6 +2,7 @@
 
 #include <inttypes.h>
 
+#include "base/checked.h"
 #include "node/cluster/split/controller.h"
 #include "node/router/forward.h"
 #include "os/clock.h"
@@ -100,6 +101,7 @@ static void submit(struct splitter *splitter, struct request *request, unsigned 
 static void register_child(struct splitter *splitter, unsigned child) {
     const struct split *split = slot_map_find_split(splitter->slots, child);
     uint64_t now_ms = clock_monotonic_ms();
+    CHECKED_ASSERT(split->index != 0 && split->parent < child);
     shard_set_add(&splitter->pending, child);
     splitter->history.split_ms[child] = now_ms;
     splitter->history.split_ms[split->parent] = now_ms;
@@ -356,9 +358,14 @@ static void advance(struct splitter *splitter, struct split split, uint64_t now_
     enum split_step step =
         split_next_step(observer_capture(splitter->observer), splitter->planned_ms);
     split.is_settled = step == SPLIT_SETTLE;
+    CHECKED_ASSERT(!split.is_settled ||
+                   (split.index != 0 &&
+                    group_commit_index(shards_group(splitter->shards, child)) > split.index));
     if (step == SPLIT_FLUSH) {
         shard_flush(parent);
     } else if (step == SPLIT_PROPOSE) {
+        /* The child inherits the parent's members, so their configuration must be committed. */
+        CHECKED_ASSERT(split.index == 0 && !group_has_pending_config(parent->group));
         shard_propose_split(parent, splitter->slots);
     } else if (step == SPLIT_SETTLE && slot_map_record_split(splitter->slots, child, split)) {
         slot_map_build_index(splitter->slots);

@@ -2,6 +2,7 @@
 
 #include <inttypes.h>
 
+#include "base/checked.h"
 #include "node/cluster/join/restore_base.h"
 #include "node/cluster/upgrade/cluster_mode.h"
 #include "node/cluster/upgrade/controller.h"
@@ -184,6 +185,17 @@ static bool has_cluster_mode_to_keep(const struct upgrade *upgrade, const struct
            (shard->state.applied_index >= RESTORE_BASE_MIN || !upgrade_is_automatic(upgrade));
 }
 
+/* A member that lacks the level could not apply the shard's log any further. */
+static bool members_support(const struct cluster_view *view, unsigned shard, unsigned level) {
+    VIEW_EACH_MEMBER(member, view, shard) {
+        const struct view_node *node = view_node(view, member->id);
+        if (node->is_connected ? node->handshake.level < level : !node->is_reader) {
+            return false;
+        }
+    }
+    return level <= release_level();
+}
+
 void upgrade_update(struct upgrade *upgrade, uint64_t now_ms) {
     advance_timer(upgrade, now_ms);
     bool is_bootstrapping = upgrade_is_bootstrapping(upgrade);
@@ -191,6 +203,7 @@ void upgrade_update(struct upgrade *upgrade, uint64_t now_ms) {
     for (unsigned i = 0; i < view->n_shards; i++) {
         struct shard *shard = shards_get(upgrade->shards, i);
         unsigned target = upgrade_target(view, &upgrade->timer, is_bootstrapping, i);
+        CHECKED_ASSERT(target <= shard->state.level || members_support(view, i, target));
         bool keeps = target >= MACHINE_LEVEL_7 && has_cluster_mode_to_keep(upgrade, shard);
         cluster_mode_update(&upgrade->keeper, i, keeps && shard->state.level == MACHINE_LEVEL_6);
         shard_raise_level(shard, keeps ? MACHINE_LEVEL_6 : target);

@@ -35,6 +35,7 @@ enum error_code blob_file_writer_add(struct blob_file_writer *writer, uint64_t n
 
 enum error_code blob_file_writer_end(struct blob_file_writer *writer, struct blob_file_meta *meta,
                                      struct error *error) {
+    ASSERT(writer->meta.last != 0); /* A file without a range would be taken for an SSTable. */
     uint64_t bytes;
     *meta = writer->meta;
     btree_writer_end_table(&writer->file, "large",

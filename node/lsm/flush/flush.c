@@ -2,6 +2,7 @@
  * a compaction. Rows stay frozen until the manifest is durable, so a failure loses nothing. See
  * lsm.h for the steps and their threads. */
 #include "base/assert.h"
+#include "base/checked.h"
 #include "base/threshold.h"
 #include "node/lsm/output/blob_writer.h"
 #include "node/lsm/output/run_writer.h"
@@ -167,6 +168,9 @@ enum error_code lsm_manifest_write(struct lsm *lsm, struct error *error) {
         next = version_apply(before, &lsm->compacted);
         version_unref(before, &gone);
         ASSERT(gone == NULL);
+    }
+    if (checks_enabled()) {
+        manifest_check(lsm, next);
     }
     pthread_mutex_unlock(&lsm->lock);
     lsm->next = next;

@@ -1,6 +1,7 @@
 #include "node/lsm/sstable/block.h"
 
 #include "base/assert.h"
+#include "base/checked.h"
 #include "base/crc32c.h"
 #include "base/threshold.h"
 #include "base/varint.h"
@@ -110,6 +111,7 @@ static unsigned kind_of(const struct row *row) {
 }
 
 bool block_add(struct block_writer *block, const struct sstable_row *packed, uint8_t tag) {
+    CHECKED_ASSERT(block->n == 0 || slice_compare(block_last_key(block), packed->key) < 0);
     const struct row *row = &packed->row;
     size_t start = block->rows.size;
     size_t size_before = packed_size(block, block->common, block->n);

@@ -64,7 +64,8 @@ struct block_writer {
     size_t extra;  /* bytes that tags, offsets and sizes of keys take */
 };
 
-/* Returns false if the row does not fit. Rows must be added in key order. */
+/* Returns false if the row does not fit. Keys must be strictly ascending, so a caller that copies
+ * rows without a checksum has to verify their order. */
 bool block_add(struct block_writer *block, const struct sstable_row *row, uint8_t tag);
 /* The keys of the first and the last row. */
 struct slice block_first_key(const struct block_writer *block);

@@ -2,6 +2,7 @@
 #include <stdlib.h>
 
 #include "base/assert.h"
+#include "base/checked.h"
 #include "base/crc32c.h"
 #include "base/threshold.h"
 #include "node/lsm/sstable/sstable_internal.h"
@@ -45,6 +46,8 @@ static uint64_t expected_bytes(const struct sstable_writer *writer) {
 }
 
 static void end_block(struct sstable_writer *writer) {
+    CHECKED_ASSERT(
+        slice_compare(buffer_slice(&writer->meta.last), block_first_key(&writer->block)) < 0);
     uint64_t number = ++writer->meta.blocks;
     buffer_put_bytes(&writer->first_keys, block_first_key(&writer->block));
     buffer_assign(&writer->meta.last, block_last_key(&writer->block));
@@ -66,6 +69,8 @@ static void add_expiry_entry(struct sstable_writer *writer, const struct row *ro
 
 enum error_code sstable_writer_add(struct sstable_writer *writer, const struct sstable_row *row,
                                    struct error *error) {
+    /* block_add() compares the key with its predecessor, which is always in the open block. */
+    CHECKED_ASSERT((writer->block.n > 0) == (writer->meta.rows > 0));
     enum error_code code = ERROR_NONE;
     uint64_t hash = bloom_hash(internal_key_decode(row->key));
     buffer_append(&writer->hashes, &hash, sizeof hash);

@@ -6,6 +6,7 @@
 #include "base/prng.h"
 #include "node/lsm/blob/blob_file.h"
 #include "node/lsm/sstable/sstable.h"
+#include "tests/unit/abort.h"
 #include "tests/unit/test.h"
 
 enum { ROWS = 3000, KEY_MAX = 3000 };
@@ -259,4 +260,21 @@ TEST(a_damaged_value_is_found_and_named) {
     for (size_t i = 0; i < sizeof sizes / sizeof sizes[0]; i++) {
         expect_one_damaged_value(sizes[i]);
     }
+}
+
+static void add_a_key_twice(void) {
+    struct sstable_writer writer;
+    const struct sstable_row tombstone = {.key = slice_of("project.epoch...key")};
+    if (sstable_writer_begin(&writer, path, NULL) == ERROR_NONE) {
+        (void)sstable_writer_add(&writer, &tombstone, NULL);
+        (void)sstable_writer_add(&writer, &tombstone, NULL);
+    }
+}
+
+TEST(a_key_out_of_order_fails_an_assertion) {
+    snprintf(path, sizeof path, "/tmp/test-rows-file-%d", (int)getpid());
+    char *output = output_of_abort(add_a_key_twice);
+    (void)unlink(path);
+    assert_non_null(strstr(output, "block_add"));
+    mem_free(output);
 }
