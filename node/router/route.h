@@ -165,9 +165,9 @@ struct route {
     /* Local operations that are new or postponed, and so have no sequence number. */
     struct project_queues queues;
     bool awaits_link; /* They wait for the leader or the link, and not only for the window. */
-    /* Both lists are sorted by sequence number. Parked operations must be resent before any new
-     * one. Those in flight were all sent in the same term and, if forwarded, with the same stream,
-     * link and priority. */
+    /* Parked operations are sorted by sequence number, and must be resent before any new one.
+     * Those in flight are in order of sending, which can differ after a script lock. They were all
+     * sent in the same term and, if forwarded, with the same stream and link. */
     struct list_node parked;
     struct list_node inflight;
     uint64_t retry_at_ms;

@@ -1,6 +1,6 @@
 #include "node/router/router.h"
 
-#include "base/assert.h"
+#include "base/checked.h"
 #include "base/mem.h"
 #include "base/threshold.h"
 #include "node/machine/codec/admission.h"
@@ -273,6 +273,7 @@ static bool fail_if_halted(struct route *route, struct op *op) {
 /* Passes the operation to the leader. Returns false if it has to wait. */
 static bool dispatch(struct route *route, struct op *op) {
     struct router_port *port = &route->router->options.port;
+    CHECKED_ASSERT(!op->is_write || list_empty(&route->parked) || route->parked.next == &op->link);
     if (op->queue != NULL && rounds_take_back(route->router, op)) {
         return true;
     }

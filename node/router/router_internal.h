@@ -63,6 +63,7 @@ struct router {
     struct list_node gate;     /* the OP_MOVING operations, in order of arrival */
     struct shard_set gated;    /* New operations for these shards also wait in `gate`. */
     struct list_node finished; /* operations with their result, see router_deliver_results() */
+    uint64_t checks_to_skip;   /* see router_check() */
 };
 
 /* Each shard has two routes. The script routes form the second half of the array. */
@@ -141,6 +142,8 @@ enum wait_reason rounds_wait_reason(const struct op *op);
 /* Begins the rounds that are due. */
 void rounds_run(struct router *router);
 void rounds_free(struct router *router);
+/* Asserts the invariants for router_check(). */
+void rounds_check(const struct router *router);
 
 /* schedule/throttle.c */
 /* Call this for each finished read or apply job, while its commands still exist. */
@@ -168,6 +171,8 @@ bool throttle_delays_scripts(const struct route *route, struct slice project);
 enum refusal_id throttle_check_grant(struct route *route, uint64_t gateway, struct slice grant);
 /* Forgets the projects that have been idle. UINT64_MAX frees all. */
 void throttle_tick(struct route *route, uint64_t now_ms);
+/* Asserts the invariants for router_check(), and returns the number of projects. */
+unsigned throttle_check(const struct route *route);
 
 /* schedule/waits.c */
 enum wait_reason waits_reason(const struct route *route, const struct op *op);
@@ -312,6 +317,8 @@ bool holds_take_forward(struct route *route, uint64_t node, const struct forward
 void holds_release_due(struct route *route, uint64_t now_ms);
 /* Ends all holds, and returns their operations to the gateways. */
 void holds_cancel(struct route *route);
+/* Asserts the invariants for router_check(), and returns the number of forwarded operations. */
+unsigned holds_check(const struct route *route);
 
 /* router_scripts.c */
 /* Queues a local or forwarded script for router_take_script(). */

@@ -3,9 +3,11 @@
  * the shards that have work. */
 #include <inttypes.h>
 
+#include "base/checked.h"
 #include "node/cluster/relay/census.h"
 #include "node/cluster/relay/subscriber_sync.h"
 #include "node/connections/loop_phase_uv.h"
+#include "node/router/router_check.h"
 #include "node/server/server_internal.h"
 #include "node/sessions/auth/keyring.h"
 #include "node/sessions/blocking/waiters.h"
@@ -161,6 +163,9 @@ void server_end_iteration(struct server *server) {
     }
     log_submit_pending(shards_log(server->shards));
     uv_timer_start(&server->wake, on_wake, next_ms > now_ms ? next_ms - now_ms : 0, 0);
+    if (checks_enabled()) {
+        router_check(server->router);
+    }
     loop_phase_end(server->local.loop,
                    "replicating, applying entries and delivering results and events");
 }

@@ -100,3 +100,17 @@ void unsent_replies_free(struct unsent_replies *unsent) {
         drain(unsent, gateway, false);
     }
 }
+
+unsigned unsent_replies_check(const struct unsent_replies *unsent) {
+    uint64_t bytes = 0;
+    unsigned n = 0;
+    LIST_EACH(const struct slow_gateway, gateway, &unsent->gateways, link) {
+        ASSERT(!list_empty(&gateway->replies) && find_gateway(unsent, gateway->node) == gateway);
+        LIST_EACH(const struct held_reply, reply, &gateway->replies, link) {
+            bytes += memory_of(reply);
+            n++;
+        }
+    }
+    ASSERT(unsent->bytes == bytes);
+    return n;
+}

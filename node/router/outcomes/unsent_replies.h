@@ -25,3 +25,5 @@ void unsent_replies_send(struct unsent_replies *unsent, uint64_t node, enum peer
 /* Sends what the queues accept now, and drops the replies whose link is down. */
 void unsent_replies_flush(struct unsent_replies *unsent);
 bool unsent_replies_exist(const struct unsent_replies *unsent, uint64_t node);
+/* Asserts the invariants for router_check(), and returns the number of replies. */
+unsigned unsent_replies_check(const struct unsent_replies *unsent);

@@ -170,3 +170,53 @@ void project_queue_postpone(struct op *op) {
     list_insert_before(at->next, &op->link);
     queue->last_postponed = &op->link;
 }
+
+/* ---- invariants ---- */
+
+void project_queue_count_member(const struct project_queues *all, const struct op *op) {
+    ASSERT(op->queue == project_queue_find(all, op));
+    op->queue->recount.n_members++;
+    op->queue->recount.held_bytes += op->is_held ? op->bytes : 0;
+}
+
+/* Returns the number of operations that may be sent. */
+static unsigned check_waiting(const struct project_queue *queue) {
+    unsigned n_queued = 0, n_postponed = 0;
+    uint64_t rank = 0;
+    LIST_EACH(const struct op, op, &queue->ops, link) {
+        ASSERT(op->queue == queue && !op->is_held);
+        if (op->state == OP_QUEUED) {
+            ASSERT(n_postponed == 0);
+            ASSERT(queue->state == QUEUE_OPEN || queue->state == QUEUE_SENDING_ROUND ||
+                   is_grant(op));
+            n_queued++;
+        } else {
+            ASSERT(op->state == OP_POSTPONED && queue->state != QUEUE_OPEN);
+            n_postponed++;
+        }
+        if (!is_grant(op)) {
+            ASSERT(op->rank > rank);
+            rank = op->rank;
+        }
+    }
+    ASSERT(queue->n_postponed == n_postponed);
+    return n_queued;
+}
+
+unsigned project_queue_check(const struct project_queues *all) {
+    unsigned n_waiting = 0, n_turns = 0;
+    HASH_EACH(struct project_queue, queue, &all->by_project, node) {
+        unsigned n_queued = check_waiting(queue);
+        bool has_turn = n_queued > 0 && queue->held_bytes < QUEUE_HELD_BYTES;
+        ASSERT(queue->all == all && has_turn == !list_empty(&queue->turn_link));
+        ASSERT((queue->state == QUEUE_OPEN) == (queue->rounds == NULL));
+        ASSERT(queue->state != QUEUE_OPEN || queue->n_members > 0);
+        ASSERT(queue->n_members == queue->recount.n_members);
+        ASSERT(queue->held_bytes == queue->recount.held_bytes);
+        queue->recount = (struct queue_recount){0};
+        n_waiting += n_queued + queue->n_postponed;
+        n_turns += has_turn;
+    }
+    ASSERT(list_count(&all->turns) == n_turns);
+    return n_waiting;
+}

@@ -40,6 +40,10 @@ struct project_queue {
     uint64_t held_bytes;
     uint64_t deadline_ms;  /* No member times out before this time. */
     struct rounds *rounds; /* NULL while the queue is open */
+    struct queue_recount {
+        unsigned n_members;
+        uint64_t held_bytes;
+    } recount; /* zero outside router_check() */
 };
 
 struct project_queues {
@@ -80,3 +84,8 @@ void project_queue_set_state(struct project_queue *queue, enum queue_state state
                              unsigned n_sendable);
 /* Returns a member that was in flight to its place in a draining queue. */
 void project_queue_postpone(struct op *op);
+
+/* router_check() counts every member, and then asserts the invariants of the queues. The second
+ * function returns the number of waiting operations. */
+void project_queue_count_member(const struct project_queues *all, const struct op *op);
+unsigned project_queue_check(const struct project_queues *all);

@@ -285,3 +285,12 @@ void rounds_free(struct router *router) {
         end_rounds(rounds);
     }
 }
+
+void rounds_check(const struct router *router) {
+    LIST_EACH(const struct rounds, rounds, &router->rounds, link) {
+        const struct project_queue *queue = rounds->queue;
+        ASSERT(queue->rounds == rounds && queue->all == &rounds->route->queues);
+        ASSERT((rounds->grant_state == GRANT_IN_FLIGHT) == (rounds->grant.command.size > 0));
+        ASSERT(rounds->route->is_scripts || !rounds->has_lost_grant);
+    }
+}

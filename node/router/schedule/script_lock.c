@@ -198,3 +198,24 @@ bool holds_take_forward(struct route *route, uint64_t node, const struct forward
     charge(hold, command.size);
     return true;
 }
+
+unsigned holds_check(const struct route *route) {
+    uint64_t until_ms = 0;
+    unsigned n_forwards = 0;
+    LIST_EACH(const struct router_hold, hold, &route->lead.holds, link) {
+        uint64_t bytes = 0;
+        ASSERT(hold->route == route && hold->until_ms >= until_ms);
+        until_ms = hold->until_ms;
+        LIST_EACH(const struct op, op, &hold->ops, link) {
+            ASSERT(op->project == router_project_hash(route->router, hold->project));
+            bytes += sizeof(struct held_forward) + op->command.size;
+        }
+        LIST_EACH(const struct held_forward, held, &hold->forwards, link) {
+            bytes += sizeof *held + held->forward.command.size;
+            n_forwards++;
+        }
+        /* An operation that has timed out stays charged. */
+        ASSERT(bytes <= hold->bytes && hold->bytes <= HOLD_BYTES);
+    }
+    return n_forwards;
+}

@@ -338,3 +338,27 @@ bool router_is_contended(const struct router *router, unsigned shard) {
     const struct route *route = router_route(router, shard, false);
     return router_now(router) < route->throttle.contended_until_ms && router_leads(route);
 }
+
+/* ---- invariants ---- */
+
+static void check_line(const struct turn_line *line) {
+    ASSERT(line->n <= TURN_WAITERS_MAX);
+    for (unsigned i = 0; i < line->n; i++) {
+        for (unsigned k = 0; k < i; k++) {
+            ASSERT(line->waiters[k].id != line->waiters[i].id);
+        }
+    }
+}
+
+unsigned throttle_check(const struct route *route) {
+    unsigned n = 0;
+    LIST_EACH(const struct share, share, &route->throttle.shares, link) {
+        ASSERT(find_share(route, share->project) == share);
+        ASSERT(share->reading == NULL || route->lead.read_jobs > 0 || route->local.has_job);
+        check_line(&share->writers);
+        n++;
+    }
+    ASSERT(n <= SHARES_MAX);
+    check_line(&route->throttle.large_writes);
+    return n;
+}

@@ -1,0 +1,254 @@
+#include "node/router/router_check.h"
+
+#include "node/router/router_internal.h"
+
+enum {
+    ITEMS_PER_CALL = 32, /* the routes and operations that an average call visits */
+    ORDER_BUCKETS = 64   /* A collision in a table of previous writes only omits a comparison. */
+};
+
+/* ---- each operation ---- */
+
+static bool is_local_read(const struct op *op) {
+    return !op->is_write && op->level != READ_LINEARIZABLE;
+}
+
+static void check_sequence(const struct router *router, const struct op *op) {
+    if (op->is_forwarded || op->state == OP_QUEUED || op->state == OP_POSTPONED ||
+        op->state == OP_MOVING) {
+        ASSERT(op->sequence == 0);
+    } else if (op->sequence == 0) {
+        ASSERT(op->state == OP_READING && is_local_read(op));
+    } else {
+        ASSERT(op->sequence < router->next_sequence && router_find(router, op->sequence) == op);
+    }
+}
+
+/* Returns whether the operation should be on a list, which a read in a running job is not. */
+static bool check_op(const struct router *router, const struct op *op) {
+    const struct route *route = router_route_of(router, op);
+    ASSERT(op->shard < router->options.n_shards);
+    ASSERT(op->state == OP_MOVING || shard_set_has(&router->ticking, op->shard));
+    check_sequence(router, op);
+    if (op->queue != NULL) {
+        project_queue_count_member(&route->queues, op);
+    } else {
+        ASSERT(!op->is_held);
+    }
+    if (op->is_write) {
+        bool needs_window = !op->is_script && (op->state == OP_BATCHED || op_may_be_applied(op));
+        ASSERT(op->in_window == needs_window || (needs_window && op->is_held));
+    } else if (op->job != NULL) {
+        ASSERT(op->state == OP_READING && op->job->data == op && list_empty(&op->link));
+        ASSERT(is_local_read(op) ? route->local.has_job : route->lead.read_jobs > 0);
+        return false;
+    }
+    return true;
+}
+
+/* Sequence numbers are assigned in order of sending, so this compares that order with the order of
+ * submission. check_inflight() and check_parked() then cover the writes that are sent again. */
+static void check_write_order(const struct op *earlier, const struct op *later) {
+    if (earlier == NULL || earlier->client != later->client || earlier->project != later->project ||
+        earlier->is_script != later->is_script || later->state == OP_MOVING) {
+        return;
+    }
+    ASSERT(earlier->shard == later->shard);
+    if (earlier->state == OP_MOVING) {
+        return; /* The shard will reject the later write too. */
+    }
+    ASSERT(earlier->rank < later->rank);
+    if (later->sequence != 0 && earlier->state == OP_POSTPONED) {
+        ASSERT(later->queue == earlier->queue && earlier->queue->state == QUEUE_DRAINING);
+    } else if (later->sequence != 0) {
+        ASSERT(earlier->sequence != 0 && earlier->sequence < later->sequence);
+    }
+}
+
+/* Returns the number of operations that should be on a list. */
+static unsigned check_ops(const struct router *router) {
+    const struct op *writes[ORDER_BUCKETS] = {0};
+    uint64_t arrival = 0, bytes = 0;
+    unsigned n_listed = 0;
+    LIST_EACH(const struct op, op, &router->ops, all_link) {
+        ASSERT(!op->is_forwarded && op->arrival > arrival && op->bytes == op->command.size);
+        arrival = op->arrival;
+        bytes += op->bytes;
+        n_listed += check_op(router, op);
+        if (op->is_write && op->client != 0 && !op->stays) {
+            const struct op **previous = &writes[(op->client + op->project) % ORDER_BUCKETS];
+            check_write_order(*previous, op);
+            *previous = op;
+        }
+    }
+    LIST_EACH(const struct op, op, &router->forwarded, all_link) {
+        ASSERT(op->is_forwarded && op->state == OP_READING);
+        n_listed += check_op(router, op);
+    }
+    ASSERT(router->stats.inflight == list_count(&router->ops));
+    ASSERT(router->stats.inflight_bytes == bytes);
+    ASSERT(router->forwarded_reads == list_count(&router->forwarded));
+    return n_listed;
+}
+
+/* ---- each list; these functions return the number of operations that they have found ---- */
+
+static unsigned count_ops(const struct route *route, const struct list_node *list) {
+    unsigned n = 0;
+    LIST_EACH(const struct op, op, list, link) {
+        ASSERT(router_route_of(route->router, op) == route && op->link.next->prev == &op->link);
+        n++;
+    }
+    return n;
+}
+
+static unsigned check_parked(const struct route *route, const struct list_node *list,
+                             bool is_held) {
+    uint64_t sequence = 0;
+    LIST_EACH(const struct op, op, list, link) {
+        ASSERT(op->state == OP_PARKED && op->is_held == is_held);
+        ASSERT(op->sequence > sequence || (is_held && !op->is_write));
+        sequence = op->sequence > sequence ? op->sequence : sequence;
+    }
+    return count_ops(route, list);
+}
+
+static void check_same_series(const struct route *route, const struct op *previous,
+                              const struct op *op) {
+    ASSERT(op->term == previous->term && !is_local_read(op));
+    if (op->state == OP_FORWARDED) {
+        ASSERT(previous->state == OP_FORWARDED && op->link_epoch == previous->link_epoch);
+        ASSERT(op->stream == route->forwarding.stream && op->fence == previous->fence);
+        ASSERT(op->fence == route->forwarding.fences || route->forwarding.stream_broken);
+    } else {
+        ASSERT(op->is_write && previous->state != OP_FORWARDED);
+        ASSERT(op->state == OP_BATCHED ||
+               (op->state == OP_PROPOSED && previous->state == OP_PROPOSED));
+    }
+}
+
+/* At the leader, other projects overtake the writes that wait for a script lock. */
+static void check_sending_order(const struct route *route) {
+    const struct op *writes[ORDER_BUCKETS] = {0};
+    LIST_EACH(const struct op, op, &route->inflight, link) {
+        bool is_forwarded = op->state == OP_FORWARDED;
+        const struct op **previous = &writes[is_forwarded ? 0 : op->project % ORDER_BUCKETS];
+        if (op->is_write) {
+            ASSERT(*previous == NULL || (*previous)->sequence < op->sequence ||
+                   (!is_forwarded && (*previous)->project != op->project));
+            *previous = op;
+        }
+    }
+}
+
+static unsigned check_inflight(const struct route *route) {
+    const struct route_lead *lead = &route->lead;
+    const struct op *previous = NULL;
+    struct route_window window = {0};
+    unsigned n_batched = lead->gathered.n_remotes;
+    LIST_EACH(const struct op, op, &route->inflight, link) {
+        check_same_series(route, previous != NULL ? previous : op, op);
+        previous = op;
+        n_batched += op->state == OP_BATCHED;
+        if (op->is_write && op->in_window) {
+            window.ops++;
+            window.bytes += project_queue_weight(op);
+        }
+    }
+    ASSERT(route->window.ops == window.ops && route->window.bytes == window.bytes);
+    /* The leader's own evictions have no operation. */
+    ASSERT(lead->gathered.n_closed > 0 || n_batched <= lead->batch_commands);
+    if (previous != NULL) {
+        check_sending_order(route);
+    }
+    return count_ops(route, &route->inflight);
+}
+
+static unsigned check_leader_reads(const struct route *route, const struct list_node *list,
+                                   bool is_confirmed) {
+    LIST_EACH(const struct op, op, list, link) {
+        ASSERT(op->state == OP_READING && !op->is_write && op->level == READ_LINEARIZABLE);
+        ASSERT((op->round <= route->lead.confirmed_round) == is_confirmed);
+    }
+    return count_ops(route, list);
+}
+
+static unsigned check_local_reads(const struct route *route) {
+    unsigned n_answered = 0;
+    LIST_EACH(const struct op, op, &route->local.reads, link) {
+        ASSERT(op->state == OP_READING && is_local_read(op));
+    }
+    LIST_EACH(const struct op, op, &route->remote_reads.sent, link) {
+        ASSERT((op->state == OP_FORWARDED || op->state == OP_ANSWERED) && is_local_read(op));
+        ASSERT(route->location.is_remote && route->remote_reads.source != 0);
+        n_answered += op->state == OP_ANSWERED;
+    }
+    ASSERT(route->remote_reads.n_answered == n_answered);
+    return count_ops(route, &route->local.reads) + count_ops(route, &route->remote_reads.sent);
+}
+
+static unsigned check_gate(const struct router *router) {
+    uint64_t arrival = 0;
+    LIST_EACH(const struct op, op, &router->gate, link) {
+        ASSERT(op->state == OP_MOVING && op->queue == NULL && op->arrival > arrival);
+        arrival = op->arrival;
+    }
+    return list_count(&router->gate);
+}
+
+static unsigned check_lists(const struct route *route) {
+    unsigned n = project_queue_check(&route->queues) + check_parked(route, &route->parked, false) +
+                 check_inflight(route) + check_local_reads(route) +
+                 check_leader_reads(route, &route->lead.confirming, false) +
+                 check_leader_reads(route, &route->lead.reading, true) +
+                 check_leader_reads(route, &route->lead.deferred.reads, true);
+    LIST_EACH(const struct router_hold, hold, &route->lead.holds, link) {
+        n += check_parked(route, &hold->ops, true);
+    }
+    return n;
+}
+
+/* ---- the whole router ---- */
+
+static void check_leader(const struct route *route) {
+    const struct router *router = route->router;
+    const struct route_lead *lead = &route->lead;
+    struct command_batch open = {0};
+    uint64_t bytes = 0;
+    for (unsigned i = 0; i < lead->gathered.n_closed; i++) {
+        bytes += lead->gathered.closed[i]->size;
+    }
+    if (lead->batch.size > 0) {
+        enum error_code code = command_batch_decode(buffer_slice(&lead->batch), &open, NULL);
+        ASSERT(code == ERROR_NONE);
+    }
+    ASSERT(lead->gathered.bytes == bytes && lead->batch_commands == open.count);
+    ASSERT(lead->read_jobs <= ROUTER_READ_JOBS);
+    /* The event loop would never find work that is missing from these sets. */
+    ASSERT(bytes + lead->batch.size == 0 || shard_set_has(&router->gathering, route->number));
+    ASSERT(list_empty(&route->scripts.queue) ||
+           shard_set_has(&router->with_scripts, route->number));
+    ASSERT(route->scripts.lost.size == 0 ||
+           shard_set_has(&router->with_lost_scripts, route->number));
+}
+
+void router_check(struct router *router) {
+    if (router->checks_to_skip > 0) {
+        router->checks_to_skip--;
+        return;
+    }
+    unsigned n_listed = check_ops(router), n_found = check_gate(router);
+    uint64_t n_items = router->stats.inflight + router->forwarded_reads, uncommitted_bytes = 0;
+    for (unsigned i = 0; i < 2 * router->options.n_shards; i++) {
+        const struct route *route = router_route(router, i / 2, i % 2 != 0);
+        n_found += check_lists(route);
+        check_leader(route);
+        n_items += 1 + route->lead.batch_commands + holds_check(route) + throttle_check(route);
+        uncommitted_bytes += route->lead.uncommitted_bytes;
+    }
+    ASSERT(n_found == n_listed);
+    ASSERT(router->stats.uncommitted_bytes == uncommitted_bytes);
+    rounds_check(router);
+    n_items += unsent_replies_check(&router->unsent);
+    router->checks_to_skip = n_items / ITEMS_PER_CALL;
+}
