@@ -1,26 +1,14 @@
 #include "node/machine/keyspace/charges.h"
 
-enum {
-    /* A replica may have to read any row from a file, unless the running entry has written it. */
-    STORED_ROW_WORK = 24,
-    MISSING_ROW_WORK = 16,
-    FRESH_ROW_WORK = 3,
-    LARGE_STRING_ROW_WORK = 10,
-    NESTED_COMMAND_WORK = 6,
-    SCANNED_KEY_WORK = 3,
-    SCANNED_BYTES_PER_WORK = 256,
-    BYTES_PER_WORK = 128,
-    MESSAGE_BYTES_PER_WORK = 64,
-    MATCH_STEPS_PER_WORK = 16
-};
+enum { SCANNED_KEY_WORK = 3, SCANNED_BYTES_PER_WORK = 256, MATCH_STEPS_PER_WORK = 16 };
 
-bool keyspace_has_current_charges(const struct operation *op) {
-    return charges_are_current(op->context->keyspace);
+const struct charges *keyspace_charges(const struct operation *op) {
+    return charges_of(op->context->keyspace);
 }
 
 bool keyspace_charge_computation(struct operation *op, uint64_t units) {
     struct keyspace *keyspace = op->context->keyspace;
-    if (charges_are_current(keyspace)) {
+    if (charges_of(keyspace)->counts_computation) {
         budget_charge_work(&keyspace->budget, units);
         /* A batch reports all its work when it ends. */
         keyspace_count_work(keyspace, op->batch == NULL ? units / BUDGET_UNITS_PER_US : 0, 0);
@@ -35,47 +23,49 @@ bool keyspace_charge_computation(struct operation *op, uint64_t units) {
  * one is charged when it is loaded, and a request that has loaded any tends to use the same rows
  * again. */
 static uint64_t row_work(const struct keyspace *keyspace, const struct key *key) {
+    const struct charges *charges = charges_of(keyspace);
     if (!key->exists || key->fresh_bytes > 0) {
-        return key->exists ? FRESH_ROW_WORK : MISSING_ROW_WORK;
+        return key->exists ? charges->fresh_row_work : charges->missing_row_work;
     }
     if (key->type != KEY_STRING) {
-        return STORED_ROW_WORK;
+        return charges->stored_row_work;
     }
     if (key->size <= ROW_PACKED_MAX) {
-        return STORED_ROW_WORK + key->size / BYTES_PER_WORK;
+        return charges->stored_row_work + charge_at_rate(key->size, charges->row_bytes_per_work);
     }
-    return keyspace->loaded != NULL ? LARGE_STRING_ROW_WORK : STORED_ROW_WORK;
+    return keyspace->loaded != NULL ? charges->large_string_row_work : charges->stored_row_work;
 }
 
 /* A script's process has its rows in memory, and is limited by its measured time. */
 void charge_lookup(struct keyspace *keyspace, const struct key *key) {
-    if (charges_are_current(keyspace) && !keyspace->is_mirror) {
-        budget_charge_work(&keyspace->budget,
-                           row_work(keyspace, key) + key->name.size / BYTES_PER_WORK);
+    if (!keyspace->is_mirror) {
+        budget_charge_work(
+            &keyspace->budget,
+            row_work(keyspace, key) +
+                charge_at_rate(key->name.size, charges_of(keyspace)->row_bytes_per_work));
     }
 }
 
 void charge_nested_command(struct keyspace *keyspace) {
-    if (charges_are_current(keyspace)) {
-        budget_charge_work(&keyspace->budget, NESTED_COMMAND_WORK);
-    }
+    budget_charge_work(&keyspace->budget, charges_of(keyspace)->nested_command_work);
 }
 
 void charge_minimum(const struct operation *op, uint64_t work_before) {
     struct keyspace *keyspace = op->context->keyspace;
+    const struct charges *charges = charges_of(keyspace);
     uint64_t bytes = op->command->args.size + op->result->data.size;
-    uint64_t minimum = op->command->n_args / 2 + bytes / MESSAGE_BYTES_PER_WORK;
+    uint64_t minimum = charge_at_rate(op->command->n_args, charges->args_per_work) +
+                       charge_at_rate(bytes, charges->message_bytes_per_work);
     uint64_t charged = work_before - keyspace->budget.total.work;
-    if (minimum > charged && charges_are_current(keyspace) && operation_may_continue(op)) {
+    if (minimum > charged && operation_may_continue(op)) {
         budget_charge_work(&keyspace->budget, minimum - charged);
     }
 }
 
 void charge_whole_string(struct keyspace *keyspace, uint64_t size) {
-    if (charges_are_current(keyspace)) {
-        budget_charge_work(&keyspace->budget, size / BYTES_PER_WORK);
-    } else {
-        budget_charge_bytes(&keyspace->budget, size);
+    if (budget_covers_all_types(&keyspace->budget)) {
+        budget_charge_work(&keyspace->budget,
+                           charge_at_rate(size, charges_of(keyspace)->string_bytes_per_work));
     }
 }
 

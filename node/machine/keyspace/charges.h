@@ -1,12 +1,13 @@
-/* The charges that feature level 7 has added or corrected, in the units of budget.h. They decide
- * results, so a change needs a feature level. `bench/run charges` compares them with CPU time. */
+/* Charges the running request at the rates of charge_table.h. */
 #pragma once
 
 #include "node/machine/keyspace/context.h"
 
-static inline bool charges_are_current(const struct keyspace *keyspace) {
-    return keyspace->catalog->state.level >= MACHINE_LEVEL_7 &&
-           budget_covers_all_types(&keyspace->budget);
+/* An entry without a memory budget has the rules of level 5, whatever the shard's level is. */
+static inline const struct charges *charges_of(const struct keyspace *keyspace) {
+    return charges_of_level(budget_covers_all_types(&keyspace->budget)
+                                ? keyspace->catalog->state.level
+                                : MACHINE_LEVEL_5);
 }
 
 /* These four only charge. A spent budget stops the next lookup or command. */

@@ -32,7 +32,7 @@ static struct collection *open_head(struct operation *op, struct staged_key *sta
         .pages = {.context = op->context, .database = op->project, .id = head.id}};
     collection->forest =
         forest_open(head.forest, &companion_store, &collection->pages, &budget->total);
-    if (charges_are_current(op->context->keyspace)) {
+    if (keyspace_charges(op)->discounts_interior_pages) {
         forest_discount_interior_pages(collection->forest);
     }
     /* IDs are unique only within a project. */

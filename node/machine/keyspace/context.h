@@ -7,34 +7,54 @@
 
 typedef void (*operation_handler)(struct operation *op);
 
+/* A context lasts for one *entry*, for one batch of *reads*, or for one *unlogged* command of a
+ * mirror or an offline tool. It runs one request at a time, in which commands may be nested. */
 struct operation_context {
+    /* These never change. The keyspace only passes the last three on to higher layers. */
     struct catalog *catalog;
     struct keyspace *keyspace;
-    uint64_t index;  /* the entry's log index, and the version of the keys that it writes */
-    uint64_t now_ms; /* the time for computing and checking new expiry times */
-    uint64_t default_quota;
-    uint64_t budget_bytes; /* of each request */
-    int64_t entry_bytes;   /* by which the rows and results of the entry exceed its commands */
-    uint64_t cached_bytes; /* of the databases with an eviction policy, before the request */
-    bool ignores_quota;
-    const struct result *transaction; /* the results so far of the running transaction, or NULL */
-    const struct result *result;      /* of the innermost running command, or NULL */
-    /* See operation_reserve_memory(). */
-    const struct command *request; /* the running write, or NULL if it cannot be postponed */
-    int64_t share_bytes;           /* for each request; from the log entry */
-    int64_t unreserved_bytes; /* for the rest of the entry, or for a read; differs between nodes */
-    bool lacks_permit;        /* The request has been stopped. */
-    /* The first storage error, or ERROR_BUSY if a read has paused. It ends all the operations.
-     * ERROR_TOOBIG ends only the running command, whose budget is spent. */
-    enum error_code code;
-    struct error *error;
-
-    /* The keyspace only passes these on to the handlers in higher layers. */
     struct scans *scans;
     struct executor *executor;
     const operation_handler *handlers; /* by kind */
-    bool script_lost;                  /* a script of this entry had no effect */
-    bool script_applied;               /* the current command's script has taken effect */
+
+    /* An entry sets these before its first request, so all replicas agree on them. Reads have only
+     * `budget_bytes`, which comes from the node. An unlogged command has only the first two. */
+    uint64_t index; /* the version of the keys that are written */
+    /* The time for new expiry times. It equals the shard's clock, except that the clock can lag
+     * below feature level 4, and that a script's replay runs at the script's earlier time. */
+    uint64_t now_ms;
+    uint64_t default_quota; /* of the projects that the entry creates */
+    uint64_t budget_bytes;  /* of each request; 0 selects the rules of level 5 (budget.h) */
+
+    /* These carry over from one request of an entry to the next. */
+    int64_t
+        entry_bytes; /* by which the rows and results of finished requests exceed their commands */
+    /* A larger write is postponed. The value is MEMORY_UNLIMITED for reads, for an entry that
+     * records no share, and once a grant has admitted a large write. */
+    int64_t share_bytes;
+    /* What the rest of the entry, or a read, may hold without the node's permit. It differs between
+     * nodes, so it can delay a write but must not change its result. */
+    int64_t unreserved_bytes;
+    bool script_lost; /* A script had no effect, so later ones, which may depend on it, conflict. */
+
+    /* These describe the running request, and are zero between the requests of an entry. */
+    const struct command *request; /* the outermost write, or NULL if it cannot be postponed */
+    uint64_t cached_bytes; /* of the databases with an eviction policy, before the request */
+    /* operation_reserve_memory() has stopped the request, and has spent its budget. A write then
+     * has a `request` that is postponed, and a read has the `code` ERROR_BUSY. */
+    bool lacks_permit;
+    bool script_applied; /* The request's script has taken effect. */
+
+    /* A command sets these for the commands that it runs, and restores them afterwards. */
+    const struct result *transaction; /* the results so far of the running transaction, or NULL */
+    const struct result *result;      /* of the innermost running command, or NULL */
+    bool ignores_quota;               /* for staged keys, a script's replay and unlogged commands */
+
+    /* The first storage error, or ERROR_BUSY if a read has paused. Either one ends the context, and
+     * has its message in `error`. ERROR_TOOBIG ends only the running command, whose budget is
+     * spent, and keyspace_finish() resets it. */
+    enum error_code code;
+    struct error *error;
 };
 
 static inline bool operation_may_continue(const struct operation *op) {

@@ -5,8 +5,6 @@
 
 /* The unit of work is one key. */
 enum { PIPELINE_STEP_WORK = 8192, SEEK_WORK = 128, PAGE_TOMBSTONES = 65536 };
-/* The budget counts a seek like copying this many bytes. */
-enum { SEEK_BYTES = 3072, LEVEL_6_SEEK_BYTES = 8192 };
 
 static struct internal_key end_of(const struct project *project, struct slice end) {
     struct internal_key row_key = internal_key_of(project, end);
@@ -111,7 +109,7 @@ uint64_t key_walk_last(struct operation *op, struct slice from, struct slice end
         context->code = lsm_iterator_previous(iterator, &found, &row_key, &row, context->error);
     }
     buffer_assign(out, found ? row_key.key : (struct slice){0});
-    uint64_t seek_bytes = charges_are_current(context->keyspace) ? SEEK_BYTES : LEVEL_6_SEEK_BYTES;
+    uint64_t seek_bytes = keyspace_charges(op)->seek_bytes;
     budget_charge_bytes(&context->keyspace->budget, seek_bytes + from.size + out->size);
     lsm_iterator_end(iterator);
     return found ? row.expires_at_ms : 0;

@@ -9,6 +9,7 @@
 #pragma once
 
 #include "node/machine/codec/command.h"
+#include "node/machine/keyspace/charge_table.h"
 #include "node/machine/keyspace/key.h"
 
 /* One execution of a command. */
@@ -80,10 +81,10 @@ struct slice keyspace_view(struct operation *op, const struct key *key, uint64_t
 /* Charges for a computation on strings, outside a batch, and lets other requests run in between.
  * Returns false once the command has failed for any reason. */
 bool keyspace_charge_string_work(struct operation *op, uint64_t units);
-/* Whether the request has the charges of feature level 7. */
-bool keyspace_has_current_charges(const struct operation *op);
-/* Charges for work that was free below that level. Returns false once the command has failed for
- * any reason, after which its writes do nothing. */
+/* Returns the charges of the request's feature level. */
+const struct charges *keyspace_charges(const struct operation *op);
+/* Charges for work that is free below feature level 7. Returns false once the command has failed
+ * for any reason, after which its writes do nothing. */
 bool keyspace_charge_computation(struct operation *op, uint64_t units);
 /* Returns the number of members of a stored collection. */
 uint64_t keyspace_length(struct operation *op, const struct key *key);

@@ -406,11 +406,9 @@ bool keyspace_admit_deletions(struct operation *op) {
 
 /* A copy stays in memory until the next flush, so it costs more than reading the same bytes. */
 static bool afford_pages(struct operation *op, const struct key *key) {
-    enum { BYTES_PER_WORK = 16, LEVEL_6_BYTES_PER_WORK = 3 };
     struct budget *budget = &op->context->keyspace->budget;
     uint64_t bytes = key->size * (key->type == KEY_ZSET ? 2 : 1);
-    uint64_t work =
-        bytes / (keyspace_has_current_charges(op) ? BYTES_PER_WORK : LEVEL_6_BYTES_PER_WORK);
+    uint64_t work = charge_at_rate(bytes, keyspace_charges(op)->copied_bytes_per_work);
     if (work > budget->total.work) {
         return OP_REFUSE(op, REFUSAL_WORK);
     }

@@ -50,17 +50,19 @@ void keyspace_free_loaded(struct keyspace *keyspace) {
 static void charge_loaded(struct keyspace *keyspace) {
     const struct loaded_values *loaded = keyspace->loaded;
     uint64_t bytes = loaded->table.count > 0 ? loaded->bytes - newest(loaded)->bytes : 0;
-    budget_set_loaded(&keyspace->budget, charges_are_current(keyspace) ? (int64_t)bytes : 0);
+    budget_set_loaded(&keyspace->budget,
+                      charges_of(keyspace)->counts_loaded_values ? (int64_t)bytes : 0);
 }
 
 /* Loaded values leave half of the budget to the request's writes. A script's replay has no memory
  * limit of its own, so the entry's applies. */
 static bool has_room(const struct operation_context *context, uint64_t size) {
-    enum { LEVEL_6_VALUES = 32, LEVEL_6_BYTES = 64 << 20 };
     const struct keyspace *keyspace = context->keyspace;
     const struct loaded_values *loaded = keyspace->loaded;
-    if (!charges_are_current(keyspace)) {
-        return loaded->table.count < LEVEL_6_VALUES && loaded->bytes + size <= LEVEL_6_BYTES;
+    const struct charges *charges = charges_of(keyspace);
+    if (!charges->counts_loaded_values) {
+        return loaded->table.count < charges->loaded_values_max &&
+               loaded->bytes + size <= charges->loaded_bytes_max;
     }
     int64_t limit =
         keyspace->is_mirror ? keyspace->budget.total.max_bytes : (int64_t)context->budget_bytes;
@@ -87,7 +89,8 @@ static struct loaded_value *find_or_add(struct operation *op, const struct key *
     while (loaded->table.count > 0 && !has_room(op->context, key->size)) {
         drop(loaded, newest(loaded));
     }
-    uint64_t overhead = charges_are_current(keyspace) ? BUDGET_ROW_BYTES + key->name.size : 0;
+    uint64_t overhead =
+        charges_of(keyspace)->counts_loaded_values ? BUDGET_ROW_BYTES + key->name.size : 0;
     struct loaded_value *value = mem_alloc(sizeof *value);
     *value = (struct loaded_value){
         .project = place.project, .epoch = place.epoch, .bytes = key->size + overhead};
@@ -159,7 +162,7 @@ uint8_t *keyspace_edit(struct operation *op, const struct key *key, uint64_t siz
     charge_whole_string(keyspace, copied);
     uint8_t *edited = row_edit(keyspace, op->project, key, value, (size_t)size,
                                op->audience | keyspace_string_event(op));
-    if (key->exists && key->fresh_bytes == 0 && charges_are_current(keyspace)) {
+    if (key->exists && key->fresh_bytes == 0 && charges_of(keyspace)->counts_loaded_values) {
         drop(keyspace->loaded, find_or_add(op, key)); /* The memtable has the value from now on. */
         charge_loaded(keyspace);
     }

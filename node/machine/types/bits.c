@@ -105,7 +105,8 @@ void read_bitpos(struct operation *op) {
     const struct key key = keyspace_get(op, next_arg(op), NULL);
     bool bit = next_number(op) != 0;
     struct bit_range range = next_range(op, key.size);
-    struct slice value = view_range(op, &key, &range, !keyspace_has_current_charges(op));
+    struct slice value =
+        view_range(op, &key, &range, keyspace_charges(op)->counts_whole_bitpos_range);
     uint64_t skipped_word = bit ? 0 : UINT64_MAX;
     uint64_t at = range.from;
     while (at < range.end && get_bit(value, at) != bit) {

@@ -88,7 +88,7 @@ static bool open_sources(struct combination *all) {
     /* An intersection iterates over the smallest source. Redis also adds scores in this order. */
     if (!has_flag(op, COMBINE_DIFF)) {
         qsort(all->sources, all->n_sources, sizeof all->sources[0], compare_lengths);
-    } else if (keyspace_has_current_charges(op)) {
+    } else if (keyspace_charges(op)->skips_empty_subtrahends) {
         drop_empty_subtrahends(all);
     }
     return true;

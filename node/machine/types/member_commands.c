@@ -79,7 +79,7 @@ static void add_matches(struct operation *op, const struct range *range, struct 
     unsigned value = type == KEY_HASH ? SHOW_VALUE : type == KEY_ZSET ? SHOW_SCORE_TEXT : 0;
     bool matches_all = slice_equal(pattern, slice_of("*"));
     bool (*match)(struct slice, struct slice, uint64_t *) =
-        keyspace_has_current_charges(op) ? glob_match_bounded : glob_match_counted;
+        keyspace_charges(op)->bounds_match_steps ? glob_match_bounded : glob_match_counted;
     size_t array = result_open(op->result, RESULT_TAG_ARRAY);
     uint64_t n = 0;
     struct element element;

@@ -8,14 +8,14 @@
 #include "node/machine/types/hyperloglog/encoding.h"
 
 /* Charges in the units of budget.h. They decide results, so a change needs a feature level. */
-enum { WORK_PER_KEY = 8, HASHED_BYTES_PER_WORK = 16, BYTES_PER_WORK = 24, SKETCH_WORK = 48 };
-enum { LEVEL_6_PASS_WORK = 512, LEVEL_6_ENCODING_WORK = 1024, LEVEL_6_SPARSE_BYTES_PER_WORK = 8 };
+enum { WORK_PER_KEY = 8, HASHED_BYTES_PER_WORK = 16 };
 
 /* Charges for decoding, encoding or counting a sketch whose encoding has this size. Empty registers
  * are skipped quickly. */
-static bool charge_pass(struct operation *op, uint64_t size, uint64_t level_6_work) {
+static bool charge_pass(struct operation *op, uint64_t size, uint64_t own_work) {
+    const struct charges *charges = keyspace_charges(op);
     return keyspace_charge_string_work(
-        op, keyspace_has_current_charges(op) ? SKETCH_WORK + size / BYTES_PER_WORK : level_6_work);
+        op, own_work + charges->sketch_work + charge_at_rate(size, charges->sketch_bytes_per_work));
 }
 
 struct stored_hll {
@@ -42,9 +42,10 @@ static bool merge(struct operation *op, struct hll_sketch *sketch,
     if (!stored->key.exists) {
         return true;
     }
-    uint64_t work = stored->encoding == HLL_DENSE
-                        ? LEVEL_6_PASS_WORK
-                        : stored->value.size / LEVEL_6_SPARSE_BYTES_PER_WORK;
+    uint64_t work =
+        stored->encoding == HLL_DENSE
+            ? keyspace_charges(op)->dense_pass_work
+            : charge_at_rate(stored->value.size, keyspace_charges(op)->sparse_bytes_per_work);
     return charge_pass(op, stored->value.size, work) &&
            (hll_merge(sketch, stored->value) || OP_REFUSE(op, REFUSAL_CORRUPT_HLL));
 }
@@ -99,7 +100,7 @@ static void add_to_sparse(struct operation *op, const struct stored_hll *stored,
         const struct hll_sample sample = hll_sample_of(next_arg(op));
         has_changed |= hll_raise(&sketch, sample.index, sample.rank);
     }
-    if (!has_changed || !charge_pass(op, stored->key.size, LEVEL_6_ENCODING_WORK)) {
+    if (!has_changed || !charge_pass(op, stored->key.size, keyspace_charges(op)->encoding_work)) {
         return;
     }
     struct buffer value = hll_encode(&sketch, HLL_SPARSE);
@@ -137,7 +138,7 @@ void apply_pfcreate(struct operation *op) {
 
 /* The charges for the sources cover the registers that are in use. */
 static void reply_estimate(struct operation *op, const struct hll_sketch *sketch) {
-    if (charge_pass(op, 0, LEVEL_6_PASS_WORK)) {
+    if (charge_pass(op, 0, keyspace_charges(op)->dense_pass_work)) {
         result_set_integer(op->result, hll_estimate(sketch));
     }
 }
@@ -178,7 +179,8 @@ void apply_pfmerge(struct operation *op) {
     enum hll_encoding encoding;
     struct stored_hll destination;
     if (!merge_keys(op, op->command->n_args - 2, &sketch, &encoding) ||
-        !charge_pass(op, 0, LEVEL_6_ENCODING_WORK + LEVEL_6_PASS_WORK) ||
+        !charge_pass(op, 0,
+                     keyspace_charges(op)->encoding_work + keyspace_charges(op)->dense_pass_work) ||
         !look_up(op, name, &destination)) {
         return;
     }
