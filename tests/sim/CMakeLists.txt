@@ -13,6 +13,8 @@ set(SIM_WRAPPED
   peers_send log_reset workers_submit workers_long_steps job_run apply_split
   # A holder of the memory permit that is stuck, for scenarios/large_writes.c.
   memory_permit_reclaim
+  # The recount after an entry, see platform/inspection.c.
+  entry_check_run
   # The work of applying entries, for scenarios/walks.c.
   machine_apply_until_full)
 set(SIM_LINK_OPTIONS)

@@ -79,7 +79,7 @@ set_property(TEST unit/check_histories unit/machine_model unit/page_sweeps unit/
 
 # What commands answer, in one process: tests/conversations.
 add_executable(conversation_server ${PROJECT_SOURCE_DIR}/tests/conversations/server.c)
-target_link_libraries(conversation_server PRIVATE unit_test node)
+target_link_libraries(conversation_server PRIVATE ikv_checked unit_test node)
 add_test(NAME unit/conversations
          COMMAND ${CMAKE_COMMAND} -E env PYTHONPATH=${PROJECT_SOURCE_DIR}/tests/integration
                  ${Python3_EXECUTABLE} -m harness.conversations $<TARGET_FILE:conversation_server>)

@@ -234,6 +234,11 @@ struct memtable_row *memtable_find(const struct memtable *memtable, struct inter
     return kept;
 }
 
+const struct memtable_row *memtable_peek(const struct memtable *memtable,
+                                         struct internal_key place) {
+    return find(memtable, hash_of(memtable, place), place);
+}
+
 /* Prefetches each bucket, and its chain up to the row with the matching hash. */
 static void prefetch_chains(const struct memtable *memtable, const uint32_t *hashes, unsigned n) {
     const void *buckets[MEMTABLE_PREFETCH_MAX];

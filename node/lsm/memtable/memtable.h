@@ -51,6 +51,9 @@ void memtable_free(struct memtable *memtable);
 
 /* Returns NULL on a miss. The pointer is valid until the row is changed or evicted. */
 struct memtable_row *memtable_find(const struct memtable *memtable, struct internal_key place);
+/* The same, but does not protect the row from eviction. */
+const struct memtable_row *memtable_peek(const struct memtable *memtable,
+                                         struct internal_key place);
 
 /* Prefetches up to MEMTABLE_PREFETCH_MAX rows into the CPU cache, and reports the hits. */
 void memtable_prefetch(const struct memtable *memtable, const struct internal_key *places,

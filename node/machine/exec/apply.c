@@ -2,6 +2,7 @@
 #include <inttypes.h>
 #include <stdatomic.h>
 
+#include "base/checked.h"
 #include "base/threshold.h"
 #include "node/lsm/row/digest.h"
 #include "node/machine/codec/project_name.h"
@@ -10,6 +11,7 @@
 #include "node/machine/exec/eviction.h"
 #include "node/machine/exec/once/once_store.h"
 #include "node/machine/exec/prefetch.h"
+#include "node/machine/exec/request_check.h"
 #include "node/machine/keyspace/expiry.h"
 
 static const operation_handler handlers[UINT8_MAX + 1] = {
@@ -195,12 +197,19 @@ static void apply_next(struct operation_context *context, struct gateway_request
     }
     struct result result = {0};
     keyspace_begin_request(context->keyspace, context->budget_bytes, command->args.size);
+    struct request_check check;
+    if (checks_enabled()) {
+        request_check_begin(&check, context, command);
+    }
     if (has_script_effects(command)) {
         run_script_effects(context, request_id.node, command, &result);
     } else if (context->budget_bytes != 0 && request_id.node != 0) {
         run_with_credit(context, request_id.node, command, &result);
     } else {
         run_write(context, command, &result);
+    }
+    if (checks_enabled()) {
+        request_check_end(&check, context, command, &result);
     }
     int64_t held_bytes = context->keyspace->budget.row_bytes + (int64_t)result.data.size;
     context->entry_bytes += held_bytes - (int64_t)command->args.size;
@@ -285,6 +294,10 @@ static enum error_code apply_entry(struct executor *executor, const struct machi
     state->applied_index = entry->index;
     state->applied_term = entry->term;
     ASSERT(state->clock_ms >= clock_before_ms);
+    if (checks_enabled() && options->check != NULL) {
+        once_update_digest(executor);
+        options->check(executor, options->may_block);
+    }
     return ERROR_NONE;
 }
 
@@ -365,6 +378,10 @@ static void read_next(struct operation_context *context, const struct command *c
                       struct result *result) {
     context->keyspace->walks.is_admitted = false;
     keyspace_begin_request(context->keyspace, context->budget_bytes, 0);
+    struct request_check check;
+    if (checks_enabled()) {
+        request_check_begin(&check, context, command);
+    }
     if (command_is_write(command->kind)) {
         result_set_error(result, ERROR_INVALID,
                          "internal error: command %u of a read batch is not read-only",
@@ -374,6 +391,9 @@ static void read_next(struct operation_context *context, const struct command *c
         operation_run(context, command, result);
     } else {
         context->code = ERROR_BUSY;
+    }
+    if (checks_enabled()) {
+        request_check_end(&check, context, command, result);
     }
     end_request(context, command);
     if (context->scans->listings.used != 0) {

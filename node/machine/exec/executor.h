@@ -1,6 +1,7 @@
 /* Executes log entries and reads on the layers below it. */
 #pragma once
 
+#include "node/machine/exec/check_sampling.h"
 #include "node/machine/exec/credits.h"
 #include "node/machine/exec/once/once_table.h"
 #include "node/machine/scan/listings.h"
@@ -13,6 +14,8 @@ struct executor {
     struct credits credits;
     uint64_t read_budget_bytes;
     unsigned level_max; /* see machine_options */
+    struct check_sampling sampling;
+    bool was_sound; /* see persist/entry_check.h */
 };
 
 struct apply_options {
@@ -22,6 +25,9 @@ struct apply_options {
      * while it is in the CPU cache. UINT64_MAX disables that. */
     uint64_t rows_limit;
     uint64_t unflushed_limit; /* No further entry begins while the unflushed rows exceed this. */
+    /* If checks_enabled(), this is called after each entry, with `may_block`. It may be NULL. */
+    void (*check)(struct executor *executor, bool may_block);
+    bool may_block;
 };
 
 /* These implement the functions of machine.h and mirror.h with the corresponding names. */

@@ -8,7 +8,7 @@
 typedef void (*operation_handler)(struct operation *op);
 
 /* A context lasts for one *entry*, for one batch of *reads*, or for one *unlogged* command of a
- * mirror or an offline tool. It runs one request at a time, in which commands may be nested. */
+ * mirror. It runs one request at a time, in which commands may be nested. */
 struct operation_context {
     /* These never change. The keyspace only passes the last three on to higher layers. */
     struct catalog *catalog;

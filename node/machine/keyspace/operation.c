@@ -1,4 +1,5 @@
 /* Implements keyspace.h: checks, direct writes and batches. */
+#include "base/checked.h"
 #include "node/lsm/row/digest.h"
 #include "node/machine/keyspace/batch.h"
 #include "node/machine/keyspace/charges.h"
@@ -147,6 +148,8 @@ static inline struct key find_stored(struct operation *op, struct slice name,
         } else if (project_has_policy(op->project)) {
             eviction_note_lookup(op, &key);
         }
+        CHECKED_ASSERT(context->keyspace->keeps_expired ||
+                       !expiry_is_due(key.expires_at_ms, context->catalog->state.clock_ms));
         if (context->keyspace->n_lookups > 1) { /* The first one is part of any request. */
             charge_lookup(context->keyspace, &key);
         }

@@ -1,6 +1,6 @@
 #include "node/machine/keyspace/rows.h"
 
-#include "base/assert.h"
+#include "base/checked.h"
 #include "base/threshold.h"
 #include "node/lsm/row/digest.h"
 #include "node/machine/catalog/evictor.h"
@@ -245,10 +245,19 @@ static inline void add_totals(struct catalog *catalog, struct project *project, 
     projects_mark_dirty(&catalog->projects, project);
 }
 
+/* Outside entries, rows are copied with the versions that they have. */
+static bool has_next_version(const struct keyspace *keyspace, const struct key *old,
+                             const struct row *row) {
+    uint64_t index = keyspace->catalog->state.applied_index + 1;
+    return !keyspace->is_applying || keyspace->is_mirror || !row->exists ||
+           (row->version == index && old->version <= index);
+}
+
 static inline void record_change(struct keyspace *keyspace, struct project *project,
                                  const struct key *old, const struct row *row, uint64_t size,
                                  enum machine_event_kind event) {
     const struct key key = {.name = old->name, .exists = row->exists, .size = size};
+    CHECKED_ASSERT(has_next_version(keyspace, old, row));
     add_totals(keyspace->catalog, project, (uint64_t)row->exists - old->exists,
                key_usage(&key) - key_usage(old), row->hash - old->hash);
     if (row->type == KEY_QUEUE) {
@@ -461,6 +470,7 @@ enum error_code row_purge(struct keyspace *keyspace, struct project *project, st
         return code;
     }
     row_remove(keyspace, project, &old, project->is_internal ? 0 : MACHINE_EVENT_EXPIRED);
+    keyspace->n_purged++;
     if (!project->is_internal) {
         project->owner->expired_keys++;
         keyspace->catalog->state.expired_keys++;

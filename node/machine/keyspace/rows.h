@@ -60,6 +60,7 @@ struct keyspace {
     uint64_t version;             /* of the rows that are being written, or 0 during a read */
     struct budget budget;         /* of the running request */
     uint64_t n_lookups;           /* by that request */
+    uint64_t n_purged;            /* rows since the shard was opened, even if they were restored */
     uint64_t cache_limit;         /* see limit_cache() */
     struct loaded_values *loaded; /* NULL until the request needs it; see strings.c */
     struct buffer edited;         /* u64 rows_id and u32+ name; see row_edit() */

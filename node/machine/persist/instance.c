@@ -1,7 +1,9 @@
 #include "node/machine/persist/instance.h"
 
+#include "base/checked.h"
 #include "base/threshold.h"
 #include "node/machine/catalog/evictor.h"
+#include "node/machine/persist/entry_check.h"
 
 /* The target size of an SSTable. A compaction needs free space for a few of them. */
 #define FILE_BYTES (64 * MIB)
@@ -134,6 +136,10 @@ static enum error_code apply(struct machine *machine, const struct machine_entry
     /* The event loop relies on the rows of its commands staying in memory. */
     bool evicts = !machine->is_busy && !ownership_is_lent(machine->ownership);
     options.rows_limit = evicts ? machine->rows_limit : UINT64_MAX;
+    if (checks_enabled()) {
+        options.check = entry_check_run;
+        options.may_block = evicts;
+    }
     enum error_code code = executor_apply(&machine->executor, entries, n, &options, error);
     if (code != ERROR_NONE) {
         return code;

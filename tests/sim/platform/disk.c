@@ -272,8 +272,12 @@ struct disk *disk_clone(const struct disk *disk, struct host *host) {
 
 /* ---- bytes ---- */
 
+static bool is_inspecting(void) {
+    return process_current() != NULL && process_current()->is_inspecting;
+}
+
 void disk_wait(struct disk *disk, uint64_t ns) {
-    if (thread_current() == NULL) {
+    if (thread_current() == NULL || is_inspecting()) {
         return;
     }
     process_io_point();
@@ -281,6 +285,9 @@ void disk_wait(struct disk *disk, uint64_t ns) {
 }
 
 int disk_wait_or_fail(struct disk *disk) {
+    if (is_inspecting()) {
+        return 0;
+    }
     disk_wait(disk, 0);
     return disk->calls_until_failure > 0 && --disk->calls_until_failure == 0 ? -EIO : 0;
 }

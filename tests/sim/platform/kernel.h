@@ -45,9 +45,10 @@ struct process {
     uint64_t bytes;
     uint64_t die_after_ios; /* countdown of I/O calls until a crash; 0 disables it */
     bool crash_is_power_loss;
-    bool io_failed; /* The simulator has injected an I/O error. */
-    void *loop;     /* uv.c */
-    void *shm;      /* vfs.c: wal indexes and locks of this process */
+    bool io_failed;     /* The simulator has injected an I/O error. */
+    bool is_inspecting; /* see inspection.c */
+    void *loop;         /* uv.c */
+    void *shm;          /* vfs.c: wal indexes and locks of this process */
     struct node *node;
 };
 
