@@ -11,6 +11,7 @@
 #include "base/payload.h"
 #include "node/machine/codec/command.h"
 #include "protocol/wait_reason.h"
+#include "raft/core/read_audit.h"
 
 struct op;
 struct job_read;
@@ -108,6 +109,8 @@ struct op {
     bool outcome_lost;    /* a snapshot may have hidden its log entry */
     bool is_large;        /* An attempt has shown that it must wait for memory. */
     uint64_t deadline_ms; /* monotonic; see timeouts_deadline() */
+
+    struct read_arrival audit; /* OP_READING at the leader, in a checked build */
 };
 
 static inline bool op_may_be_applied(const struct op *op) {

@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/checked.h"
 #include "base/mem.h"
 #include "base/threshold.h"
 #include "node/router/router_internal.h"
@@ -301,6 +302,9 @@ static uint64_t request_round(const struct route *route) {
 /* Sets the index that must be applied before the read runs. Returns false if the writes that the
  * read has to see could not be proposed. */
 static bool note_read_index(struct route *route, struct op *op) {
+    if (checks_enabled()) {
+        op->audit = read_audit_on_arrival(route->shard->group);
+    }
     op->index = group_commit_index(route->shard->group);
     if (op->after_writes) {
         if (!lead_flush(route)) {
@@ -465,6 +469,9 @@ static void begin_forwarded_read(struct route *route, uint64_t from,
                         forward->term == group_term(group) && group_confirm_read(group, from);
     if (!is_confirmed) {
         *round = request_round(route);
+    }
+    if (checks_enabled() && (forward->flags & FORWARD_CONFIRMS_TERM) != 0) {
+        read_audit_on_gateway_term(group, &op->audit, from, forward->term);
     }
     begin_read(route, op, *round);
 }
@@ -666,6 +673,9 @@ static void reads_done(struct job *job) {
         bool may_defer =
             read->overdue_ms != 0 || read->has_paused || !list_empty(&route->lead.deferred.reads);
         if (!may_defer || !deferred_take(route, op, job, read)) {
+            if (checks_enabled() && read->result.kind != RESULT_ERROR) {
+                read_audit_on_result(&op->audit, job->state.applied_index);
+            }
             op->seen_index = job->state.applied_index;
             router_finish(router, op, &job->reads.items[i].result);
         }
@@ -693,6 +703,9 @@ static bool awaits_link(const struct route *route, const struct op *op,
 static void submit_reads(struct route *route, struct job *job) {
     for (unsigned i = 0; i < job->reads.count; i++) {
         struct op *op = job->reads.items[i].data;
+        if (checks_enabled()) {
+            read_audit_on_execution(route->shard->group, &op->audit);
+        }
         op->job = &job->reads.items[i];
         op->job->gateway = op->after_writes ? (uint32_t)gateway_of(route, op) : 0;
     }

@@ -9,6 +9,7 @@
 #include <stdio.h>
 
 #include "base/assert.h"
+#include "base/checked.h"
 #include "base/threshold.h"
 #include "node/router/router_internal.h"
 
@@ -178,6 +179,9 @@ void local_on_moved(struct route *route) {
 }
 
 void local_finish(struct route *route, struct op *op, uint64_t index, struct result *result) {
+    CHECKED_ASSERT(op->level != READ_LINEARIZABLE);
+    CHECKED_ASSERT(op->level != READ_SESSION || result->kind == RESULT_ERROR ||
+                   index >= op->min_index);
     if (op->level == READ_SESSION && index > route->local.seen_index) {
         route->local.seen_index = index;
     }

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/checked.h"
 #include "base/mem.h"
 #include "base/threshold.h"
 #include "raft/core/group_internal.h"
@@ -445,6 +446,9 @@ static void send_probes(struct group *group, bool again) {
     struct raft_wire wire;
     wire.kind = PEER_MESSAGE_PROBE;
     wire.probe.round = group->reads.started;
+    if (checks_enabled()) {
+        read_audit_on_probe(group, wire.probe.round);
+    }
     /* New rounds must not postpone the retransmission for an older one. */
     if (again || group->reads.in_flight == 1) {
         group->reads_sent_ms = group->now_ms;

@@ -5,6 +5,7 @@
 #include "raft/core/group.h"
 #include "raft/core/libraft.h"
 #include "raft/core/messages.h"
+#include "raft/core/read_audit.h"
 #include "raft/core/read_index.h"
 
 /* libraft defines these without parentheses. */
@@ -142,6 +143,7 @@ struct group {
     unsigned n_peers;
 
     struct read_index reads;
+    struct read_audit read_audit;
     uint64_t
         reads_sent_ms; /* when the oldest round in flight was sent, resent, or became the oldest */
     bool has_probed_all_voters; /* they went to all voters instead of only a quorum */

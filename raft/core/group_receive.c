@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/checked.h"
 #include "raft/core/group_internal.h"
 #include "raft/core/quorum.h"
 
@@ -544,6 +545,9 @@ static bool dispatch(struct group *group, uint64_t from, const struct raft_wire 
         receive_probe(group, from, wire);
         return true;
     case PEER_MESSAGE_PROBE_ACK:
+        if (checks_enabled()) {
+            read_audit_on_reply(group, from, wire->term, wire->probe_ack.round);
+        }
         receive_probe_ack(group, from, wire);
         return true;
     case PEER_MESSAGE_APPEND:
