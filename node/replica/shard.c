@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "base/assert.h"
+#include "base/checked.h"
 #include "base/mem.h"
 #include "node/replica/shard_internal.h"
 
@@ -52,6 +53,8 @@ void shard_init(struct shard *shard, const struct shard_options *options,
     shard->options = *options;
     shard->group = options->group;
     shard->state = state;
+    options->replay->us += state.replay_us;
+    options->replay->change_us += state.change_us;
     shard->settled = state.applied_index;
     shard->room = workers_initial_disk_usage(options->workers, options->number);
     shard_set_durable(shard, &state, workers_initial_config(options->workers, options->number));
@@ -226,7 +229,25 @@ bool shard_take_event(struct shard *shard, struct shard_event *event) {
     return true;
 }
 
+/* Checks the relations that the comment on struct shard states. */
+static void check_indexes(const struct shard *shard) {
+    if (shard->is_replacing || shard_is_halted(shard)) {
+        return;
+    }
+    ASSERT(shard->durable.applied_index <= shard->state.applied_index);
+    ASSERT(shard->state.applied_index <= shard->settled);
+    ASSERT(shard->state.applied_index <= shard_enqueued_index(shard));
+    if (group_is_started(shard->group) && !group_is_installing(shard->group)) {
+        struct log_group_state log = log_state(shard->options.log, shard->options.number);
+        ASSERT(log.first <= shard->durable.applied_index + 1);
+        ASSERT(shard_enqueued_index(shard) <= log.last);
+    }
+}
+
 void shard_tick(struct shard *shard, uint64_t now_ms) {
+    if (checks_enabled()) {
+        check_indexes(shard);
+    }
     group_set_applied(shard->group, shard->state.applied_index);
     shard_update_last_resort(shard);
     shard_limit_halted_log(shard);

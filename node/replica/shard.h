@@ -144,7 +144,19 @@ struct shard_recovery {
     uint64_t reached; /* the index of the point, once the recovery has finished */
 };
 
-/* Other modules may read the first group of fields. Only node/replica writes to this struct. */
+/* Other modules may read the first group of fields. Only node/replica writes to this struct.
+ *
+ * While the Raft group runs, the indexes have this order:
+ *
+ *     the log's first - 1 <= durable <= state <= shard_enqueued_index() <= the log's last
+ *
+ * `settled` is at least the applied index of `state`. It is higher only while a replay or a discard
+ * repeats entries, whose results must not be reported twice. Only a recovery enqueues entries that
+ * are not known to be committed.
+ *
+ * These relations do not hold while a snapshot is being installed or `is_replacing` is set, because
+ * the log and the state are replaced one after the other. They also do not hold for a halted
+ * replica, whose files may be gone. */
 struct shard {
     struct shard_options options;
     struct group *group;

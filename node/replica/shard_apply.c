@@ -1,6 +1,7 @@
 /* Passes committed entries to the state machine, in log order and with a bounded number of bytes in
  * flight. Entries that have left the log's cache are read from its files first. */
 #include "base/assert.h"
+#include "base/checked.h"
 #include "base/threshold.h"
 #include "node/replica/shard_internal.h"
 
@@ -92,6 +93,10 @@ static void apply_done(struct job *job) {
         assert_fatal("shard %u: cannot apply entry %llu: %s", shard->options.number,
                      (unsigned long long)job->apply.entries[0].index, job->error.message);
     }
+    CHECKED_ASSERT(job->state.applied_index >= shard->state.applied_index);
+    CHECKED_ASSERT(job->state.applied_term >= shard->state.applied_term);
+    CHECKED_ASSERT(job->state.clock_ms >= shard->state.clock_ms);
+    CHECKED_ASSERT(shard_is_applying(shard) || shard->applier->bytes_in_flight == 0);
     rewind_if_stopped(shard, job);
     /* Compaction has to keep up with the changed pages, in addition to the entries' own bytes. */
     uint64_t counted = shard->state.unflushed_bytes + bytes;
@@ -177,10 +182,21 @@ static struct job *new_apply(struct shard *shard, unsigned capacity) {
     return job;
 }
 
+/* Only a recovery applies entries that are not known to be committed. */
+static bool is_committed_entry(const struct shard *shard, uint64_t index, uint64_t term) {
+    uint64_t logged_term = 0;
+    enum log_entry_kind kind;
+    return log_lookup(shard->options.log, shard->options.number, index, &logged_term, &kind) &&
+           logged_term == term &&
+           (index <= group_commit_index(shard->group) || index <= shard->known_commit ||
+            shard->recovery.step != RECOVERY_NONE);
+}
+
 /* Takes over the entry's reference. */
 static void add_entry(struct shard *shard, struct job *job, const struct log_entry *entry) {
     struct job_entry *added = &job->apply.entries[job->apply.n_entries++];
     added->index = shard->applier->next++;
+    CHECKED_ASSERT(is_committed_entry(shard, added->index, entry->term));
     added->term = entry->term;
     added->kind = machine_kind(entry->kind);
     added->payload = entry->payload;

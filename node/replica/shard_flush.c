@@ -3,6 +3,7 @@
  * The longer a flush waits, the more updates of a row it combines, and the more entries must be
  * replayed after a crash. Once it is durable, shard_log.c can truncate the log. */
 #include "base/assert.h"
+#include "base/checked.h"
 #include "node/process/logging.h"
 #include "node/replica/shard_internal.h"
 
@@ -88,6 +89,8 @@ static void flush_ended(struct job *job) {
     shard->flusher->is_flushing = false;
     shard->flusher->has_compacted_all = false;
     if (job->is_written && job_succeeded(shard, job, "flush")) {
+        CHECKED_ASSERT(job->flushed.applied_index >= shard->durable.applied_index);
+        CHECKED_ASSERT(job->flushed.applied_index <= job->state.flushed_index);
         shard_set_durable(shard, &job->flushed, buffer_slice(&job->config));
         shard->stats.checkpoints++;
         shard->stats.checkpoint_ms += shard_now_ms(shard) - shard->flusher->began_ms;

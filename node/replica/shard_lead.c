@@ -2,6 +2,7 @@
  * entries. A leader assigns no time before it has applied every entry of earlier leaders. */
 #include <stdlib.h>
 
+#include "base/checked.h"
 #include "node/machine/codec/admission.h"
 #include "node/process/logging.h"
 #include "node/replica/shard_internal.h"
@@ -157,6 +158,8 @@ bool shard_propose(struct shard *shard, struct payload *const *batches, unsigned
     bool proposed = lag_ms != 0 ? propose_with_wall(shard, batches, n, now_ms, first)
                                 : group_propose(shard->group, now_ms, batches, n, first);
     if (proposed) {
+        CHECKED_ASSERT(shard_has_open_clock(shard) ||
+                       shard->state.applied_index >= shard->lead->inherited_index);
         shard->lead->proposed_ms = time_ms;
         shard->lead->proposed_lag_ms = lag_ms;
     }

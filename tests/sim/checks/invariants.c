@@ -4,6 +4,7 @@
 
 #include "base/assert.h"
 #include "base/crc32c.h"
+#include "node/replica/shard_internal.h"
 #include "node/server/server_internal.h"
 #include "raft/core/group_internal.h"
 #include "tests/sim/checks/splits.h"
@@ -637,6 +638,22 @@ static void check_shard(const struct node *node, unsigned k) {
     }
 }
 
+/* The replicas of a node add their parts to shared totals, which decide when they flush. */
+static void check_replay_budget(const struct node *node) {
+    const struct replay_budget *totals = shards_get(node->server->shards, 0)->options.replay;
+    struct replay_budget recount = {0};
+    for (unsigned k = 0; k < shards_count(node->server->shards); k++) {
+        const struct shard *shard = shards_get(node->server->shards, k);
+        recount.us += shard->state.replay_us;
+        recount.change_us += shard->state.change_us;
+        recount.log_bytes += shard_untruncated_bytes(shard);
+    }
+    if (recount.us != totals->us || recount.change_us != totals->change_us ||
+        recount.log_bytes != totals->log_bytes) {
+        sim_fail("REPLAY the totals of node %u differ from a recount of its replicas", node->id);
+    }
+}
+
 void invariants_check(struct node *node) {
     if (!node->server->local.is_started) {
         return;
@@ -644,4 +661,5 @@ void invariants_check(struct node *node) {
     for (unsigned k = 0; k < shards_count(node->server->shards); k++) {
         check_shard(node, k);
     }
+    check_replay_budget(node);
 }
