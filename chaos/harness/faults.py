@@ -141,7 +141,8 @@ class Pause(Fault):
     def begin(self):
         self.nodes = [self.leader() if self.pick % 3 else self.any_node()]
         for node in self.nodes:
-            node.pause()
+            if node.pause_while_busy():
+                self.run.say(f"{node.name} is paused in the middle of its work")
 
     def end(self):
         for node in self.nodes:

@@ -12,6 +12,7 @@ from typing import Any
 
 from harness import layout, net, splits
 from harness.disk import ChaosDisk
+from harness.pauses import pause_while_busy
 from harness.resp import Client, ReplyError
 from harness.server import Server, Shards, end_with_parent, why_behind, why_without_leader
 from harness.walls import environment as clock_environment, write as write_clock
@@ -98,6 +99,13 @@ class Node(Server):
         if self.is_running():
             super().pause()
             self.paused = True
+
+    def pause_while_busy(self) -> bool:
+        """Returns false if the node could only be paused between two iterations of its loop."""
+        if self.process is None or not self.is_running() or self.paused:
+            return False
+        self.paused = True
+        return pause_while_busy(self.process)
 
     def resume(self) -> None:
         if self.paused and self.is_running():
