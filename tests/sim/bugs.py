@@ -30,6 +30,7 @@ LIMIT_S = int(os.environ.get("LIMIT_S", "240"))
 UNIT_TIMEOUT_S = 1800
 # Only one seed in fifteen has both moves and splits, which is too few for the time limit.
 SWARM_OPTIONS = {"move-truncates-shared-file": ["--placed", "--splits"]}
+SWARM_OPTIONS["rounds-restart"] = ["--resets"]
 UNDETECTED = ("replaced-by-id", "replaced-for-ever", "log-from-cache")
 
 # name: (what it is, perhaps the test that finds it instead of the simulator, file, text, what comes
@@ -673,8 +674,8 @@ BUGS: dict[str, tuple[str, ...]] = {
         "projects_by_id(&keyspace->catalog->projects, reader_u64(&rows))"),
     "rounds-restart": (
         "a replica that has returned to its node reuses the numbers of ReadIndex rounds",
-        "scenario/a_returned_replica", "raft/core/group_vacate.c",
-        "    group->reads = reads;\n", "    (void)reads;\n"),
+        "raft/core/group_vacate.c", "    group->reads = reads;\n", "    (void)reads;\n",
+        "node/router/router_lead.c", "    ASSERT(round > route->lead.confirmed_round);\n", ""),
     "reserve-stays-lent": (
         "blocks that were lent to a snapshot are not held again when that is lost",
         "unit/disk", "node/disk/disk.c",

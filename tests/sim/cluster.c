@@ -13,6 +13,7 @@
 #include "os/clock.h"
 #include "tests/sim/checks/splits.h"
 #include "tests/sim/faults/places.h"
+#include "tests/sim/faults/resets.h"
 #include "tests/sim/faults/upgrades.h"
 #include "tests/sim/platform/disk.h"
 #include "tests/sim/platform/network.h"
@@ -265,6 +266,7 @@ static void on_iteration(struct process *process) {
         splits_check(process->node);
         check_archive_coverage(process->node);
         upgrades_check(process->node);
+        resets_observe(process->node);
     }
     if (splitter_has_stopped()) {
         process->node->config.shard_split_size = 0;

@@ -33,7 +33,9 @@ static void usage(FILE *to) {
           "  --placed      whatever the seed, each shard is on three of the nodes\n"
           "  --splits      whatever the seed, shards split\n"
           "  --rot         whatever the seed, shard files are corrupted\n"
+          "  --pauses      whatever the seed, nodes are paused\n"
           "  --quorum-loss lose quorums and recover them, instead of the usual faults\n"
+          "  --resets      reset replicas in every way and elect them, instead of those faults\n"
           "  --cpu         minutes of processor time instead of real ones\n"
           "  --list FILE   the seeds of a file, with their options, one line each\n"
           "  --scenarios   what tests/sim/scenarios/ sets up; WORD: those with it in their name,\n"
@@ -106,6 +108,10 @@ int main(int argc, char **argv) {
             wanted.has_splits = true;
         } else if (strcmp(name, "--quorum-loss") == 0) {
             wanted.loses_quorums = true;
+        } else if (strcmp(name, "--resets") == 0) {
+            wanted.resets_replicas = true;
+        } else if (strcmp(name, "--pauses") == 0) {
+            wanted.has_pauses = true;
         } else if (strcmp(name, "--rot") == 0) {
             wanted.has_rot = true;
         } else if (strcmp(name, "--cpu") == 0) {

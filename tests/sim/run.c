@@ -12,6 +12,7 @@
 #include "tests/sim/faults/nemesis.h"
 #include "tests/sim/faults/places.h"
 #include "tests/sim/faults/quorum_loss.h"
+#include "tests/sim/faults/reset_run.h"
 #include "tests/sim/faults/rot.h"
 #include "tests/sim/faults/shard_flips.h"
 #include "tests/sim/faults/upgrades.h"
@@ -155,6 +156,7 @@ static void plan_storage(uint64_t seed, struct plan *plan, const struct run_limi
     plan->faults |= (uint64_t)1 << FAULT_FILE_SYSTEM | (uint64_t)1 << FAULT_SHARD_FLIP |
                     (uint64_t)1 << FAULT_DISASTER;
     plan->faults |= (uint64_t)(prng_below(&prng, 4) == 0 || limits->has_rot) << FAULT_ROT;
+    plan->faults |= (uint64_t)(seed % 3 != 0) << FAULT_ELECT_RESET;
     plan->faults &= ~limits->faults_off;
     if (has_fault(plan, FAULT_ROT)) {
         plan->cluster.scrub_interval_ms = PICK(&prng, 1000, 4000);
@@ -238,6 +240,7 @@ static struct plan make_plan(uint64_t seed, const struct run_limits *limits) {
     if (prng_below(&prng, 4) == 0) {
         plan.faults &= ~holds_back;
     }
+    plan.faults |= limits->has_pauses ? holds_back & ~limits->faults_off : 0;
     plan.clients.stale_slack_ns = (plan.faults & holds_back) != 0
                                       ? 3600 * SIM_S
                                       : 2 * plan.cluster.election_ms * SIM_MS + 50 * SIM_MS;
@@ -378,8 +381,8 @@ static void stop_and_verify(void) {
     run_for(20 * SIM_S);
 }
 
-static struct run_result run_quorum_loss(void) {
-    uint64_t operations = loss_run_random();
+static struct run_result run_with_recoveries(uint64_t (*run)(void)) {
+    uint64_t operations = run();
     stop_and_verify();
     return (struct run_result){.simulated_ns = kernel_now(),
                                .events = kernel_events(),
@@ -394,8 +397,8 @@ struct run_result run_seed(uint64_t seed, const struct run_limits *limits) {
     kernel_start(seed);
     vfs_install();
     net_start();
-    if (limits->loses_quorums) {
-        return run_quorum_loss();
+    if (limits->loses_quorums || limits->resets_replicas) {
+        return run_with_recoveries(limits->loses_quorums ? loss_run_random : reset_run_random);
     }
     describe(seed, &plan);
     for (unsigned i = 1; i < SIM_HOSTS; i++) {

@@ -10,12 +10,14 @@ struct run_limits {
     unsigned nodes;
     unsigned clients;
     unsigned shards;
-    bool is_placed;      /* every seed has `replicas` */
-    bool has_splits;     /* every seed has splits */
-    bool has_rot;        /* every seed has corrupt shard files */
-    bool loses_quorums;  /* a different kind of run: see quorum_loss.h */
-    uint64_t seconds;    /* simulated duration of the faults */
-    uint64_t faults_off; /* bit mask of enum fault */
+    bool is_placed;       /* every seed has `replicas` */
+    bool has_splits;      /* every seed has splits */
+    bool has_rot;         /* every seed has corrupt shard files */
+    bool has_pauses;      /* every seed has paused nodes */
+    bool loses_quorums;   /* a different kind of run: see quorum_loss.h */
+    bool resets_replicas; /* another kind of run: see reset_run.h */
+    uint64_t seconds;     /* simulated duration of the faults */
+    uint64_t faults_off;  /* bit mask of enum fault */
 };
 
 struct run_result {

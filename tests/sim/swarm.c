@@ -30,6 +30,11 @@ static const char *const required_coverage[] = {"leaders elected",
                                                 "all nodes down at once",
                                                 "orderly stops",
                                                 "pauses",
+                                                "pauses in the middle of a step",
+                                                "elections after a split",
+                                                "elections after a snapshot",
+                                                "elections after a rebuild",
+                                                "elections after a restore",
                                                 "partitions",
                                                 "one-way cuts",
                                                 "corrupted segment",
@@ -158,6 +163,12 @@ void swarm_format_command(char *text, size_t size, uint64_t seed, const struct r
     }
     if (limits->loses_quorums) {
         n += (size_t)snprintf(text + n, size - n, " --quorum-loss");
+    }
+    if (limits->resets_replicas) {
+        n += (size_t)snprintf(text + n, size - n, " --resets");
+    }
+    if (limits->has_pauses) {
+        n += (size_t)snprintf(text + n, size - n, " --pauses");
     }
     if (limits->has_rot) {
         n += (size_t)snprintf(text + n, size - n, " --rot");
@@ -422,8 +433,8 @@ int swarm_run(const struct swarm_options *options) {
         }
     }
     /* Rare events need some seeds before their absence means anything. */
-    int missing =
-        print_summary(now_s() - begun, totals.seeds >= 100 && !options->limits.loses_quorums);
+    bool is_usual = !options->limits.loses_quorums && !options->limits.resets_replicas;
+    int missing = print_summary(now_s() - begun, totals.seeds >= 100 && is_usual);
     write_counts(totals.seeds, totals.failed + (missing > 0 ? 1 : 0));
     if (failed_seed != 0) {
         return options->no_shrink ? 1 : swarm_shrink(failed_seed, &options->limits);

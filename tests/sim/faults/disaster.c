@@ -11,6 +11,7 @@
 #include "node/server/server_internal.h"
 #include "os/fs.h"
 #include "tests/sim/checks/splits.h"
+#include "tests/sim/faults/resets.h"
 #include "tests/sim/faults/upgrades.h"
 #include "tests/sim/platform/uv.h"
 #include "tests/sim/scenario.h"
@@ -216,6 +217,7 @@ static bool restore_members(void) {
 /* Replaces the invariants of the old cluster. */
 static void check_new_cluster(struct process *process) {
     const struct server *server = process->node != NULL ? process->node->server : NULL;
+    resets_observe(process->node);
     for (unsigned k = 0;
          server != NULL && server->local.is_started && k < shards_count(server->shards); k++) {
         const struct machine_state *state = &shards_get(server->shards, k)->state;

@@ -8,6 +8,7 @@
 #include "tests/sim/cluster.h"
 #include "tests/sim/faults/members.h"
 #include "tests/sim/faults/places.h"
+#include "tests/sim/faults/resets.h"
 #include "tests/sim/faults/rot.h"
 #include "tests/sim/faults/upgrades.h"
 #include "tests/sim/platform/disk.h"
@@ -143,7 +144,11 @@ static void pause_node(struct node *node) {
         uint64_t ns = kernel_delay(kernel_random(3) == 0 ? 5 * SIM_S : 300 * SIM_MS);
         sim_log("n%u is paused for %llu ms", node->id, (unsigned long long)(ns / SIM_MS));
         cover("pauses");
-        process_pause(node->process, ns);
+        if (kernel_random(4) == 0) {
+            process_pause(node->process, ns);
+        } else {
+            process_pause_later(node->process, 1 + kernel_random(1000), ns);
+        }
     }
 }
 
@@ -597,6 +602,7 @@ static void inject_fault(enum fault fault) {
     case FAULT_SHARD_FLIP:
     case FAULT_DISASTER:
     case FAULT_ROT:
+    case FAULT_ELECT_RESET:
     case FAULTS:
         break;
     }
@@ -676,9 +682,36 @@ static void watch(void *data) {
     kernel_at(kernel_now() + POLL_INTERVAL_MS * SIM_MS, NULL, watch, NULL);
 }
 
+/* Few places are sensitive to a pause, so a run has to try many of them. */
+static void pause_often(void *data) {
+    struct node *node = some_leader();
+    if (healing) {
+        return;
+    }
+    if (node->state == NODE_UP && may_inject_fault_on(node) &&
+        node->process->pause_after_calls == 0) {
+        uint64_t ms = kernel_random(4) == 0 ? 3 * cluster_options()->election_ms : 30;
+        process_pause_later(node->process, 1 + kernel_random(1000), kernel_random(ms * SIM_MS));
+    }
+    kernel_at(kernel_now() + kernel_delay(200 * SIM_MS), NULL, pause_often, data);
+}
+
+static void elect_reset_replicas(void *data) {
+    if (!healing) {
+        (void)resets_elect();
+        kernel_at(kernel_now() + kernel_delay(500 * SIM_MS), NULL, elect_reset_replicas, data);
+    }
+}
+
 void nemesis_start(uint64_t wanted, uint64_t mean) {
     kinds = wanted & NEMESIS_FAULTS;
     mean_ns = mean;
+    if ((wanted >> FAULT_PAUSE & 1) != 0) {
+        pause_often(NULL);
+    }
+    if ((wanted >> FAULT_ELECT_RESET & 1) != 0) {
+        elect_reset_replicas(NULL);
+    }
     kernel_at(kernel_now(), NULL, watch, NULL);
     kernel_at(kernel_now() + kernel_delay(mean_ns), NULL, next_fault, NULL);
 }
@@ -694,6 +727,7 @@ void nemesis_heal(void) {
         repair_disk(node->host->disk);
         if (node->process != NULL && node->process->alive) {
             node->process->paused_until = 0;
+            node->process->pause_after_calls = 0;
             node->process->die_after_ios = 0;
         }
     }

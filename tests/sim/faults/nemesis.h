@@ -36,7 +36,8 @@ struct node;
     X(FAULT_FILE_SYSTEM, "file-system")                                                            \
     X(FAULT_SHARD_FLIP, "shard-flip")                                                              \
     X(FAULT_DISASTER, "disaster")                                                                  \
-    X(FAULT_ROT, "rot")
+    X(FAULT_ROT, "rot")                                                                            \
+    X(FAULT_ELECT_RESET, "elect-reset")
 
 enum fault {
 #define FAULT_ENUM(symbol, name) symbol,
@@ -45,7 +46,7 @@ enum fault {
         FAULTS
 };
 
-/* The nemesis injects the faults before FAULT_SPLITS. run.c schedules the others. */
+/* The nemesis draws from the faults before FAULT_SPLITS. The others have their own schedules. */
 #define NEMESIS_FAULTS (((uint64_t)1 << FAULT_SPLITS) - 1)
 
 const char *fault_name(enum fault fault);

@@ -7,7 +7,9 @@
 
 #include "node/server/server_internal.h"
 #include "tests/sim/checks/splits.h"
+#include "tests/sim/faults/resets.h"
 #include "tests/sim/platform/uv.h"
+#include "tests/sim/workloads/counters.h"
 #include "tests/sim/workloads/journal.h"
 
 #define EACH_NODE(id) for (unsigned id = 1; (id) <= cluster_options()->n_nodes; (id)++)
@@ -60,7 +62,12 @@ static void check_leader(const struct node *node, unsigned k, const struct shard
 
 static void check_node(struct process *process) {
     const struct server *server = process->node != NULL ? process->node->server : NULL;
-    for (unsigned k = 0; server != NULL && k < shards_count(server->shards); k++) {
+    if (server == NULL) {
+        return;
+    }
+    resets_observe(process->node);
+    counters_observe(process->node);
+    for (unsigned k = 0; k < shards_count(server->shards); k++) {
         const struct shard *shard = shards_get(server->shards, k);
         if (shard_is_quarantined(shard) && !process->node->may_have_bit_rot) {
             sim_fail("CORRUPT shard %u on node %u", k, process->node->id);

@@ -469,8 +469,23 @@ void process_pause(struct process *process, uint64_t for_ns) {
     process->paused_until = kernel.now + for_ns;
 }
 
+void process_pause_later(struct process *process, uint64_t n_calls, uint64_t for_ns) {
+    process->pause_after_calls = n_calls;
+    process->planned_pause_ns = for_ns;
+}
+
+void process_pause_point(void) {
+    struct process *process = process_current();
+    if (process != NULL && process->pause_after_calls > 0 && --process->pause_after_calls == 0) {
+        cover("pauses in the middle of a step");
+        process_pause(process, process->planned_pause_ns);
+        thread_sleep(0);
+    }
+}
+
 void process_io_point(void) {
     struct process *process = process_current();
+    process_pause_point();
     if (process->die_after_ios > 0 && --process->die_after_ios == 0) {
         cover("crash at an I/O boundary");
         process_kill(process, process->crash_is_power_loss ? "power loss" : "killed");

@@ -39,7 +39,9 @@ struct process {
     bool alive;
     bool clean; /* It exited normally. */
     char reason[600];
-    uint64_t paused_until; /* None of its threads runs before this time. */
+    uint64_t paused_until;      /* None of its threads runs before this time. */
+    uint64_t pause_after_calls; /* see process_pause_later(); 0 if no pause is planned */
+    uint64_t planned_pause_ns;
     struct list_node threads;
     struct list_node blocks; /* its allocations */
     uint64_t bytes;
@@ -84,6 +86,11 @@ void process_kill(struct process *process, const char *reason);
 /* The process of the running thread; NULL in the simulator itself. */
 struct process *process_current(void);
 void process_pause(struct process *process, uint64_t for_ns);
+/* Pauses the process in the middle of its work, as a hypervisor can. Only a call that reads a clock
+ * or does I/O can reveal a pause, so pausing at any such call covers every instruction. */
+void process_pause_later(struct process *process, uint64_t n_calls, uint64_t for_ns);
+/* Marks such a call of the running process. */
+void process_pause_point(void);
 /* Called for each I/O call of the running process. A scheduled crash happens here. */
 void process_io_point(void);
 /* Called when a process ends for any reason. */

@@ -64,6 +64,7 @@ int uv_loop_close(uv_loop_t *loop) {
 
 void uv_update_time(uv_loop_t *loop) {
     struct loop *own_loop = uv_own_loop(loop);
+    process_pause_point();
     own_loop->now_ms = host_monotonic_ns(own_loop->process->host) / SIM_MS;
 }
 
@@ -161,6 +162,7 @@ static void wait_for_events(struct loop *loop) {
 }
 
 static void run_ready(struct loop *loop, struct ready *ready) {
+    process_pause_point();
     if (ready->kind == READY_WORK) {
         struct work *work = LIST_ENTRY(ready, struct work, ready);
         uv_work_t *request = work->request;
@@ -244,6 +246,14 @@ static void closing_phase(struct loop *loop) {
     }
 }
 
+/* The checks read the clock too, but must see a single moment. */
+static void observe(struct process *process) {
+    uint64_t pause_after_calls = process->pause_after_calls;
+    process->pause_after_calls = 0;
+    uv_loop_observer(process);
+    process->pause_after_calls = pause_after_calls;
+}
+
 int uv_run(uv_loop_t *uv, uv_run_mode mode) {
     struct loop *loop = uv_own_loop(uv);
     uv_update_time(uv);
@@ -255,7 +265,7 @@ int uv_run(uv_loop_t *uv, uv_run_mode mode) {
         poll_phase(uv, mode != UV_RUN_NOWAIT);
         run_phase(loop, UV_CHECK);
         closing_phase(loop);
-        uv_loop_observer(loop->process);
+        observe(loop->process);
         if (mode != UV_RUN_DEFAULT) {
             return 1;
         }

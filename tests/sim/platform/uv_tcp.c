@@ -255,6 +255,7 @@ static size_t send_bufs(struct handle *handle, const uv_buf_t *bufs, unsigned n,
 
 int uv_try_write(uv_stream_t *stream, const uv_buf_t bufs[], unsigned n) {
     struct handle *handle = uv_own(stream);
+    process_pause_point();
     if (handle->writes != NULL || handle->endpoint == NULL || handle->connect != NULL) {
         return UV_EAGAIN;
     }
@@ -290,6 +291,7 @@ static void continue_writing(struct handle *handle) {
 int uv_write(uv_write_t *request, uv_stream_t *stream, const uv_buf_t bufs[], unsigned n,
              uv_write_cb callback) {
     struct handle *handle = uv_own(stream);
+    process_pause_point();
     if (handle->endpoint == NULL) {
         return UV_EBADF;
     }
@@ -342,6 +344,7 @@ static void poll_reads(struct handle *handle) {
             return;
         }
         bool end = false;
+        process_pause_point();
         size_t n = net_receive(handle->endpoint, buf.base, buf.len, &end);
         if (n > 0) {
             stream->read_cb(stream, (ssize_t)n, &buf);
