@@ -167,7 +167,7 @@ static int check_signal(void *context, curl_off_t to_come, curl_off_t come, curl
 
 /* ---- requests ---- */
 
-static void prepare(struct http *http, struct curl_slist *headers) {
+static void set_curl_options(struct http *http, struct curl_slist *headers) {
     const struct http_request *request = http->request;
     const struct curl *curl = &http->curl;
     CURL *handle = http->handle;
@@ -217,7 +217,7 @@ enum error_code store_http_send(struct http *http, const struct http_request *re
      * not be signed, and Expect would make it wait for 100 Continue. */
     headers = http->curl.append(headers, "Content-Type:");
     headers = http->curl.append(headers, "Expect:");
-    prepare(http, headers);
+    set_curl_options(http, headers);
     CURLcode result = http->curl.perform(http->handle);
     http->curl.get(http->handle, CURLINFO_RESPONSE_CODE, &answer->status);
     http->curl.free_all(headers);

@@ -189,7 +189,7 @@ static void link_entries(struct search *search, struct entry **order, size_t n) 
     last->next = NULL;
 }
 
-static void prepare(struct search *search, const struct op *const *ops, size_t n) {
+static void init_search(struct search *search, const struct op *const *ops, size_t n) {
     struct op_times *times = mem_zalloc(n + 1, sizeof *times);
     for (size_t i = 0; i < n; i++) {
         times[i] = search->model->times(ops[i]);
@@ -568,7 +568,7 @@ void search_run(const struct model *model, const struct model_context *context,
                 struct search_result *result) {
     struct search search = {.model = model, .context = context, .limits = limits, .result = result};
     memset(result, 0, sizeof *result);
-    prepare(&search, ops, n);
+    init_search(&search, ops, n);
     result->verdict = run(&search);
     result->peak_states = search.n_pairs;
     mem_free(search.entries);

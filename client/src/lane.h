@@ -11,7 +11,9 @@ struct lane_context {
     uint64_t identity; /* 0 if the next request must send its context */
     int database;
     uint32_t max_stale_ms;
-    bool wants_leader; /* for a session, a linearizable read; otherwise redirects */
+    /* The leader must answer. A lane with PURPOSE_SESSION achieves that with linearizable reads,
+     * and a lane for the leader asks other nodes to redirect it. */
+    bool wants_leader;
 };
 
 enum lane_state {

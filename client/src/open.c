@@ -171,8 +171,8 @@ static ikv_client *client_new(void) {
     return client;
 }
 
-static int prepare(ikv_client *client, const char *seeds, const ikv_options *options, char *message,
-                   size_t size) {
+static int configure_client(ikv_client *client, const char *seeds, const ikv_options *options,
+                            char *message, size_t size) {
     if (options != NULL) {
         if (!options_copy(&client->options, options)) {
             return report_error(message, size, IKV_ERR_NOMEM, "out of memory");
@@ -209,7 +209,7 @@ static int open_client(const char *seeds, const ikv_options *options, ikv_client
     if (made == NULL) {
         return report_error(message, message_size, IKV_ERR_NOMEM, "out of memory");
     }
-    int error = prepare(made, seeds, options, message, message_size);
+    int error = configure_client(made, seeds, options, message, message_size);
     if (error == IKV_OK && made->options.thread != 0 &&
         !thread_start(&made->thread, loop_run, made)) {
         error =

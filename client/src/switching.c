@@ -183,7 +183,7 @@ static enum step prepare_redirect(struct connection *connection, bool redirect) 
                                                                                    : STEP_NO_MEMORY;
 }
 
-static enum step prepare(struct connection *connection, struct request *request) {
+static enum step switch_context(struct connection *connection, struct request *request) {
     if (request->project == NULL) {
         return request->refuses_tokens ? leave_project(connection, request) : STEP_READY;
     }
@@ -211,7 +211,7 @@ bool switching_fill_output(struct connection *connection, size_t max_output) {
     struct request *request;
     while (connection->authorising == 0 &&
            (request = pipeline_next_pending(pipeline, max_output)) != NULL) {
-        enum step step = prepare(connection, request);
+        enum step step = switch_context(connection, request);
         if (step == STEP_NO_MEMORY ||
             (step == STEP_READY && !pipeline_put_request(pipeline, request))) {
             return false;

@@ -88,7 +88,7 @@ static void session_dispatch(struct session *session) {
         tracking_before_command(session);
     }
     if ((session->parent != NULL && !context_admit_in_lane(&call)) || !session_admit_size(&call)) {
-        if (session->transaction.is_open && !session_is_postponed(session)) {
+        if (session->transaction.is_open && !session_command_waits(session)) {
             transaction_mark_failed(&session->transaction);
         }
     } else if (session->transaction.is_open) {
@@ -98,7 +98,7 @@ static void session_dispatch(struct session *session) {
         session->last_verb = session->pending.verb;
         verb_run(&call, session->pending.verb);
     }
-    if (session_is_postponed(session)) { /* The command will be dispatched again. */
+    if (session_command_waits(session)) { /* The command will be dispatched again. */
         ASSERT(!session->replies.answered);
         session->pending.exists = true;
         session->replies.mode = reply_mode;
@@ -262,7 +262,7 @@ static bool session_may_dispatch(const struct session *session) {
         session->replies.unsent + session->replies.queued >= limits->max_output) {
         return false;
     }
-    if (session->ops.bytes >= SESSION_OP_BYTES || session_is_postponed(session)) {
+    if (session->ops.bytes >= SESSION_OP_BYTES || session_command_waits(session)) {
         return false;
     }
     if (!keeps_script_order(session, flags) ||

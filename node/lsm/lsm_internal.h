@@ -104,7 +104,7 @@ struct lsm {
     uint64_t compaction_bytes_per_s; /* see lsm_set_compaction_rate() */
     struct lsm_file *gone;           /* obsolete files, which a background thread closes */
     struct removal *removal;
-    uint64_t blob_debt_bytes; /* growth of blob files since they exceeded their allowance */
+    uint64_t blob_debt_bytes; /* growth of blob files since they exceeded their space limit */
     uint64_t reuse_run;       /* `last_run` when a reusable file was last added or taken */
     uint64_t last_file;       /* the highest numbers assigned so far */
     uint64_t last_run;

@@ -101,11 +101,11 @@ struct shard_options {
         *with_events; /* contains this shard while it has events for shard_take_event() */
     uint64_t snapshot_log_bytes; /* a shard's share of shard_log_budget() */
     unsigned trailing_entries;
-    uint64_t catch_up_log;    /* the limit for replay->missed_bytes */
-    uint64_t quarantine_size; /* The files of a larger replica are not kept after a rebuild. */
-    unsigned tick_ms;         /* the minimum interval between expiry ticks */
-    size_t feed_bytes;        /* the limit for one job's change events; 0 disables them */
-    uint64_t budget_bytes;    /* for the entries that this node proposes */
+    uint64_t catch_up_log_bytes; /* the limit for replay->missed_bytes */
+    uint64_t quarantine_size;    /* The files of a larger replica are not kept after a rebuild. */
+    unsigned tick_ms;            /* the minimum interval between expiry ticks */
+    size_t feed_bytes;           /* the limit for one job's change events; 0 disables them */
+    uint64_t budget_bytes;       /* for the entries that this node proposes */
 };
 
 /* Counters since the start of the process. */

@@ -127,7 +127,7 @@ static uint64_t retain_for_catch_up(struct shard *shard, uint64_t durable_index)
     bool beats_snapshot =
         shard->room.file_bytes >= THRESHOLD(LARGE_BYTES) && bytes <= shard->room.file_bytes;
     bool keeps = bytes > 0 && (may_replay || beats_snapshot) &&
-                 others + bytes <= options->catch_up_log && !shard->disk_is_low &&
+                 others + bytes <= options->catch_up_log_bytes && !shard->disk_is_low &&
                  others + bytes <= options->port.snapshot_space_bytes(options->port.data) / 4;
     shard->retention->missed_bytes = keeps ? bytes : 0;
     options->replay->missed_bytes = others + shard->retention->missed_bytes;

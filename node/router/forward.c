@@ -54,7 +54,7 @@ bool forward_take_body(const struct peer_message *message, struct reader *reader
 void forward_encode(const struct forward *forward, uint16_t shard, struct buffer *header,
                     struct payload **attachment, struct peer_message *message) {
     buffer_put_u64(header, forward->term);
-    buffer_put_u64(header, forward->stream);
+    buffer_put_u64(header, forward->series);
     buffer_put_u64(header, forward->boot);
     buffer_put_u64(header, forward->sequence);
     buffer_put_u8(header, forward->flags);
@@ -68,7 +68,7 @@ void forward_encode(const struct forward *forward, uint16_t shard, struct buffer
 bool forward_decode(const struct peer_message *message, struct forward *forward) {
     struct reader reader = reader_make(message->header);
     forward->term = reader_u64(&reader);
-    forward->stream = reader_u64(&reader);
+    forward->series = reader_u64(&reader);
     forward->boot = reader_u64(&reader);
     forward->sequence = reader_u64(&reader);
     forward->flags = reader_u8(&reader);
@@ -137,7 +137,7 @@ enum peer_priority forward_reply_encode(const struct forward_reply *reply, uint1
         encoded.size > THRESHOLD(FORWARD_INLINE_MAX) ? payload_from_buffer(&encoded) : NULL;
     const struct slice body = holder != NULL ? payload_slice(holder) : buffer_slice(&encoded);
     buffer_put_u64(header, reply->term);
-    buffer_put_u64(header, reply->stream);
+    buffer_put_u64(header, reply->series);
     buffer_put_u64(header, reply->boot);
     buffer_put_u64(header, reply->sequence);
     unsigned kind = large ? FORWARD_REPLY_BULK : reply->kind;
@@ -162,7 +162,7 @@ bool forward_reply_decode(const struct peer_message *message, struct forward_rep
     struct slice body;
     memset(reply, 0, sizeof *reply);
     reply->term = reader_u64(&reader);
-    reply->stream = reader_u64(&reader);
+    reply->series = reader_u64(&reader);
     reply->boot = reader_u64(&reader);
     reply->sequence = reader_u64(&reader);
     unsigned kind = reader_u8(&reader);

@@ -1,11 +1,11 @@
 /* Encodes the operations that a gateway forwards to a shard's leader, and their replies.
  * docs/replication.md explains why an operation is never lost or applied twice.
  *
- * FORWARD: u64 term, u64 stream, u64 boot, u64 sequence, u8 flags, u64 bound (only with
+ * FORWARD: u64 term, u64 series, u64 boot, u64 sequence, u8 flags, u64 bound (only with
  * FORWARD_SESSION or FORWARD_EVENTUAL), and the command. A large command is the only attachment.
  *
- * REPLY: u64 term, u64 stream, u64 boot and u64 sequence as in the FORWARD, and u8 kind. Term and
- * stream are 0 if the result of a write comes from the log. If bit 7 of the kind is set, a u64 log
+ * REPLY: u64 term, u64 series, u64 boot and u64 sequence as in the FORWARD, and u8 kind. Term and
+ * series are 0 if the result of a write comes from the log. If bit 7 of the kind is set, a u64 log
  * index follows: that of the write's entry, or the last one that the read saw. Releases up to 0.1
  * send no index. If bit 6 is set, the u64 age of the state that was read follows, in milliseconds.
  * RESULT and FAILED end with the encoded result. BULK has the bytes of a large bulk result as its
@@ -67,7 +67,7 @@ enum forward_flags {
 
 struct forward {
     uint64_t term;   /* The receiver refuses the operation unless it leads in this term. */
-    uint64_t stream; /* after one refusal the rest of a stream is refused too, to keep order */
+    uint64_t series; /* after one refusal the rest of a series is refused too, to keep order */
     uint64_t boot;
     uint64_t sequence;
     uint8_t flags;
@@ -80,7 +80,7 @@ enum forward_reply_kind {
     /* The operation's result, which is valid for every attempt. */
     FORWARD_REPLY_RESULT = 0,
     FORWARD_REPLY_BULK = 1,
-    /* The attempt that `stream` identifies had no effect. */
+    /* The attempt that `series` identifies had no effect. */
     FORWARD_REPLY_REFUSED = 2, /* The gateway resends it when a leader is ready. */
     FORWARD_REPLY_FAILED = 3,  /* The result is final: an error, or the reply of a script. */
     /* The attempt was accepted and waits: see script_lock.c. */
@@ -91,7 +91,7 @@ enum forward_reply_kind {
 
 struct forward_reply {
     uint64_t term;
-    uint64_t stream;
+    uint64_t series;
     uint64_t boot;
     uint64_t sequence;
     enum forward_reply_kind kind;

@@ -33,7 +33,7 @@ enum op_state {
     OP_FORWARDED, /* sent to the leader */
     OP_READING,   /* read: waits for the leadership check or for the state machine */
     OP_ANSWERED, /* read: has a remote replica's result, and waits for its client's earlier reads */
-    OP_POSTPONED, /* waits in its project's queue for a later round */
+    OP_POSTPONED, /* waits in its project's queue for a later resend */
     OP_MOVING     /* waits for the child of a split; see router_moves.c */
 };
 
@@ -96,7 +96,7 @@ struct op {
     bool in_window;       /* write: charged to its route's window */
     uint64_t term;        /* in which it was proposed or forwarded */
     uint64_t link_epoch;  /* of the peer link it was forwarded over */
-    uint64_t stream;      /* in which it was forwarded; no two attempts share one */
+    uint64_t series;      /* in which it was forwarded; no two attempts share one */
     uint64_t fence;       /* newest fence that was sent before it was forwarded */
     uint64_t sent_ms;     /* when it was forwarded, or last reported as held */
     uint64_t age_ms;      /* READ_EVENTUAL: the age of the state that the read saw */

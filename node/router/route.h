@@ -1,6 +1,7 @@
 /* The router's state for one shard. Only router_internal.h includes this. */
 #pragma once
 
+#include "node/router/client_set.h"
 #include "node/router/forward.h"
 #include "node/router/router.h"
 #include "node/router/schedule/project_queue.h"
@@ -48,17 +49,11 @@ struct route_neighbors {
     uint64_t tick_ms;
 };
 
-/* The connections of some operations, which must each stay in order. It can have false positives.
- */
-struct stream_set {
-    uint64_t words[16];
-};
-
 /* Linearizable reads that wait for the shard's clock: router_deferred.c. */
 struct route_deferred {
     struct list_node reads;
     uint64_t until_ms; /* 0 if the reads have only paused */
-    struct stream_set streams;
+    struct client_set clients;
 };
 
 /* See window.c. */
@@ -79,17 +74,17 @@ struct turn_line {
 
 /* See throttle.c. */
 struct route_throttle {
-    struct list_node shares; /* the projects with extra work */
+    struct list_node projects; /* the projects with extra work */
     uint64_t contended_until_ms;
     struct turn_line large_writes;
 };
 
-/* This gateway's stream of operations to the leader: see router_settle.c. */
+/* This gateway's series of operations to the leader: see router_settle.c. */
 struct route_forwarding {
-    uint64_t stream;
-    bool stream_broken; /* A new stream begins once no operation is in flight. */
+    uint64_t series;
+    bool is_broken; /* A new series begins once no operation is in flight. */
     enum peer_priority priority;
-    uint64_t answered;           /* largest sequence of the stream that the leader has taken */
+    uint64_t answered;           /* largest sequence of the series that the leader has taken */
     uint64_t last_bulk_sequence; /* sequence of the newest operation that needs the bulk priority */
     uint64_t fences;             /* sent so far */
     uint64_t fence_sent_ms;
@@ -118,7 +113,7 @@ struct route_lead {
     struct {
         uint64_t node;
         uint64_t boot;
-        uint64_t stream;
+        uint64_t series;
     } refused[LIMIT_NODES];
     unsigned n_refused;
     struct disk_reserve {
@@ -167,7 +162,7 @@ struct route {
     bool awaits_link; /* They wait for the leader or the link, and not only for the window. */
     /* Parked operations are sorted by sequence number, and must be resent before any new one.
      * Those in flight are in order of sending, which can differ after a script lock. They were all
-     * sent in the same term and, if forwarded, with the same stream and link. */
+     * sent in the same term and, if forwarded, with the same series and link. */
     struct list_node parked;
     struct list_node inflight;
     uint64_t retry_at_ms;

@@ -74,13 +74,13 @@ void router_leave_queue(const struct router *router, struct op *op) {
 static bool requeue(struct router *router, struct op *op, const struct result *result) {
     if (result_is_postponed(result) &&
         !command_is(buffer_slice(&op->command), COMMAND_GRANT_CREDIT)) {
-        rounds_postpone(router_route_of(router, op), op, result->integer);
+        resend_postpone(router_route_of(router, op), op, result->integer);
         return true;
     }
     if (op->queue != NULL) {
         if (op->seen_index != 0) {
             timeouts_note_progress(router, op);
-            rounds_count_result(op);
+            resend_count_result(op);
         }
         router_leave_queue(router, op);
     }
@@ -120,7 +120,7 @@ void router_deliver_results(struct router *router) {
             op->done(op, &result);
             result_free(&result);
         }
-        rounds_run(router); /* Sessions have counted the replies of the previous round. */
+        resend_run(router); /* Sessions have counted the replies of the previous resend. */
     } while (!list_empty(&router->finished));
 }
 
@@ -178,16 +178,16 @@ static bool priority_allows(const struct route *route, const struct op *op) {
 static bool may_send(struct route *route, const struct op *next, uint64_t leader, uint64_t epoch) {
     const struct list_node *first = list_first(&route->inflight);
     if (first == NULL) {
-        if (route->forwarding.stream_broken) {
-            route->forwarding.stream++;
-            route->forwarding.stream_broken = false;
+        if (route->forwarding.is_broken) {
+            route->forwarding.series++;
+            route->forwarding.is_broken = false;
             route->forwarding.answered = 0;
         }
         route->forwarding.priority = is_large(next) ? PEER_PRIORITY_BULK : PEER_PRIORITY_NORMAL;
         return true;
     }
     const struct op *op = LIST_ENTRY(first, struct op, link);
-    if (route->forwarding.stream_broken || op->term != route_term(route)) {
+    if (route->forwarding.is_broken || op->term != route_term(route)) {
         return false;
     }
     if (leader == route->router->options.self) {
@@ -221,7 +221,7 @@ static bool confirms_term(const struct route *route) {
 static bool forward_op(struct route *route, struct op *op, uint64_t leader, uint64_t epoch) {
     struct router *router = route->router;
     struct forward forward = {.term = route_term(route),
-                              .stream = route->forwarding.stream,
+                              .series = route->forwarding.series,
                               .boot = router->options.boot,
                               .sequence = op->sequence,
                               .command = buffer_slice(&op->command),
@@ -236,7 +236,7 @@ static bool forward_op(struct route *route, struct op *op, uint64_t leader, uint
     }
     op->state = OP_FORWARDED;
     op->term = forward.term;
-    op->stream = route->forwarding.stream;
+    op->series = route->forwarding.series;
     op->link_epoch = epoch;
     op->fence = route->forwarding.fences;
     op->index = route_commit(route);
@@ -274,7 +274,7 @@ static bool fail_if_halted(struct route *route, struct op *op) {
 static bool dispatch(struct route *route, struct op *op) {
     struct router_port *port = &route->router->options.port;
     CHECKED_ASSERT(!op->is_write || list_empty(&route->parked) || route->parked.next == &op->link);
-    if (op->queue != NULL && rounds_take_back(route->router, op)) {
+    if (op->queue != NULL && resend_take_back(route->router, op)) {
         return true;
     }
     uint64_t leader = route_leader(route);
@@ -429,7 +429,7 @@ void router_submit(struct router *router, struct op *op) {
 
 static void tick_route(struct route *route, uint64_t now_ms) {
     local_update_freshness(route);
-    holds_release_due(route, now_ms);
+    script_lock_release_due(route, now_ms);
     fence_if_needed(route, now_ms);
     recall_if_needed(route, now_ms);
     remote_tick(route, now_ms);
@@ -475,7 +475,7 @@ static void init_route(struct router *router, unsigned shard, bool is_scripts) {
     route->shard = &router->options.shards[shard];
     list_init(&route->scripts.queue);
     list_init(&route->lead.holds);
-    list_init(&route->throttle.shares);
+    list_init(&route->throttle.projects);
     list_init(&route->queues.turns);
     list_init(&route->parked);
     list_init(&route->inflight);
@@ -512,7 +512,7 @@ struct router *router_new(const struct router_options *options) {
     list_init(&router->ops);
     list_init(&router->gate);
     list_init(&router->forwarded);
-    list_init(&router->rounds);
+    list_init(&router->resenders);
     for (unsigned i = 0; i < options->n_shards; i++) {
         init_shard(router, i);
     }
@@ -547,7 +547,7 @@ void router_free(struct router *router) {
         }
     }
     router_deliver_results(router);
-    rounds_free(router);
+    resend_free(router);
     outcomes_free(router->outcomes);
     unsent_replies_free(&router->unsent);
     buffer_free(&router->header);

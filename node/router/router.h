@@ -5,7 +5,7 @@
  * client's writes to one project take effect in order of submission, and a read with
  * `after_writes` sees the writes before it. Reads that are in flight together are concurrent.
  * Projects take turns when a shard is overloaded (project_queue.h), and costly pipelines are
- * slowed down (rounds.c).
+ * slowed down (resend.c).
  *
  * A gateway can determine the outcome of a write even if the leader fails. The write carries (node,
  * boot, sequence) into the log, so the gateway recognizes it when its own replica applies it. The
@@ -149,7 +149,7 @@ struct router_script {
     struct gateway_request_id request_id;
     unsigned shard;
     uint64_t ticket;       /* see router_wants_script() */
-    uint64_t term, stream; /* identify the attempt of a forwarded script */
+    uint64_t term, series; /* identify the attempt of a forwarded script */
     struct buffer command; /* encoded; owned by the caller of router_take_script() */
 };
 /* Takes the next script in order of arrival, or returns false. */

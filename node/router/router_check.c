@@ -118,8 +118,8 @@ static void check_same_series(const struct route *route, const struct op *previo
     ASSERT(op->term == previous->term && !is_local_read(op));
     if (op->state == OP_FORWARDED) {
         ASSERT(previous->state == OP_FORWARDED && op->link_epoch == previous->link_epoch);
-        ASSERT(op->stream == route->forwarding.stream && op->fence == previous->fence);
-        ASSERT(op->fence == route->forwarding.fences || route->forwarding.stream_broken);
+        ASSERT(op->series == route->forwarding.series && op->fence == previous->fence);
+        ASSERT(op->fence == route->forwarding.fences || route->forwarding.is_broken);
     } else {
         ASSERT(op->is_write && previous->state != OP_FORWARDED);
         ASSERT(op->state == OP_BATCHED ||
@@ -243,12 +243,13 @@ void router_check(struct router *router) {
         const struct route *route = router_route(router, i / 2, i % 2 != 0);
         n_found += check_lists(route);
         check_leader(route);
-        n_items += 1 + route->lead.batch_commands + holds_check(route) + throttle_check(route);
+        n_items +=
+            1 + route->lead.batch_commands + script_lock_check(route) + throttle_check(route);
         uncommitted_bytes += route->lead.uncommitted_bytes;
     }
     ASSERT(n_found == n_listed);
     ASSERT(router->stats.uncommitted_bytes == uncommitted_bytes);
-    rounds_check(router);
+    resend_check(router);
     n_items += unsent_replies_check(&router->unsent);
     router->checks_to_skip = n_items / ITEMS_PER_CALL;
 }

@@ -8,26 +8,8 @@
  *
  * A read that has paused (machine_allow_pauses()) takes the same path, but needs no new entry.
  *
- * Later reads of the same stream wait too, so that a pipeline never sees the state go backwards. */
-#include "node/lsm/row/digest.h"
+ * Later reads of the same client wait too, so that a pipeline never sees the state go backwards. */
 #include "node/router/router_internal.h"
-
-/* A stream is a connection. Forwarded reads do not name theirs, so the project stands in for it. */
-static unsigned stream_of(const struct op *op) {
-    uint64_t hash = op->is_forwarded ? digest_bytes(0, command_project(buffer_slice(&op->command)))
-                                     : digest_mix(op->client);
-    return (unsigned)(hash % (sizeof(struct stream_set) * 8));
-}
-
-void stream_set_add(struct stream_set *set, const struct op *op) {
-    unsigned stream = stream_of(op);
-    set->words[stream / 64] |= UINT64_C(1) << stream % 64;
-}
-
-bool stream_set_has(const struct stream_set *set, const struct op *op) {
-    unsigned stream = stream_of(op);
-    return (set->words[stream / 64] >> stream % 64 & 1) != 0;
-}
 
 bool deferred_take(struct route *route, struct op *op, const struct job *job,
                    const struct job_read *read) {
@@ -35,7 +17,7 @@ bool deferred_take(struct route *route, struct op *op, const struct job *job,
     bool is_first = list_empty(&deferred->reads);
     op->read_at_ms = op->read_at_ms != 0 ? op->read_at_ms : job->time_ms;
     bool is_overdue = read->overdue_ms != 0 && read->overdue_ms <= op->read_at_ms;
-    if (!is_overdue && !read->has_paused && (is_first || !stream_set_has(&deferred->streams, op))) {
+    if (!is_overdue && !read->has_paused && (is_first || !client_set_has(&deferred->clients, op))) {
         return false;
     }
     if (!shard_is_ready(route->shard) || job->reply_term != shard_lead_term(route->shard)) {
@@ -50,14 +32,14 @@ bool deferred_take(struct route *route, struct op *op, const struct job *job,
         return true;
     }
     if (is_first) {
-        deferred->streams = (struct stream_set){0};
+        deferred->clients = (struct client_set){0};
         deferred->until_ms = 0;
     }
     if (is_overdue && deferred->until_ms == 0) {
         deferred->until_ms = job->time_ms;
         shard_await_clock(route->shard, deferred->until_ms);
     }
-    stream_set_add(&deferred->streams, op);
+    client_set_add(&deferred->clients, op);
     list_move(&deferred->reads, &op->link);
     return true;
 }
@@ -72,7 +54,7 @@ bool deferred_resume(struct route *route) {
         !shard_clock_lacks_space(route->shard)) {
         return true;
     }
-    /* A running job may hold later reads of the same streams, which have to join the list first. */
+    /* A running job may hold later reads of the same clients, which have to join the list first. */
     if (route->lead.read_jobs > 0) {
         return false;
     }

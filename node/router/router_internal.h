@@ -5,7 +5,7 @@
 #include "node/router/outcomes/outcomes.h"
 #include "node/router/outcomes/unsent_replies.h"
 #include "node/router/route.h"
-#include "node/router/schedule/commit_delay.h"
+#include "node/router/schedule/group_commit_internal.h"
 
 enum {
     ROUTER_FORWARDED_READS = 1 << 17, /* the limit for forwarded reads in flight */
@@ -45,9 +45,7 @@ struct router {
     struct router_stats stats;
     struct buffer header; /* Forwarded operations and their replies are encoded here. */
 
-    struct commit_delay commit_delay;
-    unsigned round_shard; /* The previous round counts as committed once this shard ... */
-    uint64_t round_index; /* ... has committed this entry. */
+    struct group_commit_state group_commit;
 
     struct shard_set gathering;         /* may have commands that were not proposed yet */
     struct shard_set ticking;           /* all shards except idle remote ones */
@@ -59,11 +57,11 @@ struct router {
     uint64_t arrivals;
     uint64_t sampled_ms; /* when timeouts_tick() last visited them */
     uint64_t waited_ms[WAIT_REASONS];
-    struct list_node rounds;   /* of the queues that are not open */
-    struct list_node gate;     /* the OP_MOVING operations, in order of arrival */
-    struct shard_set gated;    /* New operations for these shards also wait in `gate`. */
-    struct list_node finished; /* operations with their result, see router_deliver_results() */
-    uint64_t checks_to_skip;   /* see router_check() */
+    struct list_node resenders; /* of the queues that are not open */
+    struct list_node gate;      /* the OP_MOVING operations, in order of arrival */
+    struct shard_set gated;     /* New operations for these shards also wait in `gate`. */
+    struct list_node finished;  /* operations with their result, see router_deliver_results() */
+    uint64_t checks_to_skip;    /* see router_check() */
 };
 
 /* Each shard has two routes. The script routes form the second half of the array. */
@@ -130,20 +128,20 @@ void router_leave_queue(const struct router *router, struct op *op);
 /* Lets a running read job keep the command of an operation that will be sent again. */
 void router_detach_job(struct op *op);
 
-/* schedule/rounds.c */
+/* schedule/resend.c */
 /* Queues an operation that the shard has postponed. */
-void rounds_postpone(struct route *route, struct op *op, int64_t refusal);
+void resend_postpone(struct route *route, struct op *op, int64_t refusal);
 /* These take a member of a queue. The first returns true if it was postponed instead of being
  * resent. */
-bool rounds_take_back(struct router *router, struct op *op);
-void rounds_count_result(const struct op *op);
+bool resend_take_back(struct router *router, struct op *op);
+void resend_count_result(const struct op *op);
 /* The queue must not be open. Returns WAIT_NONE if the operation waits for something else. */
-enum wait_reason rounds_wait_reason(const struct op *op);
-/* Begins the rounds that are due. */
-void rounds_run(struct router *router);
-void rounds_free(struct router *router);
+enum wait_reason resend_wait_reason(const struct op *op);
+/* Begins the resends that are due. */
+void resend_run(struct router *router);
+void resend_free(struct router *router);
 /* Asserts the invariants for router_check(). */
-void rounds_check(const struct router *router);
+void resend_check(const struct router *router);
 
 /* schedule/throttle.c */
 /* Call this for each finished read or apply job, while its commands still exist. */
@@ -295,7 +293,7 @@ void lead_accept_forward(struct route *route, uint64_t from, const struct forwar
 void lead_accept_own(struct route *route, struct slice command);
 /* Ensures that one more write can be batched. Otherwise cancels all batches and returns false. */
 bool lead_ensure_batch_slots(struct route *route);
-/* Makes the gateway resend this operation and the rest of its stream. */
+/* Makes the gateway resend this operation and the rest of its series. */
 void lead_refuse(struct route *route, uint64_t node, const struct forward *forward);
 void lead_reply_held(struct route *route, uint64_t node, const struct forward *forward,
                      enum wait_reason reason);
@@ -312,13 +310,13 @@ static inline bool route_can_read(const struct route *route, const struct op *op
 
 /* schedule/script_lock.c */
 /* These return true if a hold has taken the operation. */
-bool holds_take(struct route *route, struct op *op);
-bool holds_take_forward(struct route *route, uint64_t node, const struct forward *forward);
-void holds_release_due(struct route *route, uint64_t now_ms);
+bool script_lock_take(struct route *route, struct op *op);
+bool script_lock_take_forward(struct route *route, uint64_t node, const struct forward *forward);
+void script_lock_release_due(struct route *route, uint64_t now_ms);
 /* Ends all holds, and returns their operations to the gateways. */
-void holds_cancel(struct route *route);
+void script_lock_cancel(struct route *route);
 /* Asserts the invariants for router_check(), and returns the number of forwarded operations. */
-unsigned holds_check(const struct route *route);
+unsigned script_lock_check(const struct route *route);
 
 /* router_scripts.c */
 /* Queues a local or forwarded script for router_take_script(). */
@@ -351,8 +349,6 @@ void local_time_out(struct route *route, struct op *op);
 /* Takes a linearizable read that has been executed, if its result must not be used. */
 bool deferred_take(struct route *route, struct op *op, const struct job *job,
                    const struct job_read *read);
-void stream_set_add(struct stream_set *set, const struct op *op);
-bool stream_set_has(const struct stream_set *set, const struct op *op);
 /* Returns the reads to route->lead.reading once the clock has advanced. While the result is false,
  * no read may start. */
 bool deferred_resume(struct route *route);

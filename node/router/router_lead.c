@@ -34,7 +34,7 @@ static void send_reply(struct route *route, uint64_t node, const struct forward_
 
 static struct forward_reply reply_to(const struct forward *forward, enum forward_reply_kind kind) {
     return (struct forward_reply){.term = forward->term,
-                                  .stream = forward->stream,
+                                  .series = forward->series,
                                   .boot = forward->boot,
                                   .sequence = forward->sequence,
                                   .kind = kind};
@@ -76,15 +76,15 @@ static bool is_fence(const struct forward *forward) {
     return (forward->flags & FORWARD_FENCE) != 0;
 }
 
-/* After one operation is refused, the rest of its stream is too, so that nothing overtakes it.
- * Stream numbers increase, so older streams are refused as well. */
+/* After one operation is refused, the rest of its series is too, so that nothing overtakes it.
+ * Series numbers increase, so older series are refused as well. */
 static bool is_refused(const struct route *route, uint64_t node, const struct forward *forward) {
     unsigned i = find_refused(route, node);
     if (i == route->lead.n_refused || is_fence(forward)) {
         return false;
     }
     return forward->boot == route->lead.refused[i].boot &&
-           forward->stream <= route->lead.refused[i].stream;
+           forward->series <= route->lead.refused[i].series;
 }
 
 void lead_refuse(struct route *route, uint64_t node, const struct forward *forward) {
@@ -93,7 +93,7 @@ void lead_refuse(struct route *route, uint64_t node, const struct forward *forwa
         route->lead.n_refused = i == route->lead.n_refused ? i + 1 : route->lead.n_refused;
         route->lead.refused[i].node = node;
         route->lead.refused[i].boot = forward->boot;
-        route->lead.refused[i].stream = forward->stream;
+        route->lead.refused[i].series = forward->series;
     }
     struct forward_reply reply = reply_to(forward, FORWARD_REPLY_REFUSED);
     send_reply(route, node, &reply);
@@ -229,7 +229,7 @@ static void cancel_batches(struct route *route) {
         }
     }
     refuse_batched_forwards(route, &route->lead.gathered);
-    holds_cancel(route);
+    script_lock_cancel(route);
     release_closed_batches(&route->lead.gathered);
     route->lead.batch.size = 0;
     route->lead.batch_commands = 0;
@@ -379,7 +379,7 @@ enum lead_answer lead_submit(struct route *route, struct op *op) {
                          lead_lacks_level(route, buffer_slice(&op->command)))) {
         return LEAD_LATER;
     }
-    bool is_held = !list_empty(&route->lead.holds) && holds_take(route, op);
+    bool is_held = !list_empty(&route->lead.holds) && script_lock_take(route, op);
     return is_held || lead_accept(route, op) ? LEAD_TAKEN : LEAD_LATER;
 }
 
@@ -551,7 +551,7 @@ static void accept_fence(struct route *route, uint64_t from, const struct forwar
         lead_fence_scripts(route, from);
         route = router_route(route->router, route->number, false);
     } else {
-        holds_release_due(route, UINT64_MAX);
+        script_lock_release_due(route, UINT64_MAX);
         if (is_link_congested(route, from)) {
             refuse_reads_behind_link(route, from);
         }
@@ -590,7 +590,7 @@ void lead_receive(struct route *route, uint64_t from, const struct forward *forw
         result_free(&refusal);
     } else if (is_fence(forward)) {
         accept_fence(route, from, forward);
-    } else if (list_empty(&route->lead.holds) || !holds_take_forward(route, from, forward)) {
+    } else if (list_empty(&route->lead.holds) || !script_lock_take_forward(route, from, forward)) {
         lead_accept_forward(route, from, forward);
     }
 }
@@ -688,14 +688,14 @@ static void reads_done(struct job *job) {
     router_drain(route);
 }
 
-/* Later reads of the same stream wait behind a large one. */
+/* Later reads of the same client wait behind a large one. */
 static bool awaits_link(const struct route *route, const struct op *op,
-                        struct stream_set *waiting) {
+                        struct client_set *waiting) {
     if (op->is_forwarded && is_link_congested(route, gateway_of(route, op))) {
         if (op->is_large) {
-            stream_set_add(waiting, op);
+            client_set_add(waiting, op);
         }
-        return stream_set_has(waiting, op);
+        return client_set_has(waiting, op);
     }
     return false;
 }
@@ -724,15 +724,15 @@ void lead_run_reads(struct route *route) {
     if (list_empty(&route->lead.reading)) {
         return;
     }
-    struct stream_set waiting = {0};
+    struct client_set waiting = {0};
     struct job *job = NULL;
     struct list_node *at = route->lead.reading.next;
-    bool has_shares = throttle_begin_reads(route);
+    bool may_delay = throttle_begin_reads(route);
     while (at != &route->lead.reading && route->lead.read_jobs < ROUTER_READ_JOBS) {
         struct op *op = LIST_ENTRY(at, struct op, link);
         at = at->next;
         if (op->index > shard_enqueued_index(route->shard) || awaits_link(route, op, &waiting) ||
-            router_skips_read(route, op, has_shares)) {
+            router_skips_read(route, op, may_delay)) {
             continue;
         }
         if (job == NULL) {

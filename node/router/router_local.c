@@ -207,18 +207,18 @@ static void finish_read(struct route *route, struct op *op, struct job *job, uns
     }
 }
 
-/* Later reads of a paused read's stream run again too, so that they do not see an older state.
+/* Later reads of a paused read's client run again too, so that they do not see an older state.
  * Returns the index of the first read that has to run again. */
-static unsigned pause_later_stream_reads(struct job *job) {
+static unsigned pause_later_client_reads(struct job *job) {
     unsigned first = 0;
     while (first < job->reads.n_done && !job->reads.items[first].has_paused) {
         first++;
     }
-    struct stream_set streams = {0};
+    struct client_set clients = {0};
     for (struct job_read *read = job->reads.items + first;
          read < job->reads.items + job->reads.n_done; read++) {
-        if (read->data != NULL && (read->has_paused || stream_set_has(&streams, read->data))) {
-            stream_set_add(&streams, read->data);
+        if (read->data != NULL && (read->has_paused || client_set_has(&clients, read->data))) {
+            client_set_add(&clients, read->data);
             read->has_paused = true;
         }
     }
@@ -236,7 +236,7 @@ static void local_done(struct job *job) {
     if (route->location.is_remote && job->state.applied_index > route->local.floor) {
         route->local.floor = job->state.applied_index;
     }
-    unsigned first = pause_later_stream_reads(job);
+    unsigned first = pause_later_client_reads(job);
     for (unsigned i = job->reads.count; i-- > first;) {
         struct op *op = job->reads.items[i].data;
         if (op != NULL && (i >= job->reads.n_done || job->reads.items[i].has_paused)) {
@@ -268,12 +268,12 @@ static bool is_runnable(const struct route *route, const struct op *op) {
 static void submit_runnable(struct route *route) {
     struct job *job = NULL;
     struct list_node *at = route->local.reads.next;
-    bool has_shares = throttle_begin_reads(route);
+    bool may_delay = throttle_begin_reads(route);
     while (at != &route->local.reads &&
            (job == NULL || job->reads.count < THRESHOLD(ROUTER_READ_JOB))) {
         struct op *op = LIST_ENTRY(at, struct op, link);
         at = at->next;
-        if (!is_runnable(route, op) || router_skips_read(route, op, has_shares)) {
+        if (!is_runnable(route, op) || router_skips_read(route, op, may_delay)) {
             continue;
         }
         if (job == NULL) {

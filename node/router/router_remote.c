@@ -52,9 +52,9 @@ static bool send_read(struct route *route, struct op *op, uint64_t to) {
     if (op->sequence == 0) {
         router_assign_sequence(route->router, op);
     }
-    op->stream = ++route->remote_reads.attempts;
+    op->series = ++route->remote_reads.attempts;
     op->sent_ms = router_now(route->router);
-    const struct forward forward = {.stream = op->stream,
+    const struct forward forward = {.series = op->series,
                                     .boot = route->router->options.boot,
                                     .sequence = op->sequence,
                                     .flags = is_session ? FORWARD_SESSION : FORWARD_EVENTUAL,
@@ -153,7 +153,7 @@ static void answer_eventual(struct route *route, struct op *op, struct forward_r
 
 void remote_on_reply(struct route *route, struct op *op, struct forward_reply *reply) {
     bool is_stale = reply->result.kind == RESULT_ERROR && reply->result.code == ERROR_STALE;
-    if (op->state != OP_FORWARDED || op->stream != reply->stream ||
+    if (op->state != OP_FORWARDED || op->series != reply->series ||
         reply->kind == FORWARD_REPLY_REFUSED) {
         return;
     }

@@ -20,7 +20,7 @@ void lead_take_script(struct route *route, struct gateway_request_id request_id,
     taken->script.shard = route->number;
     taken->script.ticket = ++route->scripts.tickets;
     taken->script.term = forward->term;
-    taken->script.stream = forward->stream;
+    taken->script.series = forward->series;
     buffer_append_slice(&taken->script.command, forward->command);
     list_push(&route->scripts.queue, &taken->link);
     shard_set_add(&route->router->with_scripts, route->number);
@@ -130,9 +130,9 @@ uint64_t router_applied(const struct router *router, unsigned shard) {
     return router_route(router, shard, true)->applied.index;
 }
 
-static struct forward attempt_of(const struct router_script *script) {
+static struct forward forward_of_script(const struct router_script *script) {
     return (struct forward){.term = script->term,
-                            .stream = script->stream,
+                            .series = script->series,
                             .boot = script->request_id.boot,
                             .sequence = script->request_id.sequence};
 }
@@ -162,7 +162,7 @@ void router_renew_script(struct router *router, const struct router_script *scri
                                   ? WAIT_THROTTLE
                                   : WAIT_SCRIPT;
     if (script->request_id.node != router->options.self) {
-        const struct forward attempt = attempt_of(script);
+        const struct forward attempt = forward_of_script(script);
         lead_reply_held(route, script->request_id.node, &attempt, reason);
     } else if (op != NULL && op->state == OP_PROPOSED && op->shard == script->shard) {
         router_note_held(route, op, reason);
@@ -173,7 +173,7 @@ void router_report_script_time(struct router *router, const struct router_script
                                uint32_t cpu_ms) {
     struct op *op = local_op_of(router, script);
     if (script->request_id.node != router->options.self) {
-        const struct forward attempt = attempt_of(script);
+        const struct forward attempt = forward_of_script(script);
         lead_reply_script_time(router_route(router, script->shard, true), script->request_id.node,
                                &attempt, cpu_ms);
     } else if (op != NULL) {
@@ -188,7 +188,7 @@ void router_answer_script(struct router *router, const struct router_script *scr
         return; /* the next attempt may have an effect */
     }
     if (script->request_id.node != router->options.self) {
-        const struct forward attempt = attempt_of(script);
+        const struct forward attempt = forward_of_script(script);
         lead_reply_without_effect(&router->routes[script->shard], script->request_id.node, &attempt,
                                   result);
     } else if (op != NULL) {

@@ -8,68 +8,70 @@ enum { EFFECTS_MAX = LIMIT_ENTRY_SIZE - 2 * SCRIPTS_BATCH_BYTES };
 static_assert(RESULT_HEADER_SIZE + EFFECTS_MAX <= LIMIT_ENTRY_SIZE,
               "a script's reply, which is a part of its effects, fits in an attachment");
 
-static void refuse_with(struct lane *lane, struct run *run, const struct result *why) {
+static void refuse_with(struct script_queue *queue, struct run *run, const struct result *why) {
     struct result result = {.kind = RESULT_ERROR, .code = why->code, .integer = why->integer};
     buffer_append_slice(&result.data, buffer_slice(&why->data));
-    run_answer(lane, run, &result);
+    run_answer(queue, run, &result);
 }
 
-void batch_refuse(struct lane *lane, const struct result *why) {
-    while (!list_empty(&lane->batch)) {
-        refuse_with(lane, lane_first(lane), why);
+void batch_refuse(struct script_queue *queue, const struct result *why) {
+    while (!list_empty(&queue->batch)) {
+        refuse_with(queue, script_queue_first(queue), why);
     }
 }
 
-void batch_read_failed(struct lane *lane, const struct result *why) {
-    if (why->code == ERROR_WRONGTYPE && !lane->has_level_5) {
-        lane->has_level_5 = true; /* This node lags behind the shard, which has collections. */
+void batch_read_failed(struct script_queue *queue, const struct result *why) {
+    if (why->code == ERROR_WRONGTYPE && !queue->has_level_5) {
+        queue->has_level_5 = true; /* This node lags behind the shard, which has collections. */
     } else {
-        batch_refuse(lane, why);
+        batch_refuse(queue, why);
     }
 }
 
 /* ---- input ---- */
 
-static void put_runs(const struct lane *lane, struct buffer *frame) {
-    buffer_put_u32(frame, list_count(&lane->batch));
-    LIST_EACH(const struct run, run, &lane->batch, link) {
+static void put_runs(const struct script_queue *queue, struct buffer *frame) {
+    buffer_put_u32(frame, list_count(&queue->batch));
+    LIST_EACH(const struct run, run, &queue->batch, link) {
         buffer_put_u8(frame, run->once.size > 0);
         command_put_nested(frame, &run->command);
     }
 }
 
-bool batch_encode(struct lane *lane, struct buffer *frame) {
-    const struct scripts_options *options = &lane->scripts->options;
+bool batch_encode(struct script_queue *queue, struct buffer *frame) {
+    const struct scripts_options *options = &queue->scripts->options;
     /* Values that are too large together are fetched on demand. */
-    bool lacks_rows = lane->rows_read.kind == RESULT_ERROR && lane->rows_read.code != ERROR_TOOBIG;
-    if (lacks_rows || lane->sources_result.kind == RESULT_ERROR) {
-        batch_read_failed(lane, lacks_rows ? &lane->rows_read : &lane->sources_result);
+    bool lacks_rows =
+        queue->rows_read.kind == RESULT_ERROR && queue->rows_read.code != ERROR_TOOBIG;
+    if (lacks_rows || queue->sources_result.kind == RESULT_ERROR) {
+        batch_read_failed(queue, lacks_rows ? &queue->rows_read : &queue->sources_result);
         return false;
     }
     script_frame_begin(frame);
-    buffer_put_u32(frame, lane->cpu_limit_ms);
-    lane->time_ms = router_time_ms(options->router, lane->shard) + lane->ahead_ms;
-    buffer_put_u64(frame, lane->time_ms);
+    buffer_put_u32(frame, queue->cpu_limit_ms);
+    queue->time_ms = router_time_ms(options->router, queue->shard) + queue->ahead_ms;
+    buffer_put_u64(frame, queue->time_ms);
     buffer_put_u64(frame, options->max_value);
     buffer_put_u64(frame, options->budget_bytes);
-    buffer_put_u32(frame, lane->max_work);
-    buffer_put_u8(frame, (uint8_t)((lane->has_level_5 ? SCRIPT_BATCH_LEVEL_5 : 0) |
-                                   (lane->is_read_only ? SCRIPT_BATCH_UNLOGGED : 0) |
-                                   (lane->is_retry ? SCRIPT_BATCH_RETRY : 0)));
-    unsigned level = router_level(options->router, lane->shard);
+    buffer_put_u32(frame, queue->max_work);
+    buffer_put_u8(frame, (uint8_t)((queue->has_level_5 ? SCRIPT_BATCH_LEVEL_5 : 0) |
+                                   (queue->is_read_only ? SCRIPT_BATCH_UNLOGGED : 0) |
+                                   (queue->is_retry ? SCRIPT_BATCH_RETRY : 0)));
+    unsigned level = router_level(options->router, queue->shard);
     buffer_put_u8(frame, (uint8_t)level);
-    if (lane->has_level_5) {
-        lane_admit_level(lane, level); /* The sandbox asks only about operations above it. */
+    if (queue->has_level_5) {
+        script_queue_admit_level(queue,
+                                 level); /* The sandbox asks only about operations above it. */
     }
-    buffer_put_bytes(frame, lane_first(lane)->command.project);
-    buffer_put_bytes(frame, buffer_slice(&lane->names));
-    buffer_free(&lane->names);
+    buffer_put_bytes(frame, script_queue_first(queue)->command.project);
+    buffer_put_bytes(frame, buffer_slice(&queue->names));
+    buffer_free(&queue->names);
     size_t size_at = frame->size;
     buffer_put_u32(frame, 0);
-    reads_put_rows(lane, frame);
+    reads_put_rows(queue, frame);
     bytes_put_u32(frame->data + size_at, (uint32_t)(frame->size - size_at - sizeof(uint32_t)));
-    sources_put(lane, frame);
-    put_runs(lane, frame);
+    sources_put(queue, frame);
+    put_runs(queue, frame);
     script_frame_end(frame);
     return true;
 }
@@ -80,13 +82,13 @@ enum { LARGE_RESULT_BYTES = 256 << 10 };
 
 /* The sandbox is untrusted, so this returns false unless `bytes` are the effects of a script with
  * the run's own project and token. */
-static bool parse_effects(const struct lane *lane, struct run *run, struct slice bytes) {
+static bool parse_effects(const struct script_queue *queue, struct run *run, struct slice bytes) {
     struct command command;
     if (command_decode(bytes, &command, NULL) != ERROR_NONE ||
         (command.is_long && command.kind == COMMAND_SCRIPT) ||
         command.token != run->command.token ||
         !slice_equal(command.project, run->command.project) ||
-        command_level(bytes) > lane->admitted_level) {
+        command_level(bytes) > queue->admitted_level) {
         return false;
     }
     struct reader args = reader_make(command.args);
@@ -99,47 +101,47 @@ static bool parse_effects(const struct lane *lane, struct run *run, struct slice
     return command.kind == COMMAND_SCRIPT_REPLAY && run->op == NULL;
 }
 
-static bool parse_results(struct lane *lane, struct buffer *frame, struct reader *done,
+static bool parse_results(struct script_queue *queue, struct buffer *frame, struct reader *done,
                           uint32_t count) {
-    struct list_node *at = lane->batch.next;
+    struct list_node *at = queue->batch.next;
     for (uint32_t i = 0; i < count; i++, at = at->next) {
-        if (at == &lane->batch) {
+        if (at == &queue->batch) {
             return false;
         }
         struct run *run = LIST_ENTRY(at, struct run, link);
         run->grows = reader_u8(done) != 0;
-        if (!parse_effects(lane, run, reader_bytes(done))) {
+        if (!parse_effects(queue, run, reader_bytes(done))) {
             return false;
         }
         /* Copying a large result could block the event loop for longer than an election timeout. */
         run->frame =
             i + 1 == count && run->effects.size >= THRESHOLD(LARGE_RESULT_BYTES) ? frame : NULL;
     }
-    for (uint32_t i = 0; i < lane->n_texts; i++) {
-        lane->batch_sources[i].is_valid = reader_u8(done) != 0;
+    for (uint32_t i = 0; i < queue->n_texts; i++) {
+        queue->batch_sources[i].is_valid = reader_u8(done) != 0;
     }
     return reader_done(done);
 }
 
 /* ---- read-only scripts ---- */
 
-static void answer(struct lane *lane, struct run *run) {
+static void answer(struct script_queue *queue, struct run *run) {
     struct result result = {.kind = RESULT_REPLY};
     if (run->frame != NULL && run->reply.size > run->effects.size / 2) {
         result.data = buffer_reuse(run->frame, (struct slice){0}, run->reply);
     } else {
         buffer_append_slice(&result.data, run->reply);
     }
-    run_answer(lane, run, &result);
+    run_answer(queue, run, &result);
 }
 
 /* The script's reads have checked its token, which may not be allowed to propose an entry. */
-void batch_delegate(struct lane *lane) {
-    const struct run *run = lane_first(lane);
+void batch_delegate(struct script_queue *queue) {
+    const struct run *run = script_queue_first(queue);
     struct script_call call = run->calls[0];
     struct buffer args = {0};
     call.flags |= SCRIPT_CALL_HAS_SOURCE | SCRIPT_CALL_READ_ONLY;
-    call.text = sources_find(lane, call.sha)->text;
+    call.text = sources_find(queue, call.sha)->text;
     buffer_put_u32(&args, 0);
     script_call_reencode(&args, &call);
     bytes_put_u32(args.data, (uint32_t)(args.size - sizeof(uint32_t)));
@@ -147,25 +149,25 @@ void batch_delegate(struct lane *lane) {
                                  .project = run->command.project,
                                  .n_args = 1,
                                  .args = buffer_slice(&args)};
-    lane->is_delegated = true;
-    reads_submit(lane, &lane->rows, &eval);
+    queue->is_delegated = true;
+    reads_submit(queue, &queue->rows, &eval);
     buffer_free(&args);
 }
 
 /* If the shard has changed between the script's reads, it runs again with all its rows read at
  * once. */
-static void finish_read_only(struct lane *lane, bool has_run) {
-    struct run *run = lane_first(lane);
+static void finish_read_only(struct script_queue *queue, bool has_run) {
+    struct run *run = script_queue_first(queue);
     const struct script_call *call = &run->calls[0];
-    if (sources_is_new(lane, call)) {
-        struct buffer owner = lane_identity(lane);
-        recent_texts_add(lane->scripts->recent, buffer_slice(&owner), call->sha, call->text);
+    if (sources_is_new(queue, call)) {
+        struct buffer owner = script_queue_identity(queue);
+        recent_texts_add(queue->scripts->recent, buffer_slice(&owner), call->sha, call->text);
         buffer_free(&owner);
     }
-    if (has_run && !lane->is_torn) {
-        answer(lane, run);
-    } else if (++run->tries >= SCRIPTS_READ_TRIES && lane->has_read) {
-        batch_delegate(lane);
+    if (has_run && !queue->is_torn) {
+        answer(queue, run);
+    } else if (++run->tries >= SCRIPTS_READ_TRIES && queue->has_read) {
+        batch_delegate(queue);
     }
 }
 
@@ -174,16 +176,16 @@ static void finish_read_only(struct lane *lane, bool has_run) {
 /* Whether a script can be answered without a log entry, provided that no earlier script of the
  * batch needs one. A token's permission is checked only when an entry is applied. So is
  * whether the script has to wait for a postponed one, which may bring its source. */
-static bool needs_no_entry(const struct lane *lane, const struct run *run) {
-    return run->is_pure && run->command.token == COMMAND_TOKEN_OPEN && !lane->needs_hold &&
-           lane->ahead_ms == 0 && sources_find(lane, run->calls[0].sha)->is_known &&
-           !sources_is_new(lane, &run->calls[0]);
+static bool needs_no_entry(const struct script_queue *queue, const struct run *run) {
+    return run->is_pure && run->command.token == COMMAND_TOKEN_OPEN && !queue->needs_hold &&
+           queue->ahead_ms == 0 && sources_find(queue, run->calls[0].sha)->is_known &&
+           !sources_is_new(queue, &run->calls[0]);
 }
 
-static void add_effects(struct lane *lane, const struct run *run, struct buffer *entry) {
+static void add_effects(struct script_queue *queue, const struct run *run, struct buffer *entry) {
     struct buffer once = {0};
     if (entry->size == 0) {
-        command_batch_begin(entry, 0, lane->scripts->options.default_quota);
+        command_batch_begin(entry, 0, queue->scripts->options.default_quota);
     }
     if (run->once.size > 0) {
         buffer_append_slice(&once, run->once);
@@ -200,7 +202,7 @@ static void add_effects(struct lane *lane, const struct run *run, struct buffer 
     }
     bytes_put_u32(entry->data + size_at, (uint32_t)(entry->size - size_at - sizeof(uint32_t)));
     buffer_free(&once);
-    lane->grows = lane->grows || run->grows;
+    queue->grows = queue->grows || run->grows;
 }
 
 static bool only_loads(const struct run *run) {
@@ -209,9 +211,10 @@ static bool only_loads(const struct run *run) {
 
 /* Returns false if the script was refused or does not fit. A source follows the script that brought
  * it, so that it is stored if and only if that script takes effect. */
-static bool take_run(struct lane *lane, struct run *run, bool is_disk_low, struct buffer *entry) {
+static bool take_run(struct script_queue *queue, struct run *run, bool is_disk_low,
+                     struct buffer *entry) {
     if (run->effects.size > EFFECTS_MAX) {
-        run_fail(lane, run, ERROR_TOOBIG,
+        run_fail(queue, run, ERROR_TOOBIG,
                  "the writes and the reply of this script or its transaction exceed the size limit "
                  "of a Raft log entry; nothing was written");
         return false;
@@ -219,14 +222,14 @@ static bool take_run(struct lane *lane, struct run *run, bool is_disk_low, struc
     if (entry->size > 0 && entry->size + run->effects.size > SCRIPTS_BATCH_BYTES) {
         return false;
     }
-    if (entry->size == 0 && needs_no_entry(lane, run)) {
-        answer(lane, run);
+    if (entry->size == 0 && needs_no_entry(queue, run)) {
+        answer(queue, run);
         return true;
     }
-    add_effects(lane, run, entry);
+    add_effects(queue, run, entry);
     run->is_in_entry = true;
     if (!is_disk_low || only_loads(run)) {
-        sources_store(lane, run, entry);
+        sources_store(queue, run, entry);
     }
     return true;
 }
@@ -234,18 +237,18 @@ static bool take_run(struct lane *lane, struct run *run, bool is_disk_low, struc
 /* The scripts that may exceed a quota also get a reserve on a nearly full disk, which scripts that
  * free space refill. A worker must also be able to load its scripts, but that leaves half of the
  * first step for taking jobs. */
-static void use_disk_reserve(const struct lane *lane, struct run *run, int64_t *used) {
+static void use_disk_reserve(const struct script_queue *queue, struct run *run, int64_t *used) {
     const struct command effects = command_view(run->effects);
     int64_t growth = 0, reserve = 0;
     if (only_loads(run)) {
-        growth = sources_is_new(lane, run->calls)
+        growth = sources_is_new(queue, run->calls)
                      ? (int64_t)run->calls[0].text.size + SCRIPT_SHA_SIZE
                      : 0;
         reserve = RESERVE_STEP_BYTES / 2;
     } else if (effects.kind == COMMAND_SCRIPT_REPLAY) {
         growth = reserve_script_growth(&effects);
         reserve = (int64_t)reserve_of_script(
-            &effects, router_level(lane->scripts->options.router, lane->shard));
+            &effects, router_level(queue->scripts->options.router, queue->shard));
     }
     if (growth < 0 || (reserve > 0 && growth <= reserve - *used)) {
         *used = *used + growth > 0 ? *used + growth : 0;
@@ -254,50 +257,51 @@ static void use_disk_reserve(const struct lane *lane, struct run *run, int64_t *
 }
 
 /* The entry ends before the first script that it cannot have, since later ones saw its writes. */
-static void build_entry(struct lane *lane, uint32_t count) {
+static void build_entry(struct script_queue *queue, uint32_t count) {
     struct result no_space = {0};
     struct buffer entry = {0};
     bool is_disk_low =
-        router_refuses_script(lane->scripts->options.router, lane->shard, true, &no_space);
+        router_refuses_script(queue->scripts->options.router, queue->shard, true, &no_space);
     bool is_open = true;
     uint32_t i = 0;
-    int64_t *reserve_used = router_script_reserve_used(lane->scripts->options.router, lane->shard);
+    int64_t *reserve_used =
+        router_script_reserve_used(queue->scripts->options.router, queue->shard);
     *reserve_used = is_disk_low ? *reserve_used : 0;
-    lane->grows = false;
-    LIST_EACH_SAFE(struct run, run, &lane->batch, link) {
+    queue->grows = false;
+    LIST_EACH_SAFE(struct run, run, &queue->batch, link) {
         bool has_run = i++ < count;
         run->is_in_entry = false;
         if (has_run && is_disk_low) {
             int64_t copy = *reserve_used; /* A script that has to run again is charged then. */
-            use_disk_reserve(lane, run, is_open ? reserve_used : &copy);
+            use_disk_reserve(queue, run, is_open ? reserve_used : &copy);
         }
         if (has_run && is_disk_low && run->grows) {
-            refuse_with(lane, run, &no_space);
+            refuse_with(queue, run, &no_space);
             is_open = false;
         }
-        is_open = is_open && has_run && take_run(lane, run, is_disk_low, &entry);
+        is_open = is_open && has_run && take_run(queue, run, is_disk_low, &entry);
     }
-    struct list_node *rest = lane->batch.next;
-    while (rest != &lane->batch && LIST_ENTRY(rest, struct run, link)->is_in_entry) {
+    struct list_node *rest = queue->batch.next;
+    while (rest != &queue->batch && LIST_ENTRY(rest, struct run, link)->is_in_entry) {
         rest = rest->next;
     }
-    requeue_runs(lane, rest);
-    lane->effects = entry.size > 0 ? payload_from_buffer(&entry) : NULL;
+    requeue_runs(queue, rest);
+    queue->effects = entry.size > 0 ? payload_from_buffer(&entry) : NULL;
     result_free(&no_space);
 }
 
-bool batch_handle_results(struct lane *lane, struct buffer *frame, struct slice bytes) {
+bool batch_handle_results(struct script_queue *queue, struct buffer *frame, struct slice bytes) {
     struct reader done = reader_make(bytes);
     uint32_t count = reader_u32(&done);
-    if (!parse_results(lane, frame, &done, count)) {
+    if (!parse_results(queue, frame, &done, count)) {
         return false;
     }
-    if (lane->is_read_only) {
-        finish_read_only(lane, count > 0);
+    if (queue->is_read_only) {
+        finish_read_only(queue, count > 0);
     } else if (count == 0) {
-        lane_first(lane)->tries++;
+        script_queue_first(queue)->tries++;
     } else {
-        build_entry(lane, count);
+        build_entry(queue, count);
     }
     return true;
 }
@@ -310,7 +314,7 @@ static bool must_run(const struct run *run) {
 
 /* Adds effects without writes. Those of a decided script have a time that never comes, so they
  * would conflict and return it to the queue if its token and ONCE let them pass after all. */
-static void add_empty_effects(struct lane *lane, struct run *run, struct buffer *entry) {
+static void add_empty_effects(struct script_queue *queue, struct run *run, struct buffer *entry) {
     const struct command replay = {.kind = COMMAND_SCRIPT_REPLAY,
                                    .project = run->command.project,
                                    .token = run->command.token};
@@ -324,27 +328,27 @@ static void add_empty_effects(struct lane *lane, struct run *run, struct buffer 
     command_encode(&effects, &replay, (struct slice[]){buffer_slice(&summary), SLICE_U64(0)}, 2);
     run->effects = buffer_slice(&effects);
     run->frame = NULL;
-    add_effects(lane, run, entry);
+    add_effects(queue, run, entry);
     buffer_free(&summary);
     buffer_free(&effects);
 }
 
-bool batch_skip_decided(struct lane *lane) {
-    bool runs = must_run(lane_first(lane));
-    struct list_node *rest = lane->batch.next;
-    while (rest != &lane->batch && must_run(LIST_ENTRY(rest, struct run, link)) == runs) {
+bool batch_skip_decided(struct script_queue *queue) {
+    bool runs = must_run(script_queue_first(queue));
+    struct list_node *rest = queue->batch.next;
+    while (rest != &queue->batch && must_run(LIST_ENTRY(rest, struct run, link)) == runs) {
         rest = rest->next;
     }
-    requeue_runs(lane, rest);
+    requeue_runs(queue, rest);
     if (runs) {
         return false;
     }
     struct buffer entry = {0};
-    LIST_EACH(struct run, run, &lane->batch, link) {
-        add_empty_effects(lane, run, &entry);
+    LIST_EACH(struct run, run, &queue->batch, link) {
+        add_empty_effects(queue, run, &entry);
     }
-    lane->grows = false;
-    lane->ahead_ms = 0;
-    lane->effects = payload_from_buffer(&entry);
+    queue->grows = false;
+    queue->ahead_ms = 0;
+    queue->effects = payload_from_buffer(&entry);
     return true;
 }

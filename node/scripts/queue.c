@@ -1,45 +1,45 @@
-/* The lanes, and the lifetime of the runs in them. */
+/* The queues, and the lifetime of the runs in them. */
 #include "base/crc32c.h"
 #include "base/mem.h"
 #include "node/scripts/scripts_internal.h"
 #include "protocol/resp.h"
 
-static uint32_t lane_hash(struct slice project, bool is_read_only) {
+static uint32_t script_queue_hash(struct slice project, bool is_read_only) {
     return crc32c(is_read_only, project.data, project.size);
 }
 
-struct lane *lane_find(struct scripts *scripts, unsigned shard, struct slice project,
-                       bool is_read_only) {
-    uint32_t hash = lane_hash(project, is_read_only);
-    HASH_EACH_MATCH(struct lane, lane, &scripts->lanes, link, hash) {
-        if (lane->is_read_only == is_read_only && lane->shard == shard &&
-            slice_equal(lane_project(lane), project)) {
-            return lane;
+struct script_queue *script_queue_find(struct scripts *scripts, unsigned shard,
+                                       struct slice project, bool is_read_only) {
+    uint32_t hash = script_queue_hash(project, is_read_only);
+    HASH_EACH_MATCH(struct script_queue, queue, &scripts->queues, link, hash) {
+        if (queue->is_read_only == is_read_only && queue->shard == shard &&
+            slice_equal(script_queue_project(queue), project)) {
+            return queue;
         }
     }
     return NULL;
 }
 
-struct lane *lane_get(struct scripts *scripts, unsigned shard, struct slice project,
-                      bool is_read_only) {
-    struct lane *lane = lane_find(scripts, shard, project, is_read_only);
-    if (lane != NULL) {
-        return lane;
+struct script_queue *script_queue_get(struct scripts *scripts, unsigned shard, struct slice project,
+                                      bool is_read_only) {
+    struct script_queue *queue = script_queue_find(scripts, shard, project, is_read_only);
+    if (queue != NULL) {
+        return queue;
     }
-    lane = mem_zalloc(1, sizeof *lane + project.size);
-    lane->scripts = scripts;
-    lane->shard = shard;
-    lane->is_read_only = is_read_only;
-    lane->name_size = project.size;
-    memcpy(lane->name, project.data, project.size);
-    list_init(&lane->queued);
-    list_init(&lane->waiting);
-    list_init(&lane->proposed);
-    list_init(&lane->batch);
-    list_init(&lane->finished);
-    hash_table_insert(&scripts->lanes, &lane->link, lane_hash(project, is_read_only));
-    list_push(&scripts->queue, &lane->queued);
-    return lane;
+    queue = mem_zalloc(1, sizeof *queue + project.size);
+    queue->scripts = scripts;
+    queue->shard = shard;
+    queue->is_read_only = is_read_only;
+    queue->name_size = project.size;
+    memcpy(queue->name, project.data, project.size);
+    list_init(&queue->state_link);
+    list_init(&queue->waiting);
+    list_init(&queue->proposed);
+    list_init(&queue->batch);
+    list_init(&queue->finished);
+    hash_table_insert(&scripts->queues, &queue->link, script_queue_hash(project, is_read_only));
+    list_push(&scripts->waiting, &queue->state_link);
+    return queue;
 }
 
 static void release_run(struct run *run) {
@@ -51,51 +51,52 @@ static void release_run(struct run *run) {
     mem_free(run);
 }
 
-void lane_release_finished(struct lane *lane) {
-    while (!list_empty(&lane->finished)) {
-        release_run(LIST_ENTRY(lane->finished.next, struct run, link));
+void script_queue_release_finished(struct script_queue *queue) {
+    while (!list_empty(&queue->finished)) {
+        release_run(LIST_ENTRY(queue->finished.next, struct run, link));
     }
 }
 
-void lane_free(struct lane *lane) {
-    ASSERT(list_empty(&lane->waiting) && list_empty(&lane->proposed) && list_empty(&lane->batch) &&
-           lane->n_reads == 0);
-    lane_release_finished(lane);
-    router_release_hold(&lane->hold);
-    hash_table_remove(&lane->scripts->lanes, &lane->link);
-    list_remove(&lane->queued);
-    result_free(&lane->rows_read);
-    result_free(&lane->sources_result);
-    payload_unref(lane->effects);
-    mem_free(lane->batch_sources);
-    buffer_free(&lane->names);
-    mem_free(lane);
+void script_queue_free(struct script_queue *queue) {
+    ASSERT(list_empty(&queue->waiting) && list_empty(&queue->proposed) &&
+           list_empty(&queue->batch) && queue->n_reads == 0);
+    script_queue_release_finished(queue);
+    router_release_hold(&queue->hold);
+    hash_table_remove(&queue->scripts->queues, &queue->link);
+    list_remove(&queue->state_link);
+    result_free(&queue->rows_read);
+    result_free(&queue->sources_result);
+    payload_unref(queue->effects);
+    mem_free(queue->batch_sources);
+    buffer_free(&queue->names);
+    mem_free(queue);
 }
 
-void lane_set_state(struct lane *lane, enum lane_state state) {
-    struct scripts *scripts = lane->scripts;
-    scripts->n_reading -= lane->state == LANE_READING;
-    scripts->n_reading += state == LANE_READING;
-    scripts->n_reading_in_shard[lane->shard] -= lane->state == LANE_READING;
-    scripts->n_reading_in_shard[lane->shard] += state == LANE_READING;
-    if (lane->is_long && state != LANE_READING && state != LANE_RUNNING) {
-        lane->is_long = false;
+void script_queue_set_state(struct script_queue *queue, enum script_queue_state state) {
+    struct scripts *scripts = queue->scripts;
+    scripts->n_reading -= queue->state == SCRIPT_QUEUE_READING;
+    scripts->n_reading += state == SCRIPT_QUEUE_READING;
+    scripts->n_reading_in_shard[queue->shard] -= queue->state == SCRIPT_QUEUE_READING;
+    scripts->n_reading_in_shard[queue->shard] += state == SCRIPT_QUEUE_READING;
+    if (queue->is_long && state != SCRIPT_QUEUE_READING && state != SCRIPT_QUEUE_RUNNING) {
+        queue->is_long = false;
         scripts->n_long--;
     }
-    lane->state = state;
-    list_move(state == LANE_WAITING ? &scripts->queue : &scripts->busy, &lane->queued);
+    queue->state = state;
+    list_move(state == SCRIPT_QUEUE_WAITING ? &scripts->waiting : &scripts->busy,
+              &queue->state_link);
 }
 
 uint64_t run_bytes(const struct run *run) {
     return SCRIPTS_CALL_OVERHEAD_BYTES + run->script.command.size;
 }
 
-void run_free(struct lane *lane, struct run *run) {
+void run_free(struct script_queue *queue, struct run *run) {
     uint64_t bytes = run_bytes(run);
-    lane->bytes -= bytes;
-    lane->scripts->waiting_bytes -= bytes;
-    if (run->was_batched && lane->state != LANE_WAITING) {
-        list_move(&lane->finished, &run->link);
+    queue->bytes -= bytes;
+    queue->scripts->waiting_bytes -= bytes;
+    if (run->was_batched && queue->state != SCRIPT_QUEUE_WAITING) {
+        list_move(&queue->finished, &run->link);
     } else {
         release_run(run);
     }
@@ -118,36 +119,37 @@ void run_refuse_unqueued(struct scripts *scripts, struct run *run, enum error_co
     release_run(run);
 }
 
-void run_answer(struct lane *lane, struct run *run, struct result *result) {
+void run_answer(struct script_queue *queue, struct run *run, struct result *result) {
     if (run->op != NULL) {
-        run->op->seen_index = lane->read_index;
-        run->op->shard = lane->read_index > 0 ? lane->read_shard : run->op->shard;
+        run->op->seen_index = queue->read_index;
+        run->op->shard = queue->read_index > 0 ? queue->read_shard : run->op->shard;
     }
-    send_result(lane->scripts, run, result);
-    run_free(lane, run);
+    send_result(queue->scripts, run, result);
+    run_free(queue, run);
 }
 
-void run_refuse(struct lane *lane, struct run *run, enum error_code code, const char *text) {
+void run_refuse(struct script_queue *queue, struct run *run, enum error_code code,
+                const char *text) {
     struct result result = {0};
     result_set_error(&result, code, "%s", text);
-    run_answer(lane, run, &result);
+    run_answer(queue, run, &result);
 }
 
-void run_fail(struct lane *lane, struct run *run, enum error_code code, const char *text) {
+void run_fail(struct script_queue *queue, struct run *run, enum error_code code, const char *text) {
     if (run->once.size > 0) {
         resp_write_error(&run->failure, error_prefix(code), text);
     } else {
-        run_refuse(lane, run, code, text);
+        run_refuse(queue, run, code, text);
     }
 }
 
-bool run_is_wanted(const struct lane *lane, const struct run *run) {
-    return run->op != NULL || router_wants_script(lane->scripts->options.router, &run->script);
+bool run_is_wanted(const struct script_queue *queue, const struct run *run) {
+    return run->op != NULL || router_wants_script(queue->scripts->options.router, &run->script);
 }
 
-void requeue_runs(struct lane *lane, struct list_node *from) {
-    struct list_node *others = lane->waiting.next;
-    while (from != &lane->batch) {
+void requeue_runs(struct script_queue *queue, struct list_node *from) {
+    struct list_node *others = queue->waiting.next;
+    while (from != &queue->batch) {
         struct list_node *next = from->next;
         list_remove(from);
         list_insert_before(others, from);
@@ -155,24 +157,24 @@ void requeue_runs(struct lane *lane, struct list_node *from) {
     }
 }
 
-void lane_requeue_proposed(struct lane *lane) {
-    list_splice_tail(&lane->proposed, &lane->waiting);
-    list_splice_tail(&lane->waiting, &lane->proposed);
+void script_queue_requeue_proposed(struct script_queue *queue) {
+    list_splice_tail(&queue->proposed, &queue->waiting);
+    list_splice_tail(&queue->waiting, &queue->proposed);
 }
 
-void lane_drop_unwanted(struct lane *lane, struct list_node *runs) {
+void script_queue_drop_unwanted(struct script_queue *queue, struct list_node *runs) {
     LIST_EACH_SAFE(struct run, run, runs, link) {
-        if (!run_is_wanted(lane, run)) {
-            run_free(lane, run);
+        if (!run_is_wanted(queue, run)) {
+            run_free(queue, run);
         }
     }
 }
 
-void lane_end_batch(struct lane *lane) {
-    router_release_hold(&lane->hold);
-    payload_unref(lane->effects);
-    lane->effects = NULL;
-    requeue_runs(lane, lane->batch.next);
-    lane_release_finished(lane);
-    lane_set_state(lane, LANE_WAITING);
+void script_queue_end_batch(struct script_queue *queue) {
+    router_release_hold(&queue->hold);
+    payload_unref(queue->effects);
+    queue->effects = NULL;
+    requeue_runs(queue, queue->batch.next);
+    script_queue_release_finished(queue);
+    script_queue_set_state(queue, SCRIPT_QUEUE_WAITING);
 }

@@ -6,109 +6,108 @@
 #include "node/scripts/scripts_internal.h"
 
 /* Removes the parts that precede the rows. */
-static void take_preamble(struct lane *lane, enum command_kind kind, struct buffer *data) {
+static void take_preamble(struct script_queue *queue, enum command_kind kind, struct buffer *data) {
     struct reader reader = reader_make(buffer_slice(data));
     uint64_t project_id = reader_u64(&reader);
-    lane->is_replaced = lane->has_read && project_id != lane->project_id;
-    lane->project_id = project_id;
+    queue->is_replaced = queue->has_read && project_id != queue->project_id;
+    queue->project_id = project_id;
     if (kind == COMMAND_SCRIPT_BEGIN) {
-        lane->cpu_limit_ms = reader_u32(&reader);
-        lane->max_work = reader_u32(&reader);
-        LIST_EACH(struct run, run, &lane->batch, link) {
-            run->is_decided = reader_u8(&reader) != 0 && !lane->is_read_only;
+        queue->cpu_limit_ms = reader_u32(&reader);
+        queue->max_work = reader_u32(&reader);
+        LIST_EACH(struct run, run, &queue->batch, link) {
+            run->is_decided = reader_u8(&reader) != 0 && !queue->is_read_only;
         }
     }
     buffer_consume(data, data->size - reader.rest.size);
 }
 
-static void check_project(struct lane *lane) {
+static void check_project(struct script_queue *queue) {
     const uint8_t no_names[sizeof(uint32_t)] = {0};
     const struct command command = {.kind = COMMAND_SCRIPT_ROWS,
-                                    .project = lane_project(lane),
+                                    .project = script_queue_project(queue),
                                     .n_args = 1,
                                     .args = slice_make(no_names, sizeof no_names)};
-    reads_submit(lane, &lane->check, &command);
+    reads_submit(queue, &queue->check, &command);
 }
 
-static void on_rows(struct lane *lane, const struct op *op) {
-    if (lane->has_level_5 && lane->rows_read.kind == RESULT_BULK) {
-        take_preamble(lane, lane->rows_kind, &lane->rows_read.data);
-    } else if (lane->has_level_5 && lane->rows_read.kind != RESULT_ERROR) {
-        lane->needs_check = true;
+static void on_rows(struct script_queue *queue, const struct op *op) {
+    if (queue->has_level_5 && queue->rows_read.kind == RESULT_BULK) {
+        take_preamble(queue, queue->rows_kind, &queue->rows_read.data);
+    } else if (queue->has_level_5 && queue->rows_read.kind != RESULT_ERROR) {
+        queue->needs_check = true;
     }
-    lane->is_torn =
-        lane->is_torn ||
-        (lane->has_read && (op->seen_index != lane->read_index || op->shard != lane->read_shard));
-    lane->has_read = true;
-    lane->read_index = op->seen_index;
-    lane->read_shard = op->shard;
+    queue->is_torn = queue->is_torn || (queue->has_read && (op->seen_index != queue->read_index ||
+                                                            op->shard != queue->read_shard));
+    queue->has_read = true;
+    queue->read_index = op->seen_index;
+    queue->read_shard = op->shard;
 }
 
 static void on_read(struct op *op, struct result *result) {
-    struct lane *lane = op->data;
-    struct result *read = op == &lane->texts ? &lane->sources_result : &lane->rows_read;
+    struct script_queue *queue = op->data;
+    struct result *read = op == &queue->texts ? &queue->sources_result : &queue->rows_read;
     buffer_free(&op->command);
-    lane->n_reads--;
-    if (op == &lane->check && result->kind != RESULT_ERROR) {
-        take_preamble(lane, COMMAND_SCRIPT_ROWS, &result->data);
+    queue->n_reads--;
+    if (op == &queue->check && result->kind != RESULT_ERROR) {
+        take_preamble(queue, COMMAND_SCRIPT_ROWS, &result->data);
         return;
     }
     result_free(read);
     *read = *result;
     *result = (struct result){0};
-    if (op == &lane->rows) {
-        on_rows(lane, op);
+    if (op == &queue->rows) {
+        on_rows(queue, op);
     }
 }
 
 /* IDs are never reused, so the same ID before and after a read proves whose data it returned. */
-bool reads_are_done(struct lane *lane) {
-    if (lane->needs_check) {
-        lane->needs_check = false;
-        check_project(lane);
+bool reads_are_done(struct script_queue *queue) {
+    if (queue->needs_check) {
+        queue->needs_check = false;
+        check_project(queue);
     }
-    return lane->n_reads == 0;
+    return queue->n_reads == 0;
 }
 
 /* On the leader, a read must see every source whose storage was acknowledged, and every write that
  * precedes the hold. A read-only script uses its client's read consistency. */
-void reads_submit(struct lane *lane, struct op *op, const struct command *command) {
-    const struct run *run = lane_first(lane);
-    *op = (struct op){.shard = lane->shard,
+void reads_submit(struct script_queue *queue, struct op *op, const struct command *command) {
+    const struct run *run = script_queue_first(queue);
+    *op = (struct op){.shard = queue->shard,
                       .stays = run->op == NULL, /* after a split, the gateway reroutes the script */
                       .is_write = command_is_write(command->kind),
                       .level = READ_SESSION,
-                      .min_index = lane->min_index,
-                      .client = (uintptr_t)lane,
+                      .min_index = queue->min_index,
+                      .client = (uintptr_t)queue,
                       .done = on_read,
-                      .data = lane};
+                      .data = queue};
     if (run->op != NULL) {
-        op->level = lane->is_delegated ? READ_LINEARIZABLE : run->op->level;
+        op->level = queue->is_delegated ? READ_LINEARIZABLE : run->op->level;
         op->min_index = run->op->min_index;
         op->max_stale_ms = run->op->max_stale_ms;
     }
-    if (op == &lane->rows) {
-        lane->rows_kind = command->kind;
+    if (op == &queue->rows) {
+        queue->rows_kind = command->kind;
     }
     command_copy(&op->command, command);
-    lane->n_reads++;
-    router_submit(lane->scripts->options.router, op);
+    queue->n_reads++;
+    router_submit(queue->scripts->options.router, op);
 }
 
-static void read_database(struct lane *lane, struct command *command) {
-    const struct run *run = lane_first(lane);
+static void read_database(struct script_queue *queue, struct command *command) {
+    const struct run *run = script_queue_first(queue);
     command->project = run->command.project;
     command->token = run->op != NULL ? run->command.token : COMMAND_TOKEN_OPEN;
-    reads_submit(lane, &lane->rows, command);
+    reads_submit(queue, &queue->rows, command);
 }
 
 /* Below feature level 5 there are only strings, and the node that answers may know only ROWS. That
  * operation fails if its result is too large, so it gets at most `most` keys. */
-static void read_rows(struct lane *lane, struct slice names, uint32_t most) {
-    struct command command = {.kind = lane->has_level_5 ? COMMAND_SCRIPT_ROWS : COMMAND_ROWS};
+static void read_rows(struct script_queue *queue, struct slice names, uint32_t most) {
+    struct command command = {.kind = queue->has_level_5 ? COMMAND_SCRIPT_ROWS : COMMAND_ROWS};
     struct reader reader = reader_make(names);
     struct buffer args = {0};
-    if (lane->has_level_5) {
+    if (queue->has_level_5) {
         buffer_put_bytes(&args, names);
         command.n_args = 1;
     } else {
@@ -119,7 +118,7 @@ static void read_rows(struct lane *lane, struct slice names, uint32_t most) {
     }
     command.args = buffer_slice(&args);
     if (command.n_args > 0) {
-        read_database(lane, &command);
+        read_database(queue, &command);
     }
     buffer_free(&args);
 }
@@ -150,10 +149,10 @@ static void add_keys(struct key_list *list, struct slice encoded, struct slice p
 }
 
 /* Keys beyond the limits are fetched on demand. */
-static void gather_names(struct lane *lane) {
+static void gather_names(struct script_queue *queue) {
     struct key_list list = {0};
     struct slice previous = {0};
-    LIST_EACH(const struct run, run, &lane->batch, link) {
+    LIST_EACH(const struct run, run, &queue->batch, link) {
         for (uint32_t i = 0; i < run->n_calls; i++) {
             add_keys(&list, run->calls[i].keys, previous);
             previous = run->calls[i].keys;
@@ -162,19 +161,19 @@ static void gather_names(struct lane *lane) {
     if (list.n > 0) {
         qsort(list.keys, list.n, sizeof list.keys[0], compare_keys);
     }
-    lane->names.size = 0;
-    for (uint32_t i = 0; i < list.n && lane->names.size < SCRIPT_NAMES_BYTES; i++) {
+    queue->names.size = 0;
+    for (uint32_t i = 0; i < list.n && queue->names.size < SCRIPT_NAMES_BYTES; i++) {
         if (i == 0 || !slice_equal(list.keys[i - 1], list.keys[i])) {
-            row_name_encode(&lane->names, (struct row_name){ROW_OF_KEY, list.keys[i]});
+            row_name_encode(&queue->names, (struct row_name){ROW_OF_KEY, list.keys[i]});
         }
     }
-    buffer_append_slice(&lane->names, buffer_slice(&lane_first(lane)->requested));
+    buffer_append_slice(&queue->names, buffer_slice(&script_queue_first(queue)->requested));
     mem_free(list.keys);
 }
 
-static void read_with_callers(struct lane *lane, struct slice names) {
+static void read_with_callers(struct script_queue *queue, struct slice names) {
     struct buffer callers = {0}, args = {0};
-    LIST_EACH(const struct run, run, &lane->batch, link) {
+    LIST_EACH(const struct run, run, &queue->batch, link) {
         buffer_put_u64(&callers, run->command.token);
         buffer_put_bytes(&callers, run->once.size > 0 ? command_view(run->once).args : run->once);
     }
@@ -182,28 +181,28 @@ static void read_with_callers(struct lane *lane, struct slice names) {
     buffer_put_bytes(&args, buffer_slice(&callers));
     struct command command = {
         .kind = COMMAND_SCRIPT_BEGIN, .n_args = 2, .args = buffer_slice(&args)};
-    read_database(lane, &command);
+    read_database(queue, &command);
     buffer_free(&callers);
     buffer_free(&args);
 }
 
-void reads_begin(struct lane *lane) {
-    result_free(&lane->rows_read);
-    lane->has_read = false;
-    lane->is_torn = false;
-    lane->is_replaced = false;
-    lane->needs_hold = false;
-    lane->read_index = 0;
-    lane->fetched_bytes = 0;
-    lane->cpu_limit_ms = LIMIT_SCRIPT_CPU_LEVEL_5_MS;
-    lane->max_work = LIMIT_COMMAND_WORK;
-    gather_names(lane);
-    struct slice names = lane->index == 0 ? buffer_slice(&lane->names) : (struct slice){0};
+void reads_begin(struct script_queue *queue) {
+    result_free(&queue->rows_read);
+    queue->has_read = false;
+    queue->is_torn = false;
+    queue->is_replaced = false;
+    queue->needs_hold = false;
+    queue->read_index = 0;
+    queue->fetched_bytes = 0;
+    queue->cpu_limit_ms = LIMIT_SCRIPT_CPU_LEVEL_5_MS;
+    queue->max_work = LIMIT_COMMAND_WORK;
+    gather_names(queue);
+    struct slice names = queue->index == 0 ? buffer_slice(&queue->names) : (struct slice){0};
     /* A leader reads its own replica, which knows SCRIPT_BEGIN at every level. */
-    if (lane->has_level_5 && (!lane->is_read_only || lane_has_level_6(lane))) {
-        read_with_callers(lane, names);
+    if (queue->has_level_5 && (!queue->is_read_only || script_queue_has_level_6(queue))) {
+        read_with_callers(queue, names);
     } else {
-        read_rows(lane, names, LIMIT_RESP_ARGS);
+        read_rows(queue, names, LIMIT_RESP_ARGS);
     }
 }
 
@@ -211,54 +210,55 @@ void reads_begin(struct lane *lane) {
 
 /* Holds the project's other writes from here on. A hold that an earlier read relied on must not be
  * replaced. */
-static void hold_writes(struct lane *lane) {
-    if (!lane->needs_hold && !lane->is_read_only && lane_has_level_6(lane)) {
-        router_hold(lane->scripts->options.router, lane->shard, lane_project(lane), &lane->hold);
-        lane->needs_hold = lane->hold.route != NULL;
-        if (lane->needs_hold && lane->hold.index > lane->min_index) {
-            lane->min_index = lane->hold.index;
+static void hold_writes(struct script_queue *queue) {
+    if (!queue->needs_hold && !queue->is_read_only && script_queue_has_level_6(queue)) {
+        router_hold(queue->scripts->options.router, queue->shard, script_queue_project(queue),
+                    &queue->hold);
+        queue->needs_hold = queue->hold.route != NULL;
+        if (queue->needs_hold && queue->hold.index > queue->min_index) {
+            queue->min_index = queue->hold.index;
         }
     }
 }
 
 /* A batch that reads this much would probably conflict, and checking all its keys would double the
  * work of the replicas. */
-static void hold_if_large(struct lane *lane, size_t names_bytes) {
+static void hold_if_large(struct script_queue *queue, size_t names_bytes) {
     enum { LARGE_NAMES_BYTES = 256 << 10 };
-    lane->fetched_bytes += names_bytes;
-    if (lane->fetched_bytes >= LARGE_NAMES_BYTES) {
-        hold_writes(lane);
+    queue->fetched_bytes += names_bytes;
+    if (queue->fetched_bytes >= LARGE_NAMES_BYTES) {
+        hold_writes(queue);
     }
 }
 
-bool reads_fetch(struct lane *lane, struct slice names) {
+bool reads_fetch(struct script_queue *queue, struct slice names) {
     struct reader reader = reader_make(names);
     struct row_name name;
     bool has_pages = false;
     while (names.size <= 2 * SCRIPT_NAMES_BYTES && row_name_next(&reader, &name)) {
         has_pages = has_pages || name.space == ROW_OF_PAGE;
     }
-    if (names.size == 0 || !reader_done(&reader) || (has_pages && !lane->has_level_5)) {
+    if (names.size == 0 || !reader_done(&reader) || (has_pages && !queue->has_level_5)) {
         return false;
     }
-    struct buffer *requested = &lane_first(lane)->requested;
+    struct buffer *requested = &script_queue_first(queue)->requested;
     if (requested->size < SCRIPT_NAMES_BYTES) {
         buffer_append_slice(requested, names);
     }
-    hold_if_large(lane, names.size);
-    read_rows(lane, names, 1);
+    hold_if_large(queue, names.size);
+    read_rows(queue, names, 1);
     return true;
 }
 
-bool reads_scan(struct lane *lane, struct slice bytes) {
+bool reads_scan(struct script_queue *queue, struct slice bytes) {
     struct command command;
-    if (!lane->has_level_5 || command_decode(bytes, &command, NULL) != ERROR_NONE ||
+    if (!queue->has_level_5 || command_decode(bytes, &command, NULL) != ERROR_NONE ||
         !script_is_scan(command.kind)) {
         return false;
     }
-    hold_writes(lane); /* Without a hold, the batch has to run again. */
-    lane->needs_hold = true;
-    read_database(lane, &command);
+    hold_writes(queue); /* Without a hold, the batch has to run again. */
+    queue->needs_hold = true;
+    read_database(queue, &command);
     return true;
 }
 
@@ -279,19 +279,19 @@ static struct script_row next_string(struct reader *rows) {
     return row;
 }
 
-void reads_put_rows(struct lane *lane, struct buffer *frame) {
-    struct reader rows = reader_make(buffer_slice(&lane->rows_read.data));
+void reads_put_rows(struct script_queue *queue, struct buffer *frame) {
+    struct reader rows = reader_make(buffer_slice(&queue->rows_read.data));
     /* An overlapping batch has read no rows yet, and will read them at min_index or later. */
-    bool is_early = !lane->is_read_only && lane->read_index < lane->min_index;
-    buffer_put_u64(frame, is_early ? lane->min_index : lane->read_index);
-    buffer_put_u8(frame, lane->needs_hold && lane->hold.route != NULL);
-    if (lane->rows_read.kind == RESULT_BULK) {
+    bool is_early = !queue->is_read_only && queue->read_index < queue->min_index;
+    buffer_put_u64(frame, is_early ? queue->min_index : queue->read_index);
+    buffer_put_u8(frame, queue->needs_hold && queue->hold.route != NULL);
+    if (queue->rows_read.kind == RESULT_BULK) {
         buffer_append_slice(frame, rows.rest);
-    } else if (lane->rows_read.kind == RESULT_ARRAY) {
+    } else if (queue->rows_read.kind == RESULT_ARRAY) {
         for (uint32_t left = reader_u32(&rows); left > 0; left--) {
             const struct script_row row = next_string(&rows);
             script_row_encode(frame, &row);
         }
     }
-    result_free(&lane->rows_read);
+    result_free(&queue->rows_read);
 }

@@ -9,41 +9,42 @@
 
 /* ---- accepting calls ---- */
 
-static bool kill_running(struct lane *lane) {
-    if (lane == NULL || lane->state != LANE_RUNNING || !lane->has_begun) {
+static bool kill_running(struct script_queue *queue) {
+    if (queue == NULL || queue->state != SCRIPT_QUEUE_RUNNING || !queue->has_begun) {
         return false;
     }
-    sandboxes_kill(lane->scripts->options.sandboxes, lane, false);
-    lane->is_killed = true;
+    sandboxes_kill(queue->scripts->options.sandboxes, queue, false);
+    queue->is_killed = true;
     return true;
 }
 
 /* Handles SCRIPT KILL. Stops the project's running script on this node, preferring one that may
  * write over a read-only one. */
-static void answer_kill(struct lane *lane, struct run *run) {
+static void answer_kill(struct script_queue *queue, struct run *run) {
     struct result result = {.kind = RESULT_REPLY};
-    bool is_signaled =
-        kill_running(lane_find(lane->scripts, lane->shard, lane_project(lane), false)) ||
-        kill_running(lane_find(lane->scripts, lane->shard, lane_project(lane), true));
+    bool is_signaled = kill_running(script_queue_find(queue->scripts, queue->shard,
+                                                      script_queue_project(queue), false)) ||
+                       kill_running(script_queue_find(queue->scripts, queue->shard,
+                                                      script_queue_project(queue), true));
     buffer_append_slice(
         &result.data,
         slice_of(is_signaled ? "+OK\r\n" : "-NOTBUSY No scripts in execution right now.\r\n"));
-    run_answer(lane, run, &result);
+    run_answer(queue, run, &result);
 }
 
-static void add_run(struct lane *lane, struct run *run) {
-    struct scripts *scripts = lane->scripts;
+static void add_run(struct script_queue *queue, struct run *run) {
+    struct scripts *scripts = queue->scripts;
     uint64_t bytes = run_bytes(run);
-    bool fits = fair_share_allows(SCRIPTS_WAITING_BYTES, scripts->waiting_bytes, lane->bytes);
+    bool fits = fair_share_allows(SCRIPTS_WAITING_BYTES, scripts->waiting_bytes, queue->bytes);
     run->since_ms = scripts_now(scripts);
-    lane->bytes += bytes;
+    queue->bytes += bytes;
     scripts->waiting_bytes += bytes;
-    list_push(&lane->waiting, &run->link);
+    list_push(&queue->waiting, &run->link);
     if ((run->calls[0].flags & SCRIPT_CALL_KILL) != 0) {
-        answer_kill(lane, run);
+        answer_kill(queue, run);
     } else if (!fits) {
         run_refuse(
-            lane, run, ERROR_BUSY,
+            queue, run, ERROR_BUSY,
             "too many scripts of this project are queued at the leader of its shard; try again");
     }
 }
@@ -88,7 +89,7 @@ static void accept_run(struct scripts *scripts, struct run *run) {
         return;
     }
     unsigned shard = op != NULL ? op->shard : run->script.shard;
-    add_run(lane_get(scripts, shard, project_owner(run->command.project), op != NULL), run);
+    add_run(script_queue_get(scripts, shard, project_owner(run->command.project), op != NULL), run);
 }
 
 static void take_calls(struct scripts *scripts) {
@@ -115,41 +116,41 @@ void scripts_submit(struct scripts *scripts, struct op *op) {
 /* ---- scheduling ---- */
 
 /* Scripts need a feature level at which every node understands their commands. */
-static bool cluster_supports_scripts(const struct lane *lane) {
-    return router_supports_scripts(lane->scripts->options.router, lane->shard);
+static bool cluster_supports_scripts(const struct script_queue *queue) {
+    return router_supports_scripts(queue->scripts->options.router, queue->shard);
 }
 
 /* Returns why a script should not wait any longer, or NULL. Scripts wait for as long as those
  * before them make progress, except below feature level 6, whose gateways would time out. */
-static const char *reason_to_give_up(const struct lane *lane, const struct run *run,
+static const char *reason_to_give_up(const struct script_queue *queue, const struct run *run,
                                      uint64_t now_ms) {
     if (run->since_ms + SCRIPTS_WAIT_MS > now_ms) {
         return NULL;
     }
-    bool may_wait = lane_has_level_6(lane);
+    bool may_wait = script_queue_has_level_6(queue);
     if (may_wait ? run->n_attempts >= SCRIPTS_ATTEMPTS : run->tries > 0) {
         return "concurrent writes or other large scripts interrupted this script on every run; "
                "this attempt had no effect; try again";
     }
-    bool keeps_timing_out = lane->n_timeouts > 1 && run->failure.size == 0;
-    if (!may_wait || keeps_timing_out || lane->progress_ms + SCRIPTS_WAIT_MS <= now_ms) {
+    bool keeps_timing_out = queue->n_timeouts > 1 && run->failure.size == 0;
+    if (!may_wait || keeps_timing_out || queue->progress_ms + SCRIPTS_WAIT_MS <= now_ms) {
         return "the script timed out behind earlier scripts of this project; this attempt had no "
                "effect; try again";
     }
     return NULL;
 }
 
-static void reject_timed_out(struct lane *lane, uint64_t now_ms) {
-    LIST_DRAIN(struct run, run, &lane->waiting, link) {
-        const char *reason = reason_to_give_up(lane, run, now_ms);
+static void reject_timed_out(struct script_queue *queue, uint64_t now_ms) {
+    LIST_DRAIN(struct run, run, &queue->waiting, link) {
+        const char *reason = reason_to_give_up(queue, run, now_ms);
         if (reason == NULL) {
             return;
         }
-        if (cluster_supports_scripts(lane)) {
-            run_refuse(lane, run, ERROR_BUSY, reason);
+        if (cluster_supports_scripts(queue)) {
+            run_refuse(queue, run, ERROR_BUSY, reason);
         } else {
             /* That level needs no finalization, so it follows once all nodes are connected. */
-            run_refuse(lane, run, ERROR_NOLEADER,
+            run_refuse(queue, run, ERROR_NOLEADER,
                        "this shard has not reached the feature level for scripts yet; try again");
         }
     }
@@ -163,42 +164,45 @@ static void renew_runs(struct router *router, const struct list_node *runs, uint
     }
 }
 
-/* Keeps the gateways of working lanes from timing out. */
-static void renew_lanes(struct scripts *scripts) {
+/* Keeps the gateways of working queues from timing out. */
+static void renew_queues(struct scripts *scripts) {
     struct router *router = scripts->options.router;
     uint64_t now_ms = scripts_now(scripts), previous_ms = scripts->renewed_ms;
     if (now_ms < previous_ms + router_renewal_ms(router)) {
         return;
     }
     scripts->renewed_ms = now_ms;
-    HASH_EACH(struct lane, lane, &scripts->lanes, link) {
+    HASH_EACH(struct script_queue, queue, &scripts->queues, link) {
         /* A read may be throttled, and has a timeout of its own. */
-        bool awaits_reads = lane->index == 0 && (lane->n_reads > 0 || lane->state == LANE_READING);
-        if (awaits_reads || router_runs_long_request(router, lane->shard)) {
-            lane->progress_ms = now_ms > lane->progress_ms ? now_ms : lane->progress_ms;
+        bool awaits_reads =
+            queue->index == 0 && (queue->n_reads > 0 || queue->state == SCRIPT_QUEUE_READING);
+        if (awaits_reads || router_runs_long_request(router, queue->shard)) {
+            queue->progress_ms = now_ms > queue->progress_ms ? now_ms : queue->progress_ms;
         }
-        if (!lane->is_read_only && lane->progress_ms >= previous_ms && lane_has_level_6(lane)) {
-            renew_runs(router, &lane->proposed, previous_ms);
-            renew_runs(router, &lane->batch, previous_ms);
-            renew_runs(router, &lane->waiting, previous_ms);
-            router_renew_hold(&lane->hold);
+        if (!queue->is_read_only && queue->progress_ms >= previous_ms &&
+            script_queue_has_level_6(queue)) {
+            renew_runs(router, &queue->proposed, previous_ms);
+            renew_runs(router, &queue->batch, previous_ms);
+            renew_runs(router, &queue->waiting, previous_ms);
+            router_renew_hold(&queue->hold);
         }
     }
 }
 
 /* A batch that overlaps another occupies its sandbox while it waits, so it takes only a spare one.
  */
-static bool may_overlap(const struct lane *lane, unsigned free) {
-    return lane->bytes >= lane->overlap_bytes &&
-           free > sandboxes_capacity(lane->scripts->options.sandboxes) / 2;
+static bool may_overlap(const struct script_queue *queue, unsigned free) {
+    return queue->bytes >= queue->overlap_bytes &&
+           free > sandboxes_capacity(queue->scripts->options.sandboxes) / 2;
 }
 
 /* Returns the number of sandboxes that are neither running nor reserved. A reservation expires,
  * so that a shard that is slow to answer does not stop the scripts of other shards. */
 static unsigned count_free_sandboxes(struct scripts *scripts, uint64_t now_ms) {
     unsigned free = sandboxes_available(scripts->options.sandboxes);
-    LIST_EACH(const struct lane, lane, &scripts->busy, queued) {
-        if (lane->state == LANE_READING && (lane->n_reads == 0 || now_ms < lane->until_ms)) {
+    LIST_EACH(const struct script_queue, queue, &scripts->busy, state_link) {
+        if (queue->state == SCRIPT_QUEUE_READING &&
+            (queue->n_reads == 0 || now_ms < queue->until_ms)) {
             scripts->has_waiter |= free == 0;
             free -= free > 0;
         }
@@ -206,49 +210,50 @@ static unsigned count_free_sandboxes(struct scripts *scripts, uint64_t now_ms) {
     return free;
 }
 
-/* If the lane has to wait for other projects, this also records what it waits for. */
-static bool may_begin(struct lane *lane, unsigned free, uint64_t now_ms) {
-    struct scripts *scripts = lane->scripts;
-    if (list_empty(&lane->waiting) || lane->not_before_ms > now_ms ||
+/* If the queue has to wait for other projects, this also records what it waits for. */
+static bool may_begin(struct script_queue *queue, unsigned free, uint64_t now_ms) {
+    struct scripts *scripts = queue->scripts;
+    if (list_empty(&queue->waiting) || queue->not_before_ms > now_ms ||
         scripts->n_reading >= SCRIPTS_READING_MAX ||
-        scripts->n_reading_in_shard[lane->shard] >= SCRIPTS_READING_PER_SHARD ||
-        !cluster_supports_scripts(lane)) {
+        scripts->n_reading_in_shard[queue->shard] >= SCRIPTS_READING_PER_SHARD ||
+        !cluster_supports_scripts(queue)) {
         return false;
     }
-    bool has_slot = !lane->expects_long || scripts_have_long_slot(scripts);
+    bool has_slot = !queue->expects_long || scripts_have_long_slot(scripts);
     if (has_slot && free > 0) {
-        return lane->is_read_only || router_take_script_turn(scripts->options.router, lane->shard,
-                                                             project_owner(lane_project(lane)));
+        return queue->is_read_only ||
+               router_take_script_turn(scripts->options.router, queue->shard,
+                                       project_owner(script_queue_project(queue)));
     }
-    scripts->has_long_waiter |= lane->expects_long;
+    scripts->has_long_waiter |= queue->expects_long;
     scripts->has_waiter |= has_slot;
     return false;
 }
 
-/* Starts a batch for each waiting lane in queue order, while sandboxes are available. */
-static void start_lanes(struct scripts *scripts) {
+/* Starts a batch for each waiting queue in turn, while sandboxes are available. */
+static void start_queues(struct scripts *scripts) {
     uint64_t now_ms = scripts_now(scripts);
     scripts->has_waiter = false;
     scripts->has_long_waiter = false;
     unsigned free = count_free_sandboxes(scripts, now_ms);
-    LIST_EACH_SAFE(struct lane, lane, &scripts->queue, queued) {
-        commit_settle(lane);
-        if (lane->index == 0) {
-            lane_requeue_proposed(lane);
-            lane->progress_ms = now_ms; /* Its turn is certain to come. */
-        } else if (!may_overlap(lane, free)) {
-            reject_timed_out(lane, now_ms);
+    LIST_EACH_SAFE(struct script_queue, queue, &scripts->waiting, state_link) {
+        commit_settle(queue);
+        if (queue->index == 0) {
+            script_queue_requeue_proposed(queue);
+            queue->progress_ms = now_ms; /* Its turn is certain to come. */
+        } else if (!may_overlap(queue, free)) {
+            reject_timed_out(queue, now_ms);
             continue;
         }
-        lane_drop_unwanted(lane, &lane->waiting);
-        reject_timed_out(lane, now_ms);
-        if (lane->bytes == 0 && lane->contended_until_ms <= now_ms) {
-            lane_free(lane);
-        } else if (may_begin(lane, free, now_ms)) {
-            execution_begin(lane);
+        script_queue_drop_unwanted(queue, &queue->waiting);
+        reject_timed_out(queue, now_ms);
+        if (queue->bytes == 0 && queue->contended_until_ms <= now_ms) {
+            script_queue_free(queue);
+        } else if (may_begin(queue, free, now_ms)) {
+            execution_begin(queue);
             free--;
         } else {
-            router_release_hold(&lane->hold);
+            router_release_hold(&queue->hold);
         }
     }
 }
@@ -260,13 +265,13 @@ void scripts_run(struct scripts *scripts) {
         execution_take_event(scripts, &event);
         buffer_free(&event.frame);
     }
-    LIST_EACH_SAFE(struct lane, lane, &scripts->busy, queued) {
-        execution_advance(lane);
+    LIST_EACH_SAFE(struct script_queue, queue, &scripts->busy, state_link) {
+        execution_advance(queue);
     }
     take_calls(scripts);
-    start_lanes(scripts);
-    if (scripts->lanes.count > 0) {
-        renew_lanes(scripts);
+    start_queues(scripts);
+    if (scripts->queues.count > 0) {
+        renew_queues(scripts);
     }
 }
 
@@ -276,7 +281,7 @@ struct scripts *scripts_new(const struct scripts_options *options) {
     struct scripts *scripts = mem_zalloc(1, sizeof *scripts);
     scripts->options = *options;
     scripts->recent = recent_texts_new(SCRIPTS_SOURCE_CACHE_BYTES);
-    list_init(&scripts->queue);
+    list_init(&scripts->waiting);
     list_init(&scripts->busy);
     list_init(&scripts->submitted);
     return scripts;
@@ -285,17 +290,17 @@ struct scripts *scripts_new(const struct scripts_options *options) {
 static const char closing[] = "this node is shutting down";
 
 /* Fails read-only scripts. The router notifies the gateways of the other scripts. */
-static void close_lane(struct lane *lane) {
-    requeue_runs(lane, lane->batch.next);
-    lane_requeue_proposed(lane);
-    LIST_DRAIN(struct run, run, &lane->waiting, link) {
+static void close_queue(struct script_queue *queue) {
+    requeue_runs(queue, queue->batch.next);
+    script_queue_requeue_proposed(queue);
+    LIST_DRAIN(struct run, run, &queue->waiting, link) {
         if (run->op != NULL) {
-            run_refuse(lane, run, ERROR_NOLEADER, closing);
+            run_refuse(queue, run, ERROR_NOLEADER, closing);
         } else {
-            run_free(lane, run);
+            run_free(queue, run);
         }
     }
-    lane_free(lane);
+    script_queue_free(queue);
 }
 
 void scripts_free(struct scripts *scripts) {
@@ -303,10 +308,10 @@ void scripts_free(struct scripts *scripts) {
         run_refuse_unqueued(scripts, LIST_ENTRY(scripts->submitted.next, struct run, link),
                             ERROR_NOLEADER, closing);
     }
-    HASH_EACH(struct lane, lane, &scripts->lanes, link) {
-        close_lane(lane);
+    HASH_EACH(struct script_queue, queue, &scripts->queues, link) {
+        close_queue(queue);
     }
-    hash_table_free(&scripts->lanes);
+    hash_table_free(&scripts->queues);
     recent_texts_free(scripts->recent);
     mem_free(scripts);
 }

@@ -11,8 +11,9 @@ enum {
     SCRIPTS_PER_BATCH = 256, /* maximum scripts per batch */
     /* Limit on a batch's calls, and on its effects; a single script may exceed it. */
     SCRIPTS_BATCH_BYTES = 1 << 20,
-    SCRIPTS_WAIT_MS = 3000,   /* how long a script waits without progress */
-    SCRIPTS_ATTEMPTS = 6,     /* of one script, which count as progress */
+    SCRIPTS_WAIT_MS = 3000, /* how long a script waits without progress */
+    /* After SCRIPTS_WAIT_MS, a script fails if it has been started this many times. */
+    SCRIPTS_ATTEMPTS = 6,
     SCRIPTS_PAUSE_MS = 500,   /* after a project's process had to be stopped */
     SCRIPTS_LONG_MS = 250,    /* A batch that has run for this time needs a slot for long ones. */
     SCRIPTS_RESERVED_MS = 20, /* A batch reserves a sandbox for this long while it reads. */
@@ -65,29 +66,30 @@ struct run {
     bool is_in_entry;
 };
 
-enum lane_state {
-    LANE_WAITING,         /* waiting for scripts, a sandbox or the proposed batch */
-    LANE_READING,         /* reading the batch's keys and sources */
-    LANE_RUNNING,         /* running in a sandbox */
-    LANE_FINISHING,       /* the sandbox is done, but a read may be outstanding */
-    LANE_READY_TO_PROPOSE /* waiting for the router to accept the proposal */
+enum script_queue_state {
+    SCRIPT_QUEUE_WAITING,         /* waiting for scripts, a sandbox or the proposed batch */
+    SCRIPT_QUEUE_READING,         /* reading the batch's keys and sources */
+    SCRIPT_QUEUE_RUNNING,         /* running in a sandbox */
+    SCRIPT_QUEUE_FINISHING,       /* the sandbox is done, but a read may be outstanding */
+    SCRIPT_QUEUE_READY_TO_PROPOSE /* waiting for the router to accept the proposal */
 };
 
-/* A lane is the ordered queue of one project's scripts, together with its current batch, whose
- * scripts all use the same database. Read-only scripts have a separate lane and are not batched. */
-struct lane {
-    struct hash_node link;   /* in scripts->lanes */
-    struct list_node queued; /* in scripts.queue or scripts.busy */
+/* The ordered queue of one project's scripts, together with its current batch, whose
+ * scripts all use the same database. Read-only scripts have a separate queue and are not batched.
+ */
+struct script_queue {
+    struct hash_node link;       /* in scripts->queues */
+    struct list_node state_link; /* in scripts.waiting or scripts.busy */
     struct scripts *scripts;
     unsigned shard;
     bool is_read_only;
-    enum lane_state state;
+    enum script_queue_state state;
     struct list_node waiting; /* struct run */
     uint64_t bytes;           /* memory charged to the project's fair share */
     uint64_t not_before_ms;   /* delays the next batch after a script was killed */
-    uint64_t until_ms;        /* when the reservation (LANE_READING) or the run has to end */
+    uint64_t until_ms; /* when the reservation (SCRIPT_QUEUE_READING) or the run has to end */
     uint64_t contended_until_ms;
-    uint64_t progress_ms; /* when the lane was last known or expected to be working */
+    uint64_t progress_ms; /* when the queue was last known or expected to be working */
     unsigned n_timeouts;  /* of consecutive batches */
     bool expects_long;    /* The next batch waits for a slot for long batches. */
     struct router_hold hold;
@@ -151,32 +153,32 @@ struct lane {
 
 struct scripts {
     struct scripts_options options;
-    struct hash_table lanes;
-    struct list_node queue;     /* lanes in LANE_WAITING */
-    struct list_node busy;      /* lanes with a batch in progress */
-    struct list_node submitted; /* runs from scripts_submit() that have no lane yet */
+    struct hash_table queues;
+    struct list_node waiting;   /* queues in SCRIPT_QUEUE_WAITING */
+    struct list_node busy;      /* queues with a batch in progress */
+    struct list_node submitted; /* runs from scripts_submit() that have no queue yet */
     struct recent_texts *recent;
     uint64_t waiting_bytes;
     uint64_t renewed_ms;  /* see router_renew_script() */
-    unsigned n_long;      /* lanes with `is_long` */
-    bool has_long_waiter; /* A lane waits for a slot for long batches. */
-    bool has_waiter;      /* A lane waits only for a sandbox. */
-    unsigned n_reading;   /* lanes in LANE_READING */
+    unsigned n_long;      /* queues with `is_long` */
+    bool has_long_waiter; /* A queue waits for a slot for long batches. */
+    bool has_waiter;      /* A queue waits only for a sandbox. */
+    unsigned n_reading;   /* queues in SCRIPT_QUEUE_READING */
     unsigned n_reading_in_shard[LIMIT_SHARDS];
 };
 
-static inline struct slice lane_project(const struct lane *lane) {
-    return slice_make(lane->name, lane->name_size);
+static inline struct slice script_queue_project(const struct script_queue *queue) {
+    return slice_make(queue->name, queue->name_size);
 }
 
 /* Identifies the owner of a sandbox or a cached source. The ID distinguishes a project from a
  * deleted one of the same name. Read-only scripts have their own sandbox, so that they never take
  * the one that remembers the project's latest writes. The caller frees the result. */
-static inline struct buffer lane_identity(const struct lane *lane) {
+static inline struct buffer script_queue_identity(const struct script_queue *queue) {
     struct buffer identity = {0};
-    buffer_put_u64(&identity, lane->project_id);
-    buffer_put_u8(&identity, lane->is_read_only);
-    buffer_append_slice(&identity, lane_project(lane));
+    buffer_put_u64(&identity, queue->project_id);
+    buffer_put_u8(&identity, queue->is_read_only);
+    buffer_append_slice(&identity, script_queue_project(queue));
     return identity;
 }
 
@@ -189,21 +191,21 @@ static inline bool scripts_have_long_slot(const struct scripts *scripts) {
     return scripts->n_long < sandboxes_capacity(scripts->options.sandboxes) / 2;
 }
 
-static inline void lane_admit_level(struct lane *lane, unsigned level) {
-    lane->admitted_level = level > lane->admitted_level ? level : lane->admitted_level;
+static inline void script_queue_admit_level(struct script_queue *queue, unsigned level) {
+    queue->admitted_level = level > queue->admitted_level ? level : queue->admitted_level;
 }
 
-static inline bool lane_has_level_6(const struct lane *lane) {
-    return router_level(lane->scripts->options.router, lane->shard) >= MACHINE_LEVEL_6;
+static inline bool script_queue_has_level_6(const struct script_queue *queue) {
+    return router_level(queue->scripts->options.router, queue->shard) >= MACHINE_LEVEL_6;
 }
 
-static inline uint64_t lane_wall_limit_ms(const struct lane *lane) {
-    uint64_t limit_ms = 4 * (uint64_t)lane->cpu_limit_ms;
+static inline uint64_t script_queue_wall_limit_ms(const struct script_queue *queue) {
+    uint64_t limit_ms = 4 * (uint64_t)queue->cpu_limit_ms;
     return limit_ms > LIMIT_SCRIPT_WALL_MS ? limit_ms : LIMIT_SCRIPT_WALL_MS;
 }
 
-static inline struct run *lane_first(const struct lane *lane) {
-    return LIST_ENTRY(lane->batch.next, struct run, link);
+static inline struct run *script_queue_first(const struct script_queue *queue) {
+    return LIST_ENTRY(queue->batch.next, struct run, link);
 }
 
 /* Whether the run's scripts are in MULTI or ONCE. */
@@ -213,98 +215,99 @@ static inline bool run_is_nested(const struct run *run) {
 
 /* queue.c */
 
-struct lane *lane_find(struct scripts *scripts, unsigned shard, struct slice project,
-                       bool is_read_only);
-struct lane *lane_get(struct scripts *scripts, unsigned shard, struct slice project,
-                      bool is_read_only);
-void lane_release_finished(struct lane *lane);
-void lane_free(struct lane *lane);
-/* A lane that enters LANE_WAITING moves to the back of the queue, where start_lanes() frees it if
- * it is empty. */
-void lane_set_state(struct lane *lane, enum lane_state state);
+struct script_queue *script_queue_find(struct scripts *scripts, unsigned shard,
+                                       struct slice project, bool is_read_only);
+struct script_queue *script_queue_get(struct scripts *scripts, unsigned shard, struct slice project,
+                                      bool is_read_only);
+void script_queue_release_finished(struct script_queue *queue);
+void script_queue_free(struct script_queue *queue);
+/* A queue that enters SCRIPT_QUEUE_WAITING moves to the back of scripts.waiting, where
+ * start_queues() frees it if it is empty. */
+void script_queue_set_state(struct script_queue *queue, enum script_queue_state state);
 uint64_t run_bytes(const struct run *run);
 /* A run that belongs to a batch stays allocated until the batch ends, because the batch's shared
  * sources point into it. */
-void run_free(struct lane *lane, struct run *run);
+void run_free(struct script_queue *queue, struct run *run);
 void run_refuse_unqueued(struct scripts *scripts, struct run *run, enum error_code code,
                          const char *text);
-bool run_is_wanted(const struct lane *lane, const struct run *run);
-void lane_requeue_proposed(struct lane *lane);
+bool run_is_wanted(const struct script_queue *queue, const struct run *run);
+void script_queue_requeue_proposed(struct script_queue *queue);
 /* Drops scripts that were abandoned or that their gateway will resend. */
-void lane_drop_unwanted(struct lane *lane, struct list_node *runs);
-void lane_end_batch(struct lane *lane);
+void script_queue_drop_unwanted(struct script_queue *queue, struct list_node *runs);
+void script_queue_end_batch(struct script_queue *queue);
 /* Replies to a script and frees its run. Takes ownership of `result`. */
-void run_answer(struct lane *lane, struct run *run, struct result *result);
-void run_refuse(struct lane *lane, struct run *run, enum error_code code, const char *text);
+void run_answer(struct script_queue *queue, struct run *run, struct result *result);
+void run_refuse(struct script_queue *queue, struct run *run, enum error_code code,
+                const char *text);
 /* Fails a script for good. In ONCE, another attempt may take effect or have done so. The run then
  * stays in its batch, and its error goes through the log, where the first outcome wins. */
-void run_fail(struct lane *lane, struct run *run, enum error_code code, const char *text);
+void run_fail(struct script_queue *queue, struct run *run, enum error_code code, const char *text);
 /* Moves `from` and all later runs of the batch to the front of the queue. */
-void requeue_runs(struct lane *lane, struct list_node *from);
+void requeue_runs(struct script_queue *queue, struct list_node *from);
 
 /* reads.c */
 
-/* Submits a command as lane->rows or lane->texts. */
-void reads_submit(struct lane *lane, struct op *op, const struct command *command);
+/* Submits a command as queue->rows or queue->texts. */
+void reads_submit(struct script_queue *queue, struct op *op, const struct command *command);
 /* Starts reading the rows that the batch is known to need. A batch that overlaps the proposed one
  * reads only the project's ID. */
-void reads_begin(struct lane *lane);
+void reads_begin(struct script_queue *queue);
 /* These start a read that the sandbox has requested, or return false if the request is invalid. */
-bool reads_fetch(struct lane *lane, struct slice names);
-bool reads_scan(struct lane *lane, struct slice command);
+bool reads_fetch(struct script_queue *queue, struct slice names);
+bool reads_scan(struct script_queue *queue, struct slice command);
 /* Returns true once the results may be used. May start a read that checks the project's ID. */
-bool reads_are_done(struct lane *lane);
+bool reads_are_done(struct script_queue *queue);
 /* Appends the rows that were read, as ROWS. */
-void reads_put_rows(struct lane *lane, struct buffer *frame);
+void reads_put_rows(struct script_queue *queue, struct buffer *frame);
 
 /* sources.c */
 
 /* Starts reading the batch's sources. */
-void sources_read(struct lane *lane);
+void sources_read(struct script_queue *queue);
 /* Appends them to the BATCH frame. */
-void sources_put(struct lane *lane, struct buffer *frame);
+void sources_put(struct script_queue *queue, struct buffer *frame);
 /* A call of the batch must have this SHA-1. */
-struct batch_source *sources_find(const struct lane *lane, struct slice sha);
+struct batch_source *sources_find(const struct script_queue *queue, struct slice sha);
 /* Whether the call brought a source that has compiled and is not stored yet. */
-bool sources_is_new(const struct lane *lane, const struct script_call *call);
+bool sources_is_new(const struct script_queue *queue, const struct script_call *call);
 /* Adds commands to the log entry that store the run's new sources. */
-void sources_store(struct lane *lane, const struct run *run, struct buffer *entry);
+void sources_store(struct script_queue *queue, const struct run *run, struct buffer *entry);
 
 /* batch.c */
 
 /* Fails every script in the batch with the error `why`. */
-void batch_refuse(struct lane *lane, const struct result *why);
+void batch_refuse(struct script_queue *queue, const struct result *why);
 /* Does the same, unless another attempt can avoid the error. */
-void batch_read_failed(struct lane *lane, const struct result *why);
+void batch_read_failed(struct script_queue *queue, const struct result *why);
 /* Shortens the batch until either all or none of its scripts have to run. In the latter case, sets
- * lane->effects to an entry that yields their replies, and returns true. */
-bool batch_skip_decided(struct lane *lane);
+ * queue->effects to an entry that yields their replies, and returns true. */
+bool batch_skip_decided(struct script_queue *queue);
 /* Encodes the BATCH frame once the reads have finished. If one has failed, fails the batch and
  * returns false. */
-bool batch_encode(struct lane *lane, struct buffer *frame);
+bool batch_encode(struct script_queue *queue, struct buffer *frame);
 /* Lets the leader run a read-only script, because only the leader can hold back writes. */
-void batch_delegate(struct lane *lane);
+void batch_delegate(struct script_queue *queue);
 /* Handles the sandbox's results. Replies to scripts that need no log entry, collects the other
- * effects in lane->effects, and requeues scripts that did not run. Returns false if the results are
- * invalid. */
-bool batch_handle_results(struct lane *lane, struct buffer *frame, struct slice done);
+ * effects in queue->effects, and requeues scripts that did not run. Returns false if the results
+ * are invalid. */
+bool batch_handle_results(struct script_queue *queue, struct buffer *frame, struct slice done);
 
 /* commit.c */
 
 /* Holds the project's other writes if the batch that starts with `first` is likely to conflict with
  * them. */
-void commit_hold_if_contended(struct lane *lane, const struct run *first);
+void commit_hold_if_contended(struct script_queue *queue, const struct run *first);
 /* Scripts take effect in order, so a batch waits for the outcome of the previous one, and runs
  * again if part of that has to. */
-void commit_propose(struct lane *lane);
+void commit_propose(struct script_queue *queue);
 /* Keeps the proposed scripts that had a conflict; the router has answered the others. The outcome
  * is known when the entry is applied, or when no script is wanted any more, since after a leader
  * change the entry may never be applied. */
-void commit_settle(struct lane *lane);
+void commit_settle(struct script_queue *queue);
 void commit_collect_conflicts(struct scripts *scripts);
 
 /* execution.c */
 
-void execution_begin(struct lane *lane);
-void execution_advance(struct lane *lane);
+void execution_begin(struct script_queue *queue);
+void execution_advance(struct script_queue *queue);
 void execution_take_event(struct scripts *scripts, struct sandbox_event *event);

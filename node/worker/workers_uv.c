@@ -49,15 +49,15 @@ struct shard_jobs {
     } long_reads;
 };
 
-/* A queue of concurrent jobs for libuv's thread pool. Each lane runs one job at a time, to leave
+/* A queue of concurrent jobs for libuv's thread pool. Each queue runs one job at a time, to leave
  * threads and disk bandwidth for other work. */
-struct lane {
+struct pool_queue {
     struct list_node waiting;
     struct job *running; /* or NULL */
     uv_work_t work;
 };
 
-enum { LANE_FLUSHES, LANE_COMPACTIONS, LANE_SNAPSHOTS, LANES };
+enum { POOL_FLUSHES, POOL_COMPACTIONS, POOL_SNAPSHOTS, POOL_QUEUES };
 
 struct workers {
     struct worker **pool;
@@ -72,8 +72,8 @@ struct workers {
     struct shard_set with_jobs; /* loop thread: shards with waiting or dispatched jobs */
     uv_loop_t *loop;
     struct waker *waker;
-    struct lane lanes[LANES];
-    struct throttle throttle; /* of LANE_FLUSHES */
+    struct pool_queue pool_queues[POOL_QUEUES];
+    struct throttle throttle; /* of POOL_FLUSHES */
     struct memory_permit *permit;
     pthread_mutex_t done_mutex;
     struct list_node done; /* under done_mutex */
@@ -369,15 +369,15 @@ static void end_job(struct workers *workers, struct job *job) {
     job->done(job);
 }
 
-static void begin_next(struct workers *workers, struct lane *lane);
+static void begin_next(struct workers *workers, struct pool_queue *queue);
 
 /* Installing a snapshot removes, opens and checks files in proportion to the size of the shard,
  * which would stall the other shards of its thread. The job passes through that thread only to wait
  * for earlier jobs. It then runs between two compaction steps, which are shorter than an export. */
 static void begin_install(struct workers *workers, struct job *job) {
-    struct lane *lane = &workers->lanes[LANE_COMPACTIONS];
-    list_insert_before(lane->waiting.next, &job->link);
-    begin_next(workers, lane);
+    struct pool_queue *queue = &workers->pool_queues[POOL_COMPACTIONS];
+    list_insert_before(queue->waiting.next, &job->link);
+    begin_next(workers, queue);
 }
 
 static void on_woken(void *data) {
@@ -473,8 +473,8 @@ enum error_code workers_open(struct workers **out, struct uv_loop_s *loop, unsig
         }
     }
     list_init(&workers->done);
-    for (unsigned i = 0; i < LANES; i++) {
-        list_init(&workers->lanes[i].waiting);
+    for (unsigned i = 0; i < POOL_QUEUES; i++) {
+        list_init(&workers->pool_queues[i].waiting);
     }
     pthread_mutex_init(&workers->done_mutex, NULL);
     workers->loop = loop;
@@ -509,16 +509,16 @@ struct machine_disk_usage workers_initial_disk_usage(const struct workers *worke
 
 /* JOB_COPY_FILE_METADATA is useful only before its split begins, so it must not wait for a
  * compaction step. */
-static struct lane *lane_of(struct workers *workers, const struct job *job) {
+static struct pool_queue *pool_queue_of(struct workers *workers, const struct job *job) {
     bool is_short = job->kind == JOB_WRITE_FLUSH || job->kind == JOB_COPY_FILE_METADATA;
-    return &workers->lanes[is_short                   ? LANE_FLUSHES
-                           : job->kind == JOB_COMPACT ? LANE_COMPACTIONS
-                                                      : LANE_SNAPSHOTS];
+    return &workers->pool_queues[is_short                   ? POOL_FLUSHES
+                                 : job->kind == JOB_COMPACT ? POOL_COMPACTIONS
+                                                            : POOL_SNAPSHOTS];
 }
 
-static void run_in_lane(uv_work_t *work) {
+static void run_in_pool(uv_work_t *work) {
     struct workers *workers = work->data;
-    struct job *job = LIST_ENTRY(work, struct lane, work)->running;
+    struct job *job = LIST_ENTRY(work, struct pool_queue, work)->running;
     /* A snapshot is verified without the machine, which its thread may be opening. */
     if (job->kind == JOB_VERIFY) {
         struct machine *none = NULL;
@@ -528,17 +528,17 @@ static void run_in_lane(uv_work_t *work) {
     }
 }
 
-static void lane_finished(uv_work_t *work, int status);
+static void pool_job_finished(uv_work_t *work, int status);
 
-static void begin_next(struct workers *workers, struct lane *lane) {
-    if (lane->running != NULL || list_empty(&lane->waiting)) {
+static void begin_next(struct workers *workers, struct pool_queue *queue) {
+    if (queue->running != NULL || list_empty(&queue->waiting)) {
         return;
     }
-    struct list_node *first = list_first(&lane->waiting);
+    struct list_node *first = list_first(&queue->waiting);
     list_remove(first);
-    lane->running = LIST_ENTRY(first, struct job, link);
-    lane->work.data = workers;
-    int rv = uv_queue_work(workers->loop, &lane->work, run_in_lane, lane_finished);
+    queue->running = LIST_ENTRY(first, struct job, link);
+    queue->work.data = workers;
+    int rv = uv_queue_work(workers->loop, &queue->work, run_in_pool, pool_job_finished);
     ASSERT(rv == 0);
 }
 
@@ -568,13 +568,13 @@ static void end_install(struct workers *workers, struct shard_jobs *jobs) {
     }
 }
 
-static void lane_finished(uv_work_t *work, int status) {
+static void pool_job_finished(uv_work_t *work, int status) {
     struct workers *workers = work->data;
-    struct lane *lane = LIST_ENTRY(work, struct lane, work);
-    struct job *job = lane->running;
+    struct pool_queue *queue = LIST_ENTRY(work, struct pool_queue, work);
+    struct job *job = queue->running;
     (void)status;
-    lane->running = NULL;
-    begin_next(workers, lane);
+    queue->running = NULL;
+    begin_next(workers, queue);
     if (job->kind == JOB_INSTALL) {
         end_install(workers, &workers->jobs[job->shard]);
     }
@@ -598,13 +598,13 @@ void workers_submit(struct workers *workers, struct job *job) {
     workers->jobs[job->shard].n_outstanding++;
     workers->jobs[job->shard].n_expecting += job->reads.expects_permit;
     if (job_is_concurrent(job->kind)) {
-        struct lane *lane = lane_of(workers, job);
-        if (lane == &workers->lanes[LANE_FLUSHES]) {
-            (lane->running == NULL ? throttle_enable : throttle_shorten)(&workers->throttle,
-                                                                         job->throttle_ms);
+        struct pool_queue *queue = pool_queue_of(workers, job);
+        if (queue == &workers->pool_queues[POOL_FLUSHES]) {
+            (queue->running == NULL ? throttle_enable : throttle_shorten)(&workers->throttle,
+                                                                          job->throttle_ms);
         }
-        list_push(&lane->waiting, &job->link);
-        begin_next(workers, lane);
+        list_push(&queue->waiting, &job->link);
+        begin_next(workers, queue);
         return;
     }
     enqueue(workers, job);

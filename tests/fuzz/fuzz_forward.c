@@ -23,7 +23,7 @@ static void try_forward(const struct peer_message *message) {
     struct peer_message encoded;
     forward_encode(&forward, message->group, &header, &attachment, &encoded);
     ASSERT(forward_decode(&encoded, &again));
-    ASSERT(again.term == forward.term && again.stream == forward.stream);
+    ASSERT(again.term == forward.term && again.series == forward.series);
     ASSERT(again.boot == forward.boot && again.sequence == forward.sequence);
     ASSERT(again.flags == forward.flags && slice_equal(again.command, forward.command));
     payload_unref(attachment);
@@ -42,7 +42,7 @@ static void try_reply(const struct peer_message *message) {
         }
         (void)forward_reply_encode(&reply, message->group, &header, &attachment, &encoded);
         ASSERT(forward_reply_decode(&encoded, &again));
-        ASSERT(again.term == reply.term && again.stream == reply.stream);
+        ASSERT(again.term == reply.term && again.series == reply.series);
         ASSERT(again.boot == reply.boot && again.sequence == reply.sequence);
         ASSERT(again.result.kind == reply.result.kind && again.result.code == reply.result.code);
         ASSERT(again.result.integer == reply.result.integer);

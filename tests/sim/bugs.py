@@ -102,7 +102,7 @@ BUGS: dict[str, tuple[str, ...]] = {
     "long-script-times-out": (
         "the leader does not renew the timeout of a running script",
         "scenario/outlasts_the_request_timeout", "node/scripts/scripts.c",
-        "            renew_runs(router, &lane->batch, previous_ms);\n", ""),
+        "            renew_runs(router, &queue->batch, previous_ms);\n", ""),
     "separator-too-short": (
         "the separator of two leaves does not sort after the left one",
         "unit/tree", "node/tree/edit.c", "size < high.size ? size + 1 : size", "size"),
@@ -563,7 +563,7 @@ BUGS: dict[str, tuple[str, ...]] = {
     "late-refusal-counts": (
         "a late refusal of an earlier attempt is taken for the answer to the present one",
         "scenario/a_late_refusal", "node/router/outcomes/router_settle.c",
-        "(op->state != OP_FORWARDED || op->term != reply->term || op->stream != reply->stream)",
+        "(op->state != OP_FORWARDED || op->term != reply->term || op->series != reply->series)",
         "op->state != OP_FORWARDED"),
     "gathering-is-refused": (
         "a write whose time is over is called not carried out, and then proposed",
@@ -576,8 +576,8 @@ BUGS: dict[str, tuple[str, ...]] = {
     "costly-reads-not-throttled": (
         "a project's costly reads are not throttled although others use the shard",
         "scenario/a_costly_project_is_throttled", "node/router/schedule/throttle.c",
-        "share->may_read_rows : share->may_read);",
-        "share->may_read_rows : share->reading == NULL);"),
+        "throttled->may_read_rows : throttled->may_read);",
+        "throttled->may_read_rows : throttled->reading == NULL);"),
     "purge-outruns-followers": (
         "the leader purges keys without waiting for a quorum to apply its steps",
         "scenario/a_costly_purge", "node/replica/shard_expiry.c",
@@ -737,7 +737,7 @@ BUGS: dict[str, tuple[str, ...]] = {
         "credits->accounts[i].is_paused ||", ""),
     "failover-overtakes": (
         "after a failover, a write overtakes postponed ones",
-        "scenario/postponed_writes_of_a_paused_reader", "node/router/schedule/rounds.c",
+        "scenario/postponed_writes_of_a_paused_reader", "node/router/schedule/resend.c",
         "op->queue->state != QUEUE_DRAINING ||", "op->queue != NULL ||"),
     "replies-stop-replication": (
         "large replies to a follower keep entries from reaching it",

@@ -285,7 +285,7 @@ static struct counts counts_of_node(const struct session_host *host, const struc
         counts.databases[0].keys += state->keys - state->scripts;
         counts.expired_keys += state->expired_keys;
         expiring.count += state->expiring.count;
-        expiring.sum_s += state->expiring.sum_s;
+        expiring.expiry_sum_s += state->expiring.expiry_sum_s;
     }
     if (expiring.count > 0) {
         counts.databases[0].expiring = expiring.count;

@@ -20,8 +20,8 @@ struct split_step {
     unsigned parent;
 };
 
-static void prepare(struct call_step *step, const struct session *session, unsigned shard,
-                    enum command_kind kind, const uint64_t *numbers, unsigned n) {
+static void set_step_command(struct call_step *step, const struct session *session, unsigned shard,
+                             enum command_kind kind, const uint64_t *numbers, unsigned n) {
     const struct command command = {.kind = kind};
     call_step_prepare(step, session, &command, NULL, 0);
     step->command.size = 0;
@@ -35,7 +35,7 @@ static void prepare_plan(struct split_step *step, const struct session *session,
     const uint64_t plan[] = {slots->n_bootstrap_shards, slot_map_shards(slots), step->parent, first,
                              last};
     memcpy(step->plan, plan, sizeof step->plan);
-    prepare(&step->base, session, 0, COMMAND_PLAN_SPLIT, step->plan, PLAN_NUMBERS);
+    set_step_command(&step->base, session, 0, COMMAND_PLAN_SPLIT, step->plan, PLAN_NUMBERS);
     step->stage = PLANNING;
 }
 
@@ -76,7 +76,7 @@ static bool continue_split(struct call_step *base, struct session *session,
     } else if (step->stage == UPDATING_SHARD_0 && result->kind != RESULT_ERROR) {
         /* The plan names the same child, so shard 0 still rejects it if another split came first.
          */
-        prepare(base, session, 0, COMMAND_PLAN_SPLIT, step->plan, PLAN_NUMBERS);
+        set_step_command(base, session, 0, COMMAND_PLAN_SPLIT, step->plan, PLAN_NUMBERS);
         step->stage = PLANNING_AGAIN;
         base->again = true;
     }
@@ -105,7 +105,8 @@ void verb_cluster_split(struct call *call) {
     }
     struct split_step *step = begin(call, (unsigned)shard);
     if (step != NULL) {
-        prepare(&step->base, call->session, step->parent, COMMAND_SPLIT_POINT, &by_bytes, 1);
+        set_step_command(&step->base, call->session, step->parent, COMMAND_SPLIT_POINT, &by_bytes,
+                         1);
         call_submit_step(call, &step->base);
     }
 }

@@ -41,7 +41,7 @@ static bool check_select_level(struct call *call) {
     if (call_check_level(call, MACHINE_LEVEL_5)) {
         return true;
     }
-    session->closing = !session_is_postponed(session);
+    session->closing = !session_command_waits(session);
     return false;
 }
 

@@ -175,7 +175,7 @@ static void queue(struct call *call, const struct verb *leaf) {
     run_handler(call, leaf);
     queueing.has_met_limit = session->replies.has_met_limit;
     call->queueing = NULL;
-    if (session_is_postponed(session)) {
+    if (session_command_waits(session)) {
         return;
     }
     ASSERT(queueing.answered);

@@ -298,7 +298,7 @@ static void parse_identity(struct exchange *exchange, struct slice line, struct 
     }
 }
 
-static struct login_attempt attempt_of(const struct exchange *exchange) {
+static struct login_attempt describe_login(const struct exchange *exchange) {
     struct slice login = buffer_slice(&exchange->login);
     size_t secret_at = exchange->user_size + 1;
     return (struct login_attempt){.peer = exchange->peer,
@@ -330,7 +330,7 @@ bool api_connect(struct exchange *exchange) {
     if (exchange->login.size == 0) {
         return http_open_link(exchange);
     }
-    const struct login_attempt attempt = attempt_of(exchange);
+    const struct login_attempt attempt = describe_login(exchange);
     *who = (struct identity){.role = ROLE_NONE};
     exchange->is_login_cached =
         exchange->may_cache_login && login_cache_find(exchange->http->logins, &attempt, who);
@@ -355,7 +355,7 @@ bool api_charge_to_project(struct exchange *exchange, struct slice project) {
     if (who->role == ROLE_TOKEN) {
         project = slice_make(who->project, who->project_size);
     } else if (exchange->login.size > 0) {
-        const struct login_attempt attempt = attempt_of(exchange);
+        const struct login_attempt attempt = describe_login(exchange);
         project = token_text_id(attempt.secret) != 0 ? attempt.user : project;
     }
     return http_charge_to_project(exchange, project);
@@ -370,7 +370,7 @@ static bool join_share_of_query(struct exchange *exchange) {
 }
 
 void api_forget_login(struct exchange *exchange) {
-    const struct login_attempt attempt = attempt_of(exchange);
+    const struct login_attempt attempt = describe_login(exchange);
     login_cache_remove(exchange->http->logins, &attempt);
 }
 

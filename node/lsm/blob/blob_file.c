@@ -50,7 +50,7 @@ void blob_file_writer_abandon(struct blob_file_writer *writer) {
 /* SQLite would assemble a large value in a buffer of its own, so the query omits it. */
 #define SELECT_VALUE "SELECT CASE WHEN length(value) <= 65536 THEN value END, length(value), "
 
-static enum error_code prepare(struct blob_file *file, struct error *error) {
+static enum error_code prepare_statements(struct blob_file *file, struct error *error) {
     file->get = immutable_db_prepare(&file->file,
                                      file->salt != 0 ? SELECT_VALUE "sum FROM large WHERE id = ?1"
                                                      : SELECT_VALUE "0 FROM large WHERE id = ?1",
@@ -65,7 +65,7 @@ enum error_code blob_file_open(struct blob_file *file, const char *path, uint64_
     *file = (struct blob_file){.file.path = salt != 0 ? mem_strdup(path) : NULL, .salt = salt};
     enum error_code code = salt != 0 ? immutable_db_connect(&file->file, error)
                                      : database_open_immutable(&file->file, path, NULL, error);
-    code = code == ERROR_NONE ? prepare(file, error) : code;
+    code = code == ERROR_NONE ? prepare_statements(file, error) : code;
     if (code != ERROR_NONE) {
         blob_file_close(file);
     }
@@ -96,7 +96,7 @@ static enum error_code pin_connection(struct blob_file *file, struct error *erro
     }
     cached_file_admit(&file->cached);
     enum error_code code = immutable_db_connect(&file->file, error);
-    code = code == ERROR_NONE ? prepare(file, error) : code;
+    code = code == ERROR_NONE ? prepare_statements(file, error) : code;
     if (code != ERROR_NONE) {
         cached_file_close(&file->cached);
     }

@@ -26,9 +26,9 @@ enum { JOIN_SPACE_DIVISOR = 4 };
 enum { LOW_SPACE_FILES = 32 };
 /* A conversion that frees no space leaves room for this many files. */
 enum { HEADROOM_FILES = 4 };
-/* Writes are slowed down once blob files exceed SPACE_ALLOWANCE_PERCENT of the values of the oldest
+/* Writes are slowed down once blob files exceed SPACE_LIMIT_PERCENT of the values of the oldest
  * run and have then grown by another 1/DEBT_DIVISOR. */
-enum { SPACE_ALLOWANCE_PERCENT = 145, DEBT_DIVISOR = 16 };
+enum { SPACE_LIMIT_PERCENT = 145, DEBT_DIVISOR = 16 };
 
 struct blob_step {
     struct lsm *lsm;
@@ -102,10 +102,11 @@ static enum error_code copy_files(struct blob_step *step, unsigned from, unsigne
 
 /* ---- backpressure ---- */
 
-/* Known garbage and new values, which may hide more, share one allowance. It exceeds the sum of the
- * thresholds for collection and for SSTable compaction, so one of these is due when it is used up.
+/* Known garbage and new values, which may hide more, share one space limit. It exceeds the sum of
+ * the thresholds for collection and for SSTable compaction, so one of these is due when it is used
+ * up.
  */
-static bool exceeds_allowance(const struct lsm *lsm) {
+static bool exceeds_space_limit(const struct lsm *lsm) {
     const struct lsm_version *version = lsm->current;
     struct blob_totals regular = regular_totals(version, blob_file_bytes(lsm));
     uint64_t dead = regular.bytes - regular.live_bytes;
@@ -115,7 +116,7 @@ static bool exceeds_allowance(const struct lsm *lsm) {
     uint64_t allowed = 0;
     for (unsigned i = version->runs[version->n_runs - 1]; i < version->n_parts; i++) {
         const struct sstable_meta *meta = &version->parts[i].file->sstable.meta;
-        allowed += meta->bytes + meta->blob_bytes * SPACE_ALLOWANCE_PERCENT / 100;
+        allowed += meta->bytes + meta->blob_bytes * SPACE_LIMIT_PERCENT / 100;
     }
     return dead + smaller(version_blob_totals(version).live_bytes, referenced_bytes(version)) >
            allowed;
@@ -124,7 +125,7 @@ static bool exceeds_allowance(const struct lsm *lsm) {
 /* Only growth counts, because a mass deletion must not slow down other clients. */
 void blob_compaction_note_manifest(struct lsm *lsm, uint64_t previous_bytes) {
     uint64_t debt = lsm->blob_debt_bytes + version_blob_totals(lsm->current).bytes;
-    lsm->blob_debt_bytes = exceeds_allowance(lsm) ? debt - smaller(debt, previous_bytes) : 0;
+    lsm->blob_debt_bytes = exceeds_space_limit(lsm) ? debt - smaller(debt, previous_bytes) : 0;
 }
 
 bool blob_compaction_is_behind(const struct lsm *lsm) {

@@ -2,7 +2,7 @@
 
 void expiring_subtract(struct catalog *catalog, struct project *project,
                        struct expiring_keys removed) {
-    expiring_add(catalog, project, (struct expiring_keys){-removed.count, -removed.sum_s});
+    expiring_add(catalog, project, (struct expiring_keys){-removed.count, -removed.expiry_sum_s});
 }
 
 static bool is_counted(const struct catalog *catalog, const struct project *project,
@@ -18,9 +18,9 @@ void expiring_note_change(struct catalog *catalog, struct project *project, stru
     if (expiring_applies_to(project) && is_counted(catalog, project, key)) {
         const struct expiring_keys before = expiring_of_key(old_ms),
                                    after = expiring_of_key(new_ms);
-        expiring_add(
-            catalog, project,
-            (struct expiring_keys){after.count - before.count, after.sum_s - before.sum_s});
+        expiring_add(catalog, project,
+                     (struct expiring_keys){after.count - before.count,
+                                            after.expiry_sum_s - before.expiry_sum_s});
     }
 }
 
@@ -30,7 +30,8 @@ void expiring_save(struct catalog *catalog, struct project *project) {
     }
     if (project->expiring.count > 0) {
         STATEMENT_QUEUE(&catalog->statements, STATEMENT_EXPIRING_PUT, SQL_NUMBER(project->id),
-                        SQL_NUMBER(project->expiring.count), SQL_NUMBER(project->expiring.sum_s));
+                        SQL_NUMBER(project->expiring.count),
+                        SQL_NUMBER(project->expiring.expiry_sum_s));
     } else if (project->has_expiring_row) {
         STATEMENT_QUEUE(&catalog->statements, STATEMENT_EXPIRING_REMOVE, SQL_NUMBER(project->id));
     }

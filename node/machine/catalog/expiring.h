@@ -24,10 +24,10 @@ static inline struct expiring_keys expiring_of_key(uint64_t expires_at_ms) {
 static inline void expiring_add(struct catalog *catalog, struct project *project,
                                 struct expiring_keys added) {
     project->expiring.count += added.count;
-    project->expiring.sum_s += added.sum_s;
+    project->expiring.expiry_sum_s += added.expiry_sum_s;
     if (!project->is_internal) {
         catalog->state.expiring.count += added.count;
-        catalog->state.expiring.sum_s += added.sum_s;
+        catalog->state.expiring.expiry_sum_s += added.expiry_sum_s;
     }
 }
 

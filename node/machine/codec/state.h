@@ -23,11 +23,11 @@ enum { MACHINE_PURGE_STEP = 4096 };
 /* The keys that have an expiry time: see catalog/expiring.h. */
 struct expiring_keys {
     uint64_t count;
-    uint64_t sum_s; /* of their expiry times */
+    uint64_t expiry_sum_s; /* the sum of their expiry times, in seconds */
 };
 
 static inline uint64_t expiring_average_ttl_ms(struct expiring_keys keys, uint64_t now_ms) {
-    uint64_t at_ms = keys.count > 0 ? keys.sum_s / keys.count * 1000 : 0;
+    uint64_t at_ms = keys.count > 0 ? keys.expiry_sum_s / keys.count * 1000 : 0;
     return at_ms > now_ms ? at_ms - now_ms : 0;
 }
 

@@ -36,15 +36,15 @@ static struct credit_account new_account(struct account_holder holder, struct sl
 #define STORED_SCRIPTS_BIT (UINT64_C(1) << 32)
 
 static uint64_t encode_holder(struct account_holder holder) {
-    return holder.kind == ACCOUNT_ALLOWANCE
+    return holder.kind == ACCOUNT_EVICTION
                ? UINT64_MAX
                : holder.gateway + (holder.kind == ACCOUNT_SCRIPTS ? STORED_SCRIPTS_BIT : 0);
 }
 
 static struct account_holder decode_holder(uint64_t stored) {
     if (stored == 0 || stored == UINT64_MAX) {
-        return (struct account_holder){.kind = stored == 0 ? ACCOUNT_OTHER_GATEWAYS
-                                                           : ACCOUNT_ALLOWANCE};
+        return (struct account_holder){.kind =
+                                           stored == 0 ? ACCOUNT_OTHER_GATEWAYS : ACCOUNT_EVICTION};
     }
     return (struct account_holder){stored >= STORED_SCRIPTS_BIT ? ACCOUNT_SCRIPTS : ACCOUNT_WRITES,
                                    (uint32_t)stored};
@@ -198,35 +198,35 @@ bool credits_are_paused(const struct credits *credits, uint32_t gateway, struct 
     return find(credits, &account, &at) && credits->accounts[at].is_paused;
 }
 
-/* ---- allowances ---- */
+/* ---- eviction credits ---- */
 
 /* The account has a signed credit, and counts as paused so that renewals keep it. */
-static struct credit_account allowance_account(struct slice project) {
+static struct credit_account eviction_account(struct slice project) {
     return (struct credit_account){.project = digest_seed(project_owner(project)),
-                                   .holder.kind = ACCOUNT_ALLOWANCE,
+                                   .holder.kind = ACCOUNT_EVICTION,
                                    .is_paused = true};
 }
 
-static bool find_allowance(const struct credits *credits, struct slice project, size_t *at) {
+static bool find_eviction_credit(const struct credits *credits, struct slice project, size_t *at) {
     if (credits->n == 0) {
         return false;
     }
-    const struct credit_account account = allowance_account(project);
+    const struct credit_account account = eviction_account(project);
     return find(credits, &account, at);
 }
 
-int64_t credits_allowance(const struct credits *credits, struct slice project) {
+int64_t credits_eviction_credit(const struct credits *credits, struct slice project) {
     size_t at;
-    return find_allowance(credits, project, &at) ? (int64_t)credits->accounts[at].credit : 0;
+    return find_eviction_credit(credits, project, &at) ? (int64_t)credits->accounts[at].credit : 0;
 }
 
-void credits_add_allowance(struct credits *credits, struct slice project, int64_t bytes) {
-    open_account(credits, allowance_account(project))->credit += (uint64_t)bytes;
+void credits_add_eviction_credit(struct credits *credits, struct slice project, int64_t bytes) {
+    open_account(credits, eviction_account(project))->credit += (uint64_t)bytes;
 }
 
-void credits_end_allowance(struct credits *credits, struct slice project) {
+void credits_end_eviction_credit(struct credits *credits, struct slice project) {
     size_t at;
-    if (find_allowance(credits, project, &at)) {
+    if (find_eviction_credit(credits, project, &at)) {
         memmove(&credits->accounts[at], &credits->accounts[at + 1],
                 (--credits->n - at) * sizeof credits->accounts[0]);
         credits->is_changed = true;

@@ -5,7 +5,7 @@
  * free, and a costly one uses the credit up. The project is then *paused*: its further writes from
  * that gateway are *postponed*, which means that they have no effect. The pause extends across
  * entries, so no write overtakes an earlier one. It ends when the gateway logs GRANT_CREDIT and
- * resends the writes (node/router/schedule/rounds.c).
+ * resends the writes (node/router/schedule/resend.c).
  *
  * A large write (budget_share_bytes()) is rolled back and postponed too, unless its grant admits
  * one. The leader accepts such a grant only when its node has reserved the memory. The write
@@ -25,8 +25,8 @@
 enum account_kind {
     ACCOUNT_OTHER_GATEWAYS, /* While it exists, the gateways without an account have no credit. */
     ACCOUNT_WRITES,
-    ACCOUNT_SCRIPTS,  /* pays for the replies of a gateway's scripts */
-    ACCOUNT_ALLOWANCE /* see credits_allowance() */
+    ACCOUNT_SCRIPTS, /* pays for the replies of a gateway's scripts */
+    ACCOUNT_EVICTION /* see credits_eviction_credit() */
 };
 
 struct account_holder {
@@ -74,7 +74,7 @@ void credits_charge(struct credits *credits, struct account_holder holder,
                     const struct command *command, const struct budget *budget, size_t reply_bytes);
 bool credits_are_paused(const struct credits *credits, uint32_t gateway, struct slice project);
 
-/* A project's allowance (eviction.c) is one more account, which all gateways share. */
-int64_t credits_allowance(const struct credits *credits, struct slice project);
-void credits_add_allowance(struct credits *credits, struct slice project, int64_t bytes);
-void credits_end_allowance(struct credits *credits, struct slice project);
+/* A project's eviction credit (eviction.c) is one more account, which all gateways share. */
+int64_t credits_eviction_credit(const struct credits *credits, struct slice project);
+void credits_add_eviction_credit(struct credits *credits, struct slice project, int64_t bytes);
+void credits_end_eviction_credit(struct credits *credits, struct slice project);

@@ -1,8 +1,8 @@
 /* Applies EVICT, and paces the writes of a project that has used up its overdraft.
  *
  * Such a project can be far above its quota, for example after that was lowered, so its writes
- * cannot wait until it is back within the overdraft. They may instead use an *allowance*, which is
- * half of what evictions have freed. A write that adds more than is left causes a debt. */
+ * cannot wait until it is back within the overdraft. They may instead use an *eviction credit*,
+ * which is half of what evictions have freed. A write that adds more than is left causes a debt. */
 #include "node/machine/exec/eviction.h"
 
 #include "node/machine/catalog/settings.h"
@@ -33,7 +33,7 @@ bool eviction_admits(const struct operation *op) {
     return !exceeds_overdraft(owner, project_total_bytes(owner)) || owner->evictor->is_exhausted ||
            owner->state != PROJECT_ACTIVE ||
            (command_all_traits(op->command) & (TRAIT_GROWS | TRAIT_ADMINISTERS)) != TRAIT_GROWS ||
-           credits_allowance(&op->context->executor->credits, op->command->project) > 0;
+           credits_eviction_credit(&op->context->executor->credits, op->command->project) > 0;
 }
 
 void eviction_after_write(struct operation_context *context, const struct command *command,
@@ -43,9 +43,9 @@ void eviction_after_write(struct operation_context *context, const struct comman
     struct project *owner = projects_find(&context->catalog->projects, name);
     uint64_t bytes = owner != NULL ? project_total_bytes(owner) : 0;
     if (owner == NULL || !exceeds_overdraft(owner, bytes)) {
-        credits_end_allowance(credits, name);
+        credits_end_eviction_credit(credits, name);
     } else if (bytes > before_bytes && exceeds_overdraft(owner, before_bytes)) {
-        credits_add_allowance(credits, name, -(int64_t)(bytes - before_bytes));
+        credits_add_eviction_credit(credits, name, -(int64_t)(bytes - before_bytes));
     }
     if (owner == NULL || owner->evictor == NULL) {
         return;
@@ -97,12 +97,12 @@ static uint64_t evict_keys(struct operation *op, struct reader names, uint64_t m
 }
 
 /* Each visited key adds a byte, so that small writes continue during a long search. */
-static void add_allowance(struct operation *op, uint64_t freed_bytes, uint32_t n_visited) {
+static void add_eviction_credit(struct operation *op, uint64_t freed_bytes, uint32_t n_visited) {
     const struct project *owner = op->project->owner;
     bool has_room = project_total_bytes(owner) < owner->quota + 2 * project_overdraft_bytes(owner);
     if (exceeds_overdraft(owner, project_total_bytes(owner))) {
-        credits_add_allowance(&op->context->executor->credits, op->command->project,
-                              (int64_t)(freed_bytes / 2 + (has_room ? n_visited : 0)));
+        credits_add_eviction_credit(&op->context->executor->credits, op->command->project,
+                                    (int64_t)(freed_bytes / 2 + (has_room ? n_visited : 0)));
     }
 }
 
@@ -128,6 +128,6 @@ void apply_evict(struct operation *op) {
     if (is_exhausted) {
         eviction_set_exhausted(op->context->catalog, owner, true);
     } else {
-        add_allowance(op, before_bytes - project_total_bytes(owner), n_visited);
+        add_eviction_credit(op, before_bytes - project_total_bytes(owner), n_visited);
     }
 }

@@ -33,7 +33,7 @@ static uint64_t fingerprint_project(const struct project *project, bool has_expi
     const uint64_t fields[] = {project->id,          project->rows_id, project->epoch,
                                project->min_version, project->quota,   project->used_bytes,
                                project->keys,        project->digest,  project->state,
-                               project->muted,       expiring.count,   expiring.sum_s};
+                               project->muted,       expiring.count,   expiring.expiry_sum_s};
     uint64_t hash = digest_bytes(project->seed, slice_make(fields, sizeof fields));
     for (unsigned i = 0; i < project->n_tokens; i++) {
         hash += token_digest(project->seed, &project->tokens[i]);

@@ -89,8 +89,8 @@ static uint64_t end_of_retention(const struct operation *op) {
 
 struct report {
     uint64_t day;
-    struct sender sender; /* zeros for the shard's own measurement */
-    bool is_own;          /* All of it happened after the latest deletion. */
+    struct sender sender;  /* zeros for the shard's own measurement */
+    bool follows_deletion; /* The figures include no usage of a deleted project of this name. */
     uint64_t figures[USAGE_WORK + 1];
     uint64_t evicted_keys;
 };
@@ -139,7 +139,7 @@ static void add_report(const struct operation *op, const struct summary *summary
         day.all_work += report->figures[USAGE_WORK];
         day.all_evicted += report->evicted_keys;
         forget_deleted(&day, summary);
-        if (report->is_own && summary->deleted_index != 0) {
+        if (report->follows_deletion && summary->deleted_index != 0) {
             merge(day.own, report->figures);
             day.own_work += report->figures[USAGE_WORK];
             day.own_evicted += report->evicted_keys;
@@ -170,7 +170,7 @@ void apply_usage_add(struct operation *op) {
         return;
     }
     uint64_t stored_bytes = project_total_bytes(op->project);
-    report.is_own = follows_deletion;
+    report.follows_deletion = follows_deletion;
     report.figures[USAGE_STORED_BYTES] = stored_bytes;
     add_report(op, &summary, &report);
     if (summary.stored_bytes != stored_bytes || key.expires_at_ms != 0) {
@@ -204,8 +204,9 @@ void usage_note_evictions(const struct operation *op, uint64_t n_keys) {
     of_owner.command = &command;
     struct summary summary;
     const struct key key = load(&of_owner, command.project, &summary, sizeof summary);
-    struct report report = {
-        .day = op->context->now_ms / USAGE_DAY_MS, .is_own = true, .evicted_keys = n_keys};
+    struct report report = {.day = op->context->now_ms / USAGE_DAY_MS,
+                            .follows_deletion = true,
+                            .evicted_keys = n_keys};
     report.figures[USAGE_STORED_BYTES] = project_total_bytes(op->project);
     add_report(&of_owner, &summary, &report);
     summary.stored_bytes = report.figures[USAGE_STORED_BYTES];

@@ -4,18 +4,18 @@
 
 /* --- outcomes --------------------------------------------------------------------------------- */
 
-/* A result in the current stream shows that the leader has received all earlier operations, and has
+/* A result in the current series shows that the leader has received all earlier operations, and has
  * proposed the writes that it accepted. A read without `after_writes` does not show this, because
  * those writes may still be waiting in a batch. */
 static void note_answered(struct route *route, const struct op *op) {
-    if (op->state == OP_FORWARDED && op->stream == route->forwarding.stream &&
+    if (op->state == OP_FORWARDED && op->series == route->forwarding.series &&
         (op->is_write || op->after_writes) && op->sequence > route->forwarding.answered) {
         route->forwarding.answered = op->sequence;
     }
 }
 
 /* Whether resending the write would apply it after later ones. The write has then reached the
- * leader, and was not refused, because the rest of its stream would have been refused too. So it
+ * leader, and was not refused, because the rest of its series would have been refused too. So it
  * failed for lack of space or memory, and that reply was lost. This does not hold for scripts,
  * which overtake each other at the leader, or for writes that the leader has held. */
 static bool failure_reply_was_lost(const struct route *route, const struct op *op) {
@@ -33,7 +33,7 @@ static void fail_lost(struct route *route, struct op *op) {
     }
 }
 
-/* Resends writes that can no longer be applied, and reads, which are safe to repeat. A new stream
+/* Resends writes that can no longer be applied, and reads, which are safe to repeat. A new series
  * distinguishes their replies from late replies to the old attempt. A write whose entry a snapshot
  * may have hidden fails instead. */
 static void send_again(struct route *route, bool (*matches)(const struct op *op, uint64_t argument),
@@ -42,7 +42,7 @@ static void send_again(struct route *route, bool (*matches)(const struct op *op,
         if (!matches(op, argument)) {
             continue;
         }
-        route->forwarding.stream_broken = true;
+        route->forwarding.is_broken = true;
         if ((op->outcome_lost && op->is_write) || failure_reply_was_lost(route, op)) {
             fail_lost(route, op);
         } else {
@@ -261,9 +261,9 @@ void fence_if_needed(struct route *route, uint64_t now_ms) {
     command_encode(&encoded, &fence, NULL, 0);
     uint64_t bits = ROUTER_FENCE_BIT | (route->is_scripts ? ROUTER_SCRIPT_BIT : 0);
     unsigned flags = FORWARD_WRITE | FORWARD_FENCE | (route->is_scripts ? FORWARD_SCRIPT : 0);
-    /* A fence has its own stream, so that refusals of other operations do not affect it. */
+    /* A fence has its own series, so that refusals of other operations do not affect it. */
     struct forward forward = {.term = op->term,
-                              .stream = UINT64_MAX,
+                              .series = UINT64_MAX,
                               .boot = route->router->options.boot,
                               .sequence = bits | (route->forwarding.fences + 1),
                               .flags = (uint8_t)flags,
@@ -271,7 +271,7 @@ void fence_if_needed(struct route *route, uint64_t now_ms) {
     if (router_send(route, leader, route->forwarding.priority, &forward)) {
         route->forwarding.fences++;
         route->forwarding.fence_sent_ms = now_ms;
-        route->forwarding.stream_broken =
+        route->forwarding.is_broken =
             true; /* New operations must not overtake those to be resent. */
     }
     buffer_free(&encoded);
@@ -333,7 +333,7 @@ static void receive_reply(struct router *router, unsigned shard, struct forward_
     bool is_result = reply->kind == FORWARD_REPLY_RESULT || reply->kind == FORWARD_REPLY_BULK;
     /* The failure of an earlier attempt says nothing about the current one. */
     if (!is_result &&
-        (op->state != OP_FORWARDED || op->term != reply->term || op->stream != reply->stream)) {
+        (op->state != OP_FORWARDED || op->term != reply->term || op->series != reply->series)) {
         return;
     }
     if (reply->kind == FORWARD_REPLY_HELD) {
@@ -343,12 +343,12 @@ static void receive_reply(struct router *router, unsigned shard, struct forward_
         return;
     }
     if (reply->kind == FORWARD_REPLY_REFUSED) {
-        route->forwarding.stream_broken = true;
+        route->forwarding.is_broken = true;
         route->retry_at_ms = router_now(router) + ROUTER_RETRY_MS;
         router_park(route, op);
         return;
     }
-    if (is_result && (op->is_write || op->stream == reply->stream)) {
+    if (is_result && (op->is_write || op->series == reply->series)) {
         note_answered(route, op);
     }
     op->seen_index = is_result ? reply->index : 0;

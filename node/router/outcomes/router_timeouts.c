@@ -22,8 +22,8 @@ uint64_t timeouts_deadline(const struct router *router, const struct op *op) {
 }
 
 void router_note_held(struct route *route, struct op *op, enum wait_reason reason) {
-    /* A broken stream blocks other projects until it is empty, so its fence must not be put off. */
-    op->sent_ms = route->forwarding.stream_broken ? op->sent_ms : router_now(route->router);
+    /* A broken series blocks other projects until it is empty, so its fence must not be put off. */
+    op->sent_ms = route->forwarding.is_broken ? op->sent_ms : router_now(route->router);
     op->held_for = (uint8_t)reason;
     (void)project_queue_join(&route->queues, op);
     project_queue_set_held(op, true);

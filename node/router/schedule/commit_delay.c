@@ -14,22 +14,23 @@ static void end_wait(struct commit_delay *delay, uint64_t now_ms) {
     }
 }
 
-void commit_round_add(struct commit_round *round, unsigned writes) {
-    round->writes += writes;
-    round->max_shard_writes = writes > round->max_shard_writes ? writes : round->max_shard_writes;
+void group_commit_add(struct group_commit *commit, unsigned writes) {
+    commit->writes += writes;
+    commit->max_shard_writes =
+        writes > commit->max_shard_writes ? writes : commit->max_shard_writes;
 }
 
-/* A shard that dominates a round batches well enough alone, and its quiet neighbors must not have
- * to wait for it. */
-static bool is_spread_over_shards(struct commit_round round) {
-    return round.max_shard_writes < COMMIT_DELAY_FULL_ROUND &&
-           5 * round.max_shard_writes <= 4 * round.writes;
+/* A shard that dominates a group commit batches well enough alone, and its quiet neighbors must not
+ * have to wait for it. */
+static bool is_spread_over_shards(struct group_commit commit) {
+    return commit.max_shard_writes < COMMIT_DELAY_FULL_WRITES &&
+           5 * commit.max_shard_writes <= 4 * commit.writes;
 }
 
-void commit_delay_on_proposed(struct commit_delay *delay, struct commit_round round,
+void commit_delay_on_proposed(struct commit_delay *delay, struct group_commit commit,
                               uint64_t now_ms) {
-    bool may_wait = is_spread_over_shards(round) && now_ms >= delay->suspended_until_ms;
-    delay->in_flight = round.writes;
+    bool may_wait = is_spread_over_shards(commit) && now_ms >= delay->suspended_until_ms;
+    delay->in_flight = commit.writes;
     delay->until_ms = may_wait ? now_ms + COMMIT_DELAY_MS : 0;
     delay->held = 0;
 }
@@ -39,7 +40,7 @@ bool commit_delay_should_wait(struct commit_delay *delay, unsigned waiting, bool
     if (delay->in_flight > 0) {
         /* Rounding down lets the target shrink to a single write when the load falls. */
         unsigned target = (delay->in_flight + waiting) * 9 / 10;
-        delay->target = target < COMMIT_DELAY_FULL_ROUND ? target : COMMIT_DELAY_FULL_ROUND;
+        delay->target = target < COMMIT_DELAY_FULL_WRITES ? target : COMMIT_DELAY_FULL_WRITES;
         delay->in_flight = is_committed ? 0 : delay->in_flight;
     }
     if (waiting > delay->held) {

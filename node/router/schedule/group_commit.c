@@ -17,28 +17,29 @@ static uint64_t batch_deadline_ms(const struct route *route, uint64_t delay_unti
     return until_ms < route->lead.batch_deadline_ms ? until_ms : route->lead.batch_deadline_ms;
 }
 
-static bool delays_round(struct router *router, uint64_t now_ms) {
-    const struct group *group = router->routes[router->round_shard].shard->group;
+static bool delays_group_commit(struct router *router, uint64_t now_ms) {
+    const struct group *group = router->routes[router->group_commit.shard].shard->group;
     unsigned waiting = 0;
     SHARD_SET_EACH (i, &router->gathering) {
         waiting += router->routes[i].lead.batch_commands;
     }
-    return commit_delay_should_wait(&router->commit_delay, waiting,
-                                    group_commit_index(group) >= router->round_index, now_ms);
+    return commit_delay_should_wait(&router->group_commit.delay, waiting,
+                                    group_commit_index(group) >= router->group_commit.index,
+                                    now_ms);
 }
 
 /* Batches wait only while syncs are fast. A slow log groups the entries that arrive during a sync
  * anyway, and a batch that waits would miss the next sync of some replicas. */
 uint64_t router_flush(struct router *router, uint64_t now_ms) {
     unsent_replies_flush(&router->unsent);
-    if (shard_set_is_empty(&router->gathering) && router->commit_delay.in_flight == 0) {
+    if (shard_set_is_empty(&router->gathering) && router->group_commit.delay.in_flight == 0) {
         return UINT64_MAX;
     }
     bool may_wait = !log_syncs_slowly(router->options.shards[0].options.log);
     uint64_t delay_until_ms =
-        may_wait && delays_round(router, now_ms) ? router->commit_delay.until_ms : 0;
+        may_wait && delays_group_commit(router, now_ms) ? router->group_commit.delay.until_ms : 0;
     uint64_t due_ms = UINT64_MAX;
-    struct commit_round round = {0};
+    struct group_commit commit = {0};
     SHARD_SET_EACH (i, &router->gathering) {
         struct route *route = &router->routes[i];
         uint64_t until_ms = may_wait ? batch_deadline_ms(route, delay_until_ms) : 0;
@@ -49,13 +50,13 @@ uint64_t router_flush(struct router *router, uint64_t now_ms) {
         }
         shard_set_remove(&router->gathering, i);
         if (lead_flush(route) && writes > 0) {
-            commit_round_add(&round, writes);
-            router->round_shard = i;
-            router->round_index = group_last_index(route->shard->group);
+            group_commit_add(&commit, writes);
+            router->group_commit.shard = i;
+            router->group_commit.index = group_last_index(route->shard->group);
         }
     }
-    if (round.writes > 0) {
-        commit_delay_on_proposed(&router->commit_delay, round, now_ms);
+    if (commit.writes > 0) {
+        commit_delay_on_proposed(&router->group_commit.delay, commit, now_ms);
     }
     return due_ms;
 }

@@ -124,10 +124,10 @@ void project_queue_put_back(struct op *op) {
 /* Nothing new is sent while an operation that could still be postponed is in flight. */
 static bool may_enter(const struct project_queue *queue, enum queue_state state) {
     if (state == QUEUE_DRAINING) {
-        return queue->state == QUEUE_OPEN || queue->state == QUEUE_SENDING_ROUND;
+        return queue->state == QUEUE_OPEN || queue->state == QUEUE_RESENDING;
     }
     return queue->state != QUEUE_OPEN && queue->n_postponed == queue->n_members &&
-           (state != QUEUE_OPEN || queue->state == QUEUE_SENDING_ROUND || queue->n_members == 0);
+           (state != QUEUE_OPEN || queue->state == QUEUE_RESENDING || queue->n_members == 0);
 }
 
 /* Only a session's writes have `must_wait`. Those that stay can pass the gate of a split. */
@@ -187,8 +187,7 @@ static unsigned check_waiting(const struct project_queue *queue) {
         ASSERT(op->queue == queue && !op->is_held);
         if (op->state == OP_QUEUED) {
             ASSERT(n_postponed == 0);
-            ASSERT(queue->state == QUEUE_OPEN || queue->state == QUEUE_SENDING_ROUND ||
-                   is_grant(op));
+            ASSERT(queue->state == QUEUE_OPEN || queue->state == QUEUE_RESENDING || is_grant(op));
             n_queued++;
         } else {
             ASSERT(op->state == OP_POSTPONED && queue->state != QUEUE_OPEN);
@@ -209,7 +208,7 @@ unsigned project_queue_check(const struct project_queues *all) {
         unsigned n_queued = check_waiting(queue);
         bool has_turn = n_queued > 0 && queue->held_bytes < QUEUE_HELD_BYTES;
         ASSERT(queue->all == all && has_turn == !list_empty(&queue->turn_link));
-        ASSERT((queue->state == QUEUE_OPEN) == (queue->rounds == NULL));
+        ASSERT((queue->state == QUEUE_OPEN) == (queue->resender == NULL));
         ASSERT(queue->state != QUEUE_OPEN || queue->n_members > 0);
         ASSERT(queue->n_members == queue->recount.n_members);
         ASSERT(queue->held_bytes == queue->recount.held_bytes);

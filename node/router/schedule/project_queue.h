@@ -18,12 +18,12 @@ enum {
     QUEUE_HELD_BYTES = 4 << 20 /* A queue gets no turns while the leader holds this much. */
 };
 
-/* rounds.c changes the state. */
+/* resend.c changes the state. */
 enum queue_state {
     QUEUE_OPEN,           /* Any operation may be sent. */
     QUEUE_DRAINING,       /* The shard has postponed one, so those in flight have to return. */
     QUEUE_AWAITING_GRANT, /* Only the grant of credit is sent. */
-    QUEUE_SENDING_ROUND   /* The first few operations follow their grant. */
+    QUEUE_RESENDING       /* The first few operations follow their grant. */
 };
 
 struct project_queue {
@@ -38,8 +38,8 @@ struct project_queue {
     unsigned n_members; /* the operations whose op.queue is this, including those in flight */
     unsigned n_postponed;
     uint64_t held_bytes;
-    uint64_t deadline_ms;  /* No member times out before this time. */
-    struct rounds *rounds; /* NULL while the queue is open */
+    uint64_t deadline_ms;      /* No member times out before this time. */
+    struct resender *resender; /* NULL while the queue is open */
     struct queue_recount {
         unsigned n_members;
         uint64_t held_bytes;

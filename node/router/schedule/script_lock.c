@@ -103,7 +103,7 @@ void router_renew_hold(struct router_hold *hold) {
     }
 }
 
-/* A failed proposal calls holds_cancel(), which empties the lists and ends the hold. */
+/* A failed proposal calls script_lock_cancel(), which empties the lists and ends the hold. */
 void router_release_hold(struct router_hold *hold) {
     struct route *route = hold->route;
     if (route == NULL) {
@@ -134,7 +134,7 @@ void router_release_hold(struct router_hold *hold) {
     }
 }
 
-void holds_cancel(struct route *route) {
+void script_lock_cancel(struct route *route) {
     route->shard->before_proposal = NULL;
     route->shard->before_purge = NULL;
     LIST_DRAIN(struct router_hold, hold, &route->lead.holds, link) {
@@ -153,7 +153,7 @@ void holds_cancel(struct route *route) {
 }
 
 /* Holds are in the order of their deadlines. */
-void holds_release_due(struct route *route, uint64_t now_ms) {
+void script_lock_release_due(struct route *route, uint64_t now_ms) {
     LIST_DRAIN(struct router_hold, hold, &route->lead.holds, link) {
         if (hold->until_ms > now_ms) {
             return;
@@ -169,7 +169,7 @@ static void charge(struct router_hold *hold, size_t size) {
     }
 }
 
-bool holds_take(struct route *route, struct op *op) {
+bool script_lock_take(struct route *route, struct op *op) {
     struct router_hold *hold = find_hold(route, buffer_slice(&op->command), op->is_write);
     if (hold == NULL || !(op->is_write || op->after_writes)) {
         return false;
@@ -181,7 +181,7 @@ bool holds_take(struct route *route, struct op *op) {
     return true;
 }
 
-bool holds_take_forward(struct route *route, uint64_t node, const struct forward *forward) {
+bool script_lock_take_forward(struct route *route, uint64_t node, const struct forward *forward) {
     struct slice command = forward->command;
     struct router_hold *hold = find_hold(route, command, (forward->flags & FORWARD_WRITE) != 0);
     if (hold == NULL || (forward->flags & (FORWARD_WRITE | FORWARD_AFTER_WRITES)) == 0) {
@@ -199,7 +199,7 @@ bool holds_take_forward(struct route *route, uint64_t node, const struct forward
     return true;
 }
 
-unsigned holds_check(const struct route *route) {
+unsigned script_lock_check(const struct route *route) {
     uint64_t until_ms = 0;
     unsigned n_forwards = 0;
     LIST_EACH(const struct router_hold, hold, &route->lead.holds, link) {

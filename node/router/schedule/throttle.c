@@ -3,7 +3,7 @@
  * A project that has done extra work (node/machine/keyspace/budget.h) is *throttled* for a multiple
  * of the time that it took, provided that it has active neighbors. Its reads then wait at the
  * replica that will execute them. Its writes wait at their gateways, because the leader denies them
- * credit (rounds.c), and its scripts wait at the leader. None of them times out meanwhile. Large
+ * credit (resend.c), and its scripts wait at the leader. None of them times out meanwhile. Large
  * requests wait in the same places for the node's memory permit.
  *
  * Each kind of work is throttled separately, so that costly writes do not delay the project's own
@@ -17,16 +17,16 @@
 enum {
     SHARE_DIVISOR = 5,           /* A project gets this part of the time, ... */
     THROTTLE_BURST_US = 1 << 20, /* ... but this much idle time counts in advance. */
-    SHARE_KEEP_MS = 10000, /* After this time, a project's next costly request is free again. */
-    ROUND_ARRIVAL_MS = 50, /* The writes of a turn reach the leader within this time. */
+    PROJECT_KEEP_MS = 10000, /* After this time, a project's next costly request is free again. */
+    TURN_ARRIVAL_MS = 50,    /* The writes of a turn reach the leader within this time. */
     LONG_JOB_US = 300000,
     WAITER_SILENCE_MS = 1000, /* A gateway that no longer asks loses its place. */
-    SHARES_MAX = 64           /* Each read searches the list. */
+    PROJECTS_MAX = 64         /* Each read searches the list. */
 };
 
 enum work_kind { WORK_READS, WORK_WRITES, WORK_SCRIPT_ROWS, WORK_KINDS };
 
-struct share {
+struct throttled_project {
     struct list_node link;
     uint64_t project;
     uint64_t until_us[WORK_KINDS]; /* when the throttle ends */
@@ -45,10 +45,10 @@ struct share {
     struct turn_line writers;
 };
 
-static struct share *find_share(const struct route *route, uint64_t project) {
-    LIST_EACH(struct share, share, &route->throttle.shares, link) {
-        if (share->project == project) {
-            return share;
+static struct throttled_project *find_project(const struct route *route, uint64_t project) {
+    LIST_EACH(struct throttled_project, throttled, &route->throttle.projects, link) {
+        if (throttled->project == project) {
+            return throttled;
         }
     }
     return NULL;
@@ -59,32 +59,34 @@ static bool has_stalled(const struct route *route) {
     return workers_permit_has_stalled(route->shard->options.workers);
 }
 
-static bool has_long_jobs(const struct share *share) {
-    return share->ended_ms < share->long_until_ms;
+static bool has_long_jobs(const struct throttled_project *throttled) {
+    return throttled->ended_ms < throttled->long_until_ms;
 }
 
 /* Whether others already wait behind a long request, so that they would wait for one more. */
-static bool are_others_stalled(const struct route *route, const struct share *share) {
-    return has_long_jobs(share) && neighbors_await_entry(route) &&
-           neighbors_in_shard(route, share->project);
+static bool are_others_stalled(const struct route *route,
+                               const struct throttled_project *throttled) {
+    return has_long_jobs(throttled) && neighbors_await_entry(route) &&
+           neighbors_in_shard(route, throttled->project);
 }
 
 /* Returns NULL unless the project's costly requests must run one at a time. Long ones must even if
  * it is alone, because they and the next project's first request would time out in a long queue. */
-static struct share *find_paced(const struct route *route, struct slice project) {
-    struct share *share = list_empty(&route->throttle.shares)
-                              ? NULL
-                              : find_share(route, router_project_hash(route->router, project));
-    return share != NULL && (has_long_jobs(share) || share->lacks_permit ||
-                             neighbors_in_shard(route, share->project))
-               ? share
+static struct throttled_project *find_paced(const struct route *route, struct slice project) {
+    struct throttled_project *throttled =
+        list_empty(&route->throttle.projects)
+            ? NULL
+            : find_project(route, router_project_hash(route->router, project));
+    return throttled != NULL && (has_long_jobs(throttled) || throttled->lacks_permit ||
+                                 neighbors_in_shard(route, throttled->project))
+               ? throttled
                : NULL;
 }
 
-static bool is_throttled(const struct route *route, const struct share *share,
+static bool is_throttled(const struct route *route, const struct throttled_project *throttled,
                          enum work_kind kind) {
-    return router_now(route->router) < share->until_us[kind] / 1000 &&
-           neighbors_in_shard(route, share->project);
+    return router_now(route->router) < throttled->until_us[kind] / 1000 &&
+           neighbors_in_shard(route, throttled->project);
 }
 
 /* ---- charging ---- */
@@ -93,62 +95,66 @@ static uint64_t before(uint64_t time, uint64_t duration) {
     return time > duration ? time - duration : 0;
 }
 
-static uint64_t idle_since_ms(const struct share *share) {
-    return time_later(time_later(share->until_us[WORK_READS], share->until_us[WORK_WRITES]) / 1000,
-                      share->ended_ms);
+static uint64_t idle_since_ms(const struct throttled_project *throttled) {
+    return time_later(
+        time_later(throttled->until_us[WORK_READS], throttled->until_us[WORK_WRITES]) / 1000,
+        throttled->ended_ms);
 }
 
-static void share_free(struct share *share) {
-    list_remove(&share->link);
-    mem_free(share);
+static void forget_project(struct throttled_project *throttled) {
+    list_remove(&throttled->link);
+    mem_free(throttled);
 }
 
-static struct share *add_share(struct route *route, uint64_t project) {
-    struct share *idlest = NULL;
+static struct throttled_project *add_project(struct route *route, uint64_t project) {
+    struct throttled_project *idlest = NULL;
     unsigned n = 0;
-    LIST_EACH(struct share, other, &route->throttle.shares, link) {
+    LIST_EACH(struct throttled_project, other, &route->throttle.projects, link) {
         idlest = n++ == 0 || idle_since_ms(other) < idle_since_ms(idlest) ? other : idlest;
     }
-    if (n == SHARES_MAX) {
-        share_free(idlest);
+    if (n == PROJECTS_MAX) {
+        forget_project(idlest);
     }
-    struct share *share = mem_zalloc(1, sizeof *share);
-    share->project = project;
-    list_push(&route->throttle.shares, &share->link);
-    return share;
+    struct throttled_project *throttled = mem_zalloc(1, sizeof *throttled);
+    throttled->project = project;
+    list_push(&route->throttle.projects, &throttled->link);
+    return throttled;
 }
 
-static void extend_throttle(struct share *share, enum work_kind kind, uint64_t work_us,
-                            uint64_t now_us) {
-    uint64_t from_us =
-        time_later(share->until_us[kind], before(now_us, work_us + THRESHOLD(THROTTLE_BURST_US)));
-    /* Short writes are not paced before their credit is spent, so their delay must not pile up. */
+static void extend_throttle(struct throttled_project *throttled, enum work_kind kind,
+                            uint64_t work_us, uint64_t now_us) {
+    uint64_t from_us = time_later(throttled->until_us[kind],
+                                  before(now_us, work_us + THRESHOLD(THROTTLE_BURST_US)));
+    /* A throttled project keeps writing until its credit is spent. If each of those short jobs
+     * extended the throttle, their sum would stop the project for a long time. */
     if (work_us < LONG_JOB_US && from_us > now_us + THROTTLE_BURST_US) {
         return;
     }
     uint64_t n_kinds = 0;
     for (unsigned i = 0; i < WORK_KINDS; i++) {
-        n_kinds += i == kind || share->until_us[i] + THROTTLE_BURST_US > before(now_us, work_us);
+        n_kinds +=
+            i == kind || throttled->until_us[i] + THROTTLE_BURST_US > before(now_us, work_us);
     }
-    share->until_us[kind] = from_us + work_us * SHARE_DIVISOR * n_kinds;
+    throttled->until_us[kind] = from_us + work_us * SHARE_DIVISOR * n_kinds;
 }
 
 static void charge(struct route *route, const struct extra_work *work, enum work_kind kind) {
     uint64_t project = router_project_hash(route->router, work->project);
     uint64_t now_us = router_now(route->router) * 1000;
-    struct share *share = find_share(route, project);
-    bool is_first = share == NULL;
-    share = is_first ? add_share(route, project) : share;
-    share->ended_ms = now_us / 1000;
-    share->lacks_permit = kind == WORK_READS ? work->lacks_permit : share->lacks_permit;
-    share->has_writes = share->has_writes || kind == WORK_WRITES;
-    share->long_until_ms =
-        work->us >= LONG_JOB_US ? share->ended_ms + SHARE_KEEP_MS : share->long_until_ms;
-    if (!is_first && !work->lacks_permit && neighbors_in_shard(route, share->project)) {
-        extend_throttle(share, kind, work->us, now_us);
-        if (is_throttled(route, share, kind)) {
-            route->throttle.contended_until_ms = time_later(
-                route->throttle.contended_until_ms, share->until_us[kind] / 1000 + SHARE_KEEP_MS);
+    struct throttled_project *throttled = find_project(route, project);
+    bool is_first = throttled == NULL;
+    throttled = is_first ? add_project(route, project) : throttled;
+    throttled->ended_ms = now_us / 1000;
+    throttled->lacks_permit = kind == WORK_READS ? work->lacks_permit : throttled->lacks_permit;
+    throttled->has_writes = throttled->has_writes || kind == WORK_WRITES;
+    throttled->long_until_ms =
+        work->us >= LONG_JOB_US ? throttled->ended_ms + PROJECT_KEEP_MS : throttled->long_until_ms;
+    if (!is_first && !work->lacks_permit && neighbors_in_shard(route, throttled->project)) {
+        extend_throttle(throttled, kind, work->us, now_us);
+        if (is_throttled(route, throttled, kind)) {
+            route->throttle.contended_until_ms =
+                time_later(route->throttle.contended_until_ms,
+                           throttled->until_us[kind] / 1000 + PROJECT_KEEP_MS);
         }
     }
 }
@@ -156,8 +162,8 @@ static void charge(struct route *route, const struct extra_work *work, enum work
 void throttle_on_job(struct route *route, const struct job *job) {
     const struct router_port *port = &route->router->options.port;
     bool is_write = job->kind == JOB_APPLY;
-    LIST_EACH(struct share, share, &route->throttle.shares, link) {
-        share->reading = share->reading == job ? NULL : share->reading;
+    LIST_EACH(struct throttled_project, throttled, &route->throttle.projects, link) {
+        throttled->reading = throttled->reading == job ? NULL : throttled->reading;
     }
     /* All replicas apply a write, but only the leader that has proposed it counts it. */
     if (is_write && job->reply_term != job->apply.entries[0].term) {
@@ -175,10 +181,10 @@ void throttle_on_job(struct route *route, const struct job *job) {
 
 /* ---- reads ---- */
 
-static struct share *share_of_read(const struct route *route, const struct op *op) {
+static struct throttled_project *project_of_read(const struct route *route, const struct op *op) {
     struct slice command = buffer_slice(&op->command);
-    struct share *share = find_paced(route, command_project(command));
-    return share != NULL && !command_is_housekeeping(command) ? share : NULL;
+    struct throttled_project *throttled = find_paced(route, command_project(command));
+    return throttled != NULL && !command_is_housekeeping(command) ? throttled : NULL;
 }
 
 static bool is_of_script(const struct op *op) {
@@ -188,28 +194,30 @@ static bool is_of_script(const struct op *op) {
 
 /* The decision is made once for each pass over the waiting reads, which keeps them in order. */
 bool throttle_begin_reads(struct route *route) {
-    LIST_EACH(struct share, share, &route->throttle.shares, link) {
-        share->may_read = share->reading == NULL && !is_throttled(route, share, WORK_READS) &&
-                          !are_others_stalled(route, share) &&
-                          !(share->lacks_permit &&
-                            workers_await_permit(route->shard->options.workers, route->number));
-        share->may_read_rows = !is_throttled(route, share, WORK_SCRIPT_ROWS);
+    LIST_EACH(struct throttled_project, throttled, &route->throttle.projects, link) {
+        throttled->may_read = throttled->reading == NULL &&
+                              !is_throttled(route, throttled, WORK_READS) &&
+                              !are_others_stalled(route, throttled) &&
+                              !(throttled->lacks_permit &&
+                                workers_await_permit(route->shard->options.workers, route->number));
+        throttled->may_read_rows = !is_throttled(route, throttled, WORK_SCRIPT_ROWS);
     }
-    return !list_empty(&route->throttle.shares);
+    return !list_empty(&route->throttle.projects);
 }
 
 bool throttle_delays_read(const struct route *route, const struct op *op) {
-    const struct share *share = share_of_read(route, op);
-    return share != NULL && !(is_of_script(op) ? share->may_read_rows : share->may_read);
+    const struct throttled_project *throttled = project_of_read(route, op);
+    return throttled != NULL &&
+           !(is_of_script(op) ? throttled->may_read_rows : throttled->may_read);
 }
 
 void throttle_submit_reads(struct route *route, struct job *job) {
-    for (unsigned i = 0; i < job->reads.count && !list_empty(&route->throttle.shares); i++) {
-        struct share *share = share_of_read(route, job->reads.items[i].data);
-        if (share != NULL && !is_of_script(job->reads.items[i].data)) {
-            job->reads.expects_permit |= share->lacks_permit;
-            share->reading = job;
-            share->may_read = false;
+    for (unsigned i = 0; i < job->reads.count && !list_empty(&route->throttle.projects); i++) {
+        struct throttled_project *throttled = project_of_read(route, job->reads.items[i].data);
+        if (throttled != NULL && !is_of_script(job->reads.items[i].data)) {
+            job->reads.expects_permit |= throttled->lacks_permit;
+            throttled->reading = job;
+            throttled->may_read = false;
         }
     }
 }
@@ -228,11 +236,12 @@ void throttle_yield_reads(struct route *route, struct slice project) {
 }
 
 enum wait_reason throttle_read_reason(const struct route *route, const struct op *op) {
-    const struct share *share = route_can_read(route, op) ? share_of_read(route, op) : NULL;
-    return share == NULL                            ? WAIT_NONE
-           : share->lacks_permit                    ? (has_stalled(route) ? WAIT_NONE : WAIT_MEMORY)
-           : is_throttled(route, share, WORK_READS) ? WAIT_THROTTLE
-                                                    : WAIT_EXECUTION;
+    const struct throttled_project *throttled =
+        route_can_read(route, op) ? project_of_read(route, op) : NULL;
+    return throttled == NULL         ? WAIT_NONE
+           : throttled->lacks_permit ? (has_stalled(route) ? WAIT_NONE : WAIT_MEMORY)
+           : is_throttled(route, throttled, WORK_READS) ? WAIT_THROTTLE
+                                                        : WAIT_EXECUTION;
 }
 
 /* ---- writes and scripts ---- */
@@ -257,22 +266,23 @@ static bool join_line(struct turn_line *line, uint64_t id, uint64_t now_ms) {
     return at == 0 && line->n > 0;
 }
 
-static bool has_turn(const struct route *route, struct share *share, uint64_t gateway) {
+static bool has_turn(const struct route *route, struct throttled_project *throttled,
+                     uint64_t gateway) {
     uint64_t now_ms = router_now(route->router);
-    if (!join_line(&share->writers, gateway, now_ms) || is_throttled(route, share, WORK_WRITES) ||
-        are_others_stalled(route, share)) {
+    if (!join_line(&throttled->writers, gateway, now_ms) ||
+        is_throttled(route, throttled, WORK_WRITES) || are_others_stalled(route, throttled)) {
         return false;
     }
     /* The cost of another gateway's turn is unknown until its writes have been applied. */
-    if (gateway != share->last_gateway && share->has_writes) {
+    if (gateway != throttled->last_gateway && throttled->has_writes) {
         uint64_t last = group_last_index(route->shard->group);
         bool may_be_arriving =
-            has_long_jobs(share) && now_ms < share->last_turn_ms + ROUND_ARRIVAL_MS;
-        if (share->awaited_index == 0 || share->awaited_index > last || may_be_arriving) {
-            share->awaited_index = last;
+            has_long_jobs(throttled) && now_ms < throttled->last_turn_ms + TURN_ARRIVAL_MS;
+        if (throttled->awaited_index == 0 || throttled->awaited_index > last || may_be_arriving) {
+            throttled->awaited_index = last;
             return false;
         }
-        return route->applied.index >= share->awaited_index;
+        return route->applied.index >= throttled->awaited_index;
     }
     return true;
 }
@@ -292,20 +302,20 @@ static bool reserve_permit(struct route *route, uint64_t waiter, bool is_script)
 static enum refusal_id take_turn(struct route *route, uint64_t gateway, struct slice project,
                                  unsigned flags) {
     bool is_script = (flags & COMMAND_FLAG_SCRIPTS) != 0;
-    struct share *share =
+    struct throttled_project *throttled =
         !is_script && (flags & COMMAND_FLAG_URGENT) == 0 ? find_paced(route, project) : NULL;
-    if (share != NULL && !has_turn(route, share, gateway)) {
+    if (throttled != NULL && !has_turn(route, throttled, gateway)) {
         return REFUSAL_THROTTLED;
     }
     if ((flags & COMMAND_FLAG_LARGE) != 0 &&
         !reserve_permit(route, digest_bytes(2 * gateway + is_script, project), is_script)) {
         return has_stalled(route) ? REFUSAL_POSTPONED : REFUSAL_LARGE;
     }
-    if (share != NULL) {
-        remove_first_waiter(&share->writers);
-        share->last_gateway = gateway;
-        share->last_turn_ms = router_now(route->router);
-        share->awaited_index = 0;
+    if (throttled != NULL) {
+        remove_first_waiter(&throttled->writers);
+        throttled->last_gateway = gateway;
+        throttled->last_turn_ms = router_now(route->router);
+        throttled->awaited_index = 0;
     }
     return 0;
 }
@@ -319,17 +329,17 @@ bool router_take_script_turn(struct router *router, unsigned shard, struct slice
 }
 
 bool throttle_delays_scripts(const struct route *route, struct slice project) {
-    const struct share *share = find_paced(route, project);
-    return share != NULL && is_throttled(route, share, WORK_WRITES);
+    const struct throttled_project *throttled = find_paced(route, project);
+    return throttled != NULL && is_throttled(route, throttled, WORK_WRITES);
 }
 
 /* ---- time ---- */
 
 void throttle_tick(struct route *route, uint64_t now_ms) {
-    LIST_EACH_SAFE(struct share, share, &route->throttle.shares, link) {
-        if (now_ms > time_later(idle_since_ms(share) + SHARE_KEEP_MS,
+    LIST_EACH_SAFE(struct throttled_project, throttled, &route->throttle.projects, link) {
+        if (now_ms > time_later(idle_since_ms(throttled) + PROJECT_KEEP_MS,
                                 route->working_ms + ROUTER_SILENCE_MS)) {
-            share_free(share);
+            forget_project(throttled);
         }
     }
 }
@@ -352,13 +362,13 @@ static void check_line(const struct turn_line *line) {
 
 unsigned throttle_check(const struct route *route) {
     unsigned n = 0;
-    LIST_EACH(const struct share, share, &route->throttle.shares, link) {
-        ASSERT(find_share(route, share->project) == share);
-        ASSERT(share->reading == NULL || route->lead.read_jobs > 0 || route->local.has_job);
-        check_line(&share->writers);
+    LIST_EACH(const struct throttled_project, throttled, &route->throttle.projects, link) {
+        ASSERT(find_project(route, throttled->project) == throttled);
+        ASSERT(throttled->reading == NULL || route->lead.read_jobs > 0 || route->local.has_job);
+        check_line(&throttled->writers);
         n++;
     }
-    ASSERT(n <= SHARES_MAX);
+    ASSERT(n <= PROJECTS_MAX);
     check_line(&route->throttle.large_writes);
     return n;
 }

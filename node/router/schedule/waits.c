@@ -26,7 +26,7 @@ enum wait_reason waits_reason(const struct route *route, const struct op *op) {
         return reason_of_read(route, op);
     }
     enum wait_reason reason =
-        op->queue != NULL && op->queue->rounds != NULL ? rounds_wait_reason(op) : WAIT_NONE;
+        op->queue != NULL && op->queue->resender != NULL ? resend_wait_reason(op) : WAIT_NONE;
     if (reason != WAIT_REPLY_MEMORY && !route_reaches_leader(route)) {
         return WAIT_LEADER;
     }

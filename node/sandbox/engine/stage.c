@@ -48,9 +48,9 @@ static void admit(const struct stage *stage, enum command_kind operation, struct
     buffer_free(&question);
 }
 
-/* Scripts have always been able to use the operations below level 5. For the others, the node words
- * the refusal. If it has reached level 5 meanwhile, the script runs again with all kinds of rows.
- */
+/* Scripts have always been able to use the operations below level 5. For a later operation, the
+ * sandbox asks the node, which supplies the error message. If the node has reached level 5
+ * meanwhile, the script runs again with all kinds of rows. */
 static bool check_level(struct stage *stage, const struct verb *verb, enum command_kind kind,
                         struct result *result) {
     if (command_rules[kind].level > mirror_level(stage->set->mirror)) {

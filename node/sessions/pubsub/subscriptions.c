@@ -169,7 +169,7 @@ static bool deliver_message(struct subscriber *subscriber, const struct machine_
     struct session *session = subscriber->session;
     struct slice channel =
         feed_topic_channel(message->topic, event->database, &session->subscriptions->channel);
-    if (!subscriber->is_at_patterns) {
+    if (!subscriber->is_channel_done) {
         enum channel_kind kind =
             message->topic.space == FEED_SHARDED_CHANNELS ? CHANNEL_SHARDED : CHANNEL_PLAIN;
         const struct name *name = find_name(subscriber, kind, channel);
@@ -180,7 +180,7 @@ static bool deliver_message(struct subscriber *subscriber, const struct machine_
         if (kind == CHANNEL_SHARDED) {
             return true;
         }
-        subscriber->is_at_patterns = true;
+        subscriber->is_channel_done = true;
         subscriber->next_pattern =
             first_pattern(trie_longest_prefix(&subscriber->prefixes, channel));
     }
@@ -198,7 +198,7 @@ static bool deliver_message(struct subscriber *subscriber, const struct machine_
         }
         subscriber->next_pattern = pattern_after(pattern);
     }
-    subscriber->is_at_patterns = false;
+    subscriber->is_channel_done = false;
     return true;
 }
 
@@ -241,7 +241,7 @@ static void subscriber_on_lost(void *data, enum feed_loss loss, uint64_t index) 
     struct subscriber *subscriber = data;
     (void)index;
     subscriber->n_delivered = 0; /* the partly delivered event will not be resumed */
-    subscriber->is_at_patterns = false;
+    subscriber->is_channel_done = false;
     subscriber->next_pattern = NULL;
     if (loss == FEED_TOO_SLOW) {
         session_drop(subscriber->session,

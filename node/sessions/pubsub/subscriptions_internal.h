@@ -27,7 +27,7 @@ struct subscriber {
     /* Where to resume an event that was delivered in part: the number of its finished messages, and
      * the next pattern to compare if the exact channel is done. */
     unsigned n_delivered;
-    bool is_at_patterns;
+    bool is_channel_done;
     const struct name *next_pattern;
     bool has_messages;            /* it has received a published message */
     bool is_throttled;            /* an event waits for memory, a confirmation or the grant */

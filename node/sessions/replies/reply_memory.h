@@ -9,7 +9,7 @@
  *   runs again once memory has been reserved for it (see submit.c).
  * - Writes that return values wait once the project holds half of max_replies, which stalled reads
  *   alone do not normally reach. The shard postpones those in flight
- *   (node/router/schedule/rounds.c).
+ *   (node/router/schedule/resend.c).
  * - Pushes and the results of writes have to be kept. If they exceed anything that reads can cause,
  *   the project's connections are closed, starting with the one that has been backlogged longest.
  *

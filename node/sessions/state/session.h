@@ -41,7 +41,7 @@ struct reply_memory {
 /* See observe/monitors.h. */
 struct monitoring {
     struct monitor *monitor;   /* NULL unless the client has sent MONITOR */
-    uint64_t repeated_command; /* the value of session.commands when a postponed command reruns */
+    uint64_t repeated_command; /* the value of session.commands when a waiting command reruns */
 };
 
 /* What the session's project is charged for. */
@@ -144,7 +144,7 @@ uint64_t session_seen_index(const struct session *session, unsigned shard);
 void session_note_seen(struct session *session, unsigned shard, uint64_t index, bool is_newest);
 
 /* Whether the pending command has not been executed, and will be dispatched again later. */
-static inline bool session_is_postponed(const struct session *session) {
+static inline bool session_command_waits(const struct session *session) {
     return (session->pending.awaited_level | session->pending.settings_deadline_ms |
             session->pending.is_draining) != 0;
 }

@@ -44,7 +44,7 @@ void tracking_set_redirect(struct session *session, struct redirect *redirect);
 void tracking_add_prefixes(struct session *session, struct slice prefixes);
 const struct trie *tracking_prefixes(const struct session *session);
 
-/* The dispatcher calls these around each command, and omits the second if it is postponed. */
+/* The dispatcher calls these around each command, and omits the second if it has to wait. */
 void tracking_before_command(struct session *session);
 void tracking_after_command(struct session *session);
 /* Whether events are waiting for tracking_run(). */

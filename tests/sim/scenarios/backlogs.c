@@ -1,4 +1,4 @@
-/* Pipelines that the shard postpones: see node/router/schedule/rounds.c. */
+/* Pipelines that the shard postpones: see node/router/schedule/resend.c. */
 #include <stdio.h>
 #include <stdlib.h>
 
@@ -98,7 +98,7 @@ SCENARIO_SEEDS(postponed_writes_of_a_paused_reader_keep_their_order_in_a_failove
     run_for_ms(30);
     lose_messages(is_forward);
     send_large_results(reader);
-    UNTIL(!list_empty(&gateway->server->router->rounds));
+    UNTIL(!list_empty(&gateway->server->router->resenders));
     node_kill(leader, scenario_seed() % 2 == 0);
     lose_messages(NULL);
 

@@ -41,7 +41,7 @@ static struct node *continue_writing(void) {
         }
     }
     for (unsigned id = 1; id <= 3; id++) {
-        if (cluster_node(id)->server->router->commit_delay.held > 0) {
+        if (cluster_node(id)->server->router->group_commit.delay.held > 0) {
             return cluster_node(id);
         }
     }
@@ -61,7 +61,7 @@ SCENARIO_SEEDS(delayed_writes_commit_when_no_more_arrive, 2) {
     start_writers();
     UNTIL((node = continue_writing()) != NULL);
     run_for_ms(2 * ROUTER_BATCH_WAIT_MS);
-    EXPECT(node->server->router->commit_delay.held == 0);
+    EXPECT(node->server->router->group_commit.delay.held == 0);
     finish_writing();
 }
 
@@ -95,7 +95,8 @@ static uint64_t count_syncs(void) {
     return log_stats(shards_log(cluster_node(1)->server->shards)).syncs;
 }
 
-/* Every round also costs each node a few messages, so this bounds the system calls of a write. */
+/* Every group commit also costs each node a few messages, so this bounds the system calls of a
+ * write. */
 SCENARIO_SEEDS(the_writes_of_many_projects_share_their_syncs, 2) {
     start_writers();
     uint64_t before = count_syncs(), writes = 0;

@@ -37,7 +37,7 @@ static void mark(struct job_queue *queue, size_t job, uint8_t flag) {
 }
 
 /* Returns false after sending a command that prepares the worker or passes the time. */
-static bool prepare(struct worker *worker, bool has_work) {
+static bool ensure_ready(struct worker *worker, bool has_work) {
     if (!has_work || worker->session[0] == '\0') {
         worker_send(worker, has_work ? "ONCE OPEN" : "DBSIZE");
         return false;
@@ -73,8 +73,8 @@ static void producer_act(struct worker *worker) {
         {"RPUSH", ""}, {"ZADD", " 0"}, {"XADD", " MAXLEN ~ 1000 * job"}};
     struct job_queue *queue = queue_of(worker);
     unsigned key = ((struct participant *)worker)->key;
-    if (!prepare(worker, upgrades_have_collections() &&
-                             queue->n_missing < queue->n_possibly_lost + BACKLOG_MAX)) {
+    if (!ensure_ready(worker, upgrades_have_collections() &&
+                                  queue->n_missing < queue->n_possibly_lost + BACKLOG_MAX)) {
         return;
     }
     if (queue->type == STREAM && !queue->is_ready) {
@@ -125,7 +125,7 @@ static void consumer_act(struct worker *worker) {
     const struct job_queue *queue = queue_of(worker);
     unsigned timeout_ms = 1 + (unsigned)kernel_random(kernel_random(2) == 0 ? 20 : 3000);
     char text[100];
-    if (!prepare(worker, queue->is_ready)) {
+    if (!ensure_ready(worker, queue->is_ready)) {
         return;
     }
     if (queue->type == STREAM) {

@@ -61,7 +61,7 @@ enum {
     ONCE_INLINE_MAX = 16,     /* the largest result that is stored inline, as most are */
     ONCE_SMALL_MAX = 256,     /* the largest result that is stored in the chunk's row */
     ONCE_CHUNK_BYTES = 4096,  /* the size at which a chunk counts toward the limits */
-    /* Sessions from before feature level 2 have no payer, and have a separate allowance. */
+    /* Sessions from before feature level 2 have no payer, and have a separate limit. */
     ONCE_SESSIONS_MAX = LIMIT_ONCE_SESSIONS + LIMIT_ONCE_SESSIONS_LEVEL_1
 };
 

@@ -560,8 +560,8 @@ TEST_WITH(gap_of_one_project, setup, teardown) {
     witness_free(other);
 }
 
-/* A replica whose state fell back and got a snapshot of something it had told already. */
-TEST_WITH(no_gap, setup, teardown) {
+/* The replica falls back, and installs a snapshot whose events it has already delivered. */
+TEST_WITH(a_snapshot_of_delivered_events_causes_no_gap, setup, teardown) {
     struct witness *w = witness_new();
     happen("p", "a");
     happen("p", "b");

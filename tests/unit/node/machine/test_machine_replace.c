@@ -187,7 +187,7 @@ static bool checkpoint(void) {
 
 /* A received database as of NEW, and one as of OLD whose file is damaged without its WAL: the
  * onlooker kept a checkpoint from getting further than half-way. */
-static struct onlooker prepare(void) {
+static struct onlooker create_old_and_staged(void) {
     apply_up_to(NEW);
     assert_int_equal(machine_export(f.machine, staged, &f.error), ERROR_NONE);
     close_machine();
@@ -207,7 +207,7 @@ static struct onlooker prepare(void) {
 /* A process replaces the database and dies after so many changes of names; false when it needs no
  * more. */
 static bool die_while_replacing(long changes) {
-    struct onlooker onlooker = prepare();
+    struct onlooker onlooker = create_old_and_staged();
     pid_t child = fork();
     assert_true(child >= 0);
     if (child == 0) {

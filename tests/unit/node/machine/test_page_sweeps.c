@@ -111,7 +111,7 @@ static void close_machine(void) {
     }
 }
 
-static void prepare(const struct sweep *sweep) {
+static void reset_fixture(const struct sweep *sweep) {
     restore_images();
     f.options.shard = PARENT;
     if (!sweep->is_closed) {
@@ -138,7 +138,7 @@ static void check_result(bool must_be_intact) {
 static bool run_damaged(const struct sweep *sweep, const struct image *image, size_t at,
                         struct slice page, bool is_unreadable) {
     struct stat info;
-    prepare(sweep);
+    reset_fixture(sweep);
     int fd = open(image->path, O_WRONLY);
     assert_int_equal(fstat(fd, &info), 0);
     assert_int_equal(pwrite(fd, page.data, page.size, (off_t)at), page.size);
@@ -180,7 +180,7 @@ static void run_sweep(struct sweep sweep) {
     prng_seed(&prng, tests_seed());
     close_and_save_images();
     f.machine = NULL;
-    prepare(&sweep);
+    reset_fixture(&sweep);
     assert_true(sweep.step());
     close_machine();
     check_result(true);

@@ -255,9 +255,10 @@ static void apply(unsigned which, const struct slice parts[PARTS]) {
 static void describe(struct fixture *f, bool has_rows, struct buffer *out) {
     const struct machine_state state = machine_state(f->machine);
     const struct projects *projects = &f->machine->catalog.projects;
-    const uint64_t totals[] = {state.digest,       state.keys,           state.used_bytes,
-                               state.page_bytes,   state.expiring.count, state.expiring.sum_s,
-                               state.expired_keys, projects->last_id};
+    const uint64_t totals[] = {state.digest,         state.keys,
+                               state.used_bytes,     state.page_bytes,
+                               state.expiring.count, state.expiring.expiry_sum_s,
+                               state.expired_keys,   projects->last_id};
     buffer_append(out, totals, sizeof totals);
     for (size_t i = 0; i < projects->count; i++) {
         const struct project *project = projects->by_id[i];

@@ -67,7 +67,7 @@ TEST(what_a_machine_gives_back_others_may_take) {
     assert_int_equal(fill(&shared, 1), OWN * MACHINES);
     row_share_update(&shared.shares[1], 0);
     assert_int_equal(atomic_load(&shared.budget.taken_bytes), 0);
-    assert_int_equal(atomic_load(&shared.budget.n_at_allowance), 0);
+    assert_int_equal(atomic_load(&shared.budget.n_at_baseline), 0);
 }
 
 static void set_value(struct fixture *f, size_t size) {

@@ -4,7 +4,7 @@
 enum { START_MS = 1000 };
 
 static void commit(struct commit_delay *delay, unsigned writes, unsigned shards, uint64_t now_ms) {
-    commit_delay_on_proposed(delay, (struct commit_round){writes, writes / shards}, now_ms);
+    commit_delay_on_proposed(delay, (struct group_commit){writes, writes / shards}, now_ms);
     assert_false(commit_delay_should_wait(delay, 0, true, now_ms));
 }
 
@@ -16,43 +16,43 @@ TEST(an_idle_node_and_a_single_shard_do_not_wait) {
 }
 
 TEST(a_quiet_shard_does_not_wait_for_a_busy_one) {
-    static const unsigned batches[][2] = {{10, 1}, {20, COMMIT_DELAY_FULL_ROUND}};
+    static const unsigned batches[][2] = {{10, 1}, {20, COMMIT_DELAY_FULL_WRITES}};
     for (unsigned i = 0; i < 2; i++) {
         struct commit_delay delay = {0};
-        struct commit_round round = {0};
-        commit_round_add(&round, batches[i][0]);
-        commit_round_add(&round, batches[i][1]);
-        commit_delay_on_proposed(&delay, round, START_MS);
+        struct group_commit commit = {0};
+        group_commit_add(&commit, batches[i][0]);
+        group_commit_add(&commit, batches[i][1]);
+        commit_delay_on_proposed(&delay, commit, START_MS);
         assert_false(commit_delay_should_wait(&delay, 1, true, START_MS));
     }
 }
 
-TEST(a_round_waits_for_most_recent_writers) {
+TEST(a_group_commit_waits_for_most_recent_writers) {
     struct commit_delay delay = {0};
-    commit_delay_on_proposed(&delay, (struct commit_round){12, 4}, START_MS);
+    commit_delay_on_proposed(&delay, (struct group_commit){12, 4}, START_MS);
     assert_true(commit_delay_should_wait(&delay, 5, false, START_MS));
     assert_true(commit_delay_should_wait(&delay, 8, true, START_MS));
     assert_true(commit_delay_should_wait(&delay, 17, true, START_MS));
     assert_false(commit_delay_should_wait(&delay, 18, true, START_MS));
 }
 
-TEST(a_full_round_does_not_wait) {
+TEST(a_full_group_commit_does_not_wait) {
     struct commit_delay delay = {0};
     commit(&delay, 1000, 100, START_MS);
-    assert_true(commit_delay_should_wait(&delay, COMMIT_DELAY_FULL_ROUND - 1, true, START_MS));
-    assert_false(commit_delay_should_wait(&delay, COMMIT_DELAY_FULL_ROUND, true, START_MS));
+    assert_true(commit_delay_should_wait(&delay, COMMIT_DELAY_FULL_WRITES - 1, true, START_MS));
+    assert_false(commit_delay_should_wait(&delay, COMMIT_DELAY_FULL_WRITES, true, START_MS));
 }
 
-TEST(the_wait_ends_even_if_the_previous_round_never_commits) {
+TEST(the_wait_ends_even_if_the_previous_group_commit_never_commits) {
     struct commit_delay delay = {0};
-    commit_delay_on_proposed(&delay, (struct commit_round){12, 4}, START_MS);
+    commit_delay_on_proposed(&delay, (struct group_commit){12, 4}, START_MS);
     assert_true(commit_delay_should_wait(&delay, 1, false, START_MS + COMMIT_DELAY_MS - 1));
     assert_false(commit_delay_should_wait(&delay, 1, false, START_MS + COMMIT_DELAY_MS));
 }
 
 TEST(the_target_shrinks_when_writes_no_longer_overlap) {
     struct commit_delay delay = {0};
-    for (unsigned writes = COMMIT_DELAY_FULL_ROUND; writes > 1; writes--) {
+    for (unsigned writes = COMMIT_DELAY_FULL_WRITES; writes > 1; writes--) {
         commit(&delay, writes, 2, START_MS);
         assert_false(commit_delay_should_wait(&delay, writes - 1, true, START_MS));
     }

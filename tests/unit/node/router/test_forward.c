@@ -45,7 +45,7 @@ static void check_forward(enum command_kind kind, uint8_t flags, size_t value_si
                           bool is_attached) {
     struct buffer command = encoded_command(kind, value_size);
     struct forward forward = {.term = 3,
-                              .stream = UINT64_MAX,
+                              .series = UINT64_MAX,
                               .boot = 5,
                               .sequence = UINT64_C(1) << 63 | 9,
                               .flags = flags,
@@ -58,7 +58,7 @@ static void check_forward(enum command_kind kind, uint8_t flags, size_t value_si
     assert_int_equal(sent.message.n_attachments, is_attached ? 1 : 0);
     assert_true(forward_decode(&sent.message, &decoded));
     assert_int_equal(decoded.term, forward.term);
-    assert_int_equal(decoded.stream, forward.stream);
+    assert_int_equal(decoded.series, forward.series);
     assert_int_equal(decoded.boot, forward.boot);
     assert_int_equal(decoded.sequence, forward.sequence);
     assert_int_equal(decoded.flags, flags);
@@ -145,7 +145,7 @@ static void check_reply(const struct forward_reply *reply, bool is_attached) {
     assert_int_equal(sent.priority, is_attached ? PEER_PRIORITY_BULK : PEER_PRIORITY_NORMAL);
     assert_true(forward_reply_decode(&sent.message, &decoded));
     assert_int_equal(decoded.term, reply->term);
-    assert_int_equal(decoded.stream, reply->stream);
+    assert_int_equal(decoded.series, reply->series);
     assert_int_equal(decoded.boot, reply->boot);
     assert_int_equal(decoded.sequence, reply->sequence);
     assert_true(decoded.index == reply->index);
@@ -161,7 +161,7 @@ static void check_reply(const struct forward_reply *reply, bool is_attached) {
 }
 
 TEST(reply_round_trips) {
-    struct forward_reply reply = {.term = 1, .stream = 2, .boot = 3, .sequence = 4};
+    struct forward_reply reply = {.term = 1, .series = 2, .boot = 3, .sequence = 4};
     check_reply(&reply, false);
     reply.result = (struct result){.kind = RESULT_INTEGER, .integer = -5};
     check_reply(&reply, false);

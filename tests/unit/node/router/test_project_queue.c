@@ -114,7 +114,7 @@ TEST(postponed_operations_return_to_their_places_in_any_order) {
     for (unsigned i = 0; i < 6; i++) {
         if (i % 3 == 0) {
             assert_null(project_queue_pop(&queues));
-            project_queue_set_state(queue, i == 0 ? QUEUE_SENDING_ROUND : QUEUE_OPEN, 3);
+            project_queue_set_state(queue, i == 0 ? QUEUE_RESENDING : QUEUE_OPEN, 3);
         }
         assert_ptr_equal(take(&queues), &loud[i]);
     }
