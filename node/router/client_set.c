@@ -4,8 +4,9 @@
 
 /* A forwarded read does not name its client, so the project stands in for it. */
 static unsigned bit_of(const struct op *op) {
-    uint64_t hash = op->is_forwarded ? digest_bytes(0, command_project(buffer_slice(&op->command)))
-                                     : digest_mix(op->client);
+    uint64_t hash = op->submission.is_forwarded
+                        ? digest_bytes(0, command_project(buffer_slice(&op->command)))
+                        : digest_mix(op->client);
     return (unsigned)(hash % (sizeof(struct client_set) * 8));
 }
 

@@ -5,8 +5,8 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "base/assert.h"
 #include "base/bytes.h"
+#include "base/checked.h"
 #include "base/list.h"
 #include "base/payload.h"
 #include "node/machine/codec/command.h"
@@ -24,17 +24,36 @@ typedef void (*op_done)(struct op *op, struct result *result);
  */
 enum { OP_GRANT_BYTES_MAX = 16 << 20 };
 
+/* The life cycle of an operation. op_set_state() allows only the moves that are marked here, and
+ * router_check() verifies the lists.
+ *
+ *     from \ to  NEW QUE PAR BAT PRO FOR REA ANS POS MOV FIN   op.link is in
+ *     NEW         .   x   x   x   x   x   x   .   x   x   x    no list
+ *     QUEUED      .   .   x   x   x   x   x   .   x   .   x    project_queue.ops
+ *     PARKED      .   .   x   x   x   x   x   .   x   x   x    route.parked, router_hold.ops
+ *     BATCHED     .   .   x   .   x   .   .   .   .   .   .    route.inflight
+ *     PROPOSED    .   .   x   .   .   .   .   .   x   x   x    route.inflight
+ *     FORWARDED   .   .   x   .   .   .   x   x   x   x   x    route.inflight, remote_reads.sent
+ *     READING     .   .   x   .   .   x   .   .   x   x   x    see below
+ *     ANSWERED    .   .   .   .   .   .   x   .   .   x   x    remote_reads.sent
+ *     POSTPONED   .   x   .   .   .   .   .   .   x   x   x    project_queue.ops
+ *     MOVING      x   .   .   .   .   .   .   .   .   x   x    router.gate
+ *     FINISHED    .   .   .   .   .   .   .   .   .   .   .    router.finished
+ *
+ * A linearizable read in OP_READING is in lead.confirming, lead.reading or lead.deferred.reads of
+ * its route, and any other read is in local.reads. While a job has the read, it is in no list. */
 enum op_state {
-    OP_NEW,
+    OP_NEW,       /* is being routed; this state never outlasts a call of the router */
     OP_QUEUED,    /* waits for its turn in its project's queue */
     OP_PARKED,    /* has its sequence number, and waits to be resent or for a script lock */
     OP_BATCHED,   /* write: in the batch that this leader proposes next */
-    OP_PROPOSED,  /* write: in a log entry of this leader */
-    OP_FORWARDED, /* sent to the leader */
+    OP_PROPOSED,  /* write: in a log entry of this leader, or a script that it has accepted */
+    OP_FORWARDED, /* sent to the leader or, for a session or eventual read, to a replica */
     OP_READING,   /* read: waits for the leadership check or for the state machine */
     OP_ANSWERED, /* read: has a remote replica's result, and waits for its client's earlier reads */
     OP_POSTPONED, /* waits in its project's queue for a later resend */
-    OP_MOVING     /* waits for the child of a split; see router_moves.c */
+    OP_MOVING,    /* waits for the child of a split; see router_moves.c */
+    OP_FINISHED   /* has its result, and waits for router_deliver_results() */
 };
 
 /* Where a read may be answered; see docs/guarantees.md. */
@@ -44,8 +63,62 @@ enum read_level {
     READ_EVENTUAL      /* by this node's replica at once */
 };
 
+/* The router's state from router_submit() until the result. */
+struct op_submission {
+    struct list_node link; /* in router.ops, or in router.forwarded if `is_forwarded` */
+    uint64_t arrival;      /* increases in order of submission */
+    uint64_t project;      /* see router_project_hash() */
+    uint64_t bytes;        /* the size that is charged while the operation is in flight */
+    /* This is another gateway's read. It has no arrival, project, bytes, sequence or queue. */
+    bool is_forwarded;
+    bool is_script;    /* has an EVAL, which the leader runs before it proposes anything */
+    bool needs_permit; /* A shard has postponed it until the leader reserves the memory permit. */
+};
+
+struct op_read {
+    struct job_read *job;  /* OP_READING: its entry in the running read job, or NULL */
+    uint64_t round;        /* OP_READING, linearizable: the ReadIndex round that confirms it */
+    uint64_t first_run_ms; /* OP_READING, linearizable: cluster time of its first run, or 0 */
+    uint64_t age_ms;       /* OP_FINISHED, eventual: the age of the state that it saw */
+    unsigned tries;        /* the failed attempts at remote replicas */
+    bool has_large_reply;  /* Another gateway's read then waits while its link is congested. */
+};
+
+/* These are valid while the write is in route.inflight. */
+struct op_write {
+    bool in_window;    /* false for scripts, and for writes that another node holds */
+    bool outcome_lost; /* A snapshot may have hidden its log entry. */
+};
+
+/* The router's state for one shard. It starts from zero again if a split moves the operation. */
+struct op_routing {
+    enum op_state state;
+    bool is_misrouted; /* OP_MOVING: op.shard has replied that the project has moved. */
+    bool is_held;      /* The leader has accepted it, and others may overtake it there. */
+    uint8_t held_for;  /* the wait_reason that the leader has last reported */
+    /* An operation joins its queue when it is queued, postponed or held, or when that queue stops
+     * being open. It remains a member until OP_MOVING or OP_FINISHED. */
+    struct project_queue *queue;
+    uint64_t rank; /* orders that queue */
+    /* This is 0 in OP_QUEUED, OP_POSTPONED, OP_MOVING and OP_FINISHED. A session or eventual read
+     * gets a number only if it is sent to another node. */
+    uint64_t sequence;
+    uint64_t term; /* in route.inflight: the term in which it was sent */
+
+    /* These are valid in OP_FORWARDED. */
+    uint64_t series;     /* No two attempts with the same sequence number share a series. */
+    uint64_t link_epoch; /* of the link to the leader */
+    uint64_t fence;      /* the newest fence that was sent before the operation */
+    uint64_t sent_ms;    /* when it was sent, or last reported as held (also at the leader) */
+
+    union { /* selected by op.is_write */
+        struct op_read read;
+        struct op_write write;
+    };
+};
+
 struct op {
-    /* Set by the owner. */
+    /* The request, which the owner sets. */
     struct buffer command; /* encoded, see node/machine/codec/command.h; freed by the op's owner */
     /* The payload that holds a large write, so that it can be sent and proposed without a copy. */
     struct payload *holder;
@@ -63,59 +136,54 @@ struct op {
     /* Reads only. The owner sets this at any time once it has no use for the result. The router
      * may then fail the read instead of executing it. */
     bool is_withdrawn;
-    bool needs_feed;        /* waits until this node has the shard's change feed */
-    uint32_t script_cpu_ms; /* starts at 0, and is set when a long script has run */
-    uint64_t client;        /* identifies the connection */
+    bool needs_feed; /* waits until this node has the shard's change feed */
+    uint64_t client; /* identifies the connection */
     op_done done;
     /* Optional. Returns whether postponed operations must wait until earlier replies have been
      * read. The answer must be the same for all operations of a client. */
     bool (*must_wait)(const struct op *op);
     void *data;
 
-    /* The index of the write's entry, or the last index that the read saw, or 0 if that is unknown.
-     * The router sets it before it calls `done`. */
-    uint64_t seen_index;
-    /* Also set by the router. A read waits for this index, and a write's entry comes after it. */
-    uint64_t index;
-    struct main_wait wait; /* starts at 0 */
+    /* These start at 0, and the owner may read them from `done` on. */
+    uint64_t seen_index;    /* the write's entry, or the last one that the read saw; 0 if unknown */
+    uint64_t index;         /* A read waits for this index, and a write's entry comes after it. */
+    uint32_t script_cpu_ms; /* set when a long script has run */
+    struct main_wait wait;
 
-    /* Private to the router. */
+    /* These belong to the module that has the operation, which is usually the router. */
     struct list_node link;
-    struct list_node all_link;
-    struct project_queue *queue; /* NULL unless it has had to wait */
-    uint64_t rank;               /* orders that queue */
-    uint64_t arrival;            /* increases in order of submission */
-    bool is_misrouted;           /* OP_MOVING: `shard` has replied that the project has moved */
-    bool is_script;   /* write: has an EVAL, which the leader runs before it proposes anything */
-    bool is_held;     /* The leader has accepted it, and others may overtake it there. */
-    uint8_t held_for; /* the wait_reason that the leader has given */
-    enum op_state state;
-    uint64_t sequence;    /* 0 until the operation is first sent */
-    uint64_t project;     /* see router_project_hash() */
-    uint64_t bytes;       /* the size that is charged while the operation is in flight */
-    bool in_window;       /* write: charged to its route's window */
-    uint64_t term;        /* in which it was proposed or forwarded */
-    uint64_t link_epoch;  /* of the peer link it was forwarded over */
-    uint64_t series;      /* in which it was forwarded; no two attempts share one */
-    uint64_t fence;       /* newest fence that was sent before it was forwarded */
-    uint64_t sent_ms;     /* when it was forwarded, or last reported as held */
-    uint64_t age_ms;      /* READ_EVENTUAL: the age of the state that the read saw */
-    unsigned tries;       /* the failed attempts of a read at remote replicas */
-    uint64_t round;       /* OP_READING: leadership check to wait for */
-    uint64_t read_at_ms;  /* OP_READING: cluster time of its first execution, or 0 */
-    struct result result; /* valid once the operation has finished */
-    struct job_read *job; /* OP_READING: its entry in the running read job, or NULL */
-    bool is_forwarded;    /* a read forwarded by another node */
-    bool outcome_lost;    /* a snapshot may have hidden its log entry */
-    bool is_large;        /* An attempt has shown that it must wait for memory. */
     uint64_t deadline_ms; /* monotonic; see timeouts_deadline() */
 
+    /* Private to the router. */
+    struct op_submission submission;
+    struct op_routing routing;
+    struct result result;      /* valid in OP_ANSWERED and OP_FINISHED */
     struct read_arrival audit; /* OP_READING at the leader, in a checked build */
 };
 
-static inline bool op_may_be_applied(const struct op *op) {
-    return op->is_write && (op->state == OP_PROPOSED || op->state == OP_FORWARDED);
+/* Whether the move is legal, both by the table above and for this kind of operation. */
+bool op_may_enter(const struct op *op, enum op_state state);
+
+static inline void op_set_state(struct op *op, enum op_state state) {
+    CHECKED_ASSERT(op_may_enter(op, state));
+    op->routing.state = state;
 }
+
+static inline bool op_may_be_applied(const struct op *op) {
+    return op->is_write && (op->routing.state == OP_PROPOSED || op->routing.state == OP_FORWARDED);
+}
+
+/* Whether this is a session or eventual read, which any replica can serve. */
+static inline bool op_is_replica_read(const struct op *op) {
+    return !op->is_write && op->level != READ_LINEARIZABLE;
+}
+
+static inline bool op_is_in_job(const struct op *op) {
+    return !op->is_write && op->routing.read.job != NULL;
+}
+
+/* Prepares a finished operation for another submission. Its waiting time keeps accumulating. */
+void op_reset(struct op *op);
 
 static inline void op_free_command(struct op *op) {
     if (op->holder == NULL) {

@@ -1,154 +1,31 @@
 /* The router's state for one shard. Only router_internal.h includes this. */
 #pragma once
 
-#include "node/router/client_set.h"
-#include "node/router/forward.h"
+#include "node/router/outcomes/router_settle_internal.h"
+#include "node/router/outcomes/router_timeouts_internal.h"
 #include "node/router/router.h"
+#include "node/router/router_lead_internal.h"
+#include "node/router/router_local_internal.h"
+#include "node/router/router_remote_internal.h"
+#include "node/router/router_scripts_internal.h"
+#include "node/router/schedule/neighbors_internal.h"
 #include "node/router/schedule/project_queue.h"
+#include "node/router/schedule/throttle_internal.h"
+#include "node/router/schedule/window_internal.h"
 
-enum { ROUTER_BATCHES_MAX = 256 }; /* entries proposed at once */
-
-/* A forwarded command in a batch that has not been proposed yet. */
-struct batched_forward {
-    uint64_t node;
-    struct forward attempt; /* for a refusal; its command is no longer valid */
-};
-
-/* The closed batches that lead_flush() proposes next, and the forwarded commands in them. */
-struct route_batches {
-    struct payload *closed[ROUTER_BATCHES_MAX];
-    unsigned n_closed;
-    uint64_t bytes;
-    struct batched_forward *remotes;
-    unsigned n_remotes;
-    unsigned remotes_capacity;
-};
-
-/* The last user of a resource, and the last time at which a different one used it. */
-struct recent_use {
-    uint64_t who;
-    uint64_t at_ms;
-    uint64_t other_ms;
-};
-
-/* Reads that this gateway has sent to a remote replica: see router_remote.c. */
-struct route_remote_reads {
-    struct list_node sent; /* in order of arrival */
-    unsigned n_answered;   /* how many of them are OP_ANSWERED */
-    uint64_t source;       /* the node that they were sent to */
-    uint64_t attempts;     /* gives each attempt a unique number */
-    unsigned skip;         /* see router_nearest_replica() */
-    uint64_t skip_until_ms;
-    uint64_t send_after_ms;
-};
-
-/* See neighbors.c. */
-struct route_neighbors {
-    struct recent_use projects;
-    uint64_t index, index_ms; /* an entry, and when it was the last one in the log */
-    uint64_t tick_ms;
-};
-
-/* Linearizable reads that wait for the shard's clock: router_deferred.c. */
-struct route_deferred {
-    struct list_node reads;
-    uint64_t until_ms; /* 0 if the reads have only paused */
-    struct client_set clients;
-};
-
-/* See window.c. */
-struct route_window {
-    uint64_t bytes; /* the weight of the writes in flight */
-    unsigned ops;   /* their number */
-};
-
-/* Gateways that keep asking for a turn, in order of arrival. */
-enum { TURN_WAITERS_MAX = 16 };
-struct turn_line {
-    unsigned n;
-    struct turn_waiter {
-        uint64_t id;
-        uint64_t asked_ms;
-    } waiters[TURN_WAITERS_MAX];
-};
-
-/* See throttle.c. */
-struct route_throttle {
-    struct list_node projects; /* the projects with extra work */
-    uint64_t contended_until_ms;
-    struct turn_line large_writes;
-};
-
-/* This gateway's series of operations to the leader: see router_settle.c. */
-struct route_forwarding {
-    uint64_t series;
-    bool is_broken; /* A new series begins once no operation is in flight. */
-    enum peer_priority priority;
-    uint64_t answered;           /* largest sequence of the series that the leader has taken */
-    uint64_t last_bulk_sequence; /* sequence of the newest operation that needs the bulk priority */
-    uint64_t fences;             /* sent so far */
-    uint64_t fence_sent_ms;
-    uint64_t last_applied_fence; /* the latest fence that the leader has reported as applied */
-    uint64_t recall_after_ms;    /* see router_recall.c */
-};
-
-enum { ROUTER_GATEWAY_ROUNDS = 16 };
-
-/* The leader's batches and reads: see router_lead.c. */
-struct route_lead {
-    struct buffer batch;
-    unsigned batch_commands;
-    uint64_t batch_deadline_ms; /* the deadline for proposing `batch` */
-    struct list_node holds;     /* see router_hold() */
-    struct route_batches gathered;
-    uint64_t uncommitted_bytes;
-    struct list_node confirming; /* reads that wait for their ReadIndex round */
-    struct list_node reading;    /* confirmed reads that wait for the state machine */
-    uint64_t confirmed_round;    /* Reads up to this round have left `confirming`. */
-    /* The latest round of each gateway's reads, by node ID. A collision only delays a read. */
-    uint64_t gateway_rounds[ROUTER_GATEWAY_ROUNDS];
-    unsigned read_jobs; /* the number of running jobs with linearizable reads */
-    struct route_deferred deferred;
-    uint64_t n_ops; /* see router_leader_ops() */
-    struct {
-        uint64_t node;
-        uint64_t boot;
-        uint64_t series;
-    } refused[LIMIT_NODES];
-    unsigned n_refused;
-    struct disk_reserve {
-        uint64_t ceiling; /* for the shard's usage; 0 while the disks have space */
-        uint64_t index;
-        uint64_t admitted_bytes; /* while `index` has been the applied index */
-        int64_t script_bytes;    /* see router_script_reserve_used() */
-    } reserve;
-};
-
-/* Session and eventual reads: see router_local.c. */
-struct route_local {
-    struct list_node reads; /* reads that wait for their index or for the previous job */
-    bool has_job;           /* A job is running. There is at most one, to keep reads in order. */
-    uint64_t fresh_ms;      /* see router_fresh_ms() */
-    uint64_t fresh_time_ms; /* see router_fresh_time_ms() */
-    uint64_t seen_index;    /* the highest index that a session read has seen */
-    uint64_t floor;         /* the index that a replica needs before it takes over session reads */
-    struct group_contact pending_contact; /* becomes `fresh_ms` once its index is applied */
-};
-
-/* The scripts that this leader has taken: see router_scripts.c. */
-struct route_scripts {
-    struct list_node queue; /* for router_take_script() */
-    uint64_t tickets;       /* the number of tickets issued */
-    uint64_t valid_from;    /* Earlier tickets are invalid. */
-    struct {
-        uint64_t node;
-        uint64_t valid_from; /* This gateway's earlier tickets are invalid. */
-    } fenced[LIMIT_NODES];
-    unsigned n_fenced;
-    struct buffer lost; /* encoded command IDs for router_take_lost_script() */
-};
-
-/* One shard, as the router sees it. */
+/* One shard, as the router sees it. Which parts are in use depends on this node's role:
+ *
+ *     always              queues, parked, inflight, window, neighbors, progress, local.reads
+ *     another node leads  forwarding
+ *     this node leads     lead, scripts
+ *     a local replica     local, throttle, applied
+ *     location.is_remote  remote_reads, and the leader, term and commit index in `location`
+ *
+ * The end of a leadership empties the batches and lists of `lead` and `scripts`. Running read jobs
+ * outlast it, and proposed writes stay in `inflight` until the log has decided them.
+ *
+ * Only a shard's script route uses `scripts`. That route has no batches or reads, and leaves
+ * `window`, `neighbors`, `throttle` and `progress` to the first route. */
 struct route {
     struct router *router;
     unsigned number;
@@ -165,9 +42,8 @@ struct route {
      * sent in the same term and, if forwarded, with the same series and link. */
     struct list_node parked;
     struct list_node inflight;
-    uint64_t retry_at_ms;
-    uint64_t working_ms; /* when the shard last reported work on a long request */
-    unsigned long_steps; /* the last result of workers_long_steps() */
+    uint64_t retry_at_ms; /* when a tick next tries to send the waiting operations */
+    struct route_progress progress;
     struct route_window window;
     struct route_neighbors neighbors;
     struct route_throttle throttle;
@@ -180,3 +56,27 @@ struct route {
     struct route_scripts scripts;
     struct log_position applied; /* the last entry whose results were processed */
 };
+
+/* Scripts need feature level 2, which a new cluster reaches shortly after its bootstrap. */
+static inline bool route_supports_scripts(const struct route *route) {
+    return route->location.is_remote || route->shard->state.level >= MACHINE_LEVEL_2;
+}
+
+/* The shard's Raft state, as far as this node knows it. */
+static inline uint64_t route_leader(const struct route *route) {
+    return route->location.is_remote ? route->location.leader : group_leader(route->shard->group);
+}
+static inline uint64_t route_term(const struct route *route) {
+    return route->location.is_remote ? route->location.term : group_term(route->shard->group);
+}
+static inline uint64_t route_commit(const struct route *route) {
+    return route->location.is_remote ? route->location.commit
+                                     : group_commit_index(route->shard->group);
+}
+
+/* Whether the operation is a read that needs nothing but the local state machine. */
+static inline bool route_can_read(const struct route *route, const struct op *op) {
+    return op->routing.state == OP_READING && op->index <= shard_enqueued_index(route->shard) &&
+           (op->level != READ_LINEARIZABLE ||
+            op->routing.read.round <= route->lead.confirmed_round);
+}

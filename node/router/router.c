@@ -5,7 +5,20 @@
 #include "base/threshold.h"
 #include "node/machine/codec/admission.h"
 #include "node/machine/codec/project_name.h"
+#include "node/router/outcomes/router_recall_internal.h"
+#include "node/router/outcomes/router_settle_internal.h"
+#include "node/router/outcomes/router_timeouts_internal.h"
 #include "node/router/router_internal.h"
+#include "node/router/router_lead_internal.h"
+#include "node/router/router_local_internal.h"
+#include "node/router/router_moves_internal.h"
+#include "node/router/router_remote_internal.h"
+#include "node/router/router_scripts_internal.h"
+#include "node/router/schedule/neighbors_internal.h"
+#include "node/router/schedule/resend_internal.h"
+#include "node/router/schedule/script_lock_internal.h"
+#include "node/router/schedule/throttle_internal.h"
+#include "node/router/schedule/window_internal.h"
 
 uint64_t router_now(const struct router *router) {
     return router->options.port.now_ms(router->options.port.data);
@@ -15,7 +28,7 @@ uint64_t router_now(const struct router *router) {
 
 struct op *router_find(const struct router *router, uint64_t sequence) {
     struct op *op = router->slots[sequence % ROUTER_INFLIGHT_OPS_MAX];
-    return op != NULL && op->sequence == sequence ? op : NULL;
+    return op != NULL && op->routing.sequence == sequence ? op : NULL;
 }
 
 /* Returns false at the limit, which guarantees a free slot for every admitted operation. */
@@ -24,44 +37,45 @@ static bool admit_op(struct router *router, struct op *op) {
         return false;
     }
     router->stats.inflight++;
-    op->arrival = ++router->arrivals;
-    list_push(&router->ops, &op->all_link);
-    op->bytes = op->command.size;
-    router->stats.inflight_bytes += op->bytes;
+    op->submission.arrival = ++router->arrivals;
+    list_push(&router->ops, &op->submission.link);
+    op->submission.bytes = op->command.size;
+    router->stats.inflight_bytes += op->submission.bytes;
     return true;
 }
 
 void router_assign_sequence(struct router *router, struct op *op) {
-    ASSERT(op->sequence == 0);
+    ASSERT(op->routing.sequence == 0);
     while (router->slots[router->next_sequence % ROUTER_INFLIGHT_OPS_MAX] != NULL) {
         router->next_sequence++;
     }
-    op->sequence = router->next_sequence++;
-    router->slots[op->sequence % ROUTER_INFLIGHT_OPS_MAX] = op;
+    op->routing.sequence = router->next_sequence++;
+    router->slots[op->routing.sequence % ROUTER_INFLIGHT_OPS_MAX] = op;
 }
 
 /* Frees the in-flight slot of a finished or unsent operation. */
 static void release_sequence(struct router *router, struct op *op) {
-    ASSERT(router_find(router, op->sequence) == op);
-    router->slots[op->sequence % ROUTER_INFLIGHT_OPS_MAX] = NULL;
-    op->sequence = 0;
+    ASSERT(router_find(router, op->routing.sequence) == op);
+    router->slots[op->routing.sequence % ROUTER_INFLIGHT_OPS_MAX] = NULL;
+    op->routing.sequence = 0;
 }
 
 /* --- results ---------------------------------------------------------------------------------- */
 
 static void keep_result(struct router *router, struct op *op, struct result *result) {
+    op_set_state(op, OP_FINISHED);
     op->result = *result;
     *result = (struct result){0};
     list_push(&router->finished, &op->link);
 }
 
 void router_detach_job(struct op *op) {
-    if (op->job != NULL) {
+    if (op_is_in_job(op)) {
         struct buffer copy = {0};
         buffer_append_slice(&copy, buffer_slice(&op->command));
-        job_read_abandon(op->job, &op->command);
+        job_read_abandon(op->routing.read.job, &op->command);
         op->command = copy;
-        op->job = NULL;
+        op->routing.read.job = NULL;
     }
 }
 
@@ -77,7 +91,7 @@ static bool requeue(struct router *router, struct op *op, const struct result *r
         resend_postpone(router_route_of(router, op), op, result->integer);
         return true;
     }
-    if (op->queue != NULL) {
+    if (op->routing.queue != NULL) {
         if (op->seen_index != 0) {
             timeouts_note_progress(router, op);
             resend_count_result(op);
@@ -89,24 +103,25 @@ static bool requeue(struct router *router, struct op *op, const struct result *r
 
 void router_finish(struct router *router, struct op *op, struct result *result) {
     list_remove(&op->link);
-    if (!op->is_forwarded) {
+    if (!op->submission.is_forwarded) {
         router_leave_window(&router->routes[op->shard], op);
-        if (op->sequence != 0) {
+        if (op->routing.sequence != 0) {
             release_sequence(router, op);
         }
-        if ((op->queue != NULL || result->kind == RESULT_ERROR) && requeue(router, op, result)) {
+        if ((op->routing.queue != NULL || result->kind == RESULT_ERROR) &&
+            requeue(router, op, result)) {
             result_free(result);
             return;
         }
         router->stats.inflight--;
-        router->stats.inflight_bytes -= op->bytes;
+        router->stats.inflight_bytes -= op->submission.bytes;
     }
-    list_remove(&op->all_link);
-    if (op->job != NULL) {
+    list_remove(&op->submission.link);
+    if (op_is_in_job(op)) {
         /* A worker may still be reading the command if the operation has timed out, or has received
          * a late reply to an earlier attempt. */
-        job_read_abandon(op->job, &op->command);
-        op->job = NULL;
+        job_read_abandon(op->routing.read.job, &op->command);
+        op->routing.read.job = NULL;
     }
     keep_result(router, op, result);
 }
@@ -150,14 +165,15 @@ void router_park(struct route *route, struct op *op) {
     list_remove(&op->link);
     router_leave_window(route, op);
     project_queue_set_held(op, false);
-    op->state = OP_PARKED;
-    while (at != &route->parked && LIST_ENTRY(at, struct op, link)->sequence > op->sequence) {
+    op_set_state(op, OP_PARKED);
+    while (at != &route->parked &&
+           LIST_ENTRY(at, struct op, link)->routing.sequence > op->routing.sequence) {
         at = at->prev;
     }
     list_insert_before(at->next, &op->link);
 }
 
-static bool is_large(const struct op *op) {
+static bool needs_bulk_priority(const struct op *op) {
     return op->command.size > THRESHOLD(FORWARD_NORMAL_MAX);
 }
 
@@ -166,11 +182,11 @@ static bool is_large(const struct op *op) {
  * they wait until nothing is in flight, and return to the normal priority. */
 static bool priority_allows(const struct route *route, const struct op *op) {
     if (route->forwarding.priority == PEER_PRIORITY_NORMAL) {
-        return !is_large(op);
+        return !needs_bulk_priority(op);
     }
     const struct op *large = router_find(route->router, route->forwarding.last_bulk_sequence);
-    return is_large(op) ||
-           (large != NULL && large->shard == route->number && large->state == OP_FORWARDED);
+    return needs_bulk_priority(op) ||
+           (large != NULL && large->shard == route->number && large->routing.state == OP_FORWARDED);
 }
 
 /* An operation may join those in flight only in the same term and on the same link, so that it
@@ -183,21 +199,24 @@ static bool may_send(struct route *route, const struct op *next, uint64_t leader
             route->forwarding.is_broken = false;
             route->forwarding.answered = 0;
         }
-        route->forwarding.priority = is_large(next) ? PEER_PRIORITY_BULK : PEER_PRIORITY_NORMAL;
+        route->forwarding.priority =
+            needs_bulk_priority(next) ? PEER_PRIORITY_BULK : PEER_PRIORITY_NORMAL;
         return true;
     }
     const struct op *op = LIST_ENTRY(first, struct op, link);
-    if (route->forwarding.is_broken || op->term != route_term(route)) {
+    if (route->forwarding.is_broken || op->routing.term != route_term(route)) {
         return false;
     }
     if (leader == route->router->options.self) {
-        return op->state != OP_FORWARDED;
+        return op->routing.state != OP_FORWARDED;
     }
-    if (LIST_ENTRY(route->inflight.prev, struct op, link)->is_held) {
+    if (LIST_ENTRY(route->inflight.prev, struct op, link)->routing.is_held) {
         /* All have arrived, so none can be overtaken, and they may stay in flight for long. */
-        route->forwarding.priority = is_large(next) ? PEER_PRIORITY_BULK : PEER_PRIORITY_NORMAL;
+        route->forwarding.priority =
+            needs_bulk_priority(next) ? PEER_PRIORITY_BULK : PEER_PRIORITY_NORMAL;
     }
-    return op->state == OP_FORWARDED && op->link_epoch == epoch && priority_allows(route, next);
+    return op->routing.state == OP_FORWARDED && op->routing.link_epoch == epoch &&
+           priority_allows(route, next);
 }
 
 bool router_send(struct route *route, uint64_t to, enum peer_priority priority,
@@ -223,29 +242,31 @@ static bool forward_op(struct route *route, struct op *op, uint64_t leader, uint
     struct forward forward = {.term = route_term(route),
                               .series = route->forwarding.series,
                               .boot = router->options.boot,
-                              .sequence = op->sequence,
+                              .sequence = op->routing.sequence,
                               .command = buffer_slice(&op->command),
                               .holder = op->holder};
     forward.flags = (uint8_t)((op->is_write ? FORWARD_WRITE : 0) |
                               (op->after_writes ? FORWARD_AFTER_WRITES : 0) |
-                              (op->is_script ? FORWARD_SCRIPT : 0) |
+                              (op->submission.is_script ? FORWARD_SCRIPT : 0) |
                               (op->may_use_reserve ? FORWARD_RESERVE : 0) |
                               (!op->is_write && confirms_term(route) ? FORWARD_CONFIRMS_TERM : 0));
     if (!router_send(route, leader, route->forwarding.priority, &forward)) {
         return false;
     }
-    op->state = OP_FORWARDED;
-    op->term = forward.term;
-    op->series = route->forwarding.series;
-    op->link_epoch = epoch;
-    op->fence = route->forwarding.fences;
+    op_set_state(op, OP_FORWARDED);
+    op->routing.term = forward.term;
+    op->routing.series = route->forwarding.series;
+    op->routing.link_epoch = epoch;
+    op->routing.fence = route->forwarding.fences;
     op->index = route_commit(route);
-    op->outcome_lost = false;
-    op->sent_ms = router_now(router);
+    if (op->is_write) {
+        op->routing.write.outcome_lost = false;
+    }
+    op->routing.sent_ms = router_now(router);
     route->forwarding.last_bulk_sequence =
-        is_large(op) ? op->sequence : route->forwarding.last_bulk_sequence;
+        needs_bulk_priority(op) ? op->routing.sequence : route->forwarding.last_bulk_sequence;
     list_move(&route->inflight, &op->link);
-    if (op->is_write && !op->is_script) {
+    if (op->is_write && !op->submission.is_script) {
         router_enter_window(route, op);
     }
     router->stats.forwarded++;
@@ -274,14 +295,14 @@ static bool fail_if_halted(struct route *route, struct op *op) {
 static bool dispatch(struct route *route, struct op *op) {
     struct router_port *port = &route->router->options.port;
     CHECKED_ASSERT(!op->is_write || list_empty(&route->parked) || route->parked.next == &op->link);
-    if (op->queue != NULL && resend_take_back(route->router, op)) {
+    if (op->routing.queue != NULL && resend_take_back(route->router, op)) {
         return true;
     }
     uint64_t leader = route_leader(route);
     if (leader == 0) {
         return fail_if_halted(route, op);
     }
-    if ((op->is_script && !route_supports_scripts(route)) ||
+    if ((op->submission.is_script && !route_supports_scripts(route)) ||
         !(route->is_scripts || router_window_admits(route, op))) {
         return false;
     }
@@ -349,25 +370,17 @@ static bool must_queue(const struct route *route, const struct op *op) {
 
 static void reset_routing(struct op *op) {
     list_init(&op->link);
-    op->state = OP_NEW;
-    op->outcome_lost = false;
-    op->in_window = false;
-    op->is_held = false;
-    op->is_misrouted = false;
-    op->job = NULL;
-    op->sequence = 0;
-    op->term = 0;
+    op->routing = (struct op_routing){.state = OP_NEW};
     op->seen_index = 0;
-    op->tries = 0;
 }
 
 static void route_op(struct router *router, struct op *op, uint64_t now_ms) {
     struct route *route = router_route_of(router, op);
     shard_set_add(&router->ticking, op->shard);
-    neighbors_note_request(&router->routes[op->shard], op->project, buffer_slice(&op->command),
-                           now_ms);
-    op->rank = ++router->arrivals;
-    if (!op->is_write && op->level != READ_LINEARIZABLE) {
+    neighbors_note_request(&router->routes[op->shard], op->submission.project,
+                           buffer_slice(&op->command), now_ms);
+    op->routing.rank = ++router->arrivals;
+    if (op_is_replica_read(op)) {
         local_submit(route, op);
     } else if (must_queue(route, op) || !dispatch_new(route, op)) {
         project_queue_push(&route->queues, op);
@@ -375,6 +388,7 @@ static void route_op(struct router *router, struct op *op, uint64_t now_ms) {
 }
 
 void router_resubmit(struct router *router, struct op *op) {
+    CHECKED_ASSERT(op_may_enter(op, OP_NEW) && op->routing.queue == NULL);
     reset_routing(op);
     route_op(router, op, router_now(router));
 }
@@ -388,10 +402,8 @@ static unsigned known_level(const struct router *router, unsigned shard) {
 
 void router_submit(struct router *router, struct op *op) {
     ASSERT(op->shard < router->options.n_shards);
-    op->is_script = command_runs_script(buffer_slice(&op->command));
-    op->is_forwarded = false;
-    op->is_large = false;
-    op->queue = NULL;
+    op->submission =
+        (struct op_submission){.is_script = command_runs_script(buffer_slice(&op->command))};
     reset_routing(op);
     uint64_t now_ms = router_now(router);
     op->deadline_ms = now_ms + router->options.request_timeout_ms;
@@ -406,7 +418,7 @@ void router_submit(struct router *router, struct op *op) {
         keep_result(router, op, &result);
         return;
     }
-    op->project = router_project_hash(router, project_owner(command.project));
+    op->submission.project = router_project_hash(router, project_owner(command.project));
     uint64_t max = router->options.inflight_bytes_max;
     bool fits = router->stats.inflight == 0 || command.kind == COMMAND_GRANT_CREDIT ||
                 router->stats.inflight_bytes + op->command.size <= max;
@@ -539,7 +551,7 @@ void router_free(struct router *router) {
         buffer_free(&route->scripts.lost);
     }
     list_splice_tail(&router->ops, &router->forwarded);
-    LIST_DRAIN(struct op, op, &router->ops, all_link) {
+    LIST_DRAIN(struct op, op, &router->ops, submission.link) {
         if (op_may_be_applied(op)) {
             router_fail_uncertain(router, op);
         } else {

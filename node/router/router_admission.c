@@ -1,6 +1,7 @@
 /* Decides whether the leader has the disk space, memory and feature level for an operation. The
  * operation itself has been validated by then (node/machine/codec/admission.h). */
 #include "node/machine/codec/reserve.h"
+#include "node/router/router_admission_internal.h"
 #include "node/router/router_internal.h"
 
 static bool refuses_growth(const struct route *route, bool grows) {

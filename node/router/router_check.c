@@ -1,6 +1,9 @@
 #include "node/router/router_check.h"
 
 #include "node/router/router_internal.h"
+#include "node/router/schedule/resend_internal.h"
+#include "node/router/schedule/script_lock_internal.h"
+#include "node/router/schedule/throttle_internal.h"
 
 enum {
     ITEMS_PER_CALL = 32, /* the routes and operations that an average call visits */
@@ -9,18 +12,15 @@ enum {
 
 /* ---- each operation ---- */
 
-static bool is_local_read(const struct op *op) {
-    return !op->is_write && op->level != READ_LINEARIZABLE;
-}
-
 static void check_sequence(const struct router *router, const struct op *op) {
-    if (op->is_forwarded || op->state == OP_QUEUED || op->state == OP_POSTPONED ||
-        op->state == OP_MOVING) {
-        ASSERT(op->sequence == 0);
-    } else if (op->sequence == 0) {
-        ASSERT(op->state == OP_READING && is_local_read(op));
+    if (op->submission.is_forwarded || op->routing.state == OP_QUEUED ||
+        op->routing.state == OP_POSTPONED || op->routing.state == OP_MOVING) {
+        ASSERT(op->routing.sequence == 0);
+    } else if (op->routing.sequence == 0) {
+        ASSERT(op->routing.state == OP_READING && op_is_replica_read(op));
     } else {
-        ASSERT(op->sequence < router->next_sequence && router_find(router, op->sequence) == op);
+        ASSERT(op->routing.sequence < router->next_sequence &&
+               router_find(router, op->routing.sequence) == op);
     }
 }
 
@@ -28,19 +28,22 @@ static void check_sequence(const struct router *router, const struct op *op) {
 static bool check_op(const struct router *router, const struct op *op) {
     const struct route *route = router_route_of(router, op);
     ASSERT(op->shard < router->options.n_shards);
-    ASSERT(op->state == OP_MOVING || shard_set_has(&router->ticking, op->shard));
+    ASSERT(op->routing.state == OP_MOVING || shard_set_has(&router->ticking, op->shard));
     check_sequence(router, op);
-    if (op->queue != NULL) {
+    if (op->routing.queue != NULL) {
         project_queue_count_member(&route->queues, op);
     } else {
-        ASSERT(!op->is_held);
+        ASSERT(!op->routing.is_held);
     }
     if (op->is_write) {
-        bool needs_window = !op->is_script && (op->state == OP_BATCHED || op_may_be_applied(op));
-        ASSERT(op->in_window == needs_window || (needs_window && op->is_held));
-    } else if (op->job != NULL) {
-        ASSERT(op->state == OP_READING && op->job->data == op && list_empty(&op->link));
-        ASSERT(is_local_read(op) ? route->local.has_job : route->lead.read_jobs > 0);
+        bool needs_window =
+            !op->submission.is_script && (op->routing.state == OP_BATCHED || op_may_be_applied(op));
+        ASSERT(op->routing.write.in_window == needs_window ||
+               (needs_window && op->routing.is_held));
+    } else if (op_is_in_job(op)) {
+        ASSERT(op->routing.state == OP_READING && op->routing.read.job->data == op &&
+               list_empty(&op->link));
+        ASSERT(op_is_replica_read(op) ? route->local.has_job : route->lead.read_jobs > 0);
         return false;
     }
     return true;
@@ -49,19 +52,23 @@ static bool check_op(const struct router *router, const struct op *op) {
 /* Sequence numbers are assigned in order of sending, so this compares that order with the order of
  * submission. check_inflight() and check_parked() then cover the writes that are sent again. */
 static void check_write_order(const struct op *earlier, const struct op *later) {
-    if (earlier == NULL || earlier->client != later->client || earlier->project != later->project ||
-        earlier->is_script != later->is_script || later->state == OP_MOVING) {
+    if (earlier == NULL || earlier->client != later->client ||
+        earlier->submission.project != later->submission.project ||
+        earlier->submission.is_script != later->submission.is_script ||
+        later->routing.state == OP_MOVING) {
         return;
     }
     ASSERT(earlier->shard == later->shard);
-    if (earlier->state == OP_MOVING) {
+    if (earlier->routing.state == OP_MOVING) {
         return; /* The shard will reject the later write too. */
     }
-    ASSERT(earlier->rank < later->rank);
-    if (later->sequence != 0 && earlier->state == OP_POSTPONED) {
-        ASSERT(later->queue == earlier->queue && earlier->queue->state == QUEUE_DRAINING);
-    } else if (later->sequence != 0) {
-        ASSERT(earlier->sequence != 0 && earlier->sequence < later->sequence);
+    ASSERT(earlier->routing.rank < later->routing.rank);
+    if (later->routing.sequence != 0 && earlier->routing.state == OP_POSTPONED) {
+        ASSERT(later->routing.queue == earlier->routing.queue &&
+               earlier->routing.queue->state == QUEUE_DRAINING);
+    } else if (later->routing.sequence != 0) {
+        ASSERT(earlier->routing.sequence != 0 &&
+               earlier->routing.sequence < later->routing.sequence);
     }
 }
 
@@ -70,19 +77,21 @@ static unsigned check_ops(const struct router *router) {
     const struct op *writes[ORDER_BUCKETS] = {0};
     uint64_t arrival = 0, bytes = 0;
     unsigned n_listed = 0;
-    LIST_EACH(const struct op, op, &router->ops, all_link) {
-        ASSERT(!op->is_forwarded && op->arrival > arrival && op->bytes == op->command.size);
-        arrival = op->arrival;
-        bytes += op->bytes;
+    LIST_EACH(const struct op, op, &router->ops, submission.link) {
+        ASSERT(!op->submission.is_forwarded && op->submission.arrival > arrival &&
+               op->submission.bytes == op->command.size);
+        arrival = op->submission.arrival;
+        bytes += op->submission.bytes;
         n_listed += check_op(router, op);
         if (op->is_write && op->client != 0 && !op->stays) {
-            const struct op **previous = &writes[(op->client + op->project) % ORDER_BUCKETS];
+            const struct op **previous =
+                &writes[(op->client + op->submission.project) % ORDER_BUCKETS];
             check_write_order(*previous, op);
             *previous = op;
         }
     }
-    LIST_EACH(const struct op, op, &router->forwarded, all_link) {
-        ASSERT(op->is_forwarded && op->state == OP_READING);
+    LIST_EACH(const struct op, op, &router->forwarded, submission.link) {
+        ASSERT(op->submission.is_forwarded && op->routing.state == OP_READING);
         n_listed += check_op(router, op);
     }
     ASSERT(router->stats.inflight == list_count(&router->ops));
@@ -106,24 +115,26 @@ static unsigned check_parked(const struct route *route, const struct list_node *
                              bool is_held) {
     uint64_t sequence = 0;
     LIST_EACH(const struct op, op, list, link) {
-        ASSERT(op->state == OP_PARKED && op->is_held == is_held);
-        ASSERT(op->sequence > sequence || (is_held && !op->is_write));
-        sequence = op->sequence > sequence ? op->sequence : sequence;
+        ASSERT(op->routing.state == OP_PARKED && op->routing.is_held == is_held);
+        ASSERT(op->routing.sequence > sequence || (is_held && !op->is_write));
+        sequence = op->routing.sequence > sequence ? op->routing.sequence : sequence;
     }
     return count_ops(route, list);
 }
 
 static void check_same_series(const struct route *route, const struct op *previous,
                               const struct op *op) {
-    ASSERT(op->term == previous->term && !is_local_read(op));
-    if (op->state == OP_FORWARDED) {
-        ASSERT(previous->state == OP_FORWARDED && op->link_epoch == previous->link_epoch);
-        ASSERT(op->series == route->forwarding.series && op->fence == previous->fence);
-        ASSERT(op->fence == route->forwarding.fences || route->forwarding.is_broken);
+    ASSERT(op->routing.term == previous->routing.term && !op_is_replica_read(op));
+    if (op->routing.state == OP_FORWARDED) {
+        ASSERT(previous->routing.state == OP_FORWARDED &&
+               op->routing.link_epoch == previous->routing.link_epoch);
+        ASSERT(op->routing.series == route->forwarding.series &&
+               op->routing.fence == previous->routing.fence);
+        ASSERT(op->routing.fence == route->forwarding.fences || route->forwarding.is_broken);
     } else {
-        ASSERT(op->is_write && previous->state != OP_FORWARDED);
-        ASSERT(op->state == OP_BATCHED ||
-               (op->state == OP_PROPOSED && previous->state == OP_PROPOSED));
+        ASSERT(op->is_write && previous->routing.state != OP_FORWARDED);
+        ASSERT(op->routing.state == OP_BATCHED ||
+               (op->routing.state == OP_PROPOSED && previous->routing.state == OP_PROPOSED));
     }
 }
 
@@ -131,11 +142,12 @@ static void check_same_series(const struct route *route, const struct op *previo
 static void check_sending_order(const struct route *route) {
     const struct op *writes[ORDER_BUCKETS] = {0};
     LIST_EACH(const struct op, op, &route->inflight, link) {
-        bool is_forwarded = op->state == OP_FORWARDED;
-        const struct op **previous = &writes[is_forwarded ? 0 : op->project % ORDER_BUCKETS];
+        bool is_forwarded = op->routing.state == OP_FORWARDED;
+        const struct op **previous =
+            &writes[is_forwarded ? 0 : op->submission.project % ORDER_BUCKETS];
         if (op->is_write) {
-            ASSERT(*previous == NULL || (*previous)->sequence < op->sequence ||
-                   (!is_forwarded && (*previous)->project != op->project));
+            ASSERT(*previous == NULL || (*previous)->routing.sequence < op->routing.sequence ||
+                   (!is_forwarded && (*previous)->submission.project != op->submission.project));
             *previous = op;
         }
     }
@@ -149,8 +161,8 @@ static unsigned check_inflight(const struct route *route) {
     LIST_EACH(const struct op, op, &route->inflight, link) {
         check_same_series(route, previous != NULL ? previous : op, op);
         previous = op;
-        n_batched += op->state == OP_BATCHED;
-        if (op->is_write && op->in_window) {
+        n_batched += op->routing.state == OP_BATCHED;
+        if (op->is_write && op->routing.write.in_window) {
             window.ops++;
             window.bytes += project_queue_weight(op);
         }
@@ -167,8 +179,8 @@ static unsigned check_inflight(const struct route *route) {
 static unsigned check_leader_reads(const struct route *route, const struct list_node *list,
                                    bool is_confirmed) {
     LIST_EACH(const struct op, op, list, link) {
-        ASSERT(op->state == OP_READING && !op->is_write && op->level == READ_LINEARIZABLE);
-        ASSERT((op->round <= route->lead.confirmed_round) == is_confirmed);
+        ASSERT(op->routing.state == OP_READING && !op->is_write && op->level == READ_LINEARIZABLE);
+        ASSERT((op->routing.read.round <= route->lead.confirmed_round) == is_confirmed);
     }
     return count_ops(route, list);
 }
@@ -176,12 +188,13 @@ static unsigned check_leader_reads(const struct route *route, const struct list_
 static unsigned check_local_reads(const struct route *route) {
     unsigned n_answered = 0;
     LIST_EACH(const struct op, op, &route->local.reads, link) {
-        ASSERT(op->state == OP_READING && is_local_read(op));
+        ASSERT(op->routing.state == OP_READING && op_is_replica_read(op));
     }
     LIST_EACH(const struct op, op, &route->remote_reads.sent, link) {
-        ASSERT((op->state == OP_FORWARDED || op->state == OP_ANSWERED) && is_local_read(op));
+        ASSERT((op->routing.state == OP_FORWARDED || op->routing.state == OP_ANSWERED) &&
+               op_is_replica_read(op));
         ASSERT(route->location.is_remote && route->remote_reads.source != 0);
-        n_answered += op->state == OP_ANSWERED;
+        n_answered += op->routing.state == OP_ANSWERED;
     }
     ASSERT(route->remote_reads.n_answered == n_answered);
     return count_ops(route, &route->local.reads) + count_ops(route, &route->remote_reads.sent);
@@ -190,8 +203,9 @@ static unsigned check_local_reads(const struct route *route) {
 static unsigned check_gate(const struct router *router) {
     uint64_t arrival = 0;
     LIST_EACH(const struct op, op, &router->gate, link) {
-        ASSERT(op->state == OP_MOVING && op->queue == NULL && op->arrival > arrival);
-        arrival = op->arrival;
+        ASSERT(op->routing.state == OP_MOVING && op->routing.queue == NULL &&
+               op->submission.arrival > arrival);
+        arrival = op->submission.arrival;
     }
     return list_count(&router->gate);
 }

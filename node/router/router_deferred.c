@@ -9,14 +9,17 @@
  * A read that has paused (machine_allow_pauses()) takes the same path, but needs no new entry.
  *
  * Later reads of the same client wait too, so that a pipeline never sees the state go backwards. */
+#include "node/router/router_deferred_internal.h"
 #include "node/router/router_internal.h"
+#include "node/router/router_lead_internal.h"
 
 bool deferred_take(struct route *route, struct op *op, const struct job *job,
                    const struct job_read *read) {
     struct route_deferred *deferred = &route->lead.deferred;
     bool is_first = list_empty(&deferred->reads);
-    op->read_at_ms = op->read_at_ms != 0 ? op->read_at_ms : job->time_ms;
-    bool is_overdue = read->overdue_ms != 0 && read->overdue_ms <= op->read_at_ms;
+    op->routing.read.first_run_ms =
+        op->routing.read.first_run_ms != 0 ? op->routing.read.first_run_ms : job->time_ms;
+    bool is_overdue = read->overdue_ms != 0 && read->overdue_ms <= op->routing.read.first_run_ms;
     if (!is_overdue && !read->has_paused && (is_first || !client_set_has(&deferred->clients, op))) {
         return false;
     }

@@ -6,7 +6,15 @@
 #include "base/checked.h"
 #include "base/mem.h"
 #include "base/threshold.h"
+#include "node/router/router_admission_internal.h"
+#include "node/router/router_deferred_internal.h"
 #include "node/router/router_internal.h"
+#include "node/router/router_lead_internal.h"
+#include "node/router/router_scripts_internal.h"
+#include "node/router/schedule/neighbors_internal.h"
+#include "node/router/schedule/script_lock_internal.h"
+#include "node/router/schedule/throttle_internal.h"
+#include "node/router/schedule/window_internal.h"
 
 /* --- replies to other nodes ------------------------------------------------------------------- */
 
@@ -224,7 +232,7 @@ static void refuse_batched_forwards(struct route *route, struct route_batches *g
  * refused. */
 static void cancel_batches(struct route *route) {
     LIST_EACH_SAFE(struct op, op, &route->inflight, link) {
-        if (op->state == OP_BATCHED) {
+        if (op->routing.state == OP_BATCHED) {
             router_park(route, op);
         }
     }
@@ -241,11 +249,11 @@ static void mark_proposed(struct route *route) {
     uint64_t term = group_term(route->shard->group);
     for (struct list_node *at = route->inflight.prev; at != &route->inflight; at = at->prev) {
         struct op *op = LIST_ENTRY(at, struct op, link);
-        if (op->state != OP_BATCHED) {
+        if (op->routing.state != OP_BATCHED) {
             break;
         }
-        op->state = OP_PROPOSED;
-        op->term = term;
+        op_set_state(op, OP_PROPOSED);
+        op->routing.term = term;
     }
 }
 
@@ -322,7 +330,7 @@ static void take_confirmed_reads(struct route *route) {
     }
     route->lead.confirmed_round = confirmed;
     LIST_EACH_SAFE(struct op, op, &route->lead.confirming, link) {
-        if (op->round <= confirmed) {
+        if (op->routing.read.round <= confirmed) {
             list_move(&route->lead.reading, &op->link);
         }
     }
@@ -330,9 +338,9 @@ static void take_confirmed_reads(struct route *route) {
 
 static void begin_read(struct route *route, struct op *op, uint64_t round) {
     route->lead.n_ops++;
-    op->state = OP_READING;
-    op->read_at_ms = 0;
-    op->round = round;
+    op_set_state(op, OP_READING);
+    op->routing.read.first_run_ms = 0;
+    op->routing.read.round = round;
     list_move(round <= route->lead.confirmed_round ? &route->lead.reading : &route->lead.confirming,
               &op->link);
 }
@@ -348,18 +356,18 @@ bool lead_accept(struct route *route, struct op *op) {
     }
     struct gateway_request_id request_id = {.node = (uint32_t)router->options.self,
                                             .boot = router->options.boot,
-                                            .sequence = op->sequence};
-    op->outcome_lost = false;
+                                            .sequence = op->routing.sequence};
+    op->routing.write.outcome_lost = false;
     op->index = route_commit(route);
-    op->term = group_term(route->shard->group);
+    op->routing.term = group_term(route->shard->group);
     list_move(&route->inflight, &op->link);
-    if (op->is_script) {
+    if (op->submission.is_script) {
         const struct forward call = {.command = buffer_slice(&op->command)};
         lead_take_script(route, request_id, &call);
-        op->state = OP_PROPOSED;
+        op_set_state(op, OP_PROPOSED);
     } else {
         add_to_batch(route, request_id, buffer_slice(&op->command), op->holder);
-        op->state = OP_BATCHED;
+        op_set_state(op, OP_BATCHED);
         router_enter_window(route, op);
     }
     return true;
@@ -400,7 +408,7 @@ static void forwarded_read_done(struct op *op, struct result *result) {
     }
     struct forward_reply reply = reply_to(&read->attempt, FORWARD_REPLY_RESULT);
     reply.index = op->seen_index;
-    reply.age_ms = op->age_ms;
+    reply.age_ms = op->routing.read.age_ms;
     reply.result = *result;
     reply.owner = result;
     send_reply(read->route, read->node, &reply);
@@ -411,7 +419,7 @@ static void forwarded_read_done(struct op *op, struct result *result) {
 
 static void refuse_forwarded_read(struct op *op) {
     struct forwarded_read *read = op->data;
-    list_remove(&op->all_link);
+    list_remove(&op->submission.link);
     list_remove(&op->link);
     lead_refuse(read->route, read->node, &read->attempt);
     read->route->router->forwarded_reads--;
@@ -423,11 +431,11 @@ static void refuse_forwarded_read(struct op *op) {
 void lead_renew_read(struct op *op, enum wait_reason reason) {
     const struct forwarded_read *read = op->data;
     const struct router *router = read->route->router;
-    bool is_due =
-        reason != op->held_for || router_now(router) >= op->sent_ms + router_renewal_ms(router);
+    bool is_due = reason != op->routing.held_for ||
+                  router_now(router) >= op->routing.sent_ms + router_renewal_ms(router);
     if (is_due && op->level == READ_LINEARIZABLE && route_can_read(read->route, op)) {
-        op->sent_ms = router_now(router);
-        op->held_for = (uint8_t)reason;
+        op->routing.sent_ms = router_now(router);
+        op->routing.held_for = (uint8_t)reason;
         lead_reply_held(read->route, read->node, &read->attempt, reason);
     }
 }
@@ -441,15 +449,15 @@ static struct op *new_forwarded_read(struct route *route, uint64_t from,
     read->attempt = *forward;
     struct op *op = &read->op;
     list_init(&op->link);
-    op->is_forwarded = true;
+    op->submission.is_forwarded = true;
     op->done = forwarded_read_done;
     op->data = read;
     op->shard = route->number;
     op->after_writes = (forward->flags & FORWARD_AFTER_WRITES) != 0;
-    op->held_for = WAIT_EXECUTION;
-    op->sent_ms = router_now(router);
-    op->deadline_ms = op->sent_ms + router->options.request_timeout_ms;
-    list_push(&router->forwarded, &op->all_link);
+    op->routing.held_for = WAIT_EXECUTION;
+    op->routing.sent_ms = router_now(router);
+    op->deadline_ms = op->routing.sent_ms + router->options.request_timeout_ms;
+    list_push(&router->forwarded, &op->submission.link);
     buffer_append_slice(&op->command, forward->command);
     router->forwarded_reads++;
     return op;
@@ -509,8 +517,8 @@ static bool is_link_congested(const struct route *route, uint64_t node) {
 }
 
 static uint64_t gateway_of(const struct route *route, const struct op *op) {
-    return op->is_forwarded ? ((const struct forwarded_read *)op->data)->node
-                            : route->router->options.self;
+    return op->submission.is_forwarded ? ((const struct forwarded_read *)op->data)->node
+                                       : route->router->options.self;
 }
 
 struct op *lead_take_read(struct route *route, uint64_t from, const struct forward *forward) {
@@ -596,7 +604,7 @@ void lead_receive(struct route *route, uint64_t from, const struct forward *forw
 }
 
 void lead_return_read(struct route *route, struct op *op) {
-    if (op->is_forwarded) {
+    if (op->submission.is_forwarded) {
         refuse_forwarded_read(op);
     } else {
         router_park(route, op);
@@ -634,7 +642,7 @@ void lead_on_applied(struct route *route, const struct job *job, uint64_t index)
 /* Requeues a read that its job did not execute. Either the state machine has not reached the read's
  * index for lack of space, or earlier reads have used up the job's reply budget. */
 static void read_again(struct route *route, struct op *op) {
-    op->job = NULL;
+    op->routing.read.job = NULL;
     if (shard_is_ready(route->shard)) {
         list_insert_before(route->lead.reading.next, &op->link);
     } else {
@@ -665,10 +673,11 @@ static void reads_done(struct job *job) {
         if (op == NULL) {
             continue;
         }
-        op->job = NULL;
-        if (op->is_forwarded && !op->is_large && read->result.data.size > ROUTER_SMALL_REPLY &&
+        op->routing.read.job = NULL;
+        if (op->submission.is_forwarded && !op->routing.read.has_large_reply &&
+            read->result.data.size > ROUTER_SMALL_REPLY &&
             is_link_congested(route, gateway_of(route, op))) {
-            op->is_large = read->has_paused = true;
+            op->routing.read.has_large_reply = read->has_paused = true;
         }
         bool may_defer =
             read->overdue_ms != 0 || read->has_paused || !list_empty(&route->lead.deferred.reads);
@@ -691,8 +700,8 @@ static void reads_done(struct job *job) {
 /* Later reads of the same client wait behind a large one. */
 static bool awaits_link(const struct route *route, const struct op *op,
                         struct client_set *waiting) {
-    if (op->is_forwarded && is_link_congested(route, gateway_of(route, op))) {
-        if (op->is_large) {
+    if (op->submission.is_forwarded && is_link_congested(route, gateway_of(route, op))) {
+        if (op->routing.read.has_large_reply) {
             client_set_add(waiting, op);
         }
         return client_set_has(waiting, op);
@@ -706,8 +715,8 @@ static void submit_reads(struct route *route, struct job *job) {
         if (checks_enabled()) {
             read_audit_on_execution(route->shard->group, &op->audit);
         }
-        op->job = &job->reads.items[i];
-        op->job->gateway = op->after_writes ? (uint32_t)gateway_of(route, op) : 0;
+        op->routing.read.job = &job->reads.items[i];
+        op->routing.read.job->gateway = op->after_writes ? (uint32_t)gateway_of(route, op) : 0;
     }
     route->lead.read_jobs++;
     throttle_submit_reads(route, job);

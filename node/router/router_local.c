@@ -12,6 +12,10 @@
 #include "base/checked.h"
 #include "base/threshold.h"
 #include "node/router/router_internal.h"
+#include "node/router/router_lead_internal.h"
+#include "node/router/router_local_internal.h"
+#include "node/router/router_remote_internal.h"
+#include "node/router/schedule/throttle_internal.h"
 
 /* --- freshness -------------------------------------------------------------------------------- */
 
@@ -143,7 +147,7 @@ static bool admit_eventual(struct route *route, struct op *op) {
 /* --- running ---------------------------------------------------------------------------------- */
 
 void local_submit(struct route *route, struct op *op) {
-    op->state = OP_READING;
+    op_set_state(op, OP_READING);
     /* A replica that has fallen back for lack of space must not serve an older state than
      * before. */
     op->index = op->level == READ_SESSION ? op->min_index : route->shard->settled;
@@ -193,7 +197,7 @@ void local_finish(struct route *route, struct op *op, uint64_t index, struct res
  * in order, so the read has seen everything that `fresh_ms` covers. */
 static void finish_read(struct route *route, struct op *op, struct job *job, unsigned i) {
     uint64_t now_ms = router_now(route->router);
-    op->job = NULL;
+    op->routing.read.job = NULL;
     if (is_too_old(route, op, now_ms)) {
         fail_exceeds_max_stale(route, op, now_ms);
     } else if (route->location.is_remote && job->reads.items[i].result.kind == RESULT_ERROR &&
@@ -202,7 +206,7 @@ static void finish_read(struct route *route, struct op *op, struct job *job, uns
                     "this replica's copy of the data is corrupt, and no healthy replica is "
                     "reachable; try another node");
     } else {
-        op->age_ms = op->max_stale_ms > 0 ? now_ms - route->local.fresh_ms : 0;
+        op->routing.read.age_ms = op->max_stale_ms > 0 ? now_ms - route->local.fresh_ms : 0;
         local_finish(route, op, job->state.applied_index, &job->reads.items[i].result);
     }
 }
@@ -241,7 +245,7 @@ static void local_done(struct job *job) {
         struct op *op = job->reads.items[i].data;
         if (op != NULL && (i >= job->reads.n_done || job->reads.items[i].has_paused)) {
             job->reads.items[i].data = NULL;
-            op->job = NULL;
+            op->routing.read.job = NULL;
             list_insert_before(route->local.reads.next, &op->link);
         }
     }
@@ -290,7 +294,7 @@ static void submit_runnable(struct route *route) {
     }
     for (unsigned i = 0; i < job->reads.count; i++) {
         struct op *op = job->reads.items[i].data;
-        op->job = &job->reads.items[i];
+        op->routing.read.job = &job->reads.items[i];
     }
     route->local.has_job = true;
     throttle_submit_reads(route, job);
@@ -309,7 +313,7 @@ void local_run(struct route *route) {
 
 void local_time_out(struct route *route, struct op *op) {
     char text[ERROR_MESSAGE_SIZE];
-    if (op->state != OP_READING) {
+    if (op->routing.state != OP_READING) {
         remote_requeue_reads(route);
     }
     if (route->location.is_remote) {

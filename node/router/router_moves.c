@@ -5,7 +5,9 @@
  * operations for the child, until no older one remains on another route. Finally they are all
  * resubmitted in order of arrival, so writes keep their order and are applied once. */
 #include "node/machine/codec/project_name.h"
+#include "node/router/outcomes/router_timeouts_internal.h"
 #include "node/router/router_internal.h"
+#include "node/router/router_moves_internal.h"
 
 enum { NEW_SHARD_WAIT_MS = 2000 }; /* how long the gate waits for a new shard to become usable */
 
@@ -35,10 +37,10 @@ static void retarget(const struct router *router, struct op *op, unsigned shard)
 
 static void wait_at_gate(struct router *router, struct op *op) {
     struct list_node *at = router->gate.prev;
-    while (at != &router->gate && op_of(at)->arrival > op->arrival) {
+    while (at != &router->gate && op_of(at)->submission.arrival > op->submission.arrival) {
         at = at->prev;
     }
-    op->state = OP_MOVING;
+    op_set_state(op, OP_MOVING);
     list_insert_before(at->next, &op->link);
 }
 
@@ -67,11 +69,12 @@ bool moves_requeue_if_moved(struct router *router, struct op *op, const struct r
     const struct router_port *port = &router->options.port;
     unsigned child;
     uint64_t index;
-    if (op->is_forwarded || op->stays || !result_is_project_moved(result, &child, &index)) {
+    if (op->submission.is_forwarded || op->stays ||
+        !result_is_project_moved(result, &child, &index)) {
         return false;
     }
     router_detach_job(op);
-    op->is_misrouted = true;
+    op->routing.is_misrouted = true;
     wait_at_gate(router, op);
     port->on_split(port->data, child, index);
     return true;
@@ -82,8 +85,8 @@ bool moves_requeue_if_moved(struct router *router, struct op *op, const struct r
 /* Returns the shards that have to wait for an operation on another shard's route. */
 static struct shard_set find_blocked(const struct router *router) {
     struct shard_set blocked = {0};
-    LIST_EACH(const struct op, op, &router->ops, all_link) {
-        unsigned owner = op->state != OP_MOVING ? owner_of(router, op) : op->shard;
+    LIST_EACH(const struct op, op, &router->ops, submission.link) {
+        unsigned owner = op->routing.state != OP_MOVING ? owner_of(router, op) : op->shard;
         if (owner != op->shard) {
             shard_set_add(&blocked, owner);
         }
@@ -126,7 +129,8 @@ void moves_resume(struct router *router) {
     LIST_DRAIN(struct op, op, &waiting, link) {
         unsigned owner = owner_of(router, op);
         list_remove(&op->link);
-        if (shard_set_has(&router->gated, owner) || (op->is_misrouted && owner == op->shard)) {
+        if (shard_set_has(&router->gated, owner) ||
+            (op->routing.is_misrouted && owner == op->shard)) {
             wait_at_gate(router, op);
         } else {
             op->deadline_ms = timeouts_deadline(router, op);

@@ -5,6 +5,8 @@
  * ones. If one read is resent, all are. A different replica must first reach the highest index that
  * any reply has shown. */
 #include "node/router/router_internal.h"
+#include "node/router/router_local_internal.h"
+#include "node/router/router_remote_internal.h"
 
 enum { SKIP_MS = 5000 /* how long a replica is avoided after a failure */ };
 
@@ -25,10 +27,10 @@ uint64_t router_nearest_replica(const struct router *router, unsigned shard, uns
 void remote_requeue_reads(struct route *route) {
     struct route_remote_reads *reads = &route->remote_reads;
     for (struct list_node *at = reads->sent.next; at != &reads->sent; at = at->next) {
-        if (op_of(at)->state == OP_ANSWERED) {
+        if (op_of(at)->routing.state == OP_ANSWERED) {
             result_free(&op_of(at)->result);
         }
-        op_of(at)->state = OP_READING;
+        op_set_state(op_of(at), OP_READING);
     }
     list_splice_tail(&reads->sent, &route->local.reads);
     list_splice_tail(&route->local.reads, &reads->sent);
@@ -49,14 +51,14 @@ static void try_another_replica(struct route *route, uint64_t now_ms) {
 static bool send_read(struct route *route, struct op *op, uint64_t to) {
     bool is_session = op->level == READ_SESSION;
     uint64_t least = op->min_index > route->local.floor ? op->min_index : route->local.floor;
-    if (op->sequence == 0) {
+    if (op->routing.sequence == 0) {
         router_assign_sequence(route->router, op);
     }
-    op->series = ++route->remote_reads.attempts;
-    op->sent_ms = router_now(route->router);
-    const struct forward forward = {.series = op->series,
+    op->routing.series = ++route->remote_reads.attempts;
+    op->routing.sent_ms = router_now(route->router);
+    const struct forward forward = {.series = op->routing.series,
                                     .boot = route->router->options.boot,
-                                    .sequence = op->sequence,
+                                    .sequence = op->routing.sequence,
                                     .flags = is_session ? FORWARD_SESSION : FORWARD_EVENTUAL,
                                     .bound = is_session ? least : op->max_stale_ms,
                                     .command = buffer_slice(&op->command)};
@@ -67,7 +69,7 @@ static bool send_read(struct route *route, struct op *op, uint64_t to) {
 /* A forwarded read is not forwarded again, and an eventual read does not wait for a replica. */
 static void refuse_unservable(struct route *route, bool has_replica) {
     LIST_EACH_SAFE(struct op, op, &route->local.reads, link) {
-        if (op->is_forwarded) {
+        if (op->submission.is_forwarded) {
             router_fail(route->router, op, ERROR_STALE, ROUTER_NOT_READABLE);
         } else if (op->level == READ_EVENTUAL && !has_replica) {
             router_fail(route->router, op, ERROR_STALE,
@@ -91,7 +93,7 @@ void remote_send_reads(struct route *route) {
     struct list_node *first;
     while (source != 0 && (first = list_first(&route->local.reads)) != NULL &&
            send_read(route, op_of(first), source)) {
-        op_of(first)->state = OP_FORWARDED;
+        op_set_state(op_of(first), OP_FORWARDED);
         list_move(&reads->sent, first);
     }
 }
@@ -106,8 +108,8 @@ void remote_tick(struct route *route, uint64_t now_ms) {
         return;
     }
     struct op *op = op_of(first);
-    if (now_ms >= op->sent_ms + ((uint64_t)ROUTER_SILENCE_MS << op->tries)) {
-        op->tries += op->tries < DOUBLINGS ? 1 : 0;
+    if (now_ms >= op->routing.sent_ms + ((uint64_t)ROUTER_SILENCE_MS << op->routing.read.tries)) {
+        op->routing.read.tries += op->routing.read.tries < DOUBLINGS ? 1 : 0;
         try_another_replica(route, now_ms);
     }
 }
@@ -127,7 +129,7 @@ static void finish_answered(struct route *route, uint64_t client) {
         if (!is_in_order_with(op, client)) {
             continue;
         }
-        if (op->state != OP_ANSWERED) {
+        if (op->routing.state != OP_ANSWERED) {
             return;
         }
         struct result result = op->result;
@@ -141,9 +143,9 @@ static void finish_answered(struct route *route, uint64_t client) {
 static void answer_eventual(struct route *route, struct op *op, struct forward_reply *reply,
                             bool is_stale) {
     uint64_t leader = route_leader(route);
-    uint64_t age_ms = reply->age_ms + (router_now(route->router) - op->sent_ms);
-    if (is_stale && op->tries++ == 0 && leader != 0 && leader != route->remote_reads.source &&
-        send_read(route, op, leader)) {
+    uint64_t age_ms = reply->age_ms + (router_now(route->router) - op->routing.sent_ms);
+    if (is_stale && op->routing.read.tries++ == 0 && leader != 0 &&
+        leader != route->remote_reads.source && send_read(route, op, leader)) {
         return;
     }
     if (reply->result.kind == RESULT_ERROR || local_check_age(route, op, age_ms)) {
@@ -153,7 +155,7 @@ static void answer_eventual(struct route *route, struct op *op, struct forward_r
 
 void remote_on_reply(struct route *route, struct op *op, struct forward_reply *reply) {
     bool is_stale = reply->result.kind == RESULT_ERROR && reply->result.code == ERROR_STALE;
-    if (op->state != OP_FORWARDED || op->series != reply->series ||
+    if (op->routing.state != OP_FORWARDED || op->routing.series != reply->series ||
         reply->kind == FORWARD_REPLY_REFUSED) {
         return;
     }
@@ -162,7 +164,7 @@ void remote_on_reply(struct route *route, struct op *op, struct forward_reply *r
     } else if (is_stale) {
         try_another_replica(route, router_now(route->router));
     } else {
-        op->state = OP_ANSWERED;
+        op_set_state(op, OP_ANSWERED);
         op->seen_index = reply->index;
         op->result = reply->result;
         reply->result = (struct result){0};

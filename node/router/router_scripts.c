@@ -7,6 +7,10 @@
 #include "node/router/router_internal.h"
 
 #include "base/mem.h"
+#include "node/router/outcomes/router_timeouts_internal.h"
+#include "node/router/router_lead_internal.h"
+#include "node/router/router_scripts_internal.h"
+#include "node/router/schedule/throttle_internal.h"
 
 struct taken {
     struct list_node link;
@@ -142,7 +146,7 @@ static struct op *local_op_of(const struct router *router, const struct router_s
     const struct gateway_request_id *id = &script->request_id;
     struct op *op = router_find(router, id->sequence);
     bool is_local = id->node == router->options.self && id->boot == router->options.boot;
-    return is_local && op != NULL && op->is_script ? op : NULL;
+    return is_local && op != NULL && op->submission.is_script ? op : NULL;
 }
 
 uint64_t router_renewal_ms(const struct router *router) {
@@ -164,7 +168,7 @@ void router_renew_script(struct router *router, const struct router_script *scri
     if (script->request_id.node != router->options.self) {
         const struct forward attempt = forward_of_script(script);
         lead_reply_held(route, script->request_id.node, &attempt, reason);
-    } else if (op != NULL && op->state == OP_PROPOSED && op->shard == script->shard) {
+    } else if (op != NULL && op->routing.state == OP_PROPOSED && op->shard == script->shard) {
         router_note_held(route, op, reason);
     }
 }

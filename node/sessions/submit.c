@@ -119,17 +119,8 @@ void session_rerun(struct session *session) {
     if (reservation == RESERVATION_EXPIRED) {
         slot_refuse_busy(slot);
     } else {
-        const struct op before = slot->op;
-        slot->op = (struct op){.command = before.command,
-                               .holder = before.holder,
-                               .shard = before.shard,
-                               .level = before.level,
-                               .max_stale_ms = before.max_stale_ms,
-                               .needs_feed = before.needs_feed,
-                               .client = before.client,
-                               .wait = before.wait,
-                               .done = before.done,
-                               .data = slot};
+        op_reset(&slot->op);
+        slot->op.after_writes = false; /* They have finished by now. */
         session->ops.rerun = slot;
         slot_route(slot);
     }

@@ -153,7 +153,7 @@ BUGS: dict[str, tuple[str, ...]] = {
     "late-expiry": (
         "a linearizable read returns a key until an entry has advanced the clock",
         "node/router/router_deferred.c",
-        "overdue_ms != 0 && read->overdue_ms <= op->read_at_ms;", "overdue_ms == UINT64_MAX;"),
+        "overdue_ms != 0 && read->overdue_ms <= op->routing.read.first_run_ms;", "overdue_ms == UINT64_MAX;"),
     "vote-twice": (
         "a vote is not on disk: after a crash the node votes again in that term",
         "raft/core/group.c",
@@ -422,8 +422,8 @@ BUGS: dict[str, tuple[str, ...]] = {
     "retry-too-soon": (
         "a write is sent again before the outcome of its first attempt is known",
         "scenario/link_breaks", "node/router/outcomes/router_settle.c",
-        "    return op->state == OP_FORWARDED && op->fence < fence;\n",
-        "    (void)fence;\n    return op->state == OP_FORWARDED;\n"),
+        "    return op->routing.state == OP_FORWARDED && op->routing.fence < fence;\n",
+        "    (void)fence;\n    return op->routing.state == OP_FORWARDED;\n"),
     "revoked-token-reads": (
         "whether a token is still valid is looked at for writes only",
         "node/machine/catalog/access.c",
@@ -563,16 +563,17 @@ BUGS: dict[str, tuple[str, ...]] = {
     "late-refusal-counts": (
         "a late refusal of an earlier attempt is taken for the answer to the present one",
         "scenario/a_late_refusal", "node/router/outcomes/router_settle.c",
-        "(op->state != OP_FORWARDED || op->term != reply->term || op->series != reply->series)",
-        "op->state != OP_FORWARDED"),
+        "(op->routing.state != OP_FORWARDED || op->routing.term != reply->term ||\n"
+        "                       op->routing.series != reply->series)",
+        "op->routing.state != OP_FORWARDED"),
     "gathering-is-refused": (
         "a write whose time is over is called not carried out, and then proposed",
         "scenario/a_gathering_write", "node/router/outcomes/router_timeouts.c",
-        " && op->state != OP_BATCHED", ""),
+        " && op->routing.state != OP_BATCHED", ""),
     "one-project-floods": (
         "a project's flood goes on its way at once although others use the shard",
         "scenario/a_flood_beside_another_project", "node/router/schedule/window.c",
-        "!neighbors_in_node(route, op->project) && ", ""),
+        "!neighbors_in_node(route, op->submission.project) && ", ""),
     "costly-reads-not-throttled": (
         "a project's costly reads are not throttled although others use the shard",
         "scenario/a_costly_project_is_throttled", "node/router/schedule/throttle.c",
@@ -585,7 +586,7 @@ BUGS: dict[str, tuple[str, ...]] = {
     "read-overtakes-postponed": (
         "a pipelined read runs although the writes before it were postponed",
         "scenario/postponed_writes", "node/router/router_lead.c",
-        "op->job->gateway = op->after_writes ?", "op->job->gateway = op->is_write ?"),
+        "op->routing.read.job->gateway = op->after_writes ?", "op->routing.read.job->gateway = op->is_write ?"),
     "pause-not-flushed": (
         "a restarted replica executes writes that the others postpone",
         "unit/budget", "node/machine/persist/flush.c",
@@ -607,7 +608,7 @@ BUGS: dict[str, tuple[str, ...]] = {
     "forgotten-is-not-done": (
         "a far node sends a write again of which the replicas remember nothing",
         "scenario/no_replica_remembers", "node/router/outcomes/router_recall.c",
-        "op->outcome_lost = op->index < recall->since;", "op->outcome_lost = false;"),
+        "op->routing.write.outcome_lost = op->index < recall->since;", "op->routing.write.outcome_lost = false;"),
     "followers-keep-no-outcomes": (
         "only the leader remembers what became of far nodes' writes",
         "scenario/died_with_its_leader", "node/worker/jobs.c",
@@ -616,12 +617,12 @@ BUGS: dict[str, tuple[str, ...]] = {
     "far-read-overtakes": (
         "a far node answers a session's read while the one before it may be sent again",
         "scenario/not_overtaken", "node/router/router_remote.c",
-        "        if (op->state != OP_ANSWERED) {\n            return;\n",
-        "        if (op->state != OP_ANSWERED) {\n            continue;\n"),
+        "        if (op->routing.state != OP_ANSWERED) {\n            return;\n",
+        "        if (op->routing.state != OP_ANSWERED) {\n            continue;\n"),
     "far-way-is-no-age": (
         "the way from another node's replica does not count for MAXSTALE",
         "scenario/counts_as_age", "node/router/router_remote.c",
-        "reply->age_ms + (router_now(route->router) - op->sent_ms);", "reply->age_ms;"),
+        "reply->age_ms + (router_now(route->router) - op->routing.sent_ms);", "reply->age_ms;"),
     "far-events-twice": (
         "a node that gets a shard tells events again that it had from another one",
         "unit/feed", "node/feed/feed.c",
@@ -738,7 +739,7 @@ BUGS: dict[str, tuple[str, ...]] = {
     "failover-overtakes": (
         "after a failover, a write overtakes postponed ones",
         "scenario/postponed_writes_of_a_paused_reader", "node/router/schedule/resend.c",
-        "op->queue->state != QUEUE_DRAINING ||", "op->queue != NULL ||"),
+        "op->routing.queue->state != QUEUE_DRAINING ||", "op->routing.queue != NULL ||"),
     "replies-stop-replication": (
         "large replies to a follower keep entries from reaching it",
         "scenario/a_stream_of_large_replies", "raft/core/group_send.c",

@@ -3,7 +3,10 @@
  * the log. When it learns of such a term or fence, it asks the leader for the results of its writes
  * (outcomes.h), and proceeds as if it had applied the entries itself. */
 #include "base/threshold.h"
+#include "node/router/outcomes/router_recall_internal.h"
+#include "node/router/outcomes/router_settle_internal.h"
 #include "node/router/router_internal.h"
+#include "node/router/router_lead_internal.h"
 
 static_assert(OUTCOMES_BYTES <= LIMIT_ENTRY_SIZE && OUTCOMES_NO_PLACEMENT_BYTES <= LIMIT_ENTRY_SIZE,
               "all cached results fit in an attachment");
@@ -33,8 +36,9 @@ static const struct op *first_decided_op(const struct route *route) {
         return NULL;
     }
     const struct op *op = LIST_ENTRY(first, const struct op, link);
-    bool is_fenced = op->state == OP_FORWARDED && op->fence < route->forwarding.last_applied_fence;
-    return op->term < route->location.term || is_fenced ? op : NULL;
+    bool is_fenced = op->routing.state == OP_FORWARDED &&
+                     op->routing.fence < route->forwarding.last_applied_fence;
+    return op->routing.term < route->location.term || is_fenced ? op : NULL;
 }
 
 bool router_is_recalling(const struct router *router, unsigned shard) {
@@ -46,7 +50,7 @@ void recall_if_needed(struct route *route, uint64_t now_ms) {
     const struct op *op = first_decided_op(route);
     if (op != NULL && route->location.leader != 0 && now_ms >= route->forwarding.recall_after_ms) {
         const struct forward_recall recall = {.boot = route->router->options.boot,
-                                              .lowest = op->sequence,
+                                              .lowest = op->routing.sequence,
                                               .is_scripts = route->is_scripts};
         route->forwarding.recall_after_ms = now_ms + ROUTER_FENCE_INTERVAL_MS;
         send_recall(route, route->location.leader, PEER_MESSAGE_RECALL, &recall);
@@ -120,8 +124,9 @@ static bool take_results(struct route *route, struct slice bytes, uint64_t *fenc
 static void mark_uncached_outcomes(struct route *route, const struct forward_recall *recall,
                                    uint64_t fence) {
     LIST_EACH(struct op, op, &route->inflight, link) {
-        if (op->term < recall->term || (op->state == OP_FORWARDED && op->fence < fence)) {
-            op->outcome_lost = op->index < recall->since;
+        if (op->is_write && (op->routing.term < recall->term ||
+                             (op->routing.state == OP_FORWARDED && op->routing.fence < fence))) {
+            op->routing.write.outcome_lost = op->index < recall->since;
         }
     }
 }
@@ -132,7 +137,8 @@ static bool take_answer(struct route *route, const struct forward_recall *recall
         return false;
     }
     const struct list_node *first = list_first(&route->inflight);
-    if (first != NULL && LIST_ENTRY(first, const struct op, link)->sequence >= recall->lowest) {
+    if (first != NULL &&
+        LIST_ENTRY(first, const struct op, link)->routing.sequence >= recall->lowest) {
         mark_uncached_outcomes(route, recall, fence);
         router_settle_fence(route, fence);
         router_settle_terms(route, recall->term);

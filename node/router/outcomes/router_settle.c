@@ -1,6 +1,16 @@
 /* Determines the outcome of operations in flight from a reply, the log, a later term or a fence.
  * Operations that certainly had no effect are sent again. */
+#include "node/router/outcomes/router_recall_internal.h"
+#include "node/router/outcomes/router_settle_internal.h"
+#include "node/router/outcomes/router_timeouts_internal.h"
 #include "node/router/router_internal.h"
+#include "node/router/router_lead_internal.h"
+#include "node/router/router_local_internal.h"
+#include "node/router/router_remote_internal.h"
+#include "node/router/router_scripts_internal.h"
+#include "node/router/schedule/neighbors_internal.h"
+#include "node/router/schedule/throttle_internal.h"
+#include "node/router/schedule/window_internal.h"
 
 /* --- outcomes --------------------------------------------------------------------------------- */
 
@@ -8,9 +18,9 @@
  * proposed the writes that it accepted. A read without `after_writes` does not show this, because
  * those writes may still be waiting in a batch. */
 static void note_answered(struct route *route, const struct op *op) {
-    if (op->state == OP_FORWARDED && op->series == route->forwarding.series &&
-        (op->is_write || op->after_writes) && op->sequence > route->forwarding.answered) {
-        route->forwarding.answered = op->sequence;
+    if (op->routing.state == OP_FORWARDED && op->routing.series == route->forwarding.series &&
+        (op->is_write || op->after_writes) && op->routing.sequence > route->forwarding.answered) {
+        route->forwarding.answered = op->routing.sequence;
     }
 }
 
@@ -19,12 +29,12 @@ static void note_answered(struct route *route, const struct op *op) {
  * failed for lack of space or memory, and that reply was lost. This does not hold for scripts,
  * which overtake each other at the leader, or for writes that the leader has held. */
 static bool failure_reply_was_lost(const struct route *route, const struct op *op) {
-    return op->is_write && !op->is_script && !op->is_held && op->state == OP_FORWARDED &&
-           op->sequence < route->forwarding.answered;
+    return op->is_write && !op->submission.is_script && !op->routing.is_held &&
+           op->routing.state == OP_FORWARDED && op->routing.sequence < route->forwarding.answered;
 }
 
 static void fail_lost(struct route *route, struct op *op) {
-    if (op->outcome_lost) {
+    if (op->routing.write.outcome_lost) {
         router_fail_uncertain(route->router, op);
     } else {
         router_fail(route->router, op, ERROR_NOSPACE,
@@ -43,7 +53,7 @@ static void send_again(struct route *route, bool (*matches)(const struct op *op,
             continue;
         }
         route->forwarding.is_broken = true;
-        if ((op->outcome_lost && op->is_write) || failure_reply_was_lost(route, op)) {
+        if ((op->is_write && op->routing.write.outcome_lost) || failure_reply_was_lost(route, op)) {
             fail_lost(route, op);
         } else {
             route->router->stats.resent++;
@@ -53,15 +63,15 @@ static void send_again(struct route *route, bool (*matches)(const struct op *op,
 }
 
 static bool is_of_earlier_term(const struct op *op, uint64_t term) {
-    return op->state != OP_BATCHED && op->term < term;
+    return op->routing.state != OP_BATCHED && op->routing.term < term;
 }
 
 static bool is_before_fence(const struct op *op, uint64_t fence) {
-    return op->state == OP_FORWARDED && op->fence < fence;
+    return op->routing.state == OP_FORWARDED && op->routing.fence < fence;
 }
 
 static bool is_stale_read(const struct op *op, uint64_t term) {
-    return op->state == OP_FORWARDED && !op->is_write && op->term != term;
+    return op->routing.state == OP_FORWARDED && !op->is_write && op->routing.term != term;
 }
 
 /* Writes of earlier terms that have not been applied by now never will be. */
@@ -112,7 +122,9 @@ static void settle_results(struct route *route, struct job *job) {
 
 static void mark_outcomes_lost(struct route *route) {
     LIST_EACH(struct op, op, &route->inflight, link) {
-        op->outcome_lost = true;
+        if (op->is_write) {
+            op->routing.write.outcome_lost = true;
+        }
     }
 }
 
@@ -237,11 +249,13 @@ void router_on_replica_removed(struct router *router, unsigned shard) {
 static bool wants_fence(const struct route *route, const struct op *op, uint64_t epoch,
                         uint64_t now_ms) {
     uint64_t silence_ms =
-        route->is_scripts || op->is_held ? ROUTER_SCRIPT_SILENCE_MS : ROUTER_SILENCE_MS;
+        route->is_scripts || op->routing.is_held ? ROUTER_SCRIPT_SILENCE_MS : ROUTER_SILENCE_MS;
     /* During a long request, a fence would resend the reads and so multiply their cost. */
-    uint64_t heard_ms = time_later(op->sent_ms, route->router->routes[route->number].working_ms);
-    bool silent = op->link_epoch != epoch || now_ms >= heard_ms + silence_ms;
-    return op->state == OP_FORWARDED && epoch != 0 && silent && op->term == route_term(route) &&
+    uint64_t heard_ms =
+        time_later(op->routing.sent_ms, route->router->routes[route->number].progress.working_ms);
+    bool silent = op->routing.link_epoch != epoch || now_ms >= heard_ms + silence_ms;
+    return op->routing.state == OP_FORWARDED && epoch != 0 && silent &&
+           op->routing.term == route_term(route) &&
            now_ms >= route->forwarding.fence_sent_ms + ROUTER_FENCE_INTERVAL_MS;
 }
 
@@ -262,7 +276,7 @@ void fence_if_needed(struct route *route, uint64_t now_ms) {
     uint64_t bits = ROUTER_FENCE_BIT | (route->is_scripts ? ROUTER_SCRIPT_BIT : 0);
     unsigned flags = FORWARD_WRITE | FORWARD_FENCE | (route->is_scripts ? FORWARD_SCRIPT : 0);
     /* A fence has its own series, so that refusals of other operations do not affect it. */
-    struct forward forward = {.term = op->term,
+    struct forward forward = {.term = op->routing.term,
                               .series = UINT64_MAX,
                               .boot = route->router->options.boot,
                               .sequence = bits | (route->forwarding.fences + 1),
@@ -326,14 +340,14 @@ static void receive_reply(struct router *router, unsigned shard, struct forward_
     struct route *route = router_route_of(router, op);
     route->location.commit =
         reply->index > route->location.commit ? reply->index : route->location.commit;
-    if (!op->is_write && op->level != READ_LINEARIZABLE) {
+    if (op_is_replica_read(op)) {
         remote_on_reply(route, op, reply);
         return;
     }
     bool is_result = reply->kind == FORWARD_REPLY_RESULT || reply->kind == FORWARD_REPLY_BULK;
     /* The failure of an earlier attempt says nothing about the current one. */
-    if (!is_result &&
-        (op->state != OP_FORWARDED || op->term != reply->term || op->series != reply->series)) {
+    if (!is_result && (op->routing.state != OP_FORWARDED || op->routing.term != reply->term ||
+                       op->routing.series != reply->series)) {
         return;
     }
     if (reply->kind == FORWARD_REPLY_HELD) {
@@ -348,7 +362,7 @@ static void receive_reply(struct router *router, unsigned shard, struct forward_
         router_park(route, op);
         return;
     }
-    if (is_result && (op->is_write || op->series == reply->series)) {
+    if (is_result && (op->is_write || op->routing.series == reply->series)) {
         note_answered(route, op);
     }
     op->seen_index = is_result ? reply->index : 0;

@@ -4,27 +4,34 @@
  * project makes progress when the leader answers, holds or throttles an operation of its queue. A
  * shard makes progress while it works on a long request. Waiting for a client to read does not
  * count. */
+#include "node/router/outcomes/router_timeouts_internal.h"
 #include "node/router/router_internal.h"
+#include "node/router/router_lead_internal.h"
+#include "node/router/router_local_internal.h"
+#include "node/router/schedule/throttle_internal.h"
+#include "node/router/schedule/waits_internal.h"
 
 uint64_t timeouts_new_deadline(const struct router *router) {
     return router_now(router) + router->options.request_timeout_ms;
 }
 
 void timeouts_note_progress(const struct router *router, struct op *op) {
-    *(op->queue != NULL ? &op->queue->deadline_ms : &op->deadline_ms) =
+    *(op->routing.queue != NULL ? &op->routing.queue->deadline_ms : &op->deadline_ms) =
         timeouts_new_deadline(router);
 }
 
 uint64_t timeouts_deadline(const struct router *router, const struct op *op) {
-    uint64_t of_shard = router->routes[op->shard].working_ms + router->options.request_timeout_ms;
+    uint64_t of_shard =
+        router->routes[op->shard].progress.working_ms + router->options.request_timeout_ms;
     return time_later(time_later(op->deadline_ms, of_shard),
-                      op->queue != NULL ? op->queue->deadline_ms : 0);
+                      op->routing.queue != NULL ? op->routing.queue->deadline_ms : 0);
 }
 
 void router_note_held(struct route *route, struct op *op, enum wait_reason reason) {
     /* A broken series blocks other projects until it is empty, so its fence must not be put off. */
-    op->sent_ms = route->forwarding.is_broken ? op->sent_ms : router_now(route->router);
-    op->held_for = (uint8_t)reason;
+    op->routing.sent_ms =
+        route->forwarding.is_broken ? op->routing.sent_ms : router_now(route->router);
+    op->routing.held_for = (uint8_t)reason;
     (void)project_queue_join(&route->queues, op);
     project_queue_set_held(op, true);
     timeouts_note_progress(route->router, op);
@@ -38,17 +45,17 @@ static void time_out(struct route *route, struct op *op, enum wait_reason reason
     bool had_leader = op->wait.reason != WAIT_LEADER;
     if (op_may_be_applied(op)) {
         router_fail_uncertain(router, op);
-    } else if (op->state == OP_MOVING) {
+    } else if (op->routing.state == OP_MOVING) {
         router_fail(router, op, ERROR_NOLEADER,
                     "this project's shard was split, and the new one was not found in time; the "
                     "request was not executed");
-    } else if (had_leader &&
-               (op->job != NULL || (op->level == READ_LINEARIZABLE && route_can_read(route, op)))) {
+    } else if (had_leader && (op_is_in_job(op) ||
+                              (op->level == READ_LINEARIZABLE && route_can_read(route, op)))) {
         router_fail(router, op, ERROR_BUSY, ROUTER_MACHINE_TIMEOUT);
-    } else if (!op->is_write && op->level != READ_LINEARIZABLE) {
+    } else if (op_is_replica_read(op)) {
         local_time_out(route, op);
-    } else if (had_leader && reason != WAIT_LEADER && op->state != OP_FORWARDED &&
-               op->state != OP_READING) {
+    } else if (had_leader && reason != WAIT_LEADER && op->routing.state != OP_FORWARDED &&
+               op->routing.state != OP_READING) {
         router->stats.busy++;
         router_fail(router, op, ERROR_BUSY,
                     "timed out behind earlier writes to this project's shard; the request was "
@@ -68,14 +75,14 @@ static void sample(struct router *router, struct op *op, uint32_t interval_ms) {
     } else if (throttle_read_reason(route, op) != WAIT_NONE) {
         timeouts_note_progress(router, op);
     }
-    if (op->is_forwarded) {
+    if (op->submission.is_forwarded) {
         lead_renew_read(op, reason);
     } else if (op->must_wait != NULL) { /* Only the requests of clients count. */
         router->waited_ms[reason] += interval_ms;
         main_wait_add(&op->wait, reason, interval_ms);
     }
     /* A batched write is about to be proposed, so it cannot be reported as not executed. */
-    if (timeouts_deadline(router, op) <= router->sampled_ms && op->state != OP_BATCHED) {
+    if (timeouts_deadline(router, op) <= router->sampled_ms && op->routing.state != OP_BATCHED) {
         time_out(route, op, reason);
     }
 }
@@ -83,7 +90,7 @@ static void sample(struct router *router, struct op *op, uint32_t interval_ms) {
 /* The newest go first, so that each is judged while the operations that delay it still exist. */
 static void sample_all(struct router *router, struct list_node *ops, uint32_t interval_ms) {
     for (struct list_node *at = ops->prev; at != ops;) {
-        struct op *op = LIST_ENTRY(at, struct op, all_link);
+        struct op *op = LIST_ENTRY(at, struct op, submission.link);
         at = at->prev;
         sample(router, op, interval_ms);
     }
@@ -112,12 +119,12 @@ const uint64_t *router_waited_ms(const struct router *router) {
 void timeouts_watch_worker(struct route *route, uint64_t now_ms) {
     const struct router_port *port = &route->router->options.port;
     unsigned steps = workers_long_steps(route->shard->options.workers, route->number);
-    if (steps == route->long_steps) {
+    if (steps == route->progress.long_steps) {
         return;
     }
-    route->long_steps = steps;
+    route->progress.long_steps = steps;
     if (route_reaches_leader(route)) {
-        route->working_ms = now_ms;
+        route->progress.working_ms = now_ms;
     }
     if (router_leads(route)) {
         port->broadcast(port->data, MACHINE_LEVEL_6, PEER_MESSAGE_WORKING,
@@ -132,7 +139,7 @@ bool timeouts_receive(struct router *router, uint64_t from, struct slice header)
     uint64_t shard = bytes_get_u64(header.data);
     /* This node may not have learned of a split yet. */
     if (shard < router->options.n_shards && from == route_leader(&router->routes[shard])) {
-        router->routes[shard].working_ms = router_now(router);
+        router->routes[shard].progress.working_ms = router_now(router);
     }
     return true;
 }
@@ -140,6 +147,6 @@ bool timeouts_receive(struct router *router, uint64_t from, struct slice header)
 /* Reports that are closer together than GAP_MS belong to one period of work. */
 bool router_runs_long_request(const struct router *router, unsigned shard) {
     enum { GAP_MS = 3 * WORKER_LONG_STEP_MS };
-    uint64_t working_ms = router->routes[shard].working_ms;
+    uint64_t working_ms = router->routes[shard].progress.working_ms;
     return working_ms != 0 && router_now(router) < working_ms + GAP_MS;
 }

@@ -1,6 +1,8 @@
 /* Decides when a leader proposes the writes that it has batched. */
 #include "base/threshold.h"
 #include "node/router/router_internal.h"
+#include "node/router/router_lead_internal.h"
+#include "node/router/schedule/group_commit_internal.h"
 
 /* Writes that arrive while others are in flight would wait for the same disks anyway. They are
  * batched until they are as large as those in flight, which saves messages, syncs and wakeups. The

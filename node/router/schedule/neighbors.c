@@ -6,6 +6,7 @@
  * for a reply sends nothing. */
 #include "node/lsm/row/digest.h"
 #include "node/router/router_internal.h"
+#include "node/router/schedule/neighbors_internal.h"
 
 enum { STALL_MS = 100 }; /* A shard is stalled if an entry is not applied within this time. */
 
@@ -33,6 +34,15 @@ static void note_use(struct recent_use *use, uint64_t who, uint64_t now_ms) {
 void neighbors_note(struct route *route, uint64_t project, uint64_t now_ms) {
     note_use(&route->router->shards, route->number, now_ms);
     note_use(&route->neighbors.projects, project, now_ms);
+}
+
+/* A run of one project's requests skips the check for housekeeping. */
+void neighbors_note_request(struct route *route, uint64_t project, struct slice command,
+                            uint64_t now_ms) {
+    if ((project == route->neighbors.projects.who && route->number == route->router->shards.who) ||
+        !command_is_housekeeping(command)) {
+        neighbors_note(route, project, now_ms);
+    }
 }
 
 /* Applied entries reveal which projects are active on other gateways. */

@@ -11,7 +11,7 @@ static uint64_t key_of(const struct op *op) {
     bool is_ordered =
         is_grant(op) ? (command_view(buffer_slice(&op->command)).flags & COMMAND_FLAG_SCRIPTS) == 0
                      : op->is_write || (op->after_writes && op->level == READ_LINEARIZABLE);
-    return is_ordered ? op->project : ~op->project;
+    return is_ordered ? op->submission.project : ~op->submission.project;
 }
 
 struct project_queue *project_queue_find(const struct project_queues *all, const struct op *op) {
@@ -27,7 +27,7 @@ bool project_queue_blocks(const struct project_queues *all, const struct op *op)
 /* Must follow every change. It may free the queue. */
 static void update(struct project_queue *queue) {
     struct project_queues *all = queue->all;
-    if (list_empty(&queue->ops) || op_of(queue->ops.next)->state != OP_QUEUED ||
+    if (list_empty(&queue->ops) || op_of(queue->ops.next)->routing.state != OP_QUEUED ||
         queue->held_bytes >= QUEUE_HELD_BYTES) {
         list_remove(&queue->turn_link);
     } else if (list_empty(&queue->turn_link)) {
@@ -43,16 +43,17 @@ static void update(struct project_queue *queue) {
     }
 }
 
-static void set_op_state(struct op *op, enum op_state state) {
-    op->queue->n_postponed -= op->state == OP_POSTPONED;
-    op->queue->n_postponed += state == OP_POSTPONED;
-    op->state = state;
+static void set_member_state(struct op *op, enum op_state state) {
+    op->routing.queue->n_postponed -= op->routing.state == OP_POSTPONED;
+    op->routing.queue->n_postponed += state == OP_POSTPONED;
+    op_set_state(op, state);
 }
 
 /* ---- members ---- */
 
 struct project_queue *project_queue_join(struct project_queues *all, struct op *op) {
-    struct project_queue *queue = op->queue != NULL ? op->queue : project_queue_find(all, op);
+    struct project_queue *queue =
+        op->routing.queue != NULL ? op->routing.queue : project_queue_find(all, op);
     if (queue == NULL) {
         queue = mem_zalloc(1, sizeof *queue);
         queue->all = all;
@@ -61,27 +62,27 @@ struct project_queue *project_queue_join(struct project_queues *all, struct op *
         list_init(&queue->turn_link);
         hash_table_insert(&all->by_project, &queue->node, key_of(op));
     }
-    queue->n_members += op->queue == NULL;
-    op->queue = queue;
+    queue->n_members += op->routing.queue == NULL;
+    op->routing.queue = queue;
     return queue;
 }
 
 void project_queue_leave(struct op *op) {
-    struct project_queue *queue = op->queue;
+    struct project_queue *queue = op->routing.queue;
     list_remove(&op->link);
     project_queue_set_held(op, false);
-    set_op_state(op, OP_NEW);
-    op->queue = NULL;
+    queue->n_postponed -= op->routing.state == OP_POSTPONED;
+    op->routing.queue = NULL;
     queue->last_postponed = &queue->ops;
     queue->n_members--;
     update(queue);
 }
 
 void project_queue_set_held(struct op *op, bool is_held) {
-    if (op->is_held != is_held) {
-        op->is_held = is_held;
-        op->queue->held_bytes += is_held ? op->bytes : -op->bytes;
-        update(op->queue);
+    if (op->routing.is_held != is_held) {
+        op->routing.is_held = is_held;
+        op->routing.queue->held_bytes += is_held ? op->submission.bytes : -op->submission.bytes;
+        update(op->routing.queue);
     }
 }
 
@@ -89,7 +90,7 @@ void project_queue_set_held(struct op *op, bool is_held) {
 
 void project_queue_push(struct project_queues *all, struct op *op) {
     struct project_queue *queue = project_queue_join(all, op);
-    set_op_state(op, queue->state == QUEUE_OPEN || is_grant(op) ? OP_QUEUED : OP_POSTPONED);
+    set_member_state(op, queue->state == QUEUE_OPEN || is_grant(op) ? OP_QUEUED : OP_POSTPONED);
     list_insert_before(is_grant(op) ? queue->ops.next : &queue->ops, &op->link);
     update(queue);
 }
@@ -112,7 +113,7 @@ struct op *project_queue_pop(struct project_queues *all) {
 }
 
 void project_queue_put_back(struct op *op) {
-    struct project_queue *queue = op->queue;
+    struct project_queue *queue = op->routing.queue;
     queue->turn_bytes += (int64_t)project_queue_weight(op);
     list_insert_before(queue->ops.next, &op->link);
     list_remove(&queue->turn_link);
@@ -134,7 +135,7 @@ static bool may_enter(const struct project_queue *queue, enum queue_state state)
 static void assert_client_order(const struct op **previous, const struct op *op) {
     if (op->is_write && op->must_wait != NULL && !op->stays) {
         ASSERT(*previous == NULL || (*previous)->client != op->client ||
-               (*previous)->arrival < op->arrival);
+               (*previous)->submission.arrival < op->submission.arrival);
         *previous = op;
     }
 }
@@ -149,24 +150,24 @@ void project_queue_set_state(struct project_queue *queue, enum queue_state state
     queue->last_postponed = &queue->ops;
     LIST_EACH(struct op, op, &queue->ops, link) {
         assert_client_order(&previous[op->client % CHECKED_CLIENTS], op);
-        set_op_state(op, n++ < n_sendable ? OP_QUEUED : OP_POSTPONED);
+        set_member_state(op, n++ < n_sendable ? OP_QUEUED : OP_POSTPONED);
     }
     update(queue);
 }
 
 /* Results arrive almost in order, so the search is short. */
 void project_queue_postpone(struct op *op) {
-    struct project_queue *queue = op->queue;
+    struct project_queue *queue = op->routing.queue;
     struct list_node *at = queue->last_postponed;
     ASSERT(queue->state == QUEUE_DRAINING);
-    while (at != &queue->ops && op_of(at)->rank > op->rank) {
+    while (at != &queue->ops && op_of(at)->routing.rank > op->routing.rank) {
         at = at->prev;
     }
-    while (at->next != &queue->ops && op_of(at->next)->rank < op->rank) {
+    while (at->next != &queue->ops && op_of(at->next)->routing.rank < op->routing.rank) {
         at = at->next;
     }
     project_queue_set_held(op, false);
-    set_op_state(op, OP_POSTPONED);
+    set_member_state(op, OP_POSTPONED);
     list_insert_before(at->next, &op->link);
     queue->last_postponed = &op->link;
 }
@@ -174,9 +175,9 @@ void project_queue_postpone(struct op *op) {
 /* ---- invariants ---- */
 
 void project_queue_count_member(const struct project_queues *all, const struct op *op) {
-    ASSERT(op->queue == project_queue_find(all, op));
-    op->queue->recount.n_members++;
-    op->queue->recount.held_bytes += op->is_held ? op->bytes : 0;
+    ASSERT(op->routing.queue == project_queue_find(all, op));
+    op->routing.queue->recount.n_members++;
+    op->routing.queue->recount.held_bytes += op->routing.is_held ? op->submission.bytes : 0;
 }
 
 /* Returns the number of operations that may be sent. */
@@ -184,18 +185,18 @@ static unsigned check_waiting(const struct project_queue *queue) {
     unsigned n_queued = 0, n_postponed = 0;
     uint64_t rank = 0;
     LIST_EACH(const struct op, op, &queue->ops, link) {
-        ASSERT(op->queue == queue && !op->is_held);
-        if (op->state == OP_QUEUED) {
+        ASSERT(op->routing.queue == queue && !op->routing.is_held);
+        if (op->routing.state == OP_QUEUED) {
             ASSERT(n_postponed == 0);
             ASSERT(queue->state == QUEUE_OPEN || queue->state == QUEUE_RESENDING || is_grant(op));
             n_queued++;
         } else {
-            ASSERT(op->state == OP_POSTPONED && queue->state != QUEUE_OPEN);
+            ASSERT(op->routing.state == OP_POSTPONED && queue->state != QUEUE_OPEN);
             n_postponed++;
         }
         if (!is_grant(op)) {
-            ASSERT(op->rank > rank);
-            rank = op->rank;
+            ASSERT(op->routing.rank > rank);
+            rank = op->routing.rank;
         }
     }
     ASSERT(queue->n_postponed == n_postponed);

@@ -33,9 +33,9 @@ struct project_queue {
     int64_t turn_bytes;         /* what remains of this turn */
     enum queue_state state;
     struct list_node
-        ops; /* by op.rank; those that are OP_QUEUED precede those that are OP_POSTPONED */
+        ops; /* by rank; those that are OP_QUEUED precede those that are OP_POSTPONED */
     struct list_node *last_postponed; /* where the search for the next one's place begins */
-    unsigned n_members; /* the operations whose op.queue is this, including those in flight */
+    unsigned n_members; /* the operations that belong to this queue, including those in flight */
     unsigned n_postponed;
     uint64_t held_bytes;
     uint64_t deadline_ms;      /* No member times out before this time. */
@@ -57,7 +57,7 @@ static inline struct op *op_of(const struct list_node *link) {
 
 /* Returns the bytes that an operation is charged, both here and in the window. */
 static inline uint64_t project_queue_weight(const struct op *op) {
-    return QUEUE_OP_BYTES + op->bytes;
+    return QUEUE_OP_BYTES + op->submission.bytes;
 }
 
 /* Returns the queue that the operation would use, or NULL if that does not exist. */
@@ -65,10 +65,11 @@ struct project_queue *project_queue_find(const struct project_queues *all, const
 /* Whether a new operation would overtake others of its queue, or the queue is stopped. */
 bool project_queue_blocks(const struct project_queues *all, const struct op *op);
 
-/* Sets op.queue. An open queue exists only while it has members. */
+/* Makes the operation a member. An open queue exists only while it has members. */
 struct project_queue *project_queue_join(struct project_queues *all, struct op *op);
+/* The caller gives the operation its next state. */
 void project_queue_leave(struct op *op);
-/* Sets op.is_held of a member. */
+/* Sets `is_held` of a member. */
 void project_queue_set_held(struct op *op, bool is_held);
 
 /* Queues a new operation. A grant goes first, and is sent in any state. */

@@ -17,26 +17,35 @@
 
 #include "base/mem.h"
 #include "base/threshold.h"
+#include "node/router/outcomes/router_timeouts_internal.h"
 #include "node/router/router_internal.h"
+#include "node/router/router_moves_internal.h"
+#include "node/router/schedule/neighbors_internal.h"
+#include "node/router/schedule/resend_internal.h"
 
 /* Other projects wait for at most one grant, whereas a larger one saves round trips. */
 enum { GRANT_SHARED = 2 << 20, GRANT_ALONE = OP_GRANT_BYTES_MAX, RESEND_OPS_MIN = 4 };
 
 enum grant_state { GRANT_FAILED, GRANT_IN_FLIGHT, GRANT_APPLIED };
 
+/* A queue has a resender exactly while it is not open. The queue is *settled* when neither a member
+ * nor the grant is in flight. Only a settled queue leaves QUEUE_DRAINING or gets a new grant. */
 struct resender {
-    struct list_node link;
+    struct list_node link; /* in router.resenders */
     struct route *route;
     struct project_queue *queue;
-    enum wait_reason cause;  /* why the shard has postponed operations */
-    enum wait_reason denial; /* why the leader has denied a grant, until one is applied */
-    uint64_t next_ms;        /* No resend begins before this time. */
-    struct op grant;
-    enum grant_state grant_state;
-    bool has_lost_grant; /* It might still end a pause between two scripts. */
-    unsigned size;
+    enum wait_reason cause;       /* why the shard has postponed operations */
+    enum wait_reason denial;      /* why the leader has denied a grant, until one is applied */
+    uint64_t next_ms;             /* No resend begins before this time. */
+    struct op grant;              /* valid in GRANT_IN_FLIGHT */
+    enum grant_state grant_state; /* of the latest grant; GRANT_FAILED before the first */
+    /* A grant for scripts has an unknown outcome. If it were applied late, it could let a script
+     * overtake a postponed one, so the queue does not open until another grant has been applied. */
+    bool has_lost_grant;
+    unsigned size; /* the limit for the operations of one resend; 0 before the first */
+    /* The latest resend. Its counters are final once the queue is settled. */
     struct resend {
-        uint64_t first_client;
+        uint64_t first_client; /* goes last in the next resend */
         unsigned n_finished;
         uint64_t postponed_bytes;
     } last;
@@ -52,8 +61,8 @@ static bool is_settled(const struct resender *resender) {
 }
 
 enum wait_reason resend_wait_reason(const struct op *op) {
-    const struct resender *resender = op->queue->resender;
-    if (op->state != OP_POSTPONED) {
+    const struct resender *resender = op->routing.queue->resender;
+    if (op->routing.state != OP_POSTPONED) {
         return resender->cause == WAIT_EVICTION ? WAIT_EVICTION : WAIT_NONE;
     }
     return must_wait(op)                   ? WAIT_REPLY_MEMORY
@@ -102,8 +111,8 @@ static void create_resender(struct route *route, struct project_queue *queue, ui
     queue->resender = mem_alloc(sizeof *queue->resender);
     *queue->resender = (struct resender){.route = route, .queue = queue};
     list_push(&router->resenders, &queue->resender->link);
-    LIST_EACH(struct op, op, &router->ops, all_link) {
-        if (op->project == project && op->state != OP_MOVING &&
+    LIST_EACH(struct op, op, &router->ops, submission.link) {
+        if (op->submission.project == project && op->routing.state != OP_MOVING &&
             project_queue_find(&router_route_of(router, op)->queues, op) == queue) {
             (void)project_queue_join(&route->queues, op);
         }
@@ -113,7 +122,7 @@ static void create_resender(struct route *route, struct project_queue *queue, ui
 void resend_postpone(struct route *route, struct op *op, int64_t refusal) {
     struct project_queue *queue = project_queue_join(&route->queues, op);
     if (queue->state == QUEUE_OPEN) {
-        create_resender(route, queue, op->project);
+        create_resender(route, queue, op->submission.project);
     }
     struct resender *resender = queue->resender;
     if (queue->state != QUEUE_DRAINING) {
@@ -121,16 +130,16 @@ void resend_postpone(struct route *route, struct op *op, int64_t refusal) {
         resender->cause = refusal == REFUSAL_EVICTING ? WAIT_EVICTION : WAIT_CREDIT;
     }
     resender->cause = refusal == REFUSAL_LARGE ? WAIT_MEMORY : resender->cause;
-    resender->last.postponed_bytes += op->bytes;
+    resender->last.postponed_bytes += op->submission.bytes;
     router_detach_job(op);
-    op->is_large |= refusal == REFUSAL_LARGE;
+    op->submission.needs_permit |= refusal == REFUSAL_LARGE;
     op->seen_index = 0;
     project_queue_postpone(op);
     back_off_if_fruitless(resender);
 }
 
 void resend_count_result(const struct op *op) {
-    struct resender *resender = op->queue->resender;
+    struct resender *resender = op->routing.queue->resender;
     if (resender != NULL && op != &resender->grant) {
         resender->last.n_finished++;
     }
@@ -138,7 +147,7 @@ void resend_count_result(const struct op *op) {
 
 /* In a new term, the shard would execute the operation before those that it has postponed. */
 bool resend_take_back(struct router *router, struct op *op) {
-    if (op->queue->state != QUEUE_DRAINING || op == &op->queue->resender->grant) {
+    if (op->routing.queue->state != QUEUE_DRAINING || op == &op->routing.queue->resender->grant) {
         return false;
     }
     struct result result = {0};
@@ -196,7 +205,7 @@ static unsigned sort_queue(struct router *router, struct resender *resender) {
         list_splice_tail(ops, &groups[i]);
     }
     LIST_EACH(struct op, op, ops, link) {
-        op->rank = ++router->arrivals;
+        op->routing.rank = ++router->arrivals;
     }
     resender->last.first_client = UINT64_MAX;
     return n;
@@ -204,15 +213,17 @@ static unsigned sort_queue(struct router *router, struct resender *resender) {
 
 static void send_grant(struct router *router, struct resender *resender, const struct op *first) {
     const struct command command = {.kind = COMMAND_GRANT_CREDIT,
-                                    .flags = (first->is_script   ? COMMAND_FLAG_SCRIPTS
-                                              : is_urgent(first) ? COMMAND_FLAG_URGENT
-                                                                 : 0) |
-                                             (first->is_large ? COMMAND_FLAG_LARGE : 0),
+                                    .flags =
+                                        (first->submission.is_script ? COMMAND_FLAG_SCRIPTS
+                                         : is_urgent(first)          ? COMMAND_FLAG_URGENT
+                                                                     : 0) |
+                                        (first->submission.needs_permit ? COMMAND_FLAG_LARGE : 0),
                                     .project = command_project(buffer_slice(&first->command))};
     struct route *route = router_route(router, first->shard, false);
-    uint64_t credit = is_urgent(first)                           ? CREDIT_ONE_WRITE
-                      : neighbors_in_node(route, first->project) ? THRESHOLD(GRANT_SHARED)
-                                                                 : THRESHOLD(GRANT_ALONE);
+    uint64_t credit = is_urgent(first) ? CREDIT_ONE_WRITE
+                      : neighbors_in_node(route, first->submission.project)
+                          ? THRESHOLD(GRANT_SHARED)
+                          : THRESHOLD(GRANT_ALONE);
     resender->grant = (struct op){.shard = first->shard,
                                   .stays = true,
                                   .is_write = true,
@@ -228,7 +239,7 @@ static void begin_resend(struct router *router, struct resender *resender, unsig
     const struct op *first = op_of(queue->ops.next);
     bool has_grant = queue->state == QUEUE_AWAITING_GRANT && resender->grant_state == GRANT_APPLIED;
     bool is_denied = resender->denial != WAIT_NONE;
-    if (!has_grant && (first->is_script || (is_denied && !is_urgent(first)))) {
+    if (!has_grant && (first->submission.is_script || (is_denied && !is_urgent(first)))) {
         project_queue_set_state(queue, QUEUE_AWAITING_GRANT, 0);
     } else {
         n = is_denied ? 1 : n;

@@ -5,7 +5,11 @@
  * from their results that the operation has failed. */
 #include "base/mem.h"
 #include "node/machine/codec/project_name.h"
+#include "node/router/outcomes/router_timeouts_internal.h"
 #include "node/router/router_internal.h"
+#include "node/router/router_lead_internal.h"
+#include "node/router/schedule/neighbors_internal.h"
+#include "node/router/schedule/script_lock_internal.h"
 
 enum {
     HOLD_MS = 2500,
@@ -174,7 +178,7 @@ bool script_lock_take(struct route *route, struct op *op) {
     if (hold == NULL || !(op->is_write || op->after_writes)) {
         return false;
     }
-    op->state = OP_PARKED;
+    op_set_state(op, OP_PARKED);
     list_move(&hold->ops, &op->link);
     router_note_held(route, op, WAIT_SCRIPT_LOCK);
     charge(hold, op->command.size);
@@ -207,7 +211,7 @@ unsigned script_lock_check(const struct route *route) {
         ASSERT(hold->route == route && hold->until_ms >= until_ms);
         until_ms = hold->until_ms;
         LIST_EACH(const struct op, op, &hold->ops, link) {
-            ASSERT(op->project == router_project_hash(route->router, hold->project));
+            ASSERT(op->submission.project == router_project_hash(route->router, hold->project));
             bytes += sizeof(struct held_forward) + op->command.size;
         }
         LIST_EACH(const struct held_forward, held, &hold->forwards, link) {

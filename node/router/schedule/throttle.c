@@ -13,6 +13,8 @@
 #include "node/lsm/row/digest.h"
 #include "node/machine/codec/script_rows.h"
 #include "node/router/router_internal.h"
+#include "node/router/schedule/neighbors_internal.h"
+#include "node/router/schedule/throttle_internal.h"
 
 enum {
     SHARE_DIVISOR = 5,           /* A project gets this part of the time, ... */
@@ -338,7 +340,7 @@ bool throttle_delays_scripts(const struct route *route, struct slice project) {
 void throttle_tick(struct route *route, uint64_t now_ms) {
     LIST_EACH_SAFE(struct throttled_project, throttled, &route->throttle.projects, link) {
         if (now_ms > time_later(idle_since_ms(throttled) + PROJECT_KEEP_MS,
-                                route->working_ms + ROUTER_SILENCE_MS)) {
+                                route->progress.working_ms + ROUTER_SILENCE_MS)) {
             forget_project(throttled);
         }
     }

@@ -7,7 +7,9 @@ enum { MANY = 1000, LOUD = 1, QUIET = 2, SMALL = 100, MIB = 1 << 20 };
 static void wait_all(struct project_queues *queue, struct op *ops, unsigned n, uint64_t project,
                      uint64_t bytes) {
     for (unsigned i = 0; i < n; i++) {
-        ops[i] = (struct op){.project = project, .bytes = bytes, .is_write = true, .rank = i};
+        ops[i] = (struct op){.submission = {.project = project, .bytes = bytes},
+                             .is_write = true,
+                             .routing.rank = i};
         list_init(&ops[i].link);
         project_queue_push(queue, &ops[i]);
     }
@@ -101,7 +103,7 @@ TEST(postponed_operations_return_to_their_places_in_any_order) {
     struct project_queues queues = {0};
     list_init(&queues.turns);
     wait_all(&queues, loud, 6, LOUD, SMALL);
-    struct project_queue *queue = loud[0].queue;
+    struct project_queue *queue = loud[0].routing.queue;
     for (unsigned i = 0; i < 4; i++) {
         assert_ptr_equal(project_queue_pop(&queues), &loud[i]);
     }
@@ -122,7 +124,7 @@ TEST(postponed_operations_return_to_their_places_in_any_order) {
 }
 
 TEST(held_bytes_stop_the_writes_of_a_project_but_not_its_reads) {
-    struct op writes[2], read = {.project = LOUD};
+    struct op writes[2], read = {.submission.project = LOUD};
     struct project_queues queues = {0};
     list_init(&queues.turns);
     wait_all(&queues, writes, 2, LOUD, QUEUE_HELD_BYTES);
