@@ -247,7 +247,14 @@ struct reply_slot;
 enum { RENDERING_QUEUES = 4 };
 
 /* The host must outlive its sessions and their operations. Set its optional modules before creating
- * the first session. */
+ * the first session. Only the event loop uses it.
+ *
+ * `n_sessions`, `n_lanes`, `input_bytes`, `reply_bytes` and `charged_reply_bytes` are sums over
+ * `sessions`, so a session takes its part with it when it is freed. Its operations can outlive it,
+ * so `n_operations` can be positive without any session. `spare_slots` is empty then.
+ *
+ * `backlogged` and `reply_waiters` are subsets of `sessions`. The fields `iteration_*` are valid
+ * for the current `turn` only. */
 struct session_host {
     /* The cluster id if the cluster came from a restore or a forced recovery, else 0. Positions and
      * cursors carry it, so that those of an earlier cluster are refused. */

@@ -4,6 +4,7 @@
 #include <pthread.h>
 #include <stdatomic.h>
 
+#include "base/checked.h"
 #include "base/limits.h"
 #include "base/list.h"
 #include "base/mem.h"
@@ -20,15 +21,23 @@ enum {
 /* Reservations have their own place in the line, so that the shard's reads cannot starve them. */
 enum purpose { FOR_JOB, FOR_RESERVATION, PURPOSES };
 
+enum permit_state {
+    PERMIT_FREE,     /* There is no holder, and the line is empty. */
+    PERMIT_OFFERED,  /* The holder was first in line, and has OFFER_MS to ask again. */
+    PERMIT_RESERVED, /* The holder is logging a large write. */
+    PERMIT_IN_JOB,   /* A job uses the memory, so the holder cannot change. */
+    PERMIT_FOR_ROWS  /* The job has ended, but its rows may not be flushed yet. */
+};
+
 struct memory_permit {
     atomic_uint holder; /* changes only under the mutex */
     pthread_mutex_t mutex;
-    enum { PERMIT_OFFERED, PERMIT_RESERVED, PERMIT_IN_JOB, PERMIT_FOR_ROWS } state;
-    enum purpose purpose; /* of an offer */
+    enum permit_state state;
+    enum purpose purpose; /* valid in PERMIT_OFFERED */
     atomic_bool was_handed_over;
     _Atomic uint64_t granted_ms;
-    uint64_t reserved_until_ms;
-    uint64_t active_ms; /* when the holder was last seen with a job */
+    uint64_t reserved_until_ms; /* valid in PERMIT_RESERVED */
+    uint64_t active_ms;         /* PERMIT_FOR_ROWS: when the holder was last seen with a job */
     struct list_node line;
     struct list_node places[LIMIT_SHARDS * PURPOSES]; /* in the line, or unlinked */
     atomic_bool leads[LIMIT_SHARDS];
@@ -71,7 +80,36 @@ void memory_permit_set_leader(struct memory_permit *permit, unsigned shard, bool
     permit->leads[shard] = leads;
 }
 
-/* This function and the next two are called with the mutex. */
+/* This function and the next four are called with the mutex. */
+static bool may_enter(const struct memory_permit *permit, enum permit_state state,
+                      unsigned holder) {
+    enum permit_state from = permit->state;
+    bool is_same_holder = holder == permit->holder;
+    bool may_pass_on = from != PERMIT_FREE && from != PERMIT_IN_JOB;
+    switch (state) {
+    case PERMIT_FREE:
+        return may_pass_on && list_empty(&permit->line);
+    case PERMIT_OFFERED:
+        return may_pass_on && permit->wake[holder] == NULL;
+    case PERMIT_RESERVED:
+        return from == PERMIT_FREE ||
+               (is_same_holder && from == PERMIT_OFFERED && permit->purpose == FOR_RESERVATION);
+    case PERMIT_IN_JOB:
+        return from == PERMIT_FREE || is_same_holder ||
+               (may_pass_on && permit->wake[holder] != NULL);
+    case PERMIT_FOR_ROWS:
+        return is_same_holder && (from == PERMIT_IN_JOB || from == PERMIT_FOR_ROWS);
+    }
+    return false;
+}
+
+static void set_state(struct memory_permit *permit, enum permit_state state, unsigned holder) {
+    CHECKED_ASSERT(state == PERMIT_FREE ? holder == PERMIT_NO_HOLDER : holder < LIMIT_SHARDS);
+    CHECKED_ASSERT(may_enter(permit, state, holder));
+    permit->state = state;
+    permit->holder = holder;
+}
+
 static unsigned next_place(const struct memory_permit *permit) {
     for (const struct list_node *at = permit->line.next; at != &permit->line; at = at->next) {
         unsigned place = (unsigned)(at - permit->places);
@@ -84,7 +122,7 @@ static unsigned next_place(const struct memory_permit *permit) {
 
 static void pass_on(struct memory_permit *permit) {
     if (list_empty(&permit->line)) {
-        permit->holder = PERMIT_NO_HOLDER;
+        set_state(permit, PERMIT_FREE, PERMIT_NO_HOLDER);
         return;
     }
     unsigned next = next_place(permit), shard = next / PURPOSES;
@@ -92,9 +130,8 @@ static void pass_on(struct memory_permit *permit) {
     permit->purpose = permit->wake[shard] != NULL ? FOR_JOB : next % PURPOSES;
     list_remove(place_of(permit, shard, permit->purpose));
     permit->was_handed_over = permit->holder != shard;
-    permit->holder = shard;
     permit->granted_ms = clock_coarse_ms();
-    permit->state = permit->wake[shard] != NULL ? PERMIT_IN_JOB : PERMIT_OFFERED;
+    set_state(permit, permit->wake[shard] != NULL ? PERMIT_IN_JOB : PERMIT_OFFERED, shard);
     if (permit->wake[shard] != NULL) {
         pthread_cond_signal(permit->wake[shard]);
     }
@@ -111,9 +148,8 @@ static bool take_or_queue(struct memory_permit *permit, unsigned shard, enum pur
         }
         return false;
     }
-    permit->holder = shard;
     permit->granted_ms = clock_coarse_ms();
-    permit->state = purpose == FOR_JOB ? PERMIT_IN_JOB : PERMIT_RESERVED;
+    set_state(permit, purpose == FOR_JOB ? PERMIT_IN_JOB : PERMIT_RESERVED, shard);
     return true;
 }
 
@@ -142,6 +178,7 @@ void memory_permit_wait(struct memory_permit *permit, unsigned shard) {
     pthread_cond_t wake;
     pthread_cond_init(&wake, NULL);
     pthread_mutex_lock(&permit->mutex);
+    CHECKED_ASSERT(permit->wake[shard] == NULL); /* A shard applies one entry at a time. */
     permit->wake[shard] = &wake;
     while (!take_or_queue(permit, shard, FOR_JOB, true)) {
         pthread_cond_wait(&wake, &permit->mutex);
@@ -156,7 +193,7 @@ void memory_permit_end_job(struct memory_permit *permit, unsigned shard, bool ha
     pthread_mutex_lock(&permit->mutex);
     if (permit->holder == shard &&
         (permit->state == PERMIT_IN_JOB || permit->state == PERMIT_FOR_ROWS)) {
-        permit->state = PERMIT_FOR_ROWS;
+        set_state(permit, PERMIT_FOR_ROWS, shard);
         permit->active_ms = clock_coarse_ms();
         if (!has_rows) {
             pass_on(permit);
