@@ -1,8 +1,9 @@
 /* Projects that wait for the same shard: who goes next. */
+#include "base/limits.h"
 #include "node/router/schedule/project_queue.h"
 #include "tests/unit/test.h"
 
-enum { MANY = 1000, LOUD = 1, QUIET = 2, SMALL = 100, MIB = 1 << 20 };
+enum { MANY = 1000, LOUD = 1, QUIET = 2, SMALL = 100 };
 
 static void wait_all(struct project_queues *queue, struct op *ops, unsigned n, uint64_t project,
                      uint64_t bytes) {
