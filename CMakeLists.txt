@@ -1,7 +1,7 @@
 cmake_minimum_required(VERSION 3.20)
 project(invoke-kv VERSION 0.1.0 LANGUAGES C)
 
-# In somebody else's project this one is the C library, which needs less than the server.
+# As a subproject, build only the C library, which has fewer dependencies than the server.
 if(NOT CMAKE_SOURCE_DIR STREQUAL CMAKE_CURRENT_SOURCE_DIR)
   add_subdirectory(client)
   return()
@@ -41,7 +41,7 @@ pkg_check_modules(OPENSSL REQUIRED IMPORTED_TARGET openssl>=3.0)
 pkg_check_modules(ZLIB REQUIRED IMPORTED_TARGET zlib)
 pkg_check_modules(EXPAT REQUIRED IMPORTED_TARGET expat>=2.4)
 pkg_check_modules(XXHASH REQUIRED IMPORTED_TARGET libxxhash>=0.8)
-# Without it s3:// is refused, and all else works.
+# libcurl is optional. Without it, the programs refuse s3:// targets.
 pkg_check_modules(CURL libcurl>=7.85)
 
 include(CheckLibraryExists)
@@ -50,8 +50,8 @@ if(NOT IKV_HAS_PREUPDATE_HOOK)
   message(FATAL_ERROR "SQLite must be built with SQLITE_ENABLE_PREUPDATE_HOOK, as Debian's package is")
 endif()
 
-# Hardening, as far as compiler and machine have it. tests/integration/security/test_hardening.py looks at the
-# program that comes out.
+# Use the hardening options that the compiler and the target support.
+# tests/integration/security/test_hardening.py checks the resulting program.
 include(CheckCCompilerFlag)
 include(CheckCSourceCompiles)
 include(CheckPIESupported)
@@ -62,8 +62,9 @@ set(CMAKE_REQUIRED_FLAGS "-O2 -Werror -U_FORTIFY_SOURCE -D_FORTIFY_SOURCE=3")
 check_c_source_compiles("#include <string.h>\nint main(void) { return 0; }" IKV_HAS_FORTIFY_3)
 unset(CMAKE_REQUIRED_FLAGS)
 
-# Of the packages and all programs: that of the commit, or the next release of tests/next. One file has it, so that
-# little is built anew after a commit. Libraries, tests and simulator have PROJECT_VERSION, see base/version.h.
+# IKV_RELEASE is the version of the packages and programs. It comes from the commit, unless this build
+# imitates the next release (tests/next). It is compiled into one generated file, so that a new commit
+# rebuilds little. Tests and the simulator use PROJECT_VERSION instead; see base/version.h.
 if(IKV_NEXT_RELEASE)
   set(IKV_RELEASE 99.0.0)
 else()
@@ -76,7 +77,8 @@ const char *version_name(void) {
     return \"${IKV_RELEASE}\";
 }
 ")
-# A commit is written there, in a worktree too.
+# Git appends to the reflog at each commit, also in a worktree. Depending on that file keeps the version
+# current.
 execute_process(COMMAND git rev-parse --git-path logs/HEAD WORKING_DIRECTORY ${PROJECT_SOURCE_DIR}
                 OUTPUT_VARIABLE history OUTPUT_STRIP_TRAILING_WHITESPACE ERROR_QUIET)
 if(EXISTS "${PROJECT_SOURCE_DIR}/.git" AND history)
@@ -86,7 +88,7 @@ if(EXISTS "${PROJECT_SOURCE_DIR}/.git" AND history)
   endif()
 endif()
 
-# Flags of every target of the project.
+# Every target of the project uses these flags.
 add_library(ikv_flags INTERFACE)
 target_compile_definitions(ikv_flags INTERFACE _GNU_SOURCE IKV_VERSION="${PROJECT_VERSION}")
 target_compile_options(ikv_flags INTERFACE
@@ -100,8 +102,8 @@ target_include_directories(ikv_flags INTERFACE ${PROJECT_SOURCE_DIR})
 if(CMAKE_BUILD_TYPE STREQUAL "Release" AND NOT IKV_SANITIZE)
   target_compile_options(ikv_flags INTERFACE -O2 ${IKV_DEBUG_INFO} -U_FORTIFY_SOURCE
                                              -D_FORTIFY_SOURCE=$<IF:$<BOOL:${IKV_HAS_FORTIFY_3}>,3,2>)
-  # The server is optimized as a whole when it is linked: a fifth less processor time for small commands.
-  # All other programs link the same objects without that, which is quicker.
+  # Link-time optimization saves the server a fifth of the CPU time of small commands. The other programs link
+  # the same objects without it, which shortens the build.
   if(IKV_WHOLE_SERVER AND CMAKE_C_COMPILER_ID STREQUAL "GNU")
     set(is_part $<STREQUAL:$<TARGET_PROPERTY:TYPE>,STATIC_LIBRARY>)
     target_compile_options(ikv_flags INTERFACE

@@ -1,5 +1,5 @@
-# Backup formats and targets. libcurl is loaded when an s3:// target is opened, so that nobody
-# else pays for its two dozen libraries; its headers are enough to build.
+# Backup formats and targets. libcurl depends on two dozen libraries, so it is loaded only when an s3://
+# target is opened. The build needs only its headers.
 file(GLOB_RECURSE BACKUP_SOURCES CONFIGURE_DEPENDS *.c)
 add_library(backup STATIC ${BACKUP_SOURCES})
 target_link_libraries(backup PUBLIC protocol os PRIVATE PkgConfig::EXPAT ${CMAKE_DL_LIBS})

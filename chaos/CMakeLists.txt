@@ -6,8 +6,8 @@ foreach(part fs wire workload check)
   endif()
 endforeach()
 
-# Servers with the deliberate bugs of the simulator's list: `ninja chaos-bug-NAME`. The objects with the
-# bug take the place of the library's.
+# `ninja chaos-bug-NAME` builds a server with a mutant from tests/sim/bugs.py. The mutated objects override
+# those in the libraries.
 foreach(bug ${BUGS})
   if(BUG_TEST_${bug} MATCHES "^(sim$|scenario/)")
     bug_sources(${bug} mutants)

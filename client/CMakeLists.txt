@@ -1,8 +1,8 @@
-# libinvokekv, shared and static. The parts of base/ and protocol/ that it uses are compiled into it:
-# nothing but ikv_* is visible in either library.
+# The shared and static libinvokekv. Both contain the parts of base/ and protocol/ that they use, and export
+# only ikv_*.
 #
-# This folder is built by the project, by itself (cmake -S client), or as a part of somebody else's
-# project (add_subdirectory, FetchContent): the last two need hiredis and OpenSSL alone.
+# This folder can be built with the whole project, alone (cmake -S client), or as a subproject
+# (add_subdirectory, FetchContent). The last two need only hiredis and OpenSSL.
 cmake_minimum_required(VERSION 3.20)
 if(NOT TARGET ikv_flags)
   file(STRINGS include/invoke_kv.h CLIENT_VERSION REGEX "define IKV_VERSION_(MAJOR|MINOR|PATCH) ")
@@ -35,7 +35,7 @@ list(APPEND CLIENT_BASE_SOURCES src/version.c)
 set_source_files_properties(src/version.c PROPERTIES
   COMPILE_OPTIONS "-UIKV_VERSION;-DIKV_VERSION=\"${IKV_RELEASE}\"")
 
-# The unit tests link these, with all symbols.
+# The unit tests link these objects, because they need the hidden symbols too.
 add_library(ikv_client OBJECT ${CLIENT_SOURCES})
 target_link_libraries(ikv_client PUBLIC ikv_flags PkgConfig::HIREDIS PkgConfig::OPENSSL
                                         Threads::Threads)
@@ -44,7 +44,7 @@ add_library(ikv_client_base OBJECT ${CLIENT_BASE_SOURCES})
 target_link_libraries(ikv_client_base PUBLIC ikv_flags)
 set_target_properties(ikv_client_base PROPERTIES C_VISIBILITY_PRESET hidden)
 
-# A symbol of the map that is not there fails the link.
+# The link fails if the version script names an undefined symbol.
 add_library(invokekv_shared SHARED $<TARGET_OBJECTS:ikv_client> $<TARGET_OBJECTS:ikv_client_base>)
 set_target_properties(invokekv_shared PROPERTIES
   OUTPUT_NAME invokekv VERSION ${PROJECT_VERSION} SOVERSION ${PROJECT_VERSION_MAJOR}
@@ -57,7 +57,7 @@ target_include_directories(invokekv_shared INTERFACE
   $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/include>
   $<BUILD_INTERFACE:${CMAKE_CURRENT_SOURCE_DIR}/adapters>)
 
-# One object, whose hidden symbols are made local.
+# The archive contains a single object, so that its hidden symbols can be made local.
 set(CLIENT_ARCHIVE ${CMAKE_CURRENT_BINARY_DIR}/libinvokekv.a)
 add_custom_command(
   OUTPUT ${CLIENT_ARCHIVE}
@@ -78,7 +78,7 @@ target_link_libraries(invokekv_static INTERFACE PkgConfig::HIREDIS PkgConfig::OP
                                                 Threads::Threads)
 add_dependencies(invokekv_static invokekv_archive)
 
-# The names that other projects use, as find_package(invokekv) has them.
+# A parent project uses the same target names that find_package(invokekv) defines.
 add_library(invokekv::invokekv ALIAS invokekv_shared)
 add_library(invokekv::static ALIAS invokekv_static)
 

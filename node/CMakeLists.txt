@@ -14,5 +14,5 @@ set_target_properties(invoke-kvd PROPERTIES IKV_WHOLE ON)
 if(IKV_NEXT_RELEASE)
   target_sources(invoke-kvd PRIVATE ${PROJECT_SOURCE_DIR}/tests/next/release.c)
 endif()
-# Functions have names in a crash report.
+# Exported symbols let a crash report show function names.
 set_target_properties(invoke-kvd PROPERTIES ENABLE_EXPORTS ON)

@@ -4,7 +4,7 @@ set(DEB ${CMAKE_CURRENT_SOURCE_DIR}/deb)
 set(PAGES ${CMAKE_CURRENT_BINARY_DIR})
 string(TIMESTAMP PAGE_DATE "%Y-%m-%d" UTC)
 
-# What an upgrade of Debian changes below us makes another package of the same version.
+# The revision distinguishes packages of one version that were built for different Debian releases.
 set(IKV_PACKAGE_RELEASE 1 CACHE STRING "Revision of the packages, such as 1+deb12")
 set(IKV_PACKAGE_CONTACT "The authors of invoke-kv <invoke-kv@invalid>" CACHE STRING
     "Maintainer of the packages: who builds them")
@@ -27,7 +27,7 @@ install(FILES systemd/tmpfiles.conf RENAME invoke-kv.conf
 install(FILES invoke-kvd.conf backup.conf DESTINATION ${CMAKE_INSTALL_FULL_SYSCONFDIR}/invoke-kv
         PERMISSIONS OWNER_READ OWNER_WRITE GROUP_READ WORLD_READ COMPONENT server)
 
-# Manual pages. That of the configuration is made from what the server says of its keys.
+# Manual pages. The configuration's page is generated from the server's description of its keys.
 configure_file(man/invoke-kvd.8.in ${PAGES}/invoke-kvd.8 @ONLY)
 configure_file(man/invoke-kvd.conf.5.in ${PAGES}/invoke-kvd.conf.5.head @ONLY)
 add_custom_command(
@@ -69,7 +69,7 @@ set(CPACK_DEBIAN_PACKAGE_RELEASE ${IKV_PACKAGE_RELEASE})
 set(CPACK_DEBIAN_PACKAGE_CONTROL_STRICT_PERMISSION ON)
 set(CPACK_DEBIAN_PACKAGE_PRIORITY optional)
 set(CPACK_DEBIAN_PACKAGE_SHLIBDEPS ON)
-# Splits debug symbols off into -dbgsym packages, and strips.
+# Strip the programs, and put their debug symbols in -dbgsym packages.
 set(CPACK_DEBIAN_DEBUGINFO_PACKAGE ON)
 
 set(CPACK_COMPONENT_SERVER_GROUP main)
@@ -80,7 +80,7 @@ set(CPACK_COMPONENT_CLIENT_GROUP dev)
 set(CPACK_DEBIAN_MAIN_PACKAGE_NAME invoke-kv)
 set(CPACK_DEBIAN_MAIN_PACKAGE_SECTION database)
 set(CPACK_DEBIAN_MAIN_PACKAGE_DEPENDS "systemd | systemd-standalone-sysusers")
-# The feature level, which decides whether a cluster can go back to this release: upgrade.yml reads it.
+# upgrade.yml reads the feature level to decide whether a cluster can be downgraded to this release.
 if(IKV_NEXT_RELEASE)
   file(STRINGS ${PROJECT_SOURCE_DIR}/tests/next/release.c level REGEX "^#define RELEASE_LEVEL ")
 else()
@@ -91,7 +91,7 @@ if(NOT level MATCHES "([0-9]+)[^0-9]*$")
 endif()
 set(PACKAGE_LEVEL ${CMAKE_MATCH_1})
 set(CPACK_DEBIAN_MAIN_PACKAGE_PROVIDES "invoke-kv-level (= ${PACKAGE_LEVEL})")
-# Loaded when a backup goes to an S3 store.
+# libcurl is loaded only for S3 targets.
 set(CPACK_DEBIAN_MAIN_PACKAGE_RECOMMENDS "libcurl4")
 set(CPACK_DEBIAN_MAIN_DESCRIPTION "replicated key-value store that speaks the Redis protocol
 Three or more nodes agree on every write through Raft before it is
@@ -113,8 +113,8 @@ endforeach()
 
 set(CPACK_DEBIAN_LIBRARY_PACKAGE_NAME libinvokekv${PROJECT_VERSION_MAJOR})
 set(CPACK_DEBIAN_LIBRARY_PACKAGE_SECTION libs)
-# What Debian's own tools make of the soname. CPack adds scripts that call ldconfig once more, which
-# tidy.cmake takes out.
+# Debian's own tools would generate these files from the soname. CPack adds scripts with a redundant call of
+# ldconfig, which tidy.cmake removes.
 file(CONFIGURE OUTPUT ${PAGES}/shlibs CONTENT
      "libinvokekv ${PROJECT_VERSION_MAJOR} libinvokekv${PROJECT_VERSION_MAJOR} (>= ${IKV_RELEASE})\n")
 file(CONFIGURE OUTPUT ${PAGES}/triggers CONTENT "activate-noawait ldconfig\n")
@@ -137,7 +137,7 @@ at most once even if it is retried.
 This package has the headers, the static library, its manual page, and the
 pkg-config and CMake configuration files.")
 
-# Debian's policy wants these of every package.
+# Debian policy requires these files in every package.
 foreach(pair "server;invoke-kv" "library;libinvokekv${PROJECT_VERSION_MAJOR}" "client;libinvokekv-dev")
   list(GET pair 0 component)
   list(GET pair 1 package)

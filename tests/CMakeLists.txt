@@ -1,5 +1,5 @@
-# First, so that ctest begins with its long tests.
-# Threads of the simulator are fibers, which ThreadSanitizer and libFuzzer do not know.
+# The simulator comes first, so that ctest starts its long tests early. Its threads are fibers, which
+# ThreadSanitizer and libFuzzer do not support.
 if(NOT IKV_FUZZ AND NOT IKV_SANITIZE MATCHES "thread")
   add_subdirectory(sim)
 endif()

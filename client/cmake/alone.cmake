@@ -1,4 +1,4 @@
-# What the project's own build has prepared, for a build of the library without the rest.
+# Provides the settings of the top-level CMakeLists.txt when the library is built alone.
 if(NOT CMAKE_BUILD_TYPE AND NOT CMAKE_CONFIGURATION_TYPES)
   set(CMAKE_BUILD_TYPE Release)
 endif()
@@ -7,7 +7,7 @@ set(CMAKE_C_EXTENSIONS OFF)
 set(CMAKE_POSITION_INDEPENDENT_CODE ON)
 
 find_package(PkgConfig REQUIRED)
-# What links the static library, outside of this folder too, has to know these targets.
+# These targets must be visible wherever the static library is linked, also outside this folder.
 if(NOT TARGET Threads::Threads)
   find_package(Threads REQUIRED)
   set_target_properties(Threads::Threads PROPERTIES IMPORTED_GLOBAL TRUE)

@@ -1,4 +1,4 @@
-# The shared library is the component `library`; what one needs to build with it, `client`.
+# The component `library` has the shared library, and `client` has the development files.
 include(CMakePackageConfigHelpers)
 set(CLIENT_CMAKE_DIR ${CMAKE_INSTALL_LIBDIR}/cmake/invokekv)
 
@@ -16,8 +16,8 @@ install(FILES ${CMAKE_CURRENT_BINARY_DIR}/invokekv-config.cmake
               ${CMAKE_CURRENT_BINARY_DIR}/invokekv-config-version.cmake
         DESTINATION ${CLIENT_CMAKE_DIR} COMPONENT client)
 
-# The prefix is known for certain only when the file is installed. What a package holds is gathered
-# elsewhere, and goes where the build was configured for.
+# The prefix can still change at installation. A package is staged in a temporary directory, so it uses the
+# configured prefix instead.
 set(PC_IN ${CMAKE_CURRENT_SOURCE_DIR}/invokekv.pc.in)
 set(PC_OUT ${CMAKE_CURRENT_BINARY_DIR}/invokekv.pc)
 install(CODE "

@@ -7,8 +7,8 @@ foreach(source ${EXAMPLES})
 endforeach()
 add_subdirectory(cli)
 
-# The Node.js addon is built by client/nodejs/scripts/build.js; here its sources are compiled with this
-# project's warnings, where there are headers of Node.js.
+# client/nodejs/scripts/build.js builds the Node.js addon. If the Node.js headers are installed, its sources
+# are also compiled here, to check them with this project's warnings.
 find_path(NODE_API_INCLUDE_DIR node_api.h
   HINTS ${CMAKE_CURRENT_SOURCE_DIR}/nodejs/node_modules/node-api-headers/include
   PATH_SUFFIXES node nodejs/src)

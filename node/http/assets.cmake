@@ -1,5 +1,5 @@
-# Makes the files of console/dist, which are committed as they are built, parts of the program: each is
-# compressed, and included by the assembler. Nothing of the console's own tools is needed for that.
+# Embeds the committed files of console/dist in the program. Each is compressed and then included by the
+# assembler, so the build needs none of the console's tools.
 find_program(GZIP gzip REQUIRED)
 set(folder ${CMAKE_CURRENT_BINARY_DIR}/assets)
 file(GLOB names RELATIVE ${PROJECT_SOURCE_DIR}/console/dist CONFIGURE_DEPENDS

@@ -99,7 +99,8 @@ void router_leave_queue(const struct router *router, struct op *op);
 /* Lets a running read job keep the command of an operation that will be sent again. */
 void router_detach_job(struct op *op);
 
-/* Whether such a pass skips a runnable read. A withdrawn one is finished without being executed. */
+/* Whether a pass over the waiting reads skips a runnable one. A withdrawn read is finished without
+ * being executed. */
 static inline bool router_skips_read(struct route *route, struct op *op, bool may_delay) {
     if (op->is_withdrawn) {
         router_fail(route->router, op, ERROR_BUSY, "the read was withdrawn");

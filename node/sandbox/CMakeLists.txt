@@ -1,5 +1,5 @@
-# The process that runs scripts. Lua and its libraries are inside, so that a server needs nothing
-# installed for them; where they are missing, it is built without and says so when a script comes.
+# The process that runs scripts. Lua and its libraries are linked statically, so a host does not need them. If
+# they are missing at build time, the server refuses scripts with an error.
 find_library(LUA_ARCHIVE liblua5.1.a)
 find_library(LUA_CJSON_ARCHIVE liblua5.1-cjson.a)
 find_library(LUA_BITOP_ARCHIVE liblua5.1-bitop.a)

@@ -1,5 +1,5 @@
-# Shared by the scripts: where things are, how they speak, and the local cluster's processes.
-# Sourced by bash scripts that run under `set -euo pipefail`.
+# Paths, output functions and control of the local cluster's processes. Bash scripts source this file, and run
+# under `set -euo pipefail`.
 # shellcheck shell=bash
 
 ROOT=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
@@ -46,7 +46,7 @@ use_fast_malloc() {
     export GLIBC_TUNABLES=glibc.malloc.hugetlb=1:glibc.malloc.top_pad=16777216:glibc.malloc.tcache_count=1000
 }
 
-# Objects that were compiled before, in any clone, are taken from ccache where it is installed.
+# Uses ccache if it is installed, so that all clones share compiled objects.
 use_ccache() {
     if command -v ccache >/dev/null; then
         export CMAKE_C_COMPILER_LAUNCHER="${CMAKE_C_COMPILER_LAUNCHER-ccache}"
@@ -86,9 +86,8 @@ node_client_port() {
     printf '%s' "${listen##*:}"
 }
 
-# Process id of a node when it is ours and runs, else nothing. A pid file alone proves nothing: after
-# a crash or a reboot its number may belong to any other program, so the process must have been
-# started with this very configuration file.
+# Prints the process ID of a running node, or nothing. After a crash or a reboot, the ID in a pid file may
+# belong to another program, so the process must also have been started with this node's configuration file.
 node_pid() {
     local file pid
     file=$(node_pid_file "$1")
@@ -102,7 +101,7 @@ node_pid() {
     fi
 }
 
-# One letter, as in ps(1); empty when the process is gone.
+# Prints the state of a process as in ps(1), or nothing if the process does not exist.
 process_state() {
     sed -n 's/^State:[[:space:]]*\(.\).*/\1/p' "/proc/$1/status" 2>/dev/null || true
 }

@@ -13,7 +13,7 @@ skipped_lines=()
 # Processor time, in seconds, of all commands that have ended.
 cpu_seconds() {
     local user system file="$LOGS/.times-$BASHPID"
-    # In this shell: a child has no children.
+    # This must not run in a subshell, which would report only the time of its own children.
     times >"$file"
     { read -r _ && read -r user system; } <"$file"
     rm -f "$file"

@@ -16,7 +16,7 @@ foreach(source ${FUZZ_TARGETS})
     target_link_libraries(${program} PRIVATE node)
   endif()
   set(corpus ${CMAKE_CURRENT_SOURCE_DIR}/corpus/${name})
-  # New finds go to the build tree; the corpus in the source tree is only read.
+  # New inputs are saved in the build tree, so the corpus in the source tree stays unchanged.
   add_test(NAME fuzz/${name}
            COMMAND sh -c "mkdir -p found-${name} && ./${program} -max_total_time=\${FUZZ_SECONDS:-15} \
 -rss_limit_mb=2048 -timeout=10 -artifact_prefix=found-${name}/ found-${name} ${corpus}")

@@ -1,5 +1,5 @@
-# Deliberate bugs that integration tests find (tests/sim/bugs.py): a server and a command line for each,
-# where run.py expects them. Objects with the bug take the place of the libraries'.
+# Each mutant that an integration test catches (tests/sim/bugs.py) gets a server and a command line, in the
+# layout that run.py expects. The mutated objects override those in the libraries.
 set(server ${PROJECT_SOURCE_DIR}/node/main.c)
 set(cli ${PROJECT_SOURCE_DIR}/client/cli/main/main.c)
 foreach(bug ${BUGS})

@@ -1,5 +1,5 @@
-# The deterministic simulator: the server's own code on a simulated machine. Its objects take the
-# place of libuv, and the linker leads calls of the operating system to them.
+# The deterministic simulator runs the server's own code on simulated machines. Its objects replace libuv, and
+# the linker redirects calls of the operating system to them.
 set(SIM_WRAPPED
   malloc calloc realloc free
   open close read pread write pwrite pwritev fsync fdatasync sync_file_range ftruncate fallocate flock fstat stat
@@ -8,8 +8,8 @@ set(SIM_WRAPPED
   pthread_create pthread_join sched_yield pthread_mutex_init pthread_mutex_destroy pthread_mutex_lock
   pthread_mutex_unlock pthread_cond_init pthread_cond_destroy pthread_cond_signal
   pthread_cond_wait
-  # Of the server itself: what nodes tell each other, and when a log begins anew, see messages.h;
-  # what their state machines are to do, see held.h; and what these make of splits, see splits.c.
+  # These server functions expose peer messages and log resets (messages.h), state machine jobs (held.h) and
+  # the results of splits (splits.c).
   peers_send log_reset workers_submit workers_long_steps job_run apply_split
   # A holder of the memory permit that is stuck, for scenarios/large_writes.c.
   memory_permit_reclaim
@@ -34,8 +34,8 @@ set_source_files_properties(platform/kernel.c PROPERTIES COMPILE_OPTIONS "-U_FOR
 target_link_libraries(sim_objects PUBLIC ikv_flags PkgConfig::RAFT PkgConfig::SQLITE)
 target_include_directories(sim_objects PUBLIC ${UV_INCLUDE_DIRS})
 
-# Libraries by file, so that the real libuv does not come along with them: what the simulator does
-# not have is an error of the linker.
+# Libraries are linked by file name, so that they do not bring in the real libuv. A function that the
+# simulator lacks then causes a link error.
 function(add_simulator name)
   add_executable(${name} ${ARGN} $<TARGET_OBJECTS:sim_objects>
                  $<TARGET_OBJECTS:ikv_chaos_check> $<TARGET_OBJECTS:ikv_checked>)
@@ -47,8 +47,7 @@ function(add_simulator name)
     PkgConfig::RAFT PkgConfig::SQLITE PkgConfig::EXPAT PkgConfig::OPENSSL Threads::Threads ${CMAKE_DL_LIBS} m)
 endfunction()
 
-# Deliberate bugs that it finds: `ninja bug_NAME` is the simulator of a server with that bug. Its objects take
-# the place of the library's.
+# `ninja bug_NAME` builds the simulator with a mutant. The mutated objects override those in the libraries.
 set(SIM_BUG "" CACHE STRING "Build `sim` with this deliberate bug (tests/sim/bugs.py sources)")
 set(mutants)
 if(SIM_BUG)
@@ -65,10 +64,10 @@ foreach(bug ${BUGS})
   endif()
 endforeach()
 
-# A deliberate bug whose text has moved on would be found by nobody.
+# This test fails if a mutant no longer matches the source text that it replaces.
 add_test(NAME sim/bugs COMMAND ${Python3_EXECUTABLE} ${BUGS_PY} check ${PROJECT_SOURCE_DIR})
 
-# The same seed gives the same bytes; and what failed once does not fail again.
+# A seed must always produce the same output, and seeds that once failed must pass.
 add_test(NAME sim/replay COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/check-replay $<TARGET_FILE:sim>)
 add_test(NAME sim/regressions
          COMMAND sim --list ${CMAKE_CURRENT_SOURCE_DIR}/regressions.txt)

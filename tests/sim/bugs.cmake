@@ -1,5 +1,4 @@
-# The deliberate bugs of bugs.py, for the tests that find them. BUGS has their names, BUG_TEST_NAME the
-# test.
+# Reads the mutants from bugs.py. BUGS lists their names, and BUG_TEST_<name> is the test that catches each.
 find_package(Python3 REQUIRED COMPONENTS Interpreter)
 set(BUGS_PY ${CMAKE_CURRENT_LIST_DIR}/bugs.py)
 set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS ${BUGS_PY})
@@ -15,7 +14,7 @@ foreach(line ${lines})
   set(BUG_FILES_${bug} ${files})
 endforeach()
 
-# Sets `variable` to the sources of `bug`, with the bug in them.
+# Sets `variable` to the mutated source files of `bug`.
 function(bug_sources bug variable)
   set(mutants)
   foreach(source ${BUG_FILES_${bug}})

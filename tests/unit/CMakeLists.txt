@@ -13,7 +13,7 @@ target_link_options(unit_test INTERFACE $<$<BOOL:${IKV_HAS_LLD}>:-fuse-ld=lld>)
 set(ONE_THREAD bit_flips check_histories machine machine_model machine_read once_bounds rows rows_blobs
                rows_file rows_tombstones expiry long_steps page_sweeps rollback wire)
 
-# The program of the test NAME. Further sources take the place of a library's.
+# Builds the program for the test NAME. Additional sources override objects in the libraries.
 function(add_unit_program program name)
   set(parts ${UNIT_SOURCES})
   list(FILTER parts INCLUDE REGEX "/${name}/[^/]*$")
@@ -71,13 +71,13 @@ endforeach()
 target_link_options(test_client_addresses PRIVATE LINKER:--wrap=getaddrinfo,--wrap=freeaddrinfo)
 target_link_options(test_client_requests PRIVATE LINKER:--wrap=clock_gettime)
 target_link_options(test_client_routes PRIVATE LINKER:--wrap=clock_gettime)
-# These begin first, also where ctest remembers no earlier run, so that none runs alone at the end.
+# These long tests start first even if ctest has no timings yet, so that none runs alone at the end.
 set_tests_properties(unit/client_requests unit/machine_model unit/page_sweeps unit/rows PROPERTIES COST 100)
 # For scripts/test --full.
 set_tests_properties(unit/machine_replace PROPERTIES LABELS long TIMEOUT 1800)
 set_property(TEST unit/check_histories unit/machine_model unit/page_sweeps unit/rows APPEND PROPERTY LABELS long)
 
-# What commands answer, in one process: tests/conversations.
+# This server runs the cases of tests/conversations in one process.
 add_executable(conversation_server ${PROJECT_SOURCE_DIR}/tests/conversations/server.c)
 target_link_libraries(conversation_server PRIVATE ikv_checked unit_test node)
 add_test(NAME unit/conversations
@@ -85,7 +85,7 @@ add_test(NAME unit/conversations
                  ${Python3_EXECUTABLE} -m harness.conversations $<TARGET_FILE:conversation_server>)
 set_tests_properties(unit/conversations PROPERTIES TIMEOUT 600 LABELS one-thread)
 
-# Deliberate bugs that a unit test finds: tests/sim/bugs.py.
+# These programs contain the mutants of tests/sim/bugs.py that unit tests catch.
 foreach(bug ${BUGS})
   if(BUG_TEST_${bug} MATCHES "^unit/(.*)")
     set(name ${CMAKE_MATCH_1})
