@@ -153,7 +153,8 @@ BUGS: dict[str, tuple[str, ...]] = {
     "late-expiry": (
         "a linearizable read returns a key until an entry has advanced the clock",
         "node/router/router_deferred.c",
-        "overdue_ms != 0 && read->overdue_ms <= op->routing.read.first_run_ms;", "overdue_ms == UINT64_MAX;"),
+        "overdue_ms != 0 && read->overdue_ms <= op->routing.read.first_run_ms;",
+        "overdue_ms == UINT64_MAX;"),
     "vote-twice": (
         "a vote is not on disk: after a crash the node votes again in that term",
         "raft/core/group.c",
@@ -586,7 +587,8 @@ BUGS: dict[str, tuple[str, ...]] = {
     "read-overtakes-postponed": (
         "a pipelined read runs although the writes before it were postponed",
         "scenario/postponed_writes", "node/router/router_lead.c",
-        "op->routing.read.job->gateway = op->after_writes ?", "op->routing.read.job->gateway = op->is_write ?"),
+        "op->routing.read.job->gateway = op->after_writes ?",
+        "op->routing.read.job->gateway = op->is_write ?"),
     "pause-not-flushed": (
         "a restarted replica executes writes that the others postpone",
         "unit/budget", "node/machine/persist/flush.c",
@@ -608,7 +610,12 @@ BUGS: dict[str, tuple[str, ...]] = {
     "forgotten-is-not-done": (
         "a far node sends a write again of which the replicas remember nothing",
         "scenario/no_replica_remembers", "node/router/outcomes/router_recall.c",
-        "op->routing.write.outcome_lost = op->index < recall->since;", "op->routing.write.outcome_lost = false;"),
+        "op->routing.write.outcome_lost = op->index < recall->since;",
+        "op->routing.write.outcome_lost = false;"),
+    "recall-omits-held-write": (
+        "a former leader does not ask for the outcome of a write that another one has overtaken",
+        "scenario/an_overtaken_write", "node/router/outcomes/router_recall.c",
+        "lowest = op->routing.sequence < lowest ?", "lowest = lowest == UINT64_MAX ?"),
     "followers-keep-no-outcomes": (
         "only the leader remembers what became of far nodes' writes",
         "scenario/died_with_its_leader", "node/worker/jobs.c",

@@ -41,16 +41,25 @@ static const struct op *first_decided_op(const struct route *route) {
     return op->routing.term < route->location.term || is_fenced ? op : NULL;
 }
 
+/* The first operation in flight may have overtaken a write that waited for a script lock. */
+static uint64_t lowest_sequence(const struct route *route) {
+    uint64_t lowest = UINT64_MAX;
+    LIST_EACH(const struct op, op, &route->inflight, link) {
+        lowest = op->routing.sequence < lowest ? op->routing.sequence : lowest;
+    }
+    return lowest;
+}
+
 bool router_is_recalling(const struct router *router, unsigned shard) {
     return first_decided_op(router_route(router, shard, false)) != NULL ||
            first_decided_op(router_route(router, shard, true)) != NULL;
 }
 
 void recall_if_needed(struct route *route, uint64_t now_ms) {
-    const struct op *op = first_decided_op(route);
-    if (op != NULL && route->location.leader != 0 && now_ms >= route->forwarding.recall_after_ms) {
+    if (first_decided_op(route) != NULL && route->location.leader != 0 &&
+        now_ms >= route->forwarding.recall_after_ms) {
         const struct forward_recall recall = {.boot = route->router->options.boot,
-                                              .lowest = op->routing.sequence,
+                                              .lowest = lowest_sequence(route),
                                               .is_scripts = route->is_scripts};
         route->forwarding.recall_after_ms = now_ms + ROUTER_FENCE_INTERVAL_MS;
         send_recall(route, route->location.leader, PEER_MESSAGE_RECALL, &recall);
@@ -136,9 +145,7 @@ static bool take_answer(struct route *route, const struct forward_recall *recall
     if (!take_results(route, recall->records, &fence)) {
         return false;
     }
-    const struct list_node *first = list_first(&route->inflight);
-    if (first != NULL &&
-        LIST_ENTRY(first, const struct op, link)->routing.sequence >= recall->lowest) {
+    if (lowest_sequence(route) >= recall->lowest) { /* The answer covers all that are in flight. */
         mark_uncached_outcomes(route, recall, fence);
         router_settle_fence(route, fence);
         router_settle_terms(route, recall->term);

@@ -1,5 +1,7 @@
 /* Writes that the leader holds behind a project's scripts: see script_lock.c. */
+#include "node/router/router_internal.h"
 #include "node/server/server_internal.h"
+#include "tests/sim/faults/held.h"
 #include "tests/sim/scenario.h"
 
 static struct router_hold hold;
@@ -161,4 +163,37 @@ SCENARIO(the_next_leader_repeats_a_held_eviction) {
     partition_network(bit(leader));
     UNTIL(shards_get(other_node(leader->id, 0)->server->shards, 0)->state.keys == 0);
     UNTIL(hold.route == NULL);
+}
+
+static void quarantine(void *data) {
+    struct node *node = data;
+    node->may_have_bit_rot = true;
+    shard_quarantine(shards_get(node->server->shards, 0), GROUP_CORRUPT, "testing", "injected");
+}
+
+static void evict_cached_results(void *node) {
+    outcomes_tick(((struct node *)node)->server->router->outcomes, UINT64_MAX);
+}
+
+/* The held write has the lower sequence number, but the later entry. Its leader applies neither
+ * write, and has to ask its successor, which has cached only the result of the held one. */
+SCENARIO(an_overtaken_write_is_applied_once_if_its_leader_is_quarantined) {
+    struct node *leader = leader_with_hold();
+    struct conn *held = conn_open(leader->id);
+    struct conn *other = conn_open(leader->id);
+    EXPECT_OF("OK", other, "AUTH other any");
+    conn_send(held, "INCR once");
+    run_for_ms(50);
+    hold_entries(leader, true);
+    conn_send(other, "SET k v");
+    run_for_ms(300);
+    for (unsigned id = 1; id <= 3; id++) {
+        run_in_node(cluster_node(id), evict_cached_results, cluster_node(id));
+    }
+    run_in_node(leader, end_hold, NULL);
+    run_for_ms(300);
+    run_in_node(leader, quarantine, leader);
+    EXPECT_NEXT("1", held);
+    EXPECT(text_starts_with(conn_next_reply(other), "UNCERTAIN"));
+    EXPECT_OF("1", held, "GET once");
 }
