@@ -4,11 +4,6 @@
 #include "base/number.h"
 #include "node/commands/empty_key.h"
 
-/* Clients that use doubles cannot represent times beyond 2^53 ms. The leader adds a relative expiry
- * to the cluster time, so its limit leaves room for any time up to the year 2200. */
-#define EXPIRY_AT_MAX_MS ((int64_t)1 << 53)
-#define EXPIRY_AFTER_MAX_MS (EXPIRY_AT_MAX_MS - ((int64_t)1 << 43))
-
 bool args_wrong_count(struct call *call) {
     return REJECT(call, "wrong number of arguments for '%s' command", call->verb->name);
 }
@@ -76,11 +71,10 @@ bool args_expiry(struct call *call, unsigned flags, struct slice time, int64_t m
     bool is_late = number > (is_relative ? EXPIRY_AFTER_MAX_MS : EXPIRY_AT_MAX_MS) / unit_ms;
     /* Redis refuses only a time that overflows, together with its clock if it is relative. */
     int64_t clock_ms = is_relative ? EXPIRY_AT_MAX_MS - EXPIRY_AFTER_MAX_MS : 0;
-    if (is_late && number <= (INT64_MAX - clock_ms) / unit_ms) {
-        call_note_limit(call);
-    }
+    bool is_limit = is_late && number <= (INT64_MAX - clock_ms) / unit_ms;
     if (is_late || number < min || number < INT64_MIN / unit_ms) {
-        return REJECT(call, "invalid expire time in '%s' command", call->verb->name);
+        return REJECT_AS(call, is_limit ? ERROR_KIND_LEVEL_7_LIMIT : ERROR_KIND_ORDINARY,
+                         "invalid expire time in '%s' command", call->verb->name);
     }
     command->expiry_mode = is_relative ? COMMAND_EXPIRY_AFTER : COMMAND_EXPIRY_AT;
     command->expiry_ms = number > 0 ? (uint64_t)(number * unit_ms) : 0;
@@ -92,8 +86,8 @@ bool args_key(struct call *call, struct slice key) {
         return key.size != EMPTY_KEY_SUBSTITUTE_SIZE || !empty_key_is_reserved(key) ||
                REJECT(call, "this key name is reserved");
     }
-    call_error(call, "TOOBIG", "key of %zu bytes is outside the limits of 1 to %d bytes", key.size,
-               LIMIT_KEY_SIZE);
+    call_error(call, ERROR_TOOBIG, "key of %zu bytes is outside the limits of 1 to %d bytes",
+               key.size, LIMIT_KEY_SIZE);
     return false;
 }
 
@@ -111,7 +105,7 @@ static bool check_value(struct call *call, struct slice value) {
     if (value.size <= call_max_value(call)) {
         return true;
     }
-    call_error(call, "TOOBIG", "value of %zu bytes exceeds the limit of %llu bytes (max_value)",
+    call_error(call, ERROR_TOOBIG, "value of %zu bytes exceeds the limit of %llu bytes (max_value)",
                value.size, (unsigned long long)call_max_value(call));
     return false;
 }
@@ -120,8 +114,8 @@ bool args_pattern(struct call *call, struct slice pattern) {
     if (pattern.size <= LIMIT_PATTERN_SIZE) {
         return true;
     }
-    call_error(call, "TOOBIG", "pattern of %zu bytes exceeds the limit of %d bytes", pattern.size,
-               LIMIT_PATTERN_SIZE);
+    call_error(call, ERROR_TOOBIG, "pattern of %zu bytes exceeds the limit of %d bytes",
+               pattern.size, LIMIT_PATTERN_SIZE);
     return false;
 }
 

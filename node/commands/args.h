@@ -4,9 +4,16 @@
 
 #include "node/sessions/call.h"
 
+/* Clients that use doubles cannot represent times beyond 2^53 ms. The leader adds a relative expiry
+ * to the cluster time, so its limit leaves room for any time up to the year 2200. */
+#define EXPIRY_AT_MAX_MS ((int64_t)1 << 53)
+#define EXPIRY_AFTER_MAX_MS (EXPIRY_AT_MAX_MS - ((int64_t)1 << 43))
+
 #define COUNT(array) (sizeof(array) / sizeof((array)[0]))
 /* Replies with an ERR error, and evaluates to false. */
-#define REJECT(call, ...) (call_error(call, "ERR", __VA_ARGS__), false)
+#define REJECT(call, ...) (call_error(call, ERROR_GENERIC, __VA_ARGS__), false)
+/* The same for an error that has the prefix ERR, although Redis may lack it. */
+#define REJECT_AS(call, kind, ...) (call_error_as(call, kind, "ERR", __VA_ARGS__), false)
 /* Expands to the arguments of "%.*s" that show the first `limit` bytes of a slice. */
 #define EXCERPT(word, limit)                                                                       \
     (int)((word).size < (limit) ? (word).size : (limit)),                                          \

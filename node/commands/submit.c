@@ -51,11 +51,10 @@ static void call_queue(struct call *call, const struct command *command, const s
     ASSERT(!queueing->answered);
     if (session->transaction.limits_growth &&
         !transaction_admit_growth(&session->transaction, command, args, n_args)) {
-        call_note_limit(call);
-        call_error(call, "QUOTA",
-                   "'%s' could exceed the quota together with the transaction's STAGE COMMIT; "
-                   "stage the write, or send it after EXEC",
-                   call->verb->name);
+        call_error_as(call, ERROR_KIND_LEVEL_7_LIMIT, "QUOTA",
+                      "'%s' could exceed the quota together with the transaction's STAGE COMMIT; "
+                      "stage the write, or send it after EXEC",
+                      call->verb->name);
         return;
     }
     queueing->answered = true;
@@ -88,8 +87,9 @@ void call_queue_reply(struct session *session, struct queueing *queueing) {
     struct slice reply = buffer_slice(&queueing->reply);
     queueing->code = check_capacity(session, 1 + sizeof(uint32_t) + reply.size, &queueing->error);
     if (queueing->code == ERROR_NONE) {
-        bool is_limit = slice_has_prefix(reply, "-TOOBIG ") ||
-                        (queueing->has_met_limit && session_has_level(session, MACHINE_LEVEL_7));
+        bool is_limit = queueing->reply_kind == ERROR_KIND_LIMIT ||
+                        (queueing->reply_kind == ERROR_KIND_LEVEL_7_LIMIT &&
+                         session_has_level(session, MACHINE_LEVEL_7));
         queueing->code =
             transaction_add_reply(&session->transaction, reply, is_limit, &queueing->error);
     }
@@ -151,8 +151,8 @@ bool call_redirect(struct call *call, bool needs_leader) {
     struct verb_keys keys;
     (void)verb_keys_begin(&keys, call->verb, call->argc, call->argv);
     unsigned first = verb_keys_next(&keys);
-    call_error(call, "MOVED", "%u %s:%u", first > 0 ? slot_of_key(call->argv[first]) : 0, host,
-               number);
+    call_error_as(call, ERROR_KIND_RESTRICTION, "MOVED", "%u %s:%u",
+                  first > 0 ? slot_of_key(call->argv[first]) : 0, host, number);
     return true;
 }
 
@@ -200,7 +200,7 @@ void call_submit_blocking(struct call *call, const struct command *command,
     if (call->queueing != NULL || call->session->host->waiters == NULL) {
         call_submit(call, command, args, n_args);
     } else if (blocking->n_keys > BLOCKING_KEYS_MAX) {
-        call_error(call, "TOOBIG", "%u keys exceed the limit of %d for a blocking command",
+        call_error(call, ERROR_TOOBIG, "%u keys exceed the limit of %d for a blocking command",
                    blocking->n_keys, BLOCKING_KEYS_MAX);
     } else if (call_check_level(call, command_rules[logged].level) && !call_redirect(call, true) &&
                (call->once == NULL || once_accepts(call, command->kind)) &&

@@ -40,10 +40,10 @@ static bool session_admit_size(struct call *call) {
             session_has_level(call->session, MACHINE_LEVEL_6) ? LIMIT_LONG_COMMAND_ARGS : max_words;
     }
     if (words > max_words) {
-        call_error(call, "TOOBIG", "%llu arguments exceed the limit of %u for a command",
+        call_error(call, ERROR_TOOBIG, "%llu arguments exceed the limit of %u for a command",
                    (unsigned long long)words, max_words);
     } else if (command->oversized > 0) {
-        call_error(call, "TOOBIG",
+        call_error(call, ERROR_TOOBIG,
                    "%llu bytes exceed the limit of %llu bytes for an argument (max_value) or of "
                    "%llu bytes for a whole command",
                    (unsigned long long)command->oversized, (unsigned long long)limits->max_value,
@@ -117,19 +117,19 @@ static void session_dispatch(struct session *session) {
 }
 
 /* Sends a final error, and stops accepting commands. */
-static void session_close_with_error(struct session *session, const char *prefix,
+static void session_close_with_error(struct session *session, enum error_code code,
                                      const char *text) {
     struct call call = {.session = session};
     session->replies.is_silent = false;
     session->replies.answered = false;
-    call_error(&call, prefix, "%s", text);
+    call_error(&call, code, "%s", text);
     session_count_reply(session);
     session->closing = true;
 }
 
 static void session_close_at_limit(struct session *session, enum client_limit client_limit,
                                    const struct error *error) {
-    session_close_with_error(session, error_prefix(error->code), error->message);
+    session_close_with_error(session, error->code, error->message);
     session_limits_reached(session->host, client_limit, session->peer, slice_make(NULL, 0),
                            error->message);
 }
@@ -170,7 +170,7 @@ static void session_refuse_non_resp(struct session *session) {
     if (resp_parser_saw_http(session->input.parser)) {
         session_refuse_http(session);
     } else {
-        session_close_with_error(session, "ERR", resp_parser_error(session->input.parser));
+        session_close_with_error(session, ERROR_GENERIC, resp_parser_error(session->input.parser));
     }
 }
 
@@ -194,7 +194,8 @@ static bool session_parse(struct session *session) {
             session->pending.level_deadline_ms = 0;
             return false;
         case RESP_BROKEN:
-            session_close_with_error(session, "ERR", resp_parser_error(session->input.parser));
+            session_close_with_error(session, ERROR_GENERIC,
+                                     resp_parser_error(session->input.parser));
             return false;
         case RESP_WRONG_PROTOCOL:
             session_refuse_non_resp(session);

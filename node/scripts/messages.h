@@ -46,9 +46,6 @@ enum {
     SCRIPT_NAMES_BYTES = 1 << 20 /* A list of names ends once it has reached this size. */
 };
 
-/* The handlers report this restriction with ERR, so the sandbox recognizes it by its text. */
-#define SCRIPT_OTHER_DATABASE "a script cannot use another database"
-
 enum script_batch_flags {
     SCRIPT_BATCH_LEVEL_5 = 1,  /* the cluster has feature level 5 */
     SCRIPT_BATCH_UNLOGGED = 2, /* a read-only script, whose reads no log entry validates */

@@ -47,26 +47,43 @@ int call_resp_version(const struct call *call) {
     return call->session->version;
 }
 
-void call_error(struct call *call, const char *prefix, const char *format, ...) {
+__attribute__((format(printf, 4, 0))) static void
+write_error(struct call *call, enum error_kind kind, const char *prefix, const char *format,
+            va_list arguments) {
     char text[ERROR_MESSAGE_SIZE];
     int named = call->part > 0 ? snprintf(text, sizeof text, "part %u: ", call->part) : 0;
-    va_list arguments;
-    va_start(arguments, format);
     vsnprintf(text + named, sizeof text - (size_t)named, format, arguments);
-    va_end(arguments);
     resp_write_error(call_reply(call), prefix, text);
     call->session->host->stats.errors++;
+    if (call->error_kind != NULL) {
+        *call->error_kind = kind;
+    }
+}
+
+void call_error(struct call *call, enum error_code code, const char *format, ...) {
+    va_list arguments;
+    va_start(arguments, format);
+    write_error(call, error_kind_of(code), error_prefix(code), format, arguments);
+    va_end(arguments);
+}
+
+void call_error_as(struct call *call, enum error_kind kind, const char *prefix, const char *format,
+                   ...) {
+    va_list arguments;
+    va_start(arguments, format);
+    write_error(call, kind, prefix, format, arguments);
+    va_end(arguments);
 }
 
 void call_syntax_error(struct call *call) {
-    call_error(call, "ERR", "syntax error");
+    call_error(call, ERROR_GENERIC, "syntax error");
 }
 
 bool call_check_project(struct call *call, struct slice name) {
     struct error error;
     enum error_code code = project_name_check(name, &error);
     if (code != ERROR_NONE) {
-        call_error(call, error_prefix(code), "%s", error.message);
+        call_error(call, code, "%s", error.message);
     }
     return code == ERROR_NONE;
 }
@@ -80,7 +97,7 @@ bool call_check_level(struct call *call, unsigned level) {
                                                  &error) == ERROR_NONE) {
         return true;
     }
-    call_error(call, error_prefix(error.code), "%s", error.message);
+    call_error(call, error.code, "%s", error.message);
     return false;
 }
 

@@ -14,13 +14,12 @@
 /* The buffer to append the reply to. Valid until the handler returns. */
 struct buffer *call_reply(struct call *call);
 int call_resp_version(const struct call *call);
-void call_error(struct call *call, const char *prefix, const char *format, ...)
+/* Replies with an error, whose prefix and kind follow from the code. */
+void call_error(struct call *call, enum error_code code, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
-/* Marks the call's error as one of our own limits, although its code is not TOOBIG. The error then
- * rolls back a transaction or script. */
-static inline void call_note_limit(struct call *call) {
-    call->session->replies.has_met_limit = true;
-}
+/* Replies with an error whose prefix has no code, or does not imply its kind. */
+void call_error_as(struct call *call, enum error_kind kind, const char *prefix, const char *format,
+                   ...) __attribute__((format(printf, 4, 5)));
 void call_ok(struct call *call);
 /* "ERR syntax error" */
 void call_syntax_error(struct call *call);
@@ -103,9 +102,9 @@ void call_encode(struct call *call, struct op *op, const struct command *command
 
 /* The outcome of queueing a command between MULTI and EXEC. */
 struct queueing {
-    struct buffer reply; /* the handler's immediate reply */
+    struct buffer reply;        /* the handler's immediate reply */
+    enum error_kind reply_kind; /* if that reply is an error */
     bool answered;
-    bool has_met_limit;        /* see call_note_limit() */
     bool is_command;           /* the handler has queued an operation */
     struct call_step *dry_run; /* a read that precedes the QUEUED reply, or NULL */
     enum error_code code;

@@ -79,7 +79,8 @@ bool context_admit_in_lane(struct call *call) {
         return false;
     }
     if (!is_allowed_in_lane(verb)) {
-        call_error(call, "ERR", "'%s' is not available on a multiplexed connection", verb->name);
+        call_error(call, ERROR_GENERIC, "'%s' is not available on a multiplexed connection",
+                   verb->name);
         return false;
     }
     return true;

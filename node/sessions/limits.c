@@ -327,7 +327,7 @@ static bool admit_operation(struct call *call, uint64_t bytes) {
         return true;
     }
     struct slice project = session_project(session);
-    call_error(call, "BUSY",
+    call_error(call, ERROR_BUSY,
                "project '%.*s' has %u operations in flight, its fair share while the node is "
                "near its limit (max_memory_inflight); try again",
                shown_size(project), (const char *)project.data,
@@ -375,7 +375,7 @@ admit_project(struct call *call, const struct verb *verb, size_t bytes) {
     uncharge_if_over_limit(session);
     if (session->usage.project_key == 0 &&
         session_limits_enter(session, project, &error) != ERROR_NONE) {
-        call_error(call, error_prefix(error.code), "%s", error.message);
+        call_error(call, error.code, "%s", error.message);
         return false;
     }
     if (!admit_operation(call, max_operation_size(call, bytes))) {
@@ -384,7 +384,7 @@ admit_project(struct call *call, const struct verb *verb, size_t bytes) {
     if (admit_rate(call, verb, &wait_us)) {
         return true;
     }
-    call_error(call, "BUSY",
+    call_error(call, ERROR_BUSY,
                "project '%.*s' exceeded this node's limit of %u requests per second "
                "(requests_per_second); try again in %llu ms",
                shown_size(project), (const char *)project.data, rate_limit(session),
@@ -399,7 +399,7 @@ bool session_limits_may_subscribe(struct call *call) {
     struct session_host *host = session->host;
     uint64_t key = session->usage.project_key;
     if (session->parent != NULL && host->n_lanes > LANES_FOR_SUBSCRIPTIONS) {
-        call_error(call, "BUSY",
+        call_error(call, ERROR_BUSY,
                    "this node has more than %d lanes, and keeps the rest for requests",
                    LANES_FOR_SUBSCRIPTIONS);
         session_limits_reached(host, CLIENT_LIMIT_CONNECTIONS, session->peer,
@@ -410,7 +410,7 @@ bool session_limits_may_subscribe(struct call *call) {
         return true;
     }
     struct slice project = session_project(session);
-    call_error(call, "BUSY",
+    call_error(call, ERROR_BUSY,
                "the %s of project '%.*s' use %llu bytes, which is its fair share of "
                "this node's memory (max_memory_inflight)",
                (call->verb->flags & VERB_BLOCKS) != 0 ? "blocked clients and subscriptions"
@@ -460,7 +460,7 @@ static bool admit_memory(struct call *call, const struct verb *verb) {
     if (session_limits_check_memory(session->host, is_write, &error) == ERROR_NONE) {
         return true;
     }
-    call_error(call, error_prefix(error.code), "%s", error.message);
+    call_error(call, error.code, "%s", error.message);
     session_limits_count_refusal(session);
     session_limits_reached(session->host, CLIENT_LIMIT_MEMORY, session->peer,
                            session_project(session), error.message);

@@ -19,4 +19,7 @@ struct call {
     const struct once_prefix *once; /* NULL outside ONCE */
     unsigned part;                  /* the ATOMIC part that errors refer to, or 0 */
     struct queueing *queueing;      /* NULL outside MULTI */
+    /* Receives the kind of an error reply in MULTI and in scripts, and is NULL elsewhere. It is a
+     * pointer because handlers pass on modified copies of the call. */
+    enum error_kind *error_kind;
 };

@@ -132,7 +132,7 @@ static void request_change(struct call *call, enum cluster_change change, uint64
     struct error error = {0};
     enum error_code code = port->change_cluster(port->data, change, node, shard, &error);
     if (code != ERROR_NONE) {
-        call_error(call, error_prefix(code), "%s", error.message);
+        call_error(call, code, "%s", error.message);
         return;
     }
     call_ok(call);
@@ -186,7 +186,7 @@ void verb_cluster_transfer(struct call *call) {
         return;
     }
     if (!number_parse_integer(call->argv[2], &shard) || shard < 0 || shard >= LIMIT_SHARDS) {
-        call_error(call, "ERR", "shard is not a number from 0 to %d", LIMIT_SHARDS - 1);
+        call_error(call, ERROR_GENERIC, "shard is not a number from 0 to %d", LIMIT_SHARDS - 1);
         return;
     }
     if (call->argc == 4 && !parse_node(call, 3, &node)) {
@@ -252,7 +252,7 @@ static bool parse_backup(struct call *call, struct backup_request *request) {
 /* Sends the error if there is one, and otherwise the RESP value in `reply`. Frees `reply`. */
 static void reply_or_fail(struct call *call, const struct error *error, struct buffer *reply) {
     if (error->code != ERROR_NONE) {
-        call_error(call, error_prefix(error->code), "%s", error->message);
+        call_error(call, error->code, "%s", error->message);
     } else {
         buffer_append_slice(call_reply(call), buffer_slice(reply));
     }
@@ -352,7 +352,7 @@ void verb_cluster_level(struct call *call) {
     struct buffer reply = {0};
     if (call->argc > 2 &&
         permission_of(call->session->access.role, VERB_ADMIN) != PERMISSION_GRANTED) {
-        call_error(call, "NOPERM", "only an administrator can change the feature level");
+        call_error(call, ERROR_NOPERM, "only an administrator can change the feature level");
     } else if (parse_level(call, &request)) {
         (void)port->change_level(port->data, &request, &reply, call_resp_version(call), &error);
         reply_or_fail(call, &error, &reply);

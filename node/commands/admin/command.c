@@ -111,7 +111,7 @@ static const struct verb *find_named(struct slice name) {
 static bool check_name_count(struct call *call) {
     enum { MAX_NAMES = 1024 };
     if (call->argc - 2 > MAX_NAMES) {
-        call_error(call, "TOOBIG", "%u command names exceed the limit of %d", call->argc - 2,
+        call_error(call, ERROR_TOOBIG, "%u command names exceed the limit of %d", call->argc - 2,
                    MAX_NAMES);
         return false;
     }
@@ -201,17 +201,17 @@ void verb_command_getkeys(struct call *call) {
     const struct slice *argv = call->argv + 2;
     const struct verb *verb = verb_resolve_subcommand(verb_find(argv[0]), argc, argv);
     if (verb == NULL || (verb->n_subcommands > 0 && argc > 1)) {
-        call_error(call, "ERR", "Invalid command specified");
+        call_error(call, ERROR_GENERIC, "Invalid command specified");
         return;
     }
     struct buffer keys = {0};
     size_t count = write_keys(&keys, verb, argc, argv);
     if (!verb_has_keys(verb) && verb->keys.numkeys == 0) {
-        call_error(call, "ERR", "The command has no key arguments");
+        call_error(call, ERROR_GENERIC, "The command has no key arguments");
     } else if (!verb_accepts_argc(verb, argc)) {
-        call_error(call, "ERR", "Invalid number of arguments specified for command");
+        call_error(call, ERROR_GENERIC, "Invalid number of arguments specified for command");
     } else if (count == 0 && (verb->flags & VERB_SCRIPT) == 0) {
-        call_error(call, "ERR", "Invalid arguments specified for command");
+        call_error(call, ERROR_GENERIC, "Invalid arguments specified for command");
     } else {
         resp_write_array(call_reply(call), count);
         buffer_append_slice(call_reply(call), buffer_slice(&keys));

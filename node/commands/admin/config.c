@@ -192,7 +192,7 @@ static bool check_patterns(struct call *call) {
         size += call->argv[i].size;
     }
     if (size > PATTERNS_BYTES_MAX) {
-        call_error(call, "TOOBIG", "patterns of %zu bytes exceed the limit of %d bytes", size,
+        call_error(call, ERROR_TOOBIG, "patterns of %zu bytes exceed the limit of %d bytes", size,
                    PATTERNS_BYTES_MAX);
     }
     return size <= PATTERNS_BYTES_MAX;

@@ -31,7 +31,7 @@ void verb_credential_create(struct call *call) {
         role++;
     }
     if (!credential_role_is_valid(role)) {
-        call_error(call, "ERR", "the role must be admin, platform, backup or monitor");
+        call_error(call, ERROR_GENERIC, "the role must be admin, platform, backup or monitor");
     } else if (check_name(call) && call_parse_token_expiry(call, 4, &command) &&
                check_level(call)) {
         call_submit_token(call, &command, args, 1, role);
@@ -45,7 +45,7 @@ void verb_credential_revoke(struct call *call) {
         return;
     }
     if (call->argc == 4 && (!token_id_read(call->argv[3], &id) || id == 0)) {
-        call_error(call, "ERR", "invalid credential ID; see CREDENTIAL LIST");
+        call_error(call, ERROR_GENERIC, "invalid credential ID; see CREDENTIAL LIST");
         return;
     }
     if (!check_name(call) || !check_level(call)) {

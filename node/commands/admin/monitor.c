@@ -23,7 +23,7 @@ static bool on_taps_opened(struct session *session, const struct result *result,
 void verb_monitor(struct call *call) {
     static const struct monitor_port port = {session_begin_push, session_end_push, session_drop};
     if (call->session->monitoring.monitor != NULL) {
-        call_error(call, "ERR", "this connection is already a monitor; send RESET first");
+        call_error(call, ERROR_GENERIC, "this connection is already a monitor; send RESET first");
     } else if (call_check_level(call, channel_query_level(CHANNEL_QUERY_TAP))) {
         struct buffer arg = {0};
         monitor_prepare(call->session, &port, &arg);

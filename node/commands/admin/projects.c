@@ -168,13 +168,13 @@ void verb_project_use(struct call *call) {
     uint64_t token;
     struct error error;
     if (!session_access_find(&session->access, call->argv[2], &token)) {
-        call_error(call, "NOPERM",
+        call_error(call, ERROR_NOPERM,
                    "this connection has not authenticated for project '%s'; send AUTH with its "
                    "token first",
                    project_label(call->argv[2]).text);
     } else if (session->usage.connection_key == 0 &&
                session_limits_enter(session, call->argv[2], &error) != ERROR_NONE) {
-        call_error(call, error_prefix(error.code), "%s", error.message);
+        call_error(call, error.code, "%s", error.message);
     } else {
         session->access.token = token;
         session_access_set_project(&session->access, call->argv[2]);
@@ -267,7 +267,7 @@ void verb_project_info(struct call *call) {
         return;
     }
     if (!session_access_find(&session->access, name, &token)) {
-        call_error(call, "NOPERM", "this connection has not authenticated for project '%s'",
+        call_error(call, ERROR_NOPERM, "this connection has not authenticated for project '%s'",
                    project_label(name).text);
         return;
     }
@@ -465,9 +465,9 @@ static bool check_list_shard(struct call *call, const struct list_options *optio
     if (options->is_partial) {
         call_syntax_error(call);
     } else if (options->shard >= n_shards) {
-        call_error(call, "ERR", "SHARD must be from 0 to %u", n_shards - 1);
+        call_error(call, ERROR_GENERIC, "SHARD must be from 0 to %u", n_shards - 1);
     } else if (options->cursor != 0 && options->cursor >> CURSOR_PROJECT_BITS != options->shard) {
-        call_error(call, "ERR", "invalid cursor");
+        call_error(call, ERROR_GENERIC, "invalid cursor");
     } else {
         return true;
     }
@@ -511,7 +511,7 @@ static bool parse_list(struct call *call, struct list_options *options) {
     if (shard >= slot_map_shards(session_slots(call->session))) {
         bool may_be_new =
             ((uint64_t)options->cursor & CURSOR_OF_CHILD) != 0 && shard < LIMIT_SHARDS;
-        call_error(call, may_be_new ? "BUSY" : "ERR", "%s",
+        call_error(call, may_be_new ? ERROR_BUSY : ERROR_GENERIC, "%s",
                    may_be_new ? split_is_unknown : "invalid cursor");
         return false;
     }
@@ -551,7 +551,7 @@ void verb_project_list(struct call *call) {
     }
     cursor = shard_set_is_empty(&step->skipped) ? cursor : 0;
     if (cursor != 0 && options.key.size > 0 && !decode_queue_key(options.key, &step->key)) {
-        call_error(call, "ERR", "invalid cursor");
+        call_error(call, ERROR_GENERIC, "invalid cursor");
         release_list(&step->base);
         mem_free(step);
         return;
@@ -622,7 +622,8 @@ static void revoke_token(struct call *call) {
         return;
     }
     if (!token_id_read(call->argv[4], &id)) {
-        call_error(call, "ERR", "a token ID has %d digits; see PROJECT TOKEN LIST", TOKEN_ID_SIZE);
+        call_error(call, ERROR_GENERIC, "a token ID has %d digits; see PROJECT TOKEN LIST",
+                   TOKEN_ID_SIZE);
         return;
     }
     struct slice arg = SLICE_U64(id);

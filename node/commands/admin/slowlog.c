@@ -182,7 +182,7 @@ void verb_slowlog_reset(struct call *call) {
     if (session_access_may_write(&call->session->access)) {
         reply_if_authorized(call, reset, 0);
     } else {
-        call_error(call, "NOPERM", "this token is read-only");
+        call_error(call, ERROR_NOPERM, "this token is read-only");
     }
 }
 

@@ -100,7 +100,7 @@ void verb_cluster_split(struct call *call) {
     unsigned n_shards = slot_map_shards(session_slots(call->session));
     int64_t shard;
     if (!number_parse_integer(call->argv[2], &shard) || shard < 0 || shard >= n_shards) {
-        call_error(call, "ERR", "shard is not a number from 0 to %u", n_shards - 1);
+        call_error(call, ERROR_GENERIC, "shard is not a number from 0 to %u", n_shards - 1);
         return;
     }
     struct split_step *step = begin(call, (unsigned)shard);

@@ -33,7 +33,7 @@ static void submit(struct call *call, const struct project_step *wanted, enum co
         return;
     }
     if (!session_access_find(&call->session->access, command.project, &command.token)) {
-        call_error(call, "NOPERM", "this connection has not authenticated for project '%s'",
+        call_error(call, ERROR_NOPERM, "this connection has not authenticated for project '%s'",
                    project_label(command.project).text);
     } else if (call_check_level(call, command_rules[kind].level)) {
         struct project_step *step = mem_dup(wanted, sizeof *step);
@@ -118,7 +118,7 @@ void verb_project_usage(struct call *call) {
         return;
     }
     if (step.from > step.to) {
-        call_error(call, "ERR", "the first date must not be after the last one");
+        call_error(call, ERROR_GENERIC, "the first date must not be after the last one");
         return;
     }
     step.today = port->wall_ms != NULL ? (int64_t)(port->wall_ms(port->data) / USAGE_DAY_MS) : 0;

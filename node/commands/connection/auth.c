@@ -80,10 +80,10 @@ static bool begin_login(struct call *call, struct slice user, uint64_t token, bo
     }
     if (session->parent != NULL && logins_is_repeated(logins, login)) {
         /* After -BUSY, the library would retry a revoked token until each call's deadline. */
-        call_error(call, error_prefix(ERROR_WRONGPASS), "%s", error_describe(ERROR_WRONGPASS));
+        call_error(call, ERROR_WRONGPASS, "%s", error_describe(ERROR_WRONGPASS));
     } else {
         call_error(
-            call, "BUSY",
+            call, ERROR_BUSY,
             "too many failed logins from your address (login_failures); try again in %llu ms",
             (unsigned long long)wait_ms);
     }
@@ -342,7 +342,7 @@ static void authenticate_named(struct call *call, struct auth_step *step) {
         return;
     }
     if (found == NULL && session_status(session)->is_level_unsure) {
-        call_error(call, "NOLEADER",
+        call_error(call, ERROR_NOLEADER,
                    "this node has not received the cluster's credentials yet; try again");
     } else {
         finish_named(step, session, found, call_reply(call));
@@ -374,7 +374,7 @@ static void authenticate(struct call *call, struct slice user, bool is_user_secr
         /* Authentication is off, so any token is accepted. */
         struct error error;
         if (session_limits_enter(session, user, &error) != ERROR_NONE) {
-            call_error(call, error_prefix(error.code), "%s", error.message);
+            call_error(call, error.code, "%s", error.message);
             return;
         }
         session_access_set_project(&session->access, user);
@@ -382,7 +382,7 @@ static void authenticate(struct call *call, struct slice user, bool is_user_secr
         return;
     }
     if (would_escape_revocation(session, secret)) {
-        call_error(call, "ERR",
+        call_error(call, ERROR_GENERIC,
                    "end this connection's subscriptions before you change its credential");
         return;
     }

@@ -35,7 +35,7 @@ static bool add_prefix(struct call *call, struct tracking_options *options, stru
     }
     options->prefix_bytes += prefix.size;
     if (options->n_prefixes == PREFIXES_MAX || options->prefix_bytes > PREFIX_BYTES_MAX) {
-        call_error(call, "TOOBIG",
+        call_error(call, ERROR_TOOBIG,
                    "a connection can track at most %d prefixes with a total size of %d bytes",
                    PREFIXES_MAX, PREFIX_BYTES_MAX);
         return false;
@@ -235,7 +235,7 @@ void verb_client_caching(struct call *call) {
         return;
     }
     if ((flags & (answer == 1 ? TRACKING_OPTIN : TRACKING_OPTOUT)) == 0) {
-        call_error(call, "ERR", "CLIENT CACHING %s requires CLIENT TRACKING ON %s",
+        call_error(call, ERROR_GENERIC, "CLIENT CACHING %s requires CLIENT TRACKING ON %s",
                    answer == 1 ? "YES" : "NO", answer == 1 ? "OPTIN" : "OPTOUT");
         return;
     }

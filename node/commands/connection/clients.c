@@ -196,7 +196,8 @@ static bool parse_type(struct call *call, struct slice word, uint8_t *type) {
 static bool parse_ids(struct call *call, struct buffer *ids) {
     enum { MAX_IDS = 1024 };
     if (call->argc - 3 > MAX_IDS) {
-        call_error(call, "TOOBIG", "%u client IDs exceed the limit of %d", call->argc - 3, MAX_IDS);
+        call_error(call, ERROR_TOOBIG, "%u client IDs exceed the limit of %d", call->argc - 3,
+                   MAX_IDS);
         return false;
     }
     for (unsigned i = 3; i < call->argc; i++) {
@@ -265,11 +266,11 @@ void verb_client_unblock(struct call *call) {
     int reason = call->argc == 4 ? ARGS_KEYWORD(call->argv[3], "TIMEOUT", "ERROR") : 0;
     int64_t id;
     if (!session_access_may_write(&call->session->access)) {
-        call_error(call, "NOPERM", "a read-only token cannot unblock clients");
+        call_error(call, ERROR_NOPERM, "a read-only token cannot unblock clients");
     } else if (call->argc > 4) {
         args_wrong_count(call);
     } else if (reason < 0) {
-        call_error(call, "ERR", "CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
+        call_error(call, ERROR_GENERIC, "CLIENT UNBLOCK reason should be TIMEOUT or ERROR");
     } else if (args_integer(call, call->argv[2], INT64_MIN, &id)) {
         const struct selection selection = {.scope = (uint8_t)scope_of(call->session),
                                             .with_error = reason == 1,
@@ -430,7 +431,7 @@ void verb_client_kill(struct call *call) {
     struct kill_request request = {
         .scope = (uint8_t)scope_of(session), .skips_caller = has_filters, .caller = session->id};
     if (!session_access_may_write(&session->access)) {
-        call_error(call, "NOPERM", "a read-only token cannot close connections");
+        call_error(call, ERROR_NOPERM, "a read-only token cannot close connections");
         return;
     }
     if (!has_filters) {

@@ -51,7 +51,7 @@ void verb_reset(struct call *call) {
 /* A name may be empty, which removes it. */
 static bool check_name(struct call *call, struct slice name) {
     if (name.size > SESSION_CLIENT_NAME_MAX) {
-        call_error(call, "TOOBIG", "client name of %zu bytes exceeds the limit of %d bytes",
+        call_error(call, ERROR_TOOBIG, "client name of %zu bytes exceeds the limit of %d bytes",
                    name.size, SESSION_CLIENT_NAME_MAX);
         return false;
     }
@@ -76,7 +76,7 @@ static bool parse_hello(struct call *call, struct hello_options *options,
         return REJECT(call, "Protocol version is not an integer or out of range");
     }
     if (version != 2 && version != 3) {
-        call_error(call, "NOPROTO", "unsupported protocol version");
+        call_error_as(call, ERROR_KIND_RESTRICTION, "NOPROTO", "unsupported protocol version");
         return false;
     }
     if (version == 2 && tracking_target(call->session) == 0) {
@@ -109,7 +109,7 @@ void verb_hello(struct call *call) {
     if (auth != NULL) {
         call_authenticate(call, auth[0], auth[1], &hello);
     } else if (call->session->access.role == ROLE_NONE) {
-        call_error(call, "NOAUTH",
+        call_error(call, ERROR_NOAUTH,
                    "authentication required: HELLO protover AUTH project token, or AUTH first");
     } else {
         hello_greet(call->session, &hello, call_reply(call));
@@ -154,7 +154,7 @@ void verb_client_setinfo(struct call *call) {
         return;
     }
     struct slice word = call->argv[2];
-    call_error(call, "ERR", "Unrecognized option '%.*s'", EXCERPT(word, 128));
+    call_error(call, ERROR_GENERIC, "Unrecognized option '%.*s'", EXCERPT(word, 128));
 }
 
 void verb_client_no_evict(struct call *call) {
@@ -170,7 +170,7 @@ void verb_client_reply(struct call *call) {
         return;
     }
     if (session->is_http) {
-        call_error(call, "ERR", "CLIENT REPLY is not available over HTTP");
+        call_error(call, ERROR_GENERIC, "CLIENT REPLY is not available over HTTP");
         return;
     }
     bool is_off = mode == 1 || session->replies.mode == REPLIES_OFF;

@@ -29,14 +29,14 @@ static bool apply_session_token(struct call *call, struct slice text) {
     enum error_code code = position_read(text, session->host->limits.cluster,
                                          session->host->restored_id, &shard, &index, &error);
     if (code != ERROR_NONE) {
-        call_error(call, "BADTOKEN", "%s", error.message);
+        call_error_as(call, ERROR_KIND_RESTRICTION, "BADTOKEN", "%s", error.message);
         return false;
     }
     unsigned own = session_shard(session);
     if (!may_be_related(session_slots(session), shard, own)) {
-        call_error(call, "BADTOKEN",
-                   "this session token belongs to shard %u, but project '%s' is in shard %u", shard,
-                   project_label(session_project(session)).text, own);
+        call_error_as(call, ERROR_KIND_RESTRICTION, "BADTOKEN",
+                      "this session token belongs to shard %u, but project '%s' is in shard %u",
+                      shard, project_label(session_project(session)).text, own);
         return false;
     }
     session_note_seen(session, own, shard == own ? index : SESSION_SEEN_UNKNOWN, false);
@@ -59,7 +59,7 @@ static void set_eventual(struct call *call) {
     }
     /* The limit prevents an overflow when the value is added to a time. */
     if (call->argc > 2 && !number_parse_range(text, 1, INT32_MAX, &max_stale_ms)) {
-        call_error(call, "ERR", "MAXSTALE must be from 1 to %d milliseconds", INT32_MAX);
+        call_error(call, ERROR_GENERIC, "MAXSTALE must be from 1 to %d milliseconds", INT32_MAX);
         return;
     }
     set_level(call, READ_EVENTUAL, max_stale_ms);

@@ -22,12 +22,12 @@ void verb_client_multiplex(struct call *call) {
     struct session *session = call->session;
     uint64_t window;
     if (!number_parse_range(call->argv[2], FRAME_WINDOW_MIN, FRAME_WINDOW_MAX, &window)) {
-        call_error(call, "ERR", "the window must be from %d to %d bytes", FRAME_WINDOW_MIN,
+        call_error(call, ERROR_GENERIC, "the window must be from %d to %d bytes", FRAME_WINDOW_MIN,
                    FRAME_WINDOW_MAX);
         return;
     }
     if (!may_multiplex(session)) {
-        call_error(call, "ERR",
+        call_error(call, ERROR_GENERIC,
                    "CLIENT MULTIPLEX must be the last command of a new RESP connection's "
                    "handshake, and cannot follow a login with a project token");
         return;
@@ -96,12 +96,12 @@ static void enter_without_token(struct call *call, struct slice project) {
     enum permission permission = permission_of(session->parent->access.role, 0);
     struct error error;
     if (permission == PERMISSION_NOAUTH) {
-        call_error(call, "NOAUTH", "authentication required: AUTH project token");
+        call_error(call, ERROR_NOAUTH, "authentication required: AUTH project token");
     } else if (permission == PERMISSION_NOPERM) {
-        call_error(call, "NOPERM", "this connection is not permitted to run the command '%s'",
+        call_error(call, ERROR_NOPERM, "this connection is not permitted to run the command '%s'",
                    call->verb->name);
     } else if (session_limits_enter(session, project, &error) != ERROR_NONE) {
-        call_error(call, error_prefix(error.code), "%s", error.message);
+        call_error(call, error.code, "%s", error.message);
     } else {
         session_access_set_project(&session->access, project);
         call_ok(call);
@@ -113,7 +113,7 @@ void verb_client_context(struct call *call) {
     struct session *session = call->session;
     struct lane_context context = {0};
     if (session->parent == NULL) {
-        call_error(call, "ERR", "CLIENT CONTEXT is available only after CLIENT MULTIPLEX");
+        call_error(call, ERROR_GENERIC, "CLIENT CONTEXT is available only after CLIENT MULTIPLEX");
         return;
     }
     session->replies.is_silent = true;
@@ -126,7 +126,7 @@ void verb_client_context(struct call *call) {
     if ((context.flags & CONTEXT_TOKEN) == 0) {
         enter_without_token(call, call->argv[2]);
     } else if (session->parent->access.role >= ROLE_SERVICE) {
-        call_error(call, "ERR", "a connection with a credential cannot use project tokens");
+        call_error(call, ERROR_GENERIC, "a connection with a credential cannot use project tokens");
     } else {
         call_authenticate(call, call->argv[2], context.token, NULL);
     }

@@ -40,7 +40,7 @@ void once_submit_open(struct call *call) {
     }
     enum error_code code = port->random(port->data, id, sizeof id, &error);
     if (code != ERROR_NONE) {
-        call_error(call, error_prefix(code), "%s", error.message);
+        call_error(call, code, "%s", error.message);
         return;
     }
     struct slice args[] = {slice_make(id, sizeof id), SLICE_U64(ttl_ms)};

@@ -14,12 +14,13 @@ static_assert(LIMIT_VALUE_SIZE_MAX + SESSION_REQUEST_SLACK + 2 * TRANSACTION_OVE
 
 void call_abort_transaction(struct call *call, const char *reason) {
     transaction_end(&call->session->transaction);
-    call_error(call, "EXECABORT", "Transaction discarded because of%s", reason);
+    call_error_as(call, ERROR_KIND_RESTRICTION, "EXECABORT", "Transaction discarded because of%s",
+                  reason);
 }
 
 void verb_multi(struct call *call) {
     if (call->session->transaction.is_open) {
-        call_error(call, "ERR", "MULTI calls can not be nested");
+        call_error(call, ERROR_GENERIC, "MULTI calls can not be nested");
         return;
     }
     if (call->session->ops.reads + call->session->ops.writes == 0) {
@@ -31,7 +32,7 @@ void verb_multi(struct call *call) {
 
 void verb_discard(struct call *call) {
     if (!call->session->transaction.is_open) {
-        call_error(call, "ERR", "DISCARD without MULTI");
+        call_error(call, ERROR_GENERIC, "DISCARD without MULTI");
         return;
     }
     ASSERT(call->session->transaction.watching == 0);
@@ -96,7 +97,7 @@ void verb_exec(struct call *call) {
     struct session *session = call->session;
     struct transaction *transaction = &session->transaction;
     if (!transaction->is_open) {
-        call_error(call, "ERR", "EXEC without MULTI");
+        call_error(call, ERROR_GENERIC, "EXEC without MULTI");
         return;
     }
     ASSERT(transaction->watching == 0);
@@ -158,7 +159,7 @@ void verb_watch(struct call *call) {
     struct session *session = call->session;
     struct transaction *transaction = &session->transaction;
     if (transaction->is_open) {
-        call_error(call, "ERR", "WATCH inside MULTI is not allowed");
+        call_error(call, ERROR_GENERIC, "WATCH inside MULTI is not allowed");
         return;
     }
     if (!args_keys(call, 1, call->argc) || call_redirect(call, true)) {
@@ -178,7 +179,7 @@ void verb_watch(struct call *call) {
         }
     }
     if (code != ERROR_NONE) {
-        call_error(call, error_prefix(code), "%s", error.message);
+        call_error(call, code, "%s", error.message);
     } else if (n_keys == 0) {
         call_ok(call);
     } else {
@@ -214,7 +215,7 @@ static bool watch_versions(struct call *call) {
         enum error_code code =
             transaction_watch(transaction, session_database(call->session), call->argv[i], &error);
         if (code != ERROR_NONE) {
-            call_error(call, error_prefix(code), "%s", error.message);
+            call_error(call, code, "%s", error.message);
             return false;
         }
         transaction_set_versions(transaction, number, SLICE_U64((uint64_t)version));

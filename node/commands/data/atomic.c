@@ -66,12 +66,12 @@ static const struct part_rule *find_rule(struct call *call, unsigned at) {
             continue;
         }
         if (call->argc - at < rule->n_words) {
-            call_error(call, "ERR", "%s takes %s", rule->name, rule->syntax);
+            call_error(call, ERROR_GENERIC, "%s takes %s", rule->name, rule->syntax);
             return NULL;
         }
         return rule;
     }
-    call_error(call, "ERR",
+    call_error(call, ERROR_GENERIC,
                "'%.*s' is not an ATOMIC operation; expected CHECK, EQUAL, GET, SET, SUM, DEL, "
                "EXPIRE, PERSIST, QADD, QACK, QFAIL or QEXTEND",
                EXCERPT(word, 64));
@@ -137,7 +137,7 @@ static bool add_parts(struct call *call, struct atomic_parts *parts) {
     uint64_t limit = call_max_value(call) + SESSION_REQUEST_SLACK;
     for (unsigned at = 1; at < call->argc;) {
         if (parts->count == LIMIT_ATOMIC_PARTS) {
-            call_error(call, "TOOBIG", "ATOMIC accepts at most %d parts", LIMIT_ATOMIC_PARTS);
+            call_error(call, ERROR_TOOBIG, "ATOMIC accepts at most %d parts", LIMIT_ATOMIC_PARTS);
             return false;
         }
         call->part = parts->count + 1;
@@ -146,7 +146,7 @@ static bool add_parts(struct call *call, struct atomic_parts *parts) {
         }
         parts->ends[parts->count++] = parts->bytes.size;
         if (parts->bytes.size + parts->count * sizeof(uint32_t) > limit) {
-            call_error(call, "TOOBIG",
+            call_error(call, ERROR_TOOBIG,
                        "the total size of the ATOMIC parts exceeds the limit of %llu bytes",
                        (unsigned long long)limit);
             return false;

@@ -27,7 +27,7 @@ void verb_setbit(struct call *call) {
         return;
     }
     if (ARGS_KEYWORD(call->argv[3], "0", "1") < 0) {
-        call_error(call, "ERR", "bit is not an integer or out of range");
+        call_error(call, ERROR_GENERIC, "bit is not an integer or out of range");
         return;
     }
     call_submit_words(call, &(struct command){.kind = COMMAND_SETBIT}, call->argv + 1, 3);
@@ -58,7 +58,7 @@ void verb_bitpos(struct call *call) {
         return;
     }
     if (bit != 0 && bit != 1) {
-        call_error(call, "ERR", "The bit argument must be 1 or 0.");
+        call_error(call, ERROR_GENERIC, "The bit argument must be 1 or 0.");
         return;
     }
     uint8_t flags = call->argc < 5 ? BIT_RANGE_OPEN : 0;
@@ -71,7 +71,7 @@ void verb_bitop(struct call *call) {
     if (found < 0) {
         call_syntax_error(call);
     } else if (operators[found] == BITOP_NOT && call->argc != 4) {
-        call_error(call, "ERR", "BITOP NOT must be called with a single source key.");
+        call_error(call, ERROR_GENERIC, "BITOP NOT must be called with a single source key.");
     } else {
         const struct command command = {.kind = COMMAND_BITOP, .flags = operators[found]};
         call_submit_words(call, &command, call->argv + 2, call->argc - 2);

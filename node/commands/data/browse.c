@@ -29,7 +29,7 @@ static bool parse_options(struct call *call, struct browse_options *options) {
     }
     if (call->argv[1].size > LIMIT_KEY_SIZE || options->delimiter.size > LIMIT_KEY_SIZE ||
         options->from.size > LIMIT_KEY_SIZE || options->to.size > LIMIT_KEY_SIZE) {
-        call_error(call, "TOOBIG", "a key must have at most %d bytes", LIMIT_KEY_SIZE);
+        call_error(call, ERROR_TOOBIG, "a key must have at most %d bytes", LIMIT_KEY_SIZE);
         return false;
     }
     return true;

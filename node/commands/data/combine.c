@@ -86,7 +86,7 @@ void verb_sintercard(struct call *call) {
         return;
     }
     if (n_keys > call->argc - 2) {
-        call_error(call, "ERR", "Number of keys can't be greater than number of args");
+        call_error(call, ERROR_GENERIC, "Number of keys can't be greater than number of args");
     } else if (args_options(call, 2 + (unsigned)n_keys, NULL, OPTIONS({"LIMIT", .text = &limit})) &&
                args_at_least(call, limit, 0, &number, "LIMIT can't be negative")) {
         submit_intercard(call, 0, limit, (unsigned)n_keys);

@@ -2,7 +2,6 @@
 #include "base/number.h"
 #include "node/commands/handlers.h"
 #include "node/machine/codec/state.h"
-#include "node/scripts/messages.h"
 
 /* ---- databases ---- */
 
@@ -31,7 +30,8 @@ static bool parse_database(struct call *call, struct slice text, int64_t *databa
 
 /* Only the session of a script has no access to the node's status. */
 static bool may_leave_database(struct call *call) {
-    return call->session->host->port.status != NULL || REJECT(call, SCRIPT_OTHER_DATABASE);
+    return call->session->host->port.status != NULL ||
+           REJECT_AS(call, ERROR_KIND_RESTRICTION, "a script cannot use another database");
 }
 
 /* Some clients ignore an error from SELECT, and would go on to use the wrong database. Closing the
@@ -72,7 +72,7 @@ static void submit_copy(struct call *call, int64_t database, struct slice destin
     struct command command = {.kind = COMMAND_COPY, .flags = (uint8_t)flags};
     bool stays = database == call->session->access.database;
     if (stays && slice_equal(call->argv[1], destination)) {
-        call_error(call, "ERR", "source and destination objects are the same");
+        call_error(call, ERROR_GENERIC, "source and destination objects are the same");
     } else if (stays) {
         call_submit(call, &command, call->argv + 1, 2);
     } else if (may_leave_database(call)) {
@@ -111,11 +111,12 @@ static void submit_expire(struct call *call, unsigned option) {
                 {"GT", .flag = COMMAND_FLAG_GT}, {"LT", .flag = COMMAND_FLAG_LT}));
     struct command command = {.kind = COMMAND_EXPIRE, .flags = (uint8_t)flags};
     if (at < call->argc) {
-        call_error(call, "ERR", "Unsupported option %.*s", EXCERPT(call->argv[at], 128));
+        call_error(call, ERROR_GENERIC, "Unsupported option %.*s", EXCERPT(call->argv[at], 128));
     } else if ((flags & COMMAND_FLAG_NX) != 0 && flags != COMMAND_FLAG_NX) {
-        call_error(call, "ERR", "NX and XX, GT or LT options at the same time are not compatible");
+        call_error(call, ERROR_GENERIC,
+                   "NX and XX, GT or LT options at the same time are not compatible");
     } else if ((flags & order) == order) {
-        call_error(call, "ERR", "GT and LT options at the same time are not compatible");
+        call_error(call, ERROR_GENERIC, "GT and LT options at the same time are not compatible");
     } else if (args_expiry(call, option, call->argv[2], INT64_MIN, &command)) {
         call_submit_words(call, &command, call->argv + 1, 1);
     }
@@ -165,7 +166,7 @@ void verb_scan(struct call *call) {
         OPTIONS({"MATCH", .text = &pattern}, {"TYPE", .flag = 1, .text = &type_name},
                 {"COUNT", .integer = &count, .parse = args_scan_count});
     if (!number_parse_integer(call->argv[1], &cursor) || cursor < 0) {
-        call_error(call, "ERR", "invalid cursor");
+        call_error(call, ERROR_GENERIC, "invalid cursor");
         return;
     }
     if (!args_options(call, 2, &has_type, options) || !args_pattern(call, pattern)) {

@@ -14,7 +14,7 @@ void verb_random_members(struct call *call) {
         return;
     }
     if (has_values && (count < -INT64_MAX / 2 || count > INT64_MAX / 2)) {
-        call_error(call, "ERR", "value is out of range");
+        call_error(call, ERROR_GENERIC, "value is out of range");
         return;
     }
     const struct command command = call_operation(call, call->argc == 2 ? REPLY_SINGLE
@@ -27,7 +27,7 @@ void verb_scan_members(struct call *call) {
     struct slice digits = call->argv[2];
     uint64_t cursor;
     if (!number_take_digits(&digits, &cursor) || digits.size > 0) {
-        call_error(call, "ERR", "invalid cursor");
+        call_error(call, ERROR_GENERIC, "invalid cursor");
         return;
     }
     struct slice args[] = {call->argv[1], SLICE_U64(cursor), slice_of("10"), slice_of("*")};

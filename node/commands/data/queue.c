@@ -57,19 +57,18 @@ static bool add_key(struct parser *parser) {
 }
 
 static bool add_id(struct parser *parser, struct slice id) {
-    if (id.size > QUEUE_ID_MAX) {
-        call_note_limit(parser->call);
+    if (id.size > 0 && id.size <= QUEUE_ID_MAX) {
+        return add(parser, id);
     }
-    return id.size > 0 && id.size <= QUEUE_ID_MAX
-               ? add(parser, id)
-               : REJECT(parser->call, "a job ID must have 1 to %d bytes", QUEUE_ID_MAX);
+    return REJECT_AS(parser->call, id.size > 0 ? ERROR_KIND_LEVEL_7_LIMIT : ERROR_KIND_ORDINARY,
+                     "a job ID must have 1 to %d bytes", QUEUE_ID_MAX);
 }
 
 static bool add_payload(struct parser *parser, struct slice payload) {
     uint64_t limit = call_max_value(parser->call);
     limit = limit < QUEUE_PAYLOAD_MAX ? limit : QUEUE_PAYLOAD_MAX;
     if (payload.size > limit) {
-        call_error(parser->call, "TOOBIG",
+        call_error(parser->call, ERROR_TOOBIG,
                    "the payload of %zu bytes exceeds the limit of %" PRIu64 " bytes", payload.size,
                    limit);
         return false;
@@ -128,7 +127,7 @@ static bool parse_groups(struct parser *parser, unsigned size,
         return args_wrong_count(call);
     }
     if ((call->argc - 2) / size > QUEUE_BATCH_MAX) {
-        call_error(call, "TOOBIG", "a command accepts at most %d jobs", QUEUE_BATCH_MAX);
+        call_error(call, ERROR_TOOBIG, "a command accepts at most %d jobs", QUEUE_BATCH_MAX);
         return false;
     }
     unsigned at = 2;

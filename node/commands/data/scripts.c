@@ -35,7 +35,7 @@ static bool check_nesting(struct call *call) {
         *queueing = (struct queueing){
             .answered = true, .is_command = true, .code = error.code, .error = error};
     } else {
-        call_error(call, error_prefix(error.code), "%s", error.message);
+        call_error(call, error.code, "%s", error.message);
     }
     return false;
 }
@@ -61,7 +61,7 @@ static void submit_call(struct call *call, unsigned flags, const char sha[SCRIPT
     if (arg.size <= LIMIT_VALUE_SIZE_MAX) {
         call_submit(call, &command, &arg, 1);
     } else {
-        call_error(call, "TOOBIG",
+        call_error(call, ERROR_TOOBIG,
                    "a script call of %zu bytes, including its keys and arguments, exceeds the "
                    "limit of %llu bytes",
                    arg.size, (unsigned long long)LIMIT_VALUE_SIZE_MAX);
@@ -89,7 +89,7 @@ static bool check_text(struct call *call, struct slice text) {
     if (text.size <= LIMIT_SCRIPT_TEXT) {
         return true;
     }
-    call_error(call, "TOOBIG", "script of %zu bytes exceeds the limit of %llu bytes", text.size,
+    call_error(call, ERROR_TOOBIG, "script of %zu bytes exceeds the limit of %llu bytes", text.size,
                (unsigned long long)LIMIT_SCRIPT_TEXT);
     return false;
 }
@@ -110,7 +110,8 @@ void verb_evalsha(struct call *call) {
         return;
     }
     if (!parse_sha(call->argv[1], sha)) {
-        call_error(call, "NOSCRIPT", "No matching script. Please use EVAL.");
+        call_error_as(call, ERROR_KIND_RESTRICTION, "NOSCRIPT",
+                      "No matching script. Please use EVAL.");
         return;
     }
     submit_call(call, 0, sha, (struct slice){0}, n_keys);
@@ -221,7 +222,7 @@ static bool continue_show(struct call_step *step, struct session *session,
 void verb_script_show(struct call *call) {
     char sha[SCRIPT_SHA_SIZE];
     if (!parse_sha(call->argv[2], sha)) {
-        call_error(call, "NOSCRIPT", "No matching script.");
+        call_error_as(call, ERROR_KIND_RESTRICTION, "NOSCRIPT", "No matching script.");
         return;
     }
     struct buffer name = project_of_scripts(session_project(call->session));
@@ -307,7 +308,7 @@ static void submit_guarded(struct call *call, struct guarded_step *guarded_step,
 
 void verb_script_flush(struct call *call) {
     if (call->argc > 3 || (call->argc == 3 && ARGS_KEYWORD(call->argv[2], "SYNC", "ASYNC") < 0)) {
-        call_error(call, "ERR", "SCRIPT FLUSH only support SYNC|ASYNC option");
+        call_error(call, ERROR_GENERIC, "SCRIPT FLUSH only support SYNC|ASYNC option");
         return;
     }
     struct buffer name = project_of_scripts(session_project(call->session));

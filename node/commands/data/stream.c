@@ -98,7 +98,7 @@ static bool check_fields(struct call *call, unsigned first) {
         size += call->argv[i].size;
     }
     if (size > call_max_value(call)) {
-        call_error(call, "TOOBIG",
+        call_error(call, ERROR_TOOBIG,
                    "entry of %llu bytes exceeds the limit of %llu bytes (max_value)",
                    (unsigned long long)size, (unsigned long long)call_max_value(call));
         return false;
@@ -352,7 +352,7 @@ void verb_xclaim(struct call *call) {
                          ? LIMIT_LONG_COMMAND_ARGS
                          : LIMIT_RESP_ARGS;
     if (n_words > limit) {
-        call_error(call, "TOOBIG", "XCLAIM accepts at most %u IDs", limit - FIXED);
+        call_error(call, ERROR_TOOBIG, "XCLAIM accepts at most %u IDs", limit - FIXED);
     } else {
         call_submit_words(call, &(struct command){.kind = COMMAND_XCLAIM, .flags = (uint8_t)flags},
                           words, n_words);

@@ -69,7 +69,7 @@ void verb_decrby(struct call *call) {
         return;
     }
     if (delta == INT64_MIN) {
-        call_error(call, "ERR", "decrement would overflow");
+        call_error(call, ERROR_GENERIC, "decrement would overflow");
         return;
     }
     submit_increment(call, -delta);

@@ -27,7 +27,7 @@ static void refuse_unknown(struct call *call) {
     enum { SHOWN = 128 };
     struct error error;
     if (other_types_refuse(call->argv[0], &error)) {
-        call_error(call, "ERR", "%s", error.message);
+        call_error(call, ERROR_GENERIC, "%s", error.message);
         return;
     }
     /* As in Redis, the error shows the first 128 bytes of the arguments. */
@@ -41,7 +41,7 @@ static void refuse_unknown(struct call *call) {
                                  shown > 0 ? (const char *)arg.data : "");
     }
     struct slice name = call->argv[0];
-    call_error(call, "ERR", "unknown command '%.*s', with args beginning with: %s",
+    call_error(call, ERROR_GENERIC, "unknown command '%.*s', with args beginning with: %s",
                EXCERPT(name, SHOWN), args);
 }
 
@@ -53,7 +53,8 @@ static void refuse_subcommand(struct call *call, const struct verb *container) {
         upper[i] = (char)(container->name[i] - ('a' - 'A'));
     }
     upper[i] = '\0';
-    call_error(call, "ERR", "unknown subcommand '%.*s'. Try %s HELP.", EXCERPT(name, 128), upper);
+    call_error(call, ERROR_GENERIC, "unknown subcommand '%.*s'. Try %s HELP.", EXCERPT(name, 128),
+               upper);
 }
 
 static bool lacks_project(const struct call *call, const struct verb *verb) {
@@ -61,7 +62,7 @@ static bool lacks_project(const struct call *call, const struct verb *verb) {
 }
 
 static bool refuse_without_project(struct call *call) {
-    call_error(call, "NOPROJECT",
+    call_error(call, ERROR_NOPROJECT,
                "no project is selected, because the last AUTH or PROJECT USE failed; repeat it");
     return false;
 }
@@ -71,12 +72,12 @@ static bool check_permission(struct call *call, const struct verb *verb) {
     case PERMISSION_GRANTED:
         return !lacks_project(call, verb) || refuse_without_project(call);
     case PERMISSION_NOAUTH:
-        call_error(call, "NOAUTH", "authentication required: AUTH project token");
+        call_error(call, ERROR_NOAUTH, "authentication required: AUTH project token");
         return false;
     case PERMISSION_NOPERM:
         break;
     }
-    call_error(call, "NOPERM", "this connection is not permitted to run the command '%s'",
+    call_error(call, ERROR_NOPERM, "this connection is not permitted to run the command '%s'",
                verb->name);
     return false;
 }
@@ -87,7 +88,7 @@ static bool refuse_while_subscribed(struct call *call, const struct verb *verb) 
         !subscriptions_exist(call->session)) {
         return false;
     }
-    call_error(call, "ERR",
+    call_error(call, ERROR_GENERIC,
                "Can't execute '%s': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET "
                "are allowed in this context",
                verb->name);
@@ -171,9 +172,9 @@ static void queue(struct call *call, const struct verb *leaf) {
     struct session *session = call->session;
     struct queueing queueing = {0};
     call->queueing = &queueing;
-    session->replies.has_met_limit = false;
+    call->error_kind = &queueing.reply_kind;
     run_handler(call, leaf);
-    queueing.has_met_limit = session->replies.has_met_limit;
+    call->error_kind = NULL;
     call->queueing = NULL;
     if (session_command_waits(session)) {
         return;
@@ -185,7 +186,7 @@ static void queue(struct call *call, const struct verb *leaf) {
     buffer_free(&queueing.reply);
     if (queueing.code != ERROR_NONE) {
         transaction_mark_failed(&session->transaction);
-        call_error(call, error_prefix(queueing.code), "%s", queueing.error.message);
+        call_error(call, queueing.code, "%s", queueing.error.message);
     } else if (queueing.dry_run != NULL) {
         call_submit_step(call, queueing.dry_run);
     } else {
@@ -220,7 +221,7 @@ void transaction_run(struct call *call, const struct verb *verb) {
         }
     } else if (!verb_may_be_queued(verb) && !verb_may_be_queued(leaf)) {
         transaction_mark_failed(transaction);
-        call_error(call, "ERR", "Command not allowed inside a transaction");
+        call_error(call, ERROR_GENERIC, "Command not allowed inside a transaction");
     } else if (transaction->is_broken) {
         /* Redis replies in the same way, although EXEC will fail. */
         resp_write_simple(call_reply(call), "QUEUED");
@@ -270,11 +271,12 @@ static void run_idempotent(struct call *call) {
     }
     const struct verb *verb = verb_find(call->argv[first]);
     if (call->session->transaction.is_open && !is_exec(verb)) {
-        call_error(call, "ERR", "inside MULTI, ONCE can only be used with EXEC");
+        call_error(call, ERROR_GENERIC, "inside MULTI, ONCE can only be used with EXEC");
         return;
     }
     if (verb != NULL && !is_allowed_in_once(verb)) {
-        call_error(call, "ERR", "ONCE is for commands that write keys; '%s' does not", verb->name);
+        call_error(call, ERROR_GENERIC, "ONCE is for commands that write keys; '%s' does not",
+                   verb->name);
         return;
     }
     /* The handler is unaware of ONCE, because call_submit() adds the prefix. */

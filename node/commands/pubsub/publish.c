@@ -20,7 +20,7 @@ void verb_publish(struct call *call) {
     publish_admit(call->session->host, operation, session_project(call->session), channel,
                   channel.size + message.size, &admitted);
     if (admitted.kind == RESULT_ERROR) {
-        call_error(call, error_prefix(admitted.code), "%.*s", (int)admitted.data.size,
+        call_error(call, admitted.code, "%.*s", (int)admitted.data.size,
                    (const char *)admitted.data.data);
     } else {
         const struct slice args[] = {SLICE_U64((uint64_t)admitted.integer), channel, message};
@@ -68,7 +68,7 @@ static void count_subscribers(struct call *call, enum channel_query_kind kind) {
         bytes += call->argv[i].size;
     }
     if (call->argc - 2 > NUMSUB_CHANNELS || bytes > NUMSUB_BYTES) {
-        call_error(call, "TOOBIG",
+        call_error(call, ERROR_TOOBIG,
                    "PUBSUB NUMSUB accepts at most %d channels with %d bytes in total",
                    NUMSUB_CHANNELS, NUMSUB_BYTES);
     } else if (client_quirks_hide_subscribers(&call->session->quirks)) {

@@ -283,13 +283,13 @@ static bool check_names(struct call *call, enum channel_kind kind) {
     size_t limit = kind == CHANNEL_PATTERN ? LIMIT_PATTERN_SIZE : LIMIT_KEY_SIZE + FEED_PREFIX_MAX;
     for (unsigned i = 1; i < call->argc; i++) {
         if (call->argv[i].size > limit) {
-            call_error(call, "TOOBIG", "%s of %zu bytes exceeds the limit of %zu bytes",
+            call_error(call, ERROR_TOOBIG, "%s of %zu bytes exceeds the limit of %zu bytes",
                        kind == CHANNEL_PATTERN ? "pattern" : "channel", call->argv[i].size, limit);
             return false;
         }
     }
     if (!subscriptions_reserve(call->session, kind, call->argv + 1, call->argc - 1)) {
-        call_error(call, "TOOBIG",
+        call_error(call, ERROR_TOOBIG,
                    "a connection may have at most %d subscriptions with names of %d bytes in "
                    "total; it has %u, and %u more were requested",
                    SUBSCRIPTIONS_MAX, SUBSCRIPTIONS_BYTES,
@@ -343,13 +343,13 @@ void verb_watchkeys(struct call *call) {
         return;
     }
     if (size > LIMIT_KEY_SIZE) {
-        call_error(call, "TOOBIG", "prefix of %zu bytes exceeds the limit of %d bytes", size,
+        call_error(call, ERROR_TOOBIG, "prefix of %zu bytes exceeds the limit of %d bytes", size,
                    LIMIT_KEY_SIZE);
     } else if (subscriptions_is_watching(call->session)) {
-        call_error(call, "ERR",
+        call_error(call, ERROR_GENERIC,
                    "WATCHKEYS is already active on this connection; send UNWATCHKEYS first");
     } else if (subscriptions_are_stale(call->session)) {
-        call_error(call, "STALE", STALE_FEED);
+        call_error(call, ERROR_STALE, STALE_FEED);
     } else if (session_limits_may_subscribe(call)) {
         /* The prefix is charged like a channel while the leader checks the token. The limits of a
          * connection do not apply to its watch. */

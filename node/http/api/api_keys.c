@@ -1,6 +1,7 @@
 /* The routes under /keys list, read and change many keys in one request. */
 #include <stdio.h>
 
+#include "node/commands/args.h"
 #include "node/http/api/keys.h"
 
 enum {
@@ -455,6 +456,18 @@ static bool write_separately(struct writing *writing, const struct key_change **
     return is_linked;
 }
 
+/* Whether the other changes of a failed transaction can succeed alone. The limit on a TTL has no
+ * error code of its own, so the request has to show that it was exceeded. */
+static bool is_caused_by_some_changes(enum error_code code, const struct key_change **queued,
+                                      unsigned n) {
+    for (unsigned i = 0; i < n && code == ERROR_GENERIC; i++) {
+        if (queued[i]->has_ttl && queued[i]->ttl_ms > EXPIRY_AFTER_MAX_MS) {
+            return true;
+        }
+    }
+    return code == ERROR_QUOTA;
+}
+
 /* Returns false if the transaction failed as a whole. Later changes are then not attempted. */
 static bool write_batch(struct writing *writing) {
     const struct key_change *queued[BATCH_KEYS] = {NULL};
@@ -472,7 +485,7 @@ static bool write_batch(struct writing *writing) {
         return true;
     }
     struct slice error = buffer_slice(&writing->error);
-    if (slice_has_prefix(error, "QUOTA ") || slice_has_prefix(error, "ERR invalid expire time")) {
+    if (is_caused_by_some_changes(reply_error_code(error), queued, n)) {
         return write_separately(writing, queued, n);
     }
     for (unsigned i = 0; i < n && writing->has_begun; i++) {

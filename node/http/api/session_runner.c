@@ -1,5 +1,7 @@
 #include "node/http/api/session_runner.h"
 
+#include "protocol/error_kind.h"
+
 static void add_command(struct runner *base, size_t argc, const struct slice *argv) {
     struct session_runner *runner = (struct session_runner *)base;
     fiber_yield_if_due();
@@ -27,12 +29,14 @@ static bool receive_results(struct session_runner *runner) {
     if (!link_receive(&exchange->link, LINK_WAIT_MS, &runner->results)) {
         return api_fail_link(exchange);
     }
-    runner->base.is_rolled_back = slice_has_prefix(runner->results, "-QUOTA ") ||
-                                  slice_has_prefix(runner->results, "-TOOBIG ");
+    struct slice elements = runner->results;
+    const struct reply header = reply_next(&elements);
+    runner->base.is_rolled_back = header.kind == REPLY_ERROR &&
+                                  error_kind_of(reply_error_code(header.text)) == ERROR_KIND_LIMIT;
     if (runner->base.is_rolled_back) {
         return true;
     }
-    const struct reply header = reply_next(&runner->results);
+    runner->results = elements;
     return header.kind != REPLY_ERROR || api_fail_reply(exchange, header.text);
 }
 

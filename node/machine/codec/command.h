@@ -39,6 +39,7 @@
 #include "base/payload.h"
 #include "node/machine/codec/event_kind.h"
 #include "protocol/commands/operation.h"
+#include "protocol/error_kind.h"
 #include "protocol/reply.h"
 
 /* Arguments of TRANSACTION and READ_TRANSACTION:
@@ -230,8 +231,7 @@ struct slice command_next_arg(struct reader *args);
 
 /* Whether a command has failed because of a limit that Redis does not have. */
 static inline bool result_is_limit(const struct result *result) {
-    return result->kind == RESULT_ERROR &&
-           (result->code == ERROR_QUOTA || result->code == ERROR_TOOBIG);
+    return result->kind == RESULT_ERROR && error_kind_of(result->code) == ERROR_KIND_LIMIT;
 }
 
 /* A grant of this credit admits one write, even if that is free. */

@@ -152,11 +152,20 @@ static void wake(void *data) {
     (void)data;
 }
 
+static void note_error(struct stage *stage, enum error_kind kind) {
+    if (kind != ERROR_KIND_ORDINARY) {
+        stage_note_limit(stage);
+    }
+}
+
 static void run_operation(struct stage *stage, const struct verb *verb,
                           const struct command *command, int line, struct result *result) {
     uint64_t site = (uint64_t)stage->script << 32 | (uint32_t)line << 8 | (uint32_t)command->kind;
     if (check_level(stage, verb, command->kind, result)) {
         execute(stage, command, site, result);
+    }
+    if (result->kind == RESULT_ERROR) {
+        note_error(stage, error_kind_of(result->code));
     }
 }
 
@@ -219,7 +228,9 @@ static bool run_directly(struct stage *stage, struct call *call, int line) {
 static void run_verb(struct stage *stage, const struct verb *verb, const struct slice *argv,
                      unsigned argc, int version, int line) {
     struct session *session = stage->session;
-    struct call call = {.session = session, .verb = verb, .argc = argc, .argv = argv};
+    enum error_kind kind = ERROR_KIND_ORDINARY;
+    struct call call = {
+        .session = session, .verb = verb, .argc = argc, .argv = argv, .error_kind = &kind};
     session->version = version;
     session->replies.answered = false;
     stage->host.stats.commands++; /* seeds random commands */
@@ -228,6 +239,7 @@ static void run_verb(struct stage *stage, const struct verb *verb, const struct 
     } else if (run_directly(stage, &call, line)) {
         return;
     }
+    note_error(stage, kind);
     call_end(session);
     run_ops(stage, verb, line);
     while (session_may_render(session)) {
@@ -312,8 +324,8 @@ bool stage_allows(const struct stage *stage, const struct slice *argv, unsigned 
     return leaf != NULL && refusal_of(stage, leaf) == NULL;
 }
 
-static struct slice call_command(struct stage *stage, const struct slice *argv, unsigned argc,
-                                 int version, int line) {
+struct slice stage_call(struct stage *stage, const struct slice *argv, unsigned argc, int version,
+                        int line) {
     const struct verb *verb = verb_find(argv[0]);
     const struct verb *leaf = verb_resolve_subcommand(verb, argc, argv);
     if (verb == NULL) {
@@ -340,32 +352,6 @@ static struct slice call_command(struct stage *stage, const struct slice *argv, 
     }
     run_verb(stage, verb, argv, argc, version, line);
     return buffer_slice(&stage->reply);
-}
-
-/* The data commands of Redis have only these error codes, so any other one reports a limit. */
-static bool is_limit_error(struct slice reply) {
-    static const char *const codes[] = {"-ERR", "-WRONGTYPE", "-NOGROUP", "-BUSYGROUP",
-                                        "-INVALIDOBJ"};
-    if (reply.size == 0 || reply.data[0] != '-') {
-        return false;
-    }
-    struct slice code = slice_cut(&reply, ' ');
-    for (size_t i = 0; i < sizeof codes / sizeof codes[0]; i++) {
-        if (slice_equal(code, slice_of(codes[i]))) {
-            return slice_equal(reply, slice_of(SCRIPT_OTHER_DATABASE "\r\n"));
-        }
-    }
-    return true;
-}
-
-struct slice stage_call(struct stage *stage, const struct slice *argv, unsigned argc, int version,
-                        int line) {
-    stage->session->replies.has_met_limit = false;
-    struct slice reply = call_command(stage, argv, argc, version, line);
-    if (is_limit_error(reply) || stage->session->replies.has_met_limit) {
-        stage_note_limit(stage);
-    }
-    return reply;
 }
 
 void stage_note_limit(struct stage *stage) {

@@ -408,7 +408,7 @@ void waiter_start(struct call *call, const struct command *attempt, const struct
     struct session *session = call->session;
     ASSERT(session->waiter == NULL && command_rules[blocking->probe].n_letters <= 2);
     if (session->parent != NULL) { /* A receipt needs the acknowledgments of its own socket. */
-        call_error(call, "ERR", "a command cannot block on a multiplexed connection");
+        call_error(call, ERROR_GENERIC, "a command cannot block on a multiplexed connection");
         return;
     }
     consumer_open(session);

@@ -15,7 +15,6 @@ struct session_replies {
     struct buffer *current; /* the current command's output, or NULL before it writes any */
     size_t current_start;
     bool answered;       /* the current command has replied or submitted */
-    bool has_met_limit;  /* see call_note_limit(); its readers reset it before a command */
     struct buffer *push; /* where a push is being written, else NULL */
     size_t push_start;
 

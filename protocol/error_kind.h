@@ -1,0 +1,22 @@
+/* Decides whether an error is one of our own limits.
+ *
+ * As in Redis, a failed command normally leaves the earlier writes of its transaction or script in
+ * place. Applications do not expect the errors that Redis lacks, so those discard the writes. */
+#pragma once
+
+#include "base/error.h"
+
+enum error_kind {
+    /* The data commands of Redis fail in the same way. Nothing is rolled back. */
+    ERROR_KIND_ORDINARY,
+    /* The command cannot run here or now. This rolls back a script that does not handle it. */
+    ERROR_KIND_RESTRICTION,
+    /* A limit of the gateway that acts as a restriction below feature level 7. */
+    ERROR_KIND_LEVEL_7_LIMIT,
+    /* This rolls back such a script, and also a transaction. */
+    ERROR_KIND_LIMIT
+};
+
+/* Returns the kind of an error whose writer has not chosen another one. Replicas roll back by this
+ * result, so it must not change for an existing code. */
+enum error_kind error_kind_of(enum error_code code);
