@@ -44,3 +44,12 @@ bool origin_parse(const char *text, struct origin *origin) {
     }
     return is_valid;
 }
+
+bool origin_shares_tag(const struct origin *origin, uint64_t cluster_id) {
+    for (unsigned i = 0; i < origin->n_ancestors; i++) {
+        if (origin_tag(origin->ancestors[i]) == origin_tag(cluster_id)) {
+            return true;
+        }
+    }
+    return false;
+}

@@ -37,3 +37,15 @@ void origin_set_parent(struct origin *origin, uint64_t parent_id, const char *pa
 void origin_format(const struct origin *origin, char text[ORIGIN_TEXT_SIZE]);
 /* Returns false if the text is empty or malformed. */
 bool origin_parse(const char *text, struct origin *origin);
+
+/* A cursor of PROJECT LIST has no room for the ID of a restored cluster, so it carries a tag from 1
+ * to this maximum. Random tags would collide too often, so a new cluster chooses an ID whose tag
+ * none of its ancestors has. */
+enum { ORIGIN_TAG_MAX = (1 << 13) - 1 };
+
+static inline uint64_t origin_tag(uint64_t cluster_id) {
+    return 1 + cluster_id % ORIGIN_TAG_MAX;
+}
+
+/* Whether an ancestor has the same tag as this ID. */
+bool origin_shares_tag(const struct origin *origin, uint64_t cluster_id);

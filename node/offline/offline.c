@@ -416,6 +416,9 @@ static enum error_code assign_new_cluster_id(const struct survivor *survivor,
         return error_set_errno(error, errno, "cannot get random bytes");
     }
     cluster_id |= 1;
+    while (origin_shares_tag(&origin, cluster_id)) {
+        cluster_id += 2;
+    }
     enum error_code code = restore_origin_save(dir, cluster_id, &origin, error);
     return code == ERROR_NONE ? identity_join(dir, identity, cluster_id, IDENTITY_MEMBER, error)
                               : code;

@@ -375,6 +375,9 @@ BUGS: dict[str, tuple[str, ...]] = {
     "recover-reuses-versions": (
         "a forced recovery continues from the log indexes of the surviving node",
         "node/offline/offline.c", "restore_base(floor, wall_ms);", "floor.index + 1;"),
+    "recover-reuses-cursor-tag": (
+        "a recovered cluster accepts its ancestor's cursors", "scenario/forced_recoveries_refuse",
+        "node/offline/offline.c", "origin_shares_tag(&origin, cluster_id)", "false"),
     "shared-file-reused": (
         "new rows are written into a file that a snapshot or another shard still has",
         "unit/rows_room", "os/fs.c", "info.st_nlink == 1 ?", "info.st_nlink >= 1 ?",

@@ -4,7 +4,6 @@
 #include <string.h>
 
 #include "base/checked.h"
-#include "base/prng.h"
 #include "node/cluster/join/restore_file.h"
 #include "node/router/forward.h"
 #include "os/clock.h"
@@ -17,7 +16,8 @@ struct restore {
     void *data;
     struct restore_record record;
     struct restore_vote saved;
-    unsigned n_rebasing; /* jobs in flight */
+    struct origin origin; /* has no ancestors if it is unknown */
+    unsigned n_rebasing;  /* jobs in flight */
 };
 
 struct restore *restore_new(const struct local_node *local, struct shards *shards,
@@ -35,12 +35,8 @@ const struct restore_vote *restore_saved_vote(const struct restore *restore) {
     return &restore->saved;
 }
 
-/* Two restores of one backup get different ids, and therefore separate archives. The upper half
- * stays, so that a node that starts late recognizes the nodes that know the result. */
 static uint64_t final_id(const struct restore_record *record) {
-    struct prng prng;
-    prng_seed(&prng, record->poll.own.chosen);
-    return record->provisional_id ^ (prng_next(&prng) >> RESTORE_ID_HALF_BITS | 1);
+    return restore_cluster_id(record->provisional_id, record->poll.own.chosen);
 }
 
 bool restore_has_same_backup(const struct restore *restore, const struct peer_identity *peer) {
@@ -62,6 +58,11 @@ enum error_code restore_open(struct restore *restore, struct error *error) {
     restore->saved = record->poll.own;
     if (code != ERROR_NONE || !local_is_restoring(restore->local)) {
         return code;
+    }
+    char origin[ORIGIN_TEXT_SIZE];
+    restore_origin_load(restore->local->config->data_dir, record->provisional_id, origin);
+    if (!origin_parse(origin, &restore->origin)) {
+        restore->origin.n_ancestors = 0;
     }
     say_info("waiting for a majority of the restored nodes", "nodes=%u detail=%s",
              record->poll.n_voters, "restore the other nodes from the same backup and start them");
@@ -101,7 +102,8 @@ static void rebase_shards(struct restore *restore) {
 }
 
 static uint64_t own_candidate(struct restore *restore) {
-    return restore_base(restore->record.floor, clock_wall_ms());
+    uint64_t base = restore_base(restore->record.floor, clock_wall_ms());
+    return restore_base_with_new_tag(base, restore->record.provisional_id, &restore->origin);
 }
 
 /* PEER_MESSAGE_RESTORE: provisional id u64, the sender's candidate u64, its vote 4 x u64. */

@@ -2,6 +2,8 @@
 
 #include <inttypes.h>
 
+#include "base/prng.h"
+
 enum {
     SKEW_MS = 60000,    /* tolerated between the clocks of the old hosts and the new ones */
     HEADROOM_SHIFT = 47 /* with WALL_MAX_MS, a restore uses at most 1/32 of the remaining range */
@@ -47,4 +49,19 @@ uint64_t restore_base(struct restore_floor floor, uint64_t wall_ms) {
     uint64_t by_time = floor.wall_ms * RESTORE_INDEXES_PER_MS;
     uint64_t least = (floor.index > by_time ? floor.index : by_time) + MARGIN;
     return least + wall_ms % WALL_MAX_MS * ((RESTORE_BASE_MAX - least) >> HEADROOM_SHIFT);
+}
+
+uint64_t restore_cluster_id(uint64_t provisional_id, uint64_t base) {
+    struct prng prng;
+    prng_seed(&prng, base);
+    return provisional_id ^ (prng_next(&prng) >> RESTORE_ID_HALF_BITS | 1);
+}
+
+uint64_t restore_base_with_new_tag(uint64_t base, uint64_t provisional_id,
+                                   const struct origin *origin) {
+    while (base < RESTORE_BASE_MAX &&
+           origin_shares_tag(origin, restore_cluster_id(provisional_id, base))) {
+        base++;
+    }
+    return base;
 }

@@ -40,3 +40,13 @@ enum error_code restore_floor_check(struct restore_floor floor, struct error *er
 bool restore_clock_is_plausible(struct restore_floor floor, uint64_t wall_ms);
 /* The floor must have passed restore_floor_check(). */
 uint64_t restore_base(struct restore_floor floor, uint64_t wall_ms);
+
+/* The final cluster id differs from the provisional one only in this many lower bits. */
+enum { RESTORE_ID_HALF_BITS = 32 };
+
+/* Two restores of one backup get different ids, and therefore separate archives. The upper half
+ * stays, so that a node that starts late recognizes the nodes that know the result. */
+uint64_t restore_cluster_id(uint64_t provisional_id, uint64_t base);
+/* Returns the first base from `base` on whose cluster id shares no tag with an ancestor. */
+uint64_t restore_base_with_new_tag(uint64_t base, uint64_t provisional_id,
+                                   const struct origin *origin);

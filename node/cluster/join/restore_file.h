@@ -9,9 +9,6 @@
 #include "node/cluster/join/restore_base.h"
 #include "node/cluster/join/restore_vote.h"
 
-/* The final cluster id differs from the provisional one only in this many lower bits. */
-enum { RESTORE_ID_HALF_BITS = 32 };
-
 struct restore_record {
     /* The cluster id until the base is chosen. It depends only on the backup and the configuration,
      * so it is the same on every node, and in every restore of that backup. */

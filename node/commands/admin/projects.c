@@ -3,6 +3,7 @@
 #include <inttypes.h>
 #include <stdio.h>
 
+#include "backup/format/origin.h"
 #include "base/assert.h"
 #include "base/mem.h"
 #include "base/number.h"
@@ -288,7 +289,7 @@ void verb_project_info(struct call *call) {
  * and the next key in hexadecimal follow the number. */
 
 enum { CURSOR_PROJECT_BITS = 48, LIST_COUNT_DEFAULT = 100, LIST_TRIES = 100 };
-enum { CURSOR_TAG_SHIFT = 34, CURSOR_TAG_MAX = (1 << 13) - 1 };
+enum { CURSOR_TAG_SHIFT = 34 };
 #define CURSOR_OF_CHILD ((uint64_t)1 << (CURSOR_PROJECT_BITS - 1))
 
 static const char split_is_unknown[] =
@@ -356,7 +357,7 @@ static bool skip_leaderless(struct list_step *step, const struct session *sessio
 
 static uint64_t cursor_tag(const struct session *session) {
     uint64_t id = session->host->restored_id;
-    return id != 0 ? 1 + id % CURSOR_TAG_MAX : 0;
+    return id != 0 ? origin_tag(id) : 0;
 }
 
 static uint64_t cursor_at(const struct session *session, unsigned shard, uint64_t after) {
@@ -503,7 +504,7 @@ static bool parse_list(struct call *call, struct list_options *options) {
     }
     options->kind = is_due ? COMMAND_DUE_QUEUES_FROM : COMMAND_PROJECT_LIST;
     options->key.size = is_due ? options->key.size : 0;
-    uint64_t tag = (uint64_t)options->cursor >> CURSOR_TAG_SHIFT & CURSOR_TAG_MAX;
+    uint64_t tag = (uint64_t)options->cursor >> CURSOR_TAG_SHIFT & ORIGIN_TAG_MAX;
     if (options->cursor != 0 && tag != cursor_tag(call->session)) {
         return REJECT(call, "invalid cursor");
     }

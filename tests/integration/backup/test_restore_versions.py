@@ -74,8 +74,10 @@ class RestoreVersionsTest(Splits, Archives):
     def assert_refused(self, held):
         for words, error in held.items():
             for node in self.cluster.running():
-                with self.assertRaisesRegex(ReplyError, error):
-                    node.call(*words)
+                with node.client() as client:
+                    reply = client.pipeline([words])[0]
+                self.assertIsInstance(reply, ReplyError, f"node {node.id} accepted {words}")
+                self.assertRegex(reply.text, error, f"the reply of node {node.id} to {words}")
 
     @gate_asan
     @sanitizer

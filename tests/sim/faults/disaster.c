@@ -13,6 +13,7 @@
 #include "tests/sim/checks/splits.h"
 #include "tests/sim/faults/resets.h"
 #include "tests/sim/faults/upgrades.h"
+#include "tests/sim/platform/posix.h"
 #include "tests/sim/platform/uv.h"
 #include "tests/sim/scenario.h"
 #include "tests/sim/workloads/journal.h"
@@ -276,6 +277,16 @@ bool disaster_rebuild(void) {
         journal_audit(cluster_some_member(), 0);
     }
     return true;
+}
+
+void disaster_recover_in_place(struct node *node, uint64_t random_id) {
+    disaster_note_versions();
+    node_kill(node, false);
+    splits_forget();
+    uv_loop_observer = check_new_cluster;
+    posix_set_next_random(random_id);
+    EXPECT(run_tool(node, recover, &node->config, 0) > 0);
+    node_start(node);
 }
 
 /* ---- interrupted restores ---- */

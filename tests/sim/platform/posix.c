@@ -368,10 +368,20 @@ int __wrap_usleep(useconds_t us) {
     return 0;
 }
 
+static uint64_t next_random;
+
+void posix_set_next_random(uint64_t value) {
+    next_random = value;
+}
+
 ssize_t __wrap_getrandom(void *data, size_t size, unsigned flags) {
     (void)flags;
     for (size_t i = 0; i < size; i++) {
         ((uint8_t *)data)[i] = (uint8_t)kernel_random(256);
+    }
+    if (next_random != 0 && size == sizeof next_random) {
+        memcpy(data, &next_random, size);
+        next_random = 0;
     }
     return (ssize_t)size;
 }

@@ -13,6 +13,8 @@
 
 /* Closes the files of a process that ended. */
 void posix_process_ended(struct process *process);
+/* Makes the next getrandom() of eight bytes return this value, which must not be 0. */
+void posix_set_next_random(uint64_t value);
 /* Returns false on timeout. UINT64_MAX waits forever. */
 bool posix_cond_wait_for(pthread_cond_t *condition, pthread_mutex_t *mutex, uint64_t ns);
 

@@ -16,6 +16,17 @@ TEST(a_later_restore_exceeds_what_an_earlier_one_can_have_issued) {
     assert_true(restore_base(backup, NOW_MS + 2000) > second + 1000000);
 }
 
+TEST(a_restored_cluster_avoids_the_cursor_tags_of_its_ancestors) {
+    enum { PROVISIONAL_ID = 7 };
+    const uint64_t base = NOW_MS * RESTORE_INDEXES_PER_MS;
+    struct origin origin = {0};
+    for (unsigned n = 0; n < 3; n++) {
+        assert_int_equal(restore_base_with_new_tag(base, PROVISIONAL_ID, &origin), base + n);
+        origin.ancestors[origin.n_ancestors++] =
+            restore_cluster_id(PROVISIONAL_ID, base + n) + ORIGIN_TAG_MAX;
+    }
+}
+
 TEST(a_wrong_clock_leaves_a_margin_and_still_separates_restores) {
     const struct restore_floor backup = {.index = NOW_MS * 1024, .wall_ms = NOW_MS + DAY_MS};
     const uint64_t walls_ms[] = {0, NOW_MS - DAY_MS, NOW_MS + 1, 100 * NOW_MS};
