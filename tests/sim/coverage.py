@@ -11,16 +11,12 @@ the run that recovers from such a fault is counted.
 
 from __future__ import annotations
 
-import json
-import os
 import re
-import subprocess
 import sys
 from collections import Counter, defaultdict
-from pathlib import Path
 
-ROOT = Path(__file__).resolve().parents[2]
-BUILD = ROOT / "build-coverage"
+from gcov_build import BUILD, ROOT, build, read_counters, run
+
 SWARM = ["--swarm", "--seeds", "6", "--seconds", "3", "--minutes", "60", "--no-shrink"]
 # The unit tests that inject faults or work on damaged or shared files.
 UNIT_TESTS = """
@@ -45,23 +41,8 @@ VERBS = ("remove|delete|unlink|detach|discard|drop|purge|abandon|vacate|truncate
 DESTRUCTIVE = re.compile(rf"\b(?!list_|shard_set_|sqlite3_)(\w+_)?({VERBS})(_\w+)?\(")
 
 
-def run(*command: str | Path) -> None:
-    result = subprocess.run(command, cwd=ROOT, capture_output=True, check=False)
-    if result.returncode != 0:
-        sys.stderr.buffer.write(result.stdout + result.stderr)
-        sys.exit(f"coverage.py: {command[0]} failed")
-
-
-def build() -> None:
-    run("cmake", "-B", BUILD, "-G", "Ninja", "-DCMAKE_BUILD_TYPE=None", "-DCMAKE_C_COMPILER=gcc",
-        "-DCMAKE_C_FLAGS=--coverage -Og")
-    run("cmake", "--build", BUILD, "--parallel", str(os.cpu_count() or 1), "--target", "sim",
-        "invoke-kvd", "invoke-kv", *(f"test_{name}" for name in UNIT_TESTS))
-
-
 def run_tests() -> None:
-    for counters in BUILD.rglob("*.gcda"):
-        counters.unlink()
+    build("sim", "invoke-kvd", "invoke-kv", *(f"test_{name}" for name in UNIT_TESTS))
     for name in UNIT_TESTS:
         run(BUILD / f"tests/unit/test_{name}")
     run(BUILD / "tests/sim/sim", "--scenarios")
@@ -71,14 +52,8 @@ def run_tests() -> None:
 
 def count_lines() -> Counter[tuple[str, str, int]]:
     """Returns how often each relevant line ran, by file, function and line number."""
-    notes = [path for part in ("os", "raft", "node") for path in (BUILD / part).rglob("*.gcno")]
-    if not notes:
-        sys.exit("coverage.py: there is no coverage build; run without --report first")
-    output = subprocess.run(["gcov", "--json-format", "--stdout", *map(str, notes)],
-                            capture_output=True, check=True).stdout
     counts: Counter[tuple[str, str, int]] = Counter()
-    for file in (file for unit in output.splitlines() for file in json.loads(unit)["files"]):
-        path = os.path.relpath(BUILD / file["file"], ROOT)
+    for path, file in read_counters():
         if not SOURCES.fullmatch(path):
             continue
         text = (ROOT / path).read_text(encoding="utf-8").split("\n")
@@ -106,7 +81,6 @@ def main(arguments: list[str]) -> int:
         print(__doc__)
         return 64
     if not arguments:
-        build()
         run_tests()
     report()
     return 0
