@@ -24,7 +24,7 @@ static enum check_scope scope_of(const struct project *project, struct slice own
     if (!slice_equal(project_owner(project_name(project)), owner)) {
         return SCOPE_OTHER;
     }
-    return project->is_staged ? SCOPE_STAGED : SCOPE_OWN;
+    return project->is_staged ? SCOPE_STAGED : project->holds_pages ? SCOPE_PAGES : SCOPE_OWN;
 }
 
 static uint64_t fingerprint_project(const struct project *project, bool has_expiring) {
@@ -106,7 +106,7 @@ void request_check_begin(struct request_check *check, struct operation_context *
 /* ---- what a request may change ---- */
 
 enum {
-    CHANGES_OWN = 1 << SCOPE_OWN | 1 << SCOPE_STAGED,
+    CHANGES_OWN = 1 << SCOPE_OWN | 1 << SCOPE_PAGES | 1 << SCOPE_STAGED,
     CHANGES_ALL = (1 << CHECK_SCOPES) - 1,
     CREATES_EMPTY_DATABASES = 1 << CHECK_SCOPES
 };
@@ -141,6 +141,10 @@ static unsigned allowed_changes(const struct request_check *check, const struct 
     unsigned discards = result->kind == RESULT_ERROR && result->integer == REFUSAL_STAGE_QUOTA
                             ? 1 << SCOPE_STAGED
                             : 0;
+    /* Any attempt to pop confirms the delivery of the connection's previous pop. */
+    if (command_has_trait(kind, TRAIT_HAS_RECEIPT)) {
+        discards |= 1 << SCOPE_PAGES;
+    }
     if (command_has_trait(kind, TRAIT_NESTS) &&
         (result_is_limit(result) || result_is_postponed(result))) {
         return check->state.level >= MACHINE_LEVEL_7 ? discards : CHANGES_OWN;
@@ -186,7 +190,8 @@ static const char *compare_projects(const struct request_check *check,
                                     const struct operation_context *context, struct slice owner,
                                     unsigned allowed) {
     static const char *const names[CHECK_SCOPES] = {
-        "its own project", "its staged keys", "usage records or credentials", "another project"};
+        "its own project", "its pages or receipts", "its staged keys",
+        "usage records or credentials", "another project"};
     uint64_t after[CHECK_SCOPES] = {0};
     take_fingerprints(check, (struct survey){context, owner, after},
                       (allowed & CREATES_EMPTY_DATABASES) != 0 ? check->last_project_id

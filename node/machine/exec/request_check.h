@@ -13,6 +13,7 @@
 /* How a project of any kind relates to the request's project. */
 enum check_scope {
     SCOPE_OWN,
+    SCOPE_PAGES,  /* the companions of its live databases */
     SCOPE_STAGED, /* its own replacement */
     SCOPE_SHARED, /* usage records and named credentials */
     SCOPE_OTHER,
