@@ -42,7 +42,7 @@ function(add_simulator name)
   add_dependencies(${name} node lsm machine consensus backup protocol os base)
   target_link_options(${name} PRIVATE ${SIM_LINK_OPTIONS})
   target_link_libraries(${name} PRIVATE
-    ikv_flags $<TARGET_FILE:node> $<TARGET_FILE:machine> $<TARGET_FILE:lsm> $<TARGET_FILE:consensus>
+    ikv_generator ikv_flags $<TARGET_FILE:node> $<TARGET_FILE:machine> $<TARGET_FILE:lsm> $<TARGET_FILE:consensus>
     $<TARGET_FILE:backup> $<TARGET_FILE:protocol> $<TARGET_FILE:os> $<TARGET_FILE:base>
     PkgConfig::RAFT PkgConfig::SQLITE PkgConfig::EXPAT PkgConfig::OPENSSL Threads::Threads ${CMAKE_DL_LIBS} m)
 endfunction()

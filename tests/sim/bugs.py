@@ -678,6 +678,23 @@ BUGS: dict[str, tuple[str, ...]] = {
         "compaction drops the rows of a clear that was rolled back",
         "unit/rollback", "node/lsm/point_access.c",
         "&clear, sizeof clear);\n        return;", "&clear, sizeof clear);"),
+    "edits-finish-early": (
+        "STAGE COMMIT hashes the edited rows of all projects, but a rollback restores one project's digest",
+        "unit/generated", "node/machine/keyspace/rows.c",
+        "&keyspace->edited, project->rows_id)", "&keyspace->edited, project->id)",
+        "projects_by_rows_id(", "projects_by_id(",
+        "    ASSERT(keyspace->savepoint == NULL);\n", "    void lsm_end_edit(struct lsm *, struct memtable_row *);\n",
+        "cached->row.hash = hash;", "lsm_end_edit(keyspace->lsm, cached); cached->row.hash = hash;",
+        "buffer_free(&keyspace->edited);", "if (keyspace->savepoint == NULL) { buffer_free(&keyspace->edited); }",
+        "    struct project *pages = keyspace_companion(keyspace, database);",
+        "    rows_finish_edits(keyspace);\n    struct project *pages = keyspace_companion(keyspace, database);",
+        "node/lsm/memtable/undo_log.c",
+        "void undo_log_update_metadata(",
+        '#include "node/lsm/lsm_internal.h"\n'
+        "void lsm_end_edit(struct lsm *, struct memtable_row *);\n"
+        "void lsm_end_edit(struct lsm *lsm, struct memtable_row *kept) {\n"
+        "    if (lsm->undo.is_open) { save_metadata(&lsm->undo, kept); }\n}\n"
+        "void undo_log_update_metadata("),
     "edit-stays-staged": (
         "a replacement keeps the old hash of a row that its entry has edited",
         "unit/rollback", "node/machine/keyspace/rows.c",

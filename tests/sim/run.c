@@ -69,6 +69,7 @@ static struct workload_options plan_workloads(uint64_t seed, const struct client
     options.collections = prng_below(&prng, 2) == 0;
     options.waiters = prng_below(&prng, 4) == 0;
     options.caches = prng_below(&prng, 4) == 0;
+    options.generated = prng_below(&prng, 3) == 0;
     return options;
 }
 

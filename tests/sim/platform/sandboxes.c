@@ -5,7 +5,7 @@
  *   move  Moves ARGV[1] from KEYS[1] to KEYS[2], and increments KEYS[3] and KEYS[4].
  *         Returns both balances and the last counter.
  *   tell  Returns the value of KEYS[1].
- *   call  Runs ARGV as a command, whose keys the engine has to fetch or guess.
+ *   call  Runs ARGV as commands, whose keys the engine has to fetch or guess; see call_script.h.
  *   slow  Like `add`, but takes ARGV[2] milliseconds.
  *
  * Frames are delayed, and a sandbox sometimes dies with several scripts. */
@@ -16,6 +16,7 @@
 #include "node/sandbox/engine/runner.h"
 #include "node/scripts/sandboxes_uv.h"
 #include "protocol/resp.h"
+#include "tests/generator/call_script.h"
 #include "tests/sim/platform/kernel.h"
 
 /* Below level 6, a batch may take twice this, because one that is told to stop gets 2 s more. */
@@ -69,7 +70,7 @@ static bool interpret(void *data, const struct script_call *call, struct buffer 
     if (n == 0) { /* SCRIPT LOAD only checks the script. */
         resp_write_simple(reply, "OK");
     } else if (slice_equal(call->text, slice_of("call"))) {
-        buffer_append_slice(reply, stage_call(stage, words, n, 2, 0));
+        buffer_append_slice(reply, call_script_run(stage, words, n, NULL));
     } else if (slice_equal(call->text, slice_of("tell"))) {
         buffer_append_slice(
             reply, stage_call(stage, (struct slice[]){slice_of("GET"), words[0]}, 2, 2, 0));

@@ -7,6 +7,7 @@
  *   caches  CLIENT TRACKING invalidates every outdated value in time.
  *   tokens  Only valid tokens can access a project. This needs authentication.
  *   collections  Long-lived collections of all types match a model; see journal.h.
+ *   generated  Random requests of the whole command table keep the state machine's invariants.
  *   waiters  Blocking pops deliver each element to exactly one client. */
 #pragma once
 
@@ -22,6 +23,7 @@ struct workload_options {
     bool collections;
     bool waiters;
     bool caches;
+    bool generated;
     uint64_t think_ns;         /* mean pause between operations */
     uint64_t reply_timeout_ns; /* reply timeout, after which a worker tries another node */
 };

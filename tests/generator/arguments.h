@@ -1,0 +1,21 @@
+/* Writes commands with random arguments. Keys, members and IDs come from small sets, so that
+ * commands meet each other's data. */
+#pragma once
+
+#include "base/prng.h"
+#include "protocol/commands/table.h"
+
+enum { ARGUMENT_TEXT_SIZE = 48 };
+
+struct arguments {
+    struct prng prng;
+    char project[ARGUMENT_TEXT_SIZE];
+    char lease_token[ARGUMENT_TEXT_SIZE]; /* from the latest QTAKE */
+    uint64_t now_ms;                      /* approximately, for absolute expiry times */
+};
+
+/* Appends space-separated words, none of which is empty. A script's own arguments are left out. */
+void arguments_put_command(struct arguments *arguments, const struct verb *verb,
+                           struct buffer *out);
+/* Appends a key that usually has the type of this group of commands. */
+void arguments_put_key(struct prng *prng, const char *group, struct buffer *out);
