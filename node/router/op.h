@@ -24,24 +24,6 @@ typedef void (*op_done)(struct op *op, struct result *result);
  */
 enum { OP_GRANT_BYTES_MAX = 16 << 20 };
 
-/* The life cycle of an operation. op_set_state() allows only the moves that are marked here, and
- * router_check() verifies the lists.
- *
- *     from \ to  NEW QUE PAR BAT PRO FOR REA ANS POS MOV FIN   op.link is in
- *     NEW         .   x   x   x   x   x   x   .   x   x   x    no list
- *     QUEUED      .   .   x   x   x   x   x   .   x   .   x    project_queue.ops
- *     PARKED      .   .   x   x   x   x   x   .   x   x   x    route.parked, router_hold.ops
- *     BATCHED     .   .   x   .   x   .   .   .   .   .   .    route.inflight
- *     PROPOSED    .   .   x   .   .   .   .   .   x   x   x    route.inflight
- *     FORWARDED   .   .   x   .   .   .   x   x   x   x   x    route.inflight, remote_reads.sent
- *     READING     .   .   x   .   .   x   .   .   x   x   x    see below
- *     ANSWERED    .   .   .   .   .   .   x   .   .   x   x    remote_reads.sent
- *     POSTPONED   .   x   .   .   .   .   .   .   x   x   x    project_queue.ops
- *     MOVING      x   .   .   .   .   .   .   .   .   x   x    router.gate
- *     FINISHED    .   .   .   .   .   .   .   .   .   .   .    router.finished
- *
- * A linearizable read in OP_READING is in lead.confirming, lead.reading or lead.deferred.reads of
- * its route, and any other read is in local.reads. While a job has the read, it is in no list. */
 enum op_state {
     OP_NEW,       /* is being routed; this state never outlasts a call of the router */
     OP_QUEUED,    /* waits for its turn in its project's queue */
@@ -55,6 +37,32 @@ enum op_state {
     OP_MOVING,    /* waits for the child of a split; see router_moves.c */
     OP_FINISHED   /* has its result, and waits for router_deliver_results() */
 };
+
+/* The life cycle of an operation. An x allows the move from the row's state to the column's, and
+ * the comment names the list that holds op.link, which router_check() verifies. The results that
+ * move a parked operation are late ones of an earlier attempt.
+ *
+ * A linearizable read in OP_READING is in lead.confirming, lead.reading or lead.deferred.reads of
+ * its route, and any other read is in local.reads. While a job has the read, it is in no list. */
+static inline bool op_move_is_legal(enum op_state from, enum op_state to) {
+    /* clang-format off */
+    static const char *const moves[] = {
+        /*                NE QU PA BA PR FO RE AN PO MO FI */
+        [OP_NEW]       = ".  x  x  x  x  x  x  .  x  x  x", /* no list */
+        [OP_QUEUED]    = ".  .  x  x  x  x  x  .  x  .  x", /* project_queue.ops */
+        [OP_PARKED]    = ".  .  x  x  x  x  x  .  x  x  x", /* route.parked, router_hold.ops */
+        [OP_BATCHED]   = ".  .  x  .  x  .  .  .  .  .  .", /* route.inflight */
+        [OP_PROPOSED]  = ".  .  x  .  .  .  .  .  x  x  x", /* route.inflight */
+        [OP_FORWARDED] = ".  .  x  .  .  .  x  x  x  x  x", /* route.inflight, remote_reads.sent */
+        [OP_READING]   = ".  .  x  .  .  x  .  .  x  x  x", /* see above */
+        [OP_ANSWERED]  = ".  .  .  .  .  .  x  .  .  x  x", /* remote_reads.sent */
+        [OP_POSTPONED] = ".  x  .  .  .  .  .  .  x  x  x", /* project_queue.ops */
+        [OP_MOVING]    = "x  .  .  .  .  .  .  .  .  x  x", /* router.gate */
+        [OP_FINISHED]  = ".  .  .  .  .  .  .  .  .  .  .", /* router.finished */
+    };
+    /* clang-format on */
+    return moves[from][3 * to] == 'x';
+}
 
 /* Where a read may be answered; see docs/guarantees.md. */
 enum read_level {
@@ -161,8 +169,33 @@ struct op {
     struct read_arrival audit; /* OP_READING at the leader, in a checked build */
 };
 
+/* Whether this is a session or eventual read, which any replica can serve. */
+static inline bool op_is_replica_read(const struct op *op) {
+    return !op->is_write && op->level != READ_LINEARIZABLE;
+}
+
 /* Whether the move is legal, both by the table above and for this kind of operation. */
-bool op_may_enter(const struct op *op, enum op_state state);
+static inline bool op_may_enter(const struct op *op, enum op_state state) {
+    if (!op_move_is_legal(op->routing.state, state)) {
+        assert_note("illegal move of an operation: from, to", op->routing.state, state);
+        return false;
+    }
+    switch (state) {
+    case OP_QUEUED:
+    case OP_PARKED:
+    case OP_POSTPONED:
+        return !op_is_replica_read(op);
+    case OP_BATCHED:
+    case OP_PROPOSED:
+        return op->is_write;
+    case OP_READING:
+        return !op->is_write;
+    case OP_ANSWERED:
+        return op_is_replica_read(op);
+    default:
+        return true;
+    }
+}
 
 static inline void op_set_state(struct op *op, enum op_state state) {
     CHECKED_ASSERT(op_may_enter(op, state));
@@ -173,17 +206,17 @@ static inline bool op_may_be_applied(const struct op *op) {
     return op->is_write && (op->routing.state == OP_PROPOSED || op->routing.state == OP_FORWARDED);
 }
 
-/* Whether this is a session or eventual read, which any replica can serve. */
-static inline bool op_is_replica_read(const struct op *op) {
-    return !op->is_write && op->level != READ_LINEARIZABLE;
-}
-
 static inline bool op_is_in_job(const struct op *op) {
     return !op->is_write && op->routing.read.job != NULL;
 }
 
 /* Prepares a finished operation for another submission. Its waiting time keeps accumulating. */
-void op_reset(struct op *op);
+static inline void op_reset(struct op *op) {
+    op->is_withdrawn = false;
+    op->seen_index = 0;
+    op->index = 0;
+    op->script_cpu_ms = 0;
+}
 
 static inline void op_free_command(struct op *op) {
     if (op->holder == NULL) {
