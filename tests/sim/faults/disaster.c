@@ -195,6 +195,35 @@ static bool recover_survivor(void) {
     return true;
 }
 
+static void add_keys(void *data) {
+    struct machine_state *sum = data;
+    for (unsigned k = 0; k < survivor->config.shards; k++) {
+        struct error error = {0};
+        struct machine *machine = open_shard(k);
+        expect_success(machine_check(machine, &error), &error);
+        sum->keys += machine_state(machine).keys;
+        sum->used_bytes += machine_state(machine).used_bytes;
+        machine_close(machine);
+    }
+}
+
+/* A restore to another number of shards copies each project, and must neither lose nor add keys. */
+static void check_resharding(const struct disk *backup) {
+    struct machine_state sum = {0};
+    struct disk *original = survivor->host->disk;
+    insert_copy(survivor, backup);
+    survivor->config.shards = 1 + (manifest.n_shards + kernel_random(3)) % 4;
+    EXPECT(run_tool(survivor, restore, &survivor->config, 0) > 0);
+    EXPECT(run_tool(survivor, add_keys, &sum, 0) > 0);
+    for (unsigned k = 0; k < manifest.n_shards; k++) {
+        sum.keys -= manifest.shards[k].keys;
+        sum.used_bytes -= manifest.shards[k].used_bytes;
+    }
+    EXPECT(sum.keys == 0 && sum.used_bytes == 0);
+    survivor->host->disk = original;
+    cover("restores to another number of shards");
+}
+
 static bool restore_members(void) {
     struct disk *backup = survivor->host->disk;
     if (run_tool(survivor, back_up, backup, 0) == 0) {
@@ -203,6 +232,9 @@ static bool restore_members(void) {
     for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
         cluster_node(i)->listed = cluster_node(i)->member;
         cluster_node(i)->joins = false;
+    }
+    if (survivor->member) {
+        check_resharding(backup);
     }
     for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
         struct node *node = cluster_node(i);

@@ -248,7 +248,7 @@ const char *loss_outcome(unsigned node) {
     return reply;
 }
 
-static bool survivors_are_connected(void) {
+bool loss_survivors_are_connected(void) {
     EACH_NODE(from) {
         EACH_NODE(to) {
             if (!is_lost(from) &&
@@ -276,7 +276,7 @@ static void crash_survivor(void) {
 void loss_recover(unsigned crashes) {
     for (unsigned attempt = 0;; attempt++) {
         unsigned node = some_survivor();
-        UNTIL(survivors_are_connected());
+        UNTIL(loss_survivors_are_connected());
         const char *plan = loss_plan(node);
         if (strstr(plan, "[quorum_intact]") != NULL ||
             strstr(plan, "[recovery_needs_backup") != NULL) {

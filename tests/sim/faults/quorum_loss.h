@@ -18,6 +18,8 @@ void loss_check_counters(void);
 
 /* Sets of nodes are bit masks, as in partition_network(). */
 void loss_kill(uint64_t nodes);
+/* Whether the survivors reach each other, and have noticed that the other nodes are gone. */
+bool loss_survivors_are_connected(void);
 /* Returns the reply to CLUSTER RECOVER PLAN once the node is no longer busy. */
 const char *loss_plan(unsigned node);
 const char *loss_confirm(unsigned node, const char *plan);

@@ -16,6 +16,7 @@ enum { THINK_MS = 250 };
 static struct counter_client {
     struct line *line;
     unsigned node;
+    uint64_t starts; /* identifies the process that the line is connected to */
     char project[16];
     enum { IDLE, CONNECTING, READING, INCREMENTING } state;
     uint64_t value;       /* in the latest reply */
@@ -90,7 +91,8 @@ static void on_reply(void *data, const struct reply_value *reply) {
 static void on_timer(void *data) {
     struct counter_client *client = data;
     /* A host without power does not close its connections. */
-    if (has_stopped || cluster_node(client->node)->state == NODE_DOWN) {
+    if (has_stopped || cluster_node(client->node)->starts != client->starts) {
+        client->starts = cluster_node(client->node)->starts;
         line_close(client->line);
         on_down(client);
     } else {
@@ -119,7 +121,8 @@ static void add_client(unsigned node, unsigned shard) {
         .up = on_up, .reply = on_reply, .down = on_down};
     struct counter_client *client = &clients[n_clients++];
     do {
-        snprintf(client->project, sizeof client->project, "c%u", (unsigned)kernel_random(1000));
+        snprintf(client->project, sizeof client->project, "c%u",
+                 (unsigned)kernel_random(UINT32_MAX));
     } while (shard_of(client) != shard);
     client->node = node;
     client->line = line_new(&events, client);
