@@ -19,7 +19,8 @@ static const struct substitution syntaxes[] = {
     {"project|set-limits", "name STATE state [RATE 0 | DEFAULT] [WORK 1000000] [REDELIVER flag]"},
     {"qrestore",
      "key id payload state unix-milliseconds bit 3 milliseconds unix-milliseconds error"},
-    {"xrestore", "key [4 ENTRY id field value | 4 STREAM id count id | 4 GROUP group id count | "
+    {"xrestore", "key [4 ENTRY id field value | 4 FIELDS id field value |"
+                 " 4 STREAM id count id | 4 GROUP group id count | "
                  "4 CONSUMER group consumer time | 6 PENDING group id consumer time count] ..."},
     {0}};
 
@@ -59,7 +60,7 @@ static const struct substitution words[] = {
     {"pattern", "* * *# s* [a-m]*"},
     {"payload", "% @"},
     {"pivot", "#"},
-    {"policy", "noeviction noeviction noeviction allkeys-lru allkeys-lfu allkeys-random "
+    {"policy", "noeviction noeviction allkeys-lru allkeys-lfu allkeys-random "
                "volatile-lru volatile-lfu volatile-random volatile-ttl"},
     {"prefix", "s s h string: l"},
     {"qtake milliseconds", "%00"},
@@ -84,10 +85,12 @@ static const struct substitution words[] = {
     {"type", "string list hash zset"},
     {"value", "# % @ @"},
     {"version", "0 0 %"},
+    {"xgroup|create id", "0"},
     {"xread id", "0 % $"},
     {"xread milliseconds", "#"},
     {"xreadgroup id", "> > > 0"},
     {"xreadgroup milliseconds", "#"},
+    {"xrestore id", "#"},
     {"xsetid id", "% 1800000000000"},
     {0}};
 
@@ -199,4 +202,24 @@ void arguments_put_command(struct arguments *arguments, const struct verb *verb,
                                         put_placeholder, &draft};
     syntax_expand(out, verb, substitution_find(syntaxes, slice_of(verb->name), verb->syntax),
                   &expansion);
+}
+
+static void put_bulk_placeholder(const void *data, struct slice name, struct buffer *out) {
+    const struct draft *draft = data;
+    struct prng *prng = &draft->arguments->prng;
+    if (is_named(name, "key") || is_named(name, "score")) {
+        put_placeholder(data, name, out);
+    } else {
+        buffer_put_decimal(out, prng_below(prng, 100000));
+        put_text(prng, draw_magnitude(prng, 8), out);
+    }
+}
+
+void arguments_put_bulk_load(struct arguments *arguments, const struct verb *verb,
+                             struct buffer *out) {
+    struct prng *prng = &arguments->prng;
+    unsigned most = prng_below(prng, 6) == 0 ? arguments->bulk_max : BULK_ORDINARY;
+    const struct draft draft = {arguments, verb, (unsigned)prng_below(prng, most)};
+    syntax_expand(out, verb, verb->syntax,
+                  &(struct expansion){prng, 0, draft.n_repeats, put_bulk_placeholder, &draft});
 }

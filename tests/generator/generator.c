@@ -75,6 +75,7 @@ static const struct verb *verb_named(const char *name) {
 
 /* The second command is rarely useful unless the first has just succeeded. */
 static const struct substitution sequels[] = {{"project|delete", "project|create"},
+                                              {"project|set-quota", "config|set"},
                                               {"qadd", "qtake"},
                                               {"qtake", "qfail"},
                                               {"qtake", "qextend"},
@@ -84,6 +85,7 @@ static const struct substitution sequels[] = {{"project|delete", "project|create
                                               {"xgroup|create", "xreadgroup"},
                                               {"xreadgroup", "xclaim"},
                                               {"xreadgroup", "xpending"},
+                                              {"xreadgroup", "xadd"},
                                               {0}};
 
 /* A few commands appear where they are not allowed, in case the server accepts them. */
@@ -152,6 +154,14 @@ static void add_transaction(struct generator *generator, enum request_form form)
                 form);
 }
 
+/* Large collections have their own algorithms and encodings. */
+static void add_bulk_load(struct generator *generator) {
+    static const char *const loaders[] = {"hset", "pfadd", "rpush", "sadd", "zadd"};
+    generator->focus = verb_named(loaders[draw(generator, sizeof loaders / sizeof loaders[0])]);
+    arguments_put_bulk_load(&generator->arguments, generator->focus, &generator->text);
+    end_command(generator, generator->focus, FORM_ALONE);
+}
+
 static void add_request(struct generator *generator) {
     enum request_form form =
         generator->session[0] != '\0' && draw(generator, 4) == 0 ? FORM_IN_ONCE : FORM_ALONE;
@@ -160,6 +170,8 @@ static void add_request(struct generator *generator) {
         add_transaction(generator, form);
     } else if (percent < 45) {
         add_command(generator, verb_named(percent < 40 ? "eval" : "atomic"), form);
+    } else if (percent < 46) {
+        add_bulk_load(generator);
     } else {
         add_command(generator, draw_verb(generator, form), form);
     }
@@ -235,7 +247,9 @@ void generator_note_reply(struct generator *generator, unsigned at, bool is_erro
 }
 
 void generator_init(struct generator *generator, uint64_t seed, unsigned project) {
-    *generator = (struct generator){.arguments.lease_token = "1", .remedy = "project|create"};
+    *generator = (struct generator){.arguments.lease_token = "1",
+                                    .arguments.bulk_max = BULK_ORDINARY,
+                                    .remedy = "project|create"};
     prng_seed(&generator->arguments.prng, seed);
     snprintf(generator->arguments.project, ARGUMENT_TEXT_SIZE, GENERATED_PROJECT_PREFIX "%u",
              project);

@@ -48,6 +48,7 @@ static const struct {
     {"CREDIT_FREE_MEMORY", 64},
     {"ENTRY_BYTES_MAX", 2048},
     {"STEP_ROWS_MIN", 4},
+    {"STEP_PAGES_MIN", 2},
     {"STEP_ROWS_MAX", 16},
     {"EVICTION_WORK_MIN", 8},
     {"EVICTION_WORK_MAX", 64},

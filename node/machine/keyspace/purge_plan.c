@@ -31,7 +31,7 @@ static unsigned step_rows(const struct expiry *expiry) {
 static uint64_t pages_per_row(const struct keyspace *keyspace, const struct expiry_sweep *sweep) {
     const struct expiry *expiry = &keyspace->expiry;
     bool has_backlog = keyspace->catalog->state.garbage_ms > expiry->searched_ms;
-    uint64_t pages = STEP_PAGES_MIN + (has_backlog ? 2 * expiry->n_new_pages : 0);
+    uint64_t pages = THRESHOLD(STEP_PAGES_MIN) + (has_backlog ? 2 * expiry->n_new_pages : 0);
     unsigned n_rows = 0;
     for (unsigned i = 0; i < sweep->n_rows; i++) {
         const struct project *project =

@@ -97,7 +97,7 @@ static void propose_housekeeping(void) {
             grant.flags |= t.status.level >= MACHINE_LEVEL_7 && one_in(8) ? COMMAND_FLAG_LARGE : 0;
             replicas_propose_number(grant, one_in(16) ? CREDIT_ONE_WRITE : MIB, GATEWAY);
         }
-        if (one_in(3)) {
+        if (one_in(2)) {
             internal_submit(&prng, grant.project);
         }
     }
@@ -255,6 +255,7 @@ static void open_gateway(unsigned level) {
     t.status.shards[0].leader = 1;
     for (unsigned i = 0; i < CLIENTS; i++) {
         generator_init(&clients[i].generator, prng_next(&prng), i % PROJECTS);
+        clients[i].generator.arguments.bulk_max = 4000;
         clients[i].session = open_session();
     }
 }

@@ -12,6 +12,8 @@ static const enum command_kind kinds[] = {COMMAND_AUTHENTICATE,
                                           COMMAND_COUNT_EXPIRING,
                                           COMMAND_CREDENTIALS,
                                           COMMAND_DUE_QUEUES,
+                                          COMMAND_DUE_QUEUES_FROM,
+                                          COMMAND_ELEMENTS,
                                           COMMAND_EXPIRE_RECEIPTS,
                                           COMMAND_FENCE,
                                           COMMAND_INCARNATION,
@@ -53,10 +55,17 @@ static uint64_t draw_number(struct prng *prng, struct slice project, enum comman
     if (is_usage && at == 0) {
         return replicas_state().clock_ms / USAGE_DAY_MS - prng_below(prng, 2);
     }
+    bool pops = command_has_trait(kind, TRAIT_HAS_RECEIPT);
+    if ((pops || kind == COMMAND_SETTLE_RECEIPTS) && at == 1) {
+        return 1 + replicas_state().applied_index / 64; /* The number of the attempt must grow. */
+    }
+    if (pops) {
+        return prng_below(prng, 2) * 1000; /* A large receipt has several rows. */
+    }
     if (kind == COMMAND_PROJECT_SET_LIMITS) {
         return 0; /* Clients suspend their projects often enough. */
     }
-    return prng_below(prng, 2) == 0 ? 1 : prng_below(prng, 5);
+    return prng_below(prng, 4) == 0 ? prng_below(prng, 1000) : prng_below(prng, 5);
 }
 
 /* All salts and digests of secrets consist of zeros, so that some logins succeed. */
@@ -89,6 +98,37 @@ static void put_argument(struct prng *prng, struct slice project, const struct c
     }
 }
 
+static struct slice last_bulk(struct slice elements) {
+    for (size_t at = elements.size; at-- > 0;) {
+        struct reader tail =
+            reader_make(slice_make(elements.data + at + 1, elements.size - at - 1));
+        struct slice bytes = reader_bytes(&tail);
+        if (elements.data[at] == RESULT_TAG_BULK && bytes.size > 0 && reader_done(&tail)) {
+            return bytes;
+        }
+    }
+    return (struct slice){0};
+}
+
+/* Only the end of the previous page has a valid cursor. */
+static void browse_elements(struct prng *prng, struct slice project) {
+    struct buffer key = {0}, cursor = {0}, encoded = {0};
+    arguments_put_key(prng, prng_below(prng, 2) == 0 ? "stream" : "generic", &key);
+    do {
+        const struct slice args[] = {buffer_slice(&key), buffer_slice(&cursor),
+                                     SLICE_U64(1 + prng_below(prng, 30))};
+        encoded.size = 0;
+        command_encode(&encoded, &(struct command){.kind = COMMAND_ELEMENTS, .project = project},
+                       args, 3);
+        struct result result = replicas_read(buffer_slice(&encoded));
+        buffer_assign(&cursor, last_bulk(buffer_slice(&result.data)));
+        result_free(&result);
+    } while (cursor.size > 0 && prng_below(prng, 8) != 0);
+    buffer_free(&key);
+    buffer_free(&cursor);
+    buffer_free(&encoded);
+}
+
 void internal_submit(struct prng *prng, struct slice project) {
     const struct command_rule *rule =
         &command_rules[kinds[prng_below(prng, sizeof kinds / sizeof kinds[0])]];
@@ -96,6 +136,10 @@ void internal_submit(struct prng *prng, struct slice project) {
     struct buffer args = {0}, encoded = {0};
     uint8_t slot[PROJECT_OF_USAGE_SIZE];
     if (rule->level > replicas_state().level) {
+        return;
+    }
+    if (rule->kind == COMMAND_ELEMENTS) {
+        browse_elements(prng, project);
         return;
     }
     if (!command_has_trait(rule->kind, TRAIT_PROJECTLESS)) {

@@ -32,10 +32,10 @@ uint64_t threshold_value(const char *name, uint64_t standard) {
     static const struct {
         const char *name;
         uint64_t value;
-    } lowered[] = {
-        {"ROW_PACKED_MAX", 256},  {"BLOCK_ROWS_MAX", 4},     {"GAP_TOMBSTONES_MIN", 1},
-        {"WALK_STEP_WORK", 4},    {"LISTING_STEP_WORK", 4},  {"ORDINARY_WORK", 16},
-        {"CREDIT_INITIAL", 4096}, {"CREDIT_FREE_REPLY", 64}, {"CREDIT_FREE_MEMORY", 512}};
+    } lowered[] = {{"ROW_PACKED_MAX", 256},    {"BLOCK_ROWS_MAX", 4},    {"STEP_PAGES_MIN", 1},
+                   {"GAP_TOMBSTONES_MIN", 1},  {"WALK_STEP_WORK", 4},    {"LISTING_STEP_WORK", 4},
+                   {"ORDINARY_WORK", 16},      {"CREDIT_INITIAL", 4096}, {"CREDIT_FREE_REPLY", 64},
+                   {"CREDIT_FREE_MEMORY", 512}};
     for (size_t i = 0; has_low_thresholds && i < sizeof lowered / sizeof lowered[0]; i++) {
         if (strcmp(name, lowered[i].name) == 0) {
             return lowered[i].value;
@@ -243,6 +243,7 @@ static bool differs_between_replicas(const struct command *command) {
 static struct result read_from(struct fixture *replica, const struct command *command) {
     struct result result = {0};
     bool has_paused = true;
+    machine_set_read_time(replica->machine, replica->machine->catalog.state.clock_ms);
     for (unsigned n_steps = 0, n_done; has_paused; n_steps++) {
         assert_true(n_steps < 10000);
         result_free(&result);
