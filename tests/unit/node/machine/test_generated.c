@@ -103,6 +103,39 @@ static void propose_housekeeping(void) {
     }
 }
 
+/* A random refusal rarely comes late enough to undo a rare command. Each transaction therefore
+ * first runs with one more command, which exceeds the limit on values. */
+static void propose_doomed_copy(struct command transaction) {
+    const struct command append = {
+        .kind = COMMAND_APPEND, .project = transaction.project, .token = transaction.token};
+    struct buffer args = {0}, encoded = {0};
+    command_encode(&encoded, &append,
+                   (struct slice[]){slice_of("doomed"), slice_of("ab"), SLICE_U64(1)}, 3);
+    buffer_assign(&args, transaction.args);
+    buffer_put_bytes(&args, buffer_slice(&encoded));
+    transaction.args = buffer_slice(&args);
+    transaction.n_args++;
+    encoded.size = 0;
+    command_copy(&encoded, &transaction);
+    replicas_propose(buffer_slice(&encoded), 0, NULL);
+    buffer_free(&args);
+    buffer_free(&encoded);
+}
+
+static void propose_write(struct slice write, struct result *result) {
+    const struct command outer = command_view(write);
+    const struct command inner =
+        outer.kind == COMMAND_ONCE ? command_view(command_unwrap_once(&outer)) : outer;
+    if (inner.kind == COMMAND_TRANSACTION && t.status.level >= MACHINE_LEVEL_7) {
+        propose_doomed_copy(inner);
+    }
+    replicas_propose(write, GATEWAY, result);
+    /* A write takes other paths if its own entry has written the row. */
+    if (!command_has_trait(outer.kind, TRAIT_STANDALONE) && one_in(2)) {
+        replicas_propose(write, 0, NULL);
+    }
+}
+
 static void propose(const struct op *op, struct pending_op *pending) {
     struct slice command = buffer_slice(&op->command);
     if (command_runs_script(command) || command_is(command, COMMAND_EVAL_RO)) {
@@ -113,7 +146,7 @@ static void propose(const struct op *op, struct pending_op *pending) {
         pending->is_read = true;
     }
     if (pending->write.size > 0) {
-        replicas_propose(buffer_slice(&pending->write), GATEWAY, &pending->result);
+        propose_write(buffer_slice(&pending->write), &pending->result);
     }
 }
 
@@ -292,7 +325,7 @@ static void run_shard(unsigned level) {
 /* Some commands rarely succeed, so an unlucky seed needs more shards to cover them. */
 TEST(generated_requests_keep_the_invariants) {
     struct buffer gaps = {0};
-    unsigned n_shards = tests_rounds(10, 40);
+    unsigned n_shards = tests_rounds(10, 20);
     prng_seed(&prng, tests_seed());
     for (unsigned i = 0; i < n_shards + (gaps.size > 0 ? EXTRA_SHARDS_MAX : 0); i++) {
         run_shard(i % 6 == 1 ? MACHINE_LEVEL_5 : MACHINE_LEVEL_MAX);
