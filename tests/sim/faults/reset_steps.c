@@ -153,19 +153,23 @@ static struct conn *connect_to_shard(void) {
     return conn;
 }
 
-static void write_large_value(struct conn *conn) {
-    static uint8_t value[300 * KIB];
+static void write_large_values(struct conn *conn, unsigned n) {
+    static uint8_t value[512 * KIB];
     for (size_t i = 0; i < sizeof value; i++) {
         value[i] = (uint8_t)kernel_random(256);
     }
-    UNTIL((conn_send_value(conn, slice_make(value, sizeof value), "SET large"),
-           text_starts_with(conn_next_reply(conn), "OK")));
+    for (unsigned i = 0; i < n; i++) {
+        char command[32];
+        snprintf(command, sizeof command, "SET large%u", i);
+        UNTIL((conn_send_value(conn, slice_make(value, sizeof value), command),
+               text_starts_with(conn_next_reply(conn), "OK")));
+    }
 }
 
 static void keep_disk_full(unsigned ms) {
     struct disk *disk = victim->host->disk;
     for (; ms >= 100; ms -= 100) {
-        disk->capacity = disk->used + victim->config.min_free_disk + 150 * KIB;
+        disk->capacity = disk->used + victim->config.min_free_disk + MIB;
         run_for_ms(100);
     }
 }
@@ -174,18 +178,18 @@ static void keep_disk_full(unsigned ms) {
 static void rebuild_on_full_disk(void) {
     uint64_t capacity = victim->host->disk->capacity;
     struct conn *conn = connect_to_shard();
-    write_large_value(conn);
+    write_large_values(conn, 12);
     run_for_ms(1000);
     victim->may_have_bit_rot = true;
     lose_messages(is_rebuild_request);
     run_in_node(victim, quarantine, victim);
-    write_large_value(conn);
+    write_large_values(conn, 1);
     keep_disk_full(shard_is_halted(replica_of(victim)) ? 2000 : 65000);
     lose_messages(NULL);
     keep_disk_full(3000);
     victim->host->disk->capacity = capacity;
     UNTIL(!shard_is_quarantined(replica_of(victim)));
-    UNTIL((conn_send(conn, "DEL large"), conn_next_reply(conn)[0] <= '9'));
+    UNTIL((conn_send(conn, "FLUSHALL"), text_starts_with(conn_next_reply(conn), "OK")));
 }
 
 /* ---- bad entries ---- */
@@ -390,11 +394,18 @@ static void begin_backup(void) {
     (void)call_node(victim->id, "CLUSTER BACKUP FILES %u", shard);
 }
 
-void reset_step_run(const struct reset_step *step) {
-    /* Every node keeps shard 0, and learns of splits from it. */
+/* Every node keeps shard 0, also on a full disk, and learns of splits from it. */
+static unsigned pick_shard(const struct reset_step *step) {
+    if (step->run == rebuild_on_full_disk) {
+        return 0;
+    }
     unsigned first =
         step->run == remove_and_return || step->run == split || step->run == lose_child;
-    shard = first + (unsigned)kernel_random(cluster_shards() - first);
+    return first + (unsigned)kernel_random(cluster_shards() - first);
+}
+
+void reset_step_run(const struct reset_step *step) {
+    shard = pick_shard(step);
     victim = leader_of(shard);
     run_for_ms(kernel_random(1000));
     if (kernel_random(8) == 0) {
