@@ -679,15 +679,18 @@ BUGS: dict[str, tuple[str, ...]] = {
         "unit/rollback", "node/lsm/point_access.c",
         "&clear, sizeof clear);\n        return;", "&clear, sizeof clear);"),
     "edits-finish-early": (
-        "STAGE COMMIT hashes the edited rows of all projects, but a rollback restores one project's digest",
+        "STAGE COMMIT hashes the edited rows of all projects, but a rollback restores only one",
         "unit/generated", "node/machine/keyspace/rows.c",
         "&keyspace->edited, project->rows_id)", "&keyspace->edited, project->id)",
         "projects_by_rows_id(", "projects_by_id(",
-        "    ASSERT(keyspace->savepoint == NULL);\n", "    void lsm_end_edit(struct lsm *, struct memtable_row *);\n",
+        "    ASSERT(keyspace->savepoint == NULL);\n",
+        "    void lsm_end_edit(struct lsm *, struct memtable_row *);\n",
         "cached->row.hash = hash;", "lsm_end_edit(keyspace->lsm, cached); cached->row.hash = hash;",
-        "buffer_free(&keyspace->edited);", "if (keyspace->savepoint == NULL) { buffer_free(&keyspace->edited); }",
+        "buffer_free(&keyspace->edited);",
+        "if (keyspace->savepoint == NULL) { buffer_free(&keyspace->edited); }",
         "    struct project *pages = keyspace_companion(keyspace, database);",
-        "    rows_finish_edits(keyspace);\n    struct project *pages = keyspace_companion(keyspace, database);",
+        "    rows_finish_edits(keyspace);\n"
+        "    struct project *pages = keyspace_companion(keyspace, database);",
         "node/lsm/memtable/undo_log.c",
         "void undo_log_update_metadata(",
         '#include "node/lsm/lsm_internal.h"\n'
