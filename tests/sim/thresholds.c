@@ -67,6 +67,7 @@ static const struct {
     {"LARGE_RESULT_BYTES", 16},
     {"LONG_READ_US", 2},
     {"RENDER_STEP_BYTES", 16},
+    {"MIRROR_RETAINED_BYTES", 4096},
     /* The log and its retention. */
     {"LIMIT_SEGMENT_SIZE_MIN", 131072},
     {"LOG_FILL_STEP", 32768},

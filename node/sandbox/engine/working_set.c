@@ -1,6 +1,7 @@
 #include "node/sandbox/engine/working_set.h"
 
 #include "base/crc32c.h"
+#include "base/threshold.h"
 #include "node/machine/keyspace/pages.h"
 
 enum {
@@ -506,9 +507,9 @@ bool working_set_end_batch(struct working_set *set) {
     buffer_free(&set->deleted);
     set->wanted = NULL;
     set->touched = NULL;
-    bool is_large = mirror_memory(set->mirror) > MIRROR_RETAINED_BYTES;
+    bool is_large = mirror_memory(set->mirror) > THRESHOLD(MIRROR_RETAINED_BYTES);
     if (is_large) {
-        mirror_trim(set->mirror, MIRROR_RETAINED_BYTES / 4 * 3);
+        mirror_trim(set->mirror, THRESHOLD(MIRROR_RETAINED_BYTES) / 4 * 3);
     }
     return is_large;
 }

@@ -7,6 +7,7 @@
 #include "node/sessions/blocking/waiters.h"
 #include "protocol/resp.h"
 #include "tests/unit/node/machine/generated/coverage.h"
+#include "tests/unit/node/machine/generated/floods.h"
 #include "tests/unit/node/machine/generated/internal.h"
 #include "tests/unit/node/machine/generated/replicas.h"
 #include "tests/unit/node/machine/generated/replies.h"
@@ -306,11 +307,23 @@ static void close_gateway(void) {
     assert_int_equal(session_fixture_end(NULL), 0);
 }
 
-static void run_shard(unsigned level) {
+/* With `redeliver`, some writes to a full project are measured against its allowance. */
+static void flood(struct client *client) {
+    floods_apply(&prng, slice_of(client->generator.arguments.project));
+    encode_line(slice_of("CONFIG SET redeliver yes"), &client->input);
+    encode_line(slice_of("SADD workers first"), &client->input);
+    run_until_idle();
+    buffer_free(&client->replies);
+}
+
+static void run_shard(unsigned level, bool has_floods) {
     replicas_open(prng_next(&prng), level);
     open_gateway(level);
     for (unsigned round = 1; round <= ROUNDS; round++) {
         run_round();
+        if (has_floods && round == ROUNDS - 10) { /* Each later entry recounts their data. */
+            flood(&clients[0]);
+        }
         if (t.status.level < MACHINE_LEVEL_MAX && round % (ROUNDS / 3) == 0) {
             replicas_propose_number((struct command){.kind = COMMAND_RAISE_LEVEL}, ++t.status.level,
                                     0);
@@ -328,7 +341,7 @@ TEST(generated_requests_keep_the_invariants) {
     unsigned n_shards = tests_rounds(10, 20);
     prng_seed(&prng, tests_seed());
     for (unsigned i = 0; i < n_shards + (gaps.size > 0 ? EXTRA_SHARDS_MAX : 0); i++) {
-        run_shard(i % 6 == 1 ? MACHINE_LEVEL_5 : MACHINE_LEVEL_MAX);
+        run_shard(i % 6 == 1 ? MACHINE_LEVEL_5 : MACHINE_LEVEL_MAX, i % 4 == 0);
         coverage_list_gaps(&gaps);
     }
     if (gaps.size > 0) {

@@ -32,10 +32,12 @@ uint64_t threshold_value(const char *name, uint64_t standard) {
     static const struct {
         const char *name;
         uint64_t value;
-    } lowered[] = {{"ROW_PACKED_MAX", 256},    {"BLOCK_ROWS_MAX", 4},    {"STEP_PAGES_MIN", 1},
-                   {"GAP_TOMBSTONES_MIN", 1},  {"WALK_STEP_WORK", 4},    {"LISTING_STEP_WORK", 4},
-                   {"ORDINARY_WORK", 16},      {"CREDIT_INITIAL", 4096}, {"CREDIT_FREE_REPLY", 64},
-                   {"CREDIT_FREE_MEMORY", 512}};
+    } lowered[] = {
+        {"ROW_PACKED_MAX", 256},         {"BLOCK_ROWS_MAX", 4},    {"STEP_PAGES_MIN", 1},
+        {"GAP_TOMBSTONES_MIN", 1},       {"WALK_STEP_WORK", 4},    {"LISTING_STEP_WORK", 4},
+        {"ORDINARY_WORK", 16},           {"CREDIT_INITIAL", 4096}, {"CREDIT_FREE_REPLY", 64},
+        {"CREDIT_FREE_MEMORY", 512},     {"STEP_ROWS_MIN", 1},     {"STEP_ROWS_MAX", 2},
+        {"MIRROR_RETAINED_BYTES", 16384}};
     for (size_t i = 0; has_low_thresholds && i < sizeof lowered / sizeof lowered[0]; i++) {
         if (strcmp(name, lowered[i].name) == 0) {
             return lowered[i].value;
@@ -143,6 +145,28 @@ static void install_snapshot(void) {
     fixture_open(&twin);
 }
 
+/* The first build of release 7 could store such a digest. Later entries show whether it is gone. */
+static void repair_wrong_digest(void) {
+    twin.machine->catalog.state.digest += 1 + prng_below(&prng, UINT32_MAX);
+    machine_close(twin.machine);
+    expect_success(&twin, machine_open(&twin.machine, &twin.options, &twin.error));
+    fixture_crash(&twin);
+}
+
+/* The restore of a project returns popped elements in memory, and must leave the files alone. */
+static void return_receipts_in_a_copy(void) {
+    const struct projects *projects = &primary.machine->catalog.projects;
+    machine_close(twin.machine);
+    expect_success(&twin, machine_open_to_read(&twin.machine, &twin.options, &twin.error));
+    for (size_t i = 0; i < projects->count; i++) {
+        if (projects->by_id[i]->kind == PROJECT_OF_USER) {
+            expect_success(&twin, machine_return_receipts(
+                                      twin.machine, project_name(projects->by_id[i]), &twin.error));
+        }
+    }
+    fixture_crash(&twin);
+}
+
 static void disturb_twin(void) {
     uint64_t choice = prng_below(&prng, 500);
     twin.options.rows_bytes = prng_below(&prng, 3) * FIXTURE_ROWS_BYTES;
@@ -161,6 +185,9 @@ static void disturb_twin(void) {
         key_history_compare(twin.machine);
     } else if (choice == 16) {
         install_snapshot();
+        key_history_compare(twin.machine);
+    } else if (choice < 19 && replicas_state().level == MACHINE_LEVEL_7) {
+        (choice == 17 ? repair_wrong_digest : return_receipts_in_a_copy)();
         key_history_compare(twin.machine);
     }
 }
