@@ -4,6 +4,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "base/threshold.h"
 #include "node/cluster/join/restore_file.h"
 #include "node/cluster/relay/census.h"
 #include "node/cluster/relay/subscriber_sync.h"
@@ -182,7 +183,7 @@ static enum error_code open_peers(struct server *server, struct error *error) {
                                     .identity = local_handshake(&server->local),
                                     .boot = server->local.identity.boot,
                                     .nodes = nodes,
-                                    .queue_bytes = LINK_QUEUE_BYTES,
+                                    .queue_bytes = THRESHOLD(LINK_QUEUE_BYTES),
                                     .reconnect_min_ms = LINK_RECONNECT_MIN_MS,
                                     .reconnect_max_ms = LINK_RECONNECT_MAX_MS,
                                     .tls = server->tls.peers,

@@ -34,6 +34,7 @@ static void usage(FILE *to) {
           "  --splits      whatever the seed, shards split\n"
           "  --rot         whatever the seed, shard files are corrupted\n"
           "  --pauses      whatever the seed, nodes are paused\n"
+          "  --pressure    whatever the seed, resources run short and size limits are lowest\n"
           "  --quorum-loss lose quorums and recover them, instead of the usual faults\n"
           "  --resets      reset replicas in every way and elect them, instead of those faults\n"
           "  --cpu         minutes of processor time instead of real ones\n"
@@ -112,6 +113,8 @@ int main(int argc, char **argv) {
             wanted.resets_replicas = true;
         } else if (strcmp(name, "--pauses") == 0) {
             wanted.has_pauses = true;
+        } else if (strcmp(name, "--pressure") == 0) {
+            wanted.has_pressure = true;
         } else if (strcmp(name, "--rot") == 0) {
             wanted.has_rot = true;
         } else if (strcmp(name, "--cpu") == 0) {

@@ -11,6 +11,7 @@
 #include "tests/sim/faults/held.h"
 #include "tests/sim/faults/nemesis.h"
 #include "tests/sim/faults/places.h"
+#include "tests/sim/faults/pressure.h"
 #include "tests/sim/faults/quorum_loss.h"
 #include "tests/sim/faults/reset_run.h"
 #include "tests/sim/faults/rot.h"
@@ -153,7 +154,7 @@ static bool has_fault(const struct plan *plan, enum fault fault) {
 static void plan_storage(uint64_t seed, struct plan *plan, const struct run_limits *limits) {
     struct prng prng;
     prng_seed(&prng, seed ^ 0x73746f72);
-    plan->faults |= PICK(&prng, 0, 1, 1, 1) << FAULT_THRESHOLDS;
+    plan->faults |= (PICK(&prng, 0, 1, 1, 1) | limits->has_pressure) << FAULT_THRESHOLDS;
     plan->faults |= (uint64_t)1 << FAULT_FILE_SYSTEM | (uint64_t)1 << FAULT_SHARD_FLIP |
                     (uint64_t)1 << FAULT_DISASTER;
     plan->faults |= (uint64_t)(prng_below(&prng, 4) == 0 || limits->has_rot) << FAULT_ROT;
@@ -166,6 +167,16 @@ static void plan_storage(uint64_t seed, struct plan *plan, const struct run_limi
     if (has_fault(plan, FAULT_THRESHOLDS) && plan->cluster.trailing_entries == 0) {
         plan->cluster.trailing_entries = 2;
     }
+}
+
+/* In some seeds resources run short, and additional clients compete for them. */
+static void plan_pressure(uint64_t seed, struct plan *plan, const struct run_limits *limits) {
+    struct prng prng;
+    prng_seed(&prng, seed ^ 0x70726573);
+    if (prng_below(&prng, 4) == 0 || limits->has_pressure) {
+        plan->faults |= (uint64_t)1 << FAULT_PRESSURE & ~limits->faults_off;
+    }
+    plan->workloads.bulk = plan->workloads.full_queues = has_fault(plan, FAULT_PRESSURE);
 }
 
 static void vary_file_systems(void) {
@@ -261,6 +272,7 @@ static struct plan make_plan(uint64_t seed, const struct run_limits *limits) {
     plan_splits(seed, &plan, limits);
     plan_storage(seed, &plan, limits);
     plan.workloads = plan_workloads(seed, &plan.clients);
+    plan_pressure(seed, &plan, limits);
     plan.clients.collections = plan.workloads.collections ? 0.5 : 0;
     plan.cluster.auth = plan.workloads.tokens;
     if (limits->seconds > 0) {
@@ -407,7 +419,11 @@ struct run_result run_seed(uint64_t seed, const struct run_limits *limits) {
         host_get(i)->wall_offset_ms = kernel_random(1000);
     }
     if (has_fault(&plan, FAULT_THRESHOLDS)) {
-        thresholds_randomize(seed);
+        if (limits->has_pressure) {
+            thresholds_minimize_sizes();
+        } else {
+            thresholds_randomize(seed);
+        }
         delay_compactions_after_splits(kernel_random(4) * 10 * SIM_S);
     }
     cluster_start(&plan.cluster);
@@ -429,6 +445,9 @@ struct run_result run_seed(uint64_t seed, const struct run_limits *limits) {
     }
     if (has_fault(&plan, FAULT_ROT)) {
         rot_start(plan.chaos_ns);
+    }
+    if (has_fault(&plan, FAULT_PRESSURE)) {
+        pressure_start(plan.chaos_ns);
     }
     run_for(plan.chaos_ns);
     splitter_stop();

@@ -44,6 +44,10 @@ static const char *const required_coverage[] = {"leaders elected",
                                                 "failed sync",
                                                 "failed write",
                                                 "ENOSPC",
+                                                "memory pressure ended",
+                                                "congested links",
+                                                "large replies checked",
+                                                "queues that use their reserve",
                                                 "leadership transfer",
                                                 "wall clock jumps",
                                                 "sending a snapshot",
@@ -170,6 +174,9 @@ void swarm_format_command(char *text, size_t size, uint64_t seed, const struct r
     }
     if (limits->has_pauses) {
         n += (size_t)snprintf(text + n, size - n, " --pauses");
+    }
+    if (limits->has_pressure) {
+        n += (size_t)snprintf(text + n, size - n, " --pressure");
     }
     if (limits->has_rot) {
         n += (size_t)snprintf(text + n, size - n, " --rot");

@@ -97,7 +97,8 @@ static const struct {
     {"LIMIT_BATCH_COMMANDS", 2},
     {"ROUTER_ALONE", 128},
     {"ROUTER_READ_JOB", 1},
-    {"ROUTER_REPLY_QUEUE", 16384},
+    {"ROUTER_REPLY_QUEUE", 512},
+    {"LINK_QUEUE_BYTES", 32768},
     {"ROUTER_UNCOMMITTED_BYTES", 262144},
     {"ROUTER_WINDOW_ALONE_BYTES", 4096},
     {"THROTTLE_BURST_US", 1000},
@@ -154,6 +155,17 @@ static unsigned find(const char *name) {
         }
     }
     sim_fail("THRESHOLD %s is missing from tests/sim/thresholds.c", name);
+}
+
+void thresholds_minimize_sizes(void) {
+    static const char *const budgets[] = {
+        "SHARE_BYTES_MAX",           "ORDINARY_WORK", "CREDIT_INITIAL",
+        "THROTTLE_BURST_US",         "GRANT_ALONE",   "GRANT_SHARED",
+        "ROUTER_WINDOW_ALONE_BYTES", "max_output"};
+    thresholds_minimize();
+    for (unsigned i = 0; i < sizeof budgets / sizeof budgets[0]; i++) {
+        ceilings[find(budgets[i])] = UINT64_MAX;
+    }
 }
 
 /* Replicas must agree whether their cache has its full size, holds a few pages, or is disabled. */

@@ -9,6 +9,7 @@
 #include "tests/sim/cluster.h"
 #include "tests/sim/faults/held.h"
 #include "tests/sim/faults/nemesis.h"
+#include "tests/sim/faults/pressure.h"
 #include "tests/sim/platform/disk.h"
 
 bool __real_peers_send(struct peers *peers, uint64_t to, enum peer_priority priority,
@@ -142,6 +143,9 @@ bool __wrap_peers_send(struct peers *peers, uint64_t to, enum peer_priority prio
     if (message->type == PEER_MESSAGE_RECALLED || message->type == PEER_MESSAGE_EVENTS) {
         cover(message->type == PEER_MESSAGE_RECALLED ? "outcomes recalled for a far node"
                                                      : "events sent to a far node");
+    }
+    if (sent && node != NULL) {
+        pressure_on_message(node->id, (unsigned)to, message);
     }
     if (!sent || node == NULL || !is_consensus(message) || to > SIM_NODES) {
         return sent;

@@ -9,6 +9,7 @@
 #include "node/server/server_internal.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/faults/nemesis.h"
+#include "tests/sim/faults/pressure.h"
 #include "tests/sim/faults/rot.h"
 #include "tests/sim/thresholds.h"
 
@@ -228,6 +229,7 @@ void __wrap_job_run(struct job *job, struct machine **machine,
     if (node != NULL && (job->kind == JOB_MAKE_CHILD || job->kind == JOB_OPEN_CHILD)) {
         nemesis_on_split(node);
     }
+    pressure_delay_job();
     bool begins_scrub = job->kind == JOB_SCRUB && job->scrub->phase == SCRUB_START;
     if (begins_scrub) {
         rot_on_scrub(node, job->shard);

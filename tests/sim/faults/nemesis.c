@@ -51,8 +51,7 @@ static struct node *some_node(void) {
     return cluster_node(cluster_node(id)->listed ? id : cluster_some_member());
 }
 
-/* Prefers leaders, where faults do the most harm. */
-static struct node *some_leader(void) {
+struct node *nemesis_some_leader(void) {
     unsigned leader = cluster_leader((unsigned)kernel_random(cluster_shards()));
     return leader == 0 || kernel_random(2) == 0 ? some_node() : cluster_node(leader);
 }
@@ -197,7 +196,7 @@ void nemesis_partition_nodes(uint64_t side) {
 static void partition(void) {
     uint64_t side = 1 + kernel_random(((uint64_t)1 << n_nodes()) - 1);
     if (kernel_random(2) == 0) {
-        side = (uint64_t)1 << (some_leader()->id - 1);
+        side = (uint64_t)1 << (nemesis_some_leader()->id - 1);
     }
     nemesis_partition_nodes(side);
 }
@@ -231,7 +230,7 @@ static void slow_links(void) {
 /* Delays the path from a follower to a leader by seconds, but not the reverse path. The follower
  * keeps its leader, queries the outcomes of forwarded writes, and gets many replies at once. */
 static void delay_path(void) {
-    unsigned to = some_leader()->id;
+    unsigned to = nemesis_some_leader()->id;
     unsigned from = 1 + (unsigned)kernel_random(n_nodes());
     if (from != to) {
         uint64_t latency = 100 * SIM_MS + kernel_random(2 * SIM_S);
@@ -538,7 +537,7 @@ static void inject_fault(enum fault fault) {
         }
         break;
     case FAULT_PAUSE:
-        node = some_leader();
+        node = nemesis_some_leader();
         if (may_inject_fault_on(node)) {
             pause_node(node);
         }
@@ -603,6 +602,7 @@ static void inject_fault(enum fault fault) {
     case FAULT_DISASTER:
     case FAULT_ROT:
     case FAULT_ELECT_RESET:
+    case FAULT_PRESSURE:
     case FAULTS:
         break;
     }
@@ -684,7 +684,7 @@ static void watch(void *data) {
 
 /* Few places are sensitive to a pause, so a run has to try many of them. */
 static void pause_often(void *data) {
-    struct node *node = some_leader();
+    struct node *node = nemesis_some_leader();
     if (healing) {
         return;
     }

@@ -37,7 +37,8 @@ struct node;
     X(FAULT_SHARD_FLIP, "shard-flip")                                                              \
     X(FAULT_DISASTER, "disaster")                                                                  \
     X(FAULT_ROT, "rot")                                                                            \
-    X(FAULT_ELECT_RESET, "elect-reset")
+    X(FAULT_ELECT_RESET, "elect-reset")                                                            \
+    X(FAULT_PRESSURE, "pressure")
 
 enum fault {
 #define FAULT_ENUM(symbol, name) symbol,
@@ -70,6 +71,8 @@ void nemesis_on_split(struct node *node);
 void nemesis_heal(void);
 /* Stops restarting nodes that exit. */
 void nemesis_end(void);
+/* Returns a random node. Prefers leaders, where faults do the most harm. */
+struct node *nemesis_some_leader(void);
 /* Temporarily partitions these nodes from the others. Bit 0 is node 1. */
 void nemesis_partition_nodes(uint64_t side);
 /* Temporarily sets the mean duration of the node's syncs. */

@@ -409,6 +409,9 @@ static bool call_fails(double chance) {
 }
 
 int disk_resize(struct disk *disk, struct inode *inode, uint64_t size) {
+    if (disk->faults.fills_at_bytes > 0 && size >= inode->size + disk->faults.fills_at_bytes) {
+        disk->capacity = 0;
+    }
     if (size > inode->size && disk->used + size - inode->size > disk->capacity) {
         cover("ENOSPC");
         return -ENOSPC;

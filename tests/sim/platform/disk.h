@@ -66,6 +66,7 @@ struct disk_faults {
     uint64_t sync_ns;
     double stall; /* probability of a slow sync */
     uint64_t stall_ns;
+    uint64_t fills_at_bytes; /* An allocation of this size finds the disk full; 0 for never. */
     double write_error;
     double sync_error;
     double database_sync_error; /* for databases and their WALs, which are rarely synced */

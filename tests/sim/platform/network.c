@@ -354,9 +354,9 @@ size_t net_send(struct endpoint *endpoint, const void *data, size_t size) {
     if (endpoint->broken || !endpoint->connected || endpoint->end_sent) {
         return 0;
     }
-    size_t room = SEND_WINDOW_BYTES > endpoint->unacknowledged
-                      ? SEND_WINDOW_BYTES - endpoint->unacknowledged
-                      : 0;
+    size_t window = net_path(endpoint->host, net_remote_host(endpoint))->window_bytes;
+    window = window > 0 ? window : SEND_WINDOW_BYTES;
+    size_t room = window > endpoint->unacknowledged ? window - endpoint->unacknowledged : 0;
     size_t taken = size < room ? size : room;
     endpoint->wants_writable = taken < size;
     const uint8_t *from = data;

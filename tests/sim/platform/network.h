@@ -37,6 +37,7 @@ struct net_path {
     double drop;
     double corrupt;
     uint64_t bytes_per_s; /* 0 for unlimited */
+    size_t window_bytes;  /* the limit on unacknowledged data; 0 for the default */
     bool cut;
 };
 

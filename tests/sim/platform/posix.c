@@ -125,7 +125,12 @@ int __wrap_close(int fd) {
     return 0;
 }
 
+void (*posix_before_read)(const char *path);
+
 ssize_t __wrap_pread(int fd, void *data, size_t size, off_t offset) {
+    if (posix_before_read != NULL) {
+        posix_before_read(file_of(fd)->path);
+    }
     ssize_t n = disk_read(disk_here(), file_of(fd)->inode, data, size, (uint64_t)offset);
     return n < 0 ? result_of((int)n) : n;
 }

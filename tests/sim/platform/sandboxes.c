@@ -269,10 +269,24 @@ void sandboxes_kill(struct sandboxes *all, void *work, bool hard) {
     (void)hard;
 }
 
+/* Attributes the duration of a slow batch to its first script. */
+static struct sandbox_event take_time_report(struct sandbox *sandbox) {
+    struct sandbox_event event = {.kind = SANDBOX_FRAME_RECEIVED, .work = sandbox->work};
+    buffer_put_u8(&event.frame, SCRIPT_TIME);
+    buffer_put_u32(&event.frame, 0);
+    buffer_put_u32(&event.frame, (uint32_t)(sandbox->extra_ns / SIM_MS));
+    sandbox->extra_ns = 0;
+    return event;
+}
+
 bool sandboxes_take_event(struct sandboxes *all, struct sandbox_event *event) {
     for (unsigned i = 0; i < SANDBOXES; i++) {
         struct sandbox *sandbox = &all->sandboxes[i];
         if (sandbox->output.size > 0 && sandbox->due_ns <= kernel_now()) {
+            if (!sandbox->is_running && sandbox->extra_ns > 0) {
+                *event = take_time_report(sandbox);
+                return true;
+            }
             cover_add("a sandbox dies with its scripts", sandbox->dies);
             *event = (struct sandbox_event){.kind = sandbox->dies ? SANDBOX_DIED
                                                                   : SANDBOX_FRAME_RECEIVED,

@@ -274,6 +274,11 @@ int uv_run(uv_loop_t *uv, uv_run_mode mode) {
     return 0;
 }
 
+struct uv_faults *uv_faults_of(const struct host *host) {
+    static struct uv_faults faults[SIM_HOSTS];
+    return &faults[host->number];
+}
+
 void uv_loop_signal(struct process *process, void (*run)(void *data), void *data) {
     struct loop *loop = process->loop;
     if (loop == NULL) {

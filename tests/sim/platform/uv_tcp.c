@@ -6,6 +6,7 @@
 
 #include "base/assert.h"
 #include "base/mem.h"
+#include "tests/sim/platform/uv.h"
 #include "tests/sim/platform/uv_internal.h"
 
 enum { READS_IN_A_ROW = 32, READ_SIZE = 64 * 1024 };
@@ -98,7 +99,8 @@ int uv_fileno(const uv_handle_t *handle, uv_os_fd_t *fd) {
 }
 
 int uv_resident_set_memory(size_t *size) {
-    *size = (size_t)process_current()->bytes;
+    const struct process *process = process_current();
+    *size = (size_t)(process->bytes + uv_faults_of(process->host)->extra_resident_bytes);
     return 0;
 }
 

@@ -1,6 +1,7 @@
 /* Threads, locks and the pool of the simulated libuv. */
 #include "base/mem.h"
 #include "tests/sim/platform/posix.h"
+#include "tests/sim/platform/uv.h"
 #include "tests/sim/platform/uv_internal.h"
 
 int uv_mutex_init(uv_mutex_t *mutex) {
@@ -50,6 +51,11 @@ int uv_thread_join(uv_thread_t *thread) {
     return 0;
 }
 
+bool uv_is_loop_thread(void) {
+    const struct loop *loop = process_current()->loop;
+    return loop != NULL && loop->thread == thread_current();
+}
+
 struct pool_start {
     struct loop *loop;
     unsigned number;
@@ -70,6 +76,10 @@ static void pool_main(void *data) {
         }
         struct work *work = LIST_ENTRY(list_first(&loop->work), struct work, node);
         list_remove(&work->node);
+        uint64_t delay_ns = uv_faults_of(loop->process->host)->work_delay_ns;
+        if (delay_ns > 0) {
+            thread_sleep(kernel_random(delay_ns));
+        }
         work->request->work_cb(work->request);
         uv_make_ready(loop, &work->ready);
     }

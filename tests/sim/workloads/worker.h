@@ -19,6 +19,7 @@ enum worker_login {
 struct worker_kind {
     size_t size; /* size of the struct that embeds the worker as its first member */
     enum worker_login login;
+    bool is_patient; /* ignores a short reply timeout, with which its requests would pile up */
     void (*init)(struct worker *worker, unsigned number);
     /* Sends one or more commands. Called when none is in flight and `must_send_again` is false. */
     void (*act)(struct worker *worker);
@@ -71,6 +72,7 @@ _Noreturn void worker_fail(const struct worker *worker, const char *what,
                            const struct reply_value *value);
 extern const struct worker_kind worker_eviction, worker_generated;
 
-extern const struct worker_kind worker_bank, worker_quota, worker_scan, worker_feed_writer,
-    worker_feed_reader, worker_publisher, worker_subscriber, worker_projects, worker_tokens,
-    worker_collections, worker_producer, worker_consumer, worker_cache_writer, worker_cache_reader;
+extern const struct worker_kind worker_bank, worker_bulk, worker_full_queue, worker_quota,
+    worker_scan, worker_feed_writer, worker_feed_reader, worker_publisher, worker_subscriber,
+    worker_projects, worker_tokens, worker_collections, worker_producer, worker_consumer,
+    worker_cache_writer, worker_cache_reader;

@@ -8,7 +8,7 @@
 #include "tests/sim/cluster.h"
 #include "tests/sim/workloads/worker.h"
 
-enum { WORKERS_MAX = 40, CONNECT_TIMEOUT_S = 3, LISTEN_TIMEOUT_S = 12 };
+enum { WORKERS_MAX = 48, CONNECT_TIMEOUT_S = 3, PATIENT_TIMEOUT_S = 12 };
 
 static struct workload_options options;
 static struct worker *workers[WORKERS_MAX];
@@ -230,7 +230,8 @@ static void continue_work(void *data) {
     } else if (!waits) {
         worker->kind->act(worker);
     }
-    start_timeout(worker, worker->listens ? LISTEN_TIMEOUT_S * SIM_S : options.reply_timeout_ns);
+    bool is_patient = worker->listens || worker->kind->is_patient;
+    start_timeout(worker, is_patient ? PATIENT_TIMEOUT_S * SIM_S : options.reply_timeout_ns);
 }
 
 static void schedule(struct worker *worker, uint64_t after_ns) {
@@ -261,6 +262,8 @@ void workloads_start(const struct workload_options *wanted) {
     add(&worker_bank, options.bank ? 3 : 0);
     add(&worker_quota, options.quota ? 1 : 0);
     add(&worker_eviction, options.quota ? 1 : 0);
+    add(&worker_bulk, options.bulk ? 3 : 0);
+    add(&worker_full_queue, options.full_queues ? 4 : 0);
     add(&worker_scan, options.scan ? 1 : 0);
     add(&worker_feed_writer, options.feed ? 1 : 0);
     add(&worker_feed_reader, options.feed ? 2 : 0);

@@ -2,6 +2,8 @@
  *
  *   bank    Transactions move money without changing the total, and readers see that total.
  *   quota   A project's usage and quota are exact to the byte, and a full cache accepts writes.
+ *   bulk    Large values arrive intact.
+ *   full_queues  A job queue at its quota stays within its reserve.
  *   scan    Every scan returns the keys that exist throughout.
  *   feed    WATCHKEYS delivers events in order, without gaps or duplicates, across nodes.
  *   caches  CLIENT TRACKING invalidates every outdated value in time.
@@ -17,6 +19,8 @@
 struct workload_options {
     bool bank;
     bool quota;
+    bool bulk;
+    bool full_queues;
     bool scan;
     bool feed;
     bool tokens;
