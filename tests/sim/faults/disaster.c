@@ -10,6 +10,7 @@
 #include "node/server/server.h"
 #include "node/server/server_internal.h"
 #include "os/fs.h"
+#include "tests/sim/checks/live_keys.h"
 #include "tests/sim/checks/splits.h"
 #include "tests/sim/faults/resets.h"
 #include "tests/sim/faults/upgrades.h"
@@ -25,6 +26,7 @@ enum { CRASHES = 3 };
 static struct node *survivor;
 static struct disk *image;
 static uint64_t highest_version;
+static uint64_t backup_keys_sum; /* see live_keys_sum() */
 static struct backup_manifest manifest = {.id = "0123456789abcdef",
                                           .cluster = "sim",
                                           .cluster_id = "0123456789abcdef",
@@ -133,6 +135,7 @@ static void back_up_shard(unsigned shard, struct backup_shard *entry) {
                                    .keys = state.keys,
                                    .used_bytes = state.used_bytes};
     snprintf(entry->digest, sizeof entry->digest, "%016" PRIx64, state.digest);
+    backup_keys_sum += live_keys_sum(machine);
     backup_file_name(shard, entry->file);
     snprintf(path, sizeof path, BACKUP_DIR "/%s", entry->file);
     expect_success(machine_export(machine, path, &error), &error);
@@ -196,30 +199,25 @@ static bool recover_survivor(void) {
 }
 
 static void add_keys(void *data) {
-    struct machine_state *sum = data;
+    uint64_t *sum = data;
     for (unsigned k = 0; k < survivor->config.shards; k++) {
         struct error error = {0};
         struct machine *machine = open_shard(k);
         expect_success(machine_check(machine, &error), &error);
-        sum->keys += machine_state(machine).keys;
-        sum->used_bytes += machine_state(machine).used_bytes;
+        *sum += live_keys_sum(machine);
         machine_close(machine);
     }
 }
 
-/* A restore to another number of shards copies each project, and must neither lose nor add keys. */
+/* A restore to another number of shards copies each project, and may drop only expired keys. */
 static void check_resharding(const struct disk *backup) {
-    struct machine_state sum = {0};
+    uint64_t sum = 0;
     struct disk *original = survivor->host->disk;
     insert_copy(survivor, backup);
     survivor->config.shards = 1 + (manifest.n_shards + kernel_random(3)) % 4;
     EXPECT(run_tool(survivor, restore, &survivor->config, 0) > 0);
     EXPECT(run_tool(survivor, add_keys, &sum, 0) > 0);
-    for (unsigned k = 0; k < manifest.n_shards; k++) {
-        sum.keys -= manifest.shards[k].keys;
-        sum.used_bytes -= manifest.shards[k].used_bytes;
-    }
-    EXPECT(sum.keys == 0 && sum.used_bytes == 0);
+    EXPECT(sum == backup_keys_sum);
     survivor->host->disk = original;
     cover("restores to another number of shards");
 }
