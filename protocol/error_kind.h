@@ -13,7 +13,7 @@ enum error_kind {
     ERROR_KIND_RESTRICTION,
     /* A limit of the gateway that acts as a restriction below feature level 7. */
     ERROR_KIND_LEVEL_7_LIMIT,
-    /* This rolls back such a script, and also a transaction. */
+    /* This rolls back a transaction, or a script that does not handle the error. */
     ERROR_KIND_LIMIT
 };
 

@@ -12,7 +12,7 @@
 #define COUNT(array) (sizeof(array) / sizeof((array)[0]))
 /* Replies with an ERR error, and evaluates to false. */
 #define REJECT(call, ...) (call_error(call, ERROR_GENERIC, __VA_ARGS__), false)
-/* The same for an error that has the prefix ERR, although Redis may lack it. */
+/* Like REJECT(), but with an explicit error_kind, for an error that Redis does not have. */
 #define REJECT_AS(call, kind, ...) (call_error_as(call, kind, "ERR", __VA_ARGS__), false)
 /* Expands to the arguments of "%.*s" that show the first `limit` bytes of a slice. */
 #define EXCERPT(word, limit)                                                                       \

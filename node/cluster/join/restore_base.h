@@ -47,6 +47,7 @@ enum { RESTORE_ID_HALF_BITS = 32 };
 /* Two restores of one backup get different ids, and therefore separate archives. The upper half
  * stays, so that a node that starts late recognizes the nodes that know the result. */
 uint64_t restore_cluster_id(uint64_t provisional_id, uint64_t base);
-/* Returns the first base from `base` on whose cluster id shares no tag with an ancestor. */
+/* Returns the lowest base that is at least `base` and gives the cluster id a tag that no ancestor
+ * has. */
 uint64_t restore_base_with_new_tag(uint64_t base, uint64_t provisional_id,
                                    const struct origin *origin);

@@ -103,9 +103,7 @@ static enum error_code copy_files(struct blob_step *step, unsigned from, unsigne
 /* ---- backpressure ---- */
 
 /* Known garbage and new values, which may hide more, share one space limit. It exceeds the sum of
- * the thresholds for collection and for SSTable compaction, so one of these is due when it is used
- * up.
- */
+ * the thresholds for collection and for SSTable compaction, so one of them is due at the limit. */
 static bool exceeds_space_limit(const struct lsm *lsm) {
     const struct lsm_version *version = lsm->current;
     struct blob_totals regular = regular_totals(version, blob_file_bytes(lsm));

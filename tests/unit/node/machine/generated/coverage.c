@@ -12,7 +12,7 @@ static const struct substitution exemptions[] = {
     {"PLAN_SPLIT", "It needs several shards, which the simulator has."},
     {"SPLIT", "It needs several shards, which the simulator has."},
     {"move in a script", "A script cannot use another database."},
-    {"script|load in ONCE", "ONCE judges the container, which does not write keys."},
+    {"script|load in ONCE", "ONCE rejects SCRIPT, because that command does not write keys."},
     {"script|show", "The leader's scheduler stores the sources, and only the simulator has it."},
     {0}};
 
