@@ -125,6 +125,17 @@ struct op_routing {
     };
 };
 
+/* The state that the owner and the router share for one submission. It starts from zero, and the
+ * owner may read it from `done` on. */
+struct op_run {
+    uint64_t seen_index;    /* the write's entry, or the last one that the read saw; 0 if unknown */
+    uint64_t index;         /* A read waits for this index, and a write's entry comes after it. */
+    uint32_t script_cpu_ms; /* set when a long script has run */
+    /* Reads only. The owner sets this at any time once it has no use for the result. The router
+     * may then fail the read instead of executing it. */
+    bool is_withdrawn;
+};
+
 struct op {
     /* The request, which the owner sets. */
     struct buffer command; /* encoded, see node/machine/codec/command.h; freed by the op's owner */
@@ -141,22 +152,16 @@ struct op {
     enum read_level level;
     uint64_t min_index;    /* READ_SESSION: the least log index that must be applied */
     uint64_t max_stale_ms; /* READ_EVENTUAL: the maximum age, or 0 for no limit */
-    /* Reads only. The owner sets this at any time once it has no use for the result. The router
-     * may then fail the read instead of executing it. */
-    bool is_withdrawn;
-    bool needs_feed; /* waits until this node has the shard's change feed */
-    uint64_t client; /* identifies the connection */
+    bool needs_feed;       /* waits until this node has the shard's change feed */
+    uint64_t client;       /* identifies the connection */
     op_done done;
     /* Optional. Returns whether postponed operations must wait until earlier replies have been
      * read. The answer must be the same for all operations of a client. */
     bool (*must_wait)(const struct op *op);
     void *data;
 
-    /* These start at 0, and the owner may read them from `done` on. */
-    uint64_t seen_index;    /* the write's entry, or the last one that the read saw; 0 if unknown */
-    uint64_t index;         /* A read waits for this index, and a write's entry comes after it. */
-    uint32_t script_cpu_ms; /* set when a long script has run */
-    struct main_wait wait;
+    struct op_run run;
+    struct main_wait wait; /* This accumulates over all runs. */
 
     /* These belong to the module that has the operation, which is usually the router. */
     struct list_node link;
@@ -210,12 +215,9 @@ static inline bool op_is_in_job(const struct op *op) {
     return !op->is_write && op->routing.read.job != NULL;
 }
 
-/* Prepares a finished operation for another submission. Its waiting time keeps accumulating. */
+/* Prepares a finished operation for another submission. */
 static inline void op_reset(struct op *op) {
-    op->is_withdrawn = false;
-    op->seen_index = 0;
-    op->index = 0;
-    op->script_cpu_ms = 0;
+    op->run = (struct op_run){0};
 }
 
 static inline void op_free_command(struct op *op) {

@@ -76,7 +76,7 @@ static inline uint64_t route_commit(const struct route *route) {
 
 /* Whether the operation is a read that needs nothing but the local state machine. */
 static inline bool route_can_read(const struct route *route, const struct op *op) {
-    return op->routing.state == OP_READING && op->index <= shard_enqueued_index(route->shard) &&
+    return op->routing.state == OP_READING && op->run.index <= shard_enqueued_index(route->shard) &&
            (op->level != READ_LINEARIZABLE ||
             op->routing.read.round <= route->lead.confirmed_round);
 }

@@ -92,7 +92,7 @@ static bool requeue(struct router *router, struct op *op, const struct result *r
         return true;
     }
     if (op->routing.queue != NULL) {
-        if (op->seen_index != 0) {
+        if (op->run.seen_index != 0) {
             timeouts_note_progress(router, op);
             resend_count_result(op);
         }
@@ -258,7 +258,7 @@ static bool forward_op(struct route *route, struct op *op, uint64_t leader, uint
     op->routing.series = route->forwarding.series;
     op->routing.link_epoch = epoch;
     op->routing.fence = route->forwarding.fences;
-    op->index = route_commit(route);
+    op->run.index = route_commit(route);
     if (op->is_write) {
         op->routing.write.outcome_lost = false;
     }
@@ -371,7 +371,7 @@ static bool must_queue(const struct route *route, const struct op *op) {
 static void reset_routing(struct op *op) {
     list_init(&op->link);
     op->routing = (struct op_routing){.state = OP_NEW};
-    op->seen_index = 0;
+    op->run.seen_index = 0;
 }
 
 static void route_op(struct router *router, struct op *op, uint64_t now_ms) {

@@ -159,7 +159,7 @@ bool router_take_script(struct router *router, struct router_script *script);
 bool router_wants_script(const struct router *router, const struct router_script *script);
 /* Tells the script's gateway to keep waiting, which restarts its timeout. */
 void router_renew_script(struct router *router, const struct router_script *script);
-/* Sets op.script_cpu_ms at the script's gateway. Needs feature level 6. */
+/* Sets op.run.script_cpu_ms at the script's gateway. Needs feature level 6. */
 void router_report_script_time(struct router *router, const struct router_script *script,
                                uint32_t cpu_ms);
 /* Returns false if the project's scripts that write must not start yet. Ask again on each tick. */

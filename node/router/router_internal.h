@@ -102,10 +102,10 @@ void router_detach_job(struct op *op);
 /* Whether a pass over the waiting reads skips a runnable one. A withdrawn read is finished without
  * being executed. */
 static inline bool router_skips_read(struct route *route, struct op *op, bool may_delay) {
-    if (op->is_withdrawn) {
+    if (op->run.is_withdrawn) {
         router_fail(route->router, op, ERROR_BUSY, "the read was withdrawn");
     }
-    return op->is_withdrawn || (may_delay && throttle_delays_read(route, op));
+    return op->run.is_withdrawn || (may_delay && throttle_delays_read(route, op));
 }
 
 static inline bool route_reaches_leader(const struct route *route) {

@@ -313,12 +313,12 @@ static bool note_read_index(struct route *route, struct op *op) {
     if (checks_enabled()) {
         op->audit = read_audit_on_arrival(route->shard->group);
     }
-    op->index = group_commit_index(route->shard->group);
+    op->run.index = group_commit_index(route->shard->group);
     if (op->after_writes) {
         if (!lead_flush(route)) {
             return false;
         }
-        op->index = group_last_index(route->shard->group);
+        op->run.index = group_last_index(route->shard->group);
     }
     return router_leads(route);
 }
@@ -358,7 +358,7 @@ bool lead_accept(struct route *route, struct op *op) {
                                             .boot = router->options.boot,
                                             .sequence = op->routing.sequence};
     op->routing.write.outcome_lost = false;
-    op->index = route_commit(route);
+    op->run.index = route_commit(route);
     op->routing.term = group_term(route->shard->group);
     list_move(&route->inflight, &op->link);
     if (op->submission.is_script) {
@@ -407,7 +407,7 @@ static void forwarded_read_done(struct op *op, struct result *result) {
                          result->data.size);
     }
     struct forward_reply reply = reply_to(&read->attempt, FORWARD_REPLY_RESULT);
-    reply.index = op->seen_index;
+    reply.index = op->run.seen_index;
     reply.age_ms = op->routing.read.age_ms;
     reply.result = *result;
     reply.owner = result;
@@ -685,7 +685,7 @@ static void reads_done(struct job *job) {
             if (checks_enabled() && read->result.kind != RESULT_ERROR) {
                 read_audit_on_result(&op->audit, job->state.applied_index);
             }
-            op->seen_index = job->state.applied_index;
+            op->run.seen_index = job->state.applied_index;
             router_finish(router, op, &job->reads.items[i].result);
         }
     }
@@ -740,8 +740,8 @@ void lead_run_reads(struct route *route) {
     while (at != &route->lead.reading && route->lead.read_jobs < ROUTER_READ_JOBS) {
         struct op *op = LIST_ENTRY(at, struct op, link);
         at = at->next;
-        if (op->index > shard_enqueued_index(route->shard) || awaits_link(route, op, &waiting) ||
-            router_skips_read(route, op, may_delay)) {
+        if (op->run.index > shard_enqueued_index(route->shard) ||
+            awaits_link(route, op, &waiting) || router_skips_read(route, op, may_delay)) {
             continue;
         }
         if (job == NULL) {
@@ -749,7 +749,7 @@ void lead_run_reads(struct route *route) {
             job->time_ms = shard_time_ms(route->shard);
             job->reply_term = shard_lead_term(route->shard);
         }
-        job_add_read(job, buffer_slice(&op->command), op->index, op);
+        job_add_read(job, buffer_slice(&op->command), op->run.index, op);
         list_remove(&op->link);
         if (job->reads.count == THRESHOLD(ROUTER_READ_JOB)) {
             submit_reads(route, job);

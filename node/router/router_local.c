@@ -134,7 +134,7 @@ static bool admit_eventual(struct route *route, struct op *op) {
         return false;
     }
     /* Just after a restart, the read waits for the first entries to be replayed. */
-    op->index = op->index > 0 ? op->index : 1;
+    op->run.index = op->run.index > 0 ? op->run.index : 1;
     uint64_t now_ms = router_now(route->router);
     local_update_freshness(route);
     if (is_too_old(route, op, now_ms)) {
@@ -150,7 +150,7 @@ void local_submit(struct route *route, struct op *op) {
     op_set_state(op, OP_READING);
     /* A replica that has fallen back for lack of space must not serve an older state than
      * before. */
-    op->index = op->level == READ_SESSION ? op->min_index : route->shard->settled;
+    op->run.index = op->level == READ_SESSION ? op->min_index : route->shard->settled;
     list_push(&route->local.reads, &op->link);
     if (op->level == READ_SESSION || route->location.is_remote || admit_eventual(route, op)) {
         local_run(route);
@@ -189,7 +189,7 @@ void local_finish(struct route *route, struct op *op, uint64_t index, struct res
     if (op->level == READ_SESSION && index > route->local.seen_index) {
         route->local.seen_index = index;
     }
-    op->seen_index = index;
+    op->run.seen_index = index;
     router_finish(route->router, op, result);
 }
 
@@ -266,7 +266,7 @@ static bool is_runnable(const struct route *route, const struct op *op) {
     return (op->level == READ_EVENTUAL ||
             (replica_is_readable(route) &&
              route->local.floor <= shard_enqueued_index(route->shard))) &&
-           op->index <= shard_enqueued_index(route->shard) && !shard_is_bypassed(route->shard);
+           op->run.index <= shard_enqueued_index(route->shard) && !shard_is_bypassed(route->shard);
 }
 
 static void submit_runnable(struct route *route) {
@@ -284,9 +284,9 @@ static void submit_runnable(struct route *route) {
             job = job_new(JOB_READ, route->number, local_done, route);
             job->time_ms = shard_time_ms(route->shard);
         }
-        bool needs_floor = op->level == READ_SESSION && route->local.floor > op->index;
-        job_add_read(job, buffer_slice(&op->command), needs_floor ? route->local.floor : op->index,
-                     op);
+        bool needs_floor = op->level == READ_SESSION && route->local.floor > op->run.index;
+        job_add_read(job, buffer_slice(&op->command),
+                     needs_floor ? route->local.floor : op->run.index, op);
         list_remove(&op->link);
     }
     if (job == NULL) {
@@ -329,6 +329,7 @@ void local_time_out(struct route *route, struct op *op) {
     snprintf(text, sizeof text,
              "this replica has applied entry %llu of its shard, this session has seen entry %llu, "
              "and the replica did not catch up in time; try another node",
-             (unsigned long long)route->shard->state.applied_index, (unsigned long long)op->index);
+             (unsigned long long)route->shard->state.applied_index,
+             (unsigned long long)op->run.index);
     router_fail(route->router, op, ERROR_STALE, text);
 }

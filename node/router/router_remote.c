@@ -134,7 +134,7 @@ static void finish_answered(struct route *route, uint64_t client) {
         }
         struct result result = op->result;
         reads->n_answered--;
-        local_finish(route, op, op->seen_index, &result);
+        local_finish(route, op, op->run.seen_index, &result);
     }
 }
 
@@ -165,7 +165,7 @@ void remote_on_reply(struct route *route, struct op *op, struct forward_reply *r
         try_another_replica(route, router_now(route->router));
     } else {
         op_set_state(op, OP_ANSWERED);
-        op->seen_index = reply->index;
+        op->run.seen_index = reply->index;
         op->result = reply->result;
         reply->result = (struct result){0};
         route->remote_reads.n_answered++;

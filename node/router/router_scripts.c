@@ -181,7 +181,7 @@ void router_report_script_time(struct router *router, const struct router_script
         lead_reply_script_time(router_route(router, script->shard, true), script->request_id.node,
                                &attempt, cpu_ms);
     } else if (op != NULL) {
-        op->script_cpu_ms = cpu_ms;
+        op->run.script_cpu_ms = cpu_ms;
     }
 }
 
@@ -196,7 +196,7 @@ void router_answer_script(struct router *router, const struct router_script *scr
         lead_reply_without_effect(&router->routes[script->shard], script->request_id.node, &attempt,
                                   result);
     } else if (op != NULL) {
-        op->seen_index = router_applied(router, script->shard);
+        op->run.seen_index = router_applied(router, script->shard);
         router_finish(router, op, result);
     }
 }

@@ -65,7 +65,7 @@ static void answer_delegated(struct script_queue *queue) {
         result_set_error(&queue->rows_read, ERROR_NOLEADER,
                          "the leader did not answer this read-only script in time; try again");
     }
-    script_queue_first(queue)->op->script_cpu_ms = queue->rows.script_cpu_ms;
+    script_queue_first(queue)->op->run.script_cpu_ms = queue->rows.run.script_cpu_ms;
     run_answer(queue, script_queue_first(queue), &queue->rows_read);
 }
 
@@ -286,7 +286,7 @@ static bool take_run_time(struct script_queue *queue, struct reader *report) {
         return false;
     }
     if (run->op != NULL) {
-        run->op->script_cpu_ms = cpu_ms;
+        run->op->run.script_cpu_ms = cpu_ms;
     } else if (script_queue_has_level_6(queue)) {
         router_report_script_time(queue->scripts->options.router, &run->script, cpu_ms);
     }

@@ -121,7 +121,7 @@ void run_refuse_unqueued(struct scripts *scripts, struct run *run, enum error_co
 
 void run_answer(struct script_queue *queue, struct run *run, struct result *result) {
     if (run->op != NULL) {
-        run->op->seen_index = queue->read_index;
+        run->op->run.seen_index = queue->read_index;
         run->op->shard = queue->read_index > 0 ? queue->read_shard : run->op->shard;
     }
     send_result(queue->scripts, run, result);

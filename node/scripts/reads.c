@@ -36,10 +36,11 @@ static void on_rows(struct script_queue *queue, const struct op *op) {
     } else if (queue->has_level_5 && queue->rows_read.kind != RESULT_ERROR) {
         queue->needs_check = true;
     }
-    queue->is_torn = queue->is_torn || (queue->has_read && (op->seen_index != queue->read_index ||
-                                                            op->shard != queue->read_shard));
+    queue->is_torn = queue->is_torn ||
+                     (queue->has_read &&
+                      (op->run.seen_index != queue->read_index || op->shard != queue->read_shard));
     queue->has_read = true;
-    queue->read_index = op->seen_index;
+    queue->read_index = op->run.seen_index;
     queue->read_shard = op->shard;
 }
 

@@ -52,7 +52,7 @@ struct call_step {
     bool is_local;
     bool is_eventual;    /* any replica may answer, even without a quorum */
     bool needs_feed;     /* see op.needs_feed */
-    uint64_t seen_index; /* for the callbacks: see op.seen_index */
+    uint64_t seen_index; /* for the callbacks: see op.run.seen_index */
     uint64_t new_id;     /* of the token or credential that it creates, for the audit log */
 
     /* The handler's `done`, if call_submit_query() has replaced it. */
@@ -130,7 +130,7 @@ struct buffer *session_begin_push(struct session *session);
 void session_end_push(struct session *session);
 
 /* Runs right after a reply has entered the output, so its pushes precede the next reply. It does
- * not run after a disconnect. `index` is op.seen_index, and the result's data may be gone. */
+ * not run after a disconnect. `index` is op.run.seen_index, and the result's data may be gone. */
 typedef void (*reply_observer)(struct session *session, const struct result *result,
                                uint64_t index);
 /* Call this after every command of the session. Returns false if the command has already replied,

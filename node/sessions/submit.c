@@ -44,7 +44,7 @@ static void slot_defer(struct reply_slot *slot, size_t size) {
         session_limits_reached(session->host, CLIENT_LIMIT_OUTPUT, session->peer,
                                session_project(session), NULL);
         LIST_EACH(struct reply_slot, other, &session->replies.slots, link) {
-            other->op.is_withdrawn = !other->op.is_write;
+            other->op.run.is_withdrawn = !other->op.is_write;
         }
     }
     session->ops.deferred += !slot->is_deferred;
@@ -71,7 +71,7 @@ static bool may_keep_result(const struct reply_slot *slot, size_t size) {
             return true;
         }
     }
-    return !slot->op.is_withdrawn && reply_memory_has_room(session, size);
+    return !slot->op.run.is_withdrawn && reply_memory_has_room(session, size);
 }
 
 void session_op_done(struct op *op, struct result *result) {

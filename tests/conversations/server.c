@@ -91,7 +91,7 @@ static struct result execute(struct op *op) {
         assert_int_equal(machine_read(f.machine, &command, 1, &result, &n_done, &f.error),
                          ERROR_NONE);
     }
-    op->seen_index = machine_state(f.machine).applied_index;
+    op->run.seen_index = machine_state(f.machine).applied_index;
     return result;
 }
 

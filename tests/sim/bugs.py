@@ -405,8 +405,8 @@ BUGS: dict[str, tuple[str, ...]] = {
     "session-goes-back": (
         "session reads do not wait for what the session has seen",
         "scenario/a_session", "node/router/router_local.c",
-        "    op->index = op->level == READ_SESSION ? op->min_index : route->shard->settled;\n",
-        "    op->index = route->shard->settled;\n"),
+        "    op->run.index = op->level == READ_SESSION ? op->min_index : route->shard->settled;\n",
+        "    op->run.index = route->shard->settled;\n"),
     "maxstale-ignored": (
         "a bounded read is answered however old the replica is",
         "scenario/how_old", "node/router/router_local.c",
@@ -613,7 +613,7 @@ BUGS: dict[str, tuple[str, ...]] = {
     "forgotten-is-not-done": (
         "a far node sends a write again of which the replicas remember nothing",
         "scenario/no_replica_remembers", "node/router/outcomes/router_recall.c",
-        "op->routing.write.outcome_lost = op->index < recall->since;",
+        "op->routing.write.outcome_lost = op->run.index < recall->since;",
         "op->routing.write.outcome_lost = false;"),
     "recall-omits-held-write": (
         "a former leader does not ask for the outcome of a write that another one has overtaken",

@@ -34,7 +34,7 @@ static uint64_t timeout_ms(const struct subscriber_sync *sync) {
 
 static void complete_operations(struct subscriber_sync *sync, uint64_t sequence, uint64_t now_ms) {
     LIST_DRAIN(struct op, op, &sync->waiting, link) {
-        if (op->index > sequence && now_ms < op->deadline_ms) {
+        if (op->run.index > sequence && now_ms < op->deadline_ms) {
             return;
         }
         list_remove(&op->link);
@@ -53,7 +53,7 @@ void subscriber_sync_free(struct subscriber_sync *sync) {
 }
 
 void subscriber_sync_await(struct subscriber_sync *sync, struct op *op) {
-    op->index = sync->sequence + (sync->journal.size > 0);
+    op->run.index = sync->sequence + (sync->journal.size > 0);
     op->deadline_ms = session_host_now_ms(sync->sessions) + timeout_ms(sync);
     list_push(&sync->waiting, &op->link);
 }

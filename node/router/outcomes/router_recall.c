@@ -135,7 +135,7 @@ static void mark_uncached_outcomes(struct route *route, const struct forward_rec
     LIST_EACH(struct op, op, &route->inflight, link) {
         if (op->is_write && (op->routing.term < recall->term ||
                              (op->routing.state == OP_FORWARDED && op->routing.fence < fence))) {
-            op->routing.write.outcome_lost = op->index < recall->since;
+            op->routing.write.outcome_lost = op->run.index < recall->since;
         }
     }
 }

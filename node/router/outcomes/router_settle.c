@@ -93,7 +93,7 @@ void router_settle_write(struct route *route, struct job_result *result) {
     struct op *op = router_find(router, result->request_id.sequence);
     if (op != NULL && op->shard == route->number && op->is_write) {
         note_answered(router_route_of(router, op), op);
-        op->seen_index = result->index;
+        op->run.seen_index = result->index;
         router_finish(router, op, &result->result);
     }
 }
@@ -334,7 +334,7 @@ static void receive_reply(struct router *router, unsigned shard, struct forward_
         return;
     }
     if (reply->kind == FORWARD_REPLY_SCRIPT_TIME) {
-        op->script_cpu_ms = reply->script_cpu_ms;
+        op->run.script_cpu_ms = reply->script_cpu_ms;
         return;
     }
     struct route *route = router_route_of(router, op);
@@ -365,7 +365,7 @@ static void receive_reply(struct router *router, unsigned shard, struct forward_
     if (is_result && (op->is_write || op->routing.series == reply->series)) {
         note_answered(route, op);
     }
-    op->seen_index = is_result ? reply->index : 0;
+    op->run.seen_index = is_result ? reply->index : 0;
     router_finish(router, op, &reply->result);
     router_drain(route);
 }

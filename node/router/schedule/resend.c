@@ -133,7 +133,7 @@ void resend_postpone(struct route *route, struct op *op, int64_t refusal) {
     resender->last.postponed_bytes += op->submission.bytes;
     router_detach_job(op);
     op->submission.needs_permit |= refusal == REFUSAL_LARGE;
-    op->seen_index = 0;
+    op->run.seen_index = 0;
     project_queue_postpone(op);
     back_off_if_fruitless(resender);
 }

@@ -6,8 +6,9 @@
 
 static enum wait_reason reason_of_read(const struct route *route, const struct op *op) {
     enum wait_reason reason = throttle_read_reason(route, op);
-    bool is_behind = op->level != READ_LINEARIZABLE &&
-                     (route->location.is_remote || op->index > shard_enqueued_index(route->shard));
+    bool is_behind =
+        op->level != READ_LINEARIZABLE &&
+        (route->location.is_remote || op->run.index > shard_enqueued_index(route->shard));
     return op_is_in_job(op)      ? WAIT_EXECUTION
            : reason != WAIT_NONE ? reason
            : is_behind           ? WAIT_REPLICA

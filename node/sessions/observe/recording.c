@@ -44,7 +44,8 @@ static uint64_t origin_index(const struct observed_request *request,
         }
     }
     /* A script can finish after its project was deleted. */
-    uint64_t index = command_runs_script(buffer_slice(&op->command)) ? op->index : op->seen_index;
+    uint64_t index =
+        command_runs_script(buffer_slice(&op->command)) ? op->run.index : op->run.seen_index;
     return op->min_index != SESSION_SEEN_UNKNOWN && op->min_index > index ? op->min_index : index;
 }
 
@@ -166,7 +167,7 @@ void observe_slow_request(struct observed_request request, uint64_t took_us) {
     struct command command = command_of(&request);
     struct slow_operation slow = {.at_ms = host->port.wall_ms(host->port.data),
                                   .duration_us = took_us,
-                                  .script_cpu_ms = request.op->script_cpu_ms,
+                                  .script_cpu_ms = request.op->run.script_cpu_ms,
                                   .project = project_owner(command.project)};
     if (request.is_step) {
         slow.project = redaction_public_part(host->credentials, slow.project);

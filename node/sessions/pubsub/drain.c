@@ -23,7 +23,7 @@ static void on_read(struct op *op, struct result *result) {
         uint64_t now_ms = session_host_now_ms(drain->session->host);
         drain->read = NULL;
         drain->has_index = result->kind != RESULT_ERROR;
-        drain->index = op->seen_index;
+        drain->index = op->run.seen_index;
         drain->retry_ms = now_ms + RETRY_MS;
         if (!drain->has_index && now_ms >= drain->began_ms + GIVE_UP_MS) {
             subscriptions_drop_stale(drain->session);

@@ -64,7 +64,7 @@ static void on_verified(struct op *op, struct result *result) {
             session_drop(grant->session, "the project was deleted before this node could verify a "
                                          "subscription to it");
         } else {
-            note_barrier(grant, op->seen_index);
+            note_barrier(grant, op->run.seen_index);
             session_notify(grant->session);
         }
     }

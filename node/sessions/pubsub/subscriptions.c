@@ -489,7 +489,7 @@ static void on_barrier_read(struct op *op, struct result *result) {
         }
         LIST_DRAIN(struct name, name, &subscriber->requested, waiting) {
             list_remove(&name->waiting);
-            name->barrier = op->seen_index;
+            name->barrier = op->run.seen_index;
         }
     }
     op_free_command(op);

@@ -177,7 +177,7 @@ static void render_finished_slots(struct session *session) {
         session->replies.queued -= slot->counted;
         size_t reply_bytes = session->replies.unsent - unsent;
         if (slot->observer != NULL) {
-            slot->observer(session, &slot->result, slot->op.seen_index);
+            slot->observer(session, &slot->result, slot->op.run.seen_index);
         }
         slot_free(slot, reply_bytes);
     }

@@ -52,7 +52,7 @@ struct reply_slot {
 /* Counts a served request, and releases its meter. */
 static inline void slot_count_usage(const struct reply_slot *slot, size_t reply_bytes) {
     struct meter *meter = slot->meter;
-    meter_note_index(meter, slot->op.seen_index);
+    meter_note_index(meter, slot->op.run.seen_index);
     meter->counts[slot->figure]++;
     meter->counts[USAGE_BYTES_RECEIVED] += slot->request_bytes;
     meter->counts[USAGE_BYTES_SENT] += reply_bytes;

@@ -26,7 +26,7 @@ static unsigned result_number(const struct result *result) {
 __attribute__((noinline)) static void count_usage_early(struct reply_slot *slot, unsigned result) {
     enum request_outcome outcome = result == 0 ? REQUEST_SERVED : requests_outcome(result);
     if (outcome == REQUEST_REFUSED) {
-        meter_note_index(slot->meter, slot->op.seen_index);
+        meter_note_index(slot->meter, slot->op.run.seen_index);
         slot->meter->counts[USAGE_REFUSED]++;
     }
     if (outcome != REQUEST_SERVED) {
@@ -73,7 +73,7 @@ static void slot_take_step(struct reply_slot *slot) {
     struct buffer reply = {0};
     step->again = false;
     step->suspends = false;
-    step->seen_index = slot->op.seen_index;
+    step->seen_index = slot->op.run.seen_index;
     bool replies = step->done != NULL && step->done(step, session, &slot->result, &reply);
     if (step->again || step->suspends) {
         ASSERT(step->blocks && session->ops.again == NULL);
@@ -142,9 +142,9 @@ count_op(struct reply_slot *slot, unsigned result, uint64_t took_us, struct look
             /* An administrator has a meter, but is not charged to the project. */
             uint64_t key = slot->meter != NULL ? slot->meter->node.hash : slot->project_key;
             statistics_count(host->statistics,
-                             (struct counted_command){key, slot->sent_verb, result, bucket, took_us,
-                                                      slot->meter != NULL ? slot->op.seen_index : 0,
-                                                      lookups});
+                             (struct counted_command){
+                                 key, slot->sent_verb, result, bucket, took_us,
+                                 slot->meter != NULL ? slot->op.run.seen_index : 0, lookups});
         }
     }
     if ((result != 0 || !slot->is_op) && slot->meter != NULL) {
@@ -258,7 +258,7 @@ void slot_finish(struct reply_slot *slot, struct result *result) {
     }
     slot_count(slot);
 
-    session_note_seen(session, op->shard, op->seen_index,
+    session_note_seen(session, op->shard, op->run.seen_index,
                       op->is_write || op->level == READ_LINEARIZABLE);
     unsigned *in_flight = op->is_write ? &session->ops.writes : &session->ops.reads;
     ASSERT(*in_flight > 0 && session->ops.bytes >= slot->op_bytes);

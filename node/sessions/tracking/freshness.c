@@ -59,7 +59,7 @@ static void on_answer(struct op *op, struct result *result) {
     if (probe != NULL) {
         probe->read = NULL;
         if (result->kind == RESULT_INTEGER && result->integer <= PURGE_DELAY_MAX_MS) {
-            probe->latest = (struct freshness){op->seen_index, probe->sent_ms};
+            probe->latest = (struct freshness){op->run.seen_index, probe->sent_ms};
         }
     }
     freshness_read_free(op);

@@ -154,7 +154,7 @@ uint64_t tracking_token(const struct session *session) {
 
 static void on_access_checked(struct op *op, struct result *result) {
     struct tracking *tracking = op->data;
-    uint64_t index = op->seen_index;
+    uint64_t index = op->run.seen_index;
     freshness_read_free(op);
     if (tracking == NULL) {
         return;

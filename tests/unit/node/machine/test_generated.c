@@ -162,7 +162,7 @@ static void finish(unsigned i, struct pending_op *pending) {
     } else if (pending->result.kind == RESULT_SCRIPT_CONFLICT) {
         result_set_error(&pending->result, ERROR_BUSY, "the script had a conflict");
     }
-    t.ops[i]->seen_index = replicas_state().applied_index;
+    t.ops[i]->run.seen_index = replicas_state().applied_index;
     complete(i, pending->result);
     buffer_free(&pending->write);
 }

@@ -435,7 +435,7 @@ TEST_WITH(input_byte_by_byte, setup, session_fixture_end) {
 
 /* Completes a submitted operation as the router does that knows the log index. */
 static void complete_at(unsigned i, uint64_t index) {
-    t.ops[i]->seen_index = index;
+    t.ops[i]->run.seen_index = index;
     complete_ok(i);
 }
 

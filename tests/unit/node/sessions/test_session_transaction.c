@@ -159,7 +159,7 @@ TEST_WITH(exec_waits_for_the_versions, setup, session_fixture_end) {
 TEST_WITH(reads_wait_for_the_versions, setup, session_fixture_end) {
     feed("CONSISTENCY EVENTUAL\r\nWATCH a\r\nGET a\r\n");
     assert_int_equal(t.n_ops, 1);
-    t.ops[0]->seen_index = 77;
+    t.ops[0]->run.seen_index = 77;
     complete_versions(0, (uint64_t[]){7}, 1);
     assert_int_equal(t.n_ops, 2);
     /* No stale value either, whatever the connection asks for. */

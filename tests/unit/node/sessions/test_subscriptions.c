@@ -810,7 +810,7 @@ TEST_WITH(a_failed_subscribe_on_a_stale_feed_closes_the_connection, setup, teard
 
 static void complete_at_current_index(void) {
     assert_non_null(t.op);
-    t.op->seen_index = t.index;
+    t.op->run.seen_index = t.index;
     complete_nil();
     session_resume(t.session);
 }
