@@ -1,5 +1,7 @@
 #include "protocol/error_kind.h"
 
+#include <string.h>
+
 /* The switch has no default, so the compiler demands a decision for each new code. */
 enum error_kind error_kind_of(enum error_code code) {
     switch (code) {
@@ -35,6 +37,24 @@ enum error_kind error_kind_of(enum error_code code) {
     case ERROR_BUSYGROUP:
     case ERROR_INVALIDOBJ:
         break;
+    }
+    return ERROR_KIND_ORDINARY;
+}
+
+enum error_kind error_kind_implied_by(struct slice reply) {
+#define ERROR_CODE(symbol, number, prefix, description) symbol,
+    static const enum error_code codes[] = {ERROR_LIST(ERROR_CODE)};
+#undef ERROR_CODE
+    if (reply.size == 0 || reply.data[0] != '-') {
+        return ERROR_KIND_ORDINARY;
+    }
+    for (size_t i = 0; i < sizeof codes / sizeof codes[0]; i++) {
+        const char *prefix = error_prefix(codes[i]);
+        size_t size = strlen(prefix);
+        if (reply.size > size + 1 && memcmp(reply.data + 1, prefix, size) == 0 &&
+            reply.data[size + 1] == ' ') {
+            return error_kind_of(codes[i]);
+        }
     }
     return ERROR_KIND_ORDINARY;
 }

@@ -4,6 +4,7 @@
  * place. Applications do not expect the errors that Redis lacks, so those discard the writes. */
 #pragma once
 
+#include "base/bytes.h"
 #include "base/error.h"
 
 enum error_kind {
@@ -20,3 +21,7 @@ enum error_kind {
 /* Returns the kind of an error whose writer has not chosen another one. Replicas roll back by this
  * result, so it must not change for an existing code. */
 enum error_kind error_kind_of(enum error_code code);
+
+/* Returns the kind that the prefix of a RESP error implies, or ERROR_KIND_ORDINARY for any other
+ * reply. This serves for the replies of steps, which cannot state a kind, and for assertions. */
+enum error_kind error_kind_implied_by(struct slice reply);

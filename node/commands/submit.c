@@ -1,5 +1,6 @@
 #include "node/commands/submit.h"
 
+#include "base/checked.h"
 #include "node/commands/args.h"
 #include "node/machine/codec/state.h"
 #include "node/sessions/blocking/waiters.h"
@@ -85,6 +86,9 @@ static void call_queue(struct call *call, const struct command *command, const s
 
 void call_queue_reply(struct session *session, struct queueing *queueing) {
     struct slice reply = buffer_slice(&queueing->reply);
+    /* A limit that was written without its kind would not roll the transaction back. */
+    CHECKED_ASSERT(queueing->reply_kind != ERROR_KIND_ORDINARY ||
+                   error_kind_implied_by(reply) != ERROR_KIND_LIMIT);
     queueing->code = check_capacity(session, 1 + sizeof(uint32_t) + reply.size, &queueing->error);
     if (queueing->code == ERROR_NONE) {
         bool is_limit = queueing->reply_kind == ERROR_KIND_LIMIT ||
@@ -103,6 +107,7 @@ static bool queue_query_reply(struct call_step *step, struct session *session,
         return false;
     }
     if (has_reply) {
+        queueing.reply_kind = error_kind_implied_by(buffer_slice(&queueing.reply));
         call_queue_reply(session, &queueing);
     }
     buffer_free(&queueing.reply);

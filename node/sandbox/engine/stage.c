@@ -1,5 +1,6 @@
 #include "node/sandbox/engine/stage.h"
 
+#include "base/checked.h"
 #include "base/crc32c.h"
 #include "base/mem.h"
 #include "base/prng.h"
@@ -246,6 +247,9 @@ static void run_verb(struct stage *stage, const struct verb *verb, const struct 
         session_continue_rendering(session);
     }
     take_output(stage);
+    /* An error that was written without its kind would not roll the script back. */
+    CHECKED_ASSERT(stage->has_met_limit ||
+                   error_kind_implied_by(buffer_slice(&stage->reply)) == ERROR_KIND_ORDINARY);
 }
 
 /* ---- commands ---- */
