@@ -86,6 +86,7 @@ struct project {
     unsigned n_tokens;
     uint16_t muted;        /* the disabled flags of notifications.h */
     bool has_expiring_row; /* see expiring.h */
+    bool is_unverified;    /* It was loaded and has passed no recount; see persist/entry_check.h. */
     struct expiring_keys expiring;
     /* For events.h: the size of the project's events in the buffer that starts at this index. */
     uint64_t events_from;

@@ -296,7 +296,7 @@ static enum error_code apply_entry(struct executor *executor, const struct machi
     ASSERT(state->clock_ms >= clock_before_ms);
     if (checks_enabled() && options->check != NULL) {
         once_update_digest(executor);
-        options->check(executor, options->may_block);
+        options->check(executor);
     }
     return ERROR_NONE;
 }

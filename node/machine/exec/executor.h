@@ -15,7 +15,12 @@ struct executor {
     uint64_t read_budget_bytes;
     unsigned level_max; /* see machine_options */
     struct check_sampling sampling;
-    bool was_sound; /* see persist/entry_check.h */
+    struct {
+        bool has_begun;
+        bool totals_were_sound;
+        bool rows_were_sound;
+        size_t next_project; /* the position in projects.by_id where the next recount begins */
+    } entry_check;           /* see persist/entry_check.h */
 };
 
 struct apply_options {
@@ -25,9 +30,8 @@ struct apply_options {
      * while it is in the CPU cache. UINT64_MAX disables that. */
     uint64_t rows_limit;
     uint64_t unflushed_limit; /* No further entry begins while the unflushed rows exceed this. */
-    /* If checks_enabled(), this is called after each entry, with `may_block`. It may be NULL. */
-    void (*check)(struct executor *executor, bool may_block);
-    bool may_block;
+    /* If checks_enabled(), this is called after each entry. It may be NULL. */
+    void (*check)(struct executor *executor);
 };
 
 /* These implement the functions of machine.h and mirror.h with the corresponding names. */

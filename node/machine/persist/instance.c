@@ -138,7 +138,9 @@ static enum error_code apply(struct machine *machine, const struct machine_entry
     options.rows_limit = evicts ? machine->rows_limit : UINT64_MAX;
     if (checks_enabled()) {
         options.check = entry_check_run;
-        options.may_block = evicts;
+        if (!machine->executor.entry_check.has_begun) {
+            entry_check_run(&machine->executor);
+        }
     }
     enum error_code code = executor_apply(&machine->executor, entries, n, &options, error);
     if (code != ERROR_NONE) {

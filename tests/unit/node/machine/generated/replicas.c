@@ -328,7 +328,7 @@ void replicas_open(uint64_t seed, unsigned level) {
         replicas_propose_number((struct command){.kind = COMMAND_RAISE_LEVEL}, next, 0);
     }
     replicas_commit(UINT64_C(1700000000000));
-    assert_true(primary.machine->executor.was_sound);
+    assert_true(primary.machine->executor.entry_check.rows_were_sound);
 }
 
 void replicas_close(void) {
