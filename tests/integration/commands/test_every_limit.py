@@ -5,9 +5,9 @@ The limits are found in the server's sources, so a new one fails this test until
 import json
 import re
 from pathlib import Path
-from typing import Any, Iterable, NamedTuple
+from typing import Any, Callable, Iterable, NamedTuple
 
-from harness.case import ClusterTest, quick
+from harness.case import ClusterTest, big, quick
 from harness.cluster import ROOT
 from harness.fixtures.api import Api
 from harness.resp import ReplyError
@@ -65,6 +65,7 @@ CASES = (
     Case(("ATOMIC", *["GET", "k"] * 1001)),
     Case(("ATOMIC", *["GET", "large"] * 31), LARGE),
     Case(("ATOMIC", *["SET", "k", "v" * 2600] * 1000)),
+    Case(("KEYS", "*" + "a" * 1000 + "b*"), tuple(("SET", f"{i:a>2000}", "") for i in range(30))),
     Case(("BROWSE", LONG)),
     Case(("EVAL", "redis.call('SET', 'k', ('v'):rep(2^21 + 1))", 0)),
     Case(("EVAL", " " * MIB, 0)),
@@ -83,6 +84,43 @@ CASES = (
     Case(("PROJECT", "CREATE", "p" * 300)),
     Case(ADD_TOKEN, (ADD_TOKEN,) * 64),
 )
+
+
+def many_keys(count: int) -> tuple[Command, ...]:
+    batches = (range(first, min(first + 10000, count)) for first in range(0, count, 10000))
+    return tuple(("MSET", *(word for i in batch for word in (f"k{i}", ""))) for batch in batches)
+
+
+HTTP = ("pipeline", "multi-exec")
+MANY_WORDS = ("EXISTS", *["k"] * 60000)
+LARGE_EFFECTS = """redis.call('INCR', 'writes')
+    for i = 1, 40 do redis.call('SET', i, ('v'):rep(2^20)) end
+    return ('r'):rep(24 * 2^20)"""
+# These cases need much data, so they are built on demand. Each key begins the expected message.
+BIG_CASES: dict[str, Callable[[], Case]] = {
+    "the writes and the reply of this script": lambda: Case(("EVAL", LARGE_EFFECTS, 0)),
+    "transaction of # commands": lambda: Case(MANY_WORDS, earlier=(MANY_WORDS,) * 17, skips=HTTP),
+    "the request has more than # arguments": lambda: Case(
+        ("DEL", *["k"] * 10**6), skips=("alone", "multi", "script")
+    ),
+    "a script call of # bytes": lambda: Case(("EVAL", "return 1", 0, *["v" * MIB] * 64)),
+    "entry of # bytes exceeds": lambda: Case(("XADD", "k", "*", "f", "v" * (30 * MIB))),
+    "XCLAIM accepts": lambda: Case(
+        ("XCLAIM", "k", "g", "c", 0, *[1] * (2**20 - 5)), skips=("script", *HTTP)
+    ),
+    "the elements have more than": lambda: Case(
+        ("SUNIONSTORE", "k", *["s"] * 2300), (("SADD", "s", "m" * 60000),)
+    ),
+    "KEYS * at most": lambda: Case(("KEYS", "*"), many_keys(100001)),
+    "the KEYS reply would exceed": lambda: Case(("KEYS", "k*"), many_keys(100001)),
+    "KEYS would have to examine": lambda: Case(("KEYS", "k*x"), many_keys(1000001), skips=NESTED),
+    # This case fills the shard, which leaves no project for another path.
+    "a shard holds at most # projects": lambda: Case(
+        ("PROJECT", "CREATE", "last"),
+        tuple(("PROJECT", "CREATE", i) for i in range(99998)),
+        skips=(*NESTED, "pipeline"),
+    ),
+}
 
 # The beginnings of the messages that have no case, by reason.
 WITHOUT_CASE: dict[str, tuple[str, ...]] = {
@@ -105,20 +143,6 @@ WITHOUT_CASE: dict[str, tuple[str, ...]] = {
         "the project has too many subscriptions",
         "this connection has authenticated for",
     ),
-    "it needs more data or time than this test can spend": (
-        "KEYS * at most",
-        "KEYS would have to examine",
-        "the KEYS reply would exceed",
-        "this pattern needs too much backtracking",
-        "XCLAIM accepts",
-        "a script call of # bytes",
-        "a shard holds at most # projects",
-        "entry of # bytes exceeds",
-        "the elements have more than",
-        "the request has more than # arguments",
-        "the writes and the reply of this script",
-        "transaction of # commands",
-    ),
 }
 
 # These folders report their errors to operators, and not as replies to commands.
@@ -128,7 +152,7 @@ LIMIT = re.compile(
     r"ERROR_(?:TOOBIG|QUOTA|KIND_\w*LIMIT)(?:\s*:\s*\w+)?,\s*"
     rf'(?:"[A-Z]+",\s*|FROZEN\()?((?:{STRING}\s*|PRI\w+\s*)+)'
 )
-NOT_ADMITTED = "not allowed|not available in this HTTP request"
+NOT_ADMITTED = "not allowed|in a transaction that writes|not available in this HTTP request"
 SCRIPT = "redis.call('INCR', 'writes') return redis.call(unpack(ARGV))"
 WRITE = ("INCR", "writes")
 
@@ -191,23 +215,36 @@ class EveryLimitTest(ClusterTest):
         self.assertTrue(error, "the request has met no limit")
         self.assertIn(re.sub(r"\d+", "#", errors[0]), re.sub(r"\d+", "#", error))
 
-    def test_every_limit_on_every_path(self) -> None:
-        cluster = self.start_cluster(
-            1, shards=1, max_value=MAX_VALUE, max_memory="512MiB", request_timeout_ms=60000
-        )
+    def start(self, **settings: Any) -> None:
+        cluster = self.start_cluster(1, shards=1, request_timeout_ms=60000, **settings)
         cluster.wait_newest_level()
         limit_script_time(cluster, ms=60000)
         self.node = cluster[1]
-        met = []
-        for number, case in enumerate(CASES):
-            errors: list[str] = []
-            paths = ("multi", "multi-exec") if case.earlier else ("alone", "pipeline", *NESTED)
-            for i, path in enumerate(path for path in paths if path not in case.skips):
-                with self.subTest(command=f"{case.command!s:.40}", path=path):
-                    self.check(case, f"p{number}-{i}", path, errors)
-            met += errors
+
+    def check_paths(self, case: Case, name: str) -> list[str]:
+        errors: list[str] = []
+        paths = ("multi", "multi-exec") if case.earlier else ("alone", "pipeline", *NESTED)
+        for i, path in enumerate(path for path in paths if path not in case.skips):
+            with self.subTest(command=f"{case.command!s:.40}", path=path):
+                self.check(case, f"{name}-{i}", path, errors)
+        return errors
+
+    @big
+    def test_limits_that_need_much_data(self) -> None:
+        limits = limits_of_server()
+        for start, make_case in BIG_CASES.items():
+            self.start(max_value="64MiB", max_memory="4GiB")
+            errors = self.check_paths(make_case(), "p")
+            self.node.kill()
+            with self.subTest(limit=start):
+                met = limits.difference(unmet(limits, errors))
+                self.assertTrue(any(limit.startswith(start) for limit in met), errors)
+
+    def test_every_limit_on_every_path(self) -> None:
+        self.start(max_value=MAX_VALUE, max_memory="512MiB")
+        met = [error for i, case in enumerate(CASES) for error in self.check_paths(case, f"p{i}")]
         missing = unmet(limits_of_server(), met)
-        excused = sum(WITHOUT_CASE.values(), ())
+        excused = sum(WITHOUT_CASE.values(), tuple(BIG_CASES))
         self.assertFalse([m for m in missing if not m.startswith(excused)], "limits without a case")
         for start in excused:
             self.assertEqual(sum(m.startswith(start) for m in missing), 1, f"outdated: {start}")
