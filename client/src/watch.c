@@ -252,9 +252,12 @@ static void on_progress(struct ikv_watch *watch, uint64_t index) {
     if (index > watch->complete_index) {
         watch->complete_index = index;
     }
-    watch->partial_index = 0;
-    watch->n_delivered = 0;
-    watch->n_to_skip = 0;
+    /* A node that lags has yet to repeat the events that were delivered for `partial_index`. */
+    if (index >= watch->partial_index) {
+        watch->partial_index = 0;
+        watch->n_delivered = 0;
+        watch->n_to_skip = 0;
+    }
     deliver_index(watch, IKV_EVENT_PROGRESS, watch->complete_index);
 }
 
