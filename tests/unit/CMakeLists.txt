@@ -10,7 +10,7 @@ target_link_options(unit_test INTERFACE $<$<BOOL:${IKV_HAS_LLD}>:-fuse-ld=lld>)
 
 # These longer tests start no thread and do not depend on real time. ThreadSanitizer skips them, and
 # scripts/test runs them at low priority, which is why their timeout is longer.
-set(ONE_THREAD bit_flips check_histories machine machine_model machine_read once_bounds rows rows_blobs
+set(ONE_THREAD bit_flips check_histories client_model machine machine_model machine_read once_bounds rows rows_blobs
                rows_file rows_tombstones expiry generated long_steps page_sweeps rollback wire)
 
 # Builds the program for the test NAME. Additional sources override objects in the libraries.
@@ -73,6 +73,8 @@ foreach(source ${UNIT_TESTS} base process protocol)
   endif()
 endforeach()
 target_link_options(test_client_addresses PRIVATE LINKER:--wrap=getaddrinfo,--wrap=freeaddrinfo)
+target_link_options(test_client_model PRIVATE LINKER:--wrap=clock_gettime,--wrap=connect,--wrap=epoll_wait
+                    LINKER:--wrap=malloc,--wrap=calloc,--wrap=realloc,--wrap=strdup,--wrap=free)
 target_link_options(test_client_requests PRIVATE LINKER:--wrap=clock_gettime)
 target_link_options(test_client_routes PRIVATE LINKER:--wrap=clock_gettime)
 # These long tests start first even if ctest has no timings yet, so that none runs alone at the end.

@@ -1,0 +1,161 @@
+/* The shared state of the client's random test. One thread runs the client and three fake nodes in
+ * simulated time, so the seed determines every step. */
+#pragma once
+
+#include <stdio.h>
+#include <stdlib.h>
+
+#include "base/prng.h"
+#include "client/include/invoke_kv.h"
+#include "protocol/resp.h"
+
+enum { NODES = 3, PROJECTS = 3, HANDLES = 12, CALLS_MAX = 1024, FIRST_PORT = 7101 };
+enum { DEFAULT_TIMEOUT_MS = 3000, SLOW_MS = 1000 };
+
+/* Exits instead of failing the test, because cmocka must not jump out of the client's loop. */
+#define REQUIRE(condition, subject)                                                                \
+    ((condition) ? (void)0 : model_fail(__FILE__, __LINE__, #condition, subject))
+
+struct context {
+    unsigned project; /* 1 to PROJECTS, or 0 for none */
+    char token;       /* 'a' and 'b' are valid, 'x' is wrong, and 0 is none */
+    unsigned database;
+    enum ikv_level level;
+    unsigned max_stale_ms;
+};
+
+struct handle {
+    struct context context;
+    ikv_project *project;
+};
+
+/* A call of the API. Its arguments contain "#ID", by which the nodes recognize it. */
+struct model_call {
+    unsigned id;
+    struct context context;
+    struct buffer request; /* the expected arguments, each followed by a space */
+    struct buffer reply;
+    char label[96];
+    unsigned node; /* the ID of the node that must receive it, or 0 for any */
+    bool writes;
+    bool is_idempotent;
+    bool needs_leader;
+    bool exceeds_quota;
+    bool is_calm;  /* It started after the client had time to recover. */
+    bool is_alone; /* No other call is pending while it runs. */
+    uint64_t deadline_ms;
+    uint64_t min_position; /* what the session had seen when the call started */
+    uint64_t position;
+    const char *replica_error; /* the reply to every eventual read of it, or NULL */
+    unsigned executions;
+    const void *session; /* the ONCE session in which it was executed */
+    bool is_complete;
+    int error;
+};
+
+/* The state that the lanes of a connection share. */
+struct peer {
+    unsigned node;
+    bool has_credential;
+    bool is_multiplexed;
+    uint64_t positions[PROJECTS + 1];
+};
+
+/* A node's side of a lane or of an ordinary connection. */
+struct stream {
+    struct peer *peer;
+    struct buffer out;
+    bool is_abandoned; /* The client has closed it, but its commands may still be executed. */
+    struct context context;
+    const char *context_error;
+    uint8_t refusals[CALLS_MAX]; /* how often each call has received `context_error` */
+    char logins[PROJECTS + 1];
+    bool is_resumed;
+    bool redirects;
+    bool has_selected;
+    bool is_in_transaction;
+    bool is_aborted;
+    struct buffer request;
+    uint64_t next_event; /* 0 unless the stream is a watch */
+    uint64_t progress_ms;
+    uint64_t silent_until_ms;
+};
+
+struct model_node {
+    bool has_lanes;
+    enum { NODE_UP, NODE_DOWN, NODE_SILENT } state;
+};
+
+struct model {
+    uint64_t seed;
+    struct prng prng;
+    ikv_client *client;
+    enum { LOGIN_NONE, LOGIN_TOKENS, LOGIN_CREDENTIAL } login;
+    bool uses_once;
+    bool is_calm;
+    unsigned fault_period; /* The mean number of opportunities per fault, or 0 for no faults. */
+    struct model_node nodes[NODES + 1];
+    unsigned leader;
+    bool loses_replies;
+    const char *outage_error; /* If this is set, the nodes refuse everything with it. */
+    unsigned slow_project;    /* the project whose requests take SLOW_MS, or 0 */
+    struct handle handles[HANDLES];
+    struct model_call calls[CALLS_MAX];
+    unsigned n_calls;
+    unsigned n_pending;
+    uint64_t position;
+    uint64_t seen[PROJECTS + 1]; /* the positions that session handles have observed */
+};
+
+extern struct model model;
+
+static inline _Noreturn void model_fail(const char *file, int line, const char *condition,
+                                        const char *subject) {
+    fprintf(stderr, "%s:%d: IKV_TEST_SEED=%llu violates %s: %s\n", file, line,
+            (unsigned long long)model.seed, condition, subject);
+    _Exit(1);
+}
+
+static inline unsigned draw(unsigned bound) {
+    return (unsigned)prng_below(&model.prng, bound);
+}
+
+static inline bool draw_fault(void) {
+    return model.fault_period > 0 && draw(model.fault_period) == 0;
+}
+
+/* Returns the first decimal number in the text, or 0. */
+static inline unsigned number_in(struct slice text) {
+    char start[24] = "";
+    memcpy(start, text.data, text.size < sizeof start ? text.size : sizeof start - 1);
+    return (unsigned)strtoul(start + strcspn(start, "0123456789"), NULL, 10);
+}
+
+static inline void require_context(const struct context *actual, const struct context *expected,
+                                   const char *subject) {
+    REQUIRE(actual->project == expected->project, subject);
+    REQUIRE(actual->token == expected->token, subject);
+    REQUIRE(actual->database == expected->database, subject);
+}
+
+/* network.c */
+void network_start(void);
+/* Advances the clock, and lets the nodes receive, execute and send. */
+void network_step(unsigned elapsed_ms);
+unsigned network_count_connections(void);
+unsigned network_count_lanes(void);
+
+/* nodes.c */
+void nodes_start(void);
+void nodes_execute(struct stream *stream, unsigned argc, const struct slice *argv);
+
+/* calls.c */
+void calls_start_one(bool may_block);
+
+/* watches.c */
+void watches_start(void);
+void watches_step(void);
+void watches_accept(struct stream *stream, unsigned argc, const struct slice *argv);
+void watches_send(struct stream *stream);
+void watches_require_current(void);
+void watches_close(bool is_client_closed);

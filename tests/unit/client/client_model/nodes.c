@@ -1,0 +1,316 @@
+/* Executes commands at the fake nodes. Every request is compared with the call that caused it. */
+#include "client/src/client.h"
+#include "protocol/frame.h"
+#include "tests/unit/client/client_model/model.h"
+
+enum { SESSIONS_MAX = 1024 };
+
+struct once_session {
+    bool is_expired;
+    unsigned done;
+    uint16_t owners[CALLS_MAX]; /* the ID of the call that has each sequence number */
+};
+
+struct once_prefix {
+    struct once_session *session;
+    unsigned sequence;
+    unsigned done;
+};
+
+static struct once_session sessions[SESSIONS_MAX];
+static unsigned n_sessions;
+
+void nodes_start(void) {
+    memset(sessions, 0, n_sessions * sizeof sessions[0]);
+    n_sessions = 0;
+}
+
+static void say(struct stream *stream, const char *line) {
+    buffer_printf(&stream->out, "%s\r\n", line);
+}
+
+/* None of these errors says anything about an earlier attempt. */
+static const char *draw_refusal(void) {
+    static const char *const errors[] = {
+        "-BUSY later",     "-NOLEADER later",    "-TRYAGAIN later",
+        "-LOADING later",  "-CLUSTERDOWN later", "-BUSY too many results; say what is DONE",
+        "-NOAUTH revoked", "-NOPROJECT unknown", "-NOPERM denied",
+        "-NOSPACE full",   "-TOOBIG lowered",    "-WRONGPASS revoked",
+        "-NEWERROR no"};
+    if (model.outage_error != NULL) {
+        return model.outage_error;
+    }
+    return draw_fault() ? errors[draw(draw(2) ? 6 : sizeof errors / sizeof errors[0])] : NULL;
+}
+
+/* --- requests --------------------------------------------------------------------------------- */
+
+static struct model_call *find_call(struct slice request) {
+    const uint8_t *mark = memchr(request.data, '#', request.size);
+    unsigned id = mark != NULL
+                      ? number_in(slice_make(mark, request.size - (size_t)(mark - request.data)))
+                      : 1;
+    while (id <= model.n_calls && !slice_equal(request, buffer_slice(&model.calls[id].request))) {
+        id++;
+    }
+    if (id > model.n_calls) {
+        model_fail(__FILE__, __LINE__, "the arguments of the call", slice_dup(request));
+    }
+    return &model.calls[id];
+}
+
+static void check_context(const struct stream *stream, const struct model_call *call) {
+    const struct context *context = &stream->context;
+    REQUIRE(call->node == 0 || call->node == stream->peer->node, call->label);
+    if (call->context.project != 0 || call->writes) {
+        require_context(context, &call->context, call->label);
+    }
+    if (context->level != IKV_LINEARIZABLE ||
+        (call->is_calm && !call->needs_leader && call->replica_error == NULL)) {
+        REQUIRE(context->level == call->context.level, call->label);
+        REQUIRE(context->max_stale_ms == call->context.max_stale_ms, call->label);
+    }
+    REQUIRE(context->level != IKV_EVENTUAL || !call->needs_leader, call->label);
+    if (context->level == IKV_SESSION && !call->writes && !stream->is_abandoned) {
+        uint64_t position = stream->peer->positions[context->project];
+        REQUIRE(position >= call->min_position || (position == 0 && stream->is_resumed),
+                call->label);
+    }
+}
+
+/* Returns the error with which the session refuses the write, or NULL. */
+static const char *check_once(const struct once_prefix *once, const struct model_call *call) {
+    struct once_session *session = once->session;
+    REQUIRE((session != NULL) == (call->is_idempotent && model.uses_once), call->label);
+    if (session == NULL) {
+        return NULL;
+    }
+    REQUIRE(once->sequence >= 1 && once->sequence < CALLS_MAX, call->label);
+    REQUIRE(once->done <= once->sequence, call->label);
+    uint16_t *owner = &session->owners[once->sequence];
+    REQUIRE(*owner == call->id || (*owner == 0 && call->session != session), call->label);
+    *owner = (uint16_t)call->id;
+    session->is_expired |= draw_fault() && draw(4) == 0;
+    if (session->is_expired) {
+        return "-NOSESSION expired";
+    }
+    for (; session->done < once->done; session->done++) {
+        const struct model_call *earlier = &model.calls[session->owners[session->done]];
+        REQUIRE(earlier->session != session || earlier->is_complete, earlier->label);
+    }
+    REQUIRE(once->sequence >= session->done || call->is_complete, call->label);
+    REQUIRE(!call->is_alone || once->done == once->sequence, call->label);
+    return once->sequence < session->done ? "-FORGOTTEN acknowledged" : NULL;
+}
+
+static void apply(struct stream *stream, struct model_call *call, const void *session) {
+    call->executions += session == NULL || call->session != session;
+    call->session = session;
+    if (call->writes && !call->exceeds_quota) {
+        REQUIRE(call->executions == 1, call->label);
+        REQUIRE(!call->is_complete || ikv_outcome(call->error) != IKV_OUTCOME_NOT_DONE,
+                call->label);
+    }
+    if (draw_fault()) {
+        say(stream, "-UNCERTAIN executed");
+    } else if (call->exceeds_quota) {
+        say(stream, "-QUOTA exceeded");
+    } else if (!stream->is_abandoned) {
+        call->position = stream->peer->positions[stream->context.project] = ++model.position;
+        buffer_append_slice(&stream->out, buffer_slice(&call->reply));
+    }
+}
+
+static void run_request(struct stream *stream, const struct once_prefix *once) {
+    struct model_call *call = find_call(buffer_slice(&stream->request));
+    check_context(stream, call);
+    if (model.slow_project != 0 && call->context.project == model.slow_project) {
+        stream->silent_until_ms = clock_now_ms() + SLOW_MS;
+    }
+    const char *error = check_once(once, call);
+    if (error != NULL || (error = draw_refusal()) != NULL) {
+        say(stream, error);
+    } else if (call->replica_error != NULL && stream->context.level == IKV_EVENTUAL) {
+        say(stream, call->replica_error);
+    } else if (model.leader == 0 && stream->context.level != IKV_EVENTUAL) {
+        say(stream, "-NOLEADER election");
+    } else if (stream->redirects && stream->peer->node != model.leader) {
+        buffer_printf(&stream->out, "-MOVED 0 127.0.0.1:%u\r\n", FIRST_PORT + model.leader - 1);
+    } else if (draw_fault()) {
+        bool is_local = !call->writes && stream->context.level != IKV_LINEARIZABLE;
+        say(stream, is_local ? "-STALE lagging" : "-UNCERTAIN not executed");
+    } else {
+        apply(stream, call, once->session);
+    }
+}
+
+/* --- connection state ------------------------------------------------------------------------- */
+
+static const char *log_in(struct stream *stream, unsigned project, char token) {
+    const char *error = draw_refusal();
+    REQUIRE(project <= PROJECTS, "login");
+    if (model.login == LOGIN_TOKENS && token != 'a' && token != 'b') {
+        return token == 0 ? "-NOAUTH no token" : "-WRONGPASS wrong token";
+    }
+    if (error == NULL) {
+        stream->context.project = project;
+        stream->context.token = stream->logins[project] = token;
+    }
+    return error;
+}
+
+static void set_context(struct stream *stream, unsigned argc, const struct slice *argv) {
+    char token = 0;
+    stream->context = (struct context){0};
+    stream->is_resumed = stream->redirects = false;
+    for (unsigned i = 3; i < argc; i++) {
+        if (slice_equal_nocase(argv[i], "TOKEN")) {
+            token = (char)argv[++i].data[0];
+        } else if (slice_equal_nocase(argv[i], "DB")) {
+            stream->context.database = number_in(argv[++i]);
+        } else if (slice_equal_nocase(argv[i], "EVENTUAL")) {
+            stream->context.level = IKV_EVENTUAL;
+            stream->context.max_stale_ms = number_in(argv[++i]);
+        } else if (slice_equal_nocase(argv[i], "REDIRECT")) {
+            stream->redirects = true;
+        } else {
+            stream->context.level = IKV_SESSION;
+            stream->is_resumed = slice_equal_nocase(argv[i], "RESUMED");
+        }
+    }
+    memset(stream->refusals, 0, sizeof stream->refusals);
+    stream->context_error = log_in(stream, number_in(argv[2]), token);
+}
+
+static bool is(const struct stream *stream, const char *prefix) {
+    return slice_has_prefix(buffer_slice(&stream->request), prefix);
+}
+
+/* Returns the reply, or NULL if the command is not one that changes the connection's state. */
+static const char *change_state(struct stream *stream, unsigned argc, const struct slice *argv) {
+    const char *error = NULL;
+    if (is(stream, "AUTH service secret ")) {
+        error = draw_refusal();
+        stream->peer->has_credential = error == NULL;
+    } else if (is(stream, "AUTH ")) {
+        error = log_in(stream, number_in(argv[1]), (char)argv[2].data[0]);
+    } else if (is(stream, "PROJECT USE ")) {
+        error = log_in(stream, number_in(argv[2]), stream->logins[number_in(argv[2])]);
+    } else if (is(stream, "SELECT ")) {
+        if (number_in(argv[1]) != 0 && !stream->has_selected && draw_fault()) {
+            return "-BUSY later";
+        }
+        stream->context.database = number_in(argv[1]);
+        stream->has_selected |= stream->context.database != 0;
+    } else if (is(stream, "CONSISTENCY ")) {
+        stream->context.level = is(stream, "CONSISTENCY SESSION ")    ? IKV_SESSION
+                                : is(stream, "CONSISTENCY EVENTUAL ") ? IKV_EVENTUAL
+                                                                      : IKV_LINEARIZABLE;
+        stream->context.max_stale_ms = argc == 4 ? number_in(argv[3]) : 0;
+    } else if (is(stream, "CLUSTER REDIRECT ")) {
+        stream->redirects = slice_equal_nocase(argv[2], "ON");
+    } else if (is(stream, "RESET ")) {
+        *stream = (struct stream){.peer = stream->peer,
+                                  .out = stream->out,
+                                  .request = stream->request,
+                                  .is_abandoned = stream->is_abandoned};
+    } else {
+        return NULL;
+    }
+    return error != NULL ? error : "+OK";
+}
+
+/* --- dispatch --------------------------------------------------------------------------------- */
+
+static void put_topology(struct buffer *out) {
+    resp_write_array(out, 8);
+    resp_write_text_field(out, "cluster", "fake");
+    resp_write_number_field(out, "shards", 2);
+    resp_write_array_field(out, "nodes", NODES);
+    for (unsigned i = 0; i < NODES; i++) {
+        buffer_printf(out, "*3\r\n:%u\r\n$9\r\n127.0.0.1\r\n:%u\r\n", i + 1, FIRST_PORT + i);
+    }
+    resp_write_array_field(out, "leaders", 2);
+    buffer_printf(out, ":%u\r\n:%u\r\n", model.leader,
+                  draw_fault() ? draw(NODES + 1) : model.leader);
+}
+
+static void run_command(struct stream *stream, unsigned argc, const struct slice *argv,
+                        const struct once_prefix *once) {
+    struct peer *peer = stream->peer;
+    const char *line;
+    if (is(stream, "CLIENT MULTIPLEX ") && model.nodes[peer->node].has_lanes) {
+        peer->is_multiplexed = true;
+        resp_write_integer(&stream->out, FRAME_WINDOW_MIN);
+    } else if (is(stream, "CLIENT MULTIPLEX ")) {
+        say(stream, "-ERR unknown subcommand");
+    } else if ((line = change_state(stream, argc, argv)) != NULL) {
+        say(stream, line);
+    } else if (model.login != LOGIN_NONE && !peer->has_credential && stream->context.token == 0) {
+        say(stream, "-NOAUTH no login");
+    } else if (is(stream, "PING ")) {
+        say(stream, "+PONG");
+    } else if ((line = draw_refusal()) != NULL) {
+        say(stream, line);
+    } else if (is(stream, "CLUSTER TOPOLOGY ")) {
+        put_topology(&stream->out);
+    } else if (is(stream, "ONCE OPEN ")) {
+        REQUIRE(n_sessions < SESSIONS_MAX, "sessions");
+        buffer_printf(&stream->out, "$8\r\n%08u\r\n", n_sessions++);
+    } else if (is(stream, "ONCE CLOSE ")) {
+        sessions[number_in(argv[2])].is_expired = true;
+        say(stream, "+OK");
+    } else if (is(stream, "EXISTS invoke-kv ")) {
+        REQUIRE(stream->context.level == IKV_LINEARIZABLE, "priming read");
+        peer->positions[stream->context.project] = ++model.position;
+        say(stream, ":0");
+    } else if (is(stream, "WATCHKEYS ")) {
+        watches_accept(stream, argc, argv);
+    } else {
+        run_request(stream, once);
+    }
+}
+
+/* A retry cannot succeed unless the client sends the context again. */
+static void repeat_context_error(struct stream *stream) {
+    struct slice request = buffer_slice(&stream->request);
+    if (!stream->is_in_transaction && slice_contains(request, "#")) {
+        const struct model_call *call = find_call(request);
+        stream->refusals[call->id]++;
+        REQUIRE(stream->refusals[call->id] <= 4, call->label);
+    }
+    say(stream, stream->context_error);
+}
+
+void nodes_execute(struct stream *stream, unsigned argc, const struct slice *argv) {
+    struct once_prefix once = {0};
+    if (argc > 5 && slice_equal_nocase(argv[0], "ONCE")) {
+        REQUIRE(number_in(argv[1]) < n_sessions && slice_equal_nocase(argv[3], "DONE"), "ONCE");
+        once = (struct once_prefix){&sessions[number_in(argv[1])], number_in(argv[2]),
+                                    number_in(argv[4])};
+        argc -= 5;
+        argv += 5;
+    }
+    if (!stream->is_in_transaction) {
+        stream->request.size = 0;
+        stream->is_aborted = false;
+    }
+    for (unsigned i = 0; i < argc; i++) {
+        buffer_append_slice(&stream->request, argv[i]);
+        buffer_put_u8(&stream->request, ' ');
+    }
+    stream->is_in_transaction = is(stream, "MULTI ") && !slice_equal_nocase(argv[0], "EXEC");
+    if (is(stream, "CLIENT CONTEXT ")) {
+        set_context(stream, argc, argv);
+    } else if (stream->context_error != NULL) {
+        repeat_context_error(stream);
+    } else if (stream->is_in_transaction) {
+        const char *error = argc > 1 ? draw_refusal() : NULL;
+        stream->is_aborted |= error != NULL;
+        say(stream, error != NULL ? error : argc > 1 ? "+QUEUED" : "+OK");
+    } else if (stream->is_aborted) {
+        say(stream, "-EXECABORT discarded");
+    } else {
+        run_command(stream, argc, argv, &once);
+    }
+}

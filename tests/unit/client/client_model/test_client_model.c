@@ -1,0 +1,304 @@
+/* Runs random calls against fake nodes that inject faults. After the faults have ended, every call
+ * must succeed, and the client must release what it holds. See docs/testing.md. */
+#include <fcntl.h>
+#include <poll.h>
+
+#include "client/src/lane.h"
+#include "client/src/project.h"
+#include "tests/unit/client/client_model/model.h"
+#include "tests/unit/test.h"
+
+enum { RECOVERY_MS = 20000, IDLE_MS = 3000 };
+
+struct model model;
+
+/* --- resources -------------------------------------------------------------------------------- */
+
+static atomic_long n_blocks;
+
+#define COUNT_ALLOCATIONS(name, parameters, arguments, change)                                     \
+    void *__real_##name parameters;                                                                \
+    void *__wrap_##name parameters;                                                                \
+    void *__wrap_##name parameters {                                                               \
+        n_blocks += (change);                                                                      \
+        return __real_##name arguments;                                                            \
+    }
+
+COUNT_ALLOCATIONS(malloc, (size_t size), (size), 1)
+COUNT_ALLOCATIONS(calloc, (size_t n, size_t size), (n, size), 1)
+COUNT_ALLOCATIONS(realloc, (void *block, size_t size), (block, size), block == NULL)
+COUNT_ALLOCATIONS(strdup, (const char *text), (text), 1)
+
+void __real_free(void *block);
+void __wrap_free(void *block);
+
+void __wrap_free(void *block) {
+    n_blocks -= block != NULL;
+    __real_free(block);
+}
+
+static unsigned count_descriptors(void) {
+    unsigned n = 0;
+    for (int fd = 0; fd < 128; fd++) {
+        n += fcntl(fd, F_GETFD) >= 0;
+    }
+    return n;
+}
+
+static void recount_lanes(const struct lanes *lanes) {
+    size_t charged = 0, n_idle = 0;
+    HASH_EACH(const struct lane, lane, &lanes->by_id, id_node) {
+        const struct pipeline *pipeline = &lane->pipeline;
+        size_t bytes = 0;
+        for (uint64_t i = pipeline->ring_head; i < pipeline->ring_tail; i++) {
+            bytes += pipeline->ring[i % pipeline->ring_capacity].body_size;
+        }
+        REQUIRE(bytes == pipeline->body_bytes && (bytes == 0) == (lane->charged == 0), "recount");
+        charged += lane->charged;
+        n_idle += lane->state == LANE_IDLE;
+    }
+    REQUIRE(charged == lanes->charged && n_idle == lanes->n_idle, "recount");
+}
+
+static void recount(void) {
+    const ikv_client *client = model.client;
+    size_t bytes = 0, project_bytes = 0, project_requests = 0, n_watches = 0;
+    REQUIRE(client->n_requests == model.n_pending, "recount");
+    REQUIRE(model.n_pending <= client->options.max_requests * 5 / 4, "limit");
+    REQUIRE(client->n_bytes <= client->options.max_bytes * 5 / 4, "limit");
+    LIST_EACH(const struct connection, connection, &client->connections, link) {
+        recount_lanes(&connection->lanes);
+    }
+    if (!list_empty(&client->inbox)) {
+        return;
+    }
+    LIST_EACH(const struct request, request, &client->active_requests, active_link) {
+        if (!request->is_internal) {
+            bytes += request->body_size;
+            project_bytes += request->project != NULL ? request->body_size : 0;
+            project_requests += request->project != NULL;
+        }
+    }
+    HASH_EACH(const struct identity, identity, &client->identities, node) {
+        project_bytes -= identity->n_bytes;
+        project_requests -= identity->n_requests;
+        n_watches += identity->n_watches;
+    }
+    REQUIRE(bytes == client->n_bytes && project_bytes == 0 && project_requests == 0, "recount");
+    REQUIRE(n_watches == client->n_watches, "recount");
+}
+
+/* --- rounds ----------------------------------------------------------------------------------- */
+
+/* Dispatches only when an application would, so that a missing wake-up makes calls late. */
+static void run_for(unsigned duration_ms) {
+    ikv_client *client = model.client;
+    for (uint64_t end_ms = clock_now_ms() + duration_ms; clock_now_ms() < end_ms;) {
+        struct pollfd polled = {.fd = ikv_descriptor(client), .events = POLLIN};
+        network_step(model.n_pending > 0 ? 4 : 25);
+        bool is_due = client->alarm_ms != 0 && client->alarm_ms <= clock_now_ms();
+        client->alarm_ms = is_due ? 0 : client->alarm_ms;
+        if (is_due || poll(&polled, 1, 0) != 0) {
+            REQUIRE(ikv_dispatch(client) == IKV_OK, "dispatch");
+            recount();
+        }
+    }
+}
+
+static void reopen_handle(struct handle *handle) {
+    struct context *context = &handle->context;
+    ikv_project *first;
+    ikv_project_close(handle->project);
+    *context = (struct context){.project = 1 + draw(PROJECTS)};
+    context->level = (enum ikv_level)draw(3);
+    context->max_stale_ms = context->level == IKV_EVENTUAL ? 100 * draw(3) : 0;
+    context->database = draw(2) ? 0 : draw(16);
+    if (model.login == LOGIN_TOKENS) {
+        context->token = "aaaaabbbbbx"[draw(12)];
+    }
+    const char name[] = {'p', (char)('0' + context->project), 0};
+    const char token[] = {context->token, 0};
+    assert_int_equal(ikv_project_open(model.client, name, token[0] != 0 ? token : NULL,
+                                      context->level, context->max_stale_ms, &first),
+                     IKV_OK);
+    assert_int_equal(ikv_project_select(first, context->database, &handle->project), IKV_OK);
+    ikv_project_close(first);
+}
+
+static void open_client(void) {
+    ikv_options *options = ikv_options_new();
+    ikv_options_set_number(options, IKV_OPTION_THREAD, 0);
+    ikv_options_set_number(options, IKV_OPTION_TIMEOUT_MS, DEFAULT_TIMEOUT_MS);
+    ikv_options_set_number(options, IKV_OPTION_CONNECT_TIMEOUT_MS, 500);
+    ikv_options_set_number(options, IKV_OPTION_PROBE_MS, 200);
+    ikv_options_set_number(options, IKV_OPTION_STALL_MS, 2000);
+    ikv_options_set_number(options, IKV_OPTION_EXACTLY_ONCE, model.uses_once);
+    ikv_options_set_number(options, IKV_OPTION_MAX_REQUESTS, draw(2) ? 64 : 1000);
+    if (draw(4) == 0) {
+        ikv_options_set_number(options, IKV_OPTION_MAX_BYTES, 65536);
+    }
+    if (model.login == LOGIN_CREDENTIAL) {
+        ikv_options_set_text(options, IKV_OPTION_USER, "service");
+        ikv_options_set_text(options, IKV_OPTION_SECRET, "secret");
+    }
+    /* network.c replaces connect(), so nothing is sent to these ports. */
+    const char *seeds = draw(2) ? "127.0.0.1:7101" : "127.0.0.1:7101,127.0.0.1:7102,127.0.0.1:7103";
+    assert_int_equal(ikv_open(seeds, options, &model.client, NULL, 0), IKV_OK);
+    ikv_options_free(options);
+    prng_seed(&model.client->prng, model.seed);
+    for (unsigned i = 0; i < HANDLES; i++) {
+        reopen_handle(&model.handles[i]);
+    }
+}
+
+static void set_all_nodes(bool is_up) {
+    for (unsigned i = 1; i <= NODES; i++) {
+        model.nodes[i].state = is_up ? NODE_UP : NODE_DOWN;
+    }
+}
+
+/* Stops all nodes while calls are in flight. After the restart, they refuse everything at first. */
+static void run_outage(void) {
+    static const char *const errors[] = {"-WRONGPASS revoked", "-NOPERM denied", "-BUSY later",
+                                         "-LOADING later"};
+    for (unsigned i = 0; i < 10; i++) {
+        calls_start_one(false);
+    }
+    run_for(4);
+    model.loses_replies = true;
+    run_for(20);
+    model.loses_replies = false;
+    set_all_nodes(false);
+    run_for(draw(4) ? 4 : 4000);
+    set_all_nodes(true);
+    model.outage_error = errors[draw(4)];
+    run_for(draw(1000));
+    model.outage_error = NULL;
+}
+
+static void disturb_cluster(void) {
+    struct model_node *node = &model.nodes[1 + draw(NODES)];
+    if (draw(15) == 0) {
+        node->state = draw(2) ? NODE_DOWN : NODE_SILENT;
+    } else if (draw(2)) {
+        node->state = NODE_UP;
+    }
+    if (draw(model.leader == 0 ? 3 : 12) == 0) {
+        model.leader = draw(NODES + 1);
+    }
+    if (draw(50) == 0) {
+        run_outage();
+    }
+}
+
+static void run_faults(void) {
+    model.fault_period = 8U << draw(5);
+    while (model.n_calls < 300) {
+        run_for(draw(30) ? draw(40) : draw(2500));
+        disturb_cluster();
+        watches_step();
+        if (draw(8) == 0) {
+            reopen_handle(&model.handles[draw(HANDLES)]);
+        }
+        calls_start_one(true);
+        ikv_cork(model.client);
+        for (unsigned left = draw(draw(10) ? 5 : 40); left > 0; left--) {
+            calls_start_one(false);
+        }
+        ikv_uncork(model.client);
+    }
+}
+
+/* Only lanes keep a slow project from delaying the others. */
+static void run_slow_project(void) {
+    for (unsigned i = 1; i <= NODES; i++) {
+        if (!model.nodes[i].has_lanes) {
+            return;
+        }
+    }
+    model.slow_project = 1 + draw(PROJECTS);
+    for (unsigned i = 0; i < 30; i++) {
+        calls_start_one(false);
+    }
+    run_for(SLOW_MS / 2);
+    model.slow_project = 0;
+    run_for(DEFAULT_TIMEOUT_MS);
+}
+
+static void run_recovery(void) {
+    model.fault_period = 0;
+    model.leader = 1 + draw(NODES - 1);
+    for (unsigned i = 1; i <= NODES; i++) {
+        model.nodes[i].state = i == NODES && draw(3) == 0 ? NODE_DOWN : NODE_UP;
+    }
+    run_for(RECOVERY_MS);
+    REQUIRE(model.n_pending == 0, "recovery");
+    watches_require_current();
+    watches_close(false);
+    model.is_calm = true;
+    for (unsigned i = 0; i < 50; i++) {
+        calls_start_one(true);
+    }
+    run_for(DEFAULT_TIMEOUT_MS);
+    run_slow_project();
+    run_for(IDLE_MS);
+    for (unsigned i = 0; i < model.client->n_nodes; i++) {
+        REQUIRE(!model.client->nodes[i]->probing, "idle");
+    }
+    REQUIRE(model.client->n_topology_queries == 0 && list_empty(&model.client->active_requests),
+            "idle");
+    REQUIRE(model.client->topology.leaders[0] == model.leader || !model.client->topology.known,
+            "idle");
+    REQUIRE(model.n_pending == 0 && model.client->n_watches == 0, "idle");
+    /* Each node keeps its lane for node commands. */
+    REQUIRE(network_count_lanes() <= NODES, "idle");
+    REQUIRE(network_count_connections() <= NODES * 4 + 2, "idle");
+}
+
+static void close_client(void) {
+    assert_int_equal(ikv_close(model.client), IKV_OK);
+    REQUIRE(model.n_pending == 0, "close");
+    watches_close(true);
+    for (unsigned i = 0; i < HANDLES; i++) {
+        ikv_project_close(model.handles[i].project);
+    }
+    model.fault_period = 0;
+    network_step(RECOVERY_MS);
+    REQUIRE(network_count_connections() == 0, "close");
+    for (unsigned i = 1; i <= model.n_calls; i++) {
+        buffer_free(&model.calls[i].request);
+        buffer_free(&model.calls[i].reply);
+    }
+}
+
+static void run_round(uint64_t seed) {
+    long blocks_before = n_blocks;
+    unsigned descriptors_before = count_descriptors();
+    memset(&model, 0, sizeof model);
+    model.seed = seed;
+    prng_seed(&model.prng, seed);
+    model.login = draw(2) ? LOGIN_TOKENS : draw(2) ? LOGIN_CREDENTIAL : LOGIN_NONE;
+    model.uses_once = draw(8) != 0;
+    model.leader = 1 + draw(NODES);
+    for (unsigned i = 1; i <= NODES; i++) {
+        model.nodes[i].has_lanes = draw(2);
+    }
+    network_start();
+    nodes_start();
+    watches_start();
+    open_client();
+    run_faults();
+    if (draw(3) != 0) {
+        run_recovery();
+    }
+    close_client();
+    REQUIRE(n_blocks == blocks_before, "memory");
+    REQUIRE(count_descriptors() == descriptors_before, "descriptors");
+}
+
+TEST(random_calls_keep_their_promises) {
+    uint64_t seed = tests_seed();
+    for (unsigned i = 0; i < tests_rounds(300, 1000); i++) {
+        run_round(seed + i);
+    }
+}
