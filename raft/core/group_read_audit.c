@@ -63,9 +63,19 @@ void read_audit_on_reply(struct group *group, uint64_t from, uint64_t term, uint
     count_replies(group);
 }
 
+/* An earlier leader may have acknowledged any entry of an earlier term. */
+static bool has_committed_earlier_terms(const struct group *group) {
+    uint64_t term = 0;
+    enum log_entry_kind kind;
+    return !log_lookup(group->options.log, group->options.number, group_commit_index(group) + 1,
+                       &term, &kind) ||
+           term == group_term(group);
+}
+
 struct read_arrival read_audit_on_arrival(const struct group *group) {
     const struct read_audit *audit = &group->read_audit;
     ASSERT(group_role(group) == GROUP_LEADER);
+    ASSERT(has_committed_earlier_terms(group));
     return (struct read_arrival){.term = group_term(group),
                                  .sent = audit->term == group_term(group) ? audit->sent : 0,
                                  .commit_index = group_commit_index(group)};
