@@ -238,6 +238,13 @@ static void check_leader(const struct route *route) {
     }
     ASSERT(lead->gathered.bytes == bytes && lead->batch_commands == open.count);
     ASSERT(lead->read_jobs <= ROUTER_READ_JOBS);
+    /* The router learns of the end of a leadership from an event. */
+    if (shard_lead_term(route->shard) == 0 &&
+        !shard_set_has(route->shard->options.with_events, route->number)) {
+        ASSERT(lead->uncommitted_bytes == 0 && bytes + lead->batch.size == 0);
+        ASSERT(list_empty(&lead->confirming) && list_empty(&lead->reading) &&
+               list_empty(&lead->deferred.reads));
+    }
     /* The event loop would never find work that is missing from these sets. */
     ASSERT(bytes + lead->batch.size == 0 || shard_set_has(&router->gathering, route->number));
     ASSERT(list_empty(&route->scripts.queue) ||

@@ -15,8 +15,8 @@ set(SIM_WRAPPED
   memory_permit_reclaim
   # The recount after an entry, see platform/inspection.c.
   entry_check_run
-  # The work of applying entries, for scenarios/walks.c.
-  machine_apply_until_full)
+  # checks/results.c compares the results of writes.
+  machine_apply_until_full router_fail router_finish)
 set(SIM_LINK_OPTIONS)
 foreach(function ${SIM_WRAPPED})
   list(APPEND SIM_LINK_OPTIONS "LINKER:--wrap=${function}")

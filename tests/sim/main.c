@@ -35,6 +35,7 @@ static void usage(FILE *to) {
           "  --rot         whatever the seed, shard files are corrupted\n"
           "  --pauses      whatever the seed, nodes are paused\n"
           "  --pressure    whatever the seed, resources run short and size limits are lowest\n"
+          "  --triggers    whatever the seed, rare jobs and messages trigger faults\n"
           "  --quorum-loss lose quorums and recover them, instead of the usual faults\n"
           "  --resets      reset replicas in every way and elect them, instead of those faults\n"
           "  --cpu         minutes of processor time instead of real ones\n"
@@ -115,6 +116,8 @@ int main(int argc, char **argv) {
             wanted.has_pauses = true;
         } else if (strcmp(name, "--pressure") == 0) {
             wanted.has_pressure = true;
+        } else if (strcmp(name, "--triggers") == 0) {
+            wanted.has_triggers = true;
         } else if (strcmp(name, "--rot") == 0) {
             wanted.has_rot = true;
         } else if (strcmp(name, "--cpu") == 0) {

@@ -5,6 +5,7 @@
 #include "base/assert.h"
 #include "chaos/check/history.h"
 #include "node/replica/cluster_time.h"
+#include "tests/sim/checks/idle.h"
 #include "tests/sim/checks/splits.h"
 #include "tests/sim/cluster.h"
 #include "tests/sim/faults/disaster.h"
@@ -16,6 +17,7 @@
 #include "tests/sim/faults/reset_run.h"
 #include "tests/sim/faults/rot.h"
 #include "tests/sim/faults/shard_flips.h"
+#include "tests/sim/faults/triggers.h"
 #include "tests/sim/faults/upgrades.h"
 #include "tests/sim/platform/disk.h"
 #include "tests/sim/platform/network.h"
@@ -179,6 +181,20 @@ static void plan_pressure(uint64_t seed, struct plan *plan, const struct run_lim
     plan->workloads.bulk = plan->workloads.full_queues = has_fault(plan, FAULT_PRESSURE);
 }
 
+/* Each of these faults delays some requests by seconds, so the run needs time and a short log. */
+static void plan_triggers(uint64_t seed, struct plan *plan, const struct run_limits *limits) {
+    struct prng prng;
+    prng_seed(&prng, seed ^ 0x74726967);
+    if (prng_below(&prng, 4) == 0 || limits->has_triggers) {
+        plan->faults |= (uint64_t)1 << FAULT_TRIGGERS & ~limits->faults_off;
+    }
+    if (has_fault(plan, FAULT_TRIGGERS)) {
+        plan->workloads.pipelines = true;
+        plan->cluster.request_timeout_ms = 5000;
+        plan->cluster.trailing_entries = 8;
+    }
+}
+
 static void vary_file_systems(void) {
     for (unsigned i = 1; i <= cluster_options()->n_nodes; i++) {
         host_get(i)->disk->can_punch_holes = kernel_random(4) != 0;
@@ -273,6 +289,7 @@ static struct plan make_plan(uint64_t seed, const struct run_limits *limits) {
     plan_storage(seed, &plan, limits);
     plan.workloads = plan_workloads(seed, &plan.clients);
     plan_pressure(seed, &plan, limits);
+    plan_triggers(seed, &plan, limits);
     plan.clients.collections = plan.workloads.collections ? 0.5 : 0;
     plan.cluster.auth = plan.workloads.tokens;
     if (limits->seconds > 0) {
@@ -396,6 +413,7 @@ static void stop_and_verify(void) {
 
 static struct run_result run_with_recoveries(uint64_t (*run)(void)) {
     uint64_t operations = run();
+    idle_await();
     stop_and_verify();
     return (struct run_result){.simulated_ns = kernel_now(),
                                .events = kernel_events(),
@@ -449,6 +467,9 @@ struct run_result run_seed(uint64_t seed, const struct run_limits *limits) {
     if (has_fault(&plan, FAULT_PRESSURE)) {
         pressure_start(plan.chaos_ns);
     }
+    if (has_fault(&plan, FAULT_TRIGGERS)) {
+        triggers_start(plan.chaos_ns);
+    }
     run_for(plan.chaos_ns);
     splitter_stop();
     nemesis_heal();
@@ -471,6 +492,7 @@ struct run_result run_seed(uint64_t seed, const struct run_limits *limits) {
     if (!run_until(cluster_has_converged, CONVERGED_WITHIN)) {
         sim_fail("LIVENESS replicas do not catch up");
     }
+    idle_await();
     nemesis_end();
     disaster_note_versions();
     stop_and_verify();

@@ -15,6 +15,7 @@ struct run_limits {
     bool has_rot;         /* every seed has corrupt shard files */
     bool has_pauses;      /* every seed has paused nodes */
     bool has_pressure;    /* every seed has shortages, heavy clients and the lowest size limits */
+    bool has_triggers;    /* every seed has the faults of triggers.h */
     bool loses_quorums;   /* a different kind of run: see quorum_loss.h */
     bool resets_replicas; /* another kind of run: see reset_run.h */
     uint64_t seconds;     /* simulated duration of the faults */

@@ -30,6 +30,8 @@ static const char *const required_coverage[] = {"leaders elected",
                                                 "all nodes down at once",
                                                 "orderly stops",
                                                 "pauses",
+                                                "faults at rare moments",
+                                                "pipelined replies checked",
                                                 "pauses in the middle of a step",
                                                 "elections after a split",
                                                 "elections after a snapshot",
@@ -177,6 +179,9 @@ void swarm_format_command(char *text, size_t size, uint64_t seed, const struct r
     }
     if (limits->has_pressure) {
         n += (size_t)snprintf(text + n, size - n, " --pressure");
+    }
+    if (limits->has_triggers) {
+        n += (size_t)snprintf(text + n, size - n, " --triggers");
     }
     if (limits->has_rot) {
         n += (size_t)snprintf(text + n, size - n, " --rot");

@@ -10,6 +10,7 @@
 #include "tests/sim/faults/held.h"
 #include "tests/sim/faults/nemesis.h"
 #include "tests/sim/faults/pressure.h"
+#include "tests/sim/faults/triggers.h"
 #include "tests/sim/platform/disk.h"
 
 bool __real_peers_send(struct peers *peers, uint64_t to, enum peer_priority priority,
@@ -145,6 +146,7 @@ bool __wrap_peers_send(struct peers *peers, uint64_t to, enum peer_priority prio
                                                      : "events sent to a far node");
     }
     if (sent && node != NULL) {
+        triggers_on_message(node->id, (unsigned)to, message);
         pressure_on_message(node->id, (unsigned)to, message);
     }
     if (!sent || node == NULL || !is_consensus(message) || to > SIM_NODES) {

@@ -11,6 +11,7 @@
 #include "node/server/server_internal.h"
 #include "os/fs.h"
 #include "tests/sim/checks/live_keys.h"
+#include "tests/sim/checks/results.h"
 #include "tests/sim/checks/splits.h"
 #include "tests/sim/faults/resets.h"
 #include "tests/sim/faults/upgrades.h"
@@ -286,6 +287,7 @@ bool disaster_rebuild(void) {
     /* With placement or splits, one disk need not hold a consistent set of all shards. */
     bool has_all_shards = cluster_options()->replicas == 0 && splits_known()->n_splits == 0;
     sim_log("the cluster is lost");
+    results_forget();
     splits_forget();
     uv_loop_observer = check_new_cluster;
     survivor->host->disk = disk_clone(image, survivor->host);

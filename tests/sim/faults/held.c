@@ -3,6 +3,7 @@
 #include <string.h>
 
 #include "node/server/server_internal.h"
+#include "tests/sim/faults/triggers.h"
 #include "tests/sim/platform/uv.h"
 #include "tests/sim/scenario.h"
 
@@ -117,6 +118,7 @@ void __wrap_workers_submit(struct workers *workers, struct job *job) {
         return;
     }
     struct held *held = held_of(process->node);
+    triggers_on_job(process->node, job);
     if (job->kind == JOB_WRITE_FLUSH || job->kind == JOB_SAVE_MANIFEST) {
         cover(job->kind == JOB_WRITE_FLUSH ? "commits beside the state machine"
                                            : "steps of merges");

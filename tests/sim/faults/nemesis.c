@@ -601,6 +601,7 @@ static void inject_fault(enum fault fault) {
     case FAULT_SHARD_FLIP:
     case FAULT_DISASTER:
     case FAULT_ROT:
+    case FAULT_TRIGGERS:
     case FAULT_ELECT_RESET:
     case FAULT_PRESSURE:
     case FAULTS:

@@ -38,6 +38,7 @@ struct node;
     X(FAULT_DISASTER, "disaster")                                                                  \
     X(FAULT_ROT, "rot")                                                                            \
     X(FAULT_ELECT_RESET, "elect-reset")                                                            \
+    X(FAULT_TRIGGERS, "triggers")                                                                  \
     X(FAULT_PRESSURE, "pressure")
 
 enum fault {

@@ -72,6 +72,9 @@ static void file_close(struct open_file *file) {
 
 void posix_process_ended(struct process *process) {
     for (unsigned i = 0; i < FD_MAX; i++) {
+        if (files[i].process == process && process->clean && process->node != NULL) {
+            sim_fail("LEAK node %u has not closed %s", process->host->number, files[i].path);
+        }
         if (files[i].process == process) {
             file_close(&files[i]);
         }

@@ -5,6 +5,7 @@
 
 #include "node/router/router_internal.h"
 #include "node/server/server_internal.h"
+#include "tests/sim/checks/results.h"
 #include "tests/sim/scenario.h"
 
 enum { KEYS = 30000, PER_COMMAND = 400 };
@@ -85,22 +86,6 @@ SCENARIO_SEEDS(keys_is_atomic_across_its_pauses, 3) {
     EXPECT_NEXT("1", walker);
 }
 
-static uint64_t leader_apply_us;
-
-__typeof__(machine_apply_until_full) __real_machine_apply_until_full,
-    __wrap_machine_apply_until_full;
-
-enum error_code __wrap_machine_apply_until_full(struct machine *machine,
-                                                const struct machine_entry *entries, unsigned n,
-                                                machine_result_cb on_result, void *data,
-                                                struct error *error) {
-    const struct job *job = data;
-    enum error_code code =
-        __real_machine_apply_until_full(machine, entries, n, on_result, data, error);
-    leader_apply_us += job->reply_term != 0 ? job->work.meter.total_us : 0;
-    return code;
-}
-
 SCENARIO(randomkey_skips_tombstones_before_its_transaction_is_logged) {
     bootstrap_cluster((struct cluster_options){.n_nodes = 3});
     settle_levels();
@@ -109,7 +94,7 @@ SCENARIO(randomkey_skips_tombstones_before_its_transaction_is_logged) {
     run_for_ms(11000);
     send_for_all_keys("DEL", "");
     EXPECT_OF("OK", conn, "SET z 0");
-    leader_apply_us = 0;
+    results_leader_apply_us = 0;
     conn_send(conn, "MULTI");
     conn_send(conn, "RANDOMKEY");
     conn_send(conn, "INCR z");
@@ -119,7 +104,7 @@ SCENARIO(randomkey_skips_tombstones_before_its_transaction_is_logged) {
     EXPECT_NEXT("QUEUED", conn);
     EXPECT_NEXT("[z, 1]", conn);
     run_for_ms(100);
-    EXPECT(leader_apply_us > 0 && leader_apply_us < 512);
+    EXPECT(results_leader_apply_us > 0 && results_leader_apply_us < 512);
 }
 
 /* A read before each transaction would make the pipeline wait for two round trips per EXEC. */

@@ -72,7 +72,7 @@ _Noreturn void worker_fail(const struct worker *worker, const char *what,
                            const struct reply_value *value);
 extern const struct worker_kind worker_eviction, worker_generated;
 
-extern const struct worker_kind worker_bank, worker_bulk, worker_full_queue, worker_quota,
-    worker_scan, worker_feed_writer, worker_feed_reader, worker_publisher, worker_subscriber,
-    worker_projects, worker_tokens, worker_collections, worker_producer, worker_consumer,
-    worker_cache_writer, worker_cache_reader;
+extern const struct worker_kind worker_pipeliner, worker_bank, worker_bulk, worker_full_queue,
+    worker_quota, worker_scan, worker_feed_writer, worker_feed_reader, worker_publisher,
+    worker_subscriber, worker_projects, worker_tokens, worker_collections, worker_producer,
+    worker_consumer, worker_cache_writer, worker_cache_reader;

@@ -8,7 +8,7 @@
 #include "tests/sim/cluster.h"
 #include "tests/sim/workloads/worker.h"
 
-enum { WORKERS_MAX = 48, CONNECT_TIMEOUT_S = 3, PATIENT_TIMEOUT_S = 12 };
+enum { WORKERS_MAX = 64, CONNECT_TIMEOUT_S = 3, PATIENT_TIMEOUT_S = 12 };
 
 static struct workload_options options;
 static struct worker *workers[WORKERS_MAX];
@@ -276,6 +276,7 @@ void workloads_start(const struct workload_options *wanted) {
     add(&worker_consumer, options.waiters ? 4 : 0);
     add(&worker_cache_writer, options.caches ? 2 : 0);
     add(&worker_cache_reader, options.caches ? 3 : 0);
+    add(&worker_pipeliner, options.pipelines ? 9 : 0);
     add(&worker_generated, options.generated ? 3 : 0);
 }
 

@@ -10,6 +10,7 @@
  *   tokens  Only valid tokens can access a project. This needs authentication.
  *   collections  Long-lived collections of all types match a model; see journal.h.
  *   generated  Random requests of the whole command table keep the state machine's invariants.
+ *   pipelines  The writes, scripts and session reads of a connection stay in order.
  *   waiters  Blocking pops deliver each element to exactly one client. */
 #pragma once
 
@@ -28,6 +29,7 @@ struct workload_options {
     bool waiters;
     bool caches;
     bool generated;
+    bool pipelines;
     uint64_t think_ns;         /* mean pause between operations */
     uint64_t reply_timeout_ns; /* reply timeout, after which a worker tries another node */
 };

@@ -82,7 +82,8 @@ static void on_result(void *data, uint64_t index, struct gateway_request_id id,
     }
 }
 
-/* Returns the entry's results and events, and the digest after it. */
+/* Returns the entry's results and events, and the state after it. The digest omits some state that
+ * decides later results. */
 static struct buffer apply(struct fixture *replica, struct slice payload) {
     uint64_t index = machine_applied_index(replica->machine) + 1;
     const struct machine_entry entry = {index, 1 + index / ENTRIES_PER_TERM, MACHINE_COMMANDS,
@@ -102,6 +103,9 @@ static struct buffer apply(struct fixture *replica, struct slice payload) {
     }
     buffer_append_slice(&outcome.bytes, buffer_slice(&events.bytes));
     buffer_put_u64(&outcome.bytes, machine_state(replica->machine).digest);
+    credits_encode(&replica->machine->executor.credits, &outcome.bytes);
+    buffer_put_u64(&outcome.bytes, replica->machine->catalog.state.clock_ms);
+    buffer_put_u64(&outcome.bytes, replica->machine->catalog.projects.last_id);
     machine_events_free(&events);
     return outcome.bytes;
 }
