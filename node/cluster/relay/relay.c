@@ -397,7 +397,9 @@ static bool receive_events(struct relay *relay, const struct peer_message *messa
         !splitter_record_split(relay->splitter, newest, split_index)) {
         return true;
     }
-    split_feeds_before_index(relay, shard, index);
+    /* A replica that knows of a split may have moved the child's events out of the parent's feed,
+     * including those from before the split. The child's subscribers must not advance past them. */
+    split_feeds_before_index(relay, shard, UINT64_MAX);
     feed_import(relay->feed, shard, since, events, index, asked->polled_ms);
     note_progress(relay, shard, before, asked->polled_ms);
     state->is_current = true;

@@ -220,6 +220,38 @@ SCENARIO_SEEDS(pubsub_loses_nothing_in_a_split_and_a_move, 2) {
     EXPECT_ANSWER("[c, 5]", drained->id, "PUBSUB NUMSUB c");
 }
 
+static unsigned far_node;
+
+static bool leaves_only_events(unsigned from, unsigned to, const struct peer_message *message) {
+    return cluster_shards() > 2 ? to == far_node && message->type != PEER_MESSAGE_EVENTS
+                                : from == far_node && message->type == PEER_MESSAGE_FOLLOW;
+}
+
+/* The parent's answer ends at the split, and lacks the events that have moved to the child. */
+SCENARIO(pubsub_loses_nothing_if_a_poll_reveals_the_split) {
+    bootstrap_cluster(
+        (struct cluster_options){.n_nodes = PLACED_NODES, .n_shards = 2, .replicas = 3});
+    UNTIL(sim_placement_is_optimal());
+    settle_levels();
+    do {
+        far_node++;
+    } while (!locator_is_remote(cluster_node(far_node)->server->locator, 1) ||
+             far_node == leader_of(0)->id);
+    struct conn *subscriber = conn_open(far_node), *publisher = conn_open(leader_of(1)->id);
+    EXPECT_OF("OK", subscriber, "AUTH a x");
+    EXPECT_OF("OK", publisher, "AUTH a x");
+    EXPECT_OF("[subscribe, c, 1]", subscriber, "SUBSCRIBE c");
+    lose_messages(leaves_only_events);
+    run_for_ms(1750); /* The pending poll ends, and the next one follows the split closely. */
+    EXPECT_OF("1", publisher, "PUBLISH c before");
+    EXPECT_ANSWER("2", leader_of(0)->id, "CLUSTER ISOLATE a");
+    UNTIL(shards_count(cluster_node(far_node)->server->shards) == 3);
+    lose_messages(NULL);
+    conn_send(publisher, "PUBLISH c after");
+    EXPECT_NEXT("[message, c, before]", subscriber);
+    EXPECT_NEXT("[message, c, after]", subscriber);
+}
+
 /* Puts the default project into shard 1, of which two nodes have no replica. */
 static void start_placed(const char *flags) {
     bootstrap_cluster((struct cluster_options){.n_nodes = PLACED_NODES, .replicas = 3});
