@@ -192,6 +192,7 @@ static void plan_triggers(uint64_t seed, struct plan *plan, const struct run_lim
         plan->workloads.pipelines = true;
         plan->cluster.request_timeout_ms = 5000;
         plan->cluster.trailing_entries = 8;
+        plan->workloads.think_ns = plan->clients.think_ns = 20 * SIM_MS;
     }
 }
 

@@ -64,8 +64,9 @@ static void inject(void *data) {
         (void)cluster_transfer(trigger->shard, cluster_some_member());
     } else if (choice < 4) {
         (void)net_reset_some(trigger->node, trigger->peer);
+        (void)net_reset_some(trigger->peer, trigger->node);
     } else if (choice < 7) {
-        starve(kernel_random(2) == 0 ? trigger->node : trigger->peer);
+        starve(choice == 4 ? trigger->node : choice == 5 ? trigger->peer : cluster_some_member());
     } else if (choice < 9) {
         nemesis_stall_disk(cluster_node(trigger->node), 50 * SIM_MS);
         nemesis_stall_disk(cluster_node(trigger->peer), 50 * SIM_MS);
@@ -88,11 +89,27 @@ static void on_event(unsigned kind, struct trigger trigger) {
     pending.peer = trigger.peer != 0 ? trigger.peer : cluster_some_member();
     next_ns = kernel_now() + GAP_MS * SIM_MS;
     kernel_at(kernel_now() + kernel_delay(200 * SIM_US), NULL, inject, &pending);
+    if (kernel_random(2) == 0) { /* The second fault meets the recovery from the first. */
+        kernel_at(kernel_now() + kernel_random(GAP_MS * SIM_MS), NULL, inject, &pending);
+    }
+}
+
+/* A slow thread pool stretches snapshots, flushes and reads of the log, so that they overlap. */
+static void vary_thread_pools(void *data) {
+    bool is_on = kernel_now() < until_ns;
+    for (unsigned id = 1; id <= cluster_options()->n_nodes; id++) {
+        uv_faults_of(host_get(id))->work_delay_ns =
+            is_on && kernel_random(3) == 0 ? SIM_MS << kernel_random(8) : 0;
+    }
+    if (is_on) {
+        kernel_at(kernel_now() + SIM_S, NULL, vary_thread_pools, data);
+    }
 }
 
 void triggers_start(uint64_t duration_ns) {
     until_ns = kernel_now() + duration_ns;
     lose_messages(is_starved);
+    vary_thread_pools(NULL);
 }
 
 void triggers_on_job(const struct node *node, const struct job *job) {
