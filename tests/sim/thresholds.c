@@ -106,7 +106,7 @@ static const struct {
     {"GRANT_SHARED", 1024},
     {"FORWARD_INLINE_MAX", 64},
     {"FORWARD_NORMAL_MAX", 128},
-    {"OUTCOMES_BYTES", 4096},
+    {"OUTCOMES_BYTES", 1024},
     {"OUTCOMES_RESULT_BYTES", 16},
     {"FEED_RUN_BYTES", 256},
     {"FEED_BLOCK_BYTES", 512},

@@ -15,12 +15,16 @@
 
 static const char *check_replica(const struct server *server, unsigned k) {
     const struct shard *shard = shards_get(server->shards, k);
+    uint64_t now_ms = host_monotonic_ns(host_get(server->local.id)) / SIM_MS;
     REQUIRE(shard_snapshot_pins(shard) == 0);
     REQUIRE(!shard_is_fetching(shard) && !shard_is_applying(shard) && !shard_has_results(shard));
     REQUIRE(!shard->is_replacing && shard->install == NULL && !group_is_installing(shard->group));
     REQUIRE(!shard_is_flushing(shard) && !shard_is_compacting(shard) && !shard->is_scrubbing);
     REQUIRE(!shard_is_making_child(shard) && !shard_awaits_child(shard));
     REQUIRE(shard->recovery.step == RECOVERY_NONE && shard->options.replay->on_trial == NULL);
+    REQUIRE(!shard_cannot_write_files(shard) && !shard->state.is_full);
+    REQUIRE(!shard_is_ready(shard) ||
+            !shard_may_need_purge(shard, cluster_time_estimate(&shard->clock, now_ms)));
     REQUIRE(shard_snapshot_hold(shard).until_ms != UINT64_MAX);
     REQUIRE(!group_is_transferring(shard->group) && !group_declines_entries(shard->group));
     return NULL;

@@ -1,4 +1,4 @@
-/* A healthy cluster without clients must release everything that faults and requests have taken. A
+/* A healthy cluster must release everything that faults and requests have taken. A
  * leaked counter, pin or queue entry would otherwise show only after it had reached its limit. */
 #pragma once
 

@@ -8,6 +8,7 @@
 #include "node/machine/persist/instance.h"
 #include "node/server/server_internal.h"
 #include "tests/sim/cluster.h"
+#include "tests/sim/faults/job_failures.h"
 #include "tests/sim/faults/nemesis.h"
 #include "tests/sim/faults/pressure.h"
 #include "tests/sim/faults/rot.h"
@@ -234,7 +235,9 @@ void __wrap_job_run(struct job *job, struct machine **machine,
     if (begins_scrub) {
         rot_on_scrub(node, job->shard);
     }
-    __real_job_run(job, machine, options);
+    if (!job_failure_inject(node, job, *machine)) {
+        __real_job_run(job, machine, options);
+    }
     for (unsigned i = 0; i < job->work.n_extra; i++) {
         job->work.extra[i].us = thresholds_stretch_work(job->work.extra[i].us);
     }

@@ -1,5 +1,6 @@
 #include "tests/sim/faults/reset_run.h"
 
+#include "tests/sim/checks/idle.h"
 #include "tests/sim/faults/places.h"
 #include "tests/sim/faults/quorum_loss.h"
 #include "tests/sim/faults/reset_steps.h"
@@ -22,6 +23,7 @@ static void run_step(const struct reset_step *step) {
     journal_audit(cluster_some_member(), journal_length());
     journal_run(cluster_some_member(), 20);
     settle();
+    idle_await();
     for (unsigned id = 1; id <= cluster_options()->n_nodes; id++) {
         cluster_node(id)->may_have_bit_rot = false;
     }

@@ -1,12 +1,15 @@
 #include "tests/sim/faults/reset_steps.h"
 
+#include <inttypes.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "node/router/forward.h"
 #include "node/server/server_internal.h"
 #include "tests/sim/checks/splits.h"
 #include "tests/sim/faults/held.h"
+#include "tests/sim/faults/job_failures.h"
 #include "tests/sim/faults/places.h"
 #include "tests/sim/faults/quorum_loss.h"
 #include "tests/sim/workloads/counters.h"
@@ -190,6 +193,43 @@ static void rebuild_on_full_disk(void) {
     victim->host->disk->capacity = capacity;
     UNTIL(!shard_is_quarantined(replica_of(victim)));
     UNTIL((conn_send(conn, "FLUSHALL"), text_starts_with(conn_next_reply(conn), "OK")));
+}
+
+static void lead_again(void) {
+    UNTIL(!shard_is_quarantined(replica_of(victim)));
+    UNTIL((cluster_transfer(shard, victim->id), run_for_ms(20), leader_of(shard) == victim));
+}
+
+/* Makes the leader apply, purge, read, flush, compact and pin a snapshot. */
+static void cause_jobs(struct conn *conn) {
+    UNTIL((conn_send(conn, "SET brief 1 PX 1"), text_starts_with(conn_next_reply(conn), "OK")));
+    run_in_node(victim, truncate_log, victim);
+    uint64_t ticket = strtoull(call_node(victim->id, "CLUSTER BACKUP FILES %u", shard), NULL, 10);
+    run_for_ms(100);
+    (void)call_node(victim->id, "CLUSTER BACKUP END %" PRIu64, ticket);
+    UNTIL((conn_send(conn, "GET brief"), text_starts_with(conn_next_reply(conn), "nil")));
+}
+
+/* After each failure, the replica must lead and do all of its work again. */
+static void fail_each_job(void) {
+    struct conn *conn = connect_to_shard();
+    victim->may_have_bit_rot = true;
+    for (unsigned i = 0; i < 2 * (JOB_PIN_SNAPSHOT + 1); i++) {
+        enum job_kind kind = (enum job_kind)(i / 2);
+        enum error_code code = i % 2 == 0 ? ERROR_CORRUPT : ERROR_NOSPACE;
+        if (!job_may_fail_with(kind, code)) {
+            continue;
+        }
+        lead_again();
+        job_failure_plan(victim->id, shard, kind, code);
+        for (unsigned n = 0; n < 20 && job_failure_is_planned(); n++) {
+            cause_jobs(conn);
+        }
+        job_failure_cancel();
+        run_for_ms(50);
+    }
+    lead_again();
+    cause_jobs(conn);
 }
 
 /* ---- bad entries ---- */
@@ -381,6 +421,7 @@ const struct reset_step reset_steps[RESET_STEPS] = {
     {"lost entries", lose_log_tail, RESET_KINDS},
     {"rebuild", rebuild, RESET_REBUILD},
     {"rebuild on a full disk", rebuild_on_full_disk, RESET_KINDS},
+    {"failed jobs", fail_each_job, RESET_KINDS},
     {"trial", try_suspect, RESET_KINDS},
     {"invalid entry", discard_invalid_entry, RESET_INVALID_ENTRY},
     {"fatal entry", discard_fatal_entry, RESET_DISCARD},

@@ -9,7 +9,7 @@ struct reset_step {
     enum reset_kind kind; /* the reset that the step must cause, or RESET_KINDS if that varies */
 };
 
-enum { RESET_STEPS = 13 };
+enum { RESET_STEPS = 14 };
 extern const struct reset_step reset_steps[RESET_STEPS];
 
 /* Applies the step to the current leader of a random shard, which may hand over first. */

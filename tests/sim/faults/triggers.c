@@ -4,6 +4,7 @@
 #include "node/server/server_internal.h"
 #include "raft/core/messages.h"
 #include "tests/sim/faults/held.h"
+#include "tests/sim/faults/job_failures.h"
 #include "tests/sim/faults/nemesis.h"
 #include "tests/sim/platform/network.h"
 #include "tests/sim/platform/uv.h"
@@ -13,6 +14,7 @@ enum { KINDS = 256, GAP_MS = 150 };
 static uint64_t until_ns;
 static uint64_t next_ns;
 static uint64_t starved_until_ns[SIM_NODES + 1];
+static uint64_t lossy_until_ns[SIM_NODES + 1]; /* The node misses only some replies. */
 
 static struct trigger {
     unsigned node;
@@ -24,7 +26,13 @@ static struct trigger {
  * the same messages. */
 static bool is_starved(unsigned from, unsigned to, const struct peer_message *message) {
     (void)from;
-    return kernel_now() < until_ns && to <= SIM_NODES && kernel_now() < starved_until_ns[to] &&
+    if (kernel_now() >= until_ns || to > SIM_NODES) {
+        return false;
+    }
+    if (message->type == PEER_MESSAGE_REPLY && kernel_now() < lossy_until_ns[to]) {
+        return kernel_random(8) == 0;
+    }
+    return kernel_now() < starved_until_ns[to] &&
            (message->type == PEER_MESSAGE_APPEND || message->type == PEER_MESSAGE_REPLY);
 }
 
@@ -54,7 +62,7 @@ static void starve(unsigned node) {
 
 static void inject(void *data) {
     const struct trigger *trigger = data;
-    uint64_t choice = kernel_random(10);
+    uint64_t choice = kernel_random(13);
     if (kernel_now() >= until_ns) {
         return;
     }
@@ -70,6 +78,8 @@ static void inject(void *data) {
     } else if (choice < 9) {
         nemesis_stall_disk(cluster_node(trigger->node), 50 * SIM_MS);
         nemesis_stall_disk(cluster_node(trigger->peer), 50 * SIM_MS);
+    } else if (choice < 12) {
+        lossy_until_ns[cluster_some_member()] = kernel_now() + kernel_random(2 * SIM_S);
     } else {
         nemesis_keep_down(cluster_node(trigger->node), kernel_random(200 * SIM_MS));
     }
@@ -113,6 +123,11 @@ void triggers_start(uint64_t duration_ns) {
 }
 
 void triggers_on_job(const struct node *node, const struct job *job) {
+    static uint32_t counts[KINDS];
+    if (kernel_now() < until_ns && job_may_fail_with(job->kind, ERROR_NOSPACE) &&
+        kernel_random(4 + 4 * counts[job->kind]++) == 0) {
+        job_failure_plan(node->id, job->shard, job->kind, ERROR_NOSPACE);
+    }
     on_event(KINDS + job->kind, (struct trigger){.node = node->id, .shard = job->shard});
 }
 
