@@ -242,7 +242,10 @@ static void begin_resend(struct router *router, struct resender *resender, unsig
     if (!has_grant && (first->submission.is_script || (is_denied && !is_urgent(first)))) {
         project_queue_set_state(queue, QUEUE_AWAITING_GRANT, 0);
     } else {
-        n = is_denied ? 1 : n;
+        /* A slow read runs after the writes that follow it, and is postponed if one of them is. If
+         * it were never sent alone, it could use up its turns without any progress. */
+        bool is_stuck_read = !first->is_write && resender->last.n_finished == 0;
+        n = is_denied || is_stuck_read ? 1 : n;
         router->stats.resent += n;
         resender->last = (struct resend){.first_client = first->client};
         project_queue_set_state(queue, QUEUE_RESENDING, n);

@@ -87,6 +87,34 @@ SCENARIO_SEEDS(a_large_write_that_waits_for_memory_delays_no_other_project, 2) {
     }
 }
 
+/* Each shard's read keeps the permit from the other's write, which postpones that shard's read. */
+SCENARIO_SEEDS(large_reads_and_writes_of_two_shards_do_not_postpone_each_other_forever, 4) {
+    static const uint8_t value[VALUE_BYTES];
+    struct conn *conns[2 * SHARDS];
+    thresholds_minimize();
+    bootstrap_cluster((struct cluster_options){.n_shards = SHARDS});
+    settle_levels();
+    for (unsigned i = 0; i < 2 * SHARDS; i++) {
+        conns[i] = conn_open(1);
+        EXPECT_OF("OK", conns[i], "AUTH %s open", i < 2 ? "a" : "b"); /* in different shards */
+        conn_send_value(conns[i], slice_make(value, sizeof value), "RPUSH list");
+        EXPECT_NEXT(i % 2 == 0 ? "1" : "2", conns[i]);
+    }
+    run_for_ms(1000);
+    run_in_node(cluster_node(1), take_permit, cluster_node(1));
+    for (unsigned i = 0; i < 2 * SHARDS; i += 2) {
+        conn_send(conns[i], "SET small 1");
+        conn_send(conns[i], "LRANGE list 0 -1");
+        run_for_ms(kernel_random(100));
+        conn_send(conns[i + 1], "COPY list copy");
+    }
+    for (unsigned i = 0; i < 2 * SHARDS; i += 2) {
+        EXPECT_NEXT("OK", conns[i]);
+        EXPECT(text_starts_with(conn_next_reply(conns[i]), "["));
+        EXPECT_NEXT("1", conns[i + 1]);
+    }
+}
+
 SCENARIO(a_large_write_that_waits_for_memory_survives_its_leader) {
     struct node *leader = start(), *gateway = other_node(leader->id, 0);
     struct conn *writer = open_writer(gateway);
