@@ -24,6 +24,7 @@ static bool put_reset(struct connection *connection) {
     connection->is_consistency_set = false;
     connection->resumes_session = true;
     identity_map_free(&connection->primed);
+    identity_map_free(&connection->priming);
     return pipeline_put_internal(&connection->pipeline, ENTRY_SETTING, 0, 1, reset) &&
            (options->secret == NULL ||
             pipeline_put_internal(&connection->pipeline, ENTRY_HANDSHAKE_AUTH, 0, 3, auth));
@@ -268,10 +269,13 @@ static void on_authorise_reply(struct connection *connection, uint64_t name) {
 static void on_prime_reply(struct connection *connection, uint64_t slot) {
     struct list_node waiting;
     list_init(&waiting);
+    bool precedes_reset = identity_map_get(&connection->priming, slot) == 0;
     identity_map_remove(&connection->priming, slot);
     take_slot_requests(connection, slot, &waiting);
     if (connection->pipeline.builder.root.type == IKV_ERROR) {
         list_splice_tail(&connection->answered, &waiting);
+    } else if (precedes_reset) {
+        requeue(connection, &waiting);
     } else {
         /* If this allocation fails, the slot is primed again. */
         (void)identity_map_put(&connection->primed, slot, 1);
