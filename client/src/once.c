@@ -242,15 +242,15 @@ void once_release(struct request *request) {
         return;
     }
     struct shard_writes *shard = once->shard;
-    bool was_lowest = lowest_pending_sequence(once) == request->sequence;
+    uint64_t lowest = lowest_pending_sequence(once);
     list_remove(&request->once_link);
     request->once = NULL;
-    bool can_resume = was_lowest && shard->once == once && !once->is_expired &&
-                      !list_empty(&shard->waiting) && !shard->client->stopping;
+    bool can_resume = shard->once == once && !once->is_expired && !shard->client->stopping;
+    uint64_t room = can_resume ? lowest_pending_sequence(once) - lowest : 0;
     once_unref(once);
-    /* The window has space again. Resume a waiting write in the next iteration, because the caller
-     * has not finished yet. */
-    if (can_resume) {
+    /* One waiting write resumes for each number by which the window has advanced. They resume in
+     * the next iteration, because the caller has not finished yet. */
+    for (; room > 0 && !list_empty(&shard->waiting); room--) {
         struct request *first = LIST_ENTRY(list_first(&shard->waiting), struct request, link);
         request_park(first, 0);
     }
