@@ -60,7 +60,8 @@ static void complete(struct model_call *call, int error, const ikv_reply *reply)
     REQUIRE(!call->is_complete, call->label);
     REQUIRE(clock_now_ms() <= call->deadline_ms + LATENESS_MAX_MS, call->label);
     REQUIRE(error != IKV_ERR_TIMEOUT || clock_now_ms() >= call->deadline_ms, call->label);
-    REQUIRE(error != IKV_ERR_INVALID && error != IKV_ERR_PROTOCOL, call->label);
+    REQUIRE(error != IKV_ERR_INVALID && (error != IKV_ERR_PROTOCOL || model.sends_garbage),
+            call->label);
     call->is_complete = true;
     call->error = error;
     model.n_pending--;
@@ -285,7 +286,7 @@ static int call_raw(struct draft *draft) {
 
 static int call_node(struct draft *draft) {
     static const char *const verbs[] = {"ECHO", "INCR", "FUTURE"};
-    unsigned kind = draw(3), node = draw(NODES + 1);
+    unsigned kind = draw(3), node = draw(model.n_stable_nodes + 1);
     const ikv_bytes argv[] = {ikv_text(verbs[kind]), draft->key};
     char address[32];
     draft->call->context = (struct context){0};
@@ -339,6 +340,21 @@ static int call_atomic(struct draft *draft) {
     return check_output(draft, error, (int64_t)unmet, failed_check);
 }
 
+/* What a transaction refuses must not reach the nodes. */
+static void add_refused_parts(const struct draft *draft, ikv_transaction *transaction) {
+    static uint8_t zeros[CLIENT_REQUEST_SIZE_MAX - 8];
+    const ikv_bytes select[] = {ikv_text("SELECT"), ikv_text("1")};
+    const ikv_bytes large[] = {ikv_text("SET"), ikv_text("k"), ikv_bytes_of(zeros, sizeof zeros)};
+    REQUIRE(ikv_transaction_add(transaction, 2, select) == IKV_ERR_INVALID, draft->name);
+    REQUIRE(ikv_transaction_watch(transaction, draft->key, UINT64_MAX) == IKV_ERR_INVALID,
+            draft->name);
+    REQUIRE(ikv_transaction_watch(transaction, large[2], 1) == IKV_ERR_TOO_BIG, draft->name);
+    if (model.wants_large_part && model.is_calm) {
+        model.wants_large_part = false;
+        REQUIRE(ikv_transaction_add(transaction, 3, large) == IKV_ERR_TOO_BIG, draft->name);
+    }
+}
+
 static int call_transaction(struct draft *draft) {
     ikv_transaction *transaction = ikv_transaction_new(draft->project);
     unsigned n_watched = draw(3), allows_stale = draw(2);
@@ -362,6 +378,7 @@ static int call_transaction(struct draft *draft) {
         ikv_transaction_add(transaction, 3,
                             (ikv_bytes[]){ikv_text(verb), draft->key, draft->value});
     }
+    add_refused_parts(draft, transaction);
     EXPECT("EXEC ");
     answer_array(draft);
     int error = INVOKE(ikv_transaction_run, (transaction), &draft->reply);
@@ -376,42 +393,60 @@ static ikv_bytes draw_value(void) {
             bytes[i] = (uint8_t)(i % 251);
         }
     }
-    size_t size = draw(20) ? draw(120) : draw(10) ? draw(50000) : 270000;
+    size_t size = !model.has_large_values && draw(20) ? draw(120) : draw(10) ? draw(50000) : 270000;
     /* Calls that must succeed stay below the client's limit and the budget of its lanes. */
     bool is_limited =
         model.slow_project != 0 || (model.is_calm && model.client->options.max_bytes < 1 << 20);
     return ikv_bytes_of(bytes + draw(251), is_limited ? size % 120 : size);
 }
 
+static struct model_call *begin_call(struct draft *draft, const struct handle *handle,
+                                     uint32_t timeout_ms) {
+    REQUIRE(model.n_calls + 1 < CALLS_MAX, "calls");
+    struct model_call *call = &model.calls[++model.n_calls];
+    *draft = (struct draft){
+        .call = call, .project = handle->project, .value = draw_value(), .timeout_ms = timeout_ms};
+    snprintf(draft->name, sizeof draft->name, "#%u", model.n_calls);
+    draft->key = ikv_text(draft->name);
+    draft->number = (int64_t)(1 + model.n_calls % 1024) << draw(50);
+    *call = (struct model_call){.id = model.n_calls,
+                                .context = handle->context,
+                                .is_calm = model.is_calm,
+                                .min_position = model.seen[handle->context.project],
+                                .deadline_ms = clock_now_ms() +
+                                               (timeout_ms > 0 ? timeout_ms : DEFAULT_TIMEOUT_MS)};
+    model.n_pending++;
+    return call;
+}
+
+struct model_call *calls_start_write(const struct handle *handle, uint32_t timeout_ms) {
+    struct draft draft;
+    struct model_call *call = begin_call(&draft, handle, timeout_ms);
+    draft.value.size %= 8;
+    REQUIRE(call_set(&draft) == IKV_OK, call->label);
+    return call;
+}
+
 void calls_start_one(bool may_block) {
+    calls_start_on(&model.handles[draw(HANDLES)], may_block);
+}
+
+void calls_start_on(const struct handle *handle, bool may_block) {
     static int (*const operations[])(struct draft *) = {
         call_get,     call_get_version, call_set,        call_set, call_boolean,
         call_integer, call_many,        call_list,       call_raw, call_node,
         call_atomic,  call_transaction, call_transaction};
-    const struct handle *handle = &model.handles[draw(HANDLES)];
-    REQUIRE(model.n_calls + 1 < CALLS_MAX, "calls");
-    struct model_call *call = &model.calls[++model.n_calls];
-    struct draft draft = {.call = call, .project = handle->project, .value = draw_value()};
-    snprintf(draft.name, sizeof draft.name, "#%u", model.n_calls);
-    draft.key = ikv_text(draft.name);
-    draft.number = (int64_t)model.n_calls << draw(50);
-    draft.timeout_ms = model.is_calm || draw(2) ? 0 : 1 + draw(draw(2) ? 60 : 1000);
+    uint32_t timeout_ms = model.is_calm || draw(2) ? 0 : 1 + draw(draw(2) ? 60 : 1000);
+    struct draft draft;
+    struct model_call *call = begin_call(&draft, handle, timeout_ms);
     draft.blocks = may_block && draw(4) == 0;
-    *call = (struct model_call){.id = model.n_calls,
-                                .context = handle->context,
-                                .is_calm = model.is_calm,
-                                .is_alone = model.is_calm && model.n_pending == 0 && draft.blocks,
-                                .min_position = model.seen[handle->context.project],
-                                .deadline_ms =
-                                    clock_now_ms() +
-                                    (draft.timeout_ms > 0 ? draft.timeout_ms : DEFAULT_TIMEOUT_MS)};
+    call->is_alone = model.is_calm && model.n_pending == 1 && draft.blocks;
     if (call->context.level == IKV_EVENTUAL && draw(6) == 0) {
         call->replica_error = draw(2) ? "-STALE lagging" : "-NOPROJECT not replicated";
     }
     if (model.slow_project != 0 && call->context.project != model.slow_project) {
         call->deadline_ms = clock_now_ms() + SLOW_MS / 2;
     }
-    model.n_pending++;
     /* A command without a key is recognizable only if a round has just one. */
     int error = call->id == 20 ? call_clear(&draft)
                 : call->id == 21

@@ -8,8 +8,11 @@
 #include "base/prng.h"
 #include "client/include/invoke_kv.h"
 #include "protocol/resp.h"
+#include "protocol/slot_map.h"
 
-enum { NODES = 3, PROJECTS = 3, HANDLES = 12, CALLS_MAX = 1024, FIRST_PORT = 7101 };
+enum { NODES = 3, PROJECTS = 3, HANDLES = 12, FIRST_PORT = 7101 };
+enum { PROJECTS_MAX = 1300, CALLS_MAX = 72000, FIRST_SHARDS = 2, MODEL_SPLITS_MAX = 6 };
+enum { SERVER_TOKENS_MAX = 1024, SERVER_ONCE_WINDOW = 65536, REPLY_BYTES_MAX = 400000 };
 enum { DEFAULT_TIMEOUT_MS = 3000, SLOW_MS = 1000 };
 
 /* Exits instead of failing the test, because cmocka must not jump out of the client's loop. */
@@ -17,7 +20,7 @@ enum { DEFAULT_TIMEOUT_MS = 3000, SLOW_MS = 1000 };
     ((condition) ? (void)0 : model_fail(__FILE__, __LINE__, #condition, subject))
 
 struct context {
-    unsigned project; /* 1 to PROJECTS, or 0 for none */
+    unsigned project; /* 1 to PROJECTS_MAX, or 0 for none */
     char token;       /* 'a' and 'b' are valid, 'x' is wrong, and 0 is none */
     unsigned database;
     enum ikv_level level;
@@ -48,7 +51,11 @@ struct model_call {
     uint64_t position;
     const char *replica_error; /* the reply to every eventual read of it, or NULL */
     unsigned executions;
-    const void *session; /* the ONCE session in which it was executed */
+    unsigned arrivals;
+    unsigned refused_context; /* the latest context whose error it has received */
+    unsigned refusals;        /* how often it has received that error */
+    bool is_held;             /* The nodes tell it to try again for as long as this is set. */
+    const void *session;      /* the ONCE session in which it was executed */
     bool is_complete;
     int error;
 };
@@ -58,7 +65,7 @@ struct peer {
     unsigned node;
     bool has_credential;
     bool is_multiplexed;
-    uint64_t positions[PROJECTS + 1];
+    uint64_t positions[PROJECTS_MAX + 1];
 };
 
 /* A node's side of a lane or of an ordinary connection. */
@@ -68,8 +75,10 @@ struct stream {
     bool is_abandoned; /* The client has closed it, but its commands may still be executed. */
     struct context context;
     const char *context_error;
-    uint8_t refusals[CALLS_MAX]; /* how often each call has received `context_error` */
-    char logins[PROJECTS + 1];
+    unsigned context_id;
+    char logins[PROJECTS_MAX + 1];
+    unsigned n_logins;
+    const struct model_call *latest[PROJECTS][3]; /* see check_order() */
     bool is_resumed;
     bool redirects;
     bool has_selected;
@@ -92,19 +101,30 @@ struct model {
     ikv_client *client;
     enum { LOGIN_NONE, LOGIN_TOKENS, LOGIN_CREDENTIAL } login;
     bool uses_once;
+    enum { LACKS_NOTHING, LACKS_ONCE, LACKS_TOPOLOGY, LACKS_PROJECT_USE } lacks;
+    bool sends_garbage;
+    bool refreshes_often;
+    bool has_default_limits;
+    bool has_large_values;
+    bool wants_large_part; /* One transaction is offered a command that exceeds its size limit. */
+    bool is_settled;       /* The client has the current topology. */
     bool is_calm;
     unsigned fault_period; /* The mean number of opportunities per fault, or 0 for no faults. */
     struct model_node nodes[NODES + 1];
-    unsigned leader;
+    unsigned leader; /* of shard 0, which determines the other leaders */
+    unsigned n_members;
+    unsigned n_stable_nodes; /* The client always knows the nodes up to this ID. */
+    struct split splits[MODEL_SPLITS_MAX];
+    unsigned n_splits;
     bool loses_replies;
     const char *outage_error; /* If this is set, the nodes refuse everything with it. */
     unsigned slow_project;    /* the project whose requests take SLOW_MS, or 0 */
     struct handle handles[HANDLES];
-    struct model_call calls[CALLS_MAX];
+    struct model_call *calls;
     unsigned n_calls;
     unsigned n_pending;
     uint64_t position;
-    uint64_t seen[PROJECTS + 1]; /* the positions that session handles have observed */
+    uint64_t seen[PROJECTS_MAX + 1]; /* the positions that session handles have observed */
 };
 
 extern struct model model;
@@ -122,6 +142,10 @@ static inline unsigned draw(unsigned bound) {
 
 static inline bool draw_fault(void) {
     return model.fault_period > 0 && draw(model.fault_period) == 0;
+}
+
+static inline bool draw_garbage(void) {
+    return model.sends_garbage && draw_fault() && draw(3) == 0;
 }
 
 /* Returns the first decimal number in the text, or 0. */
@@ -145,12 +169,22 @@ void network_step(unsigned elapsed_ms);
 unsigned network_count_connections(void);
 unsigned network_count_lanes(void);
 
+/* cluster.c */
+unsigned cluster_slot_of(unsigned project);
+unsigned cluster_leader_of(unsigned project);
+/* May split a shard, and may add or remove the last node. */
+void cluster_change(void);
+void cluster_put_topology(struct buffer *out);
+void cluster_require_known(void);
+
 /* nodes.c */
-void nodes_start(void);
+void nodes_stop(void);
 void nodes_execute(struct stream *stream, unsigned argc, const struct slice *argv);
 
 /* calls.c */
 void calls_start_one(bool may_block);
+void calls_start_on(const struct handle *handle, bool may_block);
+struct model_call *calls_start_write(const struct handle *handle, uint32_t timeout_ms);
 
 /* watches.c */
 void watches_start(void);
@@ -158,4 +192,5 @@ void watches_step(void);
 void watches_accept(struct stream *stream, unsigned argc, const struct slice *argv);
 void watches_send(struct stream *stream);
 void watches_require_current(void);
+void watches_require_limits(void);
 void watches_close(bool is_client_closed);

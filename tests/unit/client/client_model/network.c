@@ -169,7 +169,10 @@ static bool disturb(struct wire *wire, struct channel *channel) {
     if (!draw_fault()) {
         return false;
     }
-    if (draw(2)) {
+    if (model.sends_garbage && channel->lane != 0 && draw(8) == 0) {
+        /* Only a client may set the window, and credit must not exceed what was sent. */
+        put_header(wire, draw(2) ? FRAME_WINDOW : FRAME_CREDIT, channel->lane, (size_t)WINDOW * 2);
+    } else if (draw(2)) {
         channel->stream.silent_until_ms = frozen_ms + draw(draw(8) ? 100 : 3000);
     } else if (channel->lane != 0 && draw(3)) {
         put_header(wire, FRAME_CLOSE, channel->lane, 0);
@@ -223,7 +226,7 @@ void network_start(void) {
 }
 
 void network_step(unsigned elapsed_ms) {
-    struct pollfd polled[WIRES_MAX];
+    struct pollfd polled[WIRES_MAX] = {0};
     unsigned n = n_wires;
     frozen_ms += elapsed_ms;
     for (unsigned i = 0; i < n; i++) {

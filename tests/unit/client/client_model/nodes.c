@@ -8,7 +8,8 @@ enum { SESSIONS_MAX = 1024 };
 struct once_session {
     bool is_expired;
     unsigned done;
-    uint16_t owners[CALLS_MAX]; /* the ID of the call that has each sequence number */
+    unsigned n_owners;
+    unsigned *owners; /* the ID of the call that has each sequence number */
 };
 
 struct once_prefix {
@@ -19,14 +20,29 @@ struct once_prefix {
 
 static struct once_session sessions[SESSIONS_MAX];
 static unsigned n_sessions;
+static unsigned n_contexts;
 
-void nodes_start(void) {
+void nodes_stop(void) {
+    for (unsigned i = 0; i < n_sessions; i++) {
+        free(sessions[i].owners);
+    }
     memset(sessions, 0, n_sessions * sizeof sessions[0]);
     n_sessions = 0;
 }
 
 static void say(struct stream *stream, const char *line) {
     buffer_printf(&stream->out, "%s\r\n", line);
+}
+
+static void put_garbage(struct stream *stream) {
+    static const char *const lines[] = {"?",          ":1x", "$-2", "*-2", "*2\r\n$1\r\na\r\n?",
+                                        "*2000000000"};
+    static const uint8_t oversized[REPLY_BYTES_MAX + 100000];
+    if (draw(8) == 0) {
+        resp_write_bulk(&stream->out, slice_make(oversized, sizeof oversized));
+    } else {
+        say(stream, lines[draw(sizeof lines / sizeof lines[0])]);
+    }
 }
 
 /* None of these errors says anything about an earlier attempt. */
@@ -66,11 +82,15 @@ static void check_context(const struct stream *stream, const struct model_call *
         require_context(context, &call->context, call->label);
     }
     if (context->level != IKV_LINEARIZABLE ||
-        (call->is_calm && !call->needs_leader && call->replica_error == NULL)) {
+        (call->is_calm && !call->needs_leader && call->replica_error == NULL &&
+         model.lacks != LACKS_TOPOLOGY)) {
         REQUIRE(context->level == call->context.level, call->label);
         REQUIRE(context->max_stale_ms == call->context.max_stale_ms, call->label);
     }
     REQUIRE(context->level != IKV_EVENTUAL || !call->needs_leader, call->label);
+    if (model.is_settled && call->context.project != 0 && call->context.level == IKV_LINEARIZABLE) {
+        REQUIRE(stream->peer->node == cluster_leader_of(context->project), call->label);
+    }
     if (context->level == IKV_SESSION && !call->writes && !stream->is_abandoned) {
         uint64_t position = stream->peer->positions[context->project];
         REQUIRE(position >= call->min_position || (position == 0 && stream->is_resumed),
@@ -78,18 +98,49 @@ static void check_context(const struct stream *stream, const struct model_call *
     }
 }
 
+/* Without faults, calls of the same context and kind first arrive in the order in which they
+ * started. */
+static void check_order(struct stream *stream, struct model_call *call) {
+    const struct context *context = &call->context;
+    if (call->arrivals++ > 0 || !model.is_settled || context->project == 0) {
+        return;
+    }
+    const struct model_call **latest =
+        &stream->latest[context->project % PROJECTS][call->writes + call->is_idempotent];
+    const struct context *other = *latest != NULL ? &(*latest)->context : NULL;
+    if (other != NULL && other->project == context->project && other->token == context->token &&
+        other->database == context->database && other->level == context->level) {
+        REQUIRE((*latest)->id < call->id, call->label);
+    }
+    *latest = call;
+}
+
+static unsigned *owner_of(struct once_session *session, unsigned sequence) {
+    if (sequence >= session->n_owners) {
+        unsigned n = 2 * sequence;
+        unsigned *owners = realloc(session->owners, n * sizeof *owners);
+        REQUIRE(owners != NULL, "memory");
+        memset(owners + session->n_owners, 0, (n - session->n_owners) * sizeof *owners);
+        session->owners = owners;
+        session->n_owners = n;
+    }
+    return &session->owners[sequence];
+}
+
 /* Returns the error with which the session refuses the write, or NULL. */
 static const char *check_once(const struct once_prefix *once, const struct model_call *call) {
     struct once_session *session = once->session;
-    REQUIRE((session != NULL) == (call->is_idempotent && model.uses_once), call->label);
+    bool has_once = model.uses_once && model.lacks != LACKS_ONCE && model.lacks != LACKS_TOPOLOGY;
+    REQUIRE((session != NULL) == (call->is_idempotent && has_once), call->label);
     if (session == NULL) {
         return NULL;
     }
     REQUIRE(once->sequence >= 1 && once->sequence < CALLS_MAX, call->label);
     REQUIRE(once->done <= once->sequence, call->label);
-    uint16_t *owner = &session->owners[once->sequence];
+    REQUIRE(once->sequence - once->done < SERVER_ONCE_WINDOW, call->label);
+    unsigned *owner = owner_of(session, once->sequence);
     REQUIRE(*owner == call->id || (*owner == 0 && call->session != session), call->label);
-    *owner = (uint16_t)call->id;
+    *owner = call->id;
     session->is_expired |= draw_fault() && draw(4) == 0;
     if (session->is_expired) {
         return "-NOSESSION expired";
@@ -113,6 +164,8 @@ static void apply(struct stream *stream, struct model_call *call, const void *se
     }
     if (draw_fault()) {
         say(stream, "-UNCERTAIN executed");
+    } else if (draw_garbage()) {
+        put_garbage(stream);
     } else if (call->exceeds_quota) {
         say(stream, "-QUOTA exceeded");
     } else if (!stream->is_abandoned) {
@@ -123,19 +176,23 @@ static void apply(struct stream *stream, struct model_call *call, const void *se
 
 static void run_request(struct stream *stream, const struct once_prefix *once) {
     struct model_call *call = find_call(buffer_slice(&stream->request));
+    unsigned leader = cluster_leader_of(stream->context.project);
     check_context(stream, call);
+    check_order(stream, call);
     if (model.slow_project != 0 && call->context.project == model.slow_project) {
         stream->silent_until_ms = clock_now_ms() + SLOW_MS;
     }
     const char *error = check_once(once, call);
     if (error != NULL || (error = draw_refusal()) != NULL) {
         say(stream, error);
+    } else if (call->is_held) {
+        say(stream, "-TRYAGAIN held");
     } else if (call->replica_error != NULL && stream->context.level == IKV_EVENTUAL) {
         say(stream, call->replica_error);
     } else if (model.leader == 0 && stream->context.level != IKV_EVENTUAL) {
         say(stream, "-NOLEADER election");
-    } else if (stream->redirects && stream->peer->node != model.leader) {
-        buffer_printf(&stream->out, "-MOVED 0 127.0.0.1:%u\r\n", FIRST_PORT + model.leader - 1);
+    } else if (stream->redirects && stream->peer->node != leader) {
+        buffer_printf(&stream->out, "-MOVED 0 127.0.0.1:%u\r\n", FIRST_PORT + leader - 1);
     } else if (draw_fault()) {
         bool is_local = !call->writes && stream->context.level != IKV_LINEARIZABLE;
         say(stream, is_local ? "-STALE lagging" : "-UNCERTAIN not executed");
@@ -148,11 +205,13 @@ static void run_request(struct stream *stream, const struct once_prefix *once) {
 
 static const char *log_in(struct stream *stream, unsigned project, char token) {
     const char *error = draw_refusal();
-    REQUIRE(project <= PROJECTS, "login");
+    REQUIRE(project <= PROJECTS_MAX, "login");
     if (model.login == LOGIN_TOKENS && token != 'a' && token != 'b') {
         return token == 0 ? "-NOAUTH no token" : "-WRONGPASS wrong token";
     }
     if (error == NULL) {
+        stream->n_logins += token != 0 && stream->logins[project] == 0;
+        REQUIRE(stream->peer->is_multiplexed || stream->n_logins <= SERVER_TOKENS_MAX, "tokens");
         stream->context.project = project;
         stream->context.token = stream->logins[project] = token;
     }
@@ -178,7 +237,7 @@ static void set_context(struct stream *stream, unsigned argc, const struct slice
             stream->is_resumed = slice_equal_nocase(argv[i], "RESUMED");
         }
     }
-    memset(stream->refusals, 0, sizeof stream->refusals);
+    stream->context_id = ++n_contexts;
     stream->context_error = log_in(stream, number_in(argv[2]), token);
 }
 
@@ -193,7 +252,11 @@ static const char *change_state(struct stream *stream, unsigned argc, const stru
         error = draw_refusal();
         stream->peer->has_credential = error == NULL;
     } else if (is(stream, "AUTH ")) {
-        error = log_in(stream, number_in(argv[1]), (char)argv[2].data[0]);
+        error = log_in(stream, number_in(argv[1]),
+                       (char)(argv[2].data[0] != '-' ? argv[2].data[0] : 0));
+    } else if (is(stream, "PROJECT USE ") && model.lacks == LACKS_PROJECT_USE &&
+               model.login == LOGIN_NONE) {
+        return "-ERR unknown command 'PROJECT'";
     } else if (is(stream, "PROJECT USE ")) {
         error = log_in(stream, number_in(argv[2]), stream->logins[number_in(argv[2])]);
     } else if (is(stream, "SELECT ")) {
@@ -210,6 +273,8 @@ static const char *change_state(struct stream *stream, unsigned argc, const stru
     } else if (is(stream, "CLUSTER REDIRECT ")) {
         stream->redirects = slice_equal_nocase(argv[2], "ON");
     } else if (is(stream, "RESET ")) {
+        /* A real node keeps the session positions, but the protocol does not promise that. */
+        *stream->peer = (struct peer){.node = stream->peer->node};
         *stream = (struct stream){.peer = stream->peer,
                                   .out = stream->out,
                                   .request = stream->request,
@@ -221,19 +286,6 @@ static const char *change_state(struct stream *stream, unsigned argc, const stru
 }
 
 /* --- dispatch --------------------------------------------------------------------------------- */
-
-static void put_topology(struct buffer *out) {
-    resp_write_array(out, 8);
-    resp_write_text_field(out, "cluster", "fake");
-    resp_write_number_field(out, "shards", 2);
-    resp_write_array_field(out, "nodes", NODES);
-    for (unsigned i = 0; i < NODES; i++) {
-        buffer_printf(out, "*3\r\n:%u\r\n$9\r\n127.0.0.1\r\n:%u\r\n", i + 1, FIRST_PORT + i);
-    }
-    resp_write_array_field(out, "leaders", 2);
-    buffer_printf(out, ":%u\r\n:%u\r\n", model.leader,
-                  draw_fault() ? draw(NODES + 1) : model.leader);
-}
 
 static void run_command(struct stream *stream, unsigned argc, const struct slice *argv,
                         const struct once_prefix *once) {
@@ -252,8 +304,13 @@ static void run_command(struct stream *stream, unsigned argc, const struct slice
         say(stream, "+PONG");
     } else if ((line = draw_refusal()) != NULL) {
         say(stream, line);
+    } else if ((model.lacks == LACKS_TOPOLOGY && is(stream, "CLUSTER TOPOLOGY ")) ||
+               (model.lacks == LACKS_ONCE && is(stream, "ONCE "))) {
+        say(stream, "-ERR unknown command");
     } else if (is(stream, "CLUSTER TOPOLOGY ")) {
-        put_topology(&stream->out);
+        cluster_put_topology(&stream->out);
+    } else if (is(stream, "ONCE OPEN ") && draw_garbage()) {
+        buffer_printf(&stream->out, draw(2) ? ":%d\r\n" : "$65\r\n%065d\r\n", 1);
     } else if (is(stream, "ONCE OPEN ")) {
         REQUIRE(n_sessions < SESSIONS_MAX, "sessions");
         buffer_printf(&stream->out, "$8\r\n%08u\r\n", n_sessions++);
@@ -275,9 +332,10 @@ static void run_command(struct stream *stream, unsigned argc, const struct slice
 static void repeat_context_error(struct stream *stream) {
     struct slice request = buffer_slice(&stream->request);
     if (!stream->is_in_transaction && slice_contains(request, "#")) {
-        const struct model_call *call = find_call(request);
-        stream->refusals[call->id]++;
-        REQUIRE(stream->refusals[call->id] <= 4, call->label);
+        struct model_call *call = find_call(request);
+        call->refusals = call->refused_context == stream->context_id ? call->refusals + 1 : 1;
+        call->refused_context = stream->context_id;
+        REQUIRE(call->refusals <= 4, call->label);
     }
     say(stream, stream->context_error);
 }

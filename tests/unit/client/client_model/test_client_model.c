@@ -8,7 +8,9 @@
 #include "tests/unit/client/client_model/model.h"
 #include "tests/unit/test.h"
 
-enum { RECOVERY_MS = 20000, IDLE_MS = 3000 };
+enum { RECOVERY_MS = 20000, IDLE_MS = 3000, TOPOLOGY_MS = 2500 };
+/* The client closes the idle lanes beyond 256 when it next sends. */
+enum { BATCH = 60, IDLE_LANES_MAX = 256 + 3 * BATCH, LANE_EXEMPT_BYTES = 18 * 1024 };
 
 struct model model;
 
@@ -46,7 +48,7 @@ static unsigned count_descriptors(void) {
 }
 
 static void recount_lanes(const struct lanes *lanes) {
-    size_t charged = 0, n_idle = 0;
+    size_t charged = 0, beyond_exemption = 0, n_idle = 0;
     HASH_EACH(const struct lane, lane, &lanes->by_id, id_node) {
         const struct pipeline *pipeline = &lane->pipeline;
         size_t bytes = 0;
@@ -55,9 +57,12 @@ static void recount_lanes(const struct lanes *lanes) {
         }
         REQUIRE(bytes == pipeline->body_bytes && (bytes == 0) == (lane->charged == 0), "recount");
         charged += lane->charged;
+        beyond_exemption += lane->charged > LANE_EXEMPT_BYTES ? lane->charged : 0;
         n_idle += lane->state == LANE_IDLE;
     }
     REQUIRE(charged == lanes->charged && n_idle == lanes->n_idle, "recount");
+    REQUIRE(n_idle <= IDLE_LANES_MAX, "idle lanes");
+    REQUIRE(beyond_exemption <= lanes->budget * 3 / 2, "budget");
 }
 
 static void recount(void) {
@@ -105,24 +110,35 @@ static void run_for(unsigned duration_ms) {
     }
 }
 
-static void reopen_handle(struct handle *handle) {
+static void run_until_complete(void) {
+    for (uint64_t end_ms = clock_now_ms() + RECOVERY_MS; model.n_pending > 0; run_for(4)) {
+        REQUIRE(clock_now_ms() < end_ms, "completion");
+    }
+}
+
+static void reopen_handle_as(struct handle *handle, unsigned project, enum ikv_level level) {
     struct context *context = &handle->context;
     ikv_project *first;
     ikv_project_close(handle->project);
-    *context = (struct context){.project = 1 + draw(PROJECTS)};
-    context->level = (enum ikv_level)draw(3);
+    *context = (struct context){.project = project, .level = level};
     context->max_stale_ms = context->level == IKV_EVENTUAL ? 100 * draw(3) : 0;
     context->database = draw(2) ? 0 : draw(16);
     if (model.login == LOGIN_TOKENS) {
         context->token = "aaaaabbbbbx"[draw(12)];
     }
-    const char name[] = {'p', (char)('0' + context->project), 0};
+    char name[16];
+    snprintf(name, sizeof name, "p%u", project);
     const char token[] = {context->token, 0};
     assert_int_equal(ikv_project_open(model.client, name, token[0] != 0 ? token : NULL,
                                       context->level, context->max_stale_ms, &first),
                      IKV_OK);
     assert_int_equal(ikv_project_select(first, context->database, &handle->project), IKV_OK);
     ikv_project_close(first);
+}
+
+static void reopen_handle(struct handle *handle) {
+    unsigned project = 1 + draw(PROJECTS);
+    reopen_handle_as(handle, project, (enum ikv_level)draw(3));
 }
 
 static void open_client(void) {
@@ -133,8 +149,13 @@ static void open_client(void) {
     ikv_options_set_number(options, IKV_OPTION_PROBE_MS, 200);
     ikv_options_set_number(options, IKV_OPTION_STALL_MS, 2000);
     ikv_options_set_number(options, IKV_OPTION_EXACTLY_ONCE, model.uses_once);
-    ikv_options_set_number(options, IKV_OPTION_MAX_REQUESTS, draw(2) ? 64 : 1000);
-    if (draw(4) == 0) {
+    ikv_options_set_number(options, IKV_OPTION_TOPOLOGY_MS,
+                           model.refreshes_often ? TOPOLOGY_MS : 30000);
+    ikv_options_set_number(options, IKV_OPTION_MAX_REPLY, REPLY_BYTES_MAX);
+    if (!model.has_default_limits) {
+        ikv_options_set_number(options, IKV_OPTION_MAX_REQUESTS, draw(2) ? 64 : 1000);
+    }
+    if (!model.has_default_limits && draw(4) == 0) {
         ikv_options_set_number(options, IKV_OPTION_MAX_BYTES, 65536);
     }
     if (model.login == LOGIN_CREDENTIAL) {
@@ -186,6 +207,7 @@ static void disturb_cluster(void) {
     if (draw(model.leader == 0 ? 3 : 12) == 0) {
         model.leader = draw(NODES + 1);
     }
+    cluster_change();
     if (draw(50) == 0) {
         run_outage();
     }
@@ -247,12 +269,73 @@ static void run_recovery(void) {
     }
     REQUIRE(model.client->n_topology_queries == 0 && list_empty(&model.client->active_requests),
             "idle");
-    REQUIRE(model.client->topology.leaders[0] == model.leader || !model.client->topology.known,
+    /* A split may have left shard 0 without calls, whose redirects would reveal its leader. */
+    bool may_be_outdated = model.n_splits > 0 && !model.refreshes_often;
+    REQUIRE(model.client->topology.leaders[0] == model.leader || may_be_outdated ||
+                !model.client->topology.known,
             "idle");
     REQUIRE(model.n_pending == 0 && model.client->n_watches == 0, "idle");
     /* Each node keeps its lane for node commands. */
     REQUIRE(network_count_lanes() <= NODES, "idle");
     REQUIRE(network_count_connections() <= NODES * 4 + 2, "idle");
+}
+
+/* Once the client has had time to refresh its topology, it must route every call directly. */
+static void run_settled(void) {
+    /* Only a call starts a refresh. The first one disconnects a departed node, and the second one
+     * frees it. */
+    for (unsigned i = 0; i < 2; i++) {
+        cluster_require_known();
+        run_for(IDLE_MS);
+    }
+    for (unsigned i = 0; i < model.client->n_nodes; i++) {
+        REQUIRE(model.client->nodes[i]->is_member || model.client->nodes[i]->is_seed,
+                "departed node");
+    }
+    model.is_settled = true;
+    for (unsigned i = 0; i < BATCH; i++) {
+        calls_start_one(false);
+    }
+    run_until_complete();
+}
+
+/* Visits more projects than a connection has room for tokens or idle lanes. Projects that share a
+ * slot also share a session position, so only one of them is used. */
+static void run_many_projects(enum ikv_level level) {
+    bool is_slot_used[SLOT_COUNT] = {false};
+    for (unsigned project = 1; project <= PROJECTS_MAX; project++) {
+        unsigned slot = cluster_slot_of(project);
+        if (is_slot_used[slot]) {
+            continue;
+        }
+        is_slot_used[slot] = true;
+        reopen_handle_as(&model.handles[0], project, level);
+        calls_start_on(&model.handles[0], false);
+        if (draw(4) == 0) {
+            calls_start_one(false);
+        }
+        if (model.n_pending >= BATCH) {
+            run_until_complete();
+            model.has_large_values = draw(30) == 0;
+        }
+    }
+    run_until_complete();
+}
+
+/* One write stays incomplete while more writes follow than a ONCE session has room for. */
+static void run_full_window(void) {
+    enum { LONG_MS = 100000 };
+    struct model_call *held = calls_start_write(&model.handles[0], LONG_MS);
+    held->is_held = true;
+    for (unsigned i = 1; i <= SERVER_ONCE_WINDOW + 100; i++) {
+        calls_start_write(&model.handles[0], LONG_MS);
+        if (i % 100 == 0) {
+            run_for(40);
+        }
+    }
+    run_for(SLOW_MS);
+    held->is_held = false;
+    run_until_complete();
 }
 
 static void close_client(void) {
@@ -271,10 +354,10 @@ static void close_client(void) {
     }
 }
 
-static void run_round(uint64_t seed) {
-    long blocks_before = n_blocks;
-    unsigned descriptors_before = count_descriptors();
+static void draw_model(uint64_t seed) {
+    static struct model_call calls[CALLS_MAX];
     memset(&model, 0, sizeof model);
+    model.calls = calls;
     model.seed = seed;
     prng_seed(&model.prng, seed);
     model.login = draw(2) ? LOGIN_TOKENS : draw(2) ? LOGIN_CREDENTIAL : LOGIN_NONE;
@@ -283,22 +366,88 @@ static void run_round(uint64_t seed) {
     for (unsigned i = 1; i <= NODES; i++) {
         model.nodes[i].has_lanes = draw(2);
     }
+    model.lacks = draw(4)   ? LACKS_NOTHING
+                  : draw(2) ? LACKS_PROJECT_USE
+                  : draw(2) ? LACKS_ONCE
+                            : LACKS_TOPOLOGY;
+    model.sends_garbage = draw(3) == 0;
+    model.refreshes_often = draw(2);
+    model.n_members = NODES;
+    model.n_stable_nodes = model.lacks == LACKS_TOPOLOGY ? 1 : NODES - draw(2);
+}
+
+static void draw_large_model(uint64_t seed, bool has_lanes) {
+    draw_model(seed);
+    model.lacks = LACKS_NOTHING;
+    model.has_default_limits = model.uses_once = model.refreshes_often = true;
+    for (unsigned i = 1; i <= NODES; i++) {
+        model.nodes[i].has_lanes = has_lanes;
+    }
+}
+
+static void run_round(void (*scenario)(void)) {
+    long blocks_before = n_blocks;
+    unsigned descriptors_before = count_descriptors();
     network_start();
-    nodes_start();
     watches_start();
     open_client();
-    run_faults();
-    if (draw(3) != 0) {
-        run_recovery();
-    }
+    scenario();
     close_client();
+    nodes_stop();
     REQUIRE(n_blocks == blocks_before, "memory");
     REQUIRE(count_descriptors() == descriptors_before, "descriptors");
+}
+
+static void run_random_calls(void) {
+    run_faults();
+    if (draw(3) == 0) {
+        return;
+    }
+    run_recovery();
+    if (model.refreshes_often && model.lacks != LACKS_TOPOLOGY) {
+        run_settled();
+    }
 }
 
 TEST(random_calls_keep_their_promises) {
     uint64_t seed = tests_seed();
     for (unsigned i = 0; i < tests_rounds(300, 1000); i++) {
-        run_round(seed + i);
+        draw_model(seed + i);
+        run_round(run_random_calls);
     }
+}
+
+static void run_crowd(void) {
+    static const enum ikv_level levels[] = {IKV_SESSION,  IKV_SESSION,  IKV_SESSION,
+                                            IKV_SESSION,  IKV_EVENTUAL, IKV_EVENTUAL,
+                                            IKV_EVENTUAL, IKV_EVENTUAL, IKV_LINEARIZABLE};
+    run_faults();
+    run_recovery();
+    run_settled();
+    for (unsigned i = 0; i < sizeof levels / sizeof levels[0]; i++) {
+        run_many_projects(levels[i]);
+    }
+}
+
+TEST(many_projects_share_the_connections) {
+    uint64_t first = tests_seed();
+    for (uint64_t seed = first; seed < first + tests_rounds(4, 12); seed++) {
+        draw_large_model(seed, seed % 4 == 0);
+        model.login = seed % 4 == 1 ? LOGIN_CREDENTIAL : LOGIN_TOKENS;
+        model.wants_large_part = true;
+        run_round(run_crowd);
+    }
+}
+
+TEST(writes_wait_for_room_in_the_once_window) {
+    draw_large_model(tests_seed(), true);
+    model.login = LOGIN_NONE;
+    model.is_calm = model.is_settled = true;
+    run_round(run_full_window);
+}
+
+TEST(watches_are_limited_per_project_and_in_total) {
+    draw_model(tests_seed());
+    model.login = LOGIN_NONE;
+    run_round(watches_require_limits);
 }

@@ -85,6 +85,8 @@ void watches_accept(struct stream *stream, unsigned argc, const struct slice *ar
     if (slice_equal_nocase(argv[argc - 1], "EVICTED") != knows_eviction) {
         REQUIRE(!knows_eviction, "watch");
         buffer_put_text(&stream->out, "-ERR syntax error\r\n");
+    } else if (draw_garbage()) {
+        buffer_put_text(&stream->out, "*3\r\n$9\r\nwatchkeys\r\n$0\r\n\r\n:-1\r\n");
     } else if (from < oldest_index) {
         observer->n_gone++;
         buffer_put_text(&stream->out, "-GONE compacted\r\n");
@@ -104,6 +106,11 @@ void watches_send(struct stream *stream) {
         stream->progress_ms = clock_now_ms() + PROGRESS_MS;
         buffer_printf(&stream->out, "*4\r\n$5\r\nevent\r\n:%llu\r\n$8\r\nprogress\r\n$0\r\n\r\n",
                       next / EVENTS_PER_INDEX - 1);
+    } else if (next < first_event_after(last_index) && draw_garbage()) {
+        /* The client misses this event unless it resumes the watch. */
+        buffer_printf(&stream->out, "*4\r\n$5\r\nevent\r\n:%llu\r\n$3\r\nset\r\n:0\r\n",
+                      next / EVENTS_PER_INDEX);
+        stream->next_event++;
     } else if (next < first_event_after(last_index)) {
         buffer_printf(&stream->out, "*4\r\n$5\r\nevent\r\n:%llu\r\n$3\r\nset\r\n$8\r\n%08llu\r\n",
                       next / EVENTS_PER_INDEX, next);
@@ -118,6 +125,29 @@ void watches_require_current(void) {
                     observer->next_event == first_event_after(last_index),
                 "watch");
     }
+}
+
+/* The clock stands still, so none of these watches reaches a node. */
+void watches_require_limits(void) {
+    static ikv_watch *opened[CLIENT_WATCHES_MAX + 1];
+    unsigned n = 0;
+    for (unsigned i = 0; i <= CLIENT_WATCHES_MAX / CLIENT_PROJECT_WATCHES_MAX; i++) {
+        const char name[] = {(char)('a' + i), 0};
+        ikv_project *project = NULL;
+        REQUIRE(ikv_project_open(model.client, name, NULL, IKV_LINEARIZABLE, 0, &project) == IKV_OK,
+                name);
+        for (unsigned own = 0; own <= CLIENT_PROJECT_WATCHES_MAX; own++) {
+            bool fits = own < CLIENT_PROJECT_WATCHES_MAX && n < CLIENT_WATCHES_MAX;
+            int error = ikv_watch_open(project, ikv_text(""), 0, on_event, NULL, &opened[n]);
+            REQUIRE(error == (fits ? IKV_OK : IKV_ERR_BUSY) && (opened[n] != NULL) == fits, name);
+            n += fits;
+        }
+        ikv_project_close(project);
+    }
+    while (n > 0) {
+        ikv_watch_close(opened[--n]);
+    }
+    REQUIRE(model.client->n_watches == 0, "watch");
 }
 
 void watches_close(bool is_client_closed) {
