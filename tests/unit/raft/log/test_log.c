@@ -13,6 +13,7 @@
 #include "raft/core/rescue.h"
 #include "raft/log/log.h"
 #include "raft/log/log_recover.h"
+#include "tests/unit/raft/descriptors.h"
 #include "tests/unit/test.h"
 
 enum { GROUPS = 3, IDENTITY = 4711 };
@@ -21,6 +22,7 @@ struct fixture {
     char root[64];
     char dir[80];
     uv_loop_t loop;
+    unsigned n_descriptors; /* before the test */
     struct log *log;
     bool closed;
 };
@@ -30,6 +32,7 @@ static int setup(void **state) {
     snprintf(f->root, sizeof f->root, "/tmp/ikv-test-log-XXXXXX");
     assert_non_null(mkdtemp(f->root));
     snprintf(f->dir, sizeof f->dir, "%s/log", f->root);
+    f->n_descriptors = count_descriptors_at_setup();
     uv_loop_init(&f->loop);
     *state = f;
     return 0;
@@ -55,6 +58,7 @@ static int teardown(void **state) {
     }
     uv_run(&f->loop, UV_RUN_DEFAULT);
     assert_int_equal(uv_loop_close(&f->loop), 0);
+    assert_int_equal(count_descriptors(), f->n_descriptors);
     char command[128];
     snprintf(command, sizeof command, "rm -rf %s", f->root);
     assert_int_equal(system(command), 0);

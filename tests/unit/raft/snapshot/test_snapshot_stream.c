@@ -17,6 +17,7 @@
 #include "raft/snapshot/snapshot_message.h"
 #include "raft/transport/peers.h"
 #include "tests/unit/free_port.h"
+#include "tests/unit/raft/descriptors.h"
 #include "tests/unit/test.h"
 
 enum { WAIT_MS = 60000, GROUPS = 4 };
@@ -50,6 +51,7 @@ struct node {
 enum trouble { NO_TROUBLE, DAMAGE_CHUNK, DROP_CHUNK, DROP_ALL, DROP_ABORTS };
 
 static uv_loop_t loop;
+static unsigned n_descriptors; /* before the test */
 static uv_prepare_t flusher;
 static uv_timer_t ticker;
 static struct node nodes[2];
@@ -59,6 +61,7 @@ static char source[GROUPS][96];
 static int n_open_sources;
 static enum trouble trouble;
 static uint64_t trouble_at; /* chunk number, from 1 */
+static unsigned n_messages; /* received by both nodes */
 
 static void staged_path(unsigned group, char *path, size_t size) {
     snprintf(path, size, "%s/staged-%u", dir, group);
@@ -141,6 +144,7 @@ static bool filter_drops(struct node *node, struct peer_message *message) {
 
 static void on_message(void *data, uint64_t from, struct peer_message *message) {
     struct node *node = data;
+    n_messages++;
     bool dropped = filter_drops(node, message);
     if (node->streams != NULL && !dropped) {
         snapshot_streams_receive(node->streams, from, message);
@@ -257,13 +261,14 @@ static int setup_test(void **state) {
     memset(nodes, 0, sizeof nodes);
     trouble = NO_TROUBLE;
     trouble_at = 0;
+    ports[0] = free_port();
+    ports[1] = free_port();
+    n_descriptors = count_descriptors_at_setup();
     uv_loop_init(&loop);
     uv_prepare_init(&loop, &flusher);
     uv_prepare_start(&flusher, on_flush);
     uv_timer_init(&loop, &ticker);
     uv_timer_start(&ticker, on_tick, 5, 5);
-    ports[0] = free_port();
-    ports[1] = free_port();
     snprintf(dir, sizeof dir, "/tmp/ikv-snapshot-XXXXXX");
     assert_non_null(mkdtemp(dir));
     for (unsigned i = 0; i < GROUPS; i++) {
@@ -288,6 +293,7 @@ static int teardown_test(void **state) {
     uv_close((uv_handle_t *)&ticker, NULL);
     uv_run(&loop, UV_RUN_DEFAULT);
     assert_int_equal(uv_loop_close(&loop), 0);
+    assert_int_equal(count_descriptors(), n_descriptors);
     for (unsigned i = 0; i < GROUPS; i++) {
         char path[128];
         staged_path(i, path, sizeof path);
@@ -656,6 +662,47 @@ TEST_WITH(close_in_the_middle, setup_test, teardown_test) {
     assert_int_equal(nodes[0].groups[0].n_sent, 0);
     assert_int_equal(nodes[1].groups[0].n_failed, 0);
     assert_false(staged_exists(0));
+}
+
+enum interruption { CANCEL, LOSE_LINK, CLOSE_SENDER, CLOSE_RECEIVER, INTERRUPTIONS };
+
+static void interrupt(enum interruption how) {
+    if (how == CANCEL) {
+        snapshot_streams_cancel(nodes[0].streams, 2, 0);
+        return;
+    }
+    struct node *node = &nodes[how == CLOSE_SENDER ? 0 : 1];
+    if (how == LOSE_LINK) {
+        snapshot_streams_link_lost(nodes[0].streams, 2);
+        snapshot_streams_link_lost(nodes[1].streams, 1);
+        return;
+    }
+    close_streams(node);
+    close_peers(node);
+}
+
+/* The teardown checks the descriptors, the sources and the handles. */
+TEST(an_interruption_after_any_message_leaves_nothing_behind) {
+    enum { SIZE = 2 * SNAPSHOT_CHUNK + 1, MESSAGES = 10 };
+    const struct outcome *sender = &nodes[0].groups[0], *receiver = &nodes[1].groups[0];
+    for (unsigned i = 0; i < MESSAGES * INTERRUPTIONS; i++) {
+        enum interruption how = (enum interruption)(i % INTERRUPTIONS);
+        setup_test(NULL);
+        open_nodes(64 << 20);
+        write_source(0, SIZE);
+        n_messages = 0;
+        assert_true(start(0, SIZE));
+        RUN_UNTIL(n_messages > i / INTERRUPTIONS || sender->n_sent > 0);
+        interrupt(how);
+        RUN_UNTIL(!nodes[0].streams_open || sender->n_sent > 0);
+        RUN_UNTIL(!nodes[1].streams_open || receiver->n_received + receiver->n_failed > 0);
+        assert_int_equal(staged_exists(0), receiver->n_received);
+        if (receiver->n_received > 0) {
+            assert_same_files(0);
+        }
+        teardown_test(NULL);
+        assert_true(sender->n_sent <= 1 && receiver->n_received + receiver->n_failed <= 1);
+    }
 }
 
 /* ---- messages ---- */

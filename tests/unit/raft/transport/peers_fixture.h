@@ -14,6 +14,7 @@
 #include "base/prng.h"
 #include "raft/transport/peers.h"
 #include "tests/unit/free_port.h"
+#include "tests/unit/raft/descriptors.h"
 #include "tests/unit/test.h"
 
 enum { NODES_MAX = 4, WAIT_MS = 60000, EVENTS_MAX = 256, QUEUE_BYTES = 8 << 20 };
@@ -45,6 +46,7 @@ struct node {
 };
 
 static uv_loop_t loop;
+static unsigned n_descriptors; /* before the test */
 static uv_prepare_t flusher;
 static uv_timer_t ticker;
 static struct node nodes[NODES_MAX];
@@ -240,14 +242,15 @@ static inline void run_ms(uint64_t ms) {
 static inline int setup_test(void **state) {
     (void)state;
     memset(nodes, 0, sizeof nodes);
+    for (unsigned i = 0; i < NODES_MAX; i++) {
+        ports[i] = free_port();
+    }
+    n_descriptors = count_descriptors_at_setup();
     uv_loop_init(&loop);
     uv_prepare_init(&loop, &flusher);
     uv_prepare_start(&flusher, on_flush);
     uv_timer_init(&loop, &ticker);
     uv_timer_start(&ticker, on_tick, 5, 5);
-    for (unsigned i = 0; i < NODES_MAX; i++) {
-        ports[i] = free_port();
-    }
     return 0;
 }
 
@@ -266,6 +269,7 @@ static inline int teardown_test(void **state) {
     uv_close((uv_handle_t *)&ticker, NULL);
     uv_run(&loop, UV_RUN_DEFAULT);
     assert_int_equal(uv_loop_close(&loop), 0);
+    assert_int_equal(count_descriptors(), n_descriptors);
     return 0;
 }
 
