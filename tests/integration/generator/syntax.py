@@ -64,49 +64,50 @@ def repeated(readings):
     return [(n, ("{", *tokens, "}")) for n, tokens in readings if tokens and "{" not in tokens]
 
 
-def read_item(item):
+def read_item(item, max_options):
     """A reading is a pair of the number of options that it uses and its tokens."""
     if isinstance(item, str):
         return [(0, (item,))]
     if item[-1] != "...":
-        present = read(item)
+        present = read(item, max_options)
     else:
-        present = repeated(read(item[:-1]))
+        present = repeated(read(item[:-1], max_options))
         if item[0].isupper():  # In `WEIGHTS weight ...`, the keyword does not repeat.
             present.append((0, (*item[:-1], "{", *item[1:-1], "}")))
     return [(0, ())] + [(n + 1, tokens) for n, tokens in present]
 
 
-def read_sequence(items):
+def read_sequence(items, max_options):
     """Treats a bar as a choice between its two neighbors."""
     choices = []
     for previous, item in zip([None, *items], items):
         if item == "...":
             choices[-1] += repeated(choices[-1])
         elif previous == "|":
-            choices[-1] += read_item(item)
+            choices[-1] += read_item(item, max_options)
         elif item != "|":
-            choices.append(read_item(item))
+            choices.append(read_item(item, max_options))
     readings = [(0, ())]
     for choice in choices:
-        readings = [(n + m, a + b) for n, a in readings for m, b in choice if n + m <= MAX_OPTIONS]
+        readings = [(n + m, a + b) for n, a in readings for m, b in choice if n + m <= max_options]
     return readings
 
 
-def read(items):
+def read(items, max_options):
     """Also treats a bar as a choice between everything to its left and to its right."""
     bars = [-1, *(at for at, item in enumerate(items) if item == "|"), len(items)]
     parts = [items[start + 1 : end] for start, end in zip(bars, bars[1:])]
-    return list(dict.fromkeys(each for part in [*parts, items] for each in read_sequence(part)))
+    readings = (each for part in [*parts, items] for each in read_sequence(part, max_options))
+    return list(dict.fromkeys(readings))
 
 
-def readings_of(syntax):
+def readings_of(syntax, max_options):
     """Returns tuples of tokens, starting with those that have the fewest options."""
     items = parse(iter(re.findall(r"[][|]|[^][|\s]+", syntax)))
-    return [tokens for _, tokens in sorted(read(items), key=lambda reading: reading[0])]
+    return [tokens for _, tokens in sorted(read(items, max_options), key=lambda each: each[0])]
 
 
-def forms_of_table(client):
+def forms_of_table(client, max_options=MAX_OPTIONS):
     """Returns the forms of every command that a project's token may run."""
 
     def visit(infos, docs):
@@ -116,7 +117,7 @@ def forms_of_table(client):
             yield from visit(info[9], about.get(b"subcommands", []))
             if about[b"syntax"] != b"subcommand" and not flags & {"admin", "service"}:
                 for syntax in DETAILED.get(name, [about[b"syntax"].decode()]):
-                    for tokens in readings_of(syntax):
+                    for tokens in readings_of(syntax, max_options):
                         yield Form(name, about[b"group"].decode(), flags, tokens)
 
     return list(visit(client.call("COMMAND"), client.call("COMMAND", "DOCS")))
