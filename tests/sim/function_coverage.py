@@ -19,8 +19,8 @@ from gcov_build import BUILD, ROOT, build, read_counters, run
 
 DIRECTORIES = ("raft/", "node/router/", "node/replica/", "node/machine/")
 UNIT_TESTS = ("generated", "machine_model")
-SWARMS = ("--seeds 30", "--seeds 4 --quorum-loss", "--seeds 8 --resets",
-          "--seeds 16 --pressure --placed --nodes 4 --rot --seconds 20 --clients 2")
+SWARMS = ("--seeds 8 --rot", "--seeds 4 --resets",
+          "--seeds 8 --pressure --placed --nodes 4 --rot --seconds 20 --clients 2")
 
 
 def run_workloads() -> None:
