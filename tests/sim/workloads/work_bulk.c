@@ -73,8 +73,10 @@ static bool is_intact(struct slice value) {
 }
 
 static void bulk_reply(struct worker *worker, unsigned at, const struct reply_value *value) {
-    (void)at;
-    if (value->kind == LINE_ERROR && !worker_is_refusal(value)) {
+    /* A gateway refuses the long request until it knows that the cluster has feature level 6. */
+    bool is_too_long =
+        at == 0 && reply_has_error(value, "TOOBIG 65539 arguments exceed the limit of 65536");
+    if (value->kind == LINE_ERROR && !worker_is_refusal(value) && !is_too_long) {
         worker_fail(worker, "unexpected error", value);
     }
     if (value->kind == LINE_BULK && !is_intact(value->text)) {
