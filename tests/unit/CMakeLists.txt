@@ -73,7 +73,7 @@ foreach(source ${UNIT_TESTS} base process protocol)
   endif()
 endforeach()
 target_link_options(test_client_addresses PRIVATE LINKER:--wrap=getaddrinfo,--wrap=freeaddrinfo)
-target_link_options(test_client_model PRIVATE LINKER:--wrap=clock_gettime,--wrap=connect,--wrap=epoll_wait
+target_link_options(test_client_model PRIVATE LINKER:--wrap=clock_gettime,--wrap=connect,--wrap=epoll_wait,--wrap=send
                     LINKER:--wrap=malloc,--wrap=calloc,--wrap=realloc,--wrap=strdup,--wrap=free)
 target_link_options(test_client_requests PRIVATE LINKER:--wrap=clock_gettime)
 target_link_options(test_client_routes PRIVATE LINKER:--wrap=clock_gettime)

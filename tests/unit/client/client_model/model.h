@@ -103,6 +103,8 @@ struct model {
     bool uses_once;
     enum { LACKS_NOTHING, LACKS_ONCE, LACKS_TOPOLOGY, LACKS_PROJECT_USE } lacks;
     bool sends_garbage;
+    bool
+        has_short_writes; /* During faults, the client's sockets accept only parts of its output. */
     bool refreshes_often;
     bool has_default_limits;
     bool has_large_values;

@@ -33,6 +33,8 @@ struct wire {
     struct buffer out;
 };
 
+ssize_t __real_send(int fd, const void *data, size_t size, int flags);
+
 static struct wire *wires[WIRES_MAX];
 static unsigned n_wires;
 
@@ -216,7 +218,7 @@ static void step_wire(struct wire *wire) {
     }
     if (wire->fd >= 0 && wire->out.size > 0 && !model.loses_replies) {
         size_t size = draw_fault() ? 1 + draw((unsigned)wire->out.size) : wire->out.size;
-        ssize_t sent = send(wire->fd, wire->out.data, size, MSG_NOSIGNAL);
+        ssize_t sent = __real_send(wire->fd, wire->out.data, size, MSG_NOSIGNAL);
         buffer_consume(&wire->out, sent > 0 ? (size_t)sent : 0);
     }
 }
@@ -266,6 +268,7 @@ unsigned network_count_lanes(void) {
 }
 
 int __wrap_connect(int fd, const struct sockaddr_in *address, socklen_t size);
+ssize_t __wrap_send(int fd, const void *data, size_t size, int flags);
 int __wrap_epoll_wait(int fd, struct epoll_event *events, int max_events, int timeout_ms);
 int __real_epoll_wait(int fd, struct epoll_event *events, int max_events, int timeout_ms);
 
@@ -301,4 +304,15 @@ int __wrap_epoll_wait(int fd, struct epoll_event *events, int max_events, int ti
         REQUIRE(frozen_ms < START_MS + 600000, "a blocking call never returns");
         network_step(4);
     }
+}
+
+ssize_t __wrap_send(int fd, const void *data, size_t size, int flags) {
+    if (model.has_short_writes && model.fault_period > 0 && size > 0) {
+        if (draw(2)) {
+            errno = EAGAIN;
+            return -1;
+        }
+        size = draw(4) ? 1 + draw((unsigned)size) : size;
+    }
+    return __real_send(fd, data, size, flags);
 }

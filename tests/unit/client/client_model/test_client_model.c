@@ -47,11 +47,22 @@ static unsigned count_descriptors(void) {
     return n;
 }
 
+/* An entry's start decides whether its request counts as sent, so it must lie within the output. */
+static void check_starts(const struct pipeline *pipeline) {
+    uint64_t end = pipeline->sent + pipeline->out.size - pipeline->out_offset;
+    for (uint64_t i = pipeline->ring_tail; i > pipeline->ring_head; i--) {
+        uint64_t start = pipeline->ring[(i - 1) % pipeline->ring_capacity].start;
+        REQUIRE(start <= end, "output");
+        end = start;
+    }
+}
+
 static void recount_lanes(const struct lanes *lanes) {
     size_t charged = 0, beyond_exemption = 0, n_idle = 0;
     HASH_EACH(const struct lane, lane, &lanes->by_id, id_node) {
         const struct pipeline *pipeline = &lane->pipeline;
         size_t bytes = 0;
+        check_starts(pipeline);
         for (uint64_t i = pipeline->ring_head; i < pipeline->ring_tail; i++) {
             bytes += pipeline->ring[i % pipeline->ring_capacity].body_size;
         }
@@ -72,6 +83,7 @@ static void recount(void) {
     REQUIRE(model.n_pending <= client->options.max_requests * 5 / 4, "limit");
     REQUIRE(client->n_bytes <= client->options.max_bytes * 5 / 4, "limit");
     LIST_EACH(const struct connection, connection, &client->connections, link) {
+        check_starts(&connection->pipeline);
         recount_lanes(&connection->lanes);
     }
     if (!list_empty(&client->inbox)) {
@@ -187,6 +199,12 @@ static void run_outage(void) {
     }
     run_for(4);
     model.loses_replies = true;
+    /* These calls join output that may be partly sent. */
+    const struct handle *handle = &model.handles[draw(HANDLES)];
+    for (unsigned left = model.has_short_writes ? 2 + draw(4) : 0; left > 0; left--) {
+        calls_start_on(handle, false);
+        run_for(4);
+    }
     run_for(20);
     model.loses_replies = false;
     set_all_nodes(false);
@@ -371,6 +389,7 @@ static void draw_model(uint64_t seed) {
                   : draw(2) ? LACKS_ONCE
                             : LACKS_TOPOLOGY;
     model.sends_garbage = draw(3) == 0;
+    model.has_short_writes = draw(3) == 0;
     model.refreshes_often = draw(2);
     model.n_members = NODES;
     model.n_stable_nodes = model.lacks == LACKS_TOPOLOGY ? 1 : NODES - draw(2);
