@@ -9,6 +9,7 @@
 #include "tests/unit/node/machine/generated/coverage.h"
 #include "tests/unit/node/machine/generated/floods.h"
 #include "tests/unit/node/machine/generated/internal.h"
+#include "tests/unit/node/machine/generated/properties.h"
 #include "tests/unit/node/machine/generated/replicas.h"
 #include "tests/unit/node/machine/generated/replies.h"
 #include "tests/unit/node/machine/generated/scripts.h"
@@ -333,6 +334,13 @@ static void run_shard(unsigned level, bool has_floods) {
     close_gateway();
     scripts_reset();
     replicas_close();
+}
+
+TEST(random_histories_have_their_properties) {
+    prng_seed(&prng, tests_seed());
+    for (unsigned i = 0; i < tests_rounds(3, 10); i++) {
+        properties_check(&prng);
+    }
 }
 
 /* Some commands rarely succeed, so an unlucky seed needs more shards to cover them. */

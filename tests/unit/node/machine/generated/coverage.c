@@ -22,6 +22,7 @@ static const enum refusal_id required_refusals[] = {
 
 static bool has_command[VERB_COUNT][REQUEST_FORMS];
 static bool has_operation[UINT8_MAX + 1];
+static bool has_situation[SITUATIONS];
 static bool has_refusal[UINT8_MAX + 1];
 
 const char *operation_name(enum command_kind kind) {
@@ -43,6 +44,10 @@ void coverage_note_operation(const struct command *command, const struct result 
     } else {
         has_operation[command->kind] = true;
     }
+}
+
+void coverage_note_situation(enum situation situation) {
+    has_situation[situation] = true;
 }
 
 static void add_gap(struct buffer *text, const char *name, const char *form) {
@@ -70,6 +75,11 @@ void coverage_list_gaps(struct buffer *text) {
     for (unsigned kind = 0; kind <= UINT8_MAX; kind++) {
         if (command_rule_of(kind) != NULL && !has_operation[kind]) {
             add_gap(text, operation_name(kind), "");
+        }
+    }
+    for (unsigned i = 0; i < SITUATIONS; i++) {
+        if (!has_situation[i]) {
+            buffer_printf(text, "situation %u has never occurred\n", i);
         }
     }
     for (size_t i = 0; i < sizeof required_refusals / sizeof required_refusals[0]; i++) {

@@ -8,19 +8,21 @@
 #include "node/machine/codec/admission.h"
 #include "node/machine/persist/instance.h"
 #include "tests/unit/node/machine/generated/coverage.h"
+#include "tests/unit/node/machine/generated/event_gaps.h"
 #include "tests/unit/node/machine/generated/key_history.h"
 #include "tests/unit/node/machine/machine_fixture.h"
 
-enum { ENTRIES_PER_TERM = 100 };
+enum { ENTRIES_PER_TERM = 100, ALL_EVENTS_BYTES = 16 << 20 };
 
 static struct fixture primary, twin;
 static struct prng prng;
 static bool has_low_thresholds;
 static uint64_t default_quota;
 static uint64_t share_bytes;
+static uint64_t received_index; /* of a snapshot that the twin has not installed, or 0 */
 
-/* The entries that the twin may have to replay, each as u64 index, u32+ payload and u32+ outcome.
- */
+/* The entries that the twin may have to replay, each as u64 index, u32+ payload, u32+ outcome
+ * and u32+ events. */
 static struct buffer unflushed;
 
 static struct buffer batch;
@@ -82,47 +84,51 @@ static void on_result(void *data, uint64_t index, struct gateway_request_id id,
     }
 }
 
-/* Returns the entry's results and events, and the state after it. The digest omits some state that
+/* Returns the entry's results and the state after it. The digest omits some state that
  * decides later results. */
-static struct buffer apply(struct fixture *replica, struct slice payload) {
+static struct buffer apply(struct fixture *replica, struct slice payload,
+                           struct machine_events *events) {
     uint64_t index = machine_applied_index(replica->machine) + 1;
     const struct machine_entry entry = {index, 1 + index / ENTRIES_PER_TERM, MACHINE_COMMANDS,
                                         payload};
-    struct machine_events events = {.limit_bytes = 16 * MIB};
     struct outcome outcome = {0};
     if (replica == &primary) {
         expect_success(replica, command_batch_decode(payload, &outcome.commands, &replica->error));
     }
     share_bytes = 1 + digest_mix(index) % (UINT64_C(512) << index % 7);
-    machine_record_events(replica->machine, &events);
+    machine_record_events(replica->machine, events);
     expect_success(
         replica, machine_apply(replica->machine, &entry, 1, on_result, &outcome, &replica->error));
     machine_record_events(replica->machine, NULL);
     if (replica == &primary) {
-        key_history_check(primary.machine, buffer_slice(&events.bytes));
+        key_history_check(primary.machine, buffer_slice(&events->bytes));
     }
-    buffer_append_slice(&outcome.bytes, buffer_slice(&events.bytes));
     buffer_put_u64(&outcome.bytes, machine_state(replica->machine).digest);
     credits_encode(&replica->machine->executor.credits, &outcome.bytes);
     buffer_put_u64(&outcome.bytes, replica->machine->catalog.state.clock_ms);
     buffer_put_u64(&outcome.bytes, replica->machine->catalog.projects.last_id);
-    machine_events_free(&events);
     return outcome.bytes;
 }
 
-static void catch_up(void) {
+static void catch_up(size_t events_bytes) {
     size_t flushed_bytes = 0;
     for (struct reader log = reader_make(buffer_slice(&unflushed)); log.rest.size > 0;) {
         uint64_t index = reader_u64(&log);
         struct slice payload = reader_bytes(&log), expected = reader_bytes(&log);
+        struct slice all_events = reader_bytes(&log);
         if (index <= twin.machine->flushed.applied_index) {
             flushed_bytes = unflushed.size - log.rest.size;
         } else if (index > machine_applied_index(twin.machine)) {
-            struct buffer outcome = apply(&twin, payload);
-            if (!slice_equal(buffer_slice(&outcome), expected)) {
+            struct machine_events events = {.limit_bytes = events_bytes};
+            struct buffer outcome = apply(&twin, payload, &events);
+            if (!slice_equal(buffer_slice(&outcome), expected) ||
+                (events_bytes == ALL_EVENTS_BYTES &&
+                 !slice_equal(buffer_slice(&events.bytes), all_events))) {
                 fail_msg("entry %" PRIu64 " has other results, events or digests on the twin",
                          index);
             }
+            event_gaps_check(&events, all_events);
+            machine_events_free(&events);
             buffer_free(&outcome);
         }
     }
@@ -147,6 +153,27 @@ static void install_snapshot(void) {
     machine_abandon(twin.machine);
     expect_success(&twin, machine_replace(&twin.options, path, &twin.error));
     fixture_open(&twin);
+}
+
+/* A crash can interrupt an installation. An earlier release then ignores the snapshot, and may
+ * apply more entries to the old database. The next start must keep the newer of the two. */
+static void interrupt_installation(void) {
+    char path[2 * FIXTURE_PATH_SIZE];
+    snprintf(path, sizeof path, "%s.received", twin.path);
+    uint64_t index = machine_applied_index(twin.machine);
+    if (received_index == 0) {
+        expect_success(&twin, machine_export(twin.machine, path, &twin.error));
+        received_index = index;
+    }
+    if (prng_below(&prng, 3) == 0) {
+        fixture_reopen(&twin);
+        assert_int_equal(machine_applied_index(twin.machine), index);
+        assert_int_not_equal(access(path, F_OK), 0);
+        key_history_compare(twin.machine);
+        coverage_note_situation(index > received_index ? SITUATION_OUTDATED_SNAPSHOT
+                                                       : SITUATION_CURRENT_SNAPSHOT);
+        received_index = 0;
+    }
 }
 
 /* The first build of release 7 could store such a digest. Later entries show whether it is gone. */
@@ -178,6 +205,12 @@ static void disturb_twin(void) {
         if (choice < 100) {
             end_flush(choice >= 10);
         }
+    } else if (received_index != 0 || choice == 19) {
+        interrupt_installation();
+    } else if (choice == 20) {
+        fixture_crash(&twin);
+        catch_up(16 + prng_below(&prng, UINT64_C(64) << prng_below(&prng, 5)));
+        key_history_compare(twin.machine);
     } else if (choice < 10) {
         machine_begin_flush(twin.machine);
     } else if (choice < 13) {
@@ -185,7 +218,7 @@ static void disturb_twin(void) {
         fixture_merge_all(&twin);
     } else if (choice < 16) {
         (choice == 13 ? fixture_reopen : fixture_crash)(&twin);
-        catch_up();
+        catch_up(ALL_EVENTS_BYTES);
         key_history_compare(twin.machine);
     } else if (choice == 16) {
         install_snapshot();
@@ -202,12 +235,15 @@ static void replicate(struct buffer *payload) {
     unsigned level = replicas_state().level;
     command_batch_set_budget(payload->data, level >= MACHINE_LEVEL_6 ? COMMAND_BUDGET_UNIT : 0);
     command_batch_set_share(payload->data, level >= MACHINE_LEVEL_7 && prng_below(&prng, 8) == 0);
-    struct buffer outcome = apply(&primary, buffer_slice(payload));
+    struct machine_events events = {.limit_bytes = ALL_EVENTS_BYTES};
+    struct buffer outcome = apply(&primary, buffer_slice(payload), &events);
     buffer_put_u64(&unflushed, machine_applied_index(primary.machine));
     buffer_put_bytes(&unflushed, buffer_slice(payload));
     buffer_put_bytes(&unflushed, buffer_slice(&outcome));
+    buffer_put_bytes(&unflushed, buffer_slice(&events.bytes));
+    machine_events_free(&events);
     buffer_free(&outcome);
-    catch_up();
+    catch_up(ALL_EVENTS_BYTES);
     disturb_twin();
 }
 
@@ -314,6 +350,8 @@ void replicas_open(uint64_t seed, unsigned level) {
     char directory[] = "/tmp/test-generated-XXXXXX";
     assert_non_null(mkdtemp(directory));
     prng_seed(&prng, seed);
+    key_history_reset();
+    unflushed.size = received_index = n_proposed = 0;
     has_low_thresholds = prng_below(&prng, 2) == 0;
     default_quota = UINT64_C(2000) << 2 * prng_below(&prng, 6);
     fixture_begin(&twin, directory);
@@ -343,7 +381,6 @@ void replicas_close(void) {
     expect_success(&twin, machine_check(twin.machine, &twin.error));
     fixture_destroy(&twin);
     fixture_end(&primary);
-    key_history_reset();
     buffer_free(&unflushed);
     buffer_free(&batch);
 }
