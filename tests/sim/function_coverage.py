@@ -18,7 +18,7 @@ from fnmatch import fnmatchcase
 from gcov_build import BUILD, ROOT, build, read_counters, run
 
 DIRECTORIES = ("raft/", "node/router/", "node/replica/", "node/machine/")
-UNIT_TESTS = ("generated", "machine_model")
+UNIT_TESTS = ("generated", "group_rules", "machine_model")
 SWARMS = ("--seeds 8 --rot", "--seeds 4 --resets",
           "--seeds 8 --pressure --placed --nodes 4 --rot --seconds 20 --clients 2")
 

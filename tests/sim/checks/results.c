@@ -4,6 +4,7 @@
 
 #include "node/lsm/row/digest.h"
 #include "node/router/router_internal.h"
+#include "tests/sim/checks/read_order.h"
 #include "tests/sim/cluster.h"
 
 /* A write replaces the one that is in its slot, so only recent writes are compared. */
@@ -116,6 +117,8 @@ void __wrap_router_fail(struct router *router, struct op *op, enum error_code co
 void __wrap_router_finish(struct router *router, struct op *op, struct result *result) {
     if (result->kind == RESULT_ERROR) {
         note_failure(router, op, result->code);
+    } else {
+        read_order_check(router, op);
     }
     __real_router_finish(router, op, result);
 }

@@ -78,7 +78,10 @@ SCENARIO_SEEDS(keys_is_atomic_across_its_pauses, 3) {
     const char *answer = conn_next_reply(walker);
     EXPECT(strcmp(answer, "[a!]") == 0 || strcmp(answer, "[z!]") == 0);
     run_for_ms(500);
-    EXPECT_OF("[z!]", walker, "KEYS *!");
+    conn_send(walker, "KEYS *!");
+    conn_send(walker, "GET z!");
+    EXPECT_NEXT("[z!]", walker);
+    EXPECT_NEXT("v", walker);
     /* A later write of the same pipeline must not overtake the scan. */
     conn_send(walker, "KEYS ?!");
     conn_send(walker, "DEL z!");

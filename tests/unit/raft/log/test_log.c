@@ -493,6 +493,30 @@ TEST_WITH(quiet_group_pins_nothing, setup, teardown) {
     assert_int_equal(log_state(f->log, 0).base_term, 4);
 }
 
+/* One read covers neighboring records, and those of a quiet group can be anywhere in the log. */
+TEST_WITH(randomly_interleaved_groups_are_read_back, setup, teardown) {
+    enum { ENTRIES = 12000 };
+    static const size_t sizes[GROUPS] = {4 * KIB, 100, 9 * KIB};
+    struct fixture *f = *state;
+    uint64_t last[GROUPS] = {0};
+    struct prng prng;
+    prng_seed(&prng, tests_seed());
+    open_log(f);
+    while (last[0] < ENTRIES) {
+        /* The distances are near the multiples of half a segment. */
+        uint64_t n = 1 + prng_below(&prng, 20) + 120 * prng_below(&prng, 3);
+        append_range(f, 0, last[0] + 1, last[0] + n, 1, sizes[0]);
+        last[0] += n;
+        unsigned quiet = 1 + (prng_below(&prng, 4) == 0);
+        append_one(f, quiet, ++last[quiet], 1, sizes[quiet], NULL);
+    }
+    append_range(f, 0, last[0] + 1, last[0] + 1, 1, sizes[0]);
+    reopen_log(f);
+    for (unsigned group = 0; group < GROUPS; group++) {
+        assert_readable(f, group, 1, last[group], 1, sizes[group]);
+    }
+}
+
 TEST_WITH(full_segments_of_a_stalled_group_are_relocated, setup, teardown) {
     struct fixture *f = *state;
     open_log(f);
