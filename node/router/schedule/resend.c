@@ -97,6 +97,10 @@ static void on_grant_result(struct op *grant, struct result *result) {
         resender->denial = denial;
         resender->queue->deadline_ms = timeouts_new_deadline(router);
     }
+    /* A large write keeps its turn. During another client's, it would miss the permit's offer. */
+    if (denial == WAIT_MEMORY) {
+        resender->last.first_client = UINT64_MAX;
+    }
     resender->grant_state = is_applied ? GRANT_APPLIED : GRANT_FAILED;
     resender->has_lost_grant = resender->route->is_scripts && !is_applied &&
                                (resender->has_lost_grant || result->code == ERROR_UNCERTAIN);
@@ -242,10 +246,7 @@ static void begin_resend(struct router *router, struct resender *resender, unsig
     if (!has_grant && (first->submission.is_script || (is_denied && !is_urgent(first)))) {
         project_queue_set_state(queue, QUEUE_AWAITING_GRANT, 0);
     } else {
-        /* A slow read runs after the writes that follow it, and is postponed if one of them is. If
-         * it were never sent alone, it could use up its turns without any progress. */
-        bool is_stuck_read = !first->is_write && resender->last.n_finished == 0;
-        n = is_denied || is_stuck_read ? 1 : n;
+        n = is_denied ? 1 : n;
         router->stats.resent += n;
         resender->last = (struct resend){.first_client = first->client};
         project_queue_set_state(queue, QUEUE_RESENDING, n);

@@ -115,6 +115,58 @@ SCENARIO_SEEDS(large_reads_and_writes_of_two_shards_do_not_postpone_each_other_f
     }
 }
 
+/* Sends the next pipeline if the previous one is complete, and returns true if it was. */
+static bool keep_reading(struct conn *reader, bool is_first) {
+    if (!is_first && conn_unread_replies(reader) < 2) {
+        return false;
+    }
+    if (!is_first) {
+        EXPECT_NEXT("OK", reader);
+        EXPECT(text_starts_with(conn_next_reply(reader), "["));
+    }
+    conn_send(reader, "SET small 1");
+    conn_send(reader, "LRANGE list 0 -1");
+    return true;
+}
+
+static bool keep_copying(struct conn *writer, bool is_first) {
+    if (!is_first && conn_unread_replies(writer) == 0) {
+        return false;
+    }
+    if (!is_first) {
+        EXPECT_NEXT("1", writer);
+    }
+    conn_send(writer, "COPY list copy REPLACE");
+    return true;
+}
+
+SCENARIO_SEEDS(no_client_starves_under_steady_large_reads_and_writes, 4) {
+    enum { CLIENTS = 4 * SHARDS, STEP_MS = 2, WAIT_MAX_MS = 6000 };
+    static const uint8_t value[VALUE_BYTES];
+    struct conn *conns[CLIENTS];
+    unsigned sent_ms[CLIENTS] = {0};
+    thresholds_minimize();
+    bootstrap_cluster((struct cluster_options){.n_shards = SHARDS});
+    settle_levels();
+    for (unsigned i = 0; i < CLIENTS; i++) {
+        conns[i] = conn_open(1);
+        EXPECT_OF("OK", conns[i], "AUTH %s open", i % SHARDS == 0 ? "a" : "b");
+        if (i < SHARDS) {
+            conn_send_value(conns[i], slice_make(value, sizeof value), "RPUSH list");
+            EXPECT_NEXT("1", conns[i]);
+        }
+    }
+    for (unsigned ms = 0; ms < 2 * WAIT_MAX_MS; ms += STEP_MS) {
+        for (unsigned i = 0; i < CLIENTS; i++) {
+            if ((i < SHARDS ? keep_copying : keep_reading)(conns[i], ms == 0)) {
+                sent_ms[i] = ms;
+            }
+            EXPECT(ms < sent_ms[i] + WAIT_MAX_MS);
+        }
+        run_for_ms(STEP_MS);
+    }
+}
+
 SCENARIO(a_large_write_that_waits_for_memory_survives_its_leader) {
     struct node *leader = start(), *gateway = other_node(leader->id, 0);
     struct conn *writer = open_writer(gateway);
