@@ -706,12 +706,11 @@ BUGS: dict[str, tuple[str, ...]] = {
     "feed-splits-late": (
         "a node without a replica advances a child's subscribers with the parent's feed",
         "scenario/if_a_poll_reveals", "node/cluster/relay/relay.c",
-        "split_feeds_before_index(relay, shard, UINT64_MAX);",
-        "split_feeds_before_index(relay, shard, index);"),
-    "stuck-read-is-not-alone": (
-        "a postponed read is always resent together with the write that postpones it",
-        "scenario/postpone_each_other", "node/router/schedule/resend.c",
-        "= !first->is_write && resender->last.n_finished == 0;", "= false;"),
+        "newest >= relay->n_shards_with_feed ? UINT64_MAX : index", "index"),
+    "large-write-loses-turn": (
+        "a write that waits for the memory permit lets other clients go first",
+        "scenario/no_client_starves", "node/router/schedule/resend.c",
+        "    if (denial == WAIT_MEMORY) {\n", "    if (false) {\n"),
     "rounds-restart": (
         "a replica that has returned to its node reuses the numbers of ReadIndex rounds",
         "raft/core/group_vacate.c", "    group->reads = reads;\n", "    (void)reads;\n",

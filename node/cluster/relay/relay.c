@@ -399,7 +399,8 @@ static bool receive_events(struct relay *relay, const struct peer_message *messa
     }
     /* A replica that knows of a split may have moved the child's events out of the parent's feed,
      * including those from before the split. The child's subscribers must not advance past them. */
-    split_feeds_before_index(relay, shard, UINT64_MAX);
+    split_feeds_before_index(relay, shard,
+                             newest >= relay->n_shards_with_feed ? UINT64_MAX : index);
     feed_import(relay->feed, shard, since, events, index, asked->polled_ms);
     note_progress(relay, shard, before, asked->polled_ms);
     state->is_current = true;
