@@ -878,7 +878,7 @@ def command_of(name: str, root: str, build: str) -> list[str]:
 FOUND = re.compile(
     r"^FAILED at [0-9.]+ s: (.*)$|^seed \d+ failed: (\S+)|^(assertion failed: .*)$"
     r"|^\[  FAILED  \] (\w+)$|^Failed:\n\s*(\S+)"
-    r"|^\*\*\* (.* detected) \*\*\*: terminated$",
+    r"|^\*\*\* (.* detected) \*\*\*: terminated$|^fatal: (shard \d+, .*)$",
     re.M,
 )
 # Failures that an overloaded machine can cause. SIGKILL comes from a CPU or memory limit.
