@@ -14,6 +14,13 @@ static bool refuses_growth(const struct route *route, bool grows) {
             shard_cannot_write_files(route->shard) || !group_quorum_has_space(route->shard->group));
 }
 
+static bool fits_reserve(const struct route *route, size_t size) {
+    const struct machine_state *state = &route->shard->state;
+    const struct disk_reserve *reserve = &route->lead.reserve;
+    uint64_t admitted = reserve->index == state->applied_index ? reserve->admitted_bytes : 0;
+    return state->used_bytes + admitted + size <= reserve->ceiling;
+}
+
 /* The ceiling is relative to the usage before the first pop, so each pop makes room for the record
  * of its job, however large that is. */
 static bool use_reserve(struct route *route, struct slice bytes) {
@@ -28,12 +35,31 @@ static bool use_reserve(struct route *route, struct slice bytes) {
         reserve->index = state->applied_index;
         reserve->admitted_bytes = 0;
     }
-    if (reserve_worker_write(&command) == WORKER_UNRELATED ||
-        state->used_bytes + reserve->admitted_bytes + bytes.size > reserve->ceiling) {
+    if (reserve_worker_write(&command) == WORKER_UNRELATED || !fits_reserve(route, bytes.size)) {
         return false;
     }
     reserve->admitted_bytes += bytes.size;
     return true;
+}
+
+/* The awaited index stays fixed during a wait, because a busy leader never catches up entirely. */
+bool lead_awaits_pop(struct route *route, uint64_t gateway, struct slice bytes) {
+    struct disk_reserve *reserve = &route->lead.reserve;
+    if (reserve->ceiling == 0) {
+        return false;
+    }
+    const struct command command = command_view(bytes);
+    if (reserve_worker_write(&command) != WORKER_RECORDS_JOB) {
+        return false;
+    }
+    uint64_t *awaited = &reserve->awaited_index[gateway % ROUTER_GATEWAY_ROUNDS];
+    if (*awaited == 0) {
+        *awaited = group_commit_index(route->shard->group);
+    }
+    if (route->shard->state.applied_index >= *awaited || fits_reserve(route, bytes.size)) {
+        *awaited = 0;
+    }
+    return *awaited != 0;
 }
 
 /* A nearly full disk still accepts deletions and clears, and the writes that drain a queue. */

@@ -374,7 +374,9 @@ bool lead_accept(struct route *route, struct op *op) {
 }
 
 enum lead_answer lead_submit(struct route *route, struct op *op) {
-    if (!shard_is_ready(route->shard)) {
+    if (!shard_is_ready(route->shard) ||
+        (op->may_use_reserve &&
+         lead_awaits_pop(route, route->router->options.self, buffer_slice(&op->command)))) {
         return LEAD_LATER;
     }
     struct result result;
@@ -575,6 +577,7 @@ void lead_receive(struct route *route, uint64_t from, const struct forward *forw
                            router_project_hash(router, command_project(forward->command)),
                            forward->command, router_now(router));
     bool is_write = (forward->flags & FORWARD_WRITE) != 0;
+    bool may_use_reserve = (forward->flags & FORWARD_RESERVE) != 0;
     bool can_take = shard_is_ready(route->shard) &&
                     forward->term == group_term(route->shard->group) &&
                     !is_refused(route, from, forward);
@@ -583,7 +586,8 @@ void lead_receive(struct route *route, uint64_t from, const struct forward *forw
                          : router->forwarded_reads < ROUTER_FORWARDED_READS;
     if (!can_take || !room ||
         (is_write && (unsent_replies_exist(&router->unsent, from) ||
-                      lead_lacks_level(route, forward->command)))) {
+                      lead_lacks_level(route, forward->command))) ||
+        (may_use_reserve && lead_awaits_pop(route, from, forward->command))) {
         lead_refuse(route, from, forward);
         return;
     }
@@ -592,8 +596,7 @@ void lead_receive(struct route *route, uint64_t from, const struct forward *forw
         return;
     }
     struct result refusal;
-    if (is_write && refuses_write(route, from, forward->command,
-                                  (forward->flags & FORWARD_RESERVE) != 0, &refusal)) {
+    if (is_write && refuses_write(route, from, forward->command, may_use_reserve, &refusal)) {
         lead_reply_without_effect(route, from, forward, &refusal);
         result_free(&refusal);
     } else if (is_fence(forward)) {

@@ -707,6 +707,10 @@ BUGS: dict[str, tuple[str, ...]] = {
         "a node without a replica advances a child's subscribers with the parent's feed",
         "scenario/if_a_poll_reveals", "node/cluster/relay/relay.c",
         "newest >= relay->n_shards_with_feed ? UINT64_MAX : index", "index"),
+    "record-overtakes-pop": (
+        "a leader on a full disk refuses the record of a job whose pop it has not applied yet",
+        "scenario/its_pop_late", "node/router/router_admission.c",
+        "return *awaited != 0;", "return false;"),
     "large-write-loses-turn": (
         "a write that waits for the memory permit lets other clients go first",
         "scenario/no_client_starves", "node/router/schedule/resend.c",

@@ -82,7 +82,7 @@ static void make_config(const struct node *node, struct config *config) {
     set(config, "workers=%u", options.workers);
     set(config, "snapshot_log_bytes=%llu", (unsigned long long)options.snapshot_log_bytes);
     set(config, "trailing_entries=%llu", (unsigned long long)options.trailing_entries);
-    set(config, "min_free_disk=4MiB");
+    set(config, "min_free_disk=%uMiB", options.min_free_mib > 0 ? options.min_free_mib : 4);
     set(config, "feed_history=%s", node->id % 2 == 0 ? "256KiB" : "8MiB");
     set(config, "rebalance=%s", options.rebalance ? "yes" : "no");
     set(config, "default_quota=%llu", (unsigned long long)options.default_quota);

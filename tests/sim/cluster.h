@@ -52,8 +52,9 @@ struct cluster_options {
     bool rebalance;
     uint64_t request_timeout_ms;
     uint64_t default_quota;
-    unsigned replicas; /* initial value; see places.h */
-    unsigned n_zones;  /* assigned round-robin; 0 for no zones */
+    unsigned min_free_mib; /* min_free_disk; 0 for the default */
+    unsigned replicas;     /* initial value; see places.h */
+    unsigned n_zones;      /* assigned round-robin; 0 for no zones */
     uint64_t repair_after_ms;
     uint64_t split_size;        /* shard_split_size */
     uint64_t split_load;        /* shard_split_load */

@@ -180,7 +180,7 @@ void fail_jobs(struct node *node, unsigned kinds) {
 void fill_disks(bool full) {
     for (unsigned id = 1; id <= cluster_options()->n_nodes; id++) {
         struct disk *disk = host_get(id)->disk;
-        disk->capacity = disk->used + (full ? 3 * MIB : GIB);
+        disk->capacity = disk->used + (full ? cluster_node(id)->config.min_free_disk / 4 * 3 : GIB);
     }
     for (unsigned id = 1; id <= cluster_options()->n_nodes; id++) {
         UNTIL(disk_usage(cluster_node(id)->server->disk)->is_low == full);

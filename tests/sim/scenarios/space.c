@@ -259,3 +259,51 @@ SCENARIO(a_full_node_that_leads_again_keeps_its_backoff) {
     run_in_node(full, update_unreported, full);
     EXPECT(successor != 0);
 }
+
+static void send_job_record(struct conn *conn, struct slice job) {
+    conn_send(conn, "MULTI");
+    conn_send(conn, "ZADD index 1 job");
+    conn_send_value(conn, job, "HSET unacked job");
+    conn_send(conn, "EXEC");
+    EXPECT_NEXT("OK", conn);
+    EXPECT_NEXT("QUEUED", conn);
+    EXPECT_NEXT("QUEUED", conn);
+}
+
+/* The job is larger than the reserve, so its record fits only into what the pop has freed. */
+SCENARIO_SEEDS(a_job_is_recorded_on_full_disks_although_the_leader_applies_its_pop_late, 2) {
+    static const uint8_t bytes[5 << 18];
+    const struct slice job = slice_make(bytes, sizeof bytes);
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3, .min_free_mib = 64});
+    settle_levels();
+    struct conn *producer = conn_open(1);
+    conn_send_value(producer, job, "RPUSH jobs");
+    EXPECT_NEXT("1", producer);
+    EXPECT_OF("OK", producer, "CONFIG SET redeliver yes");
+    fill_disks(true);
+    run_for_ms(3000);
+    struct node *leader = leader_of(0), *follower = other_node(leader->id, 0);
+    struct conn *worker = conn_open(follower->id);
+    struct conn *recorder = conn_open(scenario_seed() == 1 ? follower->id : leader->id);
+    EXPECT_OF("1", worker, "LLEN jobs");
+    EXPECT_OF("1", recorder, "LLEN jobs");
+    run_for_ms(3000);
+    EXPECT_OF("1", recorder, "SADD bindings worker");
+
+    hold_entries(leader, true);
+    conn_send(worker, "BRPOP jobs 0");
+    EXPECT(text_starts_with(conn_next_reply(worker), "["));
+    send_job_record(recorder, job);
+    run_for_ms(200);
+    hold_entries(leader, false);
+    EXPECT_NEXT("[1, 1]", recorder);
+
+    /* A record that really lacks space must fail, even if the leader always has more to apply. */
+    send_job_record(recorder, job);
+    for (unsigned ms = 0; conn_unread_replies(recorder) == 0; ms++) {
+        EXPECT(ms < 1000);
+        conn_send(producer, "DEL other");
+        run_for_ms(1);
+    }
+    EXPECT(text_starts_with(conn_next_reply(recorder), "NOSPACE"));
+}
