@@ -42,24 +42,26 @@ static bool use_reserve(struct route *route, struct slice bytes) {
     return true;
 }
 
-/* The awaited index stays fixed during a wait, because a busy leader never catches up entirely. */
+/* The awaited index stays fixed, because a busy leader never catches up entirely. A wait delays the
+ * gateway's other requests too, so it is short, and is not repeated soon if it has made no room. */
 bool lead_awaits_pop(struct route *route, uint64_t gateway, struct slice bytes) {
+    enum { WAIT_MAX_MS = 1000, REPEAT_AFTER_MS = 5000 };
     struct disk_reserve *reserve = &route->lead.reserve;
-    if (reserve->ceiling == 0) {
+    if (reserve->ceiling == 0 || refuses_growth(route, false)) {
         return false;
     }
     const struct command command = command_view(bytes);
     if (reserve_worker_write(&command) != WORKER_RECORDS_JOB) {
         return false;
     }
-    uint64_t *awaited = &reserve->awaited_index[gateway % ROUTER_GATEWAY_ROUNDS];
-    if (*awaited == 0) {
-        *awaited = group_commit_index(route->shard->group);
+    struct pop_wait *wait = &reserve->waits[gateway % ROUTER_GATEWAY_ROUNDS];
+    uint64_t now_ms = router_now(route->router);
+    if (fits_reserve(route, bytes.size)) {
+        wait->index = 0;
+    } else if (wait->index == 0 || now_ms >= wait->since_ms + REPEAT_AFTER_MS) {
+        *wait = (struct pop_wait){group_commit_index(route->shard->group), now_ms};
     }
-    if (route->shard->state.applied_index >= *awaited || fits_reserve(route, bytes.size)) {
-        *awaited = 0;
-    }
-    return *awaited != 0;
+    return route->shard->state.applied_index < wait->index && now_ms < wait->since_ms + WAIT_MAX_MS;
 }
 
 /* A nearly full disk still accepts deletions and clears, and the writes that drain a queue. */

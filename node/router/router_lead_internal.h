@@ -65,8 +65,10 @@ struct route_lead {
         uint64_t index;
         uint64_t admitted_bytes; /* while `index` has been the applied index */
         int64_t script_bytes;    /* see router_script_reserve_used() */
-        /* By gateway; 0 unless one of its records is waiting. See lead_awaits_pop(). */
-        uint64_t awaited_index[ROUTER_GATEWAY_ROUNDS];
+        struct pop_wait {
+            uint64_t index; /* 0 if the gateway's latest record has fit */
+            uint64_t since_ms;
+        } waits[ROUTER_GATEWAY_ROUNDS]; /* by node ID; see lead_awaits_pop() */
     } reserve;
 };
 

@@ -710,11 +710,11 @@ BUGS: dict[str, tuple[str, ...]] = {
     "record-overtakes-pop": (
         "a leader on a full disk refuses the record of a job whose pop it has not applied yet",
         "scenario/its_pop_late", "node/router/router_admission.c",
-        "return *awaited != 0;", "return false;"),
+        "WAIT_MAX_MS = 1000", "WAIT_MAX_MS = 0"),
     "large-write-loses-turn": (
         "a write that waits for the memory permit lets other clients go first",
         "scenario/no_client_starves", "node/router/schedule/resend.c",
-        "    if (denial == WAIT_MEMORY) {\n", "    if (false) {\n"),
+        "is_large && denial != WAIT_NONE", "is_large && false"),
     "rounds-restart": (
         "a replica that has returned to its node reuses the numbers of ReadIndex rounds",
         "raft/core/group_vacate.c", "    group->reads = reads;\n", "    (void)reads;\n",

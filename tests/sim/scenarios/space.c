@@ -306,4 +306,17 @@ SCENARIO_SEEDS(a_job_is_recorded_on_full_disks_although_the_leader_applies_its_p
         run_for_ms(1);
     }
     EXPECT(text_starts_with(conn_next_reply(recorder), "NOSPACE"));
+
+    /* If the leader applies nothing, only the first such record waits, and not until its timeout.
+     */
+    run_for_ms(6000);
+    hold_entries(leader, true);
+    EXPECT_OF("0", worker, "DEL other");
+    for (unsigned i = 0; i < 3; i++) {
+        send_job_record(recorder, job);
+        run_for_ms(i == 0 ? 1200 : 100);
+        EXPECT(conn_unread_replies(recorder) == 1);
+        EXPECT(text_starts_with(conn_next_reply(recorder), "NOSPACE"));
+    }
+    hold_entries(leader, false);
 }
