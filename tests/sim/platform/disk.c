@@ -214,7 +214,10 @@ int disk_sync_dir(struct disk *disk, const char *dir) {
 
 static void make_root(struct disk *disk) {
     struct inode *root;
+    uint64_t capacity = disk->capacity;
+    disk->capacity = UINT64_MAX; /* Even a full file system has a root directory. */
     (void)disk_create(disk, "/", true, &root);
+    disk->capacity = capacity;
     persist_dir_changes(disk, "/", SIZE_MAX);
 }
 
