@@ -714,7 +714,7 @@ BUGS: dict[str, tuple[str, ...]] = {
     "large-write-loses-turn": (
         "a write that waits for the memory permit lets other clients go first",
         "scenario/no_client_starves", "node/router/schedule/resend.c",
-        "is_large && denial != WAIT_NONE", "is_large && false"),
+        "    if (denial != WAIT_NONE) {", "    if (false) {"),
     "rounds-restart": (
         "a replica that has returned to its node reuses the numbers of ReadIndex rounds",
         "raft/core/group_vacate.c", "    group->reads = reads;\n", "    (void)reads;\n",

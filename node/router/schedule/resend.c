@@ -92,14 +92,13 @@ static void on_grant_result(struct op *grant, struct result *result) {
     enum wait_reason denial = result->integer == REFUSAL_THROTTLED ? WAIT_THROTTLE
                               : result->integer == REFUSAL_LARGE   ? WAIT_MEMORY
                                                                    : WAIT_NONE;
-    bool is_large = (command_view(buffer_slice(&grant->command)).flags & COMMAND_FLAG_LARGE) != 0;
     op_free_command(grant);
     if (is_applied || denial != WAIT_NONE) {
         resender->denial = denial;
         resender->queue->deadline_ms = timeouts_new_deadline(router);
     }
-    /* A large write keeps its turn. During another client's, it would miss the permit's offer. */
-    if (is_large && denial != WAIT_NONE) {
+    /* A client whose grant was denied has not had its turn yet. */
+    if (denial != WAIT_NONE) {
         resender->last.first_client = UINT64_MAX;
     }
     resender->grant_state = is_applied ? GRANT_APPLIED : GRANT_FAILED;

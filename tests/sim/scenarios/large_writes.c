@@ -167,6 +167,44 @@ SCENARIO_SEEDS(no_client_starves_under_steady_large_reads_and_writes, 4) {
     }
 }
 
+/* A neighbor in the same shard makes the throttle deny grants. Each seed has another mix of clients
+ * that send large writes (L) or small ones (s). */
+SCENARIO_SEEDS(the_clients_of_a_throttled_project_take_turns, 3) {
+    enum { CLIENTS = 3, STEP_MS = 4, WAIT_MAX_MS = 2000 };
+    static const char *const mixes[] = {"Lss", "LLs", "LLL"};
+    static const uint8_t value[VALUE_BYTES];
+    const char *mix = mixes[scenario_seed() - 1];
+    struct conn *conns[CLIENTS];
+    unsigned sent_ms[CLIENTS] = {0};
+    thresholds_minimize();
+    bootstrap_cluster((struct cluster_options){.n_nodes = 3});
+    settle_levels();
+    unsigned gateway = other_node(leader_of(0)->id, 0)->id;
+    struct conn *neighbor = conn_open(gateway);
+    EXPECT_OF("OK", neighbor, "AUTH quiet open");
+    for (unsigned i = 0; i < CLIENTS; i++) {
+        conns[i] = conn_open(gateway);
+    }
+    conn_send_value(conns[0], slice_make(value, sizeof value), "RPUSH list");
+    EXPECT_NEXT("1", conns[0]);
+    for (unsigned ms = 0; ms < 2 * WAIT_MAX_MS; ms += STEP_MS) {
+        for (unsigned i = 0; i < CLIENTS; i++) {
+            if (ms == 0 || conn_unread_replies(conns[i]) > 0) {
+                EXPECT(ms == 0 || strcmp(conn_next_reply(conns[i]), "1") == 0);
+                conn_send(conns[i], "%s",
+                          mix[i] == 'L' ? "COPY list copy REPLACE" : "SETRANGE n 0 x");
+                sent_ms[i] = ms;
+            }
+            EXPECT(ms < sent_ms[i] + WAIT_MAX_MS);
+        }
+        if (ms % 100 == 0) {
+            conn_send(neighbor, "GET k");
+        }
+        run_for_ms(STEP_MS);
+    }
+    EXPECT(waited_ms(cluster_node(gateway), WAIT_THROTTLE) > 0);
+}
+
 SCENARIO(a_large_write_that_waits_for_memory_survives_its_leader) {
     struct node *leader = start(), *gateway = other_node(leader->id, 0);
     struct conn *writer = open_writer(gateway);
