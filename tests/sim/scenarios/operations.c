@@ -423,19 +423,22 @@ SCENARIO(a_gathering_write_is_late) {
 
 /* --- snapshots -------------------------------------------------------------------------------- */
 
-/* The gateway catches up from a snapshot, which may or may not contain its write. */
-SCENARIO(a_snapshot_hides_the_outcome) {
+/* The gateway catches up from a snapshot, which may or may not contain its write or script. */
+SCENARIO_SEEDS(a_snapshot_hides_the_outcome, 2) {
     bootstrap_cluster((struct cluster_options){.n_nodes = 3,
                                                .snapshot_log_bytes = 64 * KIB,
                                                .trailing_entries = 8,
                                                .request_timeout_ms = 30000});
+    settle_levels();
     struct node *leader = leader_of(0);
     struct node *gateway = other_node(leader->id, 0);
     struct conn *conn = conn_open(gateway->id);
     uint8_t value[8192] = {0};
     struct conn *filler = conn_open(leader->id);
+    const char *increment = scenario_seed() == 1 ? "INCR hidden" : "EVAL add 1 hidden 1";
+    EXPECT_OF("1", conn, "%s", increment); /* The leader obtains the script's source. */
     net_path(leader->id, gateway->id)->cut = true;
-    conn_send(conn, "SET hidden value NX");
+    conn_send(conn, "%s", increment);
     run_for_ms(5);
     partition_network(bit(gateway));
     run_for_ms(6000); /* The leader stops retaining entries for the gateway. */
@@ -447,7 +450,7 @@ SCENARIO(a_snapshot_hides_the_outcome) {
     EXPECT(conn_unread_replies(conn) == 0);
     partition_network(0);
     EXPECT(text_starts_with(conn_next_reply(conn), "UNCERTAIN"));
-    EXPECT_ANSWER("value", gateway->id, "GET hidden");
+    EXPECT_ANSWER("2", gateway->id, "GET hidden");
     settle_cluster();
 }
 

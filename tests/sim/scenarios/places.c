@@ -795,6 +795,37 @@ SCENARIO(a_far_session_read_is_not_overtaken_when_its_answer_is_lost) {
     EXPECT_NEXT("2", reader);
 }
 
+static bool is_later_reply(unsigned from, unsigned to, const struct peer_message *message) {
+    static unsigned n_replies;
+    return from == starved && is_reply(from, to, message) && n_replies++ > 0;
+}
+
+SCENARIO(a_far_session_read_that_is_resent_to_a_lagging_replica_does_not_go_back) {
+    bootstrap_placed((struct cluster_options){.n_nodes = 4, .request_timeout_ms = 30000});
+    const struct router *router = node_without_replica()->server->router;
+    struct node *nearest = cluster_node((unsigned)router_nearest_replica(router, SHARD, 0));
+    struct node *lagging = cluster_node((unsigned)router_nearest_replica(router, SHARD, 1));
+    struct conn *writer = connect_to_shard(nearest, SHARD);
+    struct conn *reader = connect_to_shard(node_without_replica(), SHARD);
+    EXPECT_OF("OK", writer, "SET a 1");
+    EXPECT_OF("OK", reader, "CONSISTENCY SESSION");
+    for (unsigned i = 0; i < 8; i++) {
+        EXPECT_OF("1", reader, "GET a");
+    }
+    run_for_ms(200);
+    hold_entries(lagging, true);
+    EXPECT_OF("OK", writer, "SET a 2");
+    starved = nearest->id;
+    lose_messages(is_later_reply);
+    conn_send(reader, "GET a");
+    conn_send(reader, "GET a");
+    EXPECT_NEXT("2", reader);
+    run_for_ms(3000);
+    hold_entries(lagging, false);
+    lose_messages(NULL);
+    EXPECT_NEXT("2", reader);
+}
+
 SCENARIO(the_way_from_a_far_replica_counts_as_age) {
     bootstrap_placed((struct cluster_options){.n_nodes = 4});
     struct node *far = node_without_replica();
