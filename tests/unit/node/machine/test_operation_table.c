@@ -31,9 +31,9 @@ static void load_current(struct table *table) {
     for (unsigned i = 0; i < NUMBERS; i++) {
         const struct command_rule *rule = command_rule_of(i);
         if (rule != NULL) {
-            snprintf(table->lines[i], LINE_SIZE, "%u\t%s\t%s\t%d\t%s\t%d\n", i, names[i],
+            snprintf(table->lines[i], LINE_SIZE, "%u\t%s\t%s\t%d\t%s\t%d\t%d\n", i, names[i],
                      rule->is_write ? "write" : "read", rule->level,
-                     rule->n_letters > 0 ? rule->args : "-", rule->repeats);
+                     rule->n_letters > 0 ? rule->args : "-", rule->repeats, rule->flags);
         }
     }
 }
@@ -87,7 +87,13 @@ static bool has_same_encoding(const char *old, const char *line) {
 /* Returns an empty string if the operation with this number is compatible with the release. */
 static const char *problem_of(unsigned number) {
     const char *old = released.lines[number];
-    const char *line = current.lines[number];
+    char line[LINE_SIZE];
+    memcpy(line, current.lines[number], sizeof line);
+    /* The records of earlier releases lack the last column, the flags. */
+    char *flags = released.level < MACHINE_LEVEL_7 ? strrchr(line, '\t') : NULL;
+    if (flags != NULL) {
+        memcpy(flags, "\n", 2);
+    }
     if (strcmp(old, line) == 0) {
         return "";
     }
@@ -150,22 +156,23 @@ static const char *problem_with(unsigned number, const char *line) {
 
 TEST(any_change_to_a_released_operation_is_reported) {
     static const char *const changed[] = {"",
-                                          "1\tAPPEND\twrite\t0\tkv\t0\n",
-                                          "1\tSET\tread\t0\tkv\t0\n",
-                                          "1\tSET\twrite\t8\tkv\t0\n",
-                                          "1\tSET\twrite\t0\tkn\t0\n",
-                                          "1\tSET\twrite\t0\tkv\t2\n"};
-    assert_string_equal(problem_with(1, "1\tSET\twrite\t0\tkv\t0\n"), "");
+                                          "1\tAPPEND\twrite\t0\tkv\t0\t239\n",
+                                          "1\tSET\tread\t0\tkv\t0\t239\n",
+                                          "1\tSET\twrite\t8\tkv\t0\t239\n",
+                                          "1\tSET\twrite\t0\tkn\t0\t239\n",
+                                          "1\tSET\twrite\t0\tkv\t2\t239\n",
+                                          "1\tSET\twrite\t0\tkv\t0\t255\n"};
+    assert_string_equal(problem_with(1, "1\tSET\twrite\t0\tkv\t0\t239\n"), "");
     for (size_t i = 0; i < sizeof changed / sizeof changed[0]; i++) {
         assert_string_equal(problem_with(1, changed[i]), "has changed");
     }
 }
 
 TEST(a_new_operation_needs_the_unreleased_level) {
-    assert_string_equal(problem_with(250, "250\tNEW\twrite\t8\tk\t0\n"), "");
-    assert_string_not_equal(problem_with(250, "250\tNEW\twrite\t0\tk\t0\n"), "");
-    assert_string_not_equal(problem_with(250, "250\tNEW\twrite\t7\tk\t0\n"), "");
-    assert_string_not_equal(problem_with(250, "250\tNEW\twrite\t9\tk\t0\n"), "");
+    assert_string_equal(problem_with(250, "250\tNEW\twrite\t8\tk\t0\t0\n"), "");
+    assert_string_not_equal(problem_with(250, "250\tNEW\twrite\t0\tk\t0\t0\n"), "");
+    assert_string_not_equal(problem_with(250, "250\tNEW\twrite\t7\tk\t0\t0\n"), "");
+    assert_string_not_equal(problem_with(250, "250\tNEW\twrite\t9\tk\t0\t0\n"), "");
 }
 
 TEST(the_escape_to_wider_numbers_is_unused) {
