@@ -1,7 +1,5 @@
 #include "protocol/error_kind.h"
 
-#include <string.h>
-
 /* The switch has no default, so the compiler demands a decision for each new code. */
 enum error_kind error_kind_of(enum error_code code) {
     switch (code) {
@@ -41,20 +39,22 @@ enum error_kind error_kind_of(enum error_code code) {
     return ERROR_KIND_ORDINARY;
 }
 
-enum error_kind error_kind_implied_by(struct slice reply) {
-#define ERROR_CODE(symbol, number, prefix, description) symbol,
+enum error_code error_code_of_text(struct slice text) {
+#define ERROR_CODE(symbol, ...) symbol,
     static const enum error_code codes[] = {ERROR_LIST(ERROR_CODE)};
 #undef ERROR_CODE
+    struct slice prefix = slice_cut(&text, ' ');
+    for (size_t i = 0; i < sizeof codes / sizeof codes[0]; i++) {
+        if (slice_equal(prefix, slice_of(error_prefix(codes[i])))) {
+            return codes[i];
+        }
+    }
+    return ERROR_NONE;
+}
+
+enum error_kind error_kind_implied_by(struct slice reply) {
     if (reply.size == 0 || reply.data[0] != '-') {
         return ERROR_KIND_ORDINARY;
     }
-    for (size_t i = 0; i < sizeof codes / sizeof codes[0]; i++) {
-        const char *prefix = error_prefix(codes[i]);
-        size_t size = strlen(prefix);
-        if (reply.size > size + 1 && memcmp(reply.data + 1, prefix, size) == 0 &&
-            reply.data[size + 1] == ' ') {
-            return error_kind_of(codes[i]);
-        }
-    }
-    return ERROR_KIND_ORDINARY;
+    return error_kind_of(error_code_of_text(slice_make(reply.data + 1, reply.size - 1)));
 }

@@ -22,6 +22,10 @@ enum error_kind {
  * result, so it must not change for an existing code. */
 enum error_kind error_kind_of(enum error_code code);
 
+/* Returns the first code whose prefix begins the text of an error, or ERROR_NONE. The HTTP API
+ * needs this because it is a RESP client of its own node. */
+enum error_code error_code_of_text(struct slice text);
+
 /* Returns the kind that the prefix of a RESP error implies, or ERROR_KIND_ORDINARY for any other
- * reply. This serves for the replies of steps, which cannot state a kind, and for assertions. */
+ * reply. A call_step needs this, because it writes its reply after the call has ended. */
 enum error_kind error_kind_implied_by(struct slice reply);

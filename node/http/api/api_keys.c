@@ -3,6 +3,7 @@
 
 #include "node/commands/args.h"
 #include "node/http/api/keys.h"
+#include "protocol/error_kind.h"
 
 enum {
     PAGE_MAX = 1000,                  /* keys per request */
@@ -485,7 +486,7 @@ static bool write_batch(struct writing *writing) {
         return true;
     }
     struct slice error = buffer_slice(&writing->error);
-    if (is_caused_by_some_changes(reply_error_code(error), queued, n)) {
+    if (is_caused_by_some_changes(error_code_of_text(error), queued, n)) {
         return write_separately(writing, queued, n);
     }
     for (unsigned i = 0; i < n && writing->has_begun; i++) {

@@ -29,14 +29,11 @@ static bool receive_results(struct session_runner *runner) {
     if (!link_receive(&exchange->link, LINK_WAIT_MS, &runner->results)) {
         return api_fail_link(exchange);
     }
-    struct slice elements = runner->results;
-    const struct reply header = reply_next(&elements);
-    runner->base.is_rolled_back = header.kind == REPLY_ERROR &&
-                                  error_kind_of(reply_error_code(header.text)) == ERROR_KIND_LIMIT;
+    runner->base.is_rolled_back = error_kind_implied_by(runner->results) == ERROR_KIND_LIMIT;
     if (runner->base.is_rolled_back) {
         return true;
     }
-    runner->results = elements;
+    const struct reply header = reply_next(&runner->results);
     return header.kind != REPLY_ERROR || api_fail_reply(exchange, header.text);
 }
 

@@ -88,18 +88,3 @@ void reply_skip(struct slice *rest) {
         wanted += reply.kind == REPLY_ARRAY ? (uint64_t)reply.integer : 0;
     }
 }
-
-enum error_code reply_error_code(struct slice text) {
-    static const enum error_code codes[] = {
-#define CODE(symbol, ...) symbol,
-        ERROR_LIST(CODE)
-#undef CODE
-    };
-    struct slice prefix = slice_cut(&text, ' ');
-    for (size_t i = 0; i < sizeof codes / sizeof codes[0]; i++) {
-        if (slice_equal(prefix, slice_of(error_prefix(codes[i])))) {
-            return codes[i];
-        }
-    }
-    return ERROR_NONE;
-}

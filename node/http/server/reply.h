@@ -4,7 +4,6 @@
 #include <stdint.h>
 
 #include "base/bytes.h"
-#include "base/error.h"
 
 enum reply_kind {
     REPLY_STATUS,
@@ -29,6 +28,3 @@ size_t reply_size(struct slice bytes);
 struct reply reply_next(struct slice *rest);
 /* Skips one value, including nested elements. */
 void reply_skip(struct slice *rest);
-/* Decodes the prefix of a REPLY_ERROR's text. Returns the first code that has this prefix, or
- * ERROR_NONE if there is none. */
-enum error_code reply_error_code(struct slice text);
