@@ -17,7 +17,7 @@ static const struct substitution exclusions[] = {
     {"project|hotkeys", "It reads the statistics of nodes."},
     {"project|slowlog", "It reads the statistics of nodes."},
     {"project|stats", "It reads the statistics of nodes."},
-    {"pubsub", "It reads the subscriptions of nodes; see work_pubsub.c."},
+    {"pubsub", "It reads only the subscriptions of nodes."},
     {"script|kill", "It signals a process, which these tests do not have."},
     {"slowlog", "It reads the statistics of nodes."},
     {"command", "It only describes the command table."},

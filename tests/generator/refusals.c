@@ -1,4 +1,4 @@
-/* Gives some generated requests a tiny budget of work or memory, so that they are refused at an
+/* Gives some generated requests a small budget of work or memory, so that they are refused at an
  * arbitrary charge. The choice depends only on the request and its position in the log, so every
  * replica and every replay makes the same one. */
 #include "node/lsm/row/digest.h"
@@ -29,9 +29,12 @@ static bool cut_budget(const struct operation_context *context, const struct com
         prng_below(&prng, command_has_trait(command->kind, TRAIT_NESTS) ? 2 : 4) != 0) {
         return false;
     }
-    uint64_t units = 1 + prng_below(&prng, UINT64_C(32) << prng_below(&prng, 6));
+    /* Most requests are cheap, so only a quarter of the budgets can reach a late charge. */
+    uint64_t n_sizes = prng_below(&prng, 4) == 0 ? 16 : 6;
+    uint64_t units = 1 + prng_below(&prng, UINT64_C(32) << prng_below(&prng, n_sizes));
     if (prng_below(&prng, 3) == 0) {
-        budget->total.max_bytes = (int64_t)units * 24;
+        int64_t bytes = (int64_t)units * 24;
+        budget->total.max_bytes = bytes < budget->total.max_bytes ? bytes : budget->total.max_bytes;
     } else {
         budget_limit_work(budget, units);
     }
