@@ -39,8 +39,8 @@ enum op_state {
 };
 
 /* The life cycle of an operation. An x allows the move from the row's state to the column's, and
- * the comment names the list that holds op.link, which router_check() verifies. The results that
- * move a parked operation are late ones of an earlier attempt.
+ * the comment names the list that holds op.link, which router_check() verifies. A parked operation
+ * can receive a late result of an earlier attempt, which postpones, moves or finishes it.
  *
  * A linearizable read in OP_READING is in lead.confirming, lead.reading or lead.deferred.reads of
  * its route, and any other read is in local.reads. While a job has the read, it is in no list. */
@@ -89,12 +89,12 @@ struct op_read {
     uint64_t first_run_ms; /* OP_READING, linearizable: cluster time of its first run, or 0 */
     uint64_t age_ms;       /* OP_FINISHED, eventual: the age of the state that it saw */
     unsigned tries;        /* the failed attempts at remote replicas */
-    bool has_large_reply;  /* Another gateway's read then waits while its link is congested. */
+    bool has_large_reply;  /* If it is forwarded, it waits while its link is congested. */
 };
 
 /* These are valid while the write is in route.inflight. */
 struct op_write {
-    bool in_window;    /* false for scripts, and for writes that another node holds */
+    bool in_window;    /* false for scripts, and while a remote leader holds it behind one */
     bool outcome_lost; /* A snapshot may have hidden its log entry. */
 };
 

@@ -66,7 +66,7 @@ struct route_lead {
         uint64_t admitted_bytes; /* while `index` has been the applied index */
         int64_t script_bytes;    /* see router_script_reserve_used() */
         struct pop_wait {
-            uint64_t index; /* 0 if the gateway's latest record has fit */
+            uint64_t index; /* the commit index to wait for, or 0 if the latest record fit */
             uint64_t since_ms;
         } waits[ROUTER_GATEWAY_ROUNDS]; /* by node ID; see lead_awaits_pop() */
     } reserve;

@@ -250,8 +250,8 @@ enum { RENDERING_QUEUES = 4 };
  * the first session. Only the event loop uses it.
  *
  * `n_sessions`, `n_lanes`, `input_bytes`, `reply_bytes` and `charged_reply_bytes` are sums over
- * `sessions`, so a session takes its part with it when it is freed. Its operations can outlive it,
- * so `n_operations` can be positive without any session. `spare_slots` is empty then.
+ * `sessions`, and freeing a session subtracts its part. Operations can outlive their session, so
+ * `n_operations` can be positive without any session. Without a session, `spare_slots` is empty.
  *
  * `backlogged` and `reply_waiters` are subsets of `sessions`. The fields `iteration_*` are valid
  * for the current `turn` only. */

@@ -7,11 +7,14 @@
 #include <stdint.h>
 
 struct check_sampling {
-    uint64_t projects_ns; /* This credit and the next are for request_check.h. */
+    /* The credits of request_check.h. */
+    uint64_t projects_ns;
     uint64_t rows_ns;
-    uint64_t totals_ns; /* This credit and the next are for persist/entry_check.h. */
+    /* The credits of persist/entry_check.h. */
+    uint64_t totals_ns;
     uint64_t recount_ns;
-    bool checks_all_requests; /* A test may set these two. */
+    /* Tests set these to turn the sampling off. */
+    bool checks_all_requests;
     bool checks_all_entries;
 };
 

@@ -28,7 +28,8 @@ struct charges {
     unsigned loaded_bytes_max;
     bool counts_whole_bitpos_range;
 
-    /* Each pass over a HyperLogLog costs the first two, and the field for its kind. */
+    /* Each pass over a HyperLogLog has a fixed cost, a cost per byte, and a cost that depends on
+     * whether it reads a dense sketch, reads a sparse one or encodes one. */
     unsigned sketch_work;
     unsigned sketch_bytes_per_work;
     unsigned dense_pass_work;

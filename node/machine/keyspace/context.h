@@ -10,7 +10,7 @@ typedef void (*operation_handler)(struct operation *op);
 /* A context lasts for one *entry*, for one batch of *reads*, or for one *unlogged* command of a
  * mirror. It runs one request at a time, in which commands may be nested. */
 struct operation_context {
-    /* These never change. The keyspace only passes the last three on to higher layers. */
+    /* These never change. Only higher layers use `scans`, `executor` and `handlers`. */
     struct catalog *catalog;
     struct keyspace *keyspace;
     struct scans *scans;
@@ -27,8 +27,7 @@ struct operation_context {
     uint64_t budget_bytes;  /* of each request; 0 selects the rules of level 5 (budget.h) */
 
     /* These carry over from one request of an entry to the next. */
-    int64_t
-        entry_bytes; /* by which the rows and results of finished requests exceed their commands */
+    int64_t entry_bytes; /* the finished requests' rows and results, less their commands */
     /* A larger write is postponed. The value is MEMORY_UNLIMITED for reads, for an entry that
      * records no share, and once a grant has admitted a large write. */
     int64_t share_bytes;

@@ -1,6 +1,7 @@
 """A limit has the same error on every path, and a request that meets it has no effect.
 
-The limits are found in the server's sources, so a new one fails this test until it has a case."""
+The limits are found in the server's sources by their code or kind, so a new one fails this test
+until it has a case. test_script_outcomes.py has the limits of the Lua interpreter."""
 
 import json
 import re

@@ -14,6 +14,7 @@ LIMITS = {
     HUGE + "assert(pcall(huge))": "not enough memory",
     MEGABYTE + "local t = {} for i = 1, 70 do t[i] = s end return t": "reply has more",
     MEGABYTE + "local t = {} for i = 1, 70 do t[i] = {ok=s} end return t": "reply has more",
+    MEGABYTE + "local t = {} for i = 1, 300 do t[i] = s end cmsgpack.pack(t)": "memory",
     "string.dump(function() end)": "not supported",
     "cmsgpack.unpack(string.char(0x91):rep(40))": "Bad data",
     f"redis.call({TOO_BIG})": "TOOBIG",

@@ -64,7 +64,7 @@ def is_exempt(command: Command, version: str, ask: Callable[..., Any]) -> bool:
 
 
 def affects_watch_alike(command: Command) -> bool:
-    """docs/commands.md and docs/streams.md list these differences, except that of XSETID."""
+    """docs/commands.md and docs/streams.md list these differences."""
     if command[0] == "set" and command[-2:] in (["EXAT", "1"], ["PXAT", "1"]):
         return False  # A missing key that is created and expires at once counts as unchanged.
     return command[0] not in ("bitfield", "pfcount", "pfmerge", "xack", "xautoclaim", "xclaim",

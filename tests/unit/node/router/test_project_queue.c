@@ -1,4 +1,4 @@
-/* Projects that wait for the same shard: who goes next. */
+/* Tests the order in which projects that wait for the same shard get their turns. */
 #include "base/limits.h"
 #include "node/router/schedule/project_queue.h"
 #include "tests/unit/test.h"
