@@ -71,7 +71,18 @@ add_test(NAME sim/bugs COMMAND ${Python3_EXECUTABLE} ${BUGS_PY} check ${PROJECT_
 add_test(NAME sim/replay COMMAND ${CMAKE_CURRENT_SOURCE_DIR}/check-replay $<TARGET_FILE:sim>)
 add_test(NAME sim/regressions
          COMMAND sim --list ${CMAKE_CURRENT_SOURCE_DIR}/regressions.txt)
-add_test(NAME sim/seeds COMMAND sim --list ${CMAKE_CURRENT_SOURCE_DIR}/seeds.txt)
+# Each line of seeds.txt is one test, so that no processor is idle while the last ones run.
+set_property(DIRECTORY APPEND PROPERTY CMAKE_CONFIGURE_DEPENDS seeds.txt)
+file(STRINGS seeds.txt seed_lines REGEX "^--")
+set(seed_tests)
+foreach(line ${seed_lines})
+  string(REGEX REPLACE "#.*" "" line "${line}")
+  separate_arguments(arguments UNIX_COMMAND "${line}")
+  string(REGEX REPLACE "[- ,]+" "_" name "${line}")
+  string(REGEX REPLACE "^_|_$" "" name "${name}")
+  add_test(NAME sim/seeds/${name} COMMAND sim ${arguments})
+  list(APPEND seed_tests sim/seeds/${name})
+endforeach()
 # Each file of scenarios is one test, so that they run in parallel and have separate timeouts.
 set(scenario_tests)
 foreach(source ${SCENARIO_SOURCES})
@@ -82,9 +93,9 @@ foreach(source ${SCENARIO_SOURCES})
     list(APPEND scenario_tests sim/scenarios/${name})
   endif()
 endforeach()
-set_tests_properties(sim/replay sim/regressions sim/seeds ${scenario_tests} PROPERTIES TIMEOUT 900
+set_tests_properties(sim/replay sim/regressions ${seed_tests} ${scenario_tests} PROPERTIES TIMEOUT 900
                      ENVIRONMENT "ASAN_OPTIONS=detect_leaks=0:detect_stack_use_after_return=0")
 # For scripts/test --full. These few files take most of the time of all scenarios.
 set(long_scenarios failure_paths machine_crashes operations places pubsub quorum_loss rows splits)
 list(TRANSFORM long_scenarios PREPEND sim/scenarios/)
-set_tests_properties(sim/replay sim/regressions sim/seeds ${long_scenarios} PROPERTIES LABELS long TIMEOUT 1800)
+set_tests_properties(sim/replay sim/regressions ${seed_tests} ${long_scenarios} PROPERTIES LABELS long TIMEOUT 1800)
