@@ -134,9 +134,12 @@ static void node_main(void *data) {
     uv_loop_t loop;
     struct server *server = NULL;
     uv_loop_init(&loop);
+    uint64_t n_refused = node->host->disk->n_refused_for_space;
     if (server_open(&server, &loop, &node->config, &error) != ERROR_NONE) {
         sim_log("n%u cannot start: %s", node->id, error.message);
-        if (!process->io_failed && !node_may_exit(node)) {
+        /* A slow disk can have space again by the time that the error is reported. */
+        bool lacked_space = node->host->disk->n_refused_for_space != n_refused;
+        if (!process->io_failed && !lacked_space && !node_may_exit(node)) {
             sim_fail("START node %u cannot start: %s", node->id, error.message);
         }
         node->refused = node->damaged;

@@ -134,6 +134,7 @@ struct inode *disk_find(struct disk *disk, const char *path) {
 
 int disk_create(struct disk *disk, const char *path, bool is_dir, struct inode **inode) {
     if (disk->used + 4096 > disk->capacity) {
+        disk->n_refused_for_space++;
         return -ENOSPC;
     }
     *inode = sim_alloc(sizeof **inode);
@@ -417,6 +418,7 @@ int disk_resize(struct disk *disk, struct inode *inode, uint64_t size) {
     }
     if (size > inode->size && disk->used + size - inode->size > disk->capacity) {
         cover("ENOSPC");
+        disk->n_refused_for_space++;
         return -ENOSPC;
     }
     if (size < inode->size) {

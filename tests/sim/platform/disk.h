@@ -84,6 +84,7 @@ struct disk {
     size_t pending_capacity;
     uint64_t capacity; /* in bytes */
     uint64_t used;
+    uint64_t n_refused_for_space; /* calls that have failed with ENOSPC */
     uint32_t generation;
     bool has_failed_sync;          /* A sync has failed since the last power loss. */
     bool has_failed_database_sync; /* That sync was of a database or its WAL. */
