@@ -14,6 +14,7 @@ enum {
     OFFER_MS = 200,         /* The router retries a read or a grant at its next tick. */
     RESERVATION_MS = 2000,  /* for logging a grant and its write */
     SCRIPT_RERUN_MS = 5000, /* the default time limit of a script */
+    ENTRY_WAIT_MS = 250,    /* A reservation ends this early if an entry waits for the permit. */
     IDLE_MS = 2000,         /* A holder that cannot flush retries sooner than this. */
     STALLED_MS = 60000
 };
@@ -202,6 +203,15 @@ void memory_permit_end_job(struct memory_permit *permit, unsigned shard, bool ha
     pthread_mutex_unlock(&permit->mutex);
 }
 
+static bool has_waiting_entry(const struct memory_permit *permit) {
+    for (const struct list_node *at = permit->line.next; at != &permit->line; at = at->next) {
+        if (permit->wake[(at - permit->places) / PURPOSES] != NULL) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool memory_permit_reclaim(struct memory_permit *permit, unsigned holder, bool has_jobs,
                            bool is_urgent) {
     uint64_t now_ms = clock_coarse_ms();
@@ -210,7 +220,9 @@ bool memory_permit_reclaim(struct memory_permit *permit, unsigned holder, bool h
     if (permit->holder == holder && permit->state == PERMIT_OFFERED) {
         is_unused = is_urgent || now_ms >= permit->granted_ms + OFFER_MS;
     } else if (permit->holder == holder && permit->state == PERMIT_RESERVED) {
-        is_unused = is_urgent || now_ms >= permit->reserved_until_ms;
+        /* A waiting entry stalls its whole shard, whereas the reserved write may be far away. */
+        is_unused = is_urgent || now_ms >= permit->reserved_until_ms ||
+                    (now_ms >= permit->granted_ms + ENTRY_WAIT_MS && has_waiting_entry(permit));
     } else if (permit->holder == holder && permit->state == PERMIT_FOR_ROWS) {
         permit->active_ms = has_jobs ? now_ms : permit->active_ms;
         is_unused = !has_jobs && (is_urgent || now_ms >= permit->active_ms + IDLE_MS);
@@ -227,6 +239,13 @@ bool memory_permit_is_queued(struct memory_permit *permit, unsigned shard) {
     bool is_queued = !list_empty(place_of(permit, shard, FOR_JOB));
     pthread_mutex_unlock(&permit->mutex);
     return is_queued;
+}
+
+bool memory_permit_is_reserved(struct memory_permit *permit, unsigned shard) {
+    pthread_mutex_lock(&permit->mutex);
+    bool is_reserved = permit->holder == shard && permit->state == PERMIT_RESERVED;
+    pthread_mutex_unlock(&permit->mutex);
+    return is_reserved;
 }
 
 bool memory_permit_has_stalled(const struct memory_permit *permit) {

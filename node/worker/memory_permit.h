@@ -43,6 +43,7 @@ bool memory_permit_reclaim(struct memory_permit *permit, unsigned holder, bool h
                            bool is_urgent);
 
 bool memory_permit_is_queued(struct memory_permit *permit, unsigned shard);
+bool memory_permit_is_reserved(struct memory_permit *permit, unsigned shard);
 /* Whether the holder has kept the permit for so long that those who wait for it should time out. */
 bool memory_permit_has_stalled(const struct memory_permit *permit);
 /* Whether an entry of the shard is waiting, and the permit has not stalled. */

@@ -221,6 +221,10 @@ bool workers_reserve_permit(struct workers *workers, unsigned shard, bool is_scr
     return memory_permit_reserve(workers->permit, shard, is_script);
 }
 
+bool workers_permit_is_reserved(const struct workers *workers, unsigned shard) {
+    return memory_permit_is_reserved(workers->permit, shard);
+}
+
 unsigned workers_share_shift(const struct workers *workers) {
     return budget_share_shift(workers->n_shards);
 }

@@ -52,6 +52,7 @@ bool workers_await_permit(const struct workers *workers, unsigned shard);
 void workers_set_leader(struct workers *workers, unsigned shard, bool leads);
 bool workers_permit_has_stalled(const struct workers *workers);
 bool workers_reserve_permit(struct workers *workers, unsigned shard, bool is_script);
+bool workers_permit_is_reserved(const struct workers *workers, unsigned shard);
 unsigned workers_share_shift(const struct workers *workers);
 /* See worker_long_steps(). It also advances while an entry waits for that permit. */
 unsigned workers_long_steps(const struct workers *workers, unsigned shard);

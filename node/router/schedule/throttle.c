@@ -248,22 +248,35 @@ enum wait_reason throttle_read_reason(const struct route *route, const struct op
 
 /* ---- writes and scripts ---- */
 
-static void remove_first_waiter(struct turn_line *line) {
-    memmove(line->waiters, line->waiters + 1, --line->n * sizeof line->waiters[0]);
-}
+/* Takes the place of a gateway's ID in the line of a project's writers. */
+enum { SCRIPTS_WAITER = 0 };
 
-/* Returns whether `id` is the first in line. */
-static bool join_line(struct turn_line *line, uint64_t id, uint64_t now_ms) {
+/* Returns line->n if `id` is not in the line. */
+static unsigned find_waiter(const struct turn_line *line, uint64_t id) {
     unsigned at = 0;
     while (at < line->n && line->waiters[at].id != id) {
         at++;
     }
+    return at;
+}
+
+static void leave_line(struct turn_line *line, uint64_t id) {
+    unsigned at = find_waiter(line, id);
+    if (at < line->n) {
+        memmove(line->waiters + at, line->waiters + at + 1,
+                (--line->n - at) * sizeof line->waiters[0]);
+    }
+}
+
+/* Returns whether `id` is the first in line. */
+static bool join_line(struct turn_line *line, uint64_t id, uint64_t now_ms) {
+    unsigned at = find_waiter(line, id);
     if (at < TURN_WAITERS_MAX) {
         line->waiters[at] = (struct turn_waiter){id, now_ms};
         line->n += at == line->n;
     }
     for (; at > 0 && now_ms > line->waiters[0].asked_ms + WAITER_SILENCE_MS; at--) {
-        remove_first_waiter(line);
+        leave_line(line, line->waiters[0].id);
     }
     return at == 0 && line->n > 0;
 }
@@ -271,8 +284,13 @@ static bool join_line(struct turn_line *line, uint64_t id, uint64_t now_ms) {
 static bool has_turn(const struct route *route, struct throttled_project *throttled,
                      uint64_t gateway) {
     uint64_t now_ms = router_now(route->router);
-    if (!join_line(&throttled->writers, gateway, now_ms) ||
-        is_throttled(route, throttled, WORK_WRITES) || are_others_stalled(route, throttled)) {
+    /* The first in line may be waiting for a permit that is reserved for a script, or for a write
+     * behind a script's lock. Scripts therefore skip the line during a reservation. */
+    bool is_next = join_line(&throttled->writers, gateway, now_ms) ||
+                   (gateway == SCRIPTS_WAITER &&
+                    workers_permit_is_reserved(route->shard->options.workers, route->number));
+    if (!is_next || is_throttled(route, throttled, WORK_WRITES) ||
+        are_others_stalled(route, throttled)) {
         return false;
     }
     /* The cost of another gateway's turn is unknown until its writes have been applied. */
@@ -295,7 +313,7 @@ static bool reserve_permit(struct route *route, uint64_t waiter, bool is_script)
         !workers_reserve_permit(route->shard->options.workers, route->number, is_script)) {
         return false;
     }
-    remove_first_waiter(line);
+    leave_line(line, waiter);
     return true;
 }
 
@@ -314,7 +332,7 @@ static enum refusal_id take_turn(struct route *route, uint64_t gateway, struct s
         return has_stalled(route) ? REFUSAL_POSTPONED : REFUSAL_LARGE;
     }
     if (throttled != NULL) {
-        remove_first_waiter(&throttled->writers);
+        leave_line(&throttled->writers, gateway);
         throttled->last_gateway = gateway;
         throttled->last_turn_ms = router_now(route->router);
         throttled->awaited_index = 0;
@@ -327,7 +345,7 @@ enum refusal_id throttle_check_grant(struct route *route, uint64_t gateway, stru
 }
 
 bool router_take_script_turn(struct router *router, unsigned shard, struct slice project) {
-    return take_turn(router_route(router, shard, false), 0, project, 0) == 0;
+    return take_turn(router_route(router, shard, false), SCRIPTS_WAITER, project, 0) == 0;
 }
 
 bool throttle_delays_scripts(const struct route *route, struct slice project) {

@@ -87,6 +87,17 @@ SCENARIO_SEEDS(a_large_write_that_waits_for_memory_delays_no_other_project, 2) {
     }
 }
 
+SCENARIO(an_unused_reservation_does_not_stall_the_entries_of_another_shard) {
+    struct node *leader = start(), *follower = other_node(leader->id, 0);
+    struct conn *writer = open_writer(leader);
+    run_for_ms(1000);
+    run_in_node(follower, take_permit, follower);
+    EXPECT_OF("1", writer, "COPY list copy");
+    uint64_t index = group_commit_index(group_of(leader, SHARD));
+    run_for_ms(500);
+    EXPECT(shards_get(follower->server->shards, SHARD)->state.applied_index >= index);
+}
+
 /* Each shard's read keeps the permit from the other's write, which postpones that shard's read. */
 SCENARIO_SEEDS(large_reads_and_writes_of_two_shards_do_not_postpone_each_other_forever, 4) {
     static const uint8_t value[VALUE_BYTES];
@@ -168,10 +179,10 @@ SCENARIO_SEEDS(no_client_starves_under_steady_large_reads_and_writes, 4) {
 }
 
 /* A neighbor in the same shard makes the throttle deny grants. Each seed has another mix of clients
- * that send large writes (L) or small ones (s). */
-SCENARIO_SEEDS(the_clients_of_a_throttled_project_take_turns, 3) {
+ * that send large writes (L), small ones (s), or large scripts (E). */
+SCENARIO_SEEDS(the_clients_of_a_throttled_project_take_turns, 6) {
     enum { CLIENTS = 3, STEP_MS = 4, WAIT_MAX_MS = 2000 };
-    static const char *const mixes[] = {"Lss", "LLs", "LLL"};
+    static const char *const mixes[] = {"Lss", "LLs", "LLL", "LEs", "LEE", "LLE"};
     static const uint8_t value[VALUE_BYTES];
     const char *mix = mixes[scenario_seed() - 1];
     struct conn *conns[CLIENTS];
@@ -191,8 +202,8 @@ SCENARIO_SEEDS(the_clients_of_a_throttled_project_take_turns, 3) {
         for (unsigned i = 0; i < CLIENTS; i++) {
             if (ms == 0 || conn_unread_replies(conns[i]) > 0) {
                 EXPECT(ms == 0 || strcmp(conn_next_reply(conns[i]), "1") == 0);
-                conn_send(conns[i], "%s",
-                          mix[i] == 'L' ? "COPY list copy REPLACE" : "SETRANGE n 0 x");
+                conn_send(conns[i], "%s%s", mix[i] == 'E' ? "EVAL call 0 " : "",
+                          mix[i] == 's' ? "SETRANGE n 0 x" : "COPY list copy REPLACE");
                 sent_ms[i] = ms;
             }
             EXPECT(ms < sent_ms[i] + WAIT_MAX_MS);
