@@ -19,7 +19,9 @@ static bool
 static bool has_finalize_timer;
 /* The timer has run out once. Nodes that are added later do not undo that. */
 static bool has_timer_expired;
-static uint64_t upgraded_at[SIM_NODES + 1]; /* when each node last started with a newer release */
+/* When each node was upgraded, or 0 if it has run the old release since. A rollback that fails to
+ * start leaves no trace on the disk, so it does not restart the node's timer. */
+static uint64_t upgraded_at[SIM_NODES + 1];
 static uint64_t request_again_at;
 
 /* Returns the level of the calling node's release. The simulator itself uses the new level. */
@@ -54,7 +56,7 @@ void upgrades_on_start(struct node *node) {
     cover(node->release == old_level ? "nodes upgraded"
                                      : "nodes that go back to the release before");
     node->release = node->release == old_level ? new_level : old_level;
-    if (node->release == new_level) {
+    if (node->release == new_level && upgraded_at[node->id] == 0) {
         upgraded_at[node->id] = kernel_now();
     }
     sim_log("n%u comes with release %s", node->id, node->release == old_level ? "old" : "new");
@@ -125,6 +127,9 @@ static bool is_finalize_due(const struct node *node) {
 void upgrades_check(const struct node *node) {
     if (!enabled || is_finalize_requested || has_timer_expired) {
         return;
+    }
+    if (node->release == old_level) {
+        upgraded_at[node->id] = 0;
     }
     has_timer_expired = shards_is_leader(node->server->shards, 0) && is_finalize_due(node);
     for (unsigned i = 0; i < shards_count(node->server->shards); i++) {
