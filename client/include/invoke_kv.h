@@ -340,6 +340,11 @@ IKV_API int ikv_project_open(ikv_client *client, const char *name, const char *t
  * a server without databases is reported by the first request, as IKV_ERR_REFUSED. The two handles
  * are closed independently. Errors: IKV_ERR_INVALID, IKV_ERR_NOMEM, IKV_ERR_FORKED. */
 IKV_API int ikv_project_select(ikv_project *project, unsigned database, ikv_project **selected);
+/* From now on, a request of this handle that finds the project missing creates it with the default
+ * quota, and then runs within its timeout. This needs a credential that may create projects, and
+ * costs nothing while the project exists. ikv_project_select() copies the setting. Errors:
+ * IKV_ERR_INVALID if the handle has a token. */
+IKV_API int ikv_project_create_on_use(ikv_project *project);
 /* Frees the handle. In-flight requests continue. NULL is ignored. */
 IKV_API void ikv_project_close(ikv_project *project);
 /* Returns the project's name, which is valid until the handle is closed. */

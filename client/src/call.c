@@ -101,6 +101,16 @@ bool call_may_use_any_token(size_t argc, const ikv_bytes *argv) {
            (is_one_of(leaf, about_named_project) && argc > 2 && argv[2].size > 0);
 }
 
+uint64_t call_named_project(size_t argc, const ikv_bytes *argv) {
+    if (argc < 3 || !slice_equal_nocase(slice_make(argv[0].data, argv[0].size), "PROJECT")) {
+        return 0;
+    }
+    struct slice action = slice_make(argv[1].data, argv[1].size);
+    const ikv_bytes *name = &argv[slice_equal_nocase(action, "TOKEN") && argc > 3 ? 3 : 2];
+    /* PROJECT LIST waits for every shard, so the hash of an option keeps it apart as well. */
+    return hash_bytes(slice_make(name->data, name->size));
+}
+
 /* --- blocking calls --------------------------------------------------------------------------- */
 
 struct waiter {

@@ -28,6 +28,8 @@ bool call_would_block(size_t argc, const ikv_bytes *argv);
 /* Returns whether the command only reports on a node, the cluster or a project that it names. Such
  * a command neither reads keys nor changes anything, whichever project's token it is sent with. */
 bool call_may_use_any_token(size_t argc, const ikv_bytes *argv);
+/* Returns a hash of the project name in a PROJECT command, or 0 if the command names none. */
+uint64_t call_named_project(size_t argc, const ikv_bytes *argv);
 /* Validates, encodes and submits a command. A blocking call returns the request's error code; an
  * asynchronous call only reports errors in submitting it. */
 int call_command(ikv_project *project, enum call_kind kind, size_t argc, const ikv_bytes *argv,

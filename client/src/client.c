@@ -10,10 +10,28 @@
 
 #include "client/src/tls.h"
 
-uint64_t clock_now_ms(void) {
+static uint64_t read_clock_ms(clockid_t clock) {
     struct timespec now;
-    clock_gettime(CLOCK_MONOTONIC, &now);
+    clock_gettime(clock, &now);
     return (uint64_t)now.tv_sec * 1000 + (uint64_t)now.tv_nsec / 1000000;
+}
+
+uint64_t clock_now_ms(void) {
+    return read_clock_ms(CLOCK_MONOTONIC);
+}
+
+void client_update_clock(ikv_client *client) {
+    enum { JUMP_MIN_MS = 1000 };
+    uint64_t now_ms = clock_now_ms();
+    uint64_t wall_ms = read_clock_ms(CLOCK_REALTIME_COARSE);
+    uint64_t passed_ms = now_ms > client->now_ms ? now_ms - client->now_ms : 0;
+    if (wall_ms >= client->wall_ms + passed_ms + JUMP_MIN_MS) {
+        passed_ms = wall_ms - client->wall_ms;
+    }
+    client->previous_age_ms = client->age_ms;
+    client->age_ms += client->wall_ms != 0 ? passed_ms : 0;
+    client->now_ms = now_ms;
+    client->wall_ms = wall_ms;
 }
 
 void client_ref(ikv_client *client) {

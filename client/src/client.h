@@ -9,6 +9,7 @@
  *   once.c         assigns a sequence number to a write
  *   lane.c         adds the request's context; switching.c does this for older servers
  *   pipeline.c     encodes the request and records that it awaits a reply
+ *   turns.c        decides which lane sends next
  *   connection.c   sends the output and reads the reply
  *   route.c        completes or retries the request
  *
@@ -37,6 +38,9 @@ enum {
     CLIENT_ADDRESS_SIZE = 272, /* buffer size for "host:port" */
     CLIENT_KEY_SIZE_MAX = 64 * 1024,
     CLIENT_ARGUMENTS_MAX = 65536 - 16, /* the server's argument limit, minus room for ONCE */
+    /* An internal request that many projects need is sent in the name of one, whose shard or limits
+     * may delay it. After this time, it is also sent in the name of another. */
+    CLIENT_SHARED_REQUEST_PATIENCE_MS = 250,
     CLIENT_TEXT_SIZE = 256,
     CLIENT_PATH_SIZE = 256, /* space for a file path in an error message */
     CLIENT_READ_BUFFER_SIZE = 64 * 1024
@@ -81,7 +85,8 @@ struct shard_writes {
     ikv_client *client;       /* NULL until the first write to this shard */
     struct once *once;        /* the current session, or NULL */
     struct list_node waiting; /* writes that wait for a session or a sequence number */
-    bool opening;
+    unsigned n_openings;      /* ONCE OPEN requests in flight */
+    struct timer slow_opening_timer;
 };
 
 struct ikv_client {
@@ -123,6 +128,11 @@ struct ikv_client {
     int alarm_fd;      /* a timerfd that wakes the application's loop; -1 with a thread */
     uint64_t alarm_ms; /* when alarm_fd expires, or 0 if it is not armed */
     uint64_t now_ms;
+    /* The client's age, including the time for which its machine was suspended. The monotonic clock
+     * omits that time, during which the servers go on. The age can be too high. */
+    uint64_t age_ms;
+    uint64_t previous_age_ms; /* before the last client_update_clock() */
+    uint64_t wall_ms;
     struct wheel wheel;
     unsigned catch_up_polls; /* Timers wait for up to this many more polls; see loop.c. */
     struct prng prng;
@@ -139,7 +149,7 @@ struct ikv_client {
     uint64_t leaderless_since_ms[CLIENT_SHARDS_MAX];
     bool needs_topology_refresh; /* the topology may be outdated and needs a refresh */
     unsigned n_topology_queries; /* number of topology queries in flight */
-    bool tries_next_token;       /* new queries need not wait for those, whose token was refused */
+    bool tries_next_token; /* new queries need not wait for those, whose token is refused or slow */
     unsigned topology_failures;
     /* The project that authenticates topology queries, or NULL. Holds a reference. */
     struct ikv_project *topology_project;
@@ -147,6 +157,7 @@ struct ikv_client {
     uint64_t topology_received_ms;    /* when the last topology arrived */
     uint64_t topology_next_ms;        /* earliest time for the next topology query */
     struct timer topology_timer;
+    struct timer slow_query_timer;
     /* The node for PURPOSE_SESSION or PURPOSE_EVENTUAL, or NULL if none is chosen yet. */
     struct node *nearest[PURPOSE_COUNT];
     struct list_node awaiting_nearest[PURPOSE_COUNT];
@@ -182,6 +193,8 @@ bool client_is_loop_thread(const ikv_client *client);
 /* Wakes the event loop. The caller must hold the client's mutex. */
 void client_wake(ikv_client *client);
 uint64_t clock_now_ms(void);
+/* Advances now_ms and age_ms. */
+void client_update_clock(ikv_client *client);
 /* Passes a message to the application's log callback, if one is set. */
 void client_log(const ikv_client *client, enum ikv_log_level level, const char *format, ...)
     __attribute__((format(printf, 3, 4)));

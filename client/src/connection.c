@@ -7,6 +7,7 @@
 #include <sys/epoll.h>
 
 #include "client/src/errors.h"
+#include "client/src/health.h"
 #include "client/src/lane.h"
 #include "client/src/resolve.h"
 #include "client/src/socket.h"
@@ -14,9 +15,8 @@
 #include "client/src/tls.h"
 
 enum {
-    READS_PER_EVENT = 16,          /* keeps one connection from starving the others */
-    OUTPUT_BATCH_SIZE = 64 * 1024, /* requests are batched up to this size before sending */
-    WATCH_SILENCE_MS = 6000        /* the server sends a progress event every 5 s */
+    READS_PER_EVENT = 16,         /* keeps one connection from starving the others */
+    OUTPUT_BATCH_SIZE = 64 * 1024 /* requests are batched up to this size before sending */
 };
 
 static void connect_first(struct connection *connection);
@@ -43,12 +43,13 @@ static struct connection *connection_new(struct node *node, enum purpose purpose
     connection->fd = -1;
     connection->redirect = -1;
     list_init(&connection->dirty_link);
-    list_init(&connection->lanes.senders);
+    turns_init(&connection->lanes.senders);
     list_init(&connection->lanes.idle);
     list_init(&connection->lanes.over_budget);
     list_init(&connection->awaiting_auth);
     list_init(&connection->awaiting_priming_read);
     list_init(&connection->awaiting_select);
+    list_init(&connection->awaiting_sign_of_life);
     list_init(&connection->answered);
     timer_init(&connection->timer, on_timer);
     list_push(&client->connections, &connection->link);
@@ -101,6 +102,9 @@ struct connection *connection_get(struct node *node, enum purpose purpose) {
 }
 
 void connection_push(struct connection *connection, struct request *request) {
+    if (health_holds_request(connection, request)) {
+        return;
+    }
     if (connection_is_multiplexed(connection)) {
         lanes_push(connection, request);
         return;
@@ -148,6 +152,7 @@ static void release_unsent(struct connection *connection) {
     list_splice_tail(&unsent, &connection->awaiting_priming_read);
     list_splice_tail(&unsent, &connection->awaiting_select);
     list_splice_tail(&unsent, &connection->pipeline.pending);
+    list_splice_tail(&unsent, &connection->awaiting_sign_of_life);
     LIST_DRAIN(struct request, request, &unsent, link) {
         if (connection->error == IKV_ERR_AUTH && !request->maybe_applied) {
             request_end(request, connection->error, connection->error_text);
@@ -566,7 +571,11 @@ struct request *connection_handle_reply(struct pipeline *pipeline) {
         }
         break;
     default:
-        switching_on_reply(connection, &done);
+        if (lane_of(pipeline) != NULL) {
+            lane_on_reply(lane_of(pipeline));
+        } else {
+            switching_on_reply(connection, &done);
+        }
         break;
     }
     return done.request;
@@ -634,83 +643,10 @@ void connection_flush(struct connection *connection) {
     }
 }
 
-/* --- health ----------------------------------------------------------------------------------- */
-
-static void on_probe_reply(void *data, ikv_reply *reply) {
-    struct node *node = data;
-    struct list_node *connections = &node->client->connections;
-    int error = ikv_reply_error(reply);
-    char text[CLIENT_TEXT_SIZE];
-    node->probing = false;
-    if (error == IKV_ERR_CLOSED || error == IKV_OK || error == IKV_ERR_AUTH ||
-        error == IKV_ERR_BUSY) {
-        return; /* even a refusal proves that the node is alive */
-    }
-    snprintf(text, sizeof text, "%.120s does not answer: %.100s", node->name,
-             ikv_reply_message(reply));
-    node_record_failure(node, error, false, text);
-    LIST_EACH_SAFE(struct connection, connection, connections, link) {
-        if (connection->node == node) {
-            connection_fail(connection, error, text);
-        }
-    }
-}
-
-/* Pings the node over the control connection, because a connection has gone silent. */
-static void probe(struct node *node) {
-    ikv_client *client = node->client;
-    ikv_bytes argv[] = {ikv_text("PING")};
-    struct request *request =
-        node->probing || client->stopping ? NULL : request_new_control(node, NULL, 1, argv);
-    if (request == NULL) {
-        return;
-    }
-    node->probing = true;
-    request_submit_internal(client, request, client->options.probe_ms, on_probe_reply, node);
-}
-
-/* A lane that is silent while others are not fails alone, and needs no probe. */
-static void check_pipeline(struct pipeline *pipeline, enum purpose purpose, uint64_t now_ms) {
-    struct connection *connection = pipeline->connection;
-    ikv_client *client = connection->client;
-    uint64_t silence_ms = now_ms - pipeline->silent_since_ms;
-    uint64_t socket_silence_ms = now_ms - connection->last_received_ms;
-    uint64_t probe_after_ms =
-        client->options.probe_ms + (pipeline->watch != NULL ? WATCH_SILENCE_MS : 0);
-    if (pipeline_in_flight(pipeline) == 0 && pipeline->watch == NULL) {
-        return;
-    }
-    if (silence_ms >= client->options.stall_ms) {
-        char text[CLIENT_TEXT_SIZE];
-        snprintf(text, sizeof text, "%.120s has not replied for %llu ms", connection->node->name,
-                 (unsigned long long)silence_ms);
-        connection_fail_pipeline(socket_silence_ms >= silence_ms ? &connection->pipeline : pipeline,
-                                 IKV_ERR_TIMEOUT, text);
-    } else if (silence_ms >= probe_after_ms && purpose != PURPOSE_CONTROL) {
-        client->needs_topology_refresh = true; /* the node may be waiting for a new leader */
-        if (socket_silence_ms >= client->options.probe_ms) {
-            probe(connection->node);
-        }
-    }
-}
-
-static void check_health(struct connection *connection, uint64_t now_ms) {
-    ikv_client *client = connection->client;
-    wheel_arm(&client->wheel, &connection->timer, now_ms + client->options.probe_ms);
-    lanes_close_unused(connection);
-    check_pipeline(&connection->pipeline, connection->purpose, now_ms);
-    HASH_EACH(struct lane, lane, &connection->lanes.by_id, id_node) {
-        check_pipeline(&lane->pipeline, lane->purpose, now_ms);
-        if (connection->state == CONNECTION_CLOSED) {
-            return;
-        }
-    }
-}
-
 static void on_timer(struct timer *timer, uint64_t now_ms) {
     struct connection *connection = LIST_ENTRY(timer, struct connection, timer);
     if (connection->state == CONNECTION_READY) {
-        check_health(connection, now_ms);
+        health_check(connection);
         return;
     }
     struct socket_failure failure = {.error = IKV_ERR_UNREACHABLE};

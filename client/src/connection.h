@@ -1,4 +1,4 @@
-/* The life cycle of a connection: connecting, the handshake, sending, health checks and closing. */
+/* The life cycle of a connection: connecting, the handshake, sending and closing. */
 #pragma once
 
 #include "client/src/connection_state.h"

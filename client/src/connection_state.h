@@ -5,6 +5,7 @@
 #include "client/src/identity_map.h"
 #include "client/src/node.h"
 #include "client/src/pipeline.h"
+#include "client/src/turns.h"
 #include "protocol/frame.h"
 
 enum connection_state {
@@ -21,8 +22,8 @@ struct lanes {
     uint32_t last_id;
     struct hash_table by_id;
     struct hash_table by_key;
-    struct list_node senders; /* lanes that have output and credit, in round-robin order */
-    struct list_node idle;    /* lanes without requests, least recently used first */
+    struct turns senders;  /* lanes that have output and credit */
+    struct list_node idle; /* lanes without requests, least recently used first */
     unsigned n_idle;
     size_t budget;                /* limits the server's memory that requests in flight may use */
     size_t charged;               /* the part of the budget that is in use */
@@ -30,6 +31,15 @@ struct lanes {
     struct frame_decoder decoder;
     struct lane *reading; /* the lane that received the last data, or NULL */
     bool lacks_memory;    /* a frame could not be written, so the connection must be closed */
+};
+
+/* See health.h. */
+struct health {
+    uint64_t progress_ms;
+    uint64_t heard_at_age_ms; /* the client's age_ms when the last input can have arrived */
+    size_t backlog_bytes;     /* written but unacknowledged, at the last check */
+    int64_t delivered_bytes;  /* acknowledged, at the last check */
+    bool is_suspect;          /* the connection was idle, and has not answered its PING yet */
 };
 
 struct connection {
@@ -56,10 +66,12 @@ struct connection {
     struct text ciphertext; /* encrypted output; the bytes from ciphertext_offset on are unsent */
     size_t ciphertext_offset;
 
-    unsigned reads_left;   /* socket reads still allowed for the current event */
-    bool next_read_blocks; /* the next read blocks for up to SOCKET_READ_TIMEOUT_MS */
-    struct slice unread;   /* received bytes that no parser has seen yet */
-    uint64_t last_received_ms;
+    unsigned reads_left;    /* socket reads still allowed for the current event */
+    bool next_read_blocks;  /* the next read blocks for up to SOCKET_READ_TIMEOUT_MS */
+    struct slice unread;    /* received bytes that no parser has seen yet */
+    uint64_t written_bytes; /* that the socket has accepted */
+    struct health health;
+    struct list_node awaiting_sign_of_life; /* writes that wait while health.is_suspect */
 
     struct pipeline pipeline;  /* On a multiplexed connection, its output holds the frames. */
     struct list_node answered; /* unsent requests to which the pipeline's last reply applies */

@@ -51,7 +51,9 @@ static void set_state(struct lane *lane, enum lane_state state) {
     lane->state = state;
     list_remove(&lane->link);
     if (state == LANE_SENDING) {
-        list_push(&lanes->senders, &lane->link);
+        /* A lane with small requests is often in the middle of one, and must not keep the turn. */
+        bool is_started = lane->size_class > 0 && pipeline_output(&lane->pipeline).size > 0;
+        turns_push(&lanes->senders, &lane->link, lane->size_class, is_started);
         connection_mark_dirty(connection);
     } else if (state == LANE_OVER_BUDGET) {
         list_push(&lanes->over_budget, &lane->link);
@@ -94,6 +96,7 @@ void lane_schedule(struct lane *lane) {
     if (pipeline_output(pipeline).size > 0) {
         set_state(lane, room_of(lane) > 0 ? LANE_SENDING : LANE_WAITING);
     } else if (next != NULL) {
+        lane->size_class = turns_class_of(next->body_size);
         set_state(lane, admit(lane, next));
     } else {
         bool is_in_use = lane->is_permanent || pipeline_in_flight(pipeline) > 0;
@@ -223,10 +226,22 @@ struct pipeline *lane_new_watch(struct connection *connection, struct ikv_watch 
     return &lane->pipeline;
 }
 
+bool lanes_put_ping(struct connection *connection) {
+    static const char *const ping[] = {"PING"};
+    struct lane *lane = lane_new(connection, PURPOSE_COUNT);
+    if (lane == NULL || !pipeline_put_internal(&lane->pipeline, ENTRY_SETTING, 0, 1, ping)) {
+        return false;
+    }
+    lane_schedule(lane);
+    return true;
+}
+
 /* Other projects depend on the library's own requests, so those have separate lanes. */
 static uint64_t key_of(const struct request *request) {
-    uint64_t name_id = request->project != NULL ? request->project->identity->name_id : 0;
-    return name_id | (uint64_t)request->purpose << 60 | (uint64_t)request->is_internal << 63;
+    uint64_t name_id =
+        request->project != NULL ? request->project->identity->name_id : request->named_project;
+    return (name_id & UINT64_MAX >> 4) | (uint64_t)request->purpose << 60 |
+           (uint64_t)request->is_internal << 63;
 }
 
 void lanes_push(struct connection *connection, struct request *request) {
@@ -240,7 +255,8 @@ void lanes_push(struct connection *connection, struct request *request) {
             return;
         }
         /* The server keeps state for a series of node commands, such as an archiver's. */
-        lane->is_permanent = request->project == NULL && !request->is_internal;
+        lane->is_permanent =
+            request->project == NULL && request->named_project == 0 && !request->is_internal;
         hash_table_insert(&connection->lanes.by_key, &lane->key_node, key);
     }
     request_wait(request, &lane->pipeline.pending);
@@ -289,13 +305,20 @@ void lanes_close_unused(struct connection *connection) {
 
 /* --- frames ----------------------------------------------------------------------------------- */
 
+/* Only small requests share a turn. */
+static bool fits_turn(const struct lane *lane, const struct request *request) {
+    return pipeline_output(&lane->pipeline).size == 0 ||
+           (lane->size_class == 0 && turns_class_of(request->body_size) == 0);
+}
+
 /* Requests stay pending until they can be sent, so that a timeout leaves their outcome known. */
 static bool take_turn(struct lane *lane) {
     struct pipeline *pipeline = &lane->pipeline;
     size_t room = room_of(lane);
     struct request *request;
-    while ((request = pipeline_next_pending(pipeline, room)) != NULL &&
+    while ((request = pipeline_next_pending(pipeline, room)) != NULL && fits_turn(lane, request) &&
            admit(lane, request) == LANE_SENDING) {
+        lane->size_class = turns_class_of(request->body_size);
         if (!put_request(lane, request)) {
             return false;
         }
@@ -308,24 +331,26 @@ static bool take_turn(struct lane *lane) {
         lane->is_open = true;
         lane->flow.sent += (uint32_t)size;
         pipeline_consume(pipeline, size);
+        turns_charge(&pipeline->connection->lanes.senders, size);
     }
     set_state(lane, LANE_WAITING);
     lane_schedule(lane);
     return true;
 }
 
-static struct list_node *next_turn(const struct lanes *lanes) {
+static struct list_node *next_turn(struct lanes *lanes) {
     bool has_budget_again = lanes->charged < lanes->budget && !list_empty(&lanes->over_budget);
-    return list_first(has_budget_again ? &lanes->over_budget : &lanes->senders);
+    return has_budget_again ? list_first(&lanes->over_budget) : turns_next(&lanes->senders);
 }
 
 bool lanes_fill_output(struct connection *connection, size_t max_output) {
     struct lanes *lanes = &connection->lanes;
-    if (!list_empty(&lanes->senders)) {
+    if (turns_next(&lanes->senders) != NULL) {
         lanes_close_unused(connection); /* These frames then need no packet of their own. */
     }
-    while (next_turn(lanes) != NULL && connection->pipeline.out.size < max_output) {
-        if (!take_turn(LIST_ENTRY(next_turn(lanes), struct lane, link))) {
+    struct list_node *next;
+    while (connection->pipeline.out.size < max_output && (next = next_turn(lanes)) != NULL) {
+        if (!take_turn(LIST_ENTRY(next, struct lane, link))) {
             return false;
         }
     }

@@ -30,10 +30,11 @@ struct lane {
     struct hash_node key_node; /* unused by a watch */
     struct list_node link;
     enum lane_state state;
-    enum purpose purpose; /* PURPOSE_COUNT for a watch */
+    enum purpose purpose; /* PURPOSE_COUNT for a watch or a PING */
     bool is_open;         /* at the server */
     bool is_permanent;
-    size_t charged; /* its part of lanes.charged */
+    unsigned size_class; /* of the request that is being sent, or else of the next; see turns.h */
+    size_t charged;      /* its part of lanes.charged */
     struct frame_flow flow;
     struct lane_context context;
 };
@@ -48,6 +49,8 @@ static inline struct lane *lane_of(struct pipeline *pipeline) {
 void lanes_start(struct connection *connection, uint32_t max_window);
 /* Queues the request in its lane, which is opened if necessary. */
 void lanes_push(struct connection *connection, struct request *request);
+/* Sends a PING in a new lane, and ignores its reply. Returns false if out of memory. */
+bool lanes_put_ping(struct connection *connection);
 /* Frames the lanes' output until the connection's has `max_output` bytes. Returns false if out of
  * memory. */
 bool lanes_fill_output(struct connection *connection, size_t max_output);

@@ -100,7 +100,7 @@ static void wait_for_events(ikv_client *client, int max_wait_ms) {
         timeout_ms = max_wait_ms;
     }
     int n = epoll_wait(client->epoll_fd, events, EVENTS_MAX, timeout_ms);
-    client->now_ms = clock_now_ms();
+    client_update_clock(client);
     handle_events(client, events, n);
     if (client->catch_up_polls == 0 && (n < 0 || client->now_ms - before_ms >= PAUSE_MS)) {
         client->catch_up_polls = CATCH_UP_POLLS_MAX;
@@ -262,7 +262,7 @@ static void wait_for_answer(const struct request *request) {
 void loop_execute_request(ikv_client *client, struct request *request, const bool *done) {
     struct client_run run;
     client_begin_run(&run, client);
-    client->now_ms = clock_now_ms();
+    client_update_clock(client);
     topology_tick(client);
     list_push(&client->to_route, &request->link);
     run_pending_work(client);

@@ -26,6 +26,7 @@ struct node {
     /* After -STALE, the node is not chosen as the nearest until this time. */
     uint64_t stale_until_ms;
     bool probing;
+    uint64_t probed_ms; /* when the last probe began */
     struct connection *connections[PURPOSE_COUNT];
     unsigned ready;     /* bit mask of the purposes that have an established connection */
     bool has_connected; /* this address has worked at least once */

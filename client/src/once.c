@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "client/src/creation.h"
 #include "client/src/node.h"
 #include "client/src/project.h"
 #include "protocol/health/reason.h"
@@ -13,6 +14,9 @@ enum {
      * 65536. */
     SEQUENCE_WINDOW = 60000,
     SWITCH_MIN_AGE_MS = 1000, /* minimum age of a session before -BUSY causes its replacement */
+    /* A use keeps a session for at least five minutes. The rest is left for a write's retries,
+     * since a session that expires before them leaves its outcome unknown. */
+    UNUSED_MAX_MS = 4 * 60 * 1000,
     CLOSE_TIMEOUT_MS = 250
 };
 
@@ -21,6 +25,7 @@ struct once {
     bool is_expired; /* the server replied -NOSESSION */
     char id[ID_SIZE + 1];
     uint64_t opened_ms;
+    uint64_t used_at_age_ms;     /* the server has renewed the session at this time or later */
     uint64_t next;               /* the next sequence number, starting at 1 */
     struct list_node pending;    /* incomplete requests, ordered by sequence number */
     struct ikv_project *project; /* the project that opened the session; holds a reference */
@@ -34,20 +39,36 @@ static void once_unref(struct once *once) {
     }
 }
 
+static void on_slow_opening(struct timer *timer, uint64_t now_ms);
+
 /* Initializes the entry on first use, so that unused entries occupy no physical memory. */
 static struct shard_writes *writes_of(ikv_client *client, unsigned number) {
     struct shard_writes *shard = &client->shards[number];
     if (shard->client == NULL) {
         shard->client = client;
         list_init(&shard->waiting);
+        timer_init(&shard->slow_opening_timer, on_slow_opening);
     }
     return shard;
 }
 
 /* --- opening sessions ------------------------------------------------------------------------- */
 
-static void install_session(struct shard_writes *shard, const ikv_value *value,
-                            struct ikv_project *project) {
+struct opening {
+    struct shard_writes *shard;
+    struct ikv_project *project; /* holds a reference */
+    uint64_t started_at_age_ms;
+};
+
+static bool has_session(const struct shard_writes *shard) {
+    const struct once *once = shard->once;
+    return once != NULL && !once->is_expired &&
+           shard->client->age_ms < once->used_at_age_ms + UNUSED_MAX_MS;
+}
+
+static void install_session(const struct opening *opening, const ikv_value *value) {
+    struct shard_writes *shard = opening->shard;
+    struct ikv_project *project = opening->project;
     struct once *once = calloc(1, sizeof *once);
     if (once == NULL) {
         return; /* the waiting writes will open another session */
@@ -56,6 +77,7 @@ static void install_session(struct shard_writes *shard, const ikv_value *value,
     once->next = 1;
     once->shard = shard;
     once->opened_ms = shard->client->now_ms;
+    once->used_at_age_ms = opening->started_at_age_ms;
     memcpy(once->id, value->data, value->size);
     project_ref(project);
     once->project = project;
@@ -70,7 +92,8 @@ static void install_session(struct shard_writes *shard, const ikv_value *value,
 static void refuse_waiting(struct shard_writes *shard, const struct identity *only, int error,
                            const char *text) {
     LIST_EACH_SAFE(struct request, request, &shard->waiting, link) {
-        if (only == NULL || request->project->identity == only) {
+        if ((only == NULL || request->project->identity == only) &&
+            !creation_recover(request, text)) {
             request_end(request, error, text);
         }
     }
@@ -126,22 +149,20 @@ static void on_open_error(struct shard_writes *shard, const struct identity *ide
     }
 }
 
-struct opening {
-    struct shard_writes *shard;
-    struct ikv_project *project; /* holds a reference */
-};
-
 static void on_open_reply(void *data, ikv_reply *reply) {
     struct opening *opening = data;
     struct shard_writes *shard = opening->shard;
     ikv_client *client = shard->client;
     const ikv_value *value = ikv_reply_value(reply);
-    shard->opening = false;
+    opening->project->identity->n_shared_requests--;
+    if (--shard->n_openings == 0) {
+        timer_disarm(&shard->slow_opening_timer);
+    }
     if (!client->stopping) {
         if (ikv_reply_error(reply) != IKV_OK) {
             on_open_error(shard, opening->project->identity, reply);
         } else if (value->type == IKV_STRING && value->size >= 1 && value->size <= ID_SIZE) {
-            install_session(shard, value, opening->project);
+            install_session(opening, value);
         } else {
             client_note_failure(
                 client, IKV_ERR_PROTOCOL,
@@ -156,10 +177,9 @@ static void on_open_reply(void *data, ikv_reply *reply) {
     free(opening);
 }
 
-static void open_session(struct shard_writes *shard) {
+static void open_session(struct shard_writes *shard, struct ikv_project *project) {
     ikv_client *client = shard->client;
     ikv_bytes argv[] = {ikv_text("ONCE"), ikv_text("OPEN")};
-    struct ikv_project *project = request_pick_project(&shard->waiting);
     struct opening *opening = malloc(sizeof *opening);
     struct request *request = opening != NULL ? request_new(project, 2, argv) : NULL;
     if (request == NULL) {
@@ -167,12 +187,31 @@ static void open_session(struct shard_writes *shard) {
         return; /* the next write tries again */
     }
     project_ref(project);
-    *opening = (struct opening){.shard = shard, .project = project};
+    *opening = (struct opening){shard, project, client->age_ms};
     request->is_write = true;
     request->retry_safe = true; /* if the reply is lost, the unused session expires */
     request->fails_on_busy = true;
-    shard->opening = true;
+    project->identity->n_shared_requests++;
+    shard->n_openings++;
+    wheel_arm(&client->wheel, &shard->slow_opening_timer,
+              client->now_ms + CLIENT_SHARED_REQUEST_PATIENCE_MS);
     request_submit_internal(client, request, client->options.timeout_ms, on_open_reply, opening);
+}
+
+static void on_slow_opening(struct timer *timer, uint64_t now_ms) {
+    struct shard_writes *shard = LIST_ENTRY(timer, struct shard_writes, slow_opening_timer);
+    struct ikv_project *project = has_session(shard) ? NULL : request_pick_project(&shard->waiting);
+    wheel_arm(&shard->client->wheel, timer, now_ms + CLIENT_SHARED_REQUEST_PATIENCE_MS);
+    if (project != NULL && project->identity->n_shared_requests == 0) {
+        open_session(shard, project);
+    }
+}
+
+static void wait_for_session(struct shard_writes *shard, struct request *request) {
+    request_wait(request, &shard->waiting);
+    if (!has_session(shard) && shard->n_openings == 0) {
+        open_session(shard, request_pick_project(&shard->waiting));
+    }
 }
 
 /* --- sequence numbers ------------------------------------------------------------------------- */
@@ -186,6 +225,7 @@ static void assign_sequence(struct once *once, struct request *request) {
     once->refs++;
     request->once = once;
     request->sequence = once->next++;
+    request->numbered_at_age_ms = request->client->age_ms;
     list_push(&once->pending, &request->once_link);
 }
 
@@ -221,18 +261,14 @@ enum once_status once_prepare(struct request *request) {
     }
     struct shard_writes *shard = writes_of(client, shard_id);
     struct once *once = shard->once;
-    if (once != NULL && !once->is_expired &&
-        once->next - lowest_pending_sequence(once) < SEQUENCE_WINDOW) {
+    if (has_session(shard) && once->next - lowest_pending_sequence(once) < SEQUENCE_WINDOW) {
         assign_sequence(once, request);
         return ONCE_READY;
     }
-    request_wait(request, &shard->waiting);
     if (once != NULL && is_held_by_other_project(once, request)) {
         retire(once);
     }
-    if ((shard->once == NULL || shard->once->is_expired) && !shard->opening) {
-        open_session(shard);
-    }
+    wait_for_session(shard, request);
     return ONCE_WAIT;
 }
 
@@ -253,6 +289,13 @@ void once_release(struct request *request) {
     for (; room > 0 && !list_empty(&shard->waiting); room--) {
         struct request *first = LIST_ENTRY(list_first(&shard->waiting), struct request, link);
         request_park(first, 0);
+    }
+}
+
+void once_note_use(const struct request *request) {
+    struct once *once = request->once;
+    if (once != NULL && once->used_at_age_ms < request->numbered_at_age_ms) {
+        once->used_at_age_ms = request->numbered_at_age_ms;
     }
 }
 
@@ -278,10 +321,7 @@ bool once_switch_session(struct request *request, const char *text) {
         request_park(request, 0);
         return true;
     }
-    request_wait(request, &shard->waiting);
-    if (!shard->opening) {
-        open_session(shard);
-    }
+    wait_for_session(shard, request);
     return true;
 }
 

@@ -1,9 +1,10 @@
 /* Idempotent writes (ONCE). Each shard stores the results of a session's writes by sequence number,
  * so a retried write returns its first result instead of being applied again.
  *
- * The first write to a shard opens a session. A write keeps its session and sequence number across
- * retries. An attempt that fails with -NOSESSION had no effect. If an earlier attempt may have been
- * applied, the outcome stays unknown; otherwise the write is retried in a new session.
+ * The first write to a shard opens a session, and so does the first after a long pause. A write
+ * keeps its session and sequence number across retries. An attempt that fails with -NOSESSION had
+ * no effect. If an earlier attempt may have been applied, the outcome stays unknown; otherwise the
+ * write is retried in a new session.
  *
  * A split copies every session to the child shard, so writes in flight stay idempotent there. New
  * writes to the moved projects open a separate session in the child. Sharing one would be fragile:
@@ -22,6 +23,8 @@ enum once_status {
 enum once_status once_prepare(struct request *request);
 /* Detaches a request from its session, which allows the server to discard the stored result. */
 void once_release(struct request *request);
+/* Records that the request has succeeded, which has renewed its session. */
+void once_note_use(const struct request *request);
 /* Marks the request's session as expired, so that once_prepare() assigns a new one. */
 void once_mark_expired(struct request *request);
 /* These count and append the ONCE arguments that precede the command. */

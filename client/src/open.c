@@ -163,7 +163,7 @@ static ikv_client *client_new(void) {
     client->epoll_fd = -1;
     client->wake_fd = -1;
     client->next_identity = 1;
-    client->now_ms = clock_now_ms();
+    client_update_clock(client);
     init_lists(client);
     wheel_init(&client->wheel, client->now_ms);
     prng_seed(&client->prng, make_seed(client));

@@ -556,6 +556,7 @@ static int call_node(ikv_client *client, const char *node, size_t argc, const ik
     struct request *request = request_new(NULL, argc, argv);
     if (request != NULL) {
         request->control = true;
+        request->named_project = call_named_project(argc, argv);
         request->refuses_tokens = !call_may_use_any_token(argc, argv);
         request->retry_safe = kind == CALL_READS || kind == CALL_QUERIES_NODE;
         if (node != NULL) {

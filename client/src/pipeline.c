@@ -177,6 +177,12 @@ struct slice pipeline_output(const struct pipeline *pipeline) {
 }
 
 void pipeline_consume(struct pipeline *pipeline, size_t size) {
+    /* No reply can be late before its request has been sent. */
+    if (pipeline_in_flight(pipeline) == 1 ||
+        (pipeline_in_flight(pipeline) > 1 &&
+         pipeline->sent < entry_at(pipeline, pipeline->ring_head + 1)->start)) {
+        pipeline->silent_since_ms = pipeline->client->now_ms;
+    }
     pipeline->sent += size;
     if (pipeline->out.size > 0) {
         consume_out(pipeline, size);

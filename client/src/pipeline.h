@@ -14,7 +14,7 @@ enum entry_kind {
     ENTRY_AUTHORISE,      /* an AUTH or PROJECT USE whose requests wait for its reply */
     ENTRY_USE,            /* selects a supported database, so it must succeed */
     ENTRY_SELECT,         /* finds out whether the server supports databases */
-    ENTRY_SETTING,        /* changes a setting; errors are ignored because they only cost speed */
+    ENTRY_SETTING,        /* a setting or a PING, whose errors are harmless */
     ENTRY_PRIMING_READ    /* a linearizable read that advances the session token; see
                              put_priming_read() */
 };

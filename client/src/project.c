@@ -25,6 +25,7 @@ static struct identity *identity_new(const char *name, const char *token) {
     memcpy(identity->name, name, size);
     identity->slot = slot_of(slice_of(identity->name));
     identity->refs = 1;
+    list_init(&identity->awaiting_creation);
     if (token != NULL) {
         identity->token = strdup(token);
         if (identity->token == NULL) {
@@ -175,8 +176,18 @@ int ikv_project_select(ikv_project *project, unsigned database, ikv_project **se
                                  project->level, project->max_stale_ms, selected);
     if (*selected != NULL) {
         (*selected)->database = (int)database;
+        (*selected)->creates = project->creates;
     }
     return error;
+}
+
+int ikv_project_create_on_use(ikv_project *project) {
+    if (project == NULL || project->identity->token != NULL) {
+        return message_set(IKV_ERR_INVALID,
+                           "only a handle without a project token can create its project");
+    }
+    project->creates = true;
+    return message_set(IKV_OK, NULL);
 }
 
 void ikv_project_close(ikv_project *project) {

@@ -16,6 +16,10 @@ struct identity {
     atomic_size_t n_bytes;    /* the size of those requests */
     /* Whether its last request has authenticated. Loop thread only. */
     enum { IDENTITY_UNTESTED, IDENTITY_ACCEPTED, IDENTITY_REJECTED } state;
+    /* The topology queries and ONCE OPEN requests in flight in its name. Loop thread only. */
+    unsigned n_shared_requests;
+    bool is_being_created; /* see creation.h; loop thread only */
+    struct list_node awaiting_creation;
     unsigned slot;
     unsigned shard;            /* caches the shard that owns `slot`; loop thread only */
     uint64_t slot_map_version; /* the value of client->slot_map_version when `shard` was cached */
@@ -30,6 +34,7 @@ struct ikv_project {
     enum ikv_level level;
     uint32_t max_stale_ms;
     int database;
+    atomic_bool creates; /* see ikv_project_create_on_use() */
 };
 
 void project_ref(struct ikv_project *project);

@@ -3,6 +3,7 @@
 #include <stdio.h>
 
 #include "client/src/connection.h"
+#include "client/src/health.h"
 #include "client/src/lane.h"
 
 enum {
@@ -22,7 +23,7 @@ static bool receive(struct connection *connection) {
         if (got < CLIENT_READ_BUFFER_SIZE && connection->tls == NULL) {
             connection->reads_left = 0; /* without TLS, a short read means the socket is drained */
         }
-        connection->last_received_ms = client->now_ms;
+        health_on_input(connection);
         connection->unread = slice_make(client->read_buffer, got);
         return true;
     case SOCKET_BLOCKED:

@@ -262,14 +262,24 @@ void request_wait(struct request *request, struct list_node *list) {
     request->state = REQUEST_WAITING;
 }
 
+enum prospect { PROSPECT_BUSY, PROSPECT_REJECTED, PROSPECT_UNTESTED, PROSPECT_ACCEPTED };
+
+static enum prospect prospect_of(const struct ikv_project *project) {
+    const struct identity *identity = project->identity;
+    return identity->n_shared_requests > 0        ? PROSPECT_BUSY
+           : identity->state == IDENTITY_REJECTED ? PROSPECT_REJECTED
+           : identity->state == IDENTITY_UNTESTED ? PROSPECT_UNTESTED
+                                                  : PROSPECT_ACCEPTED;
+}
+
 struct ikv_project *request_pick_project(const struct list_node *waiting) {
     struct ikv_project *best = NULL;
     LIST_EACH(struct request, request, waiting, link) {
         struct ikv_project *project = request->project;
-        if (project != NULL && project->identity->state == IDENTITY_ACCEPTED) {
+        if (project != NULL && prospect_of(project) == PROSPECT_ACCEPTED) {
             return project;
         }
-        if (project != NULL && (best == NULL || best->identity->state == IDENTITY_REJECTED)) {
+        if (project != NULL && (best == NULL || prospect_of(project) > prospect_of(best))) {
             best = project;
         }
     }

@@ -32,9 +32,12 @@ struct request {
     bool is_blocking;       /* the callback only wakes a blocked caller */
     bool refuses_tokens;    /* a node command that would act on the project of a token */
     bool wants_topology;    /* ikv_topology(), which the client answers from its cache */
-    uint32_t commands;      /* number of commands in a transaction, or 0 for a single command */
-    uint32_t argc;          /* number of arguments of a single command */
-    const char *body;       /* encoded arguments, or whole commands of a transaction */
+    /* Identifies the project that a node command names, or is 0. The command waits for that
+     * project's shard, so it must not share a lane with the commands about other projects. */
+    uint64_t named_project;
+    uint32_t commands; /* number of commands in a transaction, or 0 for a single command */
+    uint32_t argc;     /* number of arguments of a single command */
+    const char *body;  /* encoded arguments, or whole commands of a transaction */
     size_t body_size;
     char *body_memory; /* the body's allocation, or NULL if the body follows the struct */
     uint64_t deadline_ms;
@@ -58,6 +61,7 @@ struct request {
     struct once *once; /* holds a reference; may be NULL */
     struct list_node once_link;
     uint64_t sequence;
+    uint64_t numbered_at_age_ms;
 };
 
 /* Encodes a command as a request without validating it, and takes a reference to `project`. Returns
@@ -105,7 +109,8 @@ void request_park(struct request *request, uint64_t delay_ms);
 void request_retry(struct request *request, int error, const char *text);
 /* Moves the request to a wait list. The owner of the list must resume it. */
 void request_wait(struct request *request, struct list_node *list);
-/* Returns the project of a waiting request that is most likely to authenticate, or NULL. */
+/* Returns the project of a waiting request that is most likely to get a prompt answer to a shared
+ * request, or NULL. */
 struct ikv_project *request_pick_project(const struct list_node *waiting);
 /* Runs the callback, and frees the request unless the callback took the reply. Only route.c calls
  * this. */

@@ -3,6 +3,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "client/src/creation.h"
 #include "client/src/errors.h"
 #include "client/src/once.h"
 #include "client/src/project.h"
@@ -411,6 +412,9 @@ static void on_final_error(struct request *request, struct connection *connectio
         request->project->identity->state = IDENTITY_REJECTED;
         switching_forget_identity(connection, request->project);
     }
+    if (creation_recover(request, value->data)) {
+        return;
+    }
     bool is_uncertain = is_outcome_unknown(request) && !classified.proves_no_effect;
     request_end(request, is_uncertain ? IKV_ERR_UNKNOWN_OUTCOME : classified.error, value->data);
 }
@@ -490,6 +494,7 @@ static void on_reply(struct request *request, struct pipeline *pipeline) {
     if (request->project != NULL) {
         request->project->identity->state = IDENTITY_ACCEPTED;
     }
+    once_note_use(request);
     value_move(&pipeline->builder, &request->reply);
     finish(request);
 }

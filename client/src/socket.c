@@ -6,12 +6,15 @@
 #include <netinet/tcp.h>
 #include <stdio.h>
 #include <sys/epoll.h>
+#include <sys/ioctl.h>
 #include <unistd.h>
 
 #include "base/errno_text.h"
 #include "client/src/tls.h"
 
 enum { KEEPALIVE_IDLE_S = 15, KEEPALIVE_INTERVAL_S = 5, KEEPALIVE_PROBES = 3 };
+/* The kernel would otherwise queue megabytes, behind which every other lane would have to wait. */
+enum { UNSENT_MAX_BYTES = 128 * 1024 };
 
 static enum socket_status fail(struct connection *connection, struct socket_failure *failure,
                                int error, const char *what, int errnum) {
@@ -35,12 +38,14 @@ static void set_options(int fd) {
     int idle = KEEPALIVE_IDLE_S;
     int interval = KEEPALIVE_INTERVAL_S;
     int probes = KEEPALIVE_PROBES;
+    int unsent = UNSENT_MAX_BYTES;
     /* Errors are ignored, because these options only improve latency and dead-peer detection. */
     (void)setsockopt(fd, IPPROTO_TCP, TCP_NODELAY, &on, sizeof on);
     (void)setsockopt(fd, SOL_SOCKET, SO_KEEPALIVE, &on, sizeof on);
     (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPIDLE, &idle, sizeof idle);
     (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPINTVL, &interval, sizeof interval);
     (void)setsockopt(fd, IPPROTO_TCP, TCP_KEEPCNT, &probes, sizeof probes);
+    (void)setsockopt(fd, IPPROTO_TCP, TCP_NOTSENT_LOWAT, &unsent, sizeof unsent);
 }
 
 static socklen_t address_size(const struct sockaddr_storage *address) {
@@ -120,11 +125,17 @@ void socket_want_output(struct connection *connection, bool wants) {
     }
 }
 
+size_t socket_unacknowledged_bytes(const struct connection *connection) {
+    int size = 0;
+    return connection->fd >= 0 && ioctl(connection->fd, TIOCOUTQ, &size) == 0 ? (size_t)size : 0;
+}
+
 static enum socket_status send_plain(struct connection *connection, const char *data, size_t size,
                                      size_t *sent, struct socket_failure *failure) {
     ssize_t result = send(connection->fd, data, size, MSG_NOSIGNAL | MSG_DONTWAIT);
     if (result >= 0) {
         *sent = (size_t)result;
+        connection->written_bytes += *sent;
         return SOCKET_OK;
     }
     if (errno == EAGAIN || errno == EWOULDBLOCK || errno == EINTR) {

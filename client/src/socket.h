@@ -32,5 +32,7 @@ enum socket_status socket_receive(struct connection *connection, char *data, siz
                                   size_t *got, struct socket_failure *failure);
 /* Continues the TLS handshake. Returns SOCKET_OK when it is complete. */
 enum socket_status socket_handshake(struct connection *connection, struct socket_failure *failure);
+/* Returns how many of the written bytes the peer has not acknowledged, or 0 if that is unknown. */
+size_t socket_unacknowledged_bytes(const struct connection *connection);
 /* Enables or disables EPOLLOUT for the socket. */
 void socket_want_output(struct connection *connection, bool wants);

@@ -420,7 +420,11 @@ static void handle_reply(const struct query *query, ikv_reply *reply) {
 static void on_query_reply(void *data, ikv_reply *reply) {
     struct query *query = data;
     handle_reply(query, reply);
+    if (query->client->n_topology_queries == 0) {
+        timer_disarm(&query->client->slow_query_timer);
+    }
     if (query->project != NULL) {
+        query->project->identity->n_shared_requests--;
         project_unref(query->project);
     }
     free(query);
@@ -440,6 +444,9 @@ static void query_node(ikv_client *client, const struct node *node) {
                             .is_parallel = !client->topology.known};
     if (query->project != NULL) {
         project_ref(query->project);
+        query->project->identity->n_shared_requests++;
+        wheel_arm(&client->wheel, &client->slow_query_timer,
+                  client->now_ms + CLIENT_SHARED_REQUEST_PATIENCE_MS);
     }
     request->fails_on_busy = true;
     client->n_topology_queries++;
@@ -477,6 +484,20 @@ static void on_timer(struct timer *timer, uint64_t now_ms) {
     LIST_ENTRY(timer, ikv_client, topology_timer)->needs_topology_refresh = true;
 }
 
+/* A node checks a token at the project's shard, which may have no leader. */
+static void on_slow_query(struct timer *timer, uint64_t now_ms) {
+    ikv_client *client = LIST_ENTRY(timer, ikv_client, slow_query_timer);
+    const struct ikv_project *waiting = request_pick_project(&client->awaiting_topology);
+    const struct ikv_project *next = waiting != NULL ? waiting : client->topology_project;
+    wheel_arm(&client->wheel, timer, now_ms + CLIENT_SHARED_REQUEST_PATIENCE_MS);
+    if (next != NULL && next->identity->n_shared_requests == 0) {
+        client->tries_next_token = true;
+        client->needs_topology_refresh = true;
+    } else {
+        client->has_topology_project_failed = true;
+    }
+}
+
 void topology_refresh(ikv_client *client) {
     bool wanted = client->needs_topology_refresh;
     client->needs_topology_refresh = false;
@@ -507,6 +528,7 @@ void topology_tick(ikv_client *client) {
 
 void topology_init(ikv_client *client) {
     timer_init(&client->topology_timer, on_timer);
+    timer_init(&client->slow_query_timer, on_slow_query);
 }
 
 /* --- ikv_topology() --------------------------------------------------------------------------- */

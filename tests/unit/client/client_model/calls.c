@@ -63,6 +63,7 @@ static void complete(struct model_call *call, int error, const ikv_reply *reply)
     REQUIRE(error != IKV_ERR_INVALID && (error != IKV_ERR_PROTOCOL || model.sends_garbage),
             call->label);
     call->is_complete = true;
+    call->completed_ms = clock_now_ms();
     call->error = error;
     model.n_pending--;
     if (call->is_calm) {
@@ -424,6 +425,23 @@ struct model_call *calls_start_write(const struct handle *handle, uint32_t timeo
     struct model_call *call = begin_call(&draft, handle, timeout_ms);
     draft.value.size %= 8;
     REQUIRE(call_set(&draft) == IKV_OK, call->label);
+    return call;
+}
+
+struct model_call *calls_start_upload(const struct handle *handle, size_t size,
+                                      uint32_t timeout_ms) {
+    static const uint8_t zeros[1 << 20];
+    struct draft draft;
+    struct model_call *call = begin_call(&draft, handle, timeout_ms);
+    draft.value = ikv_bytes_of(zeros, size);
+    REQUIRE(call_set(&draft) == IKV_OK, call->label);
+    return call;
+}
+
+struct model_call *calls_start_read(const struct handle *handle) {
+    struct draft draft;
+    struct model_call *call = begin_call(&draft, handle, 0);
+    REQUIRE(call_get(&draft) == IKV_OK, call->label);
     return call;
 }
 

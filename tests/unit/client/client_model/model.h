@@ -25,6 +25,7 @@ struct context {
     unsigned database;
     enum ikv_level level;
     unsigned max_stale_ms;
+    bool creates;
 };
 
 struct handle {
@@ -44,6 +45,7 @@ struct model_call {
     bool is_idempotent;
     bool needs_leader;
     bool exceeds_quota;
+    bool found_no_project;
     bool is_calm;  /* It started after the client had time to recover. */
     bool is_alone; /* No other call is pending while it runs. */
     uint64_t deadline_ms;
@@ -57,6 +59,7 @@ struct model_call {
     bool is_held;             /* The nodes tell it to try again for as long as this is set. */
     const void *session;      /* the ONCE session in which it was executed */
     bool is_complete;
+    uint64_t completed_ms;
     int error;
 };
 
@@ -119,8 +122,12 @@ struct model {
     struct split splits[MODEL_SPLITS_MAX];
     unsigned n_splits;
     bool loses_replies;
-    const char *outage_error; /* If this is set, the nodes refuse everything with it. */
-    unsigned slow_project;    /* the project whose requests take SLOW_MS, or 0 */
+    const char *outage_error;     /* If this is set, the nodes refuse everything with it. */
+    unsigned slow_project;        /* the project whose requests take SLOW_MS, or 0 */
+    unsigned slow_login;          /* the project whose token takes SLOW_MS to check, or 0 */
+    unsigned upload_bytes_per_ms; /* of each connection, or 0 for no limit */
+    bool is_missing[PROJECTS_MAX + 1];
+    bool was_found_missing[PROJECTS_MAX + 1];
     struct handle handles[HANDLES];
     struct model_call *calls;
     unsigned n_calls;
@@ -168,6 +175,14 @@ static inline void require_context(const struct context *actual, const struct co
 void network_start(void);
 /* Advances the clock, and lets the nodes receive, execute and send. */
 void network_step(unsigned elapsed_ms);
+/* The existing connections carry nothing more, but neither side is told. */
+void network_drop_silently(void);
+/* Lets time pass without a step. If the client's machine is suspended, its monotonic clock stops.
+ */
+void network_pause(unsigned duration_s, bool is_suspended);
+/* The time of the nodes, which includes those pauses. */
+uint64_t network_now_ms(void);
+unsigned network_count_connects(void);
 unsigned network_count_connections(void);
 unsigned network_count_lanes(void);
 
@@ -187,6 +202,9 @@ void nodes_execute(struct stream *stream, unsigned argc, const struct slice *arg
 void calls_start_one(bool may_block);
 void calls_start_on(const struct handle *handle, bool may_block);
 struct model_call *calls_start_write(const struct handle *handle, uint32_t timeout_ms);
+struct model_call *calls_start_upload(const struct handle *handle, size_t size,
+                                      uint32_t timeout_ms);
+struct model_call *calls_start_read(const struct handle *handle);
 
 /* watches.c */
 void watches_start(void);

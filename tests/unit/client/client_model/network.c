@@ -27,6 +27,7 @@ struct channel {
 
 struct wire {
     int fd; /* -1 after either side has closed the connection */
+    bool is_dropped;
     struct peer peer;
     struct list_node channels;
     struct frame_decoder decoder;
@@ -37,6 +38,8 @@ ssize_t __real_send(int fd, const void *data, size_t size, int flags);
 
 static struct wire *wires[WIRES_MAX];
 static unsigned n_wires;
+static unsigned n_connects;
+static uint64_t paused_until_ms;
 
 static struct channel *channel_new(struct wire *wire, uint32_t lane) {
     static const struct resp_limits limits = {
@@ -125,10 +128,13 @@ static void on_frame(struct wire *wire, const struct frame *frame) {
     }
 }
 
-static void receive(struct wire *wire) {
+static void receive(struct wire *wire, unsigned elapsed_ms) {
     static uint8_t bytes[1 << 16];
-    ssize_t size;
-    while ((size = read(wire->fd, bytes, sizeof bytes)) > 0) {
+    size_t left = model.upload_bytes_per_ms > 0 ? model.upload_bytes_per_ms * elapsed_ms : SIZE_MAX;
+    ssize_t size = 0;
+    while (left > 0 &&
+           (size = read(wire->fd, bytes, left < sizeof bytes ? left : sizeof bytes)) > 0) {
+        left -= (size_t)size;
         struct slice input = slice_make(bytes, (size_t)size);
         struct frame frame;
         enum frame_status status;
@@ -141,7 +147,7 @@ static void receive(struct wire *wire) {
         }
         REQUIRE(status == FRAME_INCOMPLETE, "framing");
     }
-    if (size == 0 || errno != EAGAIN) {
+    if (left > 0 && (size == 0 || errno != EAGAIN)) {
         cut(wire);
     }
 }
@@ -210,7 +216,7 @@ static void step_wire(struct wire *wire) {
     if (model.nodes[wire->peer.node].state == NODE_DOWN) {
         cut(wire);
     }
-    if (model.nodes[wire->peer.node].state == NODE_SILENT && wire->fd >= 0) {
+    if ((model.nodes[wire->peer.node].state == NODE_SILENT || wire->is_dropped) && wire->fd >= 0) {
         return;
     }
     LIST_EACH_SAFE(struct channel, channel, &wire->channels, link) {
@@ -224,7 +230,30 @@ static void step_wire(struct wire *wire) {
 }
 
 void network_start(void) {
-    frozen_ms = START_MS;
+    frozen_ms = paused_until_ms = START_MS;
+}
+
+void network_drop_silently(void) {
+    for (unsigned i = 0; i < n_wires; i++) {
+        wires[i]->is_dropped = true;
+    }
+}
+
+void network_pause(unsigned duration_s, bool is_suspended) {
+    if (is_suspended) {
+        suspended_s += duration_s;
+    } else {
+        frozen_ms += (uint64_t)duration_s * 1000;
+    }
+    paused_until_ms = frozen_ms;
+}
+
+uint64_t network_now_ms(void) {
+    return frozen_ms + (uint64_t)suspended_s * 1000;
+}
+
+unsigned network_count_connects(void) {
+    return n_connects;
 }
 
 void network_step(unsigned elapsed_ms) {
@@ -241,7 +270,7 @@ void network_step(unsigned elapsed_ms) {
     for (unsigned i = 0; i < n; i++) {
         struct wire *wire = wires[i];
         if (polled[i].revents != 0) {
-            receive(wire);
+            receive(wire, elapsed_ms);
         }
         step_wire(wire);
         if (list_empty(&wire->channels)) {
@@ -292,6 +321,7 @@ int __wrap_connect(int fd, const struct sockaddr_in *address, socklen_t size) {
     list_init(&wire->channels);
     channel_new(wire, 0);
     wires[n_wires++] = wire;
+    n_connects++;
     return 0;
 }
 
@@ -301,7 +331,7 @@ int __wrap_epoll_wait(int fd, struct epoll_event *events, int max_events, int ti
         if (n != 0 || (timeout_ms >= 0 && waited_ms >= timeout_ms)) {
             return n;
         }
-        REQUIRE(frozen_ms < START_MS + 600000, "a blocking call never returns");
+        REQUIRE(frozen_ms < paused_until_ms + 600000, "a blocking call never returns");
         network_step(4);
     }
 }

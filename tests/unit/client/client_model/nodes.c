@@ -3,10 +3,11 @@
 #include "protocol/frame.h"
 #include "tests/unit/client/client_model/model.h"
 
-enum { SESSIONS_MAX = 1024 };
+enum { SESSIONS_MAX = 1024, SESSION_KEPT_MS = 5 * 60 * 1000 };
 
 struct once_session {
     bool is_expired;
+    uint64_t used_ms;
     unsigned done;
     unsigned n_owners;
     unsigned *owners; /* the ID of the call that has each sequence number */
@@ -59,6 +60,32 @@ static const char *draw_refusal(void) {
     return draw_fault() ? errors[draw(draw(2) ? 6 : sizeof errors / sizeof errors[0])] : NULL;
 }
 
+/* Returns true if it has replied that the stream's project does not exist. */
+static bool refuse_missing_project(struct stream *stream) {
+    unsigned project = stream->context.project;
+    if (model.is_missing[project]) {
+        model.was_found_missing[project] = true;
+        buffer_printf(&stream->out, "-NOPROJECT there is no project 'p%u'\r\n", project);
+    }
+    return model.is_missing[project];
+}
+
+static void create_project(struct stream *stream, unsigned project) {
+    REQUIRE(model.was_found_missing[project], "an existing project costs no request");
+    if (model.is_missing[project]) {
+        say(stream, draw_fault() ? "-UNCERTAIN executed" : "+OK");
+    } else {
+        buffer_printf(&stream->out, "-ERR project 'p%u' exists already\r\n", project);
+    }
+    model.is_missing[project] = false;
+}
+
+static void delay_if_slow(struct stream *stream, unsigned project) {
+    if (model.slow_project != 0 && project == model.slow_project) {
+        stream->silent_until_ms = clock_now_ms() + SLOW_MS;
+    }
+}
+
 /* --- requests --------------------------------------------------------------------------------- */
 
 static struct model_call *find_call(struct slice request) {
@@ -83,7 +110,7 @@ static void check_context(const struct stream *stream, const struct model_call *
     }
     if (context->level != IKV_LINEARIZABLE ||
         (call->is_calm && !call->needs_leader && call->replica_error == NULL &&
-         model.lacks != LACKS_TOPOLOGY)) {
+         !call->found_no_project && model.lacks != LACKS_TOPOLOGY)) {
         REQUIRE(context->level == call->context.level, call->label);
         REQUIRE(context->max_stale_ms == call->context.max_stale_ms, call->label);
     }
@@ -142,6 +169,8 @@ static const char *check_once(const struct once_prefix *once, const struct model
     REQUIRE(*owner == call->id || (*owner == 0 && call->session != session), call->label);
     *owner = call->id;
     session->is_expired |= draw_fault() && draw(4) == 0;
+    session->is_expired |= network_now_ms() >= session->used_ms + SESSION_KEPT_MS;
+    session->used_ms = network_now_ms();
     if (session->is_expired) {
         return "-NOSESSION expired";
     }
@@ -179,8 +208,10 @@ static void run_request(struct stream *stream, const struct once_prefix *once) {
     unsigned leader = cluster_leader_of(stream->context.project);
     check_context(stream, call);
     check_order(stream, call);
-    if (model.slow_project != 0 && call->context.project == model.slow_project) {
-        stream->silent_until_ms = clock_now_ms() + SLOW_MS;
+    delay_if_slow(stream, call->context.project);
+    if (refuse_missing_project(stream)) {
+        call->found_no_project = true;
+        return;
     }
     const char *error = check_once(once, call);
     if (error != NULL || (error = draw_refusal()) != NULL) {
@@ -237,6 +268,9 @@ static void set_context(struct stream *stream, unsigned argc, const struct slice
             stream->is_resumed = slice_equal_nocase(argv[i], "RESUMED");
         }
     }
+    if (model.slow_login != 0 && number_in(argv[2]) == model.slow_login) {
+        stream->silent_until_ms = clock_now_ms() + SLOW_MS;
+    }
     stream->context_id = ++n_contexts;
     stream->context_error = log_in(stream, number_in(argv[2]), token);
 }
@@ -287,6 +321,15 @@ static const char *change_state(struct stream *stream, unsigned argc, const stru
 
 /* --- dispatch --------------------------------------------------------------------------------- */
 
+static void open_session(struct stream *stream) {
+    delay_if_slow(stream, stream->context.project);
+    if (!refuse_missing_project(stream)) {
+        REQUIRE(n_sessions < SESSIONS_MAX, "sessions");
+        sessions[n_sessions].used_ms = network_now_ms();
+        buffer_printf(&stream->out, "$8\r\n%08u\r\n", n_sessions++);
+    }
+}
+
 static void run_command(struct stream *stream, unsigned argc, const struct slice *argv,
                         const struct once_prefix *once) {
     struct peer *peer = stream->peer;
@@ -312,8 +355,12 @@ static void run_command(struct stream *stream, unsigned argc, const struct slice
     } else if (is(stream, "ONCE OPEN ") && draw_garbage()) {
         buffer_printf(&stream->out, draw(2) ? ":%d\r\n" : "$65\r\n%065d\r\n", 1);
     } else if (is(stream, "ONCE OPEN ")) {
-        REQUIRE(n_sessions < SESSIONS_MAX, "sessions");
-        buffer_printf(&stream->out, "$8\r\n%08u\r\n", n_sessions++);
+        open_session(stream);
+    } else if (is(stream, "PROJECT CREATE ")) {
+        create_project(stream, number_in(argv[2]));
+    } else if (is(stream, "PROJECT LIMITS ")) {
+        delay_if_slow(stream, number_in(argv[2]));
+        say(stream, "*0");
     } else if (is(stream, "ONCE CLOSE ")) {
         sessions[number_in(argv[2])].is_expired = true;
         say(stream, "+OK");

@@ -8,7 +8,7 @@
 #include "tests/unit/client/client_model/model.h"
 #include "tests/unit/test.h"
 
-enum { RECOVERY_MS = 20000, IDLE_MS = 3000, TOPOLOGY_MS = 2500 };
+enum { PAUSE_S = 11 * 60, RECOVERY_MS = 20000, IDLE_MS = 3000, TOPOLOGY_MS = 2500 };
 /* The client closes the idle lanes beyond 256 when it next sends. */
 enum { BATCH = 60, IDLE_LANES_MAX = 256 + 3 * BATCH, LANE_EXEMPT_BYTES = 18 * 1024 };
 
@@ -144,6 +144,10 @@ static void reopen_handle_as(struct handle *handle, unsigned project, enum ikv_l
     assert_int_equal(ikv_project_open(model.client, name, token[0] != 0 ? token : NULL,
                                       context->level, context->max_stale_ms, &first),
                      IKV_OK);
+    context->creates = context->token == 0 && draw(2);
+    if (context->creates) {
+        assert_int_equal(ikv_project_create_on_use(first), IKV_OK);
+    }
     assert_int_equal(ikv_project_select(first, context->database, &handle->project), IKV_OK);
     ikv_project_close(first);
 }
@@ -226,6 +230,9 @@ static void disturb_cluster(void) {
         model.leader = draw(NODES + 1);
     }
     cluster_change();
+    if (draw(10) == 0) {
+        model.is_missing[1 + draw(PROJECTS)] = draw(2);
+    }
     if (draw(50) == 0) {
         run_outage();
     }
@@ -267,6 +274,7 @@ static void run_slow_project(void) {
 
 static void run_recovery(void) {
     model.fault_period = 0;
+    memset(model.is_missing, 0, sizeof model.is_missing);
     model.leader = 1 + draw(NODES - 1);
     for (unsigned i = 1; i <= NODES; i++) {
         model.nodes[i].state = i == NODES && draw(3) == 0 ? NODE_DOWN : NODE_UP;
@@ -296,6 +304,39 @@ static void run_recovery(void) {
     /* Each node keeps its lane for node commands. */
     REQUIRE(network_count_lanes() <= NODES, "idle");
     REQUIRE(network_count_connections() <= NODES * 4 + 2, "idle");
+}
+
+static void run_first_use(void) {
+    unsigned project = 1 + draw(PROJECTS);
+    model.is_missing[project] = model.login != LOGIN_TOKENS;
+    for (unsigned i = 0; i < HANDLES; i++) {
+        if (model.handles[i].context.creates) {
+            calls_start_on(&model.handles[i], false);
+        }
+    }
+    run_until_complete();
+    model.is_missing[project] = false;
+}
+
+/* The sessions expire during a long pause. Every call must then succeed, including a write that
+ * cannot be repeated. An idempotent write must also succeed if reads have used the connection
+ * since. */
+static void run_dropped_connections(void) {
+    const struct handle *handle = &model.handles[draw(HANDLES)];
+    bool has_once = model.uses_once && model.lacks != LACKS_ONCE && model.lacks != LACKS_TOPOLOGY;
+    network_pause(PAUSE_S, draw(2));
+    if (has_once && draw(2)) {
+        calls_start_read(handle);
+        run_until_complete();
+        network_drop_silently();
+        calls_start_write(handle, RECOVERY_MS);
+    } else {
+        network_drop_silently();
+        for (unsigned left = 1 + draw(10); left > 0; left--) {
+            calls_start_one(true);
+        }
+    }
+    run_until_complete();
 }
 
 /* Once the client has had time to refresh its topology, it must route every call directly. */
@@ -426,6 +467,9 @@ static void run_random_calls(void) {
     if (model.refreshes_often && model.lacks != LACKS_TOPOLOGY) {
         run_settled();
     }
+    model.is_settled = false;
+    run_first_use();
+    run_dropped_connections();
 }
 
 TEST(random_calls_keep_their_promises) {
@@ -463,6 +507,98 @@ TEST(writes_wait_for_room_in_the_once_window) {
     model.login = LOGIN_NONE;
     model.is_calm = model.is_settled = true;
     run_round(run_full_window);
+}
+
+/* Opens a handle with valid credentials, whatever reopen_handle_as() draws. */
+static const struct handle *open_valid_handle(unsigned project) {
+    struct handle *handle = &model.handles[0];
+    do {
+        reopen_handle_as(handle, project, IKV_LINEARIZABLE);
+    } while (model.login == LOGIN_TOKENS && handle->context.token != 'a');
+    return handle;
+}
+
+static void on_limits(void *data, ikv_reply *reply) {
+    REQUIRE(ikv_reply_error(reply) == IKV_OK, "node command");
+    *(uint64_t *)data = clock_now_ms();
+    model.n_pending--;
+}
+
+static void ask_for_limits(const char *project, uint64_t *answered_ms) {
+    const ikv_bytes argv[] = {ikv_text("PROJECT"), ikv_text("LIMITS"), ikv_text(project)};
+    model.n_pending++;
+    REQUIRE(ikv_node_command_async(model.client, NULL, 3, argv, 0, on_limits, answered_ms) ==
+                IKV_OK,
+            project);
+}
+
+/* A new client's first topology query, or its first ONCE OPEN, is sent in the slow project's name.
+ */
+static void run_slow_first_project(void) {
+    uint64_t slow_ms = 0, other_ms = 0;
+    *(model.login == LOGIN_TOKENS && draw(2) ? &model.slow_login : &model.slow_project) = 1;
+    calls_start_write(open_valid_handle(1), RECOVERY_MS);
+    run_for(40);
+    for (unsigned project = 2; project < 10; project++) {
+        calls_start_write(open_valid_handle(project), SLOW_MS / 2);
+    }
+    run_until_complete();
+    if (model.login != LOGIN_TOKENS) {
+        ask_for_limits("p1", &slow_ms);
+        ask_for_limits("p2", &other_ms);
+        run_until_complete();
+        REQUIRE(other_ms < slow_ms, "node command");
+    }
+}
+
+TEST(a_slow_project_does_not_delay_shared_requests) {
+    uint64_t first = tests_seed();
+    for (uint64_t seed = first; seed < first + tests_rounds(20, 100); seed++) {
+        draw_large_model(seed, true);
+        model.is_calm = true;
+        run_round(run_slow_first_project);
+    }
+}
+
+/* The uploads take much longer than a probe or a stall. */
+static void run_slow_uploads(void) {
+    enum { LONG_MS = 100000, SMALL_WAIT_MS = 1000 };
+    const struct model_call *uploads[40];
+    unsigned n = 8 + draw(32);
+    size_t size = 20000 + draw(draw(2) ? 40000 : 280000);
+    for (unsigned project = 1; project <= 40; project++) {
+        calls_start_write(open_valid_handle(project), 0);
+    }
+    run_until_complete();
+    unsigned connects = network_count_connects();
+    uint64_t began_ms = clock_now_ms();
+    model.upload_bytes_per_ms = 300 + draw(300);
+    for (unsigned i = 0; i < n; i++) {
+        uploads[i] = calls_start_upload(open_valid_handle(1 + i), size, LONG_MS);
+    }
+    run_for(100);
+    calls_start_write(open_valid_handle(40), SMALL_WAIT_MS);
+    while (model.n_pending > 0) {
+        run_for(100);
+    }
+    /* Each upload may share the link with the few that fit in the buffers. */
+    for (unsigned i = 0; i < n; i++) {
+        uint64_t due_ms = began_ms + ((i + 1) * size + 5 * (size < 40000 ? 40000 : size)) /
+                                         model.upload_bytes_per_ms;
+        REQUIRE(uploads[i]->completed_ms <= due_ms && uploads[i]->arrivals == 1, uploads[i]->label);
+    }
+    REQUIRE(network_count_connects() == connects, "no connection is dropped");
+    model.upload_bytes_per_ms = 0;
+}
+
+TEST(uploads_on_a_slow_link_finish_one_after_another) {
+    uint64_t first = tests_seed();
+    for (uint64_t seed = first; seed < first + tests_rounds(6, 40); seed++) {
+        draw_large_model(seed, true);
+        model.is_calm = true;
+        model.leader = 1 + draw(2);
+        run_round(run_slow_uploads);
+    }
 }
 
 TEST(watches_are_limited_per_project_and_in_total) {
