@@ -29,6 +29,14 @@ class Budget {
   }
 
   /**
+   * Whether a call fits, whichever project it belongs to.
+   * @param {number} bytes
+   */
+  hasRoomFor(bytes) {
+    return this.calls < this.#maxCalls && this.bytes + bytes <= this.#maxBytes;
+  }
+
+  /**
    * Returns a function that releases the call's share, or null if the call does not fit. A lone call always fits.
    * @param {string | undefined} project
    * @param {number} bytes

@@ -3,9 +3,9 @@
 
 const check = require('./check.js');
 const { errorOf } = require('./errors.js');
-const { FirstUse } = require('./first-use.js');
 const { addAbortable, commandWords, Kv } = require('./kv.js');
 const { CALL, optionsOf } = require('./options.js');
+const { OrderedLink } = require('./ordered-link.js');
 const { Projects } = require('./projects.js');
 const { Op, StoreEvent } = require('./protocol.js');
 const { declareMethods, INDEXED, resolves, returns } = require('./signatures.js');
@@ -20,13 +20,6 @@ const EVENTS = new Map([
   [StoreEvent.DISCONNECT, ['disconnect', (_, node, reason) => ({ node, reason })]],
   [StoreEvent.LEADER, ['leader', (shard, node) => ({ shard, node: node || null })]],
 ]);
-
-const firstUseOf = (projects, name, mayLag) => new FirstUse((timeout) => projects.usage(name, { timeout }).catch((error) => {
-  if (error.reason !== 'no_project') {
-    throw error;
-  }
-  return projects.create(name, { timeout });
-}), mayLag);
 
 // The base class is a parameter because some runtimes have no EventEmitter.
 const defineStore = (Emitter) => class Store extends Emitter {
@@ -49,8 +42,8 @@ const defineStore = (Emitter) => class Store extends Emitter {
 
   constructor(batch) {
     super();
-    this.#batch = batch;
-    this.#batch.tell = (type, [, shard, , node, message]) => {
+    this.#batch = new OrderedLink(batch);
+    batch.tell = (type, [, shard, , node, message]) => {
       const [name, make] = EVENTS.get(type);
       // What a listener throws is its own matter.
       queueMicrotask(() => this.closed || this.emit(name, make(shard, node, message)));
@@ -86,11 +79,10 @@ const defineStore = (Emitter) => class Store extends Emitter {
     if (this.#batch.closed) {
       throw errorOf(4);
     }
-    const isLeading = consistency === 'linearizable';
-    const firstUse = create ? firstUseOf(this.projects, name, !isLeading) : undefined;
-    const leading = isLeading ? undefined : () => this.project(name, { ...options, consistency: 'linearizable', maxStale: 0 });
+    const leader = consistency === 'linearizable' ? undefined : this.project(name, { token, timeout, values, create });
+    const leading = leader && (() => leader);
     const makeKv = (project) => new Kv(this.#batch, project, name, timeoutMs, { values: form, leading });
-    const kv = this.#batch.openProject({ name, token: token ?? '', consistency, maxStale, firstUse }, makeKv);
+    const kv = this.#batch.openProject({ name, token: token ?? '', consistency, maxStale, create }, makeKv, leader);
     if (this.#dropped) {
       this.#projects.set(identity, new WeakRef(kv));
       this.#dropped.register(kv, identity);

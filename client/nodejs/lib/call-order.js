@@ -1,0 +1,180 @@
+// The order of a handle's calls: a graph in which each pending call waits for the earlier calls that it must not
+// overtake. footprint.js says what a call touches. This module does no I/O.
+'use strict';
+
+// Beyond this many pending keys or prefixes, a prefix is treated like the empty one, so adding a call stays cheap.
+const COMPARISONS_MAX = 256;
+
+/** @typedef {import('./footprint.js').Footprint} Footprint */
+
+class Step {
+  waits = 0; // how many unfinished steps precede this one
+  /** @type {Step[]} */
+  followers = [];
+  isDone = false;
+
+  /** @param {Step | undefined} earlier */
+  waitFor(earlier) {
+    if (earlier !== undefined && !earlier.isDone && earlier.followers.at(-1) !== this) {
+      earlier.followers.push(this);
+      this.waits++;
+    }
+  }
+}
+
+// Stands for calls that do not wait for each other, so that a later call needs one edge instead of one for each.
+class Cohort extends Step {
+  /**
+   * @param {Map<string, Cohort> | undefined} table where the cohort is listed
+   * @param {string} name
+   */
+  constructor(table, name) {
+    super();
+    this.table = table;
+    this.name = name;
+  }
+}
+
+/**
+ * A cohort that has followers takes no further members, because they could keep those followers waiting forever.
+ * @param {Step} member
+ * @param {Cohort | undefined} latest
+ * @param {Map<string, Cohort>} [table]
+ * @param {string} [name]
+ */
+function join(member, latest, table, name = '') {
+  let cohort = latest;
+  if (cohort === undefined || cohort.isDone || cohort.followers.length > 0) {
+    cohort = new Cohort(table, name);
+    cohort.waitFor(latest);
+    table?.set(name, cohort);
+  }
+  cohort.waitFor(member);
+  return cohort;
+}
+
+class CallOrder {
+  /** @type {Map<string, Step>} */
+  #lastByKey = new Map();
+  /** @type {Map<string, Cohort>} */
+  #sharers = new Map(); // by key: the calls since the last one in #lastByKey
+  /** @type {Map<string, Cohort>} */
+  #scans = new Map(); // by prefix
+  /** @type {Step | undefined} */
+  #barrier; // the last call that may write any key
+  /** @type {Cohort | undefined} */
+  #all; // every call except scans and stale reads
+
+  /**
+   * @param {Step} step
+   * @param {Footprint} footprint
+   * @param {boolean} isStale whether the call is an eventual read. Waiting would not make it see earlier writes.
+   */
+  add(step, footprint, isStale) {
+    const { keys, sharedKeys, prefix, writes } = footprint;
+    if (prefix !== undefined && !writes) {
+      this.#addScan(step, prefix, isStale);
+      return;
+    }
+    if (isStale) {
+      keys.forEach((key) => join(step, this.#sharers.get(key), this.#sharers, key));
+      return;
+    }
+    if (prefix === undefined) {
+      this.#addKeys(step, keys, sharedKeys, writes);
+    } else {
+      this.#addBarrier(step);
+    }
+    this.#all = join(step, this.#all);
+  }
+
+  /**
+   * @param {Step} step
+   * @param {string[]} keys
+   * @param {string[]} sharedKeys
+   * @param {boolean} writes
+   */
+  #addKeys(step, keys, sharedKeys, writes) {
+    for (const key of keys) {
+      step.waitFor(this.#lastByKey.get(key) ?? this.#barrier);
+      if (this.#sharers.size > 0) {
+        step.waitFor(this.#sharers.get(key));
+        this.#sharers.delete(key);
+      }
+    }
+    for (const key of sharedKeys) {
+      step.waitFor(this.#lastByKey.get(key) ?? this.#barrier);
+    }
+    if (writes && this.#scans.size > 0) {
+      for (const [prefix, scans] of this.#scans) {
+        const matches = (/** @type {string} */ key) => key.startsWith(prefix);
+        step.waitFor(keys.some(matches) || sharedKeys.some(matches) ? scans : undefined);
+      }
+    }
+    for (const key of keys) {
+      this.#lastByKey.set(key, step);
+    }
+    for (const key of sharedKeys) {
+      join(step, this.#sharers.get(key), this.#sharers, key);
+    }
+  }
+
+  /** @param {Step} step */
+  #addBarrier(step) {
+    step.waitFor(this.#all);
+    for (const table of [this.#sharers, this.#scans]) {
+      table.forEach((cohort) => step.waitFor(cohort));
+      table.clear();
+    }
+    this.#lastByKey.clear();
+    this.#barrier = step;
+  }
+
+  /**
+   * @param {Step} step
+   * @param {string} prefix
+   * @param {boolean} isStale
+   */
+  #addScan(step, prefix, isStale) {
+    if (!isStale && (prefix === '' || this.#lastByKey.size + this.#sharers.size > COMPARISONS_MAX)) {
+      step.waitFor(this.#all);
+    } else if (!isStale) {
+      step.waitFor(this.#barrier);
+      for (const table of [this.#lastByKey, this.#sharers]) {
+        table.forEach((earlier, key) => step.waitFor(key.startsWith(prefix) ? earlier : undefined));
+      }
+    }
+    const name = this.#scans.size < COMPARISONS_MAX || this.#scans.has(prefix) ? prefix : '';
+    join(step, this.#scans.get(name), this.#scans, name);
+  }
+
+  /**
+   * Removes a call that has ended, and whose predecessors have been removed.
+   * @param {Step} step
+   * @param {Footprint} footprint
+   * @param {Step[]} ready receives the calls that no longer wait
+   */
+  remove(step, { keys }, ready) {
+    for (const key of keys) {
+      if (this.#lastByKey.get(key) === step) {
+        this.#lastByKey.delete(key);
+      }
+    }
+    this.#barrier = this.#barrier === step ? undefined : this.#barrier;
+    const ended = [step];
+    for (let done = ended.pop(); done !== undefined; done = ended.pop()) {
+      done.isDone = true;
+      if (done instanceof Cohort && done.table?.get(done.name) === done) {
+        done.table.delete(done.name);
+      }
+      for (const follower of done.followers) {
+        if (--follower.waits === 0) {
+          (follower instanceof Cohort ? ended : ready).push(follower);
+        }
+      }
+      done.followers = [];
+    }
+  }
+}
+
+module.exports = { CallOrder, Step };
