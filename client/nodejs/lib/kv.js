@@ -194,16 +194,16 @@ class Kv {
   }
 
   // What lib/host.js needs to run the requests of a guest. Strings in replies are Buffers.
-  static rawAccess(kv) {
+  static rawAccess(kv, inOrder = kv.#batch.newOrder?.() ?? ((run) => run())) {
     return {
       name: kv.name,
       timeout: kv.#timeout || kv.#batch.timeout,
       values: kv.#encode === rich.encode ? 'rich' : 'json',
-      linearizable: () => Kv.rawAccess(kv.#leading()),
+      linearizable: () => Kv.rawAccess(kv.#leading(), inOrder),
       command: (words, options) => new Promise((resolve, reject) => {
-        kv.#command(words, options, resolve, reject, toSame, Op.COMMAND_BYTES);
+        inOrder(() => kv.#command(words, options, resolve, reject, toSame, Op.COMMAND_BYTES));
       }),
-      transaction: (commands, options) => kv.#streamLink(options).transact(commands),
+      transaction: (commands, options) => inOrder(() => kv.#streamLink(options).transact(commands)),
       watch: (prefix, from, isBarrier) => kv.#watch(prefix, from, undefined, isBarrier),
     };
   }
