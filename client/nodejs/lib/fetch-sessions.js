@@ -34,6 +34,7 @@ class Session {
   id = '';
   isGone = false;
   #usedAt = now();
+  #clockOffset = Date.now() - now(); // grows while the machine is suspended, which now() does not count
 
   /**
    * @param {Pipeline} pipeline
@@ -59,7 +60,8 @@ class Session {
    * @param {number} ms
    */
   lasts(ms) {
-    return !this.isGone && this.#next - this.#lowest < WINDOW && now() + ms <= this.#usedAt + this.#ttl / 2;
+    const suspendedMs = Math.max(0, Date.now() - now() - this.#clockOffset);
+    return !this.isGone && this.#next - this.#lowest < WINDOW && now() + suspendedMs + ms <= this.#usedAt + this.#ttl / 2;
   }
 
   /** @param {number} sentAt when a write that succeeded was sent */

@@ -51,6 +51,15 @@ test('uploads that share a slow link get more time than one alone', async () => 
   assert.equal(requests, 100);
 });
 
+test('the first write after a suspension does not use a session that may have expired', async (context) => {
+  let sessions = 0;
+  const kv = storeWith((_, { body }) => new Response(body.includes('OPEN') ? `$1\r\n${++sessions}\r\n` : `:${JSON.parse(body)[0][1]}\r\n`)).project('p');
+  assert.deepEqual([await kv.incr('n'), await kv.incr('n')], [1, 1]);
+  const later = Date.now() + 600000;
+  context.mock.method(Date, 'now', () => later);
+  assert.deepEqual([await kv.incr('n'), await kv.incr('n')], [2, 2]);
+});
+
 test('the store reports nodes that start and stop responding', async () => {
   let requests = 0;
   const events = [];
