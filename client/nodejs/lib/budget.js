@@ -47,18 +47,26 @@ class Budget {
     if (!fits && this.calls > 0) {
       return null;
     }
-    const count = (/** @type {number} */ sign) => [this, own].forEach((total) => {
-      total.calls += sign;
-      total.bytes += sign * bytes;
-    });
-    count(1);
+    this.#count(own, 1, bytes);
     this.#projects.set(project, own);
     return () => {
-      count(-1);
+      this.#count(own, -1, -bytes);
       if (own.calls === 0) {
         this.#projects.delete(project);
       }
     };
+  }
+
+  /**
+   * @param {{ calls: number, bytes: number }} own
+   * @param {number} calls
+   * @param {number} bytes
+   */
+  #count(own, calls, bytes) {
+    this.calls += calls;
+    this.bytes += bytes;
+    own.calls += calls;
+    own.bytes += bytes;
   }
 }
 

@@ -7,15 +7,23 @@ const COMPARISONS_MAX = 256;
 
 /** @typedef {import('./footprint.js').Footprint} Footprint */
 
+/** @type {Step[]} */
+const NOBODY = [];
+
 class Step {
   waits = 0; // how many unfinished steps precede this one
-  /** @type {Step[]} */
-  followers = [];
+  followers = NOBODY;
   isDone = false;
 
   /** @param {Step | undefined} earlier */
   waitFor(earlier) {
-    if (earlier !== undefined && !earlier.isDone && earlier.followers.at(-1) !== this) {
+    if (earlier === undefined || earlier.isDone) {
+      return;
+    }
+    if (earlier.followers === NOBODY) {
+      earlier.followers = [this]; // An empty array would grow by much more than most steps need.
+      this.waits++;
+    } else if (earlier.followers.at(-1) !== this) {
       earlier.followers.push(this);
       this.waits++;
     }
@@ -172,7 +180,7 @@ class CallOrder {
           (follower instanceof Cohort ? ended : ready).push(follower);
         }
       }
-      done.followers = [];
+      done.followers = NOBODY;
     }
   }
 }

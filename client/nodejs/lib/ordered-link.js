@@ -163,7 +163,8 @@ class OrderedLink {
   add(op, project, timeout, size, valueSize, number, extra, resolve, reject, decode) {
     const handle = project === -1 ? CLUSTER : project;
     const request = new Request(op, this.#parts, this.#counts, size, valueSize, number, extra);
-    const [length, hasBytes] = [this.#size, this.#hasBytes];
+    const length = this.#size;
+    const hasBytes = this.#hasBytes;
     this.#clear();
     const order = handle.order && (this.#guestOrder ?? handle.order);
     const call = new PendingCall(handle, order, request, length, timeout || this.timeout, resolve, reject, decode);

@@ -47,7 +47,11 @@ class Request {
   static transaction(commands) {
     /** @type {Word[]} */
     const parts = [];
-    commands.forEach((words) => words.forEach((word) => parts.push(word)));
+    for (const words of commands) {
+      for (const word of words) {
+        parts.push(word);
+      }
+    }
     return new Request(Op.TRANSACTION, parts, commands.map((words) => words.length), commands.length, 0, 0, 1);
   }
 
@@ -130,7 +134,7 @@ class Request {
       case Op.GET_BYTES:
         return ['GET', key];
       case Op.SET:
-        return [
+        return number === 0 && extra === 0 ? ['SET', key, value] : [
           'SET', key, value, ...expiry, ...(extra & SetFlag.IF_MISSING ? ['NX'] : []),
           ...(extra & SetFlag.IF_EXISTS ? ['XX'] : []), ...(extra & SetFlag.KEEP_TTL ? ['KEEPTTL'] : []),
         ];

@@ -24,14 +24,14 @@ async function handlesOf(context, name) {
 
 // Mixes calls that can share a transaction with calls that cannot.
 const count = (kv, key, i) => (i % 3 === 2
-  ? kv.atomic().sum(key, 1).get(key).commit().then(({ entries }) => entries.get(key).value)
+  ? kv.atomic().sum(key, 1).get(key).commit().then(({ entries }) => entries.get(key)?.value)
   : kv.incr(key));
 
 test('small calls, reads and clear() do not overtake a large write', async (context) => {
   for (const { kv, key } of await handlesOf(context, projectName())) {
     const results = await Promise.all([
       kv.set(key, LARGE), kv.delete(key), kv.has(key),
-      kv.setMany({ other: LARGE, [key]: 1 }), kv.getVersioned(key).then(({ value }) => value), kv.list(key).next(),
+      kv.setMany({ other: LARGE, [key]: 1 }), kv.getVersioned(key).then((entry) => entry?.value), kv.list(key).next(),
       kv.set(key, LARGE), kv.clear(), kv.getMany([key, 'other']), kv.incr(key),
     ]);
     assert.deepEqual(results, [undefined, true, false, undefined, 1, { value: key, done: false }, undefined, undefined, [null, null], 1]);

@@ -18,6 +18,7 @@ const times = (length, make) => Array.from({ length }, (_, i) => make(i));
 
 // Holds each request until the test lets it run.
 class HeldLink {
+  /** @type {{ parts: any[], counts: number[] }} */
   #words = { parts: [], counts: [] };
   server = new MemoryLink('p', undefined, () => 1);
   held = [];
