@@ -268,6 +268,8 @@ export interface ProjectLimits {
   scriptTimeMs?: number | null;
   /** The units of work of one request. */
   maxWork?: number | null;
+  /** Whether Redis clients see a cluster rather than one standalone server. null means the node's configured default. */
+  clusterEnabled?: boolean | null;
   /** Whether a blocking pop is undone unless its delivery is confirmed. Jobs can then run twice. */
   redeliver?: boolean;
   /** The eviction policies by database number, such as `{ 1: 'allkeys-lru' }`. Databases that are left out never evict, and null removes all policies. */
@@ -370,7 +372,7 @@ export interface Kv {
   /** Deletes the key, and resolves to whether it existed. */
   delete(key: string): Promise<boolean>;
   delete(key: string, options?: CallOptions): Promise<boolean>;
-  /** Deletes all keys of the project atomically. It takes no prefix; pass the keys of list() to deleteMany() instead. */
+  /** Deletes all keys of the project atomically. It takes no prefix; see deletePrefix(). */
   clear(options?: CallOptions): Promise<void>;
 
   /** Reads up to 32,000 keys atomically, and returns their values in the same order. */
@@ -382,6 +384,15 @@ export interface Kv {
   ): Promise<void>;
   /** Deletes the keys, and resolves to how many existed. */
   deleteMany(keys: readonly string[], options?: CallOptions): Promise<number>;
+  /**
+   * Deletes the keys that start with `prefix`, which must not be empty, and resolves to their number. It is not atomic,
+   * but deletes every key that exists throughout the call. The timeout applies to each step of up to 1000 keys.
+   */
+  deletePrefix(prefix: string): Promise<number>;
+  deletePrefix(prefix: string, options?: CallOptions): Promise<number>;
+  /** Counts the keys that list() would yield, without reading their values. The timeout applies to each step of up to 1000 keys. */
+  count(prefix?: string): Promise<number>;
+  count(prefix?: string, options?: CallOptions): Promise<number>;
 
   /** Reads the stored bytes as UTF-8 text. Use it for values from other clients that may not be JSON. */
   getText(key: string): Promise<string | null>;
@@ -429,6 +440,12 @@ export interface Kv {
     options?: CallOptions,
   ): Promise<Storable>;
 
+  /**
+   * Resolves to the key's value, which may be a stored null. If the key is missing, one caller in the cluster runs `load`
+   * and stores its result with `ttl`, while the others wait for up to 60 seconds. A `timeout` limits the whole call.
+   */
+  getOrSet<T = any>(key: string, load: () => T | PromiseLike<T>, ttl?: Ttl, options?: CallOptions): Promise<T>;
+
   /** Starts an atomic operation: `const { ok } = await kv.atomic().check('stock', 412).sum('stock', -1).commit()`. */
   atomic(): Atomic;
   /**
@@ -439,7 +456,11 @@ export interface Kv {
   /** Returns the job queue with this name, which is stored in the key `kv:queue:NAME` while it has jobs. */
   queue<T = any>(name: string): Queue<T>;
 
-  /** Increments an integer and resolves to the result, a bigint from 2^53 on. A missing key counts as 0. */
+  /**
+   * Increments an integer and resolves to the result, a bigint from 2^53 on. A missing key counts as 0, and is created
+   * with `ttl`. An existing key keeps its expiry.
+   */
+  incr(key: string, by?: number | bigint, ttl?: Ttl, options?: CallOptions): Promise<number | bigint>;
   incr(key: string, by?: number | bigint, options?: CallOptions): Promise<number | bigint>;
   /** Resolves to the key's value and version, for use with cas(), or to null when the key is missing. */
   getVersioned<T = any>(key: string, options?: CallOptions): Promise<Versioned<T> | null>;
@@ -669,7 +690,7 @@ export class KvError extends Error {
   readonly keys?: readonly string[];
   /** If this is true, the call may succeed later and is safe to retry. */
   readonly retryable: boolean;
-  /** 'unknown' means that the write may have been applied. */
+  /** 'unknown' means that the write, or a part of deletePrefix(), may have been applied. */
   readonly outcome: 'not-done' | 'unknown';
 }
 

@@ -5,6 +5,7 @@ const { onAbort } = require('./abort.js');
 const { Atomic } = require('./atomic.js');
 const check = require('./check.js');
 const { KvError, notJson } = require('./errors.js');
+const { Misses } = require('./get-or-set.js');
 const { KeyChanges } = require('./key-changes.js');
 const { whenKnown } = require('./level.js');
 const { List } = require('./list.js');
@@ -12,9 +13,11 @@ const { LockQueues } = require('./lock-queue.js');
 const { takeLock } = require('./lock.js');
 const { CALL, isRecord, optionsOf, SET, WRITE } = require('./options.js');
 const { Ordered } = require('./ordered.js');
+const { countPrefix, deletePrefix } = require('./prefix.js');
 const { Op, SetFlag } = require('./protocol.js');
 const { Queue } = require('./queue.js');
 const rich = require('./rich.js');
+const { now } = require('./runtime.js');
 const { declareMethods, INDEXED, resolves, returns, WAITING } = require('./signatures.js');
 const { getStream, setStream } = require('./streams.js');
 const { update } = require('./update.js');
@@ -104,6 +107,13 @@ function toExecuted(answers) {
   }
 }
 
+function toAnswers(answers) {
+  toExecuted(answers);
+  return answers;
+}
+
+const toLastAnswer = (answers) => toAnswers(answers).at(-1);
+
 // --- entries of setMany() ----------------------------------------------------------------------
 
 function toEntries(entries, encode) {
@@ -128,6 +138,13 @@ function checkLimits(options) {
   check.signal(signal);
 }
 
+function clearOptions(options) {
+  if (options && (!isRecord(options) || 'prefix' in options)) {
+    throw new TypeError('clear() deletes all keys, and its options must be an object such as { timeout: ... }; to delete the keys with a prefix, use deletePrefix(prefix)');
+  }
+  return options;
+}
+
 // Methods may be passed on: keys.map(kv.get), const { get, set } = kv.
 function bindMethods(kv) {
   for (const name of Object.getOwnPropertyNames(Kv.prototype)) {
@@ -148,6 +165,8 @@ class Kv {
       getMany: resolves('keys, options?', INDEXED),
       setMany: resolves('entries, options?'),
       deleteMany: resolves('keys, options?', INDEXED),
+      deletePrefix: resolves('prefix, options?', INDEXED),
+      count: resolves('prefix?, options?', INDEXED),
       getText: resolves('key, options?', INDEXED),
       setText: resolves('key, value, ttl?, options?'),
       getBytes: resolves('key, options?', INDEXED),
@@ -157,10 +176,11 @@ class Kv {
       getManyText: resolves('keys, options?', INDEXED),
       setManyText: resolves('entries, options?'),
       update: resolves('key, change, ttl?, options?'),
+      getOrSet: resolves('key, load, ttl?, options?'),
       atomic: returns(''),
       lock: resolves('name, options?', WAITING),
       queue: returns('name', INDEXED),
-      incr: resolves('key, by?, options?'),
+      incr: resolves('key, by?, ttl?, options?'),
       getVersioned: resolves('key, options?', INDEXED),
       cas: resolves('key, version, value, ttl?, options?'),
       casDelete: resolves('key, version, options?'),
@@ -181,6 +201,7 @@ class Kv {
   #encode;
   #leading; // gives the same keys, read at the shard's leader
   #lockQueues;
+  #misses;
   #changes;
 
   constructor(batch, project, name, timeout, { values = 'json', leading = () => this } = {}) {
@@ -280,7 +301,7 @@ class Kv {
 
   clear(options) {
     return new Promise((resolve, reject) => {
-      this.#request(Op.CLEAR, '', '', 0, 0, options, resolve, reject, toNothing);
+      this.#request(Op.CLEAR, '', '', 0, 0, clearOptions(options), resolve, reject, toNothing);
     });
   }
 
@@ -360,6 +381,20 @@ class Kv {
       const pieces = () => checked.forEach((key) => this.#batch.piece(key));
       this.#requestPieces(Op.DELETE_MANY, checked.length, pieces, options, resolve, reject, toSame);
     });
+  }
+
+  // --- the keys with a prefix, in several steps ----------------------------------------------------
+
+  async deletePrefix(prefix, options) {
+    if (check.prefix(prefix) === '') {
+      throw new TypeError('deletePrefix() needs a prefix that is not empty; use clear() to delete all keys');
+    }
+    const limits = optionsOf(options);
+    return deletePrefix(this.#leading().#streamLink(limits).ask, this.#streamLink(limits).ask, prefix);
+  }
+
+  async count(prefix, options) {
+    return countPrefix(this.#streamLink(optionsOf(options)).ask, check.prefix(prefix));
   }
 
   // --- values that are not JSON, as other clients write them ---------------------------------------
@@ -455,6 +490,35 @@ class Kv {
     });
   }
 
+  // Resolves to the key's value. If the key is missing, one caller stores the result of load(), and the others wait.
+  async getOrSet(key, load, ttl, options) {
+    check.key(key);
+    if (typeof load !== 'function') {
+      throw new TypeError(`getOrSet() needs a function that returns the value, not ${check.describe(load)}`);
+    }
+    const ttlMs = check.ttl(ttl);
+    const { timeout, signal } = optionsOf(options, WRITE) ?? {};
+    const began = now();
+    const text = (await this.getText(key, { timeout, signal })) ?? (await this.#missesOfKeys().resolve({
+      key, load: async () => this.#encode(await load(), key), ttlMs, began, timeout: check.timeout(timeout), signal,
+    }));
+    return toJson(text, key);
+  }
+
+  #missesOfKeys() {
+    const leading = this.#leading();
+    return (this.#misses ??= new Misses({
+      read: leading.getText,
+      readMany: leading.getManyText,
+      ask: (words, limits) => this.#askNewer(Op.COMMAND, words, limits),
+      transact: (commands, limits) => new Promise((resolve, reject) => {
+        this.#transaction(commands, limits, resolve, reject, toAnswers);
+      }),
+      track: (...lease) => this.#batch.trackLock?.(...lease),
+      changes: leading.#keyChanges(),
+    }));
+  }
+
   // Several keys at once, all or nothing: what it is told, commit() does.
   atomic() {
     const ask = (words, options) => (words[0] === 'ATOMIC' ? this : this.#leading()).#askNewer(Op.COMMAND, words, options);
@@ -489,20 +553,36 @@ class Kv {
     return (this.#changes ??= new KeyChanges((key) => this.#watch(commonPrefix([key]), 0)));
   }
 
-  incr(key, by = 1, options = undefined) {
+  // The options can also take the place of the ttl.
+  incr(key, by = 1, ttl = undefined, options = undefined) {
+    if (options == null && (ttl === false || ttl === '' || (typeof ttl === 'object' && ttl !== null))) {
+      return this.#incr(key, by, undefined, ttl);
+    }
+    return this.#incr(key, by, ttl, options);
+  }
+
+  #incr(key, by, ttl, options) {
     const sum = new Promise((resolve, reject) => {
       check.key(key);
-      if (typeof check.addend(by) === 'bigint') {
-        this.#command(['INCRBY', key, String(by)], options, resolve, reject, toSame);
-        return;
+      check.addend(by);
+      const ttlMs = check.ttl(ttl);
+      const given = optionsOf(options, WRITE);
+      if (ttlMs > 0) {
+        // Time stands still in a transaction, so the counter cannot expire between the two commands.
+        const commands = [['SET', key, '0', 'NX', 'PX', String(ttlMs)], ['INCRBY', key, String(by)]];
+        this.#transaction(commands, given, resolve, reject, toLastAnswer);
+      } else if (typeof by === 'bigint') {
+        this.#command(['INCRBY', key, String(by)], given, resolve, reject, toSame);
+      } else {
+        this.#request(Op.INCREMENT, key, '', by, 0, given, resolve, reject, toSame);
       }
-      this.#request(Op.INCREMENT, key, '', by, 0, options, resolve, reject, toSame);
     });
-    return this.#encode === rich.encode ? sum.catch((error) => this.#incrBigInt(key, by, options, error)) : sum;
+    return this.#encode === rich.encode ? sum.catch((error) => this.#incrBigInt(key, by, ttl, options, error)) : sum;
   }
 
   // The server cannot add to a stored BigInt, which has a tag, so the client does it with compare-and-set.
-  async #incrBigInt(key, by, options, refusal) {
+  // If the BigInt has expired meanwhile, the call starts again, so that the new counter gets its ttl.
+  async #incrBigInt(key, by, ttl, options, refusal) {
     if (refusal?.code !== 'REFUSED') {
       throw refusal;
     }
@@ -511,12 +591,14 @@ class Kv {
     if (!rich.isBigInt(await leading.getText(key, given))) {
       throw refusal;
     }
+    let hasExpired = false;
     return leading.update(key, (value) => {
-      if (typeof value !== 'bigint' && !Number.isSafeInteger(value ?? 0)) {
+      hasExpired = value === null && check.ttl(ttl) > 0;
+      if (hasExpired || (typeof value !== 'bigint' && !Number.isSafeInteger(value ?? 0))) {
         throw refusal;
       }
       return BigInt(value ?? 0) + BigInt(by);
-    }, undefined, given);
+    }, undefined, given).catch((error) => (hasExpired ? this.#incr(key, by, ttl, options) : Promise.reject(error)));
   }
 
   getVersioned(key, options) {

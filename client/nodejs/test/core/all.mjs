@@ -5,10 +5,13 @@
 import { atomic } from './atomic.mjs';
 import { changes } from './changes.mjs';
 import { commands } from './commands.mjs';
+import { counters } from './counters.mjs';
 import { expiry } from './expiry.mjs';
+import { getOrSet } from './get-or-set.mjs';
 import { keys } from './keys.mjs';
 import { locks } from './locks.mjs';
 import { options } from './options.mjs';
+import { prefixes } from './prefixes.mjs';
 import { queues } from './queues.mjs';
 import { rich } from './rich.mjs';
 import { signatures } from './signatures.mjs';
@@ -17,7 +20,8 @@ import { values } from './values.mjs';
 import { watches } from './watches.mjs';
 
 export function suite(target, { withLargeValues = true } = {}) {
-  for (const part of [keys, ...(withLargeValues ? [values, streams] : []), rich, expiry, changes, atomic, locks, queues, watches, commands, options, signatures]) {
+  const large = withLargeValues ? [values, streams] : [];
+  for (const part of [keys, ...large, rich, expiry, changes, counters, prefixes, getOrSet, atomic, locks, queues, watches, commands, options, signatures]) {
     part(target);
   }
 }

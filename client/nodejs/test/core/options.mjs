@@ -28,6 +28,7 @@ export function options({ fresh }) {
       () => kv.update('lock', () => 1, null, typo), () => kv.incr('lock', 1, typo), () => kv.getVersioned('lock', typo),
       () => kv.cas('lock', 0, 1, null, typo), () => kv.casDelete('lock', 1, typo), () => kv.ttl('lock', typo),
       () => kv.expire('lock', 5, typo), () => kv.persist('lock', typo),
+      () => kv.incr('lock', 1, 5, typo), () => kv.getOrSet('lock', () => 1, null, typo), () => kv.deletePrefix('l', typo), () => kv.count('l', typo),
       () => kv.command(['DEL', 'lock'], typo), async () => kv.list('', typo),
     ]) {
       await assert.rejects(call(), known, String(call));

@@ -46,7 +46,7 @@ export async function checkRefusals(object, samples, indexed = [], names = metho
 }
 
 const READS_OF_KEY = ['get', 'getBytes', 'getStream', 'getText', 'getVersioned', 'has', 'ttl'];
-const OF_KEY = [...READS_OF_KEY, 'delete', 'persist'];
+const OF_KEY = [...READS_OF_KEY, 'count', 'delete', 'deletePrefix', 'persist'];
 const OF_KEYS = ['deleteMany', 'getMany', 'getManyText'];
 const sampling = (names, sample) => Object.fromEntries(names.map((name) => [name, sample]));
 
@@ -84,7 +84,8 @@ export function signatures({ fresh }) {
       casDelete: ['a', before.version, OPTIONS],
       command: [['DEL', 'a'], OPTIONS],
       expire: ['a', 1, OPTIONS],
-      incr: ['a', 1, OPTIONS],
+      getOrSet: ['b', () => 2, null, OPTIONS],
+      incr: ['a', 1, null, OPTIONS],
       listPage: ['', '0', 10, OPTIONS],
       queue: ['jobs'],
       setBytes: ['a', new Uint8Array(1), null, OPTIONS],

@@ -1,0 +1,204 @@
+// What kv.getOrSet() does after a miss: one caller loads and stores the value while the others wait for it.
+//
+// The callers of one kv take turns locally, so only the first of them competes for the key's lease. A watch of the key
+// wakes the waiters of every kv when the value arrives. They notice a free lease only by polling at random intervals,
+// because n waiters that all reacted to each failed load would make about n * n / 2 attempts.
+'use strict';
+
+const { abortable } = require('./abort.js');
+const { errorFor } = require('./errors.js');
+const { LoadLease } = require('./load-lease.js');
+const { clearTimeout, now, setTimeout } = require('./runtime.js');
+
+const LOAD_MS = 30000; // a loader that takes longer is assumed to hang, and gives up its lease
+const WAIT_MS = 2 * LOAD_MS; // leaves time for a second loader
+const POLL_MS = 100;
+const POLL_MAX_MS = 500; // used while a watch reports the value
+
+/** @typedef {import('./index.js').CallOptions} CallOptions */
+
+/**
+ * @typedef {object} Link
+ * @property {(key: string, limits: CallOptions) => Promise<string | null>} read reads at the leader
+ * @property {(keys: string[], limits: CallOptions) => Promise<(string | null)[]>} readMany reads at the leader
+ * @property {(words: string[], limits?: CallOptions) => Promise<any>} ask
+ * @property {(commands: string[][], limits: CallOptions) => Promise<any[]>} transact
+ * @property {import('./lock.js').Track} track
+ * @property {import('./key-changes.js').KeyChanges} changes
+ */
+
+/**
+ * @typedef {object} Request
+ * @property {string} key
+ * @property {() => Promise<string>} load calls the user's function and encodes its result
+ * @property {number} ttlMs
+ * @property {number} began when the call was made
+ * @property {number} timeout limits the whole call; 0 if the caller has set none
+ * @property {AbortSignal | undefined} signal
+ */
+
+// One call that has found its key missing.
+class Miss {
+  #link;
+  #request;
+  #deadline;
+
+  /**
+   * @param {Link} link
+   * @param {Request} request
+   */
+  constructor(link, request) {
+    this.#link = link;
+    this.#request = request;
+    this.#deadline = request.began + (request.timeout || WAIT_MS);
+  }
+
+  #timedOut() {
+    return errorFor('TIMEOUT', `getOrSet() timed out while the value of the key ${JSON.stringify(this.#request.key)} was being loaded`);
+  }
+
+  /** @returns {CallOptions} */
+  #limits() {
+    const { timeout, signal } = this.#request;
+    return { signal, timeout: timeout > 0 ? Math.max(1, this.#deadline - now()) : undefined };
+  }
+
+  /**
+   * Settles like `work`, unless the deadline or an abort comes first.
+   * @template Result
+   * @param {Promise<Result>} work
+   * @returns {Promise<Result>}
+   */
+  inTime(work) {
+    /** @type {NodeJS.Timeout | undefined} */
+    let timer;
+    return abortable(new Promise((resolve, reject) => {
+      timer = setTimeout(() => reject(this.#timedOut()), Math.max(1, this.#deadline - now()));
+      work.then(resolve, reject);
+    }), this.#request.signal).finally(() => clearTimeout(timer));
+  }
+
+  read() {
+    return this.#link.read(this.#request.key, this.#limits());
+  }
+
+  /**
+   * Resolves to the key's text, whether this caller or another one has loaded it.
+   * @param {() => void} endTurn lets the next local caller compete
+   */
+  async fill(endTurn) {
+    const lease = await LoadLease.of(this.#link, this.#request.key);
+    try {
+      return (await this.#awaitValueOrLease(lease)) ?? (await this.#load(lease, endTurn));
+    } finally {
+      // The next local caller should find the lease free, but this one must keep to its deadline and signal.
+      await this.inTime(lease.release()).catch(() => {});
+    }
+  }
+
+  /**
+   * Resolves to the key's text, or to null once the lease has been taken.
+   * @param {LoadLease} lease
+   */
+  async #awaitValueOrLease(lease) {
+    const { changes } = this.#link;
+    const { key } = this.#request;
+    let wake = () => {};
+    const listener = () => wake();
+    /** @type {NodeJS.Timeout | undefined} */
+    let timer;
+    try {
+      for (let round = 0; ; round++) {
+        const woken = new Promise((resolve) => (wake = () => resolve(undefined)));
+        const { text, isAvailable } = round === 0 ? { text: null, isAvailable: true } : await lease.inspect(this.#limits());
+        if (text !== null) {
+          return text;
+        }
+        const outcome = isAvailable ? await lease.take(this.#limits()) : 'busy';
+        // Unlike inspect(), read() reports a key of the wrong type.
+        const stored = outcome === 'exists' ? await this.read() : null;
+        if (outcome === 'taken' || stored !== null) {
+          return stored;
+        }
+        changes.on(key, listener);
+        const pollMs = changes.isWatching(key) ? Math.min(POLL_MS * round, POLL_MAX_MS) : POLL_MS;
+        timer = setTimeout(wake, Math.max(POLL_MS, pollMs) * (0.5 + Math.random()));
+        await this.inTime(woken);
+        clearTimeout(timer);
+      }
+    } finally {
+      clearTimeout(timer);
+      changes.off(key, listener);
+    }
+  }
+
+  /**
+   * @param {LoadLease} lease
+   * @param {() => void} endTurn
+   */
+  async #load(lease, endTurn) {
+    const { load, ttlMs, timeout, signal } = this.#request;
+    lease.keep(Math.max(LOAD_MS, timeout / 2), endTurn);
+    const text = await (timeout > 0 ? this.inTime(load()) : abortable(load(), signal));
+    // A write that starts after the deadline would end with an unknown outcome.
+    if (timeout > 0 && now() >= this.#deadline) {
+      throw this.#timedOut();
+    }
+    return (await lease.store(text, ttlMs, this.#limits())) ? text : (await this.read()) ?? text;
+  }
+}
+
+// The misses of one kv.
+class Misses {
+  #link;
+  /** @type {Map<string, Promise<boolean>>} The turn of each key's first caller resolves to whether it got a value. */
+  #turns = new Map();
+
+  /** @param {Link} link */
+  constructor(link) {
+    this.#link = link;
+  }
+
+  /**
+   * Resolves to the text of the key's value.
+   * @param {Request} request
+   */
+  async resolve(request) {
+    const miss = new Miss(this.#link, request);
+    for (let turn; (turn = this.#turns.get(request.key));) {
+      // Each caller reads for itself, because the first one's value may have been deleted before this call was made.
+      const text = (await miss.inTime(turn)) ? await miss.read() : null;
+      if (text !== null) {
+        return text;
+      }
+    }
+    const endTurn = this.#beginTurn(request.key);
+    try {
+      const text = await miss.fill(() => endTurn(false));
+      endTurn(true);
+      return text;
+    } finally {
+      endTurn(false);
+    }
+  }
+
+  /**
+   * Returns the function that ends the turn. Only its first call has an effect.
+   * @param {string} key
+   */
+  #beginTurn(key) {
+    /** @type {(hasValue: boolean) => void} */
+    let settle = () => {};
+    /** @type {Promise<boolean>} */
+    const turn = new Promise((resolve) => (settle = resolve));
+    this.#turns.set(key, turn);
+    return (/** @type {boolean} */ hasValue) => {
+      if (this.#turns.get(key) === turn) {
+        this.#turns.delete(key);
+        settle(hasValue);
+      }
+    };
+  }
+}
+
+module.exports = { Misses };
