@@ -52,6 +52,7 @@ class MemoryLink extends CommandLink {
   #lastId = 0;
   #rows;
   #clock;
+  #file;
   /** @type {{index: number, kind: string, key: string}[]} */
   #history = [];
   #forgotten = 0; // index up to which the history has been dropped
@@ -71,8 +72,9 @@ class MemoryLink extends CommandLink {
    * @param {string} project
    * @param {number | undefined} quota
    * @param {() => number} clock
+   * @param {import('./memory-file.js').MemoryFile} [file]
    */
-  constructor(project, quota, clock) {
+  constructor(project, quota, clock, file) {
     super();
     this.closed = false;
     this.timeout = 5000;
@@ -80,6 +82,9 @@ class MemoryLink extends CommandLink {
     this.watches = new Map();
     this.#clock = clock;
     this.#rows = new Rows(project, quota, clock, (index, kind, key) => this.#changed(index, kind, key));
+    this.#file = file;
+    file?.load(this.#rows);
+    this.#forgotten = file === undefined ? 0 : this.#rows.index; // The changes of earlier runs cannot be watched.
   }
 
   // --- what lib/kv.js writes -----------------------------------------------------------------------
@@ -102,7 +107,11 @@ class MemoryLink extends CommandLink {
     try {
       const { commands, asBytes } = /** @type {{ commands: Buffer[][], asBytes: boolean, parts: Buffer[] }} */ (this.takeRequest(op, size, valueSize, number, extra));
       this.#rows.begin();
+      const changes = this.#file?.changes;
       const value = valueOf(op === Op.TRANSACTION ? this.#transaction(commands) : this.#run(commands[0]), asBytes);
+      if (this.#file?.changes !== changes) {
+        this.#saveBeforeAnswer(id);
+      }
       this.#settle(id, ({ resolve: done, decode: made }) => done(made(value)));
     } catch (error) {
       this.#settle(id, ({ reject: failed }) => failed(failureOf(error)));
@@ -110,6 +119,21 @@ class MemoryLink extends CommandLink {
     this.#settleWatches();
     this.#checkLocks();
     return id;
+  }
+
+  /**
+   * Concurrent writes share one save. A write whose caller has stopped waiting is saved too.
+   * @param {number} id
+   */
+  #saveBeforeAnswer(id) {
+    void Promise.resolve().then(() => {
+      try {
+        this.#file?.save(this.#rows);
+      } catch (error) {
+        this.#waiting.get(id)?.reject(error);
+        this.#waiting.delete(id);
+      }
+    });
   }
 
   /** @param {number} id */
@@ -213,6 +237,7 @@ class MemoryLink extends CommandLink {
    */
   #changed(index, kind, key) {
     const event = { index, kind, key };
+    this.#file?.noteChange(kind, key);
     this.#history.push(event);
     if (this.#history.length > HISTORY_MAX) {
       this.#forgotten = this.#history[HISTORY_MAX / 2 - 1].index;
@@ -304,6 +329,13 @@ class MemoryLink extends CommandLink {
       this.#timer = setTimeout(() => this.expire(), left);
       this.#timer.unref?.();
     }
+  }
+
+  // The file does not imply a jump of the clock, so keys that have expired this way would return in the next run.
+  jump() {
+    this.expire();
+    this.#file?.noteChange('expire', '');
+    this.#file?.save(this.#rows);
   }
 
   // Takes note of the time.

@@ -85,6 +85,29 @@ const fieldsOf = (job, now, limit = PAYLOAD_MAX) => [
   ...[job.time, job.attempt, job.attempts, job.backoff, job.created].map(BigInt), job.error,
 ];
 
+/**
+ * The inverse of fieldsOf(). As after QRESTORE, no receipt matches a job that was claimed.
+ * @type {(jobs: Jobs, fields: Buffer[]) => void}
+ */
+function restoreJob(jobs, fields) {
+  const [id, payload, state, time, attempt, attempts, backoff, created, error] = fields;
+  if (fields.length !== 9 || !STATES.includes(state.toString()) || payload.length > PAYLOAD_MAX) {
+    throw refuse('the fields of a job are invalid');
+  }
+  jobs.put({
+    id: idOf(id),
+    payload,
+    section: { active: LEASED, dead: DEAD }[state.toString()] ?? WAITING,
+    time: numberOf(time, 'time', 0, Number.MAX_SAFE_INTEGER),
+    attempt: numberOf(attempt, 'attempt', 0, ATTEMPTS_MAX),
+    attempts: numberOf(attempts, 'attempts', 1, ATTEMPTS_MAX),
+    backoff: numberOf(backoff, 'backoff', 0, DELAY_MAX),
+    created: numberOf(created, 'created', 0, Number.MAX_SAFE_INTEGER),
+    receipt: ++lastNonce,
+    error: truncate(error, ERROR_MAX),
+  });
+}
+
 /** @type {(words: Buffer[], change: (job: Job, jobs: Jobs, rows: Rows) => unknown) => Step} */
 function ifHeld([idWord, receipt], change) {
   const id = idOf(idWord);
@@ -266,4 +289,4 @@ const QUEUE_HANDLERS = Object.entries(PARSERS).map(([name, parse]) => [name, (ro
   return answer;
 })]);
 
-module.exports = { OPTIONS, PARSERS, QUEUE_HANDLERS, runStep };
+module.exports = { fieldsOf, OPTIONS, PARSERS, QUEUE_HANDLERS, restoreJob, runStep };

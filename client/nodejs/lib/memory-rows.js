@@ -187,6 +187,17 @@ class Rows {
    */
   put(key, value, expiresAt) {
     this.#save(key);
+    this.restore(key, value, expiresAt);
+    this.#tell(this.index, 'jobs' in value ? 'change' : 'set', key);
+  }
+
+  /**
+   * Stores a value without reporting a change.
+   * @param {string} key
+   * @param {Value} value
+   * @param {number} expiresAt
+   */
+  restore(key, value, expiresAt) {
     this.usedBytes += key.length + value.length - this.bytesOf(key);
     if (!this.#rows.has(key)) {
       this.#sorted = null;
@@ -194,7 +205,6 @@ class Rows {
     this.exists = true;
     this.#rows.set(key, { value, expiresAt, version: this.index });
     this.#noteExpiry(expiresAt);
-    this.#tell(this.index, 'jobs' in value ? 'change' : 'set', key);
   }
 
   /**
@@ -236,6 +246,10 @@ class Rows {
       this.usedBytes = 0;
       this.#tell(this.index, 'clear', '');
     }
+  }
+
+  entries() {
+    return this.#rows.entries();
   }
 
   // All keys in their order.

@@ -11,6 +11,11 @@ export interface MemoryKvOptions {
   now?: () => number;
   /** Selects how set() encodes values. The default is 'json'; 'rich' preserves types such as Date and Map. */
   values?: 'json' | 'rich';
+  /**
+   * Keeps the data in this file between runs, in the format of `invoke-kv export --format lines`. A write resolves when it
+   * is saved. A missing file is created, and createMemoryKv() throws for a damaged one. Only one `kv` may write to a file.
+   */
+  file?: string | { readonly protocol: string; readonly href: string };
 }
 
 export interface MemoryKv extends Kv {

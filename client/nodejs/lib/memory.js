@@ -5,33 +5,39 @@
 const check = require('./check.js');
 const { KvError } = require('./errors.js');
 const { Kv } = require('./kv.js');
+const { MemoryFile } = require('./memory-file.js');
 const { MemoryLink } = require('./memory-link.js');
 const { optionsOf } = require('./options.js');
 const { INDEXED, returns, withSignature } = require('./signatures.js');
 
 /**
  * `now` gives the milliseconds of Unix time; without it Date does, which fake timers move.
- * @param {{name?: string, quota?: number, now?: () => number, values?: 'json' | 'rich'}} [options]
+ * @param {{name?: string, quota?: number, now?: () => number, values?: 'json' | 'rich', file?: string | URL}} [options]
  */
 function createMemoryKv(options) {
-  const { name = 'default', quota, now = () => Date.now(), values } =
-    optionsOf(options, ['name', 'quota', 'now', 'values'], 'createMemoryKv()') ?? {};
+  const { name = 'default', quota, now = () => Date.now(), values, file } =
+    optionsOf(options, ['name', 'quota', 'now', 'values', 'file'], 'createMemoryKv()') ?? {};
   if (typeof now !== 'function') {
     throw new TypeError(`now must be a function, not ${check.describe(now)}`);
   }
   if (quota !== undefined) {
     check.integer(quota, 'quota');
   }
+  const form = check.form(values);
+  if (file !== undefined && (typeof file === 'string' ? file === '' : file?.protocol !== 'file:')) {
+    throw new TypeError(`file must be a path that is not empty or a file: URL, not ${check.describe(file)}`);
+  }
   let moved = 0;
-  const link = new MemoryLink(String(name), quota, () => Math.floor(now()) + moved);
-  const kv = new Kv(link, 0, String(name), 0, { values: check.form(values) });
+  const storage = file === undefined ? undefined : new MemoryFile(file, () => moved);
+  const link = new MemoryLink(String(name), quota, () => Math.floor(now()) + moved, storage);
+  const kv = new Kv(link, 0, String(name), 0, { values: form });
   /** @param {number} ms */
   const advance = (ms) => {
     if (check.integer(ms, 'the time to advance') < 0) {
       throw new RangeError(`cannot advance the clock by a negative time (${ms} ms)`);
     }
     moved += ms;
-    link.expire();
+    link.jump();
   };
   return Object.defineProperty(kv, 'advance', { value: withSignature('advance', returns('ms', INDEXED), advance) });
 }
