@@ -7,12 +7,12 @@ const { toUsage } = require('./kv.js');
 const { CALL, optionsOf } = require('./options.js');
 const { PREFIX } = require('./queue-input.js');
 const { now, setTimeout } = require('./runtime.js');
+const { settingOptions, SETTINGS, toSettings } = require('./settings.js');
 const { declareMethods, resolves, returns } = require('./signatures.js');
 const { DATES, fieldsOf, rangeWords, toDays } = require('./usage.js');
 
 const PAGE = 1000;
 const RETRY_PAUSE_MS = 50;
-const LIMITS = ['requestsPerSecond', 'maxConnections', 'state', 'scriptTimeMs', 'maxWork', 'redeliver', 'maxmemoryPolicy'];
 
 /** @typedef {import('./index.js').CallOptions} CallOptions */
 
@@ -23,53 +23,6 @@ function checkQuota(bytes) {
   }
   return bytes;
 }
-
-/**
- * @param {string} keyword
- * @param {number | null | undefined} limit
- * @param {string} name
- */
-function limitWords(keyword, limit, name) {
-  return limit === undefined ? [] : [keyword, limit === null ? 'DEFAULT' : check.integer(limit, name)];
-}
-
-/**
- * A policy without a database is refused, because it would also apply to the databases of job queues.
- * @param {Record<number, string> | null | undefined} policies
- */
-function policyWords(policies) {
-  if (policies === undefined) {
-    return [];
-  }
-  if (policies === null) {
-    return policyWords({});
-  }
-  const isObject = Object.prototype.toString.call(policies) === '[object Object]';
-  const items = isObject ? Object.entries(policies).map(([database, policy]) => `${database}=${policy}`) : [];
-  if (!isObject || !items.every((item) => /^\d+=[\w-]+$/.test(item))) {
-    throw new TypeError("maxmemoryPolicy must map database numbers to policies, as in { 1: 'allkeys-lru' }");
-  }
-  return ['MAXMEMORY-POLICY', items.join() || 'DEFAULT'];
-}
-
-/**
- * Returns the keyword and the value of each given setting that needs feature level 6.
- * @param {Partial<import('./index.js').ProjectLimits>} limits
- */
-function level6Options({ scriptTimeMs, maxWork, redeliver, maxmemoryPolicy }) {
-  if (redeliver !== undefined && typeof redeliver !== 'boolean') {
-    throw new TypeError('redeliver must be a boolean');
-  }
-  return [
-    limitWords('SCRIPT-TIME', scriptTimeMs, 'scriptTimeMs'),
-    limitWords('WORK', maxWork, 'maxWork'),
-    redeliver === undefined ? [] : ['REDELIVER', redeliver ? 'yes' : 'no'],
-    policyWords(maxmemoryPolicy),
-  ].filter((option) => option.length > 0);
-}
-
-/** @param {string | null | undefined} text */
-const toPolicies = (text) => Object.fromEntries(text?.split(',').map((item) => item.split('=')) ?? []);
 
 /** @param {any[]} pairs names and values in turn */
 function toTokenInfo(pairs) {
@@ -221,16 +174,7 @@ class Projects {
    * @param {CallOptions} [options]
    */
   async limits(name, options) {
-    const fields = fieldsOf(await this.#run(['LIMITS', check.projectName(name)], options));
-    return {
-      requestsPerSecond: fields.requests_per_second,
-      maxConnections: fields.max_connections,
-      state: fields.state,
-      scriptTimeMs: fields.script_time_ms ?? null,
-      maxWork: fields.max_work ?? null,
-      redeliver: fields.redeliver === 'yes',
-      maxmemoryPolicy: toPolicies(fields.maxmemory_policy),
-    };
+    return toSettings(fieldsOf(await this.#run(['LIMITS', check.projectName(name)], options)));
   }
 
   /**
@@ -239,14 +183,8 @@ class Projects {
    * @param {CallOptions} [options]
    */
   async setLimits(name, limits, options) {
-    const given = optionsOf(limits, LIMITS) ?? {};
-    const words = [
-      'SET-LIMITS', check.projectName(name),
-      ...limitWords('RATE', given.requestsPerSecond, 'requestsPerSecond'),
-      ...limitWords('CONNECTIONS', given.maxConnections, 'maxConnections'),
-      ...(given.state === undefined ? [] : ['STATE', given.state]),
-    ];
-    const newer = level6Options(given);
+    const { basic, newer } = settingOptions(optionsOf(limits, SETTINGS) ?? {});
+    const words = ['SET-LIMITS', check.projectName(name), ...basic.flat()];
     const { timeout, signal } = optionsOf(options, CALL) ?? {};
     const deadline = now() + (check.timeout(timeout) || this.#timeout);
     const left = () => ({ timeout: Math.max(1, Math.floor(deadline - now())), signal });
@@ -257,7 +195,7 @@ class Projects {
         throw error;
       }
       // An older cluster refuses these options even with the values that limits() reports for it.
-      const current = level6Options(await this.limits(name, left())).map(String);
+      const current = settingOptions(await this.limits(name, left())).newer.map(String);
       if (!newer.every((option) => current.includes(String(option)))) {
         throw error;
       }

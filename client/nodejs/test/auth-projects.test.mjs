@@ -40,10 +40,16 @@ test('limits are set, and usage is read by day', async () => {
   const kv = platform.project(name, { create: true });
   await kv.set('a', 1);
   await projects.setLimits(name, { requestsPerSecond: 500, maxConnections: 9, scriptTimeMs: 200, maxWork: 2e6 });
-  await projects.setLimits(name, { maxConnections: null, state: 'readonly', redeliver: true });
+  await projects.setLimits(name, { maxConnections: null, state: 'readonly', redeliver: true, clusterEnabled: false });
   assert.deepEqual(await projects.limits(name), {
     requestsPerSecond: 500, maxConnections: null, state: 'readonly', scriptTimeMs: 200, maxWork: 2e6, redeliver: true, maxmemoryPolicy: {},
+    clusterEnabled: false,
   });
+  for (const clusterEnabled of [true, null]) {
+    await projects.setLimits(name, { clusterEnabled });
+    assert.equal((await projects.limits(name)).clusterEnabled, clusterEnabled);
+  }
+  await assert.rejects(projects.setLimits(name, { clusterEnabled: /** @type {any} */ ('no') }), TypeError);
   await assert.rejects(kv.set('a', 2), { code: 'PERMISSION', message: /read-only/ });
   await assert.rejects(kv.usage({ from: 'today' }), TypeError);
   const { port1, port2 } = new MessageChannel();

@@ -11,7 +11,7 @@ async function main() {
   const suspended = { ...(await projects.limits(name)), requestsPerSecond: 7, state: 'suspended' };
   await projects.setLimits(name, suspended);
   await projects.setLimits(name, { maxWork: null });
-  for (const change of [{ maxWork: 2e6 }, { scriptTimeMs: 200 }, { redeliver: true }, { maxmemoryPolicy: { 1: 'allkeys-lru' } }]) {
+  for (const change of [{ maxWork: 2e6 }, { scriptTimeMs: 200 }, { redeliver: true }, { clusterEnabled: false }, { maxmemoryPolicy: { 1: 'allkeys-lru' } }]) {
     await assert.rejects(projects.setLimits(name, { ...suspended, requestsPerSecond: 8, ...change }), { code: 'REFUSED' });
   }
   assert.deepEqual(await projects.limits(name), suspended);

@@ -67,6 +67,43 @@ TEST(rows_are_distinct_and_can_be_stored) {
     }
 }
 
+static void put_camel_case(struct buffer *out, const char *name) {
+    for (const char *at = name; *at != '\0'; at++) {
+        if (*at != '_') {
+            buffer_put_u8(out, (uint8_t)(at > name && at[-1] == '_' ? *at - 'a' + 'A' : *at));
+        }
+    }
+}
+
+static const char *nodejs_kind(const struct project_setting *setting) {
+    if (setting->choices == NULL) {
+        return "'number'";
+    }
+    if (setting->is_by_database) {
+        return "'byDatabase'";
+    }
+    if (strcmp(setting->choices, "no yes") != 0) {
+        return "'choice'";
+    }
+    if (setting->fixed_default == SETTING_UNSET) {
+        return "'boolean', null";
+    }
+    return setting->fixed_default != 0 ? "'boolean', true" : "'boolean', false";
+}
+
+TEST(the_nodejs_package_has_every_setting) {
+    struct buffer rows = {0};
+    PROJECT_SETTINGS_EACH (setting) {
+        buffer_put_text(&rows, "  ");
+        put_camel_case(&rows, setting->name);
+        buffer_printf(&rows, ": ['%s', '%s', %u, %s],\n", setting->name, setting->option,
+                      setting->level, nodejs_kind(setting));
+    }
+    docs_check_table("../client/nodejs/lib/settings-table.js",
+                     "\n  // In the order of the definitions.\n", buffer_slice(&rows));
+    buffer_free(&rows);
+}
+
 TEST(the_manual_lists_every_setting) {
     struct buffer rows = {0};
     PROJECT_SETTINGS_EACH (setting) {
