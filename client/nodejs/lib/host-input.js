@@ -62,10 +62,14 @@ function parseCommand(words, isInTransaction) {
   // Neither form can name another project.
   const isUsage = name === 'PROJECT' && typeof words[1] === 'string' &&
     (words.length === 2 ? /^info$/i.test(words[1]) : words[1] === 'USAGE' && words[2] === '');
-  if (!ALLOWED.has(name) && !(isInTransaction ? name === 'WATCHVER' && words.length === 3 : isUsage)) {
+  // XGROUP and XINFO are marked by subcommand.
+  const subcommand = typeof words[1] === 'string' ? words[1].slice(0, NAME_MAX).toUpperCase() : '';
+  const names = ALLOWED.has(`${name}|${subcommand}`) ? [name, subcommand] : [name];
+  const isAllowed = ALLOWED.has(names.join('|')) && !name.includes('|');
+  if (!isAllowed && !(isInTransaction ? name === 'WATCHVER' && words.length === 3 : isUsage)) {
     throw new KvError('PERMISSION', `this ${JSON.stringify(name)} command is not allowed in a sandbox`);
   }
-  return [name, ...words.slice(1).map((word) => fromWire(word, true))];
+  return [...names, ...words.slice(names.length).map((word) => fromWire(word, true))];
 }
 
 /** @param {unknown} commands */
