@@ -120,7 +120,10 @@ class Miss {
         if (outcome === 'taken' || stored !== null) {
           return stored;
         }
-        changes.on(key, listener);
+        // If no watch can be opened, on() calls the listener at once, so repeating it would never let the waiter sleep.
+        if (round === 0) {
+          changes.on(key, listener);
+        }
         const pollMs = changes.isWatching(key) ? Math.min(POLL_MS * round, POLL_MAX_MS) : POLL_MS;
         timer = setTimeout(wake, Math.max(POLL_MS, pollMs) * (0.5 + Math.random()));
         await this.inTime(woken);

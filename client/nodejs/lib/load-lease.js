@@ -13,9 +13,13 @@ const { clearTimeout, now, setTimeout, uniqueId } = require('./runtime.js');
 const TTL_MS = '3000'; // a dead loader delays the others this long
 const RENEW_MS = 500; // leaves most of the TTL for a failover
 const KEY_MAX = 200; // longer keys are hashed
+const TRACKED_MAX = 16; // per kv, because they count toward a sandbox's maxLocks
 
 /** @typedef {import('./get-or-set.js').Link} Link */
 /** @typedef {import('./index.js').CallOptions} CallOptions */
+
+/** @type {WeakMap<Link, Set<LoadLease>>} */
+const trackedByLink = new WeakMap();
 
 class LoadLease {
   #link;
@@ -25,8 +29,7 @@ class LoadLease {
   #mayBeHeld = false;
   /** @type {NodeJS.Timeout | undefined} */
   #timer;
-  /** @type {(() => void) | undefined} */
-  #untrack;
+  #untrack = () => {};
 
   /** @type {(link: Link, key: string) => Promise<LoadLease>} */
   static async of(link, key) {
@@ -101,13 +104,21 @@ class LoadLease {
       }
     };
     schedule();
-    // The host of a sandbox releases the lease as soon as the guest goes away. If the host refuses, the lease expires.
-    this.#link.track(this.#name, this.#holder, () => {})?.then((untrack) => {
-      this.#untrack = untrack;
-      if (!this.#mayBeHeld) {
-        untrack();
-      }
-    }, () => {});
+    this.#track();
+  }
+
+  // The host of a sandbox releases a tracked lease as soon as the guest goes away. Any other lease expires.
+  #track() {
+    const tracked = trackedByLink.get(this.#link) ?? new Set();
+    trackedByLink.set(this.#link, tracked);
+    if (tracked.size < TRACKED_MAX) {
+      const registration = this.#link.track(this.#name, this.#holder, () => {})?.catch(() => undefined);
+      tracked.add(this);
+      this.#untrack = () => {
+        tracked.delete(this);
+        void registration?.then((untrack) => untrack?.());
+      };
+    }
   }
 
   // Resolves to false if the lease is certainly lost, or if no later attempt can succeed.
@@ -126,18 +137,17 @@ class LoadLease {
   async store(text, ttlMs, limits) {
     const set = ['SET', this.#key, text, 'NX', ...(ttlMs > 0 ? ['PX', String(ttlMs)] : [])];
     const [reply] = await this.#link.transact([set, this.#releaseCommand()], limits);
-    this.#forget();
+    this.#stopRenewing();
+    this.#untrack();
     return reply !== null;
   }
 
   // Never rejects, because a lease that cannot be released expires.
   async release() {
     if (this.#mayBeHeld) {
-      const released = this.#link.ask(this.#releaseCommand()).catch(() => {});
-      const untrack = this.#untrack;
-      this.#untrack = undefined; // The host must still know the lease if the guest goes away during this request.
-      this.#forget();
-      await released.finally(untrack);
+      this.#stopRenewing();
+      await this.#link.ask(this.#releaseCommand()).catch(() => {});
+      this.#untrack();
     }
   }
 
@@ -145,10 +155,9 @@ class LoadLease {
     return ['DELEX', this.#name, 'IFEQ', this.#holder];
   }
 
-  #forget() {
+  #stopRenewing() {
     this.#mayBeHeld = false;
     clearTimeout(this.#timer);
-    this.#untrack?.();
   }
 }
 
