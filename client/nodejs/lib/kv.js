@@ -13,7 +13,7 @@ const { LockQueues } = require('./lock-queue.js');
 const { takeLock } = require('./lock.js');
 const { CALL, isRecord, optionsOf, SET, WRITE } = require('./options.js');
 const { Ordered } = require('./ordered.js');
-const { countPrefix, deletePrefix } = require('./prefix.js');
+const { countPrefix, PrefixDeletion } = require('./prefix.js');
 const { Op, SetFlag } = require('./protocol.js');
 const { Queue } = require('./queue.js');
 const rich = require('./rich.js');
@@ -31,6 +31,7 @@ const RANGE = ['start', 'end', 'reverse'];
 const LIST = [...CALL, 'cursor', 'limit', 'values', ...RANGE];
 const WATCH = ['from', 'signal', 'values'];
 const WATCH_KEYS = ['signal'];
+const NO_DELETIONS = [];
 
 // --- answers as results ------------------------------------------------------------------------
 
@@ -202,6 +203,7 @@ class Kv {
   #leading; // gives the same keys, read at the shard's leader
   #lockQueues;
   #misses;
+  #deletions = NO_DELETIONS; // the running calls of deletePrefix()
   #changes;
 
   constructor(batch, project, name, timeout, { values = 'json', leading = () => this } = {}) {
@@ -235,7 +237,7 @@ class Kv {
     return new Promise((resolve, reject) => {
       check.key(key);
       const decode = (text) => toJson(text, key);
-      if (options === undefined) {
+      if (options === undefined && this.#deletions.length === 0) {
         const batch = this.#batch;
         const size = batch.text(key);
         batch.add(Op.GET, this.#project, this.#timeout, size, 0, 0, 0, resolve, reject, decode);
@@ -249,7 +251,7 @@ class Kv {
     return new Promise((resolve, reject) => {
       check.key(key);
       const text = this.#encode(value, key);
-      if (options === undefined) {
+      if (options === undefined && this.#deletions.length === 0) {
         const ttlMs = check.ttl(ttl);
         const batch = this.#batch;
         const size = batch.text(key);
@@ -320,6 +322,7 @@ class Kv {
         return;
       }
       const pieces = () => checked.forEach((key) => this.#batch.piece(key));
+      this.#precede(() => checked);
       this.#requestPieces(Op.GET_MANY, checked.length, pieces, options, resolve, reject, decode);
     });
   }
@@ -347,6 +350,7 @@ class Kv {
         all.forEach(([key]) => this.#batch.piece(key));
         all.forEach(([, text]) => this.#batch.piece(text));
       };
+      this.#precede(() => all.map(([key]) => key));
       this.#requestPieces(Op.SET_MANY, all.length, pieces, options, resolve, reject, toNothing);
     });
   }
@@ -367,6 +371,7 @@ class Kv {
         words.forEach((word) => this.#batch.piece(word));
       }
     };
+    this.#precede(() => commands.flatMap((words) => words.slice(1)));
     this.#requestPieces(Op.TRANSACTION, commands.length, pieces, options, resolve, reject, decode, asBytes ? 1 : 0);
   }
 
@@ -379,6 +384,7 @@ class Kv {
         return;
       }
       const pieces = () => checked.forEach((key) => this.#batch.piece(key));
+      this.#precede(() => checked);
       this.#requestPieces(Op.DELETE_MANY, checked.length, pieces, options, resolve, reject, toSame);
     });
   }
@@ -390,7 +396,20 @@ class Kv {
       throw new TypeError('deletePrefix() needs a prefix that is not empty; use clear() to delete all keys');
     }
     const limits = optionsOf(options);
-    return deletePrefix(this.#leading().#streamLink(limits).ask, this.#streamLink(limits).ask, prefix);
+    checkLimits(limits);
+    const leading = this.#leading();
+    const deletion = new PrefixDeletion(this.#streamLink(limits).ask, prefix);
+    const count = deletion.run(leading.#streamLink(limits).ask);
+    const handles = new Set([this, leading]);
+    handles.forEach((kv) => (kv.#deletions = [...kv.#deletions, deletion]));
+    return count.finally(() => handles.forEach((kv) => (kv.#deletions = kv.#deletions.filter((other) => other !== deletion))));
+  }
+
+  // Keeps a request behind the earlier calls of deletePrefix(). wordsOf() returns at least the request's keys.
+  #precede(wordsOf) {
+    for (const deletion of this.#deletions) {
+      deletion.precede(wordsOf());
+    }
   }
 
   async count(prefix, options) {
@@ -730,6 +749,7 @@ class Kv {
 
   #command(words, options, resolve, reject, decode, op = Op.COMMAND) {
     const pieces = () => words.forEach((word) => this.#batch.piece(word));
+    this.#precede(() => words.slice(1));
     this.#requestPieces(op, words.length, pieces, options, resolve, reject, decode);
   }
 
@@ -748,6 +768,7 @@ class Kv {
     const timeout = given === null ? this.#timeout : check.timeout(given.timeout) || this.#timeout;
     const signal = given === null ? undefined : check.signal(given.signal);
     const batch = this.#batch;
+    this.#precede(() => [key]);
     const size = key === '' ? 0 : batch.text(key);
     const valueSize = typeof value === 'string' ? batch.text(value) : batch.bytes(value);
     if (signal === undefined) {
