@@ -60,7 +60,8 @@ test('the examples run on an empty project', async () => {
   const stop = () => {
     throw enough;
   };
-  for (const code of examples) {
+  // unit/docs.test.mjs runs the example that writes a file, in a temporary directory.
+  for (const code of examples.filter((example) => !example.includes('{ file:'))) {
     const kv = store.project(projectName());
     const scope = {
       createKeyv, KeyvInvoke, Keyv: require('keyv').Keyv, store, kv, module: {},

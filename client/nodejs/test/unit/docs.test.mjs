@@ -3,6 +3,8 @@ import assert from 'node:assert/strict';
 import { EventEmitter } from 'node:events';
 import fs from 'node:fs';
 import { createRequire } from 'node:module';
+import os from 'node:os';
+import path from 'node:path';
 import { Writable } from 'node:stream';
 import { test } from 'node:test';
 import memory from '../../lib/memory.js';
@@ -76,6 +78,29 @@ test('the limit holds, however many come at once', async () => {
   const answers = await Promise.all(Array.from({ length: 120 }, () => call(handler, { ip: '::1' })));
   assert.equal(answers.filter(({ code }) => code === 429).length, 20);
   assert.equal((await call(handler, { ip: '::2' })).code, 200);
+  kv.advance(3600000);
+  assert.equal((await call(handler, { ip: '::1' })).code, 200);
+});
+
+test('a page is rendered once in ten minutes', async () => {
+  const kv = memory.createMemoryKv();
+  const { body } = await call(functionWith('getOrSet(', kv), { query: { id: 'home' } });
+  assert.deepEqual([body.id, await kv.get('page:home')], ['home', body]);
+  kv.advance(600000);
+  assert.equal(await kv.has('page:home'), false);
+});
+
+test('keys are counted and deleted by prefix', async () => {
+  assert.equal(await runBlock("deletePrefix('page:')", { kv: memory.createMemoryKv() }), 3);
+});
+
+test('local data is kept between runs', async (context) => {
+  const folder = fs.mkdtempSync(path.join(os.tmpdir(), 'ikv-docs-'));
+  context.after(() => fs.rmSync(folder, { recursive: true }));
+  const createMemoryKv = ({ file }) => memory.createMemoryKv({ file: path.join(folder, file) });
+  await runBlock("incr('runs')", { require: () => ({ createMemoryKv }) });
+  await runBlock("incr('runs')", { require: () => ({ createMemoryKv }) });
+  assert.equal(await createMemoryKv({ file: '.data/kv.jsonl' }).get('runs'), 2);
 });
 
 test('a session lives as long as it is used', async () => {
