@@ -10,6 +10,7 @@ import tempfile
 
 from harness.case import ClusterTest, big, long, quick
 from harness.checkout import skip_without_commit
+from harness.cli import invoke_kv
 from harness.cluster import ROOT, Cluster, Options
 from harness.fixtures.addon import DIRECTORY, HEADERS, OFFLINE, PACKAGE, TESTS, build
 from harness.fixtures.releases import build_release
@@ -22,7 +23,7 @@ SANITIZED_IN_GATE = "kv-suite"  # The soak runs the other sanitized variants.
 # What the addon does there, others do with AddressSanitizer.
 PLAIN = {
     "auth-fetch", "fetch-suite", "bundlers", "contract", "examples", "sandbox", "timers", "trace", "kv-local",
-    "tls-fetch", "auth-eviction", "auth-secrets", "signatures",
+    "tls-fetch", "auth-eviction", "auth-secrets", "signatures", "composite-calls",
 }
 CLIENTS = Package(os.path.join(ROOT, "tests/clients"), node_minimum=18)
 BUN = os.path.join(CLIENTS.directory, "node_modules/@oven/bun-linux-x64/bin/bun")
@@ -57,8 +58,8 @@ class NodePackage(ClusterTest):
         self.assertRegex(result.stdout, r"(?m)^# pass [1-9]")
         check_skips(self, result.stdout)
 
-    def earlier_lib(self):
-        commit = "74194130"  # The last release without session tags and collections.
+    def earlier_lib(self, commit="74194130"):
+        """By default, that of the last release without session tags and collections."""
         skip_without_commit(commit)
         folder = tempfile.mkdtemp(prefix="ikv-lib-")
         self.addCleanup(shutil.rmtree, folder)
@@ -81,6 +82,32 @@ class NodePackage(ClusterTest):
         url = f"http://{cluster[1].host}:{cluster[1].http_port}"
         result = PACKAGE.run_tool("node", "test/beside-eviction.cjs", self.earlier_lib(), url)
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+
+    def test_newer_calls_with_a_cluster_and_a_host_of_release_7(self):
+        build()
+        cluster = self.make_cluster(1, shards=1)
+        node = cluster[1]
+        node.binary = build_release("2cf15cd1")
+        cluster.start().wait_newest_level()
+        addresses = f"{node.host}:{node.port}", f"http://{node.host}:{node.http_port}"
+        folder = self.earlier_lib("2cf15cd1")
+        result = PACKAGE.run_tool("node", "test/earlier-cluster.mjs", folder, *addresses, timeout_s=240)
+        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+
+    def test_the_file_of_a_memory_kv_is_an_export(self):
+        cluster = self.start_cluster(1, shards=1)
+        cluster.wait_newest_level()
+        folder = tempfile.mkdtemp(prefix="ikv-file-")
+        self.addCleanup(shutil.rmtree, folder)
+        # Import has to recognize the format despite this extension.
+        saved, exported = os.path.join(folder, "saved.json"), os.path.join(folder, "exported.jsonl")
+        result = PACKAGE.run_tool("node", "test/memory-file-exchange.cjs", "write", saved)
+        self.assertEqual(result.returncode, 0, result.stderr)
+        for arguments in (("import", saved), ("export", exported)):
+            code, _, errors = invoke_kv(cluster.nodes, *arguments)
+            self.assertEqual(code, 0, errors)
+        result = PACKAGE.run_tool("node", "test/memory-file-exchange.cjs", "check", exported)
+        self.assertEqual(result.returncode, 0, result.stderr)
 
     def test_limits_round_trip_at_level_5(self):
         """Release 5 does not know the newer settings, and release 6 refuses them until the level rises."""

@@ -30,9 +30,11 @@ export async function useEverything(kv) {
   }
   await worker.close();
 
+  seen.push(await kv.getOrSet(lock.name, () => kv.incr('a:n', 1, 600000)), await kv.count('a:'), await kv.deletePrefix('a:'));
+
   void kv.update('n', (n) => n + 1);
   seen.push(await kv.drain(), await kv.get('n'));
   return seen.join(' ');
 }
 
-export const expected = 'undefined undefined undefined 255 1 LOCKED true 1048576 1 49 漢😀 stream LEASE_LOST 6 0 7';
+export const expected = 'undefined undefined undefined 255 1 LOCKED true 1048576 1 49 漢😀 stream LEASE_LOST 6 1 1 1 0 7';

@@ -61,6 +61,13 @@ async function calls(kv: Kv): Promise<void> {
   }
   await kv.setMany([['a', 1, 1000]]);
   await kv.setMany({ a: 1 });
+  const cached: User = await kv.getOrSet('u', async () => ({ name: 'x', seen: new Date() }), 60000, { timeout: 100 });
+  // @ts-expect-error a value instead of a function
+  await kv.getOrSet('u', cached);
+  const totals: number[] = await Promise.all([kv.count(), ...['a:'].map(kv.count), ...['a:'].map(kv.deletePrefix)]);
+  // @ts-expect-error no prefix
+  await kv.deletePrefix();
+  await Promise.all([kv.incr('n', totals[0], 60000), kv.incr('n', 1n, null, { timeout: 100 }), kv.incr('n', 1, { timeout: 100 })]);
   const sum: number = await kv.update('n', (n: number | null) => (n ?? 0) + 1);
   const changed: User = await kv.update<User>('u', (old) => ({ name: old?.name ?? 'x', seen: new Date() }));
   const counted: number = await kv.update<number>('n', async (n) => (n ?? 0) + 1);

@@ -39,6 +39,7 @@ test('a guest cannot run administrative commands or name another project', async
   for (const line of [
     'PROJECT USE other', 'project info other', 'PROJECT USAGE other', 'PROJECT LIST', 'PROJECT DELETE other', 'AUTH other x', 'CLUSTER MEMBERS',
     'INFO', 'CLIENT LIST', 'CONFIG GET *', 'SLOWLOG GET', 'ONCE OPEN', 'MULTI', 'GET\0 a', 'WATCHVER a 1 b 2',
+    'XGROUP', 'XGROUP HELP', 'XGROUP|CREATE s g 0', 'XINFO DESTROY s g',
   ]) {
     const words = line.split(' ');
     const replies = await send({ type: 'command', id: 1, words }, { type: 'transaction', id: 2, commands: [['SET', 'a', '1'], words] });
