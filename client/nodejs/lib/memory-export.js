@@ -93,7 +93,7 @@ const isCount = (value) => Number.isSafeInteger(value) && /** @type {number} */ 
  */
 function bytesOf(text, base64) {
   if (base64 === undefined) {
-    expect(typeof text === 'string' && text.isWellFormed(), 'a key, a value or a field of a job is missing, or is not a string');
+    expect(typeof text === 'string' && !/\p{Cs}/u.test(text), 'a key, a value or a field of a job is missing, or is not a string');
     return Buffer.from(text);
   }
   const bytes = Buffer.from(String(base64), 'base64');

@@ -92,6 +92,7 @@ class PrefixDeletion {
     keys.forEach((key) => this.#early.add(key));
     if (keys.length > 0) {
       // As bytes, these keys do not make another deletion precede this request.
+      /** @type {Promise<unknown>} */
       const deleted = this.#delete(keys.map(fromText)).catch((error) => this.#errors.push(error)).then(() => this.#pending.delete(deleted));
       this.#pending.add(deleted);
     }

@@ -9,7 +9,7 @@ const TEMPORARY = /^\.[\w.-]{36}\.tmp$/;
 
 /**
  * Loads a module of Node.js where a bundler does not see it, so that the in-memory kv can be bundled for other runtimes.
- * @type {(name: string, self?: NodeJS.Module) => any}
+ * @type {(name: string, self?: any) => any}
  */
 const builtin = (name, self = module) => process.getBuiltinModule?.(name) ?? self.require(name);
 

@@ -2,7 +2,7 @@
 // PROJECT LIMITS, the keyword of PROJECT SET-LIMITS, the feature level that a change requires, and the kind of value. A
 // boolean also has its default, which is null if each node's configuration decides.
 //
-//   UPDATE_DOCS=1 build/tests/unit/test_protocol      rewrites the list
+//   UPDATE_DOCS=1 build/tests/unit/test_project_settings      rewrites the list
 'use strict';
 
 /** @type {Record<string, [field: string, keyword: string, level: number, kind: 'number' | 'choice' | 'boolean' | 'byDatabase', fallback?: boolean | null]>} */

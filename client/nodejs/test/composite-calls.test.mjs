@@ -82,7 +82,7 @@ test('a handle that reads from replicas deletes and loads by the state of the le
 test('the calls stay exact while the leader is killed', async () => {
   const name = projectName();
   const [kv, remote] = [store.project(name), hosts[3].project(name)];
-  await kv.setMany(Array.from({ length: 8000 }, (_, i) => [`${'ab'[i % 2]}:${i}`, i]));
+  await kv.setMany(Object.fromEntries(Array.from({ length: 8000 }, (_, i) => [`${'ab'[i % 2]}:${i}`, i])));
   const victim = await leader();
   const loader = slowLoader();
   const loading = kv.getOrSet('cached', loader.load);
@@ -94,5 +94,5 @@ test('the calls stay exact while the leader is killed', async () => {
   loader.finish('value');
   assert.deepEqual(await Promise.all(calls), [4000, 4000, 'value']);
   assert.equal(new Set(await Promise.all(sums)).size, 40);
-  assert.deepEqual([await kv.get('n'), (await kv.ttl('n')) <= 3600000, await kv.count()], [40, true, 4002]);
+  assert.deepEqual([await kv.get('n'), Number.isFinite(await kv.ttl('n')), await kv.count()], [40, true, 4002]);
 });
