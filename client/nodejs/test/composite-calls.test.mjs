@@ -32,6 +32,7 @@ async function invoke(kv, run) {
 test('200 cold invocations on four hosts load once', async (context) => {
   const name = projectName();
   let [started, loads, loadedAt] = [0, 0, 0];
+  const endedAt = [];
   const load = async () => {
     loads++;
     await eventually(() => started === 200);
@@ -41,9 +42,9 @@ test('200 cold invocations on four hosts load once', async (context) => {
   };
   const values = await Promise.all(Array.from({ length: 200 }, (_, i) => invoke(hosts[i % 4].project(name), (kv) => {
     started++;
-    return kv.getOrSet('key', load, 600000);
+    return kv.getOrSet('key', load, 600000).finally(() => endedAt.push(performance.now()));
   })));
-  context.diagnostic(`said: all had ended ${Math.round(performance.now() - loadedAt)} ms after the load`);
+  context.diagnostic(`said: the first, the median and the last ended ${[0, 100, 199].map((i) => Math.round(endedAt[i] - loadedAt)).join(', ')} ms after the load`);
   assert.deepEqual([loads, values], [1, Array(200).fill({ loads: 1 })]);
   assert.equal((await store.project(name).usage()).keys, 2);
 });
