@@ -4,6 +4,7 @@
 const WATCHES_MAX = 16; // per kv, because a store's watches are limited
 
 /** @typedef {import('./index.js').Watch} Watch */
+/** @typedef {{ key: string, owner: string }} LockWaiter lets a host omit the releases that are another waiter's turn */
 /** @typedef {{ listeners: Set<() => void>, watch?: Watch, isWatching: boolean }} Topic */
 
 class KeyChanges {
@@ -12,7 +13,7 @@ class KeyChanges {
   #watches = 0;
   #open;
 
-  /** @param {(key: string) => Watch} open reports at least the changes of this key */
+  /** @param {(key: string, lock?: LockWaiter) => Watch} open reports at least the changes of this key */
   constructor(open) {
     this.#open = open;
   }
@@ -25,13 +26,13 @@ class KeyChanges {
     return this.#topics.get(key)?.isWatching ?? false;
   }
 
-  /** @type {(key: string, listener: () => void) => void} */
-  on(key, listener) {
+  /** @type {(key: string, listener: () => void, lock?: LockWaiter) => void} */
+  on(key, listener, lock) {
     const topic = this.#topics.get(key) ?? { listeners: new Set(), isWatching: false };
     this.#topics.set(key, topic);
     topic.listeners.add(listener);
     if (topic.watch === undefined && this.#watches < WATCHES_MAX) {
-      void this.#follow(key, topic);
+      void this.#follow(key, topic, lock);
     }
   }
 
@@ -44,12 +45,12 @@ class KeyChanges {
     }
   }
 
-  /** @type {(key: string, topic: Topic) => Promise<void>} */
-  async #follow(key, topic) {
+  /** @type {(key: string, topic: Topic, lock?: LockWaiter) => Promise<void>} */
+  async #follow(key, topic, lock) {
     const wake = () => topic.listeners.forEach((listener) => listener());
     this.#watches++;
     try {
-      topic.watch = this.#open(key);
+      topic.watch = this.#open(key, lock);
       for await (const event of topic.watch) {
         topic.isWatching = event.type !== 'gap';
         if (event.type === 'change' ? event.key === key || event.kind === 'clear' : event.type !== 'progress') {

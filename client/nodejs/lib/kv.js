@@ -201,17 +201,19 @@ class Kv {
   #timeout;
   #encode;
   #leading; // gives the same keys, read at the shard's leader
+  #token;
   #lockQueues;
   #misses;
   #deletions = NO_DELETIONS; // the running calls of deletePrefix()
   #changes;
 
-  constructor(batch, project, name, timeout, { values = 'json', leading = () => this } = {}) {
+  constructor(batch, project, name, timeout, { values = 'json', leading = () => this, token = '' } = {}) {
     this.#batch = batch;
     this.#project = project;
     this.#timeout = timeout;
     this.#encode = values === 'rich' ? rich.encode : check.json;
     this.#leading = leading;
+    this.#token = token;
     Object.defineProperty(this, 'name', { value: name, enumerable: true });
     bindMethods(this);
   }
@@ -219,7 +221,9 @@ class Kv {
   // What lib/host.js needs to run the requests of a guest. Strings in replies are Buffers.
   static rawAccess(kv, inOrder = kv.#batch.newOrder?.() ?? ((run) => run())) {
     return {
+      link: kv.#batch,
       name: kv.name,
+      token: kv.#token,
       timeout: kv.#timeout || kv.#batch.timeout,
       values: kv.#encode === rich.encode ? 'rich' : 'json',
       linearizable: () => Kv.rawAccess(kv.#leading(), inOrder),
@@ -569,7 +573,7 @@ class Kv {
   }
 
   #keyChanges() {
-    return (this.#changes ??= new KeyChanges((key) => this.#watch(commonPrefix([key]), 0)));
+    return (this.#changes ??= new KeyChanges((key, lock) => this.#watch(commonPrefix([key]), 0, undefined, false, lock)));
   }
 
   // The options can also take the place of the ttl.
@@ -716,8 +720,8 @@ class Kv {
     return new ValuedWatch(watch, { getVersioned: (key) => leading.#getVersioned(key) }, signal);
   }
 
-  #watch(prefix, from, signal, isBarrier = false) {
-    return new Watch(this.#batch, this.#project, prefix, from, check.signal(signal), this, isBarrier);
+  #watch(prefix, from, signal, isBarrier = false, lock = undefined) {
+    return new Watch(this.#batch, this.#project, prefix, from, check.signal(signal), this, isBarrier, lock);
   }
 
   // Reads the values and versions that the keys have at one moment. Returns null if a write interfered.

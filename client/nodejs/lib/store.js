@@ -81,7 +81,7 @@ const defineStore = (Emitter) => class Store extends Emitter {
     }
     const leader = consistency === 'linearizable' ? undefined : this.project(name, { token, timeout, values, create });
     const leading = leader && (() => leader);
-    const makeKv = (project) => new Kv(this.#batch, project, name, timeoutMs, { values: form, leading });
+    const makeKv = (project) => new Kv(this.#batch, project, name, timeoutMs, { values: form, leading, token: token ?? '' });
     const kv = this.#batch.openProject({ name, token: token ?? '', consistency, maxStale, create }, makeKv, leader);
     if (this.#dropped) {
       this.#projects.set(identity, new WeakRef(kv));

@@ -29,12 +29,12 @@ class Watch {
   isOvertaken = false; // a later request was sent before the watch started
   #forgetSignal = () => {};
 
-  // With `isBarrier`, later requests of the project wait until the watch has started.
-  constructor(batch, project, prefix, from, signal, owner, isBarrier) {
+  // With `isBarrier`, later requests of the project wait until the watch has started. Only a guest's link uses `lock`.
+  constructor(batch, project, prefix, from, signal, owner, isBarrier, lock) {
     if (batch.closed) {
       throw errorOf(4);
     }
-    const number = batch.openWatch(project, prefix, from, isBarrier);
+    const number = batch.openWatch(project, prefix, from, isBarrier, lock);
     if (number < 0) {
       throw errorOf(-number);
     }
