@@ -6,6 +6,7 @@ const { byteLength } = require('./bytes.js');
 const { closed, NO_GUEST, openChannel, peekType, tooLong, VERSION } = require('./channel.js');
 const { CommandLink } = require('./command-link.js');
 const { errorOf, KvError } = require('./errors.js');
+const { GuestTurns } = require('./guest-turns.js');
 const { ERROR_NUMBERS, EventType, Op, WATCH_PREFIX_MAX } = require('./protocol.js');
 const { setReplyTimer } = require('./reply-timer.js');
 const { clearTimeout, hasTimers, now, seedIds, setTimeout } = require('./runtime.js');
@@ -68,6 +69,7 @@ class GuestLink extends CommandLink {
   timeout = 0;
   /** @type {Map<number, { told: (type: number, event: unknown[]) => void }>} */
   watches = new Map();
+  turns = new GuestTurns((message) => this.#post(message), () => ++this.#lastId);
 
   /** @param {unknown} carrier */
   constructor(carrier) {
@@ -120,6 +122,7 @@ class GuestLink extends CommandLink {
     this.#sent.forEach((call, id) => this.#remove(id)?.reject(unanswered(call, reason)));
     this.watches.forEach((_, id) => this.#endWatch(id, reason));
     this.#locks.forEach((onLost) => onLost());
+    this.turns.close();
     this.#drains.forEach((giveUp) => giveUp());
     this.#stopTicks();
   }
@@ -129,6 +132,7 @@ class GuestLink extends CommandLink {
     this.#isHostListening = true;
     this.#limits = message.limits;
     this.timeout = message.timeout;
+    this.turns.limit = message.turns === true ? message.limits.maxCalls : 0;
     seedIds(message.seed ?? '');
     if (!hasTimers && message.seed === undefined) {
       this.close(new KvError('UNSUPPORTED', 'this sandbox has no timers, and its host cannot provide them; upgrade invoke-kv in the host'));
@@ -150,6 +154,7 @@ class GuestLink extends CommandLink {
     try {
       const message = JSON.parse(text);
       const { type, id } = message;
+      this.turns.answer(id);
       if (type === 'welcome') {
         this.#welcome(message);
       } else if (type === 'tick') {
@@ -347,9 +352,10 @@ class GuestLink extends CommandLink {
    * @param {string} prefix
    * @param {number} from
    * @param {boolean} barrier
+   * @param {import('./key-changes.js').LockWaiter} [lock] An older host ignores it and reports every change.
    */
-  openWatch(_project, prefix, from, barrier) {
-    const message = { type: 'watch', id: ++this.#lastId, prefix, from, barrier };
+  openWatch(_project, prefix, from, barrier, lock) {
+    const message = { type: 'watch', id: ++this.#lastId, prefix, from, barrier, lock };
     if (byteLength(prefix) > WATCH_PREFIX_MAX || byteLength(JSON.stringify(message)) > this.#limits.maxMessageBytes) {
       throw errorOf(1);
     }

@@ -17,7 +17,7 @@ class ForwardedWatch {
 
   /**
    * @param {number} id
-   * @param {import('./index.js').Watch} watch
+   * @param {AsyncIterable<{ index: number }> & { close: () => void }} watch
    * @param {(text: string) => void} send
    * @param {number} maxMessageBytes
    */

@@ -5,6 +5,8 @@ const { closed, openChannel, peekType, tooLong, VERSION } = require('./channel.j
 const check = require('./check.js');
 const { KvError } = require('./errors.js');
 const { parseCommand, parseMessage, parseTransaction } = require('./host-input.js');
+const { watchLock } = require('./host-lock-turns.js');
+const { HostTurns } = require('./host-turns.js');
 const { ForwardedWatch } = require('./host-watch.js');
 const { Kv } = require('./kv.js');
 const { optionsOf } = require('./options.js');
@@ -47,6 +49,7 @@ class Session {
   #watches = new Map();
   /** @type {Map<number, { key: string, value: string }>} */
   #locks = new Map();
+  #turns;
   #unsent = 0;
   /** @type {NodeJS.Timeout | undefined} */
   #timer;
@@ -61,6 +64,7 @@ class Session {
   constructor(kv, carrier, limits) {
     this.#project = Kv.rawAccess(kv);
     this.#limits = limits;
+    this.#turns = new HostTurns(this.#project, limits.maxCalls, () => this.#calls.size > 0);
     /** @type {Promise<KvError>} */
     this.closed = new Promise((resolve) => {
       this.#resolveClosed = resolve;
@@ -94,6 +98,7 @@ class Session {
     }
     this.#channel.close();
     this.#watches.forEach((watch) => watch.close());
+    this.#turns.close();
     // A call in flight may still take a lock. A lock that cannot be released expires, because nobody renews it.
     await Promise.all(this.#calls.values());
     await Promise.allSettled([...this.#locks.values()].map(({ key, value }) => this.#project.command(['DELEX', key, 'IFEQ', value])));
@@ -102,9 +107,9 @@ class Session {
 
   /** @param {string} text */
   #send(text) {
-    // A guest that follows the protocol has one unread message per call or watch. A channel can report a write as
-    // complete after the guest has already reacted to it, hence the margin.
-    if (this.#unsent > 2 * (this.#limits.maxCalls + this.#limits.maxWatches) + 16) {
+    // A guest that follows the protocol has one unread message per call, turn or watch. A channel can report a write
+    // as complete after the guest has already reacted to it, hence the margin.
+    if (this.#unsent > 2 * (2 * this.#limits.maxCalls + this.#limits.maxWatches) + 16) {
       void this.#end(new KvError('PROTOCOL', 'the sandbox has left too many replies unread'));
     }
     if (!this.#isClosed) {
@@ -142,7 +147,8 @@ class Session {
         this.#watches.get(id)?.close();
         this.#watches.delete(id);
         this.#locks.delete(id);
-      } else if (!Number.isSafeInteger(id) || this.#calls.has(id) || this.#watches.has(id) || this.#locks.has(id)) {
+        this.#turns.cancel(id);
+      } else if (!Number.isSafeInteger(id) || this.#calls.has(id) || this.#watches.has(id) || this.#locks.has(id) || this.#turns.has(id)) {
         throw new TypeError('a request needs an integer ID that is not in use');
       } else {
         this.#hasRequests = true;
@@ -171,7 +177,7 @@ class Session {
     }
     this.#isGreeted = true;
     const { name, timeout, values } = this.#project;
-    this.#send(JSON.stringify({ type: 'welcome', project: name, timeout, values, limits: this.#limits, seed: uniqueId() }));
+    this.#send(JSON.stringify({ type: 'welcome', project: name, timeout, values, limits: this.#limits, seed: uniqueId(), turns: true }));
   }
 
   /**
@@ -186,6 +192,9 @@ class Session {
         this.#watch(message);
       } else if (message.type === 'track') {
         this.#track(message);
+      } else if (message.type === 'turn') {
+        const { id, key } = message;
+        this.#turns.request(id, key, () => this.#send(JSON.stringify({ type: 'result', id, value: true })));
       } else {
         throw new KvError('UNSUPPORTED', 'the host does not support this request type; use the same invoke-kv version in the host and the sandbox');
       }
@@ -222,11 +231,13 @@ class Session {
   }
 
   /** @param {Message} message */
-  #watch({ id, prefix, from = 0, barrier }) {
+  #watch({ id, prefix, from = 0, barrier, lock }) {
     if (this.#watches.size >= this.#limits.maxWatches) {
       throw busy('maxWatches');
     }
-    const source = this.#project.watch(check.prefix(prefix), check.version(from), barrier === true);
+    const source = lock === undefined
+      ? this.#project.watch(check.prefix(prefix), check.version(from), barrier === true)
+      : watchLock(this.#project, lock);
     const watch = new ForwardedWatch(id, source, (text) => this.#send(text), this.#limits.maxMessageBytes);
     this.#watches.set(id, watch);
     watch.run().catch((error) => {

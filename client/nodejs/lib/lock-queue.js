@@ -28,6 +28,27 @@ const DIGITS = 16;
 /** @param {LocalQueue} queue */
 const headOf = (queue) => queue.waiters.values().next().value;
 
+/** @param {string} name */
+async function ticketPrefix(name) {
+  return `${INTERNAL_PREFIX}lock:${name.length > NAME_MAX ? await digest(fromText(name)) : JSON.stringify(name)}:`;
+}
+
+/**
+ * @param {Link['ask']} ask
+ * @param {string} name of the lock
+ * @param {'first' | 'last'} which
+ * @param {object} [options]
+ * @returns {Promise<string | undefined>}
+ */
+async function findTicket(ask, name, which, options) {
+  const words = ['BROWSE', await ticketPrefix(name), 'COUNT', '1', ...(which === 'last' ? ['REVERSE'] : [])];
+  let [next, entries] = await ask(words, options);
+  while (entries.length === 0 && next !== null) {
+    [next, entries] = await ask([...words, which === 'last' ? 'TO' : 'FROM', next], options);
+  }
+  return entries[0]?.[0].toString(); // A host reads keys as Buffers.
+}
+
 // The waiters of one kv. Only the first waiter for each lock reads its state, and all of them share one watch.
 class LockQueues {
   /** @type {Map<string, LocalQueue>} */
@@ -72,7 +93,7 @@ class LockQueues {
   watch(name) {
     const queue = this.#queues.get(name);
     if (queue !== undefined) {
-      this.link.changes.on(name, queue.wakeHead);
+      this.link.changes.on(name, queue.wakeHead, { key: name, owner: this.id });
     }
   }
 }
@@ -105,32 +126,13 @@ class Waiter {
     return headOf(this.#queue) === this;
   }
 
-  async #prefix() {
-    const name = this.#name.length > NAME_MAX ? await digest(fromText(this.#name)) : JSON.stringify(this.#name);
-    return `${INTERNAL_PREFIX}lock:${name}:`;
-  }
-
-  /**
-   * @param {'first' | 'last'} which
-   * @param {object} [options]
-   * @returns {Promise<string | undefined>}
-   */
-  async #findTicket(which, options) {
-    const words = ['BROWSE', await this.#prefix(), 'COUNT', '1', ...(which === 'last' ? ['REVERSE'] : [])];
-    let [next, entries] = await this.#queues.link.ask(words, options);
-    while (entries.length === 0 && next !== null) {
-      [next, entries] = await this.#queues.link.ask([...words, which === 'last' ? 'TO' : 'FROM', next], options);
-    }
-    return entries[0]?.[0];
-  }
-
   /**
    * Returns whether no other waiter is ahead. A ticket of the same kv counts for its first local waiter, so the local
    * order and the order of the tickets cannot block each other.
    * @param {object} [options]
    */
   async isNext(options) {
-    const first = await this.#findTicket('first', options);
+    const first = await findTicket(this.#queues.link.ask, this.#name, 'first', options);
     const isFirst = first === undefined || first.endsWith(this.#queues.id) || (this.ticket !== undefined && first > this.ticket);
     return isFirst && this.isLocalHead;
   }
@@ -142,8 +144,9 @@ class Waiter {
     }
     this.#refreshAt = now() + REFRESH_MS;
     if (this.ticket === undefined) {
-      const prefix = await this.#prefix();
-      const last = Number((await this.#findTicket('last'))?.slice(prefix.length, prefix.length + DIGITS)) || 0;
+      const prefix = await ticketPrefix(this.#name);
+      const lastTicket = await findTicket(this.#queues.link.ask, this.#name, 'last');
+      const last = Number(lastTicket?.slice(prefix.length, prefix.length + DIGITS)) || 0;
       this.ticket = `${prefix}${String(last + 1).padStart(DIGITS, '0')}:${this.#serial}:${this.#queues.id}`;
     }
     try {
@@ -184,4 +187,4 @@ class Waiter {
   }
 }
 
-module.exports = { LockQueues };
+module.exports = { findTicket, LockQueues };

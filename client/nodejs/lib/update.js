@@ -1,78 +1,38 @@
 // kv.update(): reads a value, changes it, and writes it with compare-and-set until no other write interferes.
 //
 // If n callers retried at once, they would need about n * n / 2 attempts. After a conflict, the callers of one store
-// therefore take turns on that key. Turns only save work; correctness rests on the version check.
+// therefore take turns on that key. In a sandbox, the caller whose turn it is then waits for a turn from the host.
 'use strict';
 
 const { abortable } = require('./abort.js');
 const { errorOf } = require('./errors.js');
 const { clearTimeout, now, setTimeout } = require('./runtime.js');
+const { hasQueue, PATIENCE_MS, queueId, Turn } = require('./turns.js');
 
-// A function that takes longer loses its turn, because it may be waiting for an update that is queued behind it.
-const PATIENCE_MS = 250;
-
-/** @typedef {{ turns: Set<Turn>, writeMs: number }} Queue */
 /** @typedef {{ signal?: AbortSignal, timeout: number }} Limits */
 
 /**
  * @typedef {object} Target
- * @property {object} link the transport, which all handles of a store share
+ * @property {{ turns?: import('./guest-turns.js').GuestTurns }} link the transport, which all handles of a store share
  * @property {string} project
  * @property {string} key
  * @property {(limits: Limits) => Promise<{ value: unknown, version: number } | null>} read
  * @property {(version: number, value: unknown, limits: Limits) => Promise<boolean>} write
  */
 
-/** @type {WeakMap<object, Map<string, Queue>>} */
-const queuesByLink = new WeakMap();
-
-// One attempt's position in the queue of its key.
-class Turn {
-  #queues;
-  #id;
-  #wake = () => {};
-
-  /**
-   * @param {Map<string, Queue>} queues
-   * @param {string} id
-   */
-  constructor(queues, id) {
-    this.#queues = queues;
-    this.#id = id;
-    /** @type {Queue} */
-    this.queue = queues.get(id) ?? { turns: new Set(), writeMs: 0 };
-    this.queue.turns.add(this);
-    queues.set(id, this.queue);
-  }
-
-  /**
-   * Resolves to false if the deadline comes before the turn.
-   * @param {number} deadline
-   * @param {AbortSignal} [signal]
-   * @returns {Promise<boolean>}
-   */
-  async wait(deadline, signal) {
-    if (this.queue.turns.size === 1) {
-      return true;
-    }
-    /** @type {NodeJS.Timeout | undefined} */
-    let timer;
-    return abortable(new Promise((resolve) => {
-      timer = setTimeout(() => resolve(false), Math.max(1, deadline - now()));
-      this.#wake = () => resolve(true);
-    }), signal).finally(() => clearTimeout(timer));
-  }
-
-  end() {
-    if (this.queue.turns.delete(this)) {
-      const [first] = this.queue.turns;
-      if (first === undefined) {
-        this.#queues.delete(this.#id);
-      } else {
-        first.#wake();
-      }
-    }
-  }
+/**
+ * Resolves to false if the deadline comes before the turn.
+ * @param {{ granted: Promise<void> }} turn
+ * @param {Limits} limits
+ * @returns {Promise<boolean>}
+ */
+function waitFor({ granted }, { signal, timeout }) {
+  /** @type {NodeJS.Timeout | undefined} */
+  let timer;
+  return abortable(new Promise((resolve) => {
+    timer = setTimeout(() => resolve(false), timeout);
+    void granted.then(() => resolve(true));
+  }), signal).finally(() => clearTimeout(timer));
 }
 
 /**
@@ -82,23 +42,31 @@ class Turn {
  * @param {Limits} limits
  */
 async function update({ link, project, key, read, write }, change, { signal, timeout }) {
-  const queues = queuesByLink.get(link) ?? new Map();
-  queuesByLink.set(link, queues);
-  const id = JSON.stringify([project, key]);
+  const id = queueId(project, key);
   const deadline = now() + timeout;
   const left = () => ({ signal, timeout: Math.max(1, deadline - now()) });
   let slowest = 0;
   for (let isRetry = false; ; isRetry = true) {
-    const turn = isRetry || queues.has(id) ? new Turn(queues, id) : undefined;
+    const turn = isRetry || hasQueue(link, id) ? new Turn(link, id) : undefined;
+    /** @type {{ granted: Promise<void>, end: () => void } | undefined} */
+    let hostTurn;
+    const endTurn = () => {
+      hostTurn?.end();
+      turn?.end();
+    };
     // A write that starts just before the deadline would end with an unknown outcome.
     const hasTime = () => deadline - now() > 2 * Math.max(slowest, turn?.queue.writeMs ?? 0);
     let patience;
     try {
-      if (turn !== undefined && !((await turn.wait(deadline, signal)) && hasTime())) {
+      if (turn !== undefined && !((await waitFor(turn, left())) && hasTime())) {
+        break;
+      }
+      hostTurn = turn && link.turns?.request(key);
+      if (hostTurn !== undefined && !((await waitFor(hostTurn, left())) && hasTime())) {
         break;
       }
       const old = await read(left());
-      patience = turn && setTimeout(() => turn.end(), PATIENCE_MS);
+      patience = turn && setTimeout(endTurn, PATIENCE_MS);
       const value = await abortable(change(old === null ? null : old.value), signal);
       clearTimeout(patience);
       if (!hasTime()) {
@@ -116,7 +84,7 @@ async function update({ link, project, key, read, write }, change, { signal, tim
       }
     } finally {
       clearTimeout(patience);
-      turn?.end();
+      endTurn();
     }
   }
   throw errorOf(10, `update() timed out because of concurrent writes or a slow function, on the key ${JSON.stringify(key)}`);
