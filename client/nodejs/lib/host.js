@@ -36,6 +36,7 @@ const bye = (reason) => JSON.stringify({ type: 'bye', ...describeError(reason) }
 const busy = (limit) => new KvError('BUSY', `the sandbox has reached the ${limit} limit of serveKv()`, true);
 
 class Session {
+  #kv;
   #project;
   #limits;
   #channel;
@@ -62,6 +63,7 @@ class Session {
    * @param {Limits} limits
    */
   constructor(kv, carrier, limits) {
+    this.#kv = kv;
     this.#project = Kv.rawAccess(kv);
     this.#limits = limits;
     this.#turns = new HostTurns(this.#project, limits.maxCalls, () => this.#calls.size > 0);
@@ -237,7 +239,7 @@ class Session {
     }
     const source = lock === undefined
       ? this.#project.watch(check.prefix(prefix), check.version(from), barrier === true)
-      : watchLock(this.#project, lock);
+      : watchLock(Kv.rawAccess(this.#kv), lock); // Its reads serve other guests, so they are not this session's calls.
     const watch = new ForwardedWatch(id, source, (text) => this.#send(text), this.#limits.maxMessageBytes);
     this.#watches.set(id, watch);
     watch.run().catch((error) => {
