@@ -16,10 +16,11 @@ const { Tenant } = require('./tenant.js');
 
 const HOSTS = 4;
 const RUNNING_MAX = 150; // invocations in one host
-const CALLS_PER_INVOCATION = 4; // on average, for pacing
+const CALLS_PER_INVOCATION = 5; // on average, for pacing
 const BUSY_TENANTS = 32; // These get a third of the invocations, so that hosts compete for their counters.
 const END_MS = 170000;
-const FUNCTIONS = ['read', 'read', 'write', 'count', 'pay', 'order', 'raise', 'watch'];
+const FUNCTIONS = ['read', 'read', 'write', 'count', 'pay', 'order', 'order', 'raise', 'watch', 'limit', 'cache', 'prefix', 'lock'];
+const STAMPEDES = ['count', 'cache', 'lock'];
 const CHANGES = /** @type {const} */ (['revoke', 'suspend', 'reuse']);
 /** @type {import('./tenant.js').Kind[]} */
 const KINDS = ['costly', 'costly', 'quota', 'rate', 'connections', 'connections']; // of the first tenants
@@ -77,6 +78,7 @@ function rehearse(platform) {
   return Promise.all([
     ...CHANGES.map((change, i) => platform.change(ordinary[i], change)),
     ...FUNCTIONS.map((name) => platform.invoke(ordinary[CHANGES.length], name)),
+    ...STAMPEDES.map((name) => platform.stampede(ordinary[CHANGES.length], name)),
     ...EXCESSES.map(async ([index, name, expected]) => {
       do {
         await platform.invoke(platform.tenants[index], name);
@@ -104,6 +106,8 @@ async function load(platform, hosts) {
   await Promise.all([
     repeat(settings.rate && (1000 * CALLS_PER_INVOCATION) / settings.rate, invoke),
     ...EXCESSES.map(([index, name]) => repeat(3000, () => platform.invoke(tenants[index], name))),
+    ...STAMPEDES.map((name) => repeat(2000, () => platform.stampede(pick(tenants.slice(KINDS.length, BUSY_TENANTS)), name))),
+    repeat(500, () => platform.create(new Tenant(tenants.length, 'ordinary'))),
     ...CHANGES.map((change) => repeat(300, async () => {
       const tenant = pick(tenants.slice(BUSY_TENANTS));
       if (!tenant.usesCredential && !tenant.isChanging) {
