@@ -60,6 +60,8 @@ class NodePackage(ClusterTest):
 
     def earlier_lib(self, commit="74194130"):
         """By default, that of the last release without session tags and collections."""
+
+        """The default is the last release without session tags and collections."""
         skip_without_commit(commit)
         folder = tempfile.mkdtemp(prefix="ikv-lib-")
         self.addCleanup(shutil.rmtree, folder)
@@ -150,6 +152,15 @@ class NodePackage(ClusterTest):
         result = PACKAGE.run_tool("node", "test/unit/channel-reuse.test.mjs", environment={"IKV_UNTAGGED_LIB": folder})
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
         self.assertIn("an old host", result.stdout)
+
+    def test_guests_and_hosts_of_release_7(self):
+        folder = self.earlier_lib("2cf15cd1")
+        cluster = self.start_cluster(1, shards=1)
+        cluster.wait_newest_level()
+        url = f"http://{cluster[1].host}:{cluster[1].http_port}"
+        result = PACKAGE.run_tool("node", "--test-reporter=tap", "test/mixed-sandboxes.cjs", folder, url)
+        self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+        self.assertRegex(result.stdout, r"(?m)^# pass [1-9]")
 
     def test_types(self):
         """As programs see them that have the package in node_modules: ES modules, function files with one line
