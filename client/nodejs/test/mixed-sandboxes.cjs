@@ -82,3 +82,13 @@ for (const [host, guest] of [['current', 'earlier'], ['earlier', 'current']]) {
     assert.deepEqual([await direct.getMany(['updated', 'locked']), (await direct.usage()).keys], [[16, 16], 2]);
   });
 }
+
+test('an earlier host runs the calls that it does not know', async (context) => {
+  const { start } = startHost(context, 'earlier');
+  const guests = await Promise.all(Array.from({ length: 4 }, () => start('current')));
+  let loads = 0;
+  assert.deepEqual(await Promise.all(guests.map(({ kv }) => kv.getOrSet('a:cached', () => ++loads))), [1, 1, 1, 1]);
+  const [{ kv }] = guests;
+  assert.deepEqual([await kv.incr('a:n', 1, HOUR), await kv.incr('a:n', 1, 2 * HOUR), await kv.ttl('a:n') <= HOUR], [1, 2, true]);
+  assert.deepEqual([await kv.count('a:'), await kv.deletePrefix('a:'), await kv.count('a:')], [2, 2, 0]);
+});

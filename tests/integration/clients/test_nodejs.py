@@ -60,8 +60,6 @@ class NodePackage(ClusterTest):
 
     def earlier_lib(self, commit="74194130"):
         """By default, that of the last release without session tags and collections."""
-
-        """The default is the last release without session tags and collections."""
         skip_without_commit(commit)
         folder = tempfile.mkdtemp(prefix="ikv-lib-")
         self.addCleanup(shutil.rmtree, folder)
