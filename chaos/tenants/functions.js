@@ -85,7 +85,7 @@ module.exports = {
   async prefix({ kv, owner, id, record }) {
     const stem = `${owner}:prefix:${id}`;
     const keys = Array.from({ length: id % 64 === 0 ? 1100 : 5 }, (_, i) => `${stem}:${i}`);
-    if (await record('set', kv.setMany([stem, ...keys].map((key) => [key, 1])))) {
+    if (await record('set', kv.setMany(new Map([stem, ...keys].map((key) => [key, 1]))))) {
       await record('count', kv.count(`${stem}:`), { expected: keys.length });
       if (await record('deletePrefix', kv.deletePrefix(`${stem}:`), { expected: keys.length })) {
         await record('count', kv.count(`${stem}:`), { expected: 0 });
@@ -139,7 +139,8 @@ module.exports = {
 
   fill: ({ kv, owner, record }) => record('set', kv.set(`${owner}:large`, owner.padEnd(200000))),
 
-  burst: ({ kv, record }) => times(32, () => record('get', kv.get('owner', { timeout: 1000 }))),
+  // The keys differ, because the calls on one key would share a request and stay below the rate limit.
+  burst: ({ kv, owner, record }) => times(32, (i) => record('has', kv.has(`${owner}:burst:${i}`, { timeout: 1000 }), { expected: false })),
 
   spin: ({ kv, record }) => times(2, () => record('spin', kv.command(['EVAL', 'while true do end', 0]))),
 

@@ -24,7 +24,7 @@ const increment = (values, { keys: [key] }) => values.set(key, (values.get(key) 
 const OPERATIONS = {
   set: { run: (kv, { keys: [key], number }) => kv.set(key, number), apply: store },
   setLarge: { run: (kv, { keys: [key], number }) => kv.set(key, String(number).padEnd(LARGE_BYTES)), apply: store },
-  setMany: { run: (kv, { keys, number }) => kv.setMany(keys.map((key) => [key, number])), apply: store },
+  setMany: { run: (kv, { keys, number }) => kv.setMany(new Map(keys.map((key) => [key, number]))), apply: store },
   incr: { run: (kv, { keys: [key] }) => kv.incr(key), apply: increment },
   sum: {
     run: (kv, { keys: [key] }) => kv.atomic().sum(key, 1).get(key).commit().then(({ entries }) => entries.get(key)?.value),
