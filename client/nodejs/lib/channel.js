@@ -89,6 +89,12 @@ function overStream(stream, { maxBytes, onMessage, onEnd }) {
 }
 
 /**
+ * The characters are copied, because a slice would keep the whole string in memory.
+ * @param {string} tag
+ */
+const shortTag = (tag) => (tag.length > SESSION_LENGTH_MAX ? [...tag.slice(0, SESSION_LENGTH_MAX)].join('') : tag);
+
+/**
  * A port may carry other traffic and other sessions, so messages are wrapped and closing only detaches from it.
  * @param {any} port
  * @param {Receiver} receiver
@@ -99,7 +105,7 @@ function overPort(port, { maxBytes, accepts, onMessage, onEnd }) {
   /** @param {any} message */
   const receive = (message) => {
     const text = message?.invokeKv;
-    const session = typeof message?.session === 'string' ? message.session.slice(0, SESSION_LENGTH_MAX) : undefined;
+    const session = typeof message?.session === 'string' ? shortTag(message.session) : undefined;
     if (typeof text !== 'string' || !accepts(text, session)) {
       return;
     }

@@ -1,8 +1,10 @@
 // Validates what an untrusted guest sends to its host.
 'use strict';
 
+const check = require('./check.js');
 const TABLE = require('./command-table.js');
 const { KvError } = require('./errors.js');
+const { KEY_MAX } = require('./protocol.js');
 const { fromWire } = require('./wire.js');
 
 const ELEMENTS_MAX = 200000; // enough for the longest command
@@ -84,4 +86,14 @@ function parseTransaction(commands) {
   return parsed;
 }
 
-module.exports = { parseCommand, parseMessage, parseTransaction };
+/**
+ * Checks a key that the host keeps without sending it to a server, which would apply this limit.
+ * @param {unknown} key
+ */
+function checkKey(key) {
+  if (Buffer.byteLength(check.key(key)) > KEY_MAX) {
+    throw new KvError('TOO_BIG', `a key exceeds the limit of ${KEY_MAX} bytes`);
+  }
+}
+
+module.exports = { checkKey, parseCommand, parseMessage, parseTransaction };

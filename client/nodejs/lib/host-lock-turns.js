@@ -6,6 +6,7 @@
 'use strict';
 
 const check = require('./check.js');
+const { checkKey } = require('./host-input.js');
 const { findTicket } = require('./lock-queue.js');
 const { queueId } = require('./turns.js');
 const { commonPrefix } = require('./watch-values.js');
@@ -153,7 +154,7 @@ class SharedWatch {
  * @param {{ key: string, owner: string }} waiter as the guest has sent it
  */
 function watchLock(project, { key, owner }) {
-  check.key(key);
+  checkKey(key);
   if (check.string(owner, 'owner').length > OWNER_LENGTH_MAX) {
     throw new RangeError(`the owner of a ticket has more than ${OWNER_LENGTH_MAX} characters`);
   }

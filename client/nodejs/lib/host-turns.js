@@ -1,8 +1,8 @@
 // Gives one guest its turns for update(). The host ends each turn by its own clock, because the guest may hang or lie.
 'use strict';
 
-const check = require('./check.js');
 const { KvError } = require('./errors.js');
+const { checkKey } = require('./host-input.js');
 const { clearTimeout, setTimeout } = require('./runtime.js');
 const { PATIENCE_MS, queueId, Turn } = require('./turns.js');
 
@@ -40,7 +40,7 @@ class HostTurns {
    * @param {() => void} onGranted
    */
   request(id, key, onGranted) {
-    check.key(key);
+    checkKey(key);
     if (this.#requests.size >= this.#limit || [...this.#requests.values()].some((other) => other.key === key)) {
       throw new KvError('BUSY', 'a sandbox can request one turn for each key, and at most maxCalls turns', true);
     }

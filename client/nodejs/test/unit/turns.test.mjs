@@ -7,15 +7,16 @@ import { connectGuest } from '../../lib/guest.mjs';
 import { serveKv } from '../../lib/host.mjs';
 import { Kv } from '../../lib/kv.js';
 import { MemoryLink } from '../../lib/memory-link.js';
+import { defineStore } from '../../lib/store.js';
 
 const FOREVER = { wait: Infinity };
 const add = (n) => (n ?? 0) + 1;
 const times = (count, make) => Promise.all(Array.from({ length: count }, (_, i) => make(i)));
 
 // One store. Each sandbox gets its own handle, and stops receiving and sending while `isFrozen` is set.
-function platform() {
+function platform(store) {
   const link = /** @type {any} */ (new MemoryLink('p', undefined, Date.now));
-  const handle = ({ name = 'p', token = '' } = {}) => /** @type {any} */ (new Kv(link, 0, name, 0, { token }));
+  const handle = ({ name = 'p', token = '' } = {}) => /** @type {any} */ (store?.project(name, { token }) ?? new Kv(link, 0, name, 0, { token }));
   const serve = (access, limits) => {
     const [outer, inner] = [new EventEmitter(), new EventEmitter()];
     const sandbox = { isFrozen: false, sent: /** @type {any[]} */ ([]) };
@@ -101,6 +102,16 @@ test('a turn does not delay another key, project or token', async () => {
   assert.deepEqual(await startRaw().send({ ...TURN, key: 'm' }), ['result']);
   assert.deepEqual(await startRaw({ name: 'other' }).send(TURN), ['result']);
   assert.deepEqual(await startRaw({ token: 'other' }).send(TURN), ['result']);
+});
+
+test('the handles of a store share turns only if they have the same token', async () => {
+  const transport = { limits: { maxRequests: 10, maxBytes: 1000 }, timeout: 1000, openProject: (_, make) => make(0) };
+  const { startRaw } = platform(new (defineStore(EventEmitter))(transport));
+  const replies = [];
+  for (const token of ['', 'one', 'two', 'one']) {
+    replies.push(await startRaw({ token }).send(TURN));
+  }
+  assert.deepEqual(replies, [['result'], ['result'], ['result'], []]);
 });
 
 test('the host limits and checks requests for turns', async () => {
