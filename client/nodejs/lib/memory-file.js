@@ -14,7 +14,7 @@ class MemoryFile {
   /** @type {Record<string, any>} */
   #metadata = {};
   #saved = 0;
-  changes = 0; // counts those that the file has to record
+  #changes = 0; // counts those that the file has to record
 
   /**
    * @param {string | URL} location
@@ -54,7 +54,11 @@ class MemoryFile {
    * @type {(kind: string, key: string) => void}
    */
   noteChange(kind, key) {
-    this.changes += kind === 'expired' || key.startsWith(INTERNAL_PREFIX) ? 0 : 1;
+    this.#changes += kind === 'expired' || key.startsWith(INTERNAL_PREFIX) ? 0 : 1;
+  }
+
+  get hasUnsavedChanges() {
+    return this.#saved !== this.#changes;
   }
 
   /**
@@ -62,13 +66,13 @@ class MemoryFile {
    * @param {Rows} rows
    */
   save(rows) {
-    if (this.#saved === this.changes) {
+    if (!this.hasUnsavedChanges) {
       return;
     }
     try {
       this.#write(rows);
     } catch (cause) {
-      const message = `the change is in memory, but could not be saved to ${this.#file.name}: ${/** @type {Error} */ (cause).message}`;
+      const message = `a change is in memory, but could not be saved to ${this.#file.name}: ${/** @type {Error} */ (cause).message}`;
       throw Object.assign(errorFor('UNKNOWN_OUTCOME', message), { cause });
     }
   }
@@ -76,7 +80,7 @@ class MemoryFile {
   /** @param {Rows} rows */
   #write(rows) {
     this.#file.replace(exportRows(rows, { ...this.#metadata, saved_at_ms: rows.now - this.#advanced(), last_version: rows.index }));
-    this.#saved = this.changes;
+    this.#saved = this.#changes;
   }
 }
 

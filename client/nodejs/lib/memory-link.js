@@ -107,9 +107,8 @@ class MemoryLink extends CommandLink {
     try {
       const { commands, asBytes } = /** @type {{ commands: Buffer[][], asBytes: boolean, parts: Buffer[] }} */ (this.takeRequest(op, size, valueSize, number, extra));
       this.#rows.begin();
-      const changes = this.#file?.changes;
       const value = valueOf(op === Op.TRANSACTION ? this.#transaction(commands) : this.#run(commands[0]), asBytes);
-      if (this.#file?.changes !== changes) {
+      if (this.#file?.hasUnsavedChanges) {
         this.#saveBeforeAnswer(id);
       }
       this.#settle(id, ({ resolve: done, decode: made }) => done(made(value)));
@@ -122,7 +121,8 @@ class MemoryLink extends CommandLink {
   }
 
   /**
-   * Concurrent writes share one save. A write whose caller has stopped waiting is saved too.
+   * Concurrent writes share one save. A write whose caller has stopped waiting is saved too. After a failed save, even
+   * a read saves first, because the retry of a call such as deletePrefix() may find nothing left to write.
    * @param {number} id
    */
   #saveBeforeAnswer(id) {

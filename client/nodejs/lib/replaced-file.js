@@ -65,7 +65,8 @@ class ReplacedFile {
   }
 
   /**
-   * Returns when the content is durable. Refuses to replace what somebody else has written since the last read.
+   * Returns when the content is durable. Refuses to replace what somebody else has written since the last read, but
+   * does not notice a save that happens between that check and the rename.
    * @param {Iterable<string>} pieces
    */
   replace(pieces) {

@@ -123,7 +123,7 @@ test('an export is loaded with its chunks, also after an editor has changed its 
   assert.equal(fs.readFileSync(file, 'utf8').split('\n')[1], '{"key_base64":"/w==","value":"1","ttl_ms":500}');
 });
 
-test('a failed save keeps the old file and fails only the write', async (context) => {
+test('a failed save keeps the old file and fails the calls that would report the change', async (context) => {
   for (const name of /** @type {const} */ (['openSync', 'writeFileSync', 'fsyncSync', 'renameSync'])) {
     const file = newFile();
     const kv = createMemoryKv({ file });
@@ -131,10 +131,25 @@ test('a failed save keeps the old file and fails only the write', async (context
     const { mock } = context.mock.method(fs, name, () => assert.fail('the disk is full'));
     const [write, read] = [kv.set('a', 'new'), kv.has('a')];
     await assert.rejects(write, { code: 'UNKNOWN_OUTCOME', message: /could not be saved .* the disk is full/ }, name);
+    await assert.rejects(read, { code: 'UNKNOWN_OUTCOME' });
     mock.restore();
-    assert.deepEqual([await read, await createMemoryKv({ file }).get('a'), fs.readdirSync(path.dirname(file))], [true, 'old', ['kv.jsonl']]);
+    assert.deepEqual([await createMemoryKv({ file }).get('a'), fs.readdirSync(path.dirname(file))], ['old', ['kv.jsonl']]);
     await kv.set('b', 1);
     assert.deepEqual(await createMemoryKv({ file }).getMany(['a', 'b']), ['new', 1]);
+  }
+});
+
+test('a retry that changes nothing in memory still saves the failed change', async (context) => {
+  for (const remove of [(kv) => kv.delete('a'), (kv) => kv.clear(), (kv) => kv.deletePrefix('a'), (kv) => kv.deleteMany(['a'])]) {
+    const file = newFile();
+    const kv = createMemoryKv({ file });
+    await kv.set('a', 1);
+    const { mock } = context.mock.method(fs, 'renameSync', () => assert.fail('the file is busy'));
+    await assert.rejects(remove(kv), { code: 'UNKNOWN_OUTCOME' });
+    await assert.rejects(remove(kv), { code: 'UNKNOWN_OUTCOME' });
+    mock.restore();
+    await remove(kv);
+    assert.equal(await createMemoryKv({ file }).has('a'), false, `${remove}`);
   }
 });
 
