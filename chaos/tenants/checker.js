@@ -43,6 +43,9 @@ class InvocationCheck {
   #period;
   #wasRevoked;
   #floors;
+  #cachedBefore; // how many keys of getOrSet() were known to have a value
+  /** @type {Set<string>} */
+  #cachedHere = new Set();
   #order = new OrderModel();
 
   /**
@@ -58,6 +61,7 @@ class InvocationCheck {
     this.#id = id;
     this.#period = tenant.period;
     this.#wasRevoked = token?.state === 'revoked';
+    this.#cachedBefore = tenant.cached.size;
     this.#floors = Object.fromEntries(Object.entries(tenant.counters).map(([op, { highest }]) => [op, highest]));
   }
 
@@ -134,9 +138,9 @@ class InvocationCheck {
 
   /** @param {Call} call */
   #judgeValue(call) {
-    const { op, value, key: cacheKey = '' } = call;
+    const { op, value } = call;
     const isExpected = !('expected' in call) || isDeepStrictEqual(value, call.expected);
-    const { owner, counters, cached } = this.#tenant;
+    const { owner, counters } = this.#tenant;
     const isOwn = (/** @type {string} */ key) => key === 'owner' || key === 'value' || key.startsWith(`${owner}:`);
     switch (op) {
       case 'get':
@@ -162,15 +166,7 @@ class InvocationCheck {
         return isExpected ? undefined : `unawaited calls out of order, expected ${JSON.stringify(call.expected)}`;
       case 'getOrSet':
       case 'cached':
-        // A loader that has lost its lease returns its own value without storing it.
-        if (value === undefined || (op === 'getOrSet' && value === `${owner}:${this.#id}`)) {
-          return undefined;
-        }
-        cached.set(cacheKey, cached.get(cacheKey) ?? value);
-        if (!String(value).startsWith(`${owner}:`)) {
-          return 'foreign value';
-        }
-        return value === cached.get(cacheKey) ? undefined : `a cached value was replaced, expected ${cached.get(cacheKey)}`;
+        return this.#judgeCached(call);
       case 'totals':
         return this.#judgeTotals(value.map(Number));
       case 'raise':
@@ -179,6 +175,25 @@ class InvocationCheck {
       default:
         return isExpected ? undefined : `wrong result of ${op}`;
     }
+  }
+
+  /**
+   * The key is never deleted, so a successful getOrSet() returns the stored value, even if its loader has lost the lease.
+   * @param {Call} call has no value if the loader failed, or if the key was missing
+   */
+  #judgeCached({ key = '', value }) {
+    const { owner, cached } = this.#tenant;
+    if (value === undefined) {
+      const wasStored = this.#cachedHere.has(key) || (cached.get(key)?.position ?? Infinity) < this.#cachedBefore;
+      return wasStored ? 'a cached value is missing' : undefined;
+    }
+    if (!String(value).startsWith(`${owner}:`)) {
+      return 'foreign value';
+    }
+    const first = cached.get(key) ?? { value, position: cached.size };
+    cached.set(key, first);
+    this.#cachedHere.add(key);
+    return value === first.value ? undefined : `a cached value was replaced, expected ${first.value}`;
   }
 
   /** @param {number[]} totals read after all other invocations have ended */

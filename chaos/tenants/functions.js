@@ -18,6 +18,7 @@ const { COUNTERS } = require('./tenant.js');
  */
 
 const YEAR_MS = 365 * 86400000; // longer than any jump of a clock
+const HANDOVER_MS = 30000;
 const FAILING_SCRIPT = 'return redis.error_reply("ERR raised by " .. redis.call("GET", KEYS[1]))';
 
 /** @type {(count: number, call: (i: number) => Promise<unknown>) => Promise<unknown>} */
@@ -33,6 +34,23 @@ async function collect(list) {
     keys.push(key);
   }
   return keys;
+}
+
+/**
+ * Only the lock protects this counter. A holder that has lost the lock writes nothing.
+ * @type {(context: Context, op: string, options: { wait?: number }) => Promise<void>}
+ */
+async function countUnderLock({ kv, owner, record }, op, options) {
+  const locking = kv.lock(`${owner}:lock`, { ttl: 5000, ...options });
+  if (await record(op, locking.then(({ number }) => number))) {
+    const lock = await locking;
+    const key = `${owner}:locked`;
+    await record('locked', kv.get(key).then(async (old) => {
+      const { ok } = await kv.atomic().check(lock).set(key, (old ?? 0) + 1).commit();
+      return ok ? (old ?? 0) + 1 : undefined;
+    }));
+    await record('unlock', lock.unlock());
+  }
 }
 
 /** @type {Record<string, (context: Context) => unknown>} */
@@ -94,19 +112,10 @@ module.exports = {
     }
   },
 
-  // Only the lock protects this counter. A holder that has lost the lock writes nothing.
-  async lock({ kv, owner, record }) {
-    const locking = kv.lock(`${owner}:lock`, { ttl: 5000 });
-    if (await record('lock', locking.then(({ number }) => number))) {
-      const lock = await locking;
-      const key = `${owner}:locked`;
-      await record('locked', kv.get(key).then(async (old) => {
-        const { ok } = await kv.atomic().check(lock).set(key, (old ?? 0) + 1).commit();
-        return ok ? (old ?? 0) + 1 : undefined;
-      }));
-      await record('unlock', lock.unlock());
-    }
-  },
+  lock: (context) => countUnderLock(context, 'lock', {}),
+
+  // On the healed cluster, every waiter must get the lock, so the checker does not accept LOCKED from this call.
+  handover: (context) => countUnderLock(context, 'handover', { wait: HANDOVER_MS }),
 
   raise: ({ kv, record }) => record('raise', kv.command(['EVAL', FAILING_SCRIPT, 1, 'owner'])),
 
@@ -140,7 +149,12 @@ module.exports = {
   fill: ({ kv, owner, record }) => record('set', kv.set(`${owner}:large`, owner.padEnd(200000))),
 
   // The keys differ, because the calls on one key would share a request and stay below the rate limit.
-  burst: ({ kv, owner, record }) => times(32, (i) => record('has', kv.has(`${owner}:burst:${i}`, { timeout: 1000 }), { expected: false })),
+  async burst({ kv, owner, record }) {
+    const keys = Array.from({ length: 32 }, (_, i) => `${owner}:burst:${i}`);
+    if (await record('set', kv.setMany(new Map(keys.map((key) => [key, owner]))))) {
+      await Promise.all(keys.map((key) => record('get', kv.get(key, { timeout: 1000 }))));
+    }
+  },
 
   spin: ({ kv, record }) => times(2, () => record('spin', kv.command(['EVAL', 'while true do end', 0]))),
 

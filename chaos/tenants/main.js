@@ -18,6 +18,7 @@ const HOSTS = 4;
 const RUNNING_MAX = 150; // invocations in one host
 const CALLS_PER_INVOCATION = 5; // on average, for pacing
 const BUSY_TENANTS = 32; // These get a third of the invocations, so that hosts compete for their counters.
+const HANDOVER_TENANTS = 4; // of the busy ones
 const END_MS = 170000;
 const FUNCTIONS = ['read', 'read', 'write', 'count', 'pay', 'order', 'order', 'raise', 'watch', 'limit', 'cache', 'prefix', 'lock'];
 const STAMPEDES = ['count', 'cache', 'lock'];
@@ -109,8 +110,8 @@ async function load(platform, hosts) {
     ...STAMPEDES.map((name) => repeat(2000, () => platform.stampede(pick(tenants.slice(KINDS.length, BUSY_TENANTS)), name))),
     repeat(500, () => platform.create(new Tenant(tenants.length, 'ordinary'))),
     ...CHANGES.map((change) => repeat(300, async () => {
-      const tenant = pick(tenants.slice(BUSY_TENANTS));
-      if (!tenant.usesCredential && !tenant.isChanging) {
+      const tenant = pick(tenants.slice(BUSY_TENANTS).filter(({ usesCredential, isChanging }) => !usesCredential && !isChanging));
+      if (tenant !== undefined) {
         changed.push(tenant);
         await platform.change(tenant, change);
       }
@@ -142,6 +143,8 @@ async function main() {
   });
   console.log('ready');
   await load(platform, hosts);
+  const contended = platform.tenants.slice(KINDS.length, BUSY_TENANTS).filter(({ isChanging }) => !isChanging);
+  await visitAll(contended.slice(-HANDOVER_TENANTS), (tenant) => platform.auditLock(tenant));
   // After an uncertain change, a project may be suspended or deleted.
   await visitAll(platform.tenants, (tenant) => (tenant.isChanging ? platform.invoke(tenant, 'audit') : platform.invokeUntilDone(tenant, 'audit')));
   await Promise.all([store.close(), ...hosts.map((host) => host.stop())]);

@@ -112,10 +112,25 @@ class Platform {
 
   /**
    * Runs a function three times in each host at once, so that its invocations take turns.
-   * @type {(tenant: Tenant, name: string) => Promise<unknown>}
+   * @type {(tenant: Tenant, name: string) => Promise<unknown[]>}
    */
   stampede(tenant, name) {
     return Promise.all(this.#parts.hosts.flatMap((host) => [host, host, host]).map((host) => this.invoke(tenant, name, undefined, host)));
+  }
+
+  /**
+   * Ends only when all invocations of a stampede have written under the lock, so a lock that stays stuck fails the run.
+   * @param {Tenant} tenant
+   */
+  async auditLock(tenant) {
+    const { results } = tenant.counters.locked;
+    for (;; await sleep(RETRY_PAUSE_MS)) {
+      const before = results.size;
+      const { length } = await this.stampede(tenant, 'handover');
+      if (results.size - before === length || this.#parts.checker.violations > 0) {
+        return;
+      }
+    }
   }
 
   /** @type {(tenant: Tenant, token?: import('./tenant.js').Token) => Promise<unknown>} */

@@ -21,8 +21,8 @@ class Tenant {
   isChanging = false; // stays set after an unknown outcome, because that change may take effect at any later time
   /** @type {Record<string, Counter>} */
   counters = Object.fromEntries(COUNTERS.map((name) => [name, new Counter()]));
-  /** @type {Map<string, string>} */
-  cached = new Map(); // the first value that was seen in each key of getOrSet()
+  /** @type {Map<string, { value: string, position: number }>} */
+  cached = new Map(); // the first value that was seen in each key of getOrSet(), and how many keys had one before
   payments = 0;
   /** @type {Map<number, boolean>} */
   unpaid = new Map(); // whether each failed payment may have been applied
