@@ -17,6 +17,7 @@ const { countPrefix, PrefixDeletion } = require('./prefix.js');
 const { Op, SetFlag } = require('./protocol.js');
 const { Queue } = require('./queue.js');
 const rich = require('./rich.js');
+const { RunningCalls } = require('./running-calls.js');
 const { now } = require('./runtime.js');
 const { declareMethods, INDEXED, resolves, returns, WAITING } = require('./signatures.js');
 const { getStream, setStream } = require('./streams.js');
@@ -205,6 +206,7 @@ class Kv {
   #lockQueues;
   #misses;
   #deletions = NO_DELETIONS; // the running calls of deletePrefix()
+  #running; // shared with the leading kv, which makes some of this one's requests
   #changes;
 
   constructor(batch, project, name, timeout, { values = 'json', leading = () => this, token = '' } = {}) {
@@ -214,12 +216,14 @@ class Kv {
     this.#encode = values === 'rich' ? rich.encode : check.json;
     this.#leading = leading;
     this.#token = token;
+    this.#running = leading().#running ?? new RunningCalls();
     Object.defineProperty(this, 'name', { value: name, enumerable: true });
     bindMethods(this);
   }
 
   // What lib/host.js needs to run the requests of a guest. Strings in replies are Buffers.
   static rawAccess(kv, inOrder = kv.#batch.newOrder?.() ?? ((run) => run())) {
+    const asGuest = (run) => kv.#running.bypass(() => inOrder(run));
     return {
       link: kv.#batch,
       name: kv.name,
@@ -228,9 +232,9 @@ class Kv {
       values: kv.#encode === rich.encode ? 'rich' : 'json',
       linearizable: () => Kv.rawAccess(kv.#leading(), inOrder),
       command: (words, options) => new Promise((resolve, reject) => {
-        inOrder(() => kv.#command(words, options, resolve, reject, toSame, Op.COMMAND_BYTES));
+        asGuest(() => kv.#command(words, options, resolve, reject, toSame, Op.COMMAND_BYTES));
       }),
-      transaction: (commands, options) => inOrder(() => kv.#streamLink(options).transact(commands)),
+      transaction: (commands, options) => asGuest(() => kv.#streamLink(options).transact(commands)),
       watch: (prefix, from, isBarrier) => kv.#watch(prefix, from, undefined, isBarrier),
     };
   }
@@ -241,7 +245,7 @@ class Kv {
     return new Promise((resolve, reject) => {
       check.key(key);
       const decode = (text) => toJson(text, key);
-      if (options === undefined && this.#deletions.length === 0) {
+      if (options === undefined && this.#deletions.length === 0 && this.#running.isIdle) {
         const batch = this.#batch;
         const size = batch.text(key);
         batch.add(Op.GET, this.#project, this.#timeout, size, 0, 0, 0, resolve, reject, decode);
@@ -255,7 +259,7 @@ class Kv {
     return new Promise((resolve, reject) => {
       check.key(key);
       const text = this.#encode(value, key);
-      if (options === undefined && this.#deletions.length === 0) {
+      if (options === undefined && this.#deletions.length === 0 && this.#running.isIdle) {
         const ttlMs = check.ttl(ttl);
         const batch = this.#batch;
         const size = batch.text(key);
@@ -325,7 +329,7 @@ class Kv {
         resolve([]);
         return;
       }
-      const pieces = () => checked.forEach((key) => this.#batch.piece(key));
+      const pieces = (batch) => checked.forEach((key) => batch.piece(key));
       this.#precede(() => checked);
       this.#requestPieces(Op.GET_MANY, checked.length, pieces, options, resolve, reject, decode);
     });
@@ -350,9 +354,9 @@ class Kv {
       if (all.length > check.KEYS_MAX) {
         throw new RangeError(`${all.length} entries exceed the limit of ${check.KEYS_MAX} per call`);
       }
-      const pieces = () => {
-        all.forEach(([key]) => this.#batch.piece(key));
-        all.forEach(([, text]) => this.#batch.piece(text));
+      const pieces = (batch) => {
+        all.forEach(([key]) => batch.piece(key));
+        all.forEach(([, text]) => batch.piece(text));
       };
       this.#precede(() => all.map(([key]) => key));
       this.#requestPieces(Op.SET_MANY, all.length, pieces, options, resolve, reject, toNothing);
@@ -369,10 +373,10 @@ class Kv {
   }
 
   #transaction(commands, options, resolve, reject, decode, asBytes = false) {
-    const pieces = () => {
+    const pieces = (batch) => {
       for (const words of commands) {
-        this.#batch.number(words.length);
-        words.forEach((word) => this.#batch.piece(word));
+        batch.number(words.length);
+        words.forEach((word) => batch.piece(word));
       }
     };
     this.#precede(() => commands.flatMap((words) => words.slice(1)));
@@ -387,7 +391,7 @@ class Kv {
         resolve(0);
         return;
       }
-      const pieces = () => checked.forEach((key) => this.#batch.piece(key));
+      const pieces = (batch) => checked.forEach((key) => batch.piece(key));
       this.#precede(() => checked);
       this.#requestPieces(Op.DELETE_MANY, checked.length, pieces, options, resolve, reject, toSame);
     });
@@ -402,6 +406,7 @@ class Kv {
     const limits = optionsOf(options);
     checkLimits(limits);
     const leading = this.#leading();
+    this.#running.invalidations.notePrefix(prefix);
     const deletion = new PrefixDeletion(this.#streamLink(limits).ask, prefix);
     const count = deletion.run(leading.#streamLink(limits).ask);
     const handles = new Set([this, leading]);
@@ -411,7 +416,7 @@ class Kv {
 
   // Keeps a request behind the earlier calls of deletePrefix(). wordsOf() returns at least the request's keys.
   #precede(wordsOf) {
-    for (const deletion of this.#deletions) {
+    for (const deletion of this.#running.isBypassed ? NO_DELETIONS : this.#deletions) {
       deletion.precede(wordsOf());
     }
   }
@@ -493,24 +498,28 @@ class Kv {
     }
     const ttlMs = ttl == null ? KEEP : check.ttl(ttl);
     const { timeout, signal } = optionsOf(options, WRITE) ?? {};
+    const whole = { signal: check.signal(signal), timeout: check.timeout(timeout) || this.#timeout || this.#batch.timeout };
+    this.#precede(() => [key]);
+    this.#running.invalidations.noteKey(key);
     return update({
       link: this.#batch,
+      order: this.#running.updates,
       project: this.name,
       key,
-      read: (limits) => this.getVersioned(key, limits),
+      read: (limits) => this.#running.bypass(() => this.getVersioned(key, limits)),
       write: (version, value, limits) => this.#replace(key, version, this.#encode(value, key), ttlMs, limits),
-    }, change, { signal: check.signal(signal), timeout: check.timeout(timeout) || this.#timeout || this.#batch.timeout });
+    }, change, whole);
   }
 
   #replace(key, version, text, ttlMs, options) {
-    return new Promise((resolve, reject) => {
+    return new Promise((resolve, reject) => this.#running.bypass(() => {
       if (ttlMs === KEEP) {
         const words = ['SET', key, text, 'IFVER', String(version), 'KEEPTTL'];
         this.#command(words, options, resolve, reject, toStored);
       } else {
         this.#request(Op.CAS, key, text, ttlMs, version, options, resolve, reject, toStored);
       }
-    });
+    }));
   }
 
   // Resolves to the key's value. If the key is missing, one caller stores the result of load(), and the others wait.
@@ -522,8 +531,9 @@ class Kv {
     const ttlMs = check.ttl(ttl);
     const { timeout, signal } = optionsOf(options, WRITE) ?? {};
     const began = now();
-    const text = (await this.getText(key, { timeout, signal })) ?? (await this.#missesOfKeys().resolve({
-      key, load: async () => this.#encode(await load(), key), ttlMs, began, timeout: check.timeout(timeout), signal,
+    const stored = this.getText(key, { timeout, signal });
+    const text = await this.#running.invalidations.during(key, async (generation) => (await stored) ?? this.#missesOfKeys().resolve({
+      key, generation, load: async () => this.#encode(await load(), key), ttlMs, began, timeout: check.timeout(timeout), signal,
     }));
     return toJson(text, key);
   }
@@ -535,7 +545,7 @@ class Kv {
       readMany: leading.getManyText,
       ask: (words, limits) => this.#askNewer(Op.COMMAND, words, limits),
       transact: (commands, limits) => new Promise((resolve, reject) => {
-        this.#transaction(commands, limits, resolve, reject, toAnswers);
+        this.#running.bypass(() => this.#transaction(commands, limits, resolve, reject, toAnswers));
       }),
       track: (...lease) => this.#batch.trackLock?.(...lease),
       changes: leading.#keyChanges(),
@@ -578,7 +588,7 @@ class Kv {
 
   // The options can also take the place of the ttl.
   incr(key, by = 1, ttl = undefined, options = undefined) {
-    if (options == null && (ttl === false || ttl === '' || (typeof ttl === 'object' && ttl !== null))) {
+    if (options == null && (!ttl || typeof ttl === 'object')) {
       return this.#incr(key, by, undefined, ttl);
     }
     return this.#incr(key, by, ttl, options);
@@ -752,7 +762,7 @@ class Kv {
   }
 
   #command(words, options, resolve, reject, decode, op = Op.COMMAND) {
-    const pieces = () => words.forEach((word) => this.#batch.piece(word));
+    const pieces = (batch) => words.forEach((word) => batch.piece(word));
     this.#precede(() => words.slice(1));
     this.#requestPieces(op, words.length, pieces, options, resolve, reject, decode);
   }
@@ -771,8 +781,8 @@ class Kv {
     const given = optionsOf(options);
     const timeout = given === null ? this.#timeout : check.timeout(given.timeout) || this.#timeout;
     const signal = given === null ? undefined : check.signal(given.signal);
-    const batch = this.#batch;
     this.#precede(() => [key]);
+    const batch = this.#running.route(this.#batch, this.name);
     const size = key === '' ? 0 : batch.text(key);
     const valueSize = typeof value === 'string' ? batch.text(value) : batch.bytes(value);
     if (signal === undefined) {
@@ -788,8 +798,8 @@ class Kv {
     const given = optionsOf(options);
     const timeout = given === null ? this.#timeout : check.timeout(given.timeout) || this.#timeout;
     const signal = given === null ? undefined : check.signal(given.signal);
-    const batch = this.#batch;
-    write();
+    const batch = this.#running.route(this.#batch, this.name);
+    write(batch);
     const add = (done, failed) => batch.add(op, this.#project, timeout, n, 0, 0, extra, done, failed, decode);
     if (signal === undefined) {
       add(resolve, reject);

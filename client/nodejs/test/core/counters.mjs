@@ -32,13 +32,18 @@ export function counters({ fresh, later }) {
     for (const rest of [[{ signal }], [null, { signal }], [HOUR, { signal }]]) {
       await assert.rejects(kv.incr('n', 1, ...rest), { name: 'AbortError' });
     }
-    for (const rest of [[-1], [NaN], ['soon'], [true], [{ ttl: 5 }], [{}, {}], [new Date()]]) {
+    for (const rest of [[-1], [NaN, {}], ['soon'], [true], [{ ttl: 5 }], [{}, {}], [new Date()]]) {
       await assert.rejects(kv.incr('n', 1, ...rest), /TypeError|RangeError/, `${rest}`);
     }
-    for (const none of [0, null, Infinity, false, { timeout: 60000 }]) {
+    for (const none of [0, null, Infinity, false, NaN, { timeout: 60000 }]) {
       await kv.incr('n', 1, none);
     }
-    assert.deepEqual([await kv.get('n'), await kv.ttl('n')], [5, Infinity]);
+    assert.deepEqual([await kv.get('n'), await kv.ttl('n')], [6, Infinity]);
+  });
+
+  test('incr as a mapper adds 1 and sets no ttl', async () => {
+    const kv = await fresh();
+    assert.deepEqual([await Promise.all(['a', 'b'].map(kv.incr)), await kv.ttl('b')], [[1, 1], Infinity]);
   });
 
   test('incr has the same results and errors with a ttl', async () => {
