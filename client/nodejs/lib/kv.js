@@ -214,9 +214,10 @@ class Kv {
     this.#project = project;
     this.#timeout = timeout;
     this.#encode = values === 'rich' ? rich.encode : check.json;
-    this.#leading = leading;
+    const leader = leading(); // A store holds its handles weakly, and a new one would not share #running.
+    this.#leading = () => leader;
     this.#token = token;
-    this.#running = leading().#running ?? new RunningCalls();
+    this.#running = leader.#running ?? new RunningCalls();
     Object.defineProperty(this, 'name', { value: name, enumerable: true });
     bindMethods(this);
   }
