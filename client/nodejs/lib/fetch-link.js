@@ -230,8 +230,13 @@ class FetchLink extends CommandLink {
         if (recover === undefined || call.isOver || !(error instanceof KvError)) {
           throw error;
         }
-        call.releaseNumber(); // the old number may have stored the error as its result
-        await recover(error);
+        if (error.outcome === 'unknown' && call.failure?.prefix === 'NOPROJECT' && call.once !== undefined) {
+          // An earlier attempt may still arrive after the creation, so the write keeps its number.
+          await recover(call.failure.toError()).catch(() => Promise.reject(error));
+        } else {
+          call.releaseNumber();
+          await recover(error);
+        }
       }
     }
   }

@@ -58,8 +58,13 @@ class OrderedLink {
   #isScheduled = false;
   /** @type {CallOrder | undefined} */
   #guestOrder;
-  /** @type {WeakMap<object, CallOrder>} */
-  #orders = new WeakMap(); // by kv
+  /** @type {Map<string, { deref: () => CallOrder | undefined }>} */
+  #orders = new Map(); // by project: all its handles share one, because some calls of a handle use another
+  #dropped = globalThis.FinalizationRegistry && new FinalizationRegistry((/** @type {string} */ name) => {
+    if (this.#orders.get(name)?.deref() === undefined) {
+      this.#orders.delete(name);
+    }
+  });
 
   /** @param {any} link a Batch or a FetchLink */
   constructor(link) {
@@ -77,15 +82,24 @@ class OrderedLink {
    * @template {object} Kv
    * @param {{ name: string, consistency: string }} options
    * @param {(handle: Handle) => Kv} makeKv
-   * @param {object} [sibling] a kv that makes some of the new one's requests, and must therefore share its order
    */
-  openProject(options, makeKv, sibling) {
-    const order = (sibling && this.#orders.get(sibling)) ?? new CallOrder();
+  openProject(options, makeKv) {
+    const { name, consistency } = options;
     // The transport keeps the project open while the handle is reachable, which it is from every pending call.
-    const kv = makeKv(this.#link.openProject(options, (/** @type {unknown} */ target) =>
-      ({ target, name: options.name, isEventual: options.consistency === 'eventual', order })));
-    this.#orders.set(kv, order);
-    return kv;
+    return makeKv(this.#link.openProject(options, (/** @type {unknown} */ target) =>
+      ({ target, name, isEventual: consistency === 'eventual', order: this.#orderOf(name) })));
+  }
+
+  /** @param {string} name */
+  #orderOf(name) {
+    const known = this.#orders.get(name)?.deref();
+    if (known !== undefined) {
+      return known;
+    }
+    const order = new CallOrder();
+    this.#orders.set(name, this.#dropped ? new WeakRef(order) : { deref: () => order });
+    this.#dropped?.register(order, name);
+    return order;
   }
 
   /**

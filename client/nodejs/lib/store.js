@@ -79,10 +79,10 @@ const defineStore = (Emitter) => class Store extends Emitter {
     if (this.#batch.closed) {
       throw errorOf(4);
     }
-    const leader = consistency === 'linearizable' ? undefined : this.project(name, { token, timeout, values, create });
-    const leading = leader && (() => leader);
+    const isLeading = consistency === 'linearizable';
+    const leading = isLeading ? undefined : () => this.project(name, { ...options, consistency: 'linearizable', maxStale: 0 });
     const makeKv = (project) => new Kv(this.#batch, project, name, timeoutMs, { values: form, leading, token: token ?? '' });
-    const kv = this.#batch.openProject({ name, token: token ?? '', consistency, maxStale, create }, makeKv, leader);
+    const kv = this.#batch.openProject({ name, token: token ?? '', consistency, maxStale, create }, makeKv);
     if (this.#dropped) {
       this.#projects.set(identity, new WeakRef(kv));
       this.#dropped.register(kv, identity);
