@@ -2,7 +2,7 @@
 //
 // A write that is already on its way can overtake an earlier one that has to be retried, so only one request for a key
 // may be in flight. To keep a burst fast, the calls that wait for each other are merged into a transaction, which
-// runs them in order and is retried as a whole. Identical reads in a row share one command.
+// runs them in order and is retried as a whole. Identical repeatable reads in a row share one command.
 'use strict';
 
 const { copy } = require('./bytes.js');
@@ -26,8 +26,23 @@ const FIRST_DATA_REPLIES = 16; // until their size is known
 /** @type {(value: unknown) => unknown} */
 const clone = (value) => (isUint8Array(value) ? copy(value) : Array.isArray(value) ? value.map(clone) : value);
 
+/**
+ * A session must see the requests that carry its calls, or its later reads could miss them.
+ * @param {Call['handle']} handle
+ */
+const hasSession = (handle) => handle.consistency === 'session';
+
 /** @type {(value: any) => number} */
 const sizeOf = (value) => (Array.isArray(value) ? value.reduce((sum, item) => sum + sizeOf(item), 0) : 16 + (value?.length ?? 0));
+
+/**
+ * Whether a call can share a transaction with writes. A transaction has only one version, and a reply above maxReply
+ * would leave the outcome of the writes unknown.
+ * @param {import('./footprint.js').Footprint} footprint
+ * @param {number} maxReply
+ */
+const mergesWithWrites = ({ canMerge, returnsVersion, returnsData }, maxReply) =>
+  canMerge && !returnsVersion && !(returnsData && maxReply < TRANSACTION_REPLY_MAX);
 
 class CallGroup {
   /** @type {Call[]} in an order that respects their dependencies */
@@ -38,7 +53,11 @@ class CallGroup {
   #requests = [];
   /** @type {Call | undefined} */
   #last;
+  /** @type {Map<Call, number>} */
+  #met = new Map(); // how many predecessors of a call are in the group
+  #handle; // that sends the transaction
   #maxReply;
+  #expire;
   #commands = 0;
   #words = 0;
   #size = 0;
@@ -46,7 +65,7 @@ class CallGroup {
   #dataRepliesMax;
   #callsMax = Infinity;
   #writes = false;
-  #returnsVersion = false;
+  #allowsWrites = true;
   #firstWriteDeadline = Infinity;
   #lastDeadline = 0;
   #earliestEnd; // the earliest deadline of the request that every call accepts
@@ -55,8 +74,11 @@ class CallGroup {
    * @param {Call} first one that waits for nothing
    * @param {number} maxReply
    * @param {number} time
+   * @param {(call: Call) => void} expire settles a call if it has too little time left to be sent
    */
-  constructor(first, maxReply, time) {
+  constructor(first, maxReply, time, expire) {
+    this.#handle = first.handle;
+    this.#expire = expire;
     this.#earliestEnd = time;
     this.#maxReply = maxReply;
     this.#dataRepliesMax = first.replySize > 0 ? Math.max(1, DATA_BYTES_GOAL / first.replySize) : FIRST_DATA_REPLIES;
@@ -68,9 +90,13 @@ class CallGroup {
     return this.#requests.length > 1;
   }
 
-  // A write needs the link's verdict on its outcome, so the request must not outlast any write's deadline.
+  get handle() {
+    return this.isTransaction ? this.#handle : this.calls[0].handle;
+  }
+
+  // A write needs the link's verdict on its outcome, so only a backlog's request can outlast a write's deadline.
   get deadline() {
-    return this.#writes ? this.#firstWriteDeadline : this.#lastDeadline;
+    return this.#writes ? Math.max(this.#firstWriteDeadline, this.#earliestEnd) : this.#lastDeadline;
   }
 
   /**
@@ -89,14 +115,17 @@ class CallGroup {
 
   /** @param {number} from */
   #addFollowers(from) {
-    /** @type {Map<Call, number>} */
-    const met = new Map(); // how many predecessors are in the group
+    const met = this.#met;
+    const rounds = this.calls[0].rounds + 1;
     for (let i = from; i < this.calls.length; i++) {
       for (const follower of this.calls[i].followers) {
         if (follower instanceof PendingCall) {
           const count = follower.waits === 1 ? 1 : met.set(follower, (met.get(follower) ?? 0) + 1).get(follower);
+          this.#expire(follower);
           if (count === follower.waits && (follower.isSettled || this.#accepts(follower))) {
             this.#add(follower);
+          } else {
+            follower.rounds = Math.max(follower.rounds, rounds);
           }
         }
       }
@@ -105,7 +134,7 @@ class CallGroup {
 
   /** @param {Call} call */
   #repeatsLast(call) {
-    return !call.footprint.writes && this.#last !== undefined && call.request.equals(this.#last.request);
+    return call.footprint.isRepeatable && call.handle === this.#last?.handle && call.request.equals(this.#last.request);
   }
 
   /** @param {Call} call */
@@ -114,18 +143,17 @@ class CallGroup {
     const [first] = this.calls;
     const writes = this.#writes || footprint.writes;
     const firstWriteDeadline = Math.min(this.#firstWriteDeadline, footprint.writes ? call.deadline : Infinity);
-    if (call.handle !== first.handle || this.calls.length >= Math.min(this.#callsMax, call.groupMax) ||
-      firstWriteDeadline < Math.max(this.#earliestEnd, call.earliestEnd)) {
+    const mixesSessions = call.handle !== this.#handle && hasSession(call.handle) && hasSession(this.#handle);
+    if (mixesSessions || this.calls.length >= Math.min(this.#callsMax, call.groupMax) ||
+      (!first.isBehind && firstWriteDeadline < Math.max(this.#earliestEnd, call.earliestEnd))) {
       return false;
     }
     if (this.#repeatsLast(call)) {
       return true;
     }
     const dataReplies = this.#dataReplies + Number(footprint.returnsData);
-    // A reply above maxReply would leave the outcome of the writes unknown.
-    const dataRepliesMax = writes && this.#maxReply < TRANSACTION_REPLY_MAX ? 0 : this.#dataRepliesMax;
-    return footprint.canMerge && first.footprint.canMerge && !(writes && (this.#returnsVersion || footprint.returnsVersion)) &&
-      dataReplies <= dataRepliesMax && this.#size + call.size <= SIZE_MAX && this.#words + request.parts.length <= WORDS_MAX &&
+    return footprint.canMerge && first.footprint.canMerge && (!writes || (this.#allowsWrites && mergesWithWrites(footprint, this.#maxReply))) &&
+      dataReplies <= this.#dataRepliesMax && this.#size + call.size <= SIZE_MAX && this.#words + request.parts.length <= WORDS_MAX &&
       this.#commands + (request.counts.length || 1) <= Math.min(COMMANDS_MAX, this.#maxReply / SMALL_REPLY_BYTES);
   }
 
@@ -146,7 +174,8 @@ class CallGroup {
       this.#size += call.size;
       this.#dataReplies += Number(footprint.returnsData);
       this.#writes ||= footprint.writes;
-      this.#returnsVersion ||= footprint.returnsVersion;
+      this.#allowsWrites &&= mergesWithWrites(footprint, this.#maxReply);
+      this.#handle = hasSession(call.handle) ? call.handle : this.#handle;
     }
     this.#positions.push(this.#requests.length - 1);
     this.#callsMax = Math.min(this.#callsMax, call.groupMax);
@@ -195,4 +224,4 @@ class CallGroup {
   }
 }
 
-module.exports = { CallGroup };
+module.exports = { CallGroup, mergesWithWrites };

@@ -1,9 +1,13 @@
 // The order of a handle's calls: a graph in which each pending call waits for the earlier calls that it must not
 // overtake. footprint.js says what a call touches. This module does no I/O.
+//
+// A call that cannot be merged with its neighbors costs the calls behind it a round trip. To bound that cost, such a
+// call becomes loose if enough others precede it: it still waits, but only clear() waits for it.
 'use strict';
 
 // Beyond this many pending keys or prefixes, a prefix is treated like the empty one, so adding a call stays cheap.
 const COMPARISONS_MAX = 256;
+const DEPTH_MAX = 3;
 
 /** @typedef {import('./footprint.js').Footprint} Footprint */
 
@@ -13,6 +17,8 @@ const NOBODY = [];
 class Step {
   waits = 0; // how many unfinished steps precede this one
   followers = NOBODY;
+  depth = 0; // the most unmergeable calls on a path that ends with this step
+  isLoose = false;
   isDone = false;
 
   /** @param {Step | undefined} earlier */
@@ -20,6 +26,7 @@ class Step {
     if (earlier === undefined || earlier.isDone) {
       return;
     }
+    this.depth = Math.max(this.depth, earlier.depth);
     if (earlier.followers === NOBODY) {
       earlier.followers = [this]; // An empty array would grow by much more than most steps need.
       this.waits++;
@@ -71,43 +78,71 @@ class CallOrder {
   /** @type {Step | undefined} */
   #barrier; // the last call that may write any key
   /** @type {Cohort | undefined} */
-  #all; // every call except scans and stale reads
+  #all; // every call except scans, stale reads and loose calls
+  /** @type {Cohort | undefined} */
+  #loose;
 
   /**
    * @param {Step} step
    * @param {Footprint} footprint
    * @param {boolean} isStale whether the call is an eventual read. Waiting would not make it see earlier writes.
+   * @param {boolean} mayLoosen
    */
-  add(step, footprint, isStale) {
-    const { keys, sharedKeys, prefix, writes } = footprint;
-    if (prefix !== undefined && !writes) {
-      this.#addScan(step, prefix, isStale);
+  add(step, footprint, isStale, mayLoosen) {
+    const { keys, prefix, writes } = footprint;
+    if (!writes && prefix === undefined && keys.length === 0) {
       return;
     }
-    if (isStale) {
+    if (!isStale) {
+      this.#wait(step, footprint);
+      step.isLoose = mayLoosen && step.depth >= DEPTH_MAX;
+      step.depth += Number(mayLoosen);
+    }
+    if (step.isLoose) {
+      this.#loose = join(step, this.#loose);
+    } else if (prefix !== undefined && !writes) {
+      const name = this.#scans.size < COMPARISONS_MAX || this.#scans.has(prefix) ? prefix : '';
+      join(step, this.#scans.get(name), this.#scans, name);
+    } else if (isStale) {
       keys.forEach((key) => join(step, this.#sharers.get(key), this.#sharers, key));
-      return;
-    }
-    if (prefix === undefined) {
-      this.#addKeys(step, keys, sharedKeys, writes);
     } else {
-      this.#addBarrier(step);
+      if (prefix === undefined) {
+        this.#holdKeys(step, footprint);
+      } else {
+        step.waitFor(mayLoosen ? undefined : this.#loose);
+        this.#holdAll(step);
+      }
+      this.#all = join(step, this.#all);
     }
-    this.#all = join(step, this.#all);
   }
 
   /**
    * @param {Step} step
-   * @param {string[]} keys
-   * @param {string[]} sharedKeys
-   * @param {boolean} writes
+   * @param {Footprint} footprint
    */
-  #addKeys(step, keys, sharedKeys, writes) {
+  #wait(step, footprint) {
+    const { prefix, writes } = footprint;
+    if (prefix === undefined) {
+      this.#waitForKeys(step, footprint);
+    } else if (writes || prefix === '' || this.#lastByKey.size + this.#sharers.size > COMPARISONS_MAX) {
+      step.waitFor(this.#all);
+    } else {
+      step.waitFor(this.#barrier);
+      for (const table of [this.#lastByKey, this.#sharers]) {
+        table.forEach((earlier, key) => step.waitFor(key.startsWith(prefix) ? earlier : undefined));
+      }
+    }
+  }
+
+  /**
+   * @param {Step} step
+   * @param {Footprint} footprint
+   */
+  #waitForKeys(step, { keys, sharedKeys, writes }) {
     for (const key of keys) {
       step.waitFor(this.#lastByKey.get(key) ?? this.#barrier);
       if (this.#sharers.size > 0) {
         step.waitFor(this.#sharers.get(key));
-        this.#sharers.delete(key);
       }
     }
     for (const key of sharedKeys) {
@@ -119,8 +154,18 @@ class CallOrder {
         step.waitFor(keys.some(matches) || sharedKeys.some(matches) ? scans : undefined);
       }
     }
+  }
+
+  /**
+   * @param {Step} step
+   * @param {Footprint} footprint
+   */
+  #holdKeys(step, { keys, sharedKeys }) {
     for (const key of keys) {
       this.#lastByKey.set(key, step);
+      if (this.#sharers.size > 0) {
+        this.#sharers.delete(key);
+      }
     }
     for (const key of sharedKeys) {
       join(step, this.#sharers.get(key), this.#sharers, key);
@@ -128,8 +173,7 @@ class CallOrder {
   }
 
   /** @param {Step} step */
-  #addBarrier(step) {
-    step.waitFor(this.#all);
+  #holdAll(step) {
     for (const table of [this.#sharers, this.#scans]) {
       table.forEach((cohort) => step.waitFor(cohort));
       table.clear();
@@ -139,25 +183,7 @@ class CallOrder {
   }
 
   /**
-   * @param {Step} step
-   * @param {string} prefix
-   * @param {boolean} isStale
-   */
-  #addScan(step, prefix, isStale) {
-    if (!isStale && (prefix === '' || this.#lastByKey.size + this.#sharers.size > COMPARISONS_MAX)) {
-      step.waitFor(this.#all);
-    } else if (!isStale) {
-      step.waitFor(this.#barrier);
-      for (const table of [this.#lastByKey, this.#sharers]) {
-        table.forEach((earlier, key) => step.waitFor(key.startsWith(prefix) ? earlier : undefined));
-      }
-    }
-    const name = this.#scans.size < COMPARISONS_MAX || this.#scans.has(prefix) ? prefix : '';
-    join(step, this.#scans.get(name), this.#scans, name);
-  }
-
-  /**
-   * Removes a call that has ended, and whose predecessors have been removed.
+   * Removes a call that has ended. Unless it is a scan or loose, its predecessors must have been removed.
    * @param {Step} step
    * @param {Footprint} footprint
    * @param {Step[]} ready receives the calls that no longer wait

@@ -2,7 +2,7 @@
 // keys are not known is assumed to touch every key.
 'use strict';
 
-const { toText } = require('./bytes.js');
+const { byteLength, toText } = require('./bytes.js');
 const POSITIONS = require('./command-keys.js');
 const { fullNameOf, kindOf } = require('./command-link.js');
 const TABLE = require('./command-table.js');
@@ -19,11 +19,23 @@ const { KEY_MAX, Op } = require('./protocol.js');
  * @property {boolean} canMerge whether the request has the same effect and reply inside a transaction
  * @property {boolean} returnsVersion A transaction has one version, so such a request cannot be merged with a write.
  * @property {boolean} returnsData whether the reply may be large
+ * @property {boolean} isRepeatable whether it is a read that always gives the same reply for the same data
+ * @property {boolean} clears whether it deletes all keys
  */
 
 /** @type {string[]} */
 const NONE = [];
 const NAME_MAX = 8; // of the keywords in this file
+// V8 hashes a very long string by its length alone, so a Map of such keys takes quadratic time. Keys that begin alike
+// count as one key, which only orders more than is necessary.
+const ORDERED_LENGTH = 512;
+const KEYLESS = new Set(['echo', 'ping', 'time']);
+const CLEARING = new Set(['flushall', 'flushdb']);
+const REPEATABLE = new Set([
+  'bitcount', 'bitpos', 'exists', 'get', 'getbit', 'getrange', 'getver', 'hexists', 'hget', 'hgetall', 'hkeys', 'hlen',
+  'hmget', 'hvals', 'lindex', 'llen', 'lrange', 'mget', 'pttl', 'scard', 'sismember', 'smembers', 'strlen', 'ttl', 'type',
+  'xlen', 'xrange', 'zcard', 'zcount', 'zrange', 'zrank', 'zscore',
+]);
 const ATOMIC_PARTS = new Set(['get', 'set', 'sum', 'del', 'expire', 'persist', 'qadd']);
 // Checks change nothing, and settling a job does not affect the other jobs of its queue.
 const SHARING_ATOMIC_PARTS = new Set(['check', 'equal', 'qack', 'qfail', 'qextend']);
@@ -45,15 +57,26 @@ const textOf = (word) => (typeof word === 'string' ? word.replace(/\p{Cs}/gu, '\
 const keywordOf = (word) => (word === undefined || word.length > NAME_MAX ? '' : textOf(word).toLowerCase());
 
 /** @param {string} key */
-const isShort = (key) => key.length <= KEY_MAX / 3;
+const isValid = (key) => key.length <= KEY_MAX / 3 || byteLength(key) <= KEY_MAX;
+
+/** @param {string} key */
+const shorten = (key) => key.slice(0, ORDERED_LENGTH);
 
 /** @type {(keys: string[], writes: boolean, returnsData: boolean) => Footprint} */
-const ofKeys = (keys, writes, returnsData) =>
-  ({ keys, sharedKeys: NONE, prefix: undefined, writes, canMerge: keys.every(isShort), returnsVersion: false, returnsData });
+const ofKeys = (keys, writes, returnsData) => ({
+  keys: keys.some((key) => key.length > ORDERED_LENGTH) ? keys.map(shorten) : keys,
+  sharedKeys: NONE,
+  prefix: undefined,
+  writes,
+  canMerge: keys.length > 0 && keys.every(isValid),
+  returnsVersion: false,
+  returnsData,
+  isRepeatable: !writes && keys.length > 0,
+  clears: false,
+});
 
 /** @type {(prefix: string, writes: boolean) => Footprint} */
-const ofPrefix = (prefix, writes) =>
-  ({ keys: NONE, sharedKeys: NONE, prefix, writes, canMerge: false, returnsVersion: false, returnsData: true });
+const ofPrefix = (prefix, writes) => ({ ...ofKeys(NONE, writes, true), prefix: shorten(prefix) });
 
 /**
  * Returns a prefix of all keys that a command without named keys can read.
@@ -93,7 +116,7 @@ function keysOf(name, words) {
  */
 function ofAtomic(words) {
   const keysAfter = (/** @type {Set<string>} */ names) => words.filter((_, i) => names.has(keywordOf(words[i - 1]))).map(textOf);
-  return { ...ofKeys(keysAfter(ATOMIC_PARTS), true, true), sharedKeys: keysAfter(SHARING_ATOMIC_PARTS), canMerge: false };
+  return { ...ofKeys(keysAfter(ATOMIC_PARTS), true, true), sharedKeys: keysAfter(SHARING_ATOMIC_PARTS).map(shorten), canMerge: false };
 }
 
 /**
@@ -105,16 +128,20 @@ function ofCommand(words) {
   if (name === 'atomic') {
     return ofAtomic(words);
   }
+  if (KEYLESS.has(name)) {
+    return ofKeys(NONE, false, true);
+  }
   const kind = kindOf(words);
   const keys = keysOf(name, words);
   const writes = kind !== 'read' && name !== 'watchver';
   if (keys.length === 0) {
-    return ofPrefix(writes ? '' : prefixOf(name, words), writes);
+    return { ...ofPrefix(writes ? '' : prefixOf(name, words), writes), clears: CLEARING.has(name) };
   }
   const isSmall = SMALL_REPLIES.has(name) && !(name === 'set' && words.some((word, i) => i > 2 && keywordOf(word) === 'get'));
   const footprint = ofKeys(keys, writes, !isSmall);
   footprint.canMerge &&= (kind === 'read' || kind === 'write') && !UNMERGEABLE.has(name) && !TABLE[name].includes('blocks');
   footprint.returnsVersion = VERSIONED.has(name);
+  footprint.isRepeatable = REPEATABLE.has(name);
   return footprint;
 }
 
@@ -126,12 +153,13 @@ function ofTransaction(commands) {
   const parts = commands.map(ofCommand);
   const writes = parts.some((part) => part.writes);
   if (parts.some((part) => part.prefix !== undefined)) {
-    return ofPrefix('', writes);
+    return { ...ofPrefix('', writes), clears: parts.some((part) => part.clears) };
   }
   return {
     ...ofKeys(parts.flatMap((part) => [...part.keys, ...part.sharedKeys]), writes, parts.some((part) => part.returnsData)),
     canMerge: parts.every((part) => part.canMerge),
     returnsVersion: parts.some((part) => part.returnsVersion),
+    isRepeatable: false,
   };
 }
 
@@ -172,8 +200,11 @@ function footprintOf(request) {
     case Op.TRANSACTION:
       return ofTransaction(request.commands());
     default:
-      return ofPrefix('', true);
+      return { ...ofPrefix('', true), clears: op === Op.CLEAR };
   }
 }
 
-module.exports = { footprintOf };
+// Of a request that concerns the cluster, and is not ordered.
+const NO_KEYS = ofKeys(NONE, true, true);
+
+module.exports = { footprintOf, NO_KEYS };

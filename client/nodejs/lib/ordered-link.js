@@ -5,9 +5,9 @@
 'use strict';
 
 const { Budget } = require('./budget.js');
-const { CallGroup } = require('./call-group.js');
+const { CallGroup, mergesWithWrites } = require('./call-group.js');
 const { CallOrder } = require('./call-order.js');
-const { errorOf, KvError, REQUEST_MAX, requestTooBig } = require('./errors.js');
+const { errorFor, errorOf, KvError, REQUEST_MAX, requestTooBig } = require('./errors.js');
 const { PendingCall } = require('./pending-call.js');
 const { Op } = require('./protocol.js');
 const { setReplyTimer } = require('./reply-timer.js');
@@ -28,7 +28,7 @@ const NO_COUNTS = [];
 /** @typedef {PendingCall} Call */
 
 /** @type {Handle} */
-const CLUSTER = { target: -1, name: undefined, isEventual: false, order: undefined };
+const CLUSTER = { target: -1 };
 
 /** @param {unknown} value */
 const same = (value) => value;
@@ -37,6 +37,7 @@ const same = (value) => value;
 const isCall = (step) => step instanceof PendingCall;
 
 const timedOut = () => errorOf(10, 'the call timed out behind earlier calls on the same keys, and had no effect');
+const unanswered = () => errorFor('UNKNOWN_OUTCOME', 'the write timed out after it was sent, and may still take effect');
 
 class OrderedLink {
   #link;
@@ -58,11 +59,13 @@ class OrderedLink {
   #isScheduled = false;
   /** @type {CallOrder | undefined} */
   #guestOrder;
-  /** @type {Map<string, { deref: () => CallOrder | undefined }>} */
-  #orders = new Map(); // by project: all its handles share one, because some calls of a handle use another
-  #dropped = globalThis.FinalizationRegistry && new FinalizationRegistry((/** @type {string} */ name) => {
-    if (this.#orders.get(name)?.deref() === undefined) {
-      this.#orders.delete(name);
+  /** @type {Map<CallOrder | undefined, Call[]>} */
+  #parked = new Map(); // while a request of an order joins backlogs: the calls for the next such request
+  /** @type {Map<string, { deref: () => object | undefined }>} */
+  #shared = new Map(); // handles and orders
+  #dropped = globalThis.FinalizationRegistry && new FinalizationRegistry((/** @type {string} */ id) => {
+    if (this.#shared.get(id)?.deref() === undefined) {
+      this.#shared.delete(id);
     }
   });
 
@@ -80,26 +83,35 @@ class OrderedLink {
 
   /**
    * @template {object} Kv
-   * @param {{ name: string, consistency: string }} options
+   * @param {{ name: string, token: string, consistency: string, strictOrder: boolean }} options
    * @param {(handle: Handle) => Kv} makeKv
    */
   openProject(options, makeKv) {
-    const { name, consistency } = options;
+    const { name, token, consistency, strictOrder } = options;
+    // Handles share an order because some calls of a handle use another. Calls with different tokens cannot be merged.
+    const order = this.#share([name, token], () => new CallOrder());
     // The transport keeps the project open while the handle is reachable, which it is from every pending call.
-    return makeKv(this.#link.openProject(options, (/** @type {unknown} */ target) =>
-      ({ target, name, isEventual: consistency === 'eventual', order: this.#orderOf(name) })));
+    return makeKv(this.#share(options, () =>
+      this.#link.openProject(options, (/** @type {unknown} */ target) => ({ target, name, consistency, strictOrder, order }))));
   }
 
-  /** @param {string} name */
-  #orderOf(name) {
-    const known = this.#orders.get(name)?.deref();
+  /**
+   * Returns the same object for an identity for as long as that object is reachable.
+   * @template {object} Shared
+   * @param {object} identity
+   * @param {() => Shared} make
+   * @returns {Shared}
+   */
+  #share(identity, make) {
+    const id = JSON.stringify(identity);
+    const known = /** @type {Shared | undefined} */ (this.#shared.get(id)?.deref());
     if (known !== undefined) {
       return known;
     }
-    const order = new CallOrder();
-    this.#orders.set(name, this.#dropped ? new WeakRef(order) : { deref: () => order });
-    this.#dropped?.register(order, name);
-    return order;
+    const made = make();
+    this.#shared.set(id, this.#dropped ? new WeakRef(made) : { deref: () => made });
+    this.#dropped?.register(made, id);
+    return made;
   }
 
   /**
@@ -193,8 +205,10 @@ class OrderedLink {
       this.#reject(call, errorOf(3));
       return id;
     }
+    const { footprint } = call;
     // A transaction goes to the leader, whatever the handle's consistency.
-    order?.add(call, call.footprint, handle.isEventual && !call.footprint.writes && op !== Op.TRANSACTION);
+    const isStale = handle.consistency === 'eventual' && !footprint.writes && op !== Op.TRANSACTION;
+    order?.add(call, footprint, isStale, !handle.strictOrder && !footprint.clears && !mergesWithWrites(footprint, this.#link.limits.maxReply));
     this.#fresh.push(call);
     this.#freshSize += length;
     if (call.waits === 0) {
@@ -275,21 +289,27 @@ class OrderedLink {
   #start(ready, time) {
     /** @type {Map<CallOrder | undefined, CallGroup>} */
     const open = new Map();
+    const expire = (/** @type {Call} */ call) => {
+      if (!call.isSettled && (this.closed || !call.hasTimeAt(time))) {
+        this.#reject(call, this.closed ? errorOf(4) : timedOut());
+      }
+    };
     for (const call of ready) {
       if (call.isSent || call.isDone) {
         continue;
       }
-      if (this.closed || !call.hasTimeAt(time)) {
-        this.#reject(call, this.closed ? errorOf(4) : timedOut());
-      }
+      expire(call);
+      const parked = call.joinsBacklogs ? this.#parked.get(call.order) : undefined;
       if (call.isSettled) {
         this.#remove(call);
       } else if (!call.followers.some(isCall)) {
         this.#sendAlone(call, time);
-      } else if (!open.get(call.order)?.absorb(call)) {
-        const group = new CallGroup(call, this.#link.limits.maxReply, time);
-        // Where each transaction takes its own HTTP request, those of different keys are combined.
-        const staysOpen = this.#link.sendsTransactionsAlone === true && group.isTransaction;
+      } else if (parked !== undefined) {
+        parked.push(call);
+      } else if (!(call.isBehind || this.#link.sendsTransactionsAlone) || !open.get(call.order)?.absorb(call)) {
+        const group = new CallGroup(call, this.#link.limits.maxReply, time, expire);
+        // Backlogs are combined, and so are transactions if each would take its own HTTP request.
+        const staysOpen = call.isBehind ? call.footprint.canMerge : this.#link.sendsTransactionsAlone === true && group.isTransaction;
         const complete = staysOpen ? open.get(call.order) : group;
         if (staysOpen) {
           open.set(call.order, group);
@@ -300,6 +320,27 @@ class OrderedLink {
       }
     }
     open.forEach((group) => this.#sendGroup(group, time));
+  }
+
+  /**
+   * A call that waits for two requests can be merged with neither, so calls on overlapping sets of keys would keep
+   * splitting into small requests. Parking them until this group has ended lets them all leave together.
+   * Returns the function that releases them.
+   * @param {Call[]} calls
+   */
+  #parkBehind(calls) {
+    const { order } = calls[0];
+    if (this.#parked.has(order) || !calls.some((call) => call.joinsBacklogs)) {
+      return undefined;
+    }
+    /** @type {Call[]} */
+    const parked = [];
+    this.#parked.set(order, parked);
+    return () => {
+      this.#parked.delete(order);
+      parked.forEach((call) => this.#ready.push(call));
+      this.#schedule();
+    };
   }
 
   /**
@@ -325,16 +366,19 @@ class OrderedLink {
   /**
    * @param {Call} call
    * @param {number} time
+   * @param {() => void} [onEnd]
    */
-  #sendAlone(call, time) {
+  #sendAlone(call, time, onEnd) {
     call.isSent = true;
     call.cancelTimer?.();
     const id = this.#send(call.handle, call.request, call.deadline - time, (value) => {
       this.#resolve(call, value);
       this.#remove(call);
+      onEnd?.();
     }, (error) => {
       this.#reject(call, error);
       this.#remove(call);
+      onEnd?.();
     }, call.span);
     call.linkId = call.isDone ? -1 : id;
   }
@@ -345,21 +389,26 @@ class OrderedLink {
    */
   #sendGroup(group, time) {
     const { calls, deadline } = group;
+    const release = this.#parkBehind(calls);
     if (calls.length === 1) {
-      this.#sendAlone(calls[0], time);
+      this.#sendAlone(calls[0], time, release);
       return;
     }
     for (const call of calls) {
       call.cancelTimer?.();
-      if (call.deadline < deadline) { // only a read
+      if (call.deadline < deadline) {
         this.#watchDeadline(call, time);
       }
     }
     const span = calls[0].span && { resent: (/** @type {number} */ times) => calls.forEach((call) => call.span?.resent(times)) };
-    const fail = (/** @type {any} */ error) => this.#failGroup(group, error);
-    this.#send(calls[0].handle, group.toRequest(), deadline - time, (reply) => {
+    const fail = (/** @type {any} */ error) => {
+      this.#failGroup(group, error);
+      release?.();
+    };
+    this.#send(group.handle, group.toRequest(), deadline - time, (reply) => {
       try {
         this.#endGroup(calls, group.split(reply));
+        release?.();
       } catch (error) {
         fail(error);
       }
@@ -373,7 +422,8 @@ class OrderedLink {
   #watchDeadline(call, time) {
     if (!call.isSettled) {
       call.cancelTimer?.();
-      call.cancelTimer = setReplyTimer(() => this.#reject(call, timedOut()), Math.max(1, Math.round(call.deadline - time)));
+      const expire = () => this.#reject(call, call.isSent && call.footprint.writes ? unanswered() : timedOut());
+      call.cancelTimer = setReplyTimer(expire, Math.max(1, Math.round(call.deadline - time)));
     }
   }
 
@@ -404,14 +454,15 @@ class OrderedLink {
    * @param {CallGroup} group
    * @param {KvError} error
    */
-  #failGroup({ calls, isTransaction }, error) {
+  #failGroup({ calls, isTransaction, handle }, error) {
     const isUnknown = error.outcome === 'unknown';
-    const isFinal = isUnknown || !isTransaction || !(error instanceof KvError) || SHARED_FAILURES.has(error.code);
+    const isShared = SHARED_FAILURES.has(error.code) && (error.code !== 'AUTH' || calls.every((call) => call.handle === handle));
+    const isFinal = isUnknown || !isTransaction || !(error instanceof KvError) || isShared;
     const time = now();
     for (const call of calls) {
       if (isUnknown && !call.footprint.writes) {
         this.#reject(call, errorOf(this.closed ? 4 : 10, 'the read got no reply, like the writes that were sent with it'));
-      } else if (isFinal || !call.hasTimeAt(time)) {
+      } else if (isFinal || (error.retryable && !call.hasTimeAt(time))) {
         // Each caller gets its own object, because some add to it.
         this.#reject(call, error instanceof KvError ? new KvError(error.code, error.message, error.retryable) : error);
       }
@@ -454,7 +505,8 @@ class OrderedLink {
   }
 
   /**
-   * The call stays in its order until it is removed, so that its followers still wait for its predecessors.
+   * The call stays in its order until it is removed, so that its followers still wait for its predecessors. The
+   * followers of a scan or a loose call do not rely on that.
    * @param {Call} call
    * @param {unknown} error
    */
@@ -462,6 +514,9 @@ class OrderedLink {
     if (!call.isSettled) {
       this.#settle(call, error);
       call.reject(error);
+      if (!call.isSent && (call.isLoose || (call.footprint.prefix !== undefined && !call.footprint.writes))) {
+        this.#remove(call);
+      }
     }
   }
 

@@ -2,22 +2,28 @@
 'use strict';
 
 const { Step } = require('./call-order.js');
-const { footprintOf } = require('./footprint.js');
+const { footprintOf, NO_KEYS } = require('./footprint.js');
 
 const TIMEOUT_SHARE = 0.75; // A merged call gets at least this part of its timeout.
-const TIME_LEFT_MIN_MS = 5; // A write that is sent later would only get an unknown outcome.
-
-/** @type {import('./footprint.js').Footprint} */
-const NO_KEYS = { keys: [], sharedKeys: [], prefix: undefined, writes: true, canMerge: false, returnsVersion: false, returnsData: true };
+const SHARE_LEFT_MIN = 0.25; // A write that is sent with less of its timeout is likely to get an unknown outcome.
+const ROUNDS_MAX = 2;
 
 /** @typedef {import('./call-order.js').CallOrder} CallOrder */
-/** @typedef {{ target: unknown, name: string | undefined, isEventual: boolean, order: CallOrder | undefined }} Handle */
+/**
+ * @typedef {object} Handle
+ * @property {unknown} target
+ * @property {string} [name]
+ * @property {string} [consistency]
+ * @property {boolean} [strictOrder]
+ * @property {CallOrder} [order]
+ */
 
 class PendingCall extends Step {
   id = 0;
   deadline = 0;
   groupMax = Infinity; // the most calls that its group may have
   replySize = 0; // of a predecessor, from which a group estimates its own
+  rounds = 0; // how many successive requests have left without it
   isSent = false;
   isSettled = false;
   linkId = -1; // while the call is in flight alone
@@ -56,9 +62,19 @@ class PendingCall extends Step {
     return this.deadline - this.timeout * (1 - TIMEOUT_SHARE);
   }
 
+  // Whether a backlog is forming, so that merging matters more than keeping calls independent.
+  get isBehind() {
+    return this.rounds >= ROUNDS_MAX;
+  }
+
+  // Whether the call can link the backlogs of several keys.
+  get joinsBacklogs() {
+    return this.isBehind && this.footprint.canMerge && this.footprint.keys.length > 1;
+  }
+
   /** @param {number} time */
   hasTimeAt(time) {
-    return this.deadline - time >= Math.min(TIME_LEFT_MIN_MS, this.timeout / 2);
+    return this.deadline - time >= this.timeout * SHARE_LEFT_MIN;
   }
 }
 

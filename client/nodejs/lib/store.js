@@ -11,7 +11,7 @@ const { Op, StoreEvent } = require('./protocol.js');
 const { declareMethods, INDEXED, resolves, returns } = require('./signatures.js');
 
 const LEVELS = ['linearizable', 'session', 'eventual'];
-const PROJECT = ['token', 'consistency', 'maxStale', 'timeout', 'values', 'create'];
+const PROJECT = ['token', 'consistency', 'maxStale', 'timeout', 'values', 'create', 'strictOrder'];
 const COMMAND = [...CALL, 'node'];
 
 // Of an event of the store: its name, and what its listeners get.
@@ -56,13 +56,14 @@ const defineStore = (Emitter) => class Store extends Emitter {
   }
 
   project(name, options) {
-    const { token = '', consistency = 'linearizable', maxStale = 0, timeout, values, create = false } =
+    const { token = '', consistency = 'linearizable', maxStale = 0, timeout, values, create = false, strictOrder = false } =
       optionsOf(options, PROJECT, 'project()') ?? {};
     check.projectName(name);
     if (check.flag(create, 'create') && token) {
       throw new TypeError("the create option uses the store's credential and cannot be combined with a token");
     }
     check.string(token ?? '', 'token');
+    check.flag(strictOrder, 'strictOrder');
     if (!LEVELS.includes(consistency)) {
       throw new TypeError(`consistency must be one of ${LEVELS.join(', ')}`);
     }
@@ -71,7 +72,7 @@ const defineStore = (Emitter) => class Store extends Emitter {
       throw new RangeError(`maxStale must be from 0 to 4294967295 milliseconds, not ${maxStale}`);
     }
     const form = check.form(values);
-    const identity = JSON.stringify([name, token, consistency, maxStale, timeoutMs, form, create]);
+    const identity = JSON.stringify([name, token, consistency, maxStale, timeoutMs, form, create, strictOrder]);
     const known = this.#projects.get(identity)?.deref();
     if (known !== undefined) {
       return known;
@@ -82,7 +83,7 @@ const defineStore = (Emitter) => class Store extends Emitter {
     const isLeading = consistency === 'linearizable';
     const leading = isLeading ? undefined : () => this.project(name, { ...options, consistency: 'linearizable', maxStale: 0 });
     const makeKv = (project) => new Kv(this.#batch, project, name, timeoutMs, { values: form, leading, token: token ?? '' });
-    const kv = this.#batch.openProject({ name, token: token ?? '', consistency, maxStale, create }, makeKv);
+    const kv = this.#batch.openProject({ name, token: token ?? '', consistency, maxStale, create, strictOrder }, makeKv);
     if (this.#dropped) {
       this.#projects.set(identity, new WeakRef(kv));
       this.#dropped.register(kv, identity);
