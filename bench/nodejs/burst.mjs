@@ -17,6 +17,10 @@ const BURSTS = {
   'set, one key': (kv, i) => kv.set('one', i),
   'incr, one key': (kv) => kv.incr('one'),
   'get, one key': (kv) => kv.get('one'),
+  'atomic, one key': (kv) => kv.atomic().sum('one', 1).commit(),
+  'set and getVersioned, one key': (kv, i) => (i % 2 ? kv.getVersioned('one') : kv.set('one', i)),
+  'set and listPage': (kv, i) => (i % 2 ? kv.listPage('key:', '0', 10) : kv.set(`key:${i}`, i)),
+  'setMany, two of ten keys': (kv, i) => kv.setMany({ [`key:${i % 10}`]: i, [`key:${(i * 7 + (i >> 3)) % 10}`]: i }),
   'set, many keys': (kv, i) => kv.set(`key:${i}`, i),
   'get, many keys': (kv, i) => kv.get(`key:${i}`),
 };

@@ -14,11 +14,12 @@ const http = await open({ ...PLATFORM, nodes: urls() });
 const times = (length, make) => Array.from({ length }, (_, i) => make(i));
 
 // Returns a handle of the project on each transport, with the keys that it uses.
-async function handlesOf(context, name) {
+async function handlesOf(context, name, strictOrder = false) {
+  const options = { create: true, strictOrder };
   const { port1, port2 } = new MessageChannel();
   context.after(() => port1.close());
-  serveKv(addon.project(name, { create: true }), port1);
-  const handles = [addon.project(name, { create: true }), http.project(name, { create: true }), await connectGuest(port2)];
+  serveKv(addon.project(name, options), port1);
+  const handles = [addon.project(name, options), http.project(name, options), await connectGuest(port2)];
   return handles.map((kv, i) => ({ kv, key: `key${i}` }));
 }
 
@@ -49,6 +50,13 @@ test('a call that fails does not affect those that were sent with it', async (co
   }
 });
 
+test('concurrent random reads get their own replies', async (context) => {
+  for (const { kv, key } of await handlesOf(context, projectName())) {
+    await kv.command(['SADD', key, ...times(100, (i) => i)]);
+    assert.ok(new Set(await Promise.all(times(50, () => kv.command(['SRANDMEMBER', key])))).size > 1);
+  }
+});
+
 test('calls keep their order at a rate limit', async (context) => {
   const name = projectName();
   await addon.projects.create(name);
@@ -63,7 +71,7 @@ test('calls keep their order at a rate limit', async (context) => {
 });
 
 test('calls keep their order while the leader is killed', async (context) => {
-  const handles = await handlesOf(context, projectName());
+  const handles = await handlesOf(context, projectName(), true);
   const victim = await leader();
   await Promise.all(handles.map(({ kv, key }) => kv.set(key, 0)));
   const sums = handles.map(({ kv, key }) => times(90, (i) => count(kv, key, i)));
