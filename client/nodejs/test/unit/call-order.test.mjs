@@ -269,7 +269,7 @@ test('reads whose replies can differ do not share a command', async () => {
     const { link, kv } = open();
     const calls = times(3, () => outcomeOf(kv.command(words)));
     const sent = [await link.step(), await link.step(), await link.step()];
-    assert.equal(sent.flat().join().split(',').length, 3, words[0]);
+    assert.equal(sent.flat().join().split(',').length, 3, words.join(' '));
     await Promise.all(calls);
   }
 });
