@@ -146,7 +146,7 @@ test('the error that stops prerendering reaches the caller unchanged', async () 
 test('a project that fills the limits of the store leaves room for the others', async () => {
   for (const limit of [{ maxRequests: 8 }, { maxBytes: 65536 }]) {
     const store = storeWith((_, init) => (init.body.includes('quiet') ? new Response(':1\r\n') : silence(init)), limit);
-    const flood = Array.from({ length: 5000 }, () => store.project('busy').has('a').catch(({ code }) => code));
+    const flood = Array.from({ length: 5000 }, (_, i) => store.project('busy').has(`a${i}`).catch(({ code }) => code));
     assert.equal(await flood.at(-1), 'BUSY');
     assert.equal(await store.project('quiet').has('quiet'), true);
     await store.close();
