@@ -11,6 +11,7 @@
  */
 
 const STEPS = 10;
+const SUMS_MAX = 3; // Without strictOrder, only this many atomic() calls in a chain keep their position.
 const LARGE_BYTES = 300000; // A request of this size is easily overtaken.
 const LARGE_EVERY = 8; // invocations
 
@@ -56,7 +57,9 @@ function planSteps(prefix, seed) {
   ];
   let state = (seed % 2147483646) + 1;
   const chosen = Array.from({ length: STEPS }, () => choices[(state = (state * 48271) % 2147483647) % choices.length]);
-  return [...chosen, ...choices.slice(-2)].map(([name, keys], i) => ({ name, keys, number: 100 * (i + 1) }));
+  let sums = 0;
+  return [...chosen, ...choices.slice(-2)].map(([name, keys], i) =>
+    ({ name: name === 'sum' && ++sums > SUMS_MAX ? 'incr' : name, keys, number: 100 * (i + 1) }));
 }
 
 /** @type {Operation['run']} */
