@@ -11,6 +11,7 @@ const { promisify } = require('node:util');
 const { addon, FIELDS, Kind, META_FIELDS, META_RECORDS, STORE_EVENTS } = require('./native.js');
 const { Budget } = require('./budget.js');
 const { errorOf, KvError, REQUEST_MAX, requestTooBig } = require('./errors.js');
+const { Call, isTraced, textsInArena } = require('./trace.js');
 const { WatchGate } = require('./watch-gate.js');
 
 const LEVELS = { linearizable: 0, session: 1, eventual: 2 };
@@ -20,6 +21,11 @@ const ARENA_FULL = 1024 * 1024; // a batch with more bytes leaves at once
 const HELD_MAX = 100000;
 const HELD_BYTES_MAX = 256 * 1024 * 1024;
 const SHORT_TEXT = 48; // written character by character, which is faster than a call
+
+function forget() {}
+
+const tooManyHeld = () =>
+  new KvError('BUSY', 'too many calls are queued while the client checks that the project exists (create: true); try again later', true);
 
 // Each message of a sandbox is a separate event, so only setImmediate() collects the calls of many guests in one batch.
 // Fake timers must not hold requests back. If one was installed before this file was loaded, a microtask is used instead.
@@ -44,9 +50,12 @@ class Batch {
     this.decodes = [];
     this.free = [];
     this.pending = 0;
-    this.held = new Map(); // by request number: requests that wait for a watch to start
+    this.held = new Map(); // by request number: requests that wait for a watch to start or a project to be confirmed
     this.budget = new Budget(HELD_MAX, HELD_BYTES_MAX);
+    this.owners = []; // a WeakRef of each kv, by project number
     this.dropped = new FinalizationRegistry((number) => this.closeProject(number));
+    this.firstUses = []; // by project number, for projects that are created on first use
+    this.retries = new Map(); // by request number, for requests to those projects
     // By number of the watch.
     this.watches = new Map();
     this.gate = new WatchGate((number) => {
@@ -57,8 +66,8 @@ class Batch {
     // For those who listen.
     this.seeds = '';
     this.projects = []; // names, by number
-    this.spans = new Map(); // by request number
-    this.soon = soon;
+    this.traced = false;
+    this.calls = new Map(); // by request number
     this.flushLater = () => this.flush();
     this.deliver = (count, text, extras) => this.take(count, text, extras);
   }
@@ -75,13 +84,15 @@ class Batch {
   }
 
   // Returns what makeKv(number) returns. The project stays open until that is garbage-collected.
-  openProject({ name, token, consistency, maxStale, create }, makeKv) {
-    const number = addon.projectOpen(this.handle, name, token, LEVELS[consistency], maxStale, create);
+  openProject({ name, token, consistency, maxStale, firstUse }, makeKv) {
+    const number = addon.projectOpen(this.handle, name, token, LEVELS[consistency], maxStale);
     if (number < 0) {
       throw errorOf(-number, number === -1 ? `invalid project name ${JSON.stringify(name)} or invalid project options` : '');
     }
     const kv = makeKv(number);
     this.projects[number] = name;
+    this.firstUses[number] = firstUse;
+    this.owners[number] = new WeakRef(kv);
     this.dropped.register(kv, number);
     return kv;
   }
@@ -161,38 +172,83 @@ class Batch {
   }
 
   // decode(value) makes the result; it gets null, a text, a number, true for a status, or what
-  // value_convert() made. `span` is told of retries. Returns the number of the request.
-  add(op, project, timeout, size, valueSize, number, extra, resolve, reject, decode, span) {
+  // value_convert() made. The number of the request.
+  add(op, project, timeout, size, valueSize, number, extra, resolve, reject, decode) {
     const id = this.free.length > 0 ? this.free.pop() : this.resolves.length;
     this.resolves[id] = resolve;
     this.rejects[id] = reject;
     this.decodes[id] = decode;
     this.pending++;
-    if (span !== undefined) {
-      this.spans.set(id, span);
+    if (this.count === 0) {
+      this.traced = isTraced();
     }
+    if (this.traced) {
+      this.trace(id, op, project, size);
+    }
+    const firstUse = project >= 0 ? this.firstUses[project] : undefined;
+    if (firstUse !== undefined) {
+      this.keepForRetry(op, id, project, timeout, size, valueSize, number, extra);
+      if (firstUse.blocks(op)) {
+        const refusal = this.hold(id, project) ? undefined : tooManyHeld();
+        void firstUse.wait(() => this.retry(id, refusal));
+        return id;
+      }
+    }
+    this.admit(op, id, project, timeout, size, valueSize, number, extra);
+    return id;
+  }
+
+  admit(op, id, project, timeout, size, valueSize, number, extra) {
     if (this.gate.blocks(this.projects[project])) {
       this.delay(op, id, project, timeout, size, valueSize, number, extra);
     } else {
       this.enqueue(op, id, project, timeout, size, valueSize, number, extra);
     }
-    return id;
+  }
+
+  keepForRetry(op, id, project, timeout, ...rest) {
+    const bytes = Buffer.from(this.arena.subarray(this.mark, this.used));
+    this.retries.set(id, {
+      owner: this.owners[project].deref(), // keeps the project's handle open
+      recover: this.firstUses[project].begin(timeout || this.timeout),
+      send: (left) => {
+        this.bytes(bytes);
+        this.admit(op, id, project, left, ...rest);
+      },
+    });
+  }
+
+  // The request keeps its number while it waits, so that it can still be aborted.
+  async retry(id, error) {
+    const { recover, send } = this.retries.get(id);
+    try {
+      const left = await recover(error);
+      if (this.unhold(id)) {
+        send(left);
+        return;
+      }
+    } catch (final) {
+      this.unhold(id);
+      this.rejects[id](final);
+    }
+    this.release(id);
+    this.rest();
   }
 
   // Removes the request from the arena and counts it as waiting. Returns false if that exceeds the store's limits.
   hold(id, project) {
     const release = this.budget.take(this.projects[project], this.used - this.mark);
     this.used = this.mark;
-    this.held.set(id, { release, isAborted: false });
+    // The project's handle is closed when its kv is garbage-collected, so the request keeps the kv alive.
+    this.held.set(id, { release, owner: this.owners[project]?.deref() });
     return release !== null;
   }
 
   // Returns false if the request was aborted while it waited, and must not be sent.
   unhold(id) {
-    const { release, isAborted } = this.held.get(id);
-    release?.();
+    this.held.get(id)?.release?.();
     this.held.delete(id);
-    return !isAborted;
+    return this.rejects[id] !== forget;
   }
 
   delay(op, id, project, timeout, ...rest) {
@@ -203,10 +259,8 @@ class Batch {
         this.bytes(bytes);
         this.enqueue(op, id, project, left, ...rest);
       } else {
-        const reject = this.rejects[id];
         this.release(id);
         this.rest();
-        reject(new KvError('CLOSED', 'the call was aborted before it was sent'));
       }
     });
     if (!fits) {
@@ -234,6 +288,22 @@ class Batch {
       this.scheduled = true;
       soon(this.flushLater);
     }
+  }
+
+  // Tells how the request ends, before its caller learns it.
+  trace(id, op, project, size) {
+    const call = new Call(op, this.projects[project], textsInArena(op, this.arena, this.mark, size), this.seeds);
+    const { [id]: resolve } = this.resolves;
+    const { [id]: reject } = this.rejects;
+    this.calls.set(id, call);
+    this.resolves[id] = (value) => {
+      call.end();
+      resolve(value);
+    };
+    this.rejects[id] = (error) => {
+      call.end(error);
+      reject(error);
+    };
   }
 
   flush() {
@@ -297,11 +367,13 @@ class Batch {
 
   // --- answers ---------------------------------------------------------------------------------
 
-  // Drops a request unless it has been handed over. Either way, its caller learns when it has ended.
-  abandon(id) {
-    if (this.held.has(id)) {
-      this.held.get(id).isAborted = true;
-    }
+  // The caller of a request waits no longer; its answer will find nobody.
+  abandon(id, reason) {
+    this.calls.get(id)?.end(reason);
+    this.retries.delete(id);
+    this.resolves[id] = forget;
+    this.rejects[id] = forget;
+    this.decodes[id] = forget;
   }
 
   release(id) {
@@ -310,8 +382,11 @@ class Batch {
     this.decodes[id] = undefined;
     this.free.push(id);
     this.pending--;
-    if (this.spans.size > 0) {
-      this.spans.delete(id);
+    if (this.retries.size > 0) {
+      this.retries.delete(id);
+    }
+    if (this.calls.size > 0) {
+      this.calls.delete(id);
     }
   }
 
@@ -330,7 +405,11 @@ class Batch {
         continue;
       }
       if (kind === Kind.RESENT) {
-        this.spans.get(id)?.resent(meta[at + 2]);
+        this.calls.get(id)?.resent(meta[at + 2]);
+        continue;
+      }
+      if (kind === Kind.ERROR && this.retries.has(id)) {
+        void this.retry(id, errorOf(meta[at + 2], extras[meta[at + 3]]));
         continue;
       }
       const resolve = this.resolves[id];

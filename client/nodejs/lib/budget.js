@@ -29,14 +29,6 @@ class Budget {
   }
 
   /**
-   * Whether a call fits, whichever project it belongs to.
-   * @param {number} bytes
-   */
-  hasRoomFor(bytes) {
-    return this.calls < this.#maxCalls && this.bytes + bytes <= this.#maxBytes;
-  }
-
-  /**
    * Returns a function that releases the call's share, or null if the call does not fit. A lone call always fits.
    * @param {string | undefined} project
    * @param {number} bytes
@@ -47,26 +39,18 @@ class Budget {
     if (!fits && this.calls > 0) {
       return null;
     }
-    this.#count(own, 1, bytes);
+    const count = (/** @type {number} */ sign) => [this, own].forEach((total) => {
+      total.calls += sign;
+      total.bytes += sign * bytes;
+    });
+    count(1);
     this.#projects.set(project, own);
     return () => {
-      this.#count(own, -1, -bytes);
+      count(-1);
       if (own.calls === 0) {
         this.#projects.delete(project);
       }
     };
-  }
-
-  /**
-   * @param {{ calls: number, bytes: number }} own
-   * @param {number} calls
-   * @param {number} bytes
-   */
-  #count(own, calls, bytes) {
-    this.calls += calls;
-    this.bytes += bytes;
-    own.calls += calls;
-    own.bytes += bytes;
   }
 }
 

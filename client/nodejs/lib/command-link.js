@@ -5,8 +5,7 @@
 const { copy, fromText, toText } = require('./bytes.js');
 const TABLE = require('./command-table.js');
 const { errorOf, REQUEST_MAX, requestTooBig } = require('./errors.js');
-const { KEY_MAX, Op } = require('./protocol.js');
-const { Request } = require('./request.js');
+const { KEY_MAX, Op, SetFlag } = require('./protocol.js');
 
 const PREFIX_MAX = 500;
 const ARGUMENTS_MAX = 65520;
@@ -14,26 +13,16 @@ const NAME_MAX = 64;
 const EMPTY = fromText('');
 const CONTAINERS = new Set(Object.keys(TABLE).filter((name) => name.includes('|')).map((name) => name.split('|')[0]));
 
-/** @typedef {import('./request.js').Word} Word */
-
-/** @param {Word} word */
-const nameOf = (word = '') => (typeof word === 'string' ? word.slice(0, NAME_MAX) : toText(word.subarray(0, NAME_MAX))).toLowerCase();
-
-/**
- * Returns the name that a command has in the tables, which includes its subcommand.
- * @param {Word[]} words
- */
-function fullNameOf(words) {
-  const first = nameOf(words[0]);
-  return CONTAINERS.has(first) && words.length > 1 ? `${first}|${nameOf(words[1])}` : first;
-}
+/** @param {Uint8Array | undefined} word */
+const nameOf = (word) => (word === undefined ? '' : toText(word.subarray(0, NAME_MAX)).toLowerCase());
 
 /**
  * Classifies a command like call_kind_of() in the C client.
- * @param {Word[]} words
+ * @param {Uint8Array[]} words
  */
 function kindOf(words) {
-  const name = fullNameOf(words);
+  const first = nameOf(words[0]);
+  const name = CONTAINERS.has(first) && words.length > 1 ? `${first}|${nameOf(words[1])}` : first;
   if ((name === 'getex' && words.length === 2) || (name === 'project|token' && nameOf(words[2]) === 'list')) {
     return 'read';
   }
@@ -62,29 +51,11 @@ function wouldBlock(words) {
   return nameOf(words[at]) === 'block';
 }
 
-/** @param {Word} word */
-const bytesOf = (word) => (typeof word === 'string' ? fromText(word) : word);
+/** @param {(string | number | Uint8Array)[]} words */
+const wordsOf = (...words) => words.map((word) => (typeof word === 'object' ? word : fromText(String(word))));
 
-/**
- * Throws the error with which the client library refuses the request.
- * @param {Request} request
- * @param {Uint8Array[]} words its first command
- */
-function checkRequest({ op, parts, size, key }, words) {
-  if (op === Op.COMMAND || op === Op.COMMAND_BYTES || op === Op.NODE_COMMAND) {
-    if (words.length > ARGUMENTS_MAX) {
-      throw errorOf(23);
-    }
-    if (words[0].length === 0 || isOfConnection(words[0]) || wouldBlock(words)) {
-      throw errorOf(1);
-    }
-  } else if (op !== Op.TRANSACTION) {
-    const keys = op === Op.GET_MANY || op === Op.SET_MANY || op === Op.DELETE_MANY ? parts.slice(0, size) : [key];
-    if (keys.some(({ length }) => length > (op === Op.LIST ? PREFIX_MAX : KEY_MAX))) {
-      throw errorOf(23);
-    }
-  }
-}
+/** @param {Uint8Array} prefix */
+const patternOf = (prefix) => `${toText(prefix).replace(/[*?[\]\\]/g, '\\$&')}*`;
 
 class CommandLink {
   /** @type {Uint8Array[]} */
@@ -138,12 +109,110 @@ class CommandLink {
    * @param {number} extra
    */
   takeRequest(op, size, valueSize, number, extra) {
-    const parts = this.#parts;
-    const request = new Request(op, parts, this.#counts, size, valueSize, number, extra);
+    const [parts, counts] = [this.#parts, this.#counts];
     this.#clear();
-    const commands = request.commands().map((words) => words.map(bytesOf));
-    checkRequest(request, commands[0]);
-    return { commands, asBytes: request.asBytes, parts };
+    if (op === Op.TRANSACTION) {
+      let at = 0;
+      return { commands: counts.map((count) => parts.slice(at, (at += count))), asBytes: extra === 1, parts };
+    }
+    const commands = [this.#command(op, parts, size, valueSize, number, extra)];
+    return { commands, asBytes: op === Op.GET_BYTES || op === Op.COMMAND_BYTES, parts };
+  }
+
+  /**
+   * What the client library makes of a request.
+   * @param {number} op
+   * @param {Uint8Array[]} parts
+   * @param {number} size
+   * @param {number} valueSize
+   * @param {number} number
+   * @param {number} extra
+   */
+  #command(op, parts, size, valueSize, number, extra) {
+    if (op === Op.COMMAND || op === Op.COMMAND_BYTES) {
+      return this.#anyCommand(parts);
+    }
+    if (op === Op.NODE_COMMAND) {
+      return this.#anyCommand(parts.slice(1)); // the first part names the node
+    }
+    if (op === Op.GET_MANY || op === Op.DELETE_MANY) {
+      this.#checkKeys(parts);
+      return wordsOf(op === Op.GET_MANY ? 'MGET' : 'DEL', ...parts);
+    }
+    if (op === Op.SET_MANY) {
+      const keys = parts.slice(0, size);
+      this.#checkKeys(keys);
+      return wordsOf('MSET', ...keys.flatMap((key, i) => [key, parts[size + i]]));
+    }
+    const key = size > 0 ? parts[0] : EMPTY;
+    const value = valueSize > 0 ? parts[parts.length - 1] : EMPTY;
+    if (op === Op.LIST) {
+      if (key.length > PREFIX_MAX) {
+        throw errorOf(23);
+      }
+      return wordsOf('SCAN', value, 'MATCH', patternOf(key), 'COUNT', number);
+    }
+    this.#checkKeys([key]);
+    return this.#simpleCommand(op, key, value, number, extra);
+  }
+
+  /**
+   * @param {number} op
+   * @param {Uint8Array} key
+   * @param {Uint8Array} value
+   * @param {number} number
+   * @param {number} extra
+   */
+  #simpleCommand(op, key, value, number, extra) {
+    const expiry = number > 0 ? ['PX', number] : [];
+    switch (op) {
+      case Op.GET:
+      case Op.GET_BYTES:
+        return wordsOf('GET', key);
+      case Op.SET:
+        return wordsOf(
+          'SET', key, value, ...expiry, ...(extra & SetFlag.IF_MISSING ? ['NX'] : []),
+          ...(extra & SetFlag.IF_EXISTS ? ['XX'] : []), ...(extra & SetFlag.KEEP_TTL ? ['KEEPTTL'] : []),
+        );
+      case Op.HAS:
+        return wordsOf('EXISTS', key);
+      case Op.DELETE:
+        return wordsOf('DEL', key);
+      case Op.CLEAR:
+        return wordsOf('FLUSHDB');
+      case Op.INCREMENT:
+        return wordsOf('INCRBY', key, number);
+      case Op.CAS:
+        return wordsOf('SET', key, value, 'IFVER', extra, ...expiry);
+      case Op.CAS_DELETE:
+        return wordsOf('DELEX', key, 'IFVER', extra);
+      case Op.GET_VERSION:
+        return wordsOf('GETVER', key);
+      case Op.TTL:
+        return wordsOf('PTTL', key);
+      case Op.USAGE:
+        return wordsOf('PROJECT', 'INFO');
+      default:
+        throw errorOf(1);
+    }
+  }
+
+  /** @param {Uint8Array[]} keys */
+  #checkKeys(keys) {
+    if (keys.some((key) => key.length > KEY_MAX)) {
+      throw errorOf(23);
+    }
+  }
+
+  /** @param {Uint8Array[]} words */
+  #anyCommand(words) {
+    if (words.length > ARGUMENTS_MAX) {
+      throw errorOf(23);
+    }
+    if (words[0].length === 0 || isOfConnection(words[0]) || wouldBlock(words)) {
+      throw errorOf(1);
+    }
+    return words;
   }
 
   // Only the addon has a handle whose hold on the event loop must be managed.
@@ -152,4 +221,4 @@ class CommandLink {
   rest() {}
 }
 
-module.exports = { CommandLink, fullNameOf, kindOf };
+module.exports = { CommandLink, kindOf };

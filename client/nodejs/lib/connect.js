@@ -12,7 +12,7 @@ const { INDEXED, resolves, withSignature } = require('./signatures.js');
 const { connectOptions, defineStore, whenAnswered } = require('./store.js');
 const { isDebugged } = require('./trace.js');
 
-const DEFAULTS = { timeout: 5000, maxRequests: 100000, maxBytes: 256 << 20, maxReply: 160 << 20 }; // the library's
+const DEFAULT_TIMEOUT = 5000; // the library's
 const NUMBERS = /** @type {const} */ ([
   'timeout', 'connectTimeout', 'probeInterval', 'stallTimeout', 'topologyInterval', 'maxRequests',
   'maxBytes', 'maxReply',
@@ -101,8 +101,7 @@ async function connect(given) {
   if ([options.nodes].flat().some((node) => typeof node === 'string' && /^https?:\/\//i.test(node))) {
     return require('./fetch.js').connect(options);
   }
-  const { timeout = DEFAULTS.timeout, maxRequests = DEFAULTS.maxRequests, maxBytes = DEFAULTS.maxBytes, maxReply = DEFAULTS.maxReply } = options;
-  const batch = Object.assign(new Batch(), { timeout, limits: { maxRequests, maxBytes, maxReply } });
+  const batch = Object.assign(new Batch(), { timeout: options.timeout ?? DEFAULT_TIMEOUT });
   batch.open(seedsOf(options), settingsOf(options));
   return whenAnswered(new Store(batch), options);
 }

@@ -12,14 +12,14 @@ const { checkSecret } = require('./fetch-options.js');
 const { Pipeline } = require('./fetch-pipeline.js');
 const { Sessions } = require('./fetch-sessions.js');
 const { ChangeStream } = require('./fetch-watch.js');
-const { FirstUse } = require('./first-use.js');
 const { ERROR_NUMBERS, EventType, Op, WATCH_PREFIX_MAX } = require('./protocol.js');
 const { setReplyTimer } = require('./reply-timer.js');
 const { toResult } = require('./resp.js');
 const { now } = require('./runtime.js');
+const trace = require('./trace.js');
 const { WatchGate } = require('./watch-gate.js');
 
-/** @typedef {{ pipeline: Pipeline, firstUse?: FirstUse }} Project */
+/** @typedef {{ pipeline: Pipeline, firstUse?: import('./first-use.js').FirstUse }} Project */
 
 class FetchLink extends CommandLink {
   #settings;
@@ -41,7 +41,6 @@ class FetchLink extends CommandLink {
   /** @type {(type: number, event: unknown[]) => void} */
   tell = () => {};
   closed = false;
-  sendsTransactionsAlone = true;
 
   /** @param {import('./fetch-options.js').Settings} settings */
   constructor(settings) {
@@ -52,24 +51,14 @@ class FetchLink extends CommandLink {
     this.#nodes = new Nodes(urls, settings.fetch, (type, node, reason) => this.tell(type, [0, 0, '', node, reason]));
     this.#cluster = { pipeline: new Pipeline(this.#nodes, { user, secret }, settings) };
     this.timeout = timeout;
-    this.limits = settings;
-  }
-
-  get seeds() {
-    return this.#nodes.current;
-  }
-
-  /** @param {() => void} run */
-  soon(run) {
-    void Promise.resolve().then(run);
   }
 
   /**
    * @template Kv
-   * @param {{ name: string, token: string, consistency: string, maxStale: number, create: boolean }} options
+   * @param {{ name: string, token: string, consistency: string, maxStale: number, firstUse: Project['firstUse'] }} options
    * @param {(project: Project) => Kv} makeKv
    */
-  openProject({ name, token, consistency, maxStale, create }, makeKv) {
+  openProject({ name, token, consistency, maxStale, firstUse }, makeKv) {
     const { user, secret } = this.#settings;
     if (!/^\P{Cc}{1,128}$/u.test(name)) {
       throw errorOf(1, `invalid project name ${JSON.stringify(name)}: it must have 1 to 128 characters and no control characters`);
@@ -78,23 +67,7 @@ class FetchLink extends CommandLink {
       throw errorOf(1, 'a store that has a user and a secret cannot use project tokens');
     }
     const login = secret === '' ? { user: name, secret: checkSecret(token, 'token'), isToken: true } : { user, secret };
-    const firstUse = create ? new FirstUse((timeout) => this.#create(name, timeout), consistency !== 'linearizable') : undefined;
     return makeKv({ pipeline: new Pipeline(this.#nodes, { name, ...login, consistency, maxStale }, this.#settings), firstUse });
-  }
-
-  /**
-   * The request waits for the project's shard, so it has its own pipeline. A repetition finds that the project exists.
-   * @param {string} name
-   * @param {number} timeout
-   */
-  async #create(name, timeout) {
-    const call = Object.assign(new Call([['PROJECT', 'CREATE', name].map(fromText)], timeout), { kind: 'read' });
-    const pipeline = new Pipeline(this.#nodes, this.#cluster.pipeline.scope, this.#settings);
-    await this.#supervise(call, () => this.#attempt(call, pipeline)).catch((error) => {
-      if (error.reason !== 'project_exists') {
-        throw error;
-      }
-    });
   }
 
   async close() {
@@ -118,9 +91,8 @@ class FetchLink extends CommandLink {
    * @param {(value: unknown) => void} resolve
    * @param {(error: unknown) => void} reject
    * @param {(value: any) => unknown} decode
-   * @param {{ resent: (times: number) => void }} [span]
    */
-  add(op, target, timeout, size, valueSize, number, extra, resolve, reject, decode, span) {
+  add(op, target, timeout, size, valueSize, number, extra, resolve, reject, decode) {
     const id = ++this.#lastId;
     const project = target === -1 ? this.#cluster : target;
     try {
@@ -133,16 +105,21 @@ class FetchLink extends CommandLink {
         this.#pin(call, toText(parts[0].subarray(0, -1)));
       }
       const release = this.#admit(id, call, project.pipeline.scope.name);
-      const finish = () => {
+      const span = trace.isTraced() && new trace.Call(op, project.pipeline.scope.name, trace.textsOf(parts, size), this.#nodes.current);
+      /** @param {unknown} [error] */
+      const finish = (error) => {
         this.#calls.delete(id);
         release();
-        span?.resent(Math.max(0, call.attempts - 1));
+        if (span) {
+          span.resent(Math.max(0, call.attempts - 1));
+          span.end(error);
+        }
       };
-      this.#supervise(call, () => this.#run(call, project)).then((reply) => decode(toResult(reply, asBytes))).then((value) => {
+      this.#supervise(call, () => this.#run(op, call, project)).then((reply) => decode(toResult(reply, asBytes))).then((value) => {
         finish();
         resolve(value);
       }, (error) => {
-        finish();
+        finish(error);
         reject(error);
       });
     } catch (error) {
@@ -214,12 +191,16 @@ class FetchLink extends CommandLink {
   }
 
   /**
+   * @param {number} op
    * @param {Call} call
    * @param {Project} project
    */
-  async #run(call, { pipeline, firstUse }) {
+  async #run(op, call, { pipeline, firstUse }) {
     const { name = '' } = pipeline.scope;
     const recover = firstUse?.begin(call.timeout);
+    if (recover && firstUse?.blocks(op)) {
+      await firstUse.wait(recover);
+    }
     if (this.#gate.blocks(name)) {
       await new Promise((resolve) => this.#gate.delay(name, call.timeout, resolve));
     }
@@ -230,13 +211,8 @@ class FetchLink extends CommandLink {
         if (recover === undefined || call.isOver || !(error instanceof KvError)) {
           throw error;
         }
-        if (error.outcome === 'unknown' && call.failure?.prefix === 'NOPROJECT' && call.once !== undefined) {
-          // An earlier attempt may still arrive after the creation, so the write keeps its number.
-          await recover(call.failure.toError()).catch(() => Promise.reject(error));
-        } else {
-          call.releaseNumber();
-          await recover(error);
-        }
+        call.releaseNumber(); // the old number may have stored the error as its result
+        await recover(error);
       }
     }
   }

@@ -33,7 +33,7 @@ function uncachedOptions() {
  * @property {Record<string, string>} headers
  * @property {string} [body]
  * @property {AbortController} abort ends the request with its reason, which must be a Failure
- * @property {() => number} silenceMs how long the node may send nothing; this can grow during the request
+ * @property {() => number} silenceMs how long the node may send nothing
  * @property {(chunk: Uint8Array) => void} onData receives the body of a successful response
  */
 
@@ -52,8 +52,6 @@ class Nodes {
   #fetch;
   #onEvent;
   #uncached = uncachedOptions();
-  #bodies = 0; // of the requests in flight
-  #bodyBytes = 0;
   /** @type {Set<string>} */
   #responding = new Set();
   /** @type {Set<string>} */
@@ -88,14 +86,6 @@ class Nodes {
   }
 
   /**
-   * Estimates how much the store sends until a body has arrived, if its requests share the link equally.
-   * @param {number} size
-   */
-  sharedBytes(size) {
-    return Math.min(this.#bodyBytes, size * this.#bodies);
-  }
-
-  /**
    * Resolves at the end of a successful response, and rejects with a Failure otherwise.
    * @param {string} node
    * @param {Request} request
@@ -103,20 +93,11 @@ class Nodes {
   async request(node, request) {
     const { abort, silenceMs } = request;
     let cancelTimer = () => {};
-    const restartTimer = (silentMs = 0) => {
+    const restartTimer = () => {
       const ms = silenceMs();
       cancelTimer();
-      cancelTimer = setReplyTimer(() => {
-        if (silenceMs() > ms) {
-          restartTimer(ms);
-        } else {
-          abort.abort(new Failure('TIMEOUT', `no answer from ${node} for ${ms} ms`, true));
-        }
-      }, Math.max(1, ms - silentMs));
+      cancelTimer = setReplyTimer(() => abort.abort(new Failure('TIMEOUT', `no answer from ${node} for ${ms} ms`, true)), ms);
     };
-    const size = request.body?.length ?? 0;
-    this.#bodyBytes += size;
-    this.#bodies++;
     try {
       restartTimer();
       await this.#transfer(node, request, restartTimer);
@@ -132,8 +113,6 @@ class Nodes {
       }
       throw failure;
     } finally {
-      this.#bodyBytes -= size;
-      this.#bodies--;
       cancelTimer();
     }
   }

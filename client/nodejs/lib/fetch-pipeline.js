@@ -182,10 +182,7 @@ class Pipeline {
     }
     // The wait doubles with each stall, so a slow request still finishes. A call that cannot be repeated waits until its deadline.
     const stalls = Math.max(...calls.map((call) => (call.kind === 'action' ? Infinity : call.stalls)));
-    const waitFor = (/** @type {number} */ bytes) => stallTimeout + Math.floor(bytes / UPLOAD_BYTES_PER_MS);
-    const aloneMs = Math.min(DAY_MS, waitFor(body.length) * 2 ** stalls);
-    // Concurrent uploads slow each other down, but half of the timeout must remain for another node.
-    const sharedMaxMs = Math.min(...calls.map((call) => call.timeout)) / 2;
+    const silenceMs = Math.min(DAY_MS, (stallTimeout + Math.floor(body.length / UPLOAD_BYTES_PER_MS)) * 2 ** stalls);
     /** @type {Uint8Array[]} */
     const chunks = [];
     let size = 0;
@@ -199,7 +196,7 @@ class Pipeline {
       },
       body,
       abort,
-      silenceMs: () => Math.max(aloneMs, Math.min(sharedMaxMs, waitFor(this.#nodes.sharedBytes(body.length)))),
+      silenceMs: () => silenceMs,
       onData(chunk) {
         size += chunk.length;
         if (size > maxReply) {

@@ -16,8 +16,6 @@ const POLL_MS = 100;
 const POLL_MAX_MS = 500; // used while a watch reports the value
 
 /** @typedef {import('./index.js').CallOptions} CallOptions */
-/** @typedef {import('./invalidations.js').Generation} Generation */
-/** @typedef {{ hasValue: boolean, unstored?: string }} TurnResult */
 
 /**
  * @typedef {object} Link
@@ -32,7 +30,6 @@ const POLL_MAX_MS = 500; // used while a watch reports the value
 /**
  * @typedef {object} Request
  * @property {string} key
- * @property {Generation} generation
  * @property {() => Promise<string>} load calls the user's function and encodes its result
  * @property {number} ttlMs
  * @property {number} began when the call was made
@@ -45,8 +42,6 @@ class Miss {
   #link;
   #request;
   #deadline;
-  /** @type {string | undefined} */
-  unstored; // the loaded text, if the handle has written the key since this call was made
 
   /**
    * @param {Link} link
@@ -94,8 +89,7 @@ class Miss {
   async fill(endTurn) {
     const lease = await LoadLease.of(this.#link, this.#request.key);
     try {
-      const stored = this.#request.generation.isStale ? null : await this.#awaitValueOrLease(lease);
-      return stored ?? (await this.#load(lease, endTurn));
+      return (await this.#awaitValueOrLease(lease)) ?? (await this.#load(lease, endTurn));
     } finally {
       // The next local caller should find the lease free, but this one must keep to its deadline and signal.
       await this.inTime(lease.release()).catch(() => {});
@@ -146,20 +140,9 @@ class Miss {
    * @param {() => void} endTurn
    */
   async #load(lease, endTurn) {
-    const { generation, load, ttlMs, timeout, signal } = this.#request;
-    const loadMs = Math.max(LOAD_MS, timeout / 2);
-    if (!generation.isStale) {
-      lease.keep(loadMs, endTurn);
-    }
-    // Nobody should wait for a value that will not be stored. Without the lease, only the timer ends a hanging turn.
-    void generation.becameStale.then(() => lease.release());
-    const timer = setTimeout(endTurn, loadMs);
-    timer.unref?.();
-    const text = await (timeout > 0 ? this.inTime(load()) : abortable(load(), signal)).finally(() => clearTimeout(timer));
-    if (generation.isStale) {
-      this.unstored = text;
-      return text;
-    }
+    const { load, ttlMs, timeout, signal } = this.#request;
+    lease.keep(Math.max(LOAD_MS, timeout / 2), endTurn);
+    const text = await (timeout > 0 ? this.inTime(load()) : abortable(load(), signal));
     // A write that starts after the deadline would end with an unknown outcome.
     if (timeout > 0 && now() >= this.#deadline) {
       throw this.#timedOut();
@@ -171,7 +154,7 @@ class Miss {
 // The misses of one kv.
 class Misses {
   #link;
-  /** @type {Map<Generation, Promise<TurnResult>>} The turn of each generation's first caller. */
+  /** @type {Map<string, Promise<boolean>>} The turn of each key's first caller resolves to whether it got a value. */
   #turns = new Map();
 
   /** @param {Link} link */
@@ -185,38 +168,37 @@ class Misses {
    */
   async resolve(request) {
     const miss = new Miss(this.#link, request);
-    for (let turn; (turn = this.#turns.get(request.generation));) {
-      const { hasValue, unstored = null } = await miss.inTime(turn);
+    for (let turn; (turn = this.#turns.get(request.key));) {
       // Each caller reads for itself, because the first one's value may have been deleted before this call was made.
-      const text = unstored ?? (hasValue ? await miss.read() : null);
+      const text = (await miss.inTime(turn)) ? await miss.read() : null;
       if (text !== null) {
         return text;
       }
     }
-    const endTurn = this.#beginTurn(request.generation);
+    const endTurn = this.#beginTurn(request.key);
     try {
-      const text = await miss.fill(() => endTurn({ hasValue: false }));
-      endTurn({ hasValue: true, unstored: miss.unstored });
+      const text = await miss.fill(() => endTurn(false));
+      endTurn(true);
       return text;
     } finally {
-      endTurn({ hasValue: false });
+      endTurn(false);
     }
   }
 
   /**
    * Returns the function that ends the turn. Only its first call has an effect.
-   * @param {Generation} generation
+   * @param {string} key
    */
-  #beginTurn(generation) {
-    /** @type {(result: TurnResult) => void} */
+  #beginTurn(key) {
+    /** @type {(hasValue: boolean) => void} */
     let settle = () => {};
-    /** @type {Promise<TurnResult>} */
+    /** @type {Promise<boolean>} */
     const turn = new Promise((resolve) => (settle = resolve));
-    this.#turns.set(generation, turn);
-    return (/** @type {TurnResult} */ result) => {
-      if (this.#turns.get(generation) === turn) {
-        this.#turns.delete(generation);
-        settle(result);
+    this.#turns.set(key, turn);
+    return (/** @type {boolean} */ hasValue) => {
+      if (this.#turns.get(key) === turn) {
+        this.#turns.delete(key);
+        settle(hasValue);
       }
     };
   }

@@ -556,11 +556,6 @@ export interface Projects {
 export interface ProjectOptions {
   /** Creates the project with the default quota whenever a call finds it missing. Cannot be combined with `token`. */
   create?: boolean;
-  /**
-   * Keeps the order of all calls on a key, including long runs of `atomic()`, scripts, `getVersioned` and list pages.
-   * Each such call then takes its own round trip.
-   */
-  strictOrder?: boolean;
   /** Authenticates calls for this project. Omit it if the store has a `user` or the cluster needs no authentication. */
   token?: string | null;
   /**

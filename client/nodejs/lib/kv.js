@@ -13,11 +13,10 @@ const { LockQueues } = require('./lock-queue.js');
 const { takeLock } = require('./lock.js');
 const { CALL, isRecord, optionsOf, SET, WRITE } = require('./options.js');
 const { Ordered } = require('./ordered.js');
-const { countPrefix, PrefixDeletion } = require('./prefix.js');
+const { countPrefix, deletePrefix } = require('./prefix.js');
 const { Op, SetFlag } = require('./protocol.js');
 const { Queue } = require('./queue.js');
 const rich = require('./rich.js');
-const { RunningCalls } = require('./running-calls.js');
 const { now } = require('./runtime.js');
 const { declareMethods, INDEXED, resolves, returns, WAITING } = require('./signatures.js');
 const { getStream, setStream } = require('./streams.js');
@@ -32,7 +31,6 @@ const RANGE = ['start', 'end', 'reverse'];
 const LIST = [...CALL, 'cursor', 'limit', 'values', ...RANGE];
 const WATCH = ['from', 'signal', 'values'];
 const WATCH_KEYS = ['signal'];
-const NO_DELETIONS = [];
 
 // --- answers as results ------------------------------------------------------------------------
 
@@ -205,8 +203,6 @@ class Kv {
   #token;
   #lockQueues;
   #misses;
-  #deletions = NO_DELETIONS; // the running calls of deletePrefix()
-  #running; // shared with the leading kv, which makes some of this one's requests
   #changes;
 
   constructor(batch, project, name, timeout, { values = 'json', leading = () => this, token = '' } = {}) {
@@ -214,28 +210,25 @@ class Kv {
     this.#project = project;
     this.#timeout = timeout;
     this.#encode = values === 'rich' ? rich.encode : check.json;
-    const leader = leading(); // A store holds its handles weakly, and a new one would not share #running.
-    this.#leading = () => leader;
+    this.#leading = leading;
     this.#token = token;
-    this.#running = leader.#running ?? new RunningCalls();
     Object.defineProperty(this, 'name', { value: name, enumerable: true });
     bindMethods(this);
   }
 
   // What lib/host.js needs to run the requests of a guest. Strings in replies are Buffers.
-  static rawAccess(kv, inOrder = kv.#batch.newOrder?.() ?? ((run) => run())) {
-    const asGuest = (run) => kv.#running.bypass(() => inOrder(run));
+  static rawAccess(kv) {
     return {
       link: kv.#batch,
       name: kv.name,
       token: kv.#token,
       timeout: kv.#timeout || kv.#batch.timeout,
       values: kv.#encode === rich.encode ? 'rich' : 'json',
-      linearizable: () => Kv.rawAccess(kv.#leading(), inOrder),
+      linearizable: () => Kv.rawAccess(kv.#leading()),
       command: (words, options) => new Promise((resolve, reject) => {
-        asGuest(() => kv.#command(words, options, resolve, reject, toSame, Op.COMMAND_BYTES));
+        kv.#command(words, options, resolve, reject, toSame, Op.COMMAND_BYTES);
       }),
-      transaction: (commands, options) => asGuest(() => kv.#streamLink(options).transact(commands)),
+      transaction: (commands, options) => kv.#streamLink(options).transact(commands),
       watch: (prefix, from, isBarrier) => kv.#watch(prefix, from, undefined, isBarrier),
     };
   }
@@ -246,7 +239,7 @@ class Kv {
     return new Promise((resolve, reject) => {
       check.key(key);
       const decode = (text) => toJson(text, key);
-      if (options === undefined && this.#deletions.length === 0 && this.#running.isIdle) {
+      if (options === undefined) {
         const batch = this.#batch;
         const size = batch.text(key);
         batch.add(Op.GET, this.#project, this.#timeout, size, 0, 0, 0, resolve, reject, decode);
@@ -260,7 +253,7 @@ class Kv {
     return new Promise((resolve, reject) => {
       check.key(key);
       const text = this.#encode(value, key);
-      if (options === undefined && this.#deletions.length === 0 && this.#running.isIdle) {
+      if (options === undefined) {
         const ttlMs = check.ttl(ttl);
         const batch = this.#batch;
         const size = batch.text(key);
@@ -330,8 +323,7 @@ class Kv {
         resolve([]);
         return;
       }
-      const pieces = (batch) => checked.forEach((key) => batch.piece(key));
-      this.#precede(() => checked);
+      const pieces = () => checked.forEach((key) => this.#batch.piece(key));
       this.#requestPieces(Op.GET_MANY, checked.length, pieces, options, resolve, reject, decode);
     });
   }
@@ -355,11 +347,10 @@ class Kv {
       if (all.length > check.KEYS_MAX) {
         throw new RangeError(`${all.length} entries exceed the limit of ${check.KEYS_MAX} per call`);
       }
-      const pieces = (batch) => {
-        all.forEach(([key]) => batch.piece(key));
-        all.forEach(([, text]) => batch.piece(text));
+      const pieces = () => {
+        all.forEach(([key]) => this.#batch.piece(key));
+        all.forEach(([, text]) => this.#batch.piece(text));
       };
-      this.#precede(() => all.map(([key]) => key));
       this.#requestPieces(Op.SET_MANY, all.length, pieces, options, resolve, reject, toNothing);
     });
   }
@@ -374,13 +365,12 @@ class Kv {
   }
 
   #transaction(commands, options, resolve, reject, decode, asBytes = false) {
-    const pieces = (batch) => {
+    const pieces = () => {
       for (const words of commands) {
-        batch.number(words.length);
-        words.forEach((word) => batch.piece(word));
+        this.#batch.number(words.length);
+        words.forEach((word) => this.#batch.piece(word));
       }
     };
-    this.#precede(() => commands.flatMap((words) => words.slice(1)));
     this.#requestPieces(Op.TRANSACTION, commands.length, pieces, options, resolve, reject, decode, asBytes ? 1 : 0);
   }
 
@@ -392,8 +382,7 @@ class Kv {
         resolve(0);
         return;
       }
-      const pieces = (batch) => checked.forEach((key) => batch.piece(key));
-      this.#precede(() => checked);
+      const pieces = () => checked.forEach((key) => this.#batch.piece(key));
       this.#requestPieces(Op.DELETE_MANY, checked.length, pieces, options, resolve, reject, toSame);
     });
   }
@@ -405,21 +394,7 @@ class Kv {
       throw new TypeError('deletePrefix() needs a prefix that is not empty; use clear() to delete all keys');
     }
     const limits = optionsOf(options);
-    checkLimits(limits);
-    const leading = this.#leading();
-    this.#running.invalidations.notePrefix(prefix);
-    const deletion = new PrefixDeletion(this.#streamLink(limits).ask, prefix);
-    const count = deletion.run(leading.#streamLink(limits).ask);
-    const handles = new Set([this, leading]);
-    handles.forEach((kv) => (kv.#deletions = [...kv.#deletions, deletion]));
-    return count.finally(() => handles.forEach((kv) => (kv.#deletions = kv.#deletions.filter((other) => other !== deletion))));
-  }
-
-  // Keeps a request behind the earlier calls of deletePrefix(). wordsOf() returns at least the request's keys.
-  #precede(wordsOf) {
-    for (const deletion of this.#running.isBypassed ? NO_DELETIONS : this.#deletions) {
-      deletion.precede(wordsOf());
-    }
+    return deletePrefix(this.#leading().#streamLink(limits).ask, this.#streamLink(limits).ask, prefix);
   }
 
   async count(prefix, options) {
@@ -499,28 +474,24 @@ class Kv {
     }
     const ttlMs = ttl == null ? KEEP : check.ttl(ttl);
     const { timeout, signal } = optionsOf(options, WRITE) ?? {};
-    const whole = { signal: check.signal(signal), timeout: check.timeout(timeout) || this.#timeout || this.#batch.timeout };
-    this.#precede(() => [key]);
-    this.#running.invalidations.noteKey(key);
     return update({
       link: this.#batch,
-      order: this.#running.updates,
       project: this.name,
       key,
-      read: (limits) => this.#running.bypass(() => this.getVersioned(key, limits)),
+      read: (limits) => this.getVersioned(key, limits),
       write: (version, value, limits) => this.#replace(key, version, this.#encode(value, key), ttlMs, limits),
-    }, change, whole);
+    }, change, { signal: check.signal(signal), timeout: check.timeout(timeout) || this.#timeout || this.#batch.timeout });
   }
 
   #replace(key, version, text, ttlMs, options) {
-    return new Promise((resolve, reject) => this.#running.bypass(() => {
+    return new Promise((resolve, reject) => {
       if (ttlMs === KEEP) {
         const words = ['SET', key, text, 'IFVER', String(version), 'KEEPTTL'];
         this.#command(words, options, resolve, reject, toStored);
       } else {
         this.#request(Op.CAS, key, text, ttlMs, version, options, resolve, reject, toStored);
       }
-    }));
+    });
   }
 
   // Resolves to the key's value. If the key is missing, one caller stores the result of load(), and the others wait.
@@ -532,9 +503,8 @@ class Kv {
     const ttlMs = check.ttl(ttl);
     const { timeout, signal } = optionsOf(options, WRITE) ?? {};
     const began = now();
-    const stored = this.getText(key, { timeout, signal });
-    const text = await this.#running.invalidations.during(key, async (generation) => (await stored) ?? this.#missesOfKeys().resolve({
-      key, generation, load: async () => this.#encode(await load(), key), ttlMs, began, timeout: check.timeout(timeout), signal,
+    const text = (await this.getText(key, { timeout, signal })) ?? (await this.#missesOfKeys().resolve({
+      key, load: async () => this.#encode(await load(), key), ttlMs, began, timeout: check.timeout(timeout), signal,
     }));
     return toJson(text, key);
   }
@@ -546,7 +516,7 @@ class Kv {
       readMany: leading.getManyText,
       ask: (words, limits) => this.#askNewer(Op.COMMAND, words, limits),
       transact: (commands, limits) => new Promise((resolve, reject) => {
-        this.#running.bypass(() => this.#transaction(commands, limits, resolve, reject, toAnswers));
+        this.#transaction(commands, limits, resolve, reject, toAnswers);
       }),
       track: (...lease) => this.#batch.trackLock?.(...lease),
       changes: leading.#keyChanges(),
@@ -763,8 +733,7 @@ class Kv {
   }
 
   #command(words, options, resolve, reject, decode, op = Op.COMMAND) {
-    const pieces = (batch) => words.forEach((word) => batch.piece(word));
-    this.#precede(() => words.slice(1));
+    const pieces = () => words.forEach((word) => this.#batch.piece(word));
     this.#requestPieces(op, words.length, pieces, options, resolve, reject, decode);
   }
 
@@ -782,8 +751,7 @@ class Kv {
     const given = optionsOf(options);
     const timeout = given === null ? this.#timeout : check.timeout(given.timeout) || this.#timeout;
     const signal = given === null ? undefined : check.signal(given.signal);
-    this.#precede(() => [key]);
-    const batch = this.#running.route(this.#batch, this.name);
+    const batch = this.#batch;
     const size = key === '' ? 0 : batch.text(key);
     const valueSize = typeof value === 'string' ? batch.text(value) : batch.bytes(value);
     if (signal === undefined) {
@@ -799,8 +767,8 @@ class Kv {
     const given = optionsOf(options);
     const timeout = given === null ? this.#timeout : check.timeout(given.timeout) || this.#timeout;
     const signal = given === null ? undefined : check.signal(given.signal);
-    const batch = this.#running.route(this.#batch, this.name);
-    write(batch);
+    const batch = this.#batch;
+    write();
     const add = (done, failed) => batch.add(op, this.#project, timeout, n, 0, 0, extra, done, failed, decode);
     if (signal === undefined) {
       add(resolve, reject);

@@ -3,15 +3,15 @@
 
 const check = require('./check.js');
 const { errorOf } = require('./errors.js');
+const { FirstUse } = require('./first-use.js');
 const { addAbortable, commandWords, Kv } = require('./kv.js');
 const { CALL, optionsOf } = require('./options.js');
-const { OrderedLink } = require('./ordered-link.js');
 const { Projects } = require('./projects.js');
 const { Op, StoreEvent } = require('./protocol.js');
 const { declareMethods, INDEXED, resolves, returns } = require('./signatures.js');
 
 const LEVELS = ['linearizable', 'session', 'eventual'];
-const PROJECT = ['token', 'consistency', 'maxStale', 'timeout', 'values', 'create', 'strictOrder'];
+const PROJECT = ['token', 'consistency', 'maxStale', 'timeout', 'values', 'create'];
 const COMMAND = [...CALL, 'node'];
 
 // Of an event of the store: its name, and what its listeners get.
@@ -20,6 +20,13 @@ const EVENTS = new Map([
   [StoreEvent.DISCONNECT, ['disconnect', (_, node, reason) => ({ node, reason })]],
   [StoreEvent.LEADER, ['leader', (shard, node) => ({ shard, node: node || null })]],
 ]);
+
+const firstUseOf = (projects, name, mayLag) => new FirstUse((timeout) => projects.usage(name, { timeout }).catch((error) => {
+  if (error.reason !== 'no_project') {
+    throw error;
+  }
+  return projects.create(name, { timeout });
+}), mayLag);
 
 // The base class is a parameter because some runtimes have no EventEmitter.
 const defineStore = (Emitter) => class Store extends Emitter {
@@ -42,8 +49,8 @@ const defineStore = (Emitter) => class Store extends Emitter {
 
   constructor(batch) {
     super();
-    this.#batch = new OrderedLink(batch);
-    batch.tell = (type, [, shard, , node, message]) => {
+    this.#batch = batch;
+    this.#batch.tell = (type, [, shard, , node, message]) => {
       const [name, make] = EVENTS.get(type);
       // What a listener throws is its own matter.
       queueMicrotask(() => this.closed || this.emit(name, make(shard, node, message)));
@@ -56,14 +63,13 @@ const defineStore = (Emitter) => class Store extends Emitter {
   }
 
   project(name, options) {
-    const { token = '', consistency = 'linearizable', maxStale = 0, timeout, values, create = false, strictOrder = false } =
+    const { token = '', consistency = 'linearizable', maxStale = 0, timeout, values, create = false } =
       optionsOf(options, PROJECT, 'project()') ?? {};
     check.projectName(name);
     if (check.flag(create, 'create') && token) {
       throw new TypeError("the create option uses the store's credential and cannot be combined with a token");
     }
     check.string(token ?? '', 'token');
-    check.flag(strictOrder, 'strictOrder');
     if (!LEVELS.includes(consistency)) {
       throw new TypeError(`consistency must be one of ${LEVELS.join(', ')}`);
     }
@@ -72,7 +78,7 @@ const defineStore = (Emitter) => class Store extends Emitter {
       throw new RangeError(`maxStale must be from 0 to 4294967295 milliseconds, not ${maxStale}`);
     }
     const form = check.form(values);
-    const identity = JSON.stringify([name, token, consistency, maxStale, timeoutMs, form, create, strictOrder]);
+    const identity = JSON.stringify([name, token, consistency, maxStale, timeoutMs, form, create]);
     const known = this.#projects.get(identity)?.deref();
     if (known !== undefined) {
       return known;
@@ -81,9 +87,10 @@ const defineStore = (Emitter) => class Store extends Emitter {
       throw errorOf(4);
     }
     const isLeading = consistency === 'linearizable';
+    const firstUse = create ? firstUseOf(this.projects, name, !isLeading) : undefined;
     const leading = isLeading ? undefined : () => this.project(name, { ...options, consistency: 'linearizable', maxStale: 0 });
     const makeKv = (project) => new Kv(this.#batch, project, name, timeoutMs, { values: form, leading, token: token ?? '' });
-    const kv = this.#batch.openProject({ name, token: token ?? '', consistency, maxStale, create, strictOrder }, makeKv);
+    const kv = this.#batch.openProject({ name, token: token ?? '', consistency, maxStale, firstUse }, makeKv);
     if (this.#dropped) {
       this.#projects.set(identity, new WeakRef(kv));
       this.#dropped.register(kv, identity);

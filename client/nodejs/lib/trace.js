@@ -147,14 +147,34 @@ function tellFailure(error) {
 
 /**
  * The strings of a request. `size` is the size of its key, or the number of its keys or commands.
- * @typedef {{ size: number, parts: import('./request.js').Word[] }} Texts
+ * @typedef {{ size: number, piece: (index: number) => Uint8Array }} Texts
  */
 
-/** @type {(texts: Texts, index: number) => string} */
-function pieceOf({ size, parts }, index) {
-  const part = (size > 0 && parts[index]) || '';
-  return typeof part === 'string' ? part.slice(0, 4 * KEY_SHOWN) : toText(part.subarray(0, 4 * KEY_SHOWN));
+/** @type {(parts: Uint8Array[], size: number) => Texts} */
+const textsOf = (parts, size) => ({ size, piece: (index) => (size > 0 && parts[index]) || new Uint8Array() });
+
+/**
+ * Reads the layout of batch.js: each piece follows its size, and a transaction starts with a number of words.
+ * @param {number} op
+ * @param {Buffer} arena
+ * @param {number} start
+ * @param {number} size
+ * @returns {Texts}
+ */
+function textsInArena(op, arena, start, size) {
+  const key = OPERATIONS.get(op)?.key;
+  const piece = (/** @type {number} */ index) => {
+    let at = key === 'transaction' ? start + 4 : start;
+    for (let i = 0; i < index; i++) {
+      at += 4 + arena.readUInt32LE(at);
+    }
+    return arena.subarray(at + 4, at + 4 + arena.readUInt32LE(at));
+  };
+  return key === 'text' ? textsOf([arena.subarray(start, start + size)], size) : { size, piece };
 }
+
+/** @type {(texts: Texts, index: number) => string} */
+const pieceOf = (texts, index) => toText(texts.piece(index).subarray(0, 4 * KEY_SHOWN));
 
 /** @type {(operation: { key?: string }, texts: Texts) => string | undefined} */
 const keyOf = ({ key }, texts) => key && pieceOf(texts, key === 'transaction' ? 1 : 0);
@@ -263,4 +283,4 @@ function isTraced() {
   return isDebugged || tracerProvider() !== undefined;
 }
 
-module.exports = { Call, isDebugged, isTraced, tellWatch };
+module.exports = { Call, isDebugged, isTraced, tellWatch, textsInArena, textsOf };

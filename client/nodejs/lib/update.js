@@ -1,8 +1,7 @@
 // kv.update(): reads a value, changes it, and writes it with compare-and-set until no other write interferes.
 //
-// The updates of one handle run in call order (update-order.js). If n other callers retried at once, they would need
-// about n * n / 2 attempts. After a conflict, the callers of one store therefore take turns on that key. In a sandbox,
-// the caller whose turn it is then waits for a turn from the host.
+// If n callers retried at once, they would need about n * n / 2 attempts. After a conflict, the callers of one store
+// therefore take turns on that key. In a sandbox, the caller whose turn it is then waits for a turn from the host.
 'use strict';
 
 const { abortable } = require('./abort.js');
@@ -15,7 +14,6 @@ const { hasQueue, PATIENCE_MS, queueId, Turn } = require('./turns.js');
 /**
  * @typedef {object} Target
  * @property {{ turns?: import('./guest-turns.js').GuestTurns }} link the transport, which all handles of a store share
- * @property {import('./update-order.js').UpdateOrder} order
  * @property {string} project
  * @property {string} key
  * @property {(limits: Limits) => Promise<{ value: unknown, version: number } | null>} read
@@ -38,18 +36,17 @@ function waitFor({ granted }, { signal, timeout }) {
 }
 
 /**
+ * Resolves to the value that was written.
  * @param {Target} target
- * @param {import('./update-order.js').Place} place
- * @param {(value: unknown) => any} change
+ * @param {(value: unknown) => unknown} change
  * @param {Limits} limits
  */
-async function attemptUntilStored({ link, project, key, read, write }, place, change, { signal, timeout }) {
+async function update({ link, project, key, read, write }, change, { signal, timeout }) {
   const id = queueId(project, key);
   const deadline = now() + timeout;
   const left = () => ({ signal, timeout: Math.max(1, deadline - now()) });
   let slowest = 0;
-  const hasPlace = !place.mustWait || (await waitFor(place, left()));
-  for (let isRetry = false; hasPlace; isRetry = true) {
+  for (let isRetry = false; ; isRetry = true) {
     const turn = isRetry || hasQueue(link, id) ? new Turn(link, id) : undefined;
     /** @type {{ granted: Promise<void>, end: () => void } | undefined} */
     let hostTurn;
@@ -58,7 +55,7 @@ async function attemptUntilStored({ link, project, key, read, write }, place, ch
       turn?.end();
     };
     // A write that starts just before the deadline would end with an unknown outcome.
-    const hasTime = () => deadline - now() > 2 * Math.max(slowest, turn?.queue.writeMs ?? 0, place.mustWait ? place.queue.writeMs : 0);
+    const hasTime = () => deadline - now() > 2 * Math.max(slowest, turn?.queue.writeMs ?? 0);
     let patience;
     try {
       if (turn !== undefined && !((await waitFor(turn, left())) && hasTime())) {
@@ -70,9 +67,7 @@ async function attemptUntilStored({ link, project, key, read, write }, place, ch
       }
       const old = await read(left());
       patience = turn && setTimeout(endTurn, PATIENCE_MS);
-      const result = change(old === null ? null : old.value);
-      const changed = abortable(result, signal);
-      const value = await (typeof result?.then === 'function' ? place.yieldDuring(changed) : changed);
+      const value = await abortable(change(old === null ? null : old.value), signal);
       clearTimeout(patience);
       if (!hasTime()) {
         break;
@@ -80,9 +75,9 @@ async function attemptUntilStored({ link, project, key, read, write }, place, ch
       const began = now();
       const isStored = await write(old?.version ?? 0, value, left());
       slowest = Math.max(slowest, now() - began);
-      for (const { queue } of turn === undefined ? [place] : [place, turn]) {
+      if (turn !== undefined) {
         // An average, so that one write during a failover does not make all waiting callers give up.
-        queue.writeMs += (now() - began - queue.writeMs) / 8;
+        turn.queue.writeMs += (now() - began - turn.queue.writeMs) / 8;
       }
       if (isStored) {
         return value;
@@ -93,21 +88,6 @@ async function attemptUntilStored({ link, project, key, read, write }, place, ch
     }
   }
   throw errorOf(10, `update() timed out because of concurrent writes or a slow function, on the key ${JSON.stringify(key)}`);
-}
-
-/**
- * Resolves to the value that was written.
- * @param {Target} target
- * @param {(value: unknown) => unknown} change
- * @param {Limits} limits
- */
-async function update(target, change, limits) {
-  const place = target.order.enter(target.key);
-  try {
-    return await attemptUntilStored(target, place, change, limits);
-  } finally {
-    place.end();
-  }
 }
 
 module.exports = { update };

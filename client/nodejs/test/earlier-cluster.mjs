@@ -7,7 +7,7 @@ import { connect } from 'invoke-kv';
 import { connectGuest } from 'invoke-kv/guest';
 import { counters } from './core/counters.mjs';
 import { getOrSet } from './core/get-or-set.mjs';
-import { prefixes, prefixOrder } from './core/prefixes.mjs';
+import { prefixes } from './core/prefixes.mjs';
 import { overStore } from './core/store.mjs';
 
 const [folder, address, url] = process.argv.slice(2);
@@ -30,5 +30,5 @@ async function freshGuest(options) {
 }
 
 for (const [name, target] of Object.entries({ addon, http, guest: { ...host, fresh: freshGuest } })) {
-  describe(name, () => [counters, prefixes, getOrSet, ...(name === 'guest' ? [] : [prefixOrder])].forEach((part) => part(target)));
+  describe(name, () => [counters, prefixes, getOrSet].forEach((part) => part(target)));
 }

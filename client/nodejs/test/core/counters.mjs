@@ -41,11 +41,6 @@ export function counters({ fresh, later }) {
     assert.deepEqual([await kv.get('n'), await kv.ttl('n')], [6, Infinity]);
   });
 
-  test('incr as a mapper adds 1 and sets no ttl', async () => {
-    const kv = await fresh();
-    assert.deepEqual([await Promise.all(['a', 'b'].map(kv.incr)), await kv.ttl('b')], [[1, 1], Infinity]);
-  });
-
   test('incr has the same results and errors with a ttl', async () => {
     const kv = await fresh();
     assert.deepEqual([await kv.incr('big', 2n ** 63n - 1n, HOUR), await kv.incr('low', -3, HOUR)], [2n ** 63n - 1n, -3]);

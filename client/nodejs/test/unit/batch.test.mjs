@@ -103,7 +103,7 @@ test('a request that is aborted while it waits for a watch is not sent', () => {
     batch.projects[0] = 'p';
     batch.timeout = 60000;
     batch.gate.add(1, 'p');
-    batch.add(2, 0, 0, batch.text('aborted'), 0, 0, 0, assert.fail, ({ code }) => assert.equal(code, 'CLOSED'), () => {});
+    add(batch, batch.text('aborted'), 0);
     add(batch, batch.text('kept'), 0);
     batch.abandon(0);
     batch.gate.remove(1);

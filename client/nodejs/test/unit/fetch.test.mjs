@@ -1,7 +1,6 @@
 // The transport over HTTP with invalid options and with responses that no healthy node sends.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { eventParser } from '../../lib/fetch-watch.js';
 import { connect, createStore } from '../../lib/fetch.mjs';
 import { parseReplies } from '../../lib/resp.js';
@@ -38,17 +37,6 @@ test('a call with a short timeout makes the store leave a silent node', async ()
   const store = storeWith((url, init) => (url === 'http://b.invalid/kv/pipeline' ? new Response('+PONG\r\n') : silence(init)), { stallTimeout: 3600000 });
   await assert.rejects(store.ping({ timeout: 5 }), { code: 'TIMEOUT' });
   await store.ping();
-});
-
-test('uploads that share a slow link get more time than one alone', async () => {
-  let requests = 0;
-  const store = storeWith(async (_, { body, signal }) => {
-    requests += body.includes('"SET"') ? 1 : 0;
-    await sleep(body.includes('"SET"') ? 300 : 0, undefined, { signal });
-    return new Response('+OK\r\n');
-  }, { stallTimeout: 100 });
-  await Promise.all(Array.from({ length: 100 }, (_, i) => store.project(`p${i}`).set('a', 'x'.repeat(50000))));
-  assert.equal(requests, 100);
 });
 
 test('the first write after a suspension does not use a session that may have expired', async (context) => {
@@ -146,7 +134,7 @@ test('the error that stops prerendering reaches the caller unchanged', async () 
 test('a project that fills the limits of the store leaves room for the others', async () => {
   for (const limit of [{ maxRequests: 8 }, { maxBytes: 65536 }]) {
     const store = storeWith((_, init) => (init.body.includes('quiet') ? new Response(':1\r\n') : silence(init)), limit);
-    const flood = Array.from({ length: 5000 }, (_, i) => store.project('busy').has(`a${i}`).catch(({ code }) => code));
+    const flood = Array.from({ length: 5000 }, () => store.project('busy').has('a').catch(({ code }) => code));
     assert.equal(await flood.at(-1), 'BUSY');
     assert.equal(await store.project('quiet').has('quiet'), true);
     await store.close();

@@ -53,34 +53,3 @@ test('a function that hangs delays only its key and project, and only briefly', 
   await advance(200);
   assert.equal(await waiting[2], 1);
 });
-
-// Each request takes 10 ms to be answered.
-function slowHandle() {
-  const link = /** @type {any} */ (new linkModule.MemoryLink('p', undefined, Date.now));
-  const send = link.add.bind(link);
-  link.add = (...args) => send(...args.slice(0, 7), (value) => setTimeout(args[7], 10, value), ...args.slice(8));
-  return /** @type {any} */ (new kvModule.Kv(link, 0, 'p', 0));
-}
-
-test('a call that times out behind an update has no effect, and other keys do not wait', async () => {
-  const kv = slowHandle();
-  const ended = [];
-  const limits = { timeout: 15 };
-  const calls = [kv.update('n', add), kv.set('n', 7, null, limits), kv.update('n', add, null, limits), kv.get('n'), kv.has('other')];
-  calls.forEach((call) => call.catch(({ code, outcome }) => `${code} ${outcome}`).then((result) => ended.push(result)));
-  for (let ms = 0; ms < 50; ms++) {
-    await advance(1);
-  }
-  assert.deepEqual(ended, [false, 'TIMEOUT not-done', 'TIMEOUT not-done', 1, 1]);
-});
-
-test('asynchronous functions that read their own key never wait for the end of a turn', async () => {
-  const [kv] = handles('p');
-  const reading = async (n) => {
-    await kv.get('other');
-    await kv.get('n');
-    return add(n);
-  };
-  await Promise.all(Array.from({ length: 100 }, (_, i) => kv.update('n', i % 3 === 0 ? add : reading))); // No time passes.
-  assert.equal(await kv.get('n'), 100);
-});
