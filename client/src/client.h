@@ -30,6 +30,8 @@
 #include "client/src/wheel.h"
 #include "protocol/slot_map.h"
 
+struct connection;
+
 enum {
     CLIENT_SHARDS_MAX = LIMIT_SHARDS,
     CLIENT_NODES_MAX = 164, /* 132 members, plus 32 seeds that use other addresses */
@@ -158,6 +160,7 @@ struct ikv_client {
     uint64_t topology_next_ms;        /* earliest time for the next topology query */
     struct timer topology_timer;
     struct timer slow_query_timer;
+    void (*check_health)(struct connection *connection); /* health.h, a higher layer */
     /* The node for PURPOSE_SESSION or PURPOSE_EVENTUAL, or NULL if none is chosen yet. */
     struct node *nearest[PURPOSE_COUNT];
     struct list_node awaiting_nearest[PURPOSE_COUNT];

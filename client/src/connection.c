@@ -7,7 +7,6 @@
 #include <sys/epoll.h>
 
 #include "client/src/errors.h"
-#include "client/src/health.h"
 #include "client/src/lane.h"
 #include "client/src/resolve.h"
 #include "client/src/socket.h"
@@ -102,9 +101,6 @@ struct connection *connection_get(struct node *node, enum purpose purpose) {
 }
 
 void connection_push(struct connection *connection, struct request *request) {
-    if (health_holds_request(connection, request)) {
-        return;
-    }
     if (connection_is_multiplexed(connection)) {
         lanes_push(connection, request);
         return;
@@ -646,7 +642,7 @@ void connection_flush(struct connection *connection) {
 static void on_timer(struct timer *timer, uint64_t now_ms) {
     struct connection *connection = LIST_ENTRY(timer, struct connection, timer);
     if (connection->state == CONNECTION_READY) {
-        health_check(connection);
+        connection->client->check_health(connection);
         return;
     }
     struct socket_failure failure = {.error = IKV_ERR_UNREACHABLE};

@@ -12,6 +12,7 @@
 
 #include "client/src/client.h"
 #include "client/src/errors.h"
+#include "client/src/health.h"
 #include "client/src/loop.h"
 #include "client/src/node.h"
 #include "client/src/tls.h"
@@ -163,6 +164,7 @@ static ikv_client *client_new(void) {
     client->epoll_fd = -1;
     client->wake_fd = -1;
     client->next_identity = 1;
+    client->check_health = health_check;
     client_update_clock(client);
     init_lists(client);
     wheel_init(&client->wheel, client->now_ms);

@@ -5,6 +5,7 @@
 
 #include "client/src/creation.h"
 #include "client/src/errors.h"
+#include "client/src/health.h"
 #include "client/src/once.h"
 #include "client/src/project.h"
 #include "client/src/switching.h"
@@ -57,7 +58,9 @@ static void send_to(struct request *request, struct node *node, enum purpose pur
     struct connection *connection = node != NULL ? connection_get(node, purpose) : NULL;
     if (connection != NULL) {
         request->purpose = purpose;
-        connection_push(connection, request);
+        if (!health_holds_request(connection, request)) {
+            connection_push(connection, request);
+        }
     } else if (request->no_retry) {
         const ikv_client *client = request->client;
         int error = client->last_error != IKV_OK ? client->last_error : IKV_ERR_UNREACHABLE;
