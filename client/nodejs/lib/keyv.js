@@ -242,7 +242,19 @@ class KeyvInvoke extends EventEmitter {
       );
     }
     const { kv, prefix } = await this.#scope(this.#namespace);
-    await (prefix === '' ? kv.clear() : kv.deletePrefix(prefix));
+    if (prefix === '') {
+      await kv.clear();
+      return;
+    }
+    let names = [];
+    for await (const name of kv.list(prefix)) {
+      names.push(name);
+      if (names.length === PAGE) {
+        await kv.deleteMany(names);
+        names = [];
+      }
+    }
+    await kv.deleteMany(names);
   }
 
   // Each Keyv 5 takes its iterator once, right after it has set its namespace, and later calls it with the
