@@ -41,8 +41,12 @@ class HistoriesTest(Places, Archives):
     def back_up(self, cluster):
         """Returns the cluster's NAME-ID."""
         self.use(cluster)
+        # The list has no order for backups of different clusters that began in the same second.
+        manifests = f"{self.directory}/backups/*/*/backup.json"
+        earlier = set(glob.glob(manifests))
         self.run_cli("backup", self.target)
-        return self.listed(self.target)[-1]["backup"].split("/")[1]
+        (added,) = set(glob.glob(manifests)) - earlier
+        return added.split("/")[-3]
 
     def try_restore(self, *options, source=None, shards=2, name="prod"):
         cluster = self.make_cluster(1, shards=shards, name=name)
