@@ -117,7 +117,14 @@ test('the steps of the platform guide run in order', async () => {
     },
     require: (name) => (name === 'invoke-kv' ? { connect: () => store } : createRequire(import.meta.url)(name)),
   };
-  for (const code of examplesOf('../../../docs/platforms.md')) {
+  // Several blocks extend Invoke's executeSandbox() and its cleanup(), so they share one scope.
+  const blocks = examplesOf('../../../docs/platforms.md');
+  const inExecute = blocks.filter((code) => /const (endings|onKvList|session) =/.test(code));
+  const inCleanup = blocks.filter((code) => /^\s*(endings\.forEach|sandbox\.off|void session\.close)/.test(code));
+  assert.deepEqual([inExecute.length, inCleanup.length], [3, 3]);
+  const execute = `${inExecute.join('\n')}\nfunction cleanup() {\n${inCleanup.join('\n')}}`;
+  const steps = blocks.map((code) => (code === inExecute.at(-1) ? execute : code));
+  for (const code of steps.filter((step) => !inExecute.includes(step) && !inCleanup.includes(step))) {
     await new AsyncFunction(...Object.keys(scope), `{\n${code}}`)(...Object.values(scope));
   }
   assert.deepEqual(started, [[busy.name, 'now']]);

@@ -34,6 +34,8 @@ const CONTEXT = `
     const sandbox: import('node:events').EventEmitter, ipc: typeof sandbox;
     const context: any, guestBundle: string, to: string, order: object, send: typeof log, startUnlessRunning: typeof log;
     const isolate: any, code: string, timeLimitMs: number, port2: typeof sandbox, session: { close(): Promise<void> };
+    const cleanup: () => void, endings: string[], reply: typeof log, onKvList: typeof log;
+    let hasEnded: boolean;
     const token: string, projectId: string, item: string, tokens: (project: string) => string;
     const log: (...values: unknown[]) => void, show: typeof log, use: typeof log, refresh: typeof log, refreshAll: typeof log;
   }`;
