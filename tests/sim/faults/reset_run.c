@@ -1,5 +1,6 @@
 #include "tests/sim/faults/reset_run.h"
 
+#include "node/server/server_internal.h"
 #include "tests/sim/checks/idle.h"
 #include "tests/sim/faults/places.h"
 #include "tests/sim/faults/quorum_loss.h"
@@ -14,6 +15,19 @@ static void settle(void) {
     counters_await_progress();
 }
 
+/* A read replica is rebuilt after the voters, and the cluster settles without it. */
+static bool are_all_rebuilt(void) {
+    for (unsigned id = 1; id <= cluster_options()->n_nodes; id++) {
+        const struct server *server = cluster_node(id)->server;
+        for (unsigned k = 0; server != NULL && k < shards_count(server->shards); k++) {
+            if (shard_is_quarantined(shards_get(server->shards, k))) {
+                return false;
+            }
+        }
+    }
+    return true;
+}
+
 static void run_step(const struct reset_step *step) {
     reset_step_run(step);
     settle();
@@ -23,6 +37,7 @@ static void run_step(const struct reset_step *step) {
     journal_audit(cluster_some_member(), journal_length());
     journal_run(cluster_some_member(), 20);
     settle();
+    UNTIL(are_all_rebuilt());
     idle_await();
     for (unsigned id = 1; id <= cluster_options()->n_nodes; id++) {
         cluster_node(id)->may_have_bit_rot = false;
