@@ -1,5 +1,6 @@
-/* One client overfills a cache with pipelines. No write may be refused for the quota, the usage
- * must stay bounded, and a counter that cannot be evicted must keep growing. */
+/* One client overfills a cache with pipelines, and keeps changing its policy. No write may be
+ * refused for the quota, the usage must stay bounded, and a counter that cannot be evicted must
+ * keep growing. */
 #include <stdio.h>
 
 #include "tests/sim/workloads/worker.h"
@@ -29,12 +30,13 @@ static void send_writes(struct worker *worker) {
 }
 
 static void eviction_act(struct worker *worker) {
+    static const char *const policies[] = {"lru", "lfu", "random", "ttl"};
     switch (((struct full_cache *)worker)->stage) {
     case CACHE_CREATE:
         worker_send(worker, "PROJECT CREATE %s QUOTA %d", worker->project, QUOTA);
         return;
     case CACHE_CONFIGURE:
-        worker_send(worker, "CONFIG SET maxmemory-policy volatile-lru");
+        worker_send(worker, "CONFIG SET maxmemory-policy volatile-%s", policies[kernel_random(4)]);
         return;
     case CACHE_WRITE:
         send_writes(worker);
@@ -63,7 +65,7 @@ static void check_usage(struct full_cache *cache, const struct reply_value *valu
     if (cache->written_bytes > 2 * QUOTA) {
         cover("usage of a full cache checked");
     }
-    cache->stage = CACHE_WRITE;
+    cache->stage = kernel_random(8) == 0 ? CACHE_CONFIGURE : CACHE_WRITE;
 }
 
 static void eviction_reply(struct worker *worker, unsigned at, const struct reply_value *value) {
