@@ -91,6 +91,12 @@ groups:
         annotations:
           runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#availability
           summary: "{{ $labels.instance }} is disconnected from node {{ $labels.node }}"
+      - alert: InvokeKvNodeUnstable
+        expr: max_over_time(invokekv_unstable_seconds[5m]) > 0
+        labels: {severity: ticket}
+        annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#a-node-is-unfit-to-lead
+          summary: "{{ $labels.instance }} keeps pausing, losing packets or stalling on its disk"
       - alert: InvokeKvRestarting
         expr: changes(process_start_time_seconds[15m]) > 2 and on (job, instance) invokekv:up
         labels: {severity: page}
@@ -232,6 +238,12 @@ groups:
         annotations:
           runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#the-disk-is-nearly-full
           summary: "{{ $labels.instance }} refuses writes: its disk is nearly full"
+      - alert: InvokeKvDiskStalled
+        expr: invokekv_disk_stall_seconds >= 10
+        labels: {severity: page}
+        annotations:
+          runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#a-node-is-unfit-to-lead
+          summary: "{{ $labels.instance }}: the disk has completed no write for {{ $value }} s"
       - alert: InvokeKvDiskFilling
         expr: predict_linear(invokekv_disk_free_bytes[6h], 86400) < invokekv_disk_reserve_bytes
         for: 1h

@@ -11,7 +11,7 @@ struct observer {
     const struct changes *changes;
     const struct archive *archive;
     const struct disk_monitor *disk;
-    const struct space *space;
+    const struct fitness *fitness;
     const struct fences *fences;
     struct cluster_view view;
 };
@@ -19,7 +19,7 @@ struct observer {
 struct observer *observer_new(const struct local_node *local, struct shards *shards,
                               struct registry *registry, const struct locator *locator,
                               const struct changes *changes, const struct archive *archive,
-                              const struct disk_monitor *disk, const struct space *space,
+                              const struct disk_monitor *disk, const struct fitness *fitness,
                               const struct fences *fences) {
     struct observer *observer = mem_zalloc(1, sizeof *observer);
     observer->local = local;
@@ -29,7 +29,7 @@ struct observer *observer_new(const struct local_node *local, struct shards *sha
     observer->changes = changes;
     observer->archive = archive;
     observer->disk = disk;
-    observer->space = space;
+    observer->fitness = fitness;
     observer->fences = fences;
     return observer;
 }
@@ -76,8 +76,8 @@ static void capture_member(const struct observer *observer, unsigned shard,
     to->is_joining = group_peer_is_joining(group, to->id);
     to->reads_only =
         role == GROUP_PEER_READ_REPLICA || (role == GROUP_PEER_UNKNOWN && marks.is_reader);
-    to->may_lead = !group_peer_lags(group, to->id) &&
-                   space_may_lead(observer->space, group, to->id, observer->view.now_ms);
+    bool is_requested = observer->view.now_ms < observer->view.change.balance_until_ms;
+    to->may_lead = fitness_peer_may_lead(observer->fitness, group, to->id, is_requested);
     to->is_caught_up = group_is_caught_up(group, to->id, observer->view.now_ms);
     to->membership = marks.membership;
     to->directory = marks.directory;

@@ -4,16 +4,16 @@
 #pragma once
 
 #include "node/backup/archive.h"
+#include "node/cluster/fitness/fitness.h"
 #include "node/cluster/state/changes.h"
 #include "node/cluster/state/fences.h"
-#include "node/replica/space.h"
 
 struct observer;
 
 struct observer *observer_new(const struct local_node *local, struct shards *shards,
                               struct registry *registry, const struct locator *locator,
                               const struct changes *changes, const struct archive *archive,
-                              const struct disk_monitor *disk, const struct space *space,
+                              const struct disk_monitor *disk, const struct fitness *fitness,
                               const struct fences *fences);
 void observer_free(struct observer *observer);
 /* The view is valid until the next capture or the return to the event loop. A configuration change

@@ -44,7 +44,8 @@ enum {
     PEER_MESSAGE_PURGED = 48,      /* u64 applied index, at feature level 6: see shard_expiry.c */
     PEER_MESSAGE_SUBSCRIBERS = 70, /* at feature level 7: see subscriber_sync.c */
     PEER_MESSAGE_SUBSCRIBERS_ACK = 71,
-    PEER_MESSAGE_RESTORE = 28 /* only between nodes that were restored from the same backup */
+    PEER_MESSAGE_FITNESS = 72, /* see node/cluster/fitness/message.h */
+    PEER_MESSAGE_RESTORE = 28  /* only between nodes that were restored from the same backup */
 };
 
 enum {

@@ -1,6 +1,4 @@
 /* The tasks that run on every tick, and those that run twice a second. */
-#include <inttypes.h>
-
 #include "node/cluster/relay/census.h"
 #include "node/process/audit_log.h"
 #include "node/server/server_internal.h"
@@ -35,18 +33,6 @@ static void check_memory(struct server *server, uint64_t now_ms) {
     uint64_t resident = memory_monitor_ceiling(server->memory_monitor)->resident;
     SHARD_SET_EACH (i, shards_active(server->shards)) {
         death_watch_check_memory(shard_death_watch(shards_get(server->shards, i)), resident);
-    }
-}
-
-static void step_down_if_disk_low(struct server *server, uint64_t now_ms) {
-    bool is_low = disk_usage(server->disk)->is_low || !log_has_space(shards_log(server->shards));
-    SHARD_SET_EACH (i, shards_active(server->shards)) {
-        uint64_t to =
-            space_update(&server->space, shards_group(server->shards, i), i, is_low, now_ms);
-        if (to != 0) {
-            say_info("transferring leadership because disk space is low", "shard=%u to=%" PRIu64, i,
-                     to);
-        }
     }
 }
 
@@ -149,8 +135,11 @@ void server_on_tick(struct server *server) {
     if (server->local.is_started && (!server->is_idle || period_is_over)) {
         archive_update(server->archive);
     }
+    if (server->local.is_started) {
+        fitness_extend_probation(server->fitness, server->crash_loop.until_ms);
+        fitness_tick(server->fitness, now_ms);
+    }
     if (server->local.is_started && !server->local.is_stopping) {
-        step_down_if_disk_low(server, now_ms);
         splitter_update(server->splitter, now_ms);
         healer_update(server->healer, now_ms);
         participant_update(server->participant, now_ms);

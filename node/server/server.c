@@ -143,9 +143,10 @@ static enum error_code open_cluster(struct server *server, struct error *error) 
                                   server->router, server->ledger);
     server->exporter = exporter_new(&server->local, server->shards, server->locator, server->ledger,
                                     server->archive);
+    server->fitness = fitness_new(&server->local, server->shards, server->registry, server->disk);
     server->observer = observer_new(&server->local, server->shards, server->registry,
                                     server->locator, server->changes, server->archive, server->disk,
-                                    &server->space, server->fences);
+                                    server->fitness, server->fences);
     server->upgrade = upgrade_new(&server->local, server->shards, server->registry, server->locator,
                                   server->observer, timer);
     server->splitter =
@@ -371,6 +372,7 @@ static void free_server(struct local_node *local) {
     mem_free(server->fences);
     mem_free(server->healer);
     mem_free(server->scrubber);
+    mem_free(server->fitness);
     /* Each of these modules is a single allocation. */
     void *const plain[] = {server->disk,   server->restore,  server->locator,    server->changes,
                            server->ledger, server->exporter, server->upgrade,    server->splitter,

@@ -58,7 +58,7 @@ struct server {
     struct ledger *ledger;
     struct archive *archive;
     struct exporter *exporter;
-    struct space space;
+    struct fitness *fitness;
     struct observer *observer;
     struct upgrade *upgrade;
     struct splitter *splitter;

@@ -70,6 +70,7 @@ const struct status *server_status(void *data) {
     archive_fill_status(server->archive, to);
     healer_fill_status(server->healer, to);
     scrubber_fill_status(server->scrubber, to);
+    fitness_fill_status(server->fitness, to);
     return to;
 }
 
@@ -79,6 +80,7 @@ static struct buffer make_report(struct server *server) {
     upgrade_timer_write(upgrade_own_timer(server->upgrade), &sections);
     budgets_write_report(server->budgets, &sections);
     crash_loop_write_report(&server->crash_loop, &sections);
+    fitness_write_report(&sections);
     join_write_report(server->join, &sections);
     ledger_write_report(server->ledger, &sections);
     archive_write_report(server->archive, &sections);
@@ -124,6 +126,7 @@ bool server_receive_health(struct server *server, uint64_t from, struct slice re
     budgets_on_peer_report(server->budgets, (uint32_t)from, report);
     server_update_request_budget(server);
     archive_on_peer_report(server->archive, report);
+    fitness_on_peer_report(server->fitness, from, report);
     return true;
 }
 

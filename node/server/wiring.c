@@ -57,6 +57,10 @@ static void group_clock_port(void *data, unsigned group, struct group_clock *clo
     shard_clock(shards_get(server->shards, group), clock);
 }
 
+static bool port_peer_is_unfit(void *data, uint64_t node) {
+    return fitness_peer_is_unfit(((struct server *)data)->fitness, node);
+}
+
 static struct group_port group_port(struct server *server) {
     return (struct group_port){.data = server,
                                .send = port_send,
@@ -65,6 +69,7 @@ static struct group_port group_port(struct server *server) {
                                .disk_low = port_disk_low,
                                .reserve_disk_space = port_claim_disk_space,
                                .is_purge = machine_entry_is_purge,
+                               .peer_is_unfit = port_peer_is_unfit,
                                .clock = group_clock_port};
 }
 
@@ -242,6 +247,8 @@ static bool receive_other(struct server *server, uint64_t from, struct peer_mess
         return true;
     case PEER_MESSAGE_HEALTH:
         return server_receive_health(server, from, message->header);
+    case PEER_MESSAGE_FITNESS:
+        return fitness_receive(server->fitness, from, message->header);
     case PEER_MESSAGE_LOAD:
         return health_receive_load(server->health, from, message);
     case PEER_MESSAGE_LEADERS:

@@ -256,6 +256,18 @@ static void check_node(struct evaluation *evaluation, const struct node_info *no
     }
 }
 
+/* Such a node may be unable to vote while another one is stopped. The other faults that make a node
+ * unfit to lead are reported as a full disk, a missing link or a stale replica. */
+static void check_fitness(struct evaluation *evaluation, const struct node_info *node) {
+    if (node->is_up && node->disk_stall_s > 0) {
+        REPORT(evaluation, HEALTH_DEGRADED, REASON_DISK_STALLED, .node = node->id,
+               .seconds = node->disk_stall_s);
+    } else if (node->is_up && node->unstable_s > 0 && !is_full(node)) {
+        REPORT(evaluation, HEALTH_DEGRADED, REASON_NODE_UNSTABLE, .node = node->id,
+               .seconds = node->unstable_s);
+    }
+}
+
 static void check_drain(struct evaluation *evaluation, uint64_t id) {
     struct numbers shards = {0};
     if (!cluster_is_draining(evaluation->cluster, id)) {
@@ -772,6 +784,7 @@ static enum health evaluate(const struct cluster_info *cluster,
         evaluation.is_of_read_replica = counts[i] && !votes[i];
         if (counts[i]) {
             check_node(&evaluation, node);
+            check_fitness(&evaluation, node);
             check_drain(&evaluation, node->id);
             check_replicas(&evaluation, node);
             check_corrupt_replicas(&evaluation, node);

@@ -227,6 +227,8 @@ static const struct {
     {"disk_reserve_bytes", "disk_reserve_bytes", AT(disk_reserve_bytes)},
     {"digest_mismatches", "digest_mismatches", AT(digest_mismatches)},
     {"crash_loop_s", NULL, AT(crash_loop_s)},
+    {"disk_stall_seconds", NULL, AT(disk_stall_s)},
+    {"unstable_seconds", NULL, AT(unstable_s)},
     {"recent_corruptions", NULL, AT(recent_corruptions)},
     {"quarantined_at_ms", NULL, AT(quarantined_at_ms)},
     {"rebuilt_at_ms", NULL, AT(rebuilt_at_ms)},

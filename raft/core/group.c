@@ -1,5 +1,6 @@
 #include "raft/core/group.h"
 
+#include <limits.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -40,6 +41,7 @@ static void vote_written(struct log_request *request) {
     if (--group->votes_pending > 0) {
         return;
     }
+    group->n_held = 0;
     LIST_DRAIN(struct group_held_message, held, &group->held, link) {
         list_remove(&held->link);
         group_send_message(group, &held->message);
@@ -119,6 +121,16 @@ static void write_entries(struct group *group, const struct raft_update *update)
     }
 }
 
+/* A disk that hangs would let the replies to heartbeats accumulate without limit. Raft tolerates
+ * lost messages, and the oldest are the least useful. */
+static void drop_oldest_held_message(struct group *group) {
+    struct group_held_message *oldest =
+        LIST_ENTRY(group->held.next, struct group_held_message, link);
+    list_remove(&oldest->link);
+    mem_free(oldest);
+    group->n_held--;
+}
+
 static void send_messages(struct group *group, const struct raft_update *update) {
     for (unsigned i = 0; i < update->messages.n; i++) {
         if (group->votes_pending == 0) {
@@ -129,6 +141,9 @@ static void send_messages(struct group *group, const struct raft_update *update)
         held->message = update->messages.batch[i];
         held->message.server_address = NULL; /* may be freed before the message is sent */
         list_push(&group->held, &held->link);
+        if (++group->n_held > GROUP_HELD_MESSAGES) {
+            drop_oldest_held_message(group);
+        }
     }
 }
 
@@ -664,13 +679,20 @@ static bool submit(struct group *group, enum raft_entry_type type, struct payloa
     return proposed;
 }
 
+/* A lower rank is a better successor. */
+static unsigned successor_rank(const struct group *group, const struct group_peer *peer) {
+    const struct group_port *port = &group->options.port;
+    bool is_unfit = port->peer_is_unfit != NULL && port->peer_is_unfit(port->data, peer->id);
+    return (is_unfit ? 2U : 0U) + (peer->lags ? 1U : 0U);
+}
+
 /* libraft would choose any voter with a complete log, even an unreachable one. */
 uint64_t group_best_successor(const struct group *group, enum group_condition worst) {
     uint64_t voters[LIMIT_NODES];
     unsigned n = group_voters(group, voters);
     uint64_t best = 0;
     uint64_t best_match = 0;
-    bool best_lags = true;
+    unsigned best_rank = UINT_MAX;
     for (unsigned i = 0; i < group->n_peers; i++) {
         const struct group_peer *peer = &group->peers[i];
         bool votes = false;
@@ -678,12 +700,13 @@ uint64_t group_best_successor(const struct group *group, enum group_condition wo
             votes = votes || voters[k] == peer->id;
         }
         uint64_t match = group_match_index(group, peer->id);
-        bool is_better = peer->lags == best_lags ? match > best_match : best_lags && match > 0;
+        unsigned rank = successor_rank(group, peer);
+        bool is_better = rank == best_rank ? match > best_match : rank < best_rank && match > 0;
         if (votes && !peer->stopping && peer->condition <= worst && peer->heard_ms > 0 &&
             group->now_ms < peer->heard_ms + group->options.election_ms && is_better) {
             best = peer->id;
             best_match = match;
-            best_lags = peer->lags;
+            best_rank = rank;
         }
     }
     return best;

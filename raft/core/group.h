@@ -50,6 +50,8 @@ struct group_port {
     bool (*reserve_disk_space)(void *data, uint64_t bytes);
     /* Whether an entry only removes expired data, so that a full disk accepts it. May be NULL. */
     bool (*is_purge)(struct slice entry);
+    /* Whether `node` should lead only if no other voter can. May be NULL. */
+    bool (*peer_is_unfit)(void *data, uint64_t node);
     /* Reports this replica's cluster time, for probe replies and a leader's appends. */
     void (*clock)(void *data, unsigned group, struct group_clock *clock);
 };

@@ -22,6 +22,7 @@ enum {
     GROUP_QUEUE_BYTES = 8 << 20,    /* Large appends wait while more entries are queued. */
     GROUP_NORMAL_BYTES = 64 * 1024, /* larger appends take the bulk priority */
     GROUP_COMMIT_NOTICE_MS = 3,     /* idle time before a commit is announced separately */
+    GROUP_HELD_MESSAGES = 256,      /* messages that wait for a term or vote to become durable */
     GROUP_FAST_ELECTIONS = 2,       /* failed elections before the normal timeout is restored */
     /* Election timeouts for which entries are retained for an unresponsive follower. */
     GROUP_RETENTION_TIMEOUTS = 10
@@ -137,6 +138,7 @@ struct group {
 
     unsigned votes_pending;
     struct list_node held;
+    unsigned n_held;
     struct list_node persists;
 
     struct group_peer peers[LIMIT_NODES];

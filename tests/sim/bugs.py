@@ -31,6 +31,7 @@ UNIT_TIMEOUT_S = 1800
 # Only one seed in fifteen has both moves and splits, which is too few for the time limit.
 SWARM_OPTIONS = {"move-truncates-shared-file": ["--placed", "--splits"]}
 SWARM_OPTIONS["rounds-restart"] = ["--resets"]
+SWARM_OPTIONS["unfit-leader-stays"] = ["--liveness"]
 UNDETECTED = ("replaced-by-id", "replaced-for-ever", "log-from-cache")
 
 # name: (what it is, perhaps the test that finds it instead of the simulator, file, text, what comes
@@ -749,10 +750,14 @@ BUGS: dict[str, tuple[str, ...]] = {
         "    without_term.start.term = 0;\n", ""),
     "space-forgets-backoff": (
         "a full node and a leaving node pass the leadership back and forth",
-        "scenario/keeps_its_backoff", "node/replica/space.c",
-        "    if (group_role(group) != GROUP_LEADER) {\n",
+        "scenario/keeps_its_backoff", "node/cluster/fitness/succession.c",
+        "    if (now_ms < succession->retry_at_ms) {\n",
         "    if (group_role(group) != GROUP_LEADER) {\n"
-        "        space->shards[shard].retry_at_ms = space->shards[shard].tried = 0;\n"),
+        "        *succession = (struct succession){0};\n    }\n"
+        "    if (now_ms < succession->retry_at_ms) {\n"),
+    "unfit-leader-stays": (
+        "only a full disk makes a leader yield", "node/cluster/fitness/succession.c",
+        ".own_faults = faults};", ".own_faults = faults & FITNESS_DISK_LOW};"),
     "slew-follows-one-clock": (
         "cluster time follows a single wall clock that is ahead",
         "scenario/slew_ignores", "node/replica/wall_time.c",

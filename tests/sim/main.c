@@ -39,6 +39,7 @@ static void usage(FILE *to) {
           "  --quorum-loss lose quorums and recover them, instead of the usual faults\n"
           "  --resets      reset replicas, except by a restore, and elect them, instead of those "
           "faults\n"
+          "  --liveness    give a minority lasting faults, and require the others to serve\n"
           "  --cpu         minutes of processor time instead of real ones\n"
           "  --list FILE   the seeds of a file, with their options, one line each\n"
           "  --scenarios   what tests/sim/scenarios/ sets up; WORD: those with it in their name,\n"
@@ -113,6 +114,8 @@ int main(int argc, char **argv) {
             wanted.loses_quorums = true;
         } else if (strcmp(name, "--resets") == 0) {
             wanted.resets_replicas = true;
+        } else if (strcmp(name, "--liveness") == 0) {
+            wanted.checks_liveness = true;
         } else if (strcmp(name, "--pauses") == 0) {
             wanted.has_pauses = true;
         } else if (strcmp(name, "--pressure") == 0) {

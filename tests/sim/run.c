@@ -10,6 +10,7 @@
 #include "tests/sim/cluster.h"
 #include "tests/sim/faults/disaster.h"
 #include "tests/sim/faults/held.h"
+#include "tests/sim/faults/liveness_run.h"
 #include "tests/sim/faults/nemesis.h"
 #include "tests/sim/faults/places.h"
 #include "tests/sim/faults/pressure.h"
@@ -412,8 +413,7 @@ static void stop_and_verify(void) {
     run_for(20 * SIM_S);
 }
 
-static struct run_result run_with_recoveries(uint64_t (*run)(void)) {
-    uint64_t operations = run();
+static struct run_result finish_special_run(uint64_t operations) {
     idle_await();
     stop_and_verify();
     return (struct run_result){.simulated_ns = kernel_now(),
@@ -429,8 +429,11 @@ struct run_result run_seed(uint64_t seed, const struct run_limits *limits) {
     kernel_start(seed);
     vfs_install();
     net_start();
+    if (limits->checks_liveness) {
+        return finish_special_run(liveness_run_random(seed));
+    }
     if (limits->loses_quorums || limits->resets_replicas) {
-        return run_with_recoveries(limits->loses_quorums ? loss_run_random : reset_run_random);
+        return finish_special_run(limits->loses_quorums ? loss_run_random() : reset_run_random());
     }
     describe(seed, &plan);
     for (unsigned i = 1; i < SIM_HOSTS; i++) {

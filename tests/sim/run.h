@@ -18,6 +18,7 @@ struct run_limits {
     bool has_triggers;    /* every seed has the faults of triggers.h */
     bool loses_quorums;   /* a different kind of run: see quorum_loss.h */
     bool resets_replicas; /* another kind of run: see reset_run.h */
+    bool checks_liveness; /* and a third: see liveness_run.h */
     uint64_t seconds;     /* simulated duration of the faults */
     uint64_t faults_off;  /* bit mask of enum fault */
 };

@@ -174,6 +174,9 @@ void swarm_format_command(char *text, size_t size, uint64_t seed, const struct r
     if (limits->resets_replicas) {
         n += (size_t)snprintf(text + n, size - n, " --resets");
     }
+    if (limits->checks_liveness) {
+        n += (size_t)snprintf(text + n, size - n, " --liveness");
+    }
     if (limits->has_pauses) {
         n += (size_t)snprintf(text + n, size - n, " --pauses");
     }
@@ -446,7 +449,8 @@ int swarm_run(const struct swarm_options *options) {
         }
     }
     /* Rare events need some seeds before their absence means anything. */
-    bool is_usual = !options->limits.loses_quorums && !options->limits.resets_replicas;
+    bool is_usual = !options->limits.loses_quorums && !options->limits.resets_replicas &&
+                    !options->limits.checks_liveness;
     int missing = print_summary(now_s() - begun, totals.seeds >= 100 && is_usual);
     write_counts(totals.seeds, totals.failed + (missing > 0 ? 1 : 0));
     if (failed_seed != 0) {

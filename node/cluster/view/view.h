@@ -78,7 +78,7 @@ struct view_member {
     bool is_joining;
     bool is_caught_up; /* see group_is_caught_up() */
     bool reads_only;   /* by its own account, which the configuration may not reflect yet */
-    bool may_lead;     /* see space_may_lead() and group_peer_lags() */
+    bool may_lead;     /* see fitness_peer_may_lead() */
     uint64_t membership;
     uint64_t directory; /* 0: not recorded yet */
     uint64_t match;

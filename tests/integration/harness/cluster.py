@@ -368,7 +368,8 @@ class Cluster:
 
     def wait_settled(self, timeout_s: float = 30) -> None:
         """Waits until the cluster is ready and has nothing left to change by itself: its bootstrap
-        has ended, and rebalancing has brought each leadership to its preferred node."""
+        has ended, and rebalancing has brought each leadership to its preferred node. Like an
+        operator, it asks for the rebalancing if that node is on probation after the test's faults."""
         self.wait_ready(timeout_s)
         running = self.running()
 
@@ -378,7 +379,10 @@ class Cluster:
             leaders = {number: shard["leader"] for number, shard in running[0].shards().items()}
             for number, leader in leaders.items():
                 preferred = self._preferred_leader(number)
-                require(preferred not in running or preferred.id == leader, leaders)
+                if preferred in running and preferred.id != leader:
+                    if int(preferred.info("figures").get("probation_seconds", 0)) > 0:
+                        running[0].call("CLUSTER", "REBALANCE")
+                    require(False, leaders)
             return self._is_ready(running)
 
         wait_for(is_settled, "the cluster to settle", timeout_s * Options.slowdown())

@@ -82,17 +82,20 @@ class DiskFaults:
     def __init__(self, directory):
         self.library = os.path.join(directory, "disk_faults.so")
         self.trigger = os.path.join(directory, "syncs-fail")
+        self.hang_trigger = os.path.join(directory, "syncs-hang")
         subprocess.run(
             ["cc", "-shared", "-fPIC", "-O1", "-Wall", "-o", self.library, self.SOURCE, "-ldl"],
             check=True,
         )
 
     def environment(self):
-        """In a process with this environment, syncs fail between fail() and heal()."""
+        """In a process with this environment, syncs fail between fail() and heal(), and block between
+        hang() and resume()."""
         return {
             "LD_PRELOAD": self.library,
             "ASAN_OPTIONS": os.environ.get("ASAN_OPTIONS", "") + ":verify_asan_link_order=0",
             "FAILING_SYNC_TRIGGER": self.trigger,
+            "HANGING_SYNC_TRIGGER": self.hang_trigger,
         }
 
     def at_call(self, kind, number, path_part):
@@ -105,3 +108,10 @@ class DiskFaults:
 
     def heal(self):
         os.unlink(self.trigger)
+
+    def hang(self) -> None:
+        with open(self.hang_trigger, "w", encoding="ascii"):
+            pass
+
+    def resume(self) -> None:
+        os.unlink(self.hang_trigger)

@@ -1,6 +1,7 @@
 /* The tests preload this library into a process to inject disk faults.
  *
  * FAILING_SYNC_TRIGGER=FILE  Syncs fail with EIO while FILE exists.
+ * HANGING_SYNC_TRIGGER=FILE  Syncs do not return while FILE exists.
  * UNREADABLE_FILE=FILE       While FILE exists, pread() and link() fail with EIO for the file
  *                            that it is a hard link to.
  * DISK_FAULT="KIND N TEXT"   A fault hits the Nth call that changes or syncs a file whose path
@@ -58,6 +59,10 @@ static bool fails_at(const char *name, enum call call, const char *path) {
 }
 
 static bool fails_on(const char *name, enum call call, int fd) {
+    const char *hang_trigger = getenv("HANGING_SYNC_TRIGGER");
+    while (call == CALL_SYNC && hang_trigger != NULL && access(hang_trigger, F_OK) == 0) {
+        (void)usleep(20000);
+    }
     const char *trigger = getenv("FAILING_SYNC_TRIGGER");
     if (call == CALL_SYNC && trigger != NULL && access(trigger, F_OK) == 0) {
         errno = EIO;

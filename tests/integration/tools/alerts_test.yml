@@ -124,6 +124,35 @@ tests:
               runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#the-disk-is-nearly-full
               summary: "a refuses writes: its disk is nearly full"
 
+  - name: nodes that are unfit to lead
+    interval: 15s
+    input_series:
+      - series: 'invokekv_disk_stall_seconds{instance="a"}'
+        values: "0 4 0 0 5+15x20"
+      - series: 'invokekv_unstable_seconds{instance="b"}'
+        values: "0x4 18 3 0x30"
+    alert_rule_test:
+      - eval_time: 15s
+        alertname: InvokeKvDiskStalled
+        exp_alerts: []
+      - eval_time: 2m
+        alertname: InvokeKvDiskStalled
+        exp_alerts:
+          - exp_labels: {severity: page, instance: a}
+            exp_annotations:
+              runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#a-node-is-unfit-to-lead
+              summary: "a: the disk has completed no write for 65 s"
+      - eval_time: 4m
+        alertname: InvokeKvNodeUnstable
+        exp_alerts:
+          - exp_labels: {severity: ticket, instance: b}
+            exp_annotations:
+              runbook_url: file:///usr/share/doc/invoke-kv/runbook.md#a-node-is-unfit-to-lead
+              summary: "b keeps pausing, losing packets or stalling on its disk"
+      - eval_time: 8m
+        alertname: InvokeKvNodeUnstable
+        exp_alerts: []
+
   - name: failing and slow requests
     interval: 15s
     input_series:

@@ -1,4 +1,5 @@
 /* Leadership moves to nodes that have disk space. */
+#include "node/cluster/fitness/succession.h"
 #include "node/server/server_internal.h"
 #include "os/clock.h"
 #include "tests/sim/faults/held.h"
@@ -12,9 +13,7 @@ static void set_full(const struct node *node, bool full) {
 }
 
 static bool may_lead(const struct node *seen_by, const struct node *node) {
-    struct server *server = seen_by->server;
-    return space_may_lead(&server->space, shards_group(server->shards, 0), node->id,
-                          host_monotonic_ns(seen_by->host) / SIM_MS);
+    return fitness_peer_may_lead(seen_by->server->fitness, group_of(seen_by, 0), node->id, false);
 }
 
 /* Even an idle leader transfers its leadership. A node leads again only after it has had enough
@@ -31,7 +30,7 @@ SCENARIO_SEEDS(a_full_leader_hands_over, 3) {
     run_for_ms(1000);
     EXPECT(may_lead(second, other_node(first->id, second->id)) && !may_lead(second, first));
     set_full(first, false);
-    run_for_ms(SPACE_STABLE_MS - 1000);
+    run_for_ms(FITNESS_PROBATION_MS - 1000);
     EXPECT(group_peer_space(group_of(second, 0), first->id) == GROUP_SPACE_FINE);
     EXPECT(!may_lead(second, first));
     run_for_ms(3000);
@@ -79,7 +78,7 @@ SCENARIO(a_leader_stays_when_most_disks_are_full) {
     set_full(other_node(leader->id, 0), true);
     run_for_ms(2000);
     set_full(leader, true);
-    run_for_ms(3 * SPACE_STABLE_MS);
+    run_for_ms(3 * FITNESS_MEMORY_MS);
     EXPECT(leader_of(0) == leader && group_term(group_of(leader, 0)) == term);
 }
 
@@ -97,9 +96,15 @@ SCENARIO(leadership_does_not_go_to_and_fro) {
     EXPECT(group_term(group_of(never, 0)) <= term + 12);
 }
 
+/* The state of a node whose peers have not yet learned that its disk is full. */
+static struct succession unreported;
+
 static uint64_t try_at(struct node *node, uint64_t now_ms) {
-    struct server *server = node->server;
-    return space_update(&server->space, shards_group(server->shards, 0), 0, true, now_ms);
+    static struct assessment assessment;
+    assessment_init(&assessment, node->id, cluster_options()->election_ms, now_ms);
+    return succession_update(&unreported, &assessment, group_of(node, 0), 0, FITNESS_DISK_LOW,
+                             now_ms)
+        .successor;
 }
 
 /* If a transfer fails, the leader tries another node, with backoff. */
@@ -111,7 +116,7 @@ static void fail_transfer(void *data) {
     for (uint64_t ms = 20; ms < 400; ms += 20) {
         EXPECT(try_at(node, now_ms + ms) == 0);
     }
-    EXPECT(node->server->space.shards[0].retry_at_ms >= now_ms + SPACE_RETRY_MS);
+    EXPECT(unreported.retry_at_ms >= now_ms + SUCCESSION_RETRY_MS);
     partition_network((uint64_t)1 << first);
 }
 
@@ -225,12 +230,10 @@ SCENARIO_SEEDS(no_circle_of_a_full_and_a_leaving_node, 6) {
     EXPECT(group_term(group_of(full, 0)) <= term + 4);
 }
 
-/* The state of a node whose peers have not yet learned that its disk is full. */
-static struct space unreported;
 static uint64_t successor;
 
 static void update_unreported(void *data) {
-    successor = space_update(&unreported, group_of(data, 0), 0, true, clock_monotonic_ms());
+    successor = try_at(data, clock_monotonic_ms());
 }
 
 static void hand_back(void *data) {
@@ -242,20 +245,19 @@ static void hand_back(void *data) {
 SCENARIO(a_full_node_that_leads_again_keeps_its_backoff) {
     bootstrap_cluster(three);
     settle_levels();
-    unreported = (struct space){0};
     struct node *full = leader_of(0);
     run_in_node(full, update_unreported, full);
     EXPECT(successor != 0);
-    run_for_ms(SPACE_RETRY_MS / 4);
+    run_for_ms(SUCCESSION_RETRY_MS / 4);
     struct node *next = leader_of(0);
     EXPECT(next->id == successor);
     run_in_node(full, update_unreported, full);
     run_in_node(next, hand_back, full);
-    run_for_ms(SPACE_RETRY_MS / 4);
+    run_for_ms(SUCCESSION_RETRY_MS / 4);
     EXPECT(leader_of(0) == full);
     run_in_node(full, update_unreported, full);
     EXPECT(successor == 0);
-    run_for_ms(SPACE_RETRY_MS / 2 + 50);
+    run_for_ms(SUCCESSION_RETRY_MS / 2 + 50);
     run_in_node(full, update_unreported, full);
     EXPECT(successor != 0);
 }

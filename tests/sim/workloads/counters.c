@@ -10,7 +10,9 @@
 #include "tests/sim/scenario.h"
 #include "tests/sim/workloads/worker.h"
 
-enum { THINK_MS = 250 };
+enum { THINK_MS = 250, PADDING_BYTES = 3000, PADDING_KEYS = 64 };
+
+enum client_state { IDLE, CONNECTING, READING, INCREMENTING, PADDING };
 
 /* Each client is the only writer of its counter. */
 static struct counter_client {
@@ -18,8 +20,9 @@ static struct counter_client {
     unsigned node;
     uint64_t starts; /* identifies the process that the line is connected to */
     char project[16];
-    enum { IDLE, CONNECTING, READING, INCREMENTING } state;
-    uint64_t value;       /* in the latest reply */
+    enum client_state state;
+    enum client_state required; /* the request that has to succeed next, or IDLE */
+    uint64_t value;             /* in the latest reply */
     uint64_t n_uncertain; /* increments with an unknown outcome that `value` may not include */
     bool has_progressed;
 } clients[SIM_NODES * SIM_SHARDS];
@@ -27,6 +30,7 @@ static struct counter_client {
 static unsigned n_clients;
 static uint64_t term_sums[SIM_NODES + 1];
 static bool may_lose;
+static bool adds_padding;
 static bool has_stopped;
 static uint64_t n_checked;
 
@@ -40,7 +44,15 @@ static void send_request(void *data) {
         line_open(client->line, client->node);
         return;
     }
-    client->state = kernel_random(3) == 0 ? INCREMENTING : READING;
+    if (adds_padding && client->required == IDLE && kernel_random(4) != 0) {
+        client->state = PADDING;
+        line_send(client->line, "SETRANGE padding%u %d x", (unsigned)kernel_random(PADDING_KEYS),
+                  PADDING_BYTES);
+        return;
+    }
+    client->state = client->required != IDLE ? client->required
+                    : kernel_random(3) == 0  ? INCREMENTING
+                                             : READING;
     line_send(client->line, "%s counter%u", client->state == READING ? "GET" : "INCR",
               (unsigned)(client - clients));
 }
@@ -71,6 +83,9 @@ static void check_value(struct counter_client *client, const struct reply_value 
     client->n_uncertain -= value > least ? value - least : 0;
     client->value = value;
     client->has_progressed = true;
+    if (client->required == client->state) {
+        client->required = client->state == INCREMENTING ? READING : IDLE;
+    }
     n_checked++;
 }
 
@@ -80,6 +95,8 @@ static void on_reply(void *data, const struct reply_value *reply) {
         if (!reply_equals(reply, "OK")) {
             line_close(client->line);
         }
+    } else if (client->state == PADDING) {
+        EXPECT(reply->kind == LINE_INTEGER || worker_is_refusal(reply));
     } else if (!worker_is_refusal(reply)) {
         check_value(client, reply);
     } else if (reply_has_error(reply, "UNCERTAIN")) {
@@ -162,6 +179,32 @@ void counters_await_progress(void) {
     }
     for (unsigned i = 0; i < n_clients; i++) {
         UNTIL((send_request(&clients[i]), clients[i].has_progressed));
+    }
+}
+
+void counters_add_padding(void) {
+    adds_padding = true;
+}
+
+void counters_require_service(uint64_t nodes, uint64_t within_ns) {
+    uint64_t deadline = kernel_now() + within_ns;
+    for (unsigned i = 0; i < n_clients; i++) {
+        clients[i].required = (nodes >> clients[i].node & 1) != 0 ? INCREMENTING : IDLE;
+    }
+    for (struct counter_client *late = clients; late < clients + n_clients; run_for_ms(20)) {
+        for (unsigned i = 0; i < n_clients; i++) {
+            if (clients[i].required != IDLE) {
+                send_request(&clients[i]);
+            }
+        }
+        while (late < clients + n_clients && late->required == IDLE) {
+            late++;
+        }
+        if (late < clients + n_clients && kernel_now() >= deadline) {
+            sim_fail("LIVENESS no %s of shard %u succeeds through node %u, while node %u leads",
+                     late->required == READING ? "read" : "write", shard_of(late), late->node,
+                     cluster_leader(shard_of(late)));
+        }
     }
 }
 

@@ -13,5 +13,10 @@ void counters_observe(const struct node *node);
 void counters_allow_loss(bool is_allowed);
 /* Runs the simulation until every client has had another request served. */
 void counters_await_progress(void);
+/* From now on, the clients also write larger values, which fill the memtables. */
+void counters_add_padding(void);
+/* Runs the simulation until a write and then a read have succeeded in every shard, through each of
+ * these nodes (node n is bit n). Fails if that takes longer than `within_ns`. */
+void counters_require_service(uint64_t nodes, uint64_t within_ns);
 /* Returns the number of replies that were checked. */
 uint64_t counters_stop(void);

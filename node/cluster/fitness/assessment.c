@@ -1,0 +1,291 @@
+#include "node/cluster/fitness/assessment.h"
+
+#include <string.h>
+
+enum {
+    /* Even a slow disk writes this fast, so a large batch is not mistaken for a stall. */
+    LOG_BYTES_PER_MS = 16 * 1024,
+    /* Pauses of different links that are this close together have a common cause in this node. */
+    MISSED_WINDOW_MS = 10000
+};
+
+void assessment_init(struct assessment *assessment, uint64_t self, uint64_t election_ms,
+                     uint64_t now_ms) {
+    memset(assessment, 0, sizeof *assessment);
+    assessment->self = self;
+    assessment->unit_ms = election_ms > FITNESS_UNIT_MIN_MS ? election_ms : FITNESS_UNIT_MIN_MS;
+    assessment->started_ms = assessment->now_ms = assessment->sent_ms = now_ms;
+}
+
+/* ---- links ---- */
+
+static const struct assessed_peer *find_peer(const struct assessment *assessment, uint64_t id) {
+    for (unsigned i = 0; i < LIMIT_NODES && id != 0; i++) {
+        if (assessment->peers[i].id == id) {
+            return &assessment->peers[i];
+        }
+    }
+    return NULL;
+}
+
+static bool is_member(const struct assessment *assessment, uint64_t id) {
+    for (unsigned i = 0; i < assessment->n_members; i++) {
+        if (assessment->members[i] == id) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static uint64_t silence_ms(const struct assessment *assessment) {
+    return FITNESS_MESSAGE_MS + assessment->unit_ms;
+}
+
+static bool hears(const struct assessment *assessment, const struct assessed_peer *peer) {
+    return peer->id != 0 && assessment->now_ms <= peer->heard_ms + silence_ms(assessment);
+}
+
+static bool is_linked(const struct assessment *assessment, const struct assessed_peer *peer) {
+    return hears(assessment, peer) && fitness_message_link(&peer->latest, assessment->self) != NULL;
+}
+
+static unsigned count_own_links(const struct assessment *assessment) {
+    unsigned n = 0;
+    for (unsigned i = 0; i < LIMIT_NODES; i++) {
+        const struct assessed_peer *peer = &assessment->peers[i];
+        n += is_linked(assessment, peer) && is_member(assessment, peer->id);
+    }
+    return n;
+}
+
+/* Both counts use this node's list of members, because the peer's list may differ. */
+static bool has_more_links(const struct assessment *assessment, const struct assessed_peer *peer,
+                           unsigned n_own) {
+    unsigned n = 0;
+    if (!is_linked(assessment, peer) || peer->latest.n_links <= n_own) {
+        return false;
+    }
+    for (unsigned i = 0; i < peer->latest.n_links; i++) {
+        const struct fitness_link *link = &peer->latest.links[i];
+        n += link->is_mutual && is_member(assessment, link->node);
+    }
+    return n > n_own && is_member(assessment, peer->id);
+}
+
+/* A node that is down costs every other node one link, and so puts none at a disadvantage. */
+static bool is_missing_links(const struct assessment *assessment) {
+    unsigned n_own = count_own_links(assessment);
+    for (unsigned i = 0; i < LIMIT_NODES; i++) {
+        if (has_more_links(assessment, &assessment->peers[i], n_own)) {
+            return is_member(assessment, assessment->self);
+        }
+    }
+    return false;
+}
+
+/* The pause of one link may be the peer's fault, but the pauses of most links are this node's. */
+static bool has_missed_most_peers(const struct assessment *assessment) {
+    unsigned n = 0;
+    for (unsigned i = 0; i < LIMIT_NODES; i++) {
+        const struct assessed_peer *peer = &assessment->peers[i];
+        n += peer->missed_ms > assessment->relapsed_ms &&
+             assessment->now_ms <= peer->missed_ms + MISSED_WINDOW_MS &&
+             is_member(assessment, peer->id);
+    }
+    return n >= 2 && 2 * n >= assessment->n_members;
+}
+
+/* ---- faults and relapses ---- */
+
+void assessment_extend_probation(struct assessment *assessment, uint64_t until_ms) {
+    if (until_ms > assessment->probation_until_ms) {
+        assessment->probation_until_ms = until_ms;
+    }
+}
+
+static void restart_probation(struct assessment *assessment) {
+    uint64_t length_ms = FITNESS_PROBATION_MS;
+    for (unsigned i = 1; i < assessment->relapses && length_ms < FITNESS_PROBATION_MAX_MS; i++) {
+        length_ms *= 2;
+    }
+    length_ms = length_ms < FITNESS_PROBATION_MAX_MS ? length_ms : FITNESS_PROBATION_MAX_MS;
+    assessment->troubled_ms = assessment->now_ms;
+    assessment_extend_probation(assessment, assessment->now_ms + length_ms);
+}
+
+/* One incident can show in several ways within a few seconds, but counts only once. */
+void assessment_note_relapse(struct assessment *assessment) {
+    uint64_t incident_ms = FITNESS_FAULT_UNITS * assessment->unit_ms;
+    if (assessment->relapses == 0 || assessment->now_ms >= assessment->relapsed_ms + incident_ms) {
+        assessment->relapses++;
+        assessment->relapsed_ms = assessment->now_ms;
+    }
+    for (unsigned i = 0; i < LIMIT_NODES; i++) {
+        assessment->peers[i].missed_ms = 0;
+    }
+    restart_probation(assessment);
+}
+
+uint64_t assessment_unstable_ms(const struct assessment *assessment) {
+    uint64_t until_ms = assessment->troubled_ms + FITNESS_UNSTABLE_MS;
+    return assessment->relapses >= FITNESS_UNSTABLE_RELAPSES && assessment->now_ms < until_ms
+               ? until_ms - assessment->now_ms
+               : 0;
+}
+
+/* A log that waits for disk space is not stalled, because freeing space helps it. */
+static void measure_log(struct assessment *assessment, const struct assessment_input *input) {
+    if (input->log_queued_bytes == 0 || input->log_batches != assessment->log_batches ||
+        input->log_lacks_space) {
+        assessment->log_wait_ms = 0;
+    } else {
+        if (assessment->log_wait_ms == 0) {
+            assessment->log_allowance_ms = input->log_queued_bytes / LOG_BYTES_PER_MS;
+        }
+        assessment->log_wait_ms += input->elapsed_ms;
+    }
+    assessment->log_batches = input->log_batches;
+}
+
+/* Returns the problems that have lasted for this many units. */
+static unsigned lasting_problems(const struct assessment *assessment,
+                                 const struct assessment_input *input, unsigned units,
+                                 uint64_t log_allowance_ms) {
+    uint64_t limit_ms = units * assessment->unit_ms;
+    return (assessment->log_wait_ms >= limit_ms + log_allowance_ms ? FITNESS_DISK_STALLED : 0U) |
+           (input->is_disk_low || input->log_lacks_space ? FITNESS_DISK_LOW : 0U) |
+           (assessment->missing_links_ms >= limit_ms ? FITNESS_MISSING_LINKS : 0U);
+}
+
+void assessment_update(struct assessment *assessment, const struct assessment_input *input) {
+    assessment->now_ms = input->now_ms;
+    measure_log(assessment, input);
+    assessment->missing_links_ms =
+        is_missing_links(assessment) ? assessment->missing_links_ms + input->elapsed_ms : 0;
+    unsigned faults =
+        lasting_problems(assessment, input, FITNESS_FAULT_UNITS, assessment->log_allowance_ms);
+    if ((faults & ~assessment->faults) != 0 || has_missed_most_peers(assessment)) {
+        assessment_note_relapse(assessment);
+    } else if (faults != 0) {
+        restart_probation(assessment);
+    } else if (input->now_ms >= assessment->probation_until_ms + FITNESS_FORGET_MS) {
+        assessment->relapses = 0;
+    }
+    assessment->faults = faults | (assessment_unstable_ms(assessment) > 0 ? FITNESS_UNSTABLE : 0U);
+    assessment->current_symptoms =
+        assessment->faults | lasting_problems(assessment, input, FITNESS_SYMPTOM_UNITS, 0);
+    for (unsigned i = 0; i < FITNESS_FAULT_KINDS; i++) {
+        if ((assessment->current_symptoms >> i & 1) != 0) {
+            assessment->symptom_until_ms[i] = input->now_ms + FITNESS_MEMORY_MS;
+        }
+    }
+}
+
+/* ---- messages ---- */
+
+/* The messages are aligned like the heartbeats, so that they share socket writes and wakeups. */
+bool assessment_message_is_due(const struct assessment *assessment) {
+    return assessment->now_ms / FITNESS_MESSAGE_MS > assessment->sent_ms / FITNESS_MESSAGE_MS;
+}
+
+void assessment_take_message(struct assessment *assessment, struct fitness_message *message) {
+    uint64_t now_ms = assessment->now_ms;
+    unsigned symptoms = assessment->relapses > 0 ? FITNESS_UNSTABLE : 0;
+    for (unsigned i = 0; i < FITNESS_FAULT_KINDS; i++) {
+        symptoms |= now_ms < assessment->symptom_until_ms[i] ? 1U << i : 0;
+    }
+    *message = (struct fitness_message){.faults = (uint8_t)assessment->faults,
+                                        .symptoms = (uint8_t)symptoms,
+                                        .has_symptom_now = assessment->current_symptoms != 0,
+                                        .is_on_probation = now_ms < assessment->probation_until_ms,
+                                        .uptime_ms = now_ms - assessment->started_ms,
+                                        .interval_ms = now_ms - assessment->sent_ms};
+    for (unsigned i = 0; i < LIMIT_NODES; i++) {
+        const struct assessed_peer *peer = &assessment->peers[i];
+        if (hears(assessment, peer)) {
+            message->links[message->n_links++] = (struct fitness_link){
+                .node = (uint32_t)peer->id, .is_mutual = is_linked(assessment, peer)};
+        }
+    }
+    assessment->sent_ms = now_ms;
+}
+
+/* A full table contains former members, so the entry that has been silent longest is replaced. */
+static struct assessed_peer *find_or_add_peer(struct assessment *assessment, uint64_t id) {
+    struct assessed_peer *oldest = assessment->peers;
+    for (unsigned i = 0; i < LIMIT_NODES; i++) {
+        struct assessed_peer *peer = &assessment->peers[i];
+        if (peer->id == id) {
+            return peer;
+        }
+        oldest = peer->heard_ms < oldest->heard_ms ? peer : oldest;
+    }
+    *oldest = (struct assessed_peer){.id = id};
+    return oldest;
+}
+
+void assessment_receive(struct assessment *assessment, uint64_t from,
+                        const struct fitness_message *message, uint64_t now_ms) {
+    struct assessed_peer *peer = find_or_add_peer(assessment, from);
+    uint64_t gap_ms = peer->heard_ms > 0 ? now_ms - peer->heard_ms : 0;
+    if (gap_ms > silence_ms(assessment)) {
+        peer->resumed_ms = now_ms;
+        /* A pause or a restart of the sender explains the gap. */
+        if (gap_ms - assessment->unit_ms > message->interval_ms && gap_ms < message->uptime_ms) {
+            peer->missed_ms = now_ms;
+        }
+    }
+    peer->heard_ms = now_ms;
+    peer->latest = *message;
+}
+
+void assessment_forget(struct assessment *assessment, uint64_t node) {
+    const struct assessed_peer *peer = find_peer(assessment, node);
+    if (peer != NULL) {
+        assessment->peers[peer - assessment->peers] = (struct assessed_peer){0};
+    }
+}
+
+/* ---- peers ---- */
+
+unsigned assessment_peer_faults(const struct assessment *assessment, uint64_t node) {
+    const struct assessed_peer *peer = find_peer(assessment, node);
+    return peer != NULL ? peer->latest.faults : 0;
+}
+
+/* If the best-connected node is out of reach, a successor with more links is still a gain. */
+unsigned assessment_peer_symptoms(const struct assessment *assessment, uint64_t node) {
+    const struct assessed_peer *peer = find_peer(assessment, node);
+    if (peer == NULL) {
+        return 0;
+    }
+    unsigned symptoms = peer->latest.symptoms;
+    if ((assessment->faults & FITNESS_MISSING_LINKS) == 0) {
+        return symptoms;
+    }
+    return has_more_links(assessment, peer, count_own_links(assessment))
+               ? symptoms & ~(unsigned)FITNESS_MISSING_LINKS
+               : symptoms | FITNESS_MISSING_LINKS;
+}
+
+/* Just after a pause, the peer may not have noticed its own relapse yet. */
+bool assessment_peer_may_lead(const struct assessment *assessment, uint64_t node,
+                              bool waives_probation) {
+    const struct assessed_peer *peer = find_peer(assessment, node);
+    if (peer == NULL) {
+        return true;
+    }
+    return hears(assessment, peer) &&
+           assessment->now_ms >= peer->resumed_ms + assessment->unit_ms &&
+           !peer->latest.has_symptom_now && (waives_probation || !peer->latest.is_on_probation);
+}
+
+bool assessment_peer_reaches(const struct assessment *assessment, uint64_t node, uint64_t other,
+                             bool if_unknown) {
+    const struct assessed_peer *peer = find_peer(assessment, node);
+    if (peer == NULL) {
+        return if_unknown;
+    }
+    const struct fitness_link *link = fitness_message_link(&peer->latest, other);
+    return link != NULL ? link->is_mutual : if_unknown && find_peer(assessment, other) == NULL;
+}

@@ -1,0 +1,30 @@
+/* Keeps the leadership on nodes that are fit for it. This module feeds assessment.h, exchanges its
+ * messages, and applies the rule of succession.h to the shards that this node leads.
+ *
+ * A wrong judgment costs an election, but never safety. Event loop only. */
+#pragma once
+
+#include "node/cluster/state/registry.h"
+#include "node/disk/disk.h"
+
+struct fitness;
+
+/* The result is a single allocation. */
+struct fitness *fitness_new(const struct local_node *local, struct shards *shards,
+                            struct registry *registry, const struct disk_monitor *disk);
+/* Call this on every tick once the node has started. */
+void fitness_tick(struct fitness *fitness, uint64_t now_ms);
+/* Keeps the node on probation until the given time. */
+void fitness_extend_probation(struct fitness *fitness, uint64_t until_ms);
+/* Returns false if the message is malformed. */
+bool fitness_receive(struct fitness *fitness, uint64_t from, struct slice header);
+/* A line in the health report tells the peers that this release understands the messages. */
+void fitness_write_report(struct buffer *out);
+void fitness_on_peer_report(struct fitness *fitness, uint64_t from, struct slice report);
+void fitness_fill_status(const struct fitness *fitness, struct status *status);
+
+/* Whether the peer has reported a fault. */
+bool fitness_peer_is_unfit(const struct fitness *fitness, uint64_t node);
+/* Whether the leader of `group` may give the shard to the peer although it has no fault itself. */
+bool fitness_peer_may_lead(const struct fitness *fitness, const struct group *group, uint64_t node,
+                           bool waives_probation);

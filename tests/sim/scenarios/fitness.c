@@ -1,0 +1,221 @@
+/* Leadership leaves a node that is unfit for it, and stays where it is if no node is fitter. */
+#include <string.h>
+
+#include "node/server/server_internal.h"
+#include "tests/sim/faults/held.h"
+#include "tests/sim/scenario.h"
+
+#define EACH_NODE(id) for (unsigned id = 1; (id) <= cluster_options()->n_nodes; (id)++)
+
+static const struct cluster_options three = {.n_nodes = 3, .n_shards = 3, .rebalance = true};
+
+static void start(struct cluster_options options) {
+    bootstrap_cluster(options);
+    settle_levels();
+    for (unsigned i = 0; i < options.n_shards && options.rebalance; i++) {
+        UNTIL(cluster_leader(i) == 1 + i);
+    }
+    run_for_ms(2000);
+}
+
+static unsigned count_led(const struct node *node) {
+    unsigned n = 0;
+    for (unsigned i = 0; i < cluster_shards(); i++) {
+        n += cluster_leader(i) == node->id;
+    }
+    return n;
+}
+
+static uint64_t sum_terms(void) {
+    uint64_t sum = 0;
+    for (unsigned i = 0; i < cluster_shards(); i++) {
+        sum += group_term(group_of(leader_of(i), i));
+    }
+    return sum;
+}
+
+/* The key is in the same shard for all nodes, and the node keeps one write in flight. */
+static void write_for_ms(unsigned node, uint64_t ms) {
+    for (uint64_t end = kernel_now() + ms * SIM_MS; kernel_now() < end; run_for_ms(100)) {
+        (void)call_node(node, "INCR a");
+    }
+}
+
+static bool reports(const struct node *node, const char *field) {
+    char zero[64];
+    snprintf(zero, sizeof zero, "%s:0\r\n", field);
+    const char *info = call_node(node->id, "INFO figures");
+    EXPECT(strstr(info, field) != NULL);
+    return strstr(info, zero) == NULL;
+}
+
+static void set_cut(unsigned a, unsigned b, bool is_cut) {
+    net_path(a, b)->cut = net_path(b, a)->cut = is_cut;
+}
+
+SCENARIO_SEEDS(a_leader_whose_disk_hangs_yields_within_five_seconds, 3) {
+    start(three);
+    struct node *hung = cluster_node(scenario_seed());
+    unsigned gateway = other_node(hung->id, 0)->id;
+    hung->host->disk->faults.holds = true;
+    write_for_ms(gateway, 5000);
+    EXPECT(count_led(hung) == 0 && reports(hung, "disk_stall_seconds"));
+    uint64_t terms = sum_terms();
+    write_for_ms(gateway, 30000);
+    EXPECT(sum_terms() == terms);
+
+    hung->host->disk->faults.holds = false;
+    write_for_ms(gateway, 8000);
+    EXPECT(count_led(hung) == 0 && !reports(hung, "disk_stall_seconds"));
+    UNTIL(count_led(hung) == 1);
+}
+
+/* The successor would need the vote of the old leader, which cannot store one. */
+SCENARIO_SEEDS(a_leader_whose_disk_hangs_stays_if_no_successor_can_be_elected, 2) {
+    start((struct cluster_options){.n_nodes = 3});
+    struct node *hung = leader_of(0);
+    struct node *first = other_node(hung->id, 0);
+    struct node *second = other_node(hung->id, first->id);
+    EXPECT_ANSWER("OK", hung->id, "SET b 1");
+    if (scenario_seed() == 1) {
+        node_kill(second, false);
+    } else {
+        set_cut(first->id, second->id, true);
+    }
+    hung->host->disk->faults.holds = true;
+    conn_send(conn_open(hung->id), "SET a 1");
+    run_for_ms(20000);
+    EXPECT(reports(hung, "disk_stall_seconds") && cluster_leader(0) == hung->id);
+    EXPECT_ANSWER("1", first->id, "GET b");
+}
+
+/* The hung follower has the whole log of an idle shard, and answers heartbeats. */
+SCENARIO_SEEDS(a_stopping_leader_avoids_a_follower_whose_disk_hangs, 2) {
+    start((struct cluster_options){.n_nodes = 5, .n_shards = 3, .rebalance = true});
+    struct node *hung = cluster_node(3 + scenario_seed());
+    hung->host->disk->faults.holds = true;
+    write_for_ms(1, 5000);
+    for (unsigned i = 0; i < 3; i++) {
+        EXPECT(group_peer_space(group_of(leader_of(i), i), hung->id) == GROUP_SPACE_FINE);
+        EXPECT(fitness_peer_is_unfit(leader_of(i)->server->fitness, hung->id));
+    }
+    struct node *stopping = cluster_node(1);
+    node_stop(stopping);
+    run_for_ms(200);
+    EXPECT(cluster_leader(0) != stopping->id && cluster_leader(0) != 0);
+}
+
+SCENARIO_SEEDS(leaders_stay_while_all_disks_are_slow, 3) {
+    start(three);
+    uint64_t terms = sum_terms();
+    for (unsigned i = 0; i < 8; i++) {
+        EACH_NODE(id) {
+            cluster_node(id)->host->disk->faults.holds = true;
+        }
+        conn_send(conn_open(1), "INCR a");
+        run_for_ms(2000 + 2000 * scenario_seed());
+        EACH_NODE(id) {
+            cluster_node(id)->host->disk->faults.holds = false;
+        }
+        run_for_ms(300);
+    }
+    run_for_ms(30000);
+    EXPECT(sum_terms() == terms);
+}
+
+SCENARIO(leaders_stay_while_all_links_are_slow) {
+    start(three);
+    uint64_t terms = sum_terms();
+    EACH_NODE(from) {
+        EACH_NODE(to) {
+            net_path(from, to)->propagation_ns = 150 * SIM_MS;
+        }
+    }
+    write_for_ms(1, 30000);
+    EXPECT(sum_terms() == terms && !reports(cluster_node(1), "probation_seconds"));
+}
+
+SCENARIO(a_leader_yields_if_its_state_machine_hangs_but_not_during_a_long_request) {
+    start((struct cluster_options){.n_nodes = 3});
+    struct node *leader = leader_of(0);
+    hold_jobs(leader, true);
+    feign_long_job(leader, true);
+    conn_send(conn_open(leader->id), "SET a 1");
+    run_for_ms(30000);
+    EXPECT(cluster_leader(0) == leader->id);
+    feign_long_job(leader, false);
+    run_for_ms(6000);
+    EXPECT(leader_of(0) != leader);
+    EXPECT_ANSWER("1", leader_of(0)->id, "GET a");
+}
+
+SCENARIO_SEEDS(the_third_node_leads_while_a_link_is_cut, 3) {
+    start(three);
+    unsigned third = scenario_seed(), a = third % 3 + 1, b = a % 3 + 1;
+    set_cut(a, b, true);
+    run_for_ms(6000);
+    EXPECT(count_led(cluster_node(third)) == 3);
+    uint64_t terms = sum_terms();
+    run_for_ms(30000);
+    EACH_NODE(id) {
+        EXPECT_ANSWER("OK", id, "SET a 1");
+    }
+    EXPECT(sum_terms() == terms);
+    set_cut(a, b, false);
+    UNTIL(count_led(cluster_node(third)) == 1);
+}
+
+SCENARIO(a_dead_or_restarted_node_makes_no_node_unfit) {
+    start(three);
+    EACH_NODE(id) {
+        node_kill(cluster_node(id), id == 2);
+        run_for_ms(id == 2 ? 8000 : 1000);
+        node_start(cluster_node(id));
+        settle_cluster();
+    }
+    run_for_ms(2000);
+    EACH_NODE(id) {
+        EXPECT(!reports(cluster_node(id), "probation_seconds"));
+    }
+}
+
+/* Returns whether the pause found the node leading. */
+static bool pause_for_a_moment(struct node *node, uint64_t period_ms) {
+    bool leads = count_led(node) > 0;
+    process_pause(node->process, 1500 * SIM_MS);
+    run_for_ms(period_ms);
+    return leads;
+}
+
+SCENARIO_SEEDS(a_node_must_stay_stable_for_longer_after_each_relapse, 2) {
+    start(three);
+    struct node *unstable = cluster_node(2);
+    uint64_t period_ms = scenario_seed() == 1 ? 8000 : 30000;
+    unsigned n_outages = 0;
+    for (unsigned i = 0; i < 6; i++) {
+        n_outages += pause_for_a_moment(unstable, period_ms);
+    }
+    EXPECT(n_outages == (scenario_seed() == 1 ? 1 : 3));
+    EXPECT(reports(unstable, "unstable_seconds") == (scenario_seed() == 1));
+    EXPECT(!reports(cluster_node(1), "probation_seconds"));
+
+    /* An operator who has repaired the node need not wait for the end of the probation. */
+    run_for_ms(30000);
+    EXPECT(count_led(unstable) == 0 && !reports(unstable, "unstable_seconds"));
+    EXPECT_ANSWER("OK", 1, "CLUSTER REBALANCE");
+    run_for_ms(2000);
+    EXPECT(count_led(unstable) == 1);
+}
+
+SCENARIO_SEEDS(a_node_that_loses_packets_loses_its_shards, 3) {
+    start(three);
+    struct node *lossy = cluster_node(2);
+    EACH_NODE(id) {
+        net_path(lossy->id, id)->drop = net_path(id, lossy->id)->drop = 0.2;
+    }
+    write_for_ms(1, 40000);
+    for (unsigned i = 0; i < 40; i++) {
+        EXPECT(count_led(lossy) == 0);
+        run_for_ms(1000);
+    }
+}
