@@ -99,6 +99,15 @@ static void dial_failed(struct out_link *link, const char *what, int status) {
     out_link_end(link, status == UV_ECONNREFUSED);
 }
 
+/* A lookup that is abandoned would only be repeated, and would be just as slow. The resolver has
+ * its own timeouts, so the link keeps waiting. */
+static void on_slow_lookup(uv_timer_t *timer) {
+    struct peer *peer = ((struct out_link *)timer->data)->peer;
+    peers_log_limited(peer->peers,
+                      "node %llu at %s: the DNS lookup is slow; check the name servers",
+                      (unsigned long long)peer->address.id, peer->address.host);
+}
+
 static void on_deadline(uv_timer_t *timer) {
     dial_failed(timer->data, "the handshake timed out", UV_ETIMEDOUT);
 }
@@ -425,6 +434,7 @@ static void on_connected(uv_connect_t *connect, int status) {
 static void connect_to(struct out_link *link, const struct sockaddr *address) {
     link->state = OUT_CONNECTING;
     link->connect.data = link;
+    uv_timer_start(&link->deadline, on_deadline, PEERS_HANDSHAKE_MS, 0);
     int status = uv_tcp_connect(&link->connect, &link->tcp, address, on_connected);
     if (status < 0) {
         dial_failed(link, "cannot connect", status);
@@ -465,6 +475,7 @@ static void resolve_name(struct out_link *link) {
         uv_getaddrinfo(link->tcp.loop, &link->resolve, on_resolved, address->host, port, &hints);
     if (status == 0) {
         link->n_pending++;
+        uv_timer_start(&link->deadline, on_slow_lookup, PEERS_SLOW_LOOKUP_MS, 0);
         return;
     }
     link->state = OUT_CONNECTING; /* nothing to cancel */
@@ -486,7 +497,6 @@ void out_link_dial(struct peer *peer) {
     peers->n_dials++;
     ASSERT(peers->n_dials != 0);
     link->epoch = peers->options.boot << 32 | peers->n_dials;
-    uv_timer_start(&link->deadline, on_deadline, PEERS_HANDSHAKE_MS, 0);
     struct sockaddr_storage address;
     if (peers_parse_ip(peer->address.host, peer->address.port, &address)) {
         connect_to(link, (const struct sockaddr *)&address);

@@ -17,7 +17,8 @@
 #include "raft/transport/wire.h"
 
 enum {
-    PEERS_HANDSHAKE_MS = 5000, /* from the start of a dial or accept to the end of its handshake */
+    PEERS_HANDSHAKE_MS = 5000, /* from a connect or an accept to the end of its handshake */
+    PEERS_SLOW_LOOKUP_MS = 2000,
     PEERS_UNIDENTIFIED_MAX = 64, /* accepted connections without a finished handshake */
     PEERS_BACKLOG = 128,
     PEERS_READ_BUFFER = 64 * 1024,
