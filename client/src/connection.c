@@ -67,6 +67,10 @@ static void start_connecting(struct connection *connection) {
     } else if (status == RESOLVE_FAILED) {
         connection_fail(connection, IKV_ERR_UNREACHABLE,
                         "cannot start a thread to resolve the host");
+    } else if (connection->node->n_addresses > 0) {
+        /* If the lookup is slow, on_timer() tries the addresses from the previous one. */
+        wheel_arm(&client->wheel, &connection->timer,
+                  client->now_ms + client->options.connect_timeout_ms / 4);
     }
 }
 
@@ -98,6 +102,12 @@ struct connection *connection_get(struct node *node, enum purpose purpose) {
     bool is_dedicated = node->connections[purpose] != NULL || serves_follower_reads(purpose) ||
                         (control != NULL && connection_lacks_lanes(control));
     return get_dedicated(node, is_dedicated ? purpose : PURPOSE_CONTROL);
+}
+
+void connection_start_in_background(struct node *node) {
+    if (node_is_usable(node)) {
+        (void)connection_get(node, PURPOSE_CONTROL);
+    }
 }
 
 void connection_push(struct connection *connection, struct request *request) {
@@ -645,9 +655,14 @@ static void on_timer(struct timer *timer, uint64_t now_ms) {
         connection->client->check_health(connection);
         return;
     }
+    bool is_resolving = connection->state == CONNECTION_RESOLVING;
+    if (is_resolving && now_ms < connection->handshake_deadline_ms) {
+        connect_first(connection);
+        return;
+    }
     struct socket_failure failure = {.error = IKV_ERR_UNREACHABLE};
-    snprintf(failure.text, sizeof failure.text,
-             "%.120s: connection attempt timed out after %llu ms", connection->node->name,
+    snprintf(failure.text, sizeof failure.text, "%.120s: %s timed out after %llu ms",
+             connection->node->name, is_resolving ? "the DNS lookup" : "connection attempt",
              (unsigned long long)connection->client->options.connect_timeout_ms);
     if (now_ms < connection->handshake_deadline_ms) {
         connect_failed(connection, &failure);

@@ -7,6 +7,8 @@
 /* Returns the node's connection for `purpose`, and starts connecting if there is none. If that
  * fails immediately, records the error in the client and returns NULL. */
 struct connection *connection_get(struct node *node, enum purpose purpose);
+/* Starts the control connection, unless it exists or the node is in its backoff. */
+void connection_start_in_background(struct node *node);
 /* Queues a request whose `purpose` is set. */
 void connection_push(struct connection *connection, struct request *request);
 /* Whether the handshake has shown that the node cannot multiplex. */

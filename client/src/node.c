@@ -64,6 +64,10 @@ bool node_is_usable(const struct node *node) {
     return node->client->now_ms >= node->usable_at_ms;
 }
 
+bool node_is_unproven(const struct node *node) {
+    return node->error_text[0] != '\0' && (node->ready & 1U << PURPOSE_CONTROL) == 0;
+}
+
 void node_record_failure(struct node *node, int error, bool refused, const char *text) {
     ikv_client *client = node->client;
     uint64_t now_ms = client->now_ms;
@@ -119,9 +123,11 @@ bool node_only_seeds_work(const ikv_client *client) {
     return member_failed && seed_worked;
 }
 
-/* Ranks the preferred kind of node first, and connected nodes first within each kind. */
+/* Ranks unproven nodes last. Otherwise the preferred kind of node comes first, and connected nodes
+ * come first within each kind. */
 static int rank(const struct node *node, bool prefers_members) {
-    return (node->is_member == prefers_members ? 2 : 0) + (node->ready != 0 ? 1 : 0);
+    return (node_is_unproven(node) ? 0 : 4) + (node->is_member == prefers_members ? 2 : 0) +
+           (node->ready != 0 ? 1 : 0);
 }
 
 struct node *node_pick(ikv_client *client, const struct node *excluded_node) {

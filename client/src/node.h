@@ -54,6 +54,8 @@ struct node *node_find_id(ikv_client *client, uint32_t id);
  * or memory is exhausted. */
 struct node *node_add(ikv_client *client, const struct url_seed *address);
 bool node_is_usable(const struct node *node);
+/* Returns true if the node has failed, and has completed no handshake since. */
+bool node_is_unproven(const struct node *node);
 /* Returns true if a seed has worked, while no member's address has and at least one has failed. */
 bool node_only_seeds_work(const ikv_client *client);
 /* Returns a usable node, or NULL. It prefers members unless only seeds work. `excluded_node` is

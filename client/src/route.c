@@ -133,8 +133,10 @@ static struct node *leader_of(const struct request *request) {
                : NULL;
 }
 
+/* An attempt to reach an unproven node can take seconds to fail, and other nodes can forward. */
 static bool is_usable_leader(const struct node *leader) {
     return leader != NULL && node_is_usable(leader) &&
+           !(node_is_unproven(leader) && node_any_is_ready(leader->client)) &&
            (leader->has_connected || !node_only_seeds_work(leader->client));
 }
 
@@ -172,6 +174,9 @@ static void route_to_leader(struct request *request, enum purpose purpose) {
     bool usable = is_usable_leader(leader);
     if (client->topology.known && !usable) {
         client->needs_topology_refresh = true; /* another node will soon become the leader */
+    }
+    if (leader != NULL && !usable && node_is_unproven(leader)) {
+        connection_start_in_background(leader);
     }
     /* Ask for redirects only from the presumed leader. Any other node forwards the request. */
     request->redirect = usable && request->commands == 0 && request->redirects < REDIRECTS_MAX;

@@ -36,12 +36,6 @@ static void identify(struct node *seed) {
                             seed);
 }
 
-static void connect_in_background(struct node *member) {
-    if (node_is_usable(member)) {
-        (void)connection_get(member, PURPOSE_CONTROL);
-    }
-}
-
 struct node *tunnel_choose(struct node *member) {
     ikv_client *client = member->client;
     struct node *found = NULL;
@@ -63,7 +57,7 @@ struct node *tunnel_choose(struct node *member) {
         return found;
     }
     if (is_identifying) {
-        connect_in_background(member);
+        connection_start_in_background(member);
         return NULL;
     }
     return member;
@@ -75,7 +69,7 @@ void tunnel_retry_members(ikv_client *client) {
     }
     for (unsigned i = 0; i < client->n_nodes; i++) {
         if (client->nodes[i]->is_member) {
-            connect_in_background(client->nodes[i]);
+            connection_start_in_background(client->nodes[i]);
         }
     }
 }

@@ -1,10 +1,11 @@
-/* A host name has several addresses, of which only the last one works. */
+/* Host names whose first address is silent, or whose lookups are slow. */
 #include <netdb.h>
 
 #include "tests/unit/client/client_fixture.h"
 #include "tests/unit/test.h"
 
 static struct sockaddr_in addresses[2];
+static atomic_bool lookups_hang;
 
 int __wrap_getaddrinfo(const char *host, const char *port, const struct addrinfo *hints,
                        struct addrinfo **list);
@@ -16,6 +17,9 @@ int __wrap_getaddrinfo(const char *host, const char *port, const struct addrinfo
     (void)port;
     if ((hints->ai_flags & AI_NUMERICHOST) != 0) {
         return EAI_NONAME;
+    }
+    while (atomic_load(&lookups_hang)) {
+        usleep(1000);
     }
     *list = calloc(2, sizeof **list);
     for (unsigned i = 0; i < 2; i++) {
@@ -61,4 +65,36 @@ TEST(an_address_that_drops_packets_is_skipped) {
 
 TEST(an_address_that_connects_but_never_replies_is_skipped) {
     connect_past_silent_address(128);
+}
+
+TEST(a_slow_lookup_is_named_and_delays_only_the_first_connection) {
+    struct fixture fixture = {.n = 1};
+    struct fake_server *server = &fixture.servers[0];
+    ikv_reply *reply = NULL;
+    fake_bind(server);
+    addresses[0] = addresses[1] = (struct sockaddr_in){.sin_family = AF_INET,
+                                                       .sin_addr.s_addr = htonl(INADDR_LOOPBACK),
+                                                       .sin_port = htons(server->port)};
+    snprintf(server->seed, sizeof server->seed, "kv.invalid:7101");
+    atomic_store(&lookups_hang, true);
+    open_client(&fixture, NULL);
+    assert_int_equal(ikv_get(fixture.project, ikv_text("key"), 3000, &reply), IKV_ERR_UNREACHABLE);
+    assert_non_null(strstr(ikv_reply_message(reply), "DNS lookup"));
+    ikv_reply_free(reply);
+
+    /* The refusals make the client discard the cached answer. */
+    atomic_store(&lookups_hang, false);
+    assert_int_equal(ikv_get(fixture.project, ikv_text("key"), 20000, &reply), IKV_ERR_UNREACHABLE);
+    assert_non_null(strstr(ikv_reply_message(reply), "refused"));
+    ikv_reply_free(reply);
+
+    atomic_store(&lookups_hang, true);
+    fake_serve(server, NULL, NULL);
+    uint64_t deadline_ms = now_ms() + 20000;
+    while (get(&fixture, 5000) != IKV_OK) {
+        assert_true(now_ms() < deadline_ms);
+        usleep(10000);
+    }
+    atomic_store(&lookups_hang, false);
+    stop(&fixture);
 }

@@ -192,6 +192,47 @@ TEST(each_shard_has_its_leader) {
     stop(&fixture);
 }
 
+/* The kernel completes connections to node 2, which answers nothing until the end of the test. */
+TEST(requests_do_not_wait_for_a_leader_that_has_failed_to_connect) {
+    enum { CONNECT_TIMEOUT_MS = 3500, CALL_TIMEOUT_MS = 2500 };
+    struct fixture fixture = {.n = 3};
+    ikv_project *project = NULL;
+    char name[16];
+    for (unsigned i = 0; i < 3; i++) {
+        fake_bind(&fixture.servers[i]);
+    }
+    fake_name_each_other(fixture.servers, 3);
+    fake_serve(&fixture.servers[0], NULL, NULL);
+    fake_serve(&fixture.servers[2], NULL, NULL);
+    assert_int_equal(listen(fixture.servers[1].listener, 16), 0);
+    ikv_options *options = quick_options();
+    ikv_options_set_number(options, IKV_OPTION_CONNECT_TIMEOUT_MS, CONNECT_TIMEOUT_MS);
+    open_client(&fixture, options);
+
+    /* Only the first call for one of node 2's shards waits for the connection attempt. */
+    for (unsigned round = 0; round < 3; round++) {
+        for (unsigned i = 0; i < 30; i++) {
+            uint32_t timeout_ms = round == 0 ? 20000 : CALL_TIMEOUT_MS;
+            snprintf(name, sizeof name, "name%u", i);
+            assert_int_equal(
+                ikv_project_open(fixture.client, name, NULL, IKV_LINEARIZABLE, 0, &project),
+                IKV_OK);
+            assert_int_equal(ikv_get(project, ikv_text(name), timeout_ms, NULL), IKV_OK);
+            ikv_project_close(project);
+        }
+        usleep(200000); /* The backoff ends. */
+    }
+
+    fake_serve(&fixture.servers[1], NULL, NULL);
+    uint64_t deadline_ms = now_ms() + 20000;
+    for (unsigned i = 0; fake_count(&fixture.servers[1], " GET name") == 0; i++) {
+        assert_true(now_ms() < deadline_ms);
+        snprintf(name, sizeof name, "name%u", i % 30);
+        assert_get(fixture.client, name, NULL, IKV_OK);
+    }
+    stop(&fixture);
+}
+
 /* All slots of shard 0 and of shard 1 have gone to children that node 3 leads. */
 TEST(children_have_leaders_of_their_own) {
     static const char splits[] = "$6\r\nsplits\r\n*2\r\n*4\r\n:0\r\n:0\r\n:16383\r\n:3\r\n"
