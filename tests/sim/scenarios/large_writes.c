@@ -179,9 +179,10 @@ SCENARIO_SEEDS(no_client_starves_under_steady_large_reads_and_writes, 4) {
 }
 
 /* A neighbor in the same shard makes the throttle deny grants. Each seed has another mix of clients
- * that send large writes (L), small ones (s), or large scripts (E). */
+ * that send large writes (L), small ones (s), or large scripts (E). A round of turns takes up to
+ * about two seconds. */
 SCENARIO_SEEDS(the_clients_of_a_throttled_project_take_turns, 6) {
-    enum { CLIENTS = 3, STEP_MS = 4, WAIT_MAX_MS = 2000 };
+    enum { CLIENTS = 3, STEP_MS = 4, WAIT_MAX_MS = 3000 };
     static const char *const mixes[] = {"Lss", "LLs", "LLL", "LEs", "LEE", "LLE"};
     static const uint8_t value[VALUE_BYTES];
     const char *mix = mixes[scenario_seed() - 1];

@@ -181,7 +181,8 @@ SCENARIO_SEEDS(fast_elections_end_on_slow_links, 10) {
     struct node *first = leader_of(0);
     for (unsigned a = 1; a <= 3; a++) {
         for (unsigned b = 1; b <= 3; b++) {
-            net_path(a, b)->latency_ns = 60 * SIM_MS;
+            net_path(a, b)->propagation_ns = 65 * SIM_MS;
+            net_path(a, b)->latency_ns = 6 * SIM_MS;
         }
     }
     run_for_ms(ELECTION_MS);
