@@ -41,6 +41,11 @@ void observer_free(struct observer *observer) {
     mem_free(observer);
 }
 
+static bool declines_shards(const struct observer *observer, uint64_t id) {
+    bool is_requested = observer->view.now_ms < observer->view.change.balance_until_ms;
+    return fitness_peer_declines_shards(observer->fitness, id, is_requested);
+}
+
 static void capture_node(struct observer *observer, uint64_t id) {
     const struct peer_record *peer = registry_get(observer->registry, id);
     struct view_node *node = &observer->view.nodes[observer->view.n_nodes++];
@@ -50,6 +55,7 @@ static void capture_node(struct observer *observer, uint64_t id) {
                                .is_connected = registry_is_connected(observer->registry, id),
                                .is_reader = registry_is_reader(observer->registry, id),
                                .is_unrecognized = known != peer->handshake.incarnation,
+                               .declines_shards = declines_shards(observer, id),
                                .handshake = peer->handshake,
                                .heard_ms = peer->heard_ms,
                                .is_refused =
@@ -76,8 +82,8 @@ static void capture_member(const struct observer *observer, unsigned shard,
     to->is_joining = group_peer_is_joining(group, to->id);
     to->reads_only =
         role == GROUP_PEER_READ_REPLICA || (role == GROUP_PEER_UNKNOWN && marks.is_reader);
-    bool is_requested = observer->view.now_ms < observer->view.change.balance_until_ms;
-    to->may_lead = fitness_peer_may_lead(observer->fitness, group, to->id, is_requested);
+    to->may_lead = group_peer_space(group, to->id) == GROUP_SPACE_FINE &&
+                   !group_peer_lags(group, to->id) && !declines_shards(observer, to->id);
     to->is_caught_up = group_is_caught_up(group, to->id, observer->view.now_ms);
     to->membership = marks.membership;
     to->directory = marks.directory;

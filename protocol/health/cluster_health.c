@@ -257,12 +257,15 @@ static void check_node(struct evaluation *evaluation, const struct node_info *no
 }
 
 /* Such a node may be unable to vote while another one is stopped. The other faults that make a node
- * unfit to lead are reported as a full disk, a missing link or a stale replica. */
+ * unfit to lead are reported as a full disk or a missing link. */
 static void check_fitness(struct evaluation *evaluation, const struct node_info *node) {
     if (node->is_up && node->disk_stall_s > 0) {
         REPORT(evaluation, HEALTH_DEGRADED, REASON_DISK_STALLED, .node = node->id,
                .seconds = node->disk_stall_s);
-    } else if (node->is_up && node->unstable_s > 0 && !is_full(node)) {
+    } else if (node->is_up && node->apply_stall_s > 0 && !is_full(node)) {
+        REPORT(evaluation, HEALTH_DEGRADED, REASON_APPLY_STALLED, .node = node->id,
+               .seconds = node->apply_stall_s);
+    } else if (node->is_up && node->unstable_s > 0) {
         REPORT(evaluation, HEALTH_DEGRADED, REASON_NODE_UNSTABLE, .node = node->id,
                .seconds = node->unstable_s);
     }

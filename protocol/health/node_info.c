@@ -228,6 +228,7 @@ static const struct {
     {"digest_mismatches", "digest_mismatches", AT(digest_mismatches)},
     {"crash_loop_s", NULL, AT(crash_loop_s)},
     {"disk_stall_seconds", NULL, AT(disk_stall_s)},
+    {"apply_stall_seconds", NULL, AT(apply_stall_s)},
     {"unstable_seconds", NULL, AT(unstable_s)},
     {"recent_corruptions", NULL, AT(recent_corruptions)},
     {"quarantined_at_ms", NULL, AT(quarantined_at_ms)},

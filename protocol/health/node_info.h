@@ -100,8 +100,8 @@ struct node_info {
 
     uint64_t crash_loop_s; /* how much longer the node has to run to end a crash loop, or 0 */
     uint64_t recent_corruptions;
-    uint64_t disk_stall_s, unstable_s; /* 0 unless they make the node unfit to lead */
-    uint64_t quarantined_at_ms;        /* the latest of any replica since the node started, or 0 */
+    uint64_t disk_stall_s, apply_stall_s, unstable_s; /* 0 unless the node is unfit to lead */
+    uint64_t quarantined_at_ms; /* the latest of any replica since the node started, or 0 */
     uint64_t rebuilt_at_ms;
     uint64_t clock_error_s;
     bool disk_is_full;

@@ -6,7 +6,9 @@ enum {
     /* Even a slow disk writes this fast, so a large batch is not mistaken for a stall. */
     LOG_BYTES_PER_MS = 16 * 1024,
     /* Pauses of different links that are this close together have a common cause in this node. */
-    MISSED_WINDOW_MS = 10000
+    MISSED_WINDOW_MS = 10000,
+    /* A peer's disk counts as equally slow unless this node has waited this many times as long. */
+    SLOWER_DISK_FACTOR = 3
 };
 
 void assessment_init(struct assessment *assessment, uint64_t self, uint64_t election_ms,
@@ -88,8 +90,7 @@ static bool has_missed_most_peers(const struct assessment *assessment) {
     unsigned n = 0;
     for (unsigned i = 0; i < LIMIT_NODES; i++) {
         const struct assessed_peer *peer = &assessment->peers[i];
-        n += peer->missed_ms > assessment->relapsed_ms &&
-             assessment->now_ms <= peer->missed_ms + MISSED_WINDOW_MS &&
+        n += peer->missed_ms > 0 && assessment->now_ms <= peer->missed_ms + MISSED_WINDOW_MS &&
              is_member(assessment, peer->id);
     }
     return n >= 2 && 2 * n >= assessment->n_members;
@@ -109,16 +110,18 @@ static void restart_probation(struct assessment *assessment) {
         length_ms *= 2;
     }
     length_ms = length_ms < FITNESS_PROBATION_MAX_MS ? length_ms : FITNESS_PROBATION_MAX_MS;
-    assessment->troubled_ms = assessment->now_ms;
+    assessment->last_fault_ms = assessment->now_ms;
     assessment_extend_probation(assessment, assessment->now_ms + length_ms);
 }
 
 /* One incident can show in several ways within a few seconds, but counts only once. */
 void assessment_note_relapse(struct assessment *assessment) {
     uint64_t incident_ms = FITNESS_FAULT_UNITS * assessment->unit_ms;
-    if (assessment->relapses == 0 || assessment->now_ms >= assessment->relapsed_ms + incident_ms) {
+    uint64_t *times_ms = assessment->relapsed_ms;
+    if (assessment->relapses == 0 || assessment->now_ms >= times_ms[0] + incident_ms) {
         assessment->relapses++;
-        assessment->relapsed_ms = assessment->now_ms;
+        memmove(times_ms + 1, times_ms, sizeof assessment->relapsed_ms - sizeof *times_ms);
+        times_ms[0] = assessment->now_ms;
     }
     for (unsigned i = 0; i < LIMIT_NODES; i++) {
         assessment->peers[i].missed_ms = 0;
@@ -126,10 +129,40 @@ void assessment_note_relapse(struct assessment *assessment) {
     restart_probation(assessment);
 }
 
+static unsigned count_recent_relapses(const struct assessment *assessment) {
+    unsigned n = 0;
+    while (n < FITNESS_RECENT_RELAPSES_MAX && assessment->relapsed_ms[n] > 0 &&
+           assessment->now_ms < assessment->relapsed_ms[n] + FITNESS_RECENT_MS) {
+        n++;
+    }
+    return n;
+}
+
+static bool relapses_less(const struct assessed_peer *peer, unsigned n_own) {
+    return 2U * peer->latest.recent_relapses < n_own;
+}
+
+/* If most nodes relapse equally often, none of them is to blame, and maintenance must go on. */
+static bool is_unstable(const struct assessment *assessment) {
+    unsigned n_own = count_recent_relapses(assessment);
+    if (n_own < FITNESS_UNSTABLE_RELAPSES ||
+        assessment->now_ms >= assessment->last_fault_ms + FITNESS_UNSTABLE_MS) {
+        return false;
+    }
+    unsigned n_peers = 0, n_better = 0;
+    for (unsigned i = 0; i < LIMIT_NODES; i++) {
+        const struct assessed_peer *peer = &assessment->peers[i];
+        if (peer->id != 0 && is_member(assessment, peer->id)) {
+            n_peers++;
+            n_better += relapses_less(peer, n_own);
+        }
+    }
+    return 2 * n_better > n_peers;
+}
+
 uint64_t assessment_unstable_ms(const struct assessment *assessment) {
-    uint64_t until_ms = assessment->troubled_ms + FITNESS_UNSTABLE_MS;
-    return assessment->relapses >= FITNESS_UNSTABLE_RELAPSES && assessment->now_ms < until_ms
-               ? until_ms - assessment->now_ms
+    return (assessment->faults & FITNESS_UNSTABLE) != 0
+               ? assessment->last_fault_ms + FITNESS_UNSTABLE_MS - assessment->now_ms
                : 0;
 }
 
@@ -145,6 +178,13 @@ static void measure_log(struct assessment *assessment, const struct assessment_i
         assessment->log_wait_ms += input->elapsed_ms;
     }
     assessment->log_batches = input->log_batches;
+    uint64_t *longest_ms = assessment->longest_wait_ms;
+    if (input->now_ms / FITNESS_MEMORY_MS != assessment->now_ms / FITNESS_MEMORY_MS) {
+        longest_ms[1] = longest_ms[0];
+        longest_ms[0] = 0;
+    }
+    longest_ms[0] =
+        assessment->log_wait_ms > longest_ms[0] ? assessment->log_wait_ms : longest_ms[0];
 }
 
 /* Returns the problems that have lasted for this many units. */
@@ -158,20 +198,25 @@ static unsigned lasting_problems(const struct assessment *assessment,
 }
 
 void assessment_update(struct assessment *assessment, const struct assessment_input *input) {
-    assessment->now_ms = input->now_ms;
     measure_log(assessment, input);
+    assessment->now_ms = input->now_ms;
     assessment->missing_links_ms =
         is_missing_links(assessment) ? assessment->missing_links_ms + input->elapsed_ms : 0;
     unsigned faults =
         lasting_problems(assessment, input, FITNESS_FAULT_UNITS, assessment->log_allowance_ms);
-    if ((faults & ~assessment->faults) != 0 || has_missed_most_peers(assessment)) {
+    /* A disk that hovers around its limit is a matter of capacity, and not of stability. */
+    unsigned outages = faults & ~(unsigned)FITNESS_DISK_LOW;
+    if ((outages & ~assessment->faults) != 0 || has_missed_most_peers(assessment)) {
         assessment_note_relapse(assessment);
-    } else if (faults != 0) {
+    } else if (outages != 0) {
         restart_probation(assessment);
     } else if (input->now_ms >= assessment->probation_until_ms + FITNESS_FORGET_MS) {
         assessment->relapses = 0;
     }
-    assessment->faults = faults | (assessment_unstable_ms(assessment) > 0 ? FITNESS_UNSTABLE : 0U);
+    if (faults != 0) {
+        assessment_extend_probation(assessment, input->now_ms + FITNESS_PROBATION_MS);
+    }
+    assessment->faults = faults | (is_unstable(assessment) ? FITNESS_UNSTABLE : 0U);
     assessment->current_symptoms =
         assessment->faults | lasting_problems(assessment, input, FITNESS_SYMPTOM_UNITS, 0);
     for (unsigned i = 0; i < FITNESS_FAULT_KINDS; i++) {
@@ -190,7 +235,8 @@ bool assessment_message_is_due(const struct assessment *assessment) {
 
 void assessment_take_message(struct assessment *assessment, struct fitness_message *message) {
     uint64_t now_ms = assessment->now_ms;
-    unsigned symptoms = assessment->relapses > 0 ? FITNESS_UNSTABLE : 0;
+    const uint64_t *longest_ms = assessment->longest_wait_ms;
+    unsigned symptoms = 0;
     for (unsigned i = 0; i < FITNESS_FAULT_KINDS; i++) {
         symptoms |= now_ms < assessment->symptom_until_ms[i] ? 1U << i : 0;
     }
@@ -200,6 +246,8 @@ void assessment_take_message(struct assessment *assessment, struct fitness_messa
                                         .is_on_probation = now_ms < assessment->probation_until_ms,
                                         .uptime_ms = now_ms - assessment->started_ms,
                                         .interval_ms = now_ms - assessment->sent_ms};
+    message->recent_relapses = (uint8_t)count_recent_relapses(assessment);
+    message->longest_wait_ms = longest_ms[0] > longest_ms[1] ? longest_ms[0] : longest_ms[1];
     for (unsigned i = 0; i < LIMIT_NODES; i++) {
         const struct assessed_peer *peer = &assessment->peers[i];
         if (hears(assessment, peer)) {
@@ -253,19 +301,28 @@ unsigned assessment_peer_faults(const struct assessment *assessment, uint64_t no
     return peer != NULL ? peer->latest.faults : 0;
 }
 
-/* If the best-connected node is out of reach, a successor with more links is still a gain. */
-unsigned assessment_peer_symptoms(const struct assessment *assessment, uint64_t node) {
+/* Returns the problems in which the peer is not clearly better off than this node. */
+static unsigned shared_problems(const struct assessment *assessment,
+                                const struct assessed_peer *peer) {
+    unsigned shared = peer->latest.symptoms & (FITNESS_DISK_STALLED | FITNESS_DISK_LOW);
+    if (assessment->log_wait_ms / SLOWER_DISK_FACTOR > peer->latest.longest_wait_ms) {
+        shared &= ~(unsigned)FITNESS_DISK_STALLED;
+    }
+    shared |=
+        has_more_links(assessment, peer, count_own_links(assessment)) ? 0U : FITNESS_MISSING_LINKS;
+    return shared |
+           (relapses_less(peer, count_recent_relapses(assessment)) ? 0U : FITNESS_UNSTABLE);
+}
+
+unsigned assessment_successor_faults(const struct assessment *assessment, uint64_t node,
+                                     unsigned own_faults) {
     const struct assessed_peer *peer = find_peer(assessment, node);
     if (peer == NULL) {
         return 0;
     }
-    unsigned symptoms = peer->latest.symptoms;
-    if ((assessment->faults & FITNESS_MISSING_LINKS) == 0) {
-        return symptoms;
-    }
-    return has_more_links(assessment, peer, count_own_links(assessment))
-               ? symptoms & ~(unsigned)FITNESS_MISSING_LINKS
-               : symptoms | FITNESS_MISSING_LINKS;
+    /* If the best-connected node is out of reach, a successor with more links is still a gain. */
+    unsigned faults = peer->latest.faults & ~(own_faults & FITNESS_MISSING_LINKS);
+    return faults | (own_faults & shared_problems(assessment, peer));
 }
 
 /* Just after a pause, the peer may not have noticed its own relapse yet. */

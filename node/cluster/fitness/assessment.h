@@ -1,11 +1,11 @@
 /* Judges this node's fitness to lead, and records what its peers say about their own. Pure.
  *
- * A problem is first a *symptom*, and becomes a *fault* if it lasts. A leader yields because of its
- * faults, but a successor is judged by its symptoms. Nodes with the same problem therefore never
+ * A problem is first a *symptom*, and becomes a *fault* if it lasts. A successor that has a symptom
+ * of the leader's fault counts as having that fault. Nodes with the same problem therefore never
  * pass a shard to each other, even if one of them notices the problem later.
  *
- * The start of a fault is a *relapse*, and so is a pause in which the node did not hear most of its
- * peers. A *probation* follows, which doubles with each relapse. */
+ * The start of a stall or of missing links is a *relapse*, and so is a pause in which the node did
+ * not hear most of its peers. A *probation* follows, which doubles with each relapse. */
 #pragma once
 
 #include "node/cluster/fitness/message.h"
@@ -23,6 +23,8 @@ enum {
     FITNESS_PROBATION_MS = 10000,
     FITNESS_PROBATION_MAX_MS = 300000,
     FITNESS_FORGET_MS = 300000, /* Relapses are forgotten this long after the probation. */
+    FITNESS_RECENT_MS = 120000, /* Only these relapses can make a node unstable. */
+    FITNESS_RECENT_RELAPSES_MAX = 40,
     FITNESS_UNSTABLE_RELAPSES = 3,
     FITNESS_UNSTABLE_MS = 20000,
     FITNESS_FAULT_KINDS = 5
@@ -50,12 +52,13 @@ struct assessment {
     unsigned current_symptoms;
     uint64_t symptom_until_ms[FITNESS_FAULT_KINDS];
     uint64_t log_batches;
-    uint64_t log_wait_ms;      /* how long the log has been writing without finishing a batch */
-    uint64_t log_allowance_ms; /* the part of that time which the size of the batch explains */
+    uint64_t log_wait_ms;        /* how long the log has been writing without finishing a batch */
+    uint64_t log_allowance_ms;   /* the part of that time which the size of the batch explains */
+    uint64_t longest_wait_ms[2]; /* in this period of FITNESS_MEMORY_MS, and in the previous one */
     uint64_t missing_links_ms;
     unsigned relapses;
-    uint64_t relapsed_ms;
-    uint64_t troubled_ms; /* the last moment of a fault or a relapse */
+    uint64_t relapsed_ms[FITNESS_RECENT_RELAPSES_MAX]; /* newest first; 0 for none */
+    uint64_t last_fault_ms; /* the last moment of a relapse, or of the fault that began with it */
     uint64_t probation_until_ms;
     uint64_t sent_ms;
 };
@@ -89,8 +92,9 @@ void assessment_forget(struct assessment *assessment, uint64_t node);
 /* The remaining functions consider a peer fit if it has never sent a message. */
 
 unsigned assessment_peer_faults(const struct assessment *assessment, uint64_t node);
-/* Returns the symptoms by which this node judges the peer as a successor. */
-unsigned assessment_peer_symptoms(const struct assessment *assessment, uint64_t node);
+/* Returns the peer's faults, and those of `own_faults` that it would probably have too. */
+unsigned assessment_successor_faults(const struct assessment *assessment, uint64_t node,
+                                     unsigned own_faults);
 /* Whether the peer may be given a shard merely to balance the load. */
 bool assessment_peer_may_lead(const struct assessment *assessment, uint64_t node,
                               bool waives_probation);

@@ -27,6 +27,7 @@ struct fitness {
     struct registry *registry;
     const struct disk_monitor *disk;
     struct assessment assessment;
+    uint64_t apply_stall_ms; /* the longest that is a fault, as of the last tick */
     struct shard_fitness of_shard[LIMIT_SHARDS];
 };
 
@@ -104,9 +105,9 @@ static void update_members(struct fitness *fitness) {
 
 static const char *describe_worst(unsigned faults) {
     static const char *const texts[FITNESS_FAULT_KINDS] = {
-        "the node has relapsed repeatedly", "another node reaches more of the cluster",
-        "the disk is nearly full", "the state machine makes no progress",
-        "the disk does not complete writes"};
+        "the node has stalled or lost contact repeatedly",
+        "another node reaches more of the cluster", "the disk is nearly full",
+        "the state machine makes no progress", "the disk does not complete writes"};
     unsigned worst = 0;
     for (unsigned i = 0; i < FITNESS_FAULT_KINDS; i++) {
         worst = (faults >> i & 1) != 0 ? i : worst;
@@ -114,11 +115,17 @@ static const char *describe_worst(unsigned faults) {
     return texts[worst];
 }
 
-/* A long request counts as progress. A quarantined replica yields by the rule of its Raft group. */
+static bool is_apply_stall(const struct fitness *fitness, const struct shard_fitness *own) {
+    return own->stalled_ms >= APPLY_STALL_UNITS * fitness->assessment.unit_ms;
+}
+
+/* A long request counts as progress. A quarantined replica yields by the rule of its Raft group.
+ * The stall of a leader that has yielded is still measured, so that status can report it. */
 static bool has_stalled_apply(struct fitness *fitness, unsigned shard, uint64_t elapsed_ms) {
     struct shard_fitness *own = &fitness->of_shard[shard];
     const struct shard *replica = shards_get(fitness->shards, shard);
-    if (group_role(replica->group) != GROUP_LEADER || shard_is_quarantined(replica) ||
+    bool is_measured = group_role(replica->group) == GROUP_LEADER || is_apply_stall(fitness, own);
+    if (!is_measured || shard_is_quarantined(replica) ||
         replica->state.applied_index >= group_commit_index(replica->group)) {
         own->stalled_ms = 0;
         return false;
@@ -129,13 +136,18 @@ static bool has_stalled_apply(struct fitness *fitness, unsigned shard, uint64_t 
     own->applied_index = replica->state.applied_index;
     own->long_steps = long_steps;
     own->stalled_ms = has_progressed ? 0 : own->stalled_ms + elapsed_ms;
-    return own->stalled_ms >= APPLY_STALL_UNITS * fitness->assessment.unit_ms;
+    return is_apply_stall(fitness, own);
 }
 
 static void update_shard(struct fitness *fitness, unsigned shard, uint64_t elapsed_ms) {
     struct assessment *assessment = &fitness->assessment;
     unsigned faults = assessment->faults;
-    faults |= has_stalled_apply(fitness, shard, elapsed_ms) ? FITNESS_APPLY_STALLED : 0U;
+    if (has_stalled_apply(fitness, shard, elapsed_ms)) {
+        uint64_t stalled_ms = fitness->of_shard[shard].stalled_ms;
+        faults |= FITNESS_APPLY_STALLED;
+        fitness->apply_stall_ms =
+            stalled_ms > fitness->apply_stall_ms ? stalled_ms : fitness->apply_stall_ms;
+    }
     const struct succession_result result =
         succession_update(&fitness->of_shard[shard].succession, assessment,
                           shards_group(fitness->shards, shard), shard, faults, assessment->now_ms);
@@ -185,6 +197,7 @@ void fitness_tick(struct fitness *fitness, uint64_t now_ms) {
         update_members(fitness);
         send_message(fitness);
     }
+    fitness->apply_stall_ms = 0;
     if (!fitness->local->is_stopping) {
         SHARD_SET_EACH (i, shards_active(fitness->shards)) {
             update_shard(fitness, i, input.elapsed_ms);
@@ -199,6 +212,7 @@ void fitness_fill_status(const struct fitness *fitness, struct status *status) {
     uint64_t until_ms = assessment->probation_until_ms;
     status->disk_stall_ms =
         (assessment->faults & FITNESS_DISK_STALLED) != 0 ? assessment->log_wait_ms : 0;
+    status->apply_stall_ms = fitness->apply_stall_ms;
     status->unstable_ms = assessment_unstable_ms(assessment);
     status->probation_ms = until_ms > assessment->now_ms ? until_ms - assessment->now_ms : 0;
 }
@@ -207,8 +221,7 @@ bool fitness_peer_is_unfit(const struct fitness *fitness, uint64_t node) {
     return assessment_peer_faults(&fitness->assessment, node) != 0;
 }
 
-bool fitness_peer_may_lead(const struct fitness *fitness, const struct group *group, uint64_t node,
-                           bool waives_probation) {
-    return group_peer_space(group, node) == GROUP_SPACE_FINE && !group_peer_lags(group, node) &&
-           assessment_peer_may_lead(&fitness->assessment, node, waives_probation);
+bool fitness_peer_declines_shards(const struct fitness *fitness, uint64_t node,
+                                  bool waives_probation) {
+    return !assessment_peer_may_lead(&fitness->assessment, node, waives_probation);
 }

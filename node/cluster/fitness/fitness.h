@@ -25,6 +25,6 @@ void fitness_fill_status(const struct fitness *fitness, struct status *status);
 
 /* Whether the peer has reported a fault. */
 bool fitness_peer_is_unfit(const struct fitness *fitness, uint64_t node);
-/* Whether the leader of `group` may give the shard to the peer although it has no fault itself. */
-bool fitness_peer_may_lead(const struct fitness *fitness, const struct group *group, uint64_t node,
-                           bool waives_probation);
+/* Whether the peer must not be given a shard merely to balance the load. */
+bool fitness_peer_declines_shards(const struct fitness *fitness, uint64_t node,
+                                  bool waives_probation);

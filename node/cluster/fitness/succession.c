@@ -12,10 +12,11 @@ struct candidates {
 };
 
 /* Raft's replies report a full disk sooner, and earlier releases report it only there. */
-static unsigned symptoms_of(const struct candidates *candidates, uint64_t node) {
+static unsigned faults_of(const struct candidates *candidates, uint64_t node) {
     bool is_low = group_peer_space(candidates->group, node) == GROUP_SPACE_LOW;
-    unsigned symptoms = assessment_peer_symptoms(candidates->assessment, node);
-    return (symptoms | (is_low ? FITNESS_DISK_LOW : 0U)) & ~candidates->ignored_faults;
+    unsigned faults =
+        assessment_successor_faults(candidates->assessment, node, candidates->own_faults);
+    return (faults | (is_low ? FITNESS_DISK_LOW : 0U)) & ~candidates->ignored_faults;
 }
 
 /* A vote has to be written to disk. */
@@ -42,7 +43,7 @@ static bool can_be_elected(const struct candidates *candidates, uint64_t node) {
 static bool is_eligible(const struct candidates *candidates, uint64_t node, uint64_t now_ms) {
     const struct group *group = candidates->group;
     return node != candidates->assessment->self &&
-           symptoms_of(candidates, node) < (candidates->own_faults & ~candidates->ignored_faults) &&
+           faults_of(candidates, node) < (candidates->own_faults & ~candidates->ignored_faults) &&
            group_is_caught_up(group, node, now_ms) && !group_peer_lags(group, node) &&
            !group_peer_is_joining(group, node) && can_be_elected(candidates, node);
 }
@@ -52,8 +53,8 @@ static bool is_better(const struct candidates *candidates, uint64_t tried, uint6
     if (a == tried || b == tried) {
         return b == tried;
     }
-    if (symptoms_of(candidates, a) != symptoms_of(candidates, b)) {
-        return symptoms_of(candidates, a) < symptoms_of(candidates, b);
+    if (faults_of(candidates, a) != faults_of(candidates, b)) {
+        return faults_of(candidates, a) < faults_of(candidates, b);
     }
     return group_match_index(candidates->group, a) > group_match_index(candidates->group, b);
 }
@@ -107,6 +108,6 @@ struct succession_result succession_update(struct succession *succession,
         return none;
     }
     note_attempt(succession, to, now_ms);
-    unsigned cause = faults & ~candidates.ignored_faults & ~symptoms_of(&candidates, to);
+    unsigned cause = faults & ~candidates.ignored_faults & ~faults_of(&candidates, to);
     return group_transfer(group, now_ms, to) ? (struct succession_result){to, cause} : none;
 }

@@ -1,6 +1,6 @@
 /* The rule of succession: a leader that has faults transfers its shard to the fittest voter that is
- * up to date and can be elected, provided that the voter's symptoms are less severe than those
- * faults. This module does no I/O and reads no clock. */
+ * up to date and can be elected, provided that the voter's faults are less severe than its own.
+ * This module does no I/O and reads no clock. */
 #pragma once
 
 #include "node/cluster/fitness/assessment.h"

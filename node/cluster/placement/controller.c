@@ -186,6 +186,12 @@ static bool may_transfer(const struct cluster_view *view, const struct placement
 static unsigned transfers_by_map(const struct cluster_view *view, struct placement_move *moves) {
     struct placement *map = mem_dup(view->map, sizeof *map);
     unsigned n = 0;
+    /* A node on probation leads the fewest shards, and would otherwise be chosen every time. */
+    for (unsigned i = 0; i < map->n_nodes; i++) {
+        if (view_node(view, map->nodes[i].id)->declines_shards) {
+            map->nodes[i].votes = (struct shard_set){0};
+        }
+    }
     while (n < placement_concurrent_moves(map->n_shards) &&
            placement_next_leader(map, view->self, &moves[n])) {
         unsigned theirs = placement_count_led_shards(map, moves[n].to) + n * map->n_nodes / 2;

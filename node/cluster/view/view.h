@@ -57,6 +57,7 @@ struct view_node {
     bool is_reader;
     bool is_refused;                /* it keeps connecting, and this node keeps refusing it */
     bool is_unrecognized;           /* this node remembers a different data directory for it */
+    bool declines_shards;           /* see fitness_peer_declines_shards() */
     bool has_unarchived;            /* see unarchived_delays_removal(); set at the root's leader */
     struct peer_identity handshake; /* the latest accepted one, or zero */
     uint64_t heard_ms; /* the time of its latest report, or else the start of this process */
@@ -78,7 +79,7 @@ struct view_member {
     bool is_joining;
     bool is_caught_up; /* see group_is_caught_up() */
     bool reads_only;   /* by its own account, which the configuration may not reflect yet */
-    bool may_lead;     /* see fitness_peer_may_lead() */
+    bool may_lead;     /* has space, does not lag, and accepts shards */
     uint64_t membership;
     uint64_t directory; /* 0: not recorded yet */
     uint64_t match;

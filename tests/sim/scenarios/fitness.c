@@ -3,6 +3,7 @@
 
 #include "node/server/server_internal.h"
 #include "tests/sim/faults/held.h"
+#include "tests/sim/faults/places.h"
 #include "tests/sim/scenario.h"
 
 #define EACH_NODE(id) for (unsigned id = 1; (id) <= cluster_options()->n_nodes; (id)++)
@@ -123,6 +124,61 @@ SCENARIO_SEEDS(leaders_stay_while_all_disks_are_slow, 3) {
     EXPECT(sum_terms() == terms);
 }
 
+/* Every six seconds, a sync takes over a second on all nodes but `broken`. */
+static void write_with_hiccups(const struct node *broken, unsigned n) {
+    struct conn *conn = conn_open(other_node(broken != NULL ? broken->id : 0, 0)->id);
+    for (unsigned step = 0; step < n; step++) {
+        EACH_NODE(id) {
+            if (cluster_node(id) != broken) {
+                cluster_node(id)->host->disk->faults.holds = step % 60 >= 47;
+            }
+        }
+        conn_send(conn, "INCR a");
+        run_for_ms(100);
+    }
+}
+
+SCENARIO_SEEDS(a_fault_outweighs_the_hiccups_of_all_disks, 3) {
+    start((struct cluster_options){.n_nodes = 3});
+    struct node *leader = leader_of(0);
+    struct disk *disk = leader->host->disk;
+    write_with_hiccups(NULL, 121);
+    EXPECT(leader_of(0) == leader);
+    if (scenario_seed() == 1) {
+        disk->faults.holds = true;
+    } else if (scenario_seed() == 2) {
+        disk->capacity = disk->used;
+    } else {
+        set_cut(leader->id, other_node(leader->id, 0)->id, true);
+    }
+    write_with_hiccups(leader, 46);
+    EXPECT(cluster_leader(0) != leader->id && cluster_leader(0) != 0);
+}
+
+SCENARIO(no_node_is_unstable_if_all_pause_equally_often) {
+    start(three);
+    for (unsigned i = 0; i < 24; i++) {
+        process_pause(cluster_node(1 + i % 3)->process, 900 * SIM_MS);
+        run_for_ms(5000);
+        EACH_NODE(id) {
+            EXPECT(!reports(cluster_node(id), "unstable_seconds"));
+        }
+    }
+    EXPECT(reports(cluster_node(1), "probation_seconds"));
+}
+
+SCENARIO(a_disk_that_hovers_around_its_limit_is_not_unstable) {
+    start(three);
+    struct node *node = cluster_node(2);
+    for (unsigned i = 0; i < 10; i++) {
+        node->host->disk->capacity = i % 2 == 0 ? node->host->disk->used : 8 * GIB;
+        run_for_ms(3000);
+        EXPECT(!reports(node, "unstable_seconds") && count_led(node) == 0);
+    }
+    run_for_ms(10000);
+    EXPECT(count_led(node) == 1);
+}
+
 SCENARIO(leaders_stay_while_all_links_are_slow) {
     start(three);
     uint64_t terms = sum_terms();
@@ -145,7 +201,7 @@ SCENARIO(a_leader_yields_if_its_state_machine_hangs_but_not_during_a_long_reques
     EXPECT(cluster_leader(0) == leader->id);
     feign_long_job(leader, false);
     run_for_ms(6000);
-    EXPECT(leader_of(0) != leader);
+    EXPECT(leader_of(0) != leader && reports(leader, "apply_stall_seconds"));
     EXPECT_ANSWER("1", leader_of(0)->id, "GET a");
 }
 
@@ -205,6 +261,21 @@ SCENARIO_SEEDS(a_node_must_stay_stable_for_longer_after_each_relapse, 2) {
     EXPECT_ANSWER("OK", 1, "CLUSTER REBALANCE");
     run_for_ms(2000);
     EXPECT(count_led(unstable) == 1);
+}
+
+SCENARIO(a_node_on_probation_does_not_keep_the_others_from_balancing) {
+    bootstrap_cluster(
+        (struct cluster_options){.n_nodes = 5, .n_shards = 10, .replicas = 3, .rebalance = true});
+    settle_levels();
+    UNTIL((run_for_ms(500), sim_placement_is_optimal()));
+    for (unsigned i = 0; i < 5; i++) {
+        (void)pause_for_a_moment(cluster_node(2), 5000);
+    }
+    node_stop(cluster_node(5));
+    UNTIL(cluster_node(5)->state == NODE_DOWN);
+    node_start(cluster_node(5));
+    run_for_ms(20000);
+    EXPECT(count_led(cluster_node(2)) == 0 && count_led(cluster_node(5)) >= 2);
 }
 
 SCENARIO_SEEDS(a_node_that_loses_packets_loses_its_shards, 3) {

@@ -13,7 +13,7 @@ static void set_full(const struct node *node, bool full) {
 }
 
 static bool may_lead(const struct node *seen_by, const struct node *node) {
-    return fitness_peer_may_lead(seen_by->server->fitness, group_of(seen_by, 0), node->id, false);
+    return !fitness_peer_declines_shards(seen_by->server->fitness, node->id, false);
 }
 
 /* Even an idle leader transfers its leadership. A node leads again only after it has had enough
