@@ -67,10 +67,6 @@ static void start_connecting(struct connection *connection) {
     } else if (status == RESOLVE_FAILED) {
         connection_fail(connection, IKV_ERR_UNREACHABLE,
                         "cannot start a thread to resolve the host");
-    } else if (connection->node->n_addresses > 0) {
-        /* If the lookup is slow, on_timer() tries the addresses from the previous one. */
-        wheel_arm(&client->wheel, &connection->timer,
-                  client->now_ms + client->options.connect_timeout_ms / 4);
     }
 }
 
@@ -656,10 +652,6 @@ static void on_timer(struct timer *timer, uint64_t now_ms) {
         return;
     }
     bool is_resolving = connection->state == CONNECTION_RESOLVING;
-    if (is_resolving && now_ms < connection->handshake_deadline_ms) {
-        connect_first(connection);
-        return;
-    }
     struct socket_failure failure = {.error = IKV_ERR_UNREACHABLE};
     snprintf(failure.text, sizeof failure.text, "%.120s: %s timed out after %llu ms",
              connection->node->name, is_resolving ? "the DNS lookup" : "connection attempt",

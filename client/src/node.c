@@ -65,7 +65,8 @@ bool node_is_usable(const struct node *node) {
 }
 
 bool node_is_unproven(const struct node *node) {
-    return node->error_text[0] != '\0' && (node->ready & 1U << PURPOSE_CONTROL) == 0;
+    return node->error_text[0] != '\0' && node->refused_since_ms == 0 &&
+           (node->ready & 1U << PURPOSE_CONTROL) == 0;
 }
 
 void node_record_failure(struct node *node, int error, bool refused, const char *text) {
@@ -130,12 +131,13 @@ static int rank(const struct node *node, bool prefers_members) {
            (node->ready != 0 ? 1 : 0);
 }
 
-struct node *node_pick(ikv_client *client, const struct node *excluded_node) {
+static struct node *pick_from(ikv_client *client, unsigned first,
+                              const struct node *excluded_node) {
     struct node *best = NULL;
     struct node *last_resort = NULL;
     bool prefers_members = !node_only_seeds_work(client);
     for (unsigned i = 0; i < client->n_nodes; i++) {
-        struct node *node = client->nodes[(client->next_node + i) % client->n_nodes];
+        struct node *node = client->nodes[(first + i) % client->n_nodes];
         if (!node_is_usable(node)) {
             continue;
         }
@@ -146,6 +148,14 @@ struct node *node_pick(ikv_client *client, const struct node *excluded_node) {
         }
     }
     return best != NULL ? best : last_resort;
+}
+
+struct node *node_pick(ikv_client *client, const struct node *excluded_node) {
+    return pick_from(client, client->next_node, excluded_node);
+}
+
+struct node *node_pick_forwarder(ikv_client *client, const struct node *leader) {
+    return pick_from(client, leader->id, leader);
 }
 
 /* --- connections ------------------------------------------------------------------------------ */

@@ -54,13 +54,17 @@ struct node *node_find_id(ikv_client *client, uint32_t id);
  * or memory is exhausted. */
 struct node *node_add(ikv_client *client, const struct url_seed *address);
 bool node_is_usable(const struct node *node);
-/* Returns true if the node has failed, and has completed no handshake since. */
+/* Returns true if the node has failed, and has completed no handshake since. A refused connection
+ * does not count, because the next attempt would not have to wait either. */
 bool node_is_unproven(const struct node *node);
 /* Returns true if a seed has worked, while no member's address has and at least one has failed. */
 bool node_only_seeds_work(const ikv_client *client);
 /* Returns a usable node, or NULL. It prefers members unless only seeds work. `excluded_node` is
  * chosen only as a last resort. It is never dereferenced, so it may point to a freed node. */
 struct node *node_pick(ikv_client *client, const struct node *excluded_node);
+/* Like node_pick(), but keeps returning the same node, so that writes do not overtake each other.
+ */
+struct node *node_pick_forwarder(ikv_client *client, const struct node *leader);
 /* Records a connection or protocol failure and starts a backoff. `refused` means ECONNREFUSED. */
 void node_record_failure(struct node *node, int error, bool refused, const char *text);
 /* Returns true if the node has refused connections for longer than a restart takes. */

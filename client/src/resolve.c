@@ -91,10 +91,9 @@ enum resolve_status resolve_node(struct node *node) {
         return RESOLVE_STARTED;
     }
     snprintf(port, sizeof port, "%u", node->port);
-    unsigned n_literal = look_up(node->host, port, AI_NUMERICHOST | AI_NUMERICSERV, node->addresses,
-                                 &node->lookup_error);
-    if (n_literal > 0) {
-        node->n_addresses = n_literal;
+    node->n_addresses = look_up(node->host, port, AI_NUMERICHOST | AI_NUMERICSERV, node->addresses,
+                                &node->lookup_error);
+    if (node->n_addresses > 0) {
         node->resolved_until_ms = UINT64_MAX;
         return RESOLVE_DONE;
     }

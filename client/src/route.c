@@ -175,13 +175,13 @@ static void route_to_leader(struct request *request, enum purpose purpose) {
     if (client->topology.known && !usable) {
         client->needs_topology_refresh = true; /* another node will soon become the leader */
     }
-    if (leader != NULL && !usable && node_is_unproven(leader)) {
-        connection_start_in_background(leader);
-    }
     /* Ask for redirects only from the presumed leader. Any other node forwards the request. */
     request->redirect = usable && request->commands == 0 && request->redirects < REDIRECTS_MAX;
     if (usable) {
         send_to(request, leader, purpose);
+    } else if (leader != NULL && node_is_unproven(leader)) {
+        connection_start_in_background(leader);
+        send_to_guess(request, node_pick_forwarder(client, leader), purpose);
     } else {
         send_to_guess(request, node_pick(client, leader), purpose);
     }

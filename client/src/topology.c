@@ -264,7 +264,8 @@ static void install_topology(ikv_client *client, const struct topology *topology
 static bool all_leaders_usable(ikv_client *client) {
     for (unsigned i = 0; i < client->topology.n_shards; i++) {
         const struct node *leader = node_find_id(client, client->topology.leaders[i]);
-        if (leader == NULL || !node_is_usable(leader)) {
+        if (leader == NULL || !node_is_usable(leader) ||
+            (node_is_unproven(leader) && leader->connections[PURPOSE_CONTROL] != NULL)) {
             return false;
         }
     }
