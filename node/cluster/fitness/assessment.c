@@ -7,8 +7,8 @@ enum {
     LOG_BYTES_PER_MS = 16 * 1024,
     /* Pauses of different links that are this close together have a common cause in this node. */
     MISSED_WINDOW_MS = 10000,
-    /* A peer's disk counts as equally slow unless this node has waited this many times as long. */
-    SLOWER_DISK_FACTOR = 3
+    /* A peer counts as equally slow or unstable, unless this node is worse by this factor. */
+    WORSE_FACTOR = 3
 };
 
 void assessment_init(struct assessment *assessment, uint64_t self, uint64_t election_ms,
@@ -129,35 +129,39 @@ void assessment_note_relapse(struct assessment *assessment) {
     restart_probation(assessment);
 }
 
-static unsigned count_recent_relapses(const struct assessment *assessment) {
+static unsigned count_relapses_within(const struct assessment *assessment, uint64_t window_ms) {
     unsigned n = 0;
     while (n < FITNESS_RECENT_RELAPSES_MAX && assessment->relapsed_ms[n] > 0 &&
-           assessment->now_ms < assessment->relapsed_ms[n] + FITNESS_RECENT_MS) {
+           assessment->now_ms - assessment->relapsed_ms[n] < window_ms) {
         n++;
     }
     return n;
 }
 
-static bool relapses_less(const struct assessed_peer *peer, unsigned n_own) {
-    return 2U * peer->latest.recent_relapses < n_own;
+/* A peer that has restarted recently is compared over the time for which it has run. */
+static bool relapses_less(const struct assessment *assessment, const struct assessed_peer *peer) {
+    uint64_t uptime_ms = peer->latest.uptime_ms;
+    unsigned n_own = count_relapses_within(
+        assessment, uptime_ms < FITNESS_RECENT_MS ? uptime_ms : FITNESS_RECENT_MS);
+    return n_own >= FITNESS_UNSTABLE_RELAPSES &&
+           n_own > WORSE_FACTOR * (unsigned)peer->latest.recent_relapses;
 }
 
-/* If most nodes relapse equally often, none of them is to blame, and maintenance must go on. */
+/* If the nodes relapse about equally often, none of them is to blame, and maintenance must go on.
+ */
 static bool is_unstable(const struct assessment *assessment) {
-    unsigned n_own = count_recent_relapses(assessment);
-    if (n_own < FITNESS_UNSTABLE_RELAPSES ||
-        assessment->now_ms >= assessment->last_fault_ms + FITNESS_UNSTABLE_MS) {
+    unsigned n_peers = 0, n_better = 0;
+    if (assessment->now_ms >= assessment->last_fault_ms + FITNESS_UNSTABLE_MS) {
         return false;
     }
-    unsigned n_peers = 0, n_better = 0;
     for (unsigned i = 0; i < LIMIT_NODES; i++) {
         const struct assessed_peer *peer = &assessment->peers[i];
         if (peer->id != 0 && is_member(assessment, peer->id)) {
             n_peers++;
-            n_better += relapses_less(peer, n_own);
+            n_better += relapses_less(assessment, peer);
         }
     }
-    return 2 * n_better > n_peers;
+    return n_better > 0 && 2 * n_better >= n_peers;
 }
 
 uint64_t assessment_unstable_ms(const struct assessment *assessment) {
@@ -246,7 +250,7 @@ void assessment_take_message(struct assessment *assessment, struct fitness_messa
                                         .is_on_probation = now_ms < assessment->probation_until_ms,
                                         .uptime_ms = now_ms - assessment->started_ms,
                                         .interval_ms = now_ms - assessment->sent_ms};
-    message->recent_relapses = (uint8_t)count_recent_relapses(assessment);
+    message->recent_relapses = (uint8_t)count_relapses_within(assessment, FITNESS_RECENT_MS);
     message->longest_wait_ms = longest_ms[0] > longest_ms[1] ? longest_ms[0] : longest_ms[1];
     for (unsigned i = 0; i < LIMIT_NODES; i++) {
         const struct assessed_peer *peer = &assessment->peers[i];
@@ -305,13 +309,12 @@ unsigned assessment_peer_faults(const struct assessment *assessment, uint64_t no
 static unsigned shared_problems(const struct assessment *assessment,
                                 const struct assessed_peer *peer) {
     unsigned shared = peer->latest.symptoms & (FITNESS_DISK_STALLED | FITNESS_DISK_LOW);
-    if (assessment->log_wait_ms / SLOWER_DISK_FACTOR > peer->latest.longest_wait_ms) {
+    if (assessment->log_wait_ms / WORSE_FACTOR > peer->latest.longest_wait_ms) {
         shared &= ~(unsigned)FITNESS_DISK_STALLED;
     }
     shared |=
         has_more_links(assessment, peer, count_own_links(assessment)) ? 0U : FITNESS_MISSING_LINKS;
-    return shared |
-           (relapses_less(peer, count_recent_relapses(assessment)) ? 0U : FITNESS_UNSTABLE);
+    return shared | (relapses_less(assessment, peer) ? 0U : FITNESS_UNSTABLE);
 }
 
 unsigned assessment_successor_faults(const struct assessment *assessment, uint64_t node,

@@ -125,7 +125,9 @@ static bool has_stalled_apply(struct fitness *fitness, unsigned shard, uint64_t 
     struct shard_fitness *own = &fitness->of_shard[shard];
     const struct shard *replica = shards_get(fitness->shards, shard);
     bool is_measured = group_role(replica->group) == GROUP_LEADER || is_apply_stall(fitness, own);
-    if (!is_measured || shard_is_quarantined(replica) ||
+    bool waits_on_purpose =
+        shard_is_making_child(replica) || shards_replay(fitness->shards)->on_trial != NULL;
+    if (!is_measured || waits_on_purpose || shard_is_quarantined(replica) ||
         replica->state.applied_index >= group_commit_index(replica->group)) {
         own->stalled_ms = 0;
         return false;

@@ -101,7 +101,7 @@ struct succession_result succession_update(struct succession *succession,
     }
     struct candidates candidates = {.assessment = assessment, .group = group, .own_faults = faults};
     /* If most disks are full, no other leader could accept writes either. */
-    candidates.ignored_faults = group_quorum_has_space(group) ? 0 : FITNESS_DISK_LOW;
+    candidates.ignored_faults = group_quorum_has_space(group) ? 0 : faults & FITNESS_DISK_LOW;
     candidates.n_voters = group_voters(group, candidates.voters);
     uint64_t to = choose_successor(&candidates, shard, succession->tried, now_ms);
     if (to == 0) {

@@ -167,6 +167,30 @@ SCENARIO(no_node_is_unstable_if_all_pause_equally_often) {
     EXPECT(reports(cluster_node(1), "probation_seconds"));
 }
 
+SCENARIO(two_nodes_that_keep_pausing_are_both_unstable) {
+    start(three);
+    for (unsigned i = 0; i < 8; i++) {
+        process_pause(cluster_node(2 + i % 2)->process, 900 * SIM_MS);
+        run_for_ms(4000);
+    }
+    EACH_NODE(id) {
+        EXPECT(reports(cluster_node(id), "unstable_seconds") == (id != 1));
+    }
+}
+
+/* The quorum of the successor depends on the full node, which must not look faultless to it. */
+SCENARIO(a_full_node_and_a_node_with_a_cut_link_do_not_trade_a_shard) {
+    start((struct cluster_options){.n_nodes = 3});
+    struct node *full = leader_of(0);
+    struct node *other = other_node(full->id, 0);
+    set_cut(other->id, other_node(full->id, other->id)->id, true);
+    full->host->disk->capacity = full->host->disk->used;
+    run_for_ms(20000);
+    uint64_t terms = sum_terms();
+    run_for_ms(70000);
+    EXPECT(sum_terms() == terms);
+}
+
 SCENARIO(a_disk_that_hovers_around_its_limit_is_not_unstable) {
     start(three);
     struct node *node = cluster_node(2);
