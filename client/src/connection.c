@@ -100,6 +100,12 @@ struct connection *connection_get(struct node *node, enum purpose purpose) {
     return get_dedicated(node, is_dedicated ? purpose : PURPOSE_CONTROL);
 }
 
+void connection_start_in_background(struct node *node) {
+    if (node_is_usable(node)) {
+        (void)connection_get(node, PURPOSE_CONTROL);
+    }
+}
+
 void connection_push(struct connection *connection, struct request *request) {
     if (connection_is_multiplexed(connection)) {
         lanes_push(connection, request);
@@ -645,9 +651,10 @@ static void on_timer(struct timer *timer, uint64_t now_ms) {
         connection->client->check_health(connection);
         return;
     }
+    bool is_resolving = connection->state == CONNECTION_RESOLVING;
     struct socket_failure failure = {.error = IKV_ERR_UNREACHABLE};
-    snprintf(failure.text, sizeof failure.text,
-             "%.120s: connection attempt timed out after %llu ms", connection->node->name,
+    snprintf(failure.text, sizeof failure.text, "%.120s: %s timed out after %llu ms",
+             connection->node->name, is_resolving ? "the DNS lookup" : "connection attempt",
              (unsigned long long)connection->client->options.connect_timeout_ms);
     if (now_ms < connection->handshake_deadline_ms) {
         connect_failed(connection, &failure);

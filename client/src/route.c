@@ -133,8 +133,10 @@ static struct node *leader_of(const struct request *request) {
                : NULL;
 }
 
+/* An attempt to reach an unproven node can take seconds to fail, and other nodes can forward. */
 static bool is_usable_leader(const struct node *leader) {
     return leader != NULL && node_is_usable(leader) &&
+           !(node_is_unproven(leader) && node_any_is_ready(leader->client)) &&
            (leader->has_connected || !node_only_seeds_work(leader->client));
 }
 
@@ -177,6 +179,9 @@ static void route_to_leader(struct request *request, enum purpose purpose) {
     request->redirect = usable && request->commands == 0 && request->redirects < REDIRECTS_MAX;
     if (usable) {
         send_to(request, leader, purpose);
+    } else if (leader != NULL && node_is_unproven(leader)) {
+        connection_start_in_background(leader);
+        send_to_guess(request, node_pick_forwarder(client, leader), purpose);
     } else {
         send_to_guess(request, node_pick(client, leader), purpose);
     }
